@@ -561,6 +561,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
       {"member", {Verb::kMember, RunMember}},
       {"call", {Verb::kCall, RunCall}},
       {"functions", {Verb::kFunctions, RunFunctions}},
+      {"calls", {Verb::kCalls, RunCalls}},
       {"outcome", {Verb::kOutcome, RunOutcome}},
       {"fault", {Verb::kFaultLink, RunFaultLink}},
       {"fault rpc", {Verb::kFaultRpc, RunFaultRpc}},

@@ -128,6 +128,7 @@ enum class Verb {
   kWatch,
   kCall,
   kFunctions,
+  kCalls,
   kOutcome,
   kFaultRpc,
   kFaultLink,
@@ -142,7 +143,8 @@ enum class Verb {
 
 // Whether the command uses function servers (--server) instead of nodes (--node).
 inline bool IsAboutFunctions(Verb verb) {
-  return verb == Verb::kCall || verb == Verb::kFunctions || verb == Verb::kOutcome || verb == Verb::kFaultRpc;
+  return verb == Verb::kCall || verb == Verb::kCalls || verb == Verb::kFunctions || verb == Verb::kOutcome ||
+         verb == Verb::kFaultRpc;
 }
 
 enum class OutputFormat { kTable, kJson, kRaw };

@@ -268,6 +268,11 @@ Json OutcomeJson(const rpc::v1::Outcome& outcome) {
   }
 }
 
+Json ProgressJson(const rpc::v1::Progress& progress) {
+  return {{"fraction", progress.has_fraction() ? Json(progress.fraction()) : Json(nullptr)},
+          {"message", progress.message()}};
+}
+
 Json CallJson(const client::FunctionCallResult& result) {
   Json object = {{"request_id", result.request_id}, {"outcome", OutcomeJson(result.answer)},
                  {"replayed", result.replayed},     {"attempts", result.attempts},
@@ -304,11 +309,7 @@ Json StoredCallJson(const rpc::v1::GetCallResponse& response, absl::string_view 
                  {"progress", nullptr},
                  {"server", std::string(server)},
                  {"clock", response.clock().counter()}};
-  if (response.has_progress()) {
-    const rpc::v1::Progress& progress = response.progress();
-    object["progress"] = {{"fraction", progress.has_fraction() ? Json(progress.fraction()) : Json(nullptr)},
-                          {"message", progress.message()}};
-  }
+  if (response.has_progress()) object["progress"] = ProgressJson(response.progress());
   if (response.has_outcome()) {
     object["outcome"] = OutcomeJson(response.outcome());
     AddRun(response.outcome(), &object);
@@ -430,11 +431,8 @@ absl::StatusOr<rpc::Json> ReadCallParams(const std::vector<std::string>& words, 
   return params;
 }
 
-namespace {
-
-constexpr size_t kMessageCharactersMax = 40;  // The whole line then fits into 80 columns.
-
-std::string Shortened(absl::string_view message) {
+std::string ShortMessage(absl::string_view message) {
+  constexpr size_t kMessageCharactersMax = 40;  // A line of progress then fits into 80 columns.
   const std::string printable = Printable(message);
   size_t bytes = 0;
   for (size_t i = 0; i < kMessageCharactersMax; ++i) {
@@ -443,8 +441,6 @@ std::string Shortened(absl::string_view message) {
   return bytes < printable.size() ? absl::StrCat(printable.substr(0, bytes), "…") : printable;
 }
 
-}  // namespace
-
 std::string RenderCallProgress(const rpc::v1::Progress& progress, int64_t elapsed_ms) {
   std::string line;
   if (progress.has_fraction()) {
@@ -452,7 +448,7 @@ std::string RenderCallProgress(const rpc::v1::Progress& progress, int64_t elapse
     const double part = progress.fraction() > 0 ? std::min(1.0, progress.fraction()) : 0;
     line = absl::StrCat(Bar(part), "  ");
   }
-  if (!progress.message().empty()) absl::StrAppend(&line, Shortened(progress.message()), "  ");
+  if (!progress.message().empty()) absl::StrAppend(&line, ShortMessage(progress.message()), "  ");
   return absl::StrCat(line, FormatDurationMs(elapsed_ms));
 }
 

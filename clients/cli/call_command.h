@@ -27,6 +27,10 @@ std::string FormatValue(const google::protobuf::Value& value, OutputFormat forma
 
 // {"result":…}, {"error":{…}} or {"unknown":{…}}
 Json OutcomeJson(const rpc::v1::Outcome& outcome);
+// {"fraction", "message"}
+Json ProgressJson(const rpc::v1::Progress& progress);
+// Returns the beginning of a message in printable characters, for a line with other texts.
+std::string ShortMessage(absl::string_view message);
 // The object that `call -o json` prints.
 Json CallJson(const client::FunctionCallResult& result);
 // The object that `outcome -o json` prints.

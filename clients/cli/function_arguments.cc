@@ -76,6 +76,20 @@ void AddCall(CLI::App* app, RawFunctionArguments* raw) {
   call->footer(kCallFooter);
 }
 
+void AddCalls(CLI::App* app, FunctionArguments* arguments) {
+  CLI::App* calls = app->add_subcommand("calls", "List the latest calls of functions");
+  calls->add_option("--method", arguments->method, "List only calls of this function")->type_name("NAME");
+  calls->add_option("--state", arguments->state, "List only calls in this state")
+      ->check(CLI::IsMember({"queued", "running", "done", "aborted"}))
+      ->type_name("STATE");
+  calls->add_option("--limit", arguments->limit, "List at most N calls of each server")
+      ->check(CLI::Range(1, 100'000))
+      ->type_name("N")
+      ->capture_default_str();
+  calls->footer(
+      "A server lists its calls in progress, and the latest 1,000 that have ended since it started.");
+}
+
 void AddFaultOptions(CLI::App* verb, RawFunctionArguments* raw) {
   verb->add_option("--method", raw->fault_method, "Affect only calls of this function")->type_name("NAME");
   verb->add_option("--times", raw->fault_times, "Affect at most N calls [no limit]")
@@ -156,6 +170,7 @@ void AddServerOption(CLI::App* app, RawFunctionArguments* raw) {
 
 void AddFunctionVerbs(CLI::App* app, RawFunctionArguments* raw) {
   AddCall(app, raw);
+  AddCalls(app, &raw->arguments);
   app->add_subcommand("functions", "List the available functions");
   CLI::App* outcome = app->add_subcommand("outcome", "Show the outcome of a call");
   outcome->add_option("REQUEST_ID", raw->arguments.request_id, "The request id of the call")->required();

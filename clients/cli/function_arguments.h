@@ -1,4 +1,4 @@
-// Arguments of the commands for functions: call, functions, outcome and fault rpc.
+// Arguments of the commands for functions: call, calls, functions, outcome and fault rpc.
 #ifndef LAMPPOST_CLIENTS_CLI_FUNCTION_ARGUMENTS_H_
 #define LAMPPOST_CLIENTS_CLI_FUNCTION_ARGUMENTS_H_
 
@@ -36,13 +36,16 @@ struct FunctionArguments {
   std::vector<std::string> security;         // Options for TLS and credentials.
   std::string request_id;                    // For call (empty: generated) and outcome.
 
-  std::string method;               // For call.
+  std::string method;               // For call and calls.
   std::vector<std::string> params;  // For call, as typed; may name files.
   std::string timeout;              // For call, as typed, or empty.
   std::string output;               // For call: "json", "raw", or empty for the table.
   std::optional<int> retries;       // For call. Unset: any number within the time limit.
   std::optional<int64_t> hedge_delay_ms;
   CallForm form = CallForm::kUnary;
+
+  std::string state;  // For calls: as from CallStateName, or empty.
+  int limit = 20;     // For calls.
 
   FaultAction fault_action = FaultAction::kList;
   rpc::v1::Fault fault;  // For kAdd.

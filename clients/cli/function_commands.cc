@@ -1,4 +1,4 @@
-// The functions and fault rpc commands.
+// The functions, calls and fault rpc commands.
 #include "clients/cli/function_commands.h"
 
 #include <algorithm>
@@ -141,7 +141,7 @@ Json FaultJson(const rpc::v1::Fault& fault) {
           {"probability", fault.probability() == 0 ? 1.0 : fault.probability()}};
 }
 
-std::string FormatFaults(const std::vector<FaultAnswer<rpc::v1::ListFaultsResponse>>& answers,
+std::string FormatFaults(const std::vector<ServerAnswer<rpc::v1::ListFaultsResponse>>& answers,
                          Colour colour) {
   TextTable table;
   table.Add({Title("SERVER"), Title("KIND"), Title("METHOD"), Title("DELAY"), Title("TIMES"),
@@ -158,13 +158,13 @@ std::string FormatFaults(const std::vector<FaultAnswer<rpc::v1::ListFaultsRespon
   return table.Render(colour);
 }
 
-// The fault rpc commands.
+// The commands that ask every server: fault rpc and calls.
 namespace {
 
-// Sends a request to every server, because each server has its own faults.
+// Sends a request to every server, because each server has its own faults and calls.
 template <typename Response, typename Send>
-std::vector<FaultAnswer<Response>> CallEachServer(Context* context, Send send) {
-  std::vector<FaultAnswer<Response>> answers;
+std::vector<ServerAnswer<Response>> CallEachServer(Context* context, Send send) {
+  std::vector<ServerAnswer<Response>> answers;
   for (const Address& server : context->arguments().functions.servers) {
     const client::FunctionCallOptions call{context->RemainingMs()};
     answers.push_back({server.HostPort(), send(context->MakeFunctionClient({server}).get(), call)});
@@ -174,9 +174,9 @@ std::vector<FaultAnswer<Response>> CallEachServer(Context* context, Send send) {
 
 // {"servers":[{"server":…, and the members of `describe`, or "error"},…]}
 template <typename Response, typename Describe>
-Json ServersJson(const std::vector<FaultAnswer<Response>>& answers, Describe describe) {
+Json ServersJson(const std::vector<ServerAnswer<Response>>& answers, Describe describe) {
   Json servers = Json::array();
-  for (const FaultAnswer<Response>& answer : answers) {
+  for (const ServerAnswer<Response>& answer : answers) {
     Json object = {{"server", answer.server}};
     if (answer.result.ok()) {
       describe(answer.result.response, &object);
@@ -190,12 +190,12 @@ Json ServersJson(const std::vector<FaultAnswer<Response>>& answers, Describe des
 
 // Prints the answers, as JSON or as `text`, and reports failures. Returns the most severe exit code.
 template <typename Response, typename Describe>
-int PrintAnswers(Context* context, const std::vector<FaultAnswer<Response>>& answers, Describe describe,
+int PrintAnswers(Context* context, const std::vector<ServerAnswer<Response>>& answers, Describe describe,
                  const std::string& text) {
   const bool json = context->arguments().format == OutputFormat::kJson;
   *context->io().out << (json ? TerminalJson(ServersJson(answers, describe), -1) + "\n" : text) << std::flush;
   int exit_code = kExitDone;
-  for (const FaultAnswer<Response>& answer : answers) {
+  for (const ServerAnswer<Response>& answer : answers) {
     if (answer.result.ok()) continue;
     Failure failure;
     failure.status = answer.result.status;
@@ -261,6 +261,79 @@ int RunFaultRpc(Context* context) {
       return ListFaults(context);
   }
   return kExitUsage;
+}
+
+namespace {
+
+// Returns all pages up to --limit as one page.
+client::InquiryResult<rpc::v1::ListCallsResponse> ReadCalls(Context* context,
+                                                            client::FunctionClient* client) {
+  const FunctionArguments& arguments = context->arguments().functions;
+  rpc::v1::ListCallsRequest request;
+  request.set_method(arguments.method);
+  rpc::v1::CallState state;
+  if (rpc::v1::CallState_Parse("CALL_STATE_" + absl::AsciiStrToUpper(arguments.state), &state))
+    request.set_state(state);
+  rpc::v1::ListCallsResponse all;
+  for (;;) {
+    request.set_page_size(arguments.limit - all.calls_size());
+    auto page = client->ListCalls(request, {context->RemainingMs()});
+    if (!page.ok()) return page;
+    all.mutable_calls()->MergeFrom(page.response.calls());
+    request.set_page_token(page.response.next_page_token());
+    if (!request.page_token().empty() && all.calls_size() < arguments.limit) continue;
+    page.response = std::move(all);
+    return page;
+  }
+}
+
+void AddCallsJson(const rpc::v1::ListCallsResponse& list, Json* server) {
+  Json& calls = (*server)["calls"] = Json::array();
+  for (const rpc::v1::ListedCall& call : list.calls()) {
+    calls.push_back({{"request_id", call.request_id()},
+                     {"method", call.method()},
+                     {"state", CallStateName(call.state())},
+                     {"attempts", call.attempts()},
+                     {"received_at", TimeText(call.received_at())},
+                     {"duration_ms", call.duration_ms()},
+                     {"params", call.has_params() ? Json(client::JsonFromStruct(call.params())) : Json()},
+                     {"progress", call.has_progress() ? ProgressJson(call.progress()) : Json()},
+                     {"outcome", call.has_outcome() ? OutcomeJson(call.outcome()) : Json()},
+                     {"abort_reason", call.abort_reason()}});
+  }
+}
+
+std::string OutcomeSummary(const rpc::v1::ListedCall& call) {
+  const rpc::v1::Outcome& outcome = call.outcome();
+  if (outcome.has_result()) return Line(client::JsonFromValue(outcome.result()));
+  if (outcome.has_error()) return "failed: " + outcome.error().reason();
+  if (outcome.has_unknown()) return "unknown: " + outcome.unknown().reason();
+  if (call.state() == rpc::v1::CALL_STATE_DONE) return "a large result; see 'lamppost outcome'";
+  return call.abort_reason().empty() ? call.progress().message() : call.abort_reason();
+}
+
+}  // namespace
+
+int RunCalls(Context* context) {
+  const auto answers = CallEachServer<rpc::v1::ListCallsResponse>(
+      context, [context](client::FunctionClient* client, const auto&) { return ReadCalls(context, client); });
+  TextTable table;
+  table.Add({Title("SERVER"), Title("RECEIVED"), Title("REQUEST ID"), Title("METHOD"), Title("STATE"),
+             Title("ATTEMPTS"), Title("DURATION"), Title("OUTCOME")});
+  std::string ids;
+  for (const auto& answer : answers) {
+    for (const rpc::v1::ListedCall& call : answer.result.response.calls()) {
+      table.Add({answer.server, absl::FormatTime("%FT%TZ", TimeOf(call.received_at()), absl::UTCTimeZone()),
+                 Printable(call.request_id()), Printable(call.method()), CallStateName(call.state()),
+                 absl::StrCat(call.attempts()), FormatDurationMs(static_cast<int64_t>(call.duration_ms())),
+                 ShortMessage(OutcomeSummary(call))});
+      absl::StrAppend(&ids, call.request_id(), "\n");
+    }
+  }
+  const bool is_table =
+      context->arguments().format == OutputFormat::kTable && (!ids.empty() || answers[0].result.ok());
+  return PrintAnswers(context, answers, AddCallsJson,
+                      is_table ? table.Render(context->io().out_colour) : ids);
 }
 
 }  // namespace lamppost::cli

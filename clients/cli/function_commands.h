@@ -19,9 +19,9 @@ Json FunctionsJson(const rpc::v1::ListFunctionsResponse& response, absl::string_
 // an empty string if the object has no members.
 std::string ParamsSummary(const google::protobuf::Struct& schema);
 
-// The answer of one server to a fault command.
+// The answer of one server to a command that asks all of them.
 template <typename Response>
-struct FaultAnswer {
+struct ServerAnswer {
   std::string server;  // host:port.
   client::InquiryResult<Response> result;
 };
@@ -29,7 +29,8 @@ struct FaultAnswer {
 // "delay", "fail-before", …
 std::string FaultKindName(rpc::v1::FaultKind kind);
 Json FaultJson(const rpc::v1::Fault& fault);
-std::string FormatFaults(const std::vector<FaultAnswer<rpc::v1::ListFaultsResponse>>& answers, Colour colour);
+std::string FormatFaults(const std::vector<ServerAnswer<rpc::v1::ListFaultsResponse>>& answers,
+                         Colour colour);
 
 }  // namespace lamppost::cli
 

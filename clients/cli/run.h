@@ -37,6 +37,7 @@ int RunMember(Context* context);
 int RunWatch(Context* context);
 int RunCall(Context* context);
 int RunFunctions(Context* context);
+int RunCalls(Context* context);
 int RunOutcome(Context* context);
 int RunFaultRpc(Context* context);
 int RunFaultLink(Context* context);

@@ -370,6 +370,11 @@ InquiryResult<rpc::v1::ListFunctionsResponse> FunctionClient::ListFunctions(cons
                  rpc::v1::ListFunctionsRequest(), call);
 }
 
+InquiryResult<rpc::v1::ListCallsResponse> FunctionClient::ListCalls(rpc::v1::ListCallsRequest request,
+                                                                    const FunctionCallOptions& call) {
+  return Inquire("ListCalls", CallKind::kRead, &FunctionStub::ListCalls, std::move(request), call);
+}
+
 InquiryResult<rpc::v1::AddFaultResponse> FunctionClient::AddFault(const rpc::v1::Fault& fault,
                                                                   const FunctionCallOptions& call) {
   rpc::v1::AddFaultRequest request;

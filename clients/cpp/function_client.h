@@ -214,6 +214,9 @@ class FunctionClient {
   InquiryResult<rpc::v1::GetCallResponse> GetCall(absl::string_view request_id,
                                                   const FunctionCallOptions& call = {});
   InquiryResult<rpc::v1::ListFunctionsResponse> ListFunctions(const FunctionCallOptions& call = {});
+  // Each server has its own list and page tokens, so use a client with a single server.
+  InquiryResult<rpc::v1::ListCallsResponse> ListCalls(rpc::v1::ListCallsRequest request,
+                                                      const FunctionCallOptions& call = {});
 
   // Control the faults of one server; create a client for each. AddFault is not retried if it may have
   // succeeded.

@@ -124,6 +124,10 @@ class GrpcFunctionStub final : public FunctionStub {
                      rpc::v1::GetCallResponse* response) override {
     return Invoke(&ServerStubs::functions, &FunctionService::Stub::GetCall, request, timeout_ms, response);
   }
+  AttemptEnd ListCalls(const rpc::v1::ListCallsRequest& request, int64_t timeout_ms,
+                       rpc::v1::ListCallsResponse* response) override {
+    return Invoke(&ServerStubs::functions, &FunctionService::Stub::ListCalls, request, timeout_ms, response);
+  }
   AttemptEnd ListFunctions(const rpc::v1::ListFunctionsRequest& request, int64_t timeout_ms,
                            rpc::v1::ListFunctionsResponse* response) override {
     return Invoke(&ServerStubs::functions, &FunctionService::Stub::ListFunctions, request, timeout_ms,

@@ -62,6 +62,8 @@ class FunctionStub {
 
   virtual AttemptEnd GetCall(const rpc::v1::GetCallRequest& request, int64_t timeout_ms,
                              rpc::v1::GetCallResponse* response) = 0;
+  virtual AttemptEnd ListCalls(const rpc::v1::ListCallsRequest& request, int64_t timeout_ms,
+                               rpc::v1::ListCallsResponse* response) = 0;
   virtual AttemptEnd ListFunctions(const rpc::v1::ListFunctionsRequest& request, int64_t timeout_ms,
                                    rpc::v1::ListFunctionsResponse* response) = 0;
   virtual AttemptEnd AddFault(const rpc::v1::AddFaultRequest& request, int64_t timeout_ms,

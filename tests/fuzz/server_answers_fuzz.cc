@@ -125,7 +125,7 @@ void CheckFunctions(absl::string_view bytes) {
 }
 
 void CheckFaults(absl::string_view bytes) {
-  FaultAnswer<rpc::v1::ListFaultsResponse> answer;
+  ServerAnswer<rpc::v1::ListFaultsResponse> answer;
   answer.server = "127.0.0.1:5000";
   if (!answer.result.response.ParseFromString(std::string(bytes))) return;
   CheckTable(FormatFaults({answer, answer}, Colour::kOff));

@@ -74,6 +74,9 @@ class FakeFunctionStub final : public FunctionStub {
     response->set_state(rpc::v1::CALL_STATE_DONE);
     return Respond();
   }
+  AttemptEnd ListCalls(const rpc::v1::ListCallsRequest&, int64_t, rpc::v1::ListCallsResponse*) override {
+    return Respond();
+  }
   AttemptEnd ListFunctions(const rpc::v1::ListFunctionsRequest&, int64_t,
                            rpc::v1::ListFunctionsResponse*) override {
     return Respond();

@@ -25,16 +25,24 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   if (absl::Status status = CheckInput(input, now); !status.ok()) return ReplyTo(caller, std::move(status));
   const std::string params = CanonicalText(input.params);
   std::string fingerprint = Fingerprint(input.method, params);
+  call_log_.SetTime(now.wall_ms);
+  const CallLog::Number log_number =
+      call_log_.Attempted(input.id, input.id_text, fingerprint, input.method, params);
+  const auto reject = [&](const absl::Status& status) {
+    call_log_.Aborted(log_number, status);
+    ReplyTo(caller, status);
+  };
   if (const auto it = requests_.find(input.id); it != requests_.end()) {
     Request* const request = it->second.get();
-    if (request->fingerprint == fingerprint) return Join(request, caller, input);
-    return ReplyTo(caller, Reused());
+    if (request->fingerprint != fingerprint) return reject(Reused());
+    request->log_number = log_number;  // The log may have dropped the entry of an earlier run.
+    return Join(request, caller, input);
   }
-  if (absl::Status status = CheckAge(input, now); !status.ok()) return ReplyTo(caller, std::move(status));
-  if (store_fails_) return ReplyTo(caller, StoreUnavailable());
+  if (absl::Status status = CheckAge(input, now); !status.ok()) return reject(status);
+  if (store_fails_) return reject(StoreUnavailable());
   if (requests_.size() >= options_.requests_max ||
       params_bytes_ + params.size() > options_.params_bytes_max) {
-    return ReplyTo(caller, Overloaded("too many calls are in progress"));
+    return reject(Overloaded("too many calls are in progress"));
   }
   auto owned = std::make_unique<Request>();
   Request* const request = owned.get();
@@ -42,6 +50,7 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   request->refusal = RefusalIfNew(input, request->function.get());
   request->fingerprint = std::move(fingerprint);
   request->params_bytes = params.size();
+  request->log_number = log_number;
   request->input = std::move(input);
   params_bytes_ += params.size();
   requests_.insert({request->id(), std::move(owned)});
@@ -114,6 +123,7 @@ void Engine::Admit(Request* request, const Times& now) {
 }
 
 void Engine::Leave(CallerId caller, const Times& now) {
+  call_log_.SetTime(now.wall_ms);
   if (const auto it = lookups_.find(caller); it != lookups_.end()) {
     pending_.at(it->second).caller = 0;
     lookups_.erase(it);
@@ -129,7 +139,7 @@ void Engine::Leave(CallerId caller, const Times& now) {
     case Request::Phase::kLooking:
     case Request::Phase::kElsewhere:
     case Request::Phase::kWaiting:
-      return Erase(request);  // Nothing has been started for it.
+      return Refuse(request, Abandoned());  // Nothing has been started for it.
     case Request::Phase::kRunning:
       if (request->function->spec.when_abandoned != WhenAbandoned::kKill) return;
       request->abandon_at_ms = now.steady_ms + request->function->spec.abandon_grace_ms;
@@ -146,6 +156,7 @@ void Engine::ReplyTo(CallerId caller, absl::StatusOr<CallReply> reply) {
 }
 
 void Engine::Reply(Request* request, const Outcome& outcome) {
+  call_log_.Finished(request->log_number, outcome);
   for (const CallerId caller : request->callers) {
     const Replay replay = caller == request->first_caller ? Replay::kFirst : Replay::kReplayed;
     if (replay == Replay::kReplayed) ++counts_.replayed;
@@ -155,6 +166,7 @@ void Engine::Reply(Request* request, const Outcome& outcome) {
 }
 
 void Engine::Refuse(Request* request, const absl::Status& status) {
+  call_log_.Aborted(request->log_number, status);
   for (const CallerId caller : request->callers) ReplyTo(caller, status);
   Erase(request);
 }
@@ -170,6 +182,7 @@ void Engine::Erase(Request* request) {
 }
 
 void Engine::Tick(const Times& now) {
+  call_log_.SetTime(now.wall_ms);
   while (!timers_.empty() && timers_.begin()->first <= now.steady_ms) {
     Request* const request = requests_.at(timers_.begin()->second).get();
     timers_.erase(timers_.begin());
@@ -307,6 +320,7 @@ void Engine::StartRun(Request* request, uint64_t revision, const Times& now) {
   request->started_ms = now.steady_ms;
   runs_.insert({request->run, request});
   counts_.Started(request->input.method);
+  call_log_.Started(request->log_number);
   const FunctionSpec& spec = request->function->spec;
   RunRequest run;
   run.run = request->run;
@@ -328,6 +342,7 @@ void Engine::Progressed(RunId run, Progress progress, const Times&) {
   if (it == runs_.end()) return;
   Request* const request = it->second;
   for (const CallerId caller : request->callers) output_.progress_updates.push_back({caller, progress});
+  call_log_.Progressed(request->log_number, progress);
   request->progress = std::move(progress);
 }
 

@@ -35,6 +35,7 @@
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
 #include "services/common/error.h"
+#include "services/rpc/core/call_log.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/core/request_store.h"
@@ -236,6 +237,7 @@ class Engine {
   size_t Waiting(absl::string_view function) const;
 
   const EngineCounts& counts() const { return counts_; }
+  const CallLog& call_log() const { return call_log_; }
   EngineLoad load() const;
 
   EngineOutput TakeOutput();
@@ -323,6 +325,7 @@ class Engine {
   std::set<std::pair<uint64_t, RequestId>> timers_;
   std::set<std::string> released_;  // Functions with a newly freed slot.
   EngineCounts counts_;
+  CallLog call_log_;
   uint64_t params_bytes_ = 0;
   uint64_t next_operation_ = 1;
   RunId next_run_ = 1;
@@ -368,6 +371,12 @@ inline absl::Status OutcomeLost() {
       "the function has run, but its record was removed in the meantime, so its outcome cannot be stored");
 }
 
+// Only for the call log, since no caller is left to receive it.
+inline absl::Status Abandoned() {
+  return MakeError(absl::StatusCode::kCancelled, "CANCELLED",
+                   "all callers left before a run began on this server");
+}
+
 inline absl::Status Reused() {
   return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_ID_REUSED",
                    "the request id was used with another method or other params; choose a new one");
@@ -407,6 +416,7 @@ struct Engine::Request {
 
   CallInput input;
   size_t params_bytes = 0;
+  CallLog::Number log_number = 0;
   std::string fingerprint;
   Registry::FunctionPtr function;  // Null if there is no such function.
   absl::Status refusal;            // kLooking: the reply if there is no record.

@@ -38,6 +38,7 @@ void Engine::RetryLater(Request* request, StoreOperation operation, const Times&
 }
 
 void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
+  call_log_.SetTime(now.wall_ms);
   const auto it = pending_.find(answer.number);
   NoteStoreHealth(answer.status, now);
   if (it == pending_.end()) return;  // Its caller has left.
@@ -161,13 +162,14 @@ void Engine::RecordFound(Request* request, const StoredRecord& stored, const Tim
   request->revision = stored.revision;
   if (request->record.state == Record::State::kDone) return Reply(request, Outcome(request->record.outcome));
   request->phase = Request::Phase::kElsewhere;
-  if (request->callers.empty()) return Erase(request);
+  if (request->callers.empty()) return Refuse(request, Abandoned());
   request->checking_owner = true;
   SubmitFor(request, FindOwner{request->record.owner});
 }
 
 void Engine::OwnerChecked(Request* request, bool is_alive, const Times& now) {
   if (is_alive) {
+    call_log_.Started(request->log_number);
     request->poll_ms = std::clamp(request->poll_ms * 2, options_.owner_poll_ms, options_.owner_poll_max_ms);
     request->repeat = GetRecord{request->id()};
     return Arm(request, now.steady_ms + request->poll_ms);
@@ -211,7 +213,7 @@ void Engine::Stored(Request* request, const StoreAnswer& answer, const Times& no
   if (!answer.record && ran_here) return Refuse(request, OutcomeLost());
   if (!answer.record) {
     // The owner shut down before the run started, and deleted its record (StartRun).
-    return request->callers.empty() ? Erase(request) : AdmitNew(request, now);
+    return request->callers.empty() ? Refuse(request, Abandoned()) : AdmitNew(request, now);
   }
   const absl::StatusOr<Record> found = DecodeRecord(answer.record->value);
   if (found.ok() && found->state == Record::State::kDone && found->owner == request->record.owner &&

@@ -3,6 +3,7 @@
 #include <cmath>
 #include <utility>
 
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
@@ -199,6 +200,64 @@ absl::Status ToProto(const CallInfo& info, v1::GetCallResponse* message) {
   if (info.progress) ToProto(*info.progress, message->mutable_progress());
   if (!info.outcome) return absl::OkStatus();
   return ToProto(*info.outcome, message->mutable_outcome());
+}
+
+namespace {
+
+v1::CallState StateOf(LoggedCall::State state) {
+  switch (state) {
+    case LoggedCall::State::kQueued:
+      return v1::CALL_STATE_QUEUED;
+    case LoggedCall::State::kRunning:
+      return v1::CALL_STATE_RUNNING;
+    case LoggedCall::State::kDone:
+      return v1::CALL_STATE_DONE;
+    case LoggedCall::State::kAborted:
+      break;
+  }
+  return v1::CALL_STATE_ABORTED;
+}
+
+void WriteCall(const LoggedCall& call, uint64_t now_unix_ms, v1::ListedCall* message) {
+  message->set_request_id(call.id_text);
+  message->set_method(call.method);
+  message->set_state(StateOf(call.state));
+  message->set_attempts(call.attempts);
+  message->mutable_received_at()->set_seconds(static_cast<int64_t>(call.received_unix_ms / 1000));
+  message->mutable_received_at()->set_nanos(static_cast<int32_t>(call.received_unix_ms % 1000 * 1'000'000));
+  const uint64_t end_unix_ms = call.HasEnded() ? call.ended_unix_ms : now_unix_ms;
+  message->set_duration_ms(end_unix_ms - std::min(end_unix_ms, call.received_unix_ms));
+  if (const auto params = ParseJson(call.params, kParamsBytesMax); params.ok())
+    ToProto(*params, message->mutable_params());
+  if (call.progress) ToProto(*call.progress, message->mutable_progress());
+  if (call.outcome && !ToProto(*call.outcome, message->mutable_outcome()).ok()) message->clear_outcome();
+  if (call.state != LoggedCall::State::kAborted) return;
+  message->set_abort_reason(
+      AsStored(absl::StrCat(ErrorReason(call.abort_reason), ": ", call.abort_reason.message())));
+}
+
+}  // namespace
+
+absl::Status ToProto(const CallLog& log, const v1::ListCallsRequest& request, uint64_t now_unix_ms,
+                     v1::ListCallsResponse* page) {
+  constexpr uint32_t kPageSizeMax = 100;
+  CallLog::Number first = UINT64_MAX;
+  if (!request.page_token().empty() && !absl::SimpleAtoi(request.page_token(), &first)) {
+    return MakeError(absl::StatusCode::kInvalidArgument, "PAGE_TOKEN_INVALID",
+                     "page_token does not come from ListCalls; leave it empty for the first page");
+  }
+  uint32_t room = request.page_size() == 0 ? kPageSizeMax : std::min(request.page_size(), kPageSizeMax);
+  for (auto entry = log.calls().lower_bound(first); entry != log.calls().end(); ++entry) {
+    const auto& [number, call] = *entry;
+    if (!request.method().empty() && request.method() != call.method) continue;
+    if (request.state() != v1::CALL_STATE_UNSPECIFIED && request.state() != StateOf(call.state)) continue;
+    if (room-- == 0) {
+      page->set_next_page_token(absl::StrCat(number));
+      break;
+    }
+    WriteCall(call, now_unix_ms, page->add_calls());
+  }
+  return absl::OkStatus();
 }
 
 void ToProto(const FunctionList& list, v1::ListFunctionsResponse* message) {

@@ -40,6 +40,10 @@ void ToProto(const Progress& progress, v1::Progress* message);
 // Sets everything but clock and request_id.
 absl::Status ToProto(const CallInfo& info, v1::GetCallResponse* message);
 
+// Fills in the requested page of the log, without the clock. INVALID_ARGUMENT: PAGE_TOKEN_INVALID.
+absl::Status ToProto(const CallLog& log, const v1::ListCallsRequest& request, uint64_t now_unix_ms,
+                     v1::ListCallsResponse* page);
+
 // All functions with their load.
 struct FunctionList {
   struct Load {

@@ -120,6 +120,19 @@ FunctionList ListOf(const Engine& engine) {
   return list;
 }
 
+// Answers a call on the driver's thread. `fill` writes the response and returns a status.
+template <typename Call, typename Fill>
+void AnswerFromEngine(Driver* driver, std::unique_ptr<Call> call, Fill fill) {
+  Call* const owned = call.release();
+  const absl::Status refusal = driver->PostBounded([owned, fill](Engine* engine) {
+    std::unique_ptr<Call> call(owned);
+    const absl::Status status = engine == nullptr ? ShuttingDown() : fill(*engine, call.get());
+    if (!status.ok()) return Call::Fail(std::move(call), status);
+    Call::Answer(std::move(call));
+  });
+  if (!refusal.ok()) Call::Fail(std::unique_ptr<Call>(owned), refusal);
+}
+
 }  // namespace
 
 grpc::ServerUnaryReactor* FunctionServiceImpl::Call(Context* context, const Bytes* in, Bytes* out) {
@@ -150,17 +163,24 @@ grpc::ServerUnaryReactor* FunctionServiceImpl::GetCall(Context* context, const B
                                                             security::Right::kCalls, look);
 }
 
+grpc::ServerUnaryReactor* FunctionServiceImpl::ListCalls(Context* context, const Bytes* in, Bytes* out) {
+  using Call = RawCall<v1::ListCallsRequest, v1::ListCallsResponse>;
+  const auto list = [this](std::unique_ptr<Call> call) {
+    AnswerFromEngine(parts_.driver, std::move(call), [](const Engine& engine, Call* call) {
+      return ToProto(engine.call_log(), call->request(), absl::ToUnixMillis(absl::Now()), call->response());
+    });
+  };
+  return BeginCall<v1::ListCallsRequest, v1::ListCallsResponse>(parts_.call_context, context, in, out,
+                                                                security::Right::kAdmin, list);
+}
+
 grpc::ServerUnaryReactor* FunctionServiceImpl::ListFunctions(Context* context, const Bytes* in, Bytes* out) {
   using Call = RawCall<v1::ListFunctionsRequest, v1::ListFunctionsResponse>;
   const auto list = [this](std::unique_ptr<Call> call) {
-    Call* const owned = call.release();
-    const absl::Status refusal = parts_.driver->PostBounded([owned](Engine* engine) {
-      std::unique_ptr<Call> call(owned);
-      if (engine == nullptr) return Call::Fail(std::move(call), ShuttingDown());
-      ToProto(ListOf(*engine), call->response());
-      Call::Answer(std::move(call));
+    AnswerFromEngine(parts_.driver, std::move(call), [](const Engine& engine, Call* call) {
+      ToProto(ListOf(engine), call->response());
+      return absl::OkStatus();
     });
-    if (!refusal.ok()) Call::Fail(std::unique_ptr<Call>(owned), refusal);
   };
   return BeginCall<v1::ListFunctionsRequest, v1::ListFunctionsResponse>(parts_.call_context, context, in, out,
                                                                         security::Right::kCalls, list);

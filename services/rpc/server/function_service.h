@@ -88,7 +88,8 @@ class CallFlow : public CallWaiter, public std::enable_shared_from_this<CallFlow
 // All methods use raw bytes; see services/server/call_context.h.
 using RawFunctionService = v1::FunctionService::WithRawCallbackMethod_Call<
     v1::FunctionService::WithRawCallbackMethod_CallStream<v1::FunctionService::WithRawCallbackMethod_GetCall<
-        v1::FunctionService::WithRawCallbackMethod_ListFunctions<v1::FunctionService::Service>>>>;
+        v1::FunctionService::WithRawCallbackMethod_ListFunctions<
+            v1::FunctionService::WithRawCallbackMethod_ListCalls<v1::FunctionService::Service>>>>>;
 
 class FunctionServiceImpl : public RawFunctionService {
  public:
@@ -108,6 +109,7 @@ class FunctionServiceImpl : public RawFunctionService {
   grpc::ServerUnaryReactor* Call(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerWriteReactor<grpc::ByteBuffer>* CallStream(Context* context, const Bytes* in) override;
   grpc::ServerUnaryReactor* GetCall(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* ListCalls(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* ListFunctions(Context* context, const Bytes* in, Bytes* out) override;
 
  private:

@@ -129,6 +129,30 @@ TEST_F(Cli, AcceptsAReadableNameAsRequestId) {
   EXPECT_EQ(known->request_id(), "nightly-2026-12-18");
 }
 
+TEST_F(Cli, ListsTheLatestCalls) {
+  for (int attempt = 0; attempt < 2; ++attempt) Run({"call", "add", "a=1", "b=2", "--request-id", "sum"});
+  Run({"call", "fails", "--request-id", "failure"});
+  Run({"call", "ad", "--request-id", "typo"});
+  EXPECT_EQ(Run({"-o", "raw", "calls"}).out, "typo\nfailure\nsum\n");
+  EXPECT_EQ(Run({"-o", "raw", "calls", "--state", "done", "--limit", "1"}).out, "failure\n");
+  EXPECT_THAT(Run({"calls", "--method", "add"}).out,
+              ::testing::ContainsRegex("OUTCOME\n[^\n]* sum +add +done +2 .* 3\n$"));
+  const Json calls = Json::parse(Run({"-o", "json", "calls"}).out)["servers"][0]["calls"];
+  EXPECT_THAT(calls[0]["abort_reason"].get<std::string>(), HasSubstr("FUNCTION_UNKNOWN: "));
+  EXPECT_EQ(calls[1]["outcome"]["error"]["error_output"], "too bad\n");
+  EXPECT_EQ(calls[2]["params"], Json({{"a", 1}, {"b", 2}}));
+  EXPECT_EQ(Run({"calls", "--state", "lost"}).exit_code, 2);
+}
+
+TEST_F(Cli, ListsCallsBeyondOnePage) {
+  std::string newest;
+  for (int i = 0; i < 105; ++i) {
+    Run({"call", "missing", "--request-id", absl::StrCat("id-", i)});
+    if (i >= 2) newest = absl::StrCat("id-", i, "\n", newest);
+  }
+  EXPECT_EQ(Run({"-o", "raw", "calls", "--limit", "103"}).out, newest);
+}
+
 TEST_F(Cli, ReportsAProgramThatIsNotExecutable) {
   const Finished locked = Run({"call", "locked"});
   EXPECT_EQ(locked.exit_code, 3);

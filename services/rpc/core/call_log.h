@@ -1,0 +1,78 @@
+// Remembers the latest calls of one server for ListCalls. The log only informs people: no decision of the
+// engine depends on it, and it is not stored. Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_RPC_CORE_CALL_LOG_H_
+#define LAMPPOST_SERVICES_RPC_CORE_CALL_LOG_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/status/status.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/core/request_store.h"
+
+namespace lamppost::rpc {
+
+// All attempts with the same request id, method and params.
+struct LoggedCall {
+  enum class State { kQueued, kRunning, kDone, kAborted };
+
+  RequestId id;
+  std::string id_text;
+  std::string fingerprint;  // Of method and params.
+  std::string method;
+  std::string params;  // JSON; empty if it exceeds CallLog::kJsonBytesMax.
+  State state = State::kQueued;
+  uint64_t attempts = 0;
+  uint64_t received_unix_ms = 0;
+  uint64_t ended_unix_ms = 0;  // For kDone and kAborted.
+  std::optional<Progress> progress;
+  std::optional<Outcome> outcome;  // For kDone, unless the result exceeds CallLog::kJsonBytesMax.
+  absl::Status abort_reason;       // For kAborted.
+
+  bool HasEnded() const { return state == State::kDone || state == State::kAborted; }
+};
+
+// Keeps all calls in progress, which the engine limits, and the latest kEndedMax that have ended.
+class CallLog {
+ public:
+  using Number = uint64_t;  // Counts the calls in the order of their first attempts, from 1.
+  using Calls = std::map<Number, LoggedCall, std::greater<>>;
+
+  static constexpr size_t kEndedMax = 1000;
+  static constexpr size_t kJsonBytesMax = 4096;
+
+  // Sets the time of the following events.
+  void SetTime(uint64_t unix_ms) { unix_ms_ = unix_ms; }
+
+  // Counts an attempt. An aborted call is in progress again afterwards.
+  Number Attempted(const RequestId& id, const std::string& id_text, const std::string& fingerprint,
+                   const std::string& method, const std::string& params);
+  // These functions ignore calls that have ended.
+  void Started(Number number);
+  void Progressed(Number number, const Progress& progress);
+  void Finished(Number number, const Outcome& outcome);
+  void Aborted(Number number, const absl::Status& reason);
+
+  // Newest first.
+  const Calls& calls() const { return calls_; }
+
+ private:
+  LoggedCall* FindInProgress(Number number);
+  LoggedCall* End(Number number, LoggedCall::State state);
+
+  Calls calls_;
+  std::map<std::pair<RequestId, std::string>, Number> numbers_;  // By request id and fingerprint.
+  std::deque<Number> ended_;                                     // In the order of their ends.
+  Number next_number_ = 1;
+  uint64_t unix_ms_ = 0;
+};
+
+}  // namespace lamppost::rpc
+
+#endif  // LAMPPOST_SERVICES_RPC_CORE_CALL_LOG_H_

@@ -1,0 +1,84 @@
+#include "services/rpc/core/call_log.h"
+
+#include <gtest/gtest.h>
+
+#include "services/rpc/core/testing/engine_server.h"
+
+namespace lamppost::rpc {
+namespace {
+
+class CallLogTest : public ::testing::Test {
+ protected:
+  using State = LoggedCall::State;
+
+  CallerId Call(int id, const std::string& method, const Json& params = Json::object()) {
+    const CallerId caller = server_.Call(testing::IdAt(testing::kWallMs - id, 1), method, params);
+    server_.Settle();
+    return caller;
+  }
+  void Finish(RunId run, const std::string& result) {
+    server_.Finish(run, result);
+    server_.Settle();
+  }
+  const CallLog::Calls& calls() { return server_.engine()->call_log().calls(); }
+
+  RecordTable table_;
+  testing::EngineServer server_{&table_, "S"};
+};
+
+TEST_F(CallLogTest, CountsAttemptsDuringAndAfterTheRun) {
+  Call(1, "once");
+  Call(1, "once");
+  EXPECT_EQ(calls().at(1).state, State::kRunning);
+  server_.Pass(300);
+  Finish(server_.last_run(), "7");
+  server_.Pass(300);
+  Call(1, "once");
+  ASSERT_EQ(calls().size(), 1u);
+  const LoggedCall& call = calls().at(1);
+  EXPECT_EQ(call.attempts, 3u);
+  EXPECT_EQ(call.outcome.value().result, "7");
+  EXPECT_EQ(call.ended_unix_ms - call.received_unix_ms, 300u);
+}
+
+TEST_F(CallLogTest, ListsAReusedIdSeparately) {
+  Call(1, "once");
+  Call(1, "once", {{"n", 2}});
+  EXPECT_EQ(calls().at(1).state, State::kRunning);
+  EXPECT_EQ(ErrorReason(calls().at(2).abort_reason), "REQUEST_ID_REUSED");
+}
+
+TEST_F(CallLogTest, FollowsCallsThroughTheQueue) {
+  Call(1, "once");
+  Call(2, "once");
+  const CallerId queued = Call(3, "once");
+  Call(4, "once");
+  EXPECT_EQ(calls().at(3).state, State::kQueued);
+  EXPECT_EQ(ErrorReason(calls().at(4).abort_reason), "FUNCTION_BUSY");
+  server_.Leave(queued);
+  EXPECT_EQ(calls().at(3).state, State::kAborted);
+  Call(4, "once");
+  Finish(server_.last_run(), "1");
+  EXPECT_EQ(calls().at(4).state, State::kRunning);
+}
+
+TEST_F(CallLogTest, DropsTheCallsThatEndedFirst) {
+  Call(1, "once");
+  for (int id = 2; id < 1100; ++id) Call(id, "missing");
+  EXPECT_EQ(calls().size(), CallLog::kEndedMax + 1);
+  EXPECT_EQ(calls().count(2), 0u);
+  Finish(server_.last_run(), "1");
+  EXPECT_EQ(calls().at(1).state, State::kDone);
+}
+
+TEST_F(CallLogTest, OmitsLargeParamsAndResults) {
+  const Json large = {{"text", std::string(CallLog::kJsonBytesMax, 'x')}};
+  Call(1, "once", large);
+  Finish(server_.last_run(), large.dump());
+  EXPECT_EQ(calls().at(1).state, State::kDone);
+  EXPECT_EQ(calls().at(1).params, "");
+  EXPECT_FALSE(calls().at(1).outcome.has_value());
+}
+
+}  // namespace
+}  // namespace lamppost::rpc
