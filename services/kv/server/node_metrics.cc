@@ -301,23 +301,10 @@ MetricFamilies NodeFamilies(const ReplicaFacts* replica, const ServerFacts& serv
 
 absl::StatusOr<size_t> CountMissing(const StoreReader& store, const VersionVector& from,
                                     const VersionVector& to, size_t writes_max) {
-  if (to.IsCoveredBy(from)) return 0;
   size_t writes = 0;
-  // Iterates over the origins in the index instead of those in `to`, because one entry of a version vector
-  // can cover many origins.
-  std::string position;
-  while (writes < writes_max) {
-    const std::unique_ptr<Cursor> first = store.Scan(Space::kIndex, position, "");
-    if (!first->Valid()) {
-      if (!first->status().ok()) return first->status();
-      break;
-    }
-    const absl::StatusOr<IndexKey> key = DecodeIndexKey(first->key());
-    if (!key.ok()) return key.status();
-    const Origin& origin = key->timestamp.origin;
-    position = IndexEnd(origin);
+  // Seeks only to missing writes: the older part of the index is full of deletions that RocksDB has to skip.
+  for (const auto& [origin, counter] : to) {
     const uint64_t known = from.At(origin);
-    const uint64_t counter = to.At(origin);
     if (known >= counter) continue;
     const std::unique_ptr<Cursor> missing =
         store.Scan(Space::kIndex, IndexStart(origin, known + 1), IndexStart(origin, counter + 1));

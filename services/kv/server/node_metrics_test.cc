@@ -98,6 +98,13 @@ TEST_F(CountMissingTest, CountsEachKeyBetweenTheVersionVectors) {
   EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}), 30u);
 }
 
+TEST_F(CountMissingTest, DoesNotReadTheOlderPartOfTheIndex) {
+  WriteBatch unreadable;
+  unreadable.Put(Space::kIndex, std::string(1, '\0'), "");
+  ASSERT_TRUE(storage_.Commit(unreadable, Durability::kSync).ok());
+  EXPECT_EQ(Count({{kA, 9}}, {{kA, 10}}), 2u);
+}
+
 TEST_F(CountMissingTest, StopsAtTheGivenLimit) {
   EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}, 25), 25u);
   EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}, 5), 5u);
