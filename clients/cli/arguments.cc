@@ -148,6 +148,13 @@ void AddConsoleVerb(CLI::App* app, ConsoleArguments* arguments) {
   console->add_flag_callback(
       "--read-only", [arguments] { arguments->access = ConsoleAccess::kReadOnly; },
       "Reject all changes of the cluster");
+  console->add_flag("--open", arguments->opens_browser, "Open the page with $BROWSER or xdg-open");
+  console
+      ->add_option("--metrics", arguments->metrics,
+                   "Read request rates, latencies, disk space and the expiry of certificates from these "
+                   "--metrics-port addresses, such as A=127.0.0.1:9100,B=127.0.0.1:9101")
+      ->delimiter(',')
+      ->type_name("LIST");
   console->footer(
       "Runs until interrupted. The page has the rights of this command, so its address contains a secret.");
 }

@@ -77,6 +77,8 @@ enum class ConsoleAccess { kFull, kReadOnly };
 struct ConsoleArguments {
   std::string listen = "127.0.0.1:8080";
   ConsoleAccess access = ConsoleAccess::kFull;
+  bool opens_browser = false;
+  std::vector<std::string> metrics;  // As typed: ID=HOST:PORT.
 };
 
 // Adds the command. `arguments` must outlive the app.

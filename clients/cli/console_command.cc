@@ -4,28 +4,32 @@
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/descriptor.pb.h>
 #include <grpcpp/generic/generic_stub.h>
+#include <spawn.h>
+#include <unistd.h>
 
 #include <algorithm>
-#include <chrono>
+#include <atomic>
+#include <cstdlib>
 #include <map>
 #include <memory>
 #include <string>
+#include <thread>
 #include <utility>
 #include <vector>
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_replace.h"
+#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "absl/synchronization/mutex.h"
+#include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
 #include "clients/cli/context.h"
 #include "clients/cli/json_output.h"
 #include "clients/cli/run.h"
 #include "clients/cli/trace_command.h"
 #include "clients/console/page.h"
-#include "clients/cpp/function_stub.h"
 #include "clients/cpp/grpc_stubs.h"
 #include "clients/cpp/watcher.h"
 #include "clients/diagram/event.h"
@@ -46,83 +50,80 @@ using diagram::Event;
 
 constexpr size_t kShownEventsMax = 1000;
 constexpr char kTokenHeader[] = "x-lamppost-token";
-constexpr absl::string_view kNodes = "/nodes/";
-constexpr absl::string_view kFunctions = "/functions";
+constexpr size_t kNotesMax = 1000;
+constexpr int64_t kMetricsTimeoutMs = 1500;
 
 // The page loads nothing from other hosts, and other pages cannot embed it.
 constexpr char kContentPolicy[] =
-    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; base-uri 'none'; "
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri "
+    "'none'; "
     "form-action 'none'; frame-ancestors 'none'";
 
-using PageFiles = std::map<std::string, std::pair<const char*, std::string>>;  // Type and text, by path.
+// Traces the nodes. Tracing slows a busy node down, so under load it only takes a short sample every few
+// seconds. Thread-safe.
+class LiveTrace {
+ public:
+  LiveTrace(const std::vector<DirectoryEntry>& nodes, std::shared_ptr<grpc::ChannelCredentials> credentials)
+      : recorder_(nodes, TraceRecorder::Keep::kLatest) {
+    std::vector<Address> addresses;
+    for (const DirectoryEntry& node : nodes) addresses.push_back(node.address);
+    thread_ = std::thread([this, addresses, credentials = std::move(credentials)] {
+      do {
+        client::TraceFeed feed(addresses, credentials, &recorder_);
+        feed.Start();
+        AwaitLoad();
+        feed.Stop();
+        recorder_.AddGaps();
+      } while (!stop_.WaitForNotificationWithTimeout(kSamplePause));
+    });
+    recorder_.AwaitAll(kStartMs);
+  }
+  ~LiveTrace() {
+    stop_.Notify();
+    thread_.join();
+  }
 
-PageFiles MakePageFiles() {
-  const diagram::Viewer viewer = diagram::ViewerParts();
-  const std::string html =
-      absl::StrReplaceAll(kIndexHtml, {{"<!--controls-->", viewer.controls}, {"<!--panel-->", viewer.panel}});
-  return {{"/", {"text/html; charset=utf-8", html}},
-          {"/console.css", {"text/css", absl::StrCat(kConsoleCss, viewer.style)}},
-          {"/viewer.js", {"text/javascript", viewer.script}},
-          {"/main.js", {"text/javascript", kMainJs}},
-          {"/backend.js", {"text/javascript", kBackendJs}},
-          {"/elements.js", {"text/javascript", kElementsJs}},
-          {"/cluster.js", {"text/javascript", kClusterJs}},
-          {"/data.js", {"text/javascript", kDataJs}},
-          {"/diagram.js", {"text/javascript", kDiagramJs}},
-          {"/functions.js", {"text/javascript", kFunctionsJs}},
-          {"/lessons.js", {"text/javascript", kLessonsJs}},
-          {"/operations.js", {"text/javascript", kOperationsJs}}};
-}
+  const TraceRecorder& recorder() const { return recorder_; }
+  bool is_sampled() const { return is_sampled_; }
 
-// Gives every event a time, so that the page can select a period: marks and gaps get that of the previous
-// event.
-void CompleteTimes(std::vector<Event>* events) {
-  std::map<std::string, int64_t> times;
-  for (Event& event : *events) {
-    int64_t& time = times[event.node];
-    if (event.unix_us == 0 || diagram::IsMark(event.kind)) {
-      event.unix_us = time;
-    } else {
-      time = event.unix_us;
+ private:
+  static constexpr size_t kEventsPerSecondMax = 500;  // About keys, at all nodes together.
+  static constexpr absl::Duration kSamplePause = absl::Seconds(8);
+  static constexpr int64_t kStartMs = 1000;
+
+  // Returns when there are too many events within a second, or when the trace stops.
+  void AwaitLoad() {
+    for (;; is_sampled_ = false) {
+      const size_t limit = recorder_.KeyEventCount() + kEventsPerSecondMax;
+      for (const absl::Time end = absl::Now() + absl::Seconds(1); absl::Now() < end;) {
+        if (stop_.WaitForNotificationWithTimeout(absl::Milliseconds(20))) return;
+        if (recorder_.KeyEventCount() <= limit) continue;
+        is_sampled_ = true;
+        return;
+      }
     }
   }
-}
 
-// Inserts the event between the others of its node.
-void Insert(Event note, std::vector<Event>* events) {
-  const auto next = std::find_if(events->begin(), events->end(), [&note](const Event& event) {
-    return event.node == note.node && event.unix_us > note.unix_us && !diagram::IsMark(event.kind);
-  });
-  events->insert(next, std::move(note));
-}
+  TraceRecorder recorder_;
+  std::atomic<bool> is_sampled_{false};
+  absl::Notification stop_;
+  std::thread thread_;
+};
 
-// Keeps only the latest events until this time, and returns the time of the first one.
-int64_t KeepLatest(int64_t until_us, size_t count, diagram::Quiet quiet, std::vector<Event>* events) {
-  std::vector<int64_t> times;
-  for (const Event& event : *events) {
-    const bool is_shown = quiet == diagram::Quiet::kShown || !event.is_quiet;
-    if (is_shown && !diagram::IsMark(event.kind) && event.unix_us <= until_us) times.push_back(event.unix_us);
-  }
-  std::sort(times.begin(), times.end());
-  const int64_t from_us = times.size() <= count ? 0 : times[times.size() - count];
-  const auto is_outside = [&](const Event& event) {
-    return event.unix_us < from_us || event.unix_us > until_us;
-  };
-  events->erase(std::remove_if(events->begin(), events->end(), is_outside), events->end());
-  return from_us != 0 || times.empty() ? from_us : times[0];
-}
+using MetricsAddresses = std::map<std::string, Address>;  // By node id.
 
 class Console {
  public:
-  // functions: the gRPC target of the function servers.
-  Console(Context* context, const Directory& directory, const std::string& functions)
+  Console(Context* context, const Directory& directory, MetricsAddresses metrics)
       : context_(context),
-        functions_(Connect(functions)),
+        metrics_(std::move(metrics)),
         caller_({kv::v1::KvService::service_full_name(), kv::v1::AdminService::service_full_name(),
                  rpc::v1::FunctionService::service_full_name(), rpc::v1::FaultService::service_full_name()}),
         server_([this](HttpRequest request,
                        const HttpExchange& exchange) { return Handle(std::move(request), exchange); },
                 Limits()) {
+    for (const Address& server : context->arguments().functions.servers)
+      servers_.emplace(absl::StrCat(servers_.size()), Connect(server.Target()));
     Follow(directory);
   }
   ~Console() {
@@ -132,6 +133,9 @@ class Console {
 
   HttpServer* server() { return &server_; }
   const std::string& token() const { return token_; }
+  // A page can exchange the ticket for the token, but only once. Unlike the token, it may therefore stay on
+  // the command line of a browser, which other users of this machine can read.
+  const std::string& ticket() const { return ticket_; }
 
  private:
   struct Node {
@@ -155,46 +159,57 @@ class Console {
       exchange.Send(std::move(answer));
       return nullptr;
     };
-    if (!IsFromOwnPage(request)) return answer(TextAnswer(403, "This request may come from another site.\n"));
+    if (!IsFromOwnPage(request) || !IsLocalName(request.Header("host")))
+      return answer(TextAnswer(403, "This request may come from another site.\n"));
     if (request.method == "GET") {
       const auto file = files_.find(request.path);
       if (file == files_.end()) return answer(TextAnswer(404, "There is no such file.\n"));
-      return answer({200, file->second.first, file->second.second, {}});
+      return answer({200, file->second.content_type, file->second.text, {}});
     }
-    absl::string_view path = request.path;
+    if (request.path == "/token" && request.Header(kTokenHeader) == ticket_ &&
+        !std::exchange(is_ticket_used_, true)) {
+      return answer({200, "application/json", Line(token_), {}});
+    }
     if (request.Header(kTokenHeader) != token_)
       return answer(TextAnswer(401, "Open the address that lamppost console has printed.\n"));
-    if (absl::StartsWith(request.path, kNodes)) return CallNode(std::move(request), exchange);
-    if (absl::ConsumePrefix(&path, kFunctions)) {
-      request.path = std::string(path);
-      return Call(std::move(request), exchange, functions_);
-    }
     if (request.path == "/cluster") {
-      directory_worker_.Post([this, exchange] { exchange.Send(Cluster()); });
+      Post(&directory_worker_, exchange, [this] { return Cluster(); });
+    } else if (request.path == "/metrics") {
+      Post(&metrics_worker_, exchange, [this] { return ReadMetrics(); });
+    } else if (request.path == "/diagram") {
+      Post(&drawing_worker_, exchange, [this, body = std::move(request.body)] { return Draw(body); });
     } else {
-      drawing_worker_.Post([this, exchange, body = std::move(request.body)] { exchange.Send(Draw(body)); });
+      return Forward(std::move(request), exchange);
     }
     return nullptr;
   }
 
-  // Forwards a request such as /nodes/A/lamppost.kv.v1.KvService/Get.
-  std::function<void()> CallNode(HttpRequest request, const HttpExchange& exchange) {
-    const size_t end = std::min(request.path.find('/', kNodes.size()), request.path.size());
-    const std::string id = request.path.substr(kNodes.size(), end - kNodes.size());
-    request.path.erase(0, end);
-    std::shared_ptr<grpc::GenericStub> stub;
-    {
-      absl::MutexLock lock(&mutex_);
-      const auto node = nodes_.find(id);
-      if (node != nodes_.end()) stub = node->second.stub;
-    }
-    if (stub != nullptr) return Call(std::move(request), exchange, stub);
-    exchange.Send(TextAnswer(404, "There is no such node.\n"));
-    return nullptr;
+  void Post(WorkerThread* worker, const HttpExchange& exchange, std::function<HttpAnswer()> work) {
+    if (posted_ >= Limits().clients_max)
+      return exchange.Send(TextAnswer(503, "The console is busy. Try again.\n"));
+    ++posted_;
+    worker->Post([this, exchange, work = std::move(work)] {
+      exchange.Send(work());
+      --posted_;
+    });
   }
 
-  std::function<void()> Call(HttpRequest request, const HttpExchange& exchange,
-                             const std::shared_ptr<grpc::GenericStub>& stub) {
+  std::shared_ptr<grpc::GenericStub> FindStub(const std::string& kind, const std::string& id) {
+    if (kind == "servers" && servers_.count(id) > 0) return servers_.at(id);
+    absl::MutexLock lock(&mutex_);
+    return kind == "nodes" && nodes_.count(id) > 0 ? nodes_.at(id).stub : nullptr;
+  }
+
+  // Forwards a request such as /nodes/A/lamppost.kv.v1.KvService/Get or /servers/0/….
+  std::function<void()> Forward(HttpRequest request, const HttpExchange& exchange) {
+    std::vector<std::string> parts = absl::StrSplit(request.path, absl::MaxSplits('/', 3));
+    parts.resize(4);
+    const std::shared_ptr<grpc::GenericStub> stub = FindStub(parts[1], parts[2]);
+    if (stub == nullptr) {
+      exchange.Send(TextAnswer(404, "There is no such node or server.\n"));
+      return nullptr;
+    }
+    request.path = "/" + parts[3];
     const google::protobuf::MethodDescriptor* const method = caller_.FindMethod(request.path);
     const bool is_read = method != nullptr && method->options().idempotency_level() ==
                                                   google::protobuf::MethodOptions::NO_SIDE_EFFECTS;
@@ -212,8 +227,7 @@ class Console {
                           [&](const Address& node) { return node.HostPort() == address.HostPort(); });
   }
 
-  // Connects to the members and traces them. Their addresses can change, but those of --node are never
-  // replaced by those that the nodes use among themselves.
+  // Connects to the members and traces them. A peer address never replaces an address from --node.
   void Follow(const Directory& directory) {
     Nodes before;
     {
@@ -221,7 +235,7 @@ class Console {
       before = nodes_;
     }
     Nodes nodes;
-    std::vector<Address> addresses;
+    std::vector<DirectoryEntry> entries;
     bool is_same = before.size() == directory.entries().size();
     for (const DirectoryEntry& entry : directory.entries()) {
       Node& node = nodes[entry.node_id] = before[entry.node_id];
@@ -230,18 +244,13 @@ class Console {
         node = {entry.address, Connect(entry.address.Target())};
         is_same = false;
       }
-      addresses.push_back(node.address);
+      entries.push_back({entry.node_id, node.address});
     }
     if (is_same) return;
-    const auto recorder = std::make_shared<TraceRecorder>(directory.entries(), TraceRecorder::Keep::kLatest);
-    feed_.reset();
-    {
-      absl::MutexLock lock(&mutex_);
-      nodes_ = std::move(nodes);
-      recorder_ = recorder;
-    }
-    feed_ = std::make_unique<client::TraceFeed>(addresses, context_->credentials(), recorder.get());
-    feed_->Start();
+    auto trace = std::make_shared<const LiveTrace>(entries, context_->credentials());
+    absl::MutexLock lock(&mutex_);
+    nodes_ = std::move(nodes);
+    trace_.swap(trace);  // The old trace ends after the lock is released.
   }
 
   std::shared_ptr<grpc::GenericStub> Connect(const std::string& target) const {
@@ -255,15 +264,28 @@ class Console {
     if (const absl::StatusOr<Directory> directory = Directory::Fetch(context_); directory.ok())
       Follow(*directory);
     Json json;
-    json["nodes"] = Json::array();
     json["read_only"] = IsReadOnly();
+    for (const Address& server : context_->arguments().functions.servers)
+      json["servers"].push_back(server.HostPort());
     absl::MutexLock lock(&mutex_);
-    for (const auto& [id, node] : nodes_) json["nodes"].push_back(id);
+    for (const auto& [id, node] : nodes_)
+      json["nodes"].push_back({{"id", id}, {"address", node.address.HostPort()}});
     return {200, "application/json", Line(json), {}};
   }
 
-  // The request: {"until_ms": 0 for now, "events": 60, "quiet": false, "html": false,
-  // "notes": [{"node", "age_ms", "text"}]}. Times are those of this host.
+  // Returns {"A": {"text": the page of metrics} or {"error": why it is missing}, …}.
+  HttpAnswer ReadMetrics() const {
+    Json json = Json::object();
+    for (const auto& [id, address] : metrics_) {
+      const absl::StatusOr<std::string> page =
+          HttpGet(address.host, address.port, "/metrics", kMetricsTimeoutMs);
+      json[id] = page.ok() ? Json{{"text", *page}}
+                           : Json{{"error", absl::StrCat(address.HostPort(), ": ", page.status().message())}};
+    }
+    return {200, "application/json", Line(json), {}};
+  }
+
+  // clients/console/backend.js describes the request and the answer at `draw`.
   HttpAnswer Draw(const std::string& body) {
     const absl::StatusOr<Json> parsed = ParseJson(body);
     if (!parsed.ok() || !parsed->is_object()) return TextAnswer(400, "The request is not a JSON object.\n");
@@ -276,71 +298,124 @@ class Console {
 
   HttpAnswer Draw(const Json& request) {
     const int64_t now_ms = absl::ToUnixMillis(absl::Now());
-    std::shared_ptr<const TraceRecorder> recorder;
+    std::shared_ptr<const LiveTrace> trace;
+    std::vector<std::string> ids;
     {
       absl::MutexLock lock(&mutex_);
-      recorder = recorder_;
+      trace = trace_;
+      for (const auto& [id, node] : nodes_) ids.push_back(id);
     }
-    std::vector<Event> events = recorder->Events();
-    CompleteTimes(&events);
-    for (const Json& note : request.value("notes", Json::array())) {
-      Event event;
-      event.kind = Event::Kind::kNote;
-      event.node = note.at("node").get<std::string>();
-      event.unix_us = (now_ms - note.at("age_ms").get<int64_t>()) * 1000;
-      event.detail = note.at("text").get<std::string>();
-      Insert(std::move(event), &events);
+    if (const auto untraced = trace->recorder().UntracedNodes(); untraced.size() == ids.size()) {
+      return TextAnswer(503,
+                        absl::StrCat("No node can be traced: ", untraced.begin()->second.message(), "\n"));
     }
-    int64_t until_ms = request.value("until_ms", int64_t{0});
-    if (until_ms == 0) until_ms = now_ms;
-    const size_t count = std::min(request.value("events", size_t{60}), kShownEventsMax);
+    const int64_t until_ms = std::clamp<int64_t>(request.value("until", now_ms), 0, now_ms);
     diagram::DrawOptions options;
-    options.quiet = request.value("quiet", false) ? diagram::Quiet::kShown : diagram::Quiet::kHidden;
-    const int64_t from_us = KeepLatest(until_ms * 1000, count, options.quiet, &events);
-    const absl::StatusOr<diagram::History> history = diagram::Build(std::move(events));
+    options.quiet = request.value("heartbeats", false) ? diagram::Quiet::kShown : diagram::Quiet::kHidden;
+    options.keys = diagram::ParseKeyFilter(request.value("key", ""));
+    options.width = request.value("width", options.width);
+    options.window = {std::min(request.value("events", kShownEventsMax), kShownEventsMax), until_ms * 1000,
+                      request.value("steps", 0)};
+    std::vector<Event> events = trace->recorder().Events(options.quiet);
+    const Json notes = request.value("notes", Json::array());
+    if (notes.size() > kNotesMax) return TextAnswer(400, "The request has too many notes.\n");
+    for (const Json& json : notes) {
+      Event note = diagram::MakeNote(json.at("node"), json.at("counter"), json.at("text"));
+      note.unix_us = (now_ms - json.at("age_ms").get<uint32_t>()) * 1000;
+      diagram::InsertNote(std::move(note), &events);
+    }
+    absl::StatusOr<diagram::History> history = diagram::Build(std::move(events), ids);
     if (!history.ok()) return TextAnswer(500, absl::StrCat(history.status().message(), "\n"));
-    if (request.value("html", false))
-      return {200, "text/html; charset=utf-8", diagram::RenderHtml(*history, options), {}};
-    return {200,
-            "application/json",
-            absl::StrCat("{\"from_ms\":", from_us / 1000, ",\"until_ms\":", until_ms, ",",
-                         diagram::RenderUpdate(*history, options).substr(1)),
-            {}};
+    diagram::OrderByVectors(&*history);
+    Json update = Json::parse(diagram::RenderUpdate(*history, options));
+    update["until"] = until_ms;
+    update["isSampled"] = trace->is_sampled();
+    if (request.value("files", false)) {
+      update["svg"] = diagram::RenderSvg(*history, options);
+      update["html"] = diagram::RenderHtml(*history, options);
+    }
+    return {200, "application/json", Line(update), {}};
   }
 
   Context* const context_;
   const std::string token_ = client::MintRequestId();
-  const PageFiles files_ = MakePageFiles();
-  const std::shared_ptr<grpc::GenericStub> functions_;
+  const std::string ticket_ = "once-" + client::MintRequestId();
+  bool is_ticket_used_ = false;  // Only for the thread of the server.
+  const std::map<std::string, console::PageFile> files_ = console::PageFiles();
+  const MetricsAddresses metrics_;
+  std::map<std::string, std::shared_ptr<grpc::GenericStub>> servers_;  // By their positions in --server.
+  std::atomic<size_t> posted_{0};                                      // Requests that wait for a worker.
   absl::Mutex mutex_;
   Nodes nodes_ ABSL_GUARDED_BY(mutex_);
-  std::shared_ptr<TraceRecorder> recorder_ ABSL_GUARDED_BY(mutex_);
-  std::unique_ptr<client::TraceFeed> feed_;  // Only for Follow.
+  std::shared_ptr<const LiveTrace> trace_ ABSL_GUARDED_BY(mutex_);
   ConnectCaller caller_;
   HttpServer server_;
   // Last, because their functions use the server.
   WorkerThread directory_worker_;  // Waits for nodes that do not answer.
+  WorkerThread metrics_worker_;
   WorkerThread drawing_worker_;
 };
+
+absl::StatusOr<MetricsAddresses> ParseMetricsAddresses(const std::vector<std::string>& words) {
+  MetricsAddresses addresses;
+  for (const std::string& word : words) {
+    const std::pair<std::string, std::string> parts = absl::StrSplit(word, absl::MaxSplits('=', 1));
+    const absl::StatusOr<Address> address = ParseAddress(parts.second);
+    if (!address.ok())
+      return absl::InvalidArgumentError(absl::StrCat("'", word, "' is not of the form ID=HOST:PORT"));
+    addresses[parts.first] = *address;
+  }
+  return addresses;
+}
+
+bool StartBrowser(std::string url) {
+  const char* const chosen = std::getenv("BROWSER");
+  std::string program = chosen != nullptr && *chosen != 0 ? chosen : "xdg-open";
+  char* const words[] = {program.data(), url.data(), nullptr};
+  // The browser must neither inherit the blocked signals nor receive the Ctrl-C that ends the console.
+  posix_spawnattr_t attributes;
+  posix_spawnattr_init(&attributes);
+  sigset_t none;
+  sigemptyset(&none);
+  posix_spawnattr_setsigmask(&attributes, &none);
+  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSID);
+  posix_spawn_file_actions_t files;
+  posix_spawn_file_actions_init(&files);
+  posix_spawn_file_actions_addclosefrom_np(&files, STDERR_FILENO + 1);
+  const int error = posix_spawnp(nullptr, words[0], &files, &attributes, words, environ);
+  posix_spawn_file_actions_destroy(&files);
+  posix_spawnattr_destroy(&attributes);
+  return error == 0;
+}
 
 }  // namespace
 
 int RunConsole(Context* context) {
   SignalWaiter signals;  // Before gRPC starts threads.
   absl::StatusOr<Address> listen = ParseListenAddress(context->arguments().console.listen);
-  if (!listen.ok()) return context->ReportUsage(absl::StrCat("--listen: ", listen.status().message()));
+  if (!listen.ok() || listen->port == 0)
+    return context->ReportUsage("--listen needs an IP address and a port, such as 127.0.0.1:8081");
   if (absl::EqualsIgnoreCase(listen->host, "localhost")) listen->host = "127.0.0.1";
+  const auto metrics = ParseMetricsAddresses(context->arguments().console.metrics);
+  if (!metrics.ok()) return context->ReportUsage(absl::StrCat("--metrics: ", metrics.status().message()));
   const absl::StatusOr<Directory> directory = Directory::Fetch(context);
   if (!directory.ok()) return context->Report(directory.status());
-  const absl::StatusOr<std::string> functions = client::ResolveTarget(
-      context->arguments().functions.servers, std::chrono::system_clock::now() + std::chrono::seconds(5));
-  if (!functions.ok()) return context->Report(functions.status());
   const absl::StatusOr<int> port = BindPort(*listen);
-  if (!port.ok()) return context->Report(port.status());
-  Console console(context, *directory, *functions);
+  if (!port.ok()) {
+    Failure failure;
+    failure.status = port.status();
+    failure.hint = "choose another address, such as --listen 127.0.0.1:8081";
+    return context->Report(failure);
+  }
+  Console console(context, *directory, *metrics);
   if (!console.server()->Listen(*port))
-    return context->Report(absl::UnavailableError("the system does not allow to listen"));
-  *context->io().out << "Open http://" << listen->HostPort() << "/#" << console.token() << std::endl;
+    return context->Report(absl::UnavailableError("cannot listen; choose another address with --listen"));
+  const std::string url = absl::StrCat("http://", listen->HostPort(), "/#");
+  *context->io().out << "Open " << url << console.token() << std::endl;
+  if (context->arguments().console.opens_browser && !StartBrowser(url + console.ticket())) {
+    *context->io().err << "lamppost: cannot start a browser; set $BROWSER, or open the address yourself"
+                       << std::endl;
+  }
   signals.Wait();
   return kExitDone;
 }

@@ -11,8 +11,10 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/time/clock.h"
 #include "clients/cli/context.h"
 #include "clients/cli/run.h"
 #include "clients/cli/text_output.h"
@@ -76,7 +78,9 @@ class ScenarioExecutor {
     context_->time().SleepMs(kTraceEndMs);
     feed.Stop();
     const absl::Status cleaned = CleanUpAfter(status);
-    return cleaned.ok() ? Draw(recorder.Events(), scenario, writer) : cleaned;
+    std::vector<diagram::Event> events = recorder.Events();
+    for (diagram::Event& note : runner_->TakeNotes()) diagram::InsertNote(std::move(note), &events);
+    return cleaned.ok() ? Draw(events, scenario, writer) : cleaned;
   }
 
  private:
@@ -279,7 +283,24 @@ absl::Status ScenarioRunner::SetFault(ScenarioNode& from, kv::v1::LinkFault faul
   fault.set_for_ms(kFaultDurationMs);
   const auto sender = static_cast<size_t>(&from - nodes_.data());
   faults_.emplace_back(sender, fault.to());
-  return from.admin->SetLinkFault(fault, ShortCall()).status;
+  const auto set = from.admin->SetLinkFault(fault, ShortCall());
+  NoteFault(from, set.response.clock().counter(), fault.to(),
+            fault.pause() ? "paused"
+            : fault.cut() ? "cut"
+                          : "delayed");
+  return set.status;
+}
+
+// Combines equal changes of several links of a node in one note.
+void ScenarioRunner::NoteFault(const ScenarioNode& node, uint64_t counter, const std::string& to,
+                               const std::string& change) {
+  if (to.empty()) return notes_.push_back(diagram::MakeNote(node.node_id, counter, change));
+  const std::string start = absl::StrCat("link ", change, " to ");
+  if (!notes_.empty() && notes_.back().node == node.node_id &&
+      absl::StartsWith(notes_.back().detail, start)) {
+    return absl::StrAppend(&notes_.back().detail, " and ", to);
+  }
+  notes_.push_back(diagram::MakeNote(node.node_id, counter, start + to));
 }
 
 absl::Status ScenarioRunner::ClearFaults() {
@@ -287,7 +308,10 @@ absl::Status ScenarioRunner::ClearFaults() {
   std::vector<std::pair<size_t, std::string>> remaining;
   for (const auto& [sender, to] : std::exchange(faults_, {})) {
     const auto cleared = nodes_[sender].admin->ClearLinkFaults(to, ShortCall());
-    if (cleared.ok()) continue;
+    if (cleared.ok()) {
+      NoteFault(nodes_[sender], cleared.response.clock().counter(), to, to.empty() ? "resumed" : "healed");
+      continue;
+    }
     remaining.emplace_back(sender, to);
     if (first.ok()) first = cleared.status;
   }
@@ -318,7 +342,11 @@ absl::StatusOr<std::string> ScenarioRunner::Read(ScenarioNode& node, const std::
   if (stopped_) return Cancelled();
   const auto got = node.client->Get(key, ShortCall());
   if (!got.ok()) return got.status;
-  return got.response.value().text();
+  const std::string& text = got.response.value().text();
+  latest_read_ = diagram::MakeNote(node.node_id, got.response.clock().counter(),
+                                   absl::StrCat("stale read: ", key, " = ", text));
+  latest_read_.unix_us = absl::ToUnixMicros(absl::Now());
+  return text;
 }
 
 absl::StatusOr<std::string> ScenarioRunner::ReadAfter(ScenarioNode& node, const std::string& key,
@@ -558,6 +586,7 @@ absl::Status RunDelayScenario(ScenarioRunner* runner) {
   const auto put = Put(runner, a, key, "new");
   if (!put.ok()) return put.status();
   status = CheckCurrentValue(runner, c, key, "old");
+  if (status.ok()) runner->NoteStaleRead();
   if (status.ok()) status = AwaitValue(runner, runner->b(), key, "new");
   if (!status.ok()) return status;
   const absl::StatusOr<std::string> read = runner->ReadAfter(c, key, put->session());
@@ -624,6 +653,7 @@ absl::Status RunOutageScenario(ScenarioRunner* runner) {
   absl::Status status = runner->SetFault(c, pause, absl::StrCat("pause: ", c.node_id));
   if (status.ok()) status = WriteDuringOutage(runner, deleted_key);
   if (status.ok()) status = CheckCurrentValue(runner, c, deleted_key, "here");
+  if (status.ok()) runner->NoteStaleRead();
   if (status.ok()) status = CheckCurrentValue(runner, c, ItemKey(kItems), "");
   if (!status.ok()) return status;
   runner->PrintAction(absl::StrCat(c.node_id, " is reconnected"));

@@ -15,6 +15,7 @@
 #include "clients/cli/context.h"
 #include "clients/cpp/admin_client.h"
 #include "clients/cpp/client.h"
+#include "clients/diagram/event.h"
 
 namespace lamppost::cli {
 
@@ -53,6 +54,9 @@ class ScenarioRunner {
   void PrintAction(const std::string& text);
   void PrintResult(const std::string& text);  // A result that was expected.
 
+  // Returns the notes for the drawing since the last call: faults and stale reads.
+  std::vector<diagram::Event> TakeNotes() { return std::exchange(notes_, {}); }
+
   // ---- Steps
   // Sets a fault and prints `what`.
   absl::Status SetFault(ScenarioNode& from, kv::v1::LinkFault fault, const std::string& what);
@@ -64,6 +68,8 @@ class ScenarioRunner {
   absl::Status Delete(ScenarioNode& node, const std::string& key);
   // Returns the current value of the key, or an empty string if there is none.
   absl::StatusOr<std::string> Read(ScenarioNode& node, const std::string& key);
+  // Marks the latest Read as stale in the drawing.
+  void NoteStaleRead() { notes_.push_back(latest_read_); }
   // As Read, but with this session: the read waits until the node has caught up with it.
   absl::StatusOr<std::string> ReadAfter(ScenarioNode& node, const std::string& key,
                                         const kv::v1::Session& session);
@@ -84,6 +90,8 @@ class ScenarioRunner {
       : context_(context), nodes_(std::move(nodes)) {}
   absl::Status CheckFaults();
   absl::Status CheckKeys();
+  void NoteFault(const ScenarioNode& node, uint64_t counter, const std::string& to,
+                 const std::string& change);
   void PrintLine(const std::string& text);
 
   Context* const context_;
@@ -91,6 +99,8 @@ class ScenarioRunner {
   std::vector<std::pair<size_t, std::string>> faults_;  // The sending node and the destination of each fault.
   std::vector<std::string> keys_;                       // Keys to delete at the end.
   client::ClientSession writes_session_;                // Covers all writes.
+  std::vector<diagram::Event> notes_;
+  diagram::Event latest_read_;
   std::atomic<bool> stopped_{false};
 };
 

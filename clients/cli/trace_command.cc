@@ -21,6 +21,7 @@
 #include "clients/diagram/history.h"
 #include "services/common/error.h"
 #include "services/common/process.h"
+#include "services/kv/core/messages.h"
 
 namespace lamppost::cli {
 namespace {
@@ -199,6 +200,11 @@ bool IsQuiet(const TraceEvent& event) {
   return event.keys().empty();
 }
 
+// Every catch-up after lost messages begins with a refusal, which would look like an error.
+bool IsRoutine(const TraceEvent& event) {
+  return IsQuiet(event) || event.refusal() == kv::ToString(kv::Refusal::kGap);
+}
+
 // Returns whether the event reports a fault of a message that was sent earlier.
 bool IsMessageFault(const TraceEvent& event) {
   return event.kind() == kv::v1::TRACE_EVENT_KIND_DROP || event.kind() == kv::v1::TRACE_EVENT_KIND_DELAY ||
@@ -278,11 +284,11 @@ void TraceRecorder::OnMessage(size_t node_index, const kv::v1::TraceResponse& me
     node.processes.push_back(std::move(process));
   }
   Process& process = node.processes.back();
-  const bool misses_events = message.left_out() > 0 || process.is_broken;
-  const bool has_gap = !process.gaps.empty() && process.gaps.back() == process.events.size();
-  if (misses_events && !has_gap) process.gaps.push_back(process.events.size());
+  if (message.left_out() > 0 || process.is_broken) process.AddGap();
   process.is_broken = false;
   for (const TraceEvent& event : message.events()) {
+    if (!event.keys().empty())
+      key_events_ += event.kind() == kv::v1::TRACE_EVENT_KIND_WRITE ? event.entries() : 1;
     if (keep_ == Keep::kLatest || events_++ < kEventsMax) process.events.push_back(event);
   }
   if (keep_ != Keep::kLatest) return;
@@ -352,6 +358,18 @@ std::map<std::string, absl::Status> TraceRecorder::UntracedNodes() const {
   return untraced;
 }
 
+size_t TraceRecorder::KeyEventCount() const {
+  absl::MutexLock lock(&mutex_);
+  return key_events_;
+}
+
+void TraceRecorder::AddGaps() {
+  absl::MutexLock lock(&mutex_);
+  for (Node& node : nodes_) {
+    if (!node.processes.empty() && !node.processes.back().is_broken) node.processes.back().AddGap();
+  }
+}
+
 bool TraceRecorder::IsFull() const {
   absl::MutexLock lock(&mutex_);
   return events_ > kEventsMax;
@@ -400,7 +418,8 @@ TraceRecorder::MessageFaults TraceRecorder::FindMessageFaults() const {
 }
 
 void TraceRecorder::AddEvents(const Node& node, const Process& process, const ProcessNames& names,
-                              const MessageFaults& faults, std::vector<Event>* events) const {
+                              const MessageFaults& faults, diagram::Quiet quiet,
+                              std::vector<Event>* events) const {
   auto gap = process.gaps.begin();
   for (size_t i = 0; i <= process.events.size(); ++i) {
     if (gap != process.gaps.end() && *gap == i) {
@@ -408,6 +427,7 @@ void TraceRecorder::AddEvents(const Node& node, const Process& process, const Pr
       ++gap;
     }
     if (i == process.events.size() || IsMessageFault(process.events[i])) continue;
+    if (quiet == diagram::Quiet::kHidden && IsRoutine(process.events[i])) continue;
     Event event = EventOf(node.node_id, process.events[i]);
     event.unix_us += node.behind_us.value_or(0);
     for (const kv::v1::VectorEntry& entry : process.events[i].vector()) {
@@ -435,7 +455,7 @@ void TraceRecorder::AddStart(const Node& node, const Process& process, std::vect
                               is_first ? "started" : "started again"));
 }
 
-std::vector<Event> TraceRecorder::Events() const {
+std::vector<Event> TraceRecorder::Events(diagram::Quiet quiet) const {
   absl::MutexLock lock(&mutex_);
   const ProcessNames names = NamesOfProcesses();
   const MessageFaults faults = FindMessageFaults();
@@ -446,7 +466,7 @@ std::vector<Event> TraceRecorder::Events() const {
     }
     for (const Process& process : node.processes) {
       AddStart(node, process, &events);
-      AddEvents(node, process, names, faults, &events);
+      AddEvents(node, process, names, faults, quiet, &events);
       if (!process.is_broken) continue;
       const bool is_shutdown = ErrorReason(process.ended) == "SHUTTING_DOWN";
       events.push_back(NodeEvent(is_shutdown ? Event::Kind::kStop : Event::Kind::kCrash, node.node_id,

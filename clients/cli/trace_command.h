@@ -56,7 +56,7 @@ class TraceRecorder : public client::TraceReceiver {
   enum class Keep { kFirst, kLatest };
 
   static constexpr size_t kEventsMax = 200'000;
-  static constexpr size_t kLatestMax = 5'000;
+  static constexpr size_t kLatestMax = 2'000;
 
   explicit TraceRecorder(std::vector<DirectoryEntry> nodes, Keep keep = Keep::kFirst);
 
@@ -72,7 +72,12 @@ class TraceRecorder : public client::TraceReceiver {
 
   // Returns the trace so far, with each node's events in order. With kLatest, all times are those of this
   // host.
-  std::vector<diagram::Event> Events() const;
+  std::vector<diagram::Event> Events(diagram::Quiet quiet = diagram::Quiet::kShown) const;
+
+  // Returns the number of events about keys that have arrived so far. A write counts once for each key.
+  size_t KeyEventCount() const;
+  // Records that events are missing from now until the next message of each node.
+  void AddGaps();
 
  private:
   // The events of one process of a node, possibly with gaps.
@@ -84,6 +89,10 @@ class TraceRecorder : public client::TraceReceiver {
     absl::Status ended;        // Why the stream ended.
     int64_t ended_unix_us = 0;
     bool is_broken = false;
+
+    void AddGap() {
+      if (gaps.empty() || gaps.back() != events.size()) gaps.push_back(events.size());
+    }
   };
   struct Node {
     std::string node_id;
@@ -101,7 +110,7 @@ class TraceRecorder : public client::TraceReceiver {
   MessageFaults FindMessageFaults() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   static void AddStart(const Node& node, const Process& process, std::vector<diagram::Event>* events);
   void AddEvents(const Node& node, const Process& process, const ProcessNames& names,
-                 const MessageFaults& faults, std::vector<diagram::Event>* events) const
+                 const MessageFaults& faults, diagram::Quiet quiet, std::vector<diagram::Event>* events) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   static void DropOldest(Node* node);
@@ -109,6 +118,7 @@ class TraceRecorder : public client::TraceReceiver {
   const Keep keep_;
   mutable absl::Mutex mutex_;
   std::vector<Node> nodes_ ABSL_GUARDED_BY(mutex_);
+  size_t key_events_ ABSL_GUARDED_BY(mutex_) = 0;
   size_t events_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 

@@ -1,67 +1,229 @@
-// The greater counter of each origin. A session is what a client has read and written.
-function merge(...sessions) {
+// Connects the page to a real cluster through `lamppost console`.
+//
+// The page knows a cluster only through four functions: `run` takes commands, `read` returns the state, `draw` returns the
+// diagram, and `prepare` begins a lesson. The other public functions serve the tabs that only a real cluster has.
+import { remembered } from './elements.js';
+import { answering, describeFault, isStale, listOf, shortened, textOf } from './state.js';
+
+const KEYS_MAX = 20;
+const CONFLICTS_MAX = 20;
+const NOTES_MAX = 200;
+const MEMBERS_INTERVAL_MS = 10_000;
+const TIMEOUT_MS = 3000;
+
+// Returns a UUID version 7.
+export function newRequestId() {
+  const random = [...crypto.getRandomValues(new Uint8Array(18))].map((byte) => (byte % 16).toString(16)).join('');
+  return (Date.now().toString(16).padStart(12, '0') + random).replace(/(.{8})(.{4})(.{3})(.{3})/, '$1-$2-7$3-8$4-');
+}
+
+// Keeps the greater counter of each origin.
+function mergeSessions(...sessions) {
   const latest = new Map();
   for (const entry of sessions.flatMap((session) => session?.versionVector ?? [])) {
     const origin = `${entry.origin.nodeId} ${entry.origin.incarnation}`;
-    if (!(BigInt(latest.get(origin)?.counter ?? 0) > BigInt(entry.counter))) latest.set(origin, entry);
+    if (BigInt(latest.get(origin)?.counter ?? 0) <= BigInt(entry.counter ?? 0)) latest.set(origin, entry);
   }
   return { versionVector: [...latest.values()] };
 }
 
-// The cluster behind the page. The rest of the page works with every object that has the public functions of this class.
 export class Backend {
-  #token = location.hash.slice(1);
-  #session = undefined;  // While the reader uses one.
+  servers = [];  // The addresses of the function servers.
+  #state = { nodes: [], keys: [], conflicts: [] };
+  #membersAt = 0;
+  #dataStamp = '';  // Changes when the keys and conflicts have to be read again.
+  #reads = 0;       // Counts the reader's reads. A new read ends the wait of the previous one.
+  // `notes` are for the diagram. `faults` has the faults of each node that they already mention.
+  #saved;
 
-  // Returns {nodes: [id…], read_only}.
-  cluster() {
-    return this.#post('cluster', {});
+  // Exchanges the ticket of --open for the token. Returns the text of the lessons.
+  async open() {
+    if (location.hash.startsWith('#once-')) history.replaceState(null, '', `#${await this.#post('token')}`);
+    addEventListener('hashchange', () => location.reload());
+    if (sessionStorage.getItem('token') !== location.hash) sessionStorage.clear();  // This may be another cluster.
+    sessionStorage.setItem('token', location.hash);
+    this.#saved = remembered('cluster', { notes: [], faults: {}, session: undefined });
+    return (await fetch('lessons.txt')).text();
   }
 
-  // Calls a method of a node, such as 'KvService/Get'. docs/api.md describes them. Errors have a `reason`.
-  call(node, method, request = {}) {
+  // Runs a command, such as ['put', 'A', 'x', '1']; lessons.txt has examples. * stands for all other nodes.
+  // `get` returns an entry, and `explain` an ExplainResponse. Errors have a `reason`.
+  async run([verb, node, ...words]) {
+    const [key, text] = words;
+    const write = (method, request) => this.#callInSession(node, method, { key, ...request, requestId: newRequestId() });
+    const setFault = (fault) => this.#changeLinks(node, words[0], 'SetLinkFault', (to) => ({ fault: { to, ...fault } }));
+    switch (verb) {
+      case 'put': return write('KvService/Put', { value: { text } });
+      case 'del': return write('KvService/Delete');
+      case 'resolve': return write('AdminService/ResolveConflict', { [text === 'loser' ? 'keepLoser' : 'keepWinner']: true,
+        loser: words[2]?.match(/^(?<counter>\d+)@(?<nodeId>.+)\.(?<incarnation>\d+)$/).groups });
+      case 'get': return this.#get(node, key);
+      case 'explain': return this.call(node, 'AdminService/Explain', { key });
+      case 'cut': return setFault({ cut: true });
+      case 'delay': return setFault({ delayMs: parseInt(text, 10) });
+      case 'lose': return setFault({ drop: parseInt(text, 10) / 100 });
+      case 'mend': return node ? this.#changeLinks(node, words[0], 'ClearLinkFaults', (to) => ({ to })) :
+        Promise.all(answering(this.#state).filter(({ faults }) => faults.length > 0).map(({ id }) => this.#changeFault(id, 'ClearLinkFaults')));
+      case 'pause': return this.#changeFault(node, 'SetLinkFault', { fault: { pause: true } });
+      case 'resume': return this.#changeFault(node, 'SetLinkFault', { fault: { pause: true, forMs: 1 } });  // Keeps other faults.
+      case 'session': return void (this.#saved.session = node === 'on' ? mergeSessions() : undefined);
+      default: throw new Error(`A real cluster has no command "${verb}".`);
+    }
+  }
+
+  prepare() {
+    return Promise.all([this.run(['session', 'off']), this.run(['mend'])]);
+  }
+
+  // Returns the state (see state.js) with the first keys that have the prefix, and the pinned keys. One call at a time.
+  async read({ prefix, pinned }) {
+    const state = this.#state;
+    if (state.nodes.length === 0) await this.#readMembers();
+    else if (Date.now() > this.#membersAt + MEMBERS_INTERVAL_MS) this.#readMembers().catch(() => {});
+    // A node that has not answered before must not delay the others.
+    for (const node of state.nodes) node.reading ??= this.#readNode(node).finally(() => { node.reading = undefined; });
+    await Promise.all(state.nodes.filter((node) => !node.error || !node.wasRead).map((node) => node.reading));
+    if (state.nodes.every((node) => node.isConsoleDown)) throw new Error(state.nodes[0].error);
+    const nodes = answering(state);
+    const stamp = JSON.stringify([prefix, pinned, nodes.map(({ id, status }) => [id, status.contentHash, status.ledgerOpen, status.tombstones])]);
+    if (stamp !== this.#dataStamp) {
+      this.#dataStamp = stamp;
+      await this.#readData(nodes, prefix, pinned);
+    }
+    state.hasSession = Boolean(this.#saved.session);
+    return state;
+  }
+
+  // Draws the latest events. All options may be missing:
+  //   events, width  the size of the drawing, in rows and pixels
+  //   until, steps   end at the `until` of an earlier answer, moved by so many events
+  //   key            "x" or "user/*"
+  //   heartbeats     true: draw them, too
+  //   files          true: add the complete files `svg` and `html` to the answer
+  // Returns the members of RenderUpdate in clients/diagram/svg.h, and `until`.
+  async draw(options) {
+    const notes = this.#saved.notes.map(({ at, ...note }) => ({ ...note, age_ms: Math.max(0, Date.now() - at) }));
+    const update = await this.#post('diagram', { ...options, notes });
+    this.#state.isSampled = update.isSampled;
+    return update;
+  }
+
+  call(node, method, request) {
     return this.#post(`nodes/${node}/lamppost.kv.v1.${method}`, request);
   }
 
-  // Calls a method of the function server, such as 'FunctionService/Call', and waits for up to a minute.
-  callFunctions(method, request = {}) {
-    return this.#post(`functions/lamppost.rpc.v1.${method}`, request, 60_000);
+  callServer(index, method, request, timeoutMs) {
+    return this.#post(`servers/${index}/lamppost.rpc.v1.${method}`, request, timeoutMs);
   }
 
-  // As `call`, for the reader's own reads and writes. With a session, a node answers only when it has everything that the
-  // reader has seen.
-  async callAsReader(node, method, request) {
-    const answer = await this.call(node, method, { ...request, session: this.#session });
-    if (this.#session) this.#session = merge(this.#session, answer.session);
+  // Returns {text} or {error} for each id of --metrics.
+  readMetrics() {
+    return this.#post('metrics');
+  }
+
+  async #readMembers() {
+    this.#membersAt = Infinity;
+    const cluster = await this.#post('cluster').finally(() => { this.#membersAt = Date.now(); });
+    const known = (id) => this.#state.nodes.find((node) => node.id === id);
+    this.servers = cluster.servers;
+    this.#state.isReadOnly = cluster.read_only;
+    this.#state.nodes = cluster.nodes.map((node) => Object.assign(known(node.id) ?? { error: 'Not asked yet.', entries: new Map(), faults: [] }, node));
+  }
+
+  async #readNode(node) {
+    const { changed } = node;
+    try {
+      const status = await this.call(node.id, 'KvService/Status');
+      const { faults = [] } = status.linkFaults ? await this.call(node.id, 'AdminService/ListLinkFaults') : {};
+      Object.assign(node, { status, faults, error: '', isConsoleDown: false });
+      if (changed === node.changed) this.#noteFaults(node);
+    } catch (error) {
+      Object.assign(node, { faults: [], error: error.message, isConsoleDown: error.isConsoleDown });
+    }
+    node.wasRead = true;
+  }
+
+  async #readData(nodes, prefix, pinned) {
+    const ask = (node, method, request) => this.call(node.id, method, request).catch(() => { this.#dataStamp = ''; });
+    const pages = await Promise.all(nodes.map((node) => ask(node, 'KvService/Scan', { prefix, pageSize: KEYS_MAX })));
+    const found = [...new Set(pages.flatMap((page) => page?.entries ?? []).map(({ key }) => key))].sort();
+    const keys = [...new Set([...pinned, ...found.slice(0, KEYS_MAX)])];
+    // A scan omits deleted keys, but Get returns the version of the deletion.
+    const entries = await Promise.all(nodes.map((node, i) => Promise.all(keys.map(async (key) => [key,
+      pages[i] && (pages[i].entries?.find((entry) => entry.key === key) ?? await ask(node, 'KvService/Get', { key }))]))));
+    const conflicts = new Map();
+    const [ledger] = nodes.filter((node) => node.status.ledgerOpen > 0).sort((a, b) => b.status.ledgerOpen - a.status.ledgerOpen);
+    for (const key of !ledger ? [] : ledger.status.ledgerOpen > CONFLICTS_MAX ? [...pinned, ''] : ['']) {
+      const page = await ask(ledger, 'AdminService/ListConflicts', { key, openOnly: true, pageSize: CONFLICTS_MAX });
+      for (const conflict of page?.conflicts ?? []) conflicts.set(JSON.stringify([conflict.key, conflict.loser.version]), { ...conflict, node: ledger.id });
+    }
+    nodes.forEach((node, i) => { node.entries = new Map(entries[i]); });
+    Object.assign(this.#state, { keys, conflicts: [...conflicts.values()],
+      hasMoreKeys: found.length > KEYS_MAX || pages.some((page) => page?.nextPageToken) });
+  }
+
+  // With a session, asks again for as long as the node is behind.
+  async #get(node, key) {
+    const number = ++this.#reads;
+    for (;;) {
+      try {
+        const entry = await this.#callInSession(node, 'KvService/Get', { key });
+        const kind = isStale(this.#state, key, entry) ? 'stale read' : 'read';
+        this.#note(node, { clock: entry.clock }, `${kind} of ${shortened(key, 40)}: ${textOf(entry.value)}`);
+        return entry;
+      } catch (error) {
+        if (error.reason !== 'SESSION_AHEAD') throw error;
+        if (number !== this.#reads) return undefined;
+      }
+    }
+  }
+
+  async #callInSession(node, method, request) {
+    const answer = await this.call(node, method, { ...request, session: this.#saved.session });
+    this.#saved.session &&= mergeSessions(this.#saved.session, answer.session);
     return answer;
   }
 
-  useSession(isWanted) {
-    this.#session = isWanted ? merge() : undefined;
+  // Changes both directions of the links. requestFor(to) returns the request for one direction.
+  #changeLinks(node, other, method, requestFor) {
+    const others = other === '*' ? this.#state.nodes.map(({ id }) => id).filter((id) => id !== node) : [other];
+    return Promise.all(others.flatMap((id) => [this.#changeFault(node, method, requestFor(id)), this.#changeFault(id, method, requestFor(node))]));
   }
 
-  // Returns {drawing, history, from_ms}: the latest messages until a time. `notes` are remarks to draw beside them.
-  diagram(options) {
-    return this.#post('diagram', options);
+  async #changeFault(id, method, request) {
+    const at = Date.now();
+    const { clock } = await this.call(id, `AdminService/${method}`, request);
+    this.#state.nodes.find((node) => node.id === id).changed = { clock, at };
   }
 
-  // Returns the same messages as a page of their own.
-  async diagramPage(options) {
-    return (await this.#fetch('diagram', { ...options, html: true })).text();
+  // Adds notes for changed faults, also if another program has changed them. Only changes by this page have an exact place.
+  #noteFaults(node) {
+    const before = new Map(this.#saved.faults[`of ${node.id}`]);
+    const now = new Map(node.faults.map((fault) => [fault.to ?? '', describeFault(fault)]));
+    this.#saved.faults[`of ${node.id}`] = [...now];
+    const changed = [...new Set([...before.keys(), ...now.keys()])].filter((to) => before.get(to) !== now.get(to));
+    const moment = node.changed?.at > Date.now() - TIMEOUT_MS ? node.changed : node.status;
+    if (changed.includes('')) this.#note(node.id, moment, now.get('') ?? 'resumed');
+    const links = changed.filter(Boolean);
+    for (const text of new Set(links.map((to) => now.get(to)))) {
+      this.#note(node.id, moment, `link to ${listOf(links.filter((to) => now.get(to) === text))}: ${text ?? 'healed'}`);
+    }
   }
 
-  async #post(path, body, timeoutMs) {
-    return (await this.#fetch(path, body, timeoutMs)).json();
+  #note(node, { clock, at = Date.now() }, text) {
+    this.#saved.notes = [...this.#saved.notes, { node, counter: Number(clock.counter ?? 0), at, text }].slice(-NOTES_MAX);
   }
 
-  async #fetch(path, body, timeoutMs = 3000) {
-    const headers = { 'content-type': 'application/json', 'x-lamppost-token': this.#token, 'connect-timeout-ms': String(timeoutMs) };
-    const answer = await fetch(path, { method: 'POST', headers, body: JSON.stringify(body) });
-    if (answer.ok) return answer;
-    const text = await answer.text();
-    const isJson = answer.headers.get('content-type') === 'application/json';
-    const error = isJson ? JSON.parse(text) : { message: text };
-    const reason = error.details?.find((detail) => detail.debug?.reason)?.debug.reason;
-    throw Object.assign(new Error(error.message), { reason });
+  async #post(path, body = {}, timeoutMs = TIMEOUT_MS) {
+    const headers = { 'content-type': 'application/json', 'x-lamppost-token': location.hash.slice(1), 'connect-timeout-ms': timeoutMs };
+    const answer = await fetch(path, { method: 'POST', headers, body: JSON.stringify(body) }).catch(() => {
+      throw Object.assign(new Error('lamppost console does not answer. Start it again, and open its new address.'), { isConsoleDown: true });
+    });
+    if (answer.ok) return answer.json();
+    if (answer.headers.get('content-type') !== 'application/json') {
+      throw Object.assign(new Error(await answer.text()), { isConsoleDown: answer.status === 401 });
+    }
+    const { message, details } = await answer.json();
+    throw Object.assign(new Error(message), { reason: details?.find((detail) => detail.debug?.reason)?.debug.reason });
   }
 }

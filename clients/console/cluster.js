@@ -1,129 +1,150 @@
 // The picture of the nodes and links, and the faults that a click on them injects.
-import { button, byId, make, show } from './elements.js';
+import { button, byId, hint, make, row, show } from './elements.js';
+import { HOLD_MS, countOf, describeFault, durationOf, faultOf, hasFaults, isHeld, isPaused, peerOf, shortened, stateName } from './state.js';
 
-const WIDTH = 420;
-const HEIGHT = 300;
-const NODE_RADIUS = 24;
+// In units of the picture.
+const WIDTH = 400;
+const NODE = { width: 92, height: 36 };
+const LETTER = { width: 7.2, height: 16 };
 
-const FAULTS = [
-  ['Delay by 2 s', { delayMs: '2000' }, 'delayed by 2 s'],
-  ['Lose half', { drop: 0.5 }, 'loses half of the messages'],
-  ['Cut', { cut: true }, 'cut'],
-];
+const NOTABLE_LAG_MS = 500;  // Under load, every link has a shorter lag.
 
-let chosen = null;  // {node} or {from, to}.
-let shown = '';
-
-// "cut", "+2 s", "50% lost" or "".
-function describe(fault) {
-  if (!fault) return '';
-  const parts = [];
-  if (fault.cut) parts.push('cut');
-  if (fault.delayMs) parts.push(`+${Number(fault.delayMs) / 1000} s`);
-  if (fault.drop) parts.push(`${Math.round(fault.drop * 100)}% lost`);
-  if (fault.duplicate) parts.push('copies');
-  if (fault.reorder) parts.push('reordered');
-  return parts.join(', ');
+// Shortens the beginning of a long id, because ids usually differ at their ends.
+function nameOf(node) {
+  const [room, suffix] = isPaused(node) ? [3, ' paused'] : [10, ''];
+  return (node.id.length > room ? `…${node.id.slice(1 - room)}` : node.id) + suffix;
 }
-
-const faultOf = (from, to) => from.faults?.find((fault) => fault.to === to.id);
-const isPaused = (node) => Boolean(node.faults?.some((fault) => fault.pause));
 
 function stateOf(node) {
   if (node.error) return 'no answer';
-  if (isPaused(node)) return 'paused';
-  if (node.status?.refilling) return 'refilling';
-  return node.status?.writeRefusal || `clock ${node.status?.clock?.counter ?? '?'}`;
+  if (node.status.refilling) return 'refilling';
+  if (node.status.writeRefusal) return 'no writes';
+  const counter = String(node.status.clock.counter ?? 0);
+  return `clock ${counter.length > 7 ? `…${counter.slice(-5)}` : counter}`;
 }
 
-async function setFault(model, { from, to }, fault, text) {
-  for (const [node, other] of [[from, to], [to, from]]) {
-    await model.backend.call(node, 'AdminService/SetLinkFault', { fault: { to: other, ...fault } });
-    model.note(node, `link to ${other}: ${text}`);
+// Returns the style of a link and its labels, from the most complete to the shortest.
+function lookOf(a, b) {
+  const faults = [describeFault(faultOf(a, b)), describeFault(faultOf(b, a))];
+  const fault = [...new Set(faults)].filter(Boolean).join(' / ');
+  const peers = [peerOf(a, b), peerOf(b, a)].filter(Boolean);
+  const states = peers.map(({ state }) => stateName(state)).filter((state) => state !== 'live');
+  const lag = Math.max(0, ...peers.filter(({ lagMs }) => lagMs >= NOTABLE_LAG_MS).map(({ lagWrites }) => lagWrites ?? 0));
+  const isOff = [a, b].some(isPaused) || peers.length === 0;
+  const condition = fault || (isOff ? '' : states[0]);
+  const parts = [condition, fault && faults.includes('') && 'one way', lag > 0 && `lag ${lag}`].filter(Boolean);
+  const isCut = isOff || fault.includes('cut') || states.includes('down');
+  return { style: isCut ? 'cut' : condition ? 'disturbed' : 'whole', labels: parts.length > 0 ? [parts.join(', '), parts[0], '!'] : [] };
+}
+
+// Returns the first label that fits on the line from a to b, with its box. Adds the box to `taken`.
+function placeLabel(labels, a, b, taken) {
+  for (const text of labels) {
+    for (const share of [0.5, 0.42, 0.58, 0.34, 0.66, 0.26, 0.74]) {
+      const box = { x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share, width: text.length * LETTER.width + 2, height: LETTER.height };
+      const overlaps = (other) => 2 * Math.abs(box.x - other.x) < box.width + other.width && 2 * Math.abs(box.y - other.y) < box.height + other.height;
+      if (taken.some(overlaps) || 2 * Math.min(box.x, WIDTH - box.x) < box.width) continue;
+      taken.push(box);
+      return { ...box, text };
+    }
   }
+  return undefined;
 }
 
-async function heal(model, { from, to }) {
-  for (const [node, other] of [[from, to], [to, from]]) {
-    await model.backend.call(node, 'AdminService/ClearLinkFaults', { to: other });
-    model.note(node, `link to ${other}: healed`);
-  }
-}
-
-async function pause(model, node, isWanted) {
-  if (isWanted) await model.backend.call(node, 'AdminService/SetLinkFault', { fault: { pause: true } });
-  else await model.backend.call(node, 'AdminService/SetLinkFault', { fault: { pause: true, forMs: '1' } });  // Keeps other faults.
-  model.note(node, isWanted ? 'paused' : 'resumed');
-}
-
-function choose(model, part) {
-  chosen = part;
-  shown = '';
-  showCluster(model);
-}
-
-// Makes an element of the picture usable with mouse and keyboard.
-function clickable(id, label, click) {
-  const press = (event) => {
-    if (event.key !== 'Enter' && event.key !== ' ') return;
-    event.preventDefault();
-    click();
+// Places the nodes on an ellipse that fills the picture.
+function placeNodes(nodes, height) {
+  const angles = nodes.map((_, i) => 2 * Math.PI * (nodes.length === 2 ? 0.75 + i / 2 : i / nodes.length));
+  const stretch = (values, size, margin) => {
+    const [low, high] = [Math.min(...values), Math.max(...values)];
+    return values.map((value) => margin + (size - 2 * margin) * (high - low < 0.01 ? 0.5 : (value - low) / (high - low)));
   };
-  return { id, role: 'button', tabindex: 0, 'aria-label': label, click, keydown: press };
+  const xs = stretch(angles.map(Math.sin), WIDTH, NODE.width / 2 + 3);
+  const ys = stretch(angles.map((angle) => -Math.cos(angle)), height, NODE.height / 2 + 3);
+  return nodes.map((node, i) => ({ node, x: xs[i], y: ys[i], ...NODE }));
 }
 
-function picture(model) {
-  const places = model.nodes.map((node, i) => {
-    const angle = 2 * Math.PI * i / model.nodes.length - Math.PI / 2;
-    return { node, x: WIDTH / 2 + 150 * Math.cos(angle), y: HEIGHT / 2 + 105 * Math.sin(angle) };
-  });
-  const links = places.flatMap((a, i) => places.slice(i + 1).map((b) => {
-    const texts = [describe(faultOf(a.node, b.node)), describe(faultOf(b.node, a.node))];
-    const text = texts[0] === texts[1] ? texts[0] :
-      texts.map((each, k) => each && `${k ? b.node.id : a.node.id}→: ${each}`).filter(Boolean).join('; ');
-    const isCut = texts.some((each) => each.includes('cut'));
-    const ends = { x1: a.x, y1: a.y, x2: b.x, y2: b.y };
-    const part = { from: a.node.id, to: b.node.id };
-    const label = `link ${part.from} to ${part.to}${text && `: ${text}`}`;
-    const kind = isCut ? 'cut' : text ? 'disturbed' : 'whole';
-    return make('g', { class: `link ${kind}`, ...clickable(`link-${part.from}-${part.to}`, label, () => choose(model, part)) },
-      make('line', { class: 'reach', ...ends }), make('line', { class: 'wire', ...ends }),
-      make('text', { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 - 6 }, text));
-  }));
-  const nodes = places.map(({ node, x, y }) => {
-    const state = stateOf(node);
-    const isGood = !node.error && !isPaused(node);
-    return make('g', { class: isGood ? 'node' : 'node away', ...clickable(`node-${node.id}`, `node ${node.id}: ${state}`,
-      () => choose(model, { node: node.id })) },
-    make('circle', { cx: x, cy: y, r: NODE_RADIUS }), make('text', { class: 'name', x, y: y + 6 }, node.id.slice(0, 4)),
-    make('text', { class: 'under', x, y: y + (y < HEIGHT / 2 ? -NODE_RADIUS - 6 : NODE_RADIUS + 14) }, state));
-  });
-  const heights = places.map(({ y }) => y);
-  const top = Math.min(...heights) - NODE_RADIUS - 20;
-  const bottom = Math.max(...heights) + NODE_RADIUS + 20;
-  return make('svg', { viewBox: `0 ${top} ${WIDTH} ${bottom - top}`, role: 'group' }, ...links, ...nodes);
+function describeDirection(from, to) {
+  const peer = peerOf(from, to);
+  const lag = peer?.lagWrites > 0 ? `${to.id} has not confirmed ${countOf(peer.lagWrites, 'key')} for ${durationOf(peer.lagMs)}` : 'no lag';
+  const facts = peer ? [describeFault(faultOf(from, to)), stateName(peer.state), peer.detail, lag] : ['unknown'];
+  return `${from.id} → ${to.id}: ${facts.filter(Boolean).join(', ')}. `;
 }
 
-function controls(model) {
-  if (!chosen) return [make('p', {}, 'Click a link to delay or cut it, and a node to pause it. Heartbeats advance the clocks, too.')];
-  const node = model.nodes.find((each) => each.id === chosen.node);
-  const title = make('b', {}, node ? `Node ${node.id}` : `Link ${chosen.from} – ${chosen.to}`);
-  if (model.isReadOnly) return [title, ' This page is read-only.'];
-  if (node) {
-    const isWanted = !isPaused(node);
-    const facts = node.status ? `number of keys: ${node.status.keys ?? 0}, hash of the contents: ${node.status.contentHash.slice(0, 8)}` : '';
-    return [title, button('fault-pause', `${isWanted ? 'Pause' : 'Resume'} ${node.id}`,
-      () => model.run(() => pause(model, node.id, isWanted))), facts];
+export class ClusterView {
+  #page;
+  #chosen = [];  // The id of a node, or the two ids of a link.
+
+  constructor(page) {
+    this.#page = page;
   }
-  return [title, ...FAULTS.map(([name, fault, text], i) => button(`fault-${i}`, name,
-    () => model.run(() => setFault(model, chosen, fault, text)))),
-  button('fault-heal', 'Heal', () => model.run(() => heal(model, chosen)))];
-}
 
-export function showCluster(model) {
-  const state = JSON.stringify([chosen, model.nodes.map((node) => [node.id, stateOf(node), node.faults])]);
-  if (state === shown) return;
-  shown = state;
-  show(byId('picture'), picture(model));
-  show(byId('chosen-part'), ...controls(model));
+  render() {
+    const { state } = this.#page;
+    const [a, b] = this.#chosen.map((id) => state.nodes.find((node) => node.id === id));
+    const start = hint(state.isReadOnly ? 'Click a link or a node for its state.' : 'Click a link to delay or cut it, or a node to pause it.');
+    const healAll = hasFaults(state) && this.#action('heal-all', 'Heal everything', 'mend');
+    const [controls, facts] = a && b ? this.#linkControls(a, b) : a ? this.#nodeControls(a) : [start];
+    show(byId('picture'), this.#picture(state.nodes));
+    show(byId('chosen-part'), row(controls, healAll), facts);
+  }
+
+  #picture(nodes) {
+    const height = nodes.length <= 3 ? 130 : 32 * nodes.length + 20;
+    const places = placeNodes(nodes, height);
+    const taken = [...places];
+    const labels = [];
+    const links = places.flatMap((a, i) => places.slice(i + 1).map((b) => {
+      const look = lookOf(a.node, b.node);
+      const ends = { x1: a.x, y1: a.y, x2: b.x, y2: b.y };
+      const attributes = this.#clickable('link', [a.node.id, b.node.id], look.style, look.labels[0] ?? look.style);
+      const label = placeLabel(look.labels, a, b, taken);
+      if (label) labels.push(make('text', { class: 'link-label', x: label.x, y: label.y + 4, onclick: attributes.onclick }, label.text));
+      return make('g', attributes, make('line', { class: 'reach', ...ends }), make('line', { class: 'wire', ...ends }));
+    }));
+    const boxes = places.map(({ node, x, y }) => make('g', this.#clickable('node', [node.id], node.error || isPaused(node) ? 'off' : '',
+      isPaused(node) ? 'paused' : stateOf(node)),
+      make('rect', { x: x - NODE.width / 2, y: y - NODE.height / 2, rx: 9, ...NODE }),
+      make('text', { class: 'name', x, y: y - 3 }, nameOf(node)), make('text', { x, y: y + 12 }, stateOf(node))));
+    return make('svg', { viewBox: `0 0 ${WIDTH} ${height}`, role: 'group' }, links, labels, boxes);
+  }
+
+  // Returns the attributes of a node or link that mouse and keyboard can choose.
+  #clickable(kind, ids, style, state) {
+    const onclick = () => {
+      this.#chosen = ids;
+      this.render();
+    };
+    const onkeydown = (event) => {
+      if (event.key !== 'Enter' && event.key !== ' ') return;
+      event.preventDefault();
+      onclick();
+      byId('chosen-part').querySelector('button')?.focus();
+    };
+    return { id: [kind, ...ids].join('-'), class: `${kind} ${style}`, role: 'button', tabindex: 0, onclick, onkeydown,
+      'aria-label': `${kind} ${ids.join(' to ')}: ${state}`, 'aria-pressed': String(ids.join() === this.#chosen.join()) };
+  }
+
+  #action(id, text, ...command) {
+    return !this.#page.state.isReadOnly && button(id, text, () => this.#page.run(command));
+  }
+
+  #linkControls(a, b) {
+    const action = (id, text, verb, ...words) => this.#action(id, text, verb, a.id, b.id, ...words);
+    const mayRelay = faultOf(a, b) && this.#page.state.nodes.some((other) => other !== a && other !== b && !other.error &&
+      ![a, b, other].some(isPaused) && !faultOf(a, other) && !faultOf(b, other));
+    return [[make('b', {}, `Link ${a.id} – ${b.id}`), action('delay', 'Delay by 2 s', 'delay', '2000ms'), action('lose', 'Lose half', 'lose', '50%'),
+      action('cut', 'Cut', 'cut'), action('heal', 'Heal', 'mend')],
+    hint(describeDirection(a, b), describeDirection(b, a), mayRelay && 'A third node still relays their writes after a second.')];
+  }
+
+  #nodeControls(node) {
+    const { id, status } = node;
+    const title = make('b', {}, `Node ${shortened(id, 40)}`);
+    if (node.error) return [title, hint(node.error)];
+    return [[title, isPaused(node) ? this.#action('pause', 'Resume', 'resume', id) : this.#action('pause', 'Pause', 'pause', id),
+      isHeld(this.#page.state, node) ? this.#action('hold', 'Release its messages', 'mend', id, '*') :
+        this.#action('hold', 'Hold its messages', 'delay', id, '*', `${HOLD_MS}ms`)],
+    hint(`${countOf(status.keys ?? 0, 'key')}, content hash ${status.contentHash.slice(0, 8)}. `,
+      status.writeRefusal ? `Rejects writes: ${status.writeRefusal}.` : 'A pause loses its messages; holding only delays them.')];
+  }
 }

@@ -1,88 +1,101 @@
-// The space-time diagram: follows the latest messages, or shows earlier ones. viewer.js makes it interactive.
-import { byId, isPressed } from './elements.js';
+// The space-time diagram: follows the latest events, or stands still and moves by steps. viewer.js makes it interactive.
+import { byId, hint, show } from './elements.js';
 
-const EVENTS = 30;
-const PAUSE_MS = 700;
-const ZOOM_MIN = 0.75;  // Smaller texts are hard to read.
+const EVENTS = 40;
+const FONT_PX = 14;  // With this size of the page's text, the drawing has its original size.
 
-export function startDiagram(model) {
-  const drawings = byId('drawings');
-  let untilMs = 0;     // 0: now.
-  let drawn = { from_ms: 0, until_ms: 0 };  // The period of the drawing.
-  const later = [];    // The ends of the periods that `Later` returns to.
-  let isPaused = false;
-  let shown = '';
+function download(name, type, text) {
+  const href = URL.createObjectURL(new Blob([text], { type }));
+  Object.assign(document.createElement('a'), { href, download: name }).click();
+  URL.revokeObjectURL(href);
+}
 
-  const options = () => ({
-    until_ms: untilMs,
-    events: EVENTS,
-    quiet: byId('heartbeats').checked,
-    notes: model.notes.map((note) => ({ ...note, age_ms: Date.now() - note.unix_ms })),
-  });
+export class DiagramView {
+  #page;
+  #drawings = byId('drawings');
+  #frozen;     // {until, steps}; undefined while the diagram follows the cluster.
+  #shown = {};  // The backend's answer on the screen.
+  #requests = 0;
 
-  async function draw() {
-    const wasPaused = isPaused;
-    const update = await model.backend.diagram(options());
-    const { drawing, history } = update;
-    if (isPressed() || wasPaused !== isPaused) return;
-    drawn = update;
-    if (drawing === shown) return;
-    shown = drawing;
-    const isAtEnd = drawings.scrollTop + drawings.clientHeight > drawings.scrollHeight - 40;
-    drawings.innerHTML = drawing;  // Made by this program, which escapes all keys and values.
-    const room = drawings.clientWidth / drawings.querySelector('svg').viewBox.baseVal.width;
-    globalThis.loadDiagram(history, Math.min(1, Math.max(ZOOM_MIN, room)));
+  constructor(page) {
+    this.#page = page;
+    byId('freeze').onclick = () => (this.#frozen ? this.unfreeze() : this.#freeze());
+    for (const [id, steps] of Object.entries({ earlier: -EVENTS / 2, 'step-back': -1, 'step-on': 1, later: EVENTS / 2 })) {
+      byId(id).onclick = () => this.#move(steps);
+    }
+    for (const id of ['heartbeats', 'key']) {
+      byId(id).addEventListener('input', () => {
+        if (this.#frozen) this.#frozen.steps = 0;
+        this.#draw();
+      });
+    }
+    for (const [ending, type] of [['svg', 'image/svg+xml'], ['html', 'text/html']]) {
+      byId(`save-${ending}`).onclick = () => page.attempt(async () => {
+        const files = await page.backend.draw({ ...this.#options(), until: this.#shown.until, width: undefined, files: true });
+        download(`diagram.${ending}`, type, files[ending]);
+      });
+    }
+    // A new drawing would lose the selection and the focus.
+    for (const kind of ['pointerdown', 'focusin']) {
+      this.#drawings.addEventListener(kind, ({ target }) => target.closest('[data-event]') && this.#freeze());
+    }
+    new ResizeObserver(() => {
+      if (!this.#frozen) this.#shown.drawing = undefined;  // Scrolls to the end again.
+      if (page.state) this.#draw();
+    }).observe(this.#drawings);
+  }
+
+  async follow() {
+    if (!this.#frozen) await this.#draw();
+  }
+
+  unfreeze() {
+    this.#frozen = undefined;
+    this.#shown.drawing = undefined;
+    show(byId('freeze'), 'Freeze');
+    byId('freeze').className = '';
+    return this.#draw();
+  }
+
+  #freeze() {
+    if (this.#frozen) return;
+    this.#frozen = { until: this.#shown.until, steps: 0 };
+    ++this.#requests;
+    show(byId('freeze'), 'Go live');
+    byId('freeze').className = 'primary';
+  }
+
+  // Moves the end of the drawing, but not beyond the first or the latest event.
+  async #move(steps) {
+    this.#freeze();
+    const frozen = this.#frozen;
+    const { earlier, later, history } = await this.#page.backend.draw({ ...this.#options(), steps: 0, events: 1 });
+    frozen.steps = Math.min(later, Math.max(history.events.length > 0 ? -earlier : 0, frozen.steps + steps));
+    this.#shown.drawing = undefined;
+    await this.#draw();
+  }
+
+  #zoom() {
+    return parseFloat(getComputedStyle(document.body).fontSize) / FONT_PX;
+  }
+
+  #options() {
+    return { ...this.#frozen, events: EVENTS, width: Math.floor(this.#drawings.clientWidth / this.#zoom()) - 1,
+      key: byId('key').value, heartbeats: byId('heartbeats').checked };
+  }
+
+  async #draw() {
+    const drawings = this.#drawings;
+    const number = ++this.#requests;
+    const update = await this.#page.backend.draw(this.#options()).catch((error) => ({ error }));
+    if (number !== this.#requests) return;
+    const before = this.#shown.drawing;
+    this.#shown = update;
+    if (update.error) show(drawings, hint(update.error.message));
+    if (update.error || update.drawing === before) return;
+    const isAtEnd = !before || drawings.scrollTop + drawings.clientHeight > drawings.scrollHeight - 40;
+    drawings.innerHTML = update.drawing;  // clients/diagram has escaped all keys and values.
+    globalThis.loadDiagram(update.history, Math.min(this.#zoom(), drawings.clientWidth / drawings.querySelector('svg').viewBox.baseVal.width));
     if (isAtEnd) drawings.scrollTop = drawings.scrollHeight;
   }
-
-  function setPaused(isWanted) {
-    if (isWanted && !isPaused) untilMs = drawn.until_ms;
-    isPaused = isWanted;
-    if (!isPaused) {
-      untilMs = 0;
-      later.length = 0;
-      drawings.scrollTop = drawings.scrollHeight;
-    }
-    byId('pause').textContent = isPaused ? 'Follow' : 'Freeze';
-  }
-
-  function save(name, type, text) {
-    const link = document.createElement('a');
-    link.href = URL.createObjectURL(new Blob([text], { type }));
-    link.download = name;
-    link.click();
-    URL.revokeObjectURL(link.href);
-  }
-
-  byId('pause').onclick = () => setPaused(!isPaused);
-  byId('earlier').onclick = () => {
-    setPaused(true);
-    later.push(untilMs);
-    untilMs = drawn.from_ms;
-    draw();
-  };
-  byId('later').onclick = () => {
-    untilMs = later.pop() ?? 0;
-    if (later.length === 0) setPaused(false);
-    draw();
-  };
-  byId('heartbeats').onchange = draw;
-  byId('save-svg').onclick = async () => {
-    const page = new DOMParser().parseFromString(await model.backend.diagramPage(options()), 'text/html');
-    save('diagram.svg', 'image/svg+xml', new XMLSerializer().serializeToString(page.querySelector('.drawing:not([hidden]) svg')));
-  };
-  byId('save-html').onclick = async () => save('diagram.html', 'text/html', await model.backend.diagramPage(options()));
-  for (const kind of ['click', 'keydown']) {
-    drawings.addEventListener(kind, ({ target }) => {
-      if (target.closest('[data-event]')) setPaused(true);  // The next drawing would lose the selection.
-    });
-  }
-
-  async function follow() {
-    for (;;) {
-      if (!isPaused && !document.hidden) await draw().catch(() => {});  // main.js reports that there is no answer.
-      await new Promise((wake) => { setTimeout(wake, PAUSE_MS); });
-    }
-  }
-  follow();
 }

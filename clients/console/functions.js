@@ -1,84 +1,184 @@
-// The functions of the function server: a form for each, and the calls that this page has made.
-import { button, byId, make, newId, show } from './elements.js';
+// The functions of the function servers: a form for each function, and the latest calls of all clients.
+import { newRequestId } from './backend.js';
+import { button, byId, hint, make, row, table } from './elements.js';
+import { durationOf, shortened, stateName } from './state.js';
 
-const CALLS_MAX = 8;
+const PAGE_SIZE = 10;
+const CALL_TIMEOUT_MS = 3_600_000;
+const CALLS_MAX = 3;  // In progress. A browser opens only six connections, and the other views need some.
+const STATES = ['QUEUED', 'RUNNING', 'DONE', 'ABORTED'].map((state) => `CALL_STATE_${state}`);
 
-let functions = [];
-let shown = '';
-
-// What the reader has typed, as the type that the function expects.
-function valueOf(type, text) {
-  if (type === 'string') return text;
+function parseParam(name, schema, text) {
+  if (schema.type === 'string' && !schema.enum) return text;
+  if (text === '') throw new Error(`Enter a value for ${name}.`);
   try {
     return JSON.parse(text);
   } catch {
-    throw new Error(`${text || 'An empty field'} is not a ${type ?? 'JSON value'}.`);
+    if (!schema.type) return text;
+    throw new Error(`${name} must be of the type ${schema.type}, written as JSON.`);
   }
 }
 
-function describe({ outcome, error, ms, isReplayed }) {
-  const time = `${(ms / 1000).toFixed(2)} s`;
-  if (error) return `${error} (${time}). It may have run.`;
-  if (!outcome) return 'running…';
-  const failure = outcome.error ?? outcome.unknown;
-  const result = failure ? `failed: ${failure.message}` : `result ${JSON.stringify(outcome.result ?? null)}`;
-  return `${result} (${time})${isReplayed ? ', the stored outcome: the function did not run again' : ''}`;
+function field(method, name, schema, required) {
+  const choices = schema.enum ?? (schema.type === 'boolean' && [true, false]);
+  const attributes = { id: `param-${name}`, title: schema.description };
+  return make('label', { id: `field-${method}-${name}` }, `${name}${required ? '' : ' (optional)'} `, choices ?
+    make('select', attributes, !required && make('option'), choices.map((choice) => make('option', {}, JSON.stringify(choice)))) :
+    make('input', { ...attributes, placeholder: schema.type, size: 12, autocomplete: 'off' }));
 }
 
-// Also repeats a call: with the same request id, the function runs only once.
-async function perform(model, call) {
-  Object.assign(call, { outcome: undefined, error: '', attempts: call.attempts + 1 });
-  showFunctions(model);
-  const begin = performance.now();
-  try {
-    const { method, params, requestId } = call;
-    const { outcome, replayed } = await model.backend.callFunctions('FunctionService/Call', { method, params, requestId });
-    Object.assign(call, { outcome, isReplayed: Boolean(replayed) });
-  } catch (error) {
-    call.error = error.message;
+function describeOutcome({ result, error, unknown }) {
+  if (error) return `failed: ${error.reason}: ${error.message}`;
+  return unknown ? `unknown: ${unknown.message}` : JSON.stringify(result ?? null);
+}
+
+const describeProgress = ({ fraction, message = '' }) => `${fraction === undefined ? '' : `${Math.round(fraction * 100)}% `}${message}`;
+
+function summaryOf({ outcome, abortReason, progress, state }) {
+  if (outcome) return describeOutcome(outcome);
+  if (state === 'CALL_STATE_DONE') return 'a large result; ask again to get it';
+  return abortReason ?? (progress ? describeProgress(progress) : '');
+}
+
+export class FunctionsTab {
+  name = 'Functions';
+  #page;
+  #server = 0;
+  #functions = [];
+  #method;
+  #filter = {};
+  #list = {};
+  #error = '';
+  #opened;  // The key of the call whose details are shown.
+  #running = 0;
+
+  constructor(page) {
+    this.#page = page;
+    const { call } = page.saved;
+    this.#method = call?.request.method;
+    this.#server = call?.server ?? 0;
+    if (call?.state === 'running') Object.assign(call, { state: 'lost', text: 'The page was reloaded during the call.' });
   }
-  call.ms = performance.now() - begin;
-  showFunctions(model);
-}
 
-function start(model) {
-  const chosen = functions.find(({ name }) => name === byId('function').value);
-  const params = {};
-  for (const [name, { type }] of Object.entries(chosen.params.properties ?? {})) {
-    const { value } = byId(`param-${name}`);
-    if (value !== '' || chosen.params.required?.includes(name)) params[name] = valueOf(type, value);
+  async refresh() {
+    try {
+      this.#functions = (await this.#ask('FunctionService/ListFunctions')).functions ?? [];
+      this.#list = await this.#ask('FunctionService/ListCalls', { ...this.#filter, pageSize: PAGE_SIZE });
+      this.#error = '';
+    } catch (error) {
+      this.#list = {};
+      this.#error = error.reason ? error.message :
+        `No function server answers at ${this.#page.backend.servers[this.#server]}. Start lamppost-rpc, or give the console its address with --server.`;
+    }
   }
-  const call = { method: chosen.name, params, requestId: newId(), attempts: 0, ms: 0 };
-  model.calls = [call, ...model.calls].slice(0, CALLS_MAX);
-  return perform(model, call);
-}
 
-function showParams() {
-  const { description, params } = functions.find(({ name }) => name === byId('function').value);
-  show(byId('params'), make('p', {}, make('small', {}, description)),
-    ...Object.entries(params.properties ?? {}).map(([name, { description: text }]) => make('label', { title: text }, `${name} `,
-      make('input', { id: `param-${name}`, autocomplete: 'off' }), ' ')));
-}
+  render() {
+    const { backend: { servers }, saved: { call } } = this.#page;
+    const onchange = ({ target }) => {
+      this.#server = target.selectedIndex;
+      this.#page.saved.call = undefined;  // Another server may not know its request id, and would run it again.
+      this.#list = {};
+      this.#setFilter({});
+    };
+    return [servers.length > 1 && make('label', {}, 'Server ', make('select', { id: 'server', onchange },
+      servers.map((server, i) => make('option', { selected: i === this.#server }, server)))),
+    this.#error && make('p', { id: 'server-error', class: 'bad' }, this.#error),
+    this.#functions.length > 0 && [this.#form(),
+      make('p', { id: 'own-call', role: 'status' }, call && [call.text, ' ', this.#again('again', call.request)]), this.#calls()]];
+  }
 
-const loseReply = (model) => model.backend.callFunctions('FaultService/AddFault', { fault: { kind: 'FAULT_KIND_LOSE_REPLY', times: 1 } });
+  #ask(method, request, timeoutMs) {
+    return this.#page.backend.callServer(this.#server, method, request, timeoutMs);
+  }
 
-export function showFunctions(model) {
-  const state = JSON.stringify(model.calls);
-  if (functions.length === 0 || state === shown) return;
-  shown = state;
-  show(byId('calls'), ...model.calls.map((call) => make('li', {}, `${call.method}(${JSON.stringify(call.params)}): ${describe(call)} `,
-    button(`again-${call.requestId}`, 'Ask again with the same id', () => perform(model, call)))));
-}
+  #form() {
+    const page = this.#page;
+    const chosen = this.#functions.find(({ name }) => name === this.#method) ?? this.#functions[0];
+    const { properties, required = [] } = chosen.params ?? {};
+    // Without named params, one field takes the whole object.
+    const fields = Object.entries(properties ?? { params: { type: 'object' } }).sort(([a], [b]) => a.localeCompare(b));
+    const readParams = () => {
+      const given = fields.filter(([name]) => byId(`param-${name}`).value !== '' || required.includes(name));
+      const params = Object.fromEntries(given.map(([name, schema]) => [name, parseParam(name, schema, byId(`param-${name}`).value)]));
+      return properties ? params : params.params;
+    };
+    const onsubmit = (event) => {
+      event.preventDefault();
+      page.attempt(() => this.#call({ requestId: newRequestId(), method: chosen.name, params: readParams() }));
+    };
+    const onchange = ({ target }) => {
+      this.#method = target.value;
+      page.render();
+    };
+    const callAndLoseReply = () => page.attempt(async () => {
+      const params = readParams();
+      this.#checkRoom();
+      await this.#ask('FaultService/AddFault', { fault: { kind: 'FAULT_KIND_LOSE_REPLY', method: chosen.name, times: 1 } });
+      await this.#call({ requestId: newRequestId(), method: chosen.name, params });
+    });
+    return make('form', { id: 'call-form', onsubmit },
+      row(make('select', { id: 'function', 'aria-label': 'Function', onchange },
+        this.#functions.map(({ name }) => make('option', { id: `function-${name}`, selected: name === chosen.name }, name))), hint(chosen.description)),
+      row(fields.map(([name, schema]) => field(chosen.name, name, schema, required.includes(name))), !page.state.isReadOnly &&
+        [make('button', { id: 'call', class: 'primary' }, 'Call'), button('lose-reply', 'Call and lose the reply', callAndLoseReply)]));
+  }
 
-// Shows the part of the page for functions if there is a server.
-export async function startFunctions(model) {
-  functions = (await model.backend.callFunctions('FunctionService/ListFunctions')).functions ?? [];
-  if (functions.length === 0) return;
-  show(byId('function-form'), make('h2', {}, 'Functions'),
-    make('select', { id: 'function', 'aria-label': 'Function', change: showParams },
-      ...functions.map(({ name }) => make('option', {}, name))),
-    make('div', { id: 'params' }),
-    ...(model.isReadOnly ? [] : [button('call', 'Call', () => model.run(() => start(model))),
-      button('lose-reply', 'Lose the next reply', () => model.run(() => loseReply(model)))]));
-  showParams();
+  #checkRoom() {
+    if (this.#running >= CALLS_MAX) throw new Error(`This page already waits for ${CALLS_MAX} calls. Try again when one has ended.`);
+  }
+
+  // Sets page.saved.call to {server, request, text, state}. The state is "running", "answered", "replayed", "rejected" or "lost".
+  async #call(request) {
+    this.#checkRoom();
+    const call = { server: this.#server, request, state: 'running', text: `${request.method} is running…` };
+    this.#page.saved.call = call;
+    ++this.#running;
+    try {
+      const { outcome, replayed } = await this.#ask('FunctionService/Call', request, CALL_TIMEOUT_MS);
+      call.state = replayed ? 'replayed' : 'answered';
+      call.text = `${request.method}: ${shortened(describeOutcome(outcome), 10_000)}${replayed ? ' (the stored outcome; it did not run again)' : ''}.`;
+    } catch (error) {
+      call.state = error.reason ? 'rejected' : 'lost';
+      call.text = `${request.method}: ${error.message}.${error.reason ? '' : ' It may or may not have run.'}`;
+    }
+    --this.#running;
+  }
+
+  #again(id, { requestId, method, params }) {
+    return !this.#page.state.isReadOnly && button(id, 'Ask again with the same id', () => this.#page.attempt(() => this.#call({ requestId, method, params })));
+  }
+
+  #setFilter(change) {
+    this.#filter = { ...this.#filter, pageToken: undefined, ...change };
+    this.#page.refresh();
+  }
+
+  #calls() {
+    const { calls = [], nextPageToken } = this.#list;
+    const filter = (name, all, choices) => make('select', { id: `calls-${name}`, 'aria-label': `Filter by ${name}`,
+      onchange: ({ target }) => this.#setFilter({ [name]: target.value || undefined }) }, make('option', { value: '' }, all),
+    choices.map(([value, text]) => make('option', { value, selected: value === this.#filter[name] }, text)));
+    return [row(make('h2', {}, 'Latest calls'), filter('method', 'all functions', this.#functions.map(({ name }) => [name, name])),
+      filter('state', 'all states', STATES.map((state) => [state, stateName(state)])),
+      this.#filter.pageToken && button('calls-newest', 'Newest', () => this.#setFilter({})),
+      nextPageToken && button('calls-older', 'Older', () => this.#setFilter({ pageToken: nextPageToken }))),
+    table('calls', ['Function', 'State', 'Attempts', 'Duration', 'Outcome'], calls.map((call) => this.#rows(call)))];
+  }
+
+  #rows(call) {
+    const key = `${call.requestId}-${call.receivedAt}`;
+    const isOpen = key === this.#opened;
+    const toggle = () => {
+      this.#opened = isOpen ? undefined : key;
+      this.#page.render();
+    };
+    const cells = [stateName(call.state), call.attempts, durationOf(call.durationMs), shortened(summaryOf(call), 30)];
+    const facts = [['request id', call.requestId], ['received', call.receivedAt], ['params', JSON.stringify(call.params) ?? 'too large to keep'],
+      ['progress', call.progress && describeProgress(call.progress)], ['outcome', call.state !== 'CALL_STATE_RUNNING' && summaryOf(call)],
+      ['error output', call.outcome?.error?.errorOutput]].filter(([, text]) => text);
+    return [make('tr', { id: `call-${key}` }, make('th', { scope: 'row' }, button(`open-${key}`, call.method, toggle,
+      { class: 'plain', 'aria-expanded': String(isOpen) })), cells.map((text) => make('td', {}, text))),
+    isOpen && make('tr', { id: 'call-details', class: 'opened' }, make('td', { colspan: 5 }, make('div', {},
+      make('dl', {}, facts.map(([name, text]) => [make('dt', {}, name), make('dd', {}, text)])), call.params && this.#again('again-listed', call))))];
+  }
 }

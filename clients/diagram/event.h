@@ -51,10 +51,10 @@ struct Event {
 
   Kind kind = Kind::kSend;
   std::string node;
-  // The event's Lamport counter; for a mark, that of its event. May be 0 for events of the process, which
-  // have none.
+  // The event's Lamport counter; for a mark, that of its event. For a note, the node's counter at that time.
+  // May be 0 for the other events of the process, which have none.
   uint64_t counter = 0;
-  int64_t unix_us = 0;  // For people; not used for ordering.
+  int64_t unix_us = 0;  // Selects the latest events, but does not order the rows. 0: unknown.
   MessageId message;    // For kSend, kReceive, kDrop, kDelay and kDuplicate; otherwise empty.
   bool is_answer = false;
   // A heartbeat (a message without entries) or an ordinary answer (not a refusal). Hidden in diagrams by
@@ -72,6 +72,12 @@ struct Event {
   std::map<std::string, uint64_t> vector;
 };
 
+// Returns a note at a node, whose clock showed `counter` at that time.
+Event MakeNote(std::string node, uint64_t counter, std::string text);
+
+// Inserts a note before the first event of its node with a higher counter.
+void InsertNote(Event note, std::vector<Event>* events);
+
 // The functions below make text from a trace safe for drawings: no key or value can break the markup or
 // control the page. Pure and thread-safe.
 
@@ -86,6 +92,10 @@ double WidthEm(absl::string_view text);
 
 // Returns the text, or its beginning with an ellipsis if it is too wide.
 std::string Fit(absl::string_view text, double width_em);
+
+// Breaks the text into at most four lines, at spaces if possible. Omits the middle of a longer text, because
+// the end of a label names the receiver or the winner.
+std::vector<std::string> Wrap(absl::string_view text, double width_em);
 
 // Truncates the text to this many bytes between two characters, and then adds an ellipsis.
 std::string CutToBytes(absl::string_view text, size_t bytes_max);

@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/strip.h"
 #include "clients/diagram/event.h"
 #include "services/common/error.h"
 
@@ -56,7 +57,9 @@ Event MakeMissingEvent(Event mark) {
 // Identifies points by the order of their arrival; Sorted() assigns the final indices.
 class Builder {
  public:
-  explicit Builder(std::vector<Event> events) { AddEvents(std::move(events)); }
+  Builder(std::vector<Event> events, const std::vector<std::string>& nodes) {
+    AddEvents(std::move(events), nodes);
+  }
 
   bool IsTooLarge() const { return points_.size() > kSeenMax / std::max<size_t>(1, lanes_.size()); }
 
@@ -74,7 +77,7 @@ class Builder {
   }
 
  private:
-  void AddEvents(std::vector<Event> events);
+  void AddEvents(std::vector<Event> events, const std::vector<std::string>& nodes);
   void AddMark(size_t lane, Event mark);
   void SetOrders();
   void MatchMessages();
@@ -103,8 +106,9 @@ class Builder {
   History history_;
 };
 
-void Builder::AddEvents(std::vector<Event> events) {
+void Builder::AddEvents(std::vector<Event> events, const std::vector<std::string>& nodes) {
   std::map<std::string, size_t> lane_of;
+  for (const std::string& node : nodes) lane_of[node] = 0;
   for (const Event& event : events) lane_of[event.node] = 0;
   for (auto& [node, lane] : lane_of) {
     lane = history_.lanes.size();
@@ -160,7 +164,8 @@ void Builder::SetOrders() {
     uint64_t before = 0;
     for (const size_t index : lane) {
       Point& point = points_[index];
-      if (!IsOfProcess(point.event.kind)) point.order = point.event.counter;
+      if (!IsOfProcess(point.event.kind) || point.event.kind == Event::Kind::kNote)
+        point.order = point.event.counter;
       point.order = before = std::max(before, point.order);
     }
   }
@@ -318,11 +323,11 @@ Relation RelationOf(const History& history, size_t point, size_t other) {
   return b.seen[a.lane] > a.place ? Relation::kFuture : Relation::kConcurrent;
 }
 
-absl::StatusOr<History> Build(std::vector<Event> events) {
+absl::StatusOr<History> Build(std::vector<Event> events, const std::vector<std::string>& nodes) {
   for (const Event& event : events) {
     if (absl::Status status = Check(event); !status.ok()) return status;
   }
-  Builder builder(std::move(events));
+  Builder builder(std::move(events), nodes);
   if (builder.IsTooLarge()) {
     return MakeError(absl::StatusCode::kResourceExhausted, "TRACE_TOO_LARGE",
                      absl::StrCat("the trace is too large: events times nodes exceeds ", kSeenMax));
@@ -441,6 +446,30 @@ void Checker::CheckAgainst(size_t point, const std::vector<size_t>& lane) {
 
 }  // namespace
 
+void OrderByVectors(History* history) {
+  const auto covers = [](const Event& later, const Event& earlier) {
+    return std::all_of(earlier.vector.begin(), earlier.vector.end(), [&later](const auto& entry) {
+      const auto known = later.vector.find(entry.first);
+      return known != later.vector.end() && known->second >= entry.second;
+    });
+  };
+  for (Point& point : history->points) {
+    for (size_t lane = 0; lane < history->lanes.size(); ++lane) {
+      uint32_t& seen = point.seen[lane];
+      if (point.place > 0) {
+        seen = std::max(seen, history->points[history->lanes[point.lane].points[point.place - 1]].seen[lane]);
+      }
+      const std::vector<size_t>& others = history->lanes[lane].points;
+      for (size_t place = seen; place < others.size() && !point.event.vector.empty(); ++place) {
+        const Event& other = history->points[others[place]].event;
+        if (other.vector.empty()) continue;
+        if (!covers(point.event, other)) break;
+        seen = static_cast<uint32_t>(place + 1);
+      }
+    }
+  }
+}
+
 std::vector<std::string> CheckVectors(const History& history) {
   return Checker(history).Check();
 }
@@ -449,18 +478,12 @@ namespace {
 
 constexpr size_t kKeysNamed = 3;
 
-const Event* ConflictOf(const Point& point) {
-  if (point.event.kind == Event::Kind::kConflict) return &point.event;
-  for (const Event& mark : point.marks) {
-    if (mark.kind == Event::Kind::kConflict) return &mark;
-  }
-  return nullptr;
-}
-
 // "push x, y and 3 more", "heartbeat".
 std::string ContentOf(const Event& event) {
   const std::string keys = KeysOf(event);
   const std::string what = Printable(event.what);
+  if (absl::string_view reason = what; absl::ConsumePrefix(&reason, "refusal: "))
+    return absl::StrCat("a refusal (", reason, ")");
   if (keys.empty() && event.entries > 0) return absl::StrCat(what, " of ", event.entries);
   return absl::StrCat(what, what.empty() || keys.empty() ? "" : " ", keys);
 }
@@ -478,6 +501,11 @@ std::string TimeOf(int64_t unix_us) {
                          us / 1'000'000 % 60, us % 1'000'000);
 }
 
+// The longest delay holds a message until its link is healed.
+std::string DelayOf(uint64_t delay_ms) {
+  return delay_ms < 3'600'000 ? absl::StrCat("delayed by ", delay_ms, " ms") : "held";
+}
+
 std::string PhraseOf(const Event& event) {
   switch (event.kind) {
     case Event::Kind::kSend:
@@ -489,10 +517,12 @@ std::string PhraseOf(const Event& event) {
     case Event::Kind::kDrop:
       return "lost on its way";
     case Event::Kind::kDelay:
-      return absl::StrCat("delayed by ", event.delay_ms, " ms");
+      return DelayOf(event.delay_ms);
     case Event::Kind::kDuplicate:
       return "arrives twice";
     case Event::Kind::kConflict:
+      if (!event.keys.empty() && absl::StartsWith(event.detail, event.keys[0] + ": "))
+        return absl::StrCat("conflict on ", Printable(event.detail));
       return absl::StrCat("conflict on ", KeysOf(event), event.detail.empty() ? "" : ": ",
                           Printable(event.detail));
     case Event::Kind::kStart:
@@ -581,36 +611,39 @@ std::string KeysOf(const Event& event) {
 }
 
 std::string LabelOf(const Point& point) {
-  std::string label;
-  switch (point.event.kind) {
-    case Event::Kind::kSend:
-      label = ContentOf(point.event);
-      break;
+  const Event& event = point.event;
+  const std::string node = Printable(event.node);
+  switch (event.kind) {
     case Event::Kind::kWrite:
-      label = WriteOf(point.event);
-      break;
-    case Event::Kind::kStart:
-    case Event::Kind::kStop:
-    case Event::Kind::kCrash:
-      label = std::string(NameOf(point.event.kind));
-      break;
+      return absl::StrCat(node, absl::StrContains(event.detail, " = ") ? " writes " : ": ", WriteOf(event));
+    case Event::Kind::kConflict:
+      return absl::StrCat(node, " finds a conflict");
     case Event::Kind::kGap:
-      label = "events may be missing";
-      break;
     case Event::Kind::kNote:
-      label = Printable(point.event.detail);
-      break;
+      return absl::StrCat(node, ": ", PhraseOf(event));
     default:
       break;
   }
-  const Event* conflict = ConflictOf(point);
-  if (conflict == nullptr) return label;
-  return absl::StrCat(label, label.empty() ? "" : " · ", "conflict on ", KeysOf(*conflict));
+  std::string label = absl::StrCat(node, " ", PhraseOf(event));
+  for (const Event& mark : point.marks) {
+    if (mark.kind != Event::Kind::kConflict)
+      absl::StrAppend(&label, ": ", mark.kind == Event::Kind::kDrop ? "lost" : PhraseOf(mark));
+  }
+  const uint64_t sent = event.message.counter;
+  if (event.kind != Event::Kind::kReceive || event.counter <= sent) return label;
+  // The trace shows the receiver's own counter only if it was the higher one. The spaces do not break.
+  const std::string own = event.counter - 1 > sent ? absl::StrCat("own\u00a0", event.counter - 1) : "own";
+  return absl::StrCat(label, ": max(", own, ",\u00a0", sent, ")\u00a0+\u00a01");
 }
 
-std::string SecondLabelOf(const Point& point) {
-  const Event* conflict = ConflictOf(point);
-  return conflict == nullptr ? "" : Printable(conflict->detail);
+std::vector<std::string> ConflictsOf(const Point& point) {
+  std::vector<std::string> texts;
+  size_t count = 0;
+  for (const Event& mark : point.marks) {
+    if (mark.kind == Event::Kind::kConflict && count++ < kKeysNamed) texts.push_back(PhraseOf(mark));
+  }
+  if (count > texts.size()) texts.push_back(absl::StrCat("and ", count - texts.size(), " more"));
+  return texts;
 }
 
 std::string Describe(const Point& point) {
@@ -632,7 +665,7 @@ std::string Describe(const History& history, const Arrow& arrow) {
                    arrow.message.counter, ") to ", Printable(arrow.message.to));
   if (arrow.to != Arrow::kNowhere) absl::StrAppend(&text, " (", history.points[arrow.to].event.counter, ")");
   absl::StrAppend(&text, ": ", NameOf(arrow.status));
-  if (arrow.is_delayed) absl::StrAppend(&text, ", delayed by ", arrow.delay_ms, " ms");
+  if (arrow.is_delayed) absl::StrAppend(&text, ", ", DelayOf(arrow.delay_ms));
   return text;
 }
 
@@ -643,6 +676,7 @@ std::vector<std::pair<std::string, std::string>> FactsOf(const Point& point) {
     if (!text.empty()) facts.emplace_back(name, std::move(text));
   };
   add("event", Describe(point));
+  add("detail", Printable(event.detail));
   add("kind", std::string(NameOf(event.kind)));
   add("node", Printable(event.node));
   if (event.counter > 0) add("counter", absl::StrCat(event.counter));
@@ -654,9 +688,8 @@ std::vector<std::pair<std::string, std::string>> FactsOf(const Point& point) {
   add("what", Printable(event.what));
   add("keys", Printable(absl::StrJoin(event.keys, ", ")));
   if (event.entries > 0) add("versions", absl::StrCat(event.entries));
-  add("detail", Printable(event.detail));
   for (const Event& mark : point.marks) add(NameOf(mark.kind), PhraseOf(mark));
-  add("vector", Printable(absl::StrJoin(event.vector, ", ", absl::PairFormatter(": "))));
+  add("events known", Printable(absl::StrJoin(event.vector, ", ", absl::PairFormatter(": "))));
   return facts;
 }
 

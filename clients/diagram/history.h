@@ -78,14 +78,18 @@ Relation RelationOf(const History& history, size_t point, size_t other);
 
 // Events of one node must be in order; those of different nodes may be interleaved in any way. A mark belongs
 // to the last event of its node if the counters are equal. Otherwise that event is missing, and the mark
-// replaces it.
+// replaces it. `nodes` get a lane even if they have no events.
 //
 // INVALID_ARGUMENT (TRACE_INVALID): an event without a node, or with a message of other nodes.
 // RESOURCE_EXHAUSTED (TRACE_TOO_LARGE): the happened-before relation needs more than kSeenMax numbers. Wrong
 // counters are not errors; see History::violations.
-absl::StatusOr<History> Build(std::vector<Event> events);
+absl::StatusOr<History> Build(std::vector<Event> events, const std::vector<std::string>& nodes = {});
 
 inline constexpr size_t kSeenMax = 50'000'000;  // Events times lanes; 200 MB.
+
+// Adds what the recorded vector clocks say to the happened-before relation. For traces that lack messages,
+// such as heartbeats.
+void OrderByVectors(History* history);
 
 // Compares the recorded vector clocks of all pairs of events with the order given by lanes and arrows.
 // Returns a line for each difference, at most History::kViolationsMax. The processes of a node count as
@@ -102,7 +106,7 @@ absl::string_view NameOf(Event::Kind kind);
 absl::string_view NameOf(Arrow::Status status);
 
 bool IsMark(Event::Kind kind);
-// True for start, stop, crash, gap and note, which have no counter.
+// True for start, stop, crash, gap and note, which do not advance the counter.
 bool IsOfProcess(Event::Kind kind);
 // True for an answer that refuses a message.
 bool IsRefusal(const Event& event);
@@ -110,10 +114,11 @@ bool IsRefusal(const Event& event);
 // "x, y and 3 more", or an empty string without keys.
 std::string KeysOf(const Event& event);
 
-// The label beside an event: "x = 10", "push x", "conflict on x". Empty if the drawing explains it.
+// The label of an event in a drawing: "A writes x = 10", "A sends push x to B: lost". The label of a receipt
+// shows how its counter results from the receiver's own counter and that of the message.
 std::string LabelOf(const Point& point);
-// A second line, such as the versions of a conflict. May be empty.
-std::string SecondLabelOf(const Point& point);
+// Describes the first conflicts that the event has revealed, and counts the others.
+std::vector<std::string> ConflictsOf(const Point& point);
 
 // "A 5: sends push x to B; delayed by 2000 ms".
 std::string Describe(const Point& point);

@@ -35,17 +35,41 @@ TEST(DescribeTest, DescribesEventsInWords) {
 
 TEST(LabelOfTest, ShowsKeysValuesAndConflicts) {
   Event send = Send("A", "B", 5);
-  EXPECT_EQ(LabelOf(PointOf(send)), "push x");
+  EXPECT_EQ(LabelOf(PointOf(send)), "A sends push x to B");
   send.keys = {"a", "b", "c", "d"};
   send.entries = 40;
-  EXPECT_EQ(LabelOf(PointOf(send)), "push a, b, c and 37 more");
+  EXPECT_EQ(LabelOf(PointOf(send)), "A sends push a, b, c and 37 more to B");
   send.keys.clear();
-  EXPECT_EQ(LabelOf(PointOf(send)), "push of 40");
-  EXPECT_EQ(LabelOf(PointOf(Write("A", 1, "x", "10"))), "x = 10");
+  EXPECT_EQ(LabelOf(PointOf(send)), "A sends push of 40 to B");
+  EXPECT_EQ(LabelOf(PointOf(Write("A", 1, "x", "10"))), "A writes x = 10");
   const Event write = Write("A", 1, "x", "10");
   const Point conflict = PointOf(write, {Conflict(write, "x", "9 lost to 10")});
-  EXPECT_EQ(LabelOf(conflict), "x = 10 · conflict on x");
-  EXPECT_EQ(SecondLabelOf(conflict), "9 lost to 10");
+  EXPECT_THAT(ConflictsOf(conflict), ::testing::ElementsAre("conflict on x: 9 lost to 10"));
+}
+
+TEST(LabelOfTest, ShowsHowTheCounterOfAReceiptAddsUp) {
+  const Event send = Send("A", "B", 5);
+  EXPECT_EQ(LabelOf(PointOf(testing::Receive(send, 6))),
+            "B receives push x from A: max(own,\u00a05)\u00a0+\u00a01");
+  EXPECT_EQ(LabelOf(PointOf(testing::Receive(send, 9))),
+            "B receives push x from A: max(own\u00a08,\u00a05)\u00a0+\u00a01");
+}
+
+TEST(OrderByVectorsTest, RelatesEventsThroughMissingMessages) {
+  std::vector<Event> events = {Write("A", 1, "x", "1"), Write("B", 5, "x", "2"), Write("C", 9, "x", "3")};
+  events[0].vector = {{"A", 1}};
+  events[1].vector = {{"A", 2}, {"B", 2}};
+  events[2].vector = {{"B", 1}, {"C", 4}};
+  History history = testing::Built(events);
+  OrderByVectors(&history);
+  EXPECT_EQ(RelationOf(history, 1, 0), Relation::kPast);
+  EXPECT_EQ(RelationOf(history, 2, 1), Relation::kConcurrent);
+}
+
+TEST(InsertNoteTest, OrdersANoteByItsCounter) {
+  std::vector<Event> events = {Write("A", 1, "x", "1"), Write("A", 9, "x", "3"), Write("B", 4, "x", "2")};
+  InsertNote(MakeNote("A", 6, "a stale read"), &events);
+  EXPECT_EQ(LabelOf(testing::Built(events).points[2]), "A: a stale read");
 }
 
 TEST(FactsOfTest, IncludesTheTimeAndTheVector) {
@@ -54,7 +78,7 @@ TEST(FactsOfTest, IncludesTheTimeAndTheVector) {
   write.vector = {{"A", 1}, {"B/2", 7}};
   const auto facts = FactsOf(PointOf(write));
   EXPECT_THAT(facts, Contains(Pair("time", "14:00:00.000123 UTC")));
-  EXPECT_THAT(facts, Contains(Pair("vector", "A: 1, B/2: 7")));
+  EXPECT_THAT(facts, Contains(Pair("events known", "A: 1, B/2: 7")));
   write.unix_us = -1;
   EXPECT_THAT(FactsOf(PointOf(write)), Contains(Pair("time", "23:59:59.999999 UTC")));
 }

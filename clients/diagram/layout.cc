@@ -6,11 +6,14 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "clients/diagram/event.h"
 #include "clients/diagram/history.h"
 
 namespace lamppost::diagram {
 namespace {
+
+constexpr int64_t kRepetitionUsMax = 5'000'000;  // After a longer pause, an equal message is a new one.
 
 bool Matches(const std::string& key, const KeyFilter& filter) {
   switch (filter.match) {
@@ -43,30 +46,81 @@ void Complete(const History& history, Choice& chosen) {
   AddOtherEnds(history, chosen);
 }
 
-void SetRows(const History& history, View& view) {
-  std::vector<size_t> row_of(history.points.size(), 0);
-  std::vector<size_t> lane_end(history.lanes.size(), 0);  // The first free row of each lane.
-  std::vector<size_t> after_send(history.points.size(), 0);
-  std::vector<std::vector<size_t>> receives(history.points.size());
-  for (const View::Arrow& drawn : view.arrows) {
-    const Arrow& arrow = history.arrows[drawn.arrow];
-    if (arrow.from != Arrow::kNowhere && arrow.to != Arrow::kNowhere)
-      receives[arrow.from].push_back(arrow.to);
-  }
-  size_t base = 0;
-  for (size_t i = 0; i < view.events.size(); ++i) {
-    const size_t index = view.events[i].point;
-    const Point& point = history.points[index];
-    if (i > 0 && point.order != history.points[view.events[i - 1].point].order) base = view.rows;
-    const size_t row = std::max({base, lane_end[point.lane], after_send[index]});
-    view.events[i].row = row;
-    lane_end[point.lane] = row + 1;
-    for (const size_t receive : receives[index]) after_send[receive] = std::max(after_send[receive], row + 1);
-    view.rows = std::max(view.rows, row + 1);
+// A node repeats a catch-up or a refusal until it has an effect. Hides the repetitions, except for the first
+// one that arrives and those that reveal a conflict.
+void HideRepetitions(const History& history, Choice& chosen) {
+  struct Latest {
+    const Event* send = nullptr;
+    bool has_arrived = false;
+  };
+  std::map<std::tuple<std::string, std::string, bool>, Latest> links;
+  for (const Arrow& arrow : history.arrows) {
+    if (arrow.from == Arrow::kNowhere || !chosen[arrow.from] || arrow.status == Arrow::Status::kArrivedAsCopy)
+      continue;
+    const Event& send = history.points[arrow.from].event;
+    Latest& latest = links[{arrow.message.from, arrow.message.to, send.is_answer}];
+    const auto content = [](const Event& event) {
+      return std::tie(event.what, event.keys, event.entries, event.detail);
+    };
+    const bool is_repeated = (send.what == "catch-up" || IsRefusal(send)) && latest.send != nullptr &&
+                             content(*latest.send) == content(send) &&
+                             send.unix_us - latest.send->unix_us < kRepetitionUsMax;
+    const bool arrives = arrow.to != Arrow::kNowhere;
+    if (is_repeated && (!arrives || (latest.has_arrived && history.points[arrow.to].marks.empty()))) {
+      chosen[arrow.from] = false;
+      if (arrives) chosen[arrow.to] = false;
+    }
+    latest = {&send, arrives || (is_repeated && latest.has_arrived)};
   }
 }
 
+// A note shows no counter, so it may stand anywhere between the events of its lane. Moves each note below the
+// earlier events of other lanes: a stale read then follows the write that it has missed.
+void LowerNotes(const History& history, std::vector<size_t>& rows) {
+  for (size_t row = rows.size(); row-- > 0;) {
+    const Point& note = history.points[rows[row]];
+    if (note.event.kind != Event::Kind::kNote) continue;
+    size_t last = row;
+    for (size_t next = row + 1; next < rows.size() && history.points[rows[next]].lane != note.lane; ++next) {
+      const int64_t unix_us = history.points[rows[next]].event.unix_us;
+      if (unix_us != 0 && unix_us < note.event.unix_us) last = next;
+    }
+    std::rotate(rows.begin() + row, rows.begin() + row + 1, rows.begin() + last + 1);
+  }
+}
+
+void KeepWindow(const History& history, const Window& window, View& view) {
+  // No event is earlier than its causes. This also gives a time to events without one.
+  std::vector<int64_t> times_us;
+  for (const Point& point : history.points) {
+    int64_t time_us = point.event.unix_us;
+    for (size_t lane = 0; lane < history.lanes.size(); ++lane) {
+      const size_t known = lane == point.lane ? point.place : point.seen[lane];
+      const size_t cause = known == 0 ? Arrow::kNowhere : history.lanes[lane].points[known - 1];
+      if (cause < times_us.size()) time_us = std::max(time_us, times_us[cause]);
+    }
+    times_us.push_back(time_us);
+  }
+  std::vector<size_t>& points = view.points;
+  std::sort(points.begin(), points.end(),
+            [&](size_t a, size_t b) { return std::pair(times_us[a], a) < std::pair(times_us[b], b); });
+  const auto count = static_cast<int64_t>(points.size());
+  const int64_t past = std::count_if(points.begin(), points.end(),
+                                     [&](size_t point) { return times_us[point] <= window.until_us; });
+  const size_t end = past + std::clamp(window.steps, -past, count - past);
+  view.later_left_out = points.size() - end;
+  view.earlier_left_out = end - std::min(end, window.events);
+  points = {points.begin() + view.earlier_left_out, points.begin() + end};
+  std::sort(points.begin(), points.end());
+}
+
 }  // namespace
+
+KeyFilter ParseKeyFilter(absl::string_view text) {
+  if (text.empty()) return {};
+  const bool is_prefix = absl::ConsumeSuffix(&text, "*");
+  return {is_prefix ? KeyFilter::Match::kPrefix : KeyFilter::Match::kExact, std::string(text)};
+}
 
 bool IsAbout(const Point& point, const KeyFilter& filter) {
   if (filter.match == KeyFilter::Match::kAll || IsAnyOf(point.event.keys, filter)) return true;
@@ -89,220 +143,82 @@ View Choose(const History& history, const DrawOptions& options) {
     about[i] = IsOfProcess(point.event.kind) || IsAbout(point, options.keys);
     chosen[i] = about[i] && (options.quiet == Quiet::kShown || !IsQuiet(point));
   }
+  if (options.quiet == Quiet::kHidden) HideRepetitions(history, chosen);
   Complete(history, about);
   Complete(history, chosen);
 
-  Choice drawn(history.points.size(), false);
   for (size_t i = 0; i < history.points.size(); ++i) {
     if (about[i] && !chosen[i]) ++view.quiet_hidden;
-    if (!chosen[i]) continue;
-    if (view.events.size() >= options.events_max) {
-      ++view.later_left_out;
-      continue;
-    }
-    drawn[i] = true;
-    view.events.push_back({i, 0});
+    if (chosen[i]) view.points.push_back(i);
   }
+  if (options.window) KeepWindow(history, *options.window, view);
+  if (view.points.size() > options.events_max) {
+    view.later_left_out += view.points.size() - options.events_max;
+    view.points.resize(options.events_max);
+  }
+  const auto is_drawn = [&view](size_t point) {
+    return std::binary_search(view.points.begin(), view.points.end(), point);
+  };
   for (size_t i = 0; i < history.arrows.size(); ++i) {
-    const Arrow& arrow = history.arrows[i];
-    const bool begins = arrow.from == Arrow::kNowhere ? false : drawn[arrow.from];
-    const bool ends = arrow.to == Arrow::kNowhere ? false : drawn[arrow.to];
-    if (begins || ends) view.arrows.push_back({i, begins && !ends && arrow.to != Arrow::kNowhere});
+    if (is_drawn(history.arrows[i].from) || is_drawn(history.arrows[i].to)) view.arrows.push_back(i);
   }
-  SetRows(history, view);
+  LowerNotes(history, view.points);
   return view;
 }
 
 namespace {
 
-constexpr double kRowHeight = 31;
-constexpr double kFirstRow = 26;   // From the top of a lane to its first row.
-constexpr double kLastRow = 24;    // From the last row to the end of a lane.
-constexpr double kLabelSpace = 7;  // Between counter and label.
-constexpr double kBetween = 14;    // Between two labels that face each other.
-constexpr double kWidthMin = 560;  // The legend needs it.
-constexpr double kGapMin = 190;
-constexpr double kGapMax = 270;
-constexpr double kOuterMin = 64;  // For messages to or from nodes without a lane.
-constexpr double kOuterMax = 290;
+constexpr double kLanesShare = 0.45;  // Of the width beyond kLabelsWidthMin.
+constexpr double kGapMin = 19;
+constexpr double kGapMax = 96;
+constexpr double kLabelsWidthMin = 165;
+constexpr double kNameEmMax = 9;
+constexpr double kBold = 1.1;  // How much wider bold text is.
 
-// The width of everything before the label.
-double Lead(const PlacedEvent& event) {
-  double width = Metrics::kLabelGap;
-  if (!event.counter.empty()) width += WidthEm(event.counter) * Metrics::kCounterFont + kLabelSpace;
-  return width + (event.has_conflict ? Metrics::kBadge : 0);
-}
-
-double LabelWidth(const PlacedEvent& event) {
-  return std::max(WidthEm(event.label) * Metrics::kLabelFont, WidthEm(event.second) * Metrics::kSecondFont);
-}
-
-bool HasConflict(const Point& point) {
-  return point.event.kind == Event::Kind::kConflict ||
-         std::any_of(point.marks.begin(), point.marks.end(),
-                     [](const Event& mark) { return mark.kind == Event::Kind::kConflict; });
-}
-
-class Arranger {
- public:
-  Arranger(const History& history, const View& view) : history_(history), view_(view) {}
-
-  Layout Run(double head_top) {
-    layout_.head_top = head_top;
-    layout_.lanes_top = head_top + Metrics::kHeadHeight;
-    AddEvents();
-    ChooseSides();
-    PlaceLanes();
-    PlaceRows();
-    CutLabels();
-    return std::move(layout_);
+void PlaceColumns(const History& history, const View& view, double width, Layout& layout) {
+  uint64_t highest = 100;
+  for (const size_t point : view.points) highest = std::max(highest, history.points[point].event.counter);
+  layout.counters_right = Metrics::kMargin + WidthEm(absl::StrCat(highest)) * Metrics::kFont * kBold;
+  const double lanes = std::max<double>(1, history.lanes.size());
+  layout.lane_gap = std::clamp((width - kLabelsWidthMin) * kLanesShare / lanes, kGapMin, kGapMax);
+  const double border = std::min(layout.lane_gap / 2, 28.0) + 6;
+  double widest_name = 0;
+  for (const Lane& lane : history.lanes) {
+    const double x = layout.counters_right + border + layout.lanes.size() * layout.lane_gap;
+    layout.lanes.push_back({x, Fit(Printable(lane.node), kNameEmMax)});
+    widest_name = std::max(widest_name, WidthEm(layout.lanes.back().name) * Metrics::kFont * kBold);
   }
-
- private:
-  void AddEvents();
-  void ChooseSides();
-  void PlaceLanes();
-  void PlaceRows();
-  void CutLabels();
-  static void Cut(PlacedEvent& event, double room);
-
-  size_t LaneOf(const PlacedEvent& event) const { return history_.points[event.point].lane; }
-  bool IsOuter(const PlacedEvent& event) const {
-    return event.side == Side::kLeft ? LaneOf(event) == 0 : LaneOf(event) + 1 == history_.lanes.size();
-  }
-  // The gap between lanes that contains the event's text: the one to the right of the lane with this number.
-  size_t GapOf(const PlacedEvent& event) const {
-    return event.side == Side::kLeft ? LaneOf(event) - 1 : LaneOf(event);
-  }
-
-  const History& history_;
-  const View& view_;
-  Layout layout_;
-  // The widths of the texts in each row and gap.
-  std::map<std::pair<size_t, size_t>, std::vector<double>> facing_;
-  double outer_[2] = {kOuterMin, kOuterMin};  // Space for text left of the first lane and right of the last.
-};
-
-void Arranger::AddEvents() {
-  layout_.event_of.assign(history_.points.size(), Arrow::kNowhere);
-  for (const View::Event& drawn : view_.events) {
-    const Point& point = history_.points[drawn.point];
-    PlacedEvent event;
-    event.point = drawn.point;
-    if (!IsOfProcess(point.event.kind)) event.counter = absl::StrCat(point.event.counter);
-    event.label = LabelOf(point);
-    event.second = SecondLabelOf(point);
-    event.has_conflict = HasConflict(point);
-    layout_.event_of[drawn.point] = layout_.events.size();
-    layout_.events.push_back(std::move(event));
-  }
-}
-
-// Places text on the outside for the outermost lanes, otherwise on the side without an arrow.
-void Arranger::ChooseSides() {
-  std::vector<int> pull(layout_.events.size(), 0);  // Positive: the arrows are on the right.
-  for (const View::Arrow& drawn : view_.arrows) {
-    const Arrow& arrow = history_.arrows[drawn.arrow];
-    const auto from = history_.LaneOf(arrow.message.from);
-    const auto to = history_.LaneOf(arrow.message.to);
-    if (!from.has_value() || !to.has_value()) continue;
-    const int direction = *to > *from ? 1 : -1;
-    for (const auto& [point, sign] : {std::make_pair(arrow.from, 1), std::make_pair(arrow.to, -1)}) {
-      if (point == Arrow::kNowhere || layout_.event_of[point] == Arrow::kNowhere) continue;
-      pull[layout_.event_of[point]] += direction * sign;
-    }
-  }
-  for (size_t i = 0; i < layout_.events.size(); ++i) {
-    PlacedEvent& event = layout_.events[i];
-    const size_t lane = LaneOf(event);
-    const bool is_last = lane + 1 == history_.lanes.size();
-    const bool is_left = !is_last && (lane == 0 || pull[i] > 0);
-    event.side = is_left ? Side::kLeft : Side::kRight;
-  }
-}
-
-void Arranger::PlaceLanes() {
-  double inner = kGapMin;
-  for (size_t i = 0; i < layout_.events.size(); ++i) {
-    const PlacedEvent& event = layout_.events[i];
-    const double width = Lead(event) + LabelWidth(event);
-    if (IsOuter(event)) {
-      double& room = outer_[event.side == Side::kLeft ? 0 : 1];
-      room = std::max(room, width);
-      continue;
-    }
-    std::vector<double>& widths = facing_[{view_.events[i].row, GapOf(event)}];
-    widths.push_back(width);
-    const double together = widths.size() > 1 ? widths[0] + widths[1] + kBetween : width + Metrics::kMargin;
-    inner = std::max(inner, together);
-  }
-  for (double& room : outer_) room = std::min(room, kOuterMax);
-  layout_.lane_gap = std::min(inner, kGapMax);
-  const size_t count = history_.lanes.size();
-  const double lanes_width = count < 2 ? 0 : static_cast<double>(count - 1) * layout_.lane_gap;
-  const double needed = Metrics::kMargin + outer_[0] + lanes_width + outer_[1] + Metrics::kMargin;
-  layout_.width = std::max(needed, kWidthMin);
-  double x = Metrics::kMargin + outer_[0] + (layout_.width - needed) / 2;
-  for (const Lane& lane : history_.lanes) {
-    const double room = count < 2 ? 2 * kOuterMin : layout_.lane_gap - Metrics::kMargin;
-    PlacedLane placed;
-    placed.x = x;
-    placed.name = Fit(Printable(lane.node), (room - Metrics::kMargin) / Metrics::kHeadFont);
-    placed.head_width = std::max(46.0, WidthEm(placed.name) * Metrics::kHeadFont + Metrics::kMargin);
-    layout_.lanes.push_back(std::move(placed));
-    x += layout_.lane_gap;
-  }
-}
-
-void Arranger::PlaceRows() {
-  std::vector<double> height(view_.rows, kRowHeight);
-  for (size_t i = 0; i < layout_.events.size(); ++i) {
-    if (!layout_.events[i].second.empty()) height[view_.events[i].row] = kRowHeight + Metrics::kSecondLine;
-  }
-  std::vector<double> y_of(view_.rows + 1, layout_.lanes_top + kFirstRow);
-  for (size_t row = 0; row < view_.rows; ++row) y_of[row + 1] = y_of[row] + height[row];
-  for (size_t i = 0; i < layout_.events.size(); ++i) {
-    PlacedEvent& event = layout_.events[i];
-    event.spot = {layout_.lanes[LaneOf(event)].x, y_of[view_.events[i].row]};
-  }
-  const double last = view_.rows == 0 ? layout_.lanes_top + kFirstRow : y_of[view_.rows] - kRowHeight;
-  layout_.lanes_bottom = last + kLastRow;
-}
-
-// Two texts that face each other share the gap between their lanes. A short one leaves the rest to the other.
-void Arranger::CutLabels() {
-  for (size_t i = 0; i < layout_.events.size(); ++i) {
-    PlacedEvent& event = layout_.events[i];
-    double room = outer_[event.side == Side::kLeft ? 0 : 1];
-    if (!IsOuter(event)) {
-      const std::vector<double>& widths = facing_[{view_.events[i].row, GapOf(event)}];
-      room = layout_.lane_gap - Metrics::kLabelGap;
-      if (widths.size() > 1) {
-        const double other = widths[0] + widths[1] - (Lead(event) + LabelWidth(event));
-        room = std::max((layout_.lane_gap - kBetween) / 2, layout_.lane_gap - kBetween - other);
-      }
-    }
-    Cut(event, room);
-  }
-}
-
-void Arranger::Cut(PlacedEvent& event, double room) {
-  const double lead = Lead(event);
-  // The widest text, which determined the gap, still fits.
-  const double left = std::max(0.0, room - lead) + 0.5;
-  event.label = Fit(event.label, left / Metrics::kLabelFont);
-  event.second = Fit(event.second, left / Metrics::kSecondFont);
-  const double width = lead + LabelWidth(event);
-  const double below = event.second.empty() ? 7 : 7 + Metrics::kSecondLine;
-  const Spot& at = event.spot;
-  event.text = event.side == Side::kLeft ? Box{at.x - width, at.y - 8, at.x + 8, at.y + below}
-                                         : Box{at.x - 8, at.y - 8, at.x + width, at.y + below};
+  layout.has_rotated_names = widest_name > layout.lane_gap - 4;
+  layout.head_height = layout.has_rotated_names ? widest_name + 8 : Metrics::kRow;
+  layout.labels_left = layout.counters_right + 2 * border + (lanes - 1) * layout.lane_gap;
+  layout.width = std::max(width, layout.labels_left + kLabelsWidthMin + Metrics::kMargin);
 }
 
 }  // namespace
 
-Layout Arrange(const History& history, const View& view, double head_top) {
-  return Arranger(history, view).Run(head_top);
+Layout Arrange(const History& history, const View& view, double width, double head_top) {
+  Layout layout;
+  PlaceColumns(history, view, width, layout);
+  const double label_em = (layout.width - Metrics::kMargin - layout.labels_left) / Metrics::kFont;
+  layout.lanes_top = head_top + layout.head_height;
+  layout.event_of.assign(history.points.size(), Arrow::kNowhere);
+  double top = layout.lanes_top + Metrics::kGlyph;
+  for (const size_t index : view.points) {
+    const Point& point = history.points[index];
+    PlacedEvent event;
+    event.point = index;
+    event.spot = {layout.lanes[point.lane].x, top + Metrics::kRow / 2};
+    event.label = Wrap(LabelOf(point), point.event.kind == Event::Kind::kWrite ? label_em / kBold : label_em);
+    for (const std::string& conflict : ConflictsOf(point)) {
+      for (std::string& line : Wrap(conflict, label_em)) event.conflicts.push_back(std::move(line));
+    }
+    event.height = Metrics::kRow + (event.label.size() + event.conflicts.size() - 1) * Metrics::kLine;
+    top += event.height;
+    layout.event_of[index] = layout.events.size();
+    layout.events.push_back(std::move(event));
+  }
+  layout.lanes_bottom = top + Metrics::kGlyph;
+  return layout;
 }
 
 }  // namespace lamppost::diagram

@@ -1,9 +1,14 @@
-// Computes the positions in a drawing. Lengths are SVG user units (pixels without zoom); x grows to the right
+// Computes the positions in a drawing. Each event has a row of its own: its counter on the left, its symbol
+// in its node's lane, and its label on the right. So no label can cover anything.
+//
+// Lengths are SVG user units (pixels without zoom); x grows to the right
 // and y downwards. Pure.
 #ifndef LAMPPOST_CLIENTS_DIAGRAM_LAYOUT_H_
 #define LAMPPOST_CLIENTS_DIAGRAM_LAYOUT_H_
 
 #include <cstddef>
+#include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -11,7 +16,7 @@
 
 namespace lamppost::diagram {
 
-// Whether to draw heartbeats and ordinary answers (Event::is_quiet).
+// Whether to draw heartbeats, ordinary answers (Event::is_quiet) and repeated catch-ups.
 enum class Quiet { kHidden, kShown };
 
 struct KeyFilter {
@@ -19,6 +24,16 @@ struct KeyFilter {
 
   Match match = Match::kAll;
   std::string key;
+};
+
+// Parses "x" or "user/*". An empty text selects all keys.
+KeyFilter ParseKeyFilter(absl::string_view text);
+
+// Selects the latest events by their times, for a page that follows a cluster.
+struct Window {
+  size_t events = 40;
+  int64_t until_us = INT64_MAX;  // The window ends with the last event until this time.
+  int64_t steps = 0;             // Moves the end of the window by so many events; negative: back.
 };
 
 struct DrawOptions {
@@ -29,30 +44,21 @@ struct DrawOptions {
   // drawn.
   KeyFilter keys;
   size_t events_max = 2'000;  // Draws only the first ones, and states how many are omitted.
+  std::optional<Window> window;
+  double width = 820;  // Exceeded only if there are too many lanes for it.
 };
 
+// The visible part of a history. Except for notes, it has the order of the history.
 struct View {
-  struct Event {
-    size_t point = 0;  // Index into History::points.
-    size_t row = 0;    // From 0, downwards.
-  };
-  struct Arrow {
-    size_t arrow = 0;  // Index into History::arrows.
-    // The receipt is omitted, because it is beyond events_max.
-    bool is_cut = false;
-  };
-
-  std::vector<Event> events;  // In the order of the history.
-  std::vector<Arrow> arrows;  // In the order of the history.
-  size_t rows = 0;
-  size_t quiet_hidden = 0;    // Events that are only hidden by Quiet::kHidden.
-  size_t later_left_out = 0;  // Events beyond events_max.
+  std::vector<size_t> points;   // Indices into History::points, one for each row.
+  std::vector<size_t> arrows;   // Indices into History::arrows: those with a visible end.
+  size_t quiet_hidden = 0;      // Events that are only hidden by Quiet::kHidden.
+  size_t earlier_left_out = 0;  // Events before the window.
+  size_t later_left_out = 0;    // Events after the window, or beyond events_max.
 };
 
-// Selects the visible events of a history and assigns them to rows. Pure.
-//
-// If a message is drawn, so are both of its ends. An event is in a lower row than all events that happened
-// before it and all events with smaller counters. Events with equal counters in different lanes share a row.
+// Selects the visible events. The filters keep or hide both ends of a message together. A moving window
+// reaches the sending of a message before its receipt, even if the wall clocks of the nodes disagree.
 View Choose(const History& history, const DrawOptions& options);
 
 // Returns whether the event or one of its marks has a key that matches the filter.
@@ -61,58 +67,39 @@ bool IsAbout(const Point& point, const KeyFilter& filter);
 // Returns whether the event is quiet and has not revealed a conflict.
 bool IsQuiet(const Point& point);
 
-enum class Side { kLeft, kRight };
-
 struct Spot {
   double x = 0;
   double y = 0;
 };
 
-struct Box {
-  double left = 0;
-  double top = 0;
-  double right = 0;
-  double bottom = 0;
-
-  bool Overlaps(const Box& other) const {
-    return left < other.right && other.left < right && top < other.bottom && other.top < bottom;
-  }
-};
-
 // Sizes for layout and drawing.
 struct Metrics {
-  static constexpr double kMargin = 24;       // Around the drawing.
-  static constexpr double kGlyph = 6;         // Radius of an event.
-  static constexpr double kLabelGap = 15;     // From the lane to the text of an event.
-  static constexpr double kBadge = 17;        // Width of a conflict's badge.
-  static constexpr double kCounterFont = 11;  // Bold.
-  static constexpr double kLabelFont = 12;
-  static constexpr double kSecondFont = 10.5;
-  static constexpr double kHeadFont = 13;
-  static constexpr double kHeadHeight = 26;
-  static constexpr double kSecondLine = 13;  // From a label to its second line.
+  static constexpr double kMargin = 12;  // Around the drawing.
+  static constexpr double kGlyph = 6;    // Radius of an event.
+  static constexpr double kFont = 13;    // Of counters, labels and the names of lanes.
+  static constexpr double kRow = 24;     // Height of a row with one line of text.
+  static constexpr double kLine = 16;    // Each further line adds this height.
 };
 
 struct PlacedEvent {
   size_t point = 0;  // Index into History::points.
   Spot spot;
-  Side side = Side::kRight;  // The side of the lane with its text.
-  std::string counter;       // Visible characters, not escaped, truncated to the available space.
-  std::string label;
-  std::string second;
-  bool has_conflict = false;
-  Box text;  // Around all of it.
+  double height = 0;
+  std::vector<std::string> label;      // Lines of visible characters, not escaped.
+  std::vector<std::string> conflicts;  // Further lines.
 };
 
 struct PlacedLane {
   double x = 0;
   std::string name;  // Truncated.
-  double head_width = 0;
 };
 
 struct Layout {
   double width = 0;
-  double head_top = 0;
+  double counters_right = 0;
+  double labels_left = 0;
+  double head_height = 0;
+  bool has_rotated_names = false;  // The names are wider than the lanes, so they are written upwards.
   double lanes_top = 0;
   double lanes_bottom = 0;
   double lane_gap = 0;  // Distance between lanes.
@@ -122,7 +109,7 @@ struct Layout {
 };
 
 // head_top: where the headers of the lanes begin.
-Layout Arrange(const History& history, const View& view, double head_top);
+Layout Arrange(const History& history, const View& view, double width, double head_top);
 
 }  // namespace lamppost::diagram
 

@@ -15,59 +15,62 @@ using testing::Receive;
 using testing::Send;
 using testing::Write;
 
-std::vector<size_t> Rows(const View& view) {
-  std::vector<size_t> rows;
-  for (const View::Event& event : view.events) rows.push_back(event.row);
-  return rows;
-}
-
-std::vector<size_t> Points(const View& view) {
-  std::vector<size_t> points;
-  for (const View::Event& event : view.events) points.push_back(event.point);
-  return points;
-}
-
-TEST(ChooseTest, PutsEventsWithEqualCountersInTheSameRow) {
+TEST(ChooseTest, MovesAWindowByTimeButNeverAgainstAMessage) {
+  const auto at = [](Event event, int64_t unix_us) {
+    event.unix_us = unix_us;
+    return event;
+  };
+  // B's wall clock is behind. C writes last, with the lowest counter.
   const Event send = Send("A", "B", 7);
-  const View view = Choose(testing::Built({Write("A", 1, "x", "1"), send, Write("B", 1, "x", "2"),
-                                           Receive(send, 8), Write("C", 5, "x", "3")}),
-                           {});
-  EXPECT_THAT(Rows(view), ElementsAre(0u, 0u, 1u, 2u, 3u));
-  EXPECT_EQ(view.rows, 4u);
-}
-
-TEST(ChooseTest, GivesEventsWithoutACounterASeparateRow) {
-  const View view = Choose(testing::Built({Write("A", 1, "x", "1"), Of(Event::Kind::kCrash, "A"),
-                                           Write("B", 1, "x", "2"), Write("B", 2, "x", "3")}),
-                           {});
-  EXPECT_THAT(Rows(view), ElementsAre(0u, 1u, 0u, 2u));
-}
-
-TEST(ChooseTest, PointsArrowsDownDespiteWrongCounters) {
-  const Event send = Send("A", "B", 7);
-  const View view = Choose(testing::Built({send, Receive(send, 7)}), {});
-  EXPECT_THAT(Rows(view), ElementsAre(0u, 1u));
+  const History history =
+      testing::Built({at(send, 20), at(Receive(send, 8), 10), at(Write("C", 1, "x", "1"), 30)});
+  const auto points = [&](Window window) {
+    DrawOptions options;
+    options.window = window;
+    return Choose(history, options).points;
+  };
+  EXPECT_THAT(points({2, 30, 0}), ElementsAre(0u, 2u));
+  EXPECT_THAT(points({2, 30, -2}), ElementsAre(1u));
+  EXPECT_THAT(points({2, 15, 0}), ElementsAre());
+  EXPECT_THAT(points({2, 15, 2}), ElementsAre(1u, 2u));
+  EXPECT_THAT(points({2, 15, INT64_MAX}), ElementsAre(0u, 2u));
 }
 
 TEST(ChooseTest, HidesQuietMessagesByDefault) {
   const Event beat = testing::Quiet(Send("A", "B", 1));
   const History history = testing::Built({beat, Receive(beat, 2), Write("B", 3, "x", "1")});
   const View hidden = Choose(history, {});
-  EXPECT_THAT(Points(hidden), ElementsAre(2u));
+  EXPECT_THAT(hidden.points, ElementsAre(2u));
   EXPECT_EQ(hidden.quiet_hidden, 2u);
   EXPECT_TRUE(hidden.arrows.empty());
   DrawOptions options;
   options.quiet = Quiet::kShown;
   const View shown = Choose(history, options);
-  EXPECT_THAT(Points(shown), ElementsAre(0u, 1u, 2u));
+  EXPECT_THAT(shown.points, ElementsAre(0u, 1u, 2u));
   EXPECT_EQ(shown.quiet_hidden, 0u);
 }
 
 TEST(ChooseTest, ShowsAQuietMessageThatRevealsAConflict) {
   const Event beat = testing::Quiet(Send("A", "B", 1));
   const Event receive = Receive(beat, 2);
-  EXPECT_THAT(Points(Choose(testing::Built({beat, receive, Conflict(receive, "x", "")}), {})),
+  EXPECT_THAT(Choose(testing::Built({beat, receive, Conflict(receive, "x", "")}), {}).points,
               ElementsAre(0u, 1u));
+}
+
+TEST(ChooseTest, ShowsOnlyTheFirstRetryAndTheFirstThatArrives) {
+  std::vector<Event> events;
+  for (uint64_t counter = 1; counter <= 4; ++counter)
+    events.emplace_back(Send("A", "B", counter)).what = "catch-up";
+  events.push_back(Receive(events[2], 5));
+  events.push_back(Receive(events[3], 6));
+  EXPECT_THAT(Choose(testing::Built(events), {}).points, ElementsAre(0u, 2u, 4u));
+}
+
+TEST(ChooseTest, PlacesAStaleReadBelowTheWriteThatItHasMissed) {
+  std::vector<Event> events = {Write("A", 9, "x", "1"), MakeNote("B", 2, "stale read")};
+  events[0].unix_us = 10;
+  events[1].unix_us = 20;
+  EXPECT_THAT(Choose(testing::Built(events), {}).points, ElementsAre(1u, 0u));
 }
 
 TEST(ChooseTest, FiltersByKey) {
@@ -79,7 +82,7 @@ TEST(ChooseTest, FiltersByKey) {
   const auto points = [&](KeyFilter filter) {
     DrawOptions options;
     options.keys = std::move(filter);
-    return Points(Choose(history, options));
+    return Choose(history, options).points;
   };
   // The message that revealed the conflict on x counts as an event of x, at both of its ends.
   EXPECT_THAT(points({KeyFilter::Match::kExact, "x"}), ElementsAre(0u, 1u, 2u, 3u));
@@ -94,10 +97,9 @@ TEST(ChooseTest, OmitsEventsOverTheLimitAndCountsThem) {
   options.events_max = 2;
   const View view = Choose(
       testing::Built({send, Write("A", 2, "x", "1"), Receive(send, 3), Write("B", 4, "x", "2")}), options);
-  EXPECT_THAT(Points(view), ElementsAre(0u, 1u));
+  EXPECT_THAT(view.points, ElementsAre(0u, 1u));
   EXPECT_EQ(view.later_left_out, 2u);
-  ASSERT_EQ(view.arrows.size(), 1u);
-  EXPECT_TRUE(view.arrows[0].is_cut);
+  EXPECT_EQ(view.arrows.size(), 1u);
 }
 
 }  // namespace

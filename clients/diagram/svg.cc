@@ -18,7 +18,7 @@
 namespace lamppost::diagram {
 namespace {
 
-constexpr double kTall = 500;  // Taller drawings repeat the nodes' names at the bottom.
+constexpr double kTall = 400;  // Taller drawings repeat the nodes' names at the bottom.
 constexpr double kTitleFont = 18;
 constexpr double kNoteFont = 11.5;
 constexpr double kNoteLine = 17;
@@ -28,13 +28,15 @@ class Drawing {
   Drawing(const History& history, const DrawOptions& options)
       : history_(history), options_(options), view_(Choose(history, options)) {}
 
-  std::string Render();
+  // style: the style element, or nothing if the page has the style sheet.
+  std::string Render(absl::string_view style);
+  const View& view() const { return view_; }
 
  private:
   std::string Head() const;
   std::string Lanes();
   std::string LaneHeads(double top) const;
-  std::string Events();
+  std::string Stripes() const;
   std::string EventAt(const PlacedEvent& event);
   std::string TextOf(const PlacedEvent& event) const;
   std::vector<std::string> Notes() const;
@@ -45,7 +47,7 @@ class Drawing {
     double top = Metrics::kMargin;
     if (!options_.title.empty()) top += 26;
     if (!options_.subtitle.empty()) top += 18;
-    return top + (top > Metrics::kMargin ? 10 : 0);
+    return top + (top > Metrics::kMargin ? 6 : 0) + kNoteLine;
   }
 
   const History& history_;
@@ -57,7 +59,7 @@ class Drawing {
 
 std::string Drawing::Summary() const {
   const std::string title = options_.title.empty() ? "Space-time diagram" : options_.title;
-  return absl::StrCat(title, ": ", history_.lanes.size(), " nodes, ", view_.events.size(), " events, ",
+  return absl::StrCat(title, ": ", history_.lanes.size(), " nodes, ", view_.points.size(), " events, ",
                       view_.arrows.size(), " messages");
 }
 
@@ -76,7 +78,9 @@ std::string Drawing::Head() const {
                    Fit(Printable(options_.subtitle), room / kNoteFont));
     text += '\n';
   }
-  return text;
+  return text +
+         TextAt({Metrics::kMargin, HeadTop() - 5}, Anchor::kStart, "note", "↓ Lamport counter, not time") +
+         "\n";
 }
 
 // Draws a line for each lane. It is dotted from a stop or crash to the next start, and before a start that is
@@ -113,102 +117,107 @@ std::string Drawing::Lanes() {
 std::string Drawing::LaneHeads(double top) const {
   std::string heads;
   for (const PlacedLane& lane : layout_.lanes) {
-    absl::StrAppend(&heads, "<rect class=\"head-box\" x=\"", Number(lane.x - lane.head_width / 2), "\" y=\"",
-                    Number(top), "\" width=\"", Number(lane.head_width), "\" height=\"",
-                    Number(Metrics::kHeadHeight), "\" rx=\"5\"/>",
-                    TextAt({lane.x, top + 17.5}, Anchor::kMiddle, "lane-name", lane.name), "\n");
+    const Spot middle{lane.x, top + layout_.head_height / 2};
+    std::string name = TextAt({middle.x, middle.y + 4.5}, Anchor::kMiddle, "lane-name", lane.name);
+    if (layout_.has_rotated_names) {
+      name = absl::StrCat("<g transform=\"rotate(-90 ", Number(middle.x), " ", Number(middle.y), ")\">", name,
+                          "</g>");
+    }
+    absl::StrAppend(&heads, name, "\n");
   }
   return heads;
 }
 
-// From the lane outwards: the counter, a conflict's badge, and the label.
-std::string Drawing::TextOf(const PlacedEvent& event) const {
-  const bool is_left = event.side == Side::kLeft;
-  const double direction = is_left ? -1 : 1;
-  const Anchor anchor = is_left ? Anchor::kEnd : Anchor::kStart;
+// Shades every second row, which leads the eye from a symbol to its counter and its label.
+std::string Drawing::Stripes() const {
+  std::string stripes;
+  for (size_t row = 0; row < layout_.events.size(); row += 2) {
+    const PlacedEvent& event = layout_.events[row];
+    absl::StrAppend(&stripes, "<rect class=\"stripe\" y=\"", Number(event.spot.y - Metrics::kRow / 2),
+                    "\" width=\"100%\" height=\"", Number(event.height), "\"/>");
+  }
+  return stripes + "\n";
+}
+
+std::string Drawing::TextOf(const PlacedEvent& placed) const {
+  const Event& event = history_.points[placed.point].event;
+  double y = placed.spot.y + 4.5;
   std::string text;
-  double x = event.spot.x + direction * Metrics::kLabelGap;
-  if (!event.counter.empty()) {
-    text += TextAt({x, event.spot.y + 4}, anchor, "counter", event.counter);
-    x += direction * (WidthEm(event.counter) * Metrics::kCounterFont + 7);
-  }
-  const Point& point = history_.points[event.point];
-  if (event.has_conflict && point.event.kind != Event::Kind::kConflict) {
-    text += Glyph(Sign::kConflict, {x + direction * 6, event.spot.y});
-    x += direction * Metrics::kBadge;
-  }
-  if (!event.label.empty()) text += TextAt({x, event.spot.y + 4}, anchor, "label", event.label);
-  if (!event.second.empty()) {
-    text += TextAt({x, event.spot.y + 4 + Metrics::kSecondLine}, anchor, "second", event.second);
-  }
+  if (!IsOfProcess(event.kind))
+    text = TextAt({layout_.counters_right, y}, Anchor::kEnd, "counter", absl::StrCat(event.counter));
+  const auto add = [&](const std::vector<std::string>& lines, absl::string_view style) {
+    for (const std::string& line : lines) {
+      text += TextAt({layout_.labels_left, y}, Anchor::kStart, style, line);
+      y += Metrics::kLine;
+    }
+  };
+  add(placed.label, event.kind == Event::Kind::kWrite ? "label write"
+                    : IsOfProcess(event.kind)         ? "label remark"
+                                                      : "label");
+  add(placed.conflicts, "label conflict");
   return text;
 }
 
 std::string Drawing::EventAt(const PlacedEvent& event) {
   const Point& point = history_.points[event.point];
-  const Sign sign = SignOf(point.event.kind);
+  const Sign sign = event.conflicts.empty() ? SignOf(point.event.kind) : Sign::kConflict;
   used_.insert(sign);
-  if (event.has_conflict) used_.insert(Sign::kConflict);
   return absl::StrCat("<g class=\"event\" data-event=\"", event.point, "\"><title>", Tooltip(Describe(point)),
                       "</title><circle class=\"hit\" cx=\"", Number(event.spot.x), "\" cy=\"",
                       Number(event.spot.y), "\" r=\"12\"/>", TextOf(event), Glyph(sign, event.spot),
                       "</g>\n");
 }
 
-std::string Drawing::Events() {
-  std::string text;
-  for (const PlacedEvent& event : layout_.events) text += EventAt(event);
-  return text;
-}
-
 std::vector<std::string> Drawing::Notes() const {
   std::vector<std::string> notes;
-  if (!view_.events.empty())
-    notes.push_back("Rows follow the nodes' Lamport counters (the numbers), not the time.");
+  if (!view_.points.empty()) {
+    notes.push_back(absl::StrCat("Rows follow the Lamport counters, not the time. ",
+                                 options_.quiet == Quiet::kHidden
+                                     ? "Hidden heartbeats, answers, retries and client requests"
+                                     : "Client requests",
+                                 " use the numbers in between."));
+  }
   const std::string key = Printable(options_.keys.key);
   if (options_.keys.match == KeyFilter::Match::kExact)
     notes.push_back(absl::StrCat("Only events about the key ", key, "."));
   if (options_.keys.match == KeyFilter::Match::kPrefix) {
     notes.push_back(absl::StrCat("Only events about keys that begin with ", key, "."));
   }
-  if (view_.quiet_hidden > 0) {
-    notes.push_back(absl::StrCat(view_.quiet_hidden,
-                                 " events of heartbeats and answers are hidden, so numbers are missing."));
-  }
   if (view_.later_left_out > 0) {
     notes.push_back(absl::StrCat(view_.later_left_out, " later events are omitted."));
   }
-  if (view_.events.empty()) notes.push_back("There is nothing to draw.");
+  if (view_.points.empty()) notes.push_back("There is nothing to draw.");
   return notes;
 }
 
 std::string Drawing::Foot(double top, double* height) const {
   const double room = layout_.width - 2 * Metrics::kMargin;
   std::string text = LineAt({Metrics::kMargin, top}, {layout_.width - Metrics::kMargin, top}, "rule");
-  const Legend legend = MakeLegend(used_, {Metrics::kMargin, top + 12}, room);
+  const Legend legend = MakeLegend(used_, {Metrics::kMargin, top + 4}, room);
   absl::StrAppend(&text, "\n", legend.elements);
-  double y = top + 12 + legend.height + 16;
+  double y = top + 4 + legend.height + 16;
   for (const std::string& note : Notes()) {
-    absl::StrAppend(&text, TextAt({Metrics::kMargin, y}, Anchor::kStart, "note", Fit(note, room / kNoteFont)),
-                    "\n");
-    y += kNoteLine;
+    for (const std::string& line : Wrap(note, room / kNoteFont)) {
+      absl::StrAppend(&text, TextAt({Metrics::kMargin, y}, Anchor::kStart, "note", line), "\n");
+      y += kNoteLine;
+    }
   }
   *height = y - kNoteLine + Metrics::kMargin - top;
   return text;
 }
 
-std::string Drawing::Render() {
-  layout_ = Arrange(history_, view_, HeadTop());
-  std::string body = Lanes();
+std::string Drawing::Render(absl::string_view style) {
+  layout_ = Arrange(history_, view_, options_.width, HeadTop());
+  std::string body = Stripes() + Lanes();
   body += DrawArrows(history_, view_, layout_, used_);
-  body += Events();
-  body += LaneHeads(layout_.head_top);
+  for (const PlacedEvent& event : layout_.events) body += EventAt(event);
+  body += LaneHeads(HeadTop());
   double bottom = layout_.lanes_bottom;
   if (bottom > kTall) {
     body += LaneHeads(bottom);
-    bottom += Metrics::kHeadHeight;
+    bottom += layout_.head_height;
   }
-  bottom += 20;
+  bottom += 6;
   double foot = 0;
   const std::string text = Foot(bottom, &foot);
   const std::string width = Number(layout_.width);
@@ -216,14 +225,14 @@ std::string Drawing::Render() {
   return absl::StrCat(
       "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lamppost-diagram\" role=\"img\" aria-label=\"",
       Markup(Summary()), "\" width=\"", width, "\" height=\"", height, "\" viewBox=\"0 0 ", width, " ",
-      height, "\">\n<title>", Markup(Summary()), "</title>\n<style>", StyleSheet(),
-      "</style>\n<rect class=\"paper\" width=\"100%\" height=\"100%\"/>\n", Head(), body, text, "</svg>\n");
+      height, "\">\n<title>", Markup(Summary()), "</title>\n", style,
+      "<rect class=\"paper\" width=\"100%\" height=\"100%\"/>\n", Head(), body, text, "</svg>\n");
 }
 
 }  // namespace
 
 std::string RenderSvg(const History& history, const DrawOptions& options) {
-  return Drawing(history, options).Render();
+  return Drawing(history, options).Render(absl::StrCat("<style>", StyleSheet(), "</style>\n"));
 }
 
 namespace {
@@ -344,13 +353,12 @@ std::string RenderHtml(const History& history, const DrawOptions& options) {
   const DrawOptions without = With(options, Quiet::kHidden);
   const DrawOptions with = With(options, Quiet::kShown);
   const View brief = Choose(history, without);
-  std::set<size_t> included;
-  for (const View::Event& event : brief.events) included.insert(event.point);
+  std::set<size_t> included(brief.points.begin(), brief.points.end());
   const bool has_quiet = brief.quiet_hidden > 0;
   const bool is_quiet_first = has_quiet && options.quiet == Quiet::kShown;
   std::string drawings = DrawingPart("hidden", RenderSvg(history, without), !is_quiet_first);
   if (has_quiet) {
-    for (const View::Event& event : Choose(history, with).events) included.insert(event.point);
+    for (const size_t point : Choose(history, with).points) included.insert(point);
     drawings += DrawingPart("shown", RenderSvg(history, with), is_quiet_first);
   }
   const std::string quiet_box =
@@ -362,27 +370,25 @@ std::string RenderHtml(const History& history, const DrawOptions& options) {
       "http-equiv=\"Content-Security-Policy\" "
       "content=\"default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'\">\n"
       "<meta name=\"viewport\" content=\"width=device-width\">\n<title>",
-      Markup(title), "</title>\n<style>\n", kViewerStyle, kMarkStyle, "</style>\n</head>\n<body>\n<header>\n",
+      Markup(title), "</title>\n<style>\n", kViewerCss, kMarksCss, "</style>\n</head>\n<body>\n<header>\n",
       kControls, has_quiet ? quiet_box : "",
       "<output id=\"shown\"></output>\n</header>\n<main id=\"drawings\">\n", drawings, "</main>\n", kPanel,
       "<script type=\"application/json\" id=\"history\">", ForScript(HistoryJson(history, included)),
-      "</script>\n<script>\n", kViewerScript, "</script>\n</body>\n</html>\n");
+      "</script>\n<script>\n", kViewerJs, "</script>\n</body>\n</html>\n");
 }
 
 Viewer ViewerParts() {
-  return {kViewerScript, absl::StrCat(StyleSheet(), kMarkStyle), kControls, kPanel};
+  return {kViewerJs, absl::StrCat(StyleSheet(), kMarksCss), kControls, kPanel};
 }
 
 std::string RenderUpdate(const History& history, const DrawOptions& options) {
-  std::set<size_t> included;
-  for (const View::Event& event : Choose(history, options).events) included.insert(event.point);
-  std::string svg = RenderSvg(history, options);
-  const std::string style_end = "</style>\n";
-  const size_t style = svg.find("<style>");
-  svg.erase(style, svg.find(style_end) + style_end.size() - style);
+  Drawing drawing(history, options);
+  const View& view = drawing.view();
   Json update;
-  update["drawing"] = DrawingPart("", svg, true);
-  update["history"] = HistoryJson(history, included);
+  update["drawing"] = DrawingPart("", drawing.Render(""), true);
+  update["history"] = HistoryJson(history, {view.points.begin(), view.points.end()});
+  update["earlier"] = view.earlier_left_out;
+  update["later"] = view.later_left_out;
   return update.dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 

@@ -40,8 +40,10 @@ struct Viewer {
 };
 Viewer ViewerParts();
 
-// Returns {"drawing": HTML for the element "drawings", "history": as above} in JSON. The drawing has no
-// style.
+// Returns JSON with these members:
+//   drawing         HTML for the element "drawings", without a style sheet
+//   history         as above
+//   earlier, later  the numbers of events before and after options.window
 std::string RenderUpdate(const History& history, const DrawOptions& options);
 
 }  // namespace lamppost::diagram

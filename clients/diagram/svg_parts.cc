@@ -16,7 +16,7 @@ namespace {
 constexpr double kLegendRow = 22;
 constexpr double kLegendEvent = 26;  // Width of an event's symbol.
 constexpr double kLegendLine = 48;   // Width of a message's symbol.
-constexpr double kLegendSpace = 26;  // Between two entries.
+constexpr double kLegendSpace = 10;  // Between two entries.
 constexpr double kLegendFont = 11.5;
 
 std::string Circle(Spot at, double radius, absl::string_view style) {
@@ -77,8 +77,7 @@ std::string MessageSample(Sign sign, Spot at) {
       return absl::StrCat(LineAt(from, {at.x + 4, at.y}, "message"),
                           TextAt({at.x + 12, at.y + 4.5}, Anchor::kMiddle, "open", "?"));
     case Sign::kOutside:
-      return absl::StrCat(LineAt({at.x - 6, at.y}, neck, "message"), Circle({at.x - 12, at.y}, 1.3, "dot"),
-                          Circle({at.x - 17, at.y}, 1.3, "dot"), head("head"));
+      return absl::StrCat(LineAt(at, neck, "message"), head("head"));
     case Sign::kRefusal:
       return absl::StrCat(LineAt(from, neck, "message thin"), head("head"));
     case Sign::kQuiet:
@@ -106,7 +105,7 @@ absl::string_view Meaning(Sign sign) {
     case Sign::kWrite:
       return "writes";
     case Sign::kConflict:
-      return "conflict: two writes, neither knew the other";
+      return "finds a conflict";
     case Sign::kStart:
       return "starts";
     case Sign::kStop:
@@ -116,7 +115,7 @@ absl::string_view Meaning(Sign sign) {
     case Sign::kGap:
       return "events may be missing";
     case Sign::kNote:
-      return "remark";
+      return "note";
     case Sign::kAway:
       return "not running";
     case Sign::kMessage:
@@ -130,7 +129,7 @@ absl::string_view Meaning(Sign sign) {
     case Sign::kUnseen:
       return "not seen to arrive";
     case Sign::kOutside:
-      return "from or to a node outside";
+      return "other end not drawn";
     case Sign::kRefusal:
       return "refusal";
     case Sign::kQuiet:
@@ -220,15 +219,15 @@ absl::string_view StyleSheet() {
 .lamppost-diagram .title { font-size: 18px; font-weight: 600; }
 .lamppost-diagram .note { font-size: 11.5px; fill: #52606d; }
 .lamppost-diagram .rule { stroke: #d5dbe1; stroke-width: 1; }
-.lamppost-diagram .head-box { fill: #f2f5f8; stroke: #66788a; stroke-width: 1.2; }
+.lamppost-diagram .stripe { fill: #f2f5f8; }
 .lamppost-diagram .lane-name { font-size: 13px; font-weight: 600; }
 .lamppost-diagram .lane { stroke: #98a5b3; stroke-width: 2; }
 .lamppost-diagram .away { stroke-width: 1.5; stroke-dasharray: 1.5 5; stroke-linecap: round; }
-.lamppost-diagram .counter { font-size: 11px; font-weight: 700; }
-.lamppost-diagram .label { font-size: 12px; }
-.lamppost-diagram .second { font-size: 10.5px; fill: #52606d; }
-.lamppost-diagram .counter, .lamppost-diagram .label, .lamppost-diagram .second {
-  paint-order: stroke; stroke: #ffffff; stroke-width: 4px; stroke-linejoin: round; }
+.lamppost-diagram .counter { font-size: 13px; font-weight: 700; }
+.lamppost-diagram .label { font-size: 13px; }
+.lamppost-diagram .write { font-weight: 700; }
+.lamppost-diagram .remark { font-style: italic; fill: #15599c; }
+.lamppost-diagram .conflict { fill: #b8400a; }
 .lamppost-diagram .hollow { fill: #ffffff; stroke: #1c2733; stroke-width: 2; }
 .lamppost-diagram .solid { fill: #1c2733; stroke: #1c2733; stroke-width: 1; }
 .lamppost-diagram .bar { stroke: #1c2733; stroke-width: 4; }
@@ -248,10 +247,7 @@ absl::string_view StyleSheet() {
 .lamppost-diagram .message.quiet { stroke: #7b8896; }
 .lamppost-diagram .head { fill: #15599c; }
 .lamppost-diagram .head.quiet { fill: #7b8896; }
-.lamppost-diagram .dot { fill: #15599c; }
 .lamppost-diagram .open { font-size: 13px; font-weight: 700; fill: #15599c; }
-.lamppost-diagram .ground { fill: #ffffff; }
-.lamppost-diagram .on-arrow { font-size: 11px; font-weight: 600; fill: #15599c; }
 .lamppost-diagram .hit { fill: none; stroke: none; pointer-events: all; }
 .lamppost-diagram .reach { fill: none; stroke: none; stroke-width: 11; pointer-events: stroke; }
 )";
@@ -261,10 +257,9 @@ namespace {
 
 constexpr double kHeadLength = 10;
 constexpr double kHeadHalfWidth = 4.2;
-constexpr double kStub = 40;        // Length of a message to or from a node without a lane.
-constexpr double kDropPerGap = 17;  // How far a message that does not arrive descends.
-constexpr double kClearance = 11;   // Between a line and the events of a lane that it crosses.
-constexpr double kOnArrowFont = 11;
+constexpr double kStubMax = 26;    // Length of a message whose other end is not in the drawing.
+constexpr double kDescent = 7;     // How far a message descends if it does not arrive.
+constexpr double kClearance = 11;  // Between a line and the events of a lane that it crosses.
 
 double Length(Spot a, Spot b) {
   return std::hypot(b.x - a.x, b.y - a.y);
@@ -288,10 +283,6 @@ struct Curve {
     const double c = t * t;
     return {a * from.x + b * by.x + c * to.x, a * from.y + b * by.y + c * to.y};
   }
-  bool IsAs(const Curve& other) const {
-    const auto is_at = [](Spot a, Spot b) { return a.x == b.x && a.y == b.y; };
-    return is_at(from, other.from) && is_at(by, other.by) && is_at(to, other.to);
-  }
   std::string Path() const {
     const auto at = [](Spot spot) { return absl::StrCat(Number(spot.x), " ", Number(spot.y)); };
     const bool is_straight =
@@ -311,8 +302,7 @@ enum class End { kHead, kCross, kQuestion, kEllipsis };
 struct Look {
   Curve curve;
   End end = End::kHead;
-  std::string beside;  // The node without a lane.
-  std::string upon;    // The delay or the copy.
+  bool is_stub = false;
   Sign sign = Sign::kMessage;
   bool is_thin = false;
   bool is_quiet = false;
@@ -320,19 +310,15 @@ struct Look {
 
 class Drawer {
  public:
-  Drawer(const History& history, const View& view, const Layout& layout, std::set<Sign>& used);
+  Drawer(const History& history, const Layout& layout, std::set<Sign>& used);
 
-  std::string Draw(const View::Arrow& drawn);
+  std::string Draw(size_t index);
 
  private:
-  Look LookOf(const Arrow& arrow, const View::Arrow& drawn) const;
+  Look LookOf(const Arrow& arrow) const;
   Curve Between(Spot from, Spot to, size_t from_lane, size_t to_lane) const;
-  Curve TowardsLane(Spot from, size_t from_lane, size_t to_lane) const;
-  bool IsFree(const Box& box, const Curve& own) const;
-  Curve Outside(const Arrow& arrow) const;
+  Curve Stub(const Arrow& arrow) const;
   std::string EndOf(const Look& look) const;
-  std::string Upon(const Look& look);
-  std::string Beside(const Look& look, const Arrow& arrow) const;
 
   const PlacedEvent* Placed(size_t point) const {
     if (point == Arrow::kNowhere || layout_.event_of[point] == Arrow::kNowhere) return nullptr;
@@ -343,42 +329,12 @@ class Drawer {
   const Layout& layout_;
   std::set<Sign>& used_;
   std::vector<std::vector<double>> y_of_lane_;  // Of its events, downwards.
-  std::vector<Box> taken_;                      // Areas with text.
-  std::vector<Curve> whole_;                    // Messages with both ends in the drawing.
 };
 
-Drawer::Drawer(const History& history, const View& view, const Layout& layout, std::set<Sign>& used)
+Drawer::Drawer(const History& history, const Layout& layout, std::set<Sign>& used)
     : history_(history), layout_(layout), used_(used), y_of_lane_(history.lanes.size()) {
-  for (const PlacedEvent& event : layout.events) {
-    taken_.push_back(event.text);
+  for (const PlacedEvent& event : layout.events)
     y_of_lane_[history.points[event.point].lane].push_back(event.spot.y);
-  }
-  for (const View::Arrow& drawn : view.arrows) {
-    const Arrow& arrow = history.arrows[drawn.arrow];
-    if (Placed(arrow.from) == nullptr || Placed(arrow.to) == nullptr) continue;
-    whole_.push_back(LookOf(arrow, drawn).curve);
-  }
-}
-
-// Whether the area contains no text, lane or other message.
-bool Drawer::IsFree(const Box& box, const Curve& own) const {
-  for (const PlacedLane& lane : layout_.lanes) {
-    if (box.left < lane.x && lane.x < box.right) return false;
-  }
-  for (const Box& other : taken_) {
-    if (box.Overlaps(other)) return false;
-  }
-  constexpr int kSteps = 64;
-  for (const Curve& curve : whole_) {
-    const Box around{std::min(curve.from.x, curve.to.x), curve.from.y - 30,
-                     std::max(curve.from.x, curve.to.x), curve.to.y + 30};
-    if (!box.Overlaps(around) || curve.IsAs(own)) continue;
-    for (int step = 0; step <= kSteps; ++step) {
-      const Spot at = curve.At(static_cast<double>(step) / kSteps);
-      if (box.left < at.x && at.x < box.right && box.top < at.y && at.y < box.bottom) return false;
-    }
-  }
-  return true;
 }
 
 // Straight, unless it would cross an event of a lane in between. Then it bends around that event.
@@ -401,54 +357,31 @@ Curve Drawer::Between(Spot from, Spot to, size_t from_lane, size_t to_lane) cons
   return curve;
 }
 
-// Ends in the middle of the last gap before the lane, unless another line is there.
-Curve Drawer::TowardsLane(Spot from, size_t from_lane, size_t to_lane) const {
-  const double direction = to_lane > from_lane ? 1 : -1;
-  const double all_gaps = std::abs(static_cast<double>(to_lane) - static_cast<double>(from_lane));
-  const auto until = [&](double left) {
-    const double gaps = all_gaps - left;
-    const Spot to{from.x + direction * gaps * layout_.lane_gap, from.y + gaps * kDropPerGap};
-    return Straight(Towards(from, to, Metrics::kGlyph), to);
-  };
-  for (const double left : {0.5, 0.6, 0.4, 0.7, 0.3, 0.78, 0.22}) {
-    const Curve curve = until(left);
-    const Spot& tip = curve.to;
-    if (IsFree({tip.x - 12, tip.y - 12, tip.x + 12, tip.y + 12}, curve)) return curve;
+// A short line on the side of the other node.
+Curve Drawer::Stub(const Arrow& arrow) const {
+  const double length = std::min(kStubMax, layout_.lane_gap * 0.7);
+  const double across = arrow.message.from < arrow.message.to ? length : -length;
+  if (const PlacedEvent* const from = Placed(arrow.from)) {
+    const Spot far{from->spot.x + across, from->spot.y + kDescent};
+    return Straight(Towards(from->spot, far, Metrics::kGlyph), far);
   }
-  return until(0.5);
+  const Spot to = Placed(arrow.to)->spot;
+  const Spot far{to.x - across, to.y - kDescent};
+  return Straight(far, Towards(to, far, Metrics::kGlyph + 1));
 }
 
-// A short line on the side of the event without text.
-Curve Drawer::Outside(const Arrow& arrow) const {
-  const bool is_from_here = Placed(arrow.from) != nullptr;
-  const PlacedEvent& event = *Placed(is_from_here ? arrow.from : arrow.to);
-  const double direction = event.side == Side::kLeft ? 1 : -1;
-  if (is_from_here) {
-    const Spot far{event.spot.x + direction * kStub, event.spot.y + kDropPerGap / 2};
-    return Straight(Towards(event.spot, far, Metrics::kGlyph), far);
-  }
-  const Spot far{event.spot.x + direction * kStub, event.spot.y - kDropPerGap / 2};
-  return Straight(far, Towards(event.spot, far, Metrics::kGlyph + 1));
-}
-
-Look Drawer::LookOf(const Arrow& arrow, const View::Arrow& drawn) const {
+Look Drawer::LookOf(const Arrow& arrow) const {
   Look look;
   const Event& event = history_.points[arrow.from != Arrow::kNowhere ? arrow.from : arrow.to].event;
   look.is_thin = event.is_quiet || IsRefusal(event);
   look.is_quiet = event.is_quiet;
   if (event.is_quiet) look.sign = Sign::kQuiet;
   if (IsRefusal(event)) look.sign = Sign::kRefusal;
-  if (arrow.is_delayed) {
-    look.sign = Sign::kDelayed;
-    look.upon = absl::StrCat("+", arrow.delay_ms, " ms");
-  }
-  if (arrow.status == Arrow::Status::kArrivedAsCopy) {
-    look.sign = Sign::kCopy;
-    look.upon = absl::StrCat("copy", look.upon.empty() ? "" : ", ", look.upon);
-  }
+  if (arrow.is_delayed) look.sign = Sign::kDelayed;
+  if (arrow.status == Arrow::Status::kArrivedAsCopy) look.sign = Sign::kCopy;
   if (arrow.status == Arrow::Status::kLost) look.end = End::kCross;
   if (arrow.status == Arrow::Status::kUnseen) look.end = End::kQuestion;
-  if (drawn.is_cut) look.end = End::kEllipsis;
+  if (arrow.to != Arrow::kNowhere && Placed(arrow.to) == nullptr) look.end = End::kEllipsis;
 
   const PlacedEvent* from = Placed(arrow.from);
   const PlacedEvent* to = Placed(arrow.to);
@@ -457,12 +390,15 @@ Look Drawer::LookOf(const Arrow& arrow, const View::Arrow& drawn) const {
   if (from != nullptr && to != nullptr) {
     look.curve = Between(from->spot, to->spot, *from_lane, *to_lane);
   } else if (from != nullptr && to_lane.has_value() && *to_lane != *from_lane) {
-    look.curve = TowardsLane(from->spot, *from_lane, *to_lane);
+    // Ends in the last gap before the receiver's lane.
+    const Spot end{layout_.lanes[*to_lane].x + layout_.lane_gap * (*to_lane > *from_lane ? -0.35 : 0.35),
+                   from->spot.y + kDescent};
+    look.curve = Straight(Towards(from->spot, end, Metrics::kGlyph), end);
   } else {
-    look.curve = Outside(arrow);
-    look.beside = Printable(from != nullptr ? arrow.message.to : arrow.message.from);
+    look.curve = Stub(arrow);
+    look.is_stub = true;
+    if (look.end == End::kQuestion) look.end = End::kHead;
   }
-  if (!look.beside.empty() && look.end == End::kQuestion) look.end = End::kHead;
   return look;
 }
 
@@ -487,45 +423,9 @@ std::string Drawer::EndOf(const Look& look) const {
                       "Z\"/>");
 }
 
-// Places the text where there is space: on the line, below it or above it. Otherwise in the middle.
-std::string Drawer::Upon(const Look& look) {
-  if (look.upon.empty()) return "";
-  const double half = WidthEm(look.upon) * kOnArrowFont / 2 + 3;
-  const auto box_around = [half](Spot at) { return Box{at.x - half, at.y - 8, at.x + half, at.y + 8}; };
-  Spot at = look.curve.At(0.5);
-  [&] {
-    for (const double below : {0, 14, -14}) {
-      for (const double t : {0.5, 0.42, 0.58, 0.34, 0.66, 0.26, 0.74, 0.82, 0.18, 0.88, 0.12}) {
-        const Spot place{look.curve.At(t).x, look.curve.At(t).y + below};
-        if (!IsFree(box_around(place), look.curve)) continue;
-        at = place;
-        return;
-      }
-    }
-  }();
-  taken_.push_back(box_around(at));
-  return absl::StrCat("<rect class=\"ground\" x=\"", Number(at.x - half), "\" y=\"", Number(at.y - 7),
-                      "\" width=\"", Number(2 * half), "\" height=\"14\"/>",
-                      TextAt({at.x, at.y + 4}, Anchor::kMiddle, "on-arrow", look.upon));
-}
-
-// Places the name of the node without a lane at the end of the line.
-std::string Drawer::Beside(const Look& look, const Arrow& arrow) const {
-  if (look.beside.empty()) return "";
-  const bool is_from_here = Placed(arrow.from) != nullptr;
-  const Spot far = is_from_here ? look.curve.to : look.curve.from;
-  const Spot near = is_from_here ? look.curve.from : look.curve.to;
-  const double space = look.end == End::kCross ? 12 : 7;
-  const bool is_right = far.x > near.x;
-  return TextAt({far.x + (is_right ? space : -space), far.y + 4}, is_right ? Anchor::kStart : Anchor::kEnd,
-                "second", Fit(look.beside, 6));
-}
-
-std::string Drawer::Draw(const View::Arrow& drawn) {
-  const Arrow& arrow = history_.arrows[drawn.arrow];
-  const Look look = LookOf(arrow, drawn);
-  const Spot& tip = look.curve.to;
-  if (look.end != End::kHead) taken_.push_back({tip.x - 10, tip.y - 10, tip.x + 10, tip.y + 10});
+std::string Drawer::Draw(size_t index) {
+  const Arrow& arrow = history_.arrows[index];
+  const Look look = LookOf(arrow);
   std::string style = "message";
   if (look.is_thin) style += " thin";
   if (look.is_quiet) style += " quiet";
@@ -536,28 +436,26 @@ std::string Drawer::Draw(const View::Arrow& drawn) {
   if (look.end == End::kCross) used_.insert(Sign::kLost);
   if (look.end == End::kQuestion) used_.insert(Sign::kUnseen);
   if (look.end == End::kEllipsis) used_.insert(Sign::kCut);
-  if (!look.beside.empty()) used_.insert(Sign::kOutside);
+  if (look.is_stub) used_.insert(Sign::kOutside);
 
   // Ends the line inside the arrow head, so that its width does not blunt the tip.
   Curve line = look.curve;
   if (look.end == End::kHead) line.to = Towards(line.to, line.by, kHeadLength - 3);
   const std::string path = line.Path();
-  std::string elements = absl::StrCat("<g class=\"arrow\" data-arrow=\"", drawn.arrow, "\"><title>",
+  std::string elements = absl::StrCat("<g class=\"arrow\" data-arrow=\"", index, "\"><title>",
                                       Tooltip(Describe(history_, arrow)), "</title><path class=\"", style,
                                       "\" d=\"", path, "\"/>");
   if (is_copy) absl::StrAppend(&elements, "<path class=\"core\" d=\"", path, "\"/>");
-  absl::StrAppend(&elements, "<path class=\"reach\" d=\"", path, "\"/>", EndOf(look), Upon(look));
-  elements += Beside(look, arrow);
-  absl::StrAppend(&elements, "</g>\n");
+  absl::StrAppend(&elements, "<path class=\"reach\" d=\"", path, "\"/>", EndOf(look), "</g>\n");
   return elements;
 }
 
 }  // namespace
 
 std::string DrawArrows(const History& history, const View& view, const Layout& layout, std::set<Sign>& used) {
-  Drawer drawer(history, view, layout, used);
+  Drawer drawer(history, layout, used);
   std::string elements;
-  for (const View::Arrow& arrow : view.arrows) elements += drawer.Draw(arrow);
+  for (const size_t arrow : view.arrows) elements += drawer.Draw(arrow);
   return elements;
 }
 

@@ -151,32 +151,24 @@ TEST(SvgTest, RepeatsNodeNamesAtTheBottomOfTallDrawings) {
   EXPECT_EQ(lane_names(60), 2u);
 }
 
-// The widest label determines the available width. It must then fit exactly, despite rounding.
-TEST(ArrangeTest, KeepsLabelsThatFit) {
-  const std::string text = "push x, y and 30";
-  for (size_t length = 1; length <= text.size(); ++length) {
-    for (const uint64_t counter : {1, 20, 345}) {
-      const std::string value = text.substr(0, length) + "|";
-      const History history = testing::Built({Write("A", counter, "x", value)});
-      EXPECT_EQ(Arrange(history, Choose(history, {}), 80).events[0].label, "x = " + value);
-    }
+TEST(ArrangeTest, FitsSevenLanesAndTheirLabelsOnAPhone) {
+  const History history = testing::Built(testing::RandomTrace(1, 7, 120));
+  const Layout layout = Arrange(history, Choose(history, {}), 380, 0);
+  EXPECT_EQ(layout.width, 380);
+  EXPECT_GT(layout.labels_left, layout.lanes.back().x + Metrics::kGlyph);
+  for (const PlacedEvent& event : layout.events) {
+    for (const std::string& line : event.label)
+      EXPECT_LE(layout.labels_left + WidthEm(line) * Metrics::kFont, layout.width) << line;
   }
 }
 
-TEST(ArrangeTest, PlacesLabelsWithoutOverlap) {
-  for (uint64_t seed = 1; seed <= 40; ++seed) {
-    const History history = testing::Built(testing::RandomTrace(seed, 1 + seed % 6, 120));
-    const Layout layout = Arrange(history, Choose(history, {}), 80);
-    for (size_t a = 0; a < layout.events.size(); ++a) {
-      const Box& text = layout.events[a].text;
-      EXPECT_GE(text.left, 0) << seed;
-      EXPECT_LE(text.right, layout.width) << seed;
-      for (size_t b = a + 1; b < layout.events.size(); ++b) {
-        EXPECT_FALSE(text.Overlaps(layout.events[b].text))
-            << seed << ": " << layout.events[a].label << " over " << layout.events[b].label;
-      }
-    }
-  }
+TEST(ArrangeTest, KeepsTheWinnerOfAConflictOnALongKey) {
+  const Event write = Write("A", 1, "x", "1");
+  const History history =
+      testing::Built({write, testing::Conflict(write, std::string(900, 'k'), "5@A.1 lost to 7@B.1")});
+  const std::vector<std::string> lines = Arrange(history, Choose(history, {}), 380, 0).events[0].conflicts;
+  ASSERT_EQ(lines.size(), 4u);
+  EXPECT_THAT(lines.back(), HasSubstr("7@B.1"));
 }
 
 }  // namespace

@@ -19,6 +19,7 @@
   // before the event, including the event itself.
   function relationOf(self, other) {
     if (self === other) return 'self';
+    if (other.kind === 'note') return 'none';  // A note is not an event of the node, and has no vector clock.
     if (self.seen[other.lane] > other.place) return 'past';
     return other.seen[self.lane] > self.place ? 'future' : 'concurrent';
   }
@@ -35,7 +36,7 @@
   function showCounts() {
     byId('chosen').hidden = !state.chosen;
     if (!state.chosen) return;
-    const counts = { self: 0, past: 0, future: 0, concurrent: 0 };
+    const counts = { self: 0, none: 0, past: 0, future: 0, concurrent: 0 };
     for (const element of visibleEvents()) ++counts[element.dataset.relation];
     for (const relation of ['past', 'future', 'concurrent']) {
       byId(`count-${relation}`).textContent = String(counts[relation]);
@@ -43,7 +44,8 @@
     byId('chosen-name').textContent = state.chosen.facts[0][1];
   }
 
-  function choose(event) {
+  function choose(wanted) {
+    const event = wanted?.kind === 'note' ? null : wanted;
     state.chosen = event;
     for (const element of elementsIn(document, 'event')) {
       element.setAttribute('aria-pressed', String(event === eventOf(element)));
@@ -101,7 +103,7 @@
   function showEventCount() {
     const all = elementsIn(active(), 'event').length;
     const visible = visibleEvents().length;
-    byId('shown').textContent = visible === all ? `${all} events` : `${visible} of ${all} events`;
+    byId('shown').textContent = visible === all ? `${all} ${all === 1 ? 'event' : 'events'}` : `${visible} of ${all} events`;
     showCounts();
   }
 
@@ -228,10 +230,10 @@
     if (press.key === 'Escape') {
       choose(null);
       byId('key').value = '';
-      filter('');
+      byId('key').dispatchEvent(new Event('input'));
       return;
     }
-    if (press.ctrlKey || press.metaKey || press.altKey || press.target.matches('input')) return;
+    if (press.ctrlKey || press.metaKey || press.altKey || press.target.matches('input, select, textarea')) return;
     const element = press.target.closest('[data-event]');
     if ((element && onEventKey(element, press.key)) || onKey(press.key)) press.preventDefault();
   });

@@ -326,8 +326,8 @@ std::string HostName() {
   return name.data();
 }
 
-// Whether only the owners of this network can make the host of a URL lead to this server. All other names may
-// belong to an attacker, whose name server gives browsers the address of this server ("DNS rebinding").
+}  // namespace
+
 bool IsLocalName(const std::string& host) {
   const bool has_port = host.find(':', host.rfind(']') + 1) != std::string::npos;
   if (ParseListenAddress(has_port ? host : host + ":80").ok()) return true;  // An IP address or localhost.
@@ -335,8 +335,6 @@ bool IsLocalName(const std::string& host) {
   return !absl::StrContains(name, '.') || absl::EndsWithIgnoreCase(name, ".internal") ||
          absl::EqualsIgnoreCase(name, HostName());
 }
-
-}  // namespace
 
 // Browsers send an Origin with every POST, so a GET without an Origin is judged by its Host. With TLS,
 // browsers verify the name of the server themselves.

@@ -31,6 +31,10 @@ inline constexpr size_t kConnectBodyBytesMax = 5 << 20;
 // Returns false for requests that a page of another site may have sent.
 bool IsFromOwnPage(const HttpRequest& request);
 
+// Returns whether `host` is an IP address or a local name. Another site cannot point such a host at this
+// server.
+bool IsLocalName(const std::string& host);
+
 // Thread-safe.
 class ConnectCaller {
  public:

@@ -15,6 +15,8 @@
 #include <string>
 #include <utility>
 
+#include "absl/status/statusor.h"
+
 namespace lamppost {
 
 struct HttpRequest {
@@ -114,6 +116,11 @@ class HttpServer {
   struct State;
   const std::unique_ptr<State> state_;
 };
+
+// Fetches a page of at most 8 MiB over plain HTTP and returns its body. Blocks until the name is resolved,
+// and then for at most timeout_ms. UNAVAILABLE unless the status is 200. Thread-safe.
+absl::StatusOr<std::string> HttpGet(const std::string& host, int port, const std::string& path,
+                                    int64_t timeout_ms);
 
 // Runs functions one after the other on a thread of its own. Thread-safe.
 class WorkerThread {

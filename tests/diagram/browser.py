@@ -135,7 +135,7 @@ class Page:
         browser.wait_for_event("Page.loadEventFired", self._session)
 
     def reload(self):
-        self._browser.events.clear()
+        self._browser.events[:] = [event for event in self._browser.events if event["method"] != "Page.loadEventFired"]
         self.call("Page.reload")
         self._browser.wait_for_event("Page.loadEventFired", self._session)
 

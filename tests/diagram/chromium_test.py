@@ -120,8 +120,8 @@ def check_drawing(page):
     assert width > 100 and height > 50, f"the drawing is only {width} by {height}"
     heads = page.value(RECTS + "('.lane-name')")
     assert heads, "the lanes have no names"
-    texts = page.value(RECTS + "('.counter, .label, .second')")
-    for kind, rects in (("lane names", heads), ("labels", texts)):
+    texts = page.value(RECTS + "('.counter, .label, .event .solid, .event .hollow, .event .diamond')")
+    for kind, rects in (("lane names", heads), ("labels or symbols", texts)):
         assert overlapping(rects) is None, f"two {kind} overlap: {overlapping(rects)}"
 
 

@@ -1,206 +1,192 @@
 #!/usr/bin/env python3
-"""Uses the page of `lamppost console` in a headless Chromium, with three real nodes.
+"""Uses the page of `lamppost console` in a headless Chromium, with real nodes.
 
-usage: console_test.py LAMPPOST_KV LAMPPOST_RPC LAMPPOST
-Without Chromium, nothing is tested, and in CI the test fails.
+usage: console_test.py LAMPPOST_KV LAMPPOST_RPC LAMPPOST [TEST…]
 """
 
 import os
-import random
+import pathlib
 import re
-import subprocess
 import sys
-import tempfile
+import unittest
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from browser import Browser, Page, find_chromium  # noqa: E402
+from reader import Cluster, Reader, read_lessons  # noqa: E402
 
-CELL = "document.getElementById(%r)?.textContent ?? ''"
-AGREEMENT = "document.getElementById('agreement').textContent"
-
-
-class Console:
-    """The page with functions for its parts."""
-
-    def __init__(self, page):
-        self.page = page
-
-    def wait(self, what, expression, wanted):
-        return self.page.wait_until(f"{what} is not {wanted!r}", lambda: self.page.value(expression), lambda got: wanted in got, 30)
-
-    def click(self, part):
-        self.page.wait_until(f"there is no {part}", lambda: self.page.value(f"document.getElementById({part!r}) !== null"), bool, 30)
-        spot = self.page.value(f"""(() => {{
-          const element = document.getElementById({part!r});
-          element.scrollIntoView({{block: 'center'}});
-          const r = element.getBoundingClientRect();
-          return [(r.left + r.right) / 2, (r.top + r.bottom) / 2];
-        }})()""")
-        self.page.click(*spot)
-
-    def choose(self, lesson):
-        self.page.value(f"""(() => {{
-          const choice = document.getElementById('lesson-choice');
-          choice.value = '{lesson}';
-          choice.dispatchEvent(new Event('change'));
-        }})()""")
-
-    def write(self, key, **values):
-        for name, text in [("key", key), *values.items()]:
-            self.page.value(f"document.getElementById('new-{name}').value = {text!r}")
-        self.click("write-now")
+MARKUP = "<img src=x onerror=a()>"
+ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.textContent)"
 
 
-def lessons(console):
-    """The reader's actions for each step of each lesson. A number is the right answer to a question."""
+class ConsoleTest(unittest.TestCase):
+    def open(self, ids="ABC", *flags):
+        self.cluster = self.enterContext(Cluster(sys.argv[1:4], ids))
+        self.browser = self.enterContext(Browser(find_chromium()))
+        self.console, address = self.cluster.start_console(*flags)
+        reader = Reader(Page(self.browser, address))
+        self.addCleanup(reader.check_log)
+        reader.sees("#agreement", "All nodes agree")
+        return reader
 
-    def fault(number, *links):
-        for link in links:
-            console.click(link)
-            console.click(f"fault-{number}")
+    def test_conflict(self):
+        reader = self.open()
+        for node in "AB":  # B would relay the writes.
+            reader.perform("cut", node, "C")
+            reader.sees(f"#link-{node}-C.cut")
+        reader.write("x", A="red", C="blue")
+        for node, value in zip("ABC", ["red", "red", "blue"]):
+            reader.sees(f"#cell-{node}-x", value)
+        reader.sees("#agreement", "A and B wait for C; C waits for A and B")
+        reader.sees("#picture", "cut, lag 1")
+        reader.click(".stale button")
+        reader.sees("#drawings", "stale read of x")
+        reader.perform("mend")
+        winner, loser = re.search(r"x: (\w+) .* won over (\w+)", reader.sees("#conflicts", "won over")).groups()
+        self.assertEqual({winner, loser}, {"red", "blue"})
+        for node in "ABC":
+            reader.sees(f"#cell-{node}-x", winner)
+        for text in ("A: link to C: cut", "A: link to C: healed", "conflict on x: .* lost to"):
+            reader.sees("#drawings", text)
+        reader.click("#key-x")
+        reader.sees("#explanation", f"has the value {winner}.*won over {loser}")
+        reader.perform("resolve", "A", "x", "loser")
+        reader.sees("#cell-B-x", loser)
 
-    def write(key, **values):
-        return lambda: console.write(key, **values)
+    def test_lessons(self):
+        reader = self.open()
 
-    def pause(node):
-        return lambda: fault("pause", f"node-{node}")
+        def count():
+            reader.enter("#function", "counter")
+            reader.enter("#param-name", "visits")
+            reader.click("#call")
 
-    def delete():
-        console.click("key-old")
-        console.click("delete-A")
+        lessons = read_lessons("clients/console/lessons.txt")
+        lessons["A lost reply"] = [count, lambda: reader.click("#lose-reply"), 0, lambda: reader.click("#again")]
+        self.assertEqual(len(lessons), 6)
+        for title, steps in [*lessons.items()][:2] + [*lessons.items()]:  # A lesson also works for a second time.
+            reader.play(title, steps)
+        reader.sees("#calls tbody tr", r"counterdone2\d+ ms.*2")
 
-    def read_with_session():
-        console.click("session")
-        console.write("cart", A="pears")
-        console.wait("cart at A", CELL % "cell-A-cart", "pears")
-        console.click("cell-C-cart")
+    def test_diagram(self):
+        reader = self.open()
+        for key in "xy":
+            self.cluster.run("put", key, "1", "--replicas", 3)
+        rows = reader.until(ROWS, lambda rows: sum("receives push y" in row for row in rows) == 2)
+        reader.click("#freeze")
+        self.cluster.run("put", "z", "1")
+        reader.sees("#cell-C-z", "1")
+        reader.click("#step-back")
+        reader.until(ROWS, lambda now: len(now) == len(rows) - 1)
+        reader.click("#step-on")
+        reader.until(ROWS, lambda now: now == rows)
+        reader.click("#step-on")
+        reader.until(ROWS, lambda now: len(now) == len(rows) + 1 and "z = 1" in now[-1])
+        reader.enter("#key", "x")
+        reader.until(ROWS, lambda now: len(now) == 5)
+        reader.click(".event .solid")
+        reader.sees("#count-future", "^4$")
+        self.browser.call("Browser.setDownloadBehavior", behavior="allow", downloadPath=self.cluster.work)
+        for ending in ("svg", "html"):
+            reader.click(f"#save-{ending}")
+            file = pathlib.Path(self.cluster.work, f"diagram.{ending}")
+            text = reader.page.wait_until("nothing is saved", lambda: file.exists() and file.read_text("utf-8"), bool, 40)
+            self.assertIn("writes x = 1", text)
+            self.assertNotIn("writes y = 1", text)
 
-    def delay():
-        fault(0, "link-A-C", "link-B-C")
+    def test_outages(self):
+        reader = self.open()
+        self.cluster.nodes["C"].kill()
+        reader.sees("#agreement", "No answer from C. The others agree")
+        reader.write("x", A="1")
+        reader.click("#tab-Operations")
+        reader.sees("#numbers", "LamppostPeerAway.*stable_blocked_byCC")
+        reader.sees("#tab", "No metrics of C")
+        self.cluster.start_node("C")
+        reader.sees("#drawings", "(?s)C crashes.*C starts")
+        self.console.terminate()
+        self.assertEqual(self.console.wait(), 0)
+        reader.sees("#agreement", "lamppost console does not answer")
 
-    def heal():
-        fault("heal", "link-A-C", "link-B-C")
+    def test_read_only_and_markup(self):
+        reader = self.open("ABC", "--read-only")
+        self.cluster.run("put", MARKUP, MARKUP)
+        self.cluster.run("call", "reverse", f"text={MARKUP}")
+        for part in ("#keys", "#drawings"):
+            reader.sees(part, f"{re.escape(MARKUP)}.*{re.escape(MARKUP)}")
+        reader.click("#node-A")
+        self.assertEqual(reader.page.value("document.querySelectorAll('img, #write-now, #pause').length"), 0)
+        reader.click("#tab-Functions")
+        reader.click("#calls th button")
+        reader.sees("#call-details", re.escape(MARKUP))
+        self.assertEqual(reader.page.value("document.querySelectorAll('img, #call, #again-listed').length"), 0)
 
-    def heal_and_end_session():
-        heal()
-        console.click("session")
+    def test_keyboard(self):
+        reader = self.open()
+        for target in ("node-B", "new-key"):
+            reader.page.wait_until(f"Tab does not reach {target}", lambda: reader.page.press("Tab") or reader.page.value("document.activeElement.id"),
+                                   target.__eq__)
+            for key in ["Enter", "Enter"] if target == "node-B" else ["k", "Tab", "7", "Enter"]:
+                reader.page.press(key)
+        reader.sees("#node-B", "paused")
+        reader.sees("#cell-A-k", "^7")
 
-    def keep():
-        console.page.value("document.querySelector('[id^=keepWinner]').click()")
+    def test_open_gives_the_browser_a_ticket_for_one_use(self):
+        self.open()
+        console, address = self.cluster.start_console("--open", env={**os.environ, "BROWSER": "echo"})
+        ticket = console.stdout.readline().strip()
+        self.assertNotEqual(ticket, address)
+        first = Reader(Page(self.browser, ticket))
+        first.sees("#agreement", "All nodes agree")
+        first.page.reload()
+        first.sees("#agreement", "All nodes agree")
+        Reader(Page(self.browser, ticket)).sees("#agreement", "Open the address")
 
-    def count():
-        console.page.value("(e => { e.value = 'counter'; e.dispatchEvent(new Event('change')); })(document.getElementById('function'))")
-        console.page.value("document.getElementById('param-name').value = 'lesson'")
-        console.click("call")
+    def test_says_when_it_samples(self):
+        reader = self.open()
+        lines = "".join(f'{{"key":"k{i}","value":"1"}}\n' for i in range(2000))
+        reader.page.wait_until("the page never samples", lambda: self.cluster.run("load", "-", input=lines) or
+                               reader.page.value("!document.getElementById('sampled').hidden"), bool, 60)
+        reader.until("document.getElementById('sampled').hidden")
 
-    def lose_reply():
-        console.click("lose-reply")
-        count()
+    def check_views(self, ids):
+        reader = self.open(ids)
+        self.cluster.run("call", "sleep", "ms=200")
+        self.cluster.run("fault", "pause", "A")
+        reader.write("color", A="red", B="a rather long shade of blue")
+        reader.sees("#keys", "red.*a rather")
+        self.cluster.run("fault", "clear")
+        reader.sees("#conflicts")
+        reader.enter("#lesson-choice", "An outage")
+        reader.sees("#lesson", "Waiting until C is paused")
+        reader.perform("delay", "C")
+        self.cluster.run("fault", "drop", "A", "B", "10%")
+        reader.write("user/1234/address", A="12 Main Street")
+        reader.sees("#picture", "lag")
+        reader.look(f"data-{len(ids)}")
+        reader.click("#lesson-leave")
+        reader.click("#tab-Functions")
+        reader.click("#calls th button")
+        reader.sees("#call-details", '"ms":200.*progress')
+        reader.look(f"functions-{len(ids)}")
+        reader.click("#tab-Operations")
+        reader.sees("#numbers", r"requests_total[1-9].*request_seconds≤ [\d.]+ ms.*free_bytes[\d.]+ .iB.*no TLS")
+        reader.page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
+        reader.look(f"operations-{len(ids)}")
 
-    def ask_again():
-        console.page.value("document.querySelector('[id^=again-]').click()")
+    def test_views_of_three_nodes(self):
+        self.check_views("ABC")
 
-    def write_two():
-        console.write("d1", A="1")
-        console.write("d2", A="2")
+    def test_views_of_seven_nodes(self):
+        self.check_views("ABCDEFG")
 
-    return [
-        [write("x", A="1"), delay, 1, write("x", A="2"), heal],
-        [pause("A"), 1, write("color", A="red", B="blue"), 0, pause("A"), keep],
-        [pause("C"), write_two, 2, pause("C")],
-        [write("old", A="1"), pause("C"), delete, 1, pause("C")],
-        [write("cart", A="apples"), delay, 1, read_with_session, heal_and_end_session],
-        [count, 0, lose_reply, ask_again],
-    ]
+    def test_names_only_existing_metrics_and_alerts(self):
+        def names(*paths):
+            return {name for path in paths for name in re.findall(r"\b(?:lamppost_|process_|Lamppost)\w+", pathlib.Path(path).read_text("utf-8"))}
 
-
-def play(console, number, steps):
-    console.choose(number)
-    for i, step in enumerate(steps):
-        here = f"step {i + 1} of {len(steps)}"
-        console.wait(f"lesson {number}", "document.getElementById('lesson').textContent", here)
-        if i == 1:  # The lesson survives this.
-            console.page.reload()
-            console.wait(f"lesson {number}", "document.getElementById('lesson').textContent", here)
-        if isinstance(step, int):
-            console.click(f"answer-{step}")
-            console.wait("the answer", "document.querySelector('.why').textContent", "Right.")
-        else:
-            step()
-        console.click("lesson-next")
-
-
-def use(console):
-    console.wait("the agreement", AGREEMENT, "All nodes agree")
-
-    # Two disconnected nodes write the same key.
-    for link in ("link-A-C", "link-B-C"):
-        console.click(link)
-        console.click("fault-2")
-        console.wait("the link", f"document.getElementById({link!r}).getAttribute('class')", "cut")
-    console.write("x", A="<i>red</i>", C="blue")
-    console.wait("x at A", CELL % "cell-A-x", "<i>red</i>")
-    console.wait("x at B", CELL % "cell-B-x", "<i>red</i>")
-    console.wait("x at C", CELL % "cell-C-x", "blue")
-    console.wait("the agreement", AGREEMENT, "lacks 1 write")
-
-    # After the cut, one value wins everywhere, and the ledger has the other one.
-    for link in ("link-A-C", "link-B-C"):
-        console.click(link)
-        console.click("fault-heal")
-    console.wait("the agreement", AGREEMENT, "All nodes agree")
-    values = {console.page.value(CELL % f"cell-{node}-x") for node in "ABC"}
-    assert len(values) == 1, f"the nodes show {values}"
-    conflict = console.wait("the conflict", "document.getElementById('conflicts').textContent", "won over")
-    assert "red" in conflict and "blue" in conflict, conflict
-    console.wait("the diagram", "document.getElementById('drawings').textContent", "conflict on x")
-    console.page.value("document.querySelector('[id^=keepLoser]').click()")
-    console.wait("the winner", CELL % "cell-A-x", "blue" if "red" in values.pop() else "red")
-
-    console.choose(-1)
-    for number, steps in enumerate(lessons(console)):
-        play(console, number, steps)
-
-    console.page.value("document.getElementById('operations').open = true")
-    console.wait("the number of keys", "document.getElementById('numbers').textContent", "blocked by")
-
-    # No script failed, and nothing was blocked. The lost reply is an error of the network.
-    events = console.page.take_events()
-    entries = [event["params"]["entry"] for event in events if event["method"] == "Log.entryAdded"]
-    bad = [event for event in events if event["method"] == "Runtime.exceptionThrown"]
-    bad += [entry for entry in entries if entry["source"] != "network"]
-    assert not bad, bad
-
-
-def main(kv, rpc, lamppost):
-    program = find_chromium()
-    if program is None:
-        return 1 if os.environ.get("CI") else 0
-    work = tempfile.mkdtemp(dir=os.environ.get("TEST_TMPDIR"))
-    base = random.randrange(15000, 31000)
-    ports = dict(zip("ABC", range(base, base + 3)))
-    nodes = ",".join(f"127.0.0.1:{port}" for port in ports.values())
-    processes = [
-        subprocess.Popen([kv, "--id", node, "--port", str(port), "--peers", nodes, "--data-dir", f"{work}/{node}", "--enable-faults"])
-        for node, port in ports.items()
-    ]
-    server = f"127.0.0.1:{base + 4}"
-    processes.append(subprocess.Popen([rpc, "--port", str(base + 4), "--data-dir", f"{work}/functions", "--enable-faults"]))
-    try:
-        # Waits for the nodes.
-        subprocess.run([lamppost, "--nodes", nodes, "--timeout", "30s", "put", "ready", "yes", "--replicas", "3"], check=True)
-        console = subprocess.Popen([lamppost, "--nodes", nodes, "--server", server, "console", "--listen", f"127.0.0.1:{base + 3}"], stdout=subprocess.PIPE, text=True)
-        processes.append(console)
-        address = re.search(r"http\S+", console.stdout.readline()).group()
-        with Browser(program) as browser:
-            use(Console(Page(browser, address)))
-    finally:
-        for process in processes:
-            process.terminate()
-        for process in processes:
-            process.wait()
-    return 0
+        self.assertLessEqual(names("clients/console/operations.js"), names("docs/metrics.md", "docs/operations.md"))
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))
+    if find_chromium() is None:
+        sys.exit("Chromium was not found; install it or set $CHROMIUM to its path")
+    unittest.main(argv=sys.argv[:1] + sys.argv[4:])

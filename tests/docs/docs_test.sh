@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the commands in the documentation in order, without pauses and retries: the lines that begin with "$ " in
 # console blocks, the curl and grpcurl calls in tables, and the lamppost commands in the last column of tables. A code block with a path after its language is a file,
-# which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8003 and
+# which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8003, 8080 and
 # 5000 to 5003 by free ones. Commands of ./run are not executed; the test only checks that their verbs exist.
 # PAGE#SECTION stands for the beginning of a page and one of its sections.
 #
@@ -25,11 +25,11 @@ trap finish EXIT
 free_ports() {
   # All sockets are open at the same time, so that the ports differ.
   python3 -c 'import socket
-s = [socket.socket() for _ in range(8)]
+s = [socket.socket() for _ in range(9)]
 for one in s: one.bind(("127.0.0.1", 0))
 print(*[one.getsockname()[1] for one in s])'
 }
-read -r port_a port_b port_c port_tls port_rpc port_functions port_faults port_tls_rpc < <(free_ports)
+read -r port_a port_b port_c port_tls port_rpc port_functions port_faults port_tls_rpc port_console < <(free_ports)
 
 # Writes the files that a page contains.
 write_files_of() {
@@ -64,7 +64,7 @@ commands_of() {
 # A free port can begin with the digits of an example port, so each pattern ends at a word boundary.
 to_local() {
   sed -e "s|127.0.0.1:8000\b|127.0.0.1:$port_a|g; s|127.0.0.1:8001\b|127.0.0.1:$port_b|g; s|127.0.0.1:8002\b|127.0.0.1:$port_c|g" \
-    -e "s|127.0.0.1:8003\b|127.0.0.1:$port_tls|g; s|--port 8003\b|--port $port_tls|" \
+    -e "s|127.0.0.1:8003\b|127.0.0.1:$port_tls|g; s|--port 8003\b|--port $port_tls|; s|127.0.0.1:8080\b|127.0.0.1:$port_console|" \
     -e "s|127.0.0.1:5003\b|127.0.0.1:$port_tls_rpc|g; s|--port 5003\b|--port $port_tls_rpc|" \
     -e "s|127.0.0.1:5000\b|127.0.0.1:$port_rpc|g; s|--port 5000\b|--port $port_rpc|" \
     -e "s|127.0.0.1:5001\b|127.0.0.1:$port_functions|g; s|--port 5001\b|--port $port_functions|" \
@@ -99,7 +99,7 @@ for page in "$@"; do
         verb=$(cut -d' ' -f2 <<<"$command")
         [ -f "$run_d/$verb.sh" ] || { echo "$page: ./run has no verb '$verb'" >&2; exit 1; }
         ;;
-      'dist/lamppost-'*' &')
+      'dist/lamppost'*' &')
         (cd "$work" && eval "exec ${local_command% &}") >"$work/server-${#pids[@]}.log" 2>&1 &
         pids+=($!)
         ;;
@@ -115,5 +115,6 @@ for page in "$@"; do
     ran=$((ran + 1))
   done <<<"$commands"
 done
+for pid in "${pids[@]}"; do kill -0 "$pid" || { echo "a command in the background has ended" >&2; exit 1; }; done
 echo "$ran commands ran, $skipped grpcurl calls were skipped"
 [ "$ran" -ge 2 ]

@@ -75,19 +75,22 @@ class Console : public ::testing::Test {
 TEST_F(Console, ForwardsCallsAndDrawsThem) {
   Start({});
   EXPECT_THAT(Ask("/", {}), HasSubstr("<title>Lamppost</title>"));
-  EXPECT_THAT(Call("/cluster", "{}"), HasSubstr(R"({"nodes":["A","B"],"read_only":false})"));
+  EXPECT_THAT(Call("/cluster", "{}"), HasSubstr(R"({"id":"B","address":)"));
   EXPECT_THAT(Call(kPutAtA, kMarkup), HasSubstr("200 "));
   EXPECT_EQ(cluster_->client("A")->Text("x"), "<b>10</b>");
   EXPECT_OK(WaitFor("the write in the diagram", absl::Seconds(30), [&] {
-    return Call("/diagram", R"({"notes":[{"node":"B","age_ms":1,"text":"a <note>"}]})")
-               .find("x = &lt;b&gt;10&lt;/b&gt;") != std::string::npos;
+    return Call("/diagram", "{}").find("x = &lt;b&gt;10&lt;/b&gt;") != std::string::npos;
   }));
+  EXPECT_THAT(Call("/diagram", R"({"notes":[{"node":"B","counter":1,"age_ms":1,"text":"a <note>"}]})"),
+              HasSubstr("B: a &lt;note&gt;</text>"));
 }
 
 TEST_F(Console, RejectsOtherPagesAndCallersWithoutTheToken) {
   Start({});
   EXPECT_THAT(Ask(kPutAtA, {"-H", "content-type: application/json", "-d", kMarkup}), HasSubstr("401 "));
   EXPECT_THAT(Call(kPutAtA, kMarkup, {"-H", "origin: http://a.example"}), HasSubstr("403 "));
+  EXPECT_THAT(Call(kPutAtA, kMarkup, {"-H", "host: a.example"}), HasSubstr("403 "));
+  EXPECT_THAT(Ask("/token", {"-d", "{}"}), HasSubstr("401 "));
   EXPECT_THAT(Ask("/", {"-H", "host: a.example"}), HasSubstr("403 "));
   EXPECT_THAT(Call("/nodes/C/lamppost.kv.v1.KvService/Put", kMarkup), HasSubstr("404 "));
   EXPECT_FALSE(cluster_->client("A")->Text("x").has_value());
@@ -97,6 +100,7 @@ TEST_F(Console, ReadOnlyRejectsAllChanges) {
   Start({"--read-only"});
   EXPECT_THAT(Call(kPutAtA, kMarkup), HasSubstr("403 "));
   EXPECT_THAT(Call("/nodes/A/lamppost.kv.v1.AdminService/SetLinkFault", "{}"), HasSubstr("403 "));
+  EXPECT_THAT(Call("/servers/0/lamppost.rpc.v1.FunctionService/Call", "{}"), HasSubstr("403 "));
   EXPECT_THAT(Call(kGetAtB, R"({"key":"x"})"), HasSubstr("200 "));
   EXPECT_FALSE(cluster_->client("A")->Text("x").has_value());
 }

@@ -4,7 +4,7 @@
 # usage: ./run demo [--keep]
 # Installs missing packages, builds, starts nodes A, B and C on loopback (ports 8000 to 8002, or the next free
 # ones), runs six scenarios and one with a function server, checks every result, and stops all processes. With
-# --keep they continue to run, and it shows how to use them, first in a browser. Logs, data and drawings are in demo-out/. Exit status
+# --keep it leaves three empty nodes running, and shows how to use them, first in a browser. Logs, data and drawings are in demo-out/. Exit status
 # 0: every result was as promised.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/demo_cluster.sh"
@@ -150,7 +150,8 @@ scenario_member() {
 start_console() {
   local port=8080
   until port_is_free "$port"; do ((++port)); done
-  "$CLI" --nodes "$(url A),$(url B),$(url C)" --server "$(rpc_url)" console --listen "127.0.0.1:$port" >"$OUT/console.log" 2>&1 &
+  "$CLI" --nodes "$(url A),$(url B),$(url C)" --server "$(rpc_url)" console --listen "127.0.0.1:$port" \
+    --metrics "$(metrics_of A),$(metrics_of B),$(metrics_of C)" >"$OUT/console.log" 2>&1 &
   CONSOLE_PID=$!
   disown
   wait_until 10 'the console to start' grep -q http "$OUT/console.log"
@@ -158,7 +159,13 @@ start_console() {
 }
 
 show_usage_of_nodes() {
-  scene 'All processes continue to run'
+  # A new cluster has no keys and small counters, which are easier to read.
+  local node
+  stop_all
+  rm -rf "$OUT"/data/[A-D]
+  for node in "${NODES[@]}"; do start "$node"; done
+  for node in "${NODES[@]}"; do wait_until 15 "node $node to start" is_converged "$node"; done
+  scene 'Three empty nodes and the function server continue to run'
   start_console
   tell "dist/lamppost --node $(url A),$(url B),$(url C) put greeting hello"
   tell "dist/lamppost --node $(url C) get greeting"

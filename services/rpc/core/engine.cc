@@ -203,6 +203,7 @@ uint64_t Engine::NextTickMs() const {
 }
 
 void Engine::KillAll(const Times& now) {
+  call_log_.SetTime(now.wall_ms);
   draining_ = true;
   killing_ = true;
   std::vector<RequestId> ids;

@@ -79,6 +79,8 @@ TEST_F(RpcTls, RolesLimitTheFunctionsThatAUserCanCall) {
     EXPECT_THAT(denied.err, HasSubstr("PERMISSION_DENIED/ROLE_MISSING")) << denied.err;
   }
   EXPECT_EQ(Run("reader", {"call", "add", "a=1", "b=2"}).exit_code, 3);
+  EXPECT_EQ(Run("all", {"calls"}).exit_code, 3);
+  EXPECT_EQ(Run("ops", {"calls"}).exit_code, 0);
   EXPECT_EQ(Run("all", {"fault", "rpc", "clear"}).exit_code, 3);
   EXPECT_EQ(Run("ops", {"fault", "rpc", "clear"}).exit_code, 0);
 }

@@ -33,10 +33,13 @@ peers_of() {
 # start NODE: starts the process without waiting until it serves.
 start() {
   "$KV" --id "$1" --port "${PORT[$1]}" --peers "$(peers_of "$1")" --data-dir "$OUT/data/$1" --enable-faults \
-    --tombstone-retention 0 >>"$OUT/$1.log" 2>&1 &
+    --tombstone-retention 0 --metrics-port 0 >>"$OUT/$1.log" 2>&1 &
   PID[$1]=$!
   disown
 }
+
+# metrics_of NODE: prints NODE=ADDRESS for the console. The node has logged the port that it has chosen.
+metrics_of() { echo "$1=127.0.0.1:$(sed -n 's/.*metrics_port[^0-9]*\([0-9]*\).*/\1/p' "$OUT/$1.log" | tail -n 1)"; }
 
 # wait_until SECONDS DESCRIPTION COMMAND…: repeats the command until it succeeds.
 wait_until() {

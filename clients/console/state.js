@@ -1,0 +1,100 @@
+// Answers questions about the state of a cluster, and describes it in words. No side effects.
+//
+// A state is {isReadOnly, hasSession, isSampled, keys, hasMoreKeys, conflicts, nodes}.
+// A node is {id, error, status, faults, entries}. `entries` maps keys to {value, version}; a deleted key has no value.
+// A node without an error has a status. Status, faults, values, versions and conflicts have the JSON form of docs/api.md.
+
+// The longest delay that a node accepts. The page calls such messages "held".
+export const HOLD_MS = 3_600_000;
+
+export const answering = (state) => state.nodes.filter((node) => !node.error);
+export const isPaused = (node) => node.faults.some((fault) => fault.pause);
+export const faultOf = (from, to) => from.faults.find((fault) => fault.to === to.id);
+export const peerOf = (from, to) => (from.error ? undefined : from.status.peers?.find((peer) => peer.nodeId === to.id));
+export const isHeld = (state, node) => answering(state).every((other) => other === node || faultOf(other, node)?.delayMs >= HOLD_MS);
+export const hasFaults = (state) => state.nodes.some((node) => node.faults.length > 0);
+export const agree = (state) => state.nodes.every((node) => !node.error && node.status.contentHash === state.nodes[0].status.contentHash);
+
+const LIST = new Intl.ListFormat('en-GB');
+export const listOf = (names) => LIST.format(names);
+export const countOf = (count, noun) => `${count} ${noun}${Number(count) === 1 ? '' : 's'}`;
+export const shortened = (text, length) => (text.length > length ? `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…` : text);
+export const versionOf = ({ counter, nodeId }) => `${counter}@${nodeId}`;
+// "PEER_STATE_CATCHING_UP" becomes "catching up".
+export const stateName = (name) => name.replace(/^.*_STATE_/, '').replaceAll('_', ' ').toLowerCase();
+
+export function durationOf(ms = 0) {
+  const [size, unit] = [[86_400_000, 'days'], [3_600_000, 'h'], [60_000, 'min'], [1000, 's']].find(([each]) => ms >= 2 * each) ?? [1, 'ms'];
+  return `${Number((ms / size).toFixed(ms / size < 10 ? 1 : 0))} ${unit}`;
+}
+
+export function textOf(value, length = 24) {
+  if (!value) return 'no value';
+  return shortened(value.text ?? `bytes ${value.data ?? ''}`, length) || '""';
+}
+
+// Compares versions as the nodes do. A missing version is older than all others.
+function isOlder(a, b) {
+  if (!a || !b) return Boolean(b);
+  if (a.counter !== b.counter) return BigInt(a.counter) < BigInt(b.counter);
+  return a.nodeId === b.nodeId ? BigInt(a.incarnation) < BigInt(b.incarnation) : a.nodeId < b.nodeId;
+}
+
+// The entry with the highest version at any node.
+export const newestOf = (state, key) => answering(state).map((node) => node.entries.get(key))
+  .reduce((newest, entry) => (isOlder(newest?.version, entry?.version) ? entry : newest), undefined);
+
+export function isStale(state, key, entry) {
+  const newest = newestOf(state, key);
+  return Boolean(entry?.value || newest?.value) && isOlder(entry?.version, newest?.version);
+}
+
+// "cut", "+2 s, 50% lost" or "".
+export function describeFault(fault = {}) {
+  return [fault.pause && 'paused', fault.cut && 'cut',
+    fault.delayMs && (Number(fault.delayMs) >= HOLD_MS ? 'held' : `+${durationOf(Number(fault.delayMs))}`),
+    fault.drop && `${Math.round(fault.drop * 100)}% lost`, fault.duplicate && 'copies',
+    (fault.reorder || fault.jitterMs) && 'reordered'].filter(Boolean).join(', ');
+}
+
+// Whether the version vector of `node` lacks a part of that of `other`.
+const isBehind = (node, other) => (other.status.versionVector ?? []).some(({ origin, counter = 0 }) => BigInt(counter) >
+  BigInt(node.status.versionVector?.find((own) => JSON.stringify(own.origin) === JSON.stringify(origin))?.counter ?? 0));
+
+// Version vectors also advance without writes. So if each node is behind the other, only unconfirmed writes count.
+const waitsFor = (node, other) => node.status.contentHash !== other.status.contentHash && isBehind(node, other) &&
+  (!isBehind(other, node) || peerOf(other, node)?.lagWrites > 0);
+
+// Says that the nodes agree, or which node waits for which.
+export function describeAgreement(state) {
+  if (agree(state)) return `All nodes agree: content hash ${state.nodes[0].status.contentHash.slice(0, 8)}.`;
+  const nodes = answering(state);
+  const away = state.nodes.filter((node) => node.error).map((node) => node.id);
+  const start = away.length > 0 ? `No answer from ${listOf(away)}. The others` : 'The nodes';
+  if (nodes.length === 0) return 'No node answers.';
+  if (nodes.every((node) => node.status.contentHash === nodes[0].status.contentHash)) return `${start} agree.`;
+  const waiting = new Map();  // The waiting nodes, by the nodes that they wait for.
+  for (const node of nodes) {
+    const ahead = nodes.filter((other) => waitsFor(node, other));
+    const names = listOf(ahead.map(({ id }) => id));
+    if (names) waiting.set(names, [...waiting.get(names) ?? [], node.id]);
+  }
+  const parts = [...waiting].map(([ahead, ids]) => `${listOf(ids)} ${ids.length === 1 ? 'waits' : 'wait'} for ${ahead}`);
+  return `${start} differ${parts.length > 0 ? ': ' : ''}${parts.slice(0, 3).join('; ')}${parts.length > 3 ? '; …' : '.'}`;
+}
+
+export function describeConflict({ key, winner, loser, decidedBy }) {
+  const side = ({ value, version }) => `${value ? textOf(value, 80) : 'the deletion'} (${versionOf(version)})`;
+  const reason = {
+    CONFLICT_RULE_COUNTER: `its counter ${winner.version.counter} is higher than ${loser.version.counter}`,
+    CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} comes after ${loser.version.nodeId}`,
+    CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
+  }[decidedBy];
+  return `${shortened(key, 80)}: ${side(winner)} won over ${side(loser)}, because ${reason}.`;
+}
+
+// read: {node, key, entry, isStale}, without an entry until the node has answered.
+export function describeRead({ node, key, entry, isStale: isOld }) {
+  if (!entry) return `The read of ${key} waits at ${node}…`;
+  return `${node} answered: ${key} ${entry.value ? `= ${textOf(entry.value, 500)}` : 'has no value'}.${isOld ? ' This read was stale.' : ''}`;
+}

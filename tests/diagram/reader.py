@@ -1,0 +1,215 @@
+"""Uses the page of the console as a reader does, and starts real clusters for it."""
+
+import base64
+import contextlib
+import json
+import os
+import random
+import re
+import socket
+import subprocess
+import tempfile
+
+SCREENS = [(1280, 720), (1920, 1080), (390, 844)]
+
+# Returns a point at which a click reaches the element, or null.
+SPOT = """(selector => {
+  const element = document.querySelector(selector);
+  if (!element || element.disabled) return null;
+  element.scrollIntoView({block: 'center'});
+  const box = element.getBoundingClientRect(), line = element.querySelector('line');
+  const spots = [0.5, 0.4, 0.6, 0.3, 0.7, 0.45, 0.55].map(share => line ?
+    line.getPointAtLength(line.getTotalLength() * share).matrixTransform(line.getScreenCTM()) :
+    {x: box.left + box.width * share, y: box.top + box.height / 2});
+  return spots.map(({x, y}) => [x, y]).find(spot => element.contains(document.elementFromPoint(...spot))) ?? null;
+})"""
+
+# Returns the texts that overlap each other or a symbol, and the parts that are cut off at the side.
+FLAWS = """(() => {
+  const flaws = [];
+  for (const svg of document.querySelectorAll('svg')) {
+    const frame = svg.getBoundingClientRect();
+    const parts = [...svg.querySelectorAll('text:not(.bang, .open), .event :is(.solid, .hollow, .diamond)')]
+      .map(part => [part.getBoundingClientRect(), part.textContent]);
+    parts.forEach(([a, text], i) => {
+      if (a.left < frame.left - 1 || a.right > frame.right + 1 || a.top < frame.top - 1 || a.bottom > frame.bottom + 1) flaws.push(`cut off: ${text}`);
+      for (const [b, other] of parts.slice(i + 1)) {
+        const across = Math.min(a.right, b.right) - Math.max(a.left, b.left), down = Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top);
+        if (across > 2 && down > 2) flaws.push(`${text} overlaps ${other}`);
+      }
+    });
+  }
+  for (const part of document.querySelectorAll('html, #state, #drawings, .scroll, td, th, button')) {
+    if (part.scrollWidth > part.clientWidth + 1) flaws.push(`too wide: ${part.id || part.textContent.slice(0, 30)}`);
+  }
+  return flaws;
+})()"""
+
+
+def read_lessons(*paths):
+    """Returns the steps of each lesson by its title. A step is the number of the right answer, or a list of commands."""
+    lessons = {}
+    for path in paths:
+        with open(path, encoding="utf-8") as file:
+            for lesson in file.read().split("# lesson: ")[1:]:
+                title, *steps = re.split(r"^# (?:task|question): .*", lesson, flags=re.M)
+                lessons[title.splitlines()[0]] = [
+                    re.findall(r"^# (right|wrong):", step, re.M).index("right") if "# right:" in step else
+                    [line.split() for line in re.findall(r"^\w.*", step, re.M)] for step in steps]
+    return lessons
+
+
+class Reader:
+    """Finds elements by CSS selectors, and waits until they exist."""
+
+    def __init__(self, page):
+        self.page = page
+
+    def until(self, expression, is_good=bool):
+        return self.page.wait_until(f"waited in vain for {expression[-120:]}", lambda: self.page.value(expression), is_good, 40)
+
+    def sees(self, selector, pattern=""):
+        """Waits until the element's text matches, and returns the text."""
+        return self.until(f"document.querySelector({json.dumps(selector)})?.textContent ?? null // {pattern}",
+                          lambda text: text is not None and re.search(pattern, text))
+
+    def click(self, selector):
+        """Clicks with the mouse. Tries again if the element moves away at that moment, and suppresses the stray click."""
+        quoted = json.dumps(selector)
+        for _ in range(10):
+            spot = self.until(f"{SPOT}({quoted})")
+            self.page.value(f"""globalThis.isHit = false; addEventListener('click', event => {{
+              isHit = Boolean(event.target.closest({quoted}));
+              if (!isHit) event.stopPropagation(), event.preventDefault();
+            }}, {{capture: true, once: true}})""")
+            self.page.click(*spot)
+            if self.page.value("isHit"):
+                return
+        raise AssertionError(f"cannot click {selector}")
+
+    def enter(self, selector, text):
+        self.sees(selector)
+        self.page.value(f"""(field => {{
+          field.value = {json.dumps(text)};
+          for (const kind of ['input', 'change']) field.dispatchEvent(new Event(kind));
+        }})(document.querySelector({json.dumps(selector)}))""")
+
+    def write(self, key, **values):
+        self.enter("#new-key", key)
+        for node, text in values.items():
+            self.enter(f"#value-{node}", text)
+        self.click("#write-now")
+
+    def perform(self, verb, node="", key="", text=""):
+        """Does by hand what a command of a lesson does."""
+        if verb == "put":
+            return self.write(key, **{node: text})
+        for selector in {
+            "get": [f"#cell-{node}-{key}"], "del": [f"#key-{key}", f"#delete-{node}"], "resolve": [f"[id^=keep-{text}-{key}-]"],
+            "pause": [f"#node-{node}", "#pause"], "resume": [f"#node-{node}", "#pause"], "delay": [f"#node-{node}", "#hold"],
+            "cut": [f"#link-{node}-{key}", "#cut"], "mend": ["#heal-all"], "session": ["#session"],
+        }[verb]:
+            self.click(selector)
+
+    def play(self, title, steps):
+        """Plays a lesson to its end, with a reload before its third step. A step may also be a function."""
+        self.enter("#lesson-choice", title)
+        for number, step in enumerate(steps, 1):
+            self.sees("#lesson", f"{title}step {number} of {len(steps)}")
+            if number == 3:
+                self.page.reload()
+                self.sees("#lesson", f"{title}step 3 of")
+            assert not self.page.value("!!document.getElementById('lesson-next')"), f"{title}: step {number} ends by itself"
+            if isinstance(step, int):
+                self.click(f"#answer-{step}")
+                if f"step {number} of" not in self.sees("#lesson"):
+                    continue
+            elif callable(step):
+                step()
+            else:
+                for words in step:
+                    self.perform(*words)
+            self.sees("#lesson-next")
+            text = self.sees("#lesson")
+            print(text, flush=True)
+            assert not re.search(r"undefined|You said|\{[a-zA-Z]", text), text
+            self.click("#lesson-next")
+        self.sees("#lesson", "You have finished")
+
+    def resize(self, width, height):
+        self.page.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < height)
+
+    def look(self, name):
+        """Checks the layout on each screen, and leaves pictures among the test's outputs."""
+        for width, height in SCREENS:
+            self.resize(width, height)
+            self.until("(d => Math.abs(d.clientWidth - d.querySelector('svg')?.clientWidth) < 5)(document.getElementById('drawings'))")
+            if folder := os.environ.get("TEST_UNDECLARED_OUTPUTS_DIR"):
+                self.page.value("scrollTo(0, 0); document.getElementById('state').scrollTo(0, 0)")
+                with open(f"{folder}/{name}-{width}.png", "wb") as file:
+                    file.write(base64.b64decode(self.page.call("Page.captureScreenshot", captureBeyondViewport=width < height)["data"]))
+            self.until(f"{FLAWS} // {name} at {width}", lambda flaws: not flaws)
+        self.resize(*SCREENS[0])
+
+    def check_log(self):
+        """Checks that no script has failed or was blocked, and that no request went to another host."""
+        for event in self.page.take_events():
+            method, params = event["method"], event["params"]
+            assert method != "Runtime.exceptionThrown", params
+            assert method != "Log.entryAdded" or params["entry"]["source"] == "network", params
+            if method == "Network.requestWillBeSent":
+                assert params["request"]["url"].startswith((self.page.url.split("#")[0].rsplit("/", 1)[0], "data:", "blob:")), params
+
+
+def free_ports():
+    """Yields ports below the range from which the system takes those of outgoing connections."""
+    for port in range(random.randrange(15000, 31000), 32000):
+        with contextlib.suppress(OSError):
+            socket.create_server(("127.0.0.1", port)).close()
+            yield port
+
+
+class Cluster(contextlib.ExitStack):
+    """Nodes and a function server, as a context manager. programs: the paths of lamppost-kv, lamppost-rpc and lamppost."""
+
+    def __init__(self, programs, ids):
+        super().__init__()
+        self._kv, self._rpc, lamppost = programs
+        self._free = free_ports()
+        self.work = self.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("TEST_TMPDIR")))
+        self.ports = {node: next(self._free) for node in ids}
+        self._metrics = {node: next(self._free) for node in ids}
+        self._peers = ",".join(f"127.0.0.1:{port}" for port in self.ports.values())
+        self._server = next(self._free)
+        self.command = ["env", f"LAMPPOST_SERVER=127.0.0.1:{self._server}", f"LAMPPOST_NODE={self._peers}", lamppost]
+        self.nodes = {}
+
+    def __enter__(self):
+        for node in self.ports:
+            self.start_node(node)
+        self.start(self._rpc, "--port", self._server, "--data-dir", f"{self.work}/rpc", "--enable-faults", stderr=subprocess.DEVNULL)
+        try:
+            self.run("put", "ready", "yes", "--replicas", len(self.ports))
+        except subprocess.CalledProcessError:
+            self.close()
+            raise
+        return self
+
+    def start(self, *words, **options):
+        process = self.enter_context(subprocess.Popen([str(word) for word in words], text=True, **options))
+        self.callback(process.kill)
+        return process
+
+    def start_node(self, node):
+        self.nodes[node] = self.start(self._kv, "--id", node, "--port", self.ports[node], "--peers", self._peers, "--enable-faults",
+                                      "--metrics-port", self._metrics[node], "--data-dir", f"{self.work}/{node}", stderr=subprocess.DEVNULL)
+
+    def run(self, *words, **options):
+        subprocess.run([*self.command, "--timeout", "60s", *map(str, words)], check=True, text=True, stdout=subprocess.DEVNULL, **options)
+
+    def start_console(self, *flags, **options):
+        """Returns the process and the address of its page."""
+        metrics = ",".join(f"{node}=127.0.0.1:{port}" for node, port in self._metrics.items())
+        process = self.start(*self.command, "console", "--listen", f"127.0.0.1:{next(self._free)}", "--metrics", metrics, *flags,
+                             stdout=subprocess.PIPE, **options)
+        return process, process.stdout.readline().split()[1]
