@@ -71,6 +71,8 @@ function describeDirection(from, to) {
 }
 
 export class ClusterView {
+  places = [];  // {node, x, y, width, height} in the picture.
+  viewBox;
   #page;
   #chosen = [];  // The id of a node, or the two ids of a link.
 
@@ -85,12 +87,13 @@ export class ClusterView {
     const healAll = hasFaults(state) && this.#action('heal-all', 'Heal everything', 'mend');
     const [controls, facts] = a && b ? this.#linkControls(a, b) : a ? this.#nodeControls(a) : [start];
     show(byId('picture'), this.#picture(state.nodes));
-    show(byId('chosen-part'), row(controls, healAll), facts);
+    show(byId('chosen-part'), row(controls, healAll), a && !b && !state.isReadOnly && this.#page.nodeControls(a), facts);
   }
 
   #picture(nodes) {
     const height = nodes.length <= 3 ? 130 : 32 * nodes.length + 20;
     const places = placeNodes(nodes, height);
+    Object.assign(this, { places, viewBox: `0 0 ${WIDTH} ${height}` });
     const taken = [...places];
     const labels = [];
     const links = places.flatMap((a, i) => places.slice(i + 1).map((b) => {
@@ -105,7 +108,7 @@ export class ClusterView {
       isPaused(node) ? 'paused' : stateOf(node)),
       make('rect', { x: x - NODE.width / 2, y: y - NODE.height / 2, rx: 9, ...NODE }),
       make('text', { class: 'name', x, y: y - 3 }, nameOf(node)), make('text', { x, y: y + 12 }, stateOf(node))));
-    return make('svg', { viewBox: `0 0 ${WIDTH} ${height}`, role: 'group' }, links, labels, boxes);
+    return make('svg', { viewBox: this.viewBox, role: 'group' }, links, labels, boxes);
   }
 
   // Returns the attributes of a node or link that mouse and keyboard can choose.

@@ -1,7 +1,7 @@
 // The space-time diagram: follows the latest events, or stands still and moves by steps. viewer.js makes it interactive.
 import { byId, hint, show } from './elements.js';
 
-const EVENTS = 40;
+const PAGE_EVENTS = 20;
 const FONT_PX = 14;  // With this size of the page's text, the drawing has its original size.
 
 function download(name, type, text) {
@@ -11,16 +11,20 @@ function download(name, type, text) {
 }
 
 export class DiagramView {
+  events = 2 * PAGE_EVENTS;  // In one drawing.
   #page;
   #drawings = byId('drawings');
   #frozen;     // {until, steps}; undefined while the diagram follows the cluster.
   #shown = {};  // The backend's answer on the screen.
   #requests = 0;
+  #width = 0;  // Of the room for the drawing, in pixels.
+  #zoom = 1;
+  #isAtEnd = true;
 
   constructor(page) {
     this.#page = page;
-    byId('freeze').onclick = () => (this.#frozen ? this.unfreeze() : this.#freeze());
-    for (const [id, steps] of Object.entries({ earlier: -EVENTS / 2, 'step-back': -1, 'step-on': 1, later: EVENTS / 2 })) {
+    byId('freeze').onclick = () => (this.#frozen ? page.attempt(() => this.unfreeze()) : this.#freeze());
+    for (const [id, steps] of Object.entries({ earlier: -PAGE_EVENTS, 'step-back': -1, 'step-on': 1, later: PAGE_EVENTS })) {
       byId(id).onclick = () => this.#move(steps);
     }
     for (const id of ['heartbeats', 'key']) {
@@ -39,7 +43,10 @@ export class DiagramView {
     for (const kind of ['pointerdown', 'focusin']) {
       this.#drawings.addEventListener(kind, ({ target }) => target.closest('[data-event]') && this.#freeze());
     }
+    this.#drawings.onscroll = ({ target }) => { this.#isAtEnd = target.scrollTop + target.clientHeight > target.scrollHeight - 40; };
     new ResizeObserver(() => {
+      this.#width = this.#drawings.clientWidth;
+      this.#zoom = parseFloat(getComputedStyle(document.body).fontSize) / FONT_PX;
       if (!this.#frozen) this.#shown.drawing = undefined;  // Scrolls to the end again.
       if (page.state) this.#draw();
     }).observe(this.#drawings);
@@ -49,12 +56,12 @@ export class DiagramView {
     if (!this.#frozen) await this.#draw();
   }
 
+  // Takes effect with the next refresh of the page.
   unfreeze() {
     this.#frozen = undefined;
     this.#shown.drawing = undefined;
     show(byId('freeze'), 'Freeze');
     byId('freeze').className = '';
-    return this.#draw();
   }
 
   #freeze() {
@@ -75,12 +82,8 @@ export class DiagramView {
     await this.#draw();
   }
 
-  #zoom() {
-    return parseFloat(getComputedStyle(document.body).fontSize) / FONT_PX;
-  }
-
   #options() {
-    return { ...this.#frozen, events: EVENTS, width: Math.floor(this.#drawings.clientWidth / this.#zoom()) - 1,
+    return { ...this.#frozen, events: this.events, width: Math.floor(this.#width / this.#zoom) - 1,
       key: byId('key').value, heartbeats: byId('heartbeats').checked };
   }
 
@@ -93,9 +96,8 @@ export class DiagramView {
     this.#shown = update;
     if (update.error) show(drawings, hint(update.error.message));
     if (update.error || update.drawing === before) return;
-    const isAtEnd = !before || drawings.scrollTop + drawings.clientHeight > drawings.scrollHeight - 40;
     drawings.innerHTML = update.drawing;  // clients/diagram has escaped all keys and values.
-    globalThis.loadDiagram(update.history, Math.min(this.#zoom(), drawings.clientWidth / drawings.querySelector('svg').viewBox.baseVal.width));
-    if (isAtEnd) drawings.scrollTop = drawings.scrollHeight;
+    globalThis.loadDiagram(update.history, Math.min(this.#zoom, this.#width / drawings.querySelector('svg').viewBox.baseVal.width));
+    if (!before || this.#isAtEnd) drawings.scrollTop = drawings.scrollHeight;
   }
 }

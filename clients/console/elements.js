@@ -1,55 +1,66 @@
 // Creates and updates elements. Texts are never parsed as markup, so keys and values cannot change the page.
 
-const SVG_NAMES = new Set(['svg', 'g', 'line', 'circle', 'rect', 'text', 'title']);
-const LISTENERS = ['onclick', 'onkeydown', 'onchange', 'oninput', 'onsubmit'];
+const SVG_NAMES = new Set(['svg', 'g', 'line', 'path', 'rect', 'text']);
+const SHOWN = Symbol('the description that an element shows');
 
 export const byId = (id) => document.getElementById(id);
 
 const isPresent = (value) => value !== false && value !== undefined && value !== null;
 const flatten = (children) => children.flat(Infinity).filter(isPresent);
 
-// Creates an element. Children may be nested in arrays. Attributes and children that are false or undefined are left out.
-export function make(name, attributes = {}, ...children) {
-  const element = SVG_NAMES.has(name) ? document.createElementNS('http://www.w3.org/2000/svg', name) :
-    document.createElement(name);
-  for (const [key, value] of Object.entries(attributes)) {
-    if (LISTENERS.includes(key)) element[key] = value;
-    else if (isPresent(value)) element.setAttribute(key, value === true ? '' : value);
-  }
-  element.append(...flatten(children));
-  return element;
+// Describes an element for `show`. Children may be nested in arrays. Attributes and children that are false or undefined
+// are left out. An attribute such as `onclick` is a listener.
+export const make = (name, attributes = {}, ...children) => ({ name, attributes, children: flatten(children) });
+
+// Creates the node for a description or a text.
+export function create(wanted) {
+  if (!wanted.name) return new Text(wanted);
+  const element = SVG_NAMES.has(wanted.name) ? document.createElementNS('http://www.w3.org/2000/svg', wanted.name) :
+    document.createElement(wanted.name);
+  return update(element, wanted);
 }
 
-function update(old, wanted) {
-  if (old instanceof Text) {
-    if (old.data !== wanted.data) old.data = wanted.data;
-    return;
+function update(node, wanted) {
+  if (!wanted.name) {
+    if (node.data !== String(wanted)) node.data = wanted;
+    return node;
   }
-  if (old.defaultSelected !== wanted.defaultSelected) old.selected = wanted.defaultSelected;
-  for (const name of old.getAttributeNames()) if (!wanted.hasAttribute(name)) old.removeAttribute(name);
-  for (const { name, value } of wanted.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-  for (const listener of LISTENERS) old[listener] = wanted[listener];
-  if (old.type === 'checkbox') old.checked = wanted.checked;
-  show(old, ...wanted.childNodes);
+  const before = node[SHOWN]?.attributes ?? {};
+  const { name, attributes, children } = wanted;
+  node[SHOWN] = wanted;
+  for (const key of Object.keys({ ...before, ...attributes })) {
+    const value = attributes[key];
+    if (value === before[key]) continue;
+    if (key.startsWith('on') || key === 'selected') node[key] = value;
+    else if (isPresent(value)) node.setAttribute(key, value === true ? '' : value);
+    else node.removeAttribute(key);
+  }
+  // The reader also changes these, so the previous description does not say what they show.
+  if (attributes.type === 'checkbox') node.checked = attributes.checked;
+  if ((attributes.type === 'range' || name === 'textarea') && node.value !== String(attributes.value)) node.value = attributes.value;
+  updateChildren(node, children);
+  return node;
+}
+
+function updateChildren(parent, children) {
+  const unused = [];
+  for (let child = parent.firstChild; child; child = child.nextSibling) unused.push(child);
+  const nodes = children.map((wanted) => {
+    const index = unused.findIndex((old) => (wanted.name ?
+      old[SHOWN]?.name === wanted.name && old[SHOWN].attributes.id === wanted.attributes.id : old instanceof Text));
+    return index < 0 ? create(wanted) : update(unused.splice(index, 1)[0], wanted);
+  });
+  for (const old of unused) old.remove();
+  let next = parent.firstChild;
+  for (const node of nodes) {
+    if (node === next) next = next.nextSibling;
+    else parent.insertBefore(node, next);
+  }
 }
 
 // Gives an element these children. Reuses existing children with the same name and id, so that the focus, typed text and
 // a click in progress survive.
-export function show(parent, ...children) {
-  const unused = [...parent.childNodes];
-  const nodes = flatten(children).map((child) => {
-    const wanted = child instanceof Node ? child : new Text(child);
-    const index = unused.findIndex((old) => old.nodeName === wanted.nodeName && old.id === wanted.id);
-    if (index < 0) return wanted;
-    const [old] = unused.splice(index, 1);
-    update(old, wanted);
-    return old;
-  });
-  for (const old of unused) old.remove();
-  nodes.forEach((node, i) => {
-    if (parent.childNodes[i] !== node) parent.insertBefore(node, parent.childNodes[i] ?? null);
-  });
-}
+export const show = (parent, ...children) => updateChildren(parent, flatten(children));
 
 export const button = (id, text, onclick, attributes) => make('button', { id, type: 'button', onclick, ...attributes }, text);
 export const row = (...children) => make('div', { class: 'row' }, children);
@@ -57,7 +68,7 @@ export const hint = (...children) => make('p', { class: 'small' }, children);
 
 // On a narrow screen, the style sheet breaks the rows of a wide table, and repeats the heading in each cell.
 export function table(id, headings, ...rows) {
-  for (const each of flatten(rows)) [...each.cells].forEach((cell, i) => { cell.dataset.column = headings[i]; });
+  for (const each of flatten(rows)) each.children.forEach((cell, i) => { cell.attributes['data-column'] = headings[i]; });
   return make('div', { id, class: headings.length > 5 ? 'scroll wide' : 'scroll' }, make('table', {},
     make('thead', {}, make('tr', {}, headings.map((heading) => make('th', { scope: 'col' }, heading)))), make('tbody', {}, rows)));
 }

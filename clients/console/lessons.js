@@ -1,5 +1,5 @@
-// Plays lessons. A step is a task, which ends when the cluster shows its effect, or a question. lessons.txt describes the
-// format.
+// Plays lessons. A step is a task, which ends when the cluster shows its effect, or a question. docs/teaching.md
+// describes the format.
 import { button, byId, hint, make, remembered, row, show } from './elements.js';
 import { agree, describeAgreement, describeConflict, describeRead, hasFaults, isHeld, isPaused, isStale, textOf, versionOf } from './state.js';
 
@@ -10,7 +10,7 @@ const conflictOf = (page, key) => page.state.conflicts.findLast((conflict) => co
 const isRead = (page, letter, key) => page.read?.node === nodeOf(page, letter).id && page.read.key === key;
 
 // The words of "until:", each with its description and its test. $1, $2 and $3 stand for the following words.
-const CONDITIONS = {
+export const CONDITIONS = {
   agree: ['all nodes agree', (page) => agree(page.state)],
   healed: ['all links are healed', (page) => !hasFaults(page.state)],
   session: ['the session is on', (page) => page.state.hasSession],
@@ -31,6 +31,7 @@ const CONDITIONS = {
 const FACTS = {
   agreement: (page) => describeAgreement(page.state),
   value: (page, node, key) => textOf(entryOf(page, node, key).value),
+  clock: (page, node) => nodeOf(page, node).status?.clock.counter ?? 0,
   version: (page, node, key) => (entryOf(page, node, key).version ? versionOf(entryOf(page, node, key).version) : 'none'),
   conflict: (page, key) => (conflictOf(page, key) ? describeConflict(conflictOf(page, key)) : ''),
   read: (page) => (page.read ? describeRead(page.read) : ''),
@@ -66,7 +67,7 @@ function parseLessons(text) {
     if (field === 'until') step.until.push(...value.split(',').map(parseCondition));
     if (field === 'right') step.right = value;
     if (field === 'right' || field === 'wrong') step.answers.push(value);
-    if (['result', 'why', 'tab'].includes(field)) step[field] = value;
+    if (['result', 'why', 'tab', 'time'].includes(field)) step[field] = value;
   }
   return lessons;
 }
@@ -74,6 +75,7 @@ function parseLessons(text) {
 export class Lessons {
   // `result` describes the cluster at the end of the step; `prediction` is an answer that the cluster has yet to confirm.
   place = remembered('lesson', { title: '', step: 0, result: undefined, prediction: undefined, clocks: {} });
+  suggested;  // The title of the lesson to offer first.
   #page;
   #all = new Map();  // By title.
 
@@ -89,8 +91,7 @@ export class Lessons {
   }
 
   render() {
-    const { state } = this.#page;
-    if (state.isReadOnly || state.nodes.length < 3) return;
+    if (this.#all.size === 0) return;
     const lesson = this.#all.get(this.place.title);
     show(byId('lessons'), make('select', { id: 'lesson-choice', 'aria-label': 'Lessons', onchange: ({ target }) => this.start(target.value) },
       make('option', { value: '' }, 'Lessons…'), [...this.#all.keys()].map((title, i) => make('option', { value: title, selected: title === lesson?.title }, `${i + 1}. ${title}`))));
@@ -112,6 +113,7 @@ export class Lessons {
     Object.assign(this.place, { step, result: undefined, clocks });
     const next = this.#all.get(this.place.title)?.steps[step];
     if (next?.commands.some(([verb]) => verb === 'get')) page.read = undefined;
+    if (next) page.onStep(next);
     page.openTab(next?.until.length ? next.tab ?? 'Data' : page.tab.name);
     byId('lesson').focus();
   }
@@ -120,8 +122,8 @@ export class Lessons {
   #invitation() {
     const titles = [...this.#all.keys()];
     const done = titles.indexOf(this.place.title);
-    const title = titles[done + 1];
-    return row(done < 0 ? 'New here? The lessons show stale reads and conflicts.' : `You have finished "${titles[done]}".`,
+    const title = (done < 0 && this.suggested) || titles[done + 1];
+    return row(done < 0 ? 'New here? The lessons explain everything on this page.' : `You have finished "${titles[done]}".`,
       title && button('lesson-start', `Start "${title}"`, () => this.start(title)));
   }
 

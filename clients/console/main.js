@@ -15,7 +15,8 @@ const lessons = await backend.open().catch((error) => {
 });
 const page = new Page(backend);
 page.tabs.push(new FunctionsTab(page), new OperationsTab(page));
-page.lessons.load(lessons);
+await page.refresh();
+if (!page.state?.isReadOnly && page.state?.nodes.length >= 3) page.lessons.load(lessons);
 for (;;) {
   if (!document.hidden) await page.refresh();
   await new Promise((wake) => { setTimeout(wake, page.state?.isSampled ? SAMPLED_INTERVAL_MS : INTERVAL_MS); });

@@ -85,6 +85,8 @@ const METRIC_ROWS = [
     alert: ['LamppostCertificateEnds', (seconds) => seconds > 0 && seconds - Date.now() / 1000 < 604_800] },
 ];
 
+const isAlert = (cell) => cell.attributes.class === 'bad';
+
 // sources: the status or the readings of each node, if there are any.
 function rowOf({ title, metric, read = (readings) => readings.gauge(metric), format = String, alert: [alert, isBad] = [] }, sources) {
   const cells = sources.map((source) => {
@@ -93,7 +95,7 @@ function rowOf({ title, metric, read = (readings) => readings.gauge(metric), for
     return isBad?.(value, source) ? make('td', { class: 'bad' }, `⚠ ${format(value)}`) : make('td', {}, format(value));
   });
   const name = make('small', {}, metric.split(/(?<=_)/).map((part) => [part, make('wbr')]));
-  return make('tr', {}, make('th', { scope: 'row' }, title, name, cells.some((cell) => cell.className) && make('small', { class: 'bad' }, alert)), cells);
+  return make('tr', {}, make('th', { scope: 'row' }, title, name, cells.some(isAlert) && make('small', { class: 'bad' }, alert)), cells);
 }
 
 export class OperationsTab {
@@ -133,7 +135,7 @@ export class OperationsTab {
     };
     const rows = [...METRIC_ROWS.filter(() => readings.some(Boolean)).map((each) => rowOf(each, readings)),
       ...STATUS_ROWS.map((each) => rowOf(each, nodes.map((node) => !node.error && node.status)))];
-    const hasAlert = (row) => Boolean(row.querySelector('.bad'));
+    const hasAlert = (row) => row.children.some(isAlert);
     return [this.#errors.map((error) => make('p', { class: 'bad' }, error)),
       !readings.every(Boolean) && hint('For request rates, latencies, disk space and certificates, start each node with --metrics-port, ' +
         `and the console with --metrics ${nodes[0].id}=HOST:PORT,….`),

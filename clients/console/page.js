@@ -45,8 +45,9 @@ export class Page {
     }
   }
 
-  // Reads the state and shows it, after any refresh that is in progress.
-  refresh() {
+  // Reads the state and shows it, after any refresh that is in progress. Waits for `pause()` before the diagram, so that an
+  // animation can spread the work over two frames.
+  refresh(pause) {
     this.#refreshed = this.#refreshed.then(async () => {
       this.state = await this.backend.read({ prefix: this.prefix, pinned: this.saved.pinned });
       const { tab } = this;
@@ -55,6 +56,7 @@ export class Page {
         this.render();
       });
       this.render();
+      await pause?.();
       await this.diagram.follow();
     }).catch((error) => this.showFailure(error));
     return this.#refreshed;
@@ -73,6 +75,10 @@ export class Page {
   pin(key) {
     if (!this.saved.pinned.includes(key)) this.saved.pinned = [key, ...this.saved.pinned].slice(0, PINNED_MAX);
   }
+
+  // For pages with further controls: a step of a lesson begins, and the reader has chosen a node.
+  onStep(step) {}
+  nodeControls(node) {}
 
   showFailure(error) {
     show(byId('agreement'), error.message);

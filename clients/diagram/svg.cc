@@ -173,8 +173,8 @@ std::vector<std::string> Drawing::Notes() const {
   if (!view_.points.empty()) {
     notes.push_back(absl::StrCat("Rows follow the Lamport counters, not the time. ",
                                  options_.quiet == Quiet::kHidden
-                                     ? "Hidden heartbeats, answers, retries and client requests"
-                                     : "Client requests",
+                                     ? "Hidden events, such as heartbeats,"
+                                     : "Client requests and bookkeeping",
                                  " use the numbers in between."));
   }
   const std::string key = Printable(options_.keys.key);
@@ -232,7 +232,7 @@ std::string Drawing::Render(absl::string_view style) {
 }  // namespace
 
 std::string RenderSvg(const History& history, const DrawOptions& options) {
-  return Drawing(history, options).Render(absl::StrCat("<style>", StyleSheet(), "</style>\n"));
+  return Drawing(history, options).Render(absl::StrCat("<style>\n", kDrawingCss, "</style>\n"));
 }
 
 namespace {
@@ -305,43 +305,6 @@ Json HistoryJson(const History& history, const std::set<size_t>& included) {
   return json;
 }
 
-constexpr char kControls[] = R"(<label>Key <input id="key" type="search" size="14" placeholder="x, or user/*"
- autocomplete="off" spellcheck="false"></label>
-<span role="group" aria-label="Zoom"><button id="zoom-out" type="button" aria-label="Smaller">&minus;</button
-><button id="zoom-reset" type="button" aria-label="Original size">100%</button
-><button id="zoom-in" type="button" aria-label="Larger">+</button></span>
-<button id="help-open" type="button" aria-label="Help" aria-expanded="false">?</button>
-)";
-
-constexpr char kPanel[] = R"(<aside id="panel" aria-label="Details">
-<section id="help" hidden>
-<h2>Help</h2>
-<p>Point at an event or a message to see its details. Click an event to see which events happened before it,
-which may depend on it, and which are concurrent with it.</p>
-<table>
-<tr><td><kbd>Tab</kbd></td><td>next event, in the order of the counters</td></tr>
-<tr><td><kbd>&uarr;</kbd> <kbd>&darr;</kbd></td><td>previous or next event of the lane</td></tr>
-<tr><td><kbd>&larr;</kbd> <kbd>&rarr;</kbd></td><td>other end of a message, or next lane</td></tr>
-<tr><td><kbd>Enter</kbd></td><td>select the event</td></tr>
-<tr><td><kbd>Esc</kbd></td><td>clear the selection and the key filter</td></tr>
-<tr><td><kbd>+</kbd> <kbd>-</kbd> <kbd>0</kbd></td><td>zoom; or hold Ctrl and turn the wheel</td></tr>
-<tr><td><kbd>?</kbd></td><td>show or hide this help</td></tr>
-</table>
-<p>In the key filter, <kbd>user/*</kbd> selects all keys that begin with user/.</p>
-</section>
-<section id="chosen" hidden aria-live="polite">
-<h2>Selected: <span id="chosen-name"></span></h2>
-<ul>
-<li><i class="sample past"></i><b id="count-past"></b> happened before it</li>
-<li><i class="sample future"></i><b id="count-future"></b> happened after it and may depend on it</li>
-<li><i class="sample concurrent"></i><b id="count-concurrent"></b> are concurrent with it (pale)</li>
-</ul>
-<p class="small">Only drawn events are counted. Events may be related through messages that are not drawn.</p>
-</section>
-<section id="details"><p class="small">Point at an event or a message to see its details.</p></section>
-</aside>
-)";
-
 std::string DrawingPart(absl::string_view name, const std::string& svg, bool is_first) {
   return absl::StrCat("<div class=\"drawing\" data-quiet=\"", name, "\"", is_first ? "" : " hidden", ">\n",
                       svg, "</div>\n");
@@ -371,14 +334,15 @@ std::string RenderHtml(const History& history, const DrawOptions& options) {
       "content=\"default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'\">\n"
       "<meta name=\"viewport\" content=\"width=device-width\">\n<title>",
       Markup(title), "</title>\n<style>\n", kViewerCss, kMarksCss, "</style>\n</head>\n<body>\n<header>\n",
-      kControls, has_quiet ? quiet_box : "",
-      "<output id=\"shown\"></output>\n</header>\n<main id=\"drawings\">\n", drawings, "</main>\n", kPanel,
-      "<script type=\"application/json\" id=\"history\">", ForScript(HistoryJson(history, included)),
-      "</script>\n<script>\n", kViewerJs, "</script>\n</body>\n</html>\n");
+      kControlsHtml, has_quiet ? quiet_box : "",
+      "<output id=\"shown\"></output>\n</header>\n<main id=\"drawings\">\n", drawings, "</main>\n",
+      kPanelHtml, "<script type=\"application/json\" id=\"history\">",
+      ForScript(HistoryJson(history, included)), "</script>\n<script>\n", kViewerJs,
+      "</script>\n</body>\n</html>\n");
 }
 
 Viewer ViewerParts() {
-  return {kViewerJs, absl::StrCat(StyleSheet(), kMarksCss), kControls, kPanel};
+  return {kViewerJs, absl::StrCat(kDrawingCss, kMarksCss), kControlsHtml, kPanelHtml};
 }
 
 std::string RenderUpdate(const History& history, const DrawOptions& options) {

@@ -211,48 +211,6 @@ Legend MakeLegend(const std::set<Sign>& used, Spot top_left, double width) {
   return legend;
 }
 
-absl::string_view StyleSheet() {
-  return R"(
-.lamppost-diagram { font-family: "Helvetica Neue", Helvetica, Arial, "Liberation Sans", sans-serif; }
-.lamppost-diagram text { fill: #1c2733; }
-.lamppost-diagram .paper { fill: #ffffff; }
-.lamppost-diagram .title { font-size: 18px; font-weight: 600; }
-.lamppost-diagram .note { font-size: 11.5px; fill: #52606d; }
-.lamppost-diagram .rule { stroke: #d5dbe1; stroke-width: 1; }
-.lamppost-diagram .stripe { fill: #f2f5f8; }
-.lamppost-diagram .lane-name { font-size: 13px; font-weight: 600; }
-.lamppost-diagram .lane { stroke: #98a5b3; stroke-width: 2; }
-.lamppost-diagram .away { stroke-width: 1.5; stroke-dasharray: 1.5 5; stroke-linecap: round; }
-.lamppost-diagram .counter { font-size: 13px; font-weight: 700; }
-.lamppost-diagram .label { font-size: 13px; }
-.lamppost-diagram .write { font-weight: 700; }
-.lamppost-diagram .remark { font-style: italic; fill: #15599c; }
-.lamppost-diagram .conflict { fill: #b8400a; }
-.lamppost-diagram .hollow { fill: #ffffff; stroke: #1c2733; stroke-width: 2; }
-.lamppost-diagram .solid { fill: #1c2733; stroke: #1c2733; stroke-width: 1; }
-.lamppost-diagram .bar { stroke: #1c2733; stroke-width: 4; }
-.lamppost-diagram .slim { stroke-width: 2; }
-.lamppost-diagram .zigzag { fill: none; stroke: #1c2733; stroke-width: 1.6; stroke-linejoin: bevel; }
-.lamppost-diagram .blank { stroke: #ffffff; stroke-width: 5; }
-.lamppost-diagram .cross { fill: none; stroke: #b8400a; stroke-width: 3.2; stroke-linecap: round; }
-.lamppost-diagram .around { stroke: #ffffff; stroke-width: 7; }
-.lamppost-diagram .diamond { fill: #b8400a; stroke: #ffffff; stroke-width: 1; }
-.lamppost-diagram .bang { font-size: 11px; font-weight: 700; fill: #ffffff; }
-.lamppost-diagram .message { fill: none; stroke: #15599c; stroke-width: 1.7; }
-.lamppost-diagram .delayed { stroke-dasharray: 7 4; }
-.lamppost-diagram .double { stroke-width: 4.6; }
-.lamppost-diagram .core { fill: none; stroke: #ffffff; stroke-width: 1.8; }
-.lamppost-diagram .thin { stroke-width: 0.9; }
-.lamppost-diagram .double.thin { stroke-width: 3.2; }
-.lamppost-diagram .message.quiet { stroke: #7b8896; }
-.lamppost-diagram .head { fill: #15599c; }
-.lamppost-diagram .head.quiet { fill: #7b8896; }
-.lamppost-diagram .open { font-size: 13px; font-weight: 700; fill: #15599c; }
-.lamppost-diagram .hit { fill: none; stroke: none; pointer-events: all; }
-.lamppost-diagram .reach { fill: none; stroke: none; stroke-width: 11; pointer-events: stroke; }
-)";
-}
-
 namespace {
 
 constexpr double kHeadLength = 10;

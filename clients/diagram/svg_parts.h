@@ -1,4 +1,4 @@
-// The parts of a diagram: symbols, legend, style sheet and messages. Pure.
+// The parts of a diagram: symbols, legend and messages. Pure.
 #ifndef LAMPPOST_CLIENTS_DIAGRAM_SVG_PARTS_H_
 #define LAMPPOST_CLIENTS_DIAGRAM_SVG_PARTS_H_
 
@@ -51,9 +51,6 @@ struct Legend {
 
 // Explains the used symbols, in as many lines as necessary.
 Legend MakeLegend(const std::set<Sign>& used, Spot top_left, double width);
-
-// The style sheet of all diagrams. Every rule begins with .lamppost-diagram.
-absl::string_view StyleSheet();
 
 // Draws all messages of the view, with one element each. Adds their symbols to `used`.
 std::string DrawArrows(const History& history, const View& view, const Layout& layout, std::set<Sign>& used);

@@ -1,4 +1,4 @@
-"""Controls a headless Chromium through its debugging pipe, with JSON messages that end with a NUL byte."""
+"""Controls a headless Chromium through its debugging pipe, with JSON messages that end with a NUL byte, and a headless Firefox."""
 
 import fcntl
 import json
@@ -6,6 +6,7 @@ import os
 import select
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import time
@@ -125,7 +126,7 @@ class Page:
 
     def __init__(self, browser, place):
         self._browser = browser
-        self.url = place if place.startswith("http://") else "file://" + os.path.abspath(place)
+        self.url = place if "://" in place else "file://" + os.path.abspath(place)
         self._target = browser.call("Target.createTarget", url="about:blank")["targetId"]
         self._session = browser.call("Target.attachToTarget", targetId=self._target, flatten=True)["sessionId"]
         for domain in ("Page", "Runtime", "Log", "Network"):
@@ -189,3 +190,59 @@ class Page:
 
     def type(self, text):
         self.call("Input.insertText", text=text)
+
+
+class FirefoxPage(Page):
+    """A context manager that runs Firefox with one tab, and controls it with the Marionette protocol."""
+
+    def __init__(self, url):
+        self.url = url
+        self._home = tempfile.mkdtemp(prefix="firefox.")
+        with open(f"{self._home}/user.js", "w") as settings:
+            # The proxy does not exist, so that the browser reaches only loopback.
+            for name, value in {"marionette.port": 0, "network.proxy.type": 1, "network.proxy.socks": "127.0.0.1",
+                                "network.proxy.socks_port": 9, "network.proxy.failover_direct": False}.items():
+                print(f"user_pref({json.dumps(name)}, {json.dumps(value)});", file=settings)
+        self._process = subprocess.Popen(["firefox-esr", "--headless", "--marionette", "--profile", self._home], start_new_session=True,
+                                         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env={**os.environ, "HOME": self._home})
+
+    def __enter__(self):
+        path = f"{self._home}/MarionetteActivePort"
+        self.wait_until("Firefox does not start", lambda: os.path.exists(path) and os.path.getsize(path), bool, DEADLINE_S)
+        with open(path) as port, socket.create_connection(("127.0.0.1", int(port.read())), DEADLINE_S) as connection:
+            self._stream = connection.makefile("rwb")
+        self._message()
+        self.call("NewSession")
+        self.call("Navigate", url=self.url)
+        return self
+
+    def __exit__(self, *_):
+        self._stream.close()
+        os.killpg(self._process.pid, signal.SIGKILL)
+        self._process.wait()
+        shutil.rmtree(self._home, ignore_errors=True)
+
+    def _message(self):
+        size = b""
+        while (digit := self._stream.read(1)).isdigit():
+            size += digit
+        return json.loads(self._stream.read(int(size)))
+
+    def call(self, method, **params):
+        command = json.dumps([0, 1, f"WebDriver:{method}", params]).encode()
+        self._stream.write(b"%d:%s" % (len(command), command))
+        self._stream.flush()
+        _, _, error, result = self._message()
+        if error:
+            raise BrowserError(f"{method}: {error}")
+        return result
+
+    def value(self, expression):
+        return self.call("ExecuteScript", script=f"return {expression}\n", args=[])["value"]
+
+    def reload(self):
+        self.call("Refresh")
+
+    def click(self, x, y):
+        actions = [{"type": "pointerMove", "x": round(x), "y": round(y)}, {"type": "pointerDown", "button": 0}, {"type": "pointerUp", "button": 0}]
+        self.call("PerformActions", actions=[{"type": "pointer", "id": "mouse", "actions": actions}])

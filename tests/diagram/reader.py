@@ -27,7 +27,7 @@ SPOT = """(selector => {
 # Returns the texts that overlap each other or a symbol, and the parts that are cut off at the side.
 FLAWS = """(() => {
   const flaws = [];
-  for (const svg of document.querySelectorAll('svg')) {
+  for (const svg of document.querySelectorAll('svg:not(#flight)')) {
     const frame = svg.getBoundingClientRect();
     const parts = [...svg.querySelectorAll('text:not(.bang, .open), .event :is(.solid, .hollow, .diamond)')]
       .map(part => [part.getBoundingClientRect(), part.textContent]);
@@ -39,7 +39,7 @@ FLAWS = """(() => {
       }
     });
   }
-  for (const part of document.querySelectorAll('html, #state, #drawings, .scroll, td, th, button')) {
+  for (const part of document.querySelectorAll('html, #state, #drawings, #messages, .scroll, td, th, button')) {
     if (part.scrollWidth > part.clientWidth + 1) flaws.push(`too wide: ${part.id || part.textContent.slice(0, 30)}`);
   }
   return flaws;
@@ -78,12 +78,12 @@ class Reader:
         quoted = json.dumps(selector)
         for _ in range(10):
             spot = self.until(f"{SPOT}({quoted})")
-            self.page.value(f"""globalThis.isHit = false; addEventListener('click', event => {{
-              isHit = Boolean(event.target.closest({quoted}));
-              if (!isHit) event.stopPropagation(), event.preventDefault();
+            self.page.value(f"""window.isHit = false, addEventListener('click', event => {{
+              window.isHit = Boolean(event.target.closest({quoted}));
+              if (!window.isHit) event.stopPropagation(), event.preventDefault();
             }}, {{capture: true, once: true}})""")
             self.page.click(*spot)
-            if self.page.value("isHit"):
+            if self.page.value("window.isHit"):
                 return
         raise AssertionError(f"cannot click {selector}")
 

@@ -76,6 +76,8 @@ enum class Mutation {
   kLedgerUnbounded,
   kWatchUncovered,
   kWatchAhead,
+  kClockForgotten,
+  kNoTombstones,
   kRecordAfterRun,
   kParamsNotFingerprinted,
   kExpiryReruns,

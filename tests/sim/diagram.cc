@@ -6,6 +6,7 @@
 #include <variant>
 
 #include "absl/strings/str_cat.h"
+#include "playground/views.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 
@@ -13,28 +14,7 @@ namespace lamppost::sim {
 namespace {
 
 using diagram::Event;
-
-const char* WhatOf(kv::Carries carries) {
-  switch (carries) {
-    case kv::Carries::kGreeting:
-      return "greeting";
-    case kv::Carries::kHeartbeat:
-      return "heartbeat";
-    case kv::Carries::kPush:
-      return "push";
-    case kv::Carries::kCatchUp:
-      return "catch-up";
-    case kv::Carries::kFull:
-      return "full";
-    case kv::Carries::kRepair:
-      return "repair";
-    case kv::Carries::kAnswer:
-      return "answer";
-    case kv::Carries::kNothing:
-      break;
-  }
-  return "";
-}
+using playground::EventOf;
 
 // Returns what the write did to clients' keys, or "record" if it concerns none.
 const char* WhatOf(const std::vector<kv::KeyedVersion>& written) {
@@ -75,21 +55,6 @@ Event::Kind MarkOf(Mishap::Kind kind) {
       return Event::Kind::kDuplicate;
   }
   return Event::Kind::kDrop;
-}
-
-Event EventOf(Event::Kind kind, kv::TracePoint point) {
-  Event event;
-  event.kind = kind;
-  event.counter = point.counter;
-  event.message.counter = point.counter;
-  event.is_answer = point.carries == kv::Carries::kAnswer;
-  event.is_quiet = point.keys.empty() && point.refusal == kv::Refusal::kNone;
-  event.what = point.refusal == kv::Refusal::kNone ? WhatOf(point.carries)
-                                                   : absl::StrCat("refusal: ", ToString(point.refusal));
-  event.keys = std::move(point.keys);
-  event.entries = point.entries;
-  event.detail = std::move(point.detail);
-  return event;
 }
 
 Event EventOf(Event::Kind kind, const Packet& packet) {
@@ -195,14 +160,7 @@ void DiagramRecorder::OnAttempted(NodeIndex node, const kv::Output&, uint64_t) {
 // Returns the node's writes in this group, by counter. Writes that were replaced within the group are missing
 // in the batch and are taken from the replies.
 DiagramRecorder::Written DiagramRecorder::WrittenBy(NodeIndex node, const kv::Output& output) {
-  Written written;
-  for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
-    if (operation.space != kv::Space::kData || !operation.value) continue;
-    absl::StatusOr<kv::Version> version = kv::DecodeVersion(*operation.value);
-    if (!version.ok() || version->arrival.way != kv::Arrival::Way::kWritten) continue;
-    const uint64_t counter = version->timestamp.counter;
-    written[counter].push_back({operation.key, *std::move(version)});
-  }
+  Written written = playground::OwnWrites(output.batch);
   for (const kv::Reply& reply : output.replies) {
     const auto proposed = machines_[node].proposed.extract(reply.id);
     if (proposed.empty() || !reply.result.ok() || reply.result->replayed) continue;
@@ -239,12 +197,7 @@ void DiagramRecorder::AddWrites(NodeIndex node, const Written& written) {
 // Marks the receipt that brought the two versions together, or the write of the ledger entry if it is
 // unknown.
 void DiagramRecorder::AddConflict(NodeIndex node, uint64_t counter, const kv::Conflict& conflict) {
-  Event mark;
-  mark.kind = Event::Kind::kConflict;
-  mark.counter = ArrivalOf(node, conflict).value_or(counter);
-  mark.keys = {conflict.key};
-  mark.detail = absl::StrCat(conflict.key, ": ", ToString(conflict.loser.timestamp), " lost to ",
-                             ToString(conflict.winner.timestamp));
+  Event mark = playground::MarkOf(conflict, ArrivalOf(node, conflict).value_or(counter));
   Add(&LaneOf(node), mark.counter, Rank::kMark, std::move(mark));
 }
 

@@ -18,7 +18,7 @@ hash_of() {
 
 plain=$(hash_of "$("$sim" --replay 7 --brief)")
 [[ -n $plain ]] || fail "the simulator printed no trace hash"
-for end in jsonl svg html shiviz; do
+for end in jsonl svg html shiviz playground; do
   drawn=$(hash_of "$("$sim" --replay 7 --brief --draw "$work/7.$end")")
   [[ $plain == "$drawn" ]] || fail "drawing into a .$end file changed the run: $plain became $drawn"
 done

@@ -59,15 +59,20 @@ class Drawer {
   void AddTo(std::vector<TimedObserver*>* observers) {
     if (format_) observers->push_back(&recorder_);
   }
-  absl::Status Write() {
+  absl::Status Write(const Plan& plan) {
     if (!format_) return absl::OkStatus();
-    const absl::StatusOr<std::string> drawing =
-        Draw(recorder_.Take(), *format_, absl::StrCat("Replay of ", options_.replay));
+    const std::string title = absl::StrCat("Replay of ", options_.replay);
+    const absl::StatusOr<std::string> drawing = Draw(recorder_.Take(), *format_, title);
     if (!drawing.ok()) return drawing.status();
     if (const std::optional<uint64_t> since_us = recorder_.full_since_us()) {
       std::cerr
           << "sim: the drawing ends at " << *since_us / 1000
           << " ms, because the run has too many events. Select a part of it with --from-ms and --until-ms\n";
+    }
+    if (format_ == DrawingFormat::kPlayground) {
+      const auto states = RecordStates(plan, {1000 * options_.from_ms, 1000 * options_.until_ms}, title);
+      if (!states.ok()) return states.status();
+      file_ << *states;
     }
     file_ << *drawing;
     return file_.flush() ? absl::OkStatus() : CannotWrite();
@@ -95,7 +100,7 @@ int Replay(const Options& options) {
   const Played played = Play(*plan, observers);
   std::cout << absl::StrFormat("trace hash %016x, %d events\n", played.trace_hash, played.result.events);
   std::cout << (played.IsGood() ? "no invariant was violated\n" : played.DescribeProblems());
-  const absl::Status drawn = drawer.Write();
+  const absl::Status drawn = drawer.Write(*plan);
   if (!drawn.ok()) return Fail(drawn);
   return played.IsGood() ? 0 : 1;
 }
@@ -177,6 +182,7 @@ int SweepSeeds(const Options& options, size_t threads) {
     progress.Clear();
     std::cout << "seed " << seed << ":\n"
               << played.DescribeProblems() << "  print all events:  ./run soak --replay " << seed
+              << "\n  for the playground: ./run soak --replay " << seed << " --draw " << seed << ".playground"
               << "\n  shrink the plan:   ./run soak --shrink " << seed << "\n"
               << std::flush;
     return ++failed < options.failures_max;

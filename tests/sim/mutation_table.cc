@@ -70,6 +70,8 @@ MutationTable StoreMutations(const std::string& plans) {
       {"urgency-ignored", {"I1"}},
       {"context-without-replaced", {"I17"}},
       {"part-missing", {"I5"}, 532},
+      {"clock-forgotten", {"I1", "I2"}},
+      {"no-tombstones", {"I7"}},
       {"collected-unstable", {"I7"}},
       {"no-full-sync", {"I7"}, 251},
       {"no-replace", {"I7"}, 251},

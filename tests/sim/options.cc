@@ -32,10 +32,10 @@ std::variant<Options, ExitNow> ParseCommandLine(int argc, const char* const* arg
   app.add_flag("--brief", options.brief, "With --replay: omit greetings, heartbeats and answers that accept")
       ->needs(replay);
   CLI::Option* const draw =
-      app.add_option(
-             "--draw", options.draw_file,
-             "With --replay: write a space-time diagram to this file (.svg or .html), or the events for "
-             "other programs (.shiviz or .jsonl)")
+      app.add_option("--draw", options.draw_file,
+                     "With --replay: write a space-time diagram to this file (.svg or .html), a recording "
+                     "for the playground (.playground), or the events for "
+                     "other programs (.shiviz or .jsonl)")
           ->needs(replay);
   CLI::Option* const from =
       app.add_option("--from-ms", options.from_ms, "With --draw: omit events before this virtual time")

@@ -3,7 +3,7 @@
 #
 # usage: ./run soak [--seeds N] [--minutes M] [--first SEED] [--jobs J]
 #        ./run soak --replay SEED|FILE [--brief]      run one seed and print all events
-#                   [--draw FILE [--from-ms N] [--until-ms N]]   and draw it: .svg .html .shiviz .jsonl
+#                   [--draw FILE [--from-ms N] [--until-ms N]]   and draw it: .svg .html .shiviz .jsonl .playground
 #        ./run soak --shrink SEED|FILE [--out FILE]   make a failed run as small as possible
 #        ./run soak --functions [OPTION…]             function servers instead of clusters
 #        ./run soak [--functions] --help              list all options

@@ -13,7 +13,7 @@
 # --all also adds, for releases and large changes (about 40 minutes more on 2 cores):
 #   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, diagrams in a browser, and replays
 #      of the fuzzing corpus
-#   7. ./run package, twice, with identical results
+#   7. ./run playground, tested in Chromium and Firefox; ./run package, twice, with identical results
 #   8. the unit tests with AddressSanitizer and UndefinedBehaviorSanitizer
 #   9. every fuzz target for 30 seconds or 20,000 inputs
 # Tests that use buf, grpcurl or grpcio are skipped if it is missing. Only --extended and --all install the last two. The
@@ -42,7 +42,7 @@ case $scope in
   --all)
     tests="lint, all tests and demo: about 70 minutes"
     skipped_tags=(manual)
-    packages+=(all package fuzz chaos)
+    packages+=(all playground package fuzz chaos)
     shift
     ;;
 esac
@@ -92,6 +92,12 @@ soak() {
   ./run soak --functions --seeds 50
 }
 
+playground() {
+  ./run playground
+  run_bazel build --config=opt //tests/sim:sim_mutated
+  python3 -B tests/diagram/playground_test.py bazel-bin/tests/sim/sim_mutated
+}
+
 # Builds the package twice in different environments and compares the results.
 package_twice() {
   local first package
@@ -134,6 +140,7 @@ step demo ./run demo
 if [ "$scope" = --all ]; then
   step "Go example" client_example Go 'go mod init x && go get google.golang.org/grpc@v1.62.1'
   step "Java example" client_example Java 'mvn -q dependency:get -Dartifact=io.grpc:grpc-api:1.71.0'
+  step playground playground
   step package package_twice
   # With the sanitizers, tests take up to ten times as long.
   run_bazel_tests "unit tests under ASan and UBSan" "run_bazel_apart fuzz" fuzz \

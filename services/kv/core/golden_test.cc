@@ -45,7 +45,7 @@ class GoldenTest : public ::testing::TestWithParam<std::string> {};
 TEST_P(GoldenTest, OutputMatchesTheScript) {
   const std::string text = ReadFile(GetParam());
   ASSERT_FALSE(text.empty());
-  EXPECT_EQ(Script::Play(text), text) << GetParam();
+  EXPECT_EQ(Script().Play(text), text) << GetParam();
 }
 
 std::string NameOf(const ::testing::TestParamInfo<std::string>& info) {
@@ -68,7 +68,7 @@ TEST(GoldenScriptsTest, FindsTheScripts) {
 void Rewrite(const std::string& directory) {
   for (const std::string& path : ScriptsIn(directory)) {
     const std::string text = ReadFile(path);
-    const std::string result = Script::Play(text);
+    const std::string result = Script().Play(text);
     if (result == text) continue;
     std::ofstream(path) << result;
     std::cout << "rewritten: " << path << std::endl;

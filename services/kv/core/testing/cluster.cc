@@ -141,9 +141,8 @@ void Cluster::RunUntilIdle(NodeIndex index) {
   } while (IsUp(index) && replica(index).PatienceMs() == 0);
 }
 
-bool Cluster::Observe(NodeIndex index, const Packet& packet) {
+bool Cluster::Follow(NodeIndex index, uint64_t remote) {
   LamportClock* clock = nodes_[index].replica->clock();
-  const uint64_t remote = packet.clock().counter;
   LamportClock::Observed observed = clock->Follow(remote);
   if (observed == LamportClock::Observed::kNeedsReservation) {
     Run(index, [&](Replica* replica) { replica->ReserveClock(remote + LamportClock::kBlock); });
@@ -161,17 +160,21 @@ bool Cluster::IsOnPresentLink(const Packet& answer) const {
 }
 
 void Cluster::Receive(NodeIndex index, const std::vector<Packet>& packets, CrashPoint crash) {
-  if (!IsUp(index)) return;
+  if (!IsUp(index)) {
+    for (const Packet& packet : packets) observer_->OnLost(packet);
+    return;
+  }
   std::vector<const Packet*> taken;
   for (const Packet& packet : packets) {
     if (packet.IsAnswer() && !IsOnPresentLink(packet)) continue;
-    if (!Observe(index, packet)) continue;
+    if (!Follow(index, packet.clock().counter)) continue;
     observer_->OnReceived(index, packet);
     taken.push_back(&packet);
   }
   const auto receive_all = [&](Replica* replica) {
     for (const Packet* packet : taken) {
       if (!packet->IsAnswer()) {
+        observer_->OnReceiving(*packet);
         replica->Receive(packet->link, std::get<SyncMessage>(packet->body));
       } else if (const auto peer = PeerOf(index, packet->from)) {
         replica->ReceiveAnswer(*peer, std::get<SyncAnswer>(packet->body));
@@ -181,17 +184,53 @@ void Cluster::Receive(NodeIndex index, const std::vector<Packet>& packets, Crash
   Run(index, receive_all, crash);
 }
 
+LinkFault Cluster::FaultOf(NodeIndex from, NodeIndex to) const {
+  const auto fault = faults_.find({from, to});
+  return fault == faults_.end() ? LinkFault() : fault->second;
+}
+
+void Cluster::Mend(NodeIndex from, NodeIndex to) {
+  faults_.erase({from, to});
+  for (Packet& packet : wire_) {
+    if (packet.from == from && packet.to == to)
+      packet.due_ms = std::min(packet.due_ms, now_ms_ + tuning_.latency_ms);
+  }
+}
+
+void Cluster::MendAll() {
+  paused_.clear();
+  while (!faults_.empty()) Mend(faults_.begin()->first.first, faults_.begin()->first.second);
+}
+
+void Cluster::Duplicate(Packet packet) {
+  packet.number = ++packets_;
+  packet.sent_ms = now_ms_;
+  packet.due_ms = std::max(packet.due_ms, now_ms_ + tuning_.latency_ms);
+  if (wire_.size() < kWirePacketsMax) wire_.push_back(std::move(packet));
+}
+
+void Cluster::Send(Packet packet) {
+  const LinkFault fault = FaultOf(packet.from, packet.to);
+  packet.number = ++packets_;
+  packet.sent_ms = now_ms_;
+  packet.due_ms = now_ms_ + tuning_.latency_ms + fault.delay_ms;
+  observer_->OnSent(&packet);
+  const bool is_dropped = fault.drop > 0 && SplitMix64(&random_) % 1000 < fault.drop * 1000;
+  if (is_dropped || IsCut(packet.from, packet.to) || wire_.size() >= kWirePacketsMax)
+    return observer_->OnLost(packet);
+  wire_.push_back(std::move(packet));
+}
+
 void Cluster::SendAll(NodeIndex index, const Output& output) {
   for (const OutgoingMessage& outgoing : output.messages) {
     const NodeIndex to = Find(nodes_[index].replica->peers()[outgoing.peer].address);
     const auto link = links_.find({index, to});
-    if (link == links_.end() || IsCut(index, to)) continue;
-    wire_.push_back({index, to, link->second, outgoing.message});
+    if (link == links_.end()) continue;
+    Send({index, to, link->second, outgoing.message});
   }
   for (const OutgoingAnswer& outgoing : output.answers) {
     const NodeIndex to = opener_.at(outgoing.link);
-    if (IsCut(index, to)) continue;
-    wire_.push_back({index, to, outgoing.link, outgoing.answer});
+    Send({index, to, outgoing.link, outgoing.answer});
   }
 }
 

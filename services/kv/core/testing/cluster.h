@@ -20,6 +20,7 @@
 #include <variant>
 #include <vector>
 
+#include "services/kv/core/link_faults.h"
 #include "services/kv/core/replica.h"
 #include "services/storage/testing/memory_storage.h"
 
@@ -38,6 +39,7 @@ struct NodeSpec {
 // The settings that all nodes share.
 struct Tuning {
   uint64_t seed = 1;
+  uint64_t latency_ms = 200;
   uint64_t incarnation_wait_ms = 2000;
   uint64_t heartbeat_ms = 250;
   uint64_t relay_ms = 1000;
@@ -61,6 +63,10 @@ struct Packet {
   NodeIndex to = 0;
   LinkId link = 0;
   std::variant<SyncMessage, SyncAnswer> body;
+  uint64_t number = 0;  // Counts the packets of the cluster, from 1.
+  uint64_t sent_ms = 0;
+  uint64_t due_ms = 0;                      // When it should arrive. The cluster delivers nothing by itself.
+  std::vector<uint64_t> vector_clock = {};  // For the observer.
 
   bool IsAnswer() const { return std::holds_alternative<SyncAnswer>(body); }
   const Timestamp& clock() const {
@@ -87,10 +93,18 @@ class Observer {
   virtual void OnCommitted(NodeIndex node, const Output& output, CrashPoint crash) = 0;
   // Called after a packet has advanced the node's clock, before the replica receives it.
   virtual void OnReceived(NodeIndex node, const Packet& packet) = 0;
+  // Called within the group, just before the replica receives a message.
+  virtual void OnReceiving(const Packet& packet) {}
+  // Called before a packet enters the wire or is lost. May set its vector_clock.
+  virtual void OnSent(Packet* packet) {}
+  virtual void OnLost(const Packet& packet) {}
 };
 
 class Cluster {
  public:
+  // Further packets are lost.
+  static constexpr size_t kWirePacketsMax = 5000;
+
   // All nodes are down at first. `observer` must outlive the cluster.
   Cluster(std::vector<NodeSpec> specs, const Tuning& tuning, Observer* observer);
 
@@ -105,6 +119,7 @@ class Cluster {
   // Processes. Start connects the node to all others that are up. Its errors are those of Replica::Open.
   bool IsUp(NodeIndex node) const { return nodes_[node].replica != nullptr; }
   const Replica& replica(NodeIndex node) const { return *nodes_[node].replica; }
+  uint64_t counter(NodeIndex node) const { return nodes_[node].replica->clock()->now(); }
   absl::Status Start(NodeIndex node);
   void Crash(NodeIndex node, Notice notice);
   // Shuts the node down in an orderly way, so that it gives reserved but unused counters back.
@@ -126,17 +141,32 @@ class Cluster {
   // Delivers packets to the node, all in one group. Messages may arrive after their link is gone, but answers
   // are lost with it.
   void Receive(NodeIndex node, const std::vector<Packet>& packets, CrashPoint crash = CrashPoint::kNone);
+  // Raises the clock of a running node to the counter. Returns false if the counter must be rejected.
+  bool Follow(NodeIndex node, uint64_t counter);
   // Runs groups without inputs as long as the node has work, but at least one.
   void RunUntilIdle(NodeIndex node);
 
   // The packets in flight, oldest first. The test may remove, add and reorder them.
   std::deque<Packet>& wire() { return wire_; }
+  // Puts a copy of a packet on the wire, with a number of its own.
+  void Duplicate(Packet packet);
 
-  // The network. A cut drops everything that is sent in this direction from now on.
-  void Cut(NodeIndex from, NodeIndex to) { cut_.insert({from, to}); }
-  bool IsCut(NodeIndex from, NodeIndex to) const { return cut_.count({from, to}) > 0; }
-  void Mend(NodeIndex from, NodeIndex to) { cut_.erase({from, to}); }
-  void MendAll() { cut_.clear(); }
+  // The network. A fault affects the packets that are sent in this direction from now on. Only `cut`,
+  // `delay_ms` and `drop` have an effect.
+  void SetFault(NodeIndex from, NodeIndex to, const LinkFault& fault) { faults_[{from, to}] = fault; }
+  LinkFault FaultOf(NodeIndex from, NodeIndex to) const;
+  void Cut(NodeIndex from, NodeIndex to) { faults_[{from, to}].cut = true; }
+  bool IsCut(NodeIndex from, NodeIndex to) const {
+    return FaultOf(from, to).cut || IsPaused(from) || IsPaused(to);
+  }
+  // A paused node is cut off from all others.
+  void Pause(NodeIndex node) { paused_.insert(node); }
+  void Resume(NodeIndex node) { paused_.erase(node); }
+  bool IsPaused(NodeIndex node) const { return paused_.count(node) > 0; }
+  // Ends the fault, also for delayed packets in flight.
+  void Mend(NodeIndex from, NodeIndex to);
+  // Ends all faults and pauses.
+  void MendAll();
   // Breaks the links between two nodes, in both directions.
   void Disconnect(NodeIndex a, NodeIndex b);
   // Opens the missing links between nodes that are up and not cut off from each other. Closes the links to
@@ -158,9 +188,8 @@ class Cluster {
   std::optional<PeerIndex> PeerOf(NodeIndex node, NodeIndex peer) const;
   void OpenLink(NodeIndex from, NodeIndex to);
   void CloseLink(NodeIndex from, NodeIndex to);
-  // Moves the node's clock above the packet's. Returns false if the packet must be rejected.
-  bool Observe(NodeIndex node, const Packet& packet);
   bool IsOnPresentLink(const Packet& answer) const;
+  void Send(Packet packet);
   void SendAll(NodeIndex node, const Output& output);
 
   const Tuning tuning_;
@@ -169,7 +198,9 @@ class Cluster {
   uint64_t now_ms_ = 1000;
   uint64_t random_;
   std::deque<Packet> wire_;
-  std::set<std::pair<NodeIndex, NodeIndex>> cut_;
+  uint64_t packets_ = 0;
+  std::map<std::pair<NodeIndex, NodeIndex>, LinkFault> faults_;
+  std::set<NodeIndex> paused_;
   std::map<std::pair<NodeIndex, NodeIndex>, LinkId> links_;  // By opener and destination.
   std::map<LinkId, NodeIndex> opener_;                       // Also of links that are gone.
   LinkId next_link_ = 1;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cctype>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -20,8 +21,83 @@ namespace {
 constexpr absl::string_view kDashes = "----";
 constexpr int kStabilizeRounds = 60;
 
+constexpr size_t kNodesMax = 7;
+constexpr uint64_t kRunTickMs = 50;  // How often the nodes run during `run` and `step`.
+constexpr uint64_t kStepMsMax = 3000;
+constexpr uint64_t kRunMsMax = 600'000;
+
+// Words in brackets are optional, and "…" repeats the previous word. Script::Fits defines the words in
+// capitals.
+constexpr absl::string_view kUsages[] = {"cluster NEW_NODE …",
+                                         "node NEW_NODE [NAME=VALUE] …",
+                                         "tuning NAME=NUMBER …",
+                                         "bug NAME",
+                                         "start STOPPED_NODE …",
+                                         "restart STOPPED_NODE …",
+                                         "stop NODE",
+                                         "crash NODE [unnoticed]",
+                                         "wipe STOPPED_NODE",
+                                         "save NODE",
+                                         "restore STOPPED_NODE [NODE]",
+                                         "salvage STOPPED_NODE",
+                                         "tamper NODE KEY [VALUE]",
+                                         "put RUNNING_NODE KEY VALUE [NAME=VALUE] …",
+                                         "del RUNNING_NODE KEY [NAME=VALUE]",
+                                         "write RUNNING_NODE OPERATION …",
+                                         "get NODE KEY",
+                                         "seen NODE KEY",
+                                         "ledger NODE",
+                                         "resolve RUNNING_NODE KEY VALUE [VERSION]",
+                                         "session on|off",
+                                         "member add|remove RUNNING_NODE NODE [force]",
+                                         "status [NODE]",
+                                         "wire",
+                                         "deliver MESSAGE [WHICH]",
+                                         "drop MESSAGE [WHICH]",
+                                         "repeat MESSAGE [WHICH]",
+                                         "double MESSAGE [WHICH]",
+                                         "hold MESSAGE [WHICH]",
+                                         "last MESSAGE",
+                                         "release [MESSAGE]",
+                                         "cut FROM->TO",
+                                         "cut NODE NODE|*",
+                                         "delay NODE NODE|* NUMBERms",
+                                         "lose NODE NODE|* NUMBER%",
+                                         "pause NODE",
+                                         "resume NODE",
+                                         "mend",
+                                         "mend NODE NODE|*",
+                                         "disconnect NODE NODE",
+                                         "connect",
+                                         "tick NUMBERms",
+                                         "run NUMBERms",
+                                         "step",
+                                         "stabilize"};
+
+// Returns the number at the beginning of a word such as "250ms".
+std::optional<uint64_t> NumberOf(absl::string_view word, absl::string_view unit = "") {
+  uint64_t number = 0;
+  if (!absl::ConsumeSuffix(&word, unit) || !absl::SimpleAtoi(word, &number)) return std::nullopt;
+  return number;
+}
+
+// Keys and values may contain the escape sequences of C, such as \040 for a space.
+std::string Unescaped(absl::string_view word) {
+  std::string text;
+  return absl::CUnescape(word, &text) ? text : std::string(word);
+}
+
 Value TextOf(absl::string_view text) {
-  return Value{Value::Kind::kText, std::string(text)};
+  return Value{Value::Kind::kText, Unescaped(text)};
+}
+
+// Whether the packet carries a write of this key, or of any client's key if `key` is empty.
+bool CarriesKey(const Packet& packet, absl::string_view key) {
+  if (packet.IsAnswer()) return false;
+  const std::vector<KeyedVersion>& entries = EntriesOf(std::get<SyncMessage>(packet.body));
+  return std::any_of(entries.begin(), entries.end(), [key](const KeyedVersion& entry) {
+    return key.empty() ? !IsSystemKey(entry.key) : entry.key == key;
+  });
 }
 
 // Written as "A->B".
@@ -45,7 +121,7 @@ Operation ParseOperation(const std::string& word) {
 }  // namespace
 
 std::string Script::Play(const std::string& text) {
-  Script script;
+  std::string output;
   std::string result;
   bool in_expectation = false;
   for (absl::string_view line : absl::StrSplit(absl::StripSuffix(text, "\n"), '\n')) {
@@ -54,21 +130,31 @@ std::string Script::Play(const std::string& text) {
     absl::StrAppend(&result, line, "\n");
     if (line == kDashes) {
       in_expectation = true;
-      absl::StrAppend(&result, script.output_.empty() ? "ok\n" : script.output_);
-      script.output_.clear();
+      absl::StrAppend(&result, output.empty() ? "ok\n" : output);
+      output.clear();
     } else if (!line.empty() && line[0] != '#') {
-      script.Command(std::string(line));
+      const absl::StatusOr<std::string> printed = Run(std::string(line));
+      output += printed.ok() ? *printed : absl::StrCat(printed.status().message(), "\n");
     }
   }
   return result;
 }
 
+absl::StatusOr<std::string> Script::Run(const std::string& line) {
+  if (absl::Status status = Command(line); !status.ok()) return status;
+  return std::exchange(output_, "");
+}
+
 void Script::Print(const std::string& line) {
-  if (quiet_ == 0) absl::StrAppend(&output_, line, "\n");
+  if (!is_quiet_) absl::StrAppend(&output_, line, "\n");
 }
 
 void Script::OnCommitted(NodeIndex node, const Output& output, CrashPoint crash) {
   for (const std::string& line : DescribeGroup(*cluster_, node, output, crash, detail_)) Print(line);
+  for (const Reply& reply : output.replies) {
+    if (session_ && reply.result.ok() && crash == CrashPoint::kNone)
+      session_->Raise(reply.result->version.origin, reply.result->version.counter);
+  }
 }
 
 Cluster& Script::cluster() {
@@ -76,22 +162,80 @@ Cluster& Script::cluster() {
   return *cluster_;
 }
 
-void Script::Command(const std::string& line) {
-  if (absl::StartsWith(line, "quietly ")) {
-    ++quiet_;
-    Command(line.substr(8));
-    --quiet_;
-    return;
-  }
+absl::Status Script::Command(const std::string& line) {
   Words words = absl::StrSplit(line, ' ', absl::SkipEmpty());
+  is_quiet_ = !words.empty() && words[0] == "quietly";
+  if (is_quiet_) words.erase(words.begin());
   CrashPoint crash = CrashPoint::kNone;
-  if (words[0] == "dying") {  // For example: dying A before send: put A x 10
+  if (words.size() > 4 && words[0] == "dying") {  // For example: dying A before send: put A x 10
     crash = words[3] == "commit:" ? CrashPoint::kBeforeCommit : CrashPoint::kBeforeSend;
     words.erase(words.begin(), words.begin() + 4);
   }
-  const bool known = SetUp(words) || Process(words) || Disk(words) || Client(words, crash) ||
-                     Members(words) || LedgerOf(words) || Network(words) || Wire(words) || Inspect(words);
-  if (!known) Print(absl::StrCat("unknown command: ", line));
+  if (words.empty()) return absl::OkStatus();
+  absl::Status status = CheckUsage(words);
+  if (status.ok() && words[0] == "bug" && !SwitchBugOn(words[1]))
+    status = absl::InvalidArgumentError("this program has no such bug");
+  if (!status.ok()) return WithMessage(status, absl::StrCat("cannot run '", line, "': ", status.message()));
+  if (SetUp(words)) return absl::OkStatus();
+  const bool is_known = Process(words) || Disk(words) || Client(words, crash) || Members(words) ||
+                        LedgerOf(words) || Faults(words) || Network(words) || Wire(words) || Inspect(words);
+  LAMPPOST_CHECK(is_known, "a command of kUsages is not implemented");
+  OnCommand(words);
+  return absl::OkStatus();
+}
+
+absl::Status Script::CheckUsage(const Words& words) const {
+  const auto invalid = [](const auto&... parts) {
+    return absl::InvalidArgumentError(absl::StrCat(parts...));
+  };
+  const std::string& verb = words[0];
+  const size_t added = verb == "cluster" ? words.size() - 1 : verb == "node" ? 1 : 0;
+  if (specs_.size() + added > kNodesMax) return invalid("a cluster has at most ", kNodesMax, " nodes");
+  if (cluster_ != nullptr && (added > 0 || verb == "tuning"))
+    return invalid("it belongs before the first start");
+  if (verb == "run" && NumberOf(words.back(), "ms") > kRunMsMax)
+    return invalid("use tick for more than ", kRunMsMax, "ms");
+  std::vector<absl::string_view> forms;
+  for (const absl::string_view usage : kUsages) {
+    if (usage.substr(0, usage.find(' ')) != verb) continue;
+    forms.push_back(usage);
+    std::vector<absl::string_view> patterns = absl::StrSplit(usage, ' ');
+    if (patterns.back() == "…") {
+      patterns.pop_back();
+      patterns.resize(std::max(patterns.size(), words.size()), absl::string_view(patterns.back()));
+    }
+    bool fits = words.size() <= patterns.size();
+    for (size_t i = 1; fits && i < patterns.size(); ++i) {
+      const bool is_optional =
+          absl::ConsumePrefix(&patterns[i], "[") && absl::ConsumeSuffix(&patterns[i], "]");
+      fits = i < words.size() ? Fits(patterns[i], words[i]) : is_optional;
+    }
+    if (fits) return absl::OkStatus();
+  }
+  return forms.empty() ? invalid("there is no such command")
+                       : invalid("write ", absl::StrJoin(forms, ", or "));
+}
+
+bool Script::Fits(absl::string_view pattern, const std::string& word) const {
+  if (const size_t bar = pattern.find('|'); bar != pattern.npos)
+    return Fits(pattern.substr(0, bar), word) || Fits(pattern.substr(bar + 1), word);
+  const bool is_node = std::any_of(specs_.begin(), specs_.end(),
+                                   [&word](const NodeSpec& spec) { return spec.address == word; });
+  const bool is_up = is_node && cluster_ != nullptr && cluster_->IsUp(cluster_->Find(word));
+  if (pattern == "NODE") return is_node;
+  if (pattern == "NEW_NODE") return !is_node && CheckNodeId(word).ok();
+  if (pattern == "RUNNING_NODE") return is_up;
+  if (pattern == "STOPPED_NODE") return is_node && !is_up;
+  if (pattern == "FROM->TO")
+    return Fits("NODE", ParseDirection(word).from) && Fits("NODE", ParseDirection(word).to);
+  if (pattern == "MESSAGE") return word[0] == '#' ? Fits("NUMBER", word.substr(1)) : Fits("FROM->TO", word);
+  if (pattern == "WHICH")
+    return word == "all" || absl::StartsWith(word, "key=") ||
+           NumberOf(word).value_or(UINT64_MAX) <= Cluster::kWirePacketsMax;
+  if (absl::ConsumePrefix(&pattern, "NAME="))
+    return word[0] != '-' && absl::StrContains(word, '=') && Fits(pattern, word.substr(word.find('=') + 1));
+  if (absl::ConsumePrefix(&pattern, "NUMBER")) return NumberOf(word, pattern).has_value();
+  return std::isupper(pattern[0]) != 0 || pattern == word;
 }
 
 bool Script::SetUp(const Words& words) {
@@ -101,10 +245,9 @@ bool Script::SetUp(const Words& words) {
     AddNode(words);
   } else if (words[0] == "tuning") {
     SetTuning(words);
-  } else {
+  } else if (words[0] != "bug") {
     return false;
   }
-  LAMPPOST_CHECK(cluster_ == nullptr, "the cluster has already been started");
   return true;
 }
 
@@ -124,8 +267,9 @@ void Script::AddNode(const Words& words) {
 void Script::SetTuning(const Words& words) {
   for (size_t i = 1; i < words.size(); ++i) {
     const Operation option = ParseOperation(words[i]);
-    uint64_t number = 0;
-    LAMPPOST_CHECK(absl::SimpleAtoi(option.value->bytes, &number), "the value of a tuning must be a number");
+    const uint64_t number = *NumberOf(option.value->bytes);
+    if (option.key == "latency_ms") tuning_.latency_ms = std::max<uint64_t>(1, number);
+    if (option.key == "tombstone_retention_ms") tuning_.tombstone_retention_ms = number;
     if (option.key == "chunk_bytes") tuning_.chunk_bytes = number;
     if (option.key == "window_bytes") tuning_.window_bytes = number;
     if (option.key == "seed") tuning_.seed = number;
@@ -161,14 +305,17 @@ bool Script::Disk(const Words& words) {
   } else if (words[0] == "save") {
     saved_[Node(words[1])] = cluster().CopyDisk(Node(words[1]));
   } else if (words[0] == "restore") {
-    cluster().ExchangeDisk(Node(words[1]), std::move(saved_.at(Node(words.back()))));
+    std::unique_ptr<MemoryStorage>& copy = saved_[Node(words.back())];
+    LAMPPOST_CHECK(copy != nullptr, "there is no copy of this disk; save it first");
+    cluster().ExchangeDisk(Node(words[1]), std::move(copy));
+    copy = cluster().CopyDisk(Node(words[1]));
   } else if (words[0] == "salvage") {
     cluster().SalvageDisk(Node(words[1]));
   } else if (words[0] == "tamper" && words[2][0] == '-') {
     const NodeIndex node = Node(words[1]);
     cluster().Tamper(node, LoseVersion(cluster().disk(node), words[2].substr(1)));
   } else if (words[0] == "tamper") {
-    Tamper(Node(words[1]), words[2], words[3]);
+    Tamper(Node(words[1]), words[2], words.back());
   } else {
     return false;
   }
@@ -190,7 +337,7 @@ bool Script::Client(const Words& words, CrashPoint crash) {
   Proposal proposal;
   size_t parsed = 0;
   if (words[0] == "put") {
-    proposal.operations.push_back({words[2], TextOf(words[3])});
+    proposal.operations.push_back({Unescaped(words[2]), TextOf(words[3])});
     parsed = 4;
     if (parsed < words.size() && absl::StartsWith(words[parsed], "ttl=")) {
       const Operation option = ParseOperation(words[parsed++]);
@@ -198,7 +345,7 @@ bool Script::Client(const Words& words, CrashPoint crash) {
                      "ttl must be a number of ms: ttl=500");
     }
   } else if (words[0] == "del") {
-    proposal.operations.push_back({words[2], std::nullopt});
+    proposal.operations.push_back({Unescaped(words[2]), std::nullopt});
     parsed = 3;
   } else if (words[0] == "write") {
     for (parsed = 2; parsed < words.size() && !absl::StartsWith(words[parsed], "id="); ++parsed) {
@@ -208,10 +355,23 @@ bool Script::Client(const Words& words, CrashPoint crash) {
     return false;
   }
   if (parsed < words.size()) proposal.request_id = ParseOperation(words[parsed]).value->bytes;
-  proposal.id = next_proposal_++;
-  cluster().Run(
-      Node(words[1]), [&](Replica* replica) { replica->Propose(std::move(proposal)); }, crash);
+  if (const absl::Status status = CheckProposal(proposal, {}); !status.ok()) {
+    Print(absl::StrCat(words[1], " replies ", ErrorReason(status)));
+    return true;
+  }
+  Propose(Node(words[1]), std::move(proposal), crash);
   return true;
+}
+
+void Script::Propose(NodeIndex node, Proposal proposal, CrashPoint crash) {
+  proposal.id = next_proposal_++;
+  if (session_ && cluster().Follow(node, session_->Max())) proposal.session = *session_;
+  cluster().Run(
+      node, [&](Replica* replica) { replica->Propose(std::move(proposal)); }, crash);
+}
+
+bool Script::MayRead(NodeIndex node) {
+  return cluster().IsUp(node) && (!session_ || MayServe(cluster().replica(node).version_vector(), *session_));
 }
 
 bool Script::Members(const Words& words) {
@@ -241,38 +401,64 @@ bool Script::LedgerOf(const Words& words) {
   }
   if (words[0] != "resolve") return false;
   ResolutionRequest resolution_request;
-  resolution_request.key = words[2];
+  resolution_request.key = Unescaped(words[2]);
+  if (words.size() > 4) {  // The loser, as COUNTER@NODE.INCARNATION.
+    const size_t at = words[4].find('@');
+    const size_t dot = words[4].rfind('.');
+    resolution_request.loser = {
+        NumberOf(words[4].substr(0, at)).value_or(0),
+        {words[4].substr(at + 1, dot - at - 1), NumberOf(words[4].substr(dot + 1)).value_or(0)}};
+  }
   resolution_request.keep = words[3] == "loser"    ? Resolution::kLoserKept
                             : words[3] == "winner" ? Resolution::kWinnerKept
                                                    : Resolution::kOtherValue;
-  resolution_request.value = Value{Value::Kind::kText, words[3]};
+  resolution_request.value = TextOf(words[3]);
   Proposal proposal;
-  proposal.id = next_proposal_++;
   proposal.resolution_request = std::move(resolution_request);
-  cluster().Run(Node(words[1]), [&](Replica* replica) { replica->Propose(proposal); });
+  Propose(Node(words[1]), std::move(proposal), CrashPoint::kNone);
+  return true;
+}
+
+bool Script::Faults(const Words& words) {
+  const std::string& verb = words[0];
+  if (verb == "pause") {
+    cluster().Pause(Node(words[1]));
+  } else if (verb == "resume") {
+    cluster().Resume(Node(words[1]));
+  } else if (verb == "mend" && words.size() == 1) {
+    cluster().MendAll();
+  } else if (verb == "cut" && words.size() == 2) {
+    const Direction direction = ParseDirection(words[1]);
+    cluster().Cut(Node(direction.from), Node(direction.to));
+  } else if (verb == "mend" || verb == "cut" || verb == "delay" || verb == "lose") {
+    LinkFault fault;
+    fault.cut = verb == "cut";
+    if (verb == "delay") fault.delay_ms = *NumberOf(words[3], "ms");
+    if (verb == "lose") fault.drop = *NumberOf(words[3], "%") / 100.0;
+    const NodeIndex node = Node(words[1]);
+    for (NodeIndex other = 0; other < cluster().size(); ++other) {
+      if (other == node || (words[2] != "*" && other != Node(words[2]))) continue;
+      for (const auto& [from, to] : {std::pair(node, other), std::pair(other, node)}) {
+        fault.IsNone() ? cluster().Mend(from, to) : cluster().SetFault(from, to, fault);
+      }
+    }
+  } else {
+    return false;
+  }
   return true;
 }
 
 bool Script::Network(const Words& words) {
-  if (words[0] == "cut" && words.size() == 2) {
-    const Direction direction = ParseDirection(words[1]);
-    cluster().Cut(Node(direction.from), Node(direction.to));
-  } else if (words[0] == "cut") {
-    cluster().Cut(Node(words[1]), Node(words[2]));
-    cluster().Cut(Node(words[2]), Node(words[1]));
-  } else if (words[0] == "mend" && words.size() == 3) {
-    cluster().Mend(Node(words[1]), Node(words[2]));
-    cluster().Mend(Node(words[2]), Node(words[1]));
-  } else if (words[0] == "mend") {
-    cluster().MendAll();
-  } else if (words[0] == "disconnect") {
+  if (words[0] == "disconnect") {
     cluster().Disconnect(Node(words[1]), Node(words[2]));
   } else if (words[0] == "connect") {
     cluster().Connect();
   } else if (words[0] == "tick") {
-    uint64_t ms = 0;
-    LAMPPOST_CHECK(absl::SimpleAtoi(absl::StripSuffix(words[1], "ms"), &ms), "tick needs a time: tick 250ms");
-    TickAll(ms);
+    TickAll(*NumberOf(words[1], "ms"));
+  } else if (words[0] == "run") {
+    RunUntil(cluster().now_ms() + *NumberOf(words[1], "ms"), [](const Packet&) { return false; });
+  } else if (words[0] == "step") {
+    RunUntil(cluster().now_ms() + kStepMsMax, [](const Packet& packet) { return CarriesKey(packet, ""); });
   } else if (words[0] == "stabilize") {
     Stabilize();
   } else {
@@ -284,46 +470,72 @@ bool Script::Network(const Words& words) {
 bool Script::Wire(const Words& words) {
   const std::string& verb = words[0];
   std::deque<Packet>& wire = cluster().wire();
-  if (verb == "release") {
-    wire.insert(wire.begin(), held_.begin(), held_.end());
-    held_.clear();
+  if (verb == "release" && words.size() == 1) {
+    while (!held_.empty()) Handle(verb, &held_, held_.size() - 1);
     return true;
   }
-  static const auto* const kVerbs = new std::set<std::string>{"deliver", "drop", "repeat", "hold", "last"};
-  if (kVerbs->count(verb) == 0) return false;
+  if (!Fits("deliver|drop|repeat|double|hold|last|release", verb)) return false;
+  absl::string_view which = words.size() > 2 ? words[2] : absl::string_view("1");
+  const bool is_by_key = absl::ConsumePrefix(&which, "key=");
+  const std::optional<uint64_t> number = words[1][0] == '#' ? NumberOf(words[1].substr(1)) : std::nullopt;
   const Direction direction = ParseDirection(words[1]);
-  const NodeIndex from = Node(direction.from);
-  const NodeIndex to = Node(direction.to);
-  const auto between = [&](const Packet& packet) { return packet.from == from && packet.to == to; };
-  if (verb == "last") {
-    const auto last = std::find_if(wire.rbegin(), wire.rend(), between);
-    LAMPPOST_CHECK(last != wire.rend(), "nothing is on the wire");
-    Packet packet = *last;
-    wire.erase(std::next(last).base());
-    wire.push_front(std::move(packet));
-    return true;
-  }
-  int count = 1;
-  if (words.size() > 2 && !absl::SimpleAtoi(words[2], &count)) {
-    count = static_cast<int>(std::count_if(wire.begin(), wire.end(), between));
-  }
+  const auto matches = [&](const Packet& packet) {
+    if (number) return packet.number == *number;
+    return packet.from == Node(direction.from) && packet.to == Node(direction.to) &&
+           (!is_by_key || CarriesKey(packet, Unescaped(which)));
+  };
+  const bool is_held = verb == "release" || (number && std::any_of(held_.begin(), held_.end(), matches));
+  std::deque<Packet>& packets = is_held ? held_ : wire;
+  uint64_t count =
+      is_by_key ? 1 : NumberOf(which).value_or(std::count_if(packets.begin(), packets.end(), matches));
   for (; count > 0; --count) {
-    const auto first = std::find_if(wire.begin(), wire.end(), between);
-    if (first == wire.end()) {
+    auto packet = std::find_if(packets.begin(), packets.end(), matches);
+    if (packet == packets.end()) {
       Print("nothing is on the wire");
       break;
     }
-    const Packet packet = *first;
-    if (verb != "repeat") wire.erase(first);
-    if (verb == "drop") {
-      Print(absl::StrCat("lost: ", Describe(packet, cluster())));
-    } else if (verb == "hold") {
-      held_.push_back(packet);
-    } else {
-      cluster().Receive(to, {packet});
-    }
+    if (verb == "last") packet = std::next(std::find_if(packets.rbegin(), packets.rend(), matches)).base();
+    Handle(verb, &packets, packet - packets.begin());
   }
   return true;
+}
+
+// Applies a command to one packet, which is on the wire or held.
+void Script::Handle(const std::string& verb, std::deque<Packet>* packets, size_t index) {
+  Packet packet = (*packets)[index];
+  if (verb == "double") return cluster().Duplicate(std::move(packet));
+  if (verb != "repeat") packets->erase(packets->begin() + index);
+  if (verb == "drop") {
+    Print(absl::StrCat("lost: ", Describe(packet, cluster())));
+    OnLost(packet);
+  } else if (verb == "hold") {
+    held_.push_back(std::move(packet));
+  } else if (verb == "last" || verb == "release") {
+    packet.due_ms = cluster().now_ms();
+    cluster().wire().push_front(std::move(packet));
+  } else {
+    cluster().Receive(packet.to, {packet});
+  }
+}
+
+// Lets the time pass, and delivers each packet when it is due. Ends early after a packet for which is_last
+// holds.
+void Script::RunUntil(uint64_t end_ms, const std::function<bool(const Packet&)>& is_last) {
+  detail_ = Detail::kEssential;
+  std::deque<Packet>& wire = cluster().wire();
+  for (bool is_done = false; !is_done;) {
+    const uint64_t now_ms = cluster().now_ms();
+    const auto due = std::find_if(wire.begin(), wire.end(),
+                                  [now_ms](const Packet& packet) { return packet.due_ms <= now_ms; });
+    is_done = due != wire.end() ? is_last(*due) : now_ms >= end_ms;
+    if (due != wire.end()) {
+      Handle("deliver", &wire, due - wire.begin());
+    } else if (!is_done) {
+      cluster().Connect();
+      TickAll(std::min(kRunTickMs, end_ms - now_ms));
+    }
+  }
+  detail_ = Detail::kAll;
 }
 
 void Script::TickAll(uint64_t ms) {
@@ -384,9 +596,19 @@ bool Script::Inspect(const Words& words) {
     if (cluster().wire().empty()) Print("nothing is on the wire");
     return true;
   }
+  if (words[0] == "session") {
+    session_ = words[1] == "on" ? std::optional(VersionVector()) : std::nullopt;
+    return true;
+  }
   if (words[0] != "get" && words[0] != "seen") return false;
+  if (session_ && !MayRead(Node(words[1]))) {
+    Print(absl::StrCat(words[1], " is behind the session"));
+    return true;
+  }
+  if (session_) session_->RaiseAll(cluster().replica(Node(words[1])).WrittenVersionVector());
   const auto contents = Dump(cluster().disk(Node(words[1])), Tombstones::kIncluded);
-  const auto it = contents.find(words[2]);
+  const auto it = contents.find(Unescaped(words[2]));
+  OnRead(Node(words[1]), Unescaped(words[2]), it == contents.end() ? nullptr : &it->second);
   if (it == contents.end()) {
     Print(absl::StrCat(words[2], " is not there"));
   } else if (words[0] == "get") {

@@ -1,0 +1,122 @@
+// Connects the console's page to a simulated cluster. clients/console/backend.js describes run, read, draw and prepare.
+import { Core, Recording, Timeline } from './core.js';
+
+const KEYS_MAX = 20;
+const CONFLICTS_MAX = 20;
+
+// Returns the commands that start a cluster of this size.
+export function setUp(count) {
+  const ids = [...'ABCDEFG'.slice(0, count)].join(' ');
+  return `cluster ${ids}\nquietly start ${ids}\nquietly stabilize\n`;
+}
+
+const escaped = (word) => word.replace(/[\0- \\]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
+
+export class Backend {
+  timeline;           // A Timeline or a Recording.
+  traps = new Map();  // For the nodes that crash during their next write: "commit" or "send".
+  #module;
+  #waiting;           // A read that waits for its session: {words, resolve}.
+  #drawn = {};
+
+  constructor(module) {
+    this.#module = module;
+  }
+
+  // Replaces the cluster by that of a script or a recording.
+  open(text) {
+    this.timeline = text.startsWith('{') ? new Recording(this.#module, text) : new Timeline(this.#module, text);
+    this.traps.clear();
+    this.#endWait();
+  }
+
+  seek(position) {
+    if (position < this.timeline.position) this.#endWait();
+    this.timeline.seek(position);
+  }
+
+  // Returns a golden script with its output. A list of commands becomes a script with one block for each.
+  withOutput(text) {
+    return new Core(this.#module).ask('play', /^----$/m.test(text) ? text : text.replace(/^\w.*/gm, '$&\n----\n'));
+  }
+
+  prepare({ commands }) {
+    const own = commands.map((words) => `${words.join(' ')}\n`).join('');
+    this.open(/^(cluster|node) /m.test(own) ? own : setUp(3) + own);
+    this.timeline.first = this.timeline.position;
+  }
+
+  async run(words) {
+    const [verb, id, key] = words;
+    if (verb === 'explain') return this.#explain(id, key);
+    if (verb === 'get') return this.#get(words);
+    const isWrite = verb === 'put' || verb === 'del';
+    if (isWrite && !this.#node(id)?.status) throw new Error(`${id} is down. Click it in the picture to start it.`);
+    let line = words.map(escaped).join(' ');
+    if (isWrite && this.traps.has(id)) line = `dying ${id} before ${this.traps.get(id)}: ${line} id=r${Number(this.latestLine('dying')?.match(/ id=r(\d+)$/)?.[1] ?? 0) + 1}`;
+    if (isWrite) this.traps.delete(id);
+    const reason = this.timeline.push(line).match(/^\S+ replies ([A-Z_]+)$/m)?.[1];
+    if (reason) throw new Error(`The node has rejected the write: ${reason}.`);
+    return undefined;
+  }
+
+  async read({ prefix, pinned }) {
+    if (this.#waiting && this.#node(this.#waiting.words[1]).mayRead) this.#endWait(this.#answer(this.#waiting.words));
+    const { hasSession, nodes } = this.timeline.state();
+    const found = [...new Set(nodes.flatMap(({ entries = [] }) => entries.map(([key]) => key)))].filter((key) => key.startsWith(prefix)).sort();
+    const keys = [...new Set([...pinned, ...found.slice(0, KEYS_MAX)])];
+    const conflicts = new Map();
+    for (const node of nodes) {
+      node.error = node.status ? '' : 'The node is down.';
+      node.entries = new Map([...keys.map((key) => [key, {}]), ...node.entries ?? []]);
+      for (const conflict of node.conflicts ?? []) {
+        const name = JSON.stringify([conflict.key, conflict.loser.version]);
+        if (!conflicts.has(name) || !conflict.isOpen) conflicts.set(name, { ...conflict, node: node.id });
+      }
+    }
+    const open = [...conflicts.values()].filter(({ isOpen }) => isOpen);
+    for (const { status = {} } of nodes) status.ledgerOpen = open.length;
+    return { isReadOnly: this.timeline.isReadOnly, hasSession, nodes, keys, hasMoreKeys: found.length > KEYS_MAX, conflicts: open.slice(0, CONFLICTS_MAX) };
+  }
+
+  async draw(options) {
+    const { core, entries, position } = this.timeline;
+    const { untilUs, events, visibleEvents } = entries[position - 1];
+    const request = { ...options, until: options.until ?? untilUs };
+    const stamp = JSON.stringify([options, (options.heartbeats ? events : visibleEvents) ?? untilUs]);
+    if (stamp !== this.#drawn.stamp || core !== this.#drawn.core) this.#drawn = { stamp, core, update: core.ask('draw', request) };
+    return { ...this.#drawn.update, until: request.until };
+  }
+
+  // Returns the latest command between the position `from` and the present that begins with these words.
+  latestLine(words, from = 0) {
+    const { entries, position } = this.timeline;
+    const start = `${words} `;
+    return entries.slice(from, position).findLast(({ line }) => line === words || line?.startsWith(start))?.line;
+  }
+
+  #node(id) {
+    return this.timeline.state().nodes.find((node) => node.id === id);
+  }
+
+  #get(words) {
+    this.#endWait();
+    return this.#node(words[1]).mayRead ? this.#answer(words) : new Promise((resolve) => { this.#waiting = { words, resolve }; });
+  }
+
+  #answer(words) {
+    this.timeline.push?.(words.map(escaped).join(' '));
+    return new Map(this.#node(words[1]).entries).get(words[2]) ?? {};
+  }
+
+  #endWait(entry) {
+    this.#waiting?.resolve(entry);
+    this.#waiting = undefined;
+  }
+
+  #explain(id, key) {
+    const { status, entries, conflicts } = this.#node(id);
+    const current = new Map(entries).get(key);
+    return { current, stable: status.stable >= current?.version.counter, rivals: conflicts.filter((conflict) => conflict.key === key).slice(-CONFLICTS_MAX) };
+  }
+}

@@ -1,0 +1,145 @@
+#include "playground/views.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "nlohmann/json.hpp"
+#include "services/common/error.h"
+
+namespace lamppost::playground {
+namespace {
+
+using diagram::Event;
+using Json = nlohmann::ordered_json;
+
+const char* WhatOf(kv::Carries carries) {
+  switch (carries) {
+    case kv::Carries::kGreeting:
+      return "greeting";
+    case kv::Carries::kHeartbeat:
+      return "heartbeat";
+    case kv::Carries::kPush:
+      return "push";
+    case kv::Carries::kCatchUp:
+      return "catch-up";
+    case kv::Carries::kFull:
+      return "full";
+    case kv::Carries::kRepair:
+      return "repair";
+    case kv::Carries::kAnswer:
+      return "answer";
+    case kv::Carries::kNothing:
+      break;
+  }
+  return "";
+}
+
+Json OriginJson(const Origin& origin) {
+  return {{"nodeId", origin.node_id}, {"incarnation", absl::StrCat(origin.incarnation)}};
+}
+
+Json EntryJson(const kv::Version& version) {
+  Json entry = {{"version", OriginJson(version.timestamp.origin)}};
+  entry["version"]["counter"] = absl::StrCat(version.timestamp.counter);
+  if (version.value) entry["value"]["text"] = version.value->bytes;
+  return entry;
+}
+
+Json ConflictJson(const kv::Conflict& conflict) {
+  constexpr const char* kRules[] = {"COUNTER", "NODE_ID", "INCARNATION"};
+  return {{"key", conflict.key},
+          {"winner", EntryJson(conflict.winner)},
+          {"loser", EntryJson(conflict.loser)},
+          {"decidedBy", absl::StrCat("CONFLICT_RULE_", kRules[static_cast<int>(RuleOf(conflict))])},
+          {"isOpen", conflict.resolution == kv::Resolution::kOpen}};
+}
+
+Json PeerJson(const kv::Peer& peer, const std::vector<kv::Version>& versions, uint64_t unix_ms) {
+  constexpr const char* kStates[] = {"DOWN", "PROBING", "LIVE", "CATCHING_UP", "REFUSED"};
+  uint64_t missing = 0;
+  uint64_t oldest_ms = unix_ms;
+  for (const kv::Version& version : versions) {
+    if (!peer.answered || peer.version_vector.Covers(version.timestamp)) continue;
+    ++missing;
+    oldest_ms = std::min(oldest_ms, version.arrival.unix_ms);
+  }
+  return {{"nodeId", peer.address},
+          {"state", absl::StrCat("PEER_STATE_", kStates[static_cast<int>(peer.state)])},
+          {"detail", peer.detail},
+          {"lagWrites", missing},
+          {"lagMs", unix_ms - oldest_ms}};
+}
+
+}  // namespace
+
+Event EventOf(Event::Kind kind, kv::TracePoint point) {
+  Event event;
+  event.kind = kind;
+  event.counter = point.counter;
+  event.message.counter = point.counter;
+  event.is_answer = point.carries == kv::Carries::kAnswer;
+  event.is_quiet = point.keys.empty() && point.refusal == kv::Refusal::kNone;
+  event.what = point.refusal == kv::Refusal::kNone ? WhatOf(point.carries)
+                                                   : absl::StrCat("refusal: ", ToString(point.refusal));
+  event.keys = std::move(point.keys);
+  event.entries = point.entries;
+  event.detail = std::move(point.detail);
+  return event;
+}
+
+Event MarkOf(const kv::Conflict& conflict, uint64_t counter) {
+  Event mark;
+  mark.kind = Event::Kind::kConflict;
+  mark.counter = counter;
+  mark.keys = {conflict.key};
+  mark.detail = absl::StrCat(conflict.key, ": ", ToString(conflict.loser.timestamp), " lost to ",
+                             ToString(conflict.winner.timestamp));
+  return mark;
+}
+
+std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch& batch) {
+  std::map<uint64_t, std::vector<kv::KeyedVersion>> written;
+  for (const kv::WriteBatch::Operation& operation : batch.operations()) {
+    if (operation.space != kv::Space::kData || !operation.value) continue;
+    absl::StatusOr<kv::Version> version = kv::DecodeVersion(*operation.value);
+    if (!version.ok() || version->arrival.way != kv::Arrival::Way::kWritten) continue;
+    const uint64_t counter = version->timestamp.counter;
+    written[counter].push_back({operation.key, *std::move(version)});
+  }
+  return written;
+}
+
+std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* data, uint64_t unix_ms) {
+  Json node = {{"entries", Json::array()}, {"conflicts", Json::array()}};
+  std::vector<kv::Version> versions;
+  for (; data->Valid(); data->Next()) {
+    const std::string key(data->key());
+    absl::StatusOr<kv::Version> version = kv::DecodeVersion(data->value());
+    if (!version.ok()) continue;
+    if (!kv::IsSystemKey(key)) {
+      if (!version->IsVisible(unix_ms)) version->value.reset();
+      node["entries"].push_back(Json::array({key, EntryJson(*version)}));
+      versions.push_back(*std::move(version));
+    } else if (kv::IsConflictKey(key) && version->value) {
+      if (const auto conflict = kv::ReadConflict(key, *version); conflict.ok())
+        node["conflicts"].push_back(ConflictJson(*conflict));
+    }
+  }
+  Json& status = node["status"];
+  status["clock"]["counter"] = absl::StrCat(counter);
+  status["keys"] = replica.data_state().keys;
+  status["contentHash"] = ToHex(replica.data_state().hash.Total());
+  status["refilling"] = replica.IsFilling();
+  status["stable"] = replica.Stable();
+  status["generation"] = replica.IsIncarnationDecided() ? replica.me().generation() : 0;
+  if (const auto refusal = replica.WriteRefusal()) status["writeRefusal"] = ErrorReason(*refusal);
+  for (const auto& [origin, known] : replica.WrittenVersionVector()) {
+    status["versionVector"].push_back({{"origin", OriginJson(origin)}, {"counter", absl::StrCat(known)}});
+  }
+  for (const kv::Peer& peer : replica.peers()) {
+    if (!peer.retired) status["peers"].push_back(PeerJson(peer, versions, unix_ms));
+  }
+  return node.dump(-1, ' ', false, Json::error_handler_t::replace);
+}
+
+}  // namespace lamppost::playground
