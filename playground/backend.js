@@ -30,6 +30,13 @@ export class Backend {
     this.#endWait();
   }
 
+  // As `open`, but a read that waits for its session continues to wait.
+  rewind({ text, first }) {
+    this.timeline = new Timeline(this.#module, text);
+    this.timeline.first = first ?? this.timeline.first;
+    this.traps.clear();
+  }
+
   seek(position) {
     if (position < this.timeline.position) this.#endWait();
     this.timeline.seek(position);
@@ -41,8 +48,9 @@ export class Backend {
   }
 
   prepare({ commands }) {
-    const own = commands.map((words) => `${words.join(' ')}\n`).join('');
-    this.open(/^(cluster|node) /m.test(own) ? own : setUp(3) + own);
+    const own = commands.map((words) => `${words.map(escaped).join(' ')}\n`).join('');
+    const tuning = /^tuning .*\n/gm;
+    this.open(/^(cluster|node) /m.test(own) ? own : (own.match(tuning)?.join('') ?? '') + setUp(3) + own.replace(tuning, ''));
     this.timeline.first = this.timeline.position;
   }
 
@@ -50,13 +58,14 @@ export class Backend {
     const [verb, id, key] = words;
     if (verb === 'explain') return this.#explain(id, key);
     if (verb === 'get') return this.#get(words);
+    if (this.timeline.isReadOnly) throw new Error('A recording takes no commands. Choose "New cluster" to experiment.');
     const isWrite = verb === 'put' || verb === 'del';
     if (isWrite && !this.#node(id)?.status) throw new Error(`${id} is down. Click it in the picture to start it.`);
     let line = words.map(escaped).join(' ');
     if (isWrite && this.traps.has(id)) line = `dying ${id} before ${this.traps.get(id)}: ${line} id=r${Number(this.latestLine('dying')?.match(/ id=r(\d+)$/)?.[1] ?? 0) + 1}`;
     if (isWrite) this.traps.delete(id);
     const reason = this.timeline.push(line).match(/^\S+ replies ([A-Z_]+)$/m)?.[1];
-    if (reason) throw new Error(`The node has rejected the write: ${reason}.`);
+    if (reason) throw new Error(`The node has rejected the write: ${reason}. docs/api.md explains this reason.`);
     return undefined;
   }
 

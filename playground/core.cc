@@ -30,7 +30,7 @@ using kv::testing::Packet;
 using Json = nlohmann::ordered_json;
 
 constexpr size_t kEventsMax = 2000;
-constexpr size_t kListedPacketsMax = 150;  // With keys, and again without.
+constexpr size_t kListedPacketsMax = 150;  // Applies separately to packets with and without keys.
 
 std::string Dump(const Json& json) {
   return json.dump(-1, ' ', false, Json::error_handler_t::replace);
@@ -82,14 +82,20 @@ class ObservedScript : public kv::testing::Script {
 
   // Returns a history that is long enough for the request to draw.
   diagram::History BuildHistory(const Json& request) {
-    const bool is_latest = request["until"] == latest_us_ && !request.contains("steps") && request.value("key", "").empty();
+    const bool is_latest =
+        request["until"] == latest_us_ && !request.contains("steps") && request.value("key", "").empty();
     auto first = is_latest ? events_.end() : events_.begin();
     for (size_t count = 2 * request.value("events", size_t{0}); count > 0 && first != events_.begin();) {
       if (!(--first)->is_quiet && !diagram::IsMark(first->kind)) --count;
     }
+    std::vector<Event> events;
+    std::copy_if(events_.begin(), first, std::back_inserter(events), [](const Event& event) {
+      return diagram::IsOfProcess(event.kind) && event.kind != Event::Kind::kNote;
+    });
+    events.insert(events.end(), first, events_.end());
     std::vector<std::string> ids;
     for (NodeIndex node = 0; node < cluster().size(); ++node) ids.push_back(Id(node));
-    diagram::History history = diagram::Build({first, events_.end()}, ids).value_or(diagram::History());
+    diagram::History history = diagram::Build(std::move(events), ids).value_or(diagram::History());
     diagram::OrderByVectors(&history);
     return history;
   }
@@ -98,7 +104,7 @@ class ObservedScript : public kv::testing::Script {
   struct Lane {
     bool is_up = false;
     uint64_t starts = 0;
-    uint64_t counter = 0;                // After the latest group.
+    uint64_t counter = 0;                // Before the present group.
     std::vector<uint64_t> vector_clock;  // For each node, the Stamp of its latest known event.
   };
 
@@ -112,7 +118,8 @@ class ObservedScript : public kv::testing::Script {
     Lane& lane = LaneOf(node);
     for (size_t i = 0; i < packet.vector_clock.size(); ++i)
       lane.vector_clock[i] = std::max(lane.vector_clock[i], packet.vector_clock[i]);
-    if (IsEvent(packet) || cluster().counter(node) == lane.counter) return;
+    if (std::exchange(lane.counter, cluster().counter(node)) == cluster().counter(node) || IsEvent(packet))
+      return;
     Event note =
         diagram::MakeNote("", cluster().counter(node),
                           absl::StrCat(packet.IsAnswer() ? "an answer" : "a heartbeat", " from ",
@@ -131,12 +138,13 @@ class ObservedScript : public kv::testing::Script {
     Script::OnCommitted(node, output, crash);
     if (events_.size() > kEventsMax) events_.erase(events_.begin(), events_.end() - kEventsMax / 2);
     Lane& lane = LaneOf(node);
-    lane.counter = cluster().counter(node);
+    const uint64_t counter_before = std::exchange(lane.counter, cluster().counter(node));
     if (!std::exchange(lane.is_up, true) && lane.starts++ > 0) AppendOfProcess(node, Event::Kind::kStart);
     group_start_ = events_.size();
     if (receipt_) Insert(node, *receipt_);
     const auto writes = OwnWrites(output.batch);
     for (const auto& [counter, entries] : writes) AddWrite(node, counter, entries);
+    ExplainGroup(node, output, counter_before);
     receipt_.reset();
     for (const kv::Reply& reply : output.replies) {
       if (!reply.result.ok() || writes.count(reply.result->version.counter) > 0) continue;
@@ -199,6 +207,30 @@ class ObservedScript : public kv::testing::Script {
       Note(cluster().Find(words[1].substr(0, arrow)),
            to.empty() ? text : absl::StrCat(to == "*" ? "all links" : "link to " + to, ": ", text));
     }
+  }
+
+  // Adds notes about the numbers that no visible event has taken, and about a receipt without an effect.
+  void ExplainGroup(NodeIndex node, const kv::Output& output, uint64_t counter_before) {
+    const auto has = [this](const auto& is_wanted) {
+      return std::any_of(events_.begin() + group_start_, events_.end(), is_wanted);
+    };
+    if (!has([](const Event& event) { return !event.is_quiet; })) return;
+    // Replica::Begin takes at most one number that is neither a write nor a message.
+    const uint64_t first = counter_before + 1;
+    const bool is_sent =
+        std::any_of(output.messages.begin(), output.messages.end(), [first](const kv::OutgoingMessage& each) {
+          return each.message.clock.counter == first && !EntriesOf(each.message).empty();
+        });
+    if (!is_sent && first + 1 == events_[group_start_].counter)
+      Insert(node, diagram::MakeNote("", first, absl::StrCat("bookkeeping takes the number ", first)));
+    if (has([](const Event& event) { return event.kind == Event::Kind::kConflict; })) {
+      Note(node, absl::StrCat("records and reports the conflict, up to the number ", LaneOf(node).counter));
+    }
+    if (!receipt_ || output.answers.empty() || output.answers.back().answer.refusal == kv::Refusal::kNone)
+      return;
+    const kv::Refusal refusal = output.answers.back().answer.refusal;
+    Note(node, absl::StrCat("ignores it: ", refusal == kv::Refusal::kGap ? "an earlier message is missing"
+                                                                         : ToString(refusal)));
   }
 
   void AddWrite(NodeIndex node, uint64_t counter, const std::vector<kv::KeyedVersion>& entries) {

@@ -3,6 +3,7 @@
 export const TICK_MS = 50;
 const TICK = `run ${TICK_MS}ms`;
 const COMMANDS_MAX = 20_000;
+const OPEN_MS_MAX = 60_000;
 const SNAPSHOTS_MAX = 64;
 const SNAPSHOT_COST_MS = 10;  // Commands that took this long to run are worth a snapshot.
 const PAGE_BYTES = 65_536;
@@ -15,8 +16,8 @@ export class Core {
 
   constructor(module, snapshot) {
     // The core has no I/O, except that a failed check writes its message.
-    const imports = new Proxy({}, { get: (_, name) => (name === 'fd_write' ? (...words) => this.#write(...words) : () => 0) });
-    this.#exports = new WebAssembly.Instance(module, { env: imports, wasi_snapshot_preview1: imports }).exports;
+    const system = new Proxy({}, { get: (_, name) => (name === 'fd_write' ? (...words) => this.#write(...words) : () => 0) });
+    this.#exports = new WebAssembly.Instance(module, { env: system, wasi_snapshot_preview1: system }).exports;
     const { memory, _initialize: initialize, create } = this.#exports;
     initialize();
     this.#handle = create();
@@ -73,10 +74,12 @@ export class Timeline {
   constructor(module, text) {
     this.#module = module;
     this.core = new Core(module);
-    for (const line of text.replaceAll('\r', '').replace(/^----\n(?:.+\n?)*/gm, '').split('\n').map((each) => each.trim())) {
+    const deadline = performance.now() + OPEN_MS_MAX;
+    for (const line of text.replaceAll('\r', '').replace(/^----\n(?:.+\n?)*/gm, '').split('\n').map((each) => each.replace(/^[ \t]+|[ \t]+$/g, ''))) {
       if (line === '' || line.startsWith('#')) continue;
+      if (performance.now() > deadline) throw new Error('The script takes too long to play. Shorten it.');
       const ticks = line.match(/^run (\d+)ms$/)?.[1] / TICK_MS;
-      if (!Number.isInteger(ticks)) this.push(line);
+      if (!Number.isInteger(ticks) || ticks === 0) this.push(line);
       else for (let i = 0; i < ticks; ++i) this.push(TICK);
       if (/^(cluster|node|tuning) /.test(line) || (/^(quietly|bug) /.test(line) && this.first === this.position - 1)) this.first = this.position;
     }

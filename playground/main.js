@@ -19,10 +19,10 @@ const statusOf = (page, id) => page.state.nodes.find((node) => node.id === id)?.
 
 Object.assign(CONDITIONS, {
   down: ['$1 is down', (page, id) => !statusOf(page, id)],
-  ready: ['$1 runs and has decided on its incarnation', (page, id) => statusOf(page, id)?.generation > 0],
+  ready: ['$1 has finished starting', (page, id) => statusOf(page, id)?.generation > 0],
   clock: ['the clock of $1 shows $2', (page, id, counter) => statusOf(page, id)?.clock.counter === counter],
   unknown: ['$1 has no trace of $2', (page, id, key) => !page.state.nodes.find((node) => node.id === id)?.entries.get(key)?.version],
-  did: ['you have done this', (page, ...words) => page.backend.latestLine(words.join(' '), page.backend.timeline.first)],
+  did: ['the script has "$*"', (page, ...words) => page.backend.latestLine(words.join(' '), page.backend.timeline.first)],
   flying: ['$3 is on its way from $1 to $2', (page, from, to, key) => page.backend.timeline.wire().messages
     .some((message) => message.from === from && message.to === to && message.detail.startsWith(`${key} `))],
 });
@@ -62,6 +62,7 @@ class Playground extends Page {
   time = new TimeView(this);
   #ownLessons = '';  // From a file or the address.
   #addressTimer;
+  #hasBadAddress = false;
 
   constructor(backend) {
     super(backend);
@@ -85,6 +86,7 @@ class Playground extends Page {
     const [title] = text.startsWith('{') ? [] : this.lessons.load(text);
     if (title) this.#ownLessons = text;
     else this.backend.open(text);
+    this.#hasBadAddress = false;
     this.time.saved.isRunning = false;
     this.diagram.unfreeze();
     await this.refresh();
@@ -93,23 +95,39 @@ class Playground extends Page {
 
   // After a reload, the page continues where it was. Any other address starts with the time stopped.
   async openAddress() {
+    this.#hasBadAddress = true;
     const isReload = performance.getEntriesByType('navigation')[0]?.type === 'reload' && !this.state;
     const address = new URLSearchParams((isReload && this.saved.address) || location.hash.slice(1));
     const script = address.get('script') ?? setUp(3);
-    this.#ownLessons = address.get('lessons') ?? '';
-    const [title] = this.lessons.load(this.#ownLessons);
+    const lessons = address.get('lessons') ?? '';
+    const [title] = this.lessons.load(lessons);
+    this.#ownLessons = lessons;
     if (isReload) {
-      this.backend.open(script);
-      this.backend.timeline.first = this.saved.first ?? this.backend.timeline.first;
+      this.backend.rewind({ text: script, first: this.saved.first });
     } else {
       await this.open(script);
       this.lessons.suggested = title;
     }
+    this.#hasBadAddress = false;
   }
 
   onStep(step) {
     this.diagram.unfreeze();
     if (step.answers.length === 0) this.time.saved.isRunning = step.time !== 'stopped';
+  }
+
+  adviceFor(step) {
+    return step.time !== 'stopped' && !this.time.saved.isRunning && 'The time stands still: click Run.';
+  }
+
+  checkpoint() {
+    const { timeline } = this.backend;
+    return timeline.text && { text: timeline.text(), first: timeline.first };
+  }
+
+  rewind(checkpoint) {
+    this.time.saved.isRunning = false;
+    this.backend.rewind(checkpoint);
   }
 
   nodeControls({ id, error, status }) {
@@ -125,7 +143,7 @@ class Playground extends Page {
       [['', 'Crash at the next write…'], ['commit', 'before the commit'], ['send', 'after the commit']]
         .map(([value, text]) => make('option', { value, selected: value === (traps.get(id) ?? '') }, text))),
     action('save', 'Copy its disk', 'save', id), interrupted && button('retry', 'Retry the write', () => this.attempt(() => this.backend.timeline.push(interrupted))),
-    hint(status.generation ? `incarnation ${status.generation}` : 'starting: writes wait until the time has run'));
+    hint(status.generation ? `incarnation ${status.generation}` : 'starting; this needs up to 2 s of running time'));
   }
 
   render() {
@@ -141,6 +159,7 @@ class Playground extends Page {
     const address = new URLSearchParams({ ...timeline.text && { script: timeline.text() }, ...this.#ownLessons && { lessons: this.#ownLessons } });
     Object.assign(this.saved, { address: String(address), first: timeline.text && timeline.first });
     this.#addressTimer = undefined;
+    if (this.#hasBadAddress && timeline.position === timeline.first) return;  // The reader may want to correct it.
     if (location.hash !== `#${address}`) history.replaceState(null, '', `#${address}`);
   }
 }

@@ -91,7 +91,7 @@ export class DataTab {
     if (node.error || !entry) return make('td', {}, '?');
     const isOld = isStale(this.#page.state, key, entry);
     const content = [entry.value ? textOf(entry.value) : make('i', {}, entry.version ? 'tombstone' : 'no value'), ' ',
-      make('small', {}, entry.version && versionOf(entry.version)), isOld && make('small', { class: 'bad' }, ' stale')];
+      make('small', {}, entry.version && `(${versionOf(entry.version)})`), isOld && make('small', { class: 'bad' }, ' stale')];
     return make('td', { class: isOld && 'stale' }, button(`cell-${node.id}-${key}`, content, () => this.#page.run(['get', node.id, key]),
       { class: 'plain', title: `Read ${key} at ${node.id}` }));
   }

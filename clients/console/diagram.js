@@ -83,7 +83,7 @@ export class DiagramView {
   }
 
   #options() {
-    return { ...this.#frozen, events: this.events, width: Math.floor(this.#width / this.#zoom) - 1,
+    return { ...this.#frozen, events: this.#page.state.isSampled ? PAGE_EVENTS : this.events, width: Math.floor(this.#width / this.#zoom) - 1,
       key: byId('key').value, heartbeats: byId('heartbeats').checked };
   }
 

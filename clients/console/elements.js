@@ -1,6 +1,7 @@
 // Creates and updates elements. Texts are never parsed as markup, so keys and values cannot change the page.
 
 const SVG_NAMES = new Set(['svg', 'g', 'line', 'path', 'rect', 'text']);
+const IS_ELEMENT = Symbol('marks the results of make, which no JSON can imitate');
 const SHOWN = Symbol('the description that an element shows');
 
 export const byId = (id) => document.getElementById(id);
@@ -10,18 +11,18 @@ const flatten = (children) => children.flat(Infinity).filter(isPresent);
 
 // Describes an element for `show`. Children may be nested in arrays. Attributes and children that are false or undefined
 // are left out. An attribute such as `onclick` is a listener.
-export const make = (name, attributes = {}, ...children) => ({ name, attributes, children: flatten(children) });
+export const make = (name, attributes = {}, ...children) => ({ [IS_ELEMENT]: true, name, attributes, children: flatten(children) });
 
 // Creates the node for a description or a text.
 export function create(wanted) {
-  if (!wanted.name) return new Text(wanted);
+  if (!wanted[IS_ELEMENT]) return new Text(wanted);
   const element = SVG_NAMES.has(wanted.name) ? document.createElementNS('http://www.w3.org/2000/svg', wanted.name) :
     document.createElement(wanted.name);
   return update(element, wanted);
 }
 
 function update(node, wanted) {
-  if (!wanted.name) {
+  if (!wanted[IS_ELEMENT]) {
     if (node.data !== String(wanted)) node.data = wanted;
     return node;
   }
@@ -35,7 +36,7 @@ function update(node, wanted) {
     else if (isPresent(value)) node.setAttribute(key, value === true ? '' : value);
     else node.removeAttribute(key);
   }
-  // The reader also changes these, so the previous description does not say what they show.
+  // The reader changes checkboxes, sliders and text areas, so they can differ from their previous description.
   if (attributes.type === 'checkbox') node.checked = attributes.checked;
   if ((attributes.type === 'range' || name === 'textarea') && node.value !== String(attributes.value)) node.value = attributes.value;
   updateChildren(node, children);
@@ -46,7 +47,7 @@ function updateChildren(parent, children) {
   const unused = [];
   for (let child = parent.firstChild; child; child = child.nextSibling) unused.push(child);
   const nodes = children.map((wanted) => {
-    const index = unused.findIndex((old) => (wanted.name ?
+    const index = unused.findIndex((old) => (wanted[IS_ELEMENT] ?
       old[SHOWN]?.name === wanted.name && old[SHOWN].attributes.id === wanted.attributes.id : old instanceof Text));
     return index < 0 ? create(wanted) : update(unused.splice(index, 1)[0], wanted);
   });

@@ -4,12 +4,12 @@ import { button, byId, hint, make, remembered, row, show } from './elements.js';
 import { agree, describeAgreement, describeConflict, describeRead, hasFaults, isHeld, isPaused, isStale, textOf, versionOf } from './state.js';
 
 // In a lesson, A is the first node, B the second, and so on.
-const nodeOf = (page, letter) => page.state.nodes['ABCDEFG'.indexOf(letter)];
-const entryOf = (page, letter, key) => !nodeOf(page, letter)?.error && nodeOf(page, letter)?.entries.get(key) || {};
+const nodeOf = (page, letter) => page.state.nodes['ABCDEFG'.indexOf(letter)] ?? { id: letter, error: 'There is no such node.', faults: [] };
+const entryOf = (page, letter, key) => !nodeOf(page, letter).error && nodeOf(page, letter).entries.get(key) || {};
 const conflictOf = (page, key) => page.state.conflicts.findLast((conflict) => conflict.key === key);
 const isRead = (page, letter, key) => page.read?.node === nodeOf(page, letter).id && page.read.key === key;
 
-// The words of "until:", each with its description and its test. $1, $2 and $3 stand for the following words.
+// The words of "until:", each with its description and its test. $1, $2 and $3 stand for the following words, $* for all.
 export const CONDITIONS = {
   agree: ['all nodes agree', (page) => agree(page.state)],
   healed: ['all links are healed', (page) => !hasFaults(page.state)],
@@ -40,7 +40,7 @@ const FACTS = {
 
 const fill = (page, text = '') => text.replace(/\{(.+?)\}/g, (whole, inside) => {
   const [name, ...words] = inside.split(' ');
-  return Object.hasOwn(FACTS, name) ? FACTS[name](page, ...words) : nodeOf(page, name)?.id ?? whole;
+  return Object.hasOwn(FACTS, name) ? FACTS[name](page, ...words) : /^[A-G]$/.test(inside) ? nodeOf(page, name).id : whole;
 });
 
 function parseCondition(text) {
@@ -49,9 +49,11 @@ function parseCondition(text) {
   const [name, ...rest] = words.slice(isWanted ? 0 : 1);
   if (!Object.hasOwn(CONDITIONS, name)) throw new Error(`"${name}" is not a condition; use ${Object.keys(CONDITIONS).join(', ')}.`);
   const [description, test] = CONDITIONS[name];
-  return { text: `Waiting ${isWanted ? 'until' : 'while'} ${description.replace(/\$(\d)/g, (_, i) => rest[i - 1] ?? '')}.`,
+  return { text: `Waiting ${isWanted ? 'until' : 'while'} ${description.replace('$*', rest.join(' ')).replace(/\$(\d)/g, (_, i) => rest[i - 1] ?? '')}.`,
     holds: (page) => Boolean(test(page, ...rest)) === isWanted };
 }
+
+const unescaped = (word) => word.replace(/\\([0-7]{3})/g, (_, code) => String.fromCharCode(parseInt(code, 8)));
 
 // Returns [{title, commands, steps}]. The commands of a lesson precede its first step.
 function parseLessons(text) {
@@ -62,7 +64,7 @@ function parseLessons(text) {
     const lesson = lessons.at(-1);
     if (field === 'task' || field === 'question') lesson?.steps.push({ text: value, commands: [], answers: [], until: [] });
     const step = lesson?.steps.at(-1);
-    if (/^\w/.test(line)) (step ?? lesson)?.commands.push(line.trim().split(/ +/));
+    if (/^\w/.test(line)) (step ?? lesson)?.commands.push(line.split(' ').filter(Boolean).map(unescaped));
     if (!step) continue;
     if (field === 'until') step.until.push(...value.split(',').map(parseCondition));
     if (field === 'right') step.right = value;
@@ -74,6 +76,7 @@ function parseLessons(text) {
 
 export class Lessons {
   // `result` describes the cluster at the end of the step; `prediction` is an answer that the cluster has yet to confirm.
+  // `checkpoint` is the state after the latest finished task.
   place = remembered('lesson', { title: '', step: 0, result: undefined, prediction: undefined, clocks: {} });
   suggested;  // The title of the lesson to offer first.
   #page;
@@ -100,8 +103,9 @@ export class Lessons {
 
   // Starts a lesson on a cluster without faults. An empty title leaves the present lesson.
   async start(title) {
-    if (title) await this.#page.attempt(() => this.#page.backend.prepare(this.#all.get(title)));
-    Object.assign(this.place, { title, prediction: undefined });
+    if (title && !await this.#page.attempt(() => this.#page.backend.prepare(this.#all.get(title)))) return;
+    if (title && byId('new-key')) byId('new-key').value = '';
+    Object.assign(this.place, { title, prediction: undefined, checkpoint: this.#page.checkpoint() });
     this.#page.read = undefined;
     this.#page.saved.call = undefined;
     this.#goTo(0);
@@ -132,7 +136,9 @@ export class Lessons {
     const { place } = this;
     const step = steps[place.step];
     const isTask = step.answers.length === 0;
-    if (isTask && step.until.every(({ holds }) => holds(page))) place.result ??= fill(page, step.result);
+    if (isTask && place.result === undefined && step.until.every(({ holds }) => holds(page))) {
+      Object.assign(place, { result: fill(page, step.result), checkpoint: page.checkpoint() });
+    }
     const next = () => {
       place.prediction = undefined;
       this.#goTo(place.step + 1);
@@ -153,15 +159,22 @@ export class Lessons {
     });
   }
 
-  #help({ commands, until }) {
+  #help(step) {
+    const { commands, until } = step;
     const page = this.#page;
+    const { checkpoint } = this.place;
+    const undo = async () => {
+      await page.attempt(() => page.rewind(checkpoint));
+      this.#goTo(this.place.step);
+    };
     const solve = async () => {
+      if (checkpoint) await undo();
       for (const words of commands) {
-        if (!await page.run(words.map((word, i) => (i < 3 && word.length === 1 && nodeOf(page, word)?.id) || word))) return;
+        if (!await page.run(words.map((word, i) => (i < 3 && word.length === 1 && nodeOf(page, word).id) || word))) return;
       }
     };
-    return [hint(this.place.prediction && 'Now test your prediction. ', fill(page, until.find(({ holds }) => !holds(page)).text)),
-      commands.length > 0 && button('lesson-solve', 'Do it for me', solve)];
+    return [hint(this.place.prediction && 'Now test your prediction. ', fill(page, until.find(({ holds }) => !holds(page)).text), ' ',
+      page.adviceFor(step)), checkpoint && button('lesson-undo', 'Undo this step', undo), commands.length > 0 && button('lesson-solve', 'Do it for me', solve)];
   }
 
   #outcome(step) {

@@ -76,9 +76,12 @@ export class Page {
     if (!this.saved.pinned.includes(key)) this.saved.pinned = [key, ...this.saved.pinned].slice(0, PINNED_MAX);
   }
 
-  // For pages with further controls: a step of a lesson begins, and the reader has chosen a node.
-  onStep(step) {}
-  nodeControls(node) {}
+  // A page with control over the time overrides these functions.
+  nodeControls(node) {}     // Returns further controls for the chosen node.
+  onStep(step) {}           // A step of a lesson begins, or begins again.
+  adviceFor(step) {}        // Returns a sentence if the step cannot end without further help.
+  checkpoint() {}           // Returns the present state as plain data, if `rewind` can return to it.
+  rewind(checkpoint) {}
 
   showFailure(error) {
     show(byId('agreement'), error.message);

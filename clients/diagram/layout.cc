@@ -110,6 +110,12 @@ void KeepWindow(const History& history, const Window& window, View& view) {
   const size_t end = past + std::clamp(window.steps, -past, count - past);
   view.later_left_out = points.size() - end;
   view.earlier_left_out = end - std::min(end, window.events);
+  for (size_t i = 0; i < view.earlier_left_out; ++i) {
+    const Point& point = history.points[points[i]];
+    const Event::Kind kind = point.event.kind;
+    if (kind != Event::Kind::kNote && kind != Event::Kind::kGap)
+      view.begins_down[point.lane] = kind == Event::Kind::kStop || kind == Event::Kind::kCrash;
+  }
   points = {points.begin() + view.earlier_left_out, points.begin() + end};
   std::sort(points.begin(), points.end());
 }
@@ -150,6 +156,10 @@ View Choose(const History& history, const DrawOptions& options) {
   for (size_t i = 0; i < history.points.size(); ++i) {
     if (about[i] && !chosen[i]) ++view.quiet_hidden;
     if (chosen[i]) view.points.push_back(i);
+  }
+  for (const Lane& lane : history.lanes) {
+    view.begins_down.push_back(!lane.points.empty() &&
+                               history.points[lane.points[0]].event.kind == Event::Kind::kStart);
   }
   if (options.window) KeepWindow(history, *options.window, view);
   if (view.points.size() > options.events_max) {

@@ -50,11 +50,12 @@ struct DrawOptions {
 
 // The visible part of a history. Except for notes, it has the order of the history.
 struct View {
-  std::vector<size_t> points;   // Indices into History::points, one for each row.
-  std::vector<size_t> arrows;   // Indices into History::arrows: those with a visible end.
-  size_t quiet_hidden = 0;      // Events that are only hidden by Quiet::kHidden.
-  size_t earlier_left_out = 0;  // Events before the window.
-  size_t later_left_out = 0;    // Events after the window, or beyond events_max.
+  std::vector<size_t> points;     // Indices into History::points, one for each row.
+  std::vector<size_t> arrows;     // Indices into History::arrows: those with a visible end.
+  std::vector<bool> begins_down;  // For each lane: its node is not running above the first row.
+  size_t quiet_hidden = 0;        // Events that are only hidden by Quiet::kHidden.
+  size_t earlier_left_out = 0;    // Events before the window.
+  size_t later_left_out = 0;      // Events after the window, or beyond events_max.
 };
 
 // Selects the visible events. The filters keep or hide both ends of a message together. A moving window

@@ -73,6 +73,14 @@ TEST(ChooseTest, PlacesAStaleReadBelowTheWriteThatItHasMissed) {
   EXPECT_THAT(Choose(testing::Built(events), {}).points, ElementsAre(1u, 0u));
 }
 
+TEST(ChooseTest, KnowsWhichNodesAreDownBeforeTheWindow) {
+  DrawOptions options;
+  options.window = Window{1};
+  const History history =
+      testing::Built({Of(Event::Kind::kCrash, "A"), Of(Event::Kind::kStart, "B"), Write("B", 1, "x", "1")});
+  EXPECT_THAT(Choose(history, options).begins_down, ElementsAre(true, false));
+}
+
 TEST(ChooseTest, FiltersByKey) {
   Event about_y = Send("A", "B", 2);
   about_y.keys = {"user/y"};

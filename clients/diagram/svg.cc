@@ -93,9 +93,8 @@ std::string Drawing::Lanes() {
   }
   std::string lines;
   for (size_t lane = 0; lane < history_.lanes.size(); ++lane) {
-    const std::vector<size_t>& points = history_.lanes[lane].points;
     double from = layout_.lanes_top;
-    bool is_away = !points.empty() && history_.points[points[0]].event.kind == Event::Kind::kStart;
+    bool is_away = view_.begins_down[lane];
     const auto until = [&](double y) {
       if (y <= from) return;
       if (is_away) used_.insert(Sign::kAway);
@@ -172,9 +171,8 @@ std::vector<std::string> Drawing::Notes() const {
   std::vector<std::string> notes;
   if (!view_.points.empty()) {
     notes.push_back(absl::StrCat("Rows follow the Lamport counters, not the time. ",
-                                 options_.quiet == Quiet::kHidden
-                                     ? "Hidden events, such as heartbeats,"
-                                     : "Client requests and bookkeeping",
+                                 options_.quiet == Quiet::kHidden ? "Hidden messages and bookkeeping"
+                                                                  : "Client requests and bookkeeping",
                                  " use the numbers in between."));
   }
   const std::string key = Printable(options_.keys.key);

@@ -115,21 +115,23 @@ class Chromium(InEveryBrowser, InChromium):
         player.perform("last", "A->B", "key=x")
         player.until(links, "BC".__eq__)
         player.page.press("s")
-        player.sees("#cell-B-x", "1 1@A")
+        player.sees("#cell-B-x", "1@A")
 
     def test_crashes_and_disks(self):
         player = self.player
         player.enter("#speed", "4×")
         player.click("#run")
         player.write("kept", A="1")
-        player.sees("#cell-B-kept", "1 1@A")
+        player.sees("#cell-B-kept", "1@A")
         player.perform(*"dying A before commit: put A lost 1".split())
-        for verb in ("wipe", "skip", "start"):
-            player.perform(verb, "A")
-        player.sees("#cell-A-kept", "1 1@A")
-        player.sees("#chosen-part", "incarnation 2")
-        player.sees("#drawings", "(?s)A crashes.*A: disk wiped.*A starts")
+        player.perform("start", "A")
+        player.sees("#cell-A-kept", "1@A")
         self.assertNotIn("lost", player.sees("#keys"))
+        for verb in ("crash", "wipe", "skip", "start"):
+            player.perform(verb, "A")
+        player.sees("#cell-A-kept", "1@A")
+        player.sees("#chosen-part", "incarnation [23]")
+        player.sees("#drawings", "(?s)A crashes.*A: disk wiped.*A starts")
 
     def test_going_back_and_sharing_give_the_same_state(self):
         player = self.player
@@ -147,9 +149,34 @@ class Chromium(InEveryBrowser, InChromium):
         player.until(STATE, state.__eq__)
         self.visit(f"{(FOLDER / 'index.html').as_uri()}#{address.split('#')[1]}").until(STATE, state.__eq__)
 
+    def test_golden_scripts_give_the_same_output_on_the_timeline(self):
+        for path in sorted(pathlib.Path("services/kv/core/testdata").glob("*.txt")):
+            if path.stem != "wrong_commands":
+                text = path.read_text("utf-8")
+                lines = [line for block in re.findall(r"^----\n((?:.+\n)*)", text, re.M) for line in block.splitlines(True) if line != "ok\n"]
+                self.player.submit(text)
+                self.player.sees("#output", re.escape("".join(lines[-25:])) + "$")
+
+    def test_do_it_for_me_recovers_from_a_mistake(self):
+        player = self.player
+        player.click("#lesson-start")
+        player.write("y", A="1")
+        player.write("x", A="1")
+        player.click("#step")
+        player.click("#lesson-solve")
+        player.sees("#lesson-result", "version 1@A")
+        player.enter("#speed", "4×")
+        for title, steps in LESSONS.items():
+            player.play(title, [step if isinstance(step, int) else lambda: player.click("#lesson-solve") for step in steps])
+
+    def test_a_recording_cannot_add_elements(self):
+        self.player.submit('{"title": {"name": "img", "attributes": {}, "children": []}, "ids": ["A"], "entries": [{"untilUs": 1}]}\n')
+        self.player.sees("#messages", "This is a recording")
+        self.assertEqual(self.player.page.value("document.images.length"), 0)
+
     def test_a_wrong_script_changes_nothing(self):
         self.player.write("x", A="1")
-        for text, error in [("cluster A B\nput C x 1", "write put RUNNING_NODE KEY VALUE"), ("cluster A\nrestore A", "save it first"),
+        for text, error in [("cluster A B\nput C x 1", "the form is put RUNNING_NODE KEY VALUE"), ("cluster A\nrestore A", "save it first"),
                             ("", "has no nodes"), ("# lesson: x\n# task: y\n# until: soon", "not a condition")]:
             self.player.submit(text)
             self.player.sees("#message", error)

@@ -70,7 +70,7 @@ class Reader:
 
     def sees(self, selector, pattern=""):
         """Waits until the element's text matches, and returns the text."""
-        return self.until(f"document.querySelector({json.dumps(selector)})?.textContent ?? null // {pattern}",
+        return self.until(f"document.querySelector({json.dumps(selector)})?.textContent ?? null // {pattern!r}",
                           lambda text: text is not None and re.search(pattern, text))
 
     def click(self, selector):

@@ -66,7 +66,7 @@ struct StateRecorder : Observer {
                                     node.disk().ScanUndamaged(kv::Space::kData).get(), node.WallMs()));
   }
 
-  // The links have changed since the last entries.
+  // Records each node's final state.
   void OnEnd() override {
     recorded.clear();
     for (NodeIndex node = 0; node < world->plan().machines(); ++node) {

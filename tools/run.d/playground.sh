@@ -9,11 +9,12 @@ source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 
 no_options "$0" "$@"
 need_packages playground
-cache=$LAMPPOST_CACHE/playground-$(em++ -dumpversion)
+flags=(-std=c++17 -Os -flto -DNDEBUG -fno-exceptions -fno-rtti)
+cache=$LAMPPOST_CACHE/playground-$(em++ -dumpversion)-$(cksum <<<"${flags[*]}" | cut -d" " -f1)
 work=$(mktemp -d)
 at_exit rm -rf "$work"
 out=$LAMPPOST_TOP/dist/playground
-flags=(-std=c++17 -Os -flto -DNDEBUG -fno-exceptions -fno-rtti -isystem "$cache/include" "-ffile-prefix-map=$cache/include/=")
+flags+=(-isystem "$cache/include" "-ffile-prefix-map=$cache/include/=")
 
 # Fetches Debian's source package with a private copy of apt's lists, so that the system's settings stay as they are.
 fetch_abseil() {
@@ -67,7 +68,7 @@ build_core() {
   compile playground playground/*.cc
   wait $!
   em++ -O1 -g0 "$cache"/{replica,diagram,script,playground}.o "$cache/abseil.a" -o core.wasm --no-entry -sSTANDALONE_WASM \
-    -sEXPORTED_FUNCTIONS=_create,_reserve,_answer,_heap_end -sALLOW_MEMORY_GROWTH -sTOTAL_STACK=262144 -sERROR_ON_UNDEFINED_SYMBOLS=0 -Wl,--lto-O2
+    -sEXPORTED_FUNCTIONS=_create,_reserve,_answer,_heap_end -sALLOW_MEMORY_GROWTH -sTOTAL_STACK=262144 -Wl,--lto-O2
   wasm-opt -Oz --strip-debug core.wasm -o core.wasm
   cd "$LAMPPOST_TOP"
 }
@@ -76,7 +77,8 @@ build_core() {
 build_page() {
   rm -rf "$out"
   mkdir -p "$out"
-  cat LICENSE /usr/share/doc/{nlohmann-json3-dev,libxxhash-dev,emscripten}/copyright >"$out/LICENSES.txt" || complain "some licences are missing"
+  echo "Lamppost and Abseil (Copyright The Abseil Authors) have the first licence. The other libraries follow." |
+    cat - LICENSE /usr/share/doc/{nlohmann-json3-dev,libxxhash-dev,emscripten}/copyright >"$out/LICENSES.txt" || complain "some licences are missing"
   gzip -9 -n "$work/core.wasm"
   NODE_PATH=$work esbuild playground/main.js --bundle --minify --charset=utf8 --loader:.txt=text --loader:.gz=binary --log-level=warning --outfile="$out/playground.js"
   cat clients/console/console.css clients/diagram/{drawing,marks}.css playground/playground.css >"$out/playground.css"

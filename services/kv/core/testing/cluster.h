@@ -65,8 +65,8 @@ struct Packet {
   std::variant<SyncMessage, SyncAnswer> body;
   uint64_t number = 0;  // Counts the packets of the cluster, from 1.
   uint64_t sent_ms = 0;
-  uint64_t due_ms = 0;                      // When it should arrive. The cluster delivers nothing by itself.
-  std::vector<uint64_t> vector_clock = {};  // For the observer.
+  uint64_t due_ms = 0;  // The time of arrival, for callers that deliver packets on schedule.
+  std::vector<uint64_t> vector_clock = {};  // The observer may set it; the cluster only carries it.
 
   bool IsAnswer() const { return std::holds_alternative<SyncAnswer>(body); }
   const Timestamp& clock() const {
@@ -102,7 +102,7 @@ class Observer {
 
 class Cluster {
  public:
-  // Further packets are lost.
+  // A full wire loses new packets.
   static constexpr size_t kWirePacketsMax = 5000;
 
   // All nodes are down at first. `observer` must outlive the cluster.

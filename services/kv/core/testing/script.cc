@@ -123,6 +123,7 @@ Operation ParseOperation(const std::string& word) {
 std::string Script::Play(const std::string& text) {
   std::string output;
   std::string result;
+  bool has_error = false;  // In the present block, which may lack its dashes.
   bool in_expectation = false;
   for (absl::string_view line : absl::StrSplit(absl::StripSuffix(text, "\n"), '\n')) {
     if (line.empty()) in_expectation = false;
@@ -132,12 +133,14 @@ std::string Script::Play(const std::string& text) {
       in_expectation = true;
       absl::StrAppend(&result, output.empty() ? "ok\n" : output);
       output.clear();
+      has_error = false;
     } else if (!line.empty() && line[0] != '#') {
       const absl::StatusOr<std::string> printed = Run(std::string(line));
+      has_error |= !printed.ok();
       output += printed.ok() ? *printed : absl::StrCat(printed.status().message(), "\n");
     }
   }
-  return result;
+  return has_error ? result + output : result;
 }
 
 absl::StatusOr<std::string> Script::Run(const std::string& line) {
@@ -167,14 +170,20 @@ absl::Status Script::Command(const std::string& line) {
   is_quiet_ = !words.empty() && words[0] == "quietly";
   if (is_quiet_) words.erase(words.begin());
   CrashPoint crash = CrashPoint::kNone;
-  if (words.size() > 4 && words[0] == "dying") {  // For example: dying A before send: put A x 10
+  if (!words.empty() && words[0] == "dying") {
+    if (words.size() < 6 || !Fits("commit:|send:", words[3]) || !Fits("put|del|write", words[4]) ||
+        words[1] != words[5]) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("cannot run '", line, "': the form is dying A before commit:|send: put A …"));
+    }
     crash = words[3] == "commit:" ? CrashPoint::kBeforeCommit : CrashPoint::kBeforeSend;
     words.erase(words.begin(), words.begin() + 4);
   }
   if (words.empty()) return absl::OkStatus();
   absl::Status status = CheckUsage(words);
   if (status.ok() && words[0] == "bug" && !SwitchBugOn(words[1]))
-    status = absl::InvalidArgumentError("this program has no such bug");
+    status = absl::InvalidArgumentError(
+        "unknown bug; only the playground has those of tests/mutations/mutation.cc");
   if (!status.ok()) return WithMessage(status, absl::StrCat("cannot run '", line, "': ", status.message()));
   if (SetUp(words)) return absl::OkStatus();
   const bool is_known = Process(words) || Disk(words) || Client(words, crash) || Members(words) ||
@@ -213,7 +222,7 @@ absl::Status Script::CheckUsage(const Words& words) const {
     if (fits) return absl::OkStatus();
   }
   return forms.empty() ? invalid("there is no such command")
-                       : invalid("write ", absl::StrJoin(forms, ", or "));
+                       : invalid("the form is ", absl::StrJoin(forms, ", or "));
 }
 
 bool Script::Fits(absl::string_view pattern, const std::string& word) const {
