@@ -99,9 +99,15 @@ absl::Status Context::OpenSecurity() {
   const absl::StatusOr<std::string> token = ReadToken(security);
   if (!token.ok()) return token.status();
   const bool is_one_of_several = IsAboutFunctions(arguments_.verb) && arguments_.functions.servers.size() > 1;
+  // The credentials start gRPC's threads. They must not take the signals that a command waits for later.
+  sigset_t ending, before;
+  sigemptyset(&ending);
+  for (const int signal : {SIGINT, SIGTERM}) sigaddset(&ending, signal);
+  pthread_sigmask(SIG_BLOCK, &ending, &before);
   credentials_ = security::MakeClientCredentials(
       *material, *token,
       is_one_of_several ? security::ServerCheck::kFunctions : security::ServerCheck::kHost);
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
   return absl::OkStatus();
 }
 

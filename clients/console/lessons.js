@@ -127,7 +127,7 @@ export class Lessons {
     const titles = [...this.#all.keys()];
     const done = titles.indexOf(this.place.title);
     const title = (done < 0 && this.suggested) || titles[done + 1];
-    return row(done < 0 ? 'New here? The lessons explain everything on this page.' : `You have finished "${titles[done]}".`,
+    return row(done < 0 ? 'New here? A lesson takes five minutes.' : `You have finished "${titles[done]}".`,
       title && button('lesson-start', `Start "${title}"`, () => this.start(title)));
   }
 

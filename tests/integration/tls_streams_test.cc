@@ -68,6 +68,30 @@ class AccessRevocationTest : public ::testing::Test {
   std::unique_ptr<Cluster> cluster_;
 };
 
+using TlsCommandTest = AccessRevocationTest;
+
+TEST_F(TlsCommandTest, EndsInAnOrderlyWayAtASignal) {
+  ProcessOptions options;
+  options.command = {"clients/cli/lamppost",
+                     "--node",
+                     "https://" + node()->address(),
+                     "--tls-ca",
+                     tls_.Path("ca.crt"),
+                     "--token-file",
+                     tls_.Path("user-ops.token"),
+                     "trace",
+                     "-o",
+                     "svg"};
+  options.output_path = NewTestPath("trace");
+  auto trace = Process::Start(options);
+  ASSERT_OK(trace.status());
+  ASSERT_OK(WaitFor("the trace", kPatience,
+                    [&] { return absl::StrContains(ReadFile(options.output_path), "tracing"); }));
+  (*trace)->Signal(SIGTERM);
+  EXPECT_EQ((*trace)->Wait(kPatience).value_or(-1), 0);
+  EXPECT_TRUE(absl::StrContains(ReadFile(options.output_path), "</svg>"));
+}
+
 TEST_F(AccessRevocationTest, EndsAWatchBeforeItsNextEvent) {
   Caller guest(node(), Token("guest"));
   v1::WatchRequest request;
