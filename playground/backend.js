@@ -10,13 +10,14 @@ export function setUp(count) {
   return `cluster ${ids}\nquietly start ${ids}\nquietly stabilize\n`;
 }
 
-const escaped = (word) => word.replace(/[\0- \\]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
+const escaped = (word) =>
+  word.replace(/[\0- \\]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
 
 export class Backend {
-  timeline;           // A Timeline or a Recording.
-  traps = new Map();  // For the nodes that crash during their next write: "commit" or "send".
+  timeline; // A Timeline or a Recording.
+  traps = new Map(); // For the nodes that crash during their next write: "commit" or "send".
   #module;
-  #waiting;           // A read that waits for its session: {words, resolve}.
+  #waiting; // A read that waits for its session: {words, resolve}.
   #drawn = {};
 
   constructor(module) {
@@ -50,7 +51,9 @@ export class Backend {
   prepare({ commands }) {
     const own = commands.map((words) => `${words.map(escaped).join(' ')}\n`).join('');
     const tuning = /^tuning .*\n/gm;
-    this.open(/^(cluster|node) /m.test(own) ? own : (own.match(tuning)?.join('') ?? '') + setUp(3) + own.replace(tuning, ''));
+    this.open(
+      /^(cluster|node) /m.test(own) ? own : (own.match(tuning)?.join('') ?? '') + setUp(3) + own.replace(tuning, ''),
+    );
     this.timeline.first = this.timeline.position;
   }
 
@@ -62,7 +65,8 @@ export class Backend {
     const isWrite = verb === 'put' || verb === 'del';
     if (isWrite && !this.#node(id)?.status) throw new Error(`${id} is down. Click it in the picture to start it.`);
     let line = words.map(escaped).join(' ');
-    if (isWrite && this.traps.has(id)) line = `dying ${id} before ${this.traps.get(id)}: ${line} id=r${Number(this.latestLine('dying')?.match(/ id=r(\d+)$/)?.[1] ?? 0) + 1}`;
+    if (isWrite && this.traps.has(id))
+      line = `dying ${id} before ${this.traps.get(id)}: ${line} id=r${Number(this.latestLine('dying')?.match(/ id=r(\d+)$/)?.[1] ?? 0) + 1}`;
     if (isWrite) this.traps.delete(id);
     const reason = this.timeline.push(line).match(/^\S+ replies ([A-Z_]+)$/m)?.[1];
     if (reason) throw new Error(`The node has rejected the write: ${reason}. docs/api.md explains this reason.`);
@@ -72,12 +76,14 @@ export class Backend {
   async read({ prefix, pinned }) {
     if (this.#waiting && this.#node(this.#waiting.words[1]).mayRead) this.#endWait(this.#answer(this.#waiting.words));
     const { hasSession, nodes } = this.timeline.state();
-    const found = [...new Set(nodes.flatMap(({ entries = [] }) => entries.map(([key]) => key)))].filter((key) => key.startsWith(prefix)).sort();
+    const found = [...new Set(nodes.flatMap(({ entries = [] }) => entries.map(([key]) => key)))]
+      .filter((key) => key.startsWith(prefix))
+      .sort();
     const keys = [...new Set([...pinned, ...found.slice(0, KEYS_MAX)])];
     const conflicts = new Map();
     for (const node of nodes) {
       node.error = node.status ? '' : 'The node is down.';
-      node.entries = new Map([...keys.map((key) => [key, {}]), ...node.entries ?? []]);
+      node.entries = new Map([...keys.map((key) => [key, {}]), ...(node.entries ?? [])]);
       for (const conflict of node.conflicts ?? []) {
         const name = JSON.stringify([conflict.key, conflict.loser.version]);
         if (!conflicts.has(name) || !conflict.isOpen) conflicts.set(name, { ...conflict, node: node.id });
@@ -85,7 +91,14 @@ export class Backend {
     }
     const open = [...conflicts.values()].filter(({ isOpen }) => isOpen);
     for (const { status = {} } of nodes) status.ledgerOpen = open.length;
-    return { isReadOnly: this.timeline.isReadOnly, hasSession, nodes, keys, hasMoreKeys: found.length > KEYS_MAX, conflicts: open.slice(0, CONFLICTS_MAX) };
+    return {
+      isReadOnly: this.timeline.isReadOnly,
+      hasSession,
+      nodes,
+      keys,
+      hasMoreKeys: found.length > KEYS_MAX,
+      conflicts: open.slice(0, CONFLICTS_MAX),
+    };
   }
 
   async draw(options) {
@@ -93,7 +106,8 @@ export class Backend {
     const { untilUs, events, visibleEvents } = entries[position - 1];
     const request = { ...options, until: options.until ?? untilUs };
     const stamp = JSON.stringify([options, (options.heartbeats ? events : visibleEvents) ?? untilUs]);
-    if (stamp !== this.#drawn.stamp || core !== this.#drawn.core) this.#drawn = { stamp, core, update: core.ask('draw', request) };
+    if (stamp !== this.#drawn.stamp || core !== this.#drawn.core)
+      this.#drawn = { stamp, core, update: core.ask('draw', request) };
     return { ...this.#drawn.update, until: request.until };
   }
 
@@ -110,7 +124,11 @@ export class Backend {
 
   #get(words) {
     this.#endWait();
-    return this.#node(words[1]).mayRead ? this.#answer(words) : new Promise((resolve) => { this.#waiting = { words, resolve }; });
+    return this.#node(words[1]).mayRead
+      ? this.#answer(words)
+      : new Promise((resolve) => {
+          this.#waiting = { words, resolve };
+        });
   }
 
   #answer(words) {
@@ -126,6 +144,10 @@ export class Backend {
   #explain(id, key) {
     const { status, entries, conflicts } = this.#node(id);
     const current = new Map(entries).get(key);
-    return { current, stable: status.stable >= current?.version.counter, rivals: conflicts.filter((conflict) => conflict.key === key).slice(-CONFLICTS_MAX) };
+    return {
+      current,
+      stable: status.stable >= current?.version.counter,
+      rivals: conflicts.filter((conflict) => conflict.key === key).slice(-CONFLICTS_MAX),
+    };
   }
 }

@@ -5,7 +5,7 @@ const TICK = `run ${TICK_MS}ms`;
 const COMMANDS_MAX = 20_000;
 const OPEN_MS_MAX = 60_000;
 const SNAPSHOTS_MAX = 64;
-const SNAPSHOT_COST_MS = 10;  // Commands that took this long to run are worth a snapshot.
+const SNAPSHOT_COST_MS = 10; // Commands that took this long to run are worth a snapshot.
 const PAGE_BYTES = 65_536;
 
 // One instance of the core, optionally with the memory of an earlier one.
@@ -16,7 +16,10 @@ export class Core {
 
   constructor(module, snapshot) {
     // The core has no I/O, except that a failed check writes its message.
-    const system = new Proxy({}, { get: (_, name) => (name === 'fd_write' ? (...words) => this.#write(...words) : () => 0) });
+    const system = new Proxy(
+      {},
+      { get: (_, name) => (name === 'fd_write' ? (...words) => this.#write(...words) : () => 0) },
+    );
     this.#exports = new WebAssembly.Instance(module, { env: system, wasi_snapshot_preview1: system }).exports;
     const { memory, _initialize: initialize, create } = this.#exports;
     initialize();
@@ -62,12 +65,12 @@ export class Core {
 // A list of commands, and the cluster after the first `position` of them. The core is deterministic, so going back means
 // running the commands again, from the nearest snapshot of its memory.
 export class Timeline {
-  entries = [];  // {line, output, events, visibleEvents, untilUs}
+  entries = []; // {line, output, events, visibleEvents, untilUs}
   position = 0;
-  first = 0;     // The earliest position: the commands before it set the cluster up.
+  first = 0; // The earliest position: the commands before it set the cluster up.
   core;
   #module;
-  #snapshots = [];  // {position, bytes}, in ascending order.
+  #snapshots = []; // {position, bytes}, in ascending order.
   #costMs = 0;
 
   // text: a golden script, with or without its expected output.
@@ -75,20 +78,27 @@ export class Timeline {
     this.#module = module;
     this.core = new Core(module);
     const deadline = performance.now() + OPEN_MS_MAX;
-    for (const line of text.replaceAll('\r', '').replace(/^----\n(?:.+\n?)*/gm, '').split('\n').map((each) => each.replace(/^[ \t]+|[ \t]+$/g, ''))) {
+    for (const line of text
+      .replaceAll('\r', '')
+      .replace(/^----\n(?:.+\n?)*/gm, '')
+      .split('\n')
+      .map((each) => each.replace(/^[ \t]+|[ \t]+$/g, ''))) {
       if (line === '' || line.startsWith('#')) continue;
       if (performance.now() > deadline) throw new Error('The script takes too long to play. Shorten it.');
       const ticks = line.match(/^run (\d+)ms$/)?.[1] / TICK_MS;
       if (!Number.isInteger(ticks) || ticks === 0) this.push(line);
       else for (let i = 0; i < ticks; ++i) this.push(TICK);
-      if (/^(cluster|node|tuning) /.test(line) || (/^(quietly|bug) /.test(line) && this.first === this.position - 1)) this.first = this.position;
+      if (/^(cluster|node|tuning) /.test(line) || (/^(quietly|bug) /.test(line) && this.first === this.position - 1))
+        this.first = this.position;
     }
-    if (this.state().nodes.length === 0) throw new Error('The script has no nodes. Begin it with a line such as "cluster A B C".');
+    if (this.state().nodes.length === 0)
+      throw new Error('The script has no nodes. Begin it with a line such as "cluster A B C".');
   }
 
   // Runs a command in place of all commands after the position. Returns its output. After an error, nothing has changed.
   push(line = TICK) {
-    if (this.position >= COMMANDS_MAX) throw new Error('This simulation has reached its greatest length. Go back, or start a new cluster.');
+    if (this.position >= COMMANDS_MAX)
+      throw new Error('This simulation has reached its greatest length. Go back, or start a new cluster.');
     const begin = performance.now();
     try {
       this.entries.splice(this.position, Infinity, { line, ...this.core.ask('run', line) });
@@ -116,13 +126,21 @@ export class Timeline {
 
   // Whether the entry is a command of the reader, or has added to the diagram.
   isEvent(index) {
-    return this.entries[index].line !== TICK || this.entries[index].visibleEvents !== this.entries[index - 1]?.visibleEvents;
+    return (
+      this.entries[index].line !== TICK || this.entries[index].visibleEvents !== this.entries[index - 1]?.visibleEvents
+    );
   }
 
   // Returns the commands until the position, with adjacent ticks joined.
   text() {
-    return this.entries.slice(0, this.position).map(({ line }) => `${line}\n`).join('')
-      .replace(new RegExp(`^(?:${TICK}\n){1,10000}`, 'gm'), (ticks) => `run ${ticks.length / (TICK.length + 1) * TICK_MS}ms\n`);
+    return this.entries
+      .slice(0, this.position)
+      .map(({ line }) => `${line}\n`)
+      .join('')
+      .replace(
+        new RegExp(`^(?:${TICK}\n){1,10000}`, 'gm'),
+        (ticks) => `run ${(ticks.length / (TICK.length + 1)) * TICK_MS}ms\n`,
+      );
   }
 
   state() {
@@ -133,8 +151,20 @@ export class Timeline {
   // Returns {nowMs, messages}. Only messages with a client's write have a `detail`.
   wire() {
     const { nowMs, messages } = this.core.ask('wire');
-    return { nowMs, messages: messages.map(([number, from, to, counter, sentMs, dueMs, isHeld, what, detail]) =>
-      ({ number, from, to, counter, sentMs, dueMs, isHeld, what, detail })) };
+    return {
+      nowMs,
+      messages: messages.map(([number, from, to, counter, sentMs, dueMs, isHeld, what, detail]) => ({
+        number,
+        from,
+        to,
+        counter,
+        sentMs,
+        dueMs,
+        isHeld,
+        what,
+        detail,
+      })),
+    };
   }
 
   // Keeps the snapshots dense near the present, and sparse long ago.
@@ -143,7 +173,9 @@ export class Timeline {
     this.#costMs = 0;
     all.push({ position: this.position, bytes: this.core.snapshot() });
     if (all.length <= SNAPSHOTS_MAX) return;
-    const worths = all.slice(0, -1).map(({ position }, i) => (all[i + 1].position - (all[i - 1]?.position ?? 0)) / (this.position - position));
+    const worths = all
+      .slice(0, -1)
+      .map(({ position }, i) => (all[i + 1].position - (all[i - 1]?.position ?? 0)) / (this.position - position));
     all.splice(worths.indexOf(Math.min(...worths)), 1);
   }
 }
@@ -156,7 +188,12 @@ export class Recording {
 
   constructor(module, text) {
     const end = text.indexOf('\n');
-    ({ title: this.title, problems: this.problems, ids: this.ids, entries: this.entries } = JSON.parse(text.slice(0, end)));
+    ({
+      title: this.title,
+      problems: this.problems,
+      ids: this.ids,
+      entries: this.entries,
+    } = JSON.parse(text.slice(0, end)));
     this.position = this.entries.length;
     this.core = new Core(module);
     this.core.ask('open', text.slice(end + 1));
@@ -172,7 +209,14 @@ export class Recording {
 
   state() {
     const past = this.entries.slice(0, this.position);
-    return { nodes: this.ids.map((id) => ({ id, faults: [], mayRead: true, ...past.findLast((entry) => entry.id === id)?.node })) };
+    return {
+      nodes: this.ids.map((id) => ({
+        id,
+        faults: [],
+        mayRead: true,
+        ...past.findLast((entry) => entry.id === id)?.node,
+      })),
+    };
   }
 
   wire() {

@@ -10,7 +10,7 @@ import clockLessons from './lessons/clocks.txt';
 import faultLessons from './lessons/faults.txt';
 import { TimeView } from './time.js';
 
-const ADDRESS_INTERVAL_MS = 400;  // Browsers limit how often a page may change its address.
+const ADDRESS_INTERVAL_MS = 400; // Browsers limit how often a page may change its address.
 const OUTPUT_LINES_MAX = 30;
 const DRAWN_EVENTS = 20;
 const DAY_MS = 86_400_000;
@@ -21,17 +21,28 @@ Object.assign(CONDITIONS, {
   down: ['$1 is down', (page, id) => !statusOf(page, id)],
   ready: ['$1 has finished starting', (page, id) => statusOf(page, id)?.generation > 0],
   clock: ['the clock of $1 shows $2', (page, id, counter) => statusOf(page, id)?.clock.counter === counter],
-  unknown: ['$1 has no trace of $2', (page, id, key) => !page.state.nodes.find((node) => node.id === id)?.entries.get(key)?.version],
-  did: ['the script has "$*"', (page, ...words) => page.backend.latestLine(words.join(' '), page.backend.timeline.first)],
-  flying: ['$3 is on its way from $1 to $2', (page, from, to, key) => page.backend.timeline.wire().messages
-    .some((message) => message.from === from && message.to === to && message.detail.startsWith(`${key} `))],
+  unknown: [
+    '$1 has no trace of $2',
+    (page, id, key) => !page.state.nodes.find((node) => node.id === id)?.entries.get(key)?.version,
+  ],
+  did: [
+    'the script has "$*"',
+    (page, ...words) => page.backend.latestLine(words.join(' '), page.backend.timeline.first),
+  ],
+  flying: [
+    '$3 is on its way from $1 to $2',
+    (page, from, to, key) =>
+      page.backend.timeline
+        .wire()
+        .messages.some((message) => message.from === from && message.to === to && message.detail.startsWith(`${key} `)),
+  ],
 });
 
 // The commands so far as text, to read, change, share and replace.
 class ScriptTab {
   name = 'Script';
   #page;
-  #draft;  // The reader's text, until it is played or the tab is left.
+  #draft; // The reader's text, until it is played or the tab is left.
 
   constructor(page) {
     this.#page = page;
@@ -42,25 +53,58 @@ class ScriptTab {
     const { timeline } = page.backend;
     if (!byId('script')) this.#draft = undefined;
     const text = this.#draft ?? timeline.text?.() ?? '';
-    const play = (read) => page.attempt(async () => {
-      await page.open(await read());
-      this.#draft = undefined;
-    });
-    const onchange = ({ target }) => play(() => target.files[0].text().finally(() => { target.value = ''; }));
-    const output = timeline.entries.slice(0, timeline.position).map((entry) => entry.output).join('').split('\n').slice(-OUTPUT_LINES_MAX);
-    return [hint('These commands lead to the present state. The address of this page contains them: send it to share the state.'),
-      make('textarea', { id: 'script', rows: 8, spellcheck: 'false', 'aria-label': 'Script', oninput: ({ target }) => { this.#draft = target.value; }, value: text }),
-      row(button('play', 'Play this text', () => play(() => byId('script').value), { class: 'primary' }),
-        button('add-output', 'Add the output', () => page.attempt(() => { this.#draft = page.backend.withOutput(byId('script').value); }),
-          { title: 'Turns the text into a golden test' }),
-        make('label', {}, 'Open a script, lesson or recording ', make('input', { id: 'file', type: 'file', onchange }))),
-      make('pre', { id: 'output', 'aria-label': 'Latest output' }, output.join('\n'))];
+    const play = (read) =>
+      page.attempt(async () => {
+        await page.open(await read());
+        this.#draft = undefined;
+      });
+    const onchange = ({ target }) =>
+      play(() =>
+        target.files[0].text().finally(() => {
+          target.value = '';
+        }),
+      );
+    const output = timeline.entries
+      .slice(0, timeline.position)
+      .map((entry) => entry.output)
+      .join('')
+      .split('\n')
+      .slice(-OUTPUT_LINES_MAX);
+    return [
+      hint(
+        'These commands lead to the present state. The address of this page contains them: send it to share the state.',
+      ),
+      make('textarea', {
+        id: 'script',
+        rows: 8,
+        spellcheck: 'false',
+        'aria-label': 'Script',
+        oninput: ({ target }) => {
+          this.#draft = target.value;
+        },
+        value: text,
+      }),
+      row(
+        button('play', 'Play this text', () => play(() => byId('script').value), { class: 'primary' }),
+        button(
+          'add-output',
+          'Add the output',
+          () =>
+            page.attempt(() => {
+              this.#draft = page.backend.withOutput(byId('script').value);
+            }),
+          { title: 'Turns the text into a golden test' },
+        ),
+        make('label', {}, 'Open a script, lesson or recording ', make('input', { id: 'file', type: 'file', onchange })),
+      ),
+      make('pre', { id: 'output', 'aria-label': 'Latest output' }, output.join('\n')),
+    ];
   }
 }
 
 class Playground extends Page {
   time = new TimeView(this);
-  #ownLessons = '';  // From a file or the address.
+  #ownLessons = ''; // From a file or the address.
   #addressTimer;
   #hasBadAddress = false;
 
@@ -74,8 +118,16 @@ class Playground extends Page {
       target.value = '';
       this.attempt(() => this.open(setUp(count)));
     };
-    byId('lessons').before(create(make('select', { id: 'new-cluster', 'aria-label': 'New cluster', onchange }, make('option', { value: '' }, 'New cluster…'),
-      [2, 3, 4, 5, 6, 7].map((value) => make('option', { value }, `${value} nodes`)))));
+    byId('lessons').before(
+      create(
+        make(
+          'select',
+          { id: 'new-cluster', 'aria-label': 'New cluster', onchange },
+          make('option', { value: '' }, 'New cluster…'),
+          [2, 3, 4, 5, 6, 7].map((value) => make('option', { value }, `${value} nodes`)),
+        ),
+      ),
+    );
     byId('read-only').after(create(make('p', { id: 'bug', class: 'bad' })));
     addEventListener('hashchange', () => this.attempt(() => this.openAddress()));
     addEventListener('beforeunload', () => this.#updateAddress());
@@ -134,43 +186,71 @@ class Playground extends Page {
     const { traps } = this.backend;
     const action = (name, text, ...words) => button(name, text, () => this.run(words));
     if (error) {
-      return row(action('start', 'Start', 'start', id), action('wipe', 'Wipe its disk', 'wipe', id),
-        this.backend.latestLine(`save ${id}`) && action('restore', 'Put the old copy back', 'restore', id), action('skip', 'Stay away for a day', 'tick', `${DAY_MS}ms`));
+      return row(
+        action('start', 'Start', 'start', id),
+        action('wipe', 'Wipe its disk', 'wipe', id),
+        this.backend.latestLine(`save ${id}`) && action('restore', 'Put the old copy back', 'restore', id),
+        action('skip', 'Stay away for a day', 'tick', `${DAY_MS}ms`),
+      );
     }
     const onchange = ({ target }) => (target.value ? traps.set(id, target.value) : traps.delete(id)) && this.render();
     const interrupted = this.backend.latestLine(`dying ${id}`)?.replace(/^.*?: /, '');
-    return row(action('crash', 'Crash', 'crash', id), make('select', { id: 'trap', 'aria-label': 'Crash during the next write', onchange },
-      [['', 'Crash at the next write…'], ['commit', 'before the commit'], ['send', 'after the commit']]
-        .map(([value, text]) => make('option', { value, selected: value === (traps.get(id) ?? '') }, text))),
-    action('save', 'Copy its disk', 'save', id), interrupted && button('retry', 'Retry the write', () => this.attempt(() => this.backend.timeline.push(interrupted))),
-    hint(status.generation ? `incarnation ${status.generation}` : 'starting; this needs up to 2 s of running time'));
+    return row(
+      action('crash', 'Crash', 'crash', id),
+      make(
+        'select',
+        { id: 'trap', 'aria-label': 'Crash during the next write', onchange },
+        [
+          ['', 'Crash at the next write…'],
+          ['commit', 'before the commit'],
+          ['send', 'after the commit'],
+        ].map(([value, text]) => make('option', { value, selected: value === (traps.get(id) ?? '') }, text)),
+      ),
+      action('save', 'Copy its disk', 'save', id),
+      interrupted &&
+        button('retry', 'Retry the write', () => this.attempt(() => this.backend.timeline.push(interrupted))),
+      hint(status.generation ? `incarnation ${status.generation}` : 'starting; this needs up to 2 s of running time'),
+    );
   }
 
   render() {
     super.render();
     this.time.render();
     const bug = this.backend.latestLine('bug')?.slice(4) ?? 'none';
-    show(byId('bug'), bug !== 'none' && button('bug-off', `Switch off the bug ${bug}`, () => this.run(['bug', 'none'])));
-    this.#addressTimer ??= setTimeout(() => this.#updateAddress(), this.time.saved.isRunning ? 5 * ADDRESS_INTERVAL_MS : ADDRESS_INTERVAL_MS);
+    show(
+      byId('bug'),
+      bug !== 'none' && button('bug-off', `Switch off the bug ${bug}`, () => this.run(['bug', 'none'])),
+    );
+    this.#addressTimer ??= setTimeout(
+      () => this.#updateAddress(),
+      this.time.saved.isRunning ? 5 * ADDRESS_INTERVAL_MS : ADDRESS_INTERVAL_MS,
+    );
   }
 
   #updateAddress() {
     const { timeline } = this.backend;
-    const address = new URLSearchParams({ ...timeline.text && { script: timeline.text() }, ...this.#ownLessons && { lessons: this.#ownLessons } });
+    const address = new URLSearchParams({
+      ...(timeline.text && { script: timeline.text() }),
+      ...(this.#ownLessons && { lessons: this.#ownLessons }),
+    });
     Object.assign(this.saved, { address: String(address), first: timeline.text && timeline.first });
     this.#addressTimer = undefined;
-    if (this.#hasBadAddress && timeline.position === timeline.first) return;  // The reader may want to correct it.
+    if (this.#hasBadAddress && timeline.position === timeline.first) return; // The reader may want to correct it.
     if (location.hash !== `#${address}`) history.replaceState(null, '', `#${address}`);
   }
 }
 
 async function main() {
   document.title = document.querySelector('h1').textContent = 'Lamppost playground';
-  const bytes = await new Response(new Blob([compressedCore]).stream().pipeThrough(new DecompressionStream('gzip'))).arrayBuffer();
+  const bytes = await new Response(
+    new Blob([compressedCore]).stream().pipeThrough(new DecompressionStream('gzip')),
+  ).arrayBuffer();
   const backend = new Backend(await WebAssembly.compile(bytes));
   backend.open(setUp(3));
   const page = new Playground(backend);
   await page.attempt(() => page.openAddress());
 }
 
-main().catch((error) => { byId('agreement').textContent = `The playground cannot start in this browser: ${error.message}`; });
+main().catch((error) => {
+  byId('agreement').textContent = `The playground cannot start in this browser: ${error.message}`;
+});

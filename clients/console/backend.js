@@ -28,11 +28,11 @@ function mergeSessions(...sessions) {
 }
 
 export class Backend {
-  servers = [];  // The addresses of the function servers.
+  servers = []; // The addresses of the function servers.
   #state = { nodes: [], keys: [], conflicts: [] };
   #membersAt = 0;
-  #dataStamp = '';  // Changes when the keys and conflicts have to be read again.
-  #reads = 0;       // Counts the reader's reads. A new read ends the wait of the previous one.
+  #dataStamp = ''; // Changes when the keys and conflicts have to be read again.
+  #reads = 0; // Counts the reader's reads. A new read ends the wait of the previous one.
   // `notes` are for the diagram. `faults` has the faults of each node that they already mention.
   #saved;
 
@@ -40,7 +40,7 @@ export class Backend {
   async open() {
     if (location.hash.startsWith('#once-')) history.replaceState(null, '', `#${await this.#post('token')}`);
     addEventListener('hashchange', () => location.reload());
-    if (sessionStorage.getItem('token') !== location.hash) sessionStorage.clear();  // This may be another cluster.
+    if (sessionStorage.getItem('token') !== location.hash) sessionStorage.clear(); // This may be another cluster.
     sessionStorage.setItem('token', location.hash);
     this.#saved = remembered('cluster', { notes: [], faults: {}, session: undefined });
     return (await fetch('lessons.txt')).text();
@@ -50,24 +50,46 @@ export class Backend {
   // `get` returns an entry, and `explain` an ExplainResponse. Errors have a `reason`.
   async run([verb, node, ...words]) {
     const [key, text] = words;
-    const write = (method, request) => this.#callInSession(node, method, { key, ...request, requestId: newRequestId() });
-    const setFault = (fault) => this.#changeLinks(node, words[0], 'SetLinkFault', (to) => ({ fault: { to, ...fault } }));
+    const write = (method, request) =>
+      this.#callInSession(node, method, { key, ...request, requestId: newRequestId() });
+    const setFault = (fault) =>
+      this.#changeLinks(node, words[0], 'SetLinkFault', (to) => ({ fault: { to, ...fault } }));
     switch (verb) {
-      case 'put': return write('KvService/Put', { value: { text } });
-      case 'del': return write('KvService/Delete');
-      case 'resolve': return write('AdminService/ResolveConflict', { [text === 'loser' ? 'keepLoser' : 'keepWinner']: true,
-        loser: words[2]?.match(/^(?<counter>\d+)@(?<nodeId>.+)\.(?<incarnation>\d+)$/).groups });
-      case 'get': return this.#get(node, key);
-      case 'explain': return this.call(node, 'AdminService/Explain', { key });
-      case 'cut': return setFault({ cut: true });
-      case 'delay': return setFault({ delayMs: parseInt(text, 10) });
-      case 'lose': return setFault({ drop: parseInt(text, 10) / 100 });
-      case 'mend': return node ? this.#changeLinks(node, words[0], 'ClearLinkFaults', (to) => ({ to })) :
-        Promise.all(answering(this.#state).filter(({ faults }) => faults.length > 0).map(({ id }) => this.#changeFault(id, 'ClearLinkFaults')));
-      case 'pause': return this.#changeFault(node, 'SetLinkFault', { fault: { pause: true } });
-      case 'resume': return this.#changeFault(node, 'SetLinkFault', { fault: { pause: true, forMs: 1 } });  // Keeps other faults.
-      case 'session': return void (this.#saved.session = node === 'on' ? mergeSessions() : undefined);
-      default: throw new Error(`A real cluster has no command "${verb}".`);
+      case 'put':
+        return write('KvService/Put', { value: { text } });
+      case 'del':
+        return write('KvService/Delete');
+      case 'resolve':
+        return write('AdminService/ResolveConflict', {
+          [text === 'loser' ? 'keepLoser' : 'keepWinner']: true,
+          loser: words[2]?.match(/^(?<counter>\d+)@(?<nodeId>.+)\.(?<incarnation>\d+)$/).groups,
+        });
+      case 'get':
+        return this.#get(node, key);
+      case 'explain':
+        return this.call(node, 'AdminService/Explain', { key });
+      case 'cut':
+        return setFault({ cut: true });
+      case 'delay':
+        return setFault({ delayMs: parseInt(text, 10) });
+      case 'lose':
+        return setFault({ drop: parseInt(text, 10) / 100 });
+      case 'mend':
+        return node
+          ? this.#changeLinks(node, words[0], 'ClearLinkFaults', (to) => ({ to }))
+          : Promise.all(
+              answering(this.#state)
+                .filter(({ faults }) => faults.length > 0)
+                .map(({ id }) => this.#changeFault(id, 'ClearLinkFaults')),
+            );
+      case 'pause':
+        return this.#changeFault(node, 'SetLinkFault', { fault: { pause: true } });
+      case 'resume':
+        return this.#changeFault(node, 'SetLinkFault', { fault: { pause: true, forMs: 1 } }); // Keeps other faults.
+      case 'session':
+        return void (this.#saved.session = node === 'on' ? mergeSessions() : undefined);
+      default:
+        throw new Error(`A real cluster has no command "${verb}".`);
     }
   }
 
@@ -81,11 +103,18 @@ export class Backend {
     if (state.nodes.length === 0) await this.#readMembers();
     else if (Date.now() > this.#membersAt + MEMBERS_INTERVAL_MS) this.#readMembers().catch(() => {});
     // A node that has not answered before must not delay the others.
-    for (const node of state.nodes) node.reading ??= this.#readNode(node).finally(() => { node.reading = undefined; });
+    for (const node of state.nodes)
+      node.reading ??= this.#readNode(node).finally(() => {
+        node.reading = undefined;
+      });
     await Promise.all(state.nodes.filter((node) => !node.error || !node.wasRead).map((node) => node.reading));
     if (state.nodes.every((node) => node.isConsoleDown)) throw new Error(state.nodes[0].error);
     const nodes = answering(state);
-    const stamp = JSON.stringify([prefix, pinned, nodes.map(({ id, status }) => [id, status.contentHash, status.ledgerOpen, status.tombstones])]);
+    const stamp = JSON.stringify([
+      prefix,
+      pinned,
+      nodes.map(({ id, status }) => [id, status.contentHash, status.ledgerOpen, status.tombstones]),
+    ]);
     if (stamp !== this.#dataStamp) {
       this.#dataStamp = stamp;
       await this.#readData(nodes, prefix, pinned);
@@ -123,11 +152,15 @@ export class Backend {
 
   async #readMembers() {
     this.#membersAt = Infinity;
-    const cluster = await this.#post('cluster').finally(() => { this.#membersAt = Date.now(); });
+    const cluster = await this.#post('cluster').finally(() => {
+      this.#membersAt = Date.now();
+    });
     const known = (id) => this.#state.nodes.find((node) => node.id === id);
     this.servers = cluster.servers;
     this.#state.isReadOnly = cluster.read_only;
-    this.#state.nodes = cluster.nodes.map((node) => Object.assign(known(node.id) ?? { error: 'Not asked yet.', entries: new Map(), faults: [] }, node));
+    this.#state.nodes = cluster.nodes.map((node) =>
+      Object.assign(known(node.id) ?? { error: 'Not asked yet.', entries: new Map(), faults: [] }, node),
+    );
   }
 
   async #readNode(node) {
@@ -144,22 +177,42 @@ export class Backend {
   }
 
   async #readData(nodes, prefix, pinned) {
-    const ask = (node, method, request) => this.call(node.id, method, request).catch(() => { this.#dataStamp = ''; });
+    const ask = (node, method, request) =>
+      this.call(node.id, method, request).catch(() => {
+        this.#dataStamp = '';
+      });
     const pages = await Promise.all(nodes.map((node) => ask(node, 'KvService/Scan', { prefix, pageSize: KEYS_MAX })));
     const found = [...new Set(pages.flatMap((page) => page?.entries ?? []).map(({ key }) => key))].sort();
     const keys = [...new Set([...pinned, ...found.slice(0, KEYS_MAX)])];
     // A scan omits deleted keys, but Get returns the version of the deletion.
-    const entries = await Promise.all(nodes.map((node, i) => Promise.all(keys.map(async (key) => [key,
-      pages[i] && (pages[i].entries?.find((entry) => entry.key === key) ?? await ask(node, 'KvService/Get', { key }))]))));
+    const entries = await Promise.all(
+      nodes.map((node, i) =>
+        Promise.all(
+          keys.map(async (key) => [
+            key,
+            pages[i] &&
+              (pages[i].entries?.find((entry) => entry.key === key) ?? (await ask(node, 'KvService/Get', { key }))),
+          ]),
+        ),
+      ),
+    );
     const conflicts = new Map();
-    const [ledger] = nodes.filter((node) => node.status.ledgerOpen > 0).sort((a, b) => b.status.ledgerOpen - a.status.ledgerOpen);
+    const [ledger] = nodes
+      .filter((node) => node.status.ledgerOpen > 0)
+      .sort((a, b) => b.status.ledgerOpen - a.status.ledgerOpen);
     for (const key of !ledger ? [] : ledger.status.ledgerOpen > CONFLICTS_MAX ? [...pinned, ''] : ['']) {
       const page = await ask(ledger, 'AdminService/ListConflicts', { key, openOnly: true, pageSize: CONFLICTS_MAX });
-      for (const conflict of page?.conflicts ?? []) conflicts.set(JSON.stringify([conflict.key, conflict.loser.version]), { ...conflict, node: ledger.id });
+      for (const conflict of page?.conflicts ?? [])
+        conflicts.set(JSON.stringify([conflict.key, conflict.loser.version]), { ...conflict, node: ledger.id });
     }
-    nodes.forEach((node, i) => { node.entries = new Map(entries[i]); });
-    Object.assign(this.#state, { keys, conflicts: [...conflicts.values()],
-      hasMoreKeys: found.length > KEYS_MAX || pages.some((page) => page?.nextPageToken) });
+    nodes.forEach((node, i) => {
+      node.entries = new Map(entries[i]);
+    });
+    Object.assign(this.#state, {
+      keys,
+      conflicts: [...conflicts.values()],
+      hasMoreKeys: found.length > KEYS_MAX || pages.some((page) => page?.nextPageToken),
+    });
   }
 
   // With a session, asks again for as long as the node is behind.
@@ -187,7 +240,12 @@ export class Backend {
   // Changes both directions of the links. requestFor(to) returns the request for one direction.
   #changeLinks(node, other, method, requestFor) {
     const others = other === '*' ? this.#state.nodes.map(({ id }) => id).filter((id) => id !== node) : [other];
-    return Promise.all(others.flatMap((id) => [this.#changeFault(node, method, requestFor(id)), this.#changeFault(id, method, requestFor(node))]));
+    return Promise.all(
+      others.flatMap((id) => [
+        this.#changeFault(node, method, requestFor(id)),
+        this.#changeFault(id, method, requestFor(node)),
+      ]),
+    );
   }
 
   async #changeFault(id, method, request) {
@@ -211,13 +269,21 @@ export class Backend {
   }
 
   #note(node, { clock, at = Date.now() }, text) {
-    this.#saved.notes = [...this.#saved.notes, { node, counter: Number(clock.counter ?? 0), at, text }].slice(-NOTES_MAX);
+    this.#saved.notes = [...this.#saved.notes, { node, counter: Number(clock.counter ?? 0), at, text }].slice(
+      -NOTES_MAX,
+    );
   }
 
   async #post(path, body = {}, timeoutMs = TIMEOUT_MS) {
-    const headers = { 'content-type': 'application/json', 'x-lamppost-token': location.hash.slice(1), 'connect-timeout-ms': timeoutMs };
+    const headers = {
+      'content-type': 'application/json',
+      'x-lamppost-token': location.hash.slice(1),
+      'connect-timeout-ms': timeoutMs,
+    };
     const answer = await fetch(path, { method: 'POST', headers, body: JSON.stringify(body) }).catch(() => {
-      throw Object.assign(new Error('lamppost console does not answer. Start it again, and open its new address.'), { isConsoleDown: true });
+      throw Object.assign(new Error('lamppost console does not answer. Start it again, and open its new address.'), {
+        isConsoleDown: true,
+      });
     });
     if (answer.ok) return answer.json();
     if (answer.headers.get('content-type') !== 'application/json') {

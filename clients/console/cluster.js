@@ -1,13 +1,25 @@
 // The picture of the nodes and links, and the faults that a click on them injects.
 import { button, byId, hint, make, row, show } from './elements.js';
-import { HOLD_MS, countOf, describeFault, durationOf, faultOf, hasFaults, isHeld, isPaused, peerOf, shortened, stateName } from './state.js';
+import {
+  HOLD_MS,
+  countOf,
+  describeFault,
+  durationOf,
+  faultOf,
+  hasFaults,
+  isHeld,
+  isPaused,
+  peerOf,
+  shortened,
+  stateName,
+} from './state.js';
 
 // In units of the picture.
 const WIDTH = 400;
 const NODE = { width: 92, height: 36 };
 const LETTER = { width: 7.2, height: 16 };
 
-const NOTABLE_LAG_MS = 500;  // Under load, every link has a shorter lag.
+const NOTABLE_LAG_MS = 500; // Under load, every link has a shorter lag.
 
 // Shortens the beginning of a long id, because ids usually differ at their ends.
 function nameOf(node) {
@@ -29,20 +41,33 @@ function lookOf(a, b) {
   const fault = [...new Set(faults)].filter(Boolean).join(' / ');
   const peers = [peerOf(a, b), peerOf(b, a)].filter(Boolean);
   const states = peers.map(({ state }) => stateName(state)).filter((state) => state !== 'live');
-  const lag = Math.max(0, ...peers.filter(({ lagMs }) => lagMs >= NOTABLE_LAG_MS).map(({ lagWrites }) => lagWrites ?? 0));
+  const lag = Math.max(
+    0,
+    ...peers.filter(({ lagMs }) => lagMs >= NOTABLE_LAG_MS).map(({ lagWrites }) => lagWrites ?? 0),
+  );
   const isOff = [a, b].some(isPaused) || peers.length === 0;
   const condition = fault || (isOff ? '' : states[0]);
   const parts = [condition, fault && faults.includes('') && 'one way', lag > 0 && `lag ${lag}`].filter(Boolean);
   const isCut = isOff || fault.includes('cut') || states.includes('down');
-  return { style: isCut ? 'cut' : condition ? 'disturbed' : 'whole', labels: parts.length > 0 ? [parts.join(', '), parts[0], '!'] : [] };
+  return {
+    style: isCut ? 'cut' : condition ? 'disturbed' : 'whole',
+    labels: parts.length > 0 ? [parts.join(', '), parts[0], '!'] : [],
+  };
 }
 
 // Returns the first label that fits on the line from a to b, with its box. Adds the box to `taken`.
 function placeLabel(labels, a, b, taken) {
   for (const text of labels) {
     for (const share of [0.5, 0.42, 0.58, 0.34, 0.66, 0.26, 0.74]) {
-      const box = { x: a.x + (b.x - a.x) * share, y: a.y + (b.y - a.y) * share, width: text.length * LETTER.width + 2, height: LETTER.height };
-      const overlaps = (other) => 2 * Math.abs(box.x - other.x) < box.width + other.width && 2 * Math.abs(box.y - other.y) < box.height + other.height;
+      const box = {
+        x: a.x + (b.x - a.x) * share,
+        y: a.y + (b.y - a.y) * share,
+        width: text.length * LETTER.width + 2,
+        height: LETTER.height,
+      };
+      const overlaps = (other) =>
+        2 * Math.abs(box.x - other.x) < box.width + other.width &&
+        2 * Math.abs(box.y - other.y) < box.height + other.height;
       if (taken.some(overlaps) || 2 * Math.min(box.x, WIDTH - box.x) < box.width) continue;
       taken.push(box);
       return { ...box, text };
@@ -56,25 +81,34 @@ function placeNodes(nodes, height) {
   const angles = nodes.map((_, i) => 2 * Math.PI * (nodes.length === 2 ? 0.75 + i / 2 : i / nodes.length));
   const stretch = (values, size, margin) => {
     const [low, high] = [Math.min(...values), Math.max(...values)];
-    return values.map((value) => margin + (size - 2 * margin) * (high - low < 0.01 ? 0.5 : (value - low) / (high - low)));
+    return values.map(
+      (value) => margin + (size - 2 * margin) * (high - low < 0.01 ? 0.5 : (value - low) / (high - low)),
+    );
   };
   const xs = stretch(angles.map(Math.sin), WIDTH, NODE.width / 2 + 3);
-  const ys = stretch(angles.map((angle) => -Math.cos(angle)), height, NODE.height / 2 + 3);
+  const ys = stretch(
+    angles.map((angle) => -Math.cos(angle)),
+    height,
+    NODE.height / 2 + 3,
+  );
   return nodes.map((node, i) => ({ node, x: xs[i], y: ys[i], ...NODE }));
 }
 
 function describeDirection(from, to) {
   const peer = peerOf(from, to);
-  const lag = peer?.lagWrites > 0 ? `${to.id} has not confirmed ${countOf(peer.lagWrites, 'key')} for ${durationOf(peer.lagMs)}` : 'no lag';
+  const lag =
+    peer?.lagWrites > 0
+      ? `${to.id} has not confirmed ${countOf(peer.lagWrites, 'key')} for ${durationOf(peer.lagMs)}`
+      : 'no lag';
   const facts = peer ? [describeFault(faultOf(from, to)), stateName(peer.state), peer.detail, lag] : ['unknown'];
   return `${from.id} → ${to.id}: ${facts.filter(Boolean).join(', ')}. `;
 }
 
 export class ClusterView {
-  places = [];  // {node, x, y, width, height} in the picture.
+  places = []; // {node, x, y, width, height} in the picture.
   viewBox;
   #page;
-  #chosen = [];  // The id of a node, or the two ids of a link.
+  #chosen = []; // The id of a node, or the two ids of a link.
 
   constructor(page) {
     this.#page = page;
@@ -83,11 +117,20 @@ export class ClusterView {
   render() {
     const { state } = this.#page;
     const [a, b] = this.#chosen.map((id) => state.nodes.find((node) => node.id === id));
-    const start = hint(state.isReadOnly ? 'Click a link or a node for its state.' : 'Click a link to delay or cut it, or a node to pause it.');
+    const start = hint(
+      state.isReadOnly
+        ? 'Click a link or a node for its state.'
+        : 'Click a link to delay or cut it, or a node to pause it.',
+    );
     const healAll = hasFaults(state) && this.#action('heal-all', 'Heal everything', 'mend');
     const [controls, facts] = a && b ? this.#linkControls(a, b) : a ? this.#nodeControls(a) : [start];
     show(byId('picture'), this.#picture(state.nodes));
-    show(byId('chosen-part'), row(controls, healAll), a && !b && !state.isReadOnly && this.#page.nodeControls(a), facts);
+    show(
+      byId('chosen-part'),
+      row(controls, healAll),
+      a && !b && !state.isReadOnly && this.#page.nodeControls(a),
+      facts,
+    );
   }
 
   #picture(nodes) {
@@ -96,18 +139,38 @@ export class ClusterView {
     Object.assign(this, { places, viewBox: `0 0 ${WIDTH} ${height}` });
     const taken = [...places];
     const labels = [];
-    const links = places.flatMap((a, i) => places.slice(i + 1).map((b) => {
-      const look = lookOf(a.node, b.node);
-      const ends = { x1: a.x, y1: a.y, x2: b.x, y2: b.y };
-      const attributes = this.#clickable('link', [a.node.id, b.node.id], look.style, look.labels[0] ?? look.style);
-      const label = placeLabel(look.labels, a, b, taken);
-      if (label) labels.push(make('text', { class: 'link-label', x: label.x, y: label.y + 4, onclick: attributes.onclick }, label.text));
-      return make('g', attributes, make('line', { class: 'reach', ...ends }), make('line', { class: 'wire', ...ends }));
-    }));
-    const boxes = places.map(({ node, x, y }) => make('g', this.#clickable('node', [node.id], node.error || isPaused(node) ? 'off' : '',
-      isPaused(node) ? 'paused' : stateOf(node)),
-      make('rect', { x: x - NODE.width / 2, y: y - NODE.height / 2, rx: 9, ...NODE }),
-      make('text', { class: 'name', x, y: y - 3 }, nameOf(node)), make('text', { x, y: y + 12 }, stateOf(node))));
+    const links = places.flatMap((a, i) =>
+      places.slice(i + 1).map((b) => {
+        const look = lookOf(a.node, b.node);
+        const ends = { x1: a.x, y1: a.y, x2: b.x, y2: b.y };
+        const attributes = this.#clickable('link', [a.node.id, b.node.id], look.style, look.labels[0] ?? look.style);
+        const label = placeLabel(look.labels, a, b, taken);
+        if (label)
+          labels.push(
+            make('text', { class: 'link-label', x: label.x, y: label.y + 4, onclick: attributes.onclick }, label.text),
+          );
+        return make(
+          'g',
+          attributes,
+          make('line', { class: 'reach', ...ends }),
+          make('line', { class: 'wire', ...ends }),
+        );
+      }),
+    );
+    const boxes = places.map(({ node, x, y }) =>
+      make(
+        'g',
+        this.#clickable(
+          'node',
+          [node.id],
+          node.error || isPaused(node) ? 'off' : '',
+          isPaused(node) ? 'paused' : stateOf(node),
+        ),
+        make('rect', { x: x - NODE.width / 2, y: y - NODE.height / 2, rx: 9, ...NODE }),
+        make('text', { class: 'name', x, y: y - 3 }, nameOf(node)),
+        make('text', { x, y: y + 12 }, stateOf(node)),
+      ),
+    );
     return make('svg', { viewBox: this.viewBox, role: 'group' }, links, labels, boxes);
   }
 
@@ -123,8 +186,16 @@ export class ClusterView {
       onclick();
       byId('chosen-part').querySelector('button')?.focus();
     };
-    return { id: [kind, ...ids].join('-'), class: `${kind} ${style}`, role: 'button', tabindex: 0, onclick, onkeydown,
-      'aria-label': `${kind} ${ids.join(' to ')}: ${state}`, 'aria-pressed': String(ids.join() === this.#chosen.join()) };
+    return {
+      id: [kind, ...ids].join('-'),
+      class: `${kind} ${style}`,
+      role: 'button',
+      tabindex: 0,
+      onclick,
+      onkeydown,
+      'aria-label': `${kind} ${ids.join(' to ')}: ${state}`,
+      'aria-pressed': String(ids.join() === this.#chosen.join()),
+    };
   }
 
   #action(id, text, ...command) {
@@ -133,21 +204,51 @@ export class ClusterView {
 
   #linkControls(a, b) {
     const action = (id, text, verb, ...words) => this.#action(id, text, verb, a.id, b.id, ...words);
-    const mayRelay = faultOf(a, b) && this.#page.state.nodes.some((other) => other !== a && other !== b && !other.error &&
-      ![a, b, other].some(isPaused) && !faultOf(a, other) && !faultOf(b, other));
-    return [[make('b', {}, `Link ${a.id} – ${b.id}`), action('delay', 'Delay by 2 s', 'delay', '2000ms'), action('lose', 'Lose half', 'lose', '50%'),
-      action('cut', 'Cut', 'cut'), action('heal', 'Heal', 'mend')],
-    hint(describeDirection(a, b), describeDirection(b, a), mayRelay && 'A third node still relays their writes after a second.')];
+    const mayRelay =
+      faultOf(a, b) &&
+      this.#page.state.nodes.some(
+        (other) =>
+          other !== a &&
+          other !== b &&
+          !other.error &&
+          ![a, b, other].some(isPaused) &&
+          !faultOf(a, other) &&
+          !faultOf(b, other),
+      );
+    return [
+      [
+        make('b', {}, `Link ${a.id} – ${b.id}`),
+        action('delay', 'Delay by 2 s', 'delay', '2000ms'),
+        action('lose', 'Lose half', 'lose', '50%'),
+        action('cut', 'Cut', 'cut'),
+        action('heal', 'Heal', 'mend'),
+      ],
+      hint(
+        describeDirection(a, b),
+        describeDirection(b, a),
+        mayRelay && 'A third node still relays their writes after a second.',
+      ),
+    ];
   }
 
   #nodeControls(node) {
     const { id, status } = node;
     const title = make('b', {}, `Node ${shortened(id, 40)}`);
     if (node.error) return [title, hint(node.error)];
-    return [[title, isPaused(node) ? this.#action('pause', 'Resume', 'resume', id) : this.#action('pause', 'Pause', 'pause', id),
-      isHeld(this.#page.state, node) ? this.#action('hold', 'Release its messages', 'mend', id, '*') :
-        this.#action('hold', 'Hold its messages', 'delay', id, '*', `${HOLD_MS}ms`)],
-    hint(`${countOf(status.keys ?? 0, 'key')}, content hash ${status.contentHash.slice(0, 8)}. `,
-      status.writeRefusal ? `Rejects writes: ${status.writeRefusal}.` : 'A pause loses its messages; holding only delays them.')];
+    return [
+      [
+        title,
+        isPaused(node) ? this.#action('pause', 'Resume', 'resume', id) : this.#action('pause', 'Pause', 'pause', id),
+        isHeld(this.#page.state, node)
+          ? this.#action('hold', 'Release its messages', 'mend', id, '*')
+          : this.#action('hold', 'Hold its messages', 'delay', id, '*', `${HOLD_MS}ms`),
+      ],
+      hint(
+        `${countOf(status.keys ?? 0, 'key')}, content hash ${status.contentHash.slice(0, 8)}. `,
+        status.writeRefusal
+          ? `Rejects writes: ${status.writeRefusal}.`
+          : 'A pause loses its messages; holding only delays them.',
+      ),
+    ];
   }
 }

@@ -1,20 +1,34 @@
 // The keys with a column for each node, the conflict ledger, and the explanation of a key.
 import { button, byId, hint, make, row, table } from './elements.js';
-import { answering, describeConflict, describeRead, isStale, listOf, newestOf, shortened, textOf, versionOf } from './state.js';
+import {
+  answering,
+  describeConflict,
+  describeRead,
+  isStale,
+  listOf,
+  newestOf,
+  shortened,
+  textOf,
+  versionOf,
+} from './state.js';
 
 function describeKey(node, { current, stable, blockedBy = [], rivals = [] }) {
   if (!current) return [`${node} has neither a value nor a tombstone of this key.`];
   const { value, version } = current;
   const blockers = listOf(blockedBy.map(({ nodeId, address }) => nodeId || address));
-  return [`${node} has ${value ? `the value ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${version.counter}.`,
-    stable ? 'Every node has this version on disk.' : blockers && `${node} waits for ${blockers} to confirm that it is on disk.`,
-    ...rivals.map(describeConflict)];
+  return [
+    `${node} has ${value ? `the value ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${version.counter}.`,
+    stable
+      ? 'Every node has this version on disk.'
+      : blockers && `${node} waits for ${blockers} to confirm that it is on disk.`,
+    ...rivals.map(describeConflict),
+  ];
 }
 
 export class DataTab {
   name = 'Data';
   #page;
-  #explained;  // {key, lines}
+  #explained; // {key, lines}
 
   constructor(page) {
     this.#page = page;
@@ -26,7 +40,10 @@ export class DataTab {
     const { state, backend } = this.#page;
     const { key } = explained;
     const node = answering(state).find((each) => !isStale(state, key, each.entries.get(key)))?.id;
-    explained.lines = await backend.run(['explain', node, key]).then((answer) => describeKey(node, answer), (error) => [error.message]);
+    explained.lines = await backend.run(['explain', node, key]).then(
+      (answer) => describeKey(node, answer),
+      (error) => [error.message],
+    );
   }
 
   render() {
@@ -34,11 +51,22 @@ export class DataTab {
     const keys = state.keys.filter((key) => key.startsWith(prefix) && newestOf(state, key)?.version);
     return [
       this.#conflicts(),
-      make('form', { id: 'write', onsubmit: (event) => this.#write(event) }, this.#controls(),
+      make(
+        'form',
+        { id: 'write', onsubmit: (event) => this.#write(event) },
+        this.#controls(),
         make('p', { id: 'answer', role: 'status' }, read && describeRead(read)),
-        table('keys', ['Key', ...state.nodes.map(({ id }) => id)], !state.isReadOnly && this.#inputs(), keys.map((key) => this.#rows(key)))),
-      hint(state.hasMoreKeys && 'There are more keys; enter a prefix to find them. ',
-        'The version 25@A means that A wrote the value when its Lamport clock showed 25. Click a value to read it, or a key to explain or delete it.'),
+        table(
+          'keys',
+          ['Key', ...state.nodes.map(({ id }) => id)],
+          !state.isReadOnly && this.#inputs(),
+          keys.map((key) => this.#rows(key)),
+        ),
+      ),
+      hint(
+        state.hasMoreKeys && 'There are more keys; enter a prefix to find them. ',
+        'The version 25@A means that A wrote the value when its Lamport clock showed 25. Click a value to read it, or a key to explain or delete it.',
+      ),
     ];
   }
 
@@ -49,26 +77,62 @@ export class DataTab {
       page.refresh();
     };
     const onchange = ({ target }) => page.run(['session', target.checked ? 'on' : 'off']);
-    return row(!page.state.isReadOnly && make('button', { id: 'write-now', class: 'primary', title: 'Writes at all nodes with a value, at the same moment' }, 'Write'),
-      make('label', {}, make('input', { id: 'session', type: 'checkbox', checked: page.state.hasSession, onchange }), ' Use a session'),
-      make('input', { id: 'prefix', type: 'search', form: 'none', size: 11, placeholder: 'find by prefix', 'aria-label': 'Find keys by prefix', value: page.prefix, oninput }));
+    return row(
+      !page.state.isReadOnly &&
+        make(
+          'button',
+          { id: 'write-now', class: 'primary', title: 'Writes at all nodes with a value, at the same moment' },
+          'Write',
+        ),
+      make(
+        'label',
+        {},
+        make('input', { id: 'session', type: 'checkbox', checked: page.state.hasSession, onchange }),
+        ' Use a session',
+      ),
+      make('input', {
+        id: 'prefix',
+        type: 'search',
+        form: 'none',
+        size: 11,
+        placeholder: 'find by prefix',
+        'aria-label': 'Find keys by prefix',
+        value: page.prefix,
+        oninput,
+      }),
+    );
   }
 
   #inputs() {
-    const input = (id, placeholder, label) => make('td', {}, make('input', { id, placeholder, 'aria-label': label, autocomplete: 'off', autocapitalize: 'none' }));
-    return make('tr', { id: 'inputs' }, input('new-key', 'key', 'Key'), this.#page.state.nodes.map(({ id }) => input(`value-${id}`, 'value', `Value at ${id}`)));
+    const input = (id, placeholder, label) =>
+      make(
+        'td',
+        {},
+        make('input', { id, placeholder, 'aria-label': label, autocomplete: 'off', autocapitalize: 'none' }),
+      );
+    return make(
+      'tr',
+      { id: 'inputs' },
+      input('new-key', 'key', 'Key'),
+      this.#page.state.nodes.map(({ id }) => input(`value-${id}`, 'value', `Value at ${id}`)),
+    );
   }
 
   #write(event) {
     event.preventDefault();
     const page = this.#page;
     const key = byId('new-key').value;
-    const targets = page.state.nodes.map(({ id }) => ({ id, input: byId(`value-${id}`) })).filter(({ input }) => input.value !== '');
-    if (key === '' || targets.length === 0) page.attempt(() => Promise.reject(new Error('Enter a key, and a value under at least one node.')));
+    const targets = page.state.nodes
+      .map(({ id }) => ({ id, input: byId(`value-${id}`) }))
+      .filter(({ input }) => input.value !== '');
+    if (key === '' || targets.length === 0)
+      page.attempt(() => Promise.reject(new Error('Enter a key, and a value under at least one node.')));
     for (const { id, input } of key === '' ? [] : targets) {
       const text = input.value;
       input.value = '';
-      page.run(['put', id, key, text]).then((isWritten) => { input.value ||= isWritten ? '' : text; });
+      page.run(['put', id, key, text]).then((isWritten) => {
+        input.value ||= isWritten ? '' : text;
+      });
     }
   }
 
@@ -79,38 +143,93 @@ export class DataTab {
       this.#explained = isOpen ? undefined : { key, lines: [] };
       page.refresh();
     };
-    const name = button(`key-${key}`, shortened(key, 40), toggle, { class: 'plain', title: `Explain ${key}`, 'aria-expanded': String(isOpen) });
-    const deletions = () => answering(page.state).map(({ id }) => button(`delete-${id}`, `Delete at ${id}`, () => page.run(['del', id, key])));
-    return [make('tr', { id: `row-${key}` }, make('th', { scope: 'row' }, name), page.state.nodes.map((node) => this.#cell(node, key))),
-      isOpen && make('tr', { id: 'explanation', class: 'opened' }, make('td', { colspan: page.state.nodes.length + 1 },
-        make('div', {}, !page.state.isReadOnly && row(deletions()), this.#explained.lines.map((line) => make('p', {}, line)))))];
+    const name = button(`key-${key}`, shortened(key, 40), toggle, {
+      class: 'plain',
+      title: `Explain ${key}`,
+      'aria-expanded': String(isOpen),
+    });
+    const deletions = () =>
+      answering(page.state).map(({ id }) =>
+        button(`delete-${id}`, `Delete at ${id}`, () => page.run(['del', id, key])),
+      );
+    return [
+      make(
+        'tr',
+        { id: `row-${key}` },
+        make('th', { scope: 'row' }, name),
+        page.state.nodes.map((node) => this.#cell(node, key)),
+      ),
+      isOpen &&
+        make(
+          'tr',
+          { id: 'explanation', class: 'opened' },
+          make(
+            'td',
+            { colspan: page.state.nodes.length + 1 },
+            make(
+              'div',
+              {},
+              !page.state.isReadOnly && row(deletions()),
+              this.#explained.lines.map((line) => make('p', {}, line)),
+            ),
+          ),
+        ),
+    ];
   }
 
   #cell(node, key) {
     const entry = node.entries.get(key);
     if (node.error || !entry) return make('td', {}, '?');
     const isOld = isStale(this.#page.state, key, entry);
-    const content = [entry.value ? textOf(entry.value) : make('i', {}, entry.version ? 'tombstone' : 'no value'), ' ',
-      make('small', {}, entry.version && `(${versionOf(entry.version)})`), isOld && make('small', { class: 'bad' }, ' stale')];
-    return make('td', { class: isOld && 'stale' }, button(`cell-${node.id}-${key}`, content, () => this.#page.run(['get', node.id, key]),
-      { class: 'plain', title: `Read ${key} at ${node.id}` }));
+    const content = [
+      entry.value ? textOf(entry.value) : make('i', {}, entry.version ? 'tombstone' : 'no value'),
+      ' ',
+      make('small', {}, entry.version && `(${versionOf(entry.version)})`),
+      isOld && make('small', { class: 'bad' }, ' stale'),
+    ];
+    return make(
+      'td',
+      { class: isOld && 'stale' },
+      button(`cell-${node.id}-${key}`, content, () => this.#page.run(['get', node.id, key]), {
+        class: 'plain',
+        title: `Read ${key} at ${node.id}`,
+      }),
+    );
   }
 
   #conflicts() {
     const { state } = this.#page;
     if (state.conflicts.length === 0) return false;
     const open = Math.max(state.conflicts.length, ...answering(state).map(({ status }) => status.ledgerOpen ?? 0));
-    return make('section', { id: 'conflicts' }, make('h2', {}, `Conflict ledger: ${open} open `,
-      make('small', {}, 'Neither writer knew the other\'s write.')), make('ul', {}, state.conflicts.map((conflict) => this.#conflict(conflict))));
+    return make(
+      'section',
+      { id: 'conflicts' },
+      make('h2', {}, `Conflict ledger: ${open} open `, make('small', {}, "Neither writer knew the other's write.")),
+      make(
+        'ul',
+        {},
+        state.conflicts.map((conflict) => this.#conflict(conflict)),
+      ),
+    );
   }
 
   #conflict(conflict) {
     const { state } = this.#page;
     const { node, key, loser } = conflict;
     const version = `${versionOf(loser.version)}.${loser.version.incarnation}`;
-    const keep = (side, text) => [' ', button(`keep-${side}-${key}-${version}`, text, () => this.#page.run(['resolve', node, key, side, version]))];
+    const keep = (side, text) => [
+      ' ',
+      button(`keep-${side}-${key}-${version}`, text, () => this.#page.run(['resolve', node, key, side, version])),
+    ];
     const present = state.nodes.find(({ id }) => id === node)?.entries.get(key);
-    return make('li', { id: `conflict-${key}-${version}` }, describeConflict(conflict), !state.isReadOnly &&
-      [keep('winner', `Keep ${present ? textOf(present.value) : 'the present value'}`), keep('loser', loser.value ? `Restore ${textOf(loser.value)}` : 'Delete')]);
+    return make(
+      'li',
+      { id: `conflict-${key}-${version}` },
+      describeConflict(conflict),
+      !state.isReadOnly && [
+        keep('winner', `Keep ${present ? textOf(present.value) : 'the present value'}`),
+        keep('loser', loser.value ? `Restore ${textOf(loser.value)}` : 'Delete'),
+      ],
+    );
   }
 }

@@ -2,7 +2,7 @@
 import { byId, hint, show } from './elements.js';
 
 const PAGE_EVENTS = 20;
-const FONT_PX = 14;  // With this size of the page's text, the drawing has its original size.
+const FONT_PX = 14; // With this size of the page's text, the drawing has its original size.
 
 function download(name, type, text) {
   const href = URL.createObjectURL(new Blob([text], { type }));
@@ -11,20 +11,25 @@ function download(name, type, text) {
 }
 
 export class DiagramView {
-  events = 2 * PAGE_EVENTS;  // In one drawing.
+  events = 2 * PAGE_EVENTS; // In one drawing.
   #page;
   #drawings = byId('drawings');
-  #frozen;     // {until, steps}; undefined while the diagram follows the cluster.
-  #shown = {};  // The backend's answer on the screen.
+  #frozen; // {until, steps}; undefined while the diagram follows the cluster.
+  #shown = {}; // The backend's answer on the screen.
   #requests = 0;
-  #width = 0;  // Of the room for the drawing, in pixels.
+  #width = 0; // Of the room for the drawing, in pixels.
   #zoom = 1;
   #isAtEnd = true;
 
   constructor(page) {
     this.#page = page;
     byId('freeze').onclick = () => (this.#frozen ? page.attempt(() => this.unfreeze()) : this.#freeze());
-    for (const [id, steps] of Object.entries({ earlier: -PAGE_EVENTS, 'step-back': -1, 'step-on': 1, later: PAGE_EVENTS })) {
+    for (const [id, steps] of Object.entries({
+      earlier: -PAGE_EVENTS,
+      'step-back': -1,
+      'step-on': 1,
+      later: PAGE_EVENTS,
+    })) {
       byId(id).onclick = () => this.#move(steps);
     }
     for (const id of ['heartbeats', 'key']) {
@@ -33,21 +38,32 @@ export class DiagramView {
         this.#draw();
       });
     }
-    for (const [ending, type] of [['svg', 'image/svg+xml'], ['html', 'text/html']]) {
-      byId(`save-${ending}`).onclick = () => page.attempt(async () => {
-        const files = await page.backend.draw({ ...this.#options(), until: this.#shown.until, width: undefined, files: true });
-        download(`diagram.${ending}`, type, files[ending]);
-      });
+    for (const [ending, type] of [
+      ['svg', 'image/svg+xml'],
+      ['html', 'text/html'],
+    ]) {
+      byId(`save-${ending}`).onclick = () =>
+        page.attempt(async () => {
+          const files = await page.backend.draw({
+            ...this.#options(),
+            until: this.#shown.until,
+            width: undefined,
+            files: true,
+          });
+          download(`diagram.${ending}`, type, files[ending]);
+        });
     }
     // A new drawing would lose the selection and the focus.
     for (const kind of ['pointerdown', 'focusin']) {
       this.#drawings.addEventListener(kind, ({ target }) => target.closest('[data-event]') && this.#freeze());
     }
-    this.#drawings.onscroll = ({ target }) => { this.#isAtEnd = target.scrollTop + target.clientHeight > target.scrollHeight - 40; };
+    this.#drawings.onscroll = ({ target }) => {
+      this.#isAtEnd = target.scrollTop + target.clientHeight > target.scrollHeight - 40;
+    };
     new ResizeObserver(() => {
       this.#width = this.#drawings.clientWidth;
       this.#zoom = parseFloat(getComputedStyle(document.body).fontSize) / FONT_PX;
-      if (!this.#frozen) this.#shown.drawing = undefined;  // Scrolls to the end again.
+      if (!this.#frozen) this.#shown.drawing = undefined; // Scrolls to the end again.
       if (page.state) this.#draw();
     }).observe(this.#drawings);
   }
@@ -83,8 +99,13 @@ export class DiagramView {
   }
 
   #options() {
-    return { ...this.#frozen, events: this.#page.state.isSampled ? PAGE_EVENTS : this.events, width: Math.floor(this.#width / this.#zoom) - 1,
-      key: byId('key').value, heartbeats: byId('heartbeats').checked };
+    return {
+      ...this.#frozen,
+      events: this.#page.state.isSampled ? PAGE_EVENTS : this.events,
+      width: Math.floor(this.#width / this.#zoom) - 1,
+      key: byId('key').value,
+      heartbeats: byId('heartbeats').checked,
+    };
   }
 
   async #draw() {
@@ -96,8 +117,11 @@ export class DiagramView {
     this.#shown = update;
     if (update.error) show(drawings, hint(update.error.message));
     if (update.error || update.drawing === before) return;
-    drawings.innerHTML = update.drawing;  // clients/diagram has escaped all keys and values.
-    globalThis.loadDiagram(update.history, Math.min(this.#zoom, this.#width / drawings.querySelector('svg').viewBox.baseVal.width));
+    drawings.innerHTML = update.drawing; // clients/diagram has escaped all keys and values.
+    globalThis.loadDiagram(
+      update.history,
+      Math.min(this.#zoom, this.#width / drawings.querySelector('svg').viewBox.baseVal.width),
+    );
     if (!before || this.#isAtEnd) drawings.scrollTop = drawings.scrollHeight;
   }
 }

@@ -11,13 +11,19 @@ const flatten = (children) => children.flat(Infinity).filter(isPresent);
 
 // Describes an element for `show`. Children may be nested in arrays. Attributes and children that are false or undefined
 // are left out. An attribute such as `onclick` is a listener.
-export const make = (name, attributes = {}, ...children) => ({ [IS_ELEMENT]: true, name, attributes, children: flatten(children) });
+export const make = (name, attributes = {}, ...children) => ({
+  [IS_ELEMENT]: true,
+  name,
+  attributes,
+  children: flatten(children),
+});
 
 // Creates the node for a description or a text.
 export function create(wanted) {
   if (!wanted[IS_ELEMENT]) return new Text(wanted);
-  const element = SVG_NAMES.has(wanted.name) ? document.createElementNS('http://www.w3.org/2000/svg', wanted.name) :
-    document.createElement(wanted.name);
+  const element = SVG_NAMES.has(wanted.name)
+    ? document.createElementNS('http://www.w3.org/2000/svg', wanted.name)
+    : document.createElement(wanted.name);
   return update(element, wanted);
 }
 
@@ -38,7 +44,8 @@ function update(node, wanted) {
   }
   // The reader changes checkboxes, sliders and text areas, so they can differ from their previous description.
   if (attributes.type === 'checkbox') node.checked = attributes.checked;
-  if ((attributes.type === 'range' || name === 'textarea') && node.value !== String(attributes.value)) node.value = attributes.value;
+  if ((attributes.type === 'range' || name === 'textarea') && node.value !== String(attributes.value))
+    node.value = attributes.value;
   updateChildren(node, children);
   return node;
 }
@@ -47,8 +54,11 @@ function updateChildren(parent, children) {
   const unused = [];
   for (let child = parent.firstChild; child; child = child.nextSibling) unused.push(child);
   const nodes = children.map((wanted) => {
-    const index = unused.findIndex((old) => (wanted[IS_ELEMENT] ?
-      old[SHOWN]?.name === wanted.name && old[SHOWN].attributes.id === wanted.attributes.id : old instanceof Text));
+    const index = unused.findIndex((old) =>
+      wanted[IS_ELEMENT]
+        ? old[SHOWN]?.name === wanted.name && old[SHOWN].attributes.id === wanted.attributes.id
+        : old instanceof Text,
+    );
     return index < 0 ? create(wanted) : update(unused.splice(index, 1)[0], wanted);
   });
   for (const old of unused) old.remove();
@@ -63,15 +73,35 @@ function updateChildren(parent, children) {
 // a click in progress survive.
 export const show = (parent, ...children) => updateChildren(parent, flatten(children));
 
-export const button = (id, text, onclick, attributes) => make('button', { id, type: 'button', onclick, ...attributes }, text);
+export const button = (id, text, onclick, attributes) =>
+  make('button', { id, type: 'button', onclick, ...attributes }, text);
 export const row = (...children) => make('div', { class: 'row' }, children);
 export const hint = (...children) => make('p', { class: 'small' }, children);
 
 // On a narrow screen, the style sheet breaks the rows of a wide table, and repeats the heading in each cell.
 export function table(id, headings, ...rows) {
-  for (const each of flatten(rows)) each.children.forEach((cell, i) => { cell.attributes['data-column'] = headings[i]; });
-  return make('div', { id, class: headings.length > 5 ? 'scroll wide' : 'scroll' }, make('table', {},
-    make('thead', {}, make('tr', {}, headings.map((heading) => make('th', { scope: 'col' }, heading)))), make('tbody', {}, rows)));
+  for (const each of flatten(rows))
+    each.children.forEach((cell, i) => {
+      cell.attributes['data-column'] = headings[i];
+    });
+  return make(
+    'div',
+    { id, class: headings.length > 5 ? 'scroll wide' : 'scroll' },
+    make(
+      'table',
+      {},
+      make(
+        'thead',
+        {},
+        make(
+          'tr',
+          {},
+          headings.map((heading) => make('th', { scope: 'col' }, heading)),
+        ),
+      ),
+      make('tbody', {}, rows),
+    ),
+  );
 }
 
 // Returns an object that survives a reload of the page.

@@ -5,7 +5,7 @@ import { durationOf, shortened, stateName } from './state.js';
 
 const PAGE_SIZE = 10;
 const CALL_TIMEOUT_MS = 3_600_000;
-const CALLS_MAX = 3;  // In progress. A browser opens only six connections, and the other views need some.
+const CALLS_MAX = 3; // In progress. A browser opens only six connections, and the other views need some.
 const STATES = ['QUEUED', 'RUNNING', 'DONE', 'ABORTED'].map((state) => `CALL_STATE_${state}`);
 
 function parseParam(name, schema, text) {
@@ -22,9 +22,19 @@ function parseParam(name, schema, text) {
 function field(method, name, schema, required) {
   const choices = schema.enum ?? (schema.type === 'boolean' && [true, false]);
   const attributes = { id: `param-${name}`, title: schema.description };
-  return make('label', { id: `field-${method}-${name}` }, `${name}${required ? '' : ' (optional)'} `, choices ?
-    make('select', attributes, !required && make('option'), choices.map((choice) => make('option', {}, JSON.stringify(choice)))) :
-    make('input', { ...attributes, placeholder: schema.type, size: 12, autocomplete: 'off' }));
+  return make(
+    'label',
+    { id: `field-${method}-${name}` },
+    `${name}${required ? '' : ' (optional)'} `,
+    choices
+      ? make(
+          'select',
+          attributes,
+          !required && make('option'),
+          choices.map((choice) => make('option', {}, JSON.stringify(choice))),
+        )
+      : make('input', { ...attributes, placeholder: schema.type, size: 12, autocomplete: 'off' }),
+  );
 }
 
 function describeOutcome({ result, error, unknown }) {
@@ -32,7 +42,8 @@ function describeOutcome({ result, error, unknown }) {
   return unknown ? `unknown: ${unknown.message}` : JSON.stringify(result ?? null);
 }
 
-const describeProgress = ({ fraction, message = '' }) => `${fraction === undefined ? '' : `${Math.round(fraction * 100)}% `}${message}`;
+const describeProgress = ({ fraction, message = '' }) =>
+  `${fraction === undefined ? '' : `${Math.round(fraction * 100)}% `}${message}`;
 
 function summaryOf({ outcome, abortReason, progress, state }) {
   if (outcome) return describeOutcome(outcome);
@@ -49,7 +60,7 @@ export class FunctionsTab {
   #filter = {};
   #list = {};
   #error = '';
-  #opened;  // The key of the call whose details are shown.
+  #opened; // The key of the call whose details are shown.
   #running = 0;
 
   constructor(page) {
@@ -57,7 +68,8 @@ export class FunctionsTab {
     const { call } = page.saved;
     this.#method = call?.request.method;
     this.#server = call?.server ?? 0;
-    if (call?.state === 'running') Object.assign(call, { state: 'lost', text: 'The page was reloaded during the call.' });
+    if (call?.state === 'running')
+      Object.assign(call, { state: 'lost', text: 'The page was reloaded during the call.' });
   }
 
   async refresh() {
@@ -67,24 +79,42 @@ export class FunctionsTab {
       this.#error = '';
     } catch (error) {
       this.#list = {};
-      this.#error = error.reason ? error.message :
-        `No function server answers at ${this.#page.backend.servers[this.#server]}. Start lamppost-rpc, or give the console its address with --server.`;
+      this.#error = error.reason
+        ? error.message
+        : `No function server answers at ${this.#page.backend.servers[this.#server]}. Start lamppost-rpc, or give the console its address with --server.`;
     }
   }
 
   render() {
-    const { backend: { servers }, saved: { call } } = this.#page;
+    const {
+      backend: { servers },
+      saved: { call },
+    } = this.#page;
     const onchange = ({ target }) => {
       this.#server = target.selectedIndex;
-      this.#page.saved.call = undefined;  // Another server may not know its request id, and would run it again.
+      this.#page.saved.call = undefined; // Another server may not know its request id, and would run it again.
       this.#list = {};
       this.#setFilter({});
     };
-    return [servers.length > 1 && make('label', {}, 'Server ', make('select', { id: 'server', onchange },
-      servers.map((server, i) => make('option', { selected: i === this.#server }, server)))),
-    this.#error && make('p', { id: 'server-error', class: 'bad' }, this.#error),
-    this.#functions.length > 0 && [this.#form(),
-      make('p', { id: 'own-call', role: 'status' }, call && [call.text, ' ', this.#again('again', call.request)]), this.#calls()]];
+    return [
+      servers.length > 1 &&
+        make(
+          'label',
+          {},
+          'Server ',
+          make(
+            'select',
+            { id: 'server', onchange },
+            servers.map((server, i) => make('option', { selected: i === this.#server }, server)),
+          ),
+        ),
+      this.#error && make('p', { id: 'server-error', class: 'bad' }, this.#error),
+      this.#functions.length > 0 && [
+        this.#form(),
+        make('p', { id: 'own-call', role: 'status' }, call && [call.text, ' ', this.#again('again', call.request)]),
+        this.#calls(),
+      ],
+    ];
   }
 
   #ask(method, request, timeoutMs) {
@@ -99,7 +129,9 @@ export class FunctionsTab {
     const fields = Object.entries(properties ?? { params: { type: 'object' } }).sort(([a], [b]) => a.localeCompare(b));
     const readParams = () => {
       const given = fields.filter(([name]) => byId(`param-${name}`).value !== '' || required.includes(name));
-      const params = Object.fromEntries(given.map(([name, schema]) => [name, parseParam(name, schema, byId(`param-${name}`).value)]));
+      const params = Object.fromEntries(
+        given.map(([name, schema]) => [name, parseParam(name, schema, byId(`param-${name}`).value)]),
+      );
       return properties ? params : params.params;
     };
     const onsubmit = (event) => {
@@ -110,21 +142,41 @@ export class FunctionsTab {
       this.#method = target.value;
       page.render();
     };
-    const callAndLoseReply = () => page.attempt(async () => {
-      const params = readParams();
-      this.#checkRoom();
-      await this.#ask('FaultService/AddFault', { fault: { kind: 'FAULT_KIND_LOSE_REPLY', method: chosen.name, times: 1 } });
-      await this.#call({ requestId: newRequestId(), method: chosen.name, params });
-    });
-    return make('form', { id: 'call-form', onsubmit },
-      row(make('select', { id: 'function', 'aria-label': 'Function', onchange },
-        this.#functions.map(({ name }) => make('option', { id: `function-${name}`, selected: name === chosen.name }, name))), hint(chosen.description)),
-      row(fields.map(([name, schema]) => field(chosen.name, name, schema, required.includes(name))), !page.state.isReadOnly &&
-        [make('button', { id: 'call', class: 'primary' }, 'Call'), button('lose-reply', 'Call and lose the reply', callAndLoseReply)]));
+    const callAndLoseReply = () =>
+      page.attempt(async () => {
+        const params = readParams();
+        this.#checkRoom();
+        await this.#ask('FaultService/AddFault', {
+          fault: { kind: 'FAULT_KIND_LOSE_REPLY', method: chosen.name, times: 1 },
+        });
+        await this.#call({ requestId: newRequestId(), method: chosen.name, params });
+      });
+    return make(
+      'form',
+      { id: 'call-form', onsubmit },
+      row(
+        make(
+          'select',
+          { id: 'function', 'aria-label': 'Function', onchange },
+          this.#functions.map(({ name }) =>
+            make('option', { id: `function-${name}`, selected: name === chosen.name }, name),
+          ),
+        ),
+        hint(chosen.description),
+      ),
+      row(
+        fields.map(([name, schema]) => field(chosen.name, name, schema, required.includes(name))),
+        !page.state.isReadOnly && [
+          make('button', { id: 'call', class: 'primary' }, 'Call'),
+          button('lose-reply', 'Call and lose the reply', callAndLoseReply),
+        ],
+      ),
+    );
   }
 
   #checkRoom() {
-    if (this.#running >= CALLS_MAX) throw new Error(`This page already waits for ${CALLS_MAX} calls. Try again when one has ended.`);
+    if (this.#running >= CALLS_MAX)
+      throw new Error(`This page already waits for ${CALLS_MAX} calls. Try again when one has ended.`);
   }
 
   // Sets page.saved.call to {server, request, text, state}. The state is "running", "answered", "replayed", "rejected" or "lost".
@@ -145,7 +197,12 @@ export class FunctionsTab {
   }
 
   #again(id, { requestId, method, params }) {
-    return !this.#page.state.isReadOnly && button(id, 'Ask again with the same id', () => this.#page.attempt(() => this.#call({ requestId, method, params })));
+    return (
+      !this.#page.state.isReadOnly &&
+      button(id, 'Ask again with the same id', () =>
+        this.#page.attempt(() => this.#call({ requestId, method, params })),
+      )
+    );
   }
 
   #setFilter(change) {
@@ -155,14 +212,39 @@ export class FunctionsTab {
 
   #calls() {
     const { calls = [], nextPageToken } = this.#list;
-    const filter = (name, all, choices) => make('select', { id: `calls-${name}`, 'aria-label': `Filter by ${name}`,
-      onchange: ({ target }) => this.#setFilter({ [name]: target.value || undefined }) }, make('option', { value: '' }, all),
-    choices.map(([value, text]) => make('option', { value, selected: value === this.#filter[name] }, text)));
-    return [row(make('h2', {}, 'Latest calls'), filter('method', 'all functions', this.#functions.map(({ name }) => [name, name])),
-      filter('state', 'all states', STATES.map((state) => [state, stateName(state)])),
-      this.#filter.pageToken && button('calls-newest', 'Newest', () => this.#setFilter({})),
-      nextPageToken && button('calls-older', 'Older', () => this.#setFilter({ pageToken: nextPageToken }))),
-    table('calls', ['Function', 'State', 'Attempts', 'Duration', 'Outcome'], calls.map((call) => this.#rows(call)))];
+    const filter = (name, all, choices) =>
+      make(
+        'select',
+        {
+          id: `calls-${name}`,
+          'aria-label': `Filter by ${name}`,
+          onchange: ({ target }) => this.#setFilter({ [name]: target.value || undefined }),
+        },
+        make('option', { value: '' }, all),
+        choices.map(([value, text]) => make('option', { value, selected: value === this.#filter[name] }, text)),
+      );
+    return [
+      row(
+        make('h2', {}, 'Latest calls'),
+        filter(
+          'method',
+          'all functions',
+          this.#functions.map(({ name }) => [name, name]),
+        ),
+        filter(
+          'state',
+          'all states',
+          STATES.map((state) => [state, stateName(state)]),
+        ),
+        this.#filter.pageToken && button('calls-newest', 'Newest', () => this.#setFilter({})),
+        nextPageToken && button('calls-older', 'Older', () => this.#setFilter({ pageToken: nextPageToken })),
+      ),
+      table(
+        'calls',
+        ['Function', 'State', 'Attempts', 'Duration', 'Outcome'],
+        calls.map((call) => this.#rows(call)),
+      ),
+    ];
   }
 
   #rows(call) {
@@ -173,12 +255,44 @@ export class FunctionsTab {
       this.#page.render();
     };
     const cells = [stateName(call.state), call.attempts, durationOf(call.durationMs), shortened(summaryOf(call), 30)];
-    const facts = [['request id', call.requestId], ['received', call.receivedAt], ['params', JSON.stringify(call.params) ?? 'too large to keep'],
-      ['progress', call.progress && describeProgress(call.progress)], ['outcome', call.state !== 'CALL_STATE_RUNNING' && summaryOf(call)],
-      ['error output', call.outcome?.error?.errorOutput]].filter(([, text]) => text);
-    return [make('tr', { id: `call-${key}` }, make('th', { scope: 'row' }, button(`open-${key}`, call.method, toggle,
-      { class: 'plain', 'aria-expanded': String(isOpen) })), cells.map((text) => make('td', {}, text))),
-    isOpen && make('tr', { id: 'call-details', class: 'opened' }, make('td', { colspan: 5 }, make('div', {},
-      make('dl', {}, facts.map(([name, text]) => [make('dt', {}, name), make('dd', {}, text)])), call.params && this.#again('again-listed', call))))];
+    const facts = [
+      ['request id', call.requestId],
+      ['received', call.receivedAt],
+      ['params', JSON.stringify(call.params) ?? 'too large to keep'],
+      ['progress', call.progress && describeProgress(call.progress)],
+      ['outcome', call.state !== 'CALL_STATE_RUNNING' && summaryOf(call)],
+      ['error output', call.outcome?.error?.errorOutput],
+    ].filter(([, text]) => text);
+    return [
+      make(
+        'tr',
+        { id: `call-${key}` },
+        make(
+          'th',
+          { scope: 'row' },
+          button(`open-${key}`, call.method, toggle, { class: 'plain', 'aria-expanded': String(isOpen) }),
+        ),
+        cells.map((text) => make('td', {}, text)),
+      ),
+      isOpen &&
+        make(
+          'tr',
+          { id: 'call-details', class: 'opened' },
+          make(
+            'td',
+            { colspan: 5 },
+            make(
+              'div',
+              {},
+              make(
+                'dl',
+                {},
+                facts.map(([name, text]) => [make('dt', {}, name), make('dd', {}, text)]),
+              ),
+              call.params && this.#again('again-listed', call),
+            ),
+          ),
+        ),
+    ];
   }
 }

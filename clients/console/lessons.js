@@ -1,11 +1,23 @@
 // Plays lessons. A step is a task, which ends when the cluster shows its effect, or a question. docs/teaching.md
 // describes the format.
 import { button, byId, hint, make, remembered, row, show } from './elements.js';
-import { agree, describeAgreement, describeConflict, describeRead, hasFaults, isHeld, isPaused, isStale, textOf, versionOf } from './state.js';
+import {
+  agree,
+  describeAgreement,
+  describeConflict,
+  describeRead,
+  hasFaults,
+  isHeld,
+  isPaused,
+  isStale,
+  textOf,
+  versionOf,
+} from './state.js';
 
 // In a lesson, A is the first node, B the second, and so on.
-const nodeOf = (page, letter) => page.state.nodes['ABCDEFG'.indexOf(letter)] ?? { id: letter, error: 'There is no such node.', faults: [] };
-const entryOf = (page, letter, key) => !nodeOf(page, letter).error && nodeOf(page, letter).entries.get(key) || {};
+const nodeOf = (page, letter) =>
+  page.state.nodes['ABCDEFG'.indexOf(letter)] ?? { id: letter, error: 'There is no such node.', faults: [] };
+const entryOf = (page, letter, key) => (!nodeOf(page, letter).error && nodeOf(page, letter).entries.get(key)) || {};
 const conflictOf = (page, key) => page.state.conflicts.findLast((conflict) => conflict.key === key);
 const isRead = (page, letter, key) => page.read?.node === nodeOf(page, letter).id && page.read.key === key;
 
@@ -18,8 +30,12 @@ export const CONDITIONS = {
   held: ['the messages of {$1} are held', (page, node) => isHeld(page.state, nodeOf(page, node))],
   has: ['{$1} has $2', (page, node, key) => entryOf(page, node, key).value],
   value: ['{$1} has $2 = $3', (page, node, key, text) => entryOf(page, node, key).value?.text === text],
-  wrote: ['you write $2 at {$1}', (page, node, key) => entryOf(page, node, key).version?.nodeId === nodeOf(page, node).id &&
-    Number(entryOf(page, node, key).version.counter) > page.lessons.place.clocks[nodeOf(page, node).id]],
+  wrote: [
+    'you write $2 at {$1}',
+    (page, node, key) =>
+      entryOf(page, node, key).version?.nodeId === nodeOf(page, node).id &&
+      Number(entryOf(page, node, key).version.counter) > page.lessons.place.clocks[nodeOf(page, node).id],
+  ],
   stale: ['$2 is stale at {$1}', (page, node, key) => isStale(page.state, key, entryOf(page, node, key))],
   conflict: ['$1 has an open conflict', conflictOf],
   waits: ['a read of $2 waits at {$1}', (page, node, key) => isRead(page, node, key) && !page.read.entry],
@@ -32,25 +48,34 @@ const FACTS = {
   agreement: (page) => describeAgreement(page.state),
   value: (page, node, key) => textOf(entryOf(page, node, key).value),
   clock: (page, node) => nodeOf(page, node).status?.clock.counter ?? 0,
-  version: (page, node, key) => (entryOf(page, node, key).version ? versionOf(entryOf(page, node, key).version) : 'none'),
+  version: (page, node, key) =>
+    entryOf(page, node, key).version ? versionOf(entryOf(page, node, key).version) : 'none',
   conflict: (page, key) => (conflictOf(page, key) ? describeConflict(conflictOf(page, key)) : ''),
   read: (page) => (page.read ? describeRead(page.read) : ''),
   call: (page) => page.saved.call?.text ?? '',
 };
 
-const fill = (page, text = '') => text.replace(/\{(.+?)\}/g, (whole, inside) => {
-  const [name, ...words] = inside.split(' ');
-  return Object.hasOwn(FACTS, name) ? FACTS[name](page, ...words) : /^[A-G]$/.test(inside) ? nodeOf(page, name).id : whole;
-});
+const fill = (page, text = '') =>
+  text.replace(/\{(.+?)\}/g, (whole, inside) => {
+    const [name, ...words] = inside.split(' ');
+    return Object.hasOwn(FACTS, name)
+      ? FACTS[name](page, ...words)
+      : /^[A-G]$/.test(inside)
+        ? nodeOf(page, name).id
+        : whole;
+  });
 
 function parseCondition(text) {
   const words = text.trim().split(/ +/);
   const isWanted = words[0] !== 'not';
   const [name, ...rest] = words.slice(isWanted ? 0 : 1);
-  if (!Object.hasOwn(CONDITIONS, name)) throw new Error(`"${name}" is not a condition; use ${Object.keys(CONDITIONS).join(', ')}.`);
+  if (!Object.hasOwn(CONDITIONS, name))
+    throw new Error(`"${name}" is not a condition; use ${Object.keys(CONDITIONS).join(', ')}.`);
   const [description, test] = CONDITIONS[name];
-  return { text: `Waiting ${isWanted ? 'until' : 'while'} ${description.replace('$*', rest.join(' ')).replace(/\$(\d)/g, (_, i) => rest[i - 1] ?? '')}.`,
-    holds: (page) => Boolean(test(page, ...rest)) === isWanted };
+  return {
+    text: `Waiting ${isWanted ? 'until' : 'while'} ${description.replace('$*', rest.join(' ')).replace(/\$(\d)/g, (_, i) => rest[i - 1] ?? '')}.`,
+    holds: (page) => Boolean(test(page, ...rest)) === isWanted,
+  };
 }
 
 const unescaped = (word) => word.replace(/\\([0-7]{3})/g, (_, code) => String.fromCharCode(parseInt(code, 8)));
@@ -62,7 +87,8 @@ function parseLessons(text) {
     const [, field, value] = line.match(/^# (\w+): +(.*)$/) ?? [];
     if (field === 'lesson') lessons.push({ title: value, commands: [], steps: [] });
     const lesson = lessons.at(-1);
-    if (field === 'task' || field === 'question') lesson?.steps.push({ text: value, commands: [], answers: [], until: [] });
+    if (field === 'task' || field === 'question')
+      lesson?.steps.push({ text: value, commands: [], answers: [], until: [] });
     const step = lesson?.steps.at(-1);
     if (/^\w/.test(line)) (step ?? lesson)?.commands.push(line.split(' ').filter(Boolean).map(unescaped));
     if (!step) continue;
@@ -78,9 +104,9 @@ export class Lessons {
   // `result` describes the cluster at the end of the step; `prediction` is an answer that the cluster has yet to confirm.
   // `checkpoint` is the state after the latest finished task.
   place = remembered('lesson', { title: '', step: 0, result: undefined, prediction: undefined, clocks: {} });
-  suggested;  // The title of the lesson to offer first.
+  suggested; // The title of the lesson to offer first.
   #page;
-  #all = new Map();  // By title.
+  #all = new Map(); // By title.
 
   constructor(page) {
     this.#page = page;
@@ -96,14 +122,23 @@ export class Lessons {
   render() {
     if (this.#all.size === 0) return;
     const lesson = this.#all.get(this.place.title);
-    show(byId('lessons'), make('select', { id: 'lesson-choice', 'aria-label': 'Lessons', onchange: ({ target }) => this.start(target.value) },
-      make('option', { value: '' }, 'Lessons…'), [...this.#all.keys()].map((title, i) => make('option', { value: title, selected: title === lesson?.title }, `${i + 1}. ${title}`))));
+    show(
+      byId('lessons'),
+      make(
+        'select',
+        { id: 'lesson-choice', 'aria-label': 'Lessons', onchange: ({ target }) => this.start(target.value) },
+        make('option', { value: '' }, 'Lessons…'),
+        [...this.#all.keys()].map((title, i) =>
+          make('option', { value: title, selected: title === lesson?.title }, `${i + 1}. ${title}`),
+        ),
+      ),
+    );
     show(byId('lesson'), lesson?.steps[this.place.step] ? this.#card(lesson) : this.#invitation());
   }
 
   // Starts a lesson on a cluster without faults. An empty title leaves the present lesson.
   async start(title) {
-    if (title && !await this.#page.attempt(() => this.#page.backend.prepare(this.#all.get(title)))) return;
+    if (title && !(await this.#page.attempt(() => this.#page.backend.prepare(this.#all.get(title))))) return;
     if (title && byId('new-key')) byId('new-key').value = '';
     Object.assign(this.place, { title, prediction: undefined, checkpoint: this.#page.checkpoint() });
     this.#page.read = undefined;
@@ -113,12 +148,14 @@ export class Lessons {
 
   #goTo(step) {
     const page = this.#page;
-    const clocks = Object.fromEntries(page.state.nodes.map(({ id, status }) => [id, Number(status?.clock.counter ?? 0)]));
+    const clocks = Object.fromEntries(
+      page.state.nodes.map(({ id, status }) => [id, Number(status?.clock.counter ?? 0)]),
+    );
     Object.assign(this.place, { step, result: undefined, clocks });
     const next = this.#all.get(this.place.title)?.steps[step];
     if (next?.commands.some(([verb]) => verb === 'get')) page.read = undefined;
     if (next) page.onStep(next);
-    page.openTab(next?.until.length ? next.tab ?? 'Data' : page.tab.name);
+    page.openTab(next?.until.length ? (next.tab ?? 'Data') : page.tab.name);
     byId('lesson').focus();
   }
 
@@ -127,8 +164,10 @@ export class Lessons {
     const titles = [...this.#all.keys()];
     const done = titles.indexOf(this.place.title);
     const title = (done < 0 && this.suggested) || titles[done + 1];
-    return row(done < 0 ? 'New here? A lesson takes five minutes.' : `You have finished "${titles[done]}".`,
-      title && button('lesson-start', `Start "${title}"`, () => this.start(title)));
+    return row(
+      done < 0 ? 'New here? A lesson takes five minutes.' : `You have finished "${titles[done]}".`,
+      title && button('lesson-start', `Start "${title}"`, () => this.start(title)),
+    );
   }
 
   #card({ title, steps }) {
@@ -143,10 +182,25 @@ export class Lessons {
       place.prediction = undefined;
       this.#goTo(place.step + 1);
     };
-    const body = place.result !== undefined ? [this.#outcome(step), row(button('lesson-next', place.step + 1 < steps.length ? 'Next' : 'Finish', next, { class: 'primary' }))] :
-      [make('p', {}, fill(page, step.text)), row(isTask ? this.#help(step) : step.answers.map((answer, i) => this.#answer(step, answer, i)))];
-    return [row(make('h2', {}, title), hint(`step ${place.step + 1} of ${steps.length}`),
-      button('lesson-again', 'Start again', () => this.start(title), { class: 'plain' }), button('lesson-leave', 'Leave', () => this.start(''), { class: 'plain' })), body];
+    const body =
+      place.result !== undefined
+        ? [
+            this.#outcome(step),
+            row(button('lesson-next', place.step + 1 < steps.length ? 'Next' : 'Finish', next, { class: 'primary' })),
+          ]
+        : [
+            make('p', {}, fill(page, step.text)),
+            row(isTask ? this.#help(step) : step.answers.map((answer, i) => this.#answer(step, answer, i))),
+          ];
+    return [
+      row(
+        make('h2', {}, title),
+        hint(`step ${place.step + 1} of ${steps.length}`),
+        button('lesson-again', 'Start again', () => this.start(title), { class: 'plain' }),
+        button('lesson-leave', 'Leave', () => this.start(''), { class: 'plain' }),
+      ),
+      body,
+    ];
   }
 
   // The next task decides a question without "why". A question with "why" is answered at once.
@@ -170,18 +224,37 @@ export class Lessons {
     const solve = async () => {
       if (checkpoint) await undo();
       for (const words of commands) {
-        if (!await page.run(words.map((word, i) => (i < 3 && word.length === 1 && nodeOf(page, word).id) || word))) return;
+        if (!(await page.run(words.map((word, i) => (i < 3 && word.length === 1 && nodeOf(page, word).id) || word))))
+          return;
       }
     };
-    return [hint(this.place.prediction && 'Now test your prediction. ', fill(page, until.find(({ holds }) => !holds(page)).text), ' ',
-      page.adviceFor(step)), checkpoint && button('lesson-undo', 'Undo this step', undo), commands.length > 0 && button('lesson-solve', 'Do it for me', solve)];
+    return [
+      hint(
+        this.place.prediction && 'Now test your prediction. ',
+        fill(page, until.find(({ holds }) => !holds(page)).text),
+        ' ',
+        page.adviceFor(step),
+      ),
+      checkpoint && button('lesson-undo', 'Undo this step', undo),
+      commands.length > 0 && button('lesson-solve', 'Do it for me', solve),
+    ];
   }
 
   #outcome(step) {
     const { result, prediction } = this.place;
-    const verdict = prediction && (prediction.given === prediction.right ? `You were right: ${prediction.right}.` :
-      `You said "${prediction.given}", but the answer is "${prediction.right}".`);
-    return [step.answers.length === 0 && make('p', { id: 'lesson-result' }, `✓ ${result || 'Done.'}`),
-      make('p', { id: 'lesson-why' }, verdict && make('b', {}, `${fill(this.#page, verdict)} `), fill(this.#page, step.why))];
+    const verdict =
+      prediction &&
+      (prediction.given === prediction.right
+        ? `You were right: ${prediction.right}.`
+        : `You said "${prediction.given}", but the answer is "${prediction.right}".`);
+    return [
+      step.answers.length === 0 && make('p', { id: 'lesson-result' }, `✓ ${result || 'Done.'}`),
+      make(
+        'p',
+        { id: 'lesson-why' },
+        verdict && make('b', {}, `${fill(this.#page, verdict)} `),
+        fill(this.#page, step.why),
+      ),
+    ];
   }
 }

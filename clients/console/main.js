@@ -6,7 +6,7 @@ import { OperationsTab } from './operations.js';
 import { Page } from './page.js';
 
 const INTERVAL_MS = 500;
-const SAMPLED_INTERVAL_MS = 4000;  // Under load, the page asks the nodes less often.
+const SAMPLED_INTERVAL_MS = 4000; // Under load, the page asks the nodes less often.
 
 const backend = new Backend();
 const lessons = await backend.open().catch((error) => {
@@ -19,5 +19,7 @@ await page.refresh();
 if (!page.state?.isReadOnly && page.state?.nodes.length >= 3) page.lessons.load(lessons);
 for (;;) {
   if (!document.hidden) await page.refresh();
-  await new Promise((wake) => { setTimeout(wake, page.state?.isSampled ? SAMPLED_INTERVAL_MS : INTERVAL_MS); });
+  await new Promise((wake) => {
+    setTimeout(wake, page.state?.isSampled ? SAMPLED_INTERVAL_MS : INTERVAL_MS);
+  });
 }

@@ -7,7 +7,8 @@ const INTERVAL_MS = 4000;
 const CLIENT_METHODS = /service="lamppost.kv.v1.KvService"/;
 
 // Parses Prometheus's text format. Returns the values by series, such as 'lamppost_requests_total{code="OK"}'.
-const parseMetrics = (text) => new Map([...text.matchAll(/^(\w\S*(?:.*\})?) (\S+)$/gm)].map(([, series, value]) => [series, Number(value)]));
+const parseMetrics = (text) =>
+  new Map([...text.matchAll(/^(\w\S*(?:.*\})?) (\S+)$/gm)].map(([, series, value]) => [series, Number(value)]));
 
 // Two readings of a node's metrics. Results are NaN while there is too little data.
 class Readings {
@@ -25,8 +26,12 @@ class Readings {
   // Returns [series, increase per second] for the series that match all patterns.
   rates(name, patterns) {
     const { before, now } = this;
-    return [...now.values].filter(([series]) => series.startsWith(name) && patterns.every((pattern) => pattern.test(series)))
-      .map(([series, value]) => [series, before ? (value - (before.values.get(series) ?? 0)) / (now.seconds - before.seconds) : NaN]);
+    return [...now.values]
+      .filter(([series]) => series.startsWith(name) && patterns.every((pattern) => pattern.test(series)))
+      .map(([series, value]) => [
+        series,
+        before ? (value - (before.values.get(series) ?? 0)) / (now.seconds - before.seconds) : NaN,
+      ]);
   }
 
   rate(name, ...patterns) {
@@ -48,61 +53,145 @@ const peers = (status) => status.peers ?? [];
 const namesOf = (members) => members.map(({ nodeId, address }) => nodeId || address).join(', ') || 'none';
 const rate = (value) => value.toFixed(value < 10 ? 1 : 0);
 const latency = (seconds) => (seconds === Infinity ? '> 10 s' : `≤ ${durationOf(seconds * 1000)}`);
-const bytes = (count) => (count < 2 ** 30 ? `${(count / 2 ** 20).toFixed(0)} MiB` : `${(count / 2 ** 30).toFixed(1)} GiB`);
+const bytes = (count) =>
+  count < 2 ** 30 ? `${(count / 2 ** 20).toFixed(0)} MiB` : `${(count / 2 ** 30).toFixed(1)} GiB`;
 
 // A row has a `read` function for the node's status, or for its readings. `alert` is [name, test of the value].
 const STATUS_ROWS = [
   { title: 'Version', metric: 'lamppost_build_info', read: (status) => status.version },
   { title: 'Up for', metric: 'process_start_time_seconds', read: (status) => status.uptimeMs, format: durationOf },
-  { title: 'Writes rejected', metric: 'lamppost_kv_writes_refused', read: (status) => status.writeRefusal || 'no',
-    alert: ['LamppostWritesRefused', (reason) => reason !== 'no'] },
-  { title: 'Peers away', metric: 'lamppost_kv_peer_state', read: (status) => peers(status).filter(({ state }) => /DOWN|REFUSED|SILENT/.test(state)),
-    format: namesOf, alert: ['LamppostPeerAway', (away) => away.length > 0] },
-  { title: 'Lag in time', metric: 'lamppost_kv_peer_lag_seconds', read: (status) => Math.max(0, ...peers(status).map(({ lagMs }) => lagMs ?? 0)),
-    format: durationOf, alert: ['LamppostReplicationLag', (ms) => ms > 60_000] },
-  { title: 'Damaged parts (of 64)', metric: 'lamppost_kv_divergent_buckets', read: (status) => Math.max(0, ...peers(status).map((peer) => peer.divergentBuckets ?? 0)),
-    alert: ['LamppostContentsDiffer', (count) => count > 0] },
+  {
+    title: 'Writes rejected',
+    metric: 'lamppost_kv_writes_refused',
+    read: (status) => status.writeRefusal || 'no',
+    alert: ['LamppostWritesRefused', (reason) => reason !== 'no'],
+  },
+  {
+    title: 'Peers away',
+    metric: 'lamppost_kv_peer_state',
+    read: (status) => peers(status).filter(({ state }) => /DOWN|REFUSED|SILENT/.test(state)),
+    format: namesOf,
+    alert: ['LamppostPeerAway', (away) => away.length > 0],
+  },
+  {
+    title: 'Lag in time',
+    metric: 'lamppost_kv_peer_lag_seconds',
+    read: (status) => Math.max(0, ...peers(status).map(({ lagMs }) => lagMs ?? 0)),
+    format: durationOf,
+    alert: ['LamppostReplicationLag', (ms) => ms > 60_000],
+  },
+  {
+    title: 'Damaged parts (of 64)',
+    metric: 'lamppost_kv_divergent_buckets',
+    read: (status) => Math.max(0, ...peers(status).map((peer) => peer.divergentBuckets ?? 0)),
+    alert: ['LamppostContentsDiffer', (count) => count > 0],
+  },
   { title: 'Keys', metric: 'lamppost_kv_keys', read: (status) => status.keys },
   { title: 'Tombstones', metric: 'lamppost_kv_tombstones', read: (status) => status.tombstones },
-  { title: 'Tombstone collection blocked by', metric: 'lamppost_kv_stable_blocked_by', read: (status) => status.blockedBy ?? [], format: namesOf },
-  { title: 'Conflicts that this node found', metric: 'lamppost_kv_conflicts_total', read: (status) => status.conflicts },
+  {
+    title: 'Tombstone collection blocked by',
+    metric: 'lamppost_kv_stable_blocked_by',
+    read: (status) => status.blockedBy ?? [],
+    format: namesOf,
+  },
+  {
+    title: 'Conflicts that this node found',
+    metric: 'lamppost_kv_conflicts_total',
+    read: (status) => status.conflicts,
+  },
   { title: 'Open conflicts', metric: 'lamppost_kv_ledger_open', read: (status) => status.ledgerOpen },
 ];
 
 const METRIC_ROWS = [
-  { title: 'Requests a second', metric: 'lamppost_requests_total', read: (readings, name) => readings.rate(name, CLIENT_METHODS), format: rate },
-  { title: 'Errors a second', metric: 'lamppost_requests_total', read: (readings, name) => readings.rate(name, CLIENT_METHODS, /code="(?!OK")/), format: rate },
-  { title: 'Writes a second', metric: 'lamppost_kv_commit_writes', read: (readings, name) => readings.rate(`${name}_sum`), format: rate },
-  { title: 'Latency, median', metric: 'lamppost_request_seconds', read: (readings, name) => readings.quantile(0.5, name, CLIENT_METHODS), format: latency },
-  { title: 'Latency, 99th percentile', metric: 'lamppost_request_seconds', read: (readings, name) => readings.quantile(0.99, name, CLIENT_METHODS), format: latency },
-  { title: 'Commit latency, 99th percentile', metric: 'lamppost_kv_commit_seconds', read: (readings, name) => readings.quantile(0.99, name), format: latency },
-  { title: 'Disk free', metric: 'lamppost_kv_disk_free_bytes', format: bytes,
-    alert: ['LamppostDiskNearlyFull', (free, readings) => free < 4 * readings.gauge('lamppost_kv_disk_reserve_bytes') + 5e8] },
-  { title: 'Memory', metric: 'process_resident_memory_bytes', format: bytes,
-    alert: ['LamppostMemoryNearLimit', (used, readings) => used > 0.9 * readings.gauge('lamppost_memory_limit_bytes')] },
-  { title: 'Certificate ends', metric: 'lamppost_tls_certificate_not_after_seconds',
+  {
+    title: 'Requests a second',
+    metric: 'lamppost_requests_total',
+    read: (readings, name) => readings.rate(name, CLIENT_METHODS),
+    format: rate,
+  },
+  {
+    title: 'Errors a second',
+    metric: 'lamppost_requests_total',
+    read: (readings, name) => readings.rate(name, CLIENT_METHODS, /code="(?!OK")/),
+    format: rate,
+  },
+  {
+    title: 'Writes a second',
+    metric: 'lamppost_kv_commit_writes',
+    read: (readings, name) => readings.rate(`${name}_sum`),
+    format: rate,
+  },
+  {
+    title: 'Latency, median',
+    metric: 'lamppost_request_seconds',
+    read: (readings, name) => readings.quantile(0.5, name, CLIENT_METHODS),
+    format: latency,
+  },
+  {
+    title: 'Latency, 99th percentile',
+    metric: 'lamppost_request_seconds',
+    read: (readings, name) => readings.quantile(0.99, name, CLIENT_METHODS),
+    format: latency,
+  },
+  {
+    title: 'Commit latency, 99th percentile',
+    metric: 'lamppost_kv_commit_seconds',
+    read: (readings, name) => readings.quantile(0.99, name),
+    format: latency,
+  },
+  {
+    title: 'Disk free',
+    metric: 'lamppost_kv_disk_free_bytes',
+    format: bytes,
+    alert: [
+      'LamppostDiskNearlyFull',
+      (free, readings) => free < 4 * readings.gauge('lamppost_kv_disk_reserve_bytes') + 5e8,
+    ],
+  },
+  {
+    title: 'Memory',
+    metric: 'process_resident_memory_bytes',
+    format: bytes,
+    alert: ['LamppostMemoryNearLimit', (used, readings) => used > 0.9 * readings.gauge('lamppost_memory_limit_bytes')],
+  },
+  {
+    title: 'Certificate ends',
+    metric: 'lamppost_tls_certificate_not_after_seconds',
     format: (seconds) => (seconds === 0 ? 'no TLS' : new Date(seconds * 1000).toISOString().slice(0, 10)),
-    alert: ['LamppostCertificateEnds', (seconds) => seconds > 0 && seconds - Date.now() / 1000 < 604_800] },
+    alert: ['LamppostCertificateEnds', (seconds) => seconds > 0 && seconds - Date.now() / 1000 < 604_800],
+  },
 ];
 
 const isAlert = (cell) => cell.attributes.class === 'bad';
 
 // sources: the status or the readings of each node, if there are any.
-function rowOf({ title, metric, read = (readings) => readings.gauge(metric), format = String, alert: [alert, isBad] = [] }, sources) {
+function rowOf(
+  { title, metric, read = (readings) => readings.gauge(metric), format = String, alert: [alert, isBad] = [] },
+  sources,
+) {
   const cells = sources.map((source) => {
-    const value = source ? read(source, metric) ?? 0 : NaN;
+    const value = source ? (read(source, metric) ?? 0) : NaN;
     if (Number.isNaN(value)) return make('td', {}, '–');
     return isBad?.(value, source) ? make('td', { class: 'bad' }, `⚠ ${format(value)}`) : make('td', {}, format(value));
   });
-  const name = make('small', {}, metric.split(/(?<=_)/).map((part) => [part, make('wbr')]));
-  return make('tr', {}, make('th', { scope: 'row' }, title, name, cells.some(isAlert) && make('small', { class: 'bad' }, alert)), cells);
+  const name = make(
+    'small',
+    {},
+    metric.split(/(?<=_)/).map((part) => [part, make('wbr')]),
+  );
+  return make(
+    'tr',
+    {},
+    make('th', { scope: 'row' }, title, name, cells.some(isAlert) && make('small', { class: 'bad' }, alert)),
+    cells,
+  );
 }
 
 export class OperationsTab {
   name = 'Operations';
   #page;
   #readAt = 0;
-  #readings = new Map();  // By node id.
+  #readings = new Map(); // By node id.
   #errors = [];
   #members = [];
 
@@ -116,12 +205,18 @@ export class OperationsTab {
     const { backend, state } = this.#page;
     const pages = Object.entries(await backend.readMetrics().catch(() => ({})));
     this.#errors = pages.filter(([, { error }]) => error).map(([id, { error }]) => `No metrics of ${id} at ${error}.`);
-    this.#readings = new Map(pages.filter(([, { text }]) => text).map(([id, { text }]) => {
-      const readings = this.#readings.get(id) ?? new Readings();
-      readings.add(text);
-      return [id, readings];
-    }));
-    this.#members = (await backend.call(answering(state)[0]?.id, 'AdminService/ListMembers').catch(() => ({}))).members ?? this.#members;
+    this.#readings = new Map(
+      pages
+        .filter(([, { text }]) => text)
+        .map(([id, { text }]) => {
+          const readings = this.#readings.get(id) ?? new Readings();
+          readings.add(text);
+          return [id, readings];
+        }),
+    );
+    this.#members =
+      (await backend.call(answering(state)[0]?.id, 'AdminService/ListMembers').catch(() => ({}))).members ??
+      this.#members;
   }
 
   render() {
@@ -130,17 +225,41 @@ export class OperationsTab {
     const blockers = answering(this.#page.state).flatMap(({ status }) => status.blockedBy ?? []);
     const member = ({ nodeId, address, state }) => {
       const node = nodes.find(({ id }) => id === nodeId);
-      const remark = node?.error ? make('span', { class: 'bad' }, '⚠ LamppostDown: no answer') : blockers.find((blocker) => blocker.nodeId === nodeId)?.detail;
-      return make('tr', {}, [nodeId, node?.address ?? address, stateName(state), remark].map((text) => make('td', {}, text)));
+      const remark = node?.error
+        ? make('span', { class: 'bad' }, '⚠ LamppostDown: no answer')
+        : blockers.find((blocker) => blocker.nodeId === nodeId)?.detail;
+      return make(
+        'tr',
+        {},
+        [nodeId, node?.address ?? address, stateName(state), remark].map((text) => make('td', {}, text)),
+      );
     };
-    const rows = [...METRIC_ROWS.filter(() => readings.some(Boolean)).map((each) => rowOf(each, readings)),
-      ...STATUS_ROWS.map((each) => rowOf(each, nodes.map((node) => !node.error && node.status)))];
+    const rows = [
+      ...METRIC_ROWS.filter(() => readings.some(Boolean)).map((each) => rowOf(each, readings)),
+      ...STATUS_ROWS.map((each) =>
+        rowOf(
+          each,
+          nodes.map((node) => !node.error && node.status),
+        ),
+      ),
+    ];
     const hasAlert = (row) => row.children.some(isAlert);
-    return [this.#errors.map((error) => make('p', { class: 'bad' }, error)),
-      !readings.every(Boolean) && hint('For request rates, latencies, disk space and certificates, start each node with --metrics-port, ' +
-        `and the console with --metrics ${nodes[0].id}=HOST:PORT,….`),
-      table('numbers', ['Metric', ...nodes.map(({ id }) => id)], rows.sort((a, b) => hasAlert(b) - hasAlert(a))),
-      hint('Rates include the requests of this page. ⚠ marks a value beyond the threshold of an alert; Prometheus fires the alert only if that lasts.'),
-      table('members', ['Member', 'Address', 'State', 'Remark'], this.#members.map(member))];
+    return [
+      this.#errors.map((error) => make('p', { class: 'bad' }, error)),
+      !readings.every(Boolean) &&
+        hint(
+          'For request rates, latencies, disk space and certificates, start each node with --metrics-port, ' +
+            `and the console with --metrics ${nodes[0].id}=HOST:PORT,….`,
+        ),
+      table(
+        'numbers',
+        ['Metric', ...nodes.map(({ id }) => id)],
+        rows.sort((a, b) => hasAlert(b) - hasAlert(a)),
+      ),
+      hint(
+        'Rates include the requests of this page. ⚠ marks a value beyond the threshold of an alert; Prometheus fires the alert only if that lasts.',
+      ),
+      table('members', ['Member', 'Address', 'State', 'Remark'], this.#members.map(member)),
+    ];
   }
 }

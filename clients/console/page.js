@@ -9,8 +9,8 @@ import { agree, describeAgreement, isStale } from './state.js';
 const PINNED_MAX = 10;
 
 export class Page {
-  state;  // See state.js. Undefined until the backend has answered.
-  read;   // The reader's latest read; see describeRead.
+  state; // See state.js. Undefined until the backend has answered.
+  read; // The reader's latest read; see describeRead.
   prefix = '';
   // `pinned` has the keys that the reader has used last. The table shows them first. `call` is the latest function call.
   saved = remembered('page', { tab: 'Data', pinned: [], call: undefined });
@@ -38,7 +38,11 @@ export class Page {
       await action();
       return true;
     } catch (error) {
-      show(byId('message'), `${error.message} `, button('dismiss', 'Close', () => show(byId('message'))));
+      show(
+        byId('message'),
+        `${error.message} `,
+        button('dismiss', 'Close', () => show(byId('message'))),
+      );
       return false;
     } finally {
       await this.refresh();
@@ -48,17 +52,19 @@ export class Page {
   // Reads the state and shows it, after any refresh that is in progress. Waits for `pause()` before the diagram, so that an
   // animation can spread the work over two frames.
   refresh(pause) {
-    this.#refreshed = this.#refreshed.then(async () => {
-      this.state = await this.backend.read({ prefix: this.prefix, pinned: this.saved.pinned });
-      const { tab } = this;
-      tab.refreshing ??= tab.refresh?.().finally(() => {
-        tab.refreshing = undefined;
+    this.#refreshed = this.#refreshed
+      .then(async () => {
+        this.state = await this.backend.read({ prefix: this.prefix, pinned: this.saved.pinned });
+        const { tab } = this;
+        tab.refreshing ??= tab.refresh?.().finally(() => {
+          tab.refreshing = undefined;
+          this.render();
+        });
         this.render();
-      });
-      this.render();
-      await pause?.();
-      await this.diagram.follow();
-    }).catch((error) => this.showFailure(error));
+        await pause?.();
+        await this.diagram.follow();
+      })
+      .catch((error) => this.showFailure(error));
     return this.#refreshed;
   }
 
@@ -77,10 +83,10 @@ export class Page {
   }
 
   // A page with control over the time overrides these functions.
-  nodeControls(node) {}     // Returns further controls for the chosen node.
-  onStep(step) {}           // A step of a lesson begins, or begins again.
-  adviceFor(step) {}        // Returns a sentence if the step cannot end without further help.
-  checkpoint() {}           // Returns the present state as plain data, if `rewind` can return to it.
+  nodeControls(node) {} // Returns further controls for the chosen node.
+  onStep(step) {} // A step of a lesson begins, or begins again.
+  adviceFor(step) {} // Returns a sentence if the step cannot end without further help.
+  checkpoint() {} // Returns the present state as plain data, if `rewind` can return to it.
   rewind(checkpoint) {}
 
   showFailure(error) {
@@ -98,8 +104,12 @@ export class Page {
     byId('sampled').hidden = !state.isSampled;
     this.lessons.render();
     this.cluster.render();
-    show(byId('tabs'), this.tabs.map(({ name }) => button(`tab-${name}`, name, () => this.openTab(name),
-      { 'aria-pressed': String(name === this.tab.name) })));
+    show(
+      byId('tabs'),
+      this.tabs.map(({ name }) =>
+        button(`tab-${name}`, name, () => this.openTab(name), { 'aria-pressed': String(name === this.tab.name) }),
+      ),
+    );
     show(byId('tab'), this.tab.render());
   }
 

@@ -11,20 +11,32 @@ export const answering = (state) => state.nodes.filter((node) => !node.error);
 export const isPaused = (node) => node.faults.some((fault) => fault.pause);
 export const faultOf = (from, to) => from.faults.find((fault) => fault.to === to.id);
 export const peerOf = (from, to) => (from.error ? undefined : from.status.peers?.find((peer) => peer.nodeId === to.id));
-export const isHeld = (state, node) => answering(state).every((other) => other === node || faultOf(other, node)?.delayMs >= HOLD_MS);
+export const isHeld = (state, node) =>
+  answering(state).every((other) => other === node || faultOf(other, node)?.delayMs >= HOLD_MS);
 export const hasFaults = (state) => state.nodes.some((node) => node.faults.length > 0);
-export const agree = (state) => state.nodes.every((node) => !node.error && node.status.contentHash === state.nodes[0].status.contentHash);
+export const agree = (state) =>
+  state.nodes.every((node) => !node.error && node.status.contentHash === state.nodes[0].status.contentHash);
 
 const LIST = new Intl.ListFormat('en-GB');
 export const listOf = (names) => LIST.format(names);
 export const countOf = (count, noun) => `${count} ${noun}${Number(count) === 1 ? '' : 's'}`;
-export const shortened = (text, length) => (text.length > length ? `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…` : text);
+export const shortened = (text, length) =>
+  text.length > length ? `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…` : text;
 export const versionOf = ({ counter, nodeId }) => `${counter}@${nodeId}`;
 // "PEER_STATE_CATCHING_UP" becomes "catching up".
-export const stateName = (name) => name.replace(/^.*_STATE_/, '').replaceAll('_', ' ').toLowerCase();
+export const stateName = (name) =>
+  name
+    .replace(/^.*_STATE_/, '')
+    .replaceAll('_', ' ')
+    .toLowerCase();
 
 export function durationOf(ms = 0) {
-  const [size, unit] = [[86_400_000, 'days'], [3_600_000, 'h'], [60_000, 'min'], [1000, 's']].find(([each]) => ms >= 2 * each) ?? [1, 'ms'];
+  const [size, unit] = [
+    [86_400_000, 'days'],
+    [3_600_000, 'h'],
+    [60_000, 'min'],
+    [1000, 's'],
+  ].find(([each]) => ms >= 2 * each) ?? [1, 'ms'];
   return `${Number((ms / size).toFixed(ms / size < 10 ? 1 : 0))} ${unit}`;
 }
 
@@ -41,8 +53,10 @@ function isOlder(a, b) {
 }
 
 // The entry with the highest version at any node.
-export const newestOf = (state, key) => answering(state).map((node) => node.entries.get(key))
-  .reduce((newest, entry) => (isOlder(newest?.version, entry?.version) ? entry : newest), undefined);
+export const newestOf = (state, key) =>
+  answering(state)
+    .map((node) => node.entries.get(key))
+    .reduce((newest, entry) => (isOlder(newest?.version, entry?.version) ? entry : newest), undefined);
 
 export function isStale(state, key, entry) {
   const newest = newestOf(state, key);
@@ -51,18 +65,32 @@ export function isStale(state, key, entry) {
 
 // "cut", "+2 s, 50% lost" or "".
 export function describeFault(fault = {}) {
-  return [fault.pause && 'paused', fault.cut && 'cut',
+  return [
+    fault.pause && 'paused',
+    fault.cut && 'cut',
     fault.delayMs && (Number(fault.delayMs) >= HOLD_MS ? 'held' : `+${durationOf(Number(fault.delayMs))}`),
-    fault.drop && `${Math.round(fault.drop * 100)}% lost`, fault.duplicate && 'copies',
-    (fault.reorder || fault.jitterMs) && 'reordered'].filter(Boolean).join(', ');
+    fault.drop && `${Math.round(fault.drop * 100)}% lost`,
+    fault.duplicate && 'copies',
+    (fault.reorder || fault.jitterMs) && 'reordered',
+  ]
+    .filter(Boolean)
+    .join(', ');
 }
 
 // Whether the version vector of `node` lacks a part of that of `other`.
-const isBehind = (node, other) => (other.status.versionVector ?? []).some(({ origin, counter = 0 }) => BigInt(counter) >
-  BigInt(node.status.versionVector?.find((own) => JSON.stringify(own.origin) === JSON.stringify(origin))?.counter ?? 0));
+const isBehind = (node, other) =>
+  (other.status.versionVector ?? []).some(
+    ({ origin, counter = 0 }) =>
+      BigInt(counter) >
+      BigInt(
+        node.status.versionVector?.find((own) => JSON.stringify(own.origin) === JSON.stringify(origin))?.counter ?? 0,
+      ),
+  );
 
 // Version vectors also advance without writes. So if each node is behind the other, only unconfirmed writes count.
-const waitsFor = (node, other) => node.status.contentHash !== other.status.contentHash && isBehind(node, other) &&
+const waitsFor = (node, other) =>
+  node.status.contentHash !== other.status.contentHash &&
+  isBehind(node, other) &&
   (!isBehind(other, node) || peerOf(other, node)?.lagWrites > 0);
 
 // Says that the nodes agree, or which node waits for which.
@@ -73,13 +101,15 @@ export function describeAgreement(state) {
   const start = away.length > 0 ? `No answer from ${listOf(away)}. The others` : 'The nodes';
   if (nodes.length === 0) return 'No node answers.';
   if (nodes.every((node) => node.status.contentHash === nodes[0].status.contentHash)) return `${start} agree.`;
-  const waiting = new Map();  // The waiting nodes, by the nodes that they wait for.
+  const waiting = new Map(); // The waiting nodes, by the nodes that they wait for.
   for (const node of nodes) {
     const ahead = nodes.filter((other) => waitsFor(node, other));
     const names = listOf(ahead.map(({ id }) => id));
-    if (names) waiting.set(names, [...waiting.get(names) ?? [], node.id]);
+    if (names) waiting.set(names, [...(waiting.get(names) ?? []), node.id]);
   }
-  const parts = [...waiting].map(([ahead, ids]) => `${listOf(ids)} ${ids.length === 1 ? 'waits' : 'wait'} for ${ahead}`);
+  const parts = [...waiting].map(
+    ([ahead, ids]) => `${listOf(ids)} ${ids.length === 1 ? 'waits' : 'wait'} for ${ahead}`,
+  );
   return `${start} differ${parts.length > 0 ? ': ' : ''}${parts.slice(0, 3).join('; ')}${parts.length > 3 ? '; …' : '.'}`;
 }
 

@@ -37,8 +37,10 @@ class Load(threading.Thread):
         super().__init__(daemon=True)
         self.written = 0
         self.is_ended = False
-        self._loaders = {node: cluster.start(*cluster.command, "--node", f"127.0.0.1:{port}", "load", "-", stdin=subprocess.PIPE)
-                         for node, port in cluster.ports.items()}
+        self._loaders = {
+            node: cluster.start(*cluster.command, "--node", f"127.0.0.1:{port}", "load", "-", stdin=subprocess.PIPE)
+            for node, port in cluster.ports.items()
+        }
         self.start()
         cluster.callback(self.end)
 
@@ -52,7 +54,12 @@ class Load(threading.Thread):
             if self.is_ended:
                 return
             numbers = range(self.written, self.written + BATCH)
-            print(*(f'{{"key":"{node}/{i % KEYS_PER_NODE}","value":"{i}"}}' for i in numbers), sep="\n", file=loader.stdin, flush=True)
+            print(
+                *(f'{{"key":"{node}/{i % KEYS_PER_NODE}","value":"{i}"}}' for i in numbers),
+                sep="\n",
+                file=loader.stdin,
+                flush=True,
+            )
             self.written += BATCH
             time.sleep(max(0, begin + self.written / WRITES_PER_S - time.monotonic()))
 
@@ -61,11 +68,14 @@ def stat_of(process):
     """Returns the processor time in seconds, and the resident memory in MB."""
     with open(f"/proc/{process.pid}/stat") as file:
         fields = file.read().split()
-    return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK"), int(fields[23]) * os.sysconf("SC_PAGE_SIZE") / 1e6
+    return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK"), int(fields[23]) * os.sysconf(
+        "SC_PAGE_SIZE"
+    ) / 1e6
 
 
 def measure(cluster, load, seconds):
     """Returns the writes a second, and the microseconds of all nodes for a write."""
+
     def used_s():
         return sum(stat_of(node)[0] for node in cluster.nodes.values())
 
@@ -95,7 +105,10 @@ def measure_cost(programs, browser, pairs):
         order = 1 if pair % 2 else -1
         alone, watched = [play_round(kind) for kind in ["alone", "watched"][::order]][::order]
         ratios.append(watched[1] / alone[1])
-        print("without: %.0f writes/s, %.1f µs each; with the page: %.0f writes/s, %.1f µs each" % (*alone, *watched), flush=True)
+        print(
+            "without: %.0f writes/s, %.1f µs each; with the page: %.0f writes/s, %.1f µs each" % (*alone, *watched),
+            flush=True,
+        )
     print(f"ratio: mean {statistics.geometric_mean(ratios):.3f}, from {min(ratios):.3f} to {max(ratios):.3f}")
 
 
@@ -109,9 +122,12 @@ def measure_page(cluster, browser, minutes):
         rate, _ = measure(cluster, load, 60)
         longest_ms = page.value("longest")
         page.call("HeapProfiler.collectGarbage")
-        print(f"minute {minute}: {rate:.0f} writes/s, longest frame {round(longest_ms) or '< 50'} ms, "
-              f"heap {page.call('Runtime.getHeapUsage')['usedSize'] / 1e6:.1f} MB, {page.call('Memory.getDOMCounters')['nodes']} DOM nodes, "
-              f"console {stat_of(console)[1]:.0f} MB", flush=True)
+        print(
+            f"minute {minute}: {rate:.0f} writes/s, longest frame {round(longest_ms) or '< 50'} ms, "
+            f"heap {page.call('Runtime.getHeapUsage')['usedSize'] / 1e6:.1f} MB, {page.call('Memory.getDOMCounters')['nodes']} DOM nodes, "
+            f"console {stat_of(console)[1]:.0f} MB",
+            flush=True,
+        )
 
 
 def main(kv, rpc, lamppost, mode, count):

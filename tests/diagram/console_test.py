@@ -89,7 +89,9 @@ class ConsoleTest(unittest.TestCase):
         for ending in ("svg", "html"):
             reader.click(f"#save-{ending}")
             file = pathlib.Path(self.cluster.work, f"diagram.{ending}")
-            text = reader.page.wait_until("nothing is saved", lambda: file.exists() and file.read_text("utf-8"), bool, 40)
+            text = reader.page.wait_until(
+                "nothing is saved", lambda: file.exists() and file.read_text("utf-8"), bool, 40
+            )
             self.assertIn("writes x = 1", text)
             self.assertNotIn("writes y = 1", text)
 
@@ -123,8 +125,11 @@ class ConsoleTest(unittest.TestCase):
     def test_keyboard(self):
         reader = self.open()
         for target in ("node-B", "new-key"):
-            reader.page.wait_until(f"Tab does not reach {target}", lambda: reader.page.press("Tab") or reader.page.value("document.activeElement.id"),
-                                   target.__eq__)
+            reader.page.wait_until(
+                f"Tab does not reach {target}",
+                lambda: reader.page.press("Tab") or reader.page.value("document.activeElement.id"),
+                target.__eq__,
+            )
             for key in ["Enter", "Enter"] if target == "node-B" else ["k", "Tab", "7", "Enter"]:
                 reader.page.press(key)
         reader.sees("#node-B", "paused")
@@ -144,8 +149,15 @@ class ConsoleTest(unittest.TestCase):
     def test_says_when_it_samples(self):
         reader = self.open()
         lines = "".join(f'{{"key":"k{i}","value":"1"}}\n' for i in range(2000))
-        reader.page.wait_until("the page never samples", lambda: self.cluster.run("load", "-", input=lines) or
-                               reader.page.value("!document.getElementById('sampled').hidden"), bool, 60)
+        reader.page.wait_until(
+            "the page never samples",
+            lambda: (
+                self.cluster.run("load", "-", input=lines)
+                or reader.page.value("!document.getElementById('sampled').hidden")
+            ),
+            bool,
+            60,
+        )
         reader.until("document.getElementById('sampled').hidden")
 
     def check_views(self, ids):
@@ -181,7 +193,11 @@ class ConsoleTest(unittest.TestCase):
 
     def test_names_only_existing_metrics_and_alerts(self):
         def names(*paths):
-            return {name for path in paths for name in re.findall(r"\b(?:lamppost_|process_|Lamppost)\w+", pathlib.Path(path).read_text("utf-8"))}
+            return {
+                name
+                for path in paths
+                for name in re.findall(r"\b(?:lamppost_|process_|Lamppost)\w+", pathlib.Path(path).read_text("utf-8"))
+            }
 
         self.assertLessEqual(names("clients/console/operations.js"), names("docs/metrics.md", "docs/operations.md"))
 

@@ -153,7 +153,12 @@ class Chromium(InEveryBrowser, InChromium):
         for path in sorted(pathlib.Path("services/kv/core/testdata").glob("*.txt")):
             if path.stem != "wrong_commands":
                 text = path.read_text("utf-8")
-                lines = [line for block in re.findall(r"^----\n((?:.+\n)*)", text, re.M) for line in block.splitlines(True) if line != "ok\n"]
+                lines = [
+                    line
+                    for block in re.findall(r"^----\n((?:.+\n)*)", text, re.M)
+                    for line in block.splitlines(True)
+                    if line != "ok\n"
+                ]
                 self.player.submit(text)
                 self.player.sees("#output", re.escape("".join(lines[-25:])) + "$")
 
@@ -167,17 +172,25 @@ class Chromium(InEveryBrowser, InChromium):
         player.sees("#lesson-result", "version 1@A")
         player.enter("#speed", "4×")
         for title, steps in LESSONS.items():
-            player.play(title, [step if isinstance(step, int) else lambda: player.click("#lesson-solve") for step in steps])
+            player.play(
+                title, [step if isinstance(step, int) else lambda: player.click("#lesson-solve") for step in steps]
+            )
 
     def test_a_recording_cannot_add_elements(self):
-        self.player.submit('{"title": {"name": "img", "attributes": {}, "children": []}, "ids": ["A"], "entries": [{"untilUs": 1}]}\n')
+        self.player.submit(
+            '{"title": {"name": "img", "attributes": {}, "children": []}, "ids": ["A"], "entries": [{"untilUs": 1}]}\n'
+        )
         self.player.sees("#messages", "This is a recording")
         self.assertEqual(self.player.page.value("document.images.length"), 0)
 
     def test_a_wrong_script_changes_nothing(self):
         self.player.write("x", A="1")
-        for text, error in [("cluster A B\nput C x 1", "the form is put RUNNING_NODE KEY VALUE"), ("cluster A\nrestore A", "save it first"),
-                            ("", "has no nodes"), ("# lesson: x\n# task: y\n# until: soon", "not a condition")]:
+        for text, error in [
+            ("cluster A B\nput C x 1", "the form is put RUNNING_NODE KEY VALUE"),
+            ("cluster A\nrestore A", "save it first"),
+            ("", "has no nodes"),
+            ("# lesson: x\n# task: y\n# until: soon", "not a condition"),
+        ]:
             self.player.submit(text)
             self.player.sees("#message", error)
             self.player.sees("#node-A", "clock 3")
@@ -192,7 +205,11 @@ class Chromium(InEveryBrowser, InChromium):
 
     def test_a_failed_seed(self):
         path = self.enterContext(tempfile.TemporaryDirectory()) + "/seed.playground"
-        run = subprocess.run([sys.argv[1], "--mutation", "loser-not-recorded", "--replay", "7", "--brief", "--draw", path], capture_output=True, text=True)
+        run = subprocess.run(
+            [sys.argv[1], "--mutation", "loser-not-recorded", "--replay", "7", "--brief", "--draw", path],
+            capture_output=True,
+            text=True,
+        )
         self.assertEqual(run.returncode, 1, run.stderr)
         player = self.player
         player.click("#tab-Script")
@@ -219,26 +236,35 @@ class Speed(InChromium):
     def test_print(self):
         player, value = self.player, self.player.page.value
         print("size:", sum(len(gzip.compress(path.read_bytes())) for path in FOLDER.iterdir()), "bytes with gzip")
-        print("usable within %.0f ms," % value("performance.now()"),
-              "first paint after %.0f ms" % player.until("performance.getEntriesByName('first-contentful-paint')[0]?.startTime"))
+        print(
+            "usable within %.0f ms," % value("performance.now()"),
+            "first paint after %.0f ms"
+            % player.until("performance.getEntriesByName('first-contentful-paint')[0]?.startTime"),
+        )
         # Each round has three commands and 13 events: a write, and six messages with both ends.
         player.submit(SEVEN + "".join(f"put {'ABCDEFG'[i % 7]} k{i % 10} {i}\nrun 100ms\n" for i in range(1000)))
         player.click("#tab-Data")
         for rounds in (77, 77, 77, 334, 334):
-            print(f"back by {13 * rounds} events: %.0f ms" % value(f"""new Promise(done => {{
+            print(
+                f"back by {13 * rounds} events: %.0f ms"
+                % value(f"""new Promise(done => {{
               const begin = performance.now(), position = document.getElementById('position');
               position.value -= {3 * rounds};
               position.dispatchEvent(new Event('input'));
               requestAnimationFrame(() => setTimeout(() => done(performance.now() - begin)));
-            }})"""))
+            }})""")
+            )
         player.click("#run")
         for speed in ("0.25×", "1×", "4×"):
             player.enter("#speed", speed)
-            print(f"seven busy nodes at {speed}: %.1f frames a second" % value("""new Promise(done => {
+            print(
+                f"seven busy nodes at {speed}: %.1f frames a second"
+                % value("""new Promise(done => {
               let frames = 0;
               const end = performance.now() + 5000, count = now => now < end ? requestAnimationFrame(count, ++frames) : done(frames / 5);
               requestAnimationFrame(count);
-            })"""))
+            })""")
+            )
 
 
 if __name__ == "__main__":

@@ -54,8 +54,11 @@ def read_lessons(*paths):
             for lesson in file.read().split("# lesson: ")[1:]:
                 title, *steps = re.split(r"^# (?:task|question): .*", lesson, flags=re.M)
                 lessons[title.splitlines()[0]] = [
-                    re.findall(r"^# (right|wrong):", step, re.M).index("right") if "# right:" in step else
-                    [line.split() for line in re.findall(r"^\w.*", step, re.M)] for step in steps]
+                    re.findall(r"^# (right|wrong):", step, re.M).index("right")
+                    if "# right:" in step
+                    else [line.split() for line in re.findall(r"^\w.*", step, re.M)]
+                    for step in steps
+                ]
     return lessons
 
 
@@ -66,12 +69,16 @@ class Reader:
         self.page = page
 
     def until(self, expression, is_good=bool):
-        return self.page.wait_until(f"waited in vain for {expression[-120:]}", lambda: self.page.value(expression), is_good, 40)
+        return self.page.wait_until(
+            f"waited in vain for {expression[-120:]}", lambda: self.page.value(expression), is_good, 40
+        )
 
     def sees(self, selector, pattern=""):
         """Waits until the element's text matches, and returns the text."""
-        return self.until(f"document.querySelector({json.dumps(selector)})?.textContent ?? null // {pattern!r}",
-                          lambda text: text is not None and re.search(pattern, text))
+        return self.until(
+            f"document.querySelector({json.dumps(selector)})?.textContent ?? null // {pattern!r}",
+            lambda text: text is not None and re.search(pattern, text),
+        )
 
     def click(self, selector):
         """Clicks with the mouse. Tries again if the element moves away at that moment, and suppresses the stray click."""
@@ -105,9 +112,15 @@ class Reader:
         if verb == "put":
             return self.write(key, **{node: text})
         for selector in {
-            "get": [f"#cell-{node}-{key}"], "del": [f"#key-{key}", f"#delete-{node}"], "resolve": [f"[id^=keep-{text}-{key}-]"],
-            "pause": [f"#node-{node}", "#pause"], "resume": [f"#node-{node}", "#pause"], "delay": [f"#node-{node}", "#hold"],
-            "cut": [f"#link-{node}-{key}", "#cut"], "mend": ["#heal-all"], "session": ["#session"],
+            "get": [f"#cell-{node}-{key}"],
+            "del": [f"#key-{key}", f"#delete-{node}"],
+            "resolve": [f"[id^=keep-{text}-{key}-]"],
+            "pause": [f"#node-{node}", "#pause"],
+            "resume": [f"#node-{node}", "#pause"],
+            "delay": [f"#node-{node}", "#hold"],
+            "cut": [f"#link-{node}-{key}", "#cut"],
+            "mend": ["#heal-all"],
+            "session": ["#session"],
         }[verb]:
             self.click(selector)
 
@@ -119,7 +132,9 @@ class Reader:
             if number == 3:
                 self.page.reload()
                 self.sees("#lesson", f"{title}step 3 of")
-            assert not self.page.value("!!document.getElementById('lesson-next')"), f"{title}: step {number} ends by itself"
+            assert not self.page.value("!!document.getElementById('lesson-next')"), (
+                f"{title}: step {number} ends by itself"
+            )
             if isinstance(step, int):
                 self.click(f"#answer-{step}")
                 if f"step {number} of" not in self.sees("#lesson"):
@@ -137,17 +152,25 @@ class Reader:
         self.sees("#lesson", "You have finished")
 
     def resize(self, width, height):
-        self.page.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < height)
+        self.page.call(
+            "Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < height
+        )
 
     def look(self, name):
         """Checks the layout on each screen, and leaves pictures among the test's outputs."""
         for width, height in SCREENS:
             self.resize(width, height)
-            self.until("(d => Math.abs(d.clientWidth - d.querySelector('svg')?.clientWidth) < 5)(document.getElementById('drawings'))")
+            self.until(
+                "(d => Math.abs(d.clientWidth - d.querySelector('svg')?.clientWidth) < 5)(document.getElementById('drawings'))"
+            )
             if folder := os.environ.get("TEST_UNDECLARED_OUTPUTS_DIR"):
                 self.page.value("scrollTo(0, 0); document.getElementById('state').scrollTo(0, 0)")
                 with open(f"{folder}/{name}-{width}.png", "wb") as file:
-                    file.write(base64.b64decode(self.page.call("Page.captureScreenshot", captureBeyondViewport=width < height)["data"]))
+                    file.write(
+                        base64.b64decode(
+                            self.page.call("Page.captureScreenshot", captureBeyondViewport=width < height)["data"]
+                        )
+                    )
             self.until(f"{FLAWS} // {name} at {width}", lambda flaws: not flaws)
         self.resize(*SCREENS[0])
 
@@ -158,7 +181,9 @@ class Reader:
             assert method != "Runtime.exceptionThrown", params
             assert method != "Log.entryAdded" or params["entry"]["source"] == "network", params
             if method == "Network.requestWillBeSent":
-                assert params["request"]["url"].startswith((self.page.url.split("#")[0].rsplit("/", 1)[0], "data:", "blob:")), params
+                assert params["request"]["url"].startswith(
+                    (self.page.url.split("#")[0].rsplit("/", 1)[0], "data:", "blob:")
+                ), params
 
 
 def free_ports():
@@ -187,7 +212,15 @@ class Cluster(contextlib.ExitStack):
     def __enter__(self):
         for node in self.ports:
             self.start_node(node)
-        self.start(self._rpc, "--port", self._server, "--data-dir", f"{self.work}/rpc", "--enable-faults", stderr=subprocess.DEVNULL)
+        self.start(
+            self._rpc,
+            "--port",
+            self._server,
+            "--data-dir",
+            f"{self.work}/rpc",
+            "--enable-faults",
+            stderr=subprocess.DEVNULL,
+        )
         try:
             self.run("put", "ready", "yes", "--replicas", len(self.ports))
         except subprocess.CalledProcessError:
@@ -201,15 +234,43 @@ class Cluster(contextlib.ExitStack):
         return process
 
     def start_node(self, node):
-        self.nodes[node] = self.start(self._kv, "--id", node, "--port", self.ports[node], "--peers", self._peers, "--enable-faults",
-                                      "--metrics-port", self._metrics[node], "--data-dir", f"{self.work}/{node}", stderr=subprocess.DEVNULL)
+        self.nodes[node] = self.start(
+            self._kv,
+            "--id",
+            node,
+            "--port",
+            self.ports[node],
+            "--peers",
+            self._peers,
+            "--enable-faults",
+            "--metrics-port",
+            self._metrics[node],
+            "--data-dir",
+            f"{self.work}/{node}",
+            stderr=subprocess.DEVNULL,
+        )
 
     def run(self, *words, **options):
-        subprocess.run([*self.command, "--timeout", "60s", *map(str, words)], check=True, text=True, stdout=subprocess.DEVNULL, **options)
+        subprocess.run(
+            [*self.command, "--timeout", "60s", *map(str, words)],
+            check=True,
+            text=True,
+            stdout=subprocess.DEVNULL,
+            **options,
+        )
 
     def start_console(self, *flags, **options):
         """Returns the process and the address of its page."""
         metrics = ",".join(f"{node}=127.0.0.1:{port}" for node, port in self._metrics.items())
-        process = self.start(*self.command, "console", "--listen", f"127.0.0.1:{next(self._free)}", "--metrics", metrics, *flags,
-                             stdout=subprocess.PIPE, **options)
+        process = self.start(
+            *self.command,
+            "console",
+            "--listen",
+            f"127.0.0.1:{next(self._free)}",
+            "--metrics",
+            metrics,
+            *flags,
+            stdout=subprocess.PIPE,
+            **options,
+        )
         return process, process.stdout.readline().split()[1]
