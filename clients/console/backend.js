@@ -10,6 +10,8 @@ const CONFLICTS_MAX = 20;
 const NOTES_MAX = 200;
 const MEMBERS_INTERVAL_MS = 10_000;
 const TIMEOUT_MS = 3000;
+const SLOW_MS = 500;
+const SLOW_PAUSE_FACTOR = 5;
 
 // Returns a UUID version 7.
 export function newRequestId() {
@@ -165,6 +167,8 @@ export class Backend {
 
   async #readNode(node) {
     const { changed } = node;
+    const begin = performance.now();
+    if (begin < node.notBefore) return;
     try {
       const status = await this.call(node.id, 'KvService/Status');
       const { faults = [] } = status.linkFaults ? await this.call(node.id, 'AdminService/ListLinkFaults') : {};
@@ -174,6 +178,10 @@ export class Backend {
       Object.assign(node, { faults: [], error: error.message, isConsoleDown: error.isConsoleDown });
     }
     node.wasRead = true;
+    // The status of an overloaded node is expensive, so asking again at once would add to its load.
+    const elapsedMs = Math.min(TIMEOUT_MS, performance.now() - begin);
+    if (elapsedMs > (this.#state.isSampled ? SLOW_MS : TIMEOUT_MS - SLOW_MS))
+      node.notBefore = performance.now() + SLOW_PAUSE_FACTOR * elapsedMs;
   }
 
   async #readData(nodes, prefix, pinned) {
