@@ -222,9 +222,11 @@ class ObservedScript : public kv::testing::Script {
           return each.message.clock.counter == first && !EntriesOf(each.message).empty();
         });
     if (!is_sent && first + 1 == events_[group_start_].counter)
-      Insert(node, diagram::MakeNote("", first, absl::StrCat("bookkeeping takes the number ", first)));
+      Insert(node, diagram::MakeNote("", first,
+                                     absl::StrCat("saves its progress, an event with the number ", first)));
     if (has([](const Event& event) { return event.kind == Event::Kind::kConflict; })) {
-      Note(node, absl::StrCat("records and reports the conflict, up to the number ", LaneOf(node).counter));
+      Note(node, absl::StrCat("enters the conflict in the ledger and sends it; its clock is now ",
+                              LaneOf(node).counter));
     }
     if (!receipt_ || output.answers.empty() || output.answers.back().answer.refusal == kv::Refusal::kNone)
       return;

@@ -169,7 +169,8 @@ class Playground extends Page {
   }
 
   adviceFor(step) {
-    return step.time !== 'stopped' && !this.time.saved.isRunning && 'The time stands still: click Run.';
+    if (step.time === 'stopped') return 'After a wrong click, undo the step.';
+    return !this.time.saved.isRunning && 'The time stands still: click Run.';
   }
 
   checkpoint() {

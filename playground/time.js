@@ -220,7 +220,7 @@ export class TimeView {
         {},
         make('b', {}, `${from} → ${to} `),
         shortened(detail || what, 24),
-        make('small', {}, ` counter ${counter}`),
+        make('small', {}, ` sent at ${counter}`),
       ),
       make('span', {}, ACTIONS.map(action)),
     );

@@ -18,7 +18,7 @@
 namespace lamppost::diagram {
 namespace {
 
-constexpr double kTall = 400;  // Taller drawings repeat the nodes' names at the bottom.
+constexpr double kTall = 240;  // Taller drawings repeat the nodes' names at the bottom.
 constexpr double kTitleFont = 18;
 constexpr double kNoteFont = 11.5;
 constexpr double kNoteLine = 17;
