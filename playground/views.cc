@@ -42,11 +42,19 @@ Json EntryJson(const kv::Version& version) {
   Json entry = {{"version", OriginJson(version.timestamp.origin)}};
   entry["version"]["counter"] = absl::StrCat(version.timestamp.counter);
   if (version.value) entry["value"]["text"] = version.value->bytes;
+  if (version.counter_state.empty()) return entry;
+  const kv::CounterState state = kv::CounterStateOf(version);
+  if (!state.HasIncrements()) return entry;
+  Json& counter = entry["counter"] = {{"start", absl::StrCat(state.start.value_or(0))}};
+  for (const auto& [node_id, sum] : state.folded)
+    counter["parts"].push_back({{"nodeId", node_id}, {"sum", kv::ToDecimal(sum)}});
+  for (const auto& [origin, part] : state.parts)
+    counter["parts"].push_back({{"nodeId", origin.node_id}, {"sum", kv::ToDecimal(part.sum)}});
   return entry;
 }
 
 Json ConflictJson(const kv::Conflict& conflict) {
-  constexpr const char* kRules[] = {"COUNTER", "NODE_ID", "INCARNATION"};
+  constexpr const char* kRules[] = {"COUNTER", "NODE_ID", "INCARNATION", "BASE"};
   return {{"key", conflict.key},
           {"winner", EntryJson(conflict.winner)},
           {"loser", EntryJson(conflict.loser)},

@@ -35,8 +35,9 @@ void CheckWritten(ReplicaDriver* driver, const kv::Proposal& proposal) {
   const std::map<std::string, kv::Version> dump = Dump(*driver->store(), Tombstones::kIncluded);
   for (const kv::Operation& operation : proposal.operations) {
     const auto it = dump.find(operation.key);
-    FUZZ_CHECK(it != dump.end() && it->second.value == operation.value,
-               "a stored value differs from the request");
+    const auto value = operation.delta ? kv::Value{kv::Value::Kind::kText, std::to_string(*operation.delta)}
+                                       : operation.value;
+    FUZZ_CHECK(it != dump.end() && it->second.value == value, "a stored value differs from the request");
   }
   FUZZ_CHECK(dump.size() == proposal.operations.size(), "more keys were written than requested");
   FUZZ_CHECK(kv::testing::Audit(*driver->store()).empty(), "the records in the store are inconsistent");
@@ -137,7 +138,7 @@ void CheckGet(absl::string_view bytes) {
 FUZZ_TARGET(requests) {
   using namespace lamppost;
   fuzz::Input input(fuzz::BytesOf(data, size));
-  switch (input.Byte() % 5) {
+  switch (input.Byte() % 6) {
     case 0:
       fuzz::CheckWrite<kv::v1::PutRequest>(input.rest());
       break;
@@ -149,6 +150,9 @@ FUZZ_TARGET(requests) {
       break;
     case 3:
       fuzz::CheckScan(input.rest());
+      break;
+    case 5:
+      fuzz::CheckWrite<kv::v1::IncrementRequest>(input.rest());
       break;
     default:
       fuzz::CheckGet(input.rest());

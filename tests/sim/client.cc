@@ -58,6 +58,12 @@ Client::Job Client::Prepare(const ClientOperation& client_operation) {
       operation.value = kv::Value{kv::Value::Kind::kText, absl::StrCat(name, "-", key)};
       operation.ttl_ms = client_operation.ttl_ms;
     }
+    if (client_operation.act == Act::kIncrement) {
+      operation.value.reset();
+      operation.delta = static_cast<int64_t>(client_operation.at_ms % 1000) - 200;
+    } else if (!deletes && key >= kFirstCounterKey && client_operation.at_ms % 8 != 0) {
+      operation.value->bytes = absl::StrCat(client_operation.at_ms);
+    }
     if (client_operation.act == Act::kGet) {
       job.keys.push_back(std::move(operation.key));
     } else if (client_operation.act != Act::kScan) {
@@ -97,6 +103,7 @@ void Client::Try() {
 }
 
 void Client::Record(history::Outcome outcome, const Reply* reply) {
+  job_->stays |= job_->client_operation.act == Act::kIncrement && outcome == history::Outcome::kUnknown;
   history::Operation operation;
   operation.kind = IsWrite() ? history::Kind::kWrite : history::Kind::kRead;
   operation.client = index_;
@@ -151,7 +158,7 @@ void Client::TryAgainOrGiveUp() {
     job_.reset();
     return Begin();
   }
-  if (random_.Percent(30)) job_->node = random_.Below(plan_.machines());
+  if (!job_->stays && random_.Percent(30)) job_->node = random_.Below(plan_.machines());
   const uint64_t backoff_ms = random_.Below(kBackoffMs << std::min(job_->attempts, 5)) + 1;
   env_.scheduler->AfterMs(backoff_ms, [this, number = job_->attempts] {
     if (job_ && job_->attempts == number && job_->attempt == 0 && !down_) Try();

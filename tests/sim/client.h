@@ -2,7 +2,8 @@
 //
 // Reads, and writes with a request id, are retried, possibly at another node, if there is no answer or only a
 // temporary error. A write without an id is tried once. After a crash, the client repeats the interrupted
-// operation with the same id if it may be retried.
+// operation with the same id if it may be retried. An increment stays with a node once it may have had an
+// effect there.
 //
 // A client with a session sends it with each attempt and merges the sessions of the answers. It drops the
 // session if the last attempt of an operation fails with SESSION_AHEAD, because the missing writes may have
@@ -57,6 +58,7 @@ class Client {
     std::vector<std::string> keys;
     kv::VersionVector session;  // As sent with the present attempt.
     NodeIndex node = 0;
+    bool stays = false;  // All further attempts go to this node.
     int attempts = 0;
     uint64_t start_us = 0;  // When the present attempt began.
     uint64_t attempt = 0;   // The number of the present attempt; 0: none.

@@ -97,6 +97,31 @@ void DrawExpiries(Plan* plan, Random random) {
   }
 }
 
+// Adds operations on four counters. The first two are only incremented, the third is also set and deleted,
+// and the fourth also expires. Uses its own random source, as DrawExpiries does.
+void DrawCounters(Plan* plan, Random random) {
+  const uint64_t named = random.Pick({0, 50, 100});
+  const uint64_t increments =
+      random.Pick({60, 90});  // Percentage of the operations on the last two counters.
+  for (size_t left = random.Pick({0, 0, 20, 150}); left > 0; --left) {
+    ClientOperation operation;
+    operation.at_ms = random.Below(plan->faults_end_ms);
+    operation.client = random.Below(plan->clients);
+    operation.node = random.Below(plan->nodes);
+    operation.named = random.Percent(named);
+    const size_t counter = random.Below(4);
+    operation.keys = {kFirstCounterKey + counter};
+    operation.act =
+        counter < 2 || random.Percent(increments)
+            ? Act::kIncrement
+            : random.Pick({Act::kPut, Act::kPut, Act::kDelete, Act::kDelete, Act::kResolve, Act::kGet});
+    if (counter == 1 && random.Percent(30)) operation.keys.push_back(kFirstCounterKey);
+    if (counter == 3 && random.Percent(30)) operation.ttl_ms = random.Pick({1, 100, 700});
+    if (random.Percent(5)) operation.replicas = 2;
+    plan->client_operations.push_back(std::move(operation));
+  }
+}
+
 void DrawStrikes(Plan* plan, Random* random) {
   const uint64_t intensity = random->Pick({0, 50, 100, 100, 200});  // Scales each fault's own percentage.
   for (const Fault& fault : Faults()) {
@@ -137,6 +162,7 @@ Plan DrawPlan(uint64_t seed) {
   }
   plan.tombstones_max = retention.Pick({200000, 200000, 200000, 3});
   plan.commit_marks = random.Fork('m').Below(2);
+  DrawCounters(&plan, random.Fork('c'));
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);
   std::stable_sort(plan.strikes.begin(), plan.strikes.end(), earlier);

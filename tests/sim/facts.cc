@@ -107,6 +107,20 @@ void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
   views_[node].proposed[proposal.id] = std::move(proposed);
 }
 
+// A merged counter can be replaced within its group, so that only a push shows it.
+void Facts::OnSent(const Packet& packet) {
+  if (packet.IsAnswer()) return;
+  for (const auto& [key, version] : kv::EntriesOf(std::get<kv::SyncMessage>(packet.body))) {
+    if (!IsCounterKey(key)) continue;
+    if (!version.counter_state.empty() && Find(version.timestamp) == nullptr) {
+      Write* const write = AddInternal(packet.from, version.timestamp);
+      write->committed = true;
+      write->changes.push_back({key, version.value, std::nullopt, {}, {}, 0});
+    }
+    CompleteWrite({key, version, std::nullopt});
+  }
+}
+
 void Facts::OnReceived(NodeIndex node, const Packet& packet, uint64_t) {
   if (packet.IsAnswer()) return;
   const auto& message = std::get<kv::SyncMessage>(packet.body);
@@ -138,7 +152,9 @@ void Facts::Register(NodeIndex node, kv::ProposalId id, const Timestamp& version
   write->exact =
       proposed->second.exact && !proposed->second.waits && !proposed->second.proposal.resolution_request;
   for (const kv::Operation& operation : proposed->second.proposal.operations) {
-    Write::Change change{operation.key, operation.value, std::nullopt, {}, {}, 0};
+    Write::Change change{operation.key,   operation.value,      std::nullopt, {}, {}, 0,
+                         operation.delta, operation.ttl_ms != 0};
+    if (operation.delta) change.value.emplace();
     const auto held = views_[node].current.find(operation.key);
     if (held != views_[node].current.end()) {
       change.replaced = held->second;
@@ -158,6 +174,18 @@ void Facts::Register(NodeIndex node, kv::ProposalId id, const Timestamp& version
     write->changes.push_back(std::move(change));
   }
   Add(std::move(write));
+}
+
+Write* Facts::AddInternal(NodeIndex node, const Timestamp& timestamp) {
+  auto write = std::make_unique<Write>();
+  write->timestamp = timestamp;
+  write->number = next_number_++;
+  write->coordinator = node;
+  write->exact = false;
+  write->internal = true;
+  Write* const added = write.get();
+  Add(std::move(write));
+  return added;
 }
 
 void Facts::Add(std::unique_ptr<Write> write) {
@@ -183,6 +211,9 @@ void Facts::RegisterInternalWrites(NodeIndex node, const kv::Output& output) {
   // A ledger entry may have been written and dropped again within the group.
   const uint64_t conflicts = this->node(node).replica().ledger().conflicts();
   internal_writes_ += conflicts - std::exchange(views_[node].conflicts, conflicts);
+  // A merge may also hide the expiry that it has replaced.
+  const uint64_t merges = this->node(node).replica().counter_merges();
+  internal_writes_ += 2 * (merges - std::exchange(views_[node].counter_merges, merges));
   const Origin me = this->node(node).replica().me();
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
     if (operation.space != kv::Space::kData || !operation.value) continue;
@@ -193,14 +224,7 @@ void Facts::RegisterInternalWrites(NodeIndex node, const kv::Output& output) {
     if (version->timestamp.origin != me && HasArrived(node, operation.key, version->timestamp)) continue;
     Write* known = Find(version->timestamp);
     if (known == nullptr) {
-      auto write = std::make_unique<Write>();
-      write->timestamp = version->timestamp;
-      write->number = next_number_++;
-      write->coordinator = node;
-      write->exact = false;
-      write->internal = true;
-      known = write.get();
-      Add(std::move(write));
+      known = AddInternal(node, version->timestamp);
       ++internal_writes_;
     }
     if ((known->internal || kv::IsSystemKey(operation.key)) && known->Find(operation.key) == nullptr) {
@@ -306,9 +330,10 @@ void Facts::CompleteWrite(const Stored& stored) {
   Write* write = Find(stored.version.timestamp);
   if (write == nullptr) return;
   for (Write::Change& change : write->changes) {
-    if (change.key == stored.key && change.causal_context.lags().empty())
-      change.causal_context = stored.version.causal_context;
-    if (change.key == stored.key) change.expires_unix_ms = stored.version.expires_unix_ms;
+    if (change.key != stored.key) continue;
+    if (change.causal_context.lags().empty()) change.causal_context = stored.version.causal_context;
+    if (change.delta && change.value->bytes.empty()) change.value = stored.version.value;
+    change.expires_unix_ms = stored.version.expires_unix_ms;
   }
 }
 
@@ -427,7 +452,7 @@ void Facts::OnDiskExchanged(NodeIndex node) {
 
 void Facts::OnStarted(NodeIndex node) {
   Rebuild(node);
-  views_[node].conflicts = 0;
+  views_[node].conflicts = views_[node].counter_merges = 0;
   missing_.clear();
   const Holding& now = views_[node].current;
   for (const auto& [key, timestamp] : views_[node].expected) {

@@ -32,6 +32,8 @@ struct Write {
     std::vector<Timestamp> maybe_replaced = {};  // Others from the same group that it may have replaced.
     kv::CausalContext causal_context;            // As stored with the version.
     uint64_t expires_unix_ms = 0;                // By the coordinator's wall clock; 0: never.
+    std::optional<int64_t> delta = {};  // Of an increment. Its value is empty until it is stored or sent.
+    bool has_ttl = false;
   };
 
   Timestamp timestamp;
@@ -133,6 +135,7 @@ class Facts : public TimedObserver {
   void OnStarted(NodeIndex node) override;
   void OnStopped(NodeIndex node, Loss loss, size_t lost) override;
   void OnDiskExchanged(NodeIndex node) override;
+  void OnSent(const Packet& packet) override;
   void OnReceived(NodeIndex node, const Packet& packet, uint64_t now) override;
   void OnProposed(NodeIndex node, const kv::Proposal& proposal,
                   const kv::VersionVector& version_vector) override;
@@ -158,7 +161,8 @@ class Facts : public TimedObserver {
     std::map<kv::ProposalId, Proposed> proposed;             // Not answered yet.
     std::map<std::string, std::vector<Timestamp>> arriving;  // Received since the last group, by key.
     bool lost = false;
-    uint64_t conflicts = 0;  // The number that its process has counted so far.
+    uint64_t conflicts = 0;       // The number that its process has counted so far.
+    uint64_t counter_merges = 0;  // Likewise.
   };
 
   void Register(NodeIndex node, kv::ProposalId id, const Timestamp& version);
@@ -166,6 +170,7 @@ class Facts : public TimedObserver {
   // Whether the node has received the version from a peer since its last group.
   bool HasArrived(NodeIndex node, const std::string& key, const Timestamp& version) const;
   void RegisterInternalWrites(NodeIndex node, const kv::Output& output);
+  Write* AddInternal(NodeIndex node, const Timestamp& timestamp);
   void Add(std::unique_ptr<Write> write);
   // Adds the causal context and the expiry of a stored version to its write.
   void CompleteWrite(const Stored& stored);

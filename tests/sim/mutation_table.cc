@@ -33,9 +33,9 @@ MutationTable StoreMutations(const std::string& plans) {
     if (!plan.ok()) return plan.status();
     return FailedChecks(Play(*plan));
   };
-  table.checks = {"I1",  "I2",     "I3",       "I4",    "I5",     "I6",     "I7",  "I8",
-                  "I9",  "I10",    "I11",      "I12",   "I13",    "I14",    "I15", "I16",
-                  "I17", "fences", "replicas", "watch", "expiry", "members"};
+  table.checks = {"I1",  "I2",     "I3",       "I4",    "I5",     "I6",      "I7",      "I8",
+                  "I9",  "I10",    "I11",      "I12",   "I13",    "I14",     "I15",     "I16",
+                  "I17", "fences", "replicas", "watch", "expiry", "members", "counters"};
   table.expectations = {
       {"no-tie-break", {"I3", "I4"}},
       {"last-arrival-wins", {"I3"}},
@@ -97,6 +97,12 @@ MutationTable StoreMutations(const std::string& plans) {
       {"expiry-decides", {"I7"}},
       {"removed-not-refused", {"members"}},
       {"member-ignored", {"I14"}},
+      {"counters-not-merged", {"counters"}},
+      {"older-part-kept", {"counters"}},
+      {"folded-part-added", {"counters"}},
+      {"folded-too-early", {"counters"}},
+      {"replaced-increments-kept", {"counters"}},
+      {"lost-increments-not-recorded", {"counters"}},
   };
   return table;
 }

@@ -1,5 +1,8 @@
 #include "tests/sim/plan.h"
 
+#include "absl/strings/numbers.h"
+#include "absl/strings/strip.h"
+
 namespace lamppost::sim {
 
 const char* NameOf(Rate rate) {
@@ -9,8 +12,14 @@ const char* NameOf(Rate rate) {
 }
 
 const char* NameOf(Act act) {
-  static constexpr const char* kNames[kActs] = {"put", "delete", "write", "get", "scan", "reuse", "resolve"};
+  static constexpr const char* kNames[kActs] = {"put",  "delete", "write",   "get",
+                                                "scan", "reuse",  "resolve", "increment"};
   return kNames[static_cast<size_t>(act)];
+}
+
+bool IsCounterKey(absl::string_view key) {
+  size_t number = 0;
+  return absl::ConsumePrefix(&key, "k") && absl::SimpleAtoi(key, &number) && number >= kFirstCounterKey;
 }
 
 std::string NodeId(NodeIndex node) {

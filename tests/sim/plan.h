@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/strings/string_view.h"
 #include "services/storage/storage.h"
 #include "tests/sim/scheduler.h"
 
@@ -50,11 +51,16 @@ enum class Act {
   kWrite,  // Puts and deletes several keys at once.
   kGet,
   kScan,
-  kReuse,    // A put with the request id of an earlier write of the client.
-  kResolve,  // A put that resolves the conflicts of the key. Fails if there are none.
+  kReuse,      // A put with the request id of an earlier write of the client.
+  kResolve,    // A put that resolves the conflicts of the key. Fails if there are none.
+  kIncrement,  // Increments one key, or several at once.
 };
-constexpr size_t kActs = 7;
+constexpr size_t kActs = 8;
 const char* NameOf(Act act);
+
+// Only keys from this number on are incremented.
+constexpr size_t kFirstCounterKey = 1000;
+bool IsCounterKey(absl::string_view key);
 
 // An operation of a client. A client performs one operation at a time, so it may begin later than planned.
 struct ClientOperation {

@@ -388,22 +388,26 @@ std::vector<std::string> World::IdleFaults() const {
 }
 
 history::History World::TakeHistory() {
+  // There is no guarantee for keys that a disk has lost without a trace. Counters have their own check.
+  const auto is_left_out = [this](const std::string& key) {
+    return facts_.IsRotten(key) || IsCounterKey(key);
+  };
   history_.disk_losses = facts_.losses();
   for (NodeIndex i = 0; i < nodes_.size(); ++i) {
     history::Contents& contents = history_.final_contents[NodeId(i)];
     for (auto& [key, version] : kv::testing::Dump(*nodes_[i]->disk(), kv::testing::Tombstones::kLeftOut)) {
-      if (kv::IsSystemKey(key) || facts_.IsRotten(key)) continue;
+      if (kv::IsSystemKey(key) || is_left_out(key)) continue;
       history::Item& item = contents[key];
       item.key = key;
       item.value = version.value->bytes;
       item.version = version.timestamp;
     }
   }
-  // There is no guarantee for keys that a disk has lost without a trace.
-  const auto is_rotten = [this](const history::Item& item) { return facts_.IsRotten(item.key); };
   for (history::Operation& operation : history_.operations) {
     std::vector<history::Item>& items = operation.items;
-    items.erase(std::remove_if(items.begin(), items.end(), is_rotten), items.end());
+    items.erase(std::remove_if(items.begin(), items.end(),
+                               [&](const history::Item& item) { return is_left_out(item.key); }),
+                items.end());
   }
   return std::move(history_);
 }

@@ -13,6 +13,8 @@
 
 namespace lamppost::kv {
 DecidedBy RuleOf(const Conflict& conflict) {
+  if (!conflict.winner.counter_state.empty() || !conflict.loser.counter_state.empty())
+    return DecidedBy::kBase;
   const Timestamp& winner = conflict.winner.timestamp;
   const Timestamp& loser = conflict.loser.timestamp;
   if (winner.counter != loser.counter) return DecidedBy::kCounter;
@@ -63,11 +65,12 @@ absl::StatusOr<Conflict> DecodeConflict(absl::string_view bytes) {
   }
   absl::StatusOr<Version> loser = DecodeVersion(loser_bytes);
   absl::StatusOr<Version> winner = DecodeVersion(winner_bytes);
-  if (!loser.ok() || !winner.ok() || !(loser->timestamp < winner->timestamp))
-    return DamagedRecord("conflict");
+  if (!loser.ok() || !winner.ok()) return DamagedRecord("conflict");
   conflict.resolution = static_cast<Resolution>(resolution);
   conflict.loser = *std::move(loser);
   conflict.winner = *std::move(winner);
+  if (RuleOf(conflict) != DecidedBy::kBase && !(conflict.loser.timestamp < conflict.winner.timestamp))
+    return DamagedRecord("conflict");
   return conflict;
 }
 

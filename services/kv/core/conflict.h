@@ -46,8 +46,9 @@ struct ResolutionRequest {
 // Distinct for distinct requests.
 std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request);
 
-// The first part in which the two timestamps differ. It decides which version wins.
-enum class DecidedBy { kCounter, kNodeId, kIncarnation };
+// The first part in which the two timestamps differ. It decides which version wins. kBase: the key has been
+// incremented, so the bases decide (counter.h), and the loser may have the higher timestamp.
+enum class DecidedBy { kCounter, kNodeId, kIncarnation, kBase };
 DecidedBy RuleOf(const Conflict& conflict);
 
 // Common prefix of the keys of all entries. They are ordered by the loser's timestamp.

@@ -10,17 +10,18 @@ int ContentHash::BucketOf(absl::string_view key) {
   return static_cast<int>(XXH3_64bits(key.data(), key.size()) % kBuckets);
 }
 
-// The encoding is unambiguous, so different pairs of key and version never hash the same bytes.
+// The timestamp identifies the write, so different pairs of key and version never hash the same bytes.
 std::optional<Hash128> ContentHash::PartOf(absl::string_view key, const Version& version) {
   if (version.IsTombstone()) return std::nullopt;
   std::string bytes;
-  bytes.reserve(key.size() + version.value->bytes.size() + 48);
+  bytes.reserve(key.size() + version.value->bytes.size() + version.counter_state.size() + 48);
   PutString(key, &bytes);
   PutVarint(version.timestamp.counter, &bytes);
   PutOrigin(version.timestamp.origin, &bytes);
   bytes.push_back(static_cast<char>(version.value->kind));
   if (version.expires_unix_ms != 0) PutBigEndian64(version.expires_unix_ms, &bytes);
   bytes.append(version.value->bytes);
+  bytes.append(version.counter_state);
   const XXH128_hash_t hash = XXH3_128bits(bytes.data(), bytes.size());
   return Hash128{hash.high64, hash.low64};
 }

@@ -19,7 +19,7 @@ constexpr size_t kSessionOriginsMax = 64;
 constexpr size_t kDropsMax = 10000;
 
 uint64_t ExpiryOf(const Operation& operation, uint64_t unix_ms) {
-  if (!operation.value) return 0;
+  if (!operation.value && !operation.delta) return 0;
   if (operation.expires_unix_ms != 0) return operation.expires_unix_ms;
   return operation.ttl_ms != 0 ? unix_ms + operation.ttl_ms : 0;
 }
@@ -40,7 +40,7 @@ DataSet::DataSet(const ReplicaOptions& options, const Store* store, LocalNode* n
       node_(node),
       group_(group),
       table_(store, &state_),
-      requests_(options.requests_max),
+      requests_(options.node_id, options.requests_max),
       tombstones_(options, group) {}
 
 void DataSet::SetState(const DataState& state) {
@@ -69,13 +69,16 @@ void DataSet::LoadTombstoneAges() {
 }
 
 absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, RequestTag tag,
-                                                NodePredicate is_node) {
-  // Reads everything first, so that damaged data stops the batch before it has any effect.
+                                                NodePredicate is_node, CounterState::IsFinished may_fold) {
+  if (absl::Status status = CheckSessionOfIncrements(proposal, state_.version_vector); !status.ok())
+    return status;
+  // Reads everything first, so that an error stops the batch before it has any effect.
   Written written;
   WriteResult& result = written.result;
   written.entries.reserve(proposal.operations.size());
   // The causal context of each operation, where it exceeds the version vector.
   std::vector<std::optional<VersionVector>> known(proposal.operations.size());
+  std::map<size_t, CounterState> counters;  // By operation.
   for (size_t i = 0; i < proposal.operations.size(); ++i) {
     const std::string& key = proposal.operations[i].key;
     const absl::StatusOr<bool> has_value = table_.HasValue(key, group_->unix_ms);
@@ -84,6 +87,9 @@ absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, Reques
     const absl::StatusOr<const Version*> beyond = table_.FindBeyondVersionVector(key);
     if (!beyond.ok()) return beyond.status();
     if (*beyond != nullptr) known[i] = RaisedBy(**beyond, state_.version_vector);
+    absl::StatusOr<std::optional<CounterState>> before = CounterBefore(proposal.operations[i]);
+    if (!before.ok()) return before.status();
+    if (*before) counters.emplace(i, **std::move(before));
   }
   const bool is_session_ahead = !proposal.session.IsCoveredBy(state_.version_vector);
   if (is_session_ahead) {
@@ -105,7 +111,13 @@ absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, Reques
                     tag,
                     ExpiryOf(operation, group_->unix_ms),
                     operation.lapsed,
-                    {Arrival::Way::kWritten, "", group_->unix_ms}};
+                    {Arrival::Way::kWritten, "", group_->unix_ms},
+                    operation.counter_state};
+    if (const auto state = counters.find(i); state != counters.end()) {
+      if (operation.delta) Increment(operation, may_fold, &state->second, &version);
+      if (operation.delta && i == 0) result.sum = state->second.ClampedSum();
+      version.counter_state = EncodeCounterState(state->second);
+    }
     written.entries.push_back({operation.key, version});
     const absl::StatusOr<MergeResult> merge = table_.Apply(operation.key, std::move(version));
     LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
@@ -113,8 +125,33 @@ absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, Reques
   state_.version_vector.Raise(self, counter);
   written_.Raise(self, counter);
   group_->changes_state = true;
-  if (!tag.id.empty()) requests_.Record({tag, result.version}, &group_->output.batch);
+  if (!tag.id.empty()) requests_.Record({tag, result.version, result.sum}, &group_->output.batch);
   return written;
+}
+
+// Returns the state that an increment or the expiry of a counter starts from, and nothing for other
+// operations.
+absl::StatusOr<std::optional<CounterState>> DataSet::CounterBefore(const Operation& operation) {
+  const bool is_expiry = operation.lapsed && operation.counter_state.empty();
+  if (!operation.delta && !is_expiry) return std::nullopt;
+  const absl::StatusOr<const Version*> current = table_.Find(operation.key);
+  if (!current.ok()) return current.status();
+  if (operation.delta) return PrepareIncrement(operation.key, *current, *operation.delta, group_->unix_ms);
+  if (*current == nullptr || (*current)->counter_state.empty()) return std::nullopt;
+  return CounterStateOf(**current).Expired();
+}
+
+// Sets the value and the expiry of a new version. CounterBefore has read the present one.
+void DataSet::Increment(const Operation& operation, CounterState::IsFinished may_fold, CounterState* state,
+                        Version* version) {
+  state->Add(version->timestamp, *operation.delta, may_fold);
+  version->value = Value{Value::Kind::kText, absl::StrCat(state->ClampedSum())};
+  const Version* const current = *table_.Find(operation.key);
+  if (version->expires_unix_ms != 0) {
+    state->expiry_set_by = version->timestamp;
+  } else if (current != nullptr && current->IsVisible(group_->unix_ms)) {
+    version->expires_unix_ms = current->expires_unix_ms;
+  }
 }
 
 // Adds a session to the causal context of a write, even if this node is behind the session: the client knows
@@ -186,6 +223,21 @@ std::optional<Version> DataSet::RecordAt(const std::string& key) {
   return present.ok() && *present != nullptr ? std::make_optional(**present) : std::nullopt;
 }
 
+// Returns whether the entry needs MergeCounters. rival: the present version if it is concurrent, or null. If
+// a message has several versions of a key, each one includes the previous one, so only the last one is
+// merged.
+bool DataSet::AddSibling(const KeyedVersion& entry, const Version* rival) {
+  const Version& version = entry.version;
+  if (const auto it = siblings_.find(entry.key); it != siblings_.end()) {
+    it->second.received = version;
+    if (MergeVersions(version, &it->second.held) == MergeResult::kReplaces) siblings_.erase(it);
+    return true;
+  }
+  if (rival == nullptr || (rival->counter_state.empty() && version.counter_state.empty())) return false;
+  siblings_.emplace(entry.key, Siblings{*rival, version});
+  return true;
+}
+
 // Merges one entry. It counts as partially synced unless the version vector covers it now or at the end of
 // this message.
 Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& message, OnLoss on_loss) {
@@ -211,9 +263,14 @@ Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& messag
   written_.Raise(version.timestamp.origin, version.timestamp.counter);
   if (version.IsTombstone()) tombstones_.Stored(version.timestamp.counter);
   const std::optional<Version>& other = IsSystemKey(entry.key) ? record : rival;
-  if (other) on_loss(entry.key, wins ? version : *other, wins ? *other : version);
-  if (!version.request.id.empty())
-    requests_.Record({version.request, version.timestamp}, &group_->output.batch);
+  const bool is_sibling = !IsSystemKey(entry.key) && AddSibling(entry, rival ? &*rival : nullptr);
+  if (other && !is_sibling) on_loss(entry.key, wins ? version : *other, wins ? *other : version);
+  if (!version.request.id.empty()) {
+    const bool is_increment = !version.counter_state.empty() && version.value;
+    requests_.Record(
+        {version.request, version.timestamp, is_increment ? IntegerOf(*version.value) : std::nullopt},
+        &group_->output.batch);
+  }
   group_->changes_state = true;
   return Refusal::kNone;
 }
@@ -241,6 +298,9 @@ Refusal DataSet::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
     Version incoming = version;
     incoming.arrival = ArrivalOf(message, group_->unix_ms);
     const std::optional<Version> record = RecordAt(entry.key);
+    if (const auto held = table_.Find(entry.key); held.ok() && !IsSystemKey(entry.key)) {
+      if (AreConcurrent(MergeVersions(version, *held))) AddSibling(entry, *held);
+    }
     const absl::StatusOr<bool> repaired = table_.Repair(entry.key, std::move(incoming));
     if (!repaired.ok()) {
       group_->Note(absl::StrCat("cannot repair key ", entry.key, ": ", repaired.status().message()));

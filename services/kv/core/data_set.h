@@ -10,15 +10,18 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "services/kv/core/counter.h"
 #include "services/kv/core/group.h"
 #include "services/kv/core/local_node.h"
 #include "services/kv/core/messages.h"
@@ -47,12 +50,15 @@ class DataSet {
   void LoadTombstoneAges();
 
   // Applies a client's write as one event. is_node: whether a node may exist; the causal context ignores all
-  // others that the client's session contains. DATA_LOSS: a version is unreadable, and nothing has changed.
+  // others that the client's session contains. may_fold: see CounterState::Add. Nothing has changed after an
+  // error. DATA_LOSS: a version is unreadable. For increments also the errors of PrepareIncrement, and
+  // UNAVAILABLE (SESSION_AHEAD).
   struct Written {
     WriteResult result;
     std::vector<KeyedVersion> entries;
   };
-  absl::StatusOr<Written> Write(const Proposal& proposal, RequestTag tag, NodePredicate is_node);
+  absl::StatusOr<Written> Write(const Proposal& proposal, RequestTag tag, NodePredicate is_node,
+                                CounterState::IsFinished may_fold);
   const RequestTable& requests() const { return requests_; }
   // Raises the node's own entry above the latest known write, so that a node without writes does not delay
   // stability. This happens at most once after each write, so an idle cluster does not write to its disks.
@@ -63,6 +69,14 @@ class DataSet {
   // the two are concurrent or belong to a system key. kBusy: the sender must repeat the message later.
   // kStorage: a version is unreadable.
   Refusal Merge(const SyncMessage& message, Condition others_may_know_more, OnLoss on_loss);
+  // Two concurrent versions of a key that has been incremented.
+  struct Siblings {
+    Version held;
+    Version received;
+  };
+  // Returns the siblings of the last message by key. Merge has only kept the one with the higher timestamp,
+  // and has not called on_loss. Write the result of MergeCounters before any other write or message.
+  std::map<std::string, Siblings> TakeSiblings() { return std::exchange(siblings_, {}); }
   // Call it after the last message that leads to `to`.
   void RaiseVersionVector(const VersionVector& to);
   // Makes a new incarnation of this or another node known.
@@ -108,6 +122,10 @@ class DataSet {
                                 NodePredicate is_node);
   bool HasRoomFor(const Origin& incarnation);
   bool MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const;
+  absl::StatusOr<std::optional<CounterState>> CounterBefore(const Operation& operation);
+  void Increment(const Operation& operation, CounterState::IsFinished may_fold, CounterState* state,
+                 Version* version);
+  bool AddSibling(const KeyedVersion& entry, const Version* rival);
   std::optional<Version> RecordAt(const std::string& key);
   Refusal MergeEntry(const KeyedVersion& entry, const SyncMessage& message, OnLoss on_loss);
   Refusal MergeFull(const SyncMessage& message, OnLoss on_loss);
@@ -129,6 +147,7 @@ class DataSet {
   // The latest known write of each origin; for writes before this process, the stored version vector.
   VersionVector written_;
   VersionVector merged_;  // The latest write of each origin that was merged here, also if partially synced.
+  std::map<std::string, Siblings> siblings_;
   uint64_t partial_merged_ = 0;
   uint64_t replaced_incarnation_ = 0;  // See HasReplacedOwn.
   std::set<Origin> session_origins_;   // Known only from sessions, and used in causal contexts.

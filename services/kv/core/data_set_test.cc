@@ -107,7 +107,11 @@ TEST_F(DataSetTest, FindsExpiredValuesInBoundedSteps) {
   for (const char* key : {"a", "b", "c"}) {
     Proposal proposal;
     proposal.operations.push_back({key, Value{Value::Kind::kText, "1"}, /*ttl_ms=*/10});
-    ASSERT_TRUE(data_.Write(proposal, RequestTag(), [](const std::string&) { return true; }).ok());
+    ASSERT_TRUE(data_
+                    .Write(
+                        proposal, RequestTag(), [](const std::string&) { return true; },
+                        [](const Timestamp&) { return false; })
+                    .ok());
   }
   Commit();
   const auto own = [](const std::string& node_id) { return node_id == "A"; };
@@ -128,7 +132,11 @@ TEST_F(DataSetTest, SearchesForExpiredValuesAtIntervals) {
   };
   Proposal proposal;
   proposal.operations.push_back({"a", Value{Value::Kind::kText, "1"}, /*ttl_ms=*/10});
-  ASSERT_TRUE(data_.Write(proposal, RequestTag(), [](const std::string&) { return true; }).ok());
+  ASSERT_TRUE(data_
+                  .Write(
+                      proposal, RequestTag(), [](const std::string&) { return true; },
+                      [](const Timestamp&) { return false; })
+                  .ok());
   Commit();
   EXPECT_EQ(expired_at(1000, 1), 0u);
   EXPECT_EQ(expired_at(1000 + options_.expiry_ms, 2), 0u) << "nothing can have expired, so it does not read";
@@ -141,7 +149,11 @@ TEST_F(DataSetTest, FindsValuesThatExpireAfterASearchFoundNone) {
   EXPECT_TRUE(data_.FindExpired(own).empty());
   Proposal proposal;
   proposal.operations.push_back({"a", Value{Value::Kind::kText, "1"}, /*ttl_ms=*/10});
-  ASSERT_TRUE(data_.Write(proposal, RequestTag(), [](const std::string&) { return true; }).ok());
+  ASSERT_TRUE(data_
+                  .Write(
+                      proposal, RequestTag(), [](const std::string&) { return true; },
+                      [](const Timestamp&) { return false; })
+                  .ok());
   Commit();
   group_.now_ms = group_.unix_ms = 1000;
   EXPECT_EQ(data_.FindExpired(own), std::vector<std::string>{"a"});

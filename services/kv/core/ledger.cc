@@ -1,5 +1,6 @@
 #include "services/kv/core/ledger.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -108,7 +109,8 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
 
 void Ledger::AddLoss(const std::string& key, const Version& winner, const Version& loser) {
   ++conflicts_;
-  const bool is_retry = !loser.request.id.empty() && loser.request.id == winner.request.id &&
+  const bool is_retry = loser.counter_state.empty() && !loser.request.id.empty() &&
+                        loser.request.id == winner.request.id &&
                         loser.request.fingerprint == winner.request.fingerprint;
   if (is_retry || loser.lapsed) return;
   const std::string entry_key = ConflictKey(loser.timestamp, key);
@@ -244,7 +246,12 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
   if (!kept.ok()) return kept.status();
   plan.conflicts = conflicts.size();
   plan.proposal.session = request.session;
-  plan.proposal.operations.push_back(RewriteOperation(resolution.key, *kept, group_->unix_ms));
+  // Writing a counter again would make it a new base, which replaces concurrent increments.
+  const auto is_about_counter = [](const Conflict& conflict) { return RuleOf(conflict) == DecidedBy::kBase; };
+  const bool is_counter =
+      !kept->counter_state.empty() || std::any_of(conflicts.begin(), conflicts.end(), is_about_counter);
+  if (resolution.keep != Resolution::kWinnerKept || !is_counter)
+    plan.proposal.operations.push_back(RewriteOperation(resolution.key, *kept, group_->unix_ms));
   for (Conflict& conflict : conflicts) {
     plan.proposal.session =
         RaisedBy(conflict.winner, RaisedBy(conflict.loser, std::move(plan.proposal.session)));

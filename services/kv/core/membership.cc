@@ -486,6 +486,23 @@ uint64_t Membership::Stable() const {
   return stable == UINT64_MAX ? 0 : stable;
 }
 
+bool Membership::MayFold(const Timestamp& last) const {
+  const VersionVector& own = data_->version_vector();
+  if (last.origin.incarnation >= own.NewestIncarnation(last.origin.node_id)) return false;
+  const std::vector<Progress> members = ProgressOfAll();
+  VersionVector all;
+  for (const Progress& member : members) {
+    if (!member.answered || !member.durable->Covers(last)) return false;
+    all.RaiseAll(*member.durable);
+  }
+  bool may_fold = true;
+  VisitUnfinished(members, [&](const Origin& origin, uint64_t) {
+    const bool is_past = origin.incarnation < all.NewestIncarnation(origin.node_id);
+    may_fold &= origin != last.origin && (!is_past || own.At(origin) >= all.At(origin));
+  });
+  return may_fold;
+}
+
 std::vector<StabilityBlocker> Membership::StabilityBlockers() const {
   std::vector<StabilityBlocker> blockers;
   const std::vector<Progress> members = ProgressOfAll();

@@ -122,6 +122,9 @@ class Membership {
   // Returns the counter up to which all writes are on stable storage at every member. 0 until every member
   // has answered.
   uint64_t Stable() const;
+  // Whether a counter may fold the part that ends with this write: its incarnation is finished, all members
+  // have the write, and no member has writes of other past incarnations that this node lacks.
+  bool MayFold(const Timestamp& last) const;
   // Returns the members that keep Stable() below the latest known write, with the reason.
   std::vector<StabilityBlocker> StabilityBlockers() const;
 

@@ -145,6 +145,9 @@ struct Operation {
   uint64_t ttl_ms = 0;              // Time to live. 0: no expiry, unless expires_unix_ms is set.
   bool lapsed = false;              // See Version.
   uint64_t expires_unix_ms = 0;     // Replaces ttl_ms.
+  // If set, adds it to the key's integer, and `value` is unset. Without a ttl, the expiry stays.
+  std::optional<int64_t> delta = {};
+  std::string counter_state = {};  // See Version. Only the replica sets it.
 };
 struct Proposal {
   ProposalId id = 0;
@@ -160,10 +163,11 @@ struct Proposal {
 struct WriteResult {
   Timestamp version;
   bool replayed = false;
-  bool found = false;     // The key of the first operation had a value before.
-  size_t replicas = 1;    // Members known to have the write on stable storage.
-  size_t resolved = 0;    // Conflicts that the write has resolved.
-  bool has_more = false;  // More open conflicts than one event can resolve.
+  bool found = false;               // The key of the first operation had a value before.
+  size_t replicas = 1;              // Members known to have the write on stable storage.
+  size_t resolved = 0;              // Conflicts that the write has resolved.
+  bool has_more = false;            // More open conflicts than one event can resolve.
+  std::optional<int64_t> sum = {};  // The new value, if the first operation is an increment.
 };
 
 // Outputs of a replica. The driver makes the batch durable and informs the replica before it sends any of

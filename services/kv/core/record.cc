@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/kv/core/counter.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -14,11 +15,12 @@ constexpr uint8_t kKindMask = 0x03;
 constexpr uint8_t kTombstone = 0;
 constexpr uint8_t kText = 1;
 constexpr uint8_t kData = 2;
+constexpr uint8_t kHasCounterState = 0x08;
 constexpr uint8_t kHasRequest = 0x10;
 constexpr uint8_t kExpires = 0x20;
 constexpr uint8_t kHasArrival = 0x40;
 constexpr uint8_t kLapsed = 0x80;
-constexpr uint8_t kKnownFlags = kKindMask | kHasRequest | kExpires | kHasArrival | kLapsed;
+constexpr uint8_t kKnownFlags = kKindMask | kHasCounterState | kHasRequest | kExpires | kHasArrival | kLapsed;
 // Flags of a state.
 constexpr uint8_t kRemoved = 0x01;
 constexpr uint8_t kRefilling = 0x02;
@@ -30,6 +32,7 @@ uint8_t FlagsOf(const Version& version) {
   if (!version.request.id.empty()) flags |= kHasRequest;
   if (version.expires_unix_ms != 0) flags |= kExpires;
   if (version.lapsed) flags |= kLapsed;
+  if (!version.counter_state.empty()) flags |= kHasCounterState;
   return flags;
 }
 
@@ -93,7 +96,7 @@ RequestTag GetTag(Decoder* decoder) {
 
 std::string Encode(const Version& version, uint8_t flags) {
   std::string out;
-  out.reserve(64 + (version.value ? version.value->bytes.size() : 0) +
+  out.reserve(64 + version.counter_state.size() + (version.value ? version.value->bytes.size() : 0) +
               version.causal_context.lags().size() * 14);
   out.push_back(static_cast<char>(flags));
   PutTimestamp(version.timestamp, &out);
@@ -105,6 +108,7 @@ std::string Encode(const Version& version, uint8_t flags) {
   if (flags & kHasRequest) PutTag(version.request, &out);
   if (flags & kExpires) PutVarint(version.expires_unix_ms, &out);
   if (flags & kHasArrival) PutArrival(version.arrival, &out);
+  if (flags & kHasCounterState) PutString(version.counter_state, &out);
   if (version.value) out.append(version.value->bytes);  // The rest of the record.
   return out;
 }
@@ -147,6 +151,10 @@ absl::StatusOr<Version> DecodeVersion(absl::string_view bytes) {
     if (version.expires_unix_ms == 0) return DamagedRecord("version");  // The encoder would have omitted it.
   }
   if ((flags & kHasArrival) && !GetArrival(&decoder, &version.arrival)) return DamagedRecord("version");
+  if (flags & kHasCounterState) {
+    version.counter_state = decoder.String();
+    if (version.counter_state.empty() || !HasValidCounterState(version)) return DamagedRecord("version");
+  }
   version.lapsed = (flags & kLapsed) != 0;
   const uint8_t kind = flags & kKindMask;
   if (!decoder.ok() || (flags & ~kKnownFlags) != 0 || kind > kData) return DamagedRecord("version");
@@ -263,6 +271,7 @@ std::string EncodeRequest(const RequestRecord& request) {
   std::string out;
   PutTag(request.tag, &out);
   PutTimestamp(request.version, &out);
+  if (request.sum) PutBigEndian64(static_cast<uint64_t>(*request.sum), &out);
   return out;
 }
 
@@ -271,6 +280,7 @@ absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes) {
   RequestRecord request;
   request.tag = GetTag(&decoder);
   request.version = GetTimestamp(&decoder);
+  if (!decoder.rest().empty()) request.sum = static_cast<int64_t>(decoder.BigEndian64());
   if (!decoder.Done()) return DamagedRecord("request");
   return request;
 }

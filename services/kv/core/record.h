@@ -6,6 +6,7 @@
 #define LAMPPOST_SERVICES_KV_CORE_RECORD_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -17,7 +18,7 @@
 
 namespace lamppost::kv {
 
-constexpr uint32_t kFormatVersion = 3;
+constexpr uint32_t kFormatVersion = 4;
 // The oldest readable format. The first batch converts a store to the present format.
 constexpr uint32_t kFormatVersionLeast = 2;
 
@@ -85,6 +86,7 @@ struct MemberRecord {
 struct RequestRecord {
   RequestTag tag;
   Timestamp version;
+  std::optional<int64_t> sum = {};  // As in WriteResult.
 };
 
 // Returns DATA_LOSS (DATA_CORRUPT) for an invalid record of this kind, such as "state" or "member".

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 
@@ -60,13 +61,14 @@ absl::Status Replica::Load() {
     group_.output.urgency = Urgency::kMustBeStable;
     return absl::OkStatus();
   }
-  if (**format == absl::StrCat(kFormatVersionLeast)) {
-    group_.output.batch.Put(Space::kMeta, std::string(kFormatKey), absl::StrCat(kFormatVersion));
-  } else if (**format != absl::StrCat(kFormatVersion)) {
+  uint32_t number = 0;
+  if (!absl::SimpleAtoi(**format, &number) || number < kFormatVersionLeast || number > kFormatVersion) {
     return Precondition("FORMAT_UNKNOWN",
                         absl::StrCat("the data has format ", **format, ", but this software reads formats ",
                                      kFormatVersionLeast, " to ", kFormatVersion));
   }
+  if (number < kFormatVersion)
+    group_.output.batch.Put(Space::kMeta, std::string(kFormatKey), absl::StrCat(kFormatVersion));
   absl::StatusOr<std::optional<std::string>> identity_bytes = store_->Get(Space::kMeta, kIdentityKey);
   if (!identity_bytes.ok()) return identity_bytes.status();
   absl::StatusOr<Identity> identity = DecodeIdentity(identity_bytes->value_or(""));
@@ -228,7 +230,8 @@ absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, R
 
 absl::StatusOr<WriteResult> Replica::WriteUnchecked(const Proposal& proposal, RequestTag tag) {
   absl::StatusOr<DataSet::Written> written = data_.Write(
-      proposal, std::move(tag), [this](const std::string& node_id) { return members_.IsKnown(node_id); });
+      proposal, std::move(tag), [this](const std::string& node_id) { return members_.IsKnown(node_id); },
+      [this](const Timestamp& last) { return members_.MayFold(last); });
   if (!written.ok()) return written.status();
   if (node_.tracer()->IsOn()) node_.tracer()->Wrote(written->result.version.counter, written->entries);
   sender_.Add(std::move(written->entries));
@@ -246,8 +249,10 @@ void Replica::Receive(LinkId link, const SyncMessage& message) {
   const bool is_greeting = message.IsGreeting();
   if (refusal == Refusal::kNone && !is_greeting) refusal = Admit(link, message);
   node_.Received(message, !EntriesOf(message).empty(), refusal);
-  if (refusal == Refusal::kNone && !is_greeting && !receiver_.IsCopy(link, message))
+  if (refusal == Refusal::kNone && !is_greeting && !receiver_.IsCopy(link, message)) {
     refusal = Merge(link, message);
+    MergeSiblings();
+  }
   receiver_.Answer(link, message, refusal, data_.PartiallySyncedOf(sender));
 }
 
@@ -267,9 +272,7 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) const {
 
 Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   const auto on_loss = [this](const std::string& key, const Version& winner, const Version& loser) {
-    if (IsSystemKey(key)) return ConsiderRecord(key, winner, loser);
-    if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(key, winner, loser);
-    ledger_.AddLoss(key, winner, loser);
+    OnLoss(key, winner, loser);
   };
   const auto others_may_know_more = [this] { return members_.OthersMayKnowMore(); };
   const Refusal refusal = data_.Merge(message, others_may_know_more, on_loss);
@@ -284,6 +287,31 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
       message.last && message.IsCatchUp() && !members_.IsRefilling(message.clock.origin.node_id);
   began_empty_ = began_empty_ && !is_all;
   return refusal;
+}
+
+void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
+  if (IsSystemKey(key)) return ConsiderRecord(key, winner, loser);
+  if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(key, winner, loser);
+  ledger_.AddLoss(key, winner, loser);
+}
+
+// Writes even while client writes are rejected, because the increments may exist nowhere else. A peer that
+// never receives one of the siblings gets the result in the catch-up that covers that sibling.
+void Replica::MergeSiblings() {
+  for (const auto& entry : data_.TakeSiblings()) {
+    const std::string& key = entry.first;
+    const auto& [held, received] = entry.second;
+    std::optional<Operation> merged =
+        MergeCounters(key, held, received,
+                      [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); });
+    if (!merged) continue;
+    Proposal proposal;
+    proposal.operations.push_back(*std::move(merged));
+    proposal.session = RaisedBy(held, RaisedBy(received, {}));
+    const absl::Status status = WriteUnchecked(proposal, RequestTag()).status();
+    LAMPPOST_CHECK(status.ok(), "a key that has just been merged is in the table");
+    ++counter_merges_;
+  }
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {

@@ -129,6 +129,8 @@ class Replica {
   // The error with which all writes are rejected at present, if any.
   std::optional<absl::Status> WriteRefusal() const { return node_.WriteRefusal(member_count()); }
   const Ledger& ledger() const { return ledger_; }
+  // The number of versions that this process has written to merge counters.
+  uint64_t counter_merges() const { return counter_merges_; }
   // Returns up to which counter the members together have, or will have, the writes of each incarnation. The
   // present incarnations can still write, so their counters are UINT64_MAX. Unset if a member has not
   // answered recently or lacks part of its data, because it may have further writes.
@@ -160,6 +162,8 @@ class Replica {
   bool IsReceiving() const { return receiver_.IsReceiving(); }
   Refusal Admit(LinkId link, const SyncMessage& message) const;
   Refusal Merge(LinkId link, const SyncMessage& message);
+  void OnLoss(const std::string& key, const Version& winner, const Version& loser);
+  void MergeSiblings();
   void CompleteAnswers();
 
   // System records: memberships and the conflict ledger.
@@ -188,6 +192,7 @@ class Replica {
   bool began_empty_ = false;
   // Records that this group must correct, because a writer did not know an earlier one.
   std::vector<Operation> corrections_;
+  uint64_t counter_merges_ = 0;
 };
 
 }  // namespace lamppost::kv

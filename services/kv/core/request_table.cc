@@ -26,7 +26,7 @@ absl::Status RequestTable::Load(const StoreReader& store) {
     if (!request.ok()) return request.status();
     const uint64_t number = Decoder(cursor->key()).BigEndian64();
     next_number_ = number + 1;
-    oldest_first_.emplace_back(number, request->tag.id);
+    QueueOf(*request).emplace_back(number, request->tag.id);
     by_id_.emplace(request->tag.id, *std::move(request));
   }
   return cursor->status();
@@ -37,6 +37,7 @@ RequestTag RequestTable::TagOf(const Proposal& proposal) {
   std::string effect;
   for (const Operation& operation : proposal.operations) {
     PutString(operation.key, &effect);
+    if (operation.delta) absl::StrAppend(&effect, "+", *operation.delta, ";");
     effect.push_back(operation.value ? static_cast<char>(operation.value->kind) : '-');
     PutString(operation.value ? operation.value->bytes : "", &effect);
     // Hashes the requested expiry, because a retry comes later and would get another expiry time from the
@@ -58,6 +59,7 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag
   WriteResult result;
   result.version = record.version;
   result.replayed = true;
+  result.sum = record.sum;
   result.found = record.tag.before == RequestTag::Before::kPresent;
   return result;
 }
@@ -65,11 +67,12 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag
 void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
   if (!by_id_.emplace(request.tag.id, request).second) return;
   batch->Put(Space::kRequests, NumberKey(next_number_), EncodeRequest(request));
-  oldest_first_.emplace_back(next_number_++, request.tag.id);
-  while (oldest_first_.size() > entries_max_) {
-    batch->Remove(Space::kRequests, NumberKey(oldest_first_.front().first));
-    by_id_.erase(oldest_first_.front().second);
-    oldest_first_.pop_front();
+  QueueOf(request).emplace_back(next_number_++, request.tag.id);
+  while (own_.size() + replicated_.size() > entries_max_) {
+    Queue& longer = own_.size() > replicated_.size() ? own_ : replicated_;
+    batch->Remove(Space::kRequests, NumberKey(longer.front().first));
+    by_id_.erase(longer.front().second);
+    longer.pop_front();
   }
 }
 

@@ -38,7 +38,7 @@ class RequestTableTest : public ::testing::Test {
 };
 
 TEST_F(RequestTableTest, ReplaysOnlyRecordedRequests) {
-  RequestTable table(10);
+  RequestTable table("A", 10);
   Record(&table, "a", 1);
   EXPECT_TRUE(Has(table, "a", 1));
   EXPECT_FALSE(Has(table, "b", 1));
@@ -48,7 +48,7 @@ TEST_F(RequestTableTest, ReplaysOnlyRecordedRequests) {
 }
 
 TEST_F(RequestTableTest, KeepsTheFirstRecordOfARequestId) {
-  RequestTable table(10);
+  RequestTable table("A", 10);
   Record(&table, "a", 1);
   Record(&table, "a", 2);
   EXPECT_TRUE(Has(table, "a", 1));
@@ -57,7 +57,7 @@ TEST_F(RequestTableTest, KeepsTheFirstRecordOfARequestId) {
 }
 
 TEST_F(RequestTableTest, DropsTheOldestRequestsInMemoryAndInTheStore) {
-  RequestTable table(3);
+  RequestTable table("A", 3);
   for (uint64_t i = 1; i <= 10; ++i) Record(&table, absl::StrCat("r", i), i);
   EXPECT_EQ(table.size(), 3u);
   EXPECT_EQ(Stored(), 3u);
@@ -67,10 +67,10 @@ TEST_F(RequestTableTest, DropsTheOldestRequestsInMemoryAndInTheStore) {
 
 TEST_F(RequestTableTest, KeepsRequestsAndTheirOrderAfterARestart) {
   {
-    RequestTable table(300);
+    RequestTable table("A", 300);
     for (uint64_t i = 1; i <= 300; ++i) Record(&table, absl::StrCat("r", i), i);
   }
-  RequestTable table(300);
+  RequestTable table("A", 300);
   ASSERT_TRUE(table.Load(storage_).ok());
   EXPECT_EQ(table.size(), 300u);
   EXPECT_TRUE(Has(table, "r5", 5));
@@ -82,10 +82,10 @@ TEST_F(RequestTableTest, KeepsRequestsAndTheirOrderAfterARestart) {
 
 TEST_F(RequestTableTest, AppliesASmallerLimitAfterARestart) {
   {
-    RequestTable table(10);
+    RequestTable table("A", 10);
     for (uint64_t i = 1; i <= 10; ++i) Record(&table, absl::StrCat("r", i), i);
   }
-  RequestTable table(4);
+  RequestTable table("A", 4);
   ASSERT_TRUE(table.Load(storage_).ok());
   Record(&table, "new", 11);
   EXPECT_EQ(table.size(), 4u);
@@ -98,7 +98,7 @@ TEST_F(RequestTableTest, ReturnsDataLossForADamagedRecord) {
   WriteBatch batch;
   batch.Put(Space::kRequests, "12345678", "garbage");
   ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
-  RequestTable table(4);
+  RequestTable table("A", 4);
   EXPECT_EQ(table.Load(storage_).code(), absl::StatusCode::kDataLoss);
 }
 

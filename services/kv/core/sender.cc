@@ -98,7 +98,8 @@ void Sender::Add(std::vector<KeyedVersion> writes) {
   for (KeyedVersion& write : writes) {
     const Version& version = write.version;
     own_bytes_ += kEntryOverheadBytes + kCausalContextEntryBytes * version.causal_context.lags().size() +
-                  write.key.size() + (version.value ? version.value->bytes.size() : 0);
+                  write.key.size() + version.counter_state.size() +
+                  (version.value ? version.value->bytes.size() : 0);
     own_writes_.push_back(std::move(write));
   }
   if (own_bytes_ >= kPushBytesMax) CompletePush();

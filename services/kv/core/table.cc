@@ -138,9 +138,7 @@ absl::StatusOr<MergeResult> Table::Apply(const std::string& key, Version version
     }
   }
   const MergeResult merge = MergeVersions(version, current);
-  const bool is_concurrent =
-      merge == MergeResult::kReplacesConcurrent || merge == MergeResult::kLosesConcurrent;
-  if (is_concurrent && rival != nullptr) {
+  if (AreConcurrent(merge) && rival != nullptr) {
     if (!slot.now) {
       if (absl::Status status = ReadWhole(&slot); !status.ok()) return status;
     }

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "services/kv/core/counter.h"
 #include "services/kv/core/messages.h"
 
 namespace lamppost::kv {
@@ -18,10 +19,19 @@ std::string Shortened(const std::string& text) {
   return absl::StrCat(text.substr(0, end), "…");
 }
 
-std::string ShownOf(const Version& version) {
+std::string ShownValueOf(const Version& version) {
   if (!version.value) return version.lapsed ? " expired" : " deleted";
   if (version.value->kind == Value::Kind::kText) return absl::StrCat(" = ", Shortened(version.value->bytes));
   return absl::StrCat(" = ", version.value->bytes.size(), " bytes");
+}
+
+// Marks the versions that a node has written by itself to merge counters.
+std::string ShownOf(const Version& version) {
+  if (version.counter_state.empty() || version.lapsed) return ShownValueOf(version);
+  const CounterState state = CounterStateOf(version);
+  const auto own = state.parts.find(version.timestamp.origin);
+  const bool is_increment = own != state.parts.end() && own->second.last == version.timestamp.counter;
+  return absl::StrCat(ShownValueOf(version), is_increment ? " (incremented)" : " (merged)");
 }
 
 }  // namespace

@@ -136,6 +136,8 @@ struct Version {
   uint64_t expires_unix_ms = 0;
   bool lapsed = false;   // True if this tombstone replaced an expired value; no client deleted the key.
   Arrival arrival = {};  // Ignored in comparisons.
+  // Empty for a Put or Delete. Otherwise an encoded CounterState (counter.h).
+  std::string counter_state = {};
 
   bool IsTombstone() const { return !value.has_value(); }
   bool IsExpired(uint64_t now_unix_ms) const {
@@ -145,7 +147,8 @@ struct Version {
   bool IsVisible(uint64_t now_unix_ms) const;
   friend bool operator==(const Version& a, const Version& b) {
     return a.timestamp == b.timestamp && a.value == b.value && a.causal_context == b.causal_context &&
-           a.request == b.request && a.expires_unix_ms == b.expires_unix_ms && a.lapsed == b.lapsed;
+           a.request == b.request && a.expires_unix_ms == b.expires_unix_ms && a.lapsed == b.lapsed &&
+           a.counter_state == b.counter_state;
   }
 };
 
@@ -167,6 +170,10 @@ enum class MergeResult {
   kLosesConcurrent,     // The current version wins, but its writer did not know the incoming one.
   kSame,                // Both have the same timestamp.
 };
+
+inline bool AreConcurrent(MergeResult merge) {
+  return merge == MergeResult::kReplacesConcurrent || merge == MergeResult::kLosesConcurrent;
+}
 
 // Merges two versions: the one with the higher timestamp wins. Commutative, associative and idempotent. All
 // writes, local and replicated, are merged by this function.

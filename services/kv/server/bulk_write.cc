@@ -10,6 +10,7 @@
 #include "absl/time/time.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/kv/core/counter.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
 #include "services/kv/server/kv_service.h"
@@ -88,6 +89,9 @@ absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
   if (request_.has_session()) write.mutable_session()->Swap(request_.mutable_session());
   absl::StatusOr<Proposal> proposal = ReadProposal(write, limits_, deadline_);
   if (!proposal.ok()) return proposal.status();
+  // The replica would reject it too late to keep the following batches from overtaking it.
+  const auto committed = node_context_->driver()->published()->Now().committed;
+  if (absl::Status status = CheckSessionOfIncrements(*proposal, *committed); !status.ok()) return status;
   slot.proposal = *std::move(proposal);
   return slot;
 }

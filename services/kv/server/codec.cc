@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/kv/core/counter.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 
@@ -137,61 +138,76 @@ absl::StatusOr<Proposal> Complete(Proposal proposal, const Request& request) {
   return proposal;
 }
 
-// Sets the fields that PutRequest and PutOperation share.
-template <typename Put>
-absl::StatusOr<Operation> PutOf(const Put& put) {
-  absl::StatusOr<Value> value = FromProto(put.value());
-  if (!value.ok()) return value.status();
-  Operation operation{put.key(), *std::move(value)};
-  if (put.has_ttl() && put.has_expires_at()) {
+template <typename Message>
+absl::StatusOr<Operation> WithExpiry(Operation operation, const Message& message) {
+  if (message.has_ttl() && message.has_expires_at()) {
     return Invalid("EXPIRES_AT_INVALID", "set either ttl or expires_at, not both");
   }
-  if (put.has_ttl()) {
-    const absl::StatusOr<uint64_t> ttl_ms = TtlMs(put.ttl());
+  if (message.has_ttl()) {
+    const absl::StatusOr<uint64_t> ttl_ms = TtlMs(message.ttl());
     if (!ttl_ms.ok()) return ttl_ms.status();
     operation.ttl_ms = *ttl_ms;
   }
-  if (put.has_expires_at()) {
-    const absl::StatusOr<uint64_t> unix_ms = ExpiryUnixMs(put.expires_at());
+  if (message.has_expires_at()) {
+    const absl::StatusOr<uint64_t> unix_ms = ExpiryUnixMs(message.expires_at());
     if (!unix_ms.ok()) return unix_ms.status();
     operation.expires_unix_ms = *unix_ms;
   }
   return operation;
 }
 
-}  // namespace
+// Converts a PutRequest or a PutOperation.
+template <typename Put>
+absl::StatusOr<Operation> PutOf(const Put& put) {
+  absl::StatusOr<Value> value = FromProto(put.value());
+  if (!value.ok()) return value.status();
+  return WithExpiry({put.key(), *std::move(value)}, put);
+}
 
-absl::StatusOr<Proposal> ToProposal(const v1::PutRequest& request) {
-  absl::StatusOr<Operation> put = PutOf(request);
-  if (!put.ok()) return put.status();
+// Converts an IncrementRequest or an IncrementOperation.
+template <typename Increment>
+absl::StatusOr<Operation> IncrementOf(const Increment& increment) {
+  Operation operation{increment.key()};
+  operation.delta = increment.has_delta() ? increment.delta() : 1;
+  return WithExpiry(std::move(operation), increment);
+}
+
+absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
+  if (operation.has_put()) return PutOf(operation.put());
+  if (operation.has_increment()) return IncrementOf(operation.increment());
+  if (operation.has_delete_()) return Operation{operation.delete_().key()};
+  return Invalid("OPERATION_MISSING", "each operation needs put, delete or increment");
+}
+
+template <typename Request>
+absl::StatusOr<Proposal> SingleWrite(absl::StatusOr<Operation> operation, const Request& request) {
+  if (!operation.ok()) return operation.status();
   Proposal proposal;
-  proposal.operations.push_back(*std::move(put));
+  proposal.operations.push_back(*std::move(operation));
   return Complete(std::move(proposal), request);
 }
 
+}  // namespace
+
+absl::StatusOr<Proposal> ToProposal(const v1::PutRequest& request) {
+  return SingleWrite(PutOf(request), request);
+}
+
 absl::StatusOr<Proposal> ToProposal(const v1::DeleteRequest& request) {
-  Proposal proposal;
-  proposal.operations.push_back({request.key(), std::nullopt});
-  return Complete(std::move(proposal), request);
+  return SingleWrite(Operation{request.key()}, request);
+}
+
+absl::StatusOr<Proposal> ToProposal(const v1::IncrementRequest& request) {
+  return SingleWrite(IncrementOf(request), request);
 }
 
 absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request) {
   Proposal proposal;
   proposal.operations.reserve(request.operations_size());
   for (const v1::WriteOperation& operation : request.operations()) {
-    switch (operation.kind_case()) {
-      case v1::WriteOperation::kPut: {
-        absl::StatusOr<Operation> put = PutOf(operation.put());
-        if (!put.ok()) return put.status();
-        proposal.operations.push_back(*std::move(put));
-        break;
-      }
-      case v1::WriteOperation::kDelete:
-        proposal.operations.push_back({operation.delete_().key(), std::nullopt});
-        break;
-      case v1::WriteOperation::KIND_NOT_SET:
-        return Invalid("OPERATION_MISSING", "each operation needs either put or delete");
-    }
+    absl::StatusOr<Operation> converted = OperationOf(operation);
+    if (!converted.ok()) return converted.status();
+    proposal.operations.push_back(*std::move(converted));
   }
   return Complete(std::move(proposal), request);
 }
@@ -306,6 +322,8 @@ v1::ConflictRule RuleToProto(DecidedBy rule) {
       return v1::CONFLICT_RULE_NODE_ID;
     case DecidedBy::kIncarnation:
       return v1::CONFLICT_RULE_INCARNATION;
+    case DecidedBy::kBase:
+      return v1::CONFLICT_RULE_BASE;
   }
   return v1::CONFLICT_RULE_UNSPECIFIED;
 }
@@ -322,6 +340,21 @@ v1::ConflictResolution ResolutionToProto(Resolution resolution) {
       return v1::CONFLICT_RESOLUTION_VALUE;
   }
   return v1::CONFLICT_RESOLUTION_UNSPECIFIED;
+}
+
+void CounterToProto(const CounterState& state, v1::Counter* message) {
+  if (state.base.counter != 0) lamppost::ToProto(state.base, message->mutable_base());
+  message->set_start(state.start.value_or(0));
+  message->set_sum(ToDecimal(state.Sum()));
+  const auto add_part = [message](const std::string& node_id, absl::int128 sum) {
+    v1::CounterPart* const part = message->add_parts();
+    part->set_node_id(node_id);
+    part->set_sum(ToDecimal(sum));
+    return part;
+  };
+  for (const auto& [node_id, sum] : state.folded) add_part(node_id, sum);
+  for (const auto& [origin, part] : state.parts)
+    lamppost::ToProto(Timestamp{part.last, origin}, add_part(origin.node_id, part.sum)->mutable_last());
 }
 
 uint32_t Bound(uint32_t requested) {
@@ -375,6 +408,8 @@ void ToProto(const Version& version, v1::DetailedVersion* message) {
     if (lag < version.timestamp.counter) causal_context.Raise(origin, version.timestamp.counter - lag);
   }
   ToProto(causal_context, message->mutable_causal_context());
+  if (const CounterState state = CounterStateOf(version); state.HasIncrements())
+    CounterToProto(state, message->mutable_counter());
 }
 
 void ToProto(const Conflict& conflict, v1::Conflict* message) {

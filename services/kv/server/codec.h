@@ -48,6 +48,7 @@ void ToProto(uint64_t unix_ms, google::protobuf::Timestamp* message);
 // Converts a request to a proposal without an id. INVALID_ARGUMENT if the request is malformed.
 absl::StatusOr<Proposal> ToProposal(const v1::PutRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::DeleteRequest& request);
+absl::StatusOr<Proposal> ToProposal(const v1::IncrementRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request);
 

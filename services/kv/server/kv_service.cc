@@ -32,6 +32,11 @@ ServerUnaryReactor* KvServiceImpl::Delete(Context* context, const Bytes* in, Byt
                                                             Right::kWrite);
 }
 
+ServerUnaryReactor* KvServiceImpl::Increment(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::IncrementRequest, v1::IncrementResponse>(limits_, node_context_, context, in, out,
+                                                                  Right::kWrite);
+}
+
 ServerUnaryReactor* KvServiceImpl::Write(Context* context, const Bytes* in, Bytes* out) {
   return HandleWrite<v1::WriteRequest, v1::WriteResponse>(limits_, node_context_, context, in, out,
                                                           Right::kWrite);

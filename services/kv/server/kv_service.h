@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <functional>
 #include <memory>
+#include <type_traits>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -27,11 +28,11 @@
 namespace lamppost::kv {
 
 // All methods use raw bytes; see services/server/call_context.h.
-using RawKvService = v1::KvService::WithRawCallbackMethod_Put<
-    v1::KvService::WithRawCallbackMethod_Get<v1::KvService::WithRawCallbackMethod_Delete<
-        v1::KvService::WithRawCallbackMethod_Scan<v1::KvService::WithRawCallbackMethod_Write<
-            v1::KvService::WithRawCallbackMethod_Status<v1::KvService::WithRawCallbackMethod_BulkWrite<
-                v1::KvService::WithRawCallbackMethod_Watch<v1::KvService::Service>>>>>>>>;
+using RawKvService = v1::KvService::WithRawCallbackMethod_Put<v1::KvService::WithRawCallbackMethod_Get<
+    v1::KvService::WithRawCallbackMethod_Delete<v1::KvService::WithRawCallbackMethod_Scan<
+        v1::KvService::WithRawCallbackMethod_Write<v1::KvService::WithRawCallbackMethod_Status<
+            v1::KvService::WithRawCallbackMethod_BulkWrite<v1::KvService::WithRawCallbackMethod_Watch<
+                v1::KvService::WithRawCallbackMethod_Increment<v1::KvService::Service>>>>>>>>>;
 
 class KvServiceImpl : public RawKvService {
  public:
@@ -53,6 +54,7 @@ class KvServiceImpl : public RawKvService {
   grpc::ServerUnaryReactor* Put(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Get(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Delete(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* Increment(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Scan(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Write(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Status(Context* context, const Bytes* in, Bytes* out) override;
@@ -97,6 +99,17 @@ struct HighestCounter {
   }
 };
 
+// Calls then(std::unique_ptr<Call>, absl::Status) on any thread when the wait for the session has ended.
+template <typename Call, typename Then>
+void WaitForSession(NodeContext* node_context, VersionVector session, std::unique_ptr<Call> call, Then then) {
+  const absl::Time deadline = absl::FromChrono(call->deadline());
+  // std::function must be copyable, so the call travels as a raw pointer.
+  Call* const owned = call.release();
+  node_context->sessions()->Wait(
+      std::move(session), deadline, [owned] { return owned->IsCancelled(); },
+      [owned, then](const absl::Status& status) { then(std::unique_ptr<Call>(owned), status); });
+}
+
 // Handles a unary read with an optional session: passes the call to `then`, as
 // std::unique_ptr<RawCall<Request, Response>>, once the node has caught up with the session. Calls `then` on
 // any thread.
@@ -115,12 +128,7 @@ grpc::ServerUnaryReactor* AwaitSession(NodeContext* node_context, grpc::Callback
     if (call->request().session().version_vector().empty()) return proceed(std::move(call), absl::OkStatus());
     absl::StatusOr<VersionVector> session = FromProto(call->request().session());
     if (!session.ok()) return Call::Fail(std::move(call), session.status());
-    const absl::Time deadline = absl::FromChrono(call->deadline());
-    // std::function must be copyable, so the call travels as a raw pointer.
-    Call* const owned = call.release();
-    node_context->sessions()->Wait(
-        *std::move(session), deadline, [owned] { return owned->IsCancelled(); },
-        [owned, proceed](const absl::Status& status) { proceed(std::unique_ptr<Call>(owned), status); });
+    WaitForSession(node_context, *std::move(session), std::move(call), proceed);
   };
   return BeginCall<Request, Response>(node_context, context, in, out, right, wait, HighestCounter());
 }
@@ -144,6 +152,9 @@ inline void FillExtraFields(const WriteResult&, v1::PutResponse*) {}
 inline void FillExtraFields(const WriteResult&, v1::WriteResponse*) {}
 inline void FillExtraFields(const WriteResult& result, v1::DeleteResponse* response) {
   response->set_found(result.found);
+}
+inline void FillExtraFields(const WriteResult& result, v1::IncrementResponse* response) {
+  response->set_value(result.sum.value_or(0));
 }
 inline void FillExtraFields(const WriteResult& result, v1::ResolveConflictResponse* response) {
   response->set_resolved(static_cast<uint32_t>(result.resolved));
@@ -199,21 +210,30 @@ absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limi
 }
 
 // Handles a unary write: converts the request into a proposal, and answers the call when the replica has
-// applied it.
+// applied it. An Increment first waits for its session, because it reads the key. Batches do not wait,
+// because the session gate does not limit their bytes.
 template <typename Request, typename Response>
 grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_context,
                                       grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
                                       grpc::ByteBuffer* out, security::Right right) {
   using Call = RawCall<Request, Response>;
-  const auto propose = [limits, node_context](std::unique_ptr<Call> call) {
+  const auto propose = [node_context](std::unique_ptr<Call> call, Proposal proposal) {
+    const uint64_t bytes = call->request().ByteSizeLong();
+    auto* const waiter = new WriteCall<Call>(std::move(call), node_context->driver()->published());
+    node_context->driver()->Propose(std::move(proposal), bytes, waiter);
+  };
+  const auto handle = [limits, node_context, propose](std::unique_ptr<Call> call) {
     absl::StatusOr<Proposal> proposal =
         ReadProposal(call->request(), limits, absl::FromChrono(call->deadline()));
     if (!proposal.ok()) return Call::Fail(std::move(call), proposal.status());
-    const uint64_t bytes = call->request().ByteSizeLong();
-    auto* const waiter = new WriteCall<Call>(std::move(call), node_context->driver()->published());
-    node_context->driver()->Propose(*std::move(proposal), bytes, waiter);
+    if (!std::is_same_v<Request, v1::IncrementRequest> || proposal->session.empty())
+      return propose(std::move(call), *std::move(proposal));
+    WaitForSession(node_context, proposal->session, std::move(call),
+                   [propose, write = *proposal](std::unique_ptr<Call> waited, const absl::Status& status) {
+                     status.ok() ? propose(std::move(waited), write) : Call::Fail(std::move(waited), status);
+                   });
   };
-  return BeginCall<Request, Response>(node_context, context, in, out, right, propose, HighestCounter());
+  return BeginCall<Request, Response>(node_context, context, in, out, right, handle, HighestCounter());
 }
 
 // Limits of a page of a Scan.

@@ -1,6 +1,7 @@
 #include "tests/sim/check.h"
 #include "tests/sim/checks/clock.h"
 #include "tests/sim/checks/convergence.h"
+#include "tests/sim/checks/counters.h"
 #include "tests/sim/checks/fences.h"
 #include "tests/sim/checks/ledger.h"
 #include "tests/sim/checks/members.h"
@@ -47,6 +48,7 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    ConflictsAreCountedOnce,        // I17
                    LedgerIsCorrect,                // I17
                    LosingWritesAreRecorded,        // I17
+                   IncrementsAddUp,                // counters
                    ReplicasHoldTheWrite,           // replicas
                    OtherIncarnationsAreFenced,     // fences
                    WatchIsComplete,                // watch

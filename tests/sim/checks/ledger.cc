@@ -55,6 +55,7 @@ void LedgerIsCorrect::OnEnd() {
   CheckSize();
   const std::map<std::string, kv::Conflict> entries = EntriesOf(facts().node(0));
   for (const auto& [key, conflict] : entries) {
+    if (IsCounterKey(conflict.key)) continue;
     Compared();
     CheckEntry(conflict);
   }
@@ -175,7 +176,8 @@ void LosingWritesAreRecorded::OnEnd() {
     for (const std::unique_ptr<Write>& write : writes) {
       if (!write->committed || write->gone || write->internal) continue;
       for (const Write::Change& change : write->changes) {
-        if (!kv::IsSystemKey(change.key) && !facts().IsRotten(change.key)) CheckWrite(*write, change);
+        if (!kv::IsSystemKey(change.key) && !IsCounterKey(change.key) && !facts().IsRotten(change.key))
+          CheckWrite(*write, change);
       }
     }
   }

@@ -9,7 +9,7 @@ namespace {
 
 bool Same(const std::vector<kv::Operation>& a, const std::vector<kv::Operation>& b) {
   return std::equal(a.begin(), a.end(), b.begin(), b.end(), [](const auto& one, const auto& other) {
-    return one.key == other.key && one.value == other.value;
+    return one.key == other.key && one.value == other.value && one.delta == other.delta;
   });
 }
 

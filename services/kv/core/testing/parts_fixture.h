@@ -41,7 +41,11 @@ class PartsTest : public ::testing::Test {
     Proposal proposal;
     proposal.operations.push_back({key, std::nullopt});
     if (text) proposal.operations[0].value = Value{Value::Kind::kText, *text};
-    return data_.Write(proposal, RequestTag(), [](const std::string&) { return true; })->entries.at(0);
+    return data_
+        .Write(
+            proposal, RequestTag(), [](const std::string&) { return true; },
+            [](const Timestamp&) { return false; })
+        ->entries.at(0);
   }
   // An answer of a node in its first incarnation, whose data is durable up to this version vector.
   static SyncAnswer AnswerOf(const std::string& node_id, const VersionVector& version_vector) {

@@ -42,6 +42,7 @@ constexpr absl::string_view kUsages[] = {"cluster NEW_NODE …",
                                          "salvage STOPPED_NODE",
                                          "tamper NODE KEY [VALUE]",
                                          "put RUNNING_NODE KEY VALUE [NAME=VALUE] …",
+                                         "incr RUNNING_NODE KEY DELTA [NAME=VALUE] …",
                                          "del RUNNING_NODE KEY [NAME=VALUE]",
                                          "write RUNNING_NODE OPERATION …",
                                          "get NODE KEY",
@@ -238,6 +239,7 @@ bool Script::Fits(absl::string_view pattern, const std::string& word) const {
   if (pattern == "FROM->TO")
     return Fits("NODE", ParseDirection(word).from) && Fits("NODE", ParseDirection(word).to);
   if (pattern == "MESSAGE") return word[0] == '#' ? Fits("NUMBER", word.substr(1)) : Fits("FROM->TO", word);
+  if (pattern == "DELTA") return IntegerOf(TextOf(word)).has_value();
   if (pattern == "WHICH")
     return word == "all" || absl::StartsWith(word, "key=") ||
            NumberOf(word).value_or(UINT64_MAX) <= Cluster::kWirePacketsMax;
@@ -345,12 +347,13 @@ void Script::Tamper(NodeIndex node, const std::string& key, const std::string& t
 bool Script::Client(const Words& words, CrashPoint crash) {
   Proposal proposal;
   size_t parsed = 0;
-  if (words[0] == "put") {
-    proposal.operations.push_back({Unescaped(words[2]), TextOf(words[3])});
+  if (words[0] == "put" || words[0] == "incr") {
+    Operation& operation = proposal.operations.emplace_back(Operation{Unescaped(words[2]), TextOf(words[3])});
+    if (words[0] == "incr") operation.delta = IntegerOf(*std::exchange(operation.value, std::nullopt));
     parsed = 4;
     if (parsed < words.size() && absl::StartsWith(words[parsed], "ttl=")) {
       const Operation option = ParseOperation(words[parsed++]);
-      LAMPPOST_CHECK(absl::SimpleAtoi(option.value->bytes, &proposal.operations[0].ttl_ms),
+      LAMPPOST_CHECK(absl::SimpleAtoi(option.value->bytes, &operation.ttl_ms),
                      "ttl must be a number of ms: ttl=500");
     }
   } else if (words[0] == "del") {

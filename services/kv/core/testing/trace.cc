@@ -57,6 +57,17 @@ std::string DescribeLedgerRecord(const std::string& key, const Version& version)
                       kResolutions[static_cast<size_t>(conflict->resolution)]);
 }
 
+// For example "from 1@A.1, A folded 7, B.1 -2".
+std::string DescribeCounter(const CounterState& state) {
+  std::string text = absl::StrCat("from ", state.has_expired ? "the expiry of " : "",
+                                  state.base.counter == 0 ? "nothing" : ToString(state.base));
+  for (const auto& [node_id, sum] : state.folded)
+    absl::StrAppend(&text, ", ", node_id, " folded ", ToDecimal(sum));
+  for (const auto& [origin, part] : state.parts)
+    absl::StrAppend(&text, ", ", ToString(origin), " ", ToDecimal(part.sum));
+  return text;
+}
+
 bool IsEssential(const SyncMessage& message) {
   return message.full || message.repair_buckets != 0 || message.wants_buckets ||
          (message.entries != nullptr && !message.entries->empty());
@@ -73,6 +84,8 @@ std::string Describe(const std::string& key, const Version& version) {
   } else if (!version.IsTombstone()) {
     what = absl::StrCat(key, "=", version.value->bytes);
   }
+  if (!version.counter_state.empty())
+    absl::StrAppend(&what, " (", DescribeCounter(CounterStateOf(version)), ")");
   if (version.expires_unix_ms != 0) absl::StrAppend(&what, " until ", version.expires_unix_ms);
   return absl::StrCat(what, " @ ", ToString(version.timestamp));
 }
@@ -118,6 +131,7 @@ std::string Describe(const Packet& packet, const Cluster& cluster) {
 std::string Describe(const absl::StatusOr<WriteResult>& result) {
   if (!result.ok()) return ErrorReason(result.status());
   return absl::StrCat(ToString(result->version), result->found ? ", found" : "",
+                      result->sum ? absl::StrCat(", now ", *result->sum) : "",
                       result->replayed ? ", replayed" : "");
 }
 
