@@ -62,7 +62,7 @@ export class Backend {
     if (verb === 'explain') return this.#explain(id, key);
     if (verb === 'get') return this.#get(words);
     if (this.timeline.isReadOnly) throw new Error('A recording takes no commands. Choose "New cluster" to experiment.');
-    const isWrite = verb === 'put' || verb === 'del';
+    const isWrite = ['put', 'incr', 'del'].includes(verb);
     if (isWrite && !this.#node(id)?.status) throw new Error(`${id} is down. Click it in the picture to start it.`);
     let line = words.map(escaped).join(' ');
     if (isWrite && this.traps.has(id))

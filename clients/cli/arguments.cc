@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "clients/cli/completion.h"
@@ -229,8 +230,8 @@ namespace {
 constexpr char kDefaultNode[] = "127.0.0.1:8000";
 constexpr char kWriteFooter[] =
     "A line sets a key, as in load: {\"key\":\"x\",\"value\":\"10\"}, optionally with \"ttl\":\"60s\";\n"
-    "or deletes one: {\"event\":\"delete\",\"key\":\"x\"}. 1 to 1000 lines with distinct keys;\n"
-    "use load for more.";
+    "increments one: {\"key\":\"x\",\"delta\":5}; or deletes one: {\"event\":\"delete\",\"key\":\"x\"}.\n"
+    "1 to 1000 lines with distinct keys; use load for more.";
 
 constexpr char kCompletionFooter[] =
     "The Debian package installs completions. To enable them elsewhere:\n"
@@ -245,6 +246,8 @@ const std::vector<CommandSynonyms>& Synonyms() {
       {"put --ttl", {"setex", "psetex", "expire", "lease"}},
       {"get", {"read", "cat", "exists", "mget"}},
       {"del", {"delete", "rm", "remove", "unset", "unlink", "erase"}},
+      {"incr", {"increment", "incrby", "inc"}},
+      {"incr KEY -1", {"decr", "decrby", "decrement"}},
       {"write", {"txn", "mset", "multi", "batch", "apply"}},
       {"scan", {"ls", "list", "keys", "range", "get-prefix", "getall", "find"}},
       {"scan --count", {"count", "dbsize"}},
@@ -273,6 +276,7 @@ struct RawArguments {
   std::string timeout;
   std::string attempt_timeout;
   std::string ttl;
+  std::string delta = "1";
   std::vector<std::string> help_topic;
   std::string shell;
   bool verbose = false;
@@ -354,7 +358,18 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
       ->type_name("ID");
   AddReplicasOption(del, raw);
   AddSessionOption(del, raw);
-  CLI::App* write = app->add_subcommand("write", "Set and delete several keys atomically");
+  CLI::App* incr = app->add_subcommand("incr", "Add to a counter, and print its new value at this node");
+  incr->add_option("KEY", arguments->key)->required();
+  incr->add_option("N", raw->delta, "The integer to add, such as 5 or -1 [1]");
+  incr->add_option("--request-id", arguments->request_id,
+                   "Set the request id; reuse that of an earlier incr to retry it. Uses only the first node")
+      ->type_name("ID");
+  incr->add_option("--ttl", raw->ttl, "Expire the key after DURATION, such as 90s or 2h [keep the expiry]")
+      ->type_name("DURATION");
+  AddReplicasOption(incr, raw);
+  AddSessionOption(incr, raw);
+  incr->footer("Concurrent increments at several nodes all count. A key without a value counts from 0.");
+  CLI::App* write = app->add_subcommand("write", "Set, increment and delete several keys atomically");
   write->add_option("FILE", arguments->file, "A file of JSON lines; - reads stdin [-]");
   write
       ->add_option("--request-id", arguments->request_id,
@@ -559,6 +574,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
       {"put", {Verb::kPut, RunPut}},
       {"get", {Verb::kGet, RunGet}},
       {"del", {Verb::kDelete, RunDelete}},
+      {"incr", {Verb::kIncrement, RunIncrement}},
       {"write", {Verb::kWrite, RunWrite}},
       {"scan", {Verb::kScan, RunScan}},
       {"status", {Verb::kStatus, RunStatus}},
@@ -590,6 +606,9 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   arguments.nodes = *std::move(nodes);
   if (const absl::Status status = CheckTimes(raw, &arguments); !status.ok()) {
     return UsageError(status.message());
+  }
+  if (!absl::SimpleAtoi(raw.delta, &arguments.delta)) {
+    return UsageError(absl::StrCat("N: expected a 64-bit integer such as 5 or -1, not '", raw.delta, "'"));
   }
   if (!raw.ttl.empty()) {
     const auto ttl_ms = ParseTtlMs(raw.ttl);

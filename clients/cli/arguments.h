@@ -121,6 +121,7 @@ enum class Verb {
   kPut,
   kGet,
   kDelete,
+  kIncrement,
   kWrite,
   kScan,
   kStatus,
@@ -174,11 +175,12 @@ struct Arguments {
   Verbosity verbosity = Verbosity::kNormal;
   SecurityArguments security;
 
-  std::string key;                          // For put, get, del and explain.
+  std::string key;                          // For put, get, del, incr and explain.
   std::string value;                        // For put; may name a file.
+  int64_t delta = 1;                        // For incr.
   ValueKind value_kind = ValueKind::kText;  // For put and conflicts resolve.
   std::string request_id;                   // For commands that write, except load. Empty: generated.
-  std::optional<int64_t> ttl_ms;            // For put. Unset: no expiry.
+  std::optional<int64_t> ttl_ms;            // For put and incr.
   uint32_t replicas = 0;                    // For commands that write. 0: one.
   std::string session_file;                 // For commands that read or write keys. Empty: no session.
 

@@ -46,9 +46,9 @@ absl::Status Feed(client::TimeSource* time, LineReader* lines, Loader* loader, P
     if (!more.ok()) return more.status();
     if (!*more) return absl::OkStatus();
     if (absl::StripAsciiWhitespace(line).empty()) continue;
-    auto put = ParseEntryLine(line);
-    if (!put.ok()) return put.status();
-    if (!loader->Add(lines->line_number(), *std::move(put))) return absl::OkStatus();
+    auto operation = ParseEntryLine(line);
+    if (!operation.ok()) return operation.status();
+    if (!loader->Add(lines->line_number(), *std::move(operation))) return absl::OkStatus();
     if (const int64_t now_ms = time->NowMs(); now_ms - flushed_ms >= kFlushMs) {
       if (!loader->Flush()) return absl::OkStatus();
       flushed_ms = now_ms;
@@ -217,8 +217,20 @@ namespace {
 
 constexpr auto kPollInterval = std::chrono::milliseconds(100);
 
-size_t StoredBytes(const kv::v1::PutOperation& put) {
-  return put.key().size() + put.value().text().size() + put.value().data().size();
+size_t StoredBytes(const kv::v1::WriteOperation& operation) {
+  const kv::v1::Value& value = operation.put().value();
+  return client::KeyOf(operation).size() + value.text().size() + value.data().size();
+}
+
+// Returns the sum of two increments of a key, if one increment can replace both.
+std::optional<int64_t> JoinedDelta(const kv::v1::WriteOperation& earlier,
+                                   const kv::v1::IncrementOperation& later) {
+  const kv::v1::IncrementOperation& first = earlier.increment();
+  const bool keeps_expiry = later.has_ttl() || later.has_expires_at() || !first.has_ttl();
+  int64_t sum = 0;
+  const bool can_join = earlier.has_increment() && keeps_expiry && !first.has_expires_at() &&
+                        !__builtin_add_overflow(first.delta(), later.delta(), &sum);
+  return can_join ? std::make_optional(sum) : std::nullopt;
 }
 
 client::BulkOptions BulkOptionsOf(const client::Client& client, const LoaderOptions& options,
@@ -238,22 +250,29 @@ client::BulkOptions BulkOptionsOf(const client::Client& client, const LoaderOpti
 Loader::Loader(client::Client* client, LoaderOptions options)
     : writer_(client, BulkOptionsOf(*client, options, [this] { OnAnswer(); })) {}
 
-bool Loader::Add(uint64_t line, kv::v1::PutOperation put) {
-  const size_t put_bytes = StoredBytes(put);
+bool Loader::Add(uint64_t line, kv::v1::WriteOperation operation) {
+  const size_t bytes = StoredBytes(operation);
   const bool full = filling_.operations.size() >= kBatchOperationsMax ||
-                    (!filling_.operations.empty() && filling_.bytes + put_bytes > kBatchBytesMax);
+                    (!filling_.operations.empty() && filling_.bytes + bytes > kBatchBytesMax);
   if (full && !Submit()) return false;
+  if (operation.has_increment() && filling_.position_of.contains(operation.increment().key())) {
+    const size_t position = filling_.position_of.at(operation.increment().key());
+    const std::optional<int64_t> sum = JoinedDelta(filling_.operations[position], operation.increment());
+    if (!sum && !Submit()) return false;
+    if (sum) operation.mutable_increment()->set_delta(*sum);
+  }
   if (filling_.lines == 0) filling_.first_line = line;
   filling_.last_line = line;
   ++filling_.lines;
-  const auto [it, is_new] = filling_.position_of.try_emplace(put.key(), filling_.operations.size());
+  const auto [it, is_new] =
+      filling_.position_of.try_emplace(client::KeyOf(operation), filling_.operations.size());
   if (is_new) {
     filling_.operations.emplace_back();
   } else {
-    filling_.bytes -= StoredBytes(filling_.operations[it->second].put());
+    filling_.bytes -= StoredBytes(filling_.operations[it->second]);
   }
-  filling_.bytes += put_bytes;
-  *filling_.operations[it->second].mutable_put() = std::move(put);
+  filling_.bytes += bytes;
+  filling_.operations[it->second] = std::move(operation);
   return true;
 }
 

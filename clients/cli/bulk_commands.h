@@ -42,9 +42,10 @@ struct LoadEnd {
   uint64_t lines_unsure = 0;  // Possibly written: in batches that were sent after the failed one.
 };
 
-// Collects lines into batches and sends them concurrently. If several lines have the same key, the last one
-// wins: a batch contains only the last line of a key, and is not sent before an earlier batch with the same
-// key is answered. Memory is limited to in_flight + 1 batches.
+// Collects lines into batches and sends them concurrently. The lines of a key take effect in order: a put
+// replaces an earlier line in its batch, an increment joins an earlier one or begins the next batch, and a
+// batch is not sent before an earlier batch with the same key is answered. Memory is limited to in_flight + 1
+// batches.
 //
 // Call Add, Flush and Finish on one thread.
 class Loader {
@@ -55,7 +56,7 @@ class Loader {
   Loader& operator=(const Loader&) = delete;
 
   // Blocks while there is no room. Returns false once a batch has failed.
-  bool Add(uint64_t line, kv::v1::PutOperation put);
+  bool Add(uint64_t line, kv::v1::WriteOperation operation);
   // Sends the collected lines as a batch. Returns false once a batch has failed.
   bool Flush() { return (filling_.operations.empty() || Submit()) && !writer_.HasFailed(); }
   // Sends the remaining lines, unless a batch has failed, and waits for all answers.

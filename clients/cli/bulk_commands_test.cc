@@ -13,11 +13,11 @@
 namespace lamppost::cli {
 namespace {
 
-kv::v1::PutOperation Put(const std::string& key, const std::string& value) {
-  kv::v1::PutOperation put;
-  put.set_key(key);
-  put.mutable_value()->set_text(value);
-  return put;
+kv::v1::WriteOperation Put(const std::string& key, const std::string& value) {
+  kv::v1::WriteOperation operation;
+  operation.mutable_put()->set_key(key);
+  operation.mutable_put()->mutable_value()->set_text(value);
+  return operation;
 }
 
 class LoaderTest : public ::testing::Test {

@@ -184,6 +184,37 @@ std::string KnownWritesText(const DetailedVersion& version, const DetailedVersio
   return absl::StrCat("did not know ", Printable(ToString(author)));
 }
 
+// Adds a row for the base of a counter, and one for each of its parts.
+void AddCounter(const DetailedVersion& version, TextTable* table) {
+  if (!version.has_counter()) return;
+  const kv::v1::Counter& counter = version.counter();
+  const auto text_of = [](const clock::v1::Timestamp& write) {
+    return Printable(ToString(FromProto(write)));
+  };
+  table->Add({"  base",
+              absl::StrCat(counter.start(), counter.has_base() ? " from " + text_of(counter.base()) : "")});
+  for (const kv::v1::CounterPart& part : counter.parts()) {
+    table->Add({"  added", absl::StrCat(Printable(part.sum()), " at ", Printable(part.node_id()),
+                                        part.has_last() ? ", last in " + text_of(part.last())
+                                                        : ", in finished incarnations")});
+  }
+  if (counter.sum() != version.value().text())
+    table->Add({"  overflow", absl::StrCat("the exact sum is ", Printable(counter.sum()))});
+}
+
+Json CounterJson(const kv::v1::Counter& counter) {
+  Json parts = Json::array();
+  for (const kv::v1::CounterPart& part : counter.parts()) {
+    parts.push_back({{"node_id", part.node_id()},
+                     {"sum", part.sum()},
+                     {"last", part.has_last() ? TimestampJson(part.last()) : Json(nullptr)}});
+  }
+  return {{"base", counter.has_base() ? TimestampJson(counter.base()) : Json(nullptr)},
+          {"start", absl::StrCat(counter.start())},
+          {"parts", std::move(parts)},
+          {"sum", counter.sum()}};
+}
+
 std::string RuleText(const Conflict& conflict) {
   switch (conflict.decided_by()) {
     case kv::v1::CONFLICT_RULE_COUNTER:
@@ -192,6 +223,8 @@ std::string RuleText(const Conflict& conflict) {
       return "the counters are equal, so the greater node id won";
     case kv::v1::CONFLICT_RULE_INCARNATION:
       return "the counters are equal, so the node's later incarnation won";
+    case kv::v1::CONFLICT_RULE_BASE:
+      return "the later put, delete or expiry won, and replaced the increments that did not know it";
     default:
       return "the greater timestamp won";
   }
@@ -210,6 +243,7 @@ Json DetailedVersionJson(const DetailedVersion& version) {
   AddValue(version.value(), &object);
   if (version.has_expires_at()) object["expires_at"] = TimeText(version.expires_at());
   object["causal_context"] = VersionVectorJson(version.causal_context());
+  if (version.has_counter()) object["counter"] = CounterJson(version.counter());
   return object;
 }
 
@@ -274,6 +308,10 @@ std::string DescribeConflicts(const std::vector<Conflict>& conflicts, uint64_t d
                     Styled(is_open ? "open" : absl::StrCat("resolved: ", ResolutionName(conflict)),
                            is_open ? Style::kBusy : Style::kGood, colour),
                     "\n", sides.Render(colour), "  ", RuleText(conflict), "\n");
+    TextTable lost;
+    AddCounter(conflict.loser(), &lost);
+    if (conflict.loser().has_counter())
+      absl::StrAppend(&text, "  the losing counter:\n", lost.Render(colour));
   }
   return absl::StrCat(text.empty() ? "no conflicts\n" : text, DroppedText(dropped));
 }
@@ -420,6 +458,7 @@ std::string StableText(const ExplainResponse& response) {
 void AddCurrent(const ExplainResponse& response, TextTable* table) {
   const kv::v1::DetailedVersion& current = response.current();
   table->Add({"  version", Printable(ToString(FromProto(current.version())))});
+  AddCounter(current, table);
   table->Add({"  arrived", ArrivalText(response.arrival())});
   if (current.has_expires_at()) table->Add({"  expires", TimeText(current.expires_at())});
   table->Add({"  won", WonText(response)});

@@ -9,6 +9,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
@@ -207,17 +208,17 @@ absl::StatusOr<const std::string*> StringMember(const Json& object, const char* 
   return it->get_ptr<const std::string*>();
 }
 
-absl::Status ParseTtl(const std::string& ttl, kv::v1::PutOperation* put) {
+absl::Status ParseTtl(const std::string& ttl, google::protobuf::Duration* duration) {
   const absl::StatusOr<int64_t> ttl_ms = ParseTtlMs(ttl);
   if (!ttl_ms.ok()) {
     return absl::InvalidArgumentError(absl::StrCat("\"ttl\": ", ttl_ms.status().message()));
   }
-  client::SetTtl(*ttl_ms, put->mutable_ttl());
+  client::SetTtl(*ttl_ms, duration);
   return absl::OkStatus();
 }
 
 // Sends the absolute time, so that this machine's clock does not matter.
-absl::Status ParseExpiry(const std::string& expires_at, kv::v1::PutOperation* put) {
+absl::Status ParseExpiry(const std::string& expires_at, google::protobuf::Timestamp* timestamp) {
   absl::Time time;
   std::string error;
   if (!absl::ParseTime(absl::RFC3339_full, expires_at, &time, &error)) {
@@ -227,15 +228,14 @@ absl::Status ParseExpiry(const std::string& expires_at, kv::v1::PutOperation* pu
     return absl::InvalidArgumentError("\"expires_at\" is not within the years 1970 to 9999");
   }
   const int64_t seconds = absl::ToUnixSeconds(time);
-  put->mutable_expires_at()->set_seconds(seconds);
-  put->mutable_expires_at()->set_nanos(
-      static_cast<int32_t>(absl::ToInt64Nanoseconds(time - absl::FromUnixSeconds(seconds))));
+  timestamp->set_seconds(seconds);
+  timestamp->set_nanos(static_cast<int32_t>(absl::ToInt64Nanoseconds(time - absl::FromUnixSeconds(seconds))));
   return absl::OkStatus();
 }
 
 absl::Status CheckMembers(const Json& object) {
   static const auto* const kNames =
-      new std::vector<std::string>{"key", "value", "data", "ttl", "expires_at", "event"};
+      new std::vector<std::string>{"key", "value", "data", "delta", "ttl", "expires_at", "event"};
   static const auto* const kIgnored = new std::vector<std::string>{"version", "found", "clock", "node"};
   const auto has = [](const std::vector<std::string>& names, const std::string& name) {
     return std::find(names.begin(), names.end(), name) != names.end();
@@ -277,28 +277,42 @@ absl::StatusOr<std::string> KeyOf(const Json& object) {
   return **key;
 }
 
-absl::StatusOr<kv::v1::PutOperation> PutOf(const Json& object) {
-  kv::v1::PutOperation put;
+template <typename Operation>
+absl::Status ParseKeyAndExpiry(const Json& object, Operation* operation) {
   auto key = KeyOf(object);
   if (!key.ok()) return key.status();
-  put.set_key(*std::move(key));
-  const auto text = StringMember(object, "value");
-  const auto data = StringMember(object, "data");
+  operation->set_key(*std::move(key));
   const auto ttl = StringMember(object, "ttl");
   const auto expires_at = StringMember(object, "expires_at");
-  for (const auto* member : {&text, &data, &ttl, &expires_at}) {
-    if (!member->ok()) return member->status();
-  }
-  if ((*text == nullptr) == (*data == nullptr)) {
-    return absl::InvalidArgumentError("exactly one of \"value\" and \"data\" is needed");
-  }
+  if (!ttl.ok() || !expires_at.ok()) return ttl.ok() ? expires_at.status() : ttl.status();
   if (*ttl != nullptr && *expires_at != nullptr) {
     return absl::InvalidArgumentError("at most one of \"ttl\" and \"expires_at\" may be given");
   }
-  absl::Status expiry;
-  if (*ttl != nullptr) expiry = ParseTtl(**ttl, &put);
-  if (*expires_at != nullptr) expiry = ParseExpiry(**expires_at, &put);
-  if (!expiry.ok()) return expiry;
+  if (*ttl != nullptr) return ParseTtl(**ttl, operation->mutable_ttl());
+  return *expires_at != nullptr ? ParseExpiry(**expires_at, operation->mutable_expires_at())
+                                : absl::OkStatus();
+}
+
+absl::Status ParseIncrement(const Json& object, kv::v1::IncrementOperation* increment) {
+  if (object.contains("value") || object.contains("data"))
+    return absl::InvalidArgumentError("a line with \"delta\" has neither \"value\" nor \"data\"");
+  const Json& delta = object.at("delta");
+  int64_t number = 0;
+  if (!delta.is_number_integer() || !absl::SimpleAtoi(delta.dump(), &number))
+    return absl::InvalidArgumentError("\"delta\" is not a 64-bit integer such as 5 or -1");
+  increment->set_delta(number);
+  return ParseKeyAndExpiry(object, increment);
+}
+
+absl::StatusOr<kv::v1::PutOperation> PutOf(const Json& object) {
+  kv::v1::PutOperation put;
+  if (const absl::Status status = ParseKeyAndExpiry(object, &put); !status.ok()) return status;
+  const auto text = StringMember(object, "value");
+  const auto data = StringMember(object, "data");
+  if (!text.ok() || !data.ok()) return text.ok() ? data.status() : text.status();
+  if ((*text == nullptr) == (*data == nullptr)) {
+    return absl::InvalidArgumentError("exactly one of \"value\" and \"data\" is needed");
+  }
   if (*text != nullptr) {
     put.mutable_value()->set_text(**text);
     return put;
@@ -312,7 +326,7 @@ absl::StatusOr<kv::v1::PutOperation> PutOf(const Json& object) {
 }
 
 absl::StatusOr<kv::v1::DeleteOperation> DeleteOf(const Json& object) {
-  for (const char* name : {"value", "data", "ttl", "expires_at"}) {
+  for (const char* name : {"value", "data", "delta", "ttl", "expires_at"}) {
     if (object.contains(name)) {
       return absl::InvalidArgumentError(absl::StrCat("a deletion has no \"", name, "\""));
     }
@@ -341,16 +355,20 @@ absl::StatusOr<kv::v1::WriteOperation> ParseOperationLine(absl::string_view line
   if (*event != nullptr && **event != "put") {
     return absl::InvalidArgumentError("\"event\" is neither \"put\" nor \"delete\"");
   }
+  if (object->contains("delta")) {
+    if (const absl::Status status = ParseIncrement(*object, operation.mutable_increment()); !status.ok())
+      return status;
+    return operation;
+  }
   auto put = PutOf(*object);
   if (!put.ok()) return put.status();
   *operation.mutable_put() = *std::move(put);
   return operation;
 }
 
-absl::StatusOr<kv::v1::PutOperation> ParseEntryLine(absl::string_view line) {
+absl::StatusOr<kv::v1::WriteOperation> ParseEntryLine(absl::string_view line) {
   auto operation = ParseOperationLine(line);
-  if (!operation.ok()) return operation.status();
-  if (operation->has_put()) return std::move(*operation->mutable_put());
+  if (!operation.ok() || !operation->has_delete_()) return operation;
   return absl::InvalidArgumentError("load does not accept deletions; use write");
 }
 

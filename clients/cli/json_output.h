@@ -44,15 +44,15 @@ Json StatusJson(const kv::v1::StatusResponse& status, absl::string_view address)
 // "live", "catching_up", …
 std::string PeerStateName(kv::v1::PeerState state);
 
-// Parses a line of `write`: {"key":"…","value":"…"} or {"key":"…","data":"base64"}, with an optional "ttl" or
-// "expires_at", or {"event":"delete","key":"…"}, as printed by `watch`.
+// Parses a line of `write`: {"key":"…","value":"…"} or {"key":"…","data":"base64"} or {"key":"…","delta":5},
+// with an optional "ttl" or "expires_at", or {"event":"delete","key":"…"}, as printed by `watch`.
 //
 // INVALID_ARGUMENT describes the error. Rejects unknown members, which may be misspelt, but ignores the
 // additional members that `get`, `scan` and `watch` print.
 absl::StatusOr<kv::v1::WriteOperation> ParseOperationLine(absl::string_view line);
 
 // Parses a line of `load`: as ParseOperationLine, but rejects deletions.
-absl::StatusOr<kv::v1::PutOperation> ParseEntryLine(absl::string_view line);
+absl::StatusOr<kv::v1::WriteOperation> ParseEntryLine(absl::string_view line);
 
 // Creates the error for an invalid line. Its reason is that of `cause`, such as KEY_EMPTY, or else BAD_LINE.
 absl::Status BadLine(const absl::Status& cause, absl::string_view message);

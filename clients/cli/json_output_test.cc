@@ -13,11 +13,11 @@ using ::testing::HasSubstr;
 TEST(JsonLinesTest, ParsesTextAndBinaryValues) {
   const auto text = ParseEntryLine(R"({"key":"x","value":"10","version":{"counter":1}})");
   ASSERT_TRUE(text.ok()) << text.status();
-  EXPECT_EQ(text->key(), "x");
-  EXPECT_EQ(text->value().text(), "10");
+  EXPECT_EQ(text->put().key(), "x");
+  EXPECT_EQ(text->put().value().text(), "10");
   const auto data = ParseEntryLine(R"({"data":"AP8=","key":"y"})");
   ASSERT_TRUE(data.ok()) << data.status();
-  EXPECT_EQ(data->value().data(), std::string("\0\xff", 2));
+  EXPECT_EQ(data->put().value().data(), std::string("\0\xff", 2));
 }
 
 TEST(JsonLinesTest, ExplainsInvalidEntries) {
@@ -51,8 +51,8 @@ TEST(JsonLinesTest, PreservesValuesInARoundTrip) {
     EXPECT_EQ(line.find('\n'), line.size() - 1);
     const auto parsed = ParseEntryLine(line);
     ASSERT_TRUE(parsed.ok()) << parsed.status();
-    EXPECT_EQ(parsed->key(), "k\"\n\x01");
-    EXPECT_EQ(parsed->value().SerializeAsString(), value.SerializeAsString());
+    EXPECT_EQ(parsed->put().key(), "k\"\n\x01");
+    EXPECT_EQ(parsed->put().value().SerializeAsString(), value.SerializeAsString());
   }
   EXPECT_EQ(EntryLine("x", values[4]), "{\"key\":\"x\",\"data\":\"dGV4dA==\"}\n");
 }
@@ -61,7 +61,7 @@ TEST(JsonLinesTest, ParsesAndValidatesTheTtl) {
   const auto ttl_ms = [](const char* line) -> int64_t {
     const auto put = ParseEntryLine(line);
     if (!put.ok()) return -1;
-    return put->ttl().seconds() * 1000 + put->ttl().nanos() / 1'000'000;
+    return put->put().ttl().seconds() * 1000 + put->put().ttl().nanos() / 1'000'000;
   };
   EXPECT_EQ(ttl_ms(R"({"key":"x","value":"1","ttl":"60s"})"), 60'000);
   EXPECT_EQ(ttl_ms(R"({"key":"x","data":"","ttl":"1ms"})"), 1);
@@ -92,6 +92,19 @@ TEST(JsonLinesTest, ParsesPutAndDeleteOperations) {
   EXPECT_EQ(erase->delete_().key(), "x");
 }
 
+TEST(JsonLinesTest, ParsesIncrements) {
+  const auto increment = ParseEntryLine(R"({"key":"x","delta":-9223372036854775808,"ttl":"1s"})");
+  ASSERT_TRUE(increment.ok()) << increment.status();
+  EXPECT_EQ(increment->increment().delta(), INT64_MIN);
+  EXPECT_EQ(increment->increment().ttl().seconds(), 1);
+  for (const std::string rest :
+       {"1.5", "\"1\"", "9223372036854775808", "1,\"value\":\"1\"", "1,\"event\":\"delete\""}) {
+    EXPECT_THAT(std::string(ParseOperationLine(R"({"key":"x","delta":)" + rest + "}").status().message()),
+                HasSubstr("\"delta\""))
+        << rest;
+  }
+}
+
 TEST(JsonLinesTest, ExplainsInvalidOperations) {
   const auto error = [](const char* line) {
     return std::string(ParseOperationLine(line).status().message());
@@ -120,11 +133,11 @@ TEST(JsonLinesTest, PreservesTheAbsoluteExpiryTime) {
   EXPECT_EQ(line, "{\"key\":\"x\",\"value\":\"1\",\"expires_at\":\"2027-01-15T08:01:00.5Z\"}\n");
   const auto put = ParseEntryLine(line);
   ASSERT_TRUE(put.ok()) << put.status();
-  EXPECT_EQ(put->expires_at().SerializeAsString(), entry.expires_at().SerializeAsString());
-  EXPECT_FALSE(put->has_ttl()) << "the expiry must not depend on the clock of this machine";
+  EXPECT_EQ(put->put().expires_at().SerializeAsString(), entry.expires_at().SerializeAsString());
+  EXPECT_FALSE(put->put().has_ttl()) << "the expiry must not depend on the clock of this machine";
   const auto seconds = [](const std::string& expires_at) -> int64_t {
     const auto parsed = ParseEntryLine(R"({"key":"x","value":"1","expires_at":")" + expires_at + "\"}");
-    return parsed.ok() ? parsed->expires_at().seconds() : -1;
+    return parsed.ok() ? parsed->put().expires_at().seconds() : -1;
   };
   EXPECT_EQ(seconds("9999-12-31T23:59:59Z"), 253'402'300'799);
   EXPECT_EQ(seconds("1970-01-01T00:00:00Z"), 0);
@@ -132,7 +145,7 @@ TEST(JsonLinesTest, PreservesTheAbsoluteExpiryTime) {
     EXPECT_EQ(seconds(none), -1) << none;
   }
   EXPECT_FALSE(ParseEntryLine(R"({"key":"x","value":"1","expires_at":17})").ok());
-  EXPECT_FALSE(ParseEntryLine(R"({"key":"x","value":"1"})")->has_expires_at());
+  EXPECT_FALSE(ParseEntryLine(R"({"key":"x","value":"1"})")->put().has_expires_at());
 }
 
 TEST(JsonLinesTest, RejectsDuplicateAndUnknownMembers) {
@@ -143,7 +156,7 @@ TEST(JsonLinesTest, RejectsDuplicateAndUnknownMembers) {
   EXPECT_EQ(error(R"({"key":"x","value":"1","TTL":"60s"})"),
             "unknown member \"TTL\" (did you mean \"ttl\"?)");
   EXPECT_EQ(error(R"({"key":"x","value":"1","lifetime":"60s"})"),
-            "unknown member \"lifetime\"; allowed members: key, value, data, ttl, expires_at, event");
+            "unknown member \"lifetime\"; allowed members: key, value, data, delta, ttl, expires_at, event");
   for (const char* printed :
        {R"({"key":"x","found":true,"value":"1","version":{"counter":1},"clock":2,"node":"h:1"})",
         R"({"event":"put","key":"x","value":"1","version":{"counter":1}})"}) {

@@ -1,4 +1,4 @@
-// The commands put, del, write, get and scan.
+// The commands put, del, incr, write, get and scan.
 #include "clients/cli/key_commands.h"
 
 #include <algorithm>
@@ -29,6 +29,7 @@ client::CallOptions WriteOptions(Context* context) {
   client::CallOptions call{context->RemainingMs()};
   call.request_id = context->arguments().request_id;
   call.replicas = context->arguments().replicas;
+  call.ttl_ms = context->arguments().ttl_ms;
   return call;
 }
 
@@ -72,9 +73,7 @@ int RunPut(Context* context) {
   const Arguments& arguments = context->arguments();
   auto value = ReadValueArgument(arguments.value, arguments.value_kind, context->io().in);
   if (!value.ok()) return context->ReportUsage(value.status().message());
-  client::CallOptions call = WriteOptions(context);
-  call.ttl_ms = arguments.ttl_ms;
-  const auto result = context->MakeClient()->Put(arguments.key, *std::move(value), call);
+  const auto result = context->MakeClient()->Put(arguments.key, *std::move(value), WriteOptions(context));
   if (!result.ok()) return context->Report(FailureOf(result));
   *context->io().out << FormatPut(arguments.key, result, arguments.format) << std::flush;
   return kExitDone;
@@ -85,6 +84,14 @@ int RunDelete(Context* context) {
   const auto result = context->MakeClient()->Delete(arguments.key, WriteOptions(context));
   if (!result.ok()) return context->Report(FailureOf(result));
   *context->io().out << FormatDelete(arguments.key, result, arguments.format) << std::flush;
+  return kExitDone;
+}
+
+int RunIncrement(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const auto result = context->MakeClient()->Increment(arguments.key, arguments.delta, WriteOptions(context));
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatIncrement(arguments.key, result, arguments.format) << std::flush;
   return kExitDone;
 }
 
@@ -237,6 +244,13 @@ std::string FormatDelete(const std::string& key, const client::Result<kv::v1::De
   }
   return absl::StrCat("OK ", version, result.response.found() ? "" : " (the key did not exist)",
                       result.response.replayed() ? " (already deleted)" : "", "\n");
+}
+
+std::string FormatIncrement(const std::string& key, const client::Result<kv::v1::IncrementResponse>& result,
+                            OutputFormat format) {
+  const std::string value = absl::StrCat(result.response.value());
+  if (format != OutputFormat::kJson) return absl::StrCat(value, "\n");
+  return absl::StrCat(Line(WriteJson({{"key", key}, {"value", value}}, result)), "\n");
 }
 
 std::string FormatWrite(size_t operations, const client::Result<kv::v1::WriteResponse>& result,

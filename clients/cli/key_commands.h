@@ -24,6 +24,8 @@ std::string FormatPut(const std::string& key, const client::Result<kv::v1::PutRe
 std::string FormatDelete(const std::string& key, const client::Result<kv::v1::DeleteResponse>& result,
                          OutputFormat format);
 // `operations`: the size of the batch.
+std::string FormatIncrement(const std::string& key, const client::Result<kv::v1::IncrementResponse>& result,
+                            OutputFormat format);
 std::string FormatWrite(size_t operations, const client::Result<kv::v1::WriteResponse>& result,
                         OutputFormat format);
 // Returns an empty text for a missing key, except in JSON: {"key":…,"found":false,…}.

@@ -27,6 +27,7 @@ int Run(int argc, const char* const* argv, const Io& io);
 
 int RunPut(Context* context);
 int RunDelete(Context* context);
+int RunIncrement(Context* context);
 int RunWrite(Context* context);
 int RunGet(Context* context);
 int RunScan(Context* context);

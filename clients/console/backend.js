@@ -59,6 +59,8 @@ export class Backend {
     switch (verb) {
       case 'put':
         return write('KvService/Put', { value: { text } });
+      case 'incr':
+        return write('KvService/Increment', { delta: text });
       case 'del':
         return write('KvService/Delete');
       case 'resolve':

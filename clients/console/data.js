@@ -12,12 +12,20 @@ import {
   versionOf,
 } from './state.js';
 
+// "10 at the start, +3 at A and -1 at B"
+function describeParts({ start = 0, parts }) {
+  const sums = new Map();
+  for (const { nodeId, sum } of parts) sums.set(nodeId, (sums.get(nodeId) ?? 0n) + BigInt(sum));
+  return listOf([`${start} at the start`, ...[...sums].map(([id, sum]) => `${sum < 0 ? '' : '+'}${sum} at ${id}`)]);
+}
+
 function describeKey(node, { current, stable, blockedBy = [], rivals = [] }) {
   if (!current) return [`${node} has neither a value nor a tombstone of this key.`];
-  const { value, version } = current;
+  const { value, version, counter } = current;
   const blockers = listOf(blockedBy.map(({ nodeId, address }) => nodeId || address));
   return [
     `${node} has ${value ? `the value ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${version.counter}.`,
+    counter && `The value is the sum of ${describeParts(counter)}.`,
     stable
       ? 'Every node has this version on disk.'
       : blockers && `${node} waits for ${blockers} to confirm that it is on disk.`,
@@ -65,7 +73,7 @@ export class DataTab {
       ),
       hint(
         state.hasMoreKeys && 'There are more keys; enter a prefix to find them. ',
-        'The version 25@A means that A wrote the value when its Lamport clock showed 25. Click a value to read it, or a key to explain or delete it.',
+        'The version 25@A means that A wrote the value when its Lamport clock showed 25. A copy is stale if another node has a higher version. Click a value to read it, or a key to explain or delete it.',
       ),
     ];
   }
@@ -84,6 +92,8 @@ export class DataTab {
           { id: 'write-now', class: 'primary', title: 'Writes at all nodes with a value, at the same moment' },
           'Write',
         ),
+      !page.state.isReadOnly &&
+        make('button', { id: 'add-now', title: 'Adds each number to the counter, at its node' }, 'Add'),
       make(
         'label',
         {},
@@ -125,12 +135,15 @@ export class DataTab {
     const targets = page.state.nodes
       .map(({ id }) => ({ id, input: byId(`value-${id}`) }))
       .filter(({ input }) => input.value !== '');
-    if (key === '' || targets.length === 0)
-      page.attempt(() => Promise.reject(new Error('Enter a key, and a value under at least one node.')));
-    for (const { id, input } of key === '' ? [] : targets) {
+    const verb = event.submitter?.id === 'add-now' ? 'incr' : 'put';
+    const reject = (message) => void page.attempt(() => Promise.reject(new Error(message)));
+    if (key === '' || targets.length === 0) return reject('Enter a key, and a value under at least one node.');
+    if (verb === 'incr' && targets.some(({ input }) => !/^(0|-?[1-9]\d*)$/.test(input.value)))
+      return reject('Only integers can be added. Enter a number such as 5 or -1.');
+    for (const { id, input } of targets) {
       const text = input.value;
       input.value = '';
-      page.run(['put', id, key, text]).then((isWritten) => {
+      page.run([verb, id, key, text]).then((isWritten) => {
         input.value ||= isWritten ? '' : text;
       });
     }
@@ -221,7 +234,7 @@ export class DataTab {
       ' ',
       button(`keep-${side}-${key}-${version}`, text, () => this.#page.run(['resolve', node, key, side, version])),
     ];
-    const present = state.nodes.find(({ id }) => id === node)?.entries.get(key);
+    const present = newestOf(state, key);
     return make(
       'li',
       { id: `conflict-${key}-${version}` },

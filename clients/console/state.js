@@ -119,6 +119,7 @@ export function describeConflict({ key, winner, loser, decidedBy }) {
     CONFLICT_RULE_COUNTER: `its counter ${winner.version.counter} is higher than ${loser.version.counter}`,
     CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} comes after ${loser.version.nodeId}`,
     CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
+    CONFLICT_RULE_BASE: 'the later write or deletion replaces the increments that did not know it',
   }[decidedBy];
   return `${shortened(key, 80)}: ${side(winner)} won over ${side(loser)}, because ${reason}.`;
 }

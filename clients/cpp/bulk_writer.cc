@@ -232,6 +232,7 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
   const std::string node = client_->options().nodes[retry_.node()].HostPort();
   RetryDecision decision;
   bool over = false;
+  Failover failover = Failover::kAlways;
   {
     std::lock_guard<std::mutex> lock(mutex_);
     end_.node = node;
@@ -241,11 +242,13 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
       const bool is_first = batch == batches_.front();
       if (batch->sent) batch->worst = std::max(batch->worst, is_first ? effect : Effect::kPossible);
       if (is_first && effect == Effect::kDone) batch->done = end.status;
+      if (batch->worst != Effect::kNone && HasIncrements(batch->request.operations()))
+        failover = Failover::kNever;
     }
     // Time without pending batches does not count.
     if (retry_.attempts() == 0) retry_.Begin(SeriesEndMs(progress_ms_));
   }
-  if (!over) decision = retry_.OnFailure(end.status, end.reach, now_us / 1000);
+  if (!over) decision = retry_.OnFailure(end.status, end.reach, now_us / 1000, failover);
   const bool again = !over && decision.action == RetryDecision::Action::kRetry;
   if (client_->options().observer) {
     client_->options().observer({"BulkWrite",

@@ -5,8 +5,8 @@
 //   const BulkEnd end = writer.Finish();
 //
 // Each batch gets a request id. Unanswered batches, limited by BulkOptions, are kept and sent again when the
-// stream breaks: first to the same node, then to others. Add blocks while there is no room, so a slow node
-// slows the sender down.
+// stream breaks: first to the same node, then to others, unless increments may have had an effect. Add blocks
+// while there is no room, so a slow node slows the sender down.
 //
 // Call Add and Finish on one thread. The writer has its own threads for the stream.
 #ifndef LAMPPOST_CLIENTS_CPP_BULK_WRITER_H_

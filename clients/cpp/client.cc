@@ -54,6 +54,9 @@ absl::Status Check(const v1::GetRequest& request) {
 absl::Status Check(const v1::DeleteRequest& request) {
   return CheckKey(request.key());
 }
+absl::Status Check(const v1::IncrementRequest& request) {
+  return CheckKey(request.key());
+}
 absl::Status Check(const v1::StatusRequest&) {
   return absl::OkStatus();
 }
@@ -69,12 +72,16 @@ absl::Status Check(const v1::ScanRequest& request) {
 
 absl::Status Check(const v1::WriteRequest& request) {
   for (const v1::WriteOperation& operation : request.operations()) {
-    const absl::Status status = operation.has_put()
-                                    ? CheckKeyValue(operation.put().key(), operation.put().value())
-                                    : CheckKey(operation.delete_().key());
+    const absl::Status status = CheckKeyValue(KeyOf(operation), operation.put().value());
     if (!status.ok()) return status;
   }
   return absl::OkStatus();
+}
+
+template <typename Request>
+bool Increments(const Request& request) {
+  if constexpr (std::is_same_v<Request, v1::WriteRequest>) return HasIncrements(request.operations());
+  return std::is_same_v<Request, v1::IncrementRequest>;
 }
 
 // Status describes a single node and has no session.
@@ -88,6 +95,16 @@ void MergeSession(const Response& response, ClientSession* session) {
 }
 
 }  // namespace
+
+const std::string& KeyOf(const v1::WriteOperation& operation) {
+  if (operation.has_increment()) return operation.increment().key();
+  return operation.has_put() ? operation.put().key() : operation.delete_().key();
+}
+
+bool HasIncrements(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations) {
+  return std::any_of(operations.begin(), operations.end(),
+                     [](const v1::WriteOperation& operation) { return operation.has_increment(); });
+}
 
 ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment) {
   ConnectionOptions connection;
@@ -165,8 +182,17 @@ Result<Response> Client::Change(absl::string_view method, StubMethod<Request, Re
   if (!result.ok()) return result;
   request.set_request_id(result.request_id);
   request.set_replicas(call.replicas);
-  Run<Request, Response>({method, CallKind::kRepeatableWrite, result.request_id, call.timeout_ms},
-                         stub_method, &request, &result);
+  CallSpec spec{method, CallKind::kRepeatableWrite, result.request_id, call.timeout_ms};
+  if (Increments(request))
+    spec.failover = call.request_id.empty() ? Failover::kWithoutEffect : Failover::kNever;
+  while (!call.node.empty() && spec.node < stubs_.size() && options_.nodes[spec.node].HostPort() != call.node)
+    ++spec.node;
+  if (spec.node == stubs_.size()) {
+    result.status = MakeError(absl::StatusCode::kInvalidArgument, "NODE_UNKNOWN",
+                              absl::StrCat(call.node, " is not among the nodes of this client"));
+    return result;
+  }
+  Run<Request, Response>(spec, stub_method, &request, &result);
   return result;
 }
 
@@ -188,6 +214,15 @@ Result<v1::DeleteResponse> Client::Delete(absl::string_view key, const CallOptio
   v1::DeleteRequest request;
   request.set_key(std::string(key));
   return Change("Delete", &NodeStub::Delete, std::move(request), call);
+}
+
+Result<v1::IncrementResponse> Client::Increment(absl::string_view key, int64_t delta,
+                                                const CallOptions& call) {
+  v1::IncrementRequest request;
+  request.set_key(std::string(key));
+  request.set_delta(delta);
+  if (call.ttl_ms) SetTtl(*call.ttl_ms, request.mutable_ttl());
+  return Change("Increment", &NodeStub::Increment, std::move(request), call);
 }
 
 Result<v1::WriteResponse> Client::Write(std::vector<v1::WriteOperation> operations, const CallOptions& call) {

@@ -91,11 +91,14 @@ struct CallOptions {
   std::optional<int64_t> timeout_ms;
   // For writes: 1 to 64 printable ASCII characters without spaces. Empty: the client generates one.
   std::string request_id = {};
-  // For Put: the time to live. Unset: no expiry.
+  // For Put and Increment: the time to live. Unset: a Put does not expire, and an increment keeps the expiry.
   std::optional<int64_t> ttl_ms = {};
   // For writes: the number of members that must have the write on stable storage. 0 means 1. If fewer have it
   // by the deadline, the outcome is kPending.
   uint32_t replicas = 0;
+  // Increments with the caller's request_id may be retries, so they go to one node only: to this one, as
+  // Result::node has named it, or else to the first one. NODE_UNKNOWN if the client has no such node.
+  std::string node = {};
 };
 
 // The result of a call. `response` is only valid if ok().
@@ -132,6 +135,9 @@ class Client {
   // A missing key is not an error: response.found() is false.
   Result<v1::GetResponse> Get(absl::string_view key, const CallOptions& call = {});
   Result<v1::DeleteResponse> Delete(absl::string_view key, const CallOptions& call = {});
+  // Stays with a node once an attempt may have had an effect there, so that the increment counts once. The
+  // same holds for a Write with increments.
+  Result<v1::IncrementResponse> Increment(absl::string_view key, int64_t delta, const CallOptions& call = {});
   // Atomic. See WriteRequest for the limits.
   Result<v1::WriteResponse> Write(std::vector<v1::WriteOperation> operations, const CallOptions& call = {});
   // Returns one page. Overwrites the request's clock. ScanIterator returns all pages.
@@ -204,6 +210,9 @@ class ScanIterator {
   uint64_t count_ = 0;
   bool started_ = false;
 };
+
+const std::string& KeyOf(const v1::WriteOperation& operation);
+bool HasIncrements(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations);
 
 // Returns the options of the connection to the nodes.
 ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment);

@@ -377,6 +377,34 @@ TEST_F(ClientTest, GeneratesARequestIdForEveryWrite) {
   EXPECT_EQ(network_.seen[2].request_id, "id-3");
 }
 
+TEST_F(ClientTest, AnIncrementStaysWhereItMayHaveCounted) {
+  Client client(OptionsFor({1, 2, 3}), network_.Environment());
+  network_.Add(kRefused, Reach::kNotSent);
+  for (int i = 0; i < 3; ++i) network_.Add(kLost);
+  network_.Add(kRefused, Reach::kNotSent);
+  EXPECT_TRUE(client.Increment("x", 1).ok());
+  client.Get("x");
+  std::vector<int> ports;
+  for (const SeenAttempt& attempt : network_.seen) ports.push_back(attempt.port);
+  EXPECT_THAT(ports, ::testing::ElementsAre(1, 2, 2, 2, 2, 2, 3));
+}
+
+TEST_F(ClientTest, IncrementsWithTheCallersRequestIdUseOneNode) {
+  const ClientOptions options = OptionsFor({1, 2, 3});
+  Client client(options, network_.Environment());
+  std::vector<v1::WriteOperation> batch(1);
+  batch[0].mutable_increment()->set_key("x");
+  CallOptions call;
+  call.request_id = "mine";
+  call.node = options.nodes[1].HostPort();
+  network_.Add(kRefused, Reach::kNotSent);
+  EXPECT_TRUE(client.Write(batch, call).ok());
+  EXPECT_EQ(network_.seen.at(0).port, 2);
+  EXPECT_EQ(network_.seen.at(1).port, 2);
+  call.node = "elsewhere:1";
+  EXPECT_EQ(ErrorReason(client.Increment("x", 1, call).status), "NODE_UNKNOWN");
+}
+
 TEST_F(ClientTest, UsesTheCallersRequestId) {
   CallOptions call;
   call.request_id = "mine";

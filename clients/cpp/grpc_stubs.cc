@@ -31,6 +31,10 @@ class GrpcNodeStub final : public NodeStub {
                     v1::DeleteResponse* response) override {
     return AttemptOver(&link_, &v1::KvService::Stub::Delete, request, timeout_ms, response);
   }
+  AttemptEnd Increment(const v1::IncrementRequest& request, int64_t timeout_ms,
+                       v1::IncrementResponse* response) override {
+    return AttemptOver(&link_, &v1::KvService::Stub::Increment, request, timeout_ms, response);
+  }
   AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
     return AttemptOver(&link_, &v1::KvService::Stub::Scan, request, timeout_ms, response);
   }

@@ -247,9 +247,10 @@ void StreamRetry::OnAnswer(int64_t until_ms) {
   Begin(until_ms);
 }
 
-RetryDecision StreamRetry::OnFailure(const absl::Status& status, Reach reach, int64_t now_ms) {
+RetryDecision StreamRetry::OnFailure(const absl::Status& status, Reach reach, int64_t now_ms,
+                                     Failover failover) {
   RetryDecision decision = policy_->OnFailure(status, reach, now_ms);
-  if (decision.use_next_node) node_ = (node_ + 1) % nodes_;
+  if (decision.use_next_node && failover == Failover::kAlways) node_ = (node_ + 1) % nodes_;
   return decision;
 }
 
@@ -274,7 +275,7 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
   if (has_reached_server_) retry_options.refusal_timeout_ms.reset();  // The server may be restarting.
   RetryPolicy policy(retry_options, spec.kind, DeadlineMs(timeout_ms, started_ms), &budget_, options_.random,
                      options_.nodes.size());
-  size_t node = current_.load();
+  size_t node = spec.failover == Failover::kNever ? spec.node : current_.load();
   CallEnd call;
   call.status = MakeError(absl::StatusCode::kDeadlineExceeded, "TIMEOUT", "no time is left for an attempt");
   Effect worst = EffectOf(spec.kind, Reach::kNotSent, call.status);
@@ -309,7 +310,10 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
                          clock, end.server_clock,
                          retry ? std::optional<int64_t>(decision.delay_ms) : std::nullopt, end.rpcs});
     }
-    if (decision.use_next_node) node = MoveOn(node);
+    const bool may_leave = spec.failover == Failover::kAlways ||
+                           (spec.failover == Failover::kWithoutEffect && worst == Effect::kNone);
+    const size_t next = decision.use_next_node ? MoveOn(node) : node;  // Other calls move on in any case.
+    if (may_leave) node = next;
     if (!retry) return Finish(spec, std::move(call), worst, decision.why, end_us / 1000 - started_ms);
     time.SleepMs(decision.delay_ms);
   }
@@ -336,6 +340,8 @@ CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, absl
   const bool needs_request_id = end.outcome == Outcome::kUnknown || end.outcome == Outcome::kPending;
   if (needs_request_id && !spec.request_id.empty())
     absl::StrAppend(&message, ", request id ", spec.request_id);
+  if (needs_request_id && spec.failover != Failover::kAlways)
+    absl::StrAppend(&message, "; retry it only at ", end.node, ", or it may count twice");
   end.status = WithMessage(end.status, message);
   return end;
 }

@@ -46,6 +46,14 @@ enum class CallKind {
   kSingleWrite,      // Has no request id, so a repeated write may be applied twice.
 };
 
+// Whether a retry may go to another node. That node may not know the request id yet, and apply the write
+// again. This is harmless for a Put, but an increment would count twice.
+enum class Failover {
+  kAlways,
+  kWithoutEffect,  // Only while no attempt can have had an effect.
+  kNever,
+};
+
 // How far an attempt got.
 enum class Reach {
   kNotSent,  // No connection, so nothing was sent.
@@ -209,7 +217,9 @@ class StreamRetry {
   void OnAnswer(int64_t until_ms);
   // The time for the next connection attempt; 0 if there is none left.
   int64_t ConnectTimeoutMs(int64_t now_ms) const { return policy_->AttemptTimeoutMs(now_ms); }
-  RetryDecision OnFailure(const absl::Status& status, Reach reach, int64_t now_ms);
+  // failover: kAlways or kNever.
+  RetryDecision OnFailure(const absl::Status& status, Reach reach, int64_t now_ms,
+                          Failover failover = Failover::kAlways);
 
  private:
   RetryOptions options_;
@@ -321,6 +331,8 @@ struct CallSpec {
   std::string request_id;             // For calls that change something. Only used in messages.
   std::optional<int64_t> timeout_ms;  // Unset: the connection's.
   absl::string_view noun = "write";   // For messages: "the write may or may not have taken effect".
+  Failover failover = Failover::kAlways;
+  size_t node = 0;  // The only node to use with Failover::kNever.
 };
 
 struct CallEnd {

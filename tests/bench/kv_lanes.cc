@@ -15,6 +15,7 @@ namespace {
 
 using Stub = kv::v1::KvService::Stub;
 using PutLane = UnaryLane<Stub, kv::v1::PutRequest, kv::v1::PutResponse>;
+using IncrementLane = UnaryLane<Stub, kv::v1::IncrementRequest, kv::v1::IncrementResponse>;
 using GetLane = UnaryLane<Stub, kv::v1::GetRequest, kv::v1::GetResponse>;
 using WriteLane = UnaryLane<Stub, kv::v1::WriteRequest, kv::v1::WriteResponse>;
 
@@ -55,6 +56,19 @@ Lanes PutLanes(const Channels& channels, int lanes, const KeySpace& space, Reque
       }
     };
     made.emplace_back(new PutLane(StubOf(channels, i), &Stub::async::Put, std::move(next)));
+  }
+  return made;
+}
+
+Lanes IncrementLanes(const Channels& channels, int lanes, const KeySpace& space) {
+  Lanes made;
+  for (int i = 0; i < lanes; ++i) {
+    auto next = [space, random = Random(NextSeed())](const kv::v1::IncrementResponse& last,
+                                                     kv::v1::IncrementRequest* request) mutable {
+      PassClockOn(last, request);
+      request->set_key(KeyAt(random.Below(space.keys)) + "+");
+    };
+    made.emplace_back(new IncrementLane(StubOf(channels, i), &Stub::async::Increment, std::move(next)));
   }
   return made;
 }

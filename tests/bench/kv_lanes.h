@@ -22,6 +22,8 @@ struct KeySpace {
 
 // The lanes share the channels evenly. Every request carries a clock, like those of real clients.
 Lanes PutLanes(const Channels& channels, int lanes, const KeySpace& space, RequestIds ids);
+// Uses other keys than the Puts, because their values are not integers.
+Lanes IncrementLanes(const Channels& channels, int lanes, const KeySpace& space);
 Lanes GetLanes(const Channels& channels, int lanes, const KeySpace& space);
 
 // Writes each key of the space once, in atomic batches. Run all lanes in one RunLoad whose `enough` calls

@@ -21,6 +21,7 @@ const std::map<std::string, bool Parts::*>& PartNames() {
                                                {"get", &Parts::get},
                                                {"put-interval", &Parts::put_interval},
                                                {"put-alone", &Parts::put_alone},
+                                               {"increment", &Parts::increment},
                                                {"catch-up", &Parts::catch_up},
                                                {"etcd", &Parts::etcd},
                                                {"redis", &Parts::redis},

@@ -16,6 +16,7 @@ struct Parts {
   bool get = true;
   bool put_interval = true;
   bool put_alone = true;
+  bool increment = true;
   bool catch_up = true;
   bool etcd = true;
   bool redis = true;

@@ -163,10 +163,11 @@ class Runner {
     const Parts& parts = options_.parts;
     const std::string etcd = parts.etcd ? FindProgram("etcd") : "";
     if (parts.etcd && etcd.empty()) report_->notes.push_back("etcd: skipped, because it is not installed");
-    if (!parts.put_sync && !parts.get && etcd.empty()) return absl::OkStatus();
+    if (!parts.put_sync && !parts.get && !parts.increment && etcd.empty()) return absl::OkStatus();
     absl::Status status = StartNodes("sync", options_.nodes);
     if (status.ok() && parts.get) status = MeasureGets();
     if (status.ok() && parts.put_sync) status = MeasureSyncPuts();
+    if (status.ok() && parts.increment) status = MeasureIncrements();
     if (status.ok() && !etcd.empty()) status = CompareWithEtcd(etcd);
     if (status.ok()) status = nodes_->Stop();
     nodes_.reset();
@@ -249,6 +250,20 @@ class Runner {
     status = Compare(echo_with_ids, NodePuts("Put with request ids, sync", *nodes_, RequestIds::kWith));
     if (!status.ok()) return status;
     return Compare(EchoPuts(), PutsOnAllNodes());
+  }
+
+  absl::Status MeasureIncrements() {
+    const auto increments = [this](const Channels& channels, std::string name, const KeySpace& space) {
+      return WritesOf(std::move(name), IncrementLanes(channels, options_.concurrency, space), *nodes_);
+    };
+    absl::Status status =
+        Compare(NodePuts("Put, sync", *nodes_, RequestIds::kWithout),
+                increments(Connect(nodes_->Target(0), options_.channels), "Increment, sync", space_));
+    if (status.ok())
+      status = Compare(PutsOnAllNodes(), increments(AllNodes(), "Increment, spread over the nodes", space_));
+    if (status.ok())
+      status = Compare(PutsOnAllNodes(), increments(AllNodes(), "Increment, one key at all nodes", {1}));
+    return status;
   }
 
   absl::Status CompareWithEtcd(const std::string& program) {
@@ -346,20 +361,27 @@ class Runner {
     return PutsOn(channels, std::move(name), nodes, ids);
   }
 
-  Contender PutsOnAllNodes() {
+  Channels AllNodes() {
     Channels channels;
     for (int i = 0; i < std::max(options_.channels, nodes_->size()); ++i) {
       channels.push_back(Connect(nodes_->Target(i % nodes_->size()), 1)[0]);
     }
-    return PutsOn(channels, "Put, sync, spread over the nodes", *nodes_, RequestIds::kWithout);
+    return channels;
+  }
+
+  Contender PutsOnAllNodes() {
+    return PutsOn(AllNodes(), "Put, sync, spread over the nodes", *nodes_, RequestIds::kWithout);
   }
 
   Contender PutsOn(const Channels& channels, std::string name, Cluster& nodes, RequestIds ids) {
-    Contender puts =
-        LoadOf(std::move(name), PutLanes(channels, options_.concurrency, space_, ids), CpuOf(nodes));
+    return WritesOf(std::move(name), PutLanes(channels, options_.concurrency, space_, ids), nodes);
+  }
+
+  Contender WritesOf(std::string name, Lanes lanes, Cluster& nodes) {
+    Contender writes = LoadOf(std::move(name), std::move(lanes), CpuOf(nodes));
     // The replication of a round's writes belongs to this round.
-    puts.settle = [&nodes] { return nodes.WaitConverged(kConvergeMs); };
-    return puts;
+    writes.settle = [&nodes] { return nodes.WaitConverged(kConvergeMs); };
+    return writes;
   }
 
   absl::Status Compare(const Contender& base, const Contender& subject) {

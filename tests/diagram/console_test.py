@@ -52,6 +52,20 @@ class ConsoleTest(unittest.TestCase):
         reader.perform("resolve", "A", "x", "loser")
         reader.sees("#cell-B-x", loser)
 
+    def test_counter(self):
+        reader = self.open()
+        reader.perform("pause", "A")
+        reader.sees("#node-A", "paused")
+        reader.write("n", "#add-now", A="2", B="-7")
+        reader.sees("#cell-A-n", "^2 ")
+        reader.sees("#cell-C-n", "^-7 ")
+        reader.perform("mend")
+        reader.sees("#agreement", "All nodes agree")
+        reader.sees("#cell-A-n", "^-5 ")
+        reader.click("#key-n")
+        reader.sees("#explanation", r"0 at the start, \+2 at A and -7 at B")
+        reader.sees("#drawings", r"n = -5 \(merged\)")
+
     def test_lessons(self):
         reader = self.open()
 

@@ -101,6 +101,13 @@ class Firefox(InEveryBrowser, unittest.TestCase):
 
 
 class Chromium(InEveryBrowser, InChromium):
+    def test_counter(self):
+        self.player.write("n", "#add-now", A="2", B="-7")
+        self.player.sees("#cell-B-n", "^-7 ")
+        self.player.submit(self.player.page.value(SCRIPT) + "\nstabilize\n")
+        self.player.click("#tab-Data")
+        self.player.sees("#cell-C-n", "^-5 ")
+
     def test_size(self):
         self.assertLessEqual(sum(len(gzip.compress(path.read_bytes())) for path in FOLDER.iterdir()), 400_000)
 

@@ -101,11 +101,11 @@ class Reader:
           for (const kind of ['input', 'change']) field.dispatchEvent(new Event(kind));
         }})(document.querySelector({json.dumps(selector)}))""")
 
-    def write(self, key, **values):
+    def write(self, key, button="#write-now", **values):
         self.enter("#new-key", key)
         for node, text in values.items():
             self.enter(f"#value-{node}", text)
-        self.click("#write-now")
+        self.click(button)
 
     def perform(self, verb, node="", key="", text=""):
         """Does by hand what a command of a lesson does."""

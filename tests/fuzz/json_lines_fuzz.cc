@@ -13,8 +13,9 @@ namespace {
 
 // Checks that `load` reads the same entry from the lines that `dump` and `scan` print for it.
 void CheckEntry(absl::string_view line) {
-  const absl::StatusOr<kv::v1::PutOperation> put = ParseEntryLine(line);
-  if (!put.ok()) return;
+  const absl::StatusOr<kv::v1::WriteOperation> operation = ParseEntryLine(line);
+  if (!operation.ok() || operation->has_increment()) return;
+  const kv::v1::PutOperation* const put = &operation->put();
   FUZZ_CHECK(IsUtf8(put->key()), "accepted a key that is not valid UTF-8");
   FUZZ_CHECK(put->value().kind_case() != kv::v1::Value::KIND_NOT_SET, "accepted a line without a value");
   kv::v1::KeyValue entry;  // Without the expiry.
@@ -27,9 +28,9 @@ void CheckEntry(absl::string_view line) {
   lasting.clear_ttl();
   lasting.clear_expires_at();
   for (const std::string& written : {dumped, Line(EntryJson(entry))}) {
-    const absl::StatusOr<kv::v1::PutOperation> again = ParseEntryLine(absl::StripSuffix(written, "\n"));
+    const absl::StatusOr<kv::v1::WriteOperation> again = ParseEntryLine(absl::StripSuffix(written, "\n"));
     FUZZ_CHECK(again.ok(), "a written line cannot be parsed");
-    FUZZ_CHECK(again->SerializeAsString() == lasting.SerializeAsString(),
+    FUZZ_CHECK(again->put().SerializeAsString() == lasting.SerializeAsString(),
                "an entry changed after writing and parsing");
   }
 }
@@ -37,8 +38,7 @@ void CheckEntry(absl::string_view line) {
 void CheckOperation(absl::string_view line) {
   const absl::StatusOr<kv::v1::WriteOperation> operation = ParseOperationLine(line);
   if (!operation.ok()) return;
-  FUZZ_CHECK(operation->has_put() || operation->has_delete_(),
-             "accepted an operation without a put or delete");
+  FUZZ_CHECK(operation->kind_case() != kv::v1::WriteOperation::KIND_NOT_SET, "accepted an empty operation");
 }
 
 // Checks that the reader returns exactly the lines of the input.

@@ -285,6 +285,26 @@ TEST_F(BulkWriteTest, WritesEachBatchExactlyOnceDespiteBrokenLinks) {
   }
 }
 
+TEST_F(BulkWriteTest, KeepsUnansweredIncrementsAtTheirNode) {
+  Cluster first(OneNode());
+  Cluster second(OneNode());
+  ASSERT_OK(first.StartAll());
+  ASSERT_OK(second.StartAll());
+  LinkProxy proxy(first.node("A")->port());
+  proxy.DropResponsesAfter("the-counter");
+  client::Client client(NodesAt({absl::StrCat("127.0.0.1:", proxy.port()), second.node("A")->address()}));
+  client::BulkOptions options;
+  options.patience_ms = 3000;
+  client::BulkWriter writer(&client, options);
+  v1::WriteOperation operation;
+  operation.mutable_increment()->set_key("the-counter");
+  ASSERT_TRUE(writer.Add({operation}));
+  ASSERT_OK(first.WaitText("A", "the-counter", "1", kPatience));
+  proxy.SetMode(LinkProxy::Mode::kCut);
+  EXPECT_EQ(writer.Finish().outcome, client::Outcome::kUnknown);
+  EXPECT_TRUE(second.client("A")->Everything()->empty());
+}
+
 TEST_F(BulkWriteTest, ContinuesAtAnotherNodeAfterACrash) {
   constexpr int kBatches = 4000;
   ClusterOptions options;

@@ -92,6 +92,11 @@ class FakeStub final : public NodeStub {
     return network_->Attempt({port_, "Delete", request.request_id(), request.clock().counter(), timeout_ms,
                               request.session(), request.replicas()});
   }
+  AttemptEnd Increment(const v1::IncrementRequest& request, int64_t timeout_ms,
+                       v1::IncrementResponse*) override {
+    return network_->Attempt({port_, "Increment", request.request_id(), request.clock().counter(), timeout_ms,
+                              request.session(), request.replicas()});
+  }
   AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
     if (!network_->pages.empty()) {
       *response = network_->pages.front();

@@ -99,15 +99,41 @@ class Client:
         """Deletes a key, whether it exists or not."""
         return self._write("Delete", kv.DeleteRequest(key=key, replicas=replicas), request_id)
 
-    def write(self, changes: Mapping[str, Optional[Value]], replicas: int = 1, request_id: str = "") -> Version:
-        """Sets several keys, and deletes those whose value is None, all at once or not at all."""
+    def increment(
+        self,
+        key: str,
+        delta: int = 1,
+        ttl_s: Optional[float] = None,
+        replicas: int = 1,
+        request_id: str = "",
+        node: str = "",
+    ) -> int:
+        """Adds to a counter, and returns its new value at the answering node. Without ttl_s, the expiry stays. With a
+        request_id, the call may be a retry, so it goes only to `node` (error.node), or else to the first node."""
+        request = kv.IncrementRequest(key=key, delta=delta, replicas=replicas, request_id=request_id or _new_request_id())
+        if ttl_s is not None:
+            request.ttl.FromMilliseconds(round(ttl_s * 1000))
+        return int(self._call("Increment", request, request.request_id, bool(request_id), node).value)
+
+    def write(
+        self,
+        changes: Mapping[str, Optional[Value]],
+        replicas: int = 1,
+        request_id: str = "",
+        increments: Optional[Mapping[str, int]] = None,
+        node: str = "",
+    ) -> Version:
+        """Sets several keys, deletes those whose value is None, and adds the increments, all at once or not at all.
+        node: as for increment."""
         request = kv.WriteRequest(replicas=replicas)
         for key, value in changes.items():
             if value is None:
                 request.operations.add().delete.key = key
             else:
                 _put(request.operations.add().put, key, value, None)
-        return self._write("Write", request, request_id)
+        for key, delta in (increments or {}).items():
+            request.operations.add(increment=kv.IncrementOperation(key=key, delta=delta))
+        return self._write("Write", request, request_id, node if increments else None)
 
     def get(self, key: str) -> Optional[Value]:
         """Returns the value that the answering node has; None if there is none."""
@@ -177,15 +203,17 @@ class Client:
             raise OutcomeUnknown(outcome.unknown.message, outcome.unknown.reason, request.request_id)
         return _from_json(outcome.result)
 
-    def _write(self, method: str, request: Any, request_id: str) -> Version:
+    def _write(self, method: str, request: Any, request_id: str, counts_at: Optional[str] = None) -> Version:
         request.request_id = request_id or _new_request_id()
-        return _version(self._call(method, request, request.request_id, is_repeated=bool(request_id)).version)
+        return _version(self._call(method, request, request.request_id, bool(request_id), counts_at).version)
 
-    def _call(self, method: str, request: Any, request_id: str = "", is_repeated: bool = False) -> Any:
+    def _call(
+        self, method: str, request: Any, request_id: str = "", is_repeated: bool = False, counts_at: Optional[str] = None
+    ) -> Any:
         if self._session is not None:
             request.session.CopyFrom(self._session.message())
         send = lambda stub, request, timeout_s: getattr(stub, method)(request, timeout=timeout_s)
-        response = self._store.call(send, request, request_id, is_repeated)
+        response = self._store.call(send, request, request_id, is_repeated, counts_at)
         self._store.observe(response.clock.counter)
         if self._session is not None:
             self._session.merge(response.session)

@@ -50,6 +50,8 @@ _REJECTED = (
     _Code.UNIMPLEMENTED,
 )
 _REASONS_WITH_EFFECT = ("", "STORAGE_FAILED", "RUN_INTERRUPTED")
+# A node gives these reasons only for a request id that it does not know.
+_NOT_COUNTED = ("VALUE_NOT_INTEGER", "COUNTER_OVERFLOW")
 
 
 class _Failure(Exception):
@@ -107,10 +109,19 @@ class Connection:
         with self._mutex:
             self._clock = max(self._clock, counter) + 1
 
-    def call(self, send: Callable[..., Any], request: Any, request_id: str = "", is_repeated: bool = False) -> Any:
+    def call(
+        self,
+        send: Callable[..., Any],
+        request: Any,
+        request_id: str = "",
+        is_repeated: bool = False,
+        counts_at: Optional[str] = None,
+    ) -> Any:
         """Returns the first response of send(stub, request, timeout_s).
 
         request_id: of an operation with an effect. is_repeated: an earlier call may have used this id.
+        counts_at: for increments, which must not leave a server where they may have counted. If is_repeated, this is
+        the address of that server; "" is the first one.
         """
         if not self._addresses:
             raise ValueError("no server for this operation: pass nodes=… (for the store) or servers=… to the Client")
@@ -120,12 +131,15 @@ class Connection:
         may_be_done = is_repeated
         tried = set()
         server = self._preferred
+        if counts_at is not None and is_repeated:
+            server = self._addresses.index(counts_at or self._addresses[0])
         for attempts in itertools.count(1):
             try:
                 return self._attempt(server, send, request, until)
             except _Failure as caught:
                 failure = caught
-            _log.info("attempt %d at %s: %s", attempts, self._addresses[server], failure)
+            address = self._addresses[server]
+            _log.info("attempt %d at %s: %s", attempts, address, failure)
             may_be_done = may_be_done or failure.may_have_had_effect
 
             # If a write may have taken effect, it is repeated once at the same server, because only this one is certain
@@ -133,7 +147,8 @@ class Connection:
             stays = bool(request_id) and failure.may_have_had_effect and server not in tried
             tried.add(server)
             if not stays and failure.reason != "REPLICAS_PENDING":
-                server = self._leave(server)
+                following = self._leave(server)  # Other operations move on in any case.
+                server = server if counts_at is not None and may_be_done else following
             if failure.concerns_only_this_server and server not in tried:
                 continue
             wait_s = failure.delay_s + random.uniform(0, pause_s)
@@ -145,10 +160,10 @@ class Connection:
         outcome: Callable[..., Error] = NotDone
         if failure.reason == "REPLICAS_PENDING":
             outcome = ReplicasPending
-        elif request_id and may_be_done and failure.code != _Code.INVALID_ARGUMENT:
+        elif request_id and may_be_done and failure.code != _Code.INVALID_ARGUMENT and failure.reason not in _NOT_COUNTED:
             outcome = OutcomeUnknown
         message = f"{failure} ({attempts} attempts in {time.monotonic() - start:.1f} s)"
-        raise outcome(message, failure.reason, request_id, failure.code)
+        raise outcome(message, failure.reason, request_id, failure.code, address)
 
     def _attempt(self, server: int, send: Callable[..., Any], request: Any, until: float) -> Any:
         with self._mutex:

@@ -8,11 +8,14 @@ import grpc
 class Error(Exception):
     """The base class."""
 
-    def __init__(self, message: str, reason: str = "", request_id: str = "", code: Optional[grpc.StatusCode] = None):
+    def __init__(
+        self, message: str, reason: str = "", request_id: str = "", code: Optional[grpc.StatusCode] = None, node: str = ""
+    ):
         super().__init__(message)
         self.reason = reason  # As in docs/api.md, such as KEY_EMPTY; "" if no server has given one.
         self.request_id = request_id  # Of a write or a function call.
         self.code = code
+        self.node = node  # The address that was used last.
 
 
 class NotDone(Error):
@@ -21,7 +24,8 @@ class NotDone(Error):
 
 class OutcomeUnknown(Error):
     """The operation may have taken effect, or may still do so. To retry, pass the request_id of this exception. A
-    function then starts at most once. A node that already has the write does not apply it again, but another may."""
+    function then starts at most once. A node that already has the write does not apply it again, but another may. So
+    for an increment, also pass the node of this exception."""
 
 
 class ReplicasPending(Error):

@@ -237,6 +237,30 @@ class StoreTest(unittest.TestCase):
         for key, versions in seen.items():
             self.assertEqual(len({version.node_id for version in versions}), len(versions), f"{key}: {versions}")
 
+    def test_increments_count_once_while_nodes_fail(self):
+        self.assertEqual(in_threads(lambda _: self.client.increment("x", 2), self.nodes), [])
+        session = lamppost.Session()
+        for node in self.nodes:
+            self.connect(node, session=session).write({}, increments={"x": -1})
+        self.assertEqual(self.connect(*self.nodes, session=session).increment("x", 0), 2 * OPERATIONS - 3)
+
+    def test_an_increment_is_repeated_only_at_its_node(self):
+        first, second, _ = self.nodes
+        client = self.connect(first, second, timeout_s=3)
+        client.get("x")
+        first.kill()
+        client.get("x")
+        first.start()
+        second.loses_responses = True
+        with self.assertRaises(lamppost.OutcomeUnknown) as caught:
+            client.increment("x", 5)
+        self.assertEqual(caught.exception.node, second.address)
+        second.loses_responses = False
+        second.cut()
+        self.assertEqual(self.client.increment("x", 5, request_id=caught.exception.request_id, node=second.address), 5)
+        with self.assertRaises(lamppost.NotDone):
+            self.client.increment("ready", request_id="not-a-number")
+
 
 class FunctionsTest(unittest.TestCase):
     def setUp(self):
