@@ -224,7 +224,7 @@ std::string RuleText(const Conflict& conflict) {
     case kv::v1::CONFLICT_RULE_INCARNATION:
       return "the counters are equal, so the node's later incarnation won";
     case kv::v1::CONFLICT_RULE_BASE:
-      return "the later put, delete or expiry won, and replaced the increments that did not know it";
+      return "a put, delete or expiry replaces concurrent increments, even those with a higher version";
     default:
       return "the greater timestamp won";
   }
@@ -243,6 +243,7 @@ Json DetailedVersionJson(const DetailedVersion& version) {
   AddValue(version.value(), &object);
   if (version.has_expires_at()) object["expires_at"] = TimeText(version.expires_at());
   object["causal_context"] = VersionVectorJson(version.causal_context());
+  if (version.merged()) object["merged"] = true;
   if (version.has_counter()) object["counter"] = CounterJson(version.counter());
   return object;
 }
@@ -457,11 +458,14 @@ std::string StableText(const ExplainResponse& response) {
 
 void AddCurrent(const ExplainResponse& response, TextTable* table) {
   const kv::v1::DetailedVersion& current = response.current();
-  table->Add({"  version", Printable(ToString(FromProto(current.version())))});
+  table->Add({"  version",
+              absl::StrCat(VersionText(current),
+                           current.merged() ? ", written by that node to merge concurrent versions" : "")});
   AddCounter(current, table);
   table->Add({"  arrived", ArrivalText(response.arrival())});
   if (current.has_expires_at()) table->Add({"  expires", TimeText(current.expires_at())});
-  table->Add({"  won", WonText(response)});
+  // The winner in the ledger is an earlier version of a counter.
+  if (!current.has_counter() && !current.merged()) table->Add({"  won", WonText(response)});
   table->Add({"  context", CausalContextText(current)});
   table->Add({"  stable", StableText(response)});
 }

@@ -91,6 +91,8 @@ int RunIncrement(Context* context) {
   const Arguments& arguments = context->arguments();
   const auto result = context->MakeClient()->Increment(arguments.key, arguments.delta, WriteOptions(context));
   if (!result.ok()) return context->Report(FailureOf(result));
+  if (result.response.replayed() && arguments.format == OutputFormat::kTable)
+    *context->io().err << "already counted; this is the value after the first attempt\n";
   *context->io().out << FormatIncrement(arguments.key, result, arguments.format) << std::flush;
   return kExitDone;
 }

@@ -247,7 +247,7 @@ export class ClusterView {
         `${countOf(status.keys ?? 0, 'key')}, content hash ${status.contentHash.slice(0, 8)}. `,
         status.writeRefusal
           ? `Rejects writes: ${status.writeRefusal}.`
-          : 'A pause loses its messages; holding only delays them.',
+          : 'A pause drops its messages, which are sent again later; holding delays them.',
       ),
     ];
   }

@@ -21,10 +21,11 @@ function describeParts({ start = 0, parts }) {
 
 function describeKey(node, { current, stable, blockedBy = [], rivals = [] }) {
   if (!current) return [`${node} has neither a value nor a tombstone of this key.`];
-  const { value, version, counter } = current;
+  const { value, version, counter, merged } = current;
   const blockers = listOf(blockedBy.map(({ nodeId, address }) => nodeId || address));
   return [
     `${node} has ${value ? `the value ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${version.counter}.`,
+    merged && `${version.nodeId} wrote this version by itself, to merge concurrent ones.`,
     counter && `The value is the sum of ${describeParts(counter)}.`,
     stable
       ? 'Every node has this version on disk.'
@@ -93,7 +94,7 @@ export class DataTab {
           'Write',
         ),
       !page.state.isReadOnly &&
-        make('button', { id: 'add-now', title: 'Adds each number to the counter, at its node' }, 'Add'),
+        make('button', { id: 'add-now', title: 'Adds each number to the counter, at its node' }, 'Increment'),
       make(
         'label',
         {},
@@ -138,12 +139,12 @@ export class DataTab {
     const verb = event.submitter?.id === 'add-now' ? 'incr' : 'put';
     const reject = (message) => void page.attempt(() => Promise.reject(new Error(message)));
     if (key === '' || targets.length === 0) return reject('Enter a key, and a value under at least one node.');
-    if (verb === 'incr' && targets.some(({ input }) => !/^(0|-?[1-9]\d*)$/.test(input.value)))
-      return reject('Only integers can be added. Enter a number such as 5 or -1.');
+    if (verb === 'incr' && targets.some(({ input }) => !/^[+-]?\d+$/.test(input.value)))
+      return reject('Increment needs integers. Enter a number such as 5 or -1.');
     for (const { id, input } of targets) {
       const text = input.value;
       input.value = '';
-      page.run([verb, id, key, text]).then((isWritten) => {
+      page.run([verb, id, key, verb === 'incr' ? String(BigInt(text)) : text]).then((isWritten) => {
         input.value ||= isWritten ? '' : text;
       });
     }

@@ -114,12 +114,13 @@ export function describeAgreement(state) {
 }
 
 export function describeConflict({ key, winner, loser, decidedBy }) {
-  const side = ({ value, version }) => `${value ? textOf(value, 80) : 'the deletion'} (${versionOf(version)})`;
+  const side = ({ value, version, lapsed }) =>
+    `${value ? textOf(value, 80) : lapsed ? 'the expiry' : 'the deletion'} (${versionOf(version)})`;
   const reason = {
     CONFLICT_RULE_COUNTER: `its counter ${winner.version.counter} is higher than ${loser.version.counter}`,
     CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} comes after ${loser.version.nodeId}`,
     CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
-    CONFLICT_RULE_BASE: 'the later write or deletion replaces the increments that did not know it',
+    CONFLICT_RULE_BASE: 'a write or deletion replaces concurrent increments, even those with a higher version',
   }[decidedBy];
   return `${shortened(key, 80)}: ${side(winner)} won over ${side(loser)}, because ${reason}.`;
 }

@@ -185,6 +185,7 @@ Result<Response> Client::Change(absl::string_view method, StubMethod<Request, Re
   CallSpec spec{method, CallKind::kRepeatableWrite, result.request_id, call.timeout_ms};
   if (Increments(request))
     spec.failover = call.request_id.empty() ? Failover::kWithoutEffect : Failover::kNever;
+  if (spec.failover == Failover::kNever) spec.kind = CallKind::kResumedWrite;
   while (!call.node.empty() && spec.node < stubs_.size() && options_.nodes[spec.node].HostPort() != call.node)
     ++spec.node;
   if (spec.node == stubs_.size()) {

@@ -401,6 +401,10 @@ TEST_F(ClientTest, IncrementsWithTheCallersRequestIdUseOneNode) {
   EXPECT_TRUE(client.Write(batch, call).ok());
   EXPECT_EQ(network_.seen.at(0).port, 2);
   EXPECT_EQ(network_.seen.at(1).port, 2);
+  network_.Add(MakeError(absl::StatusCode::kFailedPrecondition, "VALUE_NOT_INTEGER", "no"));
+  EXPECT_EQ(client.Increment("x", 1, call).outcome, Outcome::kFailed);
+  for (int i = 0; i < 32; ++i) network_.Add(kRefused, Reach::kNotSent);
+  EXPECT_EQ(client.Increment("x", 1, call).outcome, Outcome::kUnknown) << "an earlier call may have counted";
   call.node = "elsewhere:1";
   EXPECT_EQ(ErrorReason(client.Increment("x", 1, call).status), "NODE_UNKNOWN");
 }

@@ -73,6 +73,8 @@ absl::string_view ToString(Outcome outcome) {
 Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
   if (status.ok()) return Effect::kDone;
   if (kind == CallKind::kRead) return Effect::kNone;
+  // A node gives this reason only for a request id that it does not know.
+  if (ErrorReason(status) == "VALUE_NOT_INTEGER") return Effect::kNone;
   if (kind == CallKind::kResumedWrite && (reach == Reach::kNotSent || !IsAboutTheRequest(status.code()))) {
     return Effect::kPossible;
   }
@@ -341,7 +343,8 @@ CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, absl
   if (needs_request_id && !spec.request_id.empty())
     absl::StrAppend(&message, ", request id ", spec.request_id);
   if (needs_request_id && spec.failover != Failover::kAlways)
-    absl::StrAppend(&message, "; retry it only at ", end.node, ", or it may count twice");
+    absl::StrAppend(&message, "; retry it only at the node that may have counted it",
+                    spec.failover == Failover::kNever ? "" : ", " + end.node);
   end.status = WithMessage(end.status, message);
   return end;
 }

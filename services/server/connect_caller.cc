@@ -137,8 +137,9 @@ absl::StatusOr<grpc::ByteBuffer> ReadRequest(const ConnectMethod& connect, const
     const auto status = google::protobuf::util::JsonToBinaryString(connect.types, TypeUrl(type->full_name()),
                                                                    body, &bytes, options);
     if (!status.ok()) {
-      return Unreadable(absl::StrCat("the request is not a ", type->name(), " in JSON: ",
-                                     std::string(status.message()), "; its fields are ", FieldsOf(type, 1)));
+      return Unreadable(absl::StrCat("the request is not a valid ", type->name(),
+                                     " in JSON: ", absl::StripSuffix(std::string(status.message()), "."),
+                                     "; its fields are ", FieldsOf(type, 1)));
     }
     body = std::move(bytes);
   }

@@ -132,7 +132,8 @@ TEST_F(Counters, ARetryReturnsTheFirstValueAfterACrash) {
   EXPECT_EQ(At("A", {"incr", "x", "5"}), "10\n");
   cluster_->node("A")->Kill();
   ASSERT_OK(cluster_->node("A")->Start());
-  EXPECT_EQ(At("A", {"incr", "x", "5", "--request-id", "first"}), "5\n");
+  EXPECT_THAT(At("A", {"incr", "x", "5", "--request-id", "first"}),
+              ::testing::StartsWith("5\nalready counted"));
   EXPECT_EQ(At("A", {"scan", "-o", "raw"}), "x\t10\n");
 }
 

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "services/common/error.h"
+#include "services/common/text.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -247,6 +248,13 @@ CounterState CounterStateOf(const Version& version) {
   return state;
 }
 
+bool IsMerge(const Version& version) {
+  if (version.counter_state.empty() || version.lapsed) return false;
+  const CounterState state = CounterStateOf(version);
+  const auto own = state.parts.find(version.timestamp.origin);
+  return own == state.parts.end() || own->second.last != version.timestamp.counter;
+}
+
 absl::Status CheckSessionOfIncrements(const Proposal& proposal, const VersionVector& version_vector) {
   const auto is_increment = [](const Operation& operation) { return operation.delta.has_value(); };
   if (MayServe(version_vector, proposal.session) ||
@@ -263,10 +271,14 @@ absl::StatusOr<CounterState> PrepareIncrement(const std::string& key, const Vers
   CounterState state = CounterStateOf(*current);
   if (current->IsExpired(now_unix_ms)) return state.Expired();
   if (current->value && !state.start && !state.HasIncrements()) {
+    // Shows only what looks like a number, because the caller may lack the right to read.
+    const std::string& bytes = current->value->bytes;
+    const bool is_shown = bytes.size() <= 24 && bytes.find_first_not_of("+-0123456789. \r\n") == bytes.npos;
     return MakeError(
         absl::StatusCode::kFailedPrecondition, "VALUE_NOT_INTEGER",
-        absl::StrCat("cannot increment ", key,
-                     ": its value is not a 64-bit integer such as 10 or -3; put one, or delete the key"));
+        absl::StrCat(
+            "cannot increment ", key, ": its value ", is_shown ? "'" + Printable(bytes) + "' " : "",
+            "is not the text of a 64-bit integer, such as 10 or -3; put an integer, or delete the key"));
   }
   const absl::int128 sum = Plus(state.Sum(), delta);
   if (delta > 0 ? sum <= kIntegerMax : delta == 0 || sum >= kIntegerMin) return state;

@@ -65,6 +65,9 @@ bool HasValidCounterState(const Version& version);
 // Returns the state of a valid version. A Put or Delete is a base without increments.
 CounterState CounterStateOf(const Version& version);
 
+// Whether a node has written the valid version by itself, as the result of MergeCounters.
+bool IsMerge(const Version& version);
+
 // UNAVAILABLE (SESSION_AHEAD) if the proposal has increments and the version vector does not cover its
 // session. The increments could then count from a base that the client has already replaced.
 absl::Status CheckSessionOfIncrements(const Proposal& proposal, const VersionVector& version_vector);

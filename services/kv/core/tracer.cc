@@ -19,19 +19,10 @@ std::string Shortened(const std::string& text) {
   return absl::StrCat(text.substr(0, end), "…");
 }
 
-std::string ShownValueOf(const Version& version) {
+std::string ShownOf(const Version& version) {
   if (!version.value) return version.lapsed ? " expired" : " deleted";
   if (version.value->kind == Value::Kind::kText) return absl::StrCat(" = ", Shortened(version.value->bytes));
   return absl::StrCat(" = ", version.value->bytes.size(), " bytes");
-}
-
-// Marks the versions that a node has written by itself to merge counters.
-std::string ShownOf(const Version& version) {
-  if (version.counter_state.empty() || version.lapsed) return ShownValueOf(version);
-  const CounterState state = CounterStateOf(version);
-  const auto own = state.parts.find(version.timestamp.origin);
-  const bool is_increment = own != state.parts.end() && own->second.last == version.timestamp.counter;
-  return absl::StrCat(ShownValueOf(version), is_increment ? " (incremented)" : " (merged)");
 }
 
 }  // namespace
@@ -41,7 +32,9 @@ void Describe(const std::vector<KeyedVersion>& entries, TracePoint* point) {
   for (const KeyedVersion& entry : entries) {
     if (IsSystemKey(entry.key)) continue;
     if (point->keys.size() == TracePoint::kKeysMax) break;
-    if (point->keys.empty()) point->detail = absl::StrCat(entry.key, ShownOf(entry.version));
+    if (point->keys.empty())
+      point->detail =
+          absl::StrCat(entry.key, ShownOf(entry.version), IsMerge(entry.version) ? " (merged)" : "");
     point->keys.push_back(entry.key);
   }
   if (point->entries > 1 && !point->keys.empty()) {

@@ -401,6 +401,7 @@ void ToProto(const Version& version, v1::DetailedVersion* message) {
   lamppost::ToProto(version.timestamp, message->mutable_version());
   message->set_deleted(version.IsTombstone());
   message->set_lapsed(version.lapsed);
+  message->set_merged(IsMerge(version));
   if (version.value) ToProto(*version.value, message->mutable_value());
   if (version.expires_unix_ms != 0) ToProto(version.expires_unix_ms, message->mutable_expires_at());
   VersionVector causal_context;
