@@ -129,6 +129,7 @@ class Connection:
         until = start + self._timeout_s
         pause_s = _PAUSE_MIN_S
         may_be_done = is_repeated
+        pending = None  # A failure that proves the write done. Later failures do not change that.
         tried = set()
         server = self._preferred
         if counts_at is not None and is_repeated:
@@ -141,6 +142,7 @@ class Connection:
             address = self._addresses[server]
             _log.info("attempt %d at %s: %s", attempts, address, failure)
             may_be_done = may_be_done or failure.may_have_had_effect
+            pending = failure if failure.reason == "REPLICAS_PENDING" else pending
 
             # If a write may have taken effect, it is repeated once at the same server, because only this one is certain
             # to recognise the request id.
@@ -158,8 +160,8 @@ class Connection:
             pause_s = min(2 * pause_s, _PAUSE_MAX_S)
 
         outcome: Callable[..., Error] = NotDone
-        if failure.reason == "REPLICAS_PENDING":
-            outcome = ReplicasPending
+        if pending is not None:
+            outcome, failure = ReplicasPending, pending
         elif request_id and may_be_done and failure.code != _Code.INVALID_ARGUMENT and failure.reason not in _NOT_COUNTED:
             outcome = OutcomeUnknown
         message = f"{failure} ({attempts} attempts in {time.monotonic() - start:.1f} s)"

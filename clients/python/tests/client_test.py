@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import logging
 import os
 import random
 import socket
@@ -182,6 +183,15 @@ class StoreTest(unittest.TestCase):
             self.assertEqual(random.choice(clients).get("x"), str(i))
         later = self.connect(self.nodes[0], session=lamppost.Session(bytes(session)))
         self.assertEqual(later.get("x"), "299")
+
+    def test_a_pending_write_stays_pending_if_its_node_fails(self):
+        alone, *others = self.nodes
+        for node in others:
+            node.kill()
+        with self.assertLogs("lamppost") as log, self.assertRaises(lamppost.ReplicasPending):
+            logging.getLogger("lamppost").handlers[0].addFilter(lambda _: alone.kill() or True)
+            self.connect(alone, timeout_s=4).put("x", "10", replicas=2)
+        self.assertGreater(len(log.output), 1)
 
     def test_errors_show_whether_a_retry_is_safe(self):
         with self.assertRaises(lamppost.NotDone) as caught:
