@@ -72,6 +72,7 @@ void ClockCondition::OnAttempted(NodeIndex node, const kv::Output& output, uint6
 
 void ClockCondition::OnReply(NodeIndex node, const Request&, const Reply& reply) {
   Issued(node, reply.clock, "an answer to a client");
+  floors_at_start_[node].reset();
   floors_[node] = std::max(floors_[node], reply.clock);
 }
 

@@ -3,6 +3,7 @@
 #define LAMPPOST_TESTS_SIM_CHECKS_CLOCK_H_
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -15,11 +16,16 @@ namespace lamppost::sim {
 //
 // Each counter is compared with the greatest one in its node's past, which this class tracks itself. That is
 // enough, because the past of a received message was checked at its sender. A node that has lost its disk
-// starts from zero.
+// starts from zero. A process that ends before anything has left it is in no other event's past.
 class ClockCondition : public Check {
  public:
   ClockCondition(const Facts* facts, Findings* findings)
-      : Check("I1", facts, findings), floors_(facts->size()) {}
+      : Check("I1", facts, findings), floors_(facts->size()), floors_at_start_(facts->size()) {}
+  void OnStarted(NodeIndex node) override { floors_at_start_[node] = floors_[node]; }
+  void OnCommitted(NodeIndex node, const kv::Output&) override { floors_at_start_[node].reset(); }
+  void OnStopped(NodeIndex node, Loss, size_t) override {
+    floors_[node] = floors_at_start_[node].value_or(floors_[node]);
+  }
   void OnReceived(NodeIndex node, const Packet& packet, uint64_t now) override;
   void OnRequest(NodeIndex node, const Request& request, uint64_t now) override;
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
@@ -32,7 +38,8 @@ class ClockCondition : public Check {
   // Checks the counter of a message without writes, which may also be equal.
   void Stamped(NodeIndex node, uint64_t counter, const char* event);
 
-  std::vector<uint64_t> floors_;  // The greatest counter in each node's past.
+  std::vector<uint64_t> floors_;                          // The greatest counter in each node's past.
+  std::vector<std::optional<uint64_t>> floors_at_start_;  // Until the first commit or reply of the process.
 };
 
 // I2: no incarnation issues a counter twice. Counters that were lost with a disk and that no other node has
