@@ -104,8 +104,8 @@ class Chromium(InEveryBrowser, InChromium):
     def test_counter(self):
         self.player.write("n", "#add-now", A="2", B="-7")
         self.player.sees("#cell-B-n", "^-7 ")
-        self.player.submit(self.player.page.value(SCRIPT) + "\nstabilize\n")
-        self.player.click("#tab-Data")
+        if self.player.page.value("document.getElementById('run').textContent") == "Run":
+            self.player.click("#run")
         self.player.sees("#cell-C-n", "^-5 ")
 
     def test_size(self):
