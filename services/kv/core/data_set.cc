@@ -87,6 +87,11 @@ absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, Reques
     const absl::StatusOr<const Version*> beyond = table_.FindBeyondVersionVector(key);
     if (!beyond.ok()) return beyond.status();
     if (*beyond != nullptr) known[i] = RaisedBy(**beyond, state_.version_vector);
+    // A merge accounts for all of its session, also for writes of nodes that are still unknown here.
+    if (!proposal.operations[i].counter_state.empty()) {
+      if (!known[i]) known[i] = state_.version_vector;
+      known[i]->RaiseAll(proposal.session);
+    }
     absl::StatusOr<std::optional<CounterState>> before = CounterBefore(proposal.operations[i]);
     if (!before.ok()) return before.status();
     if (*before) counters.emplace(i, **std::move(before));
