@@ -117,6 +117,7 @@ void Client::Record(history::Outcome outcome, const Reply* reply) {
     history::Item item;
     item.key = change.key;
     if (change.value) item.value = change.value->bytes;
+    if (change.delta) item.value = absl::StrCat("(add ", *change.delta, ")");
     item.expires = change.ttl_ms > 0;
     operation.items.push_back(std::move(item));
   }
