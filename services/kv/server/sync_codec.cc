@@ -98,7 +98,7 @@ void EntryToProto(const KeyedVersion& entry, OriginTable* table, v1::Version* me
   if (version.value) message->set_value(version.value->bytes);
   if (version.expires_unix_ms != 0) message->set_expires_unix_ms(version.expires_unix_ms);
   message->set_lapsed(version.lapsed);
-  if (!version.counter_state.empty()) message->set_counter_state(version.counter_state);
+  if (!version.counter_state.empty()) message->set_amendments(version.counter_state);
   if (version.request.id.empty()) return;
   message->set_request_id(version.request.id);
   message->set_request_fingerprint(version.request.fingerprint);
@@ -172,7 +172,7 @@ absl::StatusOr<KeyedVersion> EntryFromProto(const ListedOrigins& origins, const 
   entry.version.causal_context = CausalContextFromProto(origins, message);
   entry.version.expires_unix_ms = message.expires_unix_ms();
   entry.version.lapsed = message.lapsed();
-  entry.version.counter_state = message.counter_state();
+  entry.version.counter_state = message.amendments();
   if (!entry.version.IsTombstone() && message.lapsed())
     return Invalid("a version with a value is marked as expired");
   if (entry.version.IsTombstone() && message.expires_unix_ms() != 0)
@@ -412,7 +412,7 @@ void Add(const v1::Version& version, Digest* digest) {
   digest->Number(version.replaced_value() ? 1 : 0);
   digest->Number(version.expires_unix_ms());
   if (version.lapsed()) digest->Number(1);
-  if (!version.counter_state().empty()) digest->Text(version.counter_state());
+  if (!version.amendments().empty()) digest->Text(version.amendments());
 }
 
 }  // namespace
