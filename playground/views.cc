@@ -42,8 +42,8 @@ Json EntryJson(const kv::Version& version) {
   Json entry = {{"version", OriginJson(version.timestamp.origin)}};
   entry["version"]["counter"] = absl::StrCat(version.timestamp.counter);
   if (version.value) entry["value"]["text"] = version.value->bytes;
-  if (version.counter_state.empty()) return entry;
-  const kv::CounterState state = kv::CounterStateOf(version);
+  if (version.amendments.empty()) return entry;
+  const kv::CounterState state = kv::AmendmentsOf(version).counter;
   if (!state.HasIncrements()) return entry;
   Json& counter = entry["counter"] = {{"start", absl::StrCat(state.start.value_or(0))}};
   for (const auto& [node_id, sum] : state.folded)
@@ -54,7 +54,7 @@ Json EntryJson(const kv::Version& version) {
 }
 
 Json ConflictJson(const kv::Conflict& conflict) {
-  constexpr const char* kRules[] = {"COUNTER", "NODE_ID", "INCARNATION", "BASE"};
+  constexpr const char* kRules[] = {"COUNTER", "NODE_ID", "INCARNATION", "BASE", "GENERATION"};
   return {{"key", conflict.key},
           {"winner", EntryJson(conflict.winner)},
           {"loser", EntryJson(conflict.loser)},

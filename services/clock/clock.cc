@@ -9,8 +9,16 @@ std::optional<uint64_t> LamportClock::TickBelow(uint64_t headroom) {
   do {
     const uint64_t limit = limit_.load(std::memory_order_acquire);
     if (now >= limit || limit - now <= headroom) return std::nullopt;
-  } while (!now_.compare_exchange_weak(now, now + 1, std::memory_order_acq_rel));
+  } while (!now_.compare_exchange_weak(now, now + 1));
+  if (now + 1 > limit_.load()) return std::nullopt;  // See Release.
   return now + 1;
+}
+
+uint64_t LamportClock::TickUnreserved(uint64_t least) {
+  uint64_t now = now_.load(std::memory_order_relaxed);
+  while (!now_.compare_exchange_weak(now, std::max(now + 1, least))) {
+  }
+  return std::max(now + 1, least);
 }
 
 LamportClock::Observed LamportClock::Raise(uint64_t remote, uint64_t events) {
@@ -21,10 +29,10 @@ LamportClock::Observed LamportClock::Raise(uint64_t remote, uint64_t events) {
     next = std::max(now, remote) + events;
     if (next == now) return Observed::kOk;
     // Keeps some counters for the events that follow, such as the answer to this message.
-    if (next + kHeadroom + kHeadroom / 2 > limit_.load(std::memory_order_acquire))
+    if (next + headroom_ + headroom_ / 2 > limit_.load(std::memory_order_acquire))
       return Observed::kNeedsReservation;
-  } while (!now_.compare_exchange_weak(now, next, std::memory_order_acq_rel));
-  return Observed::kOk;
+  } while (!now_.compare_exchange_weak(now, next));
+  return next > limit_.load() ? Observed::kNeedsReservation : Observed::kOk;  // See Release.
 }
 
 void LamportClock::Reserve(uint64_t limit) {
@@ -33,7 +41,17 @@ void LamportClock::Reserve(uint64_t limit) {
   }
 }
 
-bool JumpBudget::Allows(uint64_t remote, uint64_t local, uint64_t now_ms) {
+// Another thread may just be advancing the counter under the old limit. It reads the limit again afterwards,
+// and all four accesses are sequentially consistent. So either it sees the new limit, or the second read here
+// sees its counter.
+uint64_t LamportClock::Release(uint64_t kept) {
+  const uint64_t limit = std::min(limit_.load(), now_.load() + kept);
+  limit_.store(limit);
+  return std::max(limit, now_.load());
+}
+
+bool JumpBudget::Allows(uint64_t remote, uint64_t local, uint64_t now_ms, uint64_t unix_us) {
+  if (IsHybridCounter(remote)) local = std::max(local, unix_us);
   if (remote <= local) return true;
   const uint64_t jump = remote - local;
   if (jump <= kFree) return true;

@@ -3,9 +3,9 @@
 // Every event ticks the counter. Receiving a message first raises the counter to at least the sender's (L.
 // Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System", CACM 21(7), 1978).
 //
-// The clock only issues counters below a limit that is already durable, and a restart continues from that
-// limit, so no counter is issued twice. The owner makes the limit durable (Replica puts it into its batches);
-// the clock itself does no I/O.
+// No counter leaves the process before a limit above it is durable, and a restart continues from that limit,
+// so no counter is issued twice. The owner makes the limit durable (Replica puts it into its batches); the
+// clock itself does no I/O.
 //
 // Counters only grow, so a forged counter does lasting damage: a cluster that has adopted it can never go
 // back. A node therefore lets only members that it has contacted itself raise its clock without limit. A
@@ -15,6 +15,7 @@
 #ifndef LAMPPOST_SERVICES_CLOCK_CLOCK_H_
 #define LAMPPOST_SERVICES_CLOCK_CLOCK_H_
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <optional>
@@ -25,12 +26,18 @@
 
 namespace lamppost {
 
+// Whether the counter is a time that a hybrid clock has issued: microseconds since 1970, from September 2020
+// on. No cluster counts that far by itself.
+inline bool IsHybridCounter(uint64_t counter) {
+  return counter >= 1'600'000'000'000'000 && counter < uint64_t{1} << 53;
+}
+
 class LamportClock {
  public:
-  // Size of a reservation. At 200,000 events a second it lasts 5 s.
+  // Size of a large reservation. It lasts 5 s at 200,000 events a second, and 1 s in a hybrid clock.
   static constexpr uint64_t kBlock = uint64_t{1} << 20;
-  // The part of each reservation that only the owner may use, so that calls which arrive during a long commit
-  // cannot exhaust it.
+  // The part of such a reservation that only the owner may use, so that calls which arrive during a long
+  // commit cannot exhaust it.
   static constexpr uint64_t kHeadroom = kBlock / 4;
   // The clock never follows a greater counter. The 2^48 counters above it are enough for years of local
   // events.
@@ -41,19 +48,25 @@ class LamportClock {
   enum class Observed {
     kOk,
     kBeyondMax,         // The counter is above kCounterMax. Nothing has changed.
-    kNeedsReservation,  // Reserve up to the remote counter + kBlock and call again. Nothing has changed.
+    kNeedsReservation,  // Reserve well beyond the remote counter and call again.
   };
 
   // `start` must be at least as great as the counter of every earlier event of this node. Tick returns
   // nothing before the first Reserve.
-  explicit LamportClock(uint64_t start) : now_(start), limit_(start) {}
+  explicit LamportClock(uint64_t start, uint64_t headroom = kHeadroom)
+      : headroom_(headroom), now_(start), limit_(start) {}
   LamportClock(const LamportClock&) = delete;
   LamportClock& operator=(const LamportClock&) = delete;
 
   // Returns the counter of a new event, or nothing if only the owner's headroom is left.
-  std::optional<uint64_t> Tick() { return TickBelow(kHeadroom); }
+  std::optional<uint64_t> Tick() { return TickBelow(headroom_); }
+  // Returns the counter for an answer that cannot wait: as Tick, or else the highest one that is durable.
+  uint64_t Stamp() { return Tick().value_or(std::min(now(), limit())); }
   // As Tick, but may use the whole reservation. Only for the clock's owner.
   std::optional<uint64_t> OwnerTick() { return TickBelow(0); }
+  // Returns the counter of a new event, at least `least`, even beyond the limit. Only for the owner, which
+  // must make a limit above the counter durable before the event leaves the process.
+  uint64_t TickUnreserved(uint64_t least);
 
   // Receives a message as an event: the counter becomes max(local, remote) + 1.
   Observed Observe(uint64_t remote) { return Raise(remote, 1); }
@@ -63,6 +76,8 @@ class LamportClock {
   // Allows counters up to and including `limit`. Call it once the limit is durable. A lower limit than the
   // present one has no effect.
   void Reserve(uint64_t limit);
+  // Gives all but `kept` of the reserved counters back. Returns the lowest limit that the owner may store.
+  uint64_t Release(uint64_t kept);
 
   // The last counter that was issued.
   uint64_t now() const { return now_.load(std::memory_order_acquire); }
@@ -74,7 +89,8 @@ class LamportClock {
   std::optional<uint64_t> TickBelow(uint64_t headroom);
   Observed Raise(uint64_t remote, uint64_t events);
 
-  std::atomic<uint64_t> now_;  // Never above limit_.
+  const uint64_t headroom_;
+  std::atomic<uint64_t> now_;
   std::atomic<uint64_t> limit_;
 };
 
@@ -86,7 +102,7 @@ class LamportClock {
 //
 // Small jumps are free, so an attack never locks out ordinary clients: after a restart, two nodes can be
 // several blocks apart. A client that used up the counters with small jumps would have to flood a node for
-// years.
+// years. A hybrid counter is free up to the wall clock, because any member may have issued it.
 class JumpBudget {
  public:
   static constexpr uint64_t kBurst = uint64_t{1} << 40;
@@ -94,8 +110,9 @@ class JumpBudget {
   static constexpr uint64_t kFree = 2 * LamportClock::kBlock;
 
   // Returns whether a message with counter `remote` may move a clock that is at `local`, and charges the
-  // difference to the budget. now_ms: milliseconds of a monotonic clock with any zero.
-  bool Allows(uint64_t remote, uint64_t local, uint64_t now_ms);
+  // difference to the budget. now_ms: milliseconds of a monotonic clock with any zero. unix_us: the wall
+  // clock in microseconds since 1970.
+  bool Allows(uint64_t remote, uint64_t local, uint64_t now_ms, uint64_t unix_us);
 
  private:
   // The bucket is full again when now_ms * kRefillPerMs reaches this value.

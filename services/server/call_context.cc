@@ -8,6 +8,7 @@
 #include <chrono>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
@@ -18,7 +19,7 @@ absl::Status CallContext::CheckJump(uint64_t counter, JumpBudget* budget) const 
   const auto since_start = std::chrono::steady_clock::now().time_since_epoch();
   const uint64_t now_ms = std::chrono::duration_cast<std::chrono::milliseconds>(since_start).count();
   const uint64_t now = clock_->now();
-  if (budget->Allows(counter, now, now_ms)) return absl::OkStatus();
+  if (budget->Allows(counter, now, now_ms, absl::ToUnixMicros(absl::Now()))) return absl::OkStatus();
   return MakeError(
       absl::StatusCode::kOutOfRange, "CLOCK_TOO_FAR_AHEAD",
       absl::StrCat("the counter ", counter, " in the message is too far ahead of this server's counter ", now,
@@ -59,9 +60,7 @@ void CallContext::Follow(uint64_t counter, JumpBudget* budget, std::function<voi
 }
 
 void CallContext::Stamp(clock::v1::Timestamp* message) {
-  // The reservation can run out during a very long commit under full load. Responses then repeat the last
-  // counter.
-  message->set_counter(clock_->Tick().value_or(clock_->now()));
+  message->set_counter(clock_->Stamp());
   message->set_node_id(node_id_);
   message->set_incarnation(incarnation());
 }

@@ -51,7 +51,7 @@ void ReplicaDriver::Advance(uint64_t duration_ms) {
 
 kv::Output ReplicaDriver::Group(absl::FunctionRef<void(kv::Replica*)> inputs) {
   if (!replica_) return {};
-  replica_->Begin(now_ms_, now_ms_);
+  replica_->Begin(now_ms_, now_ms_ * 1000);
   inputs(replica_.get());
   kv::Output output = replica_->TakeOutput();
   status_ = replica_->Commit(output, storage_.get(), kv::Durability::kSync);
@@ -69,7 +69,7 @@ bool ReplicaDriver::Observe(uint64_t counter) {
   const uint64_t before = clock->now();
   LamportClock::Observed observed = clock->Follow(counter);
   if (observed == LamportClock::Observed::kNeedsReservation) {
-    Group([counter](kv::Replica* replica) { replica->ReserveClock(counter + LamportClock::kBlock); });
+    Group([counter](kv::Replica* replica) { replica->ReserveClock(counter); });
     if (!replica_) return false;
     observed = clock->Follow(counter);
     FUZZ_CHECK(observed == LamportClock::Observed::kOk, "a clock reservation was too small");

@@ -7,14 +7,27 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/content_hash.h"
 #include "services/kv/core/record.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
+namespace {
+
+bool HasAmendments(const Conflict& conflict) {
+  return !conflict.winner.amendments.empty() || !conflict.loser.amendments.empty();
+}
+
+}  // namespace
+
 DecidedBy RuleOf(const Conflict& conflict) {
-  if (!conflict.winner.counter_state.empty() || !conflict.loser.counter_state.empty())
-    return DecidedBy::kBase;
+  if (HasAmendments(conflict)) {
+    const Amendments won = AmendmentsOf(conflict.winner);
+    const Amendments lost = AmendmentsOf(conflict.loser);
+    const bool is_same_base = won.base == lost.base && won.generation != lost.generation;
+    return is_same_base ? DecidedBy::kGeneration : DecidedBy::kBase;
+  }
   const Timestamp& winner = conflict.winner.timestamp;
   const Timestamp& loser = conflict.loser.timestamp;
   if (winner.counter != loser.counter) return DecidedBy::kCounter;
@@ -69,7 +82,7 @@ absl::StatusOr<Conflict> DecodeConflict(absl::string_view bytes) {
   conflict.resolution = static_cast<Resolution>(resolution);
   conflict.loser = *std::move(loser);
   conflict.winner = *std::move(winner);
-  if (RuleOf(conflict) != DecidedBy::kBase && !(conflict.loser.timestamp < conflict.winner.timestamp))
+  if (!HasAmendments(conflict) && !(conflict.loser.timestamp < conflict.winner.timestamp))
     return DamagedRecord("conflict");
   return conflict;
 }
@@ -102,6 +115,7 @@ absl::StatusOr<uint64_t> DecodeLedgerDropped(absl::string_view bytes) {
 std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request) {
   std::string out;
   out.push_back(static_cast<char>(resolution_request.keep));
+  out.push_back(resolution_request.is_prefix ? 1 : 0);
   PutString(resolution_request.key, &out);
   PutString(resolution_request.loser ? ConflictKey(*resolution_request.loser, resolution_request.key) : "",
             &out);

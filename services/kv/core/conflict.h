@@ -18,12 +18,12 @@
 
 namespace lamppost::kv {
 
-// How a conflict was resolved. It stays open until a client has decided on a value and written the key again.
+// How a conflict was resolved. It stays open until a client has decided on a value.
 enum class Resolution : uint8_t { kOpen = 0, kLoserKept = 1, kWinnerKept = 2, kOtherValue = 3 };
 
 struct Conflict {
   std::string key;
-  Version loser;
+  Version loser;  // Both versions are as LatestContent returns them (amendments.h).
   // The version that won when the two first met. The key may have newer versions by now.
   Version winner;
   uint64_t found_unix_ms = 0;  // By the wall clock of the node that found it. Not used for ordering.
@@ -41,14 +41,15 @@ struct ResolutionRequest {
   std::optional<Timestamp> loser;  // Only the entry with this loser. Unset: all open entries of the key.
   Resolution keep = Resolution::kWinnerKept;  // Not kOpen.
   std::optional<Value> value = {};            // For kOtherValue. Unset: delete the key.
+  bool is_prefix = false;  // Concerns all keys that begin with `key`; `loser` and `value` are unset.
 };
 
 // Distinct for distinct requests.
 std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request);
 
-// The first part in which the two timestamps differ. It decides which version wins. kBase: the key has been
-// incremented, so the bases decide (counter.h), and the loser may have the higher timestamp.
-enum class DecidedBy { kCounter, kNodeId, kIncarnation, kBase };
+// The first part in which the two timestamps differ. It decides which version wins. kBase, kGeneration: the key
+// has been incremented, so these decide (amendments.h), and the loser may have the higher timestamp.
+enum class DecidedBy { kCounter, kNodeId, kIncarnation, kBase, kGeneration };
 DecidedBy RuleOf(const Conflict& conflict);
 
 // Common prefix of the keys of all entries. They are ordered by the loser's timestamp.

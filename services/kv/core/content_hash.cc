@@ -14,14 +14,14 @@ int ContentHash::BucketOf(absl::string_view key) {
 std::optional<Hash128> ContentHash::PartOf(absl::string_view key, const Version& version) {
   if (version.IsTombstone()) return std::nullopt;
   std::string bytes;
-  bytes.reserve(key.size() + version.value->bytes.size() + version.counter_state.size() + 48);
+  bytes.reserve(key.size() + version.value->bytes.size() + version.amendments.size() + 48);
   PutString(key, &bytes);
   PutVarint(version.timestamp.counter, &bytes);
   PutOrigin(version.timestamp.origin, &bytes);
   bytes.push_back(static_cast<char>(version.value->kind));
   if (version.expires_unix_ms != 0) PutBigEndian64(version.expires_unix_ms, &bytes);
   bytes.append(version.value->bytes);
-  bytes.append(version.counter_state);
+  bytes.append(version.amendments);
   const XXH128_hash_t hash = XXH3_128bits(bytes.data(), bytes.size());
   return Hash128{hash.high64, hash.low64};
 }

@@ -19,7 +19,6 @@ constexpr size_t kSessionOriginsMax = 64;
 constexpr size_t kDropsMax = 10000;
 
 uint64_t ExpiryOf(const Operation& operation, uint64_t unix_ms) {
-  if (!operation.value && !operation.delta) return 0;
   if (operation.expires_unix_ms != 0) return operation.expires_unix_ms;
   return operation.ttl_ms != 0 ? unix_ms + operation.ttl_ms : 0;
 }
@@ -68,61 +67,96 @@ void DataSet::LoadTombstoneAges() {
     group_->Note(absl::StrCat("the retention time of tombstones starts again: ", status.message()));
 }
 
+// Returns nothing if the operation has no effect.
+absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(const Operation& operation,
+                                                              const VersionVector& session) {
+  Step step{&operation, std::nullopt, std::nullopt};
+  const absl::StatusOr<const Version*> beyond = table_.FindBeyondVersionVector(operation.key);
+  if (!beyond.ok()) return beyond.status();
+  if (*beyond != nullptr) step.known = RaisedBy(**beyond, state_.version_vector);
+  // A merge accounts for all of its session, also for writes of nodes that are still unknown here.
+  if (!operation.amendments.empty()) {
+    if (!step.known) step.known = state_.version_vector;
+    step.known->RaiseAll(session);
+    return step;
+  }
+  const bool removes_expired = operation.lapsed && !IsSystemKey(operation.key);
+  if (!operation.ReadsKey() && !removes_expired) return step;
+
+  const absl::StatusOr<const Version*> current = table_.Find(operation.key);
+  if (!current.ok()) return current.status();
+  const uint64_t unix_ms = group_->unix_ms;
+  const Version* const visible = *current != nullptr && (*current)->IsVisible(unix_ms) ? *current : nullptr;
+  if (absl::Status status = CheckCondition(operation, visible); !status.ok()) return status;
+  if (operation.is_expire) {
+    if (visible == nullptr || (operation.if_no_expiry && visible->expires_unix_ms != 0)) return std::nullopt;
+    const bool is_deletion = operation.expires_unix_ms != 0 && operation.expires_unix_ms <= unix_ms;
+    if (is_deletion) return step;
+  }
+  if (!operation.is_expire && !operation.delta && !removes_expired) return step;
+  absl::StatusOr<Amendments> amendments = PrepareAmendment(operation, *current, unix_ms);
+  if (!amendments.ok()) return amendments.status();
+  step.amendments = *std::move(amendments);
+  return step;
+}
+
+absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* result) {
+  if (!operation.is_expire) return absl::OkStatus();
+  const absl::StatusOr<const Version*> current = table_.Find(operation.key);
+  if (!current.ok() || *current == nullptr || !(*current)->IsVisible(group_->unix_ms)) return current.status();
+  result->expires_unix_ms = (*current)->expires_unix_ms;
+  if (operation.returns_value) result->value = (*current)->value;
+  return absl::OkStatus();
+}
+
 absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, RequestTag tag,
-                                                NodePredicate is_node, CounterState::IsFinished may_fold) {
-  if (absl::Status status = CheckSessionOfIncrements(proposal, state_.version_vector); !status.ok())
-    return status;
+                                                uint64_t least_counter, NodePredicate is_node,
+                                                CounterState::IsFinished may_fold) {
+  if (absl::Status status = CheckSession(proposal, state_.version_vector); !status.ok()) return status;
   // Reads everything first, so that an error stops the batch before it has any effect.
   Written written;
   WriteResult& result = written.result;
-  written.entries.reserve(proposal.operations.size());
-  // The causal context of each operation, where it exceeds the version vector.
-  std::vector<std::optional<VersionVector>> known(proposal.operations.size());
-  std::map<size_t, CounterState> counters;  // By operation.
-  for (size_t i = 0; i < proposal.operations.size(); ++i) {
-    const std::string& key = proposal.operations[i].key;
-    const absl::StatusOr<bool> has_value = table_.HasValue(key, group_->unix_ms);
-    if (!has_value.ok()) return has_value.status();
-    if (i == 0) result.found = *has_value;
-    const absl::StatusOr<const Version*> beyond = table_.FindBeyondVersionVector(key);
-    if (!beyond.ok()) return beyond.status();
-    if (*beyond != nullptr) known[i] = RaisedBy(**beyond, state_.version_vector);
-    // A merge accounts for all of its session, also for writes of nodes that are still unknown here.
-    if (!proposal.operations[i].counter_state.empty()) {
-      if (!known[i]) known[i] = state_.version_vector;
-      known[i]->RaiseAll(proposal.session);
-    }
-    absl::StatusOr<std::optional<CounterState>> before = CounterBefore(proposal.operations[i]);
-    if (!before.ok()) return before.status();
-    if (*before) counters.emplace(i, **std::move(before));
+  const Operation& first = proposal.operations.front();
+  const absl::StatusOr<bool> has_value = table_.HasValue(first.key, group_->unix_ms);
+  if (!has_value.ok()) return has_value.status();
+  result.found = *has_value;
+  if (absl::Status status = ReadForResult(first, &result); !status.ok()) return status;
+  std::vector<Step> steps;
+  steps.reserve(proposal.operations.size());
+  for (const Operation& operation : proposal.operations) {
+    absl::StatusOr<std::optional<Step>> step = Prepare(operation, proposal.session);
+    if (!step.ok()) return step.status();
+    if (*step) steps.push_back(**std::move(step));
   }
+  if (steps.empty()) return written;
   const bool is_session_ahead = !proposal.session.IsCoveredBy(state_.version_vector);
   if (is_session_ahead) {
-    for (std::optional<VersionVector>& of_key : known) {
-      of_key =
-          RaisedBySession(proposal.session, of_key ? *std::move(of_key) : state_.version_vector, is_node);
+    for (Step& step : steps) {
+      step.known = RaisedBySession(proposal.session, step.known.value_or(state_.version_vector), is_node);
     }
   }
   if (!tag.id.empty() && result.found) tag.before = RequestTag::Before::kPresent;
 
-  result.version = {node_->Tick(), node_->me()};
+  result.version = {node_->Tick(least_counter), node_->me()};
   const auto& [counter, self] = result.version;
   const CausalContext causal_context(state_.version_vector, counter);
-  for (size_t i = 0; i < proposal.operations.size(); ++i) {
-    const Operation& operation = proposal.operations[i];
+  written.entries.reserve(steps.size());
+  for (Step& step : steps) {
+    const Operation& operation = *step.operation;
     Version version{result.version,
                     operation.value,
-                    known[i] ? CausalContext(*known[i], counter) : causal_context,
+                    step.known ? CausalContext(*step.known, counter) : causal_context,
                     tag,
-                    ExpiryOf(operation, group_->unix_ms),
+                    operation.value || step.amendments ? ExpiryOf(operation, group_->unix_ms) : 0,
                     operation.lapsed,
                     {Arrival::Way::kWritten, "", group_->unix_ms},
-                    operation.counter_state};
-    if (const auto state = counters.find(i); state != counters.end()) {
-      if (operation.delta) Increment(operation, may_fold, &state->second, &version);
-      if (operation.delta && i == 0) result.sum = state->second.ClampedSum();
-      version.counter_state = EncodeCounterState(state->second);
+                    operation.amendments};
+    if (step.amendments) {
+      const Version* const current = *table_.Find(operation.key);  // Prepare has read it.
+      Amend(operation, current, *std::move(step.amendments), may_fold, &version);
     }
+    if (&operation == &first && first.delta) result.sum = IntegerOf(*version.value);
+    if (&operation == &first && first.is_expire) result.expires_unix_ms = version.expires_unix_ms;
     written.entries.push_back({operation.key, version});
     const absl::StatusOr<MergeResult> merge = table_.Apply(operation.key, std::move(version));
     LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
@@ -132,31 +166,6 @@ absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, Reques
   group_->changes_state = true;
   if (!tag.id.empty()) requests_.Record({tag, result.version, result.sum}, &group_->output.batch);
   return written;
-}
-
-// Returns the state that an increment or the expiry of a counter starts from, and nothing for other
-// operations.
-absl::StatusOr<std::optional<CounterState>> DataSet::CounterBefore(const Operation& operation) {
-  const bool is_expiry = operation.lapsed && operation.counter_state.empty();
-  if (!operation.delta && !is_expiry) return std::nullopt;
-  const absl::StatusOr<const Version*> current = table_.Find(operation.key);
-  if (!current.ok()) return current.status();
-  if (operation.delta) return PrepareIncrement(operation.key, *current, *operation.delta, group_->unix_ms);
-  if (*current == nullptr || (*current)->counter_state.empty()) return std::nullopt;
-  return CounterStateOf(**current).Expired();
-}
-
-// Sets the value and the expiry of a new version. CounterBefore has read the present one.
-void DataSet::Increment(const Operation& operation, CounterState::IsFinished may_fold, CounterState* state,
-                        Version* version) {
-  state->Add(version->timestamp, *operation.delta, may_fold);
-  version->value = Value{Value::Kind::kText, absl::StrCat(state->ClampedSum())};
-  const Version* const current = *table_.Find(operation.key);
-  if (version->expires_unix_ms != 0) {
-    state->expiry_set_by = version->timestamp;
-  } else if (current != nullptr && current->IsVisible(group_->unix_ms)) {
-    version->expires_unix_ms = current->expires_unix_ms;
-  }
 }
 
 // Adds a session to the causal context of a write, even if this node is behind the session: the client knows
@@ -228,7 +237,16 @@ std::optional<Version> DataSet::RecordAt(const std::string& key) {
   return present.ok() && *present != nullptr ? std::make_optional(**present) : std::nullopt;
 }
 
-// Returns whether the entry needs MergeCounters. rival: the present version if it is concurrent, or null. If
+// Whether the entry may amend a key that was deleted here. Only an old disk or a new member writes without
+// knowing every tombstone that this node has collected (horizon.h).
+bool DataSet::MayAmendCollectedKey(const KeyedVersion& entry) {
+  const Version& version = entry.version;
+  if (version.amendments.empty() || version.IsTombstone() || IsSystemKey(entry.key)) return false;
+  const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(entry.key);
+  return held.ok() && !*held && !state_.gc_watermark.IsCoveredBy(RaisedBy(version, {}));
+}
+
+// Returns whether the entry needs MergeAmendments. rival: the present version if it is concurrent, or null. If
 // a message has several versions of a key, each one includes the previous one, so only the last one is
 // merged.
 bool DataSet::AddSibling(const KeyedVersion& entry, const Version* rival) {
@@ -238,7 +256,7 @@ bool DataSet::AddSibling(const KeyedVersion& entry, const Version* rival) {
     if (MergeVersions(version, &it->second.held) == MergeResult::kReplaces) siblings_.erase(it);
     return true;
   }
-  if (rival == nullptr || (rival->counter_state.empty() && version.counter_state.empty())) return false;
+  if (rival == nullptr || (rival->amendments.empty() && version.amendments.empty())) return false;
   siblings_.emplace(entry.key, Siblings{*rival, version});
   return true;
 }
@@ -255,6 +273,8 @@ Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& messag
   Version incoming = version;
   incoming.arrival = ArrivalOf(message, group_->unix_ms);
   std::optional<Version> rival;
+  if (!message.full && MayAmendCollectedKey(entry))
+    rival = CollectedTombstone(node_->me(), state_.version_vector);
   const absl::StatusOr<MergeResult> merge = table_.Apply(entry.key, std::move(incoming), &rival);
   if (!merge.ok()) {
     group_->Note(absl::StrCat("cannot merge key ", entry.key, ": ", merge.status().message()));
@@ -271,7 +291,7 @@ Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& messag
   const bool is_sibling = !IsSystemKey(entry.key) && AddSibling(entry, rival ? &*rival : nullptr);
   if (other && !is_sibling) on_loss(entry.key, wins ? version : *other, wins ? *other : version);
   if (!version.request.id.empty()) {
-    const bool is_increment = !version.counter_state.empty() && version.value;
+    const bool is_increment = !version.amendments.empty() && version.value;
     requests_.Record(
         {version.request, version.timestamp, is_increment ? IntegerOf(*version.value) : std::nullopt},
         &group_->output.batch);
@@ -436,12 +456,14 @@ bool DataSet::CollectTombstone(const TombstoneKey& tombstone) {
 // group continues behind them, so a million values that expire at once delay nothing, and an unreadable value
 // does not delay others. While nothing can have expired, the index is not read, because RocksDB first sorts
 // all recent writes for each scan.
-std::vector<std::string> DataSet::FindExpired(NodePredicate expires_for) {
+std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_horizon,
+ NodePredicate expires_for) {
   std::vector<std::string> keys;
   if (group_->now_ms < expiry_due_ms_) return keys;
   std::string position = std::exchange(expiry_position_, "");
   const bool is_first_part = position.empty();
-  if (is_first_part && group_->unix_ms < table_.first_expiry_unix_ms()) {
+  const Horizon horizon = get_horizon();
+  if (is_first_part && horizon.unix_ms < table_.first_expiry_unix_ms()) {
     expiry_due_ms_ = group_->now_ms + options_.expiry_ms;
     return keys;
   }
@@ -466,14 +488,14 @@ std::vector<std::string> DataSet::FindExpired(NodePredicate expires_for) {
       continue;
     }
     const std::unique_ptr<Cursor> due =
-        store_->Scan(Space::kExpiries, position, EncodeExpiryKey(writer->node_id, group_->unix_ms + 1, ""));
+        store_->Scan(Space::kExpiries, position, EncodeExpiryKey(writer->node_id, horizon.unix_ms + 1, ""));
     for (; due->Valid() && room > 0; due->Next(), --room) {
       absl::StatusOr<ExpiryKey> expiry = DecodeExpiryKey(due->key());
       if (!expiry.ok()) continue;
       // This group may have changed the key.
       const absl::StatusOr<const Version*> version = table_.Find(expiry->key);
-      const bool is_expired = version.ok() && *version != nullptr && (*version)->IsExpired(group_->unix_ms);
-      if (is_expired) keys.push_back(std::move(expiry->key));
+      if (!version.ok() || *version == nullptr || !(*version)->IsExpired(horizon.unix_ms)) continue;
+      if ((*version)->timestamp.counter <= horizon.stable) keys.push_back(std::move(expiry->key));
     }
     position = due->Valid() ? std::string(due->key()) : ExpiryEnd(writer->node_id);
   }
@@ -500,6 +522,26 @@ VersionVector DataSet::CappedGcWatermark() const {
     within.Raise(origin, std::min(counter, state_.version_vector.At(origin)));
   }
   return within;
+}
+
+bool DataSet::HasCountersOfOthers() const {
+  return std::any_of(state_.version_vector.begin(), state_.version_vector.end(), [&](const auto& entry) {
+    return entry.second > 0 && entry.first.node_id != options_.node_id;
+  });
+}
+
+bool DataSet::HasOnlyOwnWrites() const {
+  if (state_.max_write == 0) return true;
+  return !state_.refilling && !HasPartialSync() &&
+         std::all_of(state_.version_vector.begin(), state_.version_vector.end(),
+                     [&](const auto& entry) { return entry.first.node_id == options_.node_id; });
+}
+
+void DataSet::SetFilling(bool filling) {
+  if (std::exchange(state_.filling, filling) == filling) return;
+  group_->changes_state = true;
+  group_->Note(filling ? "lacks the data of its peers: rejects reads until it has a copy"
+                       : "has a copy of the data of its peers");
 }
 
 VersionVector DataSet::PartiallySyncedOf(const std::string& node_id) const {

@@ -21,8 +21,9 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "services/kv/core/counter.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/group.h"
+#include "services/kv/core/horizon.h"
 #include "services/kv/core/local_node.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
@@ -49,16 +50,19 @@ class DataSet {
   // Restores the ages of the tombstones. Call it in the first group with a known time.
   void LoadTombstoneAges();
 
-  // Applies a client's write as one event. is_node: whether a node may exist; the causal context ignores all
-  // others that the client's session contains. may_fold: see CounterState::Add. Nothing has changed after an
-  // error. DATA_LOSS: a version is unreadable. For increments also the errors of PrepareIncrement, and
-  // UNAVAILABLE (SESSION_AHEAD).
+  // Applies a write as one event, with a counter of at least `least_counter`. is_node: whether a node may
+  // exist; the causal context ignores all others that the client's session contains. may_fold: see
+  // CounterState::Add. Nothing has changed after an error. DATA_LOSS: a version is unreadable. Also the errors
+  // of CheckSession, CheckCondition and CheckIncrement.
   struct Written {
     WriteResult result;
-    std::vector<KeyedVersion> entries;
+    std::vector<KeyedVersion> entries;  // Empty if no operation had an effect.
   };
-  absl::StatusOr<Written> Write(const Proposal& proposal, RequestTag tag, NodePredicate is_node,
-                                CounterState::IsFinished may_fold);
+  absl::StatusOr<Written> Write(const Proposal& proposal, RequestTag tag, uint64_t least_counter,
+                                NodePredicate is_node, CounterState::IsFinished may_fold);
+  // If the operation changes an expiry, puts the present expiry and value of its key into the result.
+  // DATA_LOSS: the version is unreadable.
+  absl::Status ReadForResult(const Operation& operation, WriteResult* result);
   const RequestTable& requests() const { return requests_; }
   // Raises the node's own entry above the latest known write, so that a node without writes does not delay
   // stability. This happens at most once after each write, so an idle cluster does not write to its disks.
@@ -69,13 +73,13 @@ class DataSet {
   // the two are concurrent or belong to a system key. kBusy: the sender must repeat the message later.
   // kStorage: a version is unreadable.
   Refusal Merge(const SyncMessage& message, Condition others_may_know_more, OnLoss on_loss);
-  // Two concurrent versions of a key that has been incremented.
+  // Two concurrent versions of a key, with amendments.
   struct Siblings {
     Version held;
     Version received;
   };
   // Returns the siblings of the last message by key. Merge has only kept the one with the higher timestamp,
-  // and has not called on_loss. Write the result of MergeCounters before any other write or message.
+  // and has not called on_loss. Write the result of MergeAmendments before any other write or message.
   std::map<std::string, Siblings> TakeSiblings() { return std::exchange(siblings_, {}); }
   // Call it after the last message that leads to `to`.
   void RaiseVersionVector(const VersionVector& to);
@@ -86,8 +90,9 @@ class DataSet {
   void CollectTombstones(TombstoneCollector::Stable stable);
   // No version expires earlier; 0: unknown.
   uint64_t first_expiry_unix_ms() const { return table_.first_expiry_unix_ms(); }
-  // Returns the keys of some expired values. expires_for: whether this node expires the values of a writer.
-  std::vector<std::string> FindExpired(NodePredicate expires_for);
+  // Returns the keys of some values that have expired within the horizon. expires_for: whether this node
+  // removes the values of a writer.
+  std::vector<std::string> FindExpired(absl::FunctionRef<Horizon()> get_horizon, NodePredicate expires_for);
   // Whether the next group should continue one of these two searches.
   bool IsSearching() const { return tombstones_.IsSweeping() || !expiry_position_.empty(); }
 
@@ -114,17 +119,28 @@ class DataSet {
   uint64_t partial_merged() const { return partial_merged_; }
   bool HasPartialSync() const { return !merged_.IsCoveredBy(state_.version_vector); }
   VersionVector PartiallySyncedOf(const std::string& node_id) const;
+  // Whether a catch-up has brought the writes of any other node.
+  bool HasCountersOfOthers() const;
+  // Whether no other node has ever sent data, so that the store has no key that the cluster may have deleted.
+  bool HasOnlyOwnWrites() const;
+  void SetFilling(bool filling);
   // While refilling: whether others have replaced some writes of the present incarnation.
   bool HasReplacedOwn() const { return replaced_incarnation_ == node_->state().incarnation; }
 
  private:
+  // An operation that will have an effect.
+  struct Step {
+    const Operation* operation;
+    std::optional<VersionVector> known;    // Its causal context, where that exceeds the version vector.
+    std::optional<Amendments> amendments;  // Unset: it writes a base, or the result of a merge.
+  };
+
+  absl::StatusOr<std::optional<Step>> Prepare(const Operation& operation, const VersionVector& session);
   VersionVector RaisedBySession(const VersionVector& session, VersionVector version_vector,
                                 NodePredicate is_node);
   bool HasRoomFor(const Origin& incarnation);
   bool MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const;
-  absl::StatusOr<std::optional<CounterState>> CounterBefore(const Operation& operation);
-  void Increment(const Operation& operation, CounterState::IsFinished may_fold, CounterState* state,
-                 Version* version);
+  bool MayAmendCollectedKey(const KeyedVersion& entry);
   bool AddSibling(const KeyedVersion& entry, const Version* rival);
   std::optional<Version> RecordAt(const std::string& key);
   Refusal MergeEntry(const KeyedVersion& entry, const SyncMessage& message, OnLoss on_loss);

@@ -28,10 +28,18 @@ enum class Continuity {
   kProven,   // Nothing that ever left the node is missing.
 };
 
+// What the Lamport clock does before a client's write.
+enum class ClockKind {
+  kLogical,  // Nothing: it counts events.
+  // It advances to the wall clock in microseconds (L. Lamport, "Time, Clocks, and the Ordering of Events in a
+  // Distributed System", 1978, section "Physical Clocks").
+  kHybrid,
+};
+
 struct LedgerLimits {
   size_t entries_max = 10000;
   uint64_t bytes_max = uint64_t{32} << 20;  // Keys and values.
-  // An entry expires this long after it was written or resolved, by the wall clock of the node that wrote it.
+  // An entry expires at most this long after it was written or resolved, by its writer's wall clock.
   uint64_t age_max_ms = uint64_t{30} * 24 * 60 * 60 * 1000;
 };
 
@@ -43,6 +51,7 @@ struct ReplicaOptions {
   uint64_t incarnation_seed = 0;            // Random, for the low half of new incarnations.
 
   Continuity continuity = Continuity::kUnknown;
+  ClockKind clock = ClockKind::kLogical;
 
   // How long to wait for the peers' answers about the stored incarnation.
   uint64_t incarnation_wait_ms = 2000;
@@ -99,7 +108,8 @@ struct Output {
 // The present group. The parts of the replica read the time and add to the output, but none reads the output.
 struct Group {
   uint64_t now_ms = 0;   // Never falls.
-  uint64_t unix_ms = 0;  // The wall clock, which may jump. It only decides what has expired.
+  uint64_t unix_ms = 0;  // The wall clock, which may jump.
+  uint64_t unix_us = 0;  // The same in microseconds, for a hybrid clock.
   Output output;
   bool changes_state = false;  // The batch must include the state record.
 

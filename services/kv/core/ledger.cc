@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/text.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/record.h"
 
 namespace lamppost::kv {
@@ -38,30 +39,12 @@ Operation RewriteOperation(const std::string& key, const Version& version, uint6
 
 }  // namespace
 
-// Returns the version that the key should have. The winner is the highest known version: the one in the entry
-// may not have arrived yet, or the key may have newer ones.
-absl::StatusOr<Version> Ledger::ResolvedVersion(const ResolutionRequest& request,
-                                                const std::vector<Conflict>& conflicts) const {
-  Version kept;
-  if (request.keep == Resolution::kOtherValue) kept.value = request.value;
-  if (request.keep == Resolution::kLoserKept) kept = conflicts.front().loser;
-  if (request.keep != Resolution::kWinnerKept) return kept;
-  const absl::StatusOr<const Version*> present = table_->Find(request.key);
-  if (!present.ok()) return present.status();
-  if (*present != nullptr) kept = **present;
-  for (const Conflict& conflict : conflicts) {
-    if (kept.timestamp < conflict.winner.timestamp) kept = conflict.winner;
-  }
-  return kept;
-}
-
 bool Ledger::IsRecorded(const std::string& entry_key) const {
   const absl::StatusOr<std::optional<Timestamp>> held = table_->TimestampOf(entry_key);
   return held.ok() && held->has_value();
 }
 
 bool IsSoundLedgerRecord(const KeyedVersion& entry, const VersionVector& known) {
-  constexpr uint64_t kUnixMsMax = 253'402'300'799'999;  // The end of the year 9999.
   if (!entry.version.value) return IsConflictKey(entry.key);
   if (!IsConflictKey(entry.key)) {
     const absl::StatusOr<uint64_t> dropped = DecodeLedgerDropped(entry.version.value->bytes);
@@ -92,7 +75,7 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
     const absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, *version);
     if (!conflict.ok()) return;
     entry = {version->timestamp.counter, stored_key.size() + version->value->bytes.size(),
-             conflict->resolution == Resolution::kOpen};
+             conflict->resolution == Resolution::kOpen, conflict->key};
   }
   if (const auto it = entries_.find(stored_key); it != entries_.end()) {
     by_counter_.erase({it->second.counter, stored_key});
@@ -104,19 +87,19 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
   by_counter_.emplace(entry.counter, stored_key);
   bytes_ += entry.bytes;
   open_ += entry.is_open ? 1 : 0;
-  entries_.emplace(stored_key, entry);
+  entries_.emplace(stored_key, std::move(entry));
 }
 
 void Ledger::AddLoss(const std::string& key, const Version& winner, const Version& loser) {
   ++conflicts_;
-  const bool is_retry = loser.counter_state.empty() && !loser.request.id.empty() &&
-                        loser.request.id == winner.request.id &&
-                        loser.request.fingerprint == winner.request.fingerprint;
-  if (is_retry || loser.lapsed) return;
-  const std::string entry_key = ConflictKey(loser.timestamp, key);
+  const uint64_t unix_ms = group_->unix_ms;
+  if (loser.lapsed || loser.IsExpired(unix_ms) || loser.value == winner.value) return;
+  if (loser.IsTombstone() && !winner.IsVisible(unix_ms)) return;
+  Conflict conflict{key, LatestContent(loser), LatestContent(winner), unix_ms, Resolution::kOpen};
+  const std::string entry_key = ConflictKey(conflict.loser.timestamp, key);
   if (IsRecorded(entry_key)) return;  // Another node, or another path, was faster.
   if (!losses_keys_.insert(entry_key).second) return;
-  losses_.push_back({key, loser, winner, group_->unix_ms, Resolution::kOpen});
+  losses_.push_back(std::move(conflict));
   losses_bytes_ += BytesOf(losses_.back());
   while (losses_.size() > limits().entries_max || losses_bytes_ > limits().bytes_max) {
     losses_bytes_ -= BytesOf(losses_.front());
@@ -126,8 +109,14 @@ void Ledger::AddLoss(const std::string& key, const Version& winner, const Versio
 }
 
 Operation Ledger::EntryOf(const Conflict& conflict) const {
-  return {ConflictKey(conflict.loser.timestamp, conflict.key),
-          Value{Value::Kind::kData, EncodeConflict(conflict)}, limits().age_max_ms};
+  Operation entry{ConflictKey(conflict.loser.timestamp, conflict.key),
+                  Value{Value::Kind::kData, EncodeConflict(conflict)}};
+  const auto end_of = [](const Version& version) {
+    return version.value && version.expires_unix_ms == 0 ? UINT64_MAX : version.expires_unix_ms;
+  };
+  const uint64_t end_of_both = std::max({end_of(conflict.loser), end_of(conflict.winner), uint64_t{1}});
+  entry.expires_unix_ms = std::min(end_of_both, group_->unix_ms + limits().age_max_ms);
+  return entry;
 }
 
 void Ledger::RecordLosses(Write write) {
@@ -193,28 +182,39 @@ size_t Ledger::DropSurplus(Write write) const {
 // Returns the oldest open entries, up to the limit of one event.
 absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& request,
                                                        bool* has_more) const {
-  std::vector<std::string> keys;
+  std::vector<std::string> stored_keys;
   if (request.loser) {
-    keys.push_back(ConflictKey(*request.loser, request.key));
+    stored_keys.push_back(ConflictKey(*request.loser, request.key));
   } else {
-    const std::string end = ConflictKeyEnd(request.key);
     for (const auto& [counter, stored_key] : by_counter_) {
-      if (absl::EndsWith(stored_key, end) && entries_.at(stored_key).is_open) keys.push_back(stored_key);
+      const Entry& entry = entries_.at(stored_key);
+      const bool matches = request.is_prefix ? absl::StartsWith(entry.key, request.key) : entry.key == request.key;
+      if (matches && entry.is_open) stored_keys.push_back(stored_key);
     }
   }
   std::vector<Conflict> open;
+  std::set<std::string> keys;
   size_t bytes = 0;
-  for (const std::string& stored_key : keys) {
-    const absl::StatusOr<const Version*> version = table_->Find(stored_key);
-    if (!version.ok()) return version.status();
-    if (*version == nullptr || !(*version)->value) continue;
-    absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, **version);
-    if (!conflict.ok()) return conflict.status();
-    if (conflict->key != request.key || conflict->resolution != Resolution::kOpen) continue;
+  for (const std::string& stored_key : stored_keys) {
+    const absl::StatusOr<bool> exists = table_->HasValue(stored_key, group_->unix_ms);
+    if (!exists.ok()) return exists.status();
+    const auto entry = entries_.find(stored_key);
+    if (!*exists || entry == entries_.end()) continue;
+    if (request.keep == Resolution::kLoserKept && !keys.insert(entry->second.key).second) {
+      return MakeError(absl::StatusCode::kFailedPrecondition, "CONFLICT_AMBIGUOUS",
+                       absl::StrCat("key ", entry->second.key,
+                                    " has more than one open conflict: specify which loser to keep"));
+    }
     if (open.size() >= kResolvedMax || bytes >= kResolvedBytesMax) {
       *has_more = true;
+      if (request.keep == Resolution::kLoserKept) continue;  // A later entry may be ambiguous.
       break;
     }
+    const absl::StatusOr<const Version*> version = table_->Find(stored_key);
+    if (!version.ok()) return version.status();
+    absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, **version);
+    if (!conflict.ok()) return conflict.status();
+    if (conflict->resolution != Resolution::kOpen) continue;
     bytes += (*version)->value->bytes.size();
     open.push_back(*std::move(conflict));
   }
@@ -234,25 +234,18 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
   }
   if (conflicts.empty()) {
     return MakeError(absl::StatusCode::kNotFound, "CONFLICT_UNKNOWN",
-                     absl::StrCat("the ledger has no open conflict of key ", resolution.key,
+                     absl::StrCat("the ledger has no open conflict ", resolution.is_prefix ? "with the prefix " : "of key ",
+ Printable(resolution.key.substr(0, kKeyBytesMax)),
                                   resolution.loser ? " with this loser" : ""));
   }
-  if (resolution.keep == Resolution::kLoserKept && conflicts.size() > 1) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, "CONFLICT_AMBIGUOUS",
-                     absl::StrCat("key ", resolution.key,
-                                  " has more than one open conflict: specify which loser to keep"));
-  }
-  const absl::StatusOr<Version> kept = ResolvedVersion(resolution, conflicts);
-  if (!kept.ok()) return kept.status();
   plan.conflicts = conflicts.size();
   plan.proposal.session = request.session;
-  // Writing a counter again would make it a new base, which replaces concurrent increments.
-  const auto is_about_counter = [](const Conflict& conflict) { return RuleOf(conflict) == DecidedBy::kBase; };
-  const bool is_counter =
-      !kept->counter_state.empty() || std::any_of(conflicts.begin(), conflicts.end(), is_about_counter);
-  if (resolution.keep != Resolution::kWinnerKept || !is_counter)
-    plan.proposal.operations.push_back(RewriteOperation(resolution.key, *kept, group_->unix_ms));
+  // The winner is not written again: as a new base, it would replace concurrent writes, such as a logout.
+  if (resolution.keep == Resolution::kOtherValue)
+    plan.proposal.operations.push_back({resolution.key, resolution.value});
   for (Conflict& conflict : conflicts) {
+    if (resolution.keep == Resolution::kLoserKept)
+      plan.proposal.operations.push_back(RewriteOperation(conflict.key, conflict.loser, group_->unix_ms));
     plan.proposal.session =
         RaisedBy(conflict.winner, RaisedBy(conflict.loser, std::move(plan.proposal.session)));
     conflict.resolution = resolution.keep;

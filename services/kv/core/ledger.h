@@ -49,9 +49,9 @@ class Ledger {
   // record is gone.
   void OnRecordChanged(const std::string& stored_key, const Version* version);
 
-  // Queues an entry for a write that lost to a concurrent one. A repeated attempt of the same request and an
-  // expiry are not losses. If more writes lose in one group than the ledger can hold, the first ones are
-  // dropped, as they would be a moment later.
+  // Queues an entry for a write that lost to a concurrent one. Nothing is lost if the values are equal or the
+  // loser has expired. If more writes lose in one group than the ledger can hold, the first ones are dropped,
+  // as they would be a moment later.
   void AddLoss(const std::string& key, const Version& winner, const Version& loser);
   // Writes the queued entries that have not been recorded in the meantime. Call it in the group that drops
   // the losers, even if client writes are rejected, because the losers may exist nowhere else.
@@ -69,7 +69,7 @@ class Ledger {
   // Plans the write for a request with a ResolutionRequest. Its causal context includes both versions of each
   // conflict, even if they have not arrived here. NOT_FOUND (CONFLICT_UNKNOWN): there is no such open entry.
   // UNAVAILABLE (SESSION_AHEAD): this node is behind the client's session, so the entry may still arrive.
-  // FAILED_PRECONDITION (CONFLICT_AMBIGUOUS): several losers exist, and the request does not select one.
+  // FAILED_PRECONDITION (CONFLICT_AMBIGUOUS): a key has several losers, and the request does not select one.
   absl::StatusOr<PlannedResolution> PlanResolution(const Proposal& request,
                                                    const VersionVector& version_vector) const;
 
@@ -86,6 +86,7 @@ class Ledger {
     uint64_t counter = 0;  // Of the record.
     uint64_t bytes = 0;
     bool is_open = true;
+    std::string key;  // The client's.
   };
 
   bool IsOver() const { return entries_.size() > limits().entries_max || bytes_ > limits().bytes_max; }
@@ -93,8 +94,6 @@ class Ledger {
   Operation EntryOf(const Conflict& conflict) const;
   size_t DropSurplus(Write write) const;
   absl::StatusOr<std::vector<Conflict>> FindOpen(const ResolutionRequest& request, bool* has_more) const;
-  absl::StatusOr<Version> ResolvedVersion(const ResolutionRequest& request,
-                                          const std::vector<Conflict>& conflicts) const;
 
   const ReplicaOptions& options_;
   Table* const table_;

@@ -5,30 +5,55 @@
 #include "services/kv/core/random.h"
 
 namespace lamppost::kv {
+namespace {
+
+constexpr uint64_t kBlockMin = 512;
+constexpr uint64_t kRatePeriodMs = 500;
+// Each reservation costs an fsync. If a period needs more of them, the block grows.
+constexpr uint64_t kReservationsPerPeriod = 2;
+
+}  // namespace
 
 void LocalNode::Load(const LocalState& state, bool is_duplicate) {
   state_ = state;
   is_duplicate_ = is_duplicate;
 }
 
-void LocalNode::Reserve(uint64_t target) {
-  if (target <= state_.clock_limit) return;
-  state_.clock_limit = target;
+void LocalNode::StartClock() {
+  clock_ = std::make_unique<LamportClock>(state_.clock_limit, kBlockMin / 8);
+  block_ = options_.clock == ClockKind::kHybrid ? LamportClock::kBlock : kBlockMin;
+}
+
+void LocalNode::RenewReservation(size_t replies) {
+  if (options_.clock == ClockKind::kLogical) AdaptBlock();
+  const uint64_t needed = std::max(clock_->now(), std::exchange(wanted_, 0)) + replies;
+  if (needed + block_ / 2 <= state_.clock_limit) return;
+  if (++period_reservations_ > kReservationsPerPeriod) {
+    block_ = std::min(4 * block_, LamportClock::kBlock);
+    period_reservations_ = 0;
+  }
+  state_.clock_limit = needed + block_;
   group_->changes_state = true;
   group_->output.urgency = Urgency::kMustBeStable;
+}
+
+// Shrinks a block that would last for many periods.
+void LocalNode::AdaptBlock() {
+  if (group_->now_ms - period_ms_ < kRatePeriodMs) return;
+  const uint64_t now = clock_->now();
+  const uint64_t used = now - std::exchange(period_counter_, now);
+  period_ms_ = group_->now_ms;
+  period_reservations_ = 0;
+  if (block_ == kBlockMin || used >= block_ / 8) return;
+  block_ = std::max(kBlockMin, 4 * used);
+  state_.clock_limit = std::min(state_.clock_limit, clock_->Release(block_));
+  group_->changes_state = true;
 }
 
 void LocalNode::ReleaseClock() {
   is_clock_released_ = true;
   state_.clock_limit = clock_->now();
   group_->changes_state = true;
-}
-
-uint64_t LocalNode::Tick() {
-  const std::optional<uint64_t> counter = clock_->OwnerTick();
-  // Each group has at least the clock's headroom, a quarter of a million counters.
-  LAMPPOST_CHECK(counter.has_value(), "the clock's reservation is used up");
-  return *counter;
 }
 
 template <typename Message>
@@ -134,13 +159,8 @@ std::optional<absl::Status> LocalNode::WriteRefusal(size_t members) const {
         "its address",
         1000);
   }
-  // No member waits for this node before it collects tombstones. If it accepted writes now, they could bring
-  // back deleted keys when it joins.
-  if (is_nonmember_) {
-    return MakeRetryableError(
-        absl::StatusCode::kUnavailable, "NOT_A_MEMBER",
-        "the node is not a member of its peers' cluster: it accepts writes after 'member add'", 1000);
-  }
+  // These writes would not replicate until the node is added.
+  if (is_nonmember_) return CheckReady(Readiness::kNotAMember);
   return write_refusal_;
 }
 

@@ -7,6 +7,7 @@
 #ifndef LAMPPOST_SERVICES_KV_CORE_LOCAL_NODE_H_
 #define LAMPPOST_SERVICES_KV_CORE_LOCAL_NODE_H_
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -34,15 +35,20 @@ class LocalNode {
   const LocalState& state() const { return state_; }
 
   // The clock exists after StartClock. Each reservation takes effect when its group is committed.
-  void StartClock(uint64_t start) { clock_ = std::make_unique<LamportClock>(start); }
+  void StartClock();
   LamportClock* clock() const { return clock_.get(); }
-  void Reserve(uint64_t target);
+  // Lets the reservation of this group reach well beyond the counter.
+  void Reserve(uint64_t counter) { wanted_ = std::max(wanted_, counter); }
+  // Call it after the last Tick of each group. Reserves the counters that the group has issued, `replies` more
+  // for its replies, and a block for further events. A crash skips the unused part of the block, so a logical
+  // clock adapts the block to its rate of events.
+  void RenewReservation(size_t replies);
   void ReleaseClock();
   bool IsClockReleased() const { return is_clock_released_; }
   void Committed() { clock_->Reserve(state_.clock_limit); }
 
-  // Returns the counter of a new event.
-  uint64_t Tick();
+  // Returns the counter of a new event, at least `least`.
+  uint64_t Tick(uint64_t least = 0) { return clock_->TickUnreserved(least); }
   // Fills in the sender of a message or answer to this node.
   template <typename Message>
   void Sign(const std::string& receiver, bool has_entries, Message* message);
@@ -68,6 +74,7 @@ class LocalNode {
   // A peer knows that the node is not a member any more, or does not know it.
   void RemovedByPeers();
   void UnknownToPeers() { is_nonmember_ = !state_.joined; }
+  bool IsNonmember() const { return is_nonmember_; }
   // Only the operator knows which of two processes should stay. This one rejects writes, also after a
   // restart, until a peer reaches it at the node's address.
   void BecomeDuplicate();
@@ -81,11 +88,19 @@ class LocalNode {
   std::optional<absl::Status> WriteRefusal(size_t members) const;
 
  private:
+  void AdaptBlock();
+
   const ReplicaOptions& options_;
   Group* const group_;
   LocalState state_;
   std::unique_ptr<LamportClock> clock_;
   bool is_clock_released_ = false;
+  uint64_t wanted_ = 0;  // See Reserve.
+  uint64_t block_ = 0;   // The number of counters in a reservation.
+  // The period in which the rate of events is measured: its start, the counter then, and the reservations since.
+  uint64_t period_ms_ = 0;
+  uint64_t period_counter_ = 0;
+  uint64_t period_reservations_ = 0;
   Tracer tracer_;
   bool is_decided_ = false;
   bool is_duplicate_ = false;  // Peers know another process with this node's id. Also stored on disk.

@@ -1,6 +1,7 @@
 #include "services/kv/core/membership.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -9,6 +10,9 @@
 
 namespace lamppost::kv {
 namespace {
+
+constexpr int64_t kClockOffsetWarningMs = 500;
+constexpr uint64_t kClockLeadMaxMs = 60'000;
 
 Operation RecordOperation(const std::string& node_id, const MemberRecord& record) {
   return {MemberKey(node_id), Value{Value::Kind::kData, EncodeMemberRecord(record)}};
@@ -121,7 +125,9 @@ Refusal Membership::CheckSender(const SyncMessage& message) const {
   if (IsRefused(sender.node_id, message.birth)) return Refusal::kRemoved;
   // A member is the process that answers at the member's address. Any other process with its node id is a
   // copy, or a node whose new address is unknown here.
-  Refusal refusal = Refusal::kUnknownMember;
+  const bool knows_all = std::all_of(peers_.begin(), peers_.end(),
+                                     [](const Peer& peer) { return peer.retired || !peer.node_id.empty(); });
+  Refusal refusal = knows_all ? Refusal::kNotAMember : Refusal::kUnknownMember;
   for (const Peer& peer : peers_) {
     if (peer.node_id != sender.node_id || peer.retired) continue;
     const bool is_it = peer.answered && peer.boot_id == message.boot_id;
@@ -144,7 +150,8 @@ Refusal Membership::CheckSender(const SyncMessage& message) const {
 // Right after a start, a member may be unknown for a moment, or its previous process may still be known.
 void Membership::LogRejectedProcess(const SyncMessage& message, Refusal refusal) {
   constexpr size_t kNotedMax = 64;
-  const bool is_rejected = refusal == Refusal::kClusterMismatch || refusal == Refusal::kUnknownMember ||
+  const bool is_stranger = refusal == Refusal::kUnknownMember || refusal == Refusal::kNotAMember;
+  const bool is_rejected = is_stranger || refusal == Refusal::kClusterMismatch ||
                            refusal == Refusal::kDuplicateNodeId || refusal == Refusal::kNotAtAddress;
   if (!is_rejected && rejected_.empty()) return;
   // Includes the boot id, because another process with the same node id may be accepted.
@@ -159,7 +166,7 @@ void Membership::LogRejectedProcess(const SyncMessage& message, Refusal refusal)
   if (is_new || !since_ms || group_->now_ms - *since_ms < 3 * options_.incarnation_wait_ms) return;
   since_ms.reset();
   group_->Warn(absl::StrCat("rejects a node with the id ", process.node_id, ": ",
-                            refusal == Refusal::kUnknownMember     ? "it is not a member"
+                            is_stranger ? "it is not a member"
                             : refusal == Refusal::kClusterMismatch ? "it belongs to another cluster"
                             : refusal == Refusal::kNotAtAddress    ? "it is not at that member's address"
                                                                    : "another node has that id"));
@@ -196,7 +203,7 @@ void Membership::Refuse(Peer* peer, std::string why) {
 bool Membership::Learn(PeerIndex index, const SyncAnswer& answer) {
   Peer& peer = peers_[index];
   if (!peer.IsLinked()) return false;
-  peer.Answered(answer.sequence);
+  const std::optional<uint64_t> sent_ms = peer.Answered(answer.sequence);
   if (!CheckIdentity(&peer, answer)) return false;
   if (answer.refusal == Refusal::kNone) peer.full.Answered(answer.sequence);
   if (peer.node_id.empty()) {
@@ -207,7 +214,62 @@ bool Membership::Learn(PeerIndex index, const SyncAnswer& answer) {
   peer.is_preliminary = answer.refusal == Refusal::kNotAtAddress;
   peer.last_answer_ms = group_->now_ms;
   static_cast<NodeReport&>(peer) = answer;
+  peer.unix_ms = std::min(peer.unix_ms, kUnixMsMax);
+  if (sent_ms) MeasureClockOffset(&peer, group_->now_ms - *sent_ms);
   return true;
+}
+
+// The peer has read its clock at some moment of the round trip (F. Cristian, "Probabilistic Clock
+// Synchronization", 1989). Takes the offset that is closest to 0, so that a slow link is no wrong clock.
+void Membership::MeasureClockOffset(Peer* peer, uint64_t round_trip_ms) {
+  const int64_t least = static_cast<int64_t>(peer->unix_ms) - static_cast<int64_t>(group_->unix_ms);
+  const int64_t greatest = least + static_cast<int64_t>(round_trip_ms);
+  peer->clock_offset_ms = std::clamp<int64_t>(0, least, greatest);
+  const int64_t distance_ms = std::abs(peer->clock_offset_ms);
+  if (!peer->has_wrong_clock && distance_ms > kClockOffsetWarningMs) {
+    peer->has_wrong_clock = true;
+    group_->Warn(absl::StrCat("the wall clock of ", peer->node_id, " is ", distance_ms, " ms ",
+                              peer->clock_offset_ms > 0 ? "ahead of" : "behind",
+                              " this node's: values expire at different times, and with --clock hybrid an "
+                              "earlier write can win; check NTP on both hosts"));
+  } else if (peer->has_wrong_clock && std::max(-least, greatest) < kClockOffsetWarningMs) {
+    peer->has_wrong_clock = false;
+    group_->Note(absl::StrCat("the wall clock of ", peer->node_id, " agrees with this node's again"));
+  }
+}
+
+uint64_t Membership::PlausibleUnixUs() const {
+  std::optional<uint64_t> foremost_ms;
+  for (const Peer& peer : peers_) {
+    if (!peer.answered) continue;
+    foremost_ms = std::max(foremost_ms.value_or(0), peer.unix_ms + (group_->now_ms - peer.last_answer_ms));
+  }
+  if (!foremost_ms) return group_->unix_us;
+  return std::min(group_->unix_us, (*foremost_ms + kClockLeadMaxMs) * 1000);
+}
+
+bool Membership::ShowsMissingData(const Peer& peer, bool is_first_answer) const {
+  if (data_->HasCountersOfOthers()) return false;
+  if (is_first_answer && data_->state().max_write == 0 && peer.version_vector.Max() > 0) return true;
+  return std::any_of(peer.version_vector.begin(), peer.version_vector.end(), [&](const auto& entry) {
+    const auto& [origin, counter] = entry;
+    return origin.node_id == options_.node_id && counter > 0 && data_->version_vector().At(origin) == 0;
+  });
+}
+
+// The version vector rises only at the end of a catch-up. Comparing nodes instead of counters lets any
+// complete peer fill this node, even if another peer was ahead and is gone.
+bool Membership::HasDataOfAllNodes() const {
+  const VersionVector& own = data_->version_vector();
+  bool has_all_writes = true;
+  bool has_all_nodes = data_->HasCountersOfOthers();
+  for (const Peer& peer : peers_) {
+    if (peer.retired) continue;
+    has_all_writes &= peer.answered && peer.version_vector.IsCoveredBy(own);
+    for (const auto& [origin, counter] : peer.version_vector)
+      has_all_nodes &= counter == 0 || origin.node_id == options_.node_id || own.HasCounterOf(origin.node_id);
+  }
+  return has_all_writes || has_all_nodes;
 }
 
 // Identifies the answering node. Returns false if this node must not communicate with it.
@@ -287,7 +349,6 @@ Membership::Claims Membership::ClaimsAbout(const Origin& stored) const {
     claims.is_superseded |= known.At(stored) > data_->version_vector().At(stored) ||
                             known.NewestIncarnation(stored.node_id) > stored.incarnation ||
                             HasUnknownNode(known);
-    claims.has_data |= peer.answered && peer.version_vector.Max() > 0;
   }
   return claims;
 }

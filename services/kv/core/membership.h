@@ -87,9 +87,16 @@ class Membership {
     bool is_complete = true;     // Every peer has given its final answer.
     bool is_superseded = false;  // This node may lack writes of the incarnation.
     bool is_duplicate = false;   // Another process has the same node id.
-    bool has_data = false;       // Some peer has writes.
   };
   Claims ClaimsAbout(const Origin& stored) const;
+  // Whether the peer's report shows that this node has to be filled: the peer has writes of a disk that this
+  // node has lost, or it has data in its first answer while this node has none.
+  bool ShowsMissingData(const Peer& peer, bool is_first_answer) const;
+  // Whether filling is over: this node has been sent the data of every node that a peer has reported.
+  bool HasDataOfAllNodes() const;
+  // Returns the wall clock in microseconds since 1970, but at most a minute more than the foremost peer's. So
+  // one wrong wall clock cannot push the counters of a cluster years ahead.
+  uint64_t PlausibleUnixUs() const;
   // Returns the newest incarnation of the node that any member has reported; 0: none.
   uint64_t NewestIncarnation(const std::string& node_id) const;
 
@@ -141,6 +148,7 @@ class Membership {
   const Peer* FindMember(const std::string& node_id) const;
   bool IsRefused(const std::string& node_id, uint64_t birth) const;
   bool CheckIdentity(Peer* peer, const SyncAnswer& answer);
+  void MeasureClockOffset(Peer* peer, uint64_t round_trip_ms);
   bool ResolveDuplicate(Peer* peer, const SyncAnswer& answer);
   void EnsurePeer(const std::string& node_id, const std::string& address);
   void Retire(Peer* peer, std::string why);

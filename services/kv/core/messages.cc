@@ -28,6 +28,7 @@ const char* ToString(Refusal refusal) {
     case Refusal::kClusterMismatch:
       return "the peer belongs to another cluster";
     case Refusal::kUnknownMember:
+    case Refusal::kNotAMember:
       return "the peer does not have this node among its members";
     case Refusal::kDuplicateNodeId:
       return "another process uses the same node id";
@@ -52,6 +53,56 @@ const char* ToString(Refusal refusal) {
 bool ImpliesMembership(Refusal refusal) {
   return refusal == Refusal::kNone || refusal == Refusal::kGap || refusal == Refusal::kOtherIncarnation ||
          refusal == Refusal::kFenced || refusal == Refusal::kStorage || refusal == Refusal::kBusy;
+}
+
+bool Proposal::ReadsKeys() const {
+  return std::any_of(operations.begin(), operations.end(),
+                     [](const Operation& operation) { return operation.ReadsKey(); });
+}
+
+absl::Status CheckReady(Readiness readiness) {
+  const auto unready = [](absl::string_view reason, absl::string_view why, int64_t retry_delay_ms) {
+    return MakeRetryableError(absl::StatusCode::kUnavailable, reason,
+                              absl::StrCat("the node is not ready: ", why), retry_delay_ms);
+  };
+  switch (readiness) {
+    case Readiness::kReady:
+      break;
+    case Readiness::kStarting:
+      return unready("STARTING", "it has no data and is asking its peers; retry, or use another node", 250);
+    case Readiness::kFilling:
+      return unready("REFILLING", "it is copying its data from a peer; retry, or use another node", 250);
+    case Readiness::kNotAMember:
+      return unready("NOT_A_MEMBER", "it is no member of its peers' cluster; use another node, or 'member add'",
+                     1000);
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckSession(const Proposal& proposal, const VersionVector& version_vector) {
+  if (MayServe(version_vector, proposal.session) || !proposal.ReadsKeys()) return absl::OkStatus();
+  return MakeRetryableError(
+      absl::StatusCode::kUnavailable, "SESSION_AHEAD",
+      "cannot read the key for this write yet: this node is behind the session; retry, or use another node", 100);
+}
+
+absl::Status CheckCondition(const Operation& operation, const Version* visible) {
+  const auto failed = [&](absl::string_view why) {
+    return WithMetadata(
+        MakeError(absl::StatusCode::kFailedPrecondition, "CONDITION_FAILED",
+                  absl::StrCat("nothing was written: key ", Printable(operation.key), " ", why)),
+        "key", operation.key);
+  };
+  const auto& [kind, wanted] = operation.condition;
+  if (kind == WriteCondition::Kind::kNone) return absl::OkStatus();
+  if (kind == WriteCondition::Kind::kAbsent) return visible == nullptr ? absl::OkStatus() : failed("exists");
+  if (visible == nullptr) return failed("does not exist");
+  if (kind == WriteCondition::Kind::kPresent) return absl::OkStatus();
+  Timestamp present = visible->timestamp;
+  constexpr uint64_t kRandomHalf = 0xFFFFFFFF;
+  if ((wanted.origin.incarnation & kRandomHalf) == 0) present.origin.incarnation &= ~kRandomHalf;
+  if (present == wanted) return absl::OkStatus();
+  return failed(absl::StrCat("has the version ", ToString(present), "; read it again"));
 }
 
 namespace {
@@ -120,8 +171,10 @@ absl::Status CheckStoredKey(absl::string_view key) {
 
 absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
   if (proposal.resolution_request) {
-    if (absl::Status status = CheckKey(proposal.resolution_request->key); !status.ok()) return status;
-    const std::optional<Value>& value = proposal.resolution_request->value;
+    const ResolutionRequest& request = *proposal.resolution_request;
+    if (absl::Status status = request.is_prefix ? absl::OkStatus() : CheckKey(request.key); !status.ok())
+      return status;
+    const std::optional<Value>& value = request.value;
     if (absl::Status status = value ? CheckValue(*value, limits.value_bytes_max) : absl::OkStatus();
         !status.ok())
       return status;

@@ -108,6 +108,7 @@ enum class Refusal {
   kBusy,     // A full Sync or a long catch-up by another member comes first, to the receiver or the sender.
   kRemoved,  // The sender was removed, and its disk is not a new one.
   kNotAtAddress,  // The sender is not the process that answers at that member's address.
+  kNotAMember,  // As kUnknownMember, but certain: the receiver knows the ids of all its peers.
 };
 
 // For people: "the peer belongs to another cluster".
@@ -126,6 +127,7 @@ struct NodeReport {
   VersionVector progress;  // How far the node has come in a catch-up from the receiver.
   Hash128 content_hash;
   uint64_t birth = 0;  // As in SyncMessage.
+  uint64_t unix_ms = 0;  // The wall clock. The version vector covers all earlier writes of the node.
 };
 
 struct SyncAnswer : NodeReport {
@@ -138,6 +140,14 @@ struct SyncAnswer : NodeReport {
   Trace trace;  // As in SyncMessage.
 };
 
+// What a key must be at the answering node for an operation to apply. An expired value counts as absent.
+struct WriteCondition {
+  enum class Kind : uint8_t { kNone, kAbsent, kPresent, kVersion };
+  Kind kind = Kind::kNone;
+  // For kVersion. If the random half of its incarnation is 0, as in "17@A.1", that half is not compared.
+  Timestamp version = {};
+};
+
 // One part of a client's write. All operations of a write form a single event.
 struct Operation {
   std::string key;
@@ -147,7 +157,16 @@ struct Operation {
   uint64_t expires_unix_ms = 0;     // Replaces ttl_ms.
   // If set, adds it to the key's integer, and `value` is unset. Without a ttl, the expiry stays.
   std::optional<int64_t> delta = {};
-  std::string counter_state = {};  // See Version. Only the replica sets it.
+  std::string amendments = {};  // See Version. Only the replica sets it.
+  // Changes only the expiry, and `value` is unset; without a ttl, the key no longer expires. Has no effect on
+  // a key without a value. An expiry that has passed deletes the key.
+  bool is_expire = false;
+  bool if_no_expiry = false;   // With `delta` or `is_expire`: an existing expiry stays.
+  bool returns_value = false;  // With `is_expire`: see WriteResult::value.
+  WriteCondition condition = {};
+
+  // Whether the effect depends on the key's present version.
+  bool ReadsKey() const { return delta || is_expire || condition.kind != WriteCondition::Kind::kNone; }
 };
 struct Proposal {
   ProposalId id = 0;
@@ -158,17 +177,37 @@ struct Proposal {
   VersionVector session;                    // The client's session. The write is ordered after it.
   // If set, `operations` is ignored. The replica derives the operations from the conflict ledger.
   std::optional<ResolutionRequest> resolution_request = {};
+
+  bool ReadsKeys() const;
 };
 
 struct WriteResult {
-  Timestamp version;
+  Timestamp version;  // Its counter is 0 if no operation had an effect, so that nothing was written.
   bool replayed = false;
   bool found = false;               // The key of the first operation had a value before.
   size_t replicas = 1;              // Members known to have the write on stable storage.
   size_t resolved = 0;              // Conflicts that the write has resolved.
   bool has_more = false;            // More open conflicts than one event can resolve.
   std::optional<int64_t> sum = {};  // The new value, if the first operation is an increment.
+  // If the first operation changes an expiry: the key's expiry afterwards, and its value if it was requested.
+  uint64_t expires_unix_ms = 0;
+  std::optional<Value> value = {};
 };
+
+// Whether a node's data is complete enough to answer from it. A node that is merely behind is ready.
+enum class Readiness : uint8_t {
+  kReady,
+  kStarting,    // It has no data, and is asking its peers whether they have some.
+  kFilling,     // It is new or has lost data, and no peer has sent it everything yet.
+  kNotAMember,  // Its peers send it nothing, because it has not been added or was removed.
+};
+// UNAVAILABLE (STARTING, REFILLING, NOT_A_MEMBER) with a retry delay, unless the node is ready.
+absl::Status CheckReady(Readiness readiness);
+// UNAVAILABLE (SESSION_AHEAD) if the proposal reads keys and the version vector does not cover its session.
+// It could then amend a base that the client has already replaced.
+absl::Status CheckSession(const Proposal& proposal, const VersionVector& version_vector);
+// FAILED_PRECONDITION (CONDITION_FAILED). visible: the key's version if it has a value, otherwise null.
+absl::Status CheckCondition(const Operation& operation, const Version* visible);
 
 // Outputs of a replica. The driver makes the batch durable and informs the replica before it sends any of
 // them.

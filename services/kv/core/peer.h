@@ -94,6 +94,9 @@ struct Peer : NodeReport {
   // accepts messages of an earlier process, so its answers are preliminary.
   bool is_preliminary = false;
   uint64_t last_answer_ms = 0;
+  // How far the peer's wall clock is at least ahead of this node's; negative if it is behind.
+  int64_t clock_offset_ms = 0;
+  bool has_wrong_clock = false;  // The offset is large, and the log says so.
 
   // Counted since this process started.
   uint64_t catch_up_bytes_sent = 0;
@@ -132,6 +135,7 @@ struct Peer : NodeReport {
   struct InFlight {
     uint64_t sequence;
     uint64_t bytes;
+    uint64_t sent_ms;
   };
   std::deque<InFlight> in_flight;
   uint64_t in_flight_bytes = 0;
@@ -204,16 +208,20 @@ struct Peer : NodeReport {
   }
 
   void Sent(uint64_t bytes, uint64_t now_ms) {
-    in_flight.push_back({last_sequence, bytes});
+    in_flight.push_back({last_sequence, bytes, now_ms});
     in_flight_bytes += bytes;
     last_sent_ms = now_ms;
   }
 
-  void Answered(uint64_t sequence) {
+  // Returns when the answered message was sent, unless it has been answered before.
+  std::optional<uint64_t> Answered(uint64_t sequence) {
+    std::optional<uint64_t> sent_ms;
     while (!in_flight.empty() && in_flight.front().sequence <= sequence) {
+      sent_ms = in_flight.front().sent_ms;
       in_flight_bytes -= in_flight.front().bytes;
       in_flight.pop_front();
     }
+    return sent_ms;
   }
 };
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
-#include "services/kv/core/counter.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/ledger.h"
 #include "services/kv/core/membership.h"
 
@@ -60,7 +60,7 @@ Refusal CheckContent(const SyncMessage& message, const VersionVector& known) {
     const Timestamp& timestamp = entry.version.timestamp;
     if (timestamp.counter == 0 || timestamp.counter > message.clock.counter) return Refusal::kInvalid;
     if (!IsPlausible(timestamp.origin, known) || timestamp.origin.incarnation == 0) return Refusal::kInvalid;
-    if (!CheckStoredKey(entry.key).ok() || !HasValidCounterState(entry.version)) return Refusal::kInvalid;
+    if (!CheckStoredKey(entry.key).ok() || !HasValidAmendments(entry.version)) return Refusal::kInvalid;
     if (IsSystemKey(entry.key) && !IsSoundRecord(entry, known)) return Refusal::kInvalid;
   }
   return Refusal::kNone;

@@ -4,7 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
-#include "services/kv/core/counter.h"
+#include "services/kv/core/amendments.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -15,16 +15,18 @@ constexpr uint8_t kKindMask = 0x03;
 constexpr uint8_t kTombstone = 0;
 constexpr uint8_t kText = 1;
 constexpr uint8_t kData = 2;
-constexpr uint8_t kHasCounterState = 0x08;
+constexpr uint8_t kHasAmendments = 0x08;
 constexpr uint8_t kHasRequest = 0x10;
 constexpr uint8_t kExpires = 0x20;
 constexpr uint8_t kHasArrival = 0x40;
 constexpr uint8_t kLapsed = 0x80;
-constexpr uint8_t kKnownFlags = kKindMask | kHasCounterState | kHasRequest | kExpires | kHasArrival | kLapsed;
+constexpr uint8_t kKnownFlags = kKindMask | kHasAmendments | kHasRequest | kExpires | kHasArrival | kLapsed;
 // Flags of a state.
 constexpr uint8_t kRemoved = 0x01;
 constexpr uint8_t kRefilling = 0x02;
 constexpr uint8_t kJoined = 0x04;
+constexpr uint8_t kFilling = 0x08;
+constexpr uint8_t kKnownStateFlags = kRemoved | kRefilling | kJoined | kFilling;
 
 uint8_t FlagsOf(const Version& version) {
   uint8_t flags = kTombstone;
@@ -32,7 +34,7 @@ uint8_t FlagsOf(const Version& version) {
   if (!version.request.id.empty()) flags |= kHasRequest;
   if (version.expires_unix_ms != 0) flags |= kExpires;
   if (version.lapsed) flags |= kLapsed;
-  if (!version.counter_state.empty()) flags |= kHasCounterState;
+  if (!version.amendments.empty()) flags |= kHasAmendments;
   return flags;
 }
 
@@ -96,7 +98,7 @@ RequestTag GetTag(Decoder* decoder) {
 
 std::string Encode(const Version& version, uint8_t flags) {
   std::string out;
-  out.reserve(64 + version.counter_state.size() + (version.value ? version.value->bytes.size() : 0) +
+  out.reserve(64 + version.amendments.size() + (version.value ? version.value->bytes.size() : 0) +
               version.causal_context.lags().size() * 14);
   out.push_back(static_cast<char>(flags));
   PutTimestamp(version.timestamp, &out);
@@ -108,7 +110,7 @@ std::string Encode(const Version& version, uint8_t flags) {
   if (flags & kHasRequest) PutTag(version.request, &out);
   if (flags & kExpires) PutVarint(version.expires_unix_ms, &out);
   if (flags & kHasArrival) PutArrival(version.arrival, &out);
-  if (flags & kHasCounterState) PutString(version.counter_state, &out);
+  if (flags & kHasAmendments) PutString(version.amendments, &out);
   if (version.value) out.append(version.value->bytes);  // The rest of the record.
   return out;
 }
@@ -151,9 +153,9 @@ absl::StatusOr<Version> DecodeVersion(absl::string_view bytes) {
     if (version.expires_unix_ms == 0) return DamagedRecord("version");  // The encoder would have omitted it.
   }
   if ((flags & kHasArrival) && !GetArrival(&decoder, &version.arrival)) return DamagedRecord("version");
-  if (flags & kHasCounterState) {
-    version.counter_state = decoder.String();
-    if (version.counter_state.empty() || !HasValidCounterState(version)) return DamagedRecord("version");
+  if (flags & kHasAmendments) {
+    version.amendments = decoder.String();
+    if (version.amendments.empty() || !HasValidAmendments(version)) return DamagedRecord("version");
   }
   version.lapsed = (flags & kLapsed) != 0;
   const uint8_t kind = flags & kKindMask;
@@ -198,7 +200,7 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   PutVersionVector(data.gc_watermark, &out);
   PutBigEndian64(node.birth, &out);
   out.push_back(static_cast<char>((node.removed ? kRemoved : 0) | (data.refilling ? kRefilling : 0) |
-                                  (node.joined ? kJoined : 0)));
+                                  (node.joined ? kJoined : 0) | (data.filling ? kFilling : 0)));
   data.hash.EncodeTo(&out);
   return out;
 }
@@ -218,8 +220,9 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.removed = (flags & kRemoved) != 0;
   state.refilling = (flags & kRefilling) != 0;
   state.joined = (flags & kJoined) != 0;
+  state.filling = (flags & kFilling) != 0;
   state.hash.DecodeFrom(&decoder);
-  if (!decoder.Done() || (flags & ~(kRemoved | kRefilling | kJoined)) != 0) return DamagedRecord("state");
+  if (!decoder.Done() || (flags & ~kKnownStateFlags) != 0) return DamagedRecord("state");
   return state;
 }
 

@@ -18,9 +18,7 @@
 
 namespace lamppost::kv {
 
-constexpr uint32_t kFormatVersion = 4;
-// The oldest readable format. The first batch converts a store to the present format.
-constexpr uint32_t kFormatVersionLeast = 2;
+constexpr uint32_t kFormatVersion = 5;
 
 // Keys in Space::kMeta.
 constexpr absl::string_view kFormatKey = "format";
@@ -57,6 +55,7 @@ struct DataState {
   // vector is below it may still hold deleted keys and gets a full Sync. Never falls.
   VersionVector gc_watermark;
   bool refilling = false;  // Part of the data is lost, and no full Sync has replaced it yet.
+  bool filling = false;  // The node is new or has lost its disk, and has not received its peers' data yet.
 };
 
 // The replica's state, stored in the same batch as the changes that it describes.

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "absl/strings/match.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 
@@ -46,7 +45,7 @@ Replica::Replica(ReplicaOptions options, const Store* store)
 absl::StatusOr<std::unique_ptr<Replica>> Replica::Open(ReplicaOptions options, const Store* store) {
   std::unique_ptr<Replica> replica(new Replica(std::move(options), store));
   if (absl::Status status = replica->Load(); !status.ok()) return status;
-  replica->node_.StartClock(replica->node_.state().clock_limit);
+  replica->node_.StartClock();
   return replica;
 }
 
@@ -61,14 +60,10 @@ absl::Status Replica::Load() {
     group_.output.urgency = Urgency::kMustBeStable;
     return absl::OkStatus();
   }
-  uint32_t number = 0;
-  if (!absl::SimpleAtoi(**format, &number) || number < kFormatVersionLeast || number > kFormatVersion) {
-    return Precondition("FORMAT_UNKNOWN",
-                        absl::StrCat("the data has format ", **format, ", but this software reads formats ",
-                                     kFormatVersionLeast, " to ", kFormatVersion));
+  if (**format != absl::StrCat(kFormatVersion)) {
+    return Precondition("FORMAT_UNKNOWN", absl::StrCat("the data has format ", **format,
+                                                       ", but this software reads format ", kFormatVersion));
   }
-  if (number < kFormatVersion)
-    group_.output.batch.Put(Space::kMeta, std::string(kFormatKey), absl::StrCat(kFormatVersion));
   absl::StatusOr<std::optional<std::string>> identity_bytes = store_->Get(Space::kMeta, kIdentityKey);
   if (!identity_bytes.ok()) return identity_bytes.status();
   absl::StatusOr<Identity> identity = DecodeIdentity(identity_bytes->value_or(""));
@@ -118,11 +113,17 @@ absl::Status Replica::LoadRecords() {
   return cursor->status();
 }
 
-void Replica::Begin(uint64_t now_ms, uint64_t unix_ms) {
-  group_.unix_ms = unix_ms;
+uint64_t Replica::StartDelayMs(uint64_t unix_us) const {
+  const uint64_t counter = node_.clock()->now();
+  if (!IsHybridCounter(counter) || counter <= unix_us) return 0;
+  return std::min(counter - unix_us, LamportClock::kBlock) / 1000 + 1;
+}
+
+void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
+  group_.unix_us = unix_us;
+  group_.unix_ms = unix_us / 1000;
   group_.now_ms = std::max(group_.now_ms, now_ms);
-  if (node_.clock()->RunsLow()) node_.Reserve(node_.clock()->now() + LamportClock::kBlock);
-  if (node_.clock()->now() == node_.clock()->limit()) return;  // The first group.
+  if (std::exchange(is_first_group_, false)) return;
   if (!started_ms_) {
     started_ms_ = group_.now_ms;
     data_.LoadTombstoneAges();
@@ -132,7 +133,7 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_ms) {
   sender_.Continue(IsReceiving());
   // After the functions that combine snapshots with the present state, because the store still has the
   // collected tombstones.
-  data_.CollectTombstones([this] { return Stable(); });
+  data_.CollectTombstones([this] { return AdvanceHorizon().stable; });
   // After the catch-ups, because their snapshots must contain every write that the version vector covers.
   while (node_.IsDecided() && !waiting_.empty()) {
     const Proposal proposal = std::move(waiting_.front());
@@ -172,7 +173,6 @@ void Replica::DecideIncarnation() {
     group_.Note(absl::StrCat("continues as ", ToString(stored)));
   }
   node_.Decide();
-  began_empty_ = data.max_write == 0 && claims.has_data;
   sender_.StartIncarnation();
 }
 
@@ -203,15 +203,23 @@ void Replica::Propose(Proposal proposal) {
 void Replica::Write(const Proposal& proposal) {
   const absl::Status status = held_replies_.Check(proposal, member_count());
   absl::StatusOr<WriteResult> result = status.ok() ? WriteNow(proposal) : status;
-  const bool waits = result.ok() && proposal.replicas > 1;
+  const bool has_written = result.ok() && result->version.counter != 0;
+  const bool waits = has_written && proposal.replicas > 1;
   if (waits) return held_replies_.Add(proposal, *std::move(result));
-  if (result.ok()) result->replicas = members_.CountHolders(result->version);
+  if (result.ok()) result->replicas = has_written ? members_.CountHolders(result->version) : 0;
   group_.output.replies.push_back({proposal.id, std::move(result)});
 }
 
 absl::StatusOr<WriteResult> Replica::WriteNow(const Proposal& proposal) {
   RequestTag tag = RequestTable::TagOf(proposal);
-  if (auto replayed = data_.requests().Replay(tag)) return *std::move(replayed);
+  if (auto replayed = data_.requests().Replay(tag)) {
+    if (!replayed->ok() || proposal.operations.empty()) return *std::move(replayed);
+    const absl::Status status = data_.ReadForResult(proposal.operations.front(), &**replayed);
+    return status.ok() ? *std::move(replayed) : status;
+  }
+  if (proposal.ReadsKeys() || proposal.resolution_request) {
+    if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
+  }
   if (const auto refusal = WriteRefusal()) return *refusal;
   if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
   return WriteUnchecked(proposal, std::move(tag));
@@ -229,13 +237,15 @@ absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, R
 }
 
 absl::StatusOr<WriteResult> Replica::WriteUnchecked(const Proposal& proposal, RequestTag tag) {
+  const uint64_t least_counter = options_.clock == ClockKind::kHybrid ? members_.PlausibleUnixUs() : 0;
   absl::StatusOr<DataSet::Written> written = data_.Write(
-      proposal, std::move(tag), [this](const std::string& node_id) { return members_.IsKnown(node_id); },
+      proposal, std::move(tag), least_counter, [this](const std::string& node_id) { return members_.IsKnown(node_id); },
       [this](const Timestamp& last) { return members_.MayFold(last); });
   if (!written.ok()) return written.status();
+  if (written->entries.empty()) return std::move(written->result);
   if (node_.tracer()->IsOn()) node_.tracer()->Wrote(written->result.version.counter, written->entries);
   sender_.Add(std::move(written->entries));
-  return written->result;
+  return std::move(written->result);
 }
 
 void Replica::Receive(LinkId link, const SyncMessage& message) {
@@ -282,11 +292,12 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
     data_.RaiseVersionVector(message.to);
   }
   receiver_.Merged(link, message, group_.now_ms);
-  // A refilling sender only has its own writes.
-  const bool is_all =
-      message.last && message.IsCatchUp() && !members_.IsRefilling(message.clock.origin.node_id);
-  began_empty_ = began_empty_ && !is_all;
+  if (message.last) EndFillingIfComplete();
   return refusal;
+}
+
+void Replica::EndFillingIfComplete() {
+  if (data_.state().filling && !node_.IsNonmember() && members_.HasDataOfAllNodes()) data_.SetFilling(false);
 }
 
 void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
@@ -295,26 +306,29 @@ void Replica::OnLoss(const std::string& key, const Version& winner, const Versio
   ledger_.AddLoss(key, winner, loser);
 }
 
-// Writes even while client writes are rejected, because the increments may exist nowhere else. A peer that
+// Writes even while client writes are rejected, because the amendments may exist nowhere else. A peer that
 // never receives one of the siblings gets the result in the catch-up that covers that sibling.
 void Replica::MergeSiblings() {
   for (const auto& entry : data_.TakeSiblings()) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
-    std::optional<Operation> merged =
-        MergeCounters(key, held, received,
-                      [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); });
-    if (!merged) continue;
+    Operation merged =
+        MergeAmendments(key, held, received,
+                        [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); });
+    const absl::StatusOr<const Version*> kept = data_.table()->Find(key);
+    LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
+    if (merged.amendments == EncodeAmendments(AmendmentsOf(**kept))) continue;
     Proposal proposal;
-    proposal.operations.push_back(*std::move(merged));
+    proposal.operations.push_back(std::move(merged));
     proposal.session = RaisedBy(held, RaisedBy(received, {}));
     const absl::Status status = WriteUnchecked(proposal, RequestTag()).status();
     LAMPPOST_CHECK(status.ok(), "a key that has just been merged is in the table");
-    ++counter_merges_;
+    ++merges_;
   }
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
+  const bool is_first_answer = !peers()[index].answered;
   if (!members_.Learn(index, answer)) return;
   node_.Received(answer, /*has_entries=*/false, Refusal::kNone);
   CompareOwnWrites(std::max(answer.version_vector.At(me()), answer.pending.At(me())));
@@ -322,6 +336,8 @@ void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
     StartNewIncarnation("another process had its node id");
   sender_.FollowUp(index, answer, IsReceiving());
   ConsiderRefusal(peers()[index], answer);
+  EndFillingIfComplete();
+  if (node_.IsNonmember() || members_.ShowsMissingData(peers()[index], is_first_answer)) data_.SetFilling(true);
 }
 
 // Decides what the refusal of a peer says about this node.
@@ -335,9 +351,9 @@ void Replica::ConsiderRefusal(const Peer& peer, const SyncAnswer& answer) {
     OnReportedRemoved(newest);
     node_.RemovedByPeers();
   }
-  // A slow peer needs longer to accept this node. Clients are rejected only after that time.
-  const uint64_t linked_ms = group_.now_ms - peer.linked_ms;
-  if (refusal == Refusal::kUnknownMember && linked_ms >= 3 * options_.incarnation_wait_ms)
+  // A peer that has not identified all of its own peers may still find this node among them.
+  const bool has_waited = group_.now_ms - peer.linked_ms >= 3 * options_.incarnation_wait_ms;
+  if (refusal == Refusal::kNotAMember || (refusal == Refusal::kUnknownMember && has_waited))
     node_.UnknownToPeers();
   // Right after a restart, the previous process still counts as alive for a moment.
   const uint64_t duplicate_ms = group_.now_ms - peer.duplicate_since_ms;
@@ -346,11 +362,12 @@ void Replica::ConsiderRefusal(const Peer& peer, const SyncAnswer& answer) {
 }
 
 // Decides whether the removed node has a new disk. A disk is new if it was created after every incarnation
-// that the peer knows (`newest`); the node then waits to be added. An empty disk counts as new once the
-// node's incarnation is above those. Any other disk may hold keys whose tombstones the cluster has collected.
+// that the peer knows (`newest`); the node then waits to be added. A disk with only the node's own writes
+// counts as new once the node's incarnation is above those. Any other disk may hold keys whose tombstones the
+// cluster has collected.
 void Replica::OnReportedRemoved(uint64_t newest) {
   if (node_.state().removed || node_.state().birth > newest) return;
-  if (data_.state().max_write > 0) return BecomeRemoved();
+  if (!data_.HasOnlyOwnWrites()) return BecomeRemoved();
   if (!node_.IsDecided()) return;
   if (node_.state().incarnation <= newest) StartNewIncarnation("it was removed, and has a new disk");
   node_.RenewBirth();
@@ -406,8 +423,9 @@ void Replica::CorrectRecords() {
     group_.Note(
         absl::StrCat("corrects the record ", name, ": its writer did not have the latest information"));
     Proposal proposal;
-    proposal.operations.push_back({known.key, Value{Value::Kind::kData, *std::move(corrected)},
-                                   IsConflictKey(known.key) ? options_.ledger.age_max_ms : 0});
+    Operation& record = proposal.operations.emplace_back(
+        Operation{known.key, Value{Value::Kind::kData, *std::move(corrected)}});
+    record.expires_unix_ms = (*present)->expires_unix_ms;
     const auto written = IsLedgerKey(known.key) ? WriteUnchecked(proposal, RequestTag()) : WriteNow(proposal);
     if (!written.ok()) {
       group_.Note(absl::StrCat("cannot correct the record ", name, ": ", written.status().message()));
@@ -429,8 +447,12 @@ void Replica::RecordPeers() {
   }
 }
 
-// Expires values of this node, and those of removed nodes, which no other node would expire. Each expiry is a
-// write of its own.
+Horizon Replica::AdvanceHorizon() {
+  return horizon_.Advance({Stable(), group_.unix_ms}, data_.version_vector(), peers());
+}
+
+// Removes the expired values of this node, and those of removed nodes, which no other node would remove. Each
+// removal is a write of its own.
 void Replica::ExpireDue() {
   if (!node_.IsDecided() || WriteRefusal()) return;
   const auto expires_for = [this](const std::string& node_id) {
@@ -438,7 +460,7 @@ void Replica::ExpireDue() {
     const MemberRecord* record = members_.RecordOf(node_id);
     return record != nullptr && record->state == MemberState::kRemoved && members_.IsFirstResponding();
   };
-  for (std::string& key : data_.FindExpired(expires_for)) {
+  for (std::string& key : data_.FindExpired([this] { return AdvanceHorizon(); }, expires_for)) {
     Proposal proposal;
     proposal.operations.push_back({std::move(key), std::nullopt, 0, true});
     (void)WriteNow(proposal);  // An unreadable value stays, and reads of it report the damage.
@@ -468,6 +490,7 @@ Output Replica::TakeOutput() {
       group_.now_ms, [this](const Timestamp& version) { return members_.CountHolders(version); },
       &group_.output.replies);
   CompleteAnswers();
+  if (!node_.IsClockReleased()) node_.RenewReservation(group_.output.replies.size());
   data_.WriteTo(&group_.output.batch);
   if (std::exchange(group_.changes_state, false))
     group_.output.batch.Put(Space::kMeta, std::string(kStateKey),
@@ -483,6 +506,7 @@ void Replica::CompleteAnswers() {
   for (OutgoingAnswer& outgoing : group_.output.answers) {
     SyncAnswer& answer = outgoing.answer;
     node_.Sign(outgoing.to, /*has_entries=*/false, &answer);
+    answer.unix_ms = group_.unix_ms;
     answer.content_hash = data.hash.Total();
     if (answer.buckets) answer.buckets = data.hash.buckets();
     if (data.refilling) continue;  // An empty version vector asks for a full Sync.
@@ -512,8 +536,15 @@ uint64_t Replica::PatienceMs() const {
 }
 
 bool Replica::IsFilling() const {
-  return data_.state().refilling || (began_empty_ && member_count() > 1) ||
+  return data_.state().refilling || (data_.state().filling && member_count() > 1) ||
          (data_.IsHalfway() && members_.OthersMayKnowMore());
+}
+
+Readiness Replica::readiness() const {
+  if (node_.state().removed || node_.IsNonmember()) return Readiness::kNotAMember;
+  if (IsFilling()) return Readiness::kFilling;
+  const bool may_lack_all = !node_.IsDecided() && data_.state().max_write == 0 && member_count() > 1;
+  return may_lack_all ? Readiness::kStarting : Readiness::kReady;
 }
 
 bool Replica::Converged() const {

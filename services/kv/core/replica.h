@@ -2,7 +2,7 @@
 //
 // One thread (or the simulator) drives it in groups:
 //
-//   replica.Begin(now_ms, unix_ms);                    // Advances time and catch-ups.
+//   replica.Begin(now_ms, unix_us);                    // Advances time and catch-ups.
 //   replica.Propose(…); replica.Receive(…); …          // Any number of inputs.
 //   Output output = replica.TakeOutput();
 //   replica.Commit(output, &storage, durability);      // After an error, the process has to restart.
@@ -33,6 +33,7 @@
 #include "services/kv/core/data_set.h"
 #include "services/kv/core/group.h"
 #include "services/kv/core/held_replies.h"
+#include "services/kv/core/horizon.h"
 #include "services/kv/core/ledger.h"
 #include "services/kv/core/local_node.h"
 #include "services/kv/core/membership.h"
@@ -57,9 +58,12 @@ class Replica {
   // reservation, call ReserveClock.
   LamportClock* clock() { return node_.clock(); }
 
-  // Starts a group. The store must hold everything committed so far. unix_ms: the wall clock, which may jump;
-  // it only decides what has expired.
-  void Begin(uint64_t now_ms, uint64_t unix_ms);
+  // Returns how long the driver should wait before the first group. After a crash, a hybrid clock continues
+  // up to a second ahead of the wall clock, and its writes would beat later ones until then.
+  uint64_t StartDelayMs(uint64_t unix_us) const;
+  // Starts a group. The store must hold everything committed so far. unix_us: the wall clock in microseconds
+  // since 1970, which may jump.
+  void Begin(uint64_t now_ms, uint64_t unix_us);
 
   // Applies a client's write that has passed CheckProposal. The reply is in the next output. If the write
   // asks for several replicas, the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
@@ -78,8 +82,8 @@ class Replica {
   void Receive(LinkId link, const SyncMessage& message);
   void InboundDown(LinkId link) { receiver_.LinkDown(link, group_.now_ms); }
 
-  // Makes counters up to at least `target` available with this group.
-  void ReserveClock(uint64_t target) { node_.Reserve(target); }
+  // Makes counters well beyond `counter` available with this group.
+  void ReserveClock(uint64_t counter) { node_.Reserve(counter); }
   // For an orderly shutdown: gives the unused part of the reservation back, so that the next start continues
   // without a gap. After this group is committed, no counter may be issued and no input accepted.
   void ReleaseClock() { node_.ReleaseClock(); }
@@ -123,14 +127,16 @@ class Replica {
   const std::vector<Peer>& peers() const { return members_.peers(); }
   size_t member_count() const { return members_.count(); }  // Including this node.
   const std::vector<HeldReplies::HeldReply>& held_replies() const { return held_replies_.replies(); }
-  // Whether the data is known to be incomplete: the node started with an empty disk or is receiving a full
-  // Sync, and some peer may still have more. After a restart, a node no longer knows that its disk was empty.
+  // Whether the data is known to be incomplete: the node is new, has lost data or is receiving a full Sync,
+  // and some peer may still have more. A restart does not end this.
   bool IsFilling() const;
+  // Unless the node is ready, it rejects writes that read their keys, and the driver must reject reads.
+  Readiness readiness() const;
   // The error with which all writes are rejected at present, if any.
   std::optional<absl::Status> WriteRefusal() const { return node_.WriteRefusal(member_count()); }
   const Ledger& ledger() const { return ledger_; }
-  // The number of versions that this process has written to merge counters.
-  uint64_t counter_merges() const { return counter_merges_; }
+  // The number of versions that this process has written to merge amendments.
+  uint64_t merges() const { return merges_; }
   // Returns up to which counter the members together have, or will have, the writes of each incarnation. The
   // present incarnations can still write, so their counters are UINT64_MAX. Unset if a member has not
   // answered recently or lacks part of its data, because it may have further writes.
@@ -157,6 +163,7 @@ class Replica {
   absl::StatusOr<WriteResult> ResolveConflicts(const Proposal& request, RequestTag tag);
   // Writes even while client writes are rejected.
   absl::StatusOr<WriteResult> WriteUnchecked(const Proposal& proposal, RequestTag tag);
+  Horizon AdvanceHorizon();
   void ExpireDue();
 
   bool IsReceiving() const { return receiver_.IsReceiving(); }
@@ -164,6 +171,7 @@ class Replica {
   Refusal Merge(LinkId link, const SyncMessage& message);
   void OnLoss(const std::string& key, const Version& winner, const Version& loser);
   void MergeSiblings();
+  void EndFillingIfComplete();
   void CompleteAnswers();
 
   // System records: memberships and the conflict ledger.
@@ -185,14 +193,14 @@ class Replica {
   Ledger ledger_;
   Receiver receiver_;
   HeldReplies held_replies_;
+  HorizonTracker horizon_;
 
+  bool is_first_group_ = true;
   std::optional<uint64_t> started_ms_;
   std::deque<Proposal> waiting_;  // Until the incarnation is decided.
-  // The disk was empty, some peer has data, and no peer has sent everything yet.
-  bool began_empty_ = false;
   // Records that this group must correct, because a writer did not know an earlier one.
   std::vector<Operation> corrections_;
-  uint64_t counter_merges_ = 0;
+  uint64_t merges_ = 0;
 };
 
 }  // namespace lamppost::kv

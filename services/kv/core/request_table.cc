@@ -38,6 +38,10 @@ RequestTag RequestTable::TagOf(const Proposal& proposal) {
   for (const Operation& operation : proposal.operations) {
     PutString(operation.key, &effect);
     if (operation.delta) absl::StrAppend(&effect, "+", *operation.delta, ";");
+    if (operation.is_expire) effect.push_back('e');
+    if (operation.if_no_expiry) effect.push_back('n');
+    if (const auto& [kind, version] = operation.condition; kind != WriteCondition::Kind::kNone)
+      absl::StrAppend(&effect, "?", static_cast<int>(kind), ToString(version), ";");
     effect.push_back(operation.value ? static_cast<char>(operation.value->kind) : '-');
     PutString(operation.value ? operation.value->bytes : "", &effect);
     // Hashes the requested expiry, because a retry comes later and would get another expiry time from the

@@ -98,7 +98,7 @@ void Sender::Add(std::vector<KeyedVersion> writes) {
   for (KeyedVersion& write : writes) {
     const Version& version = write.version;
     own_bytes_ += kEntryOverheadBytes + kCausalContextEntryBytes * version.causal_context.lags().size() +
-                  write.key.size() + version.counter_state.size() +
+                  write.key.size() + version.amendments.size() +
                   (version.value ? version.value->bytes.size() : 0);
     own_writes_.push_back(std::move(write));
   }
@@ -217,6 +217,7 @@ void Sender::FollowUp(PeerIndex index, const SyncAnswer& answer, bool is_receivi
     case Refusal::kFenced:
       return;
     case Refusal::kUnknownMember:
+    case Refusal::kNotAMember:
     case Refusal::kNotAtAddress:
       // A peer learns through its own link which process this is, which takes a moment after a start.
       if (group_->now_ms - peer.linked_ms < options_.incarnation_wait_ms) {

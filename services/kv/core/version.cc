@@ -77,6 +77,11 @@ uint64_t VersionVector::NewestIncarnation(const std::string& node_id) const {
   return last.node_id == node_id ? last.incarnation : 0;
 }
 
+bool VersionVector::HasCounterOf(const std::string& node_id) const {
+  return std::any_of(entries_.begin(), entries_.end(),
+                     [&](const Entry& entry) { return entry.second > 0 && entry.first.node_id == node_id; });
+}
+
 uint64_t VersionVector::Max() const {
   uint64_t max = 0;
   for (const auto& [origin, counter] : entries_) max = std::max(max, counter);
@@ -130,6 +135,10 @@ VersionVector RaisedBy(const Version& version, VersionVector version_vector) {
 
 bool Version::IsVisible(uint64_t now_unix_ms) const {
   return !IsTombstone() && !IsExpired(now_unix_ms);
+}
+
+bool Version::Knew(const Timestamp& write) const {
+  return write.counter != 0 && (write == timestamp || causal_context.Includes(timestamp.counter, write));
 }
 
 MergeResult MergeVersions(const Version& incoming, const Version* current) {

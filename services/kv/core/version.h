@@ -8,9 +8,13 @@
 #include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "services/clock/clock.h"
 
 namespace lamppost::kv {
+
+// The latest valid time: the end of the year 9999, in milliseconds since 1970.
+inline constexpr uint64_t kUnixMsMax = 253'402'300'799'999;
 
 // A version vector: for each origin, the counter up to which its writes are known.
 //
@@ -41,6 +45,8 @@ class VersionVector {
 
   // Returns the newest known incarnation of a node; 0: none.
   uint64_t NewestIncarnation(const std::string& node_id) const;
+  // Whether some incarnation of the node has a counter above 0.
+  bool HasCounterOf(const std::string& node_id) const;
   // Returns the greatest counter.
   uint64_t Max() const;
 
@@ -131,13 +137,12 @@ struct Version {
   std::optional<Value> value;  // Unset: a tombstone.
   CausalContext causal_context;
   RequestTag request;
-  // Expiry by wall clocks; 0: never. An expired version reads as absent. Expiry has no influence on which
-  // version wins.
+  // Expiry by wall clocks; 0: never. An expired version reads as absent.
   uint64_t expires_unix_ms = 0;
   bool lapsed = false;   // True if this tombstone replaced an expired value; no client deleted the key.
   Arrival arrival = {};  // Ignored in comparisons.
-  // Empty for a Put or Delete. Otherwise an encoded CounterState (counter.h).
-  std::string counter_state = {};
+  // Empty for a Put or Delete. Otherwise encoded Amendments (amendments.h).
+  std::string amendments = {};
 
   bool IsTombstone() const { return !value.has_value(); }
   bool IsExpired(uint64_t now_unix_ms) const {
@@ -145,10 +150,12 @@ struct Version {
   }
   // Whether a read at this time returns a value.
   bool IsVisible(uint64_t now_unix_ms) const;
+  // Whether the write is this version, or its writer knew it. False for the counter 0, which stands for none.
+  bool Knew(const Timestamp& write) const;
   friend bool operator==(const Version& a, const Version& b) {
     return a.timestamp == b.timestamp && a.value == b.value && a.causal_context == b.causal_context &&
            a.request == b.request && a.expires_unix_ms == b.expires_unix_ms && a.lapsed == b.lapsed &&
-           a.counter_state == b.counter_state;
+           a.amendments == b.amendments;
   }
 };
 
@@ -156,6 +163,8 @@ struct Version {
 bool IsWithin(const VersionVector& version_vector, const Version& version);
 // Returns the vector raised to cover the version and its causal context.
 VersionVector RaisedBy(const Version& version, VersionVector version_vector);
+
+using LossCallback = absl::FunctionRef<void(const Version& winner, const Version& loser)>;
 
 struct KeyedVersion {
   std::string key;
@@ -176,7 +185,8 @@ inline bool AreConcurrent(MergeResult merge) {
 }
 
 // Merges two versions: the one with the higher timestamp wins. Commutative, associative and idempotent. All
-// writes, local and replicated, are merged by this function.
+// writes, local and replicated, are merged by this function. If concurrent versions have amendments, a new
+// version with the result of MergeAmendments follows.
 MergeResult MergeVersions(const Version& incoming, const Version* current);
 
 // Sessions. A session is the version vector of what a client has read and written. A node answers a read only

@@ -226,8 +226,7 @@ absl::Status IdentityUnknown(const std::string& url, const absl::Status& why) {
 absl::Status NotEmpty(const std::string& node_id) {
   return MakeError(absl::StatusCode::kFailedPrecondition, "MEMBER_NOT_EMPTY",
                    absl::StrCat("node ", node_id,
-                                " contains data, but a node must join without data: empty its data "
-                                "directory, start it again, and add it then"));
+                                " holds data of other nodes, which this cluster may have deleted since: empty its data directory, start it again, and add it then"));
 }
 
 }  // namespace
@@ -293,7 +292,7 @@ void MemberAdmin::Add(std::unique_ptr<AddCall> call, absl::Time deadline) {
       refusal = IdentityUnknown(url, found.status());
     }
     if (!refusal.ok()) return AddCall::Fail(std::move(pending->call), refusal);
-    const Contents contents = found.ok() && found->has_data ? Contents::kHasData : Contents::kEmpty;
+    const Contents contents = found.ok() && found->has_data_of_others ? Contents::kHasData : Contents::kEmpty;
     Record(std::move(pending->call), found.ok() ? found->node_id : wanted_id, url, contents);
   };
   // Uses at most half of the time until the caller's deadline, so that the caller still receives the answer.
@@ -353,7 +352,7 @@ grpc::ServerUnaryReactor* AdminServiceImpl::RemoveMember(Context* context, const
 
 grpc::ServerUnaryReactor* AdminServiceImpl::ListConflicts(Context* context, const Bytes* in, Bytes* out) {
   const auto read = [this](const v1::ListConflictsRequest& request, v1::ListConflictsResponse* response) {
-    return ConflictPage(*store_, request, response);
+    return ConflictPage(*store_, request, UnixMs(), response);
   };
   return HandleRead<v1::ListConflictsRequest, v1::ListConflictsResponse>(node_context_, context, in, out,
                                                                          Right::kAdmin, read);
@@ -449,7 +448,7 @@ absl::Status ExplainRivals(const Store& store, const std::string& key, v1::Expla
     if (!absl::EndsWith(cursor->key(), key_end)) continue;
     const absl::StatusOr<Version> version = DecodeVersion(cursor->value());
     if (!version.ok()) return version.status();
-    if (version->IsTombstone()) continue;
+    if (!version->IsVisible(UnixMs())) continue;
     const absl::StatusOr<Conflict> conflict = ReadConflict(cursor->key(), *version);
     if (!conflict.ok()) return conflict.status();
     bytes += cursor->value().size();
@@ -508,6 +507,13 @@ struct Probe {
   std::function<void(absl::StatusOr<NodeIdentity>)> done;
 };
 
+bool HasDataOfOthers(const v1::StatusResponse& status) {
+  if (status.keys() == 0 && status.tombstones() == 0) return false;
+  const auto is_of_other = [&](const auto& entry) { return entry.origin().node_id() != status.node_id(); };
+  return status.removed() ||
+         std::any_of(status.version_vector().begin(), status.version_vector().end(), is_of_other);
+}
+
 absl::Status CheckCertified(const grpc::ClientContext& context, const std::string& node_id) {
   const absl::StatusOr<security::Identity> identity = security::PeerIdentity(*context.auth_context());
   if (!identity.ok()) return identity.status();
@@ -538,7 +544,7 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
         if (status.ok() && is_certified) status = CheckCertified(probe->context, probe->response.node_id());
         if (!status.ok()) return probe->done(status);
         probe->done(NodeIdentity{probe->response.node_id(), probe->response.cluster(),
-                                 probe->response.keys() > 0 || probe->response.tombstones() > 0});
+                                 HasDataOfOthers(probe->response)});
       });
 }
 

@@ -157,7 +157,7 @@ void ExplainStability(const Replica& replica, v1::ExplainResponse* response);
 struct NodeIdentity {
   std::string node_id;
   std::string cluster;
-  bool has_data = false;
+  bool has_data_of_others = false;  // It holds keys that other nodes may have written.
 };
 
 // Asks the node at an address for its identity. Calls `done` exactly once, on another thread and no later

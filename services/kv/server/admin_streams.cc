@@ -120,11 +120,8 @@ class SnapshotStream : public WriteReactor {
 
   // Takes the snapshot on the driver's thread. gRPC's threads do the rest.
   void TakeSnapshot(const Replica& replica) {
-    if (absl::Status status = node_context_->CheckReadable(); !status.ok()) return Fail(status);
-    if (replica.IsFilling()) {
-      return Fail(MakeRetryableError(absl::StatusCode::kUnavailable, "REFILLING",
-                                     "the node is still copying data from its peers", 1000));
-    }
+    // A node that is no member may hold writes that exist nowhere else, so it still saves them.
+    if (replica.IsFilling()) return Fail(CheckReady(Readiness::kFilling));
     SnapshotHeader header;
     header.cluster = calls_->options_.cluster;
     header.node_id = replica.me().node_id;

@@ -91,7 +91,7 @@ absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
   if (!proposal.ok()) return proposal.status();
   // The replica would reject it too late to keep the following batches from overtaking it.
   const auto committed = node_context_->driver()->published()->Now().committed;
-  if (absl::Status status = CheckSessionOfIncrements(*proposal, *committed); !status.ok()) return status;
+  if (absl::Status status = CheckSession(*proposal, *committed); !status.ok()) return status;
   slot.proposal = *std::move(proposal);
   return slot;
 }
@@ -200,7 +200,7 @@ void BulkStream::Advance() {
 void BulkStream::Answer(uint64_t sequence, const WriteResult& result) {
   v1::BulkWriteResponse response;
   response.set_sequence(sequence);
-  lamppost::ToProto(result.version, response.mutable_version());
+  if (result.version.counter != 0) lamppost::ToProto(result.version, response.mutable_version());
   response.set_replayed(result.replayed);
   response.set_replicas(static_cast<uint32_t>(result.replicas));
   // After a retry, the version can come from an earlier attempt at another node, and the version vector may

@@ -11,7 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
-#include "services/kv/core/counter.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 
@@ -139,7 +139,22 @@ absl::StatusOr<Proposal> Complete(Proposal proposal, const Request& request) {
 }
 
 template <typename Message>
-absl::StatusOr<Operation> WithExpiry(Operation operation, const Message& message) {
+absl::StatusOr<Operation> WithCondition(Operation operation, const Message& message) {
+  if (!message.has_condition()) return operation;
+  using Kind = WriteCondition::Kind;
+  const v1::Condition& condition = message.condition();
+  if (condition.has_version()) {
+    operation.condition = {Kind::kVersion, FromProto(condition.version())};
+  } else if (condition.has_exists()) {
+    operation.condition.kind = condition.exists() ? Kind::kPresent : Kind::kAbsent;
+  } else {
+    return Invalid("CONDITION_INVALID", "the condition is empty: set exists or version, or omit the condition");
+  }
+  return operation;
+}
+
+template <typename Message>
+absl::StatusOr<Operation> WithExpiryAndCondition(Operation operation, const Message& message) {
   if (message.has_ttl() && message.has_expires_at()) {
     return Invalid("EXPIRES_AT_INVALID", "set either ttl or expires_at, not both");
   }
@@ -153,7 +168,7 @@ absl::StatusOr<Operation> WithExpiry(Operation operation, const Message& message
     if (!unix_ms.ok()) return unix_ms.status();
     operation.expires_unix_ms = *unix_ms;
   }
-  return operation;
+  return WithCondition(std::move(operation), message);
 }
 
 // Converts a PutRequest or a PutOperation.
@@ -161,7 +176,7 @@ template <typename Put>
 absl::StatusOr<Operation> PutOf(const Put& put) {
   absl::StatusOr<Value> value = FromProto(put.value());
   if (!value.ok()) return value.status();
-  return WithExpiry({put.key(), *std::move(value)}, put);
+  return WithExpiryAndCondition({put.key(), *std::move(value)}, put);
 }
 
 // Converts an IncrementRequest or an IncrementOperation.
@@ -169,14 +184,30 @@ template <typename Increment>
 absl::StatusOr<Operation> IncrementOf(const Increment& increment) {
   Operation operation{increment.key()};
   operation.delta = increment.has_delta() ? increment.delta() : 1;
-  return WithExpiry(std::move(operation), increment);
+  operation.if_no_expiry = increment.if_no_expiry();
+  return WithExpiryAndCondition(std::move(operation), increment);
+}
+
+// Converts an ExpireRequest or an ExpireOperation.
+template <typename Expire>
+absl::StatusOr<Operation> ExpireOf(const Expire& expire) {
+  if (!expire.has_ttl() && !expire.has_expires_at() && !expire.persist())
+    return Invalid("EXPIRY_MISSING", "the new expiry is missing: set one of ttl, expires_at and persist");
+  Operation operation{expire.key()};
+  operation.is_expire = true;
+  operation.if_no_expiry = expire.if_no_expiry();
+  const bool has_passed = expire.has_ttl() && expire.ttl().seconds() <= 0 && expire.ttl().nanos() <= 0;
+  if (!has_passed) return WithExpiryAndCondition(std::move(operation), expire);
+  operation.expires_unix_ms = 1;
+  return WithCondition(std::move(operation), expire);
 }
 
 absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
   if (operation.has_put()) return PutOf(operation.put());
   if (operation.has_increment()) return IncrementOf(operation.increment());
-  if (operation.has_delete_()) return Operation{operation.delete_().key()};
-  return Invalid("OPERATION_MISSING", "each operation needs put, delete or increment");
+  if (operation.has_delete_()) return WithCondition({operation.delete_().key()}, operation.delete_());
+  if (operation.has_expire()) return ExpireOf(operation.expire());
+  return Invalid("OPERATION_MISSING", "each operation needs put, delete, increment or expire");
 }
 
 template <typename Request>
@@ -194,11 +225,17 @@ absl::StatusOr<Proposal> ToProposal(const v1::PutRequest& request) {
 }
 
 absl::StatusOr<Proposal> ToProposal(const v1::DeleteRequest& request) {
-  return SingleWrite(Operation{request.key()}, request);
+  return SingleWrite(WithCondition({request.key()}, request), request);
 }
 
 absl::StatusOr<Proposal> ToProposal(const v1::IncrementRequest& request) {
   return SingleWrite(IncrementOf(request), request);
+}
+
+absl::StatusOr<Proposal> ToProposal(const v1::ExpireRequest& request) {
+  absl::StatusOr<Operation> operation = ExpireOf(request);
+  if (operation.ok()) operation->returns_value = request.return_value();
+  return SingleWrite(std::move(operation), request);
 }
 
 absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request) {
@@ -214,7 +251,10 @@ absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request) {
 
 absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request) {
   ResolutionRequest resolution_request;
-  resolution_request.key = request.key();
+  if (request.has_prefix() && (!request.key().empty() || request.has_loser() || request.has_value()))
+    return Invalid("CONFLICT_SCOPE_INVALID", "prefix cannot be combined with key, loser or value");
+  resolution_request.is_prefix = request.has_prefix();
+  resolution_request.key = request.has_prefix() ? request.prefix() : request.key();
   if (request.has_loser()) resolution_request.loser = FromProto(request.loser());
   if (request.has_value()) {
     absl::StatusOr<Value> value = FromProto(request.value());
@@ -324,6 +364,8 @@ v1::ConflictRule RuleToProto(DecidedBy rule) {
       return v1::CONFLICT_RULE_INCARNATION;
     case DecidedBy::kBase:
       return v1::CONFLICT_RULE_BASE;
+    case DecidedBy::kGeneration:
+      return v1::CONFLICT_RULE_GENERATION;
   }
   return v1::CONFLICT_RULE_UNSPECIFIED;
 }
@@ -343,7 +385,6 @@ v1::ConflictResolution ResolutionToProto(Resolution resolution) {
 }
 
 void CounterToProto(const CounterState& state, v1::Counter* message) {
-  if (state.base.counter != 0) lamppost::ToProto(state.base, message->mutable_base());
   message->set_start(state.start.value_or(0));
   message->set_sum(ToDecimal(state.Sum()));
   const auto add_part = [message](const std::string& node_id, absl::int128 sum) {
@@ -355,6 +396,19 @@ void CounterToProto(const CounterState& state, v1::Counter* message) {
   for (const auto& [node_id, sum] : state.folded) add_part(node_id, sum);
   for (const auto& [origin, part] : state.parts)
     lamppost::ToProto(Timestamp{part.last, origin}, add_part(origin.node_id, part.sum)->mutable_last());
+}
+
+void AmendmentsToProto(const Amendments& amendments, v1::DetailedVersion* message) {
+  if (amendments.base.counter != 0) lamppost::ToProto(amendments.base, message->mutable_base());
+  message->set_generation(amendments.generation);
+  for (const auto& [timestamp, expires_unix_ms] : amendments.expiries) {
+    v1::ExpiryChange* const change = message->add_expiry_changes();
+    lamppost::ToProto(timestamp, change->mutable_version());
+    if (expires_unix_ms != 0) kv::ToProto(expires_unix_ms, change->mutable_expires_at());
+  }
+  if (message->deleted() || !amendments.counter.HasIncrements()) return;
+  CounterToProto(amendments.counter, message->mutable_counter());
+  if (message->has_base()) *message->mutable_counter()->mutable_base() = message->base();
 }
 
 uint32_t Bound(uint32_t requested) {
@@ -392,6 +446,7 @@ absl::Status ReadDropped(const Store& store, v1::ListConflictsResponse* response
 
 bool IsWanted(const v1::ListConflictsRequest& request, const Conflict& conflict) {
   if (!request.key().empty() && conflict.key != request.key()) return false;
+  if (!absl::StartsWith(conflict.key, request.prefix())) return false;
   return !request.open_only() || conflict.resolution == Resolution::kOpen;
 }
 
@@ -409,8 +464,7 @@ void ToProto(const Version& version, v1::DetailedVersion* message) {
     if (lag < version.timestamp.counter) causal_context.Raise(origin, version.timestamp.counter - lag);
   }
   ToProto(causal_context, message->mutable_causal_context());
-  if (const CounterState state = CounterStateOf(version); state.HasIncrements())
-    CounterToProto(state, message->mutable_counter());
+  if (!version.amendments.empty()) AmendmentsToProto(AmendmentsOf(version), message);
 }
 
 void ToProto(const Conflict& conflict, v1::Conflict* message) {
@@ -422,9 +476,10 @@ void ToProto(const Conflict& conflict, v1::Conflict* message) {
   message->set_resolution(ResolutionToProto(conflict.resolution));
 }
 
-absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& request,
+absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& request, uint64_t now_unix_ms,
                           v1::ListConflictsResponse* response) {
   if (!request.key().empty()) {
+    if (!request.prefix().empty()) return Invalid("CONFLICT_SCOPE_INVALID", "set either key or prefix, not both");
     if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
   }
   const absl::StatusOr<std::string> start = StartOf(request);
@@ -447,7 +502,7 @@ absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& re
     bytes += cursor->value().size();
     const absl::StatusOr<Version> version = DecodeVersion(cursor->value());
     if (!version.ok()) return version.status();
-    if (version->IsTombstone()) continue;
+    if (!version->IsVisible(now_unix_ms)) continue;
     const absl::StatusOr<Conflict> conflict = ReadConflict(last, *version);
     if (!conflict.ok()) return conflict.status();
     if (IsWanted(request, *conflict)) ToProto(*conflict, response->add_conflicts());

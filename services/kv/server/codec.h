@@ -49,6 +49,7 @@ void ToProto(uint64_t unix_ms, google::protobuf::Timestamp* message);
 absl::StatusOr<Proposal> ToProposal(const v1::PutRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::DeleteRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::IncrementRequest& request);
+absl::StatusOr<Proposal> ToProposal(const v1::ExpireRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request);
 
@@ -70,9 +71,9 @@ constexpr uint64_t kConflictBytesMax = uint64_t{1} << 20;
 void ToProto(const Version& version, v1::DetailedVersion* message);
 void ToProto(const Conflict& conflict, v1::Conflict* message);
 
-// Reads the requested page of the conflict ledger. INVALID_ARGUMENT: PAGE_TOKEN_INVALID, and errors as for
-// CheckKey. DATA_LOSS if the data is damaged. Thread-safe.
-absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& request,
+// Reads the requested page of the conflict ledger. INVALID_ARGUMENT: PAGE_TOKEN_INVALID,
+// CONFLICT_SCOPE_INVALID, and errors as for CheckKey. DATA_LOSS if the data is damaged. Thread-safe.
+absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& request, uint64_t now_unix_ms,
                           v1::ListConflictsResponse* response);
 
 }  // namespace lamppost::kv

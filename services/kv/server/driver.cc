@@ -119,7 +119,8 @@ Driver::~Driver() {
 }
 
 absl::Status Driver::Start() {
-  replica_->Begin(MonotonicMs(), UnixMs());
+  absl::SleepFor(absl::Milliseconds(replica_->StartDelayMs(UnixUs())));
+  replica_->Begin(MonotonicMs(), UnixUs());
   if (absl::Status status = Commit(replica_->TakeOutput()); !status.ok()) return status;
   thread_ = std::thread([this] { Run(); });
   if (options_.durability == Durability::kInterval) flusher_ = std::thread([this] { RunFlusher(); });
@@ -238,7 +239,7 @@ void Driver::ReserveCounters() {
   if (waiting.empty() || failed_) return;
   uint64_t greatest = 0;
   for (const auto& reservation : waiting) greatest = std::max(greatest, reservation->counter());
-  replica_->ReserveClock(greatest + LamportClock::kBlock);
+  replica_->ReserveClock(greatest);
   reserving_ = std::move(waiting);
 }
 
@@ -327,7 +328,7 @@ void Driver::RunGroup(std::vector<Input> inputs) {
     next_disk_check_ms_ = now_ms + kDiskCheckMs;
     CheckDisk();
   }
-  if (!failed_) replica_->Begin(now_ms, UnixMs());
+  if (!failed_) replica_->Begin(now_ms, UnixUs());
   // The outbox measures how long peers lag behind. So after a long pause, it must see the state before the
   // inputs, too.
   bool has_polled = std::exchange(is_quiet_, false);
@@ -377,6 +378,7 @@ absl::Status Driver::Commit(const Output& output) {
     meter_.commit_seconds.Observe(stopwatch.Seconds());
     meter_.committed_bytes.fetch_add(output.batch.bytes(), std::memory_order_relaxed);
   }
+  readiness_.store(replica_->readiness(), std::memory_order_release);
   published_.SetWritten(written);
   published_.Publish(replica_->version_vector());
   if (options_.durability == Durability::kSync) return absl::OkStatus();

@@ -146,7 +146,8 @@ class Driver {
   Driver(const Driver&) = delete;
   Driver& operator=(const Driver&) = delete;
 
-  // Commits the replica's first group, so that its clock can issue counters, and starts the thread.
+  // Commits the replica's first group, so that its clock can issue counters, and starts the thread. Blocks
+  // for Replica::StartDelayMs first.
   absl::Status Start();
   // Processes the queue, stops the thread and flushes. Call it when no other thread uses the replica's clock.
   // Later writes fail with UNAVAILABLE (SHUTTING_DOWN).
@@ -172,6 +173,8 @@ class Driver {
   // (OVERLOADED) on any thread.
   void ReserveThen(uint64_t counter, std::function<void(absl::Status)> next);
 
+  // Replica::readiness as of the latest commit.
+  Readiness readiness() const { return readiness_.load(std::memory_order_acquire); }
   const DriverOptions& options() const { return options_; }
   const DriverMeter& meter() const { return meter_; }
   // The length of the queue. Does not wait for the driver's thread.
@@ -222,6 +225,7 @@ class Driver {
   Storage* const storage_;
   Outbox* const outbox_;
   PublishedVersionVectors published_;
+  std::atomic<Readiness> readiness_{Readiness::kStarting};
   DriverMeter meter_;
 
   mutable absl::Mutex mutex_;
@@ -258,9 +262,12 @@ class Driver {
 // Milliseconds of a monotonic clock.
 uint64_t MonotonicMs();
 
-// Milliseconds since 1970 by the wall clock, which may jump. Only for expiry times and for people.
+// The time since 1970 by the wall clock, which may jump.
+inline uint64_t UnixUs() {
+  return static_cast<uint64_t>(absl::ToUnixMicros(absl::Now()));
+}
 inline uint64_t UnixMs() {
-  return static_cast<uint64_t>(absl::ToUnixMillis(absl::Now()));
+  return UnixUs() / 1000;
 }
 
 // The status of calls that are rejected or cut short during shutdown.

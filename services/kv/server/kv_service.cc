@@ -37,6 +37,11 @@ ServerUnaryReactor* KvServiceImpl::Increment(Context* context, const Bytes* in, 
                                                                   Right::kWrite);
 }
 
+ServerUnaryReactor* KvServiceImpl::Expire(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::ExpireRequest, v1::ExpireResponse>(limits_, node_context_, context, in, out,
+                                                            Right::kWrite);
+}
+
 ServerUnaryReactor* KvServiceImpl::Write(Context* context, const Bytes* in, Bytes* out) {
   return HandleWrite<v1::WriteRequest, v1::WriteResponse>(limits_, node_context_, context, in, out,
                                                           Right::kWrite);

@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <functional>
 #include <memory>
-#include <type_traits>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -32,7 +31,7 @@ using RawKvService = v1::KvService::WithRawCallbackMethod_Put<v1::KvService::Wit
     v1::KvService::WithRawCallbackMethod_Delete<v1::KvService::WithRawCallbackMethod_Scan<
         v1::KvService::WithRawCallbackMethod_Write<v1::KvService::WithRawCallbackMethod_Status<
             v1::KvService::WithRawCallbackMethod_BulkWrite<v1::KvService::WithRawCallbackMethod_Watch<
-                v1::KvService::WithRawCallbackMethod_Increment<v1::KvService::Service>>>>>>>>>;
+                v1::KvService::WithRawCallbackMethod_Increment<v1::KvService::WithRawCallbackMethod_Expire<v1::KvService::Service>>>>>>>>>>;
 
 class KvServiceImpl : public RawKvService {
  public:
@@ -55,6 +54,7 @@ class KvServiceImpl : public RawKvService {
   grpc::ServerUnaryReactor* Get(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Delete(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Increment(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* Expire(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Scan(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Write(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Status(Context* context, const Bytes* in, Bytes* out) override;
@@ -99,9 +99,11 @@ struct HighestCounter {
   }
 };
 
-// Calls then(std::unique_ptr<Call>, absl::Status) on any thread when the wait for the session has ended.
+// Calls then(std::unique_ptr<Call>, absl::Status) on any thread when the wait for the session has ended. A
+// node that is not ready does not wait, so that the client moves on.
 template <typename Call, typename Then>
 void WaitForSession(NodeContext* node_context, VersionVector session, std::unique_ptr<Call> call, Then then) {
+  if (absl::Status status = node_context->CheckReadable(); !status.ok()) return then(std::move(call), status);
   const absl::Time deadline = absl::FromChrono(call->deadline());
   // std::function must be copyable, so the call travels as a raw pointer.
   Call* const owned = call.release();
@@ -156,6 +158,11 @@ inline void FillExtraFields(const WriteResult& result, v1::DeleteResponse* respo
 inline void FillExtraFields(const WriteResult& result, v1::IncrementResponse* response) {
   response->set_value(result.sum.value_or(0));
 }
+inline void FillExtraFields(const WriteResult& result, v1::ExpireResponse* response) {
+  response->set_found(result.found);
+  if (result.expires_unix_ms != 0) ToProto(result.expires_unix_ms, response->mutable_expires_at());
+  if (result.value) ToProto(*result.value, response->mutable_value());
+}
 inline void FillExtraFields(const WriteResult& result, v1::ResolveConflictResponse* response) {
   response->set_resolved(static_cast<uint32_t>(result.resolved));
   response->set_has_more(result.has_more);
@@ -171,7 +178,7 @@ class WriteCall : public WriteWaiter {
   void Done(const absl::StatusOr<WriteResult>& result) override {
     const std::unique_ptr<WriteCall> self(this);
     if (!result.ok()) return Call::Fail(std::move(call_), result.status());
-    lamppost::ToProto(result->version, call_->response()->mutable_version());
+    if (result->version.counter != 0) lamppost::ToProto(result->version, call_->response()->mutable_version());
     call_->response()->set_replayed(result->replayed);
     call_->response()->set_replicas(static_cast<uint32_t>(result->replicas));
     FillExtraFields(*result, call_->response());
@@ -210,8 +217,8 @@ absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limi
 }
 
 // Handles a unary write: converts the request into a proposal, and answers the call when the replica has
-// applied it. An Increment first waits for its session, because it reads the key. Batches do not wait,
-// because the session gate does not limit their bytes.
+// applied it. A write that reads its keys first waits for its session, unless it is large, because the
+// session gate does not limit the bytes of waiting calls.
 template <typename Request, typename Response>
 grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_context,
                                       grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
@@ -222,12 +229,18 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
     auto* const waiter = new WriteCall<Call>(std::move(call), node_context->driver()->published());
     node_context->driver()->Propose(std::move(proposal), bytes, waiter);
   };
-  const auto handle = [limits, node_context, propose](std::unique_ptr<Call> call) {
+  const auto handle = [limits, node_context, context, propose](std::unique_ptr<Call> call) {
+    constexpr size_t kWaitingBytesMax = 16 << 10;
     absl::StatusOr<Proposal> proposal =
         ReadProposal(call->request(), limits, absl::FromChrono(call->deadline()));
     if (!proposal.ok()) return Call::Fail(std::move(call), proposal.status());
-    if (!std::is_same_v<Request, v1::IncrementRequest> || proposal->session.empty())
-      return propose(std::move(call), *std::move(proposal));
+    if (!proposal->operations.empty() && proposal->operations.front().returns_value) {
+      const absl::Status status = node_context->Authorize(*context, security::Right::kRead);
+      if (!status.ok()) return Call::Fail(std::move(call), status);
+    }
+    const bool waits = !proposal->session.empty() && proposal->ReadsKeys() &&
+                       call->request().ByteSizeLong() <= kWaitingBytesMax;
+    if (!waits) return propose(std::move(call), *std::move(proposal));
     WaitForSession(node_context, proposal->session, std::move(call),
                    [propose, write = *proposal](std::unique_ptr<Call> waited, const absl::Status& status) {
                      status.ok() ? propose(std::move(waited), write) : Call::Fail(std::move(waited), status);

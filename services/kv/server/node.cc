@@ -35,6 +35,22 @@ v1::PeerState ToProto(LinkState state) {
   return v1::PEER_STATE_UNSPECIFIED;
 }
 
+const char* NameOf(NodeState state) {
+  switch (state) {
+    case NodeState::kDecidingIncarnation:
+      return "deciding";
+    case NodeState::kRefilling:
+      return "refilling";
+    case NodeState::kServing:
+      return "serving";
+    case NodeState::kNotAMember:
+      return "not_a_member";
+    case NodeState::kRemoved:
+      return "removed";
+  }
+  return "";
+}
+
 // Returns how far the peer is behind this node, in counters.
 uint64_t LagOf(const Peer& peer, const Replica& replica) {
   uint64_t lag = 0;
@@ -60,6 +76,7 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
   ToProto(peer.version_vector, status->mutable_version_vector());
   status->set_incarnation(peer.incarnation);
   status->set_content_hash(ToHex(peer.content_hash));
+  status->set_clock_offset_ms(peer.clock_offset_ms);
   status->set_last_answer_ms(now_ms - peer.last_answer_ms);
 }
 
@@ -97,7 +114,8 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
     message->set_address(blocker.address);
     message->set_detail(blocker.detail);
   }
-  response->set_refilling(replica.data_state().refilling);
+  response->set_refilling(replica.IsFilling());
+  response->set_clock_kind(replica.options().clock == ClockKind::kHybrid ? "hybrid" : "logical");
   response->set_removed(replica.local_state().removed);
   response->set_ledger_entries(replica.ledger().size());
   response->set_ledger_open(replica.ledger().open());
@@ -128,6 +146,7 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, uint64_t boot_id, Co
   options.boot_id = boot_id;
   options.incarnation_seed = RandomNumber();
   options.continuity = continuity;
+  options.clock = settings.clock;
   options.stability =
       settings.durability == Durability::kSync ? Stability::kAtEachCommit : Stability::kAtFlushes;
   options.tombstone_retention_ms = settings.tombstone_retention_ms;
@@ -214,7 +233,6 @@ absl::Status Node::Open() {
   }
   driver_ = std::make_unique<Driver>(driver_options, replica_.get(), storage_.get(), outbox);
   node_context_ = std::make_unique<NodeContext>(settings_.node_id, replica_->clock(), driver_.get());
-  node_context_->set_refilling(replica_->data_state().refilling);
   node_context_->set_ingress(faults_.get());
   if (tls_ != nullptr) node_context_->set_gate(tls_->gate());
   has_peers_ = replica_->member_count() > 1;
@@ -352,7 +370,6 @@ void Node::SendAnswer(const OutgoingAnswer& outgoing) {
 void Node::Poll(uint64_t now_ms) {
   node_context_->set_incarnation(replica_->me().incarnation);
   has_peers_.store(replica_->member_count() > 1, std::memory_order_relaxed);
-  UpdateRefilling();
   lag_watch_.Update(*replica_, now_ms);
   const uint64_t counter = replica_->clock()->now();
   had_events_ = counter != std::exchange(polled_counter_, counter);
@@ -377,18 +394,10 @@ bool Node::IsQuiet(uint64_t ms) const {
   return UnixMs() + ms < replica_->first_expiry_unix_ms();
 }
 
-// This poll may belong to the same commit group as the end of the refill. So the node serves reads only from
-// the second such poll on, when that group has been committed.
-void Node::UpdateRefilling() {
-  polls_refilled_ = replica_->data_state().refilling ? 0 : polls_refilled_ + 1;
-  if (polls_refilled_ != 2 || !node_context_->refilling()) return;
-  node_context_->set_refilling(false);
-  Log(LogLevel::kInfo, "a peer has sent all data: serving reads again");
-}
-
 std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus() const {
   return [this, lags = lag_watch_.PeerLags(*storage_)](const Replica& replica, v1::StatusResponse* response) {
     FillStatus(facts_, MonotonicMs(), replica, lags, response);
+    response->set_state(NameOf(State()));
     if (faults_) response->set_link_faults(faults_->count());
   };
 }
@@ -396,15 +405,18 @@ std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus() c
 NodeState Node::State() const {
   if (replica_->local_state().removed) return NodeState::kRemoved;
   if (!replica_->IsIncarnationDecided()) return NodeState::kDecidingIncarnation;
-  return node_context_->refilling() ? NodeState::kRefilling : NodeState::kServing;
+  if (replica_->readiness() == Readiness::kNotAMember) return NodeState::kNotAMember;
+  if (replica_->IsFilling()) return NodeState::kRefilling;
+  // Reads succeed only when the group that has made the node ready is committed.
+  if (driver_->readiness() == Readiness::kStarting) return NodeState::kDecidingIncarnation;
+  return driver_->readiness() == Readiness::kReady ? NodeState::kServing : NodeState::kRefilling;
 }
 
 // A node serves its peers from the moment its incarnation is decided until it is removed. It serves clients
-// while its data is complete, even if the disk is full, because it still answers reads. A removed node
-// answers reads as well, but reports that it does not serve, so that clients use another node.
+// while it is ready, even if the disk is full, because it still answers reads.
 void Node::UpdateHealth(NodeState state) {
   const bool serves = state == NodeState::kServing;
-  const bool serves_peers = serves || state == NodeState::kRefilling;
+  const bool serves_peers = state != NodeState::kDecidingIncarnation && state != NodeState::kRemoved;
   SetHealth(v1::ReplicationService::service_full_name(), serves_peers);
   for (const absl::string_view service :
        {absl::string_view(), absl::string_view(v1::KvService::service_full_name()),

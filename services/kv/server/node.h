@@ -42,7 +42,7 @@ struct NodeFacts {
   uint64_t started_ms = 0;
 };
 
-// Fills in the answer to KvService.Status, except for the clock. `lags`: the lags of replica.peers() in
+// Fills in the answer to KvService.Status, except for the clock and the state. `lags`: the lags of replica.peers() in
 // order; the last ones may be missing.
 void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response);
@@ -52,6 +52,7 @@ enum class NodeState {
   kDecidingIncarnation,  // Asks the other members about its stored incarnation.
   kRefilling,            // Accepts writes while a peer sends it the complete data.
   kServing,
+  kNotAMember,  // Waits for 'member add'.
   kRemoved,  // Permanently removed from the cluster.
 };
 
@@ -103,7 +104,6 @@ class Node : private Outbox {
   NodeState State() const;
   void UpdateHealth(NodeState state);
   void SetHealth(absl::string_view service, bool serves);
-  void UpdateRefilling();
   // See KvServiceImpl::StatusFn.
   std::function<void(const Replica&, v1::StatusResponse*)> PrepareStatus() const;
 
@@ -137,7 +137,6 @@ class Node : private Outbox {
   // Driver thread only.
   LagWatch lag_watch_;
   std::map<std::string, bool> serving_;  // By service.
-  int polls_refilled_ = 0;               // Consecutive polls with complete data.
   uint64_t polled_counter_ = 0;          // Of the clock, at the latest poll.
   bool had_events_ = false;              // Between the latest two polls.
   uint64_t last_refusal_ms_ = 0;         // When this node last rejected a message of another node.

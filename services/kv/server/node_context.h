@@ -3,7 +3,6 @@
 #define LAMPPOST_SERVICES_KV_SERVER_NODE_CONTEXT_H_
 
 #include <algorithm>
-#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -116,10 +115,8 @@ class NodeContext : public CallContext {
         sessions_(driver->published()) {}
 
   Driver* driver() const { return driver_; }
-  // UNAVAILABLE (REFILLING) with a retry delay while the node lacks part of its data.
-  absl::Status CheckReadable() const;
-  void set_refilling(bool refilling) { refilling_.store(refilling, std::memory_order_release); }
-  bool refilling() const { return refilling_.load(std::memory_order_acquire); }
+  // Errors as for CheckReady.
+  absl::Status CheckReadable() const { return CheckReady(driver_->readiness()); }
   // Optional. Set it before the driver starts.
   void set_ingress(Ingress* ingress) { ingress_ = ingress; }
   // Whether the replica receives the message. Driver thread only.
@@ -133,15 +130,8 @@ class NodeContext : public CallContext {
  private:
   Driver* const driver_;
   SessionGate sessions_;
-  std::atomic<bool> refilling_{false};
   Ingress* ingress_ = nullptr;
 };
-
-inline absl::Status NodeContext::CheckReadable() const {
-  if (!refilling()) return absl::OkStatus();
-  return MakeRetryableError(absl::StatusCode::kUnavailable, "REFILLING",
-                            "the node has lost data and is copying it from a peer", 1000);
-}
 
 // A call that waits for the driver. Shared, because tasks are copied. If a stopping driver drops the task,
 // the destructor fails the call. Move the call out to end it.

@@ -40,12 +40,6 @@ std::string NameOf(v1::PeerState state) {
   }
 }
 
-std::string StateOf(const v1::StatusResponse& status) {
-  if (status.removed()) return "removed";
-  if (status.incarnation() == 0) return "deciding";
-  return status.refilling() ? "refilling" : "serving";
-}
-
 double Seconds(uint64_t ms) {
   return static_cast<double>(ms) / 1000;
 }
@@ -67,7 +61,7 @@ using Number = std::optional<double>;
 
 void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
   FamilyOf(MetricType::Gauge, "lamppost_kv_state", "1 for the current state of the node.")
-      .AddOneOf(StateOf(status), {"deciding", "refilling", "serving", "removed"}, "state")
+      .AddOneOf(status.state(), {"deciding", "refilling", "serving", "not_a_member", "removed"}, "state")
       .MoveTo(families);
   FamilyOf(MetricType::Gauge, "lamppost_kv_writes_refused",
            "1 while all writes are rejected for this reason.")
@@ -116,6 +110,13 @@ void AddPeers(const ReplicaFacts& replica, MetricFamilies* families) {
       replica, MetricType::Gauge, "lamppost_kv_peer_lag_seconds",
       "How long the peer has lacked data that this node has.",
       [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(Seconds(peer.lag_ms())); }, families);
+  AddOfPeers(
+      replica, MetricType::Gauge, "lamppost_kv_peer_clock_offset_seconds",
+      "How far the peer's wall clock is at least ahead of this node's; negative if it is behind.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) {
+        return Number(static_cast<double>(peer.clock_offset_ms()) / 1000);
+      },
+      families);
   AddOfPeers(
       replica, MetricType::Gauge, "lamppost_kv_peer_window_used_bytes",
       "Data sent to the peer and not acknowledged yet.",

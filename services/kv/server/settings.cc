@@ -27,6 +27,7 @@ struct Flags {
   std::string data_dir;
   std::string cluster = "lamppost";
   Durability durability = Durability::kSync;
+  std::string clock = "logical";
   uint64_t value_bytes_max = uint64_t{1} << 20;
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;
   uint64_t block_cache_bytes = uint64_t{64} << 20;
@@ -53,6 +54,11 @@ void Declare(CLI::App* app, Flags* flags) {
       ->transform(CLI::CheckedTransformer(std::map<std::string, Durability>{
           {"sync", Durability::kSync}, {"interval", Durability::kInterval}}))
       ->default_str("sync");
+  app->add_option("--clock", flags->clock,
+                  "Choose how concurrent writes are ordered. logical: by counting events, 1, 2, 3; hybrid: by "
+                  "the wall clock, so that the later write wins, as applications expect")
+      ->check(CLI::IsMember({"logical", "hybrid"}))
+      ->capture_default_str();
   app->add_option("--value-bytes-max", flags->value_bytes_max, "The maximum size of a value in bytes")
       ->capture_default_str()
       ->check(CLI::Range(uint64_t{1}, kValueBytesMaxMax));
@@ -144,6 +150,7 @@ absl::StatusOr<Settings> Check(const Flags& flags) {
   settings.data_directory =
       flags.data_dir.empty() ? DefaultDataDirectory(absl::StrCat(flags.id, ".lamppost")) : flags.data_dir;
   settings.durability = flags.durability;
+  settings.clock = flags.clock == "hybrid" ? ClockKind::kHybrid : ClockKind::kLogical;
   settings.value_bytes_max = flags.value_bytes_max;
   settings.disk_reserve_bytes = flags.disk_reserve_bytes;
   settings.block_cache_bytes = flags.block_cache_bytes;

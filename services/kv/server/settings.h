@@ -9,6 +9,7 @@
 
 #include "absl/status/statusor.h"
 #include "services/common/address.h"
+#include "services/kv/core/group.h"
 #include "services/server/server_flags.h"
 #include "services/storage/storage.h"
 
@@ -22,6 +23,7 @@ struct Settings : ServerSettings {
   std::vector<Address> peers;
   std::string data_directory;
   Durability durability = Durability::kSync;
+  ClockKind clock = ClockKind::kLogical;
   uint64_t value_bytes_max = 0;
   uint64_t disk_reserve_bytes = 0;
   uint64_t block_cache_bytes = 0;

@@ -98,7 +98,7 @@ void EntryToProto(const KeyedVersion& entry, OriginTable* table, v1::Version* me
   if (version.value) message->set_value(version.value->bytes);
   if (version.expires_unix_ms != 0) message->set_expires_unix_ms(version.expires_unix_ms);
   message->set_lapsed(version.lapsed);
-  if (!version.counter_state.empty()) message->set_amendments(version.counter_state);
+  if (!version.amendments.empty()) message->set_amendments(version.amendments);
   if (version.request.id.empty()) return;
   message->set_request_id(version.request.id);
   message->set_request_fingerprint(version.request.fingerprint);
@@ -172,7 +172,7 @@ absl::StatusOr<KeyedVersion> EntryFromProto(const ListedOrigins& origins, const 
   entry.version.causal_context = CausalContextFromProto(origins, message);
   entry.version.expires_unix_ms = message.expires_unix_ms();
   entry.version.lapsed = message.lapsed();
-  entry.version.counter_state = message.amendments();
+  entry.version.amendments = message.amendments();
   if (!entry.version.IsTombstone() && message.lapsed())
     return Invalid("a version with a value is marked as expired");
   if (entry.version.IsTombstone() && message.expires_unix_ms() != 0)
@@ -221,6 +221,7 @@ static_assert(static_cast<int>(Refusal::kClock) == v1::SYNC_REFUSAL_CLOCK);
 static_assert(static_cast<int>(Refusal::kInvalid) == v1::SYNC_REFUSAL_INVALID);
 static_assert(static_cast<int>(Refusal::kBusy) == v1::SYNC_REFUSAL_BUSY);
 static_assert(static_cast<int>(Refusal::kRemoved) == v1::SYNC_REFUSAL_REMOVED);
+static_assert(static_cast<int>(Refusal::kNotAMember) == v1::SYNC_REFUSAL_NOT_A_MEMBER);
 static_assert(static_cast<int>(Refusal::kNotAtAddress) == v1::SYNC_REFUSAL_NOT_AT_ADDRESS);
 
 // Treats a refusal that this version does not know as kInvalid.
@@ -301,6 +302,7 @@ absl::StatusOr<SyncAnswer> FromProto(const v1::SyncResponse& message) {
   answer.content_hash.low = hash.BigEndian64();
   if (!hash.Done()) return Invalid("the content hash does not have 16 bytes");
   answer.birth = message.birth();
+  answer.unix_ms = message.unix_ms();
   answer.trace = TraceFromProto(message.trace());
   if (message.buckets().empty()) return answer;
   Decoder buckets(message.buckets());
@@ -323,6 +325,7 @@ void ToProto(const SyncAnswer& answer, v1::SyncResponse* message) {
   PutBigEndian64(answer.content_hash.high, message->mutable_content_hash());
   PutBigEndian64(answer.content_hash.low, message->mutable_content_hash());
   message->set_birth(answer.birth);
+  message->set_unix_ms(answer.unix_ms);
   if (answer.trace) ToProto(*answer.trace, message->mutable_trace());
   if (answer.buckets) {
     for (const Hash128& bucket : *answer.buckets) {
@@ -457,6 +460,7 @@ uint64_t ChecksumOf(const v1::SyncResponse& message) {
   digest.Text(message.cluster());
   digest.Number(message.birth());
   digest.Text(message.buckets());
+  digest.Number(message.unix_ms());
   return digest.Finish();
 }
 

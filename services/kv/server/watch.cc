@@ -93,11 +93,11 @@ absl::StatusOr<uint64_t> ReadProgressInterval(const google::protobuf::Duration& 
   return static_cast<uint64_t>(interval_ms);
 }
 
-// Adds an entry of the conflict ledger to the response. Skips entries that the ledger has dropped.
+// Adds an entry of the conflict ledger to the response. Skips entries that have ended.
 void AddConflict(const std::string& stored_key, const Version& stored, WatchSpec::Content content,
                  v1::WatchResponse* response) {
   const absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, stored);
-  if (!conflict.ok()) return;
+  if (!conflict.ok() || stored.IsExpired(UnixMs())) return;
   v1::WatchEvent* event = response->add_events();
   event->set_key(conflict->key);
   lamppost::ToProto(stored.timestamp, event->mutable_version());

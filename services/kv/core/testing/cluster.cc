@@ -36,6 +36,12 @@ NodeIndex Cluster::Find(const std::string& address) const {
   return 0;
 }
 
+uint64_t Cluster::WallMs(NodeIndex index) const {
+  const auto true_ms = static_cast<int64_t>(std::min(tuning_.wall_ms + now_ms_, kUnixMsMax));
+  constexpr auto kMax = static_cast<int64_t>(kUnixMsMax);
+  return static_cast<uint64_t>(true_ms + std::clamp(nodes_[index].wall_offset_ms, -true_ms, kMax - true_ms));
+}
+
 absl::Status Cluster::Start(NodeIndex index) {
   Node& node = nodes_[index];
   LAMPPOST_CHECK(node.replica == nullptr, "the node is already running");
@@ -43,6 +49,7 @@ absl::Status Cluster::Start(NodeIndex index) {
   options.node_id = node.spec.node_id;
   options.cluster = node.spec.cluster;
   options.peer_addresses = node.spec.peers;
+  options.clock = node.clock;
   options.boot_id = SplitMix64(&random_);
   options.incarnation_seed = SplitMix64(&random_);
   options.incarnation_wait_ms = tuning_.incarnation_wait_ms;
@@ -62,6 +69,7 @@ absl::Status Cluster::Start(NodeIndex index) {
   auto replica = Replica::Open(std::move(options), node.disk.get());
   if (!replica.ok()) return replica.status();
   node.replica = *std::move(replica);
+  Advance(node.replica->StartDelayMs(WallMs(index) * 1000));
   Run(index, [](Replica*) {});  // The first group reserves counters.
   // If the other nodes have not noticed the end of the previous process yet, they do so now.
   for (NodeIndex other = 0; other < nodes_.size(); ++other) Disconnect(index, other);
@@ -124,7 +132,7 @@ void Cluster::Tamper(NodeIndex index, const WriteBatch& batch) {
 void Cluster::Run(NodeIndex index, const Inputs& inputs, CrashPoint crash) {
   Node& node = nodes_[index];
   if (node.replica == nullptr) return;
-  node.replica->Begin(now_ms_, now_ms_);
+  node.replica->Begin(now_ms_, WallMs(index) * 1000);
   inputs(node.replica.get());
   const Output output = node.replica->TakeOutput();
   if (crash == CrashPoint::kBeforeCommit) return Crash(index, Notice::kLater);
@@ -145,7 +153,7 @@ bool Cluster::Follow(NodeIndex index, uint64_t remote) {
   LamportClock* clock = nodes_[index].replica->clock();
   LamportClock::Observed observed = clock->Follow(remote);
   if (observed == LamportClock::Observed::kNeedsReservation) {
-    Run(index, [&](Replica* replica) { replica->ReserveClock(remote + LamportClock::kBlock); });
+    Run(index, [&](Replica* replica) { replica->ReserveClock(remote); });
     observed = clock->Follow(remote);
     LAMPPOST_CHECK(observed != LamportClock::Observed::kNeedsReservation,
                    "the clock still lacks counters after a reservation");

@@ -54,6 +54,7 @@ struct Tuning {
   size_t held_replies_max = 10000;
   uint64_t tombstone_retention_ms = 0;
   uint64_t tombstones_max = 200000;
+  uint64_t wall_ms = 0;  // The wall clocks at the time 0, in milliseconds since 1970.
 };
 
 // A message or an answer in flight. `link`: the link on which it was sent. An answer uses the link of its
@@ -115,6 +116,11 @@ class Cluster {
   // Time. A node only notices an advance with its next group.
   uint64_t now_ms() const { return now_ms_; }
   void Advance(uint64_t ms) { now_ms_ += ms; }
+  // A node's wall clock in milliseconds since 1970, and how far it is ahead of the true time.
+  uint64_t WallMs(NodeIndex node) const;
+  void SetWallOffset(NodeIndex node, int64_t offset_ms) { nodes_[node].wall_offset_ms = offset_ms; }
+  // Takes effect when the node starts.
+  void SetClock(NodeIndex node, ClockKind clock) { nodes_[node].clock = clock; }
 
   // Processes. Start connects the node to all others that are up. Its errors are those of Replica::Open.
   bool IsUp(NodeIndex node) const { return nodes_[node].replica != nullptr; }
@@ -183,6 +189,8 @@ class Cluster {
     NodeSpec spec;
     std::unique_ptr<MemoryStorage> disk;
     std::unique_ptr<Replica> replica;  // Null: down. Destroyed before the disk.
+    ClockKind clock = ClockKind::kLogical;
+    int64_t wall_offset_ms = 0;
   };
 
   std::optional<PeerIndex> PeerOf(NodeIndex node, NodeIndex peer) const;

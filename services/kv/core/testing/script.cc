@@ -32,6 +32,8 @@ constexpr absl::string_view kUsages[] = {"cluster NEW_NODE …",
                                          "node NEW_NODE [NAME=VALUE] …",
                                          "tuning NAME=NUMBER …",
                                          "bug NAME",
+"clock logical|hybrid [NODE]",
+"wall NODE DELTA",
                                          "start STOPPED_NODE …",
                                          "restart STOPPED_NODE …",
                                          "stop NODE",
@@ -43,7 +45,8 @@ constexpr absl::string_view kUsages[] = {"cluster NEW_NODE …",
                                          "tamper NODE KEY [VALUE]",
                                          "put RUNNING_NODE KEY VALUE [NAME=VALUE] …",
                                          "incr RUNNING_NODE KEY DELTA [NAME=VALUE] …",
-                                         "del RUNNING_NODE KEY [NAME=VALUE]",
+                                         "expire RUNNING_NODE KEY ttl=NUMBER|persist [NAME=VALUE] …",
+                                         "del RUNNING_NODE KEY [NAME=VALUE] …",
                                          "write RUNNING_NODE OPERATION …",
                                          "get NODE KEY",
                                          "seen NODE KEY",
@@ -119,6 +122,21 @@ Operation ParseOperation(const std::string& word) {
   return {parts.first, TextOf(parts.second)};
 }
 
+// Applies "id=…" to a write, and "ttl=MS" or "if=absent|present|no-expiry" to its first operation.
+void ApplyOption(const std::string& word, Proposal* proposal) {
+  const std::pair<std::string, std::string> option = absl::StrSplit(word, absl::MaxSplits('=', 1));
+  if (option.first == "id") proposal->request_id = Unescaped(option.second);
+  if (proposal->operations.empty()) return;
+  Operation& operation = proposal->operations.front();
+  if (option.first == "ttl") {
+    operation.ttl_ms = std::min<uint64_t>(NumberOf(option.second).value_or(0), UINT32_MAX);
+    if (operation.ttl_ms == 0 && operation.is_expire) operation.expires_unix_ms = 1;
+  }
+  if (word == "if=absent") operation.condition.kind = WriteCondition::Kind::kAbsent;
+  if (word == "if=present") operation.condition.kind = WriteCondition::Kind::kPresent;
+  if (word == "if=no-expiry") operation.if_no_expiry = true;
+}
+
 }  // namespace
 
 std::string Script::Play(const std::string& text) {
@@ -187,7 +205,7 @@ absl::Status Script::Command(const std::string& line) {
         "unknown bug; only the playground has those of tests/mutations/mutation.cc");
   if (!status.ok()) return WithMessage(status, absl::StrCat("cannot run '", line, "': ", status.message()));
   if (SetUp(words)) return absl::OkStatus();
-  const bool is_known = Process(words) || Disk(words) || Client(words, crash) || Members(words) ||
+  const bool is_known = Process(words) || Clocks(words) || Disk(words) || Client(words, crash) || Members(words) ||
                         LedgerOf(words) || Faults(words) || Network(words) || Wire(words) || Inspect(words);
   LAMPPOST_CHECK(is_known, "a command of kUsages is not implemented");
   OnCommand(words);
@@ -245,6 +263,7 @@ bool Script::Fits(absl::string_view pattern, const std::string& word) const {
            NumberOf(word).value_or(UINT64_MAX) <= Cluster::kWirePacketsMax;
   if (absl::ConsumePrefix(&pattern, "NAME="))
     return word[0] != '-' && absl::StrContains(word, '=') && Fits(pattern, word.substr(word.find('=') + 1));
+  if (pattern == "ttl=NUMBER") return absl::StartsWith(word, "ttl=") && Fits("NAME=NUMBER", word);
   if (absl::ConsumePrefix(&pattern, "NUMBER")) return NumberOf(word, pattern).has_value();
   return std::isupper(pattern[0]) != 0 || pattern == word;
 }
@@ -283,6 +302,7 @@ void Script::SetTuning(const Words& words) {
     if (option.key == "tombstone_retention_ms") tuning_.tombstone_retention_ms = number;
     if (option.key == "chunk_bytes") tuning_.chunk_bytes = number;
     if (option.key == "window_bytes") tuning_.window_bytes = number;
+    if (option.key == "wall_ms") tuning_.wall_ms = std::min(number, kUnixMsMax);
     if (option.key == "seed") tuning_.seed = number;
     if (option.key == "relay_ms") tuning_.relay_ms = number;
     if (option.key == "live_gather_ms") tuning_.live_gather_ms = number;
@@ -306,6 +326,19 @@ bool Script::Process(const Words& words) {
     cluster().Crash(Node(words[1]), unnoticed ? Notice::kLater : Notice::kAtOnce);
   } else {
     return false;
+  }
+  return true;
+}
+
+bool Script::Clocks(const Words& words) {
+  if (words[0] == "wall") {
+    cluster().SetWallOffset(Node(words[1]), *IntegerOf(TextOf(words[2])));
+    return true;
+  }
+  if (words[0] != "clock") return false;
+  for (NodeIndex node = 0; node < cluster().size(); ++node) {
+    if (words.size() > 2 && node != Node(words[2])) continue;
+    cluster().SetClock(node, words[1] == "hybrid" ? ClockKind::kHybrid : ClockKind::kLogical);
   }
   return true;
 }
@@ -351,11 +384,9 @@ bool Script::Client(const Words& words, CrashPoint crash) {
     Operation& operation = proposal.operations.emplace_back(Operation{Unescaped(words[2]), TextOf(words[3])});
     if (words[0] == "incr") operation.delta = IntegerOf(*std::exchange(operation.value, std::nullopt));
     parsed = 4;
-    if (parsed < words.size() && absl::StartsWith(words[parsed], "ttl=")) {
-      const Operation option = ParseOperation(words[parsed++]);
-      LAMPPOST_CHECK(absl::SimpleAtoi(option.value->bytes, &operation.ttl_ms),
-                     "ttl must be a number of ms: ttl=500");
-    }
+  } else if (words[0] == "expire") {
+    proposal.operations.emplace_back(Operation{Unescaped(words[2])}).is_expire = true;
+    parsed = 3;
   } else if (words[0] == "del") {
     proposal.operations.push_back({Unescaped(words[2]), std::nullopt});
     parsed = 3;
@@ -366,7 +397,7 @@ bool Script::Client(const Words& words, CrashPoint crash) {
   } else {
     return false;
   }
-  if (parsed < words.size()) proposal.request_id = ParseOperation(words[parsed]).value->bytes;
+  for (; parsed < words.size(); ++parsed) ApplyOption(words[parsed], &proposal);
   if (const absl::Status status = CheckProposal(proposal, {}); !status.ok()) {
     Print(absl::StrCat(words[1], " replies ", ErrorReason(status)));
     return true;

@@ -55,6 +55,7 @@ class Script : public Observer {
   void Propose(NodeIndex node, Proposal proposal, CrashPoint crash);
   bool SetUp(const Words& words);
   bool Process(const Words& words);
+  bool Clocks(const Words& words);
   bool Disk(const Words& words);
   void Tamper(NodeIndex node, const std::string& key, const std::string& text);
   bool Client(const Words& words, CrashPoint crash);

@@ -5,6 +5,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/conflict.h"
 
 namespace lamppost::kv::testing {
@@ -58,9 +59,10 @@ std::string DescribeLedgerRecord(const std::string& key, const Version& version)
 }
 
 // For example "from 1@A.1, A folded 7, B.1 -2".
-std::string DescribeCounter(const CounterState& state) {
-  std::string text = absl::StrCat("from ", state.has_expired ? "the expiry of " : "",
-                                  state.base.counter == 0 ? "nothing" : ToString(state.base));
+std::string DescribeAmendments(const Amendments& amendments) {
+  std::string text = absl::StrCat("from ", amendments.base.counter == 0 ? "nothing" : ToString(amendments.base));
+  if (amendments.generation > 0) absl::StrAppend(&text, ", generation ", amendments.generation);
+  const CounterState& state = amendments.counter;
   for (const auto& [node_id, sum] : state.folded)
     absl::StrAppend(&text, ", ", node_id, " folded ", ToDecimal(sum));
   for (const auto& [origin, part] : state.parts)
@@ -76,7 +78,7 @@ bool IsEssential(const SyncMessage& message) {
 }  // namespace
 
 std::string Describe(const std::string& key, const Version& version) {
-  std::string what = absl::StrCat(key, " deleted");
+  std::string what = absl::StrCat(key, version.lapsed ? " expired" : " deleted");
   if (absl::StartsWith(key, kMemberKeyPrefix)) {
     what = DescribeMember(key, version);
   } else if (IsLedgerKey(key)) {
@@ -84,8 +86,8 @@ std::string Describe(const std::string& key, const Version& version) {
   } else if (!version.IsTombstone()) {
     what = absl::StrCat(key, "=", version.value->bytes);
   }
-  if (!version.counter_state.empty())
-    absl::StrAppend(&what, " (", DescribeCounter(CounterStateOf(version)), ")");
+  if (!version.amendments.empty())
+    absl::StrAppend(&what, " (", DescribeAmendments(AmendmentsOf(version)), ")");
   if (version.expires_unix_ms != 0) absl::StrAppend(&what, " until ", version.expires_unix_ms);
   return absl::StrCat(what, " @ ", ToString(version.timestamp));
 }
@@ -130,7 +132,7 @@ std::string Describe(const Packet& packet, const Cluster& cluster) {
 
 std::string Describe(const absl::StatusOr<WriteResult>& result) {
   if (!result.ok()) return ErrorReason(result.status());
-  return absl::StrCat(ToString(result->version), result->found ? ", found" : "",
+  return absl::StrCat(result->version.counter == 0 ? "unchanged" : ToString(result->version), result->found ? ", found" : "",
                       result->sum ? absl::StrCat(", now ", *result->sum) : "",
                       result->replayed ? ", replayed" : "");
 }

@@ -1,5 +1,5 @@
-// The scripts testdata/counter_*.txt test counters in a cluster.
-#include "services/kv/core/counter.h"
+// The scripts testdata/counter_*.txt and testdata/expiry*.txt test amendments in a cluster.
+#include "services/kv/core/amendments.h"
 
 #include <gtest/gtest.h>
 
@@ -18,24 +18,29 @@ class CounterTest : public ::testing::Test {
   static constexpr int64_t kMin = std::numeric_limits<int64_t>::min();
   static constexpr int64_t kMax = std::numeric_limits<int64_t>::max();
 
+  static Operation Increment(int64_t delta) {
+    Operation operation{"x"};
+    operation.delta = delta;
+    return operation;
+  }
+
   // Returns the version of an increment that folds the parts of `finished`.
   static Version Incremented(const Version* current, const Timestamp& timestamp, int64_t delta,
                              const Origin& finished = {}) {
-    CounterState state = *PrepareIncrement("x", current, delta, 0);
-    state.Add(timestamp, delta, [&](const Timestamp& last) { return last.origin == finished; });
-    Version version{timestamp, Value{Value::Kind::kText, absl::StrCat(state.ClampedSum())}, {}, {}};
+    Version version{timestamp, std::nullopt, {}, {}};
     if (current != nullptr) version.causal_context = {RaisedBy(*current, {}), timestamp.counter};
-    version.counter_state = EncodeCounterState(state);
+    const auto may_fold = [&](const Timestamp& last) { return last.origin == finished; };
+    Amend(Increment(delta), current, *PrepareAmendment(Increment(delta), current, 0), may_fold, &version);
     return version;
   }
 
   // Merges in both orders, and returns the result as a version with this timestamp.
   static Version Merged(const Version& a, const Version& b, const Timestamp& timestamp) {
     const auto no_loss = [](const Version&, const Version&) { ADD_FAILURE() << "a loss was reported"; };
-    const Operation merged = MergeCounters("x", a, b, no_loss).value();
-    EXPECT_EQ(MergeCounters("x", b, a, no_loss).value().counter_state, merged.counter_state);
+    const Operation merged = MergeAmendments("x", a, b, no_loss);
+    EXPECT_EQ(MergeAmendments("x", b, a, no_loss).amendments, merged.amendments);
     Version version{timestamp, merged.value, {RaisedBy(a, RaisedBy(b, {})), timestamp.counter}, {}};
-    version.counter_state = merged.counter_state;
+    version.amendments = merged.amendments;
     return version;
   }
 
@@ -55,12 +60,12 @@ TEST_F(CounterTest, KeepsTheExactSumBeyond64Bits) {
   for (const int64_t limit : {kMin, kMax}) {
     const Version a = Incremented(nullptr, {1, a1_}, limit);
     const int64_t outwards = limit < 0 ? -1 : 1;
-    EXPECT_EQ(ErrorReason(PrepareIncrement("x", &a, outwards, 0).status()), "COUNTER_OVERFLOW");
+    EXPECT_EQ(ErrorReason(PrepareAmendment(Increment(outwards), &a, 0).status()), "COUNTER_OVERFLOW");
     const Version both = Merged(a, Incremented(nullptr, {1, b1_}, limit), {2, a1_});
     EXPECT_EQ(both.value->bytes, absl::StrCat(limit));
-    EXPECT_EQ(CounterStateOf(both).Sum(), absl::int128(limit) * 2);
+    EXPECT_EQ(AmendmentsOf(both).counter.Sum(), absl::int128(limit) * 2);
     const Version back = Incremented(&both, {3, a2_}, -outwards * kMax);
-    EXPECT_EQ(CounterStateOf(Incremented(&back, {4, a2_}, -outwards * kMax)).Sum(), limit < 0 ? -2 : 0);
+    EXPECT_EQ(AmendmentsOf(Incremented(&back, {4, a2_}, -outwards * kMax)).counter.Sum(), limit < 0 ? -2 : 0);
   }
 }
 
@@ -79,21 +84,21 @@ TEST_F(CounterTest, StoresAndHashesTheParts) {
   const Version version = Incremented(&one, {2, b1_}, 5, a1_);
   EXPECT_EQ(*DecodeVersion(EncodeStored(version)), version);
   Version other = version;
-  other.counter_state = Incremented(nullptr, {2, b1_}, 2).counter_state;
+  other.amendments = Incremented(nullptr, {2, b1_}, 2).amendments;
   EXPECT_NE(ContentHash::PartOf("x", other), ContentHash::PartOf("x", version));
 }
 
 TEST_F(CounterTest, RejectsDamagedAndForgedStates) {
   const Version version = Incremented(nullptr, {5, a1_}, 1);
-  for (size_t size = 1; size < version.counter_state.size(); ++size) {
+  for (size_t size = 1; size < version.amendments.size(); ++size) {
     Version cut = version;
-    cut.counter_state.resize(size);
+    cut.amendments.resize(size);
     EXPECT_FALSE(DecodeVersion(EncodeVersion(cut)).ok()) << size;
   }
   Version before_its_increment = version;
   before_its_increment.timestamp.counter = 4;
-  EXPECT_FALSE(HasValidCounterState(before_its_increment));
-  EXPECT_FALSE(HasValidCounterState(Incremented(nullptr, {5, {"\xff", 1}}, 1)));
+  EXPECT_FALSE(HasValidAmendments(before_its_increment));
+  EXPECT_FALSE(HasValidAmendments(Incremented(nullptr, {5, {"\xff", 1}}, 1)));
 }
 
 }  // namespace

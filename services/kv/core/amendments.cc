@@ -1,0 +1,309 @@
+#include "services/kv/core/amendments.h"
+
+#include <algorithm>
+#include <optional>
+#include <tuple>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+namespace {
+
+// Zigzag encoding keeps small negative numbers short.
+void PutSum(absl::int128 sum, std::string* out) {
+  const absl::uint128 doubled = absl::uint128(sum) << 1;
+  const absl::uint128 zigzag = sum < 0 ? ~doubled : doubled;
+  PutVarint(absl::Uint128Low64(zigzag), out);
+  PutVarint(absl::Uint128High64(zigzag), out);
+}
+
+absl::int128 GetSum(Decoder* decoder) {
+  const uint64_t low = decoder->Varint();
+  const absl::uint128 half = absl::MakeUint128(decoder->Varint(), low) >> 1;
+  return absl::int128(low % 2 == 0 ? half : ~half);
+}
+
+void PutTimestampOrNone(const Timestamp& timestamp, std::string* out) {
+  PutVarint(timestamp.counter, out);
+  if (timestamp.counter != 0) PutOrigin(timestamp.origin, out);
+}
+
+// Returns nothing if the bytes are invalid, or name a write after the version.
+std::optional<Amendments> DecodeAmendments(const Version& version) {
+  Decoder decoder(version.amendments);
+  bool is_valid = true;
+  const auto get_timestamp = [&] {
+    Timestamp timestamp{decoder.Varint(), {}};
+    if (timestamp.counter == 0) return timestamp;
+    timestamp.origin = decoder.GetOrigin();
+    is_valid &= timestamp.counter <= version.timestamp.counter && CheckNodeId(timestamp.origin.node_id).ok();
+    return timestamp;
+  };
+  Amendments amendments;
+  amendments.base = get_timestamp();
+  amendments.generation = decoder.Varint();
+  amendments.tombstone = get_timestamp();
+  amendments.generation_after_tombstone = decoder.Varint();
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    Timestamp change = get_timestamp();
+    const uint64_t expires_unix_ms = decoder.Varint();
+    is_valid &= change.counter != 0 && expires_unix_ms <= kUnixMsMax;
+    amendments.expiries.emplace(std::move(change), expires_unix_ms);
+  }
+  CounterState& counter = amendments.counter;
+  const uint8_t has_start = decoder.Byte();
+  if (has_start == 1) counter.start = static_cast<int64_t>(decoder.BigEndian64());
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    Timestamp last = get_timestamp();
+    const CounterState::Part part{decoder.Varint(), last.counter, GetSum(&decoder)};
+    is_valid &= part.first != 0 && part.first <= part.last;
+    counter.parts.emplace(std::move(last.origin), part);
+  }
+  counter.folded_at = get_timestamp();
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    const std::string node_id = decoder.String();
+    is_valid &= CheckNodeId(node_id).ok();
+    counter.folded[node_id] = GetSum(&decoder);
+  }
+  if (!is_valid || has_start > 1 || !decoder.Done()) return std::nullopt;
+  return amendments;
+}
+
+Value SumOf(const CounterState& counter) {
+  return {Value::Kind::kText, absl::StrCat(counter.ClampedSum())};
+}
+
+// One of two concurrent versions.
+struct Sibling {
+  explicit Sibling(const Version& of) : version(of), state(AmendmentsOf(of)) {}
+
+  std::tuple<const Timestamp&, const uint64_t&> Rank() const { return std::tie(state.base, state.generation); }
+  bool HasBase() const { return state.base.counter != 0; }
+
+  const Version& version;
+  Amendments state;
+};
+
+// Gives a version that began on a collected tombstone the base and the generation that it would have had
+// without the collection. The other version names that tombstone: no later one is written or collected while
+// a concurrent version can still arrive (horizon.h).
+void RecoverBase(const Sibling& other, Sibling* sibling) {
+  Amendments& state = sibling->state;
+  if (sibling->HasBase() || state.tombstone.counter != 0 || !sibling->version.Knew(other.state.tombstone))
+    return;
+  state.base = other.state.base;
+  state.generation += other.state.generation_after_tombstone;
+}
+
+// Whether `higher` comes from an old disk: `lower` began on an absent key although its node knew the content
+// of `higher`, so that content had been deleted.
+bool WasDeleted(const Sibling& higher, const Sibling& lower) {
+  if (lower.HasBase()) return false;
+  const auto& parts = higher.state.counter.parts;
+  return lower.version.Knew(higher.state.base) || std::any_of(parts.begin(), parts.end(), [&](const auto& part) {
+           return lower.version.Knew({part.second.first, part.first});
+         });
+}
+
+// Whether replacing `loser` removes a write that `winner` did not know. A change of the expiry counts only
+// against a later generation of its base, which it would have prevented.
+bool LosesWrites(const Sibling& winner, const Sibling& loser) {
+  const Amendments& state = loser.state;
+  const auto is_unknown = [&](const Timestamp& write) {
+    return write.counter != 0 && !winner.version.Knew(write);
+  };
+  bool loses = is_unknown(state.base);
+  for (const auto& [origin, part] : state.counter.parts) loses |= is_unknown({part.last, origin});
+  if (state.base != winner.state.base) return loses;
+  for (const auto& [change, expires_unix_ms] : state.expiries) loses |= is_unknown(change);
+  return loses;
+}
+
+// Joins two versions of the same base and generation.
+Amendments Join(const Sibling& a, const Sibling& b, LossCallback on_loss) {
+  Amendments joined;
+  joined.base = a.state.base;
+  joined.generation = a.state.generation;
+  for (const auto& [one, other] : {std::tie(a, b), std::tie(b, a)}) {
+    for (const auto& [change, expires_unix_ms] : one.state.expiries) {
+      const bool is_replaced = other.state.expiries.count(change) == 0 && other.version.Knew(change);
+      if (!is_replaced) joined.expiries.emplace(change, expires_unix_ms);
+    }
+  }
+  joined.counter = JoinCounters({a.version, a.state.counter}, {b.version, b.state.counter}, on_loss);
+  return joined;
+}
+
+// If only one of the two is the tombstone of an expired value, the other one supplies the value again.
+std::optional<Value> JoinedValue(const Sibling& a, const Sibling& b, const CounterState& joined) {
+  if (a.version.IsTombstone() && b.version.IsTombstone()) return std::nullopt;
+  if (joined.HasIncrements() || joined.start) return SumOf(joined);
+  const Sibling& holder = a.version.value ? a : b;
+  return holder.state.counter.HasIncrements() ? std::nullopt : holder.version.value;
+}
+
+}  // namespace
+
+uint64_t Amendments::ExpiresUnixMs() const {
+  uint64_t longest = 0;
+  for (const auto& [change, expires_unix_ms] : expiries) {
+    if (expires_unix_ms == 0) return 0;
+    longest = std::max(longest, expires_unix_ms);
+  }
+  return longest;
+}
+
+std::string EncodeAmendments(const Amendments& amendments) {
+  std::string out;
+  PutTimestampOrNone(amendments.base, &out);
+  PutVarint(amendments.generation, &out);
+  PutTimestampOrNone(amendments.tombstone, &out);
+  PutVarint(amendments.generation_after_tombstone, &out);
+  PutVarint(amendments.expiries.size(), &out);
+  for (const auto& [change, expires_unix_ms] : amendments.expiries) {
+    PutTimestampOrNone(change, &out);
+    PutVarint(expires_unix_ms, &out);
+  }
+  const CounterState& counter = amendments.counter;
+  out.push_back(counter.start ? 1 : 0);
+  if (counter.start) PutBigEndian64(static_cast<uint64_t>(*counter.start), &out);
+  PutVarint(counter.parts.size(), &out);
+  for (const auto& [origin, part] : counter.parts) {
+    PutTimestampOrNone({part.last, origin}, &out);
+    PutVarint(part.first, &out);
+    PutSum(part.sum, &out);
+  }
+  PutTimestampOrNone(counter.folded_at, &out);
+  PutVarint(counter.folded.size(), &out);
+  for (const auto& [node_id, sum] : counter.folded) {
+    PutString(node_id, &out);
+    PutSum(sum, &out);
+  }
+  return out;
+}
+
+bool HasValidAmendments(const Version& version) {
+  return version.amendments.empty() || DecodeAmendments(version).has_value();
+}
+
+Amendments AmendmentsOf(const Version& version) {
+  if (!version.amendments.empty()) {
+    std::optional<Amendments> amendments = DecodeAmendments(version);
+    LAMPPOST_CHECK(amendments.has_value(), "amendments are checked when they are read or received");
+    return *std::move(amendments);
+  }
+  Amendments amendments;
+  amendments.base = version.timestamp;
+  if (version.IsTombstone()) amendments.tombstone = version.timestamp;
+  if (version.value) amendments.counter.start = IntegerOf(*version.value);
+  if (version.expires_unix_ms != 0) amendments.expiries.emplace(version.timestamp, version.expires_unix_ms);
+  return amendments;
+}
+
+bool IsMerge(const Version& version) {
+  if (version.amendments.empty()) return false;
+  const Amendments amendments = AmendmentsOf(version);
+  const auto own = amendments.counter.parts.find(version.timestamp.origin);
+  const bool is_increment =
+      own != amendments.counter.parts.end() && own->second.last == version.timestamp.counter;
+  return !is_increment && amendments.expiries.count(version.timestamp) == 0 &&
+         amendments.tombstone != version.timestamp;
+}
+
+Version LatestContent(Version version) {
+  if (version.amendments.empty()) return version;
+  Amendments amendments = AmendmentsOf(version);
+  Timestamp latest = std::max(amendments.base, amendments.counter.folded_at);
+  for (const auto& [origin, part] : amendments.counter.parts) latest = std::max(latest, {part.last, origin});
+  if (latest.counter == 0 || latest == version.timestamp) return version;
+  version.timestamp = latest;
+  version.causal_context = {};
+  version.request = {};
+  amendments.tombstone = {};
+  amendments.expiries.clear();
+  version.amendments = latest == amendments.base ? "" : EncodeAmendments(amendments);
+  return version;
+}
+
+absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Version* current,
+                                            uint64_t now_unix_ms) {
+  if (current == nullptr) return Amendments();
+  Amendments amendments = AmendmentsOf(*current);
+  if (!operation.delta) return amendments;
+  if (current->lapsed || current->IsExpired(now_unix_ms)) {
+    ++amendments.generation;
+    amendments.expiries.clear();
+    amendments.counter = {};
+    return amendments;
+  }
+  const Value* const value = current->value ? &*current->value : nullptr;
+  const absl::Status status = CheckIncrement(operation.key, value, amendments.counter, *operation.delta);
+  if (!status.ok()) return status;
+  return amendments;
+}
+
+void Amend(const Operation& operation, const Version* current, Amendments amendments,
+           CounterState::IsFinished may_fold, Version* version) {
+  if (operation.lapsed) {
+    amendments.tombstone = version->timestamp;
+    amendments.generation_after_tombstone = amendments.generation + 1;
+    version->amendments = EncodeAmendments(amendments);
+    return;
+  }
+  const bool has_change = operation.is_expire || version->expires_unix_ms != 0;
+  const bool keeps_expiry = operation.if_no_expiry && amendments.ExpiresUnixMs() != 0;
+  if (has_change && !keeps_expiry) amendments.expiries = {{version->timestamp, version->expires_unix_ms}};
+  if (operation.delta) amendments.counter.Add(version->timestamp, *operation.delta, may_fold);
+  version->value = operation.delta ? SumOf(amendments.counter) : current->value;
+  version->expires_unix_ms = amendments.ExpiresUnixMs();
+  version->amendments = EncodeAmendments(amendments);
+}
+
+Version CollectedTombstone(const Origin& node, const VersionVector& version_vector) {
+  Version tombstone;
+  tombstone.timestamp = {version_vector.Max(), node};
+  tombstone.causal_context = CausalContext(version_vector, tombstone.timestamp.counter);
+  tombstone.amendments = EncodeAmendments({});
+  return tombstone;
+}
+
+// | base and generation of the two versions | result                                              |
+// | equal                                   | their amendments, joined                            |
+// | different                               | the higher version                                  |
+// | different, and the higher one is stale  | the lower version, which began after their deletion |
+Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, LossCallback on_loss) {
+  Sibling first(a);
+  Sibling second(b);
+  RecoverBase(first, &second);
+  RecoverBase(second, &first);
+  const Sibling* winner = &first;
+  const Sibling* loser = &second;
+  if (winner->Rank() < loser->Rank()) std::swap(winner, loser);
+
+  Operation merged{key};
+  Amendments amendments;
+  if (first.Rank() == second.Rank()) {
+    amendments = Join(first, second, on_loss);
+    merged.value = JoinedValue(first, second, amendments.counter);
+    merged.lapsed = !merged.value && (a.lapsed || b.lapsed);
+  } else {
+    if (WasDeleted(*winner, *loser)) std::swap(winner, loser);
+    if (LosesWrites(*winner, *loser)) on_loss(winner->version, loser->version);
+    amendments = winner->state;
+    merged.value = winner->version.value;
+    merged.lapsed = winner->version.lapsed;
+  }
+  const bool has_later_tombstone =
+      loser->state.base == amendments.base && winner->state.tombstone < loser->state.tombstone;
+  const Amendments& latest = has_later_tombstone ? loser->state : winner->state;
+  amendments.tombstone = latest.tombstone;
+  amendments.generation_after_tombstone = latest.generation_after_tombstone;
+  if (merged.value) merged.expires_unix_ms = amendments.ExpiresUnixMs();
+  merged.amendments = EncodeAmendments(amendments);
+  return merged;
+}
+
+}  // namespace lamppost::kv
