@@ -130,7 +130,7 @@ TEST(JumpBudgetTest, LimitsTheTotalOfManyJumps) {
   uint64_t refused = 0;
   for (int i = 0; i < 1000; ++i) {
     for (uint64_t jump = JumpBudget::kBurst; jump > 0; jump /= 2) {
-      if (budget.Allows(clock + jump, clock, 5000)) {
+      if (budget.Allows(clock + jump, clock, 5000, 0)) {
         clock += jump;
       } else {
         ++refused;
@@ -140,7 +140,7 @@ TEST(JumpBudgetTest, LimitsTheTotalOfManyJumps) {
   EXPECT_GT(refused, 0u);
   EXPECT_LE(clock, JumpBudget::kBurst + 1000 * 2 * JumpBudget::kFree);
   EXPECT_GT(clock, JumpBudget::kBurst / 2);
-  EXPECT_TRUE(budget.Allows(clock, clock, 5000)) << "a client that is not ahead uses no budget";
+  EXPECT_TRUE(budget.Allows(clock, clock, 5000, 0)) << "a client that is not ahead uses no budget";
 }
 
 TEST(JumpBudgetTest, AllowsSmallJumpsAfterAHostileClientExhaustsTheBudget) {
@@ -148,12 +148,37 @@ TEST(JumpBudgetTest, AllowsSmallJumpsAfterAHostileClientExhaustsTheBudget) {
   uint64_t clock = 0;
   for (uint64_t now_ms = 1000; now_ms < 3000; ++now_ms) {
     for (uint64_t jump = JumpBudget::kBurst; jump > 0; jump /= 2) {
-      if (budget.Allows(clock + jump, clock, now_ms)) clock += jump;
+      if (budget.Allows(clock + jump, clock, now_ms, 0)) clock += jump;
     }
   }
   // The hostile client has just used up the budget. One millisecond later, a client with the counter of a
   // busy node is still served.
-  EXPECT_TRUE(budget.Allows(clock + 100000, clock, 3000));
+  EXPECT_TRUE(budget.Allows(clock + 100000, clock, 3000, 0));
+}
+
+TEST(JumpBudgetTest, AllowsHybridCountersUpToTheWallClock) {
+  constexpr uint64_t kUnixUs = 1'800'000'000'000'000;
+  JumpBudget budget;
+  EXPECT_TRUE(budget.Allows(kUnixUs - 1000, 5, 1000, kUnixUs));
+  EXPECT_TRUE(budget.Allows(kUnixUs + 60'000'000, 5, 1000, kUnixUs)) << "another node's clock may be ahead";
+  EXPECT_FALSE(budget.Allows(kUnixUs + JumpBudget::kBurst, 5, 1000, kUnixUs));
+  EXPECT_FALSE(budget.Allows(kUnixUs / 2, 5, 1000, kUnixUs)) << "no hybrid clock has issued it";
+}
+
+TEST(LamportClockTest, IssuesNoCounterAboveTheLimitThatReleaseReturns) {
+  LamportClock clock(0, /*headroom=*/0);
+  for (int round = 0; round < 200; ++round) {
+    clock.Reserve(clock.now() + kBlock);
+    const uint64_t start = clock.now();
+    uint64_t highest = 0;
+    std::thread ticker([&] {
+      while (const std::optional<uint64_t> counter = clock.Tick()) highest = *counter;
+    });
+    while (clock.now() == start) std::this_thread::yield();
+    const uint64_t limit = clock.Release(0);
+    ticker.join();
+    ASSERT_LE(highest, limit);
+  }
 }
 
 // A restarted member continues from its clock limit, which is probably close to this node's own. After such a

@@ -80,7 +80,9 @@ Value SumOf(const CounterState& counter) {
 struct Sibling {
   explicit Sibling(const Version& of) : version(of), state(AmendmentsOf(of)) {}
 
-  std::tuple<const Timestamp&, const uint64_t&> Rank() const { return std::tie(state.base, state.generation); }
+  std::tuple<const Timestamp&, const uint64_t&> Rank() const {
+    return std::tie(state.base, state.generation);
+  }
   bool HasBase() const { return state.base.counter != 0; }
 
   const Version& version;
@@ -103,7 +105,8 @@ void RecoverBase(const Sibling& other, Sibling* sibling) {
 bool WasDeleted(const Sibling& higher, const Sibling& lower) {
   if (lower.HasBase()) return false;
   const auto& parts = higher.state.counter.parts;
-  return lower.version.Knew(higher.state.base) || std::any_of(parts.begin(), parts.end(), [&](const auto& part) {
+  return lower.version.Knew(higher.state.base) ||
+         std::any_of(parts.begin(), parts.end(), [&](const auto& part) {
            return lower.version.Knew({part.second.first, part.first});
          });
 }

@@ -1,9 +1,9 @@
 // Bases and their amendments: the model of docs/merging.md.
 //
-// A Put or Delete is a base, and an ordinary version. An increment, a change of the expiry, and the removal of
-// an expired value are versions that also hold the base that they amend and all of its amendments so far. Such
-// a version accounts for every write that its causal context covers. So it replaces the versions that its
-// writer knew as usual, and only concurrent versions need MergeAmendments.
+// A Put or Delete is a base, and an ordinary version. An increment, a change of the expiry, and the removal
+// of an expired value are versions that also hold the base that they amend and all of its amendments so far.
+// Such a version accounts for every write that its causal context covers. So it replaces the versions that
+// its writer knew as usual, and only concurrent versions need MergeAmendments.
 //
 // Pure and thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_AMENDMENTS_H_

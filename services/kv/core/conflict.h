@@ -47,8 +47,8 @@ struct ResolutionRequest {
 // Distinct for distinct requests.
 std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request);
 
-// The first part in which the two timestamps differ. It decides which version wins. kBase, kGeneration: the key
-// has been incremented, so these decide (amendments.h), and the loser may have the higher timestamp.
+// The first part in which the two timestamps differ. It decides which version wins. kBase, kGeneration: the
+// key has been incremented, so these decide (amendments.h), and the loser may have the higher timestamp.
 enum class DecidedBy { kCounter, kNodeId, kIncarnation, kBase, kGeneration };
 DecidedBy RuleOf(const Conflict& conflict);
 

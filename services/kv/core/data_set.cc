@@ -103,7 +103,8 @@ absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(const Operation& o
 absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* result) {
   if (!operation.is_expire) return absl::OkStatus();
   const absl::StatusOr<const Version*> current = table_.Find(operation.key);
-  if (!current.ok() || *current == nullptr || !(*current)->IsVisible(group_->unix_ms)) return current.status();
+  if (!current.ok() || *current == nullptr || !(*current)->IsVisible(group_->unix_ms))
+    return current.status();
   result->expires_unix_ms = (*current)->expires_unix_ms;
   if (operation.returns_value) result->value = (*current)->value;
   return absl::OkStatus();
@@ -246,8 +247,8 @@ bool DataSet::MayAmendCollectedKey(const KeyedVersion& entry) {
   return held.ok() && !*held && !state_.gc_watermark.IsCoveredBy(RaisedBy(version, {}));
 }
 
-// Returns whether the entry needs MergeAmendments. rival: the present version if it is concurrent, or null. If
-// a message has several versions of a key, each one includes the previous one, so only the last one is
+// Returns whether the entry needs MergeAmendments. rival: the present version if it is concurrent, or null.
+// If a message has several versions of a key, each one includes the previous one, so only the last one is
 // merged.
 bool DataSet::AddSibling(const KeyedVersion& entry, const Version* rival) {
   const Version& version = entry.version;
@@ -457,7 +458,7 @@ bool DataSet::CollectTombstone(const TombstoneKey& tombstone) {
 // does not delay others. While nothing can have expired, the index is not read, because RocksDB first sorts
 // all recent writes for each scan.
 std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_horizon,
- NodePredicate expires_for) {
+                                              NodePredicate expires_for) {
   std::vector<std::string> keys;
   if (group_->now_ms < expiry_due_ms_) return keys;
   std::string position = std::exchange(expiry_position_, "");

@@ -52,8 +52,8 @@ class DataSet {
 
   // Applies a write as one event, with a counter of at least `least_counter`. is_node: whether a node may
   // exist; the causal context ignores all others that the client's session contains. may_fold: see
-  // CounterState::Add. Nothing has changed after an error. DATA_LOSS: a version is unreadable. Also the errors
-  // of CheckSession, CheckCondition and CheckIncrement.
+  // CounterState::Add. Nothing has changed after an error. DATA_LOSS: a version is unreadable. Also the
+  // errors of CheckSession, CheckCondition and CheckIncrement.
   struct Written {
     WriteResult result;
     std::vector<KeyedVersion> entries;  // Empty if no operation had an effect.

@@ -102,61 +102,54 @@ TEST_F(DataSetTest, RemovedNodeCollectsNoTombstones) {
   EXPECT_TRUE(data_.state().gc_watermark.empty());
 }
 
-TEST_F(DataSetTest, FindsExpiredValuesInBoundedSteps) {
-  options_.expiries_max = 2;
-  for (const char* key : {"a", "b", "c"}) {
-    Proposal proposal;
-    proposal.operations.push_back({key, Value{Value::Kind::kText, "1"}, /*ttl_ms=*/10});
-    ASSERT_TRUE(data_
-                    .Write(
-                        proposal, RequestTag(), [](const std::string&) { return true; },
-                        [](const Timestamp&) { return false; })
-                    .ok());
+class FindExpiredTest : public DataSetTest {
+ protected:
+  using Keys = std::vector<std::string>;
+
+  Keys FindAt(uint64_t now_ms, uint64_t horizon_unix_ms, uint64_t stable = UINT64_MAX) {
+    group_.now_ms = now_ms;
+    return data_.FindExpired(
+        [&] {
+          return Horizon{stable, horizon_unix_ms};
+        },
+        [](const std::string& node_id) { return node_id == "A"; });
   }
+};
+
+TEST_F(FindExpiredTest, WorksInBoundedSteps) {
+  options_.expiries_max = 2;
+  for (const char* key : {"a", "b", "c"}) Write(key, "1", /*ttl_ms=*/10);
   Commit();
-  const auto own = [](const std::string& node_id) { return node_id == "A"; };
-  EXPECT_TRUE(data_.FindExpired(own).empty());
-  group_.now_ms = group_.unix_ms = 1000;
-  EXPECT_EQ(data_.FindExpired(own), (std::vector<std::string>{"a", "b"}));
+  EXPECT_EQ(FindAt(0, 0), Keys{});
+  EXPECT_EQ(FindAt(1000, 1000), (Keys{"a", "b"}));
   EXPECT_TRUE(data_.IsSearching());
-  EXPECT_EQ(data_.FindExpired(own), std::vector<std::string>{"c"});
+  EXPECT_EQ(FindAt(1000, 1000), Keys{"c"});
   EXPECT_FALSE(data_.IsSearching());
 }
 
-TEST_F(DataSetTest, SearchesForExpiredValuesAtIntervals) {
-  const auto own = [](const std::string& node_id) { return node_id == "A"; };
-  const auto expired_at = [&](uint64_t now_ms, uint64_t unix_ms) {
-    group_.now_ms = now_ms;
-    group_.unix_ms = unix_ms;
-    return data_.FindExpired(own).size();
-  };
-  Proposal proposal;
-  proposal.operations.push_back({"a", Value{Value::Kind::kText, "1"}, /*ttl_ms=*/10});
-  ASSERT_TRUE(data_
-                  .Write(
-                      proposal, RequestTag(), [](const std::string&) { return true; },
-                      [](const Timestamp&) { return false; })
-                  .ok());
+TEST_F(FindExpiredTest, SearchesAtIntervals) {
+  Write("a", "1", /*ttl_ms=*/10);
   Commit();
-  EXPECT_EQ(expired_at(1000, 1), 0u);
-  EXPECT_EQ(expired_at(1000 + options_.expiry_ms, 2), 0u) << "nothing can have expired, so it does not read";
-  EXPECT_EQ(expired_at(1001 + options_.expiry_ms, 10), 0u) << "the next search is not due";
-  EXPECT_EQ(expired_at(1000 + 2 * options_.expiry_ms, 10), 1u);
+  EXPECT_EQ(FindAt(1000, 1), Keys{});
+  EXPECT_EQ(FindAt(1000 + options_.expiry_ms, 2), Keys{}) << "nothing can have expired, so it does not read";
+  EXPECT_EQ(FindAt(1001 + options_.expiry_ms, 10), Keys{}) << "the next search is not due";
+  EXPECT_EQ(FindAt(1000 + 2 * options_.expiry_ms, 10), Keys{"a"});
 }
 
-TEST_F(DataSetTest, FindsValuesThatExpireAfterASearchFoundNone) {
-  const auto own = [](const std::string& node_id) { return node_id == "A"; };
-  EXPECT_TRUE(data_.FindExpired(own).empty());
-  Proposal proposal;
-  proposal.operations.push_back({"a", Value{Value::Kind::kText, "1"}, /*ttl_ms=*/10});
-  ASSERT_TRUE(data_
-                  .Write(
-                      proposal, RequestTag(), [](const std::string&) { return true; },
-                      [](const Timestamp&) { return false; })
-                  .ok());
+TEST_F(FindExpiredTest, FindsValuesThatExpireAfterASearchFoundNone) {
+  EXPECT_EQ(FindAt(0, 0), Keys{});
+  Write("a", "1", /*ttl_ms=*/10);
   Commit();
-  group_.now_ms = group_.unix_ms = 1000;
-  EXPECT_EQ(data_.FindExpired(own), std::vector<std::string>{"a"});
+  EXPECT_EQ(FindAt(1000, 1000), Keys{"a"});
+}
+
+TEST_F(FindExpiredTest, WaitsUntilAllMembersHaveTheValueAndHavePassedItsExpiry) {
+  const uint64_t counter = Write("a", "1", /*ttl_ms=*/10).version.timestamp.counter;
+  Commit();
+  group_.unix_ms = 5000;
+  EXPECT_EQ(FindAt(1000, 9, counter), Keys{});
+  EXPECT_EQ(FindAt(2000, 10, counter - 1), Keys{});
+  EXPECT_EQ(FindAt(3000, 10, counter), Keys{"a"});
 }
 
 }  // namespace

@@ -22,7 +22,8 @@ Horizon HorizonTracker::Advance(const Horizon& own, const VersionVector& version
   if (!pending_ || !pending_->writes.IsCoveredBy(latest.writes)) pending_ = latest;
   settle();
   // The latest reports are lower if a member has joined, has lost data, or has set its wall clock back.
-  return {std::min(reached_.stable, latest.horizon.stable), std::min(reached_.unix_ms, latest.horizon.unix_ms)};
+  return {std::min(reached_.stable, latest.horizon.stable),
+          std::min(reached_.unix_ms, latest.horizon.unix_ms)};
 }
 
 }  // namespace lamppost::kv

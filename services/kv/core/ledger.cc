@@ -188,7 +188,8 @@ absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& 
   } else {
     for (const auto& [counter, stored_key] : by_counter_) {
       const Entry& entry = entries_.at(stored_key);
-      const bool matches = request.is_prefix ? absl::StartsWith(entry.key, request.key) : entry.key == request.key;
+      const bool matches =
+          request.is_prefix ? absl::StartsWith(entry.key, request.key) : entry.key == request.key;
       if (matches && entry.is_open) stored_keys.push_back(stored_key);
     }
   }
@@ -234,8 +235,9 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
   }
   if (conflicts.empty()) {
     return MakeError(absl::StatusCode::kNotFound, "CONFLICT_UNKNOWN",
-                     absl::StrCat("the ledger has no open conflict ", resolution.is_prefix ? "with the prefix " : "of key ",
- Printable(resolution.key.substr(0, kKeyBytesMax)),
+                     absl::StrCat("the ledger has no open conflict ",
+                                  resolution.is_prefix ? "with the prefix " : "of key ",
+                                  Printable(resolution.key.substr(0, kKeyBytesMax)),
                                   resolution.loser ? " with this loser" : ""));
   }
   plan.conflicts = conflicts.size();

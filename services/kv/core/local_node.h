@@ -39,9 +39,9 @@ class LocalNode {
   LamportClock* clock() const { return clock_.get(); }
   // Lets the reservation of this group reach well beyond the counter.
   void Reserve(uint64_t counter) { wanted_ = std::max(wanted_, counter); }
-  // Call it after the last Tick of each group. Reserves the counters that the group has issued, `replies` more
-  // for its replies, and a block for further events. A crash skips the unused part of the block, so a logical
-  // clock adapts the block to its rate of events.
+  // Call it after the last Tick of each group. Reserves the counters that the group has issued, `replies`
+  // more for its replies, and a block for further events. A crash skips the unused part of the block, so a
+  // logical clock adapts the block to its rate of events.
   void RenewReservation(size_t replies);
   void ReleaseClock();
   bool IsClockReleased() const { return is_clock_released_; }
@@ -97,7 +97,8 @@ class LocalNode {
   bool is_clock_released_ = false;
   uint64_t wanted_ = 0;  // See Reserve.
   uint64_t block_ = 0;   // The number of counters in a reservation.
-  // The period in which the rate of events is measured: its start, the counter then, and the reservations since.
+  // The period in which the rate of events is measured: its start, the counter then, and the reservations
+  // since.
   uint64_t period_ms_ = 0;
   uint64_t period_counter_ = 0;
   uint64_t period_reservations_ = 0;

@@ -16,13 +16,14 @@ class LocalNodeTest : public ::testing::Test {
  protected:
   LocalNodeTest() {
     options_.node_id = "A";
-    node_.StartClock(100);
-    node_.Reserve(1000);
-    node_.Committed();
+    node_.Load({/*clock_limit=*/100}, /*is_duplicate=*/false);
+    node_.StartClock();
+    Commit();
   }
 
   // Ends the group. Returns its output.
   Output Commit() {
+    node_.RenewReservation(0);
     node_.Committed();
     return std::exchange(group_, Group()).output;
   }
@@ -32,14 +33,37 @@ class LocalNodeTest : public ::testing::Test {
   LocalNode node_{options_, &group_};
 };
 
-TEST_F(LocalNodeTest, IssuesOnlyCountersThatAreDurable) {
+TEST_F(LocalNodeTest, ReservesTheCountersOfAGroupWithItsCommit) {
+  const uint64_t limit = node_.clock()->limit();
   EXPECT_EQ(node_.Tick(), 101u);
-  node_.Reserve(5000);
-  EXPECT_EQ(node_.clock()->limit(), 1000u);
+  EXPECT_EQ(node_.Tick(/*least=*/5000), 5000u);
+  EXPECT_EQ(node_.clock()->Stamp(), limit) << "clients see only counters that are durable";
   EXPECT_EQ(Commit().urgency, Urgency::kMustBeStable);
-  EXPECT_EQ(node_.clock()->limit(), 5000u);
+  EXPECT_EQ(node_.clock()->Stamp(), 5001u);
   node_.ReleaseClock();
-  EXPECT_EQ(node_.state().clock_limit, 101u) << "the next start continues without a gap";
+  EXPECT_EQ(node_.state().clock_limit, 5001u) << "the next start continues without a gap";
+}
+
+TEST_F(LocalNodeTest, ReservesRarelyUnderLoadAndLittleWhenQuiet) {
+  uint64_t now_ms = 0;
+  // Returns the number of reservations.
+  const auto run_for_a_second = [&](int events_per_ms) {
+    int reservations = 0;
+    for (int ms = 0; ms < 1000; ++ms) {
+      group_.now_ms = ++now_ms;
+      for (int i = 0; i < events_per_ms; ++i) node_.Tick();
+      reservations += Commit().urgency == Urgency::kMustBeStable ? 1 : 0;
+    }
+    return reservations;
+  };
+  const auto skipped_by_a_crash = [&] { return node_.state().clock_limit - node_.clock()->now(); };
+  EXPECT_LT(skipped_by_a_crash(), 1000u);
+  run_for_a_second(200);
+  run_for_a_second(200);
+  EXPECT_LE(run_for_a_second(200), 4);
+  EXPECT_EQ(run_for_a_second(0), 0);
+  EXPECT_LT(skipped_by_a_crash(), 1000u);
+  EXPECT_EQ(node_.clock()->limit(), node_.state().clock_limit);
 }
 
 TEST_F(LocalNodeTest, OnlyMessagesWithEntriesAdvanceTheClock) {

@@ -166,7 +166,7 @@ void Membership::LogRejectedProcess(const SyncMessage& message, Refusal refusal)
   if (is_new || !since_ms || group_->now_ms - *since_ms < 3 * options_.incarnation_wait_ms) return;
   since_ms.reset();
   group_->Warn(absl::StrCat("rejects a node with the id ", process.node_id, ": ",
-                            is_stranger ? "it is not a member"
+                            is_stranger                            ? "it is not a member"
                             : refusal == Refusal::kClusterMismatch ? "it belongs to another cluster"
                             : refusal == Refusal::kNotAtAddress    ? "it is not at that member's address"
                                                                    : "another node has that id"));

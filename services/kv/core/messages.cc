@@ -73,8 +73,8 @@ absl::Status CheckReady(Readiness readiness) {
     case Readiness::kFilling:
       return unready("REFILLING", "it is copying its data from a peer; retry, or use another node", 250);
     case Readiness::kNotAMember:
-      return unready("NOT_A_MEMBER", "it is no member of its peers' cluster; use another node, or 'member add'",
-                     1000);
+      return unready("NOT_A_MEMBER",
+                     "it is no member of its peers' cluster; use another node, or 'member add'", 1000);
   }
   return absl::OkStatus();
 }
@@ -83,7 +83,8 @@ absl::Status CheckSession(const Proposal& proposal, const VersionVector& version
   if (MayServe(version_vector, proposal.session) || !proposal.ReadsKeys()) return absl::OkStatus();
   return MakeRetryableError(
       absl::StatusCode::kUnavailable, "SESSION_AHEAD",
-      "cannot read the key for this write yet: this node is behind the session; retry, or use another node", 100);
+      "cannot read the key for this write yet: this node is behind the session; retry, or use another node",
+      100);
 }
 
 absl::Status CheckCondition(const Operation& operation, const Version* visible) {

@@ -108,7 +108,7 @@ enum class Refusal {
   kBusy,     // A full Sync or a long catch-up by another member comes first, to the receiver or the sender.
   kRemoved,  // The sender was removed, and its disk is not a new one.
   kNotAtAddress,  // The sender is not the process that answers at that member's address.
-  kNotAMember,  // As kUnknownMember, but certain: the receiver knows the ids of all its peers.
+  kNotAMember,    // As kUnknownMember, but certain: the receiver knows the ids of all its peers.
 };
 
 // For people: "the peer belongs to another cluster".
@@ -126,7 +126,7 @@ struct NodeReport {
   VersionVector pending;
   VersionVector progress;  // How far the node has come in a catch-up from the receiver.
   Hash128 content_hash;
-  uint64_t birth = 0;  // As in SyncMessage.
+  uint64_t birth = 0;    // As in SyncMessage.
   uint64_t unix_ms = 0;  // The wall clock. The version vector covers all earlier writes of the node.
 };
 

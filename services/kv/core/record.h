@@ -55,7 +55,7 @@ struct DataState {
   // vector is below it may still hold deleted keys and gets a full Sync. Never falls.
   VersionVector gc_watermark;
   bool refilling = false;  // Part of the data is lost, and no full Sync has replaced it yet.
-  bool filling = false;  // The node is new or has lost its disk, and has not received its peers' data yet.
+  bool filling = false;    // The node is new or has lost its disk, and has not received its peers' data yet.
 };
 
 // The replica's state, stored in the same batch as the changes that it describes.

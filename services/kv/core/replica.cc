@@ -239,7 +239,8 @@ absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, R
 absl::StatusOr<WriteResult> Replica::WriteUnchecked(const Proposal& proposal, RequestTag tag) {
   const uint64_t least_counter = options_.clock == ClockKind::kHybrid ? members_.PlausibleUnixUs() : 0;
   absl::StatusOr<DataSet::Written> written = data_.Write(
-      proposal, std::move(tag), least_counter, [this](const std::string& node_id) { return members_.IsKnown(node_id); },
+      proposal, std::move(tag), least_counter,
+      [this](const std::string& node_id) { return members_.IsKnown(node_id); },
       [this](const Timestamp& last) { return members_.MayFold(last); });
   if (!written.ok()) return written.status();
   if (written->entries.empty()) return std::move(written->result);
@@ -312,9 +313,9 @@ void Replica::MergeSiblings() {
   for (const auto& entry : data_.TakeSiblings()) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
-    Operation merged =
-        MergeAmendments(key, held, received,
-                        [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); });
+    Operation merged = MergeAmendments(key, held, received, [&](const Version& winner, const Version& loser) {
+      OnLoss(key, winner, loser);
+    });
     const absl::StatusOr<const Version*> kept = data_.table()->Find(key);
     LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
     if (merged.amendments == EncodeAmendments(AmendmentsOf(**kept))) continue;
@@ -337,7 +338,8 @@ void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   sender_.FollowUp(index, answer, IsReceiving());
   ConsiderRefusal(peers()[index], answer);
   EndFillingIfComplete();
-  if (node_.IsNonmember() || members_.ShowsMissingData(peers()[index], is_first_answer)) data_.SetFilling(true);
+  if (node_.IsNonmember() || members_.ShowsMissingData(peers()[index], is_first_answer))
+    data_.SetFilling(true);
 }
 
 // Decides what the refusal of a peer says about this node.

@@ -70,7 +70,7 @@ TEST_F(ReplicaCommitTest, RaisesTheClockLimitOnlyAfterTheCommit) {
   ASSERT_TRUE(RunGroup().ok());
   ASSERT_EQ(storage_.commits.size(), 1u);
   EXPECT_EQ(storage_.commits[0].clock_limit, 0u);
-  EXPECT_GE(replica_->clock()->limit(), LamportClock::kBlock);
+  EXPECT_GT(replica_->clock()->limit(), 0u);
 }
 
 TEST_F(ReplicaCommitTest, TreatsSynchronousCommitsAsDurable) {

@@ -226,7 +226,8 @@ absl::Status IdentityUnknown(const std::string& url, const absl::Status& why) {
 absl::Status NotEmpty(const std::string& node_id) {
   return MakeError(absl::StatusCode::kFailedPrecondition, "MEMBER_NOT_EMPTY",
                    absl::StrCat("node ", node_id,
-                                " holds data of other nodes, which this cluster may have deleted since: empty its data directory, start it again, and add it then"));
+                                " holds data of other nodes, which this cluster may have deleted since: "
+                                "empty its data directory, start it again, and add it then"));
 }
 
 }  // namespace

@@ -120,7 +120,7 @@ class SnapshotStream : public WriteReactor {
 
   // Takes the snapshot on the driver's thread. gRPC's threads do the rest.
   void TakeSnapshot(const Replica& replica) {
-    // A node that is no member may hold writes that exist nowhere else, so it still saves them.
+    // A removed node may hold writes that exist nowhere else, so it saves them although it is not ready.
     if (replica.IsFilling()) return Fail(CheckReady(Readiness::kFilling));
     SnapshotHeader header;
     header.cluster = calls_->options_.cluster;

@@ -148,7 +148,8 @@ absl::StatusOr<Operation> WithCondition(Operation operation, const Message& mess
   } else if (condition.has_exists()) {
     operation.condition.kind = condition.exists() ? Kind::kPresent : Kind::kAbsent;
   } else {
-    return Invalid("CONDITION_INVALID", "the condition is empty: set exists or version, or omit the condition");
+    return Invalid("CONDITION_INVALID",
+                   "the condition is empty: set exists or version, or omit the condition");
   }
   return operation;
 }
@@ -479,7 +480,8 @@ void ToProto(const Conflict& conflict, v1::Conflict* message) {
 absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& request, uint64_t now_unix_ms,
                           v1::ListConflictsResponse* response) {
   if (!request.key().empty()) {
-    if (!request.prefix().empty()) return Invalid("CONFLICT_SCOPE_INVALID", "set either key or prefix, not both");
+    if (!request.prefix().empty())
+      return Invalid("CONFLICT_SCOPE_INVALID", "set either key or prefix, not both");
     if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
   }
   const absl::StatusOr<std::string> start = StartOf(request);

@@ -27,11 +27,12 @@
 namespace lamppost::kv {
 
 // All methods use raw bytes; see services/server/call_context.h.
-using RawKvService = v1::KvService::WithRawCallbackMethod_Put<v1::KvService::WithRawCallbackMethod_Get<
-    v1::KvService::WithRawCallbackMethod_Delete<v1::KvService::WithRawCallbackMethod_Scan<
-        v1::KvService::WithRawCallbackMethod_Write<v1::KvService::WithRawCallbackMethod_Status<
-            v1::KvService::WithRawCallbackMethod_BulkWrite<v1::KvService::WithRawCallbackMethod_Watch<
-                v1::KvService::WithRawCallbackMethod_Increment<v1::KvService::WithRawCallbackMethod_Expire<v1::KvService::Service>>>>>>>>>>;
+using RawKvService = v1::KvService::WithRawCallbackMethod_Put<
+    v1::KvService::WithRawCallbackMethod_Get<v1::KvService::WithRawCallbackMethod_Delete<
+        v1::KvService::WithRawCallbackMethod_Scan<v1::KvService::WithRawCallbackMethod_Write<
+            v1::KvService::WithRawCallbackMethod_Status<v1::KvService::WithRawCallbackMethod_BulkWrite<
+                v1::KvService::WithRawCallbackMethod_Watch<v1::KvService::WithRawCallbackMethod_Increment<
+                    v1::KvService::WithRawCallbackMethod_Expire<v1::KvService::Service>>>>>>>>>>;
 
 class KvServiceImpl : public RawKvService {
  public:
@@ -178,7 +179,8 @@ class WriteCall : public WriteWaiter {
   void Done(const absl::StatusOr<WriteResult>& result) override {
     const std::unique_ptr<WriteCall> self(this);
     if (!result.ok()) return Call::Fail(std::move(call_), result.status());
-    if (result->version.counter != 0) lamppost::ToProto(result->version, call_->response()->mutable_version());
+    if (result->version.counter != 0)
+      lamppost::ToProto(result->version, call_->response()->mutable_version());
     call_->response()->set_replayed(result->replayed);
     call_->response()->set_replicas(static_cast<uint32_t>(result->replicas));
     FillExtraFields(*result, call_->response());

@@ -42,8 +42,8 @@ struct NodeFacts {
   uint64_t started_ms = 0;
 };
 
-// Fills in the answer to KvService.Status, except for the clock and the state. `lags`: the lags of replica.peers() in
-// order; the last ones may be missing.
+// Fills in the answer to KvService.Status, except for the clock and the state. `lags`: the lags of
+// replica.peers() in order; the last ones may be missing.
 void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response);
 
@@ -53,7 +53,7 @@ enum class NodeState {
   kRefilling,            // Accepts writes while a peer sends it the complete data.
   kServing,
   kNotAMember,  // Waits for 'member add'.
-  kRemoved,  // Permanently removed from the cluster.
+  kRemoved,     // Permanently removed from the cluster.
 };
 
 // Callbacks and facts from the owner of the node. The functions are called on any thread and must not call

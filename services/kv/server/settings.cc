@@ -54,9 +54,10 @@ void Declare(CLI::App* app, Flags* flags) {
       ->transform(CLI::CheckedTransformer(std::map<std::string, Durability>{
           {"sync", Durability::kSync}, {"interval", Durability::kInterval}}))
       ->default_str("sync");
-  app->add_option("--clock", flags->clock,
-                  "Choose how concurrent writes are ordered. logical: by counting events, 1, 2, 3; hybrid: by "
-                  "the wall clock, so that the later write wins, as applications expect")
+  app->add_option(
+         "--clock", flags->clock,
+         "Choose how concurrent writes are ordered. logical: by counting events, 1, 2, 3; hybrid: by "
+         "the wall clock, so that the later write wins, as applications expect")
       ->check(CLI::IsMember({"logical", "hybrid"}))
       ->capture_default_str();
   app->add_option("--value-bytes-max", flags->value_bytes_max, "The maximum size of a value in bytes")

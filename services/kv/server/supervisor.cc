@@ -47,7 +47,8 @@ void ReportState(NodeState state, uint64_t now_ms, ServiceNotices* notices) {
     case NodeState::kServing:
       return notices->Alive(Readiness::kReady, now_ms, "serving");
     case NodeState::kNotAMember:
-      return notices->Alive(Readiness::kReady, now_ms, "no member of its peers' cluster; waiting for 'member add'");
+      return notices->Alive(Readiness::kReady, now_ms,
+                            "no member of its peers' cluster; waiting for 'member add'");
     case NodeState::kRemoved:
       return notices->Alive(Readiness::kReady, now_ms, "removed from the cluster");
   }

@@ -42,8 +42,7 @@ absl::StatusOr<SnapshotHeader> DecodeSnapshotHeader(absl::string_view bytes) {
   const uint64_t format = decoder.Varint();
   if (decoder.ok() && format != kFormatVersion) {
     return UnknownSnapshot(absl::StrCat("the snapshot's records have format ", format,
-                                        ", this software reads ", 
-                                        kFormatVersion));
+                                        ", this software reads ", kFormatVersion));
   }
   SnapshotHeader header;
   header.cluster = decoder.String();

@@ -19,8 +19,10 @@ namespace lamppost::kv::testing {
 class PartsTest : public ::testing::Test {
  protected:
   PartsTest() {
-    node_.StartClock(100);
+    node_.Load({/*clock_limit=*/100}, /*is_duplicate=*/false);
+    node_.StartClock();
     node_.Reserve(10000);
+    node_.RenewReservation(0);
     node_.Committed();
     node_.StartIncarnation(0, "it has no data yet");
     node_.Decide();
@@ -37,13 +39,13 @@ class PartsTest : public ::testing::Test {
     return std::exchange(group_.output, Output());
   }
   // Writes a text, or deletes the key.
-  KeyedVersion Write(const std::string& key, std::optional<std::string> text) {
+  KeyedVersion Write(const std::string& key, std::optional<std::string> text, uint64_t ttl_ms = 0) {
     Proposal proposal;
-    proposal.operations.push_back({key, std::nullopt});
+    proposal.operations.push_back({key, std::nullopt, ttl_ms});
     if (text) proposal.operations[0].value = Value{Value::Kind::kText, *text};
     return data_
         .Write(
-            proposal, RequestTag(), [](const std::string&) { return true; },
+            proposal, RequestTag(), 0, [](const std::string&) { return true; },
             [](const Timestamp&) { return false; })
         ->entries.at(0);
   }

@@ -32,8 +32,8 @@ constexpr absl::string_view kUsages[] = {"cluster NEW_NODE …",
                                          "node NEW_NODE [NAME=VALUE] …",
                                          "tuning NAME=NUMBER …",
                                          "bug NAME",
-"clock logical|hybrid [NODE]",
-"wall NODE DELTA",
+                                         "clock logical|hybrid [NODE]",
+                                         "wall NODE DELTA",
                                          "start STOPPED_NODE …",
                                          "restart STOPPED_NODE …",
                                          "stop NODE",
@@ -205,8 +205,9 @@ absl::Status Script::Command(const std::string& line) {
         "unknown bug; only the playground has those of tests/mutations/mutation.cc");
   if (!status.ok()) return WithMessage(status, absl::StrCat("cannot run '", line, "': ", status.message()));
   if (SetUp(words)) return absl::OkStatus();
-  const bool is_known = Process(words) || Clocks(words) || Disk(words) || Client(words, crash) || Members(words) ||
-                        LedgerOf(words) || Faults(words) || Network(words) || Wire(words) || Inspect(words);
+  const bool is_known = Process(words) || Clocks(words) || Disk(words) || Client(words, crash) ||
+                        Members(words) || LedgerOf(words) || Faults(words) || Network(words) || Wire(words) ||
+                        Inspect(words);
   LAMPPOST_CHECK(is_known, "a command of kUsages is not implemented");
   OnCommand(words);
   return absl::OkStatus();

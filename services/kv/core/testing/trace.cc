@@ -60,7 +60,8 @@ std::string DescribeLedgerRecord(const std::string& key, const Version& version)
 
 // For example "from 1@A.1, A folded 7, B.1 -2".
 std::string DescribeAmendments(const Amendments& amendments) {
-  std::string text = absl::StrCat("from ", amendments.base.counter == 0 ? "nothing" : ToString(amendments.base));
+  std::string text =
+      absl::StrCat("from ", amendments.base.counter == 0 ? "nothing" : ToString(amendments.base));
   if (amendments.generation > 0) absl::StrAppend(&text, ", generation ", amendments.generation);
   const CounterState& state = amendments.counter;
   for (const auto& [node_id, sum] : state.folded)
@@ -132,8 +133,8 @@ std::string Describe(const Packet& packet, const Cluster& cluster) {
 
 std::string Describe(const absl::StatusOr<WriteResult>& result) {
   if (!result.ok()) return ErrorReason(result.status());
-  return absl::StrCat(result->version.counter == 0 ? "unchanged" : ToString(result->version), result->found ? ", found" : "",
-                      result->sum ? absl::StrCat(", now ", *result->sum) : "",
+  return absl::StrCat(result->version.counter == 0 ? "unchanged" : ToString(result->version),
+                      result->found ? ", found" : "", result->sum ? absl::StrCat(", now ", *result->sum) : "",
                       result->replayed ? ", replayed" : "");
 }
 
