@@ -30,7 +30,8 @@ absl::Status Check(const v1::RemoveMemberRequest& request) {
   return CheckText("the node id", request.node_id(), "NODE_ID_INVALID");
 }
 absl::Status Check(const v1::ListConflictsRequest& request) {
-  const absl::Status status = CheckKey(request.key());
+  absl::Status status = CheckKey(request.key());
+  if (status.ok()) status = CheckText("the prefix", request.prefix(), "CONFLICT_SCOPE_INVALID");
   return status.ok() ? CheckText("the page token", request.page_token(), "PAGE_TOKEN_INVALID") : status;
 }
 absl::Status Check(const v1::SetLinkFaultRequest& request) {
@@ -48,6 +49,7 @@ absl::Status Check(const v1::ExplainRequest& request) {
 absl::Status Check(const v1::ResolveConflictRequest& request) {
   absl::Status status = CheckRequestId(request.request_id());
   if (status.ok()) status = CheckKey(request.key());
+  if (status.ok()) status = CheckText("the prefix", request.prefix(), "CONFLICT_SCOPE_INVALID");
   return status.ok() ? CheckValue(request.value()) : status;
 }
 

@@ -44,6 +44,7 @@ bool BulkWriter::Add(std::vector<kv::v1::WriteOperation> operations) {
   }
   batch->request.set_request_id(client_->environment().mint_request_id());
   batch->request.set_replicas(options_.replicas);
+  batch->stays = StaysWithItsNode(batch->request.operations());
   batch->bytes = batch->request.ByteSizeLong();
   std::unique_lock<std::mutex> lock(mutex_);
   const auto has_room = [&] {
@@ -152,6 +153,7 @@ AttemptEnd BulkWriter::RunStream(kv::v1::KvService::Stub* stub) {
     std::lock_guard<std::mutex> lock(mutex_);
     context_ = &context;
     is_up_ = true;
+    is_ready_ = false;
     stalled_ = false;
     next_ = 0;
     progress_ms_ = client_->time().NowMs();
@@ -182,13 +184,21 @@ AttemptEnd BulkWriter::RunStream(kv::v1::KvService::Stub* stub) {
   return end;
 }
 
+// A rejection only proves that the first unanswered batch had no effect. So until the node has shown that it
+// is ready, a batch that would stay with it is sent only as the first one, and the writer remains free to
+// move on.
+bool BulkWriter::MaySendNext() const {
+  return next_ < batches_.size() && (is_ready_ || next_ == 0 || !batches_[next_]->stays);
+}
+
 void BulkWriter::SendAll(Stream* stream) {
   ClientSession* const session = client_->options().session.get();
   while (true) {
     std::shared_ptr<Batch> batch;
     {
       std::unique_lock<std::mutex> lock(mutex_);
-      changed_.wait(lock, [this] { return !is_up_ || next_ < batches_.size() || finishing_; });
+      changed_.wait(lock,
+                    [this] { return !is_up_ || MaySendNext() || (finishing_ && next_ == batches_.size()); });
       if (!is_up_) return;
       if (next_ < batches_.size()) {
         batch = batches_[next_++];
@@ -213,6 +223,7 @@ bool BulkWriter::HandleAnswer(const kv::v1::BulkWriteResponse& response) {
     const bool is_next =
         !stopping_ && next_ > 0 && batches_.front()->request.sequence() == response.sequence();
     if (!is_next) return false;  // Not a valid answer.
+    if (batches_.front()->stays) is_ready_ = true;
     bytes_ -= batches_.front()->bytes;
     batches_.pop_front();
     --next_;
@@ -242,8 +253,7 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
       const bool is_first = batch == batches_.front();
       if (batch->sent) batch->worst = std::max(batch->worst, is_first ? effect : Effect::kPossible);
       if (is_first && effect == Effect::kDone) batch->done = end.status;
-      if (batch->worst != Effect::kNone && HasIncrements(batch->request.operations()))
-        failover = Failover::kNever;
+      if (batch->worst != Effect::kNone && batch->stays) failover = Failover::kNever;
     }
     // Time without pending batches does not count.
     if (retry_.attempts() == 0) retry_.Begin(SeriesEndMs(progress_ms_));

@@ -5,8 +5,8 @@
 //   const BulkEnd end = writer.Finish();
 //
 // Each batch gets a request id. Unanswered batches, limited by BulkOptions, are kept and sent again when the
-// stream breaks: first to the same node, then to others, unless increments may have had an effect. Add blocks
-// while there is no room, so a slow node slows the sender down.
+// stream breaks: first to the same node, then to others, unless increments or conditional writes may have
+// had an effect. Add blocks while there is no room, so a slow node slows the sender down.
 //
 // Call Add and Finish on one thread. The writer has its own threads for the stream.
 #ifndef LAMPPOST_CLIENTS_CPP_BULK_WRITER_H_
@@ -81,6 +81,7 @@ class BulkWriter {
   struct Batch {
     kv::v1::BulkWriteRequest request;
     uint64_t bytes = 0;
+    bool stays = false;  // See StaysWithItsNode.
     bool sent = false;
     Effect worst = Effect::kNone;  // Over all streams on which it was sent.
     absl::Status done;             // An error that implies that the batch is written.
@@ -90,6 +91,8 @@ class BulkWriter {
   // Runs one stream. Returns false if it must not be retried.
   bool Attempt();
   AttemptEnd RunStream(kv::v1::KvService::Stub* stub);
+  // The caller holds mutex_.
+  bool MaySendNext() const;
   void SendAll(Stream* stream);
   bool HandleAnswer(const kv::v1::BulkWriteResponse& response);
   bool HandleStreamEnd(AttemptEnd end, int64_t started_us);
@@ -117,6 +120,7 @@ class BulkWriter {
   int64_t progress_ms_ = 0;                 // Time of the latest answer, or of the first pending batch.
   grpc::ClientContext* context_ = nullptr;  // Of the current stream.
   bool is_up_ = false;                      // The current stream accepts batches.
+  bool is_ready_ = false;  // The current stream has answered a batch that stays with its node.
   bool stalled_ = false;
   bool finishing_ = false;
   bool stopping_ = false;

@@ -98,6 +98,22 @@ TEST(BulkWriterTest, ResendsUnansweredBatchesToAnotherNode) {
   EXPECT_EQ(other.service().entries().count("k99"), 1u);
 }
 
+TEST(BulkWriterTest, TakesConditionalBatchesFromAnUnreadyNodeToTheNext) {
+  FakeNode unready("A");
+  FakeNode ready("B");
+  unready.service().RefuseNext(MakeRetryableError(absl::StatusCode::kUnavailable, "REFILLING", "wait", 10));
+  Client client(OptionsFor({unready.port(), ready.port()}));
+  BulkWriter writer(&client, {});
+  for (int i = 0; i < 10; ++i) {
+    std::vector<kv::v1::WriteOperation> batch = PutOf(std::to_string(i));
+    *batch[0].mutable_put()->mutable_condition() = IfAbsent();
+    ASSERT_TRUE(writer.Add(batch));
+  }
+  EXPECT_TRUE(writer.Finish().status.ok());
+  EXPECT_EQ(unready.service().writes_applied(), 0);
+  EXPECT_EQ(ready.service().writes_applied(), 10);
+}
+
 TEST(BulkWriterTest, StopsAtARejectedBatch) {
   FakeNode node("A");
   Client client(OptionsFor({node.port()}));

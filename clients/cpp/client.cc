@@ -57,6 +57,9 @@ absl::Status Check(const v1::DeleteRequest& request) {
 absl::Status Check(const v1::IncrementRequest& request) {
   return CheckKey(request.key());
 }
+absl::Status Check(const v1::ExpireRequest& request) {
+  return CheckKey(request.key());
+}
 absl::Status Check(const v1::StatusRequest&) {
   return absl::OkStatus();
 }
@@ -79,9 +82,24 @@ absl::Status Check(const v1::WriteRequest& request) {
 }
 
 template <typename Request>
-bool Increments(const Request& request) {
-  if constexpr (std::is_same_v<Request, v1::WriteRequest>) return HasIncrements(request.operations());
-  return std::is_same_v<Request, v1::IncrementRequest>;
+bool RequestStaysWithItsNode(const Request& request) {
+  if constexpr (std::is_same_v<Request, v1::WriteRequest>) {
+    return StaysWithItsNode(request.operations());
+  } else {
+    return std::is_same_v<Request, v1::IncrementRequest> || request.has_condition();
+  }
+}
+
+// The conditions of a batch belong to its operations.
+template <typename Request>
+absl::Status SetCondition(const v1::Condition& condition, Request* request) {
+  if constexpr (std::is_same_v<Request, v1::WriteRequest>) {
+    return MakeError(absl::StatusCode::kInvalidArgument, "CONDITION_INVALID",
+                     "a batch has no condition of its own; set the conditions of its operations");
+  } else {
+    *request->mutable_condition() = condition;
+    return CheckText("the node id of the version", condition.version().node_id(), "CONDITION_INVALID");
+  }
 }
 
 // Status describes a single node and has no session.
@@ -98,12 +116,19 @@ void MergeSession(const Response& response, ClientSession* session) {
 
 const std::string& KeyOf(const v1::WriteOperation& operation) {
   if (operation.has_increment()) return operation.increment().key();
+  if (operation.has_expire()) return operation.expire().key();
   return operation.has_put() ? operation.put().key() : operation.delete_().key();
 }
 
-bool HasIncrements(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations) {
-  return std::any_of(operations.begin(), operations.end(),
-                     [](const v1::WriteOperation& operation) { return operation.has_increment(); });
+bool HasCondition(const v1::WriteOperation& operation) {
+  return operation.put().has_condition() || operation.delete_().has_condition() ||
+         operation.increment().has_condition() || operation.expire().has_condition();
+}
+
+bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations) {
+  return std::any_of(operations.begin(), operations.end(), [](const v1::WriteOperation& operation) {
+    return operation.has_increment() || HasCondition(operation);
+  });
 }
 
 ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment) {
@@ -127,6 +152,30 @@ v1::Value DataValue(absl::string_view data) {
   v1::Value value;
   value.set_data(std::string(data));
   return value;
+}
+
+v1::Condition IfAbsent() {
+  v1::Condition condition;
+  condition.set_exists(false);
+  return condition;
+}
+
+v1::Condition IfPresent() {
+  v1::Condition condition;
+  condition.set_exists(true);
+  return condition;
+}
+
+v1::Condition IfVersion(const clock::v1::Timestamp& version) {
+  v1::Condition condition;
+  *condition.mutable_version() = version;
+  return condition;
+}
+
+void SetExpiresAt(absl::Time time, google::protobuf::Timestamp* expires_at) {
+  const timespec parts = absl::ToTimespec(time);
+  expires_at->set_seconds(parts.tv_sec);
+  expires_at->set_nanos(static_cast<int32_t>(parts.tv_nsec));
 }
 
 void SetTtl(int64_t ttl_ms, google::protobuf::Duration* ttl) {
@@ -179,11 +228,12 @@ Result<Response> Client::Change(absl::string_view method, StubMethod<Request, Re
   result.request_id = call.request_id.empty() ? environment_.mint_request_id() : call.request_id;
   result.status = CheckRequestId(result.request_id);
   if (result.ok()) result.status = Check(request);
+  if (result.ok() && call.condition) result.status = SetCondition(*call.condition, &request);
   if (!result.ok()) return result;
   request.set_request_id(result.request_id);
   request.set_replicas(call.replicas);
   CallSpec spec{method, CallKind::kRepeatableWrite, result.request_id, call.timeout_ms};
-  if (Increments(request))
+  if (RequestStaysWithItsNode(request))
     spec.failover = call.request_id.empty() ? Failover::kWithoutEffect : Failover::kNever;
   if (spec.failover == Failover::kNever) spec.kind = CallKind::kResumedWrite;
   while (!call.node.empty() && spec.node < stubs_.size() && options_.nodes[spec.node].HostPort() != call.node)
@@ -223,7 +273,41 @@ Result<v1::IncrementResponse> Client::Increment(absl::string_view key, int64_t d
   request.set_key(std::string(key));
   request.set_delta(delta);
   if (call.ttl_ms) SetTtl(*call.ttl_ms, request.mutable_ttl());
+  request.set_if_no_expiry(call.if_no_expiry);
   return Change("Increment", &NodeStub::Increment, std::move(request), call);
+}
+
+Result<v1::ExpireResponse> Client::ChangeExpiry(absl::string_view key, v1::ExpireRequest request,
+                                                const CallOptions& call) {
+  request.set_key(std::string(key));
+  request.set_if_no_expiry(call.if_no_expiry);
+  return Change("Expire", &NodeStub::Expire, std::move(request), call);
+}
+
+Result<v1::ExpireResponse> Client::Expire(absl::string_view key, int64_t ttl_ms, const CallOptions& call) {
+  v1::ExpireRequest request;
+  SetTtl(ttl_ms, request.mutable_ttl());
+  return ChangeExpiry(key, std::move(request), call);
+}
+
+Result<v1::ExpireResponse> Client::ExpireAt(absl::string_view key, absl::Time time, const CallOptions& call) {
+  v1::ExpireRequest request;
+  SetExpiresAt(time, request.mutable_expires_at());
+  return ChangeExpiry(key, std::move(request), call);
+}
+
+Result<v1::ExpireResponse> Client::Persist(absl::string_view key, const CallOptions& call) {
+  v1::ExpireRequest request;
+  request.set_persist(true);
+  return ChangeExpiry(key, std::move(request), call);
+}
+
+Result<v1::ExpireResponse> Client::GetAndExpire(absl::string_view key, int64_t ttl_ms,
+                                                const CallOptions& call) {
+  v1::ExpireRequest request;
+  SetTtl(ttl_ms, request.mutable_ttl());
+  request.set_return_value(true);
+  return ChangeExpiry(key, std::move(request), call);
 }
 
 Result<v1::WriteResponse> Client::Write(std::vector<v1::WriteOperation> operations, const CallOptions& call) {

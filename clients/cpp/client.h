@@ -28,6 +28,7 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
+#include "absl/time/time.h"
 #include "clients/cpp/grpc_stubs.h"
 #include "clients/cpp/retry.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
@@ -96,9 +97,16 @@ struct CallOptions {
   // For writes: the number of members that must have the write on stable storage. 0 means 1. If fewer have it
   // by the deadline, the outcome is kPending.
   uint32_t replicas = 0;
-  // Increments with the caller's request_id may be retries, so they go to one node only: to this one, as
-  // Result::node has named it, or else to the first one. NODE_UNKNOWN if the client has no such node.
+  // Increments and conditional writes with the caller's request_id may be retries, so they go to one node
+  // only: to this one, as Result::node has named it, or else to the first one. NODE_UNKNOWN if the client has
+  // no such node.
   std::string node = {};
+  // For writes of a single key: FAILED_PRECONDITION (CONDITION_FAILED) unless the condition holds at the
+  // answering node. A condition is no lock: the same write can succeed at two nodes. If Result::outcome is
+  // kUnknown, an earlier attempt may have written the key in spite of this error.
+  std::optional<v1::Condition> condition = {};
+  // For Increment and changes of the expiry: keeps the expiry of a key that has one.
+  bool if_no_expiry = false;
 };
 
 // The result of a call. `response` is only valid if ok().
@@ -121,9 +129,16 @@ struct Result {
 
 v1::Value TextValue(absl::string_view text);
 v1::Value DataValue(absl::string_view data);
-// Sets the time to live of a PutOperation.
+// Conditions for CallOptions and for the operations of a batch.
+v1::Condition IfAbsent();
+v1::Condition IfPresent();
+v1::Condition IfVersion(const clock::v1::Timestamp& version);
+// Set the expiry of an operation of a batch.
+void SetExpiresAt(absl::Time time, google::protobuf::Timestamp* expires_at);
 void SetTtl(int64_t ttl_ms, google::protobuf::Duration* ttl);
 
+// Increments and conditional writes stay with a node once an attempt may have had an effect there. Another
+// node may not know the request id: it would count again, or fail the condition because of this very write.
 class Client {
  public:
   // `options.nodes` must not be empty. Connects at the first call.
@@ -135,9 +150,15 @@ class Client {
   // A missing key is not an error: response.found() is false.
   Result<v1::GetResponse> Get(absl::string_view key, const CallOptions& call = {});
   Result<v1::DeleteResponse> Delete(absl::string_view key, const CallOptions& call = {});
-  // Stays with a node once an attempt may have had an effect there, so that the increment counts once. The
-  // same holds for a Write with increments.
   Result<v1::IncrementResponse> Increment(absl::string_view key, int64_t delta, const CallOptions& call = {});
+  // Change the expiry of a key and keep its value. An expiry that has passed deletes the key. A missing key
+  // is not an error, and is not created: response.found() is false.
+  Result<v1::ExpireResponse> Expire(absl::string_view key, int64_t ttl_ms, const CallOptions& call = {});
+  Result<v1::ExpireResponse> ExpireAt(absl::string_view key, absl::Time time, const CallOptions& call = {});
+  Result<v1::ExpireResponse> Persist(absl::string_view key, const CallOptions& call = {});
+  // As Expire, and also returns the value.
+  Result<v1::ExpireResponse> GetAndExpire(absl::string_view key, int64_t ttl_ms,
+                                          const CallOptions& call = {});
   // Atomic. See WriteRequest for the limits.
   Result<v1::WriteResponse> Write(std::vector<v1::WriteOperation> operations, const CallOptions& call = {});
   // Returns one page. Overwrites the request's clock. ScanIterator returns all pages.
@@ -165,6 +186,8 @@ class Client {
   template <typename Request, typename Response>
   Result<Response> Change(absl::string_view method, StubMethod<Request, Response> stub_method,
                           Request request, const CallOptions& call);
+  Result<v1::ExpireResponse> ChangeExpiry(absl::string_view key, v1::ExpireRequest request,
+                                          const CallOptions& call);
   template <typename Request, typename Response>
   void Run(const CallSpec& spec, StubMethod<Request, Response> stub_method, Request* request,
            Result<Response>* result);
@@ -212,7 +235,9 @@ class ScanIterator {
 };
 
 const std::string& KeyOf(const v1::WriteOperation& operation);
-bool HasIncrements(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations);
+bool HasCondition(const v1::WriteOperation& operation);
+// Returns whether the batch has an increment or a condition, so that only the same node may get its retry.
+bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations);
 
 // Returns the options of the connection to the nodes.
 ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment);

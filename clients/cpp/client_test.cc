@@ -409,6 +409,64 @@ TEST_F(ClientTest, IncrementsWithTheCallersRequestIdUseOneNode) {
   EXPECT_EQ(ErrorReason(client.Increment("x", 1, call).status), "NODE_UNKNOWN");
 }
 
+TEST_F(ClientTest, AConditionalWriteStaysWhereItMayHaveArrived) {
+  CallOptions call;
+  call.condition = IfPresent();
+  std::vector<v1::WriteOperation> batch(1);
+  *batch[0].mutable_expire()->mutable_condition() = IfPresent();
+  const std::vector<std::function<bool(Client*)>> writes = {
+      [&](Client* client) { return client->Put("x", TextValue("1"), call).ok(); },
+      [&](Client* client) { return client->Delete("x", call).ok(); },
+      [&](Client* client) { return client->Persist("x", call).ok(); },
+      [&](Client* client) { return client->Write(batch).ok(); }};
+  for (const auto& write : writes) {
+    Client client(OptionsFor({1, 2}), network_.Environment());
+    for (int i = 0; i < 3; ++i) network_.Add(kLost);
+    EXPECT_TRUE(write(&client));
+  }
+  for (const SeenAttempt& attempt : network_.seen) EXPECT_EQ(attempt.port, 1) << attempt.method;
+  EXPECT_EQ(ErrorReason(client_.Write(batch, call).status), "CONDITION_INVALID");
+}
+
+TEST_F(ClientTest, AFailedConditionIsFinalOnlyIfNoAttemptWasLost) {
+  const absl::Status failed = MakeError(absl::StatusCode::kFailedPrecondition, "CONDITION_FAILED", "no");
+  CallOptions call;
+  call.condition = IfAbsent();
+  network_.Add(failed);
+  EXPECT_EQ(client_.Put("x", TextValue("1"), call).outcome, Outcome::kFailed);
+  network_.Add(kLost);
+  network_.Add(failed);
+  EXPECT_EQ(client_.Put("x", TextValue("1"), call).outcome, Outcome::kUnknown);
+  call.request_id = "mine";
+  network_.Add(failed);
+  EXPECT_EQ(client_.Put("x", TextValue("1"), call).outcome, Outcome::kFailed);
+}
+
+TEST_F(ClientTest, AnIncrementLeavesUnreadyNodesWithoutADelay) {
+  Client client(OptionsFor({1, 2, 3, 4}), network_.Environment());
+  for (const char* reason : {"STARTING", "REFILLING", "NOT_A_MEMBER"})
+    network_.Add(MakeRetryableError(absl::StatusCode::kUnavailable, reason, "wait", 1000));
+  EXPECT_TRUE(client.Increment("x", 1).ok());
+  EXPECT_EQ(network_.seen.back().port, 4);
+  EXPECT_THAT(network_.time->sleeps_ms, ::testing::Each(0));
+}
+
+TEST_F(ClientTest, SendsEachKindOfExpiry) {
+  const v1::ExpireRequest& sent = network_.last_expire;
+  CallOptions call;
+  call.if_no_expiry = true;
+  client_.Expire("x", 0, call);
+  EXPECT_TRUE(sent.has_ttl() && sent.if_no_expiry() && !sent.return_value());
+  client_.ExpireAt("x", absl::FromUnixMillis(7500));
+  EXPECT_EQ(sent.expires_at().seconds(), 7);
+  EXPECT_EQ(sent.expires_at().nanos(), 500'000'000);
+  client_.Persist("x");
+  EXPECT_TRUE(sent.persist());
+  client_.GetAndExpire("x", 2000);
+  EXPECT_EQ(sent.ttl().seconds(), 2);
+  EXPECT_TRUE(sent.return_value());
+}
+
 TEST_F(ClientTest, UsesTheCallersRequestId) {
   CallOptions call;
   call.request_id = "mine";

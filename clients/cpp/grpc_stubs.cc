@@ -35,6 +35,10 @@ class GrpcNodeStub final : public NodeStub {
                        v1::IncrementResponse* response) override {
     return AttemptOver(&link_, &v1::KvService::Stub::Increment, request, timeout_ms, response);
   }
+  AttemptEnd Expire(const v1::ExpireRequest& request, int64_t timeout_ms,
+                    v1::ExpireResponse* response) override {
+    return AttemptOver(&link_, &v1::KvService::Stub::Expire, request, timeout_ms, response);
+  }
   AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
     return AttemptOver(&link_, &v1::KvService::Stub::Scan, request, timeout_ms, response);
   }

@@ -47,6 +47,8 @@ class NodeStub {
                             v1::DeleteResponse* response) = 0;
   virtual AttemptEnd Increment(const v1::IncrementRequest& request, int64_t timeout_ms,
                                v1::IncrementResponse* response) = 0;
+  virtual AttemptEnd Expire(const v1::ExpireRequest& request, int64_t timeout_ms,
+                            v1::ExpireResponse* response) = 0;
   virtual AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) = 0;
   virtual AttemptEnd Write(const v1::WriteRequest& request, int64_t timeout_ms,
                            v1::WriteResponse* response) = 0;

@@ -54,6 +54,13 @@ bool RejectsWrites(const absl::Status& status) {
   return reason == "NODE_REMOVED" || reason == "DISK_FULL";
 }
 
+// Whether the node cannot answer yet, while others may be able to.
+bool IsUnready(const absl::Status& status) {
+  const std::string reason = ErrorReason(status);
+  return reason == "STARTING" || reason == "REFILLING" || reason == "NOT_A_MEMBER" ||
+         reason == "SESSION_AHEAD";
+}
+
 }  // namespace
 
 absl::string_view ToString(Outcome outcome) {
@@ -73,13 +80,13 @@ absl::string_view ToString(Outcome outcome) {
 Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
   if (status.ok()) return Effect::kDone;
   if (kind == CallKind::kRead) return Effect::kNone;
-  // A node gives this reason only for a request id that it does not know.
-  if (ErrorReason(status) == "VALUE_NOT_INTEGER") return Effect::kNone;
+  const std::string reason = ErrorReason(status);
+  // A node gives these reasons only for a request id that it does not know.
+  if (reason == "VALUE_NOT_INTEGER" || reason == "CONDITION_FAILED") return Effect::kNone;
   if (kind == CallKind::kResumedWrite && (reach == Reach::kNotSent || !IsAboutTheRequest(status.code()))) {
     return Effect::kPossible;
   }
   if (reach == Reach::kNotSent) return Effect::kNone;
-  const std::string reason = ErrorReason(status);
   if (reason == "REPLICAS_PENDING") return Effect::kDone;
   if (reason == "STORAGE_FAILED" || reason == "RUN_INTERRUPTED") return Effect::kPossible;
   if (IsAdmissionError(status.code())) return Effect::kNone;
@@ -204,14 +211,14 @@ RetryDecision RetryPolicy::OnFailure(const absl::Status& status, Reach reach, in
   ++attempts_;
   RetryDecision decision;
   decision.use_next_node = ShouldLeaveNode(status, reach);
-  // If a node rejects all writes, is behind the session or refuses the connection, others may still accept
+  // If a node rejects all writes, is not ready or refuses the connection, others may still accept
   // the call. So the next one is tried without a delay, until each has been tried once.
   if (RejectsWrites(status) && ++rejecting_ < nodes_ && attempts_ < options_.attempts_max) {
     decision.action = RetryDecision::Action::kRetry;
     return decision;
   }
-  const bool skips_delay = (ErrorReason(status) == "SESSION_AHEAD" && ++behind_ < nodes_) ||
-                           (IsRefusal(status) && ++refused_ < nodes_);
+  const bool skips_delay =
+      (IsUnready(status) && ++unready_ < nodes_) || (IsRefusal(status) && ++refused_ < nodes_);
   if (!MayRepeat(status, reach)) {
     decision.why = "a retry would not help or would not be safe";
     return decision;
@@ -343,7 +350,7 @@ CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, absl
   if (needs_request_id && !spec.request_id.empty())
     absl::StrAppend(&message, ", request id ", spec.request_id);
   if (needs_request_id && spec.failover != Failover::kAlways)
-    absl::StrAppend(&message, "; retry it only at the node that may have counted it",
+    absl::StrAppend(&message, "; retry it only at the node that may have applied it",
                     spec.failover == Failover::kNever ? "" : ", " + end.node);
   end.status = WithMessage(end.status, message);
   return end;

@@ -47,7 +47,7 @@ enum class CallKind {
 };
 
 // Whether a retry may go to another node. That node may not know the request id yet, and apply the write
-// again. This is harmless for a Put, but an increment would count twice.
+// again. This is harmless for a Put, but an increment would count twice, and a condition would fail.
 enum class Failover {
   kAlways,
   kWithoutEffect,  // Only while no attempt can have had an effect.
@@ -190,7 +190,7 @@ class RetryPolicy {
   const size_t nodes_;
   int attempts_ = 0;
   size_t rejecting_ = 0;        // Attempts at nodes that reject all writes.
-  size_t behind_ = 0;           // Attempts at nodes behind the session.
+  size_t unready_ = 0;          // Attempts at nodes that are not ready, or are behind the session.
   size_t refused_ = 0;          // Attempts without a server at the address.
   bool has_kept_node_ = false;  // The latest failure may have had an effect, and its node is tried again.
   double backoff_ms_;

@@ -53,6 +53,7 @@ struct FakeNetwork {
   std::deque<ScriptedEnd> script;
   std::vector<SeenAttempt> seen;
   std::deque<v1::ScanResponse> pages;
+  v1::ExpireRequest last_expire;
   v1::Session answered_session;  // Sent with every answer.
   std::shared_ptr<FakeTime> time = std::make_shared<FakeTime>();
 
@@ -95,6 +96,11 @@ class FakeStub final : public NodeStub {
   AttemptEnd Increment(const v1::IncrementRequest& request, int64_t timeout_ms,
                        v1::IncrementResponse*) override {
     return network_->Attempt({port_, "Increment", request.request_id(), request.clock().counter(), timeout_ms,
+                              request.session(), request.replicas()});
+  }
+  AttemptEnd Expire(const v1::ExpireRequest& request, int64_t timeout_ms, v1::ExpireResponse*) override {
+    network_->last_expire = request;
+    return network_->Attempt({port_, "Expire", request.request_id(), request.clock().counter(), timeout_ms,
                               request.session(), request.replicas()});
   }
   AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
