@@ -15,6 +15,7 @@
 #include "clients/cli/completion.h"
 #include "clients/cli/run.h"
 #include "clients/cli/text_output.h"
+#include "clients/cli/version_text.h"
 #include "services/common/usage_error.h"
 #include "services/common/version.h"
 
@@ -198,39 +199,16 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
   restore->footer(kRestoreFooter);
 }
 
-CLI::App* AddConflictVerbs(CLI::App* app, ConflictArguments* arguments) {
-  CLI::App* conflicts =
-      app->add_subcommand("conflicts", "List and resolve conflicts between concurrent writes");
-  conflicts->add_option("KEY", arguments->key, "Show the conflicts of this key in detail");
-  conflicts->add_flag_callback(
-      "--open", [arguments] { arguments->filter = ConflictFilter::kOpen; }, "Show unresolved conflicts only");
-  conflicts->add_flag_callback(
-      "--watch", [arguments] { arguments->action = ConflictAction::kWatch; },
-      "Print conflicts as they occur or are resolved");
-  conflicts->footer("All nodes have the same list. For a key named resolve, use: conflicts -- resolve.");
-
-  CLI::App* resolve =
-      conflicts->add_subcommand("resolve", "Resolve the conflicts of a key by writing its value again");
-  resolve->add_option("KEY", arguments->key)->required();
-  resolve
-      ->add_option("--keep", arguments->keep,
-                   "The value to keep: loser, winner (the present value), or a new VALUE as for put")
-      ->required()
-      ->type_name("loser|winner|VALUE");
-  resolve
-      ->add_option("--loser", arguments->loser,
-                   "Resolve only the conflict that VERSION lost, such as 25@B.1 [all open conflicts]")
-      ->type_name("VERSION");
-  resolve->final_callback([arguments] { arguments->action = ConflictAction::kResolve; });
-  return resolve;
-}
-
 namespace {
 
 constexpr char kDefaultNode[] = "127.0.0.1:8000";
 constexpr char kWriteFooter[] =
     "A line sets a key, as in load: {\"key\":\"x\",\"value\":\"10\"}, optionally with \"ttl\":\"60s\";\n"
-    "increments one: {\"key\":\"x\",\"delta\":5}; or deletes one: {\"event\":\"delete\",\"key\":\"x\"}.\n"
+    "increments one: {\"key\":\"x\",\"delta\":5}; deletes one: {\"event\":\"delete\",\"key\":\"x\"};\n"
+    "or changes its expiry: {\"event\":\"expire\",\"key\":\"x\",\"ttl\":\"60s\"}, "
+    "{\"event\":\"persist\",\"key\":\"x\"}.\n"
+    "A line can have a condition: \"if_absent\":true, \"if_present\":true or \"if_version\":\"17@A.1\".\n"
+    "A condition is no lock across nodes.\n"
     "1 to 1000 lines with distinct keys; use load for more.";
 
 constexpr char kCompletionFooter[] =
@@ -243,7 +221,11 @@ constexpr char kCompletionFooter[] =
 const std::vector<CommandSynonyms>& Synonyms() {
   static const auto* const kSynonyms = new std::vector<CommandSynonyms>{
       {"put", {"set", "create", "replace", "update"}},
-      {"put --ttl", {"setex", "psetex", "expire", "lease"}},
+      {"put --ttl", {"setex", "psetex", "lease"}},
+      {"put --if-absent", {"setnx"}},
+      {"put --if-version", {"cas"}},
+      {"get --ttl", {"getex"}},
+      {"expire", {"pexpire", "expireat", "touch"}},
       {"get", {"read", "cat", "exists", "mget"}},
       {"del", {"delete", "rm", "remove", "unset", "unlink", "erase"}},
       {"incr", {"increment", "incrby", "inc"}},
@@ -275,12 +257,14 @@ struct RawArguments {
   std::string format = "table";
   std::string timeout;
   std::string attempt_timeout;
-  std::string ttl;
+  std::optional<std::string> ttl;
+  std::optional<std::string> if_version;
   std::string delta = "1";
   std::vector<std::string> help_topic;
   std::string shell;
   bool verbose = false;
   bool bytes = false;
+  bool renew = false;
   bool keys_only = false;
   bool one_key = false;
   bool from_beginning = false;
@@ -333,51 +317,98 @@ void AddReplicasOption(CLI::App* verb, RawArguments* raw) {
       ->type_name("N");
 }
 
+// For commands that write, except load.
+void AddRequestIdOption(CLI::App* verb, RawArguments* raw) {
+  verb->add_option(
+          "--request-id", raw->arguments.request_id,
+          absl::StrCat("Set the request id; reuse that of an earlier ", verb->get_name(), " to retry it"))
+      ->type_name("ID");
+}
+
+void AddWriteOptions(CLI::App* verb, RawArguments* raw) {
+  AddRequestIdOption(verb, raw);
+  AddReplicasOption(verb, raw);
+  AddSessionOption(verb, raw);
+}
+
+CLI::Option* AddTtlOption(CLI::App* verb, const char* name, const char* description, RawArguments* raw) {
+  return verb
+      ->add_option_function<std::string>(
+          name, [raw](const std::string& ttl) { raw->ttl = ttl; }, description)
+      ->type_name("DURATION");
+}
+
+// The conditions that a command offers. Each value includes the previous ones.
+enum class Conditions { kVersion, kPresent, kAbsent };
+
+void AddConditionOptions(CLI::App* verb, Conditions offered, RawArguments* raw) {
+  verb->add_option_function<std::string>(
+          "--if-version", [raw](const std::string& version) { raw->if_version = version; },
+          "Write only if the key has VERSION, such as 17@A.1; no lock across nodes")
+      ->type_name("VERSION");
+  if (offered == Conditions::kVersion) return;
+  verb->add_flag_callback(
+          "--if-present", [raw] { raw->arguments.condition = client::IfPresent(); },
+          "Write only if the key has a value; no lock across nodes")
+      ->excludes("--if-version");
+  if (offered == Conditions::kPresent) return;
+  verb->add_flag_callback(
+          "--if-absent", [raw] { raw->arguments.condition = client::IfAbsent(); },
+          "Write only if the key has no value; no lock across nodes")
+      ->excludes("--if-version", "--if-present");
+}
+
+CLI::App* AddKeyVerb(CLI::App* app, const char* name, const char* description, RawArguments* raw) {
+  CLI::App* verb = app->add_subcommand(name, description);
+  verb->add_option("KEY", raw->arguments.key)->required();
+  return verb;
+}
+
 void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   Arguments* arguments = &raw->arguments;
-  CLI::App* put = app->add_subcommand("put", "Set a key");
-  put->add_option("KEY", arguments->key)->required();
+  CLI::App* put = AddKeyVerb(app, "put", "Set a key", raw);
   put->add_option("VALUE", arguments->value,
                   "The value; - reads stdin, @FILE reads a file, @@x is the text @x")
       ->required();
   put->add_flag("--bytes", raw->bytes, "Store bytes instead of text");
-  put->add_option("--request-id", arguments->request_id,
-                  "Set the request id; reuse that of an earlier put to retry it")
-      ->type_name("ID");
-  put->add_option("--ttl", raw->ttl, "Expire the key after DURATION, such as 90s or 2h [never]")
-      ->type_name("DURATION");
-  AddReplicasOption(put, raw);
-  AddSessionOption(put, raw);
-  CLI::App* get = app->add_subcommand("get", "Print a key's value");
-  get->add_option("KEY", arguments->key)->required();
+  AddTtlOption(put, "--ttl", "Expire the key after DURATION, such as 90s or 2h [never]", raw);
+  AddConditionOptions(put, Conditions::kAbsent, raw);
+  AddWriteOptions(put, raw);
+  CLI::App* get = AddKeyVerb(app, "get", "Print a key's value", raw);
+  AddTtlOption(get, "--ttl", "Also renew the key: expire it after DURATION, such as 30m", raw);
   AddSessionOption(get, raw);
-  CLI::App* del = app->add_subcommand("del", "Delete a key");
-  del->add_option("KEY", arguments->key)->required();
-  del->add_option("--request-id", arguments->request_id,
-                  "Set the request id; reuse that of an earlier del to retry it")
-      ->type_name("ID");
-  AddReplicasOption(del, raw);
-  AddSessionOption(del, raw);
-  CLI::App* incr = app->add_subcommand("incr", "Add to a counter, and print its new value at this node");
-  incr->add_option("KEY", arguments->key)->required();
+  CLI::App* del = AddKeyVerb(app, "del", "Delete a key", raw);
+  AddConditionOptions(del, Conditions::kPresent, raw);
+  AddWriteOptions(del, raw);
+  CLI::App* incr = AddKeyVerb(app, "incr", "Add to a counter, and print its new value at this node", raw);
   incr->add_option("N", raw->delta, "The integer to add, such as 5 or -1 [1]");
-  incr->add_option("--request-id", arguments->request_id,
-                   "Set the request id; reuse that of an earlier incr to retry it. Uses only the first node")
-      ->type_name("ID");
-  incr->add_option("--ttl", raw->ttl, "Expire the key after DURATION, such as 90s or 2h [keep the expiry]")
-      ->type_name("DURATION");
-  AddReplicasOption(incr, raw);
-  AddSessionOption(incr, raw);
-  incr->footer("Concurrent increments at several nodes all count. A key without a value counts from 0.");
-  CLI::App* write = app->add_subcommand("write", "Set, increment and delete several keys atomically");
+  AddTtlOption(incr, "--ttl", "Expire the key after DURATION, such as 90s, unless it has an expiry", raw);
+  incr->add_flag("--renew", raw->renew, "Apply --ttl even if the key has an expiry")->needs("--ttl");
+  AddConditionOptions(incr, Conditions::kPresent, raw);
+  AddWriteOptions(incr, raw);
+  incr->footer(
+      "Concurrent increments at several nodes all count. A key without a value counts from 0.\n"
+      "With --request-id, the command uses only the first node.");
+  CLI::App* write = app->add_subcommand("write", "Change several keys atomically");
   write->add_option("FILE", arguments->file, "A file of JSON lines; - reads stdin [-]");
-  write
-      ->add_option("--request-id", arguments->request_id,
-                   "Set the request id; reuse that of an earlier write to retry it")
-      ->type_name("ID");
-  AddReplicasOption(write, raw);
-  AddSessionOption(write, raw);
+  AddWriteOptions(write, raw);
   write->footer(kWriteFooter);
+}
+
+void AddExpiryVerbs(CLI::App* app, RawArguments* raw) {
+  CLI::App* expire = AddKeyVerb(app, "expire", "Set a key's expiry and keep its value", raw);
+  AddTtlOption(expire, "DURATION", "The time to live, such as 90s or 2h; 0 or less deletes the key", raw)
+      ->required();
+  expire->add_flag("--if-no-expiry", raw->arguments.if_no_expiry,
+                   "Keep the expiry if the key has one; no lock across nodes");
+  CLI::App* persist = AddKeyVerb(app, "persist", "Remove a key's expiry", raw);
+  for (CLI::App* verb : {expire, persist}) {
+    AddConditionOptions(verb, Conditions::kVersion, raw);
+    AddWriteOptions(verb, raw);
+  }
+  CLI::App* ttl = AddKeyVerb(app, "ttl", "Print the seconds until a key expires", raw);
+  AddSessionOption(ttl, raw);
+  ttl->footer("Prints -1 if the key has no expiry. Prints -2 and exits with 1 if the key has no value.");
 }
 
 void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
@@ -428,10 +459,7 @@ void AddConflictsVerb(CLI::App* app, RawArguments* raw) {
   explain->add_option("KEY", raw->arguments.key)->required();
   CLI::App* resolve = AddConflictVerbs(app, &raw->arguments.conflicts);
   resolve->add_flag("--bytes", raw->bytes, "Store bytes instead of text");
-  resolve
-      ->add_option("--request-id", raw->arguments.request_id,
-                   "Set the request id; reuse that of an earlier resolve to retry it")
-      ->type_name("ID");
+  AddRequestIdOption(resolve, raw);
   AddReplicasOption(resolve, raw);
 }
 
@@ -452,9 +480,10 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw) {
   app->fallthrough();  // Allows common options after the command.
   app->footer(
       "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
-      "5 the function failed.");
+      "5 the function failed, 6 the condition does not hold.");
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);
+  AddExpiryVerbs(app.get(), raw);
   AddOtherVerbs(app.get(), raw);
   AddMemberVerbs(app.get(), &raw->arguments.member);
   AddWatchVerb(app.get(), raw);
@@ -569,12 +598,37 @@ absl::Status CheckTimes(const RawArguments& raw, Arguments* arguments) {
   return absl::OkStatus();
 }
 
+absl::Status CheckKeyArguments(const RawArguments& raw, Arguments* arguments) {
+  if (!absl::SimpleAtoi(raw.delta, &arguments->delta)) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("N: expected a 64-bit integer such as 5 or -1, not '", raw.delta, "'"));
+  }
+  if (raw.ttl) {
+    const bool is_expire = arguments->verb == Verb::kExpire;
+    const auto ttl_ms = is_expire ? ParseNewTtlMs(*raw.ttl) : ParseTtlMs(*raw.ttl);
+    if (!ttl_ms.ok())
+      return absl::InvalidArgumentError(absl::StrCat(is_expire ? "" : "--ttl: ", ttl_ms.status().message()));
+    arguments->ttl_ms = *ttl_ms;
+    if (arguments->verb == Verb::kIncrement) arguments->if_no_expiry = !raw.renew;
+  }
+  if (raw.if_version) {
+    const auto version = ParseVersion(*raw.if_version);
+    if (!version.ok())
+      return absl::InvalidArgumentError(absl::StrCat("--if-version: ", version.status().message()));
+    arguments->condition = client::IfVersion(*version);
+  }
+  return absl::OkStatus();
+}
+
 ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb, bool limited) {
   static const auto* const kCommands = new std::map<std::string, std::pair<Verb, int (*)(Context*)>>{
       {"put", {Verb::kPut, RunPut}},
       {"get", {Verb::kGet, RunGet}},
       {"del", {Verb::kDelete, RunDelete}},
       {"incr", {Verb::kIncrement, RunIncrement}},
+      {"expire", {Verb::kExpire, RunExpire}},
+      {"persist", {Verb::kPersist, RunPersist}},
+      {"ttl", {Verb::kTtl, RunTtl}},
       {"write", {Verb::kWrite, RunWrite}},
       {"scan", {Verb::kScan, RunScan}},
       {"status", {Verb::kStatus, RunStatus}},
@@ -607,13 +661,11 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   if (const absl::Status status = CheckTimes(raw, &arguments); !status.ok()) {
     return UsageError(status.message());
   }
-  if (!absl::SimpleAtoi(raw.delta, &arguments.delta)) {
-    return UsageError(absl::StrCat("N: expected a 64-bit integer such as 5 or -1, not '", raw.delta, "'"));
+  if (const absl::Status status = CheckKeyArguments(raw, &arguments); !status.ok()) {
+    return UsageError(status.message());
   }
-  if (!raw.ttl.empty()) {
-    const auto ttl_ms = ParseTtlMs(raw.ttl);
-    if (!ttl_ms.ok()) return UsageError(absl::StrCat("--ttl: ", ttl_ms.status().message()));
-    arguments.ttl_ms = *ttl_ms;
+  if (const absl::Status status = CheckConflictArguments(arguments.conflicts); !status.ok()) {
+    return UsageError(status.message());
   }
   raw.functions.arguments.timeout = raw.timeout;
   if (raw.format != "table") raw.functions.arguments.output = raw.format;
@@ -653,8 +705,6 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   if (raw.one_key) arguments.watch_scope = WatchScope::kKey;
   if (raw.from_beginning) arguments.watch_start = WatchStart::kBeginning;
   if (arguments.conflicts.action == ConflictAction::kWatch) {
-    if (arguments.conflicts.filter == ConflictFilter::kOpen)
-      return UsageError("conflicts takes either --open or --watch");
     arguments.watch_scope = WatchScope::kConflicts;
     arguments.prefix = arguments.conflicts.key;
   }

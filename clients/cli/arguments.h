@@ -9,6 +9,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "clients/cli/conflict_arguments.h"
 #include "clients/cli/function_arguments.h"
 #include "clients/cli/trace_arguments.h"
 #include "clients/cpp/admin_client.h"
@@ -99,29 +100,14 @@ struct SnapshotArguments {
 // Adds the commands. `arguments` must outlive the app.
 void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments);
 
-// Arguments of the conflicts commands.
-
-enum class ConflictAction { kList, kWatch, kResolve };
-// Which entries of the ledger to list.
-enum class ConflictFilter { kAll, kOpen };
-
-struct ConflictArguments {
-  ConflictAction action = ConflictAction::kList;
-  std::string key;  // For kList and kWatch. Empty: all keys.
-  ConflictFilter filter = ConflictFilter::kAll;
-  std::string keep;   // For kResolve: "loser", "winner" or a value as for put.
-  std::string loser;  // For kResolve: a version as `conflicts` shows it. Empty: all.
-};
-
-// Adds the commands. `arguments` must outlive the app. Returns `conflicts resolve`, to which the caller adds
-// the options of a write.
-CLI::App* AddConflictVerbs(CLI::App* app, ConflictArguments* arguments);
-
 enum class Verb {
   kPut,
   kGet,
   kDelete,
   kIncrement,
+  kExpire,
+  kPersist,
+  kTtl,
   kWrite,
   kScan,
   kStatus,
@@ -175,14 +161,16 @@ struct Arguments {
   Verbosity verbosity = Verbosity::kNormal;
   SecurityArguments security;
 
-  std::string key;                          // For put, get, del, incr and explain.
-  std::string value;                        // For put; may name a file.
-  int64_t delta = 1;                        // For incr.
-  ValueKind value_kind = ValueKind::kText;  // For put and conflicts resolve.
-  std::string request_id;                   // For commands that write, except load. Empty: generated.
-  std::optional<int64_t> ttl_ms;            // For put and incr.
-  uint32_t replicas = 0;                    // For commands that write. 0: one.
-  std::string session_file;                 // For commands that read or write keys. Empty: no session.
+  std::string key;                             // For commands about a single key.
+  std::string value;                           // For put; may name a file.
+  int64_t delta = 1;                           // For incr.
+  ValueKind value_kind = ValueKind::kText;     // For put and conflicts resolve.
+  std::string request_id;                      // For commands that write, except load. Empty: generated.
+  std::optional<int64_t> ttl_ms;               // For put, get, incr and expire.
+  bool if_no_expiry = false;                   // For incr and expire.
+  std::optional<kv::v1::Condition> condition;  // For commands that write a single key.
+  uint32_t replicas = 0;                       // For commands that write. 0: one.
+  std::string session_file;                    // For commands that read or write keys. Empty: no session.
 
   std::string prefix, start_key, end_key;                  // For scan.
   std::optional<uint64_t> limit;                           // For scan and watch.

@@ -214,6 +214,39 @@ TEST_F(ArgumentsTest, PrintsHelpAndVersion) {
   EXPECT_EQ(Parse({"--version"}).exit_code, kExitDone);
 }
 
+TEST_F(ArgumentsTest, ParsesChangesOfTheExpiry) {
+  EXPECT_EQ(Good({"expire", "x", "2m"}).ttl_ms, 120'000);
+  for (const char* past : {"0", "0s", "-5s"}) EXPECT_EQ(Good({"expire", "x", past}).ttl_ms, 0) << past;
+  for (const char* wrong : {"60", ""}) EXPECT_THAT(Bad({"expire", "x", wrong}), HasSubstr("not a duration"));
+  Bad({"expire", "x"});
+  EXPECT_THAT(Bad({"get", "x", "--ttl", "0s"}), HasSubstr("--ttl")) << "a read must not delete";
+  EXPECT_TRUE(Good({"incr", "x", "--ttl", "1m"}).if_no_expiry);
+  EXPECT_FALSE(Good({"incr", "x", "--ttl", "1m", "--renew"}).if_no_expiry);
+  EXPECT_THAT(Bad({"incr", "x", "--renew"}), HasSubstr("--ttl"));
+  EXPECT_EQ(Good({"get", "ttl"}).key, "ttl");
+}
+
+TEST_F(ArgumentsTest, ParsesConditions) {
+  EXPECT_FALSE(Good({"put", "x", "1"}).condition.has_value());
+  EXPECT_FALSE(Good({"put", "x", "1", "--if-absent"}).condition.value().exists());
+  EXPECT_TRUE(Good({"del", "x", "--if-present"}).condition.value().exists());
+  EXPECT_EQ(Good({"persist", "x", "--if-version", "17@A.1"}).condition.value().version().counter(), 17u);
+  EXPECT_THAT(Bad({"put", "x", "1", "--if-version", ""}), HasSubstr("--if-version"))
+      << "an unset shell variable";
+  Bad({"put", "x", "1", "--if-absent", "--if-present"});
+  Bad({"put", "x", "1", "--if-present", "--if-version", "17@A.1"});
+  for (const char* verb : {"put", "del", "incr", "expire", "persist", "write"})
+    EXPECT_THAT(Parse({"help", verb}).output, HasSubstr("no lock across nodes")) << verb;
+}
+
+TEST_F(ArgumentsTest, ResolvesAllConflictsOnlyWithAnExplicitPrefix) {
+  EXPECT_EQ(Good({"conflicts", "resolve", "--prefix", "", "--keep", "winner"}).conflicts.prefix, "");
+  Bad({"conflicts", "resolve", "", "--keep", "winner"});
+  Bad({"conflicts", "resolve", "--prefix", "p", "--keep", "value"});
+  Bad({"conflicts", "x", "--prefix", "p"});
+  Bad({"conflicts", "--watch", "--prefix", "p"});
+}
+
 TEST_F(ArgumentsTest, ParsesTheTtl) {
   EXPECT_FALSE(Good({"put", "x", "1"}).ttl_ms.has_value());
   EXPECT_EQ(Good({"put", "x", "1", "--ttl", "60s"}).ttl_ms, 60'000);

@@ -222,15 +222,22 @@ size_t StoredBytes(const kv::v1::WriteOperation& operation) {
   return client::KeyOf(operation).size() + value.text().size() + value.data().size();
 }
 
-// Returns the sum of two increments of a key, if one increment can replace both.
-std::optional<int64_t> JoinedDelta(const kv::v1::WriteOperation& earlier,
-                                   const kv::v1::IncrementOperation& later) {
+// Gives `later` the effect of both operations, which have the same key. Returns false, and changes nothing,
+// if one operation cannot replace both.
+bool Absorb(const kv::v1::WriteOperation& earlier, kv::v1::WriteOperation* later) {
+  if (client::HasCondition(earlier) || client::HasCondition(*later)) return false;
+  if (later->has_put()) return true;
+  if (!earlier.has_increment() || !later->has_increment()) return false;
   const kv::v1::IncrementOperation& first = earlier.increment();
-  const bool keeps_expiry = later.has_ttl() || later.has_expires_at() || !first.has_ttl();
+  const kv::v1::IncrementOperation& second = later->increment();
+  const bool has_same_ttl = first.ttl().seconds() == second.ttl().seconds() &&
+                            first.ttl().nanos() == second.ttl().nanos() &&
+                            first.if_no_expiry() == second.if_no_expiry();
+  if (first.has_expires_at() || (first.has_ttl() && !has_same_ttl)) return false;
   int64_t sum = 0;
-  const bool can_join = earlier.has_increment() && keeps_expiry && !first.has_expires_at() &&
-                        !__builtin_add_overflow(first.delta(), later.delta(), &sum);
-  return can_join ? std::make_optional(sum) : std::nullopt;
+  if (__builtin_add_overflow(first.delta(), second.delta(), &sum)) return false;
+  later->mutable_increment()->set_delta(sum);
+  return true;
 }
 
 client::BulkOptions BulkOptionsOf(const client::Client& client, const LoaderOptions& options,
@@ -255,11 +262,9 @@ bool Loader::Add(uint64_t line, kv::v1::WriteOperation operation) {
   const bool full = filling_.operations.size() >= kBatchOperationsMax ||
                     (!filling_.operations.empty() && filling_.bytes + bytes > kBatchBytesMax);
   if (full && !Submit()) return false;
-  if (operation.has_increment() && filling_.position_of.contains(operation.increment().key())) {
-    const size_t position = filling_.position_of.at(operation.increment().key());
-    const std::optional<int64_t> sum = JoinedDelta(filling_.operations[position], operation.increment());
-    if (!sum && !Submit()) return false;
-    if (sum) operation.mutable_increment()->set_delta(*sum);
+  const auto earlier = filling_.position_of.find(client::KeyOf(operation));
+  if (earlier != filling_.position_of.end() && !Absorb(filling_.operations[earlier->second], &operation)) {
+    if (!Submit()) return false;
   }
   if (filling_.lines == 0) filling_.first_line = line;
   filling_.last_line = line;

@@ -42,10 +42,10 @@ struct LoadEnd {
   uint64_t lines_unsure = 0;  // Possibly written: in batches that were sent after the failed one.
 };
 
-// Collects lines into batches and sends them concurrently. The lines of a key take effect in order: a put
-// replaces an earlier line in its batch, an increment joins an earlier one or begins the next batch, and a
-// batch is not sent before an earlier batch with the same key is answered. Memory is limited to in_flight + 1
-// batches.
+// Collects lines into batches and sends them concurrently. The lines of a key take effect in order: a line
+// joins an earlier one in its batch if one operation has the effect of both, and otherwise begins the next
+// batch. A batch is not sent before an earlier batch with the same key is answered. Memory is limited to
+// in_flight + 1 batches.
 //
 // Call Add, Flush and Finish on one thread.
 class Loader {

@@ -2,6 +2,7 @@
 #include "clients/cli/cluster_commands.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <istream>
 #include <string>
 #include <thread>
@@ -152,18 +153,44 @@ std::string Lag(const kv::v1::PeerStatus& peer) {
                       FormatDurationMs(static_cast<int64_t>(peer.lag_ms())));
 }
 
+// "0", "+1s" if the peer's wall clock is ahead, or "-250ms".
+std::string ClockOffset(const kv::v1::PeerStatus& peer) {
+  if (!peer.has_clock_offset_ms()) return "?";
+  const int64_t offset_ms = std::max(peer.clock_offset_ms(), -INT64_MAX);
+  if (offset_ms == 0) return "0";
+  return absl::StrCat(offset_ms > 0 ? "+" : "-", FormatDurationMs(std::abs(offset_ms)));
+}
+
+// "120 (logical)".
+std::string ClockText(const kv::v1::StatusResponse& status) {
+  return absl::StrCat(status.clock().counter(), " (", Printable(status.clock_kind()), ")");
+}
+
+Cell NodeState(const kv::v1::StatusResponse& status) {
+  return Cell(Printable(status.state()), status.state() == "serving" ? Style::kGood : Style::kBad);
+}
+
+// Returns why a node in this state rejects reads, or an empty text.
+absl::string_view WhyUnready(absl::string_view state) {
+  if (state == "deciding") return "the node is starting and waits for its peers";
+  if (state == "refilling") return "the node is copying its data from a peer";
+  if (state == "not_a_member") return "the node is no member yet; add it with lamppost member add";
+  if (state == "removed") return "the node was removed from the cluster";
+  return "";
+}
+
 std::string Peers(const kv::v1::StatusResponse& status, Colour colour) {
   TextTable table;
-  table.Add({Title("PEER"), Title("STATE"), Title("LAG"), Title("ANSWERED"), Title("HASH"), Title("ADDRESS"),
-             Title("DETAIL")});
+  table.Add({Title("PEER"), Title("STATE"), Title("LAG"), Title("ANSWERED"), Title("CLOCK OFFSET"),
+             Title("HASH"), Title("ADDRESS"), Title("DETAIL")});
   for (const kv::v1::PeerStatus& peer : status.peers()) {
     table.Add({peer.node_id().empty() ? "?" : Printable(peer.node_id()),
                Cell(PeerStateName(peer.state()), StyleOf(peer.state())), Lag(peer),
                peer.has_last_answer_ms()
                    ? absl::StrCat(FormatDurationMs(static_cast<int64_t>(peer.last_answer_ms())), " ago")
                    : "never",
-               peer.content_hash().empty() ? "?" : Printable(peer.content_hash()), Printable(peer.address()),
-               Detail(peer)});
+               ClockOffset(peer), peer.content_hash().empty() ? "?" : Printable(peer.content_hash()),
+               Printable(peer.address()), Detail(peer)});
   }
   return absl::StrCat("\n", table.Render(colour));
 }
@@ -173,8 +200,9 @@ std::string Peers(const kv::v1::StatusResponse& status, Colour colour) {
 std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string& address, Colour colour) {
   TextTable table;
   table.Add({Title("node"), absl::StrCat(Printable(status.node_id()), " at ", address)});
+  table.Add({Title("state"), NodeState(status)});
   table.Add({Title("incarnation"), Incarnation(Printable(status.node_id()), status.incarnation())});
-  table.Add({Title("clock"), absl::StrCat(status.clock().counter())});
+  table.Add({Title("clock"), ClockText(status)});
   table.Add({Title("version vector"), Printable(VersionVector(status.version_vector()))});
   table.Add({Title("keys"), absl::StrCat(status.keys())});
   table.Add({Title("tombstones"), absl::StrCat(status.tombstones())});
@@ -194,32 +222,33 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   if (!status.write_refusal().empty()) {
     table.Add({Title("writes"), Cell("rejected: " + Printable(status.write_refusal()), Style::kBad)});
   }
-  if (status.refilling()) {
-    table.Add({Title("reads"),
-               Cell("rejected: the node has lost data and is copying it from a peer", Style::kBad)});
+  if (const absl::string_view why = WhyUnready(status.state()); !why.empty()) {
+    table.Add({Title("reads"), Cell(absl::StrCat("rejected: ", why), Style::kBad)});
   }
   return absl::StrCat(table.Render(colour), status.peers().empty() ? "" : Peers(status, colour));
 }
 
 std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) {
+  constexpr size_t kHashDigits = 8;  // Enough to compare the nodes by eye.
   TextTable table;
-  table.Add({Title("NODE"), Title("INCARNATION"), Title("CLOCK"), Title("KEYS"), Title("TOMBSTONES"),
-             Title("HASH"), Title("STABLE"), Title("LIVE PEERS"), Title("CONVERGED"), Title("ADDRESS")});
+  table.Add({Title("NODE"), Title("STATE"), Title("INCARNATION"), Title("CLOCK"), Title("KEYS"),
+             Title("TOMBSTONES"), Title("HASH"), Title("STABLE"), Title("LIVE PEERS"), Title("CONVERGED"),
+             Title("ADDRESS")});
   std::string errors;
   for (const NodeStatus& node : nodes) {
     if (!node.result.ok()) {
-      table.Add({"?", "-", "-", "-", "-", "-", "-", "-", Cell("no answer", Style::kBad), node.address});
+      table.Add({"?", Cell("no answer", Style::kBad), "-", "-", "-", "-", "-", "-", "-", "-", node.address});
       absl::StrAppend(&errors, node.address, ": ", Printable(node.result.status.message()), "\n");
       continue;
     }
     const kv::v1::StatusResponse& status = node.result.response;
     int live = 0;
     for (const kv::v1::PeerStatus& peer : status.peers()) live += peer.state() == kv::v1::PEER_STATE_LIVE;
-    table.Add({Printable(status.node_id()), absl::StrCat(Origin{"", status.incarnation()}.generation()),
-               absl::StrCat(status.clock().counter()), absl::StrCat(status.keys()),
-               absl::StrCat(status.tombstones()), Printable(status.content_hash()),
-               absl::StrCat(status.stable()), absl::StrCat(live, " of ", status.peers_size()),
-               Converged(status.converged()), node.address});
+    table.Add({Printable(status.node_id()), NodeState(status),
+               absl::StrCat(Origin{"", status.incarnation()}.generation()), ClockText(status),
+               absl::StrCat(status.keys()), absl::StrCat(status.tombstones()),
+               Printable(status.content_hash().substr(0, kHashDigits)), absl::StrCat(status.stable()),
+               absl::StrCat(live, " of ", status.peers_size()), Converged(status.converged()), node.address});
   }
   return absl::StrCat(table.Render(colour), errors);
 }

@@ -280,6 +280,8 @@ kv::v1::StatusResponse ExampleStatus() {
   entry->mutable_origin()->set_node_id("A");
   entry->mutable_origin()->set_incarnation(kIncarnationTwo);
   entry->set_counter(119);
+  status.set_clock_kind("logical");
+  status.set_state("serving");
   status.set_keys(3);
   status.set_tombstones(1);
   status.set_content_hash("0123456789abcdef0123456789abcdef");
@@ -299,6 +301,7 @@ kv::v1::StatusResponse ExampleStatus() {
   peer->set_node_id("B");
   peer->set_address("http://h:2");
   peer->set_state(kv::v1::PEER_STATE_CATCHING_UP);
+  peer->set_clock_offset_ms(-250);
   peer->set_lag(19);
   peer->set_lag_writes(2);
   peer->set_lag_ms(15'300);
@@ -313,8 +316,9 @@ kv::v1::StatusResponse ExampleStatus() {
 TEST(StatusFormatTest, FormatsTheStatusOfASingleNode) {
   EXPECT_EQ(FormatStatus(ExampleStatus(), "h:1", Colour::kOff),
             "node            A at h:1\n"
+            "state           serving\n"
             "incarnation     A.2\n"
-            "clock           120\n"
+            "clock           120 (logical)\n"
             "version vector  A.2=119\n"
             "keys            3\n"
             "tombstones      1\n"
@@ -329,9 +333,9 @@ TEST(StatusFormatTest, FormatsTheStatusOfASingleNode) {
             "version         0.1.0\n"
             "up              1m1s\n"
             "\n"
-            "PEER  STATE        LAG            ANSWERED  HASH  ADDRESS     DETAIL\n"
-            "B     catching_up  2 writes, 15s  40ms ago  ?     http://h:2\n"
-            "?     down         ?              never     ?     http://h:3  refused\\n\n");
+            "PEER  STATE        LAG            ANSWERED  CLOCK OFFSET  HASH  ADDRESS     DETAIL\n"
+            "B     catching_up  2 writes, 15s  40ms ago  -250ms        ?     http://h:2\n"
+            "?     down         ?              never     ?             ?     http://h:3  refused\\n\n");
 }
 
 TEST(StatusFormatTest, ShowsPeerLagInWritesAndTime) {
@@ -356,10 +360,10 @@ TEST(StatusFormatTest, ShowsWhyANodeRejectsWrites) {
 
 TEST(StatusFormatTest, ShowsLostAndDivergentData) {
   kv::v1::StatusResponse status = ExampleStatus();
-  status.set_refilling(true);
+  status.set_state("refilling");
   status.mutable_peers(0)->set_divergent_buckets(3);
   const std::string text = FormatStatus(status, "h:1", Colour::kOff);
-  EXPECT_NE(text.find("reads           rejected: the node has lost data"), std::string::npos) << text;
+  EXPECT_NE(text.find("reads           rejected: the node is copying"), std::string::npos) << text;
   EXPECT_NE(text.find("3 of 64 buckets differ"), std::string::npos) << text;
 }
 
@@ -380,15 +384,14 @@ TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
   nodes[0].result.response = ExampleStatus();
   nodes[1].address = "h:2";
   nodes[1].result.status = absl::UnavailableError("h:2 cannot be reached");
-  EXPECT_EQ(
-      FormatStatuses(nodes, Colour::kOff),
-      "NODE  INCARNATION  CLOCK  KEYS  TOMBSTONES  HASH                              STABLE  LIVE PEERS  "
-      "CONVERGED  ADDRESS\n"
-      "A     2            120    3     1           0123456789abcdef0123456789abcdef  100     0 of 2      "
-      "no         h:1\n"
-      "?     -            -      -     -           -                                 -       -           "
-      "no answer  h:2\n"
-      "h:2: h:2 cannot be reached\n");
+  EXPECT_EQ(FormatStatuses(nodes, Colour::kOff),
+            "NODE  STATE      INCARNATION  CLOCK          KEYS  TOMBSTONES  HASH      STABLE  LIVE PEERS  "
+            "CONVERGED  ADDRESS\n"
+            "A     serving    2            120 (logical)  3     1           01234567  100     0 of 2      "
+            "no         h:1\n"
+            "?     no answer  -            -              -     -           -         -       -           "
+            "-          h:2\n"
+            "h:2: h:2 cannot be reached\n");
 }
 
 TEST(StatusFormatTest, FormatsTheStatusAsJson) {
@@ -398,13 +401,13 @@ TEST(StatusFormatTest, FormatsTheStatusAsJson) {
       R"("version_vector":[{"node_id":"A","incarnation":"8589934593","counter":119}],"keys":3,"tombstones":1,)"
       R"("content_hash":"0123456789abcdef0123456789abcdef","stable":100,"peers":[)"
       R"({"node_id":"B","address":"http://h:2","state":"catching_up","version_vector":[],"lag":19,"detail":"",)"
-      R"("incarnation":"0","content_hash":"","last_answer_ms":40,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":2,"lag_ms":15300},)"
+      R"("incarnation":"0","content_hash":"","last_answer_ms":40,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":2,"lag_ms":15300,"clock_offset_ms":-250},)"
       R"({"node_id":"","address":"http://h:3","state":"down","version_vector":[],"lag":0,"detail":"refused\n",)"
-      R"("incarnation":"0","content_hash":"","last_answer_ms":null,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":null,"lag_ms":0}],"converged":false,"conflicts":2,"ledger_entries":3,"ledger_open":2,"ledger_dropped":5,)"
+      R"("incarnation":"0","content_hash":"","last_answer_ms":null,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":null,"lag_ms":0,"clock_offset_ms":null}],"converged":false,"conflicts":2,"ledger_entries":3,"ledger_open":2,"ledger_dropped":5,)"
       R"("cluster":"lamppost","version":"0.1.0","durability":"sync","uptime_ms":61000,"write_refusal":"",)"
       R"("removed":false,"gc_watermark":90,"blocked_by":[)"
       R"({"node_id":"B","address":"http://h:2","detail":"has A.2 up to 100 only"}],"refilling":false,"link_faults":0,)"
-      R"("address":"h:1"})");
+      R"("clock_kind":"logical","state":"serving","address":"h:1"})");
 }
 
 TEST(StatusFormatTest, NamesEachPeerState) {

@@ -13,6 +13,7 @@
 #include "clients/cli/key_commands.h"
 #include "clients/cli/run.h"
 #include "clients/cli/text_output.h"
+#include "clients/cli/version_text.h"
 #include "services/clock/clock.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
@@ -50,6 +51,7 @@ int List(Context* context) {
   const ConflictArguments& arguments = context->arguments().conflicts;
   kv::v1::ListConflictsRequest request;
   request.set_key(arguments.key);
+  request.set_prefix(arguments.prefix.value_or(""));
   request.set_open_only(arguments.filter == ConflictFilter::kOpen);
   const auto client = context->MakeAdminClient();
   int exit_code = kExitFailed;
@@ -72,7 +74,8 @@ int List(Context* context) {
 absl::StatusOr<clock::v1::Timestamp> FindLoser(const std::vector<kv::v1::Conflict>& conflicts,
                                                const std::string& loser) {
   for (const kv::v1::Conflict& conflict : conflicts) {
-    if (ToString(FromProto(conflict.loser().version())) == loser) return conflict.loser().version();
+    const clock::v1::Timestamp& version = conflict.loser().version();
+    if (VersionText(version) == loser || ReadableVersion(version) == loser) return version;
   }
   return MakeError(absl::StatusCode::kNotFound, "CONFLICT_UNKNOWN",
                    absl::StrCat("the key has no open conflict with loser ", loser));
@@ -82,6 +85,7 @@ absl::StatusOr<kv::v1::ResolveConflictRequest> RequestOf(Context* context) {
   const ConflictArguments& arguments = context->arguments().conflicts;
   kv::v1::ResolveConflictRequest request;
   request.set_key(arguments.key);
+  if (arguments.prefix) request.set_prefix(*arguments.prefix);
   if (arguments.keep == "loser") {
     request.set_keep_loser(true);
   } else if (arguments.keep == "winner") {
@@ -94,7 +98,7 @@ absl::StatusOr<kv::v1::ResolveConflictRequest> RequestOf(Context* context) {
   return request;
 }
 
-// Resolves the key's conflicts, with several requests if there are too many for one.
+// Resolves the conflicts of the key or prefix, with several requests if there are too many for one.
 int Resolve(Context* context) {
   const Arguments& all = context->arguments();
   const ConflictArguments& arguments = all.conflicts;
@@ -116,22 +120,24 @@ int Resolve(Context* context) {
   call.replicas = all.replicas;
   call.request_id = all.request_id;
   uint64_t resolved = 0;
-  while (true) {
+  std::optional<client::Result<kv::v1::ResolveConflictResponse>> last;
+  do {
     call.timeout_ms = context->RemainingMs();
-    const auto result = client->ResolveConflict(*request, call);
+    auto result = client->ResolveConflict(*request, call);
+    if (last && ErrorReason(result.status) == "CONFLICT_UNKNOWN") break;  // No conflict is left.
     if (!result.ok()) {
       Failure failure = FailureOf(result);
       failure.details["resolved"] = resolved;
+      if (resolved > 0) failure.hint = absl::StrCat(resolved, " conflicts were resolved before this error");
       return context->Report(std::move(failure));
     }
     resolved += result.response.resolved();
-    if (result.response.has_more()) {
-      call.request_id.clear();
-      continue;
-    }
-    *context->io().out << FormatResolved(arguments.key, resolved, result, all.format) << std::flush;
-    return kExitDone;
-  }
+    last = std::move(result);
+    call.request_id.clear();
+    // A replayed answer does not say whether more conflicts are open.
+  } while (last->response.has_more() || (last->response.replayed() && arguments.prefix));
+  *context->io().out << FormatResolved(arguments, resolved, *last, all.format) << std::flush;
+  return kExitDone;
 }
 
 }  // namespace
@@ -163,10 +169,6 @@ std::string ResolutionName(const Conflict& conflict) {
       absl::StripPrefix(kv::v1::ConflictResolution_Name(conflict.resolution()), "CONFLICT_RESOLUTION_"));
 }
 
-std::string VersionText(const DetailedVersion& version) {
-  return Printable(ToString(FromProto(version.version())));
-}
-
 std::string ValueText(const DetailedVersion& version) {
   if (version.lapsed()) return "(expired)";
   return version.deleted() ? "(deleted)" : Printable(BytesOf(version.value()));
@@ -175,27 +177,31 @@ std::string ValueText(const DetailedVersion& version) {
 // Describes up to which counter the writer of `version` knew the writes of the other version's node. This
 // shows why the two versions are concurrent.
 std::string KnownWritesText(const DetailedVersion& version, const DetailedVersion& other) {
+  const bool is_amended = version.merged() || version.expiry_changes_size() > 0;
+  if (is_amended && version.causal_context().empty()) return "";  // The ledger has not kept the context.
   const Origin author = FromProto(other.version()).origin;
   for (const clock::v1::VersionVectorEntry& entry : version.causal_context()) {
     if (FromProto(entry.origin()) == author) {
-      return absl::StrCat("knew ", Printable(ToString(author)), " up to ", entry.counter());
+      return absl::StrCat("knew ", Printable(ToString(author)), " up to ", ReadableCounter(entry.counter()));
     }
   }
   return absl::StrCat("did not know ", Printable(ToString(author)));
 }
 
-// Adds a row for the base of a counter, and one for each of its parts.
+// Adds rows for the base, the generation and the parts of a counter.
 void AddCounter(const DetailedVersion& version, TextTable* table) {
   if (!version.has_counter()) return;
   const kv::v1::Counter& counter = version.counter();
-  const auto text_of = [](const clock::v1::Timestamp& write) {
-    return Printable(ToString(FromProto(write)));
-  };
-  table->Add({"  base",
-              absl::StrCat(counter.start(), counter.has_base() ? " from " + text_of(counter.base()) : "")});
+  table->Add({"  base", absl::StrCat(counter.start(),
+                                     counter.has_base() ? " from " + ReadableVersion(counter.base()) : "")});
+  if (version.generation() > 0) {
+    table->Add(
+        {"  generation", absl::StrCat(version.generation(),
+                                      ": an increment after the expiry has started the key again from 0")});
+  }
   for (const kv::v1::CounterPart& part : counter.parts()) {
     table->Add({"  added", absl::StrCat(Printable(part.sum()), " at ", Printable(part.node_id()),
-                                        part.has_last() ? ", last in " + text_of(part.last())
+                                        part.has_last() ? ", last in " + ReadableVersion(part.last())
                                                         : ", in finished incarnations")});
   }
   if (counter.sum() != version.value().text())
@@ -218,13 +224,16 @@ Json CounterJson(const kv::v1::Counter& counter) {
 std::string RuleText(const Conflict& conflict) {
   switch (conflict.decided_by()) {
     case kv::v1::CONFLICT_RULE_COUNTER:
-      return "the higher counter won";
+      return IsHybridCounter(conflict.loser().version().counter()) ? "the later timestamp won"
+                                                                   : "the higher counter won";
     case kv::v1::CONFLICT_RULE_NODE_ID:
       return "the counters are equal, so the greater node id won";
     case kv::v1::CONFLICT_RULE_INCARNATION:
       return "the counters are equal, so the node's later incarnation won";
     case kv::v1::CONFLICT_RULE_BASE:
-      return "a put, delete or expiry replaces concurrent increments, even those with a higher version";
+      return "a put or delete replaces concurrent increments, even those with a higher version";
+    case kv::v1::CONFLICT_RULE_GENERATION:
+      return "the winner's node saw the value expire, and an increment there started the key again from 0";
     default:
       return "the greater timestamp won";
   }
@@ -245,6 +254,13 @@ Json DetailedVersionJson(const DetailedVersion& version) {
   object["causal_context"] = VersionVectorJson(version.causal_context());
   if (version.merged()) object["merged"] = true;
   if (version.has_counter()) object["counter"] = CounterJson(version.counter());
+  if (version.has_base()) object["base"] = TimestampJson(version.base());
+  if (version.generation() > 0) object["generation"] = version.generation();
+  for (const kv::v1::ExpiryChange& change : version.expiry_changes()) {
+    object["expiry_changes"].push_back(
+        Json{{"version", TimestampJson(change.version())},
+             {"expires_at", change.has_expires_at() ? Json(TimeText(change.expires_at())) : Json(nullptr)}});
+  }
   return object;
 }
 
@@ -260,13 +276,13 @@ Json ConflictJson(const Conflict& conflict) {
 std::string FormatConflict(const Conflict& conflict, OutputFormat format, Colour colour) {
   if (format == OutputFormat::kJson) return absl::StrCat(Line(ConflictJson(conflict)), "\n");
   if (format == OutputFormat::kRaw) {
-    return absl::StrCat(conflict.key(), "\t", VersionText(conflict.loser()), "\t",
-                        VersionText(conflict.winner()), "\t", ResolutionName(conflict), "\n");
+    return absl::StrCat(conflict.key(), "\t", VersionText(conflict.loser().version()), "\t",
+                        VersionText(conflict.winner().version()), "\t", ResolutionName(conflict), "\n");
   }
   const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
-  return absl::StrCat(Printable(conflict.key()), "  ", VersionText(conflict.loser()), " ",
-                      ValueText(conflict.loser()), "  lost to  ", VersionText(conflict.winner()), " ",
-                      ValueText(conflict.winner()), "  ",
+  return absl::StrCat(Printable(conflict.key()), "  ", ReadableVersion(conflict.loser().version()), " ",
+                      ValueText(conflict.loser()), "  lost to  ",
+                      ReadableVersion(conflict.winner().version()), " ", ValueText(conflict.winner()), "  ",
                       Styled(ResolutionName(conflict), is_open ? Style::kBusy : Style::kGood, colour), "\n");
 }
 
@@ -288,8 +304,9 @@ std::string FormatConflicts(const std::vector<Conflict>& conflicts, uint64_t dro
              Title("RESOLVED")});
   for (const Conflict& conflict : conflicts) {
     const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
-    table.Add({Printable(conflict.key()), VersionText(conflict.loser()), ValueText(conflict.loser()),
-               VersionText(conflict.winner()), ValueText(conflict.winner()), RuleName(conflict),
+    table.Add({Printable(conflict.key()), ReadableVersion(conflict.loser().version()),
+               ValueText(conflict.loser()), ReadableVersion(conflict.winner().version()),
+               ValueText(conflict.winner()), RuleName(conflict),
                Cell(ResolutionName(conflict), is_open ? Style::kBusy : Style::kPlain)});
   }
   return absl::StrCat(table.Render(colour), DroppedText(dropped));
@@ -300,9 +317,9 @@ std::string DescribeConflicts(const std::vector<Conflict>& conflicts, uint64_t d
   for (const Conflict& conflict : conflicts) {
     const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
     TextTable sides;
-    sides.Add({"  lost", VersionText(conflict.loser()), ValueText(conflict.loser()),
+    sides.Add({"  lost", ReadableVersion(conflict.loser().version()), ValueText(conflict.loser()),
                KnownWritesText(conflict.loser(), conflict.winner())});
-    sides.Add({"  won", VersionText(conflict.winner()), ValueText(conflict.winner()),
+    sides.Add({"  won", ReadableVersion(conflict.winner().version()), ValueText(conflict.winner()),
                KnownWritesText(conflict.winner(), conflict.loser())});
     absl::StrAppend(&text, text.empty() ? "" : "\n", Styled(Printable(conflict.key()), Style::kBold, colour),
                     "  found ", TimeText(conflict.found_at()), ", ",
@@ -317,13 +334,13 @@ std::string DescribeConflicts(const std::vector<Conflict>& conflicts, uint64_t d
   return absl::StrCat(text.empty() ? "no conflicts\n" : text, DroppedText(dropped));
 }
 
-std::string FormatResolved(const std::string& key, uint64_t resolved,
+std::string FormatResolved(const ConflictArguments& arguments, uint64_t resolved,
                            const client::Result<kv::v1::ResolveConflictResponse>& result,
                            OutputFormat format) {
-  const std::string version = Printable(ToString(FromProto(result.response.version())));
+  const std::string version = VersionText(result.response.version());
   if (format == OutputFormat::kRaw) return absl::StrCat(version, "\n");
   if (format == OutputFormat::kJson) {
-    return absl::StrCat(Line({{"key", key},
+    return absl::StrCat(Line({{arguments.prefix ? "prefix" : "key", arguments.prefix.value_or(arguments.key)},
                               {"resolved", resolved},
                               {"version", TimestampJson(result.response.version())},
                               {"replayed", result.response.replayed()},
@@ -436,7 +453,7 @@ std::string CausalContextText(const kv::v1::DetailedVersion& version) {
   std::string text;
   for (const clock::v1::VersionVectorEntry& entry : version.causal_context()) {
     absl::StrAppend(&text, text.empty() ? "" : " ", Printable(ToString(FromProto(entry.origin()))), ":",
-                    entry.counter());
+                    ReadableCounter(entry.counter()));
   }
   return text.empty() ? "nothing" : text;
 }
@@ -456,16 +473,35 @@ std::string StableText(const ExplainResponse& response) {
   return text;
 }
 
+// Adds rows for the expiry in force, and for the changes from which it results.
+void AddExpiry(const kv::v1::DetailedVersion& version, TextTable* table) {
+  const int changes = version.expiry_changes_size();
+  if (!version.has_expires_at() && (changes == 0 || version.deleted())) return;
+  table->Add({"  expires", absl::StrCat(version.has_expires_at() ? TimeText(version.expires_at()) : "never",
+                                        changes > 1 ? ", the longest of these concurrent changes:" : "")});
+  for (const kv::v1::ExpiryChange& change : version.expiry_changes()) {
+    table->Add({"  expiry",
+                absl::StrCat(change.has_expires_at() ? "set to " + TimeText(change.expires_at()) : "removed",
+                             " by ", ReadableVersion(change.version()))});
+  }
+}
+
 void AddCurrent(const ExplainResponse& response, TextTable* table) {
   const kv::v1::DetailedVersion& current = response.current();
-  table->Add({"  version",
-              absl::StrCat(VersionText(current),
-                           current.merged() ? ", written by that node to merge concurrent versions" : "")});
+  std::string version = VersionText(current.version());
+  const uint64_t counter = current.version().counter();
+  if (IsHybridCounter(counter)) absl::StrAppend(&version, " (", ReadableCounter(counter), ")");
+  if (current.merged()) absl::StrAppend(&version, ", written by that node to merge concurrent versions");
+  table->Add({"  version", version});
+  if (current.has_base() && !current.has_counter()) {
+    table->Add({"  base", absl::StrCat(ReadableVersion(current.base()), ", the last put or delete")});
+  }
   AddCounter(current, table);
   table->Add({"  arrived", ArrivalText(response.arrival())});
-  if (current.has_expires_at()) table->Add({"  expires", TimeText(current.expires_at())});
-  // The winner in the ledger is an earlier version of a counter.
-  if (!current.has_counter() && !current.merged()) table->Add({"  won", WonText(response)});
+  AddExpiry(current, table);
+  // If the key has been amended, the winner in the ledger is an earlier version.
+  const bool is_amended = current.has_base() || current.has_counter() || current.merged();
+  if (!is_amended) table->Add({"  won", WonText(response)});
   table->Add({"  context", CausalContextText(current)});
   table->Add({"  stable", StableText(response)});
 }
@@ -478,21 +514,20 @@ std::string FormatExplanation(const client::Result<ExplainResponse>& result, Out
   if (format == OutputFormat::kJson) return absl::StrCat(Line(ExplanationJson(result)), "\n");
   if (format == OutputFormat::kRaw) {
     if (!response.has_current()) return "";
-    return absl::StrCat(Printable(ToString(FromProto(response.current().version()))), "\n");
+    return absl::StrCat(VersionText(response.current().version()), "\n");
   }
   constexpr size_t kAnyWidth = 1000;
   TextTable table;
   if (response.has_current()) AddCurrent(response, &table);
-  std::string text =
-      absl::StrCat(Styled(Headline(response), Style::kBold, colour), "\n", table.Render(colour, kAnyWidth));
-  if (!response.has_current()) {
-    absl::StrAppend(&text, "  never written, or deleted and its tombstone collected\n");
-  }
   for (const kv::v1::Conflict& rival : response.rivals()) {
-    absl::StrAppend(&text, "  rival    ", FormatConflict(rival, OutputFormat::kTable, colour));
+    const std::string line = FormatConflict(rival, OutputFormat::kTable, colour);
+    table.Add({"  rival", std::string(absl::StripSuffix(line, "\n"))});
   }
-  if (response.has_more_rivals()) absl::StrAppend(&text, "  rival    … and more: lamppost conflicts\n");
-  return text;
+  if (response.has_more_rivals()) table.Add({"  rival", "… and more: lamppost conflicts"});
+  return absl::StrCat(
+      Styled(Headline(response), Style::kBold, colour), "\n",
+      response.has_current() ? "" : "  never written, or deleted and its tombstone collected\n",
+      table.Render(colour, kAnyWidth));
 }
 
 }  // namespace lamppost::cli

@@ -14,7 +14,8 @@
 
 namespace lamppost::cli {
 
-// {"version", "deleted", "value" or "data", "expires_at" if the value expires, "causal_context"}
+// {"version", "deleted", "value" or "data", "expires_at" if the value expires, "causal_context"}, and
+// the base and amendments if the version has them.
 Json DetailedVersionJson(const kv::v1::DetailedVersion& version);
 // {"key", "loser", "winner", "decided_by", "found_at", "resolution"}
 Json ConflictJson(const kv::v1::Conflict& conflict);
@@ -29,7 +30,7 @@ std::string DescribeConflicts(const std::vector<kv::v1::Conflict>& conflicts, ui
 std::string FormatConflict(const kv::v1::Conflict& conflict, OutputFormat format, Colour colour);
 
 // `resolved` is the number of resolved conflicts of all requests, `result` the response to the last request.
-std::string FormatResolved(const std::string& key, uint64_t resolved,
+std::string FormatResolved(const ConflictArguments& arguments, uint64_t resolved,
                            const client::Result<kv::v1::ResolveConflictResponse>& result,
                            OutputFormat format);
 

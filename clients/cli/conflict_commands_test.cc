@@ -81,19 +81,34 @@ TEST(ConflictFormatTest, FormatsAConflictOnASingleLine) {
   EXPECT_EQ(FormatConflict(ExampleConflict(), OutputFormat::kRaw, Colour::kOff), "x\t25@B.1\t26@A.1\topen\n");
 }
 
+TEST(ConflictFormatTest, ShowsHybridTimestampsAsTimes) {
+  kv::v1::Conflict conflict = ExampleConflict();
+  SetVersion(1'800'000'000'000'025, "B", conflict.mutable_loser());
+  SetVersion(1'800'000'005'000'000, "A", conflict.mutable_winner());
+  conflict.mutable_loser()->mutable_causal_context(0)->set_counter(1'799'999'999'000'000);
+  EXPECT_EQ(
+      DescribeConflicts({conflict}, 0, Colour::kOff),
+      "x  found 2027-01-15T08:00:00Z, open\n"
+      "  lost  2027-01-15T08:00:00.000025Z@B.1  from\\nB    knew A.1 up to 2027-01-15T07:59:59.000000Z\n"
+      "  won   2027-01-15T08:00:05.000000Z@A.1  (deleted)  did not know B.1\n"
+      "  the later timestamp won\n");
+  EXPECT_THAT(FormatConflict(conflict, OutputFormat::kRaw, Colour::kOff), HasSubstr("1800000000000025@B.1"));
+}
+
 TEST(ConflictFormatTest, FormatsResolutions) {
+  ConflictArguments arguments;
   client::Result<kv::v1::ResolveConflictResponse> result;
   result.request_id = "r";
   result.node = "127.0.0.1:8000";
   result.response.mutable_version()->set_counter(30);
   result.response.mutable_version()->set_node_id("C");
   result.response.mutable_version()->set_incarnation(uint64_t{1} << 32);
-  EXPECT_EQ(FormatResolved("x", 2, result, OutputFormat::kTable), "OK 30@C.1, 2 conflicts resolved\n");
-  EXPECT_EQ(FormatResolved("x", 1, result, OutputFormat::kTable), "OK 30@C.1, 1 conflict resolved\n");
-  EXPECT_EQ(FormatResolved("x", 1, result, OutputFormat::kRaw), "30@C.1\n");
-  EXPECT_EQ(json::parse(FormatResolved("x", 2, result, OutputFormat::kJson))["resolved"], 2);
+  EXPECT_EQ(FormatResolved(arguments, 2, result, OutputFormat::kTable), "OK 30@C.1, 2 conflicts resolved\n");
+  EXPECT_EQ(FormatResolved(arguments, 1, result, OutputFormat::kTable), "OK 30@C.1, 1 conflict resolved\n");
+  EXPECT_EQ(FormatResolved(arguments, 1, result, OutputFormat::kRaw), "30@C.1\n");
+  EXPECT_EQ(json::parse(FormatResolved(arguments, 2, result, OutputFormat::kJson))["resolved"], 2);
   result.response.set_replayed(true);
-  EXPECT_THAT(FormatResolved("x", 0, result, OutputFormat::kTable), HasSubstr("already resolved"));
+  EXPECT_THAT(FormatResolved(arguments, 0, result, OutputFormat::kTable), HasSubstr("already resolved"));
 }
 
 using ::testing::StartsWith;
@@ -142,6 +157,26 @@ TEST(ExplainFormatTest, DescribesTheCurrentVersion) {
             "  context  B.1:12\n"
             "  stable   all 3 members have it on disk\n"
             "  rival    x  25@B.1 20  lost to  26@A.1 10  open\n");
+}
+
+TEST(ExplainFormatTest, DescribesAmendments) {
+  auto result = ExampleExplanation();
+  kv::v1::DetailedVersion* current = result.response.mutable_current();
+  SetVersion(5, "A", current->mutable_base());
+  SetVersion(26, "A", current->add_expiry_changes()->mutable_version());
+  SetVersion(24, "B", current->add_expiry_changes()->mutable_version());
+  current->mutable_expiry_changes(1)->mutable_expires_at()->set_seconds(1'800'000'060);
+  EXPECT_THAT(AsTable(result), HasSubstr("  base     5@A.1, the last put or delete\n"));
+  EXPECT_THAT(AsTable(result), HasSubstr("  expires  never, the longest of these concurrent changes:\n"
+                                         "  expiry   removed by 26@A.1\n"
+                                         "  expiry   set to 2027-01-15T08:01:00Z by 24@B.1\n"));
+  current->set_generation(2);
+  current->mutable_counter()->set_sum("10");
+  EXPECT_THAT(AsTable(result), HasSubstr("  generation  2: an increment after the expiry"));
+  const json object = json::parse(FormatExplanation(result, OutputFormat::kJson, Colour::kOff))["current"];
+  EXPECT_EQ(object["base"]["counter"], 5);
+  EXPECT_EQ(object["generation"], 2);
+  EXPECT_EQ(object["expiry_changes"][1]["expires_at"], "2027-01-15T08:01:00Z");
 }
 
 TEST(ExplainFormatTest, DescribesHowTheVersionArrived) {

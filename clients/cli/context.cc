@@ -237,8 +237,8 @@ int Context::Report(Failure failure) {
     failure.hint = absl::StrCat("remove ", arguments_.session_file, " to begin a new session");
   ExplainNotConnected(arguments_, &failure);
   *io_.err << Describe(failure) << std::flush;
-  const bool is_failed = failure.outcome == client::Outcome::kFailed;
-  return is_failed ? kExitFailed : kExitUnknown;
+  if (failure.outcome != client::Outcome::kFailed) return kExitUnknown;
+  return ErrorReason(failure.status) == "CONDITION_FAILED" ? kExitConditionFailed : kExitFailed;
 }
 
 int Context::Report(const absl::Status& status) {

@@ -82,7 +82,7 @@ class Context {
 
   // Formats the failure for stderr in the selected output format.
   std::string Describe(const Failure& failure) const;
-  // Reports the failure on stderr in the selected output format. Returns kExitFailed or kExitUnknown.
+  // Reports the failure on stderr in the selected output format. Returns its exit code.
   int Report(Failure failure);
   // Reports an error of a command that had no effect.
   int Report(const absl::Status& status);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <optional>
 #include <set>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -16,6 +17,7 @@
 #include "absl/time/civil_time.h"
 #include "absl/time/time.h"
 #include "clients/cli/text_output.h"
+#include "clients/cli/version_text.h"
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
 #include "services/common/text.h"
@@ -155,7 +157,9 @@ Json PeerJson(const kv::v1::PeerStatus& peer) {
                  {"divergent_buckets", peer.divergent_buckets()},
                  {"repaired_buckets", peer.repaired_buckets()},
                  {"lag_writes", nullptr},
-                 {"lag_ms", peer.lag_ms()}};
+                 {"lag_ms", peer.lag_ms()},
+                 {"clock_offset_ms", nullptr}};
+  if (peer.has_clock_offset_ms()) object["clock_offset_ms"] = peer.clock_offset_ms();
   if (peer.has_last_answer_ms()) object["last_answer_ms"] = peer.last_answer_ms();
   if (peer.has_lag_writes()) object["lag_writes"] = peer.lag_writes();
   return object;
@@ -195,6 +199,8 @@ Json StatusJson(const kv::v1::StatusResponse& status, absl::string_view address)
           {"blocked_by", std::move(blockers)},
           {"refilling", status.refilling()},
           {"link_faults", status.link_faults()},
+          {"clock_kind", status.clock_kind()},
+          {"state", status.state()},
           {"address", std::string(address)}};
 }
 
@@ -208,8 +214,12 @@ absl::StatusOr<const std::string*> StringMember(const Json& object, const char* 
   return it->get_ptr<const std::string*>();
 }
 
-absl::Status ParseTtl(const std::string& ttl, google::protobuf::Duration* duration) {
-  const absl::StatusOr<int64_t> ttl_ms = ParseTtlMs(ttl);
+// Returns false for a missing member. CheckMembers has verified the type.
+bool Flag(const Json& object, const char* name) {
+  return object.value(name, false);
+}
+
+absl::Status StoreTtl(const absl::StatusOr<int64_t>& ttl_ms, google::protobuf::Duration* duration) {
   if (!ttl_ms.ok()) {
     return absl::InvalidArgumentError(absl::StrCat("\"ttl\": ", ttl_ms.status().message()));
   }
@@ -227,20 +237,23 @@ absl::Status ParseExpiry(const std::string& expires_at, google::protobuf::Timest
   if (time < absl::UnixEpoch() || time >= absl::FromCivil(absl::CivilYear(10'000), absl::UTCTimeZone())) {
     return absl::InvalidArgumentError("\"expires_at\" is not within the years 1970 to 9999");
   }
-  const int64_t seconds = absl::ToUnixSeconds(time);
-  timestamp->set_seconds(seconds);
-  timestamp->set_nanos(static_cast<int32_t>(absl::ToInt64Nanoseconds(time - absl::FromUnixSeconds(seconds))));
+  client::SetExpiresAt(time, timestamp);
   return absl::OkStatus();
 }
 
 absl::Status CheckMembers(const Json& object) {
   static const auto* const kNames =
-      new std::vector<std::string>{"key", "value", "data", "delta", "ttl", "expires_at", "event"};
+      new std::vector<std::string>{"key",   "value", "data",         "delta",     "ttl",        "expires_at",
+                                   "event", "renew", "if_no_expiry", "if_absent", "if_present", "if_version"};
+  static const auto* const kFlags =
+      new std::vector<std::string>{"renew", "if_no_expiry", "if_absent", "if_present"};
   static const auto* const kIgnored = new std::vector<std::string>{"version", "found", "clock", "node"};
   const auto has = [](const std::vector<std::string>& names, const std::string& name) {
     return std::find(names.begin(), names.end(), name) != names.end();
   };
   for (const auto& [name, value] : object.items()) {
+    if (has(*kFlags, name) && !value.is_boolean())
+      return Wrong(absl::StrCat("\"", name, "\" is neither true nor false"));
     if (has(*kNames, name) || has(*kIgnored, name)) continue;
     const std::string nearest = NearestName(name, *kNames);
     return absl::InvalidArgumentError(absl::StrCat("unknown member \"", name, "\"",
@@ -268,74 +281,120 @@ absl::StatusOr<Json> ParseObject(absl::string_view line) {
   return object;
 }
 
-absl::StatusOr<std::string> KeyOf(const Json& object) {
-  const auto key = StringMember(object, "key");
-  if (!key.ok()) return key.status();
-  if (*key == nullptr) return absl::InvalidArgumentError("\"key\" is missing");
-  // The node would reject the whole batch; this check names the line.
-  if (const absl::Status status = kv::CheckKey(**key); !status.ok()) return status;
-  return **key;
+// Rejects members that belong to other kinds of lines. `kind` names the line, such as "a deletion".
+absl::Status CheckKind(const Json& object, absl::string_view kind,
+                       std::initializer_list<absl::string_view> allowed) {
+  for (const char* name : {"value", "data", "delta", "ttl", "expires_at", "renew", "if_no_expiry"}) {
+    if (object.contains(name) && std::find(allowed.begin(), allowed.end(), name) == allowed.end())
+      return Wrong(absl::StrCat(kind, " has no \"", name, "\""));
+  }
+  return absl::OkStatus();
 }
 
 template <typename Operation>
-absl::Status ParseKeyAndExpiry(const Json& object, Operation* operation) {
-  auto key = KeyOf(object);
+absl::Status ParseCondition(const Json& object, Operation* operation) {
+  const auto version = object.find("if_version");
+  if (Flag(object, "if_absent") + Flag(object, "if_present") + (version != object.end()) > 1)
+    return Wrong("at most one of \"if_absent\", \"if_present\" and \"if_version\" may be given");
+  if (Flag(object, "if_absent")) *operation->mutable_condition() = client::IfAbsent();
+  if (Flag(object, "if_present")) *operation->mutable_condition() = client::IfPresent();
+  if (version == object.end()) return absl::OkStatus();
+  // Line is recursive, so deeply nested input would overflow the stack.
+  if (std::any_of(version->begin(), version->end(), [](const Json& part) { return part.is_structured(); }))
+    return Wrong("\"if_version\" is not a version");
+  const auto parsed = ParseVersion(version->is_string() ? version->get<std::string>() : Line(*version));
+  if (!parsed.ok()) return Wrong(absl::StrCat("\"if_version\": ", parsed.status().message()));
+  *operation->mutable_condition() = client::IfVersion(*parsed);
+  return absl::OkStatus();
+}
+
+template <typename Operation>
+absl::Status ParseKeyAndCondition(const Json& object, Operation* operation) {
+  const auto key = StringMember(object, "key");
   if (!key.ok()) return key.status();
-  operation->set_key(*std::move(key));
+  if (*key == nullptr) return Wrong("\"key\" is missing");
+  // The node would reject the whole batch; this check names the line.
+  if (const absl::Status status = kv::CheckKey(**key); !status.ok()) return status;
+  operation->set_key(**key);
+  return ParseCondition(object, operation);
+}
+
+// Parses the key, the condition and the expiry.
+template <typename Operation>
+absl::Status ParseExpiring(const Json& object, Operation* operation) {
+  if (const absl::Status status = ParseKeyAndCondition(object, operation); !status.ok()) return status;
   const auto ttl = StringMember(object, "ttl");
   const auto expires_at = StringMember(object, "expires_at");
   if (!ttl.ok() || !expires_at.ok()) return ttl.ok() ? expires_at.status() : ttl.status();
-  if (*ttl != nullptr && *expires_at != nullptr) {
-    return absl::InvalidArgumentError("at most one of \"ttl\" and \"expires_at\" may be given");
-  }
-  if (*ttl != nullptr) return ParseTtl(**ttl, operation->mutable_ttl());
-  return *expires_at != nullptr ? ParseExpiry(**expires_at, operation->mutable_expires_at())
-                                : absl::OkStatus();
+  if (*ttl != nullptr && *expires_at != nullptr)
+    return Wrong("at most one of \"ttl\" and \"expires_at\" may be given");
+  if (*expires_at != nullptr) return ParseExpiry(**expires_at, operation->mutable_expires_at());
+  if (*ttl == nullptr) return absl::OkStatus();
+  constexpr bool kMayDelete = std::is_same_v<Operation, kv::v1::ExpireOperation>;
+  return StoreTtl(kMayDelete ? ParseNewTtlMs(**ttl) : ParseTtlMs(**ttl), operation->mutable_ttl());
+}
+
+bool HasExpiry(const Json& object) {
+  return object.contains("ttl") || object.contains("expires_at");
 }
 
 absl::Status ParseIncrement(const Json& object, kv::v1::IncrementOperation* increment) {
-  if (object.contains("value") || object.contains("data"))
-    return absl::InvalidArgumentError("a line with \"delta\" has neither \"value\" nor \"data\"");
+  const absl::Status status =
+      CheckKind(object, "a line with \"delta\"", {"delta", "ttl", "expires_at", "renew"});
+  if (!status.ok()) return status;
   const Json& delta = object.at("delta");
   int64_t number = 0;
   if (!delta.is_number_integer() || !absl::SimpleAtoi(delta.dump(), &number))
-    return absl::InvalidArgumentError("\"delta\" is not a 64-bit integer such as 5 or -1");
+    return Wrong("\"delta\" is not a 64-bit integer such as 5 or -1");
+  if (Flag(object, "renew") && !HasExpiry(object)) return Wrong("\"renew\" needs \"ttl\" or \"expires_at\"");
   increment->set_delta(number);
-  return ParseKeyAndExpiry(object, increment);
+  increment->set_if_no_expiry(HasExpiry(object) && !Flag(object, "renew"));
+  return ParseExpiring(object, increment);
 }
 
-absl::StatusOr<kv::v1::PutOperation> PutOf(const Json& object) {
-  kv::v1::PutOperation put;
-  if (const absl::Status status = ParseKeyAndExpiry(object, &put); !status.ok()) return status;
+absl::Status ParsePut(const Json& object, kv::v1::PutOperation* put) {
+  absl::Status status = CheckKind(object, "a put", {"value", "data", "ttl", "expires_at"});
+  if (status.ok()) status = ParseExpiring(object, put);
+  if (!status.ok()) return status;
   const auto text = StringMember(object, "value");
   const auto data = StringMember(object, "data");
   if (!text.ok() || !data.ok()) return text.ok() ? data.status() : text.status();
-  if ((*text == nullptr) == (*data == nullptr)) {
-    return absl::InvalidArgumentError("exactly one of \"value\" and \"data\" is needed");
-  }
+  if ((*text == nullptr) == (*data == nullptr))
+    return Wrong("exactly one of \"value\" and \"data\" is needed");
   if (*text != nullptr) {
-    put.mutable_value()->set_text(**text);
-    return put;
+    put->mutable_value()->set_text(**text);
+  } else if (!absl::Base64Unescape(**data, put->mutable_value()->mutable_data())) {
+    return Wrong("\"data\" is not base64");
   }
-  std::string bytes;
-  if (!absl::Base64Unescape(**data, &bytes)) {
-    return absl::InvalidArgumentError("\"data\" is not base64");
-  }
-  put.mutable_value()->set_data(std::move(bytes));
-  return put;
+  return absl::OkStatus();
 }
 
-absl::StatusOr<kv::v1::DeleteOperation> DeleteOf(const Json& object) {
-  for (const char* name : {"value", "data", "delta", "ttl", "expires_at"}) {
-    if (object.contains(name)) {
-      return absl::InvalidArgumentError(absl::StrCat("a deletion has no \"", name, "\""));
-    }
-  }
-  auto key = KeyOf(object);
-  if (!key.ok()) return key.status();
-  kv::v1::DeleteOperation erase;
-  erase.set_key(*std::move(key));
-  return erase;
+absl::Status ParseDelete(const Json& object, kv::v1::DeleteOperation* erase) {
+  const absl::Status status = CheckKind(object, "a deletion", {});
+  return status.ok() ? ParseKeyAndCondition(object, erase) : status;
+}
+
+absl::Status ParseExpire(const Json& object, kv::v1::ExpireOperation* expire) {
+  if (!HasExpiry(object)) return Wrong("the event \"expire\" needs \"ttl\" or \"expires_at\"");
+  expire->set_if_no_expiry(Flag(object, "if_no_expiry"));
+  const absl::Status status =
+      CheckKind(object, "the event \"expire\"", {"ttl", "expires_at", "if_no_expiry"});
+  return status.ok() ? ParseExpiring(object, expire) : status;
+}
+
+absl::Status ParsePersist(const Json& object, kv::v1::ExpireOperation* expire) {
+  expire->set_persist(true);
+  const absl::Status status = CheckKind(object, "the event \"persist\"", {});
+  return status.ok() ? ParseKeyAndCondition(object, expire) : status;
+}
+
+absl::Status ParseOperation(const Json& object, absl::string_view event, kv::v1::WriteOperation* operation) {
+  if (event == "delete") return ParseDelete(object, operation->mutable_delete_());
+  if (event == "expire") return ParseExpire(object, operation->mutable_expire());
+  if (event == "persist") return ParsePersist(object, operation->mutable_expire());
+  if (event != "put") return Wrong("\"event\" is not \"put\", \"delete\", \"expire\" or \"persist\"");
+  if (object.contains("delta")) return ParseIncrement(object, operation->mutable_increment());
+  return ParsePut(object, operation->mutable_put());
 }
 
 }  // namespace
@@ -346,23 +405,8 @@ absl::StatusOr<kv::v1::WriteOperation> ParseOperationLine(absl::string_view line
   const auto event = StringMember(*object, "event");
   if (!event.ok()) return event.status();
   kv::v1::WriteOperation operation;
-  if (*event != nullptr && **event == "delete") {
-    auto erase = DeleteOf(*object);
-    if (!erase.ok()) return erase.status();
-    *operation.mutable_delete_() = *std::move(erase);
-    return operation;
-  }
-  if (*event != nullptr && **event != "put") {
-    return absl::InvalidArgumentError("\"event\" is neither \"put\" nor \"delete\"");
-  }
-  if (object->contains("delta")) {
-    if (const absl::Status status = ParseIncrement(*object, operation.mutable_increment()); !status.ok())
-      return status;
-    return operation;
-  }
-  auto put = PutOf(*object);
-  if (!put.ok()) return put.status();
-  *operation.mutable_put() = *std::move(put);
+  const absl::Status status = ParseOperation(*object, *event == nullptr ? "put" : **event, &operation);
+  if (!status.ok()) return status;
   return operation;
 }
 

@@ -1,7 +1,7 @@
 // Converts messages to the JSON in docs/cli.md, and parses JSON input. Pure.
 //
-// Counters are numbers, because no cluster reaches 2^53. Incarnations exceed 2^53 and are therefore strings
-// of decimal digits.
+// Counters are numbers, because neither kind of clock reaches 2^53. Incarnations exceed 2^53 and are
+// therefore strings of decimal digits.
 #ifndef LAMPPOST_CLIENTS_CLI_JSON_OUTPUT_H_
 #define LAMPPOST_CLIENTS_CLI_JSON_OUTPUT_H_
 
@@ -44,8 +44,8 @@ Json StatusJson(const kv::v1::StatusResponse& status, absl::string_view address)
 // "live", "catching_up", …
 std::string PeerStateName(kv::v1::PeerState state);
 
-// Parses a line of `write`: {"key":"…","value":"…"} or {"key":"…","data":"base64"} or {"key":"…","delta":5},
-// with an optional "ttl" or "expires_at", or {"event":"delete","key":"…"}, as printed by `watch`.
+// Parses a line of `write`, as described in docs/cli.md: a put, an increment, a deletion or a change of the
+// expiry, with an optional condition.
 //
 // INVALID_ARGUMENT describes the error. Rejects unknown members, which may be misspelt, but ignores the
 // additional members that `get`, `scan` and `watch` print.

@@ -105,6 +105,31 @@ TEST(JsonLinesTest, ParsesIncrements) {
   }
 }
 
+TEST(JsonLinesTest, ParsesChangesOfTheExpiryAndConditions) {
+  const auto parsed = [](const char* line) { return ParseEntryLine(line).value(); };
+  EXPECT_TRUE(parsed(R"({"key":"x","delta":1,"ttl":"1s"})").increment().if_no_expiry());
+  EXPECT_FALSE(parsed(R"({"key":"x","delta":1,"ttl":"1s","renew":true})").increment().if_no_expiry());
+  EXPECT_TRUE(parsed(R"({"event":"expire","key":"x","ttl":"0s"})").expire().has_ttl());
+  EXPECT_TRUE(
+      parsed(R"({"event":"expire","key":"x","ttl":"1s","if_no_expiry":true})").expire().if_no_expiry());
+  EXPECT_TRUE(parsed(R"({"event":"persist","key":"x"})").expire().persist());
+  EXPECT_TRUE(parsed(R"({"key":"x","value":"1","if_absent":true})").put().has_condition());
+  EXPECT_FALSE(parsed(R"({"key":"x","value":"1","if_absent":false})").put().has_condition());
+  for (const char* line :
+       {R"({"key":"x","value":"1","if_version":"17@A.1"})",
+        R"({"key":"x","value":"1","if_version":{"counter":17,"node_id":"A","incarnation":"4294967297"}})"}) {
+    EXPECT_EQ(parsed(line).put().condition().version().counter(), 17u) << line;
+  }
+  for (const char* line :
+       {R"({"event":"expire","key":"x"})", R"({"event":"persist","key":"x","ttl":"1s"})",
+        R"({"key":"x","value":"1","if_absent":"yes"})", R"({"key":"x","value":"1","if_version":null})",
+        R"({"key":"x","value":"1","if_absent":true,"if_present":true})",
+        R"({"key":"x","value":"1","ttl":"1s","if_no_expiry":true})",
+        R"({"key":"x","delta":1,"renew":true})"}) {
+    EXPECT_FALSE(ParseOperationLine(line).ok()) << line;
+  }
+}
+
 TEST(JsonLinesTest, ExplainsInvalidOperations) {
   const auto error = [](const char* line) {
     return std::string(ParseOperationLine(line).status().message());
@@ -117,7 +142,7 @@ TEST(JsonLinesTest, ExplainsInvalidOperations) {
   EXPECT_THAT(error(R"({"event":"delete","key":1})"), HasSubstr("\"key\" is not a string"));
   EXPECT_THAT(error(R"({"event":"delete","key":"x","value":"1"})"), HasSubstr("a deletion has no \"value\""));
   EXPECT_THAT(error(R"({"event":"delete","key":"x","ttl":"1s"})"), HasSubstr("a deletion has no \"ttl\""));
-  EXPECT_THAT(error(R"({"event":"erase","key":"x"})"), HasSubstr("\"event\" is neither"));
+  EXPECT_THAT(error(R"({"event":"erase","key":"x"})"), HasSubstr("\"event\" is not"));
   EXPECT_THAT(error(R"({"event":true,"key":"x"})"), HasSubstr("\"event\" is not a string"));
   // `load` rejects deletions instead of skipping them.
   EXPECT_FALSE(ParseEntryLine(R"({"event":"delete","key":"x"})").ok());
@@ -156,7 +181,8 @@ TEST(JsonLinesTest, RejectsDuplicateAndUnknownMembers) {
   EXPECT_EQ(error(R"({"key":"x","value":"1","TTL":"60s"})"),
             "unknown member \"TTL\" (did you mean \"ttl\"?)");
   EXPECT_EQ(error(R"({"key":"x","value":"1","lifetime":"60s"})"),
-            "unknown member \"lifetime\"; allowed members: key, value, data, delta, ttl, expires_at, event");
+            "unknown member \"lifetime\"; allowed members: key, value, data, delta, ttl, expires_at, event, "
+            "renew, if_no_expiry, if_absent, if_present, if_version");
   for (const char* printed :
        {R"({"key":"x","found":true,"value":"1","version":{"counter":1},"clock":2,"node":"h:1"})",
         R"({"event":"put","key":"x","value":"1","version":{"counter":1}})"}) {

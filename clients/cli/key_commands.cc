@@ -1,4 +1,4 @@
-// The commands put, del, incr, write, get and scan.
+// The commands put, del, incr, expire, persist, write, ttl, get and scan.
 #include "clients/cli/key_commands.h"
 
 #include <algorithm>
@@ -11,14 +11,14 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "clients/cli/context.h"
 #include "clients/cli/files.h"
 #include "clients/cli/json_output.h"
 #include "clients/cli/run.h"
 #include "clients/cli/text_output.h"
+#include "clients/cli/version_text.h"
 #include "clients/cpp/client.h"
-#include "services/clock/clock.h"
-#include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/text.h"
 
@@ -30,7 +30,41 @@ client::CallOptions WriteOptions(Context* context) {
   call.request_id = context->arguments().request_id;
   call.replicas = context->arguments().replicas;
   call.ttl_ms = context->arguments().ttl_ms;
+  call.if_no_expiry = context->arguments().if_no_expiry;
+  call.condition = context->arguments().condition;
   return call;
+}
+
+// Returns the exit code of a command that needs its key to have a value, and reports a missing key.
+template <typename Response>
+int ReportIfMissing(Context* context, const Response& response) {
+  if (response.found()) return kExitDone;
+  if (context->arguments().format != OutputFormat::kJson) {
+    *context->io().err << "key not found: " << Printable(context->arguments().key) << "\n";
+  }
+  return kExitKeyNotFound;
+}
+
+int ReportExpire(Context* context, const client::Result<kv::v1::ExpireResponse>& result) {
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatExpire(context->arguments().key, result, context->arguments().format)
+                     << std::flush;
+  return ReportIfMissing(context, result.response);
+}
+
+// Reads and renews the key in one call. Returns the result as that of a Get.
+client::Result<kv::v1::GetResponse> GetAndRenew(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const auto renewed =
+      context->MakeClient()->GetAndExpire(arguments.key, *arguments.ttl_ms, {context->RemainingMs()});
+  kv::v1::GetResponse response;
+  response.set_found(renewed.response.has_value());
+  *response.mutable_clock() = renewed.response.clock();
+  *response.mutable_value() = renewed.response.value();
+  if (renewed.response.has_version()) *response.mutable_version() = renewed.response.version();
+  if (renewed.response.has_expires_at()) *response.mutable_expires_at() = renewed.response.expires_at();
+  return {renewed.status, renewed.outcome,  renewed.request_id,
+          renewed.node,   renewed.attempts, std::move(response)};
 }
 
 absl::Status AtLine(const LineReader& lines, const absl::Status& cause) {
@@ -97,6 +131,17 @@ int RunIncrement(Context* context) {
   return kExitDone;
 }
 
+int RunExpire(Context* context) {
+  const Arguments& arguments = context->arguments();
+  return ReportExpire(context,
+                      context->MakeClient()->Expire(arguments.key, *arguments.ttl_ms, WriteOptions(context)));
+}
+
+int RunPersist(Context* context) {
+  return ReportExpire(context,
+                      context->MakeClient()->Persist(context->arguments().key, WriteOptions(context)));
+}
+
 int RunWrite(Context* context) {
   const Arguments& arguments = context->arguments();
   auto operations = ReadOperationsOf(arguments.file, context->io().in);
@@ -111,17 +156,21 @@ int RunWrite(Context* context) {
   return kExitDone;
 }
 
-// The commands get and scan.
-int RunGet(Context* context) {
+int RunTtl(Context* context) {
   const Arguments& arguments = context->arguments();
   const auto result = context->MakeClient()->Get(arguments.key, {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatTtl(arguments.key, result, absl::Now(), arguments.format) << std::flush;
+  return ReportIfMissing(context, result.response);
+}
+
+int RunGet(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const auto result = arguments.ttl_ms ? GetAndRenew(context)
+                                       : context->MakeClient()->Get(arguments.key, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
   *context->io().out << FormatGet(arguments.key, result, arguments.format) << std::flush;
-  if (result.response.found()) return kExitDone;
-  if (arguments.format != OutputFormat::kJson) {
-    *context->io().err << "key not found: " << Printable(arguments.key) << "\n";
-  }
-  return kExitKeyNotFound;
+  return ReportIfMissing(context, result.response);
 }
 
 namespace {
@@ -181,21 +230,23 @@ namespace {
 // Adds the members that all write results have.
 template <typename Response>
 Json WriteJson(Json written, const client::Result<Response>& result) {
-  written.update(Json{{"version", TimestampJson(result.response.version())},
-                      {"replayed", result.response.replayed()},
-                      {"replicas", result.response.replicas()},
-                      {"request_id", result.request_id},
-                      {"clock", result.response.clock().counter()},
-                      {"node", result.node}});
+  written.update(Json{
+      {"version", result.response.has_version() ? TimestampJson(result.response.version()) : Json(nullptr)},
+      {"replayed", result.response.replayed()},
+      {"replicas", result.response.replicas()},
+      {"request_id", result.request_id},
+      {"clock", result.response.clock().counter()},
+      {"node", result.node}});
   return written;
 }
 
-std::string Written(const std::string& version, bool replayed) {
-  return absl::StrCat("OK ", version, replayed ? " (already written)" : "", "\n");
-}
-
-std::string Version(const clock::v1::Timestamp& version) {
-  return Printable(ToString(FromProto(version)));
+// Formats the result of a write as a table or raw.
+template <typename Response>
+std::string Written(const Response& response, OutputFormat format) {
+  if (!response.has_version()) return format == OutputFormat::kRaw ? "" : "OK (nothing changed)\n";
+  const std::string version = VersionText(response.version());
+  if (format == OutputFormat::kRaw) return absl::StrCat(version, "\n");
+  return absl::StrCat("OK ", version, response.replayed() ? " (already written)" : "", "\n");
 }
 
 }  // namespace
@@ -229,15 +280,13 @@ void Abridge(kv::v1::Conflict* conflict) {
 
 std::string FormatPut(const std::string& key, const client::Result<kv::v1::PutResponse>& result,
                       OutputFormat format) {
-  const std::string version = Version(result.response.version());
-  if (format == OutputFormat::kRaw) return absl::StrCat(version, "\n");
-  if (format == OutputFormat::kJson) return absl::StrCat(Line(WriteJson({{"key", key}}, result)), "\n");
-  return Written(version, result.response.replayed());
+  if (format != OutputFormat::kJson) return Written(result.response, format);
+  return absl::StrCat(Line(WriteJson({{"key", key}}, result)), "\n");
 }
 
 std::string FormatDelete(const std::string& key, const client::Result<kv::v1::DeleteResponse>& result,
                          OutputFormat format) {
-  const std::string version = Version(result.response.version());
+  const std::string version = VersionText(result.response.version());
   if (format == OutputFormat::kRaw) return absl::StrCat(version, "\n");
   if (format == OutputFormat::kJson) {
     Json object = WriteJson({{"key", key}}, result);
@@ -255,14 +304,36 @@ std::string FormatIncrement(const std::string& key, const client::Result<kv::v1:
   return absl::StrCat(Line(WriteJson({{"key", key}, {"value", value}}, result)), "\n");
 }
 
+std::string FormatExpire(const std::string& key, const client::Result<kv::v1::ExpireResponse>& result,
+                         OutputFormat format) {
+  const kv::v1::ExpireResponse& response = result.response;
+  if (format != OutputFormat::kJson) return response.found() ? Written(response, format) : "";
+  Json object = WriteJson({{"key", key}}, result);
+  object["found"] = response.found();
+  if (response.has_expires_at()) object["expires_at"] = TimeText(response.expires_at());
+  return absl::StrCat(Line(object), "\n");
+}
+
+std::string FormatTtl(const std::string& key, const client::Result<kv::v1::GetResponse>& result,
+                      absl::Time now, OutputFormat format) {
+  const kv::v1::GetResponse& response = result.response;
+  int64_t seconds = response.found() ? -1 : -2;
+  if (response.has_expires_at()) {
+    const absl::Duration left = std::max(TimeOf(response.expires_at()) - now, absl::ZeroDuration());
+    seconds = absl::ToInt64Seconds(absl::Ceil(left, absl::Seconds(1)));
+  }
+  if (format != OutputFormat::kJson) return absl::StrCat(seconds, "\n");
+  Json object = {{"key", key}, {"found", response.found()}, {"ttl_seconds", seconds}};
+  if (response.has_expires_at()) object["expires_at"] = TimeText(response.expires_at());
+  object["clock"] = response.clock().counter();
+  object["node"] = result.node;
+  return absl::StrCat(Line(object), "\n");
+}
+
 std::string FormatWrite(size_t operations, const client::Result<kv::v1::WriteResponse>& result,
                         OutputFormat format) {
-  const std::string version = Version(result.response.version());
-  if (format == OutputFormat::kRaw) return absl::StrCat(version, "\n");
-  if (format == OutputFormat::kJson) {
-    return absl::StrCat(Line(WriteJson({{"operations", operations}}, result)), "\n");
-  }
-  return Written(version, result.response.replayed());
+  if (format != OutputFormat::kJson) return Written(result.response, format);
+  return absl::StrCat(Line(WriteJson({{"operations", operations}}, result)), "\n");
 }
 
 std::string FormatGet(const std::string& key, const client::Result<kv::v1::GetResponse>& result,
@@ -314,7 +385,7 @@ void ScanPrinter::Flush() {
   for (const kv::v1::KeyValue& entry : buffered_) {
     std::vector<Cell> row = {Printable(entry.key())};
     if (values) row.push_back(Printable(BytesOf(entry.value())));
-    row.push_back(Printable(ToString(FromProto(entry.version()))));
+    row.push_back(VersionText(entry.version()));
     table.Add(std::move(row));
   }
   *io_.out << table.Render(io_.out_colour);

@@ -1,4 +1,4 @@
-// Formats the results of put, del, write, get and scan in the three output formats.
+// Formats the results of the commands that read and write keys, in the three output formats.
 #ifndef LAMPPOST_CLIENTS_CLI_KEY_COMMANDS_H_
 #define LAMPPOST_CLIENTS_CLI_KEY_COMMANDS_H_
 
@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
 #include "clients/cli/arguments.h"
 #include "clients/cli/files.h"
 #include "clients/cli/text_output.h"
@@ -23,9 +24,15 @@ std::string FormatPut(const std::string& key, const client::Result<kv::v1::PutRe
                       OutputFormat format);
 std::string FormatDelete(const std::string& key, const client::Result<kv::v1::DeleteResponse>& result,
                          OutputFormat format);
-// `operations`: the size of the batch.
 std::string FormatIncrement(const std::string& key, const client::Result<kv::v1::IncrementResponse>& result,
                             OutputFormat format);
+// For expire and persist. Returns an empty text for a missing key, except in JSON.
+std::string FormatExpire(const std::string& key, const client::Result<kv::v1::ExpireResponse>& result,
+                         OutputFormat format);
+// As TTL in Redis: the seconds from `now` until the expiry, -1 without an expiry, or -2 without a value.
+std::string FormatTtl(const std::string& key, const client::Result<kv::v1::GetResponse>& result,
+                      absl::Time now, OutputFormat format);
+// `operations`: the size of the batch.
 std::string FormatWrite(size_t operations, const client::Result<kv::v1::WriteResponse>& result,
                         OutputFormat format);
 // Returns an empty text for a missing key, except in JSON: {"key":…,"found":false,…}.

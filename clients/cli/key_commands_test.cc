@@ -106,6 +106,19 @@ TEST(KeyCommandFormatTest, FormatsGetResults) {
   EXPECT_NE(FormatGet("x", result, OutputFormat::kJson).find("\"data\":\"AP8=\""), std::string::npos);
 }
 
+TEST(TtlFormatTest, PrintsSecondsAsRedisDoes) {
+  client::Result<kv::v1::GetResponse> result;
+  const auto at = [&result](int64_t now_ms) {
+    return FormatTtl("x", result, absl::FromUnixMillis(now_ms), OutputFormat::kTable);
+  };
+  EXPECT_EQ(at(0), "-2\n");
+  result.response.set_found(true);
+  EXPECT_EQ(at(0), "-1\n");
+  result.response.mutable_expires_at()->set_seconds(60);
+  EXPECT_EQ(at(5), "60\n");
+  EXPECT_EQ(at(61'500), "0\n") << "a clock that is ahead of the node's must not look like a missing expiry";
+}
+
 TEST(AbridgeTest, ShortensALongValueAndShowsItsSize) {
   kv::v1::Value value;
   value.set_data(std::string(256, '\0'));

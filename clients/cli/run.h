@@ -14,9 +14,10 @@ enum ExitCode : int {
   kExitDone = 0,
   kExitKeyNotFound = 1,
   kExitUsage = 2,
-  kExitFailed = 3,          // The call had no effect.
-  kExitUnknown = 4,         // A write or call may have taken effect, or has fewer replicas than requested.
-  kExitFunctionFailed = 5,  // The function has failed.
+  kExitFailed = 3,           // The call had no effect.
+  kExitUnknown = 4,          // A write or call may have taken effect, or has fewer replicas than requested.
+  kExitFunctionFailed = 5,   // The function has failed.
+  kExitConditionFailed = 6,  // The condition of a write does not hold, so the write had no effect.
 };
 
 // Parses the arguments, runs the command and returns its exit code. Reads the environment variables of
@@ -28,6 +29,9 @@ int Run(int argc, const char* const* argv, const Io& io);
 int RunPut(Context* context);
 int RunDelete(Context* context);
 int RunIncrement(Context* context);
+int RunExpire(Context* context);
+int RunPersist(Context* context);
+int RunTtl(Context* context);
 int RunWrite(Context* context);
 int RunGet(Context* context);
 int RunScan(Context* context);

@@ -94,6 +94,12 @@ absl::StatusOr<int64_t> ParseTtlMs(absl::string_view text) {
   return Parse(text, kTtlMsMax, "10 years (87600h)");
 }
 
+absl::StatusOr<int64_t> ParseNewTtlMs(absl::string_view text) {
+  absl::Duration duration;
+  if (absl::ParseDuration(text, &duration) && duration <= absl::ZeroDuration()) return 0;
+  return ParseTtlMs(text);
+}
+
 std::string FormatDurationMs(int64_t duration_ms) {
   const int64_t seconds = std::max<int64_t>(0, duration_ms) / 1000;
   if (seconds == 0) return absl::StrCat(std::max<int64_t>(0, duration_ms), "ms");

@@ -76,6 +76,8 @@ absl::StatusOr<int64_t> ParseDurationMs(absl::string_view text);
 
 // As ParseDurationMs, up to 10 years (87600h), for the time to live of values.
 absl::StatusOr<int64_t> ParseTtlMs(absl::string_view text);
+// As ParseTtlMs, but returns 0 for a duration that is zero or negative.
+absl::StatusOr<int64_t> ParseNewTtlMs(absl::string_view text);
 
 // Returns a rounded duration, such as "850ms", "12s", "3m20s", "2h5m" or "4d3h".
 std::string FormatDurationMs(int64_t duration_ms);

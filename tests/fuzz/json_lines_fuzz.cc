@@ -14,7 +14,7 @@ namespace {
 // Checks that `load` reads the same entry from the lines that `dump` and `scan` print for it.
 void CheckEntry(absl::string_view line) {
   const absl::StatusOr<kv::v1::WriteOperation> operation = ParseEntryLine(line);
-  if (!operation.ok() || operation->has_increment()) return;
+  if (!operation.ok() || !operation->has_put()) return;
   const kv::v1::PutOperation* const put = &operation->put();
   FUZZ_CHECK(IsUtf8(put->key()), "accepted a key that is not valid UTF-8");
   FUZZ_CHECK(put->value().kind_case() != kv::v1::Value::KIND_NOT_SET, "accepted a line without a value");
@@ -25,6 +25,7 @@ void CheckEntry(absl::string_view line) {
   FUZZ_CHECK(!dumped.empty() && dumped.find('\n') == dumped.size() - 1,
              "an entry was not written as one line");
   kv::v1::PutOperation lasting = *put;
+  lasting.clear_condition();
   lasting.clear_ttl();
   lasting.clear_expires_at();
   for (const std::string& written : {dumped, Line(EntryJson(entry))}) {

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/integration/testing/cluster.h"
@@ -94,6 +95,32 @@ TEST_F(CliConflict, SelectsALostWriteByVersionWhenAKeyHasSeveral) {
   const Finished rest = RunAt("A", {"conflicts", "resolve", "x", "--keep", "winner", "-o", "json"});
   ASSERT_EQ(rest.exit_code, 0) << rest.err;
   EXPECT_THAT(Listed("A", {"--open"})["conflicts"], SizeIs(0));
+}
+
+TEST_F(CliConflict, ResolvesAllConflictsUnderAPrefix) {
+  constexpr int kKeys = 130;  // More than one request resolves.
+  cluster_->SetBoth("A", "B", LinkProxy::Mode::kCut);
+  for (int i = 0; i < kKeys; ++i) {
+    for (const std::string id : {"A", "B"})
+      ASSERT_OK(cluster_->client(id)->Put(absl::StrCat("p/", i), id).status());
+  }
+  CauseConflict("q");
+  const json listed = Listed("A", {"--prefix", "p/"})["conflicts"];
+  ASSERT_THAT(listed, SizeIs(kKeys));
+  const Finished resolved =
+      RunAt("A", {"conflicts", "resolve", "--prefix", "p/", "--keep", "loser", "--request-id", "r"});
+  EXPECT_THAT(resolved.out, HasSubstr(", 130 conflicts resolved\n")) << resolved.err;
+  EXPECT_EQ(RunAt("A", {"get", listed.back()["key"], "-o", "raw"}).out, listed.back()["loser"]["value"]);
+  ASSERT_THAT(Listed("A", {"--open"})["conflicts"], SizeIs(1));
+
+  const Finished again =
+      RunAt("A", {"conflicts", "resolve", "--prefix", "p/", "--keep", "loser", "--request-id", "r"});
+  EXPECT_THAT(again.out, HasSubstr("already resolved")) << again.err;
+
+  const std::string version = RunAt("A", {"explain", "q", "-o", "raw"}).out;
+  EXPECT_EQ(RunAt("A", {"conflicts", "resolve", "--prefix", "", "--keep", "winner"}).exit_code, 0);
+  EXPECT_THAT(Listed("A", {"--open"})["conflicts"], SizeIs(0));
+  EXPECT_EQ(RunAt("A", {"explain", "q", "-o", "raw"}).out, version) << "keeping the winner writes no key";
 }
 
 TEST_F(CliConflict, WatchReportsOnlyNewConflicts) {
