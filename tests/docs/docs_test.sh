@@ -5,10 +5,16 @@
 # 5000 to 5003 by free ones. Commands of ./run are not executed; the test only checks that their verbs exist.
 # PAGE#SECTION stands for the beginning of a page and one of its sections.
 #
-# usage: docs_test.sh LAMPPOST_KV LAMPPOST_RPC LAMPPOST RUN_D PAGE…
+# usage: docs_test.sh [--check-output] LAMPPOST_KV LAMPPOST_RPC LAMPPOST RUN_D PAGE…
+# With --check-output, each command must print the lines that follow it in its console block; … stands for any text.
 # $GRPCURL is the path of grpcurl. If it is empty, the grpcurl calls are skipped. $WHEEL is the path of the Python client.
 set -euo pipefail
 
+checks_output=no
+if [ "$1" = --check-output ]; then
+  checks_output=yes
+  shift
+fi
 kv=$PWD/$1 rpc=$PWD/$2 cli=$PWD/$3 run_d=$PWD/$4
 shift 4
 work=$(mktemp -d "${TEST_TMPDIR:-/tmp}/docs.XXXXXX")
@@ -82,6 +88,16 @@ run_command() {
   fi
 }
 
+# check_output PAGE N: compares the output of the last command with the lines after the Nth command of the page.
+check_output() {
+  local shown
+  shown=$(awk -v wanted="$2" '/^```/ { is_output = 0 } /^\$ / { is_output = ++n == wanted; next } is_output' "$1")
+  # shellcheck disable=SC2053 # The right side is a pattern.
+  [[ $(<"$work/output") == ${shown//…/*} ]] && return
+  printf '%s: command %s should print\n%s\nbut prints\n%s\n' "$1" "$2" "$shown" "$(<"$work/output")" >&2
+  exit 1
+}
+
 ran=0 skipped=0
 ln -s "$PWD/proto" "$work/proto"
 for page in "$@"; do
@@ -91,7 +107,9 @@ for page in "$@"; do
   fi
   write_files_of "$page"
   commands=$(commands_of "$page")
+  number=0
   while IFS= read -r command; do
+    number=$((number + 1))
     local_command=$(to_local <<<"$command")
     case $command in
       '') continue ;;
@@ -110,7 +128,10 @@ for page in "$@"; do
         fi
         run_command "$local_command"
         ;;
-      *) run_command "$local_command" ;;
+      *)
+        run_command "$local_command"
+        [ "$checks_output" = no ] || check_output "$page" "$number"
+        ;;
     esac
     ran=$((ran + 1))
   done <<<"$commands"
