@@ -97,6 +97,8 @@ class Replica {
   // several could otherwise share one.
   void StartTrace() { node_.tracer()->Start(); }
   void StopTrace() { node_.tracer()->Stop(); }
+  // Lets the simulator see the versions that a group writes or receives, even if it replaces them again.
+  void ObserveMerges(Table::MergeObserver observer) { data_.table()->ObserveMerges(std::move(observer)); }
 
   // Ends the group.
   Output TakeOutput();

@@ -144,6 +144,7 @@ absl::StatusOr<MergeResult> Table::Apply(const std::string& key, Version version
     }
     *rival = slot.now;
   }
+  if (merge_observer_) merge_observer_(key, *TimestampOf(key), version);
   if (merge == MergeResult::kReplaces || merge == MergeResult::kReplacesConcurrent) {
     Replace(&slot, std::move(version));
   }
@@ -153,6 +154,7 @@ absl::StatusOr<MergeResult> Table::Apply(const std::string& key, Version version
 absl::StatusOr<bool> Table::Repair(const std::string& key, Version version) {
   const absl::StatusOr<const Version*> present = Find(key);
   if (!present.ok()) return present.status();
+  if (merge_observer_) merge_observer_(key, *TimestampOf(key), version);
   const MergeResult merge = MergeVersions(version, *present);
   bool wins = merge == MergeResult::kReplaces || merge == MergeResult::kReplacesConcurrent;
   if (merge == MergeResult::kSame) wins = EncodeVersion(version) > EncodeVersion(**present);

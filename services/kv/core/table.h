@@ -13,6 +13,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <utility>
@@ -77,6 +78,11 @@ class Table {
  public:
   // `store` must outlive the table. The table updates the counts and the hash in `state`.
   Table(const StoreReader* store, DataState* state) : store_(store), state_(state) {}
+
+  // For tests: reports each version before Apply or Repair merges it. held: the key's version until then.
+  using MergeObserver = std::function<void(const std::string& key, const std::optional<Timestamp>& held,
+                                           const Version& version)>;
+  void ObserveMerges(MergeObserver observer) { merge_observer_ = std::move(observer); }
 
   // Returns the key's present version, or null. Valid until the next non-const call. DATA_LOSS if the stored
   // version is damaged.
@@ -156,6 +162,7 @@ class Table {
 
   const StoreReader* store_;
   DataState* state_;
+  MergeObserver merge_observer_;
   VersionCache cache_;
   absl::flat_hash_map<std::string, size_t> slot_of_;  // Only for lookups; the order is never used.
   std::vector<Slot> slots_;                           // In the order of first use.
