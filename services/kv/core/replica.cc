@@ -294,6 +294,8 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   }
   receiver_.Merged(link, message, group_.now_ms);
   if (message.last) EndFillingIfComplete();
+  // The first copy of the peers' data has begun. Own writes may have hidden that this node is new.
+  if (data_.HasPartialSync() && !data_.HasCountersOfOthers()) data_.SetFilling(true);
   return refusal;
 }
 
