@@ -68,7 +68,8 @@ std::vector<Sighting> SightingsOf(const History& history) {
     if (operation.outcome != Outcome::kOk || operation.replayed) continue;
     const bool is_write = operation.kind == Kind::kWrite;
     for (const Item& item : operation.items) {
-      sightings.push_back({&operation, &item, is_write ? &operation.version : &item.version});
+      if (IsCertain(item))
+        sightings.push_back({&operation, &item, is_write ? &operation.version : &item.version});
     }
   }
   return sightings;
@@ -101,7 +102,8 @@ void CheckClients(const HistoryIndex& index, Verdict* verdict) {
   for (const Operation& operation : index.history().operations) {
     if (operation.outcome != Outcome::kOk || operation.items.empty()) continue;
     if (operation.kind == Kind::kWrite) {
-      sightings.push_back({&operation, &operation.items[0], &operation.version});
+      if (IsSet(operation.version))
+        sightings.push_back({&operation, &operation.items[0], &operation.version});
       continue;
     }
     for (const Item& item : operation.items) {

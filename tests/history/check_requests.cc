@@ -41,7 +41,7 @@ void CheckRequests(const HistoryIndex& index, Verdict* verdict) {
   std::vector<Acknowledgement> acknowledgements;
   for (const Operation& operation : index.history().operations) {
     if (operation.kind != Kind::kWrite || operation.outcome != Outcome::kOk) continue;
-    if (operation.request_id.empty()) continue;
+    if (operation.request_id.empty() || !IsSet(operation.version)) continue;
     const size_t losses = index.LossesBefore(operation.node, operation.end_us);
     // The disk was lost during the operation, so their order is unknown.
     if (losses != index.LossesBefore(operation.node, operation.start_us)) continue;

@@ -54,7 +54,7 @@ class SessionJudge {
         Compare("I9", operation, item, observed);
       }
       const Timestamp* version = is_read ? &item.version : &operation.version;
-      if (IsSet(*version) && (is_read || !index_.IsExcused(operation))) {
+      if (IsSet(*version) && IsCertain(item) && (is_read || !index_.IsExcused(operation))) {
         observed.push_back({version, &operation, item.value.has_value()});
       }
     }

@@ -47,7 +47,11 @@ class ReadCheck {
       if (item.value) verdict_->Add("I6", reader, ": ", Text(item.value), " has no version");
       return;
     }
-    if (const Effect* effect = index_.FindEffect(item.version, item.key)) {
+    const Effect* const effect = index_.FindEffect(item.version, item.key);
+    const bool is_of_base = effect != nullptr && effect->item->amendment == Amendment::kNone;
+    if (!is_of_base && index_.MayBeAmended(item, end_us)) {
+      CheckUnchanged(item, reader);
+    } else if (effect != nullptr) {
       if (effect->item->value != item.value &&
           !index_.MayBeReissued(item.version, effect->operation->start_us, end_us)) {
         verdict_->Add("I6", reader, ": ", Text(item.value), " under ", ToString(item.version),
@@ -70,6 +74,10 @@ class ReadCheck {
                     ", although no client can have written it by then");
       return;
     }
+    CheckUnchanged(item, reader);
+  }
+
+  void CheckUnchanged(const Item& item, const std::string& reader) {
     const auto [it, is_new] = values_.try_emplace({item.version, item.key}, &item.value);
     if (!is_new && *it->second != item.value) {
       verdict_->Add("I6", reader, ": ", Text(item.value), " under ", ToString(item.version),
@@ -79,7 +87,7 @@ class ReadCheck {
 
   const HistoryIndex& index_;
   Verdict* const verdict_;
-  // For versions without an acknowledgement: the first value that was read.
+  // For amended versions, and those without an acknowledgement: the first value that was read.
   std::map<std::pair<Timestamp, std::string>, const std::optional<std::string>*> values_;
 };
 

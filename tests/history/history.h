@@ -16,6 +16,14 @@
 
 namespace lamppost::history {
 
+// How a write changes the value that its key has at the node. Nodes merge amendments in versions of their
+// own.
+enum class Amendment {
+  kNone,  // It is a Put or Delete.
+  kIncrement,
+  kExpiry,  // It changes the expiry. It may also delete the key, or have no effect.
+};
+
 // A key and its value. Without a value, the key was deleted or absent.
 struct Item {
   std::string key;
@@ -23,7 +31,8 @@ struct Item {
   // Of a read: the version of the value, or of the tombstone if the node reported it. Not set for other
   // absent keys and for writes.
   Timestamp version;
-  bool expires = false;  // Of a write: the value has a TTL.
+  bool expires = false;                    // Of a write: the value has a TTL.
+  Amendment amendment = Amendment::kNone;  // Of a write. `value` then only describes it.
 };
 
 enum class Kind { kWrite, kRead };

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 
 namespace lamppost::history {
@@ -19,6 +20,7 @@ HistoryIndex::HistoryIndex(const History& history) : history_(&history) {
     if (operation.kind == Kind::kWrite) AddWrite(operation);
   }
   for (const DiskLoss& loss : history.disk_losses) losses_[loss.node].push_back(loss.at_us);
+  AddAmendedKeys();
   Sort();
 }
 
@@ -26,7 +28,7 @@ void HistoryIndex::AddWrite(const Operation& operation) {
   if (operation.outcome == Outcome::kFailed) return;
   const bool acknowledged = operation.outcome == Outcome::kOk;
   for (const Item& item : operation.items) {
-    if (acknowledged) {
+    if (acknowledged && IsCertain(item)) {
       effects_.push_back({&operation.version, &item.key, &item, &operation});
     } else {
       attempts_.push_back({&operation.node, &item, operation.start_us});
@@ -39,6 +41,26 @@ void HistoryIndex::AddWrite(const Operation& operation) {
       deletes.unknown_start_us = std::min(deletes.unknown_start_us.value_or(UINT64_MAX), operation.start_us);
     }
   }
+}
+
+void HistoryIndex::AddAmendedKeys() {
+  const auto for_each_write = [this](const auto& visit) {
+    for (const Effect& effect : effects_) visit(*effect.item, effect.operation->start_us);
+    for (const Attempt& attempt : attempts_) visit(*attempt.item, attempt.start_us);
+  };
+  for_each_write([this](const Item& item, uint64_t start_us) {
+    if (item.amendment == Amendment::kNone && !item.expires) return;
+    Writes& writes = amended_[item.key];
+    writes.amendment_us = std::min(writes.amendment_us, start_us);
+    if (item.amendment == Amendment::kIncrement)
+      writes.increment_us = std::min(writes.increment_us, start_us);
+  });
+  for_each_write([this](const Item& item, uint64_t start_us) {
+    const auto writes = amended_.find(item.key);
+    if (writes == amended_.end() || item.amendment != Amendment::kNone || !item.value) return;
+    uint64_t& first_us = writes->second.put_us.try_emplace(*item.value, start_us).first->second;
+    first_us = std::min(first_us, start_us);
+  });
 }
 
 void HistoryIndex::Sort() {
@@ -84,6 +106,19 @@ bool HistoryIndex::MayHaveHappened(const std::string& node, const Item& item, ui
   return it->start_us <= by_us;
 }
 
+bool HistoryIndex::MayBeAmended(const Item& item, uint64_t by_us) const {
+  const auto it = amended_.find(item.key);
+  if (it == amended_.end() || it->second.amendment_us > by_us) return false;
+  if (!item.value) return MayHaveBeenDeleted(item.key, item.version, by_us);
+  int64_t sum = 0;
+  const Writes& writes = it->second;
+  if (writes.increment_us != UINT64_MAX && writes.increment_us <= by_us &&
+      absl::SimpleAtoi(*item.value, &sum))
+    return true;
+  const auto put = writes.put_us.find(*item.value);
+  return put != writes.put_us.end() && put->second <= by_us;
+}
+
 bool HistoryIndex::MayHaveBeenDeleted(const std::string& key, const Timestamp& version,
                                       uint64_t by_us) const {
   const auto it = deletes_.find(key);
@@ -93,7 +128,10 @@ bool HistoryIndex::MayHaveBeenDeleted(const std::string& key, const Timestamp& v
   const auto& acknowledged = it->second.acknowledged;
   const auto after = std::upper_bound(acknowledged.begin(), acknowledged.end(), by_us,
                                       [](uint64_t time, const auto& entry) { return time < entry.first; });
-  return after != acknowledged.begin() && (after - 1)->second > version;
+  if (after == acknowledged.begin()) return false;
+  if ((after - 1)->second > version) return true;
+  const Effect* const effect = FindEffect(version, key);
+  return amended_.count(key) > 0 && (effect == nullptr || effect->item->amendment != Amendment::kNone);
 }
 
 // An acknowledged write is on the disk of the acknowledging node and on that of its origin. It may be lost if

@@ -18,6 +18,11 @@ inline bool IsSet(const Timestamp& version) {
   return version.counter != 0;
 }
 
+// Whether the item of an acknowledged write is certain to have the version of that write.
+inline bool IsCertain(const Item& item) {
+  return item.amendment != Amendment::kExpiry;
+}
+
 // The effect of an acknowledged write on one key.
 struct Effect {
   const Timestamp* version;
@@ -41,8 +46,11 @@ class HistoryIndex {
   // Whether an attempt with an unknown result may have written the item: it was made at `node`, and had begun
   // by `by_us`.
   bool MayHaveHappened(const std::string& node, const Item& item, uint64_t by_us) const;
+  // Whether amendments that had begun by `by_us` can explain the item's value under a version that no Put
+  // has.
+  bool MayBeAmended(const Item& item, uint64_t by_us) const;
   // Whether a write that may have removed this version of the key had begun by `by_us`: a deletion that may
-  // be later than `version`, or any write with a TTL.
+  // be later than `version`, or any write with a TTL. Any deletion can remove an amended version.
   bool MayHaveBeenDeleted(const std::string& key, const Timestamp& version, uint64_t by_us) const;
 
   // Whether the acknowledged write may have been lost with a disk.
@@ -65,12 +73,21 @@ class HistoryIndex {
     std::optional<uint64_t> unknown_start_us;  // Of the earliest attempt with an unknown result.
   };
 
+  // The writes of a key that may have taken effect, with the earliest start of each kind.
+  struct Writes {
+    uint64_t increment_us = UINT64_MAX;
+    uint64_t amendment_us = UINT64_MAX;
+    std::map<std::string, uint64_t> put_us;  // By value.
+  };
+
   void AddWrite(const Operation& operation);
+  void AddAmendedKeys();
   void Sort();
 
   const History* history_;
   std::vector<Effect> effects_;
-  std::vector<Attempt> attempts_;  // With an unknown result. By key, node, value, start.
+  std::vector<Attempt> attempts_;          // With an unknown result. By key, node, value, start.
+  std::map<std::string, Writes> amended_;  // Only keys with amendments or expiries.
   std::map<std::string, Deletes> deletes_;
   std::map<std::string, std::vector<uint64_t>> losses_;  // By node: the times, ascending.
 };

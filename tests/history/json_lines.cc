@@ -17,6 +17,8 @@ using Json = nlohmann::ordered_json;
 constexpr std::pair<Kind, const char*> kKinds[] = {{Kind::kWrite, "write"}, {Kind::kRead, "read"}};
 constexpr std::pair<Outcome, const char*> kOutcomes[] = {
     {Outcome::kOk, "ok"}, {Outcome::kFailed, "failed"}, {Outcome::kUnknown, "unknown"}};
+constexpr std::pair<Amendment, const char*> kAmendments[] = {{Amendment::kIncrement, "increment"},
+                                                             {Amendment::kExpiry, "expiry"}};
 
 template <typename Enum, size_t kCount>
 const char* NameOf(const std::pair<Enum, const char*> (&names)[kCount], Enum value) {
@@ -44,6 +46,7 @@ Json ToJson(const Item& item) {
   if (item.value && !IsUtf8(*item.value)) json["data"] = absl::Base64Escape(*item.value);
   if (item.version.counter != 0) json["version"] = ToJson(item.version);
   if (item.expires) json["expires"] = true;
+  if (item.amendment != Amendment::kNone) json["amendment"] = NameOf(kAmendments, item.amendment);
   return json;
 }
 
@@ -173,6 +176,7 @@ Item ReadItem(Reader* reader) {
   }
   if (reader->Has("version")) item.version = reader->Object("version", ReadVersion);
   item.expires = reader->Flag("expires");
+  if (reader->Has("amendment")) item.amendment = reader->OneOf("amendment", kAmendments);
   return item;
 }
 
