@@ -45,29 +45,48 @@ void Client::Begin() {
   Try();
 }
 
+kv::WriteCondition Client::ConditionOf(Guard guard, const std::string& key) const {
+  using Kind = kv::WriteCondition::Kind;
+  if (guard == Guard::kNone) return {};
+  if (guard == Guard::kPresent) return {Kind::kPresent, {}};
+  const auto seen = versions_.find(key);
+  if (guard == Guard::kAbsent || seen == versions_.end()) return {Kind::kAbsent, {}};
+  return {Kind::kVersion, seen->second};
+}
+
+// name: makes the value unique.
+kv::Operation Client::OperationOf(const ClientOperation& planned, size_t key, const std::string& name) const {
+  kv::Operation operation{KeyName(key), std::nullopt};
+  operation.condition = ConditionOf(planned.guard, operation.key);
+  if (planned.act == Act::kDelete || (planned.act == Act::kWrite && (planned.at_ms + key) % 3 == 0))
+    return operation;
+  operation.ttl_ms = planned.ttl_ms;
+  if (planned.until_ms != 0) operation.expires_unix_ms = kStartUnixMs + planned.until_ms;
+  operation.if_no_expiry = planned.if_no_expiry;
+  if (planned.act == Act::kIncrement) {
+    operation.delta = static_cast<int64_t>(planned.at_ms % 1000) - 200;
+  } else if (planned.act == Act::kExpire) {
+    operation.is_expire = true;
+  } else if (planned.is_common) {
+    operation.value = kv::Value{kv::Value::Kind::kText, "7"};
+  } else {
+    const bool is_integer = key >= kFirstCounterKey && planned.at_ms % 8 != 0;
+    operation.value = kv::Value{kv::Value::Kind::kText,
+                                is_integer ? absl::StrCat(planned.at_ms) : absl::StrCat(name, "-", key)};
+  }
+  return operation;
+}
+
 Client::Job Client::Prepare(const ClientOperation& client_operation) {
   Job job;
   job.client_operation = client_operation;
   job.node = client_operation.node;
   const std::string name = absl::StrCat("c", index_, "-", next_number_++);
   for (const size_t key : client_operation.keys) {
-    const bool deletes = client_operation.act == Act::kDelete ||
-                         (client_operation.act == Act::kWrite && (client_operation.at_ms + key) % 3 == 0);
-    kv::Operation operation{KeyName(key), std::nullopt};
-    if (!deletes) {
-      operation.value = kv::Value{kv::Value::Kind::kText, absl::StrCat(name, "-", key)};
-      operation.ttl_ms = client_operation.ttl_ms;
-    }
-    if (client_operation.act == Act::kIncrement) {
-      operation.value.reset();
-      operation.delta = static_cast<int64_t>(client_operation.at_ms % 1000) - 200;
-    } else if (!deletes && key >= kFirstCounterKey && client_operation.at_ms % 8 != 0) {
-      operation.value->bytes = absl::StrCat(client_operation.at_ms);
-    }
     if (client_operation.act == Act::kGet) {
-      job.keys.push_back(std::move(operation.key));
-    } else if (client_operation.act != Act::kScan) {
-      job.proposal.operations.push_back(std::move(operation));
+      job.keys.push_back(KeyName(key));
+    } else {
+      job.proposal.operations.push_back(OperationOf(client_operation, key, name));
     }
   }
   if (client_operation.act == Act::kResolve) {
@@ -118,7 +137,11 @@ void Client::Record(history::Outcome outcome, const Reply* reply) {
     item.key = change.key;
     if (change.value) item.value = change.value->bytes;
     if (change.delta) item.value = absl::StrCat("(add ", *change.delta, ")");
-    item.expires = change.ttl_ms > 0;
+    if (change.is_expire) item.value = "(expire)";
+    item.expires = change.ttl_ms > 0 || change.expires_unix_ms > 0;
+    item.amendment = change.delta       ? history::Amendment::kIncrement
+                     : change.is_expire ? history::Amendment::kExpiry
+                                        : history::Amendment::kNone;
     operation.items.push_back(std::move(item));
   }
   if (reply != nullptr) {
@@ -126,6 +149,10 @@ void Client::Record(history::Outcome outcome, const Reply* reply) {
     operation.version = reply->written.version;
     operation.replayed = reply->written.replayed;
     if (!IsWrite()) operation.items = reply->items;
+  }
+  for (const history::Item& item : operation.items) {
+    const Timestamp& version = IsWrite() ? operation.version : item.version;
+    if (version.counter != 0) versions_[item.key] = version;
   }
   env_.observer->OnOperation(operation);
 }
@@ -139,7 +166,7 @@ void Client::OnReply(const Reply& reply) {
   if (ErrorReason(reply.status) == "SESSION_AHEAD" && job_->attempts >= kAttemptsMax)
     session_ = kv::VersionVector();
   if (!reply.status.ok() && IsTemporary(reply.status)) return TryAgainOrGiveUp();
-  if (reply.status.ok() && job_->client_operation.named && IsWrite()) {
+  if (job_->client_operation.named && reply.written.version.counter != 0) {
     last_id_ = job_->proposal.request_id;
     last_id_node_ = job_->node;
   }

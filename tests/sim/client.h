@@ -16,6 +16,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 
@@ -65,6 +66,8 @@ class Client {
   };
 
   void Begin();
+  kv::WriteCondition ConditionOf(Guard guard, const std::string& key) const;
+  kv::Operation OperationOf(const ClientOperation& planned, size_t key, const std::string& name) const;
   Job Prepare(const ClientOperation& client_operation);
   void Try();
   void TimedOut(uint64_t attempt);
@@ -80,7 +83,8 @@ class Client {
   const Environment env_;
   uint64_t clock_ = 0;
   kv::VersionVector session_;
-  uint64_t next_number_ = 1;  // For the next operation or attempt.
+  std::map<std::string, Timestamp> versions_;  // The version of each key that it has last read or written.
+  uint64_t next_number_ = 1;                   // For the next operation or attempt.
   bool down_ = false;
   std::deque<ClientOperation> waiting_;
   std::optional<Job> job_;

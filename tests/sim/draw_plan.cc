@@ -86,19 +86,25 @@ void DrawClientOperations(Plan* plan, Random* random) {
   }
 }
 
-// Uses its own random source, so that the rest of the plan does not depend on it.
-void DrawExpiries(Plan* plan, Random random) {
-  const uint64_t percent = random.Pick({0, 0, 20, 60});
-  for (ClientOperation& client_operation : plan->client_operations) {
-    const bool puts = client_operation.act == Act::kPut || client_operation.act == Act::kWrite;
-    if (!puts || !random.Percent(percent)) continue;
-    client_operation.ttl_ms = random.Pick(
-        {uint64_t{1}, uint64_t{100}, uint64_t{700}, uint64_t{3000}, uint64_t{20000}, uint64_t{86400000}});
+void DrawExpiry(ClientOperation* operation, Random* random) {
+  const Act act = operation->act;
+  if (act != Act::kPut && act != Act::kWrite && act != Act::kIncrement && act != Act::kExpire) return;
+  if (random->Percent(10)) {
+    operation->until_ms = 1 + random->Below(operation->at_ms + 2000);
+  } else {
+    operation->ttl_ms = random->Pick({1, 100, 100, 700, 700, 3000, 20000, 86400000});
   }
+  operation->if_no_expiry = (act == Act::kIncrement || act == Act::kExpire) && random->Percent(30);
 }
 
-// Adds operations on four counters. The first two are only incremented, the third is also set and deleted,
-// and the fourth also expires. Uses its own random source, as DrawExpiries does.
+void DrawGuard(ClientOperation* operation, Random* random) {
+  const Act act = operation->act;
+  if (act == Act::kGet || act == Act::kScan || act == Act::kResolve || act == Act::kReuse) return;
+  operation->guard = random->Pick({Guard::kAbsent, Guard::kPresent, Guard::kVersion});
+}
+
+// Adds operations on four counters. The first is only incremented, the second also expires, the third is also
+// set and deleted, and the fourth gets all of these.
 void DrawCounters(Plan* plan, Random random) {
   const uint64_t named = random.Pick({0, 50, 100});
   const uint64_t increments =
@@ -115,11 +121,36 @@ void DrawCounters(Plan* plan, Random random) {
         counter < 2 || random.Percent(increments)
             ? Act::kIncrement
             : random.Pick({Act::kPut, Act::kPut, Act::kDelete, Act::kDelete, Act::kResolve, Act::kGet});
-    if (counter == 1 && random.Percent(30)) operation.keys.push_back(kFirstCounterKey);
-    if (counter == 3 && random.Percent(30)) operation.ttl_ms = random.Pick({1, 100, 700});
+    if (counter % 2 == 1 && random.Percent(15)) operation.act = Act::kExpire;
+    if (counter % 2 == 1 && random.Percent(50)) DrawExpiry(&operation, &random);
+    if (counter == 2 && operation.act == Act::kIncrement && random.Percent(30))
+      operation.keys.push_back(kFirstCounterKey);
+    if (counter >= 2 && random.Percent(10)) DrawGuard(&operation, &random);
     if (random.Percent(5)) operation.replicas = 2;
     plan->client_operations.push_back(std::move(operation));
   }
+}
+
+// Turns some Puts and batches into amendments, and gives writes expiries, conditions and equal values.
+void DrawAmendments(Plan* plan, Random random) {
+  const uint64_t expiries = random.Pick({0, 20, 60, 90});
+  const uint64_t amendments = random.Pick({0, 20, 70});
+  const uint64_t guards = random.Pick({0, 0, 30});
+  const uint64_t common = random.Pick({0, 0, 50});
+  for (ClientOperation& operation : plan->client_operations) {
+    if (random.Percent(guards)) DrawGuard(&operation, &random);
+    if (operation.act != Act::kPut && operation.act != Act::kWrite) continue;
+    if (random.Percent(amendments)) operation.act = random.Percent(75) ? Act::kExpire : Act::kIncrement;
+    if (random.Percent(operation.act == Act::kExpire ? 85 : expiries)) DrawExpiry(&operation, &random);
+    operation.is_common = operation.act == Act::kPut && random.Percent(common);
+  }
+}
+
+// Draws a logical, a hybrid or a mixed cluster, and the skew of its wall clocks.
+void DrawClocks(Plan* plan, Random random) {
+  const uint64_t all = (uint64_t{1} << plan->machines()) - 1;
+  plan->hybrid_nodes = random.Pick({uint64_t{0}, uint64_t{0}, all, all, random.Below(all)});
+  plan->wall_skew_ms = random.Pick({0, 0, 0, 20, 400, 3000});
 }
 
 void DrawStrikes(Plan* plan, Random* random) {
@@ -150,7 +181,8 @@ Plan DrawPlan(uint64_t seed) {
   DrawRates(&plan, &random);
   DrawClientOperations(&plan, &random);
   DrawStrikes(&plan, &random);
-  DrawExpiries(&plan, random.Fork('e'));
+  // Each of the following has its own random source, so that a change of one leaves the others as they are.
+  DrawAmendments(&plan, random.Fork('e'));
   plan.ledger_entries_max = random.Fork('l').Pick({10000, 10000, 10000, 10000, 5});
   Random retention = random.Fork('t');
   plan.tombstone_retention_ms = retention.Pick({0, 0, 0, 500, 3000, 3'600'000});
@@ -163,6 +195,7 @@ Plan DrawPlan(uint64_t seed) {
   plan.tombstones_max = retention.Pick({200000, 200000, 200000, 3});
   plan.commit_marks = random.Fork('m').Below(2);
   DrawCounters(&plan, random.Fork('c'));
+  DrawClocks(&plan, random.Fork('h'));
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);
   std::stable_sort(plan.strikes.begin(), plan.strikes.end(), earlier);

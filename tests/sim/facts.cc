@@ -2,31 +2,11 @@
 
 #include <algorithm>
 
-#include "absl/strings/numbers.h"
-#include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "services/common/error.h"
-#include "services/kv/core/conflict.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 
 namespace lamppost::sim {
-namespace {
-
-// Returns the version of a write that was applied, even if it is not on the requested number of nodes yet.
-std::optional<Timestamp> DoneBy(const kv::Reply& reply) {
-  if (reply.result.ok()) return reply.result->version;
-  if (ErrorReason(reply.result.status()) != "REPLICAS_PENDING") return std::nullopt;
-  const std::vector<std::string> parts = absl::StrSplit(ErrorMetadata(reply.result.status())["version"], '/');
-  Timestamp version;
-  LAMPPOST_CHECK(parts.size() == 3 && absl::SimpleAtoi(parts[0], &version.counter) &&
-                     absl::SimpleAtoi(parts[2], &version.origin.incarnation),
-                 "a pending write must have a version");
-  version.origin.node_id = parts[1];
-  return version;
-}
-
-}  // namespace
 
 Write* Facts::Find(const Timestamp& timestamp) const {
   const auto incarnation = writes_.find(timestamp.origin);
@@ -36,6 +16,37 @@ Write* Facts::Find(const Timestamp& timestamp) const {
                                      return write->timestamp.counter < counter;
                                    });
   return it != incarnation->second.end() && (*it)->timestamp == timestamp ? it->get() : nullptr;
+}
+
+const Write::Change* Facts::FindChange(const Timestamp& timestamp, const std::string& key) const {
+  const Write* const write = Find(timestamp);
+  return write == nullptr ? nullptr : write->Find(key);
+}
+
+void Facts::ForEachWrite(const kv::VersionVector& from, const kv::VersionVector& to,
+                         absl::FunctionRef<void(const Write&)> visit) const {
+  for (const auto& [origin, counter] : to) {
+    const uint64_t start = from.At(origin);
+    if (counter <= start) continue;
+    const auto of_origin = writes_.find(origin);
+    if (of_origin == writes_.end()) continue;
+    const Writes& writes = of_origin->second;
+    auto it = std::partition_point(writes.begin(), writes.end(), [&](const std::unique_ptr<Write>& write) {
+      return write->timestamp.counter <= start;
+    });
+    for (; it != writes.end() && (*it)->timestamp.counter <= counter; ++it) visit(**it);
+  }
+}
+
+const Write::Change* Facts::HeldChange(NodeIndex node, const std::string& key) const {
+  const auto it = views_[node].current.find(key);
+  return it == views_[node].current.end() ? nullptr : FindChange(it->second, key);
+}
+
+uint64_t Facts::HighestWallMs() const {
+  uint64_t highest = 0;
+  for (const std::unique_ptr<Node>& node : *nodes_) highest = std::max(highest, node->HighestWallMs());
+  return highest;
 }
 
 bool Facts::Holds(NodeIndex node, const std::string& key, const Timestamp& at_least) const {
@@ -64,7 +75,8 @@ const Write* Facts::CollectedAfter(const std::string& key, const Timestamp& vers
   for (auto it = of_key->second.upper_bound(version); it != of_key->second.end(); ++it) {
     if (node && !this->node(*node).replica().state().gc_watermark.Covers(*it)) continue;
     const Write* const deletion = Find(*it);
-    if (deletion != nullptr && deletion->number > write->number) return deletion;
+    if (deletion == nullptr || deletion->number <= write->number) continue;
+    if (WasAlwaysMember(write->coordinator) || deletion->version_vector.Covers(version)) return deletion;
   }
   return nullptr;
 }
@@ -88,178 +100,6 @@ std::optional<bool> Facts::Knew(const Write& later, const Timestamp& earlier, co
   return false;
 }
 
-void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
-                       const kv::VersionVector& version_vector) {
-  Proposed proposed{proposal, version_vector, {}};
-  // The writer also knows what its client's session covers, but only for nodes that the coordinator knows.
-  const kv::Replica& replica = this->node(node).replica();
-  for (const auto& [origin, counter] : proposal.session) {
-    if (version_vector.At(origin) >= counter) continue;
-    proposed.unapplied_session.Raise(origin, counter);
-    const std::string& id = origin.node_id;
-    const bool is_known = id == NodeId(node) || version_vector.NewestIncarnation(id) != 0 ||
-                          std::any_of(replica.peers().begin(), replica.peers().end(),
-                                      [&](const kv::Peer& peer) { return peer.node_id == id; });
-    proposed.exact &= is_known;
-    if (!is_known) continue;
-    proposed.version_vector.Raise(origin, counter);
-  }
-  views_[node].proposed[proposal.id] = std::move(proposed);
-}
-
-// A merged counter can be replaced within its group, so that only a push shows it.
-void Facts::OnSent(const Packet& packet) {
-  if (packet.IsAnswer()) return;
-  for (const auto& [key, version] : kv::EntriesOf(std::get<kv::SyncMessage>(packet.body))) {
-    if (!IsCounterKey(key)) continue;
-    if (!version.counter_state.empty() && Find(version.timestamp) == nullptr) {
-      Write* const write = AddInternal(packet.from, version.timestamp);
-      write->committed = true;
-      write->changes.push_back({key, version.value, std::nullopt, {}, {}, 0});
-    }
-    CompleteWrite({key, version, std::nullopt});
-  }
-}
-
-void Facts::OnReceived(NodeIndex node, const Packet& packet, uint64_t) {
-  if (packet.IsAnswer()) return;
-  const auto& message = std::get<kv::SyncMessage>(packet.body);
-  if (message.entries == nullptr) return;
-  for (const kv::KeyedVersion& entry : *message.entries) {
-    views_[node].arriving[entry.key].push_back(entry.version.timestamp);
-  }
-}
-
-bool Facts::Expires(const Timestamp& timestamp, const std::string& key) const {
-  const Write* write = Find(timestamp);
-  const Write::Change* change = write == nullptr ? nullptr : write->Find(key);
-  return change != nullptr && change->expires_unix_ms != 0;
-}
-
-void Facts::Register(NodeIndex node, kv::ProposalId id, const Timestamp& version) {
-  const auto proposed = views_[node].proposed.find(id);
-  if (proposed == views_[node].proposed.end() || proposed->second.registered) return;
-  proposed->second.registered = true;
-  issued_.push_back(version);
-  auto write = std::make_unique<Write>();
-  write->timestamp = version;
-  write->number = next_number_++;
-  write->coordinator = node;
-  write->version_vector = proposed->second.version_vector;
-  write->unapplied_session = proposed->second.unapplied_session;
-  write->request_id = proposed->second.proposal.request_id;
-  // A resolution also knows the versions of the conflict, which only the replica has.
-  write->exact =
-      proposed->second.exact && !proposed->second.waits && !proposed->second.proposal.resolution_request;
-  for (const kv::Operation& operation : proposed->second.proposal.operations) {
-    Write::Change change{operation.key,   operation.value,      std::nullopt, {}, {}, 0,
-                         operation.delta, operation.ttl_ms != 0};
-    if (operation.delta) change.value.emplace();
-    const auto held = views_[node].current.find(operation.key);
-    if (held != views_[node].current.end()) {
-      change.replaced = held->second;
-      if (Expires(held->second, operation.key))
-        ++internal_writes_;  // It may have expired earlier in this group.
-    }
-    // It may have replaced a write of the same group instead.
-    for (const Timestamp& before : issued_) {
-      if (before == version || Find(before)->Find(operation.key) == nullptr) continue;
-      if (!change.replaced || *change.replaced < before) change.replaced = before;
-    }
-    const auto arriving = views_[node].arriving.find(operation.key);
-    if (arriving != views_[node].arriving.end()) {
-      write->exact = false;
-      change.maybe_replaced = arriving->second;
-    }
-    write->changes.push_back(std::move(change));
-  }
-  Add(std::move(write));
-}
-
-Write* Facts::AddInternal(NodeIndex node, const Timestamp& timestamp) {
-  auto write = std::make_unique<Write>();
-  write->timestamp = timestamp;
-  write->number = next_number_++;
-  write->coordinator = node;
-  write->exact = false;
-  write->internal = true;
-  Write* const added = write.get();
-  Add(std::move(write));
-  return added;
-}
-
-void Facts::Add(std::unique_ptr<Write> write) {
-  Writes& of_incarnation = writes_[write->timestamp.origin];
-  auto at = std::lower_bound(of_incarnation.begin(), of_incarnation.end(), write->timestamp.counter,
-                             [](const std::unique_ptr<Write>& other, uint64_t counter) {
-                               return other->timestamp.counter < counter;
-                             });
-  // After a restored disk, two writes can have the same timestamp (docs/testing.md). Find returns the first:
-  // the earlier write, unless it was lost with the disk.
-  if (at != of_incarnation.end() && (*at)->timestamp == write->timestamp && !(*at)->gone) ++at;
-  of_incarnation.insert(at, std::move(write));
-}
-
-bool Facts::HasArrived(NodeIndex node, const std::string& key, const Timestamp& version) const {
-  const auto arriving = views_[node].arriving.find(key);
-  return arriving != views_[node].arriving.end() &&
-         std::find(arriving->second.begin(), arriving->second.end(), version) != arriving->second.end();
-}
-
-// The knowledge of these writers is not exact, because they wrote in the middle of a group.
-void Facts::RegisterInternalWrites(NodeIndex node, const kv::Output& output) {
-  // A ledger entry may have been written and dropped again within the group.
-  const uint64_t conflicts = this->node(node).replica().ledger().conflicts();
-  internal_writes_ += conflicts - std::exchange(views_[node].conflicts, conflicts);
-  // A merge may also hide the expiry that it has replaced.
-  const uint64_t merges = this->node(node).replica().counter_merges();
-  internal_writes_ += 2 * (merges - std::exchange(views_[node].counter_merges, merges));
-  const Origin me = this->node(node).replica().me();
-  for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
-    if (operation.space != kv::Space::kData || !operation.value) continue;
-    if (kv::IsSystemKey(operation.key)) ++internal_writes_;  // It may have been written more than once.
-    absl::StatusOr<kv::Version> version = kv::DecodeVersion(*operation.value);
-    if (!version.ok() || version->timestamp.origin.node_id != me.node_id) continue;
-    // The node may have written it in an incarnation that ended in this group.
-    if (version->timestamp.origin != me && HasArrived(node, operation.key, version->timestamp)) continue;
-    Write* known = Find(version->timestamp);
-    if (known == nullptr) {
-      known = AddInternal(node, version->timestamp);
-      ++internal_writes_;
-    }
-    if ((known->internal || kv::IsSystemKey(operation.key)) && known->Find(operation.key) == nullptr) {
-      Write::Change change{operation.key, version->value, std::nullopt, {}, {}, 0};
-      const auto held = views_[node].current.find(operation.key);
-      if (held != views_[node].current.end()) change.replaced = held->second;
-      const auto arriving = views_[node].arriving.find(operation.key);
-      if (arriving != views_[node].arriving.end()) change.maybe_replaced = arriving->second;
-      for (const Timestamp& before : issued_) {
-        if (before < version->timestamp) change.maybe_replaced.push_back(before);
-      }
-      known->changes.push_back(std::move(change));
-    }
-  }
-}
-
-void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
-  issued_.clear();
-  internal_writes_ = 0;
-  std::vector<std::pair<Timestamp, kv::ProposalId>> done;
-  for (const kv::Reply& reply : output.replies) {
-    const std::optional<Timestamp> version = DoneBy(reply);
-    const bool replayed = reply.result.ok() ? reply.result->replayed : version && Find(*version) != nullptr;
-    if (version && !replayed) done.emplace_back(*version, reply.id);
-  }
-  for (const auto& held : this->node(node).replica().held_replies()) {
-    if (!held.result.replayed) done.emplace_back(held.result.version, held.id);
-  }
-  std::sort(done.begin(), done.end());
-  for (const auto& [version, id] : done) Register(node, id, version);
-  RegisterInternalWrites(node, output);
-  for (auto& [id, proposed] : views_[node].proposed) proposed.waits = true;
-  views_[node].arriving.clear();
-}
-
 void Facts::OnCommitted(NodeIndex node, const kv::Output& output) {
   View& view = views_[node];
   stored_.clear();
@@ -276,25 +116,23 @@ void Facts::OnCommitted(NodeIndex node, const kv::Output& output) {
     const auto [it, is_new] = view.current.insert({operation.key, stored.version.timestamp});
     if (!is_new) stored.previous = std::exchange(it->second, stored.version.timestamp);
     view.expected[operation.key] = stored.version.timestamp;
-    CompleteWrite(stored);
-    Write* write = Find(stored.version.timestamp);
-    if (write != nullptr && write->internal && write->coordinator == node) write->committed = true;
+    const Write* const write = Find(stored.version.timestamp);
+    if (write != nullptr && !WasAlwaysMember(write->coordinator) &&
+        IsCollectedBy(node, stored.key, write->timestamp))
+      revived_.insert(stored.key);
     stored_.push_back(std::move(stored));
   }
-  for (const auto& held : this->node(node).replica().held_replies()) {
-    Write* write = Find(held.result.version);
-    if (write != nullptr && !held.result.replayed) write->committed = true;
-  }
+  for (Write* write : std::exchange(view.uncommitted, {})) write->committed = true;
   answered_.clear();
+  declined_.clear();
   for (const kv::Reply& reply : output.replies) {
     const auto proposed = view.proposed.find(reply.id);
     if (proposed == view.proposed.end()) continue;
-    if (const std::optional<Timestamp> version = DoneBy(reply)) {
-      Write* write = Find(*version);
-      if (write != nullptr && !(reply.result.ok() && reply.result->replayed)) write->committed = true;
-    }
-    if (reply.result.ok()) {
-      answered_.push_back({std::move(proposed->second.proposal), *reply.result});
+    kv::Proposal& proposal = proposed->second.proposal;
+    if (reply.result.ok() && reply.result->version.counter != 0) {
+      answered_.push_back({std::move(proposal), *reply.result});
+    } else if (reply.result.ok() || ErrorReason(reply.result.status()) == "CONDITION_FAILED") {
+      declined_.push_back({std::move(proposal), !reply.result.ok()});
     }
     view.proposed.erase(proposed);
   }
@@ -324,17 +162,6 @@ void Facts::Remove(NodeIndex node, const std::string& key) {
   view.current.erase(held);
   view.expected.erase(key);
   removed_.push_back(std::move(removed));
-}
-
-void Facts::CompleteWrite(const Stored& stored) {
-  Write* write = Find(stored.version.timestamp);
-  if (write == nullptr) return;
-  for (Write::Change& change : write->changes) {
-    if (change.key != stored.key) continue;
-    if (change.causal_context.lags().empty()) change.causal_context = stored.version.causal_context;
-    if (change.delta && change.value->bytes.empty()) change.value = stored.version.value;
-    change.expires_unix_ms = stored.version.expires_unix_ms;
-  }
 }
 
 void Facts::NoteFlushed(NodeIndex node) {
@@ -378,9 +205,7 @@ void Facts::Rebuild(NodeIndex node) {
   for (; cursor->Valid(); cursor->Next()) {
     absl::StatusOr<kv::Version> version = kv::DecodeVersion(cursor->value());
     if (!version.ok()) continue;
-    const std::string key(cursor->key());
-    found[key] = version->timestamp;
-    CompleteWrite({key, *std::move(version), std::nullopt});  // Its group may not have been reported.
+    found[cursor->key()] = version->timestamp;
   }
   FindUnreportedCollections(node, found);
   view.current = std::move(found);
@@ -436,6 +261,7 @@ void Facts::RecordDataLoss(NodeIndex node) {
 
 void Facts::OnStopped(NodeIndex node, Loss, size_t lost) {
   views_[node].proposed.clear();
+  views_[node].uncommitted.clear();
   if (lost == 0 || plan_.durability == kv::Durability::kSync) return;
   Rebuild(node);
   views_[node].expected = views_[node].current;
@@ -452,7 +278,6 @@ void Facts::OnDiskExchanged(NodeIndex node) {
 
 void Facts::OnStarted(NodeIndex node) {
   Rebuild(node);
-  views_[node].conflicts = views_[node].counter_merges = 0;
   missing_.clear();
   const Holding& now = views_[node].current;
   for (const auto& [key, timestamp] : views_[node].expected) {

@@ -18,7 +18,9 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "absl/functional/function_ref.h"
 #include "services/kv/core/version.h"
+#include "tests/sim/key_state.h"
 #include "tests/sim/node.h"
 #include "tests/sim/timed_observer.h"
 
@@ -27,13 +29,19 @@ namespace lamppost::sim {
 struct Write {
   struct Change {
     std::string key;
-    std::optional<kv::Value> value;              // Unset: a deletion.
-    std::optional<Timestamp> replaced;           // The version that the coordinator replaced.
-    std::vector<Timestamp> maybe_replaced = {};  // Others from the same group that it may have replaced.
-    kv::CausalContext causal_context;            // As stored with the version.
-    uint64_t expires_unix_ms = 0;                // By the coordinator's wall clock; 0: never.
-    std::optional<int64_t> delta = {};  // Of an increment. Its value is empty until it is stored or sent.
-    bool has_ttl = false;
+    // The client's value if it has sent one, otherwise the one that the node has computed. Unset: a
+    // tombstone.
+    std::optional<kv::Value> value;
+    std::optional<Timestamp> replaced;       // The version that the coordinator replaced.
+    kv::CausalContext causal_context;        // As stored with the version.
+    uint64_t expires_unix_ms = 0;            // As stored with the version; 0: never.
+    std::optional<kv::Operation> operation;  // The client's.
+    const Edit* edit = nullptr;              // The effect of the client's operation; null for system keys.
+    KeyState::Ptr state;                     // What the version should stand for; null for system keys.
+
+    bool IsVisible(uint64_t unix_ms) const {
+      return value && (expires_unix_ms == 0 || unix_ms < expires_unix_ms);
+    }
   };
 
   Timestamp timestamp;
@@ -45,8 +53,9 @@ struct Write {
   bool committed = false;               // By the coordinator, as durably as the mode requires.
   bool gone = false;                    // Lost with a disk, and no other member had it.
   std::string request_id;               // The client's; may be empty.
+  uint64_t unix_ms = 0;                 // The coordinator's wall clock.
   uint64_t number = 0;                  // The position in the order of all writes.
-  bool internal = false;                // Made by the node itself: an expiry or a record.
+  bool internal = false;                // Made by the node itself: an expiry, a merge or a record.
 
   const Change* Find(const std::string& key) const {
     for (const Change& change : changes) {
@@ -58,6 +67,7 @@ struct Write {
 
 class Facts : public TimedObserver {
  public:
+  using TimedObserver::now_us;
   using TimedObserver::Watch;
 
   // A version that the current group has stored.
@@ -78,6 +88,11 @@ class Facts : public TimedObserver {
     kv::Proposal proposal;
     kv::WriteResult result;
   };
+  // A write that the current group has left undone because of a condition, or because it had no effect.
+  struct Declined {
+    kv::Proposal proposal;
+    bool has_failed = false;
+  };
   // The version of each key that a node holds.
   using Holding = absl::flat_hash_map<std::string, Timestamp>;
 
@@ -93,6 +108,12 @@ class Facts : public TimedObserver {
   using Writes = std::vector<std::unique_ptr<Write>>;
   const std::map<Origin, Writes>& writes() const { return writes_; }
   Write* Find(const Timestamp& timestamp) const;
+  const Write::Change* FindChange(const Timestamp& timestamp, const std::string& key) const;
+  // Visits the writes that `to` covers and `from` does not.
+  void ForEachWrite(const kv::VersionVector& from, const kv::VersionVector& to,
+                    absl::FunctionRef<void(const Write&)> visit) const;
+  // All writes by key, in the order in which they were made.
+  const std::map<std::string, std::vector<const Write*>>& changes() const { return changes_; }
 
   // Return the versions that the node holds after its latest commit, and after its latest flush.
   const Holding& HeldBy(NodeIndex node) const { return views_[node].current; }
@@ -100,24 +121,39 @@ class Facts : public TimedObserver {
     return plan_.durability == kv::Durability::kSync ? views_[node].current : views_[node].durable;
   }
   bool Holds(NodeIndex node, const std::string& key, const Timestamp& at_least) const;
+  const Write::Change* HeldChange(NodeIndex node, const std::string& key) const;
+  // Returns what the node's committed version of a client's key stands for, or else its collected tombstone.
+  KeyState::Ptr StateAt(NodeIndex node, const std::string& key) const;
+  // Returns the state that each key should have after the node's latest group, for the keys that it has
+  // merged.
+  const std::map<std::string, KeyState::Ptr>& MergedBy(NodeIndex node) const { return views_[node].merged; }
+  // Whether the model cannot predict the key, because of an orphan: a write that did not know a tombstone,
+  // from a node for which the collection of that tombstone did not wait. A base that knew the orphan ends
+  // this.
+  bool HasOrphan(const std::string& key, const KeyState& state) const;
   const std::vector<Stored>& stored() const { return stored_; }
   const std::vector<Removed>& removed() const { return removed_; }
   // Records that a disk has lost a version of the key without a trace. Until the repair, the version may be
   // missing on other nodes, too.
   void NoteRot(const std::string& key) { rotten_.insert(key); }
   bool IsRotten(const std::string& key) const { return rotten_.count(key) > 0; }
+  // Whether a node has joined with its own write of the key, and that write was below a collected tombstone.
+  bool IsRevived(const std::string& key) const { return revived_.count(key) > 0; }
   // Whether any node has collected a tombstone of the key with at least this timestamp. IsCollectedBy:
   // whether this node's GC watermark covers such a tombstone.
   bool IsCollected(const std::string& key, const Timestamp& at_least) const;
   bool IsCollectedBy(NodeIndex node, const std::string& key, const Timestamp& at_least) const;
   // Returns a collected deletion of the key that was made after `version` and has a higher timestamp, or
-  // null. If a node is given, only deletions that its GC watermark covers count.
+  // null. If a node is given, only deletions that its GC watermark covers count. A deletion must have
+  // known the write of a node that was not always a member, because its collection did not wait for that
+  // node.
   const Write* CollectedAfter(const std::string& key, const Timestamp& version,
                               std::optional<NodeIndex> node) const;
   const std::vector<Answered>& answered() const { return answered_; }
-  // The writes of the current group. Their replies may follow in a later group.
-  const std::vector<Timestamp>& issued() const { return issued_; }
-  // The maximum number of writes in the current group that no client requested.
+  const std::vector<Declined>& declined() const { return declined_; }
+  // The clients' writes in the node's latest group. Their replies may follow in a later group.
+  const std::vector<Timestamp>& IssuedBy(NodeIndex node) const { return views_[node].issued; }
+  // The number of writes in the current group that no client requested.
   uint64_t internal_writes() const { return internal_writes_; }
   // The keys whose committed version was missing when the latest node started.
   const std::vector<std::string>& missing() const { return missing_; }
@@ -131,14 +167,18 @@ class Facts : public TimedObserver {
   bool AnyDiskLost() const { return !losses_.empty(); }
   bool DiskLost(NodeIndex node) const { return views_[node].lost; }
   const std::vector<history::DiskLoss>& losses() const { return losses_; }
+  // Whether the node has been a member from the start, and no node has been asked to remove it.
+  bool WasAlwaysMember(NodeIndex node) const { return node < plan_.nodes && !views_[node].was_removed; }
+  // Returns the highest time that the wall clock of any node has shown.
+  uint64_t HighestWallMs() const;
 
   void OnStarted(NodeIndex node) override;
   void OnStopped(NodeIndex node, Loss loss, size_t lost) override;
   void OnDiskExchanged(NodeIndex node) override;
-  void OnSent(const Packet& packet) override;
-  void OnReceived(NodeIndex node, const Packet& packet, uint64_t now) override;
   void OnProposed(NodeIndex node, const kv::Proposal& proposal,
                   const kv::VersionVector& version_vector) override;
+  void OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
+               const kv::Version& version) override;
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnFlushed(NodeIndex node, const kv::VersionVector& version_vector) override;
@@ -148,9 +188,17 @@ class Facts : public TimedObserver {
     kv::Proposal proposal;
     kv::VersionVector version_vector;
     kv::VersionVector unapplied_session;
-    bool waits = false;       // Proposed in an earlier group.
-    bool exact = true;        // The coordinator knew all nodes of the session.
-    bool registered = false;  // Applied, but the reply may wait for other nodes.
+    bool waits = false;  // Proposed in an earlier group.
+    bool exact = true;   // The coordinator knew all nodes of the session.
+  };
+  // A call of OnMerge.
+  struct Merge {
+    std::string key;
+    std::optional<Timestamp> held;
+    std::optional<Timestamp> collected;  // Without `held`: the tombstone that the node last knew.
+    Timestamp timestamp;
+    std::optional<kv::Version> written;  // Unset: the version was received.
+    kv::VersionVector version_vector;    // Only with `written`.
   };
   struct View {
     Holding current;
@@ -158,22 +206,28 @@ class Facts : public TimedObserver {
     Holding expected;  // The versions that must still exist after a restart.
     // The changes of each unflushed batch. Unset: the key was removed.
     std::deque<std::vector<std::pair<std::string, std::optional<Timestamp>>>> unflushed;
-    std::map<kv::ProposalId, Proposed> proposed;             // Not answered yet.
-    std::map<std::string, std::vector<Timestamp>> arriving;  // Received since the last group, by key.
+    std::map<kv::ProposalId, Proposed> proposed;  // Not answered yet.
+    std::vector<Merge> merges;                    // Of the group that is being formed.
+    std::map<std::string, KeyState::Ptr> merged;
+    std::vector<Timestamp> issued;
+    std::vector<Write*> uncommitted;  // The writes of the group that is being committed.
     bool lost = false;
-    uint64_t conflicts = 0;       // The number that its process has counted so far.
-    uint64_t counter_merges = 0;  // Likewise.
+    bool was_removed = false;
   };
 
-  void Register(NodeIndex node, kv::ProposalId id, const Timestamp& version);
-  bool Expires(const Timestamp& timestamp, const std::string& key) const;
-  // Whether the node has received the version from a peer since its last group.
-  bool HasArrived(NodeIndex node, const std::string& key, const Timestamp& version) const;
-  void RegisterInternalWrites(NodeIndex node, const kv::Output& output);
+  // Writes and the states of keys (facts_writes.cc).
+  Write* Add(NodeIndex node, const Timestamp& timestamp);
   Write* AddInternal(NodeIndex node, const Timestamp& timestamp);
-  void Add(std::unique_ptr<Write> write);
-  // Adds the causal context and the expiry of a stored version to its write.
-  void CompleteWrite(const Stored& stored);
+  Write* AddClientWrite(NodeIndex node, const Proposed& proposed, const Timestamp& timestamp);
+  void AddChange(const Merge& merge, const kv::Proposal* proposal, Write* write);
+  const Edit* AddEdit(const kv::Operation& operation, const Write& write, uint64_t expires_before_unix_ms);
+  void AddReceived(NodeIndex node, const Merge& merge);
+  // Returns the state of the key at the node before the merge.
+  KeyState::Ptr StateBefore(NodeIndex node, const Merge& merge) const;
+  KeyState::Ptr StateOf(const std::optional<Timestamp>& version, const std::string& key) const;
+  // Returns the highest collected tombstone of the key that the node covers.
+  std::optional<Timestamp> LastCollected(NodeIndex node, const std::string& key) const;
+
   void Remove(NodeIndex node, const std::string& key);
   // Applies the batches that the disk has flushed to `durable`.
   void NoteFlushed(NodeIndex node);
@@ -188,13 +242,16 @@ class Facts : public TimedObserver {
   std::vector<std::unique_ptr<Node>>* nodes_ = nullptr;
   std::vector<View> views_;
   std::map<Origin, Writes> writes_;
+  std::map<std::string, std::vector<const Write*>> changes_;
+  std::deque<Edit> edits_;
   std::vector<Stored> stored_;
   std::vector<Removed> removed_;
   std::map<std::string, std::set<Timestamp>> collected_;  // Collected tombstones, by key.
   std::set<std::string> rotten_;                          // Keys.
+  std::set<std::string> revived_;                         // Keys.
   uint64_t next_number_ = 0;
   std::vector<Answered> answered_;
-  std::vector<Timestamp> issued_;
+  std::vector<Declined> declined_;
   std::vector<std::string> missing_;
   uint64_t internal_writes_ = 0;
   std::vector<history::DiskLoss> losses_;

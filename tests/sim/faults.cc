@@ -160,6 +160,14 @@ bool Stop(World* world, const Strike& strike) {
   return true;
 }
 
+// The node gets the other kind of clock, and is killed or shut down.
+bool ChangeClock(World* world, const Strike& strike) {
+  if (!(strike.amount % 2 == 0 ? Kill(world, strike) : Stop(world, strike))) return false;
+  world->Note(absl::StrCat(NodeId(strike.node), " will start with the other kind of clock"));
+  world->node(strike.node)->ChangeClockKind();
+  return true;
+}
+
 bool Pause(World* world, const Strike& strike) {
   Node* node = world->node(strike.node);
   if (!node->IsUp() || node->IsPaused() || node->IsTrapped()) return false;
@@ -251,6 +259,9 @@ bool Join(World* world, const Strike& strike) {
   if (!world->node(strike.node)->IsServing()) return false;
   const uint64_t start_ms = strike.amount == 0 ? 0 : 2 * strike.for_ms;
   world->StartAfter(strike.other, start_ms);
+  // The new node may accept a write before it learns that it is not a member.
+  if (strike.at_ms % 2 == 0)
+    world->scheduler()->AfterMs(start_ms + 5, [world, strike] { world->CauseCommit(strike.other); });
   world->scheduler()->AfterMs(strike.for_ms, [world, strike] {
     if (world->IsHealed()) return;
     world->ChangeMembers(Coordinator(world, strike.node, strike.other), strike.other, Node::Change::kAdd,
@@ -393,6 +404,7 @@ const std::vector<Fault>& Faults() {
       {"member-add", 15, Joining, Join, kLongMs},
       {"member-remove", 12, Leaving, Leave, kLongMs},
       {"lossy-link", 25, Lossy, LossyLink},
+      {"clock-change", 15, OneNode, ChangeClock},
   };
   return *kFaults;
 }

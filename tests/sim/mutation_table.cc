@@ -33,9 +33,10 @@ MutationTable StoreMutations(const std::string& plans) {
     if (!plan.ok()) return plan.status();
     return FailedChecks(Play(*plan));
   };
-  table.checks = {"I1",  "I2",     "I3",       "I4",    "I5",     "I6",      "I7",      "I8",
-                  "I9",  "I10",    "I11",      "I12",   "I13",    "I14",     "I15",     "I16",
-                  "I17", "fences", "replicas", "watch", "expiry", "members", "counters"};
+  table.checks = {"I1",      "I2",       "I3",    "I4",         "I5",       "I6",       "I7",
+                  "I8",      "I9",       "I10",   "I11",        "I12",      "I13",      "I14",
+                  "I15",     "I16",      "I17",   "fences",     "replicas", "watch",    "expiry",
+                  "members", "counters", "model", "conditions", "hybrid",   "readiness"};
   table.expectations = {
       {"no-tie-break", {"I3", "I4"}},
       {"last-arrival-wins", {"I3"}},
@@ -102,7 +103,22 @@ MutationTable StoreMutations(const std::string& plans) {
       {"folded-part-added", {"counters"}},
       {"folded-too-early", {"counters"}},
       {"replaced-increments-kept", {"counters"}},
-      {"lost-increments-not-recorded", {"counters"}},
+      {"lost-increments-not-recorded", {"I17"}},
+      {"expiry-competes", {"model"}},
+      {"expiry-by-own-clock", {"model"}},
+      {"horizon-too-early", {"model"}},
+      {"shortest-expiry-wins", {"model"}},
+      {"replaced-expiry-kept", {"model"}},
+      {"amendment-beats-delete", {"model"}},
+      {"generation-ignored", {"model", "counters"}},
+      {"base-not-recovered", {"model", "counters"}},
+      {"collected-key-amended", {"model"}},
+      {"condition-sees-expired", {"conditions"}},
+      {"equal-values-recorded", {"I17"}},
+      {"expired-loser-recorded", {"I17"}},
+      {"hybrid-not-advanced", {"hybrid"}},
+      {"no-start-delay", {"hybrid"}},
+      {"filling-serves", {"readiness"}},
   };
   return table;
 }

@@ -17,7 +17,12 @@ constexpr uint64_t kBackoffMaxMs = 2000;
 constexpr uint64_t kTimeBaseMs = 1000;
 // How long a write waits for other members. Shorter than the client's timeout.
 constexpr uint64_t kReplicasWaitMs = 600;
-constexpr uint64_t kWallBaseMs = uint64_t{1} << 40;  // Leaves room to jump back by years.
+
+// Has its own random source, so that the rest of the run does not depend on it.
+int64_t SkewOf(NodeIndex node, const Plan& plan) {
+  const uint64_t shifted_ms = Random(plan.seed + node).Below(2 * plan.wall_skew_ms + 1);
+  return static_cast<int64_t>(shifted_ms) - static_cast<int64_t>(plan.wall_skew_ms);
+}
 
 }  // namespace
 
@@ -26,16 +31,23 @@ Node::Node(NodeIndex index, const Plan& plan, Random random, Environment environ
       plan_(plan),
       random_(random),
       env_(std::move(environment)),
-      disk_(std::make_unique<Disk>()) {}
+      disk_(std::make_unique<Disk>()),
+      wall_skew_ms_(SkewOf(index, plan)),
+      starts_hybrid_((plan.hybrid_nodes >> index) % 2 == 1) {}
 
 uint64_t Node::NodeMs() const {
   const uint64_t since_us = env_.scheduler->now_us() - time_changed_us_;
   return kTimeBaseMs + (leapt_us_ + since_us * time_percent_ / 100) / 1000;
 }
 
-uint64_t Node::WallMs() const {
-  return static_cast<uint64_t>(static_cast<int64_t>(kWallBaseMs + env_.scheduler->now_ms()) +
-                               wall_offset_ms_);
+uint64_t Node::WallUs() const {
+  const int64_t start_ms = static_cast<int64_t>(kStartUnixMs) + wall_skew_ms_ + wall_jumps_ms_;
+  return static_cast<uint64_t>(start_ms) * 1000 + env_.scheduler->now_us();
+}
+
+void Node::JumpWall(int64_t by_ms) {
+  highest_wall_ms_ = HighestWallMs();
+  wall_jumps_ms_ += by_ms;
 }
 
 std::optional<kv::PeerIndex> Node::PeerOf(NodeIndex node) const {
@@ -82,6 +94,7 @@ absl::Status Node::Start() {
   }
   options.boot_id = random_.Next();
   options.incarnation_seed = random_.Next();
+  options.clock = starts_hybrid_ ? kv::ClockKind::kHybrid : kv::ClockKind::kLogical;
   options.chunk_bytes = plan_.chunk_bytes;
   // Limits the chunks in flight. Otherwise one lost chunk could cause thousands to be sent again.
   options.window_bytes = std::min(plan_.window_bytes, 500 * plan_.chunk_bytes);
@@ -96,6 +109,10 @@ absl::Status Node::Start() {
   if (!replica.ok()) return replica.status();
   ++process_;
   replica_ = *std::move(replica);
+  replica_->ObserveMerges(
+      [this](const std::string& key, const std::optional<Timestamp>& held, const kv::Version& version) {
+        env_.observer->OnMerge(index_, key, held, version);
+      });
   committed_version_vector_ = {};
   client_jumps_.emplace();
   peer_jumps_.emplace();
@@ -103,7 +120,13 @@ absl::Status Node::Start() {
   wake_us_ = UINT64_MAX;
   if (disk_full_) replica_->RefuseWrites(disk_full_);
   env_.observer->OnStarted(index_);
-  RunGroup();
+  const uint64_t delay_ms = replica_->StartDelayMs(WallUs());
+  first_group_us_ = env_.scheduler->now_us() + 1000 * delay_ms;
+  if (delay_ms == 0) {
+    RunGroup();
+  } else {
+    Wake(0);
+  }
   if (plan_.durability == kv::Durability::kInterval && IsUp()) Flush();
   return absl::OkStatus();
 }
@@ -168,7 +191,8 @@ void Node::WhenRunning(std::function<void()> action) {
 }
 
 bool Node::IsSettled() const {
-  return IsUp() && !paused_ && waiting_.empty() && waiting_reads_.empty() && replica_->Converged();
+  return IsUp() && !paused_ && waiting_.empty() && waiting_reads_.empty() && replica_->Converged() &&
+         readiness_ == kv::Readiness::kReady;
 }
 
 void Node::ExchangeDisk(std::unique_ptr<Disk> disk) {
@@ -195,7 +219,7 @@ void Node::Observe(Observation observation, uint64_t counter, std::function<void
       return on_refused();
     case LamportClock::Observed::kNeedsReservation:
       Enqueue([=](kv::Replica* replica) {
-        replica->ReserveClock(counter + LamportClock::kBlock);
+        replica->ReserveClock(counter);
         after_commit_.push_back([=] { Observe(observation, counter, on_done, on_refused); });
       });
   }
@@ -210,7 +234,7 @@ void Node::OnPacket(Packet packet) {
       env_.network->Break(link);
     };
     // The budget does not apply to answers, because this node has contacted their sender itself.
-    if (!packet.IsAnswer() && !peer_jumps_->Allows(counter, replica_->clock()->now(), NodeMs()))
+    if (!packet.IsAnswer() && !peer_jumps_->Allows(counter, replica_->clock()->now(), NodeMs(), WallUs()))
       return refuse();
     Observe(
         &LamportClock::Follow, counter, [this, packet] { Take(packet); }, refuse);
@@ -252,7 +276,7 @@ void Node::OnRequest(Request request) {
         ReadOnceCaughtUp(request);
       }
     };
-    if (!client_jumps_->Allows(counter, replica_->clock()->now(), NodeMs())) return refuse();
+    if (!client_jumps_->Allows(counter, replica_->clock()->now(), NodeMs(), WallUs())) return refuse();
     Observe(&LamportClock::Observe, counter, admit, refuse);
   });
 }
@@ -299,6 +323,8 @@ void Node::ChangeMembers(NodeIndex other, Change change) {
 // The store contains only committed data.
 void Node::Read(const Request& request) {
   Reply reply;
+  reply.status = kv::CheckReady(readiness_);
+  if (!reply.status.ok()) return Answer(request, std::move(reply));
   reply.session = committed_version_vector();
   const auto add = [&](std::string key, absl::string_view bytes) {
     absl::StatusOr<kv::Version> version = kv::DecodeVersion(bytes);
@@ -333,14 +359,10 @@ void Node::Read(const Request& request) {
   Answer(request, std::move(reply));
 }
 
-uint64_t Node::Stamp() {
-  return replica_->clock()->Tick().value_or(replica_->clock()->now());
-}
-
 void Node::Answer(const Request& request, Reply reply) {
   reply.client = request.client;
   reply.attempt = request.attempt;
-  reply.clock = Stamp();
+  reply.clock = replica_->clock()->Stamp();
   env_.observer->OnReply(index_, request, reply);
   env_.reply(std::move(reply));
 }

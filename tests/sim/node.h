@@ -7,6 +7,7 @@
 #ifndef LAMPPOST_TESTS_SIM_NODE_H_
 #define LAMPPOST_TESTS_SIM_NODE_H_
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -52,7 +53,7 @@ class Node : public Endpoint {
 
   Node(NodeIndex index, const Plan& plan, Random random, Environment environment);
 
-  // Starts the process. Errors are as for Replica::Open.
+  // Starts the process. Its first group may wait for the wall clock. Errors are as for Replica::Open.
   absl::Status Start();
   // Ends the process immediately, if there is one. With kPower, a random number of unflushed batches is lost.
   void Crash(Loss loss, Notice notice);
@@ -67,6 +68,9 @@ class Node : public Endpoint {
   bool IsUp() const { return replica_ != nullptr; }
   // Whether the first group is committed. Only then does the server open its port.
   bool IsServing() const { return serving_; }
+  // Selects the other kind of Lamport clock for the next start.
+  void ChangeClockKind() { starts_hybrid_ = !starts_hybrid_; }
+  bool IsHybrid() const { return replica_->options().clock == kv::ClockKind::kHybrid; }
   bool IsPaused() const { return paused_; }
   bool IsTrapped() const { return trap_.has_value(); }
   bool IsSettled() const;
@@ -79,9 +83,15 @@ class Node : public Endpoint {
   // Advances the monotonic clock, as after a suspension of the machine.
   void LeapTime(uint64_t by_ms) { leapt_us_ += by_ms * 1000; }
   // The wall clock, which decides what has expired. It is independent of the monotonic clock and may jump.
-  uint64_t WallMs() const;
-  void JumpWall(int64_t by_ms) { wall_offset_ms_ += by_ms; }
-  void CorrectWall() { wall_offset_ms_ = 0; }
+  uint64_t WallUs() const;
+  uint64_t WallMs() const { return WallUs() / 1000; }
+  uint64_t HighestWallMs() const { return std::max(highest_wall_ms_, WallMs()); }
+  void JumpWall(int64_t by_ms);
+  // Undoes all jumps. The skew stays.
+  void CorrectWall() { JumpWall(-wall_jumps_ms_); }
+  // The wall clock as the latest group has read it.
+  uint64_t group_unix_us() const { return group_unix_us_; }
+  uint64_t group_unix_ms() const { return group_unix_us_ / 1000; }
   // Sets the speed of the monotonic clock, in percent.
   void RunTimeAt(uint64_t percent);
   // Delays each commit and flush by this time; 0 ends the delay.
@@ -110,6 +120,7 @@ class Node : public Endpoint {
   NodeIndex index() const { return index_; }
   const kv::Replica& replica() const { return *replica_; }
   uint64_t counter() const { return replica_->clock()->now(); }
+  uint64_t counter_limit() const { return replica_->clock()->limit(); }
   // The version vector of the committed data. The replica's own is ahead of it while a commit is in progress.
   const kv::VersionVector& committed_version_vector() const { return committed_version_vector_; }
   // The number of unanswered writes.
@@ -144,7 +155,6 @@ class Node : public Endpoint {
   // Applies the counter to the clock, after a reservation if necessary.
   void Observe(Observation observation, uint64_t counter, std::function<void()> on_done,
                std::function<void()> on_refused);
-  uint64_t Stamp();
   void Take(const Packet& packet);
   // Reads with a session (node_session.cc).
   void ReadOnceCaughtUp(const Request& request);
@@ -177,7 +187,10 @@ class Node : public Endpoint {
   std::unique_ptr<Disk> disk_;
   uint64_t disk_exchanges_ = 0;
   uint64_t leapt_us_ = 0;
-  int64_t wall_offset_ms_ = 0;
+  const int64_t wall_skew_ms_;
+  int64_t wall_jumps_ms_ = 0;
+  uint64_t highest_wall_ms_ = 0;  // Before the latest jump.
+  bool starts_hybrid_;
   uint64_t time_percent_ = 100;
   uint64_t time_changed_us_ = 0;  // When the speed last changed.
   uint64_t slow_disk_us_ = 0;
@@ -185,6 +198,9 @@ class Node : public Endpoint {
   // The state of the process.
   std::unique_ptr<kv::Replica> replica_;
   kv::VersionVector committed_version_vector_;
+  kv::Readiness readiness_ = kv::Readiness::kStarting;  // After the latest commit.
+  uint64_t first_group_us_ = 0;
+  uint64_t group_unix_us_ = 0;
   std::optional<JumpBudget> client_jumps_;
   std::optional<JumpBudget> peer_jumps_;
   uint64_t process_ = 0;  // Numbers the processes, so that actions of earlier ones are ignored.

@@ -18,7 +18,7 @@ void Node::Enqueue(Input input) {
 }
 
 void Node::Wake(uint64_t delay_us) {
-  const uint64_t time_us = env_.scheduler->now_us() + delay_us;
+  const uint64_t time_us = std::max(first_group_us_, env_.scheduler->now_us() + delay_us);
   if (in_flight_ || wake_us_ <= time_us) return;
   wake_us_ = time_us;
   env_.scheduler->At(time_us, [this, time_us, process = process_] {
@@ -30,11 +30,12 @@ void Node::Wake(uint64_t delay_us) {
 void Node::RunGroup() {
   wake_us_ = UINT64_MAX;
   if (in_flight_) return;
-  if (stopping_ && inputs_.empty()) {
+  if (serving_ && stopping_ && inputs_.empty()) {
     if (replica_->held_replies().empty()) return End();
     replica_->EndReplicaWaits();
   }
-  replica_->Begin(NodeMs(), WallMs());
+  group_unix_us_ = WallUs();
+  replica_->Begin(NodeMs(), group_unix_us_);
   std::vector<Input> inputs;
   inputs.swap(inputs_);
   for (const Input& input : inputs) input(replica_.get());
@@ -66,6 +67,7 @@ void Node::End() {
   in_flight_ = replica_->TakeOutput();
   in_flight_->messages.clear();
   in_flight_->answers.clear();
+  env_.observer->OnAttempted(index_, *in_flight_, replica_->clock()->now());
   BeginCommit();
 }
 
@@ -99,6 +101,7 @@ void Node::FinishGroup() {
     return EndByItself(Loss::kProcess);
   }
   committed_version_vector_ = replica_->version_vector();
+  readiness_ = replica_->readiness();
   serving_ = true;
   if (fails) env_.observer->OnSentAfterFailure(index_);
   env_.observer->OnCommitted(index_, output);
@@ -146,7 +149,8 @@ void Node::Dispatch(const kv::Output& output) {
     if (finished.result.ok()) {
       reply.written = *finished.result;
       reply.session = committed_version_vector();
-      reply.session.Raise(reply.written.version.origin, reply.written.version.counter);
+      const auto& [counter, origin] = reply.written.version;
+      if (counter != 0) reply.session.Raise(origin, counter);
     }
     Answer(request, std::move(reply));
   }

@@ -15,7 +15,8 @@ constexpr uint64_t kSessionWaitMs = 600;
 }  // namespace
 
 void Node::ReadOnceCaughtUp(const Request& request) {
-  if (kv::MayServe(committed_version_vector(), request.session)) return Read(request);
+  const bool is_rejected = readiness_ != kv::Readiness::kReady;
+  if (is_rejected || kv::MayServe(committed_version_vector(), request.session)) return Read(request);
   waiting_reads_.push_back(request);
   env_.scheduler->AfterMs(kSessionWaitMs,
                           [this, client = request.client, attempt = request.attempt, process = process_] {

@@ -3,6 +3,7 @@
 #define LAMPPOST_TESTS_SIM_OBSERVER_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -60,6 +61,10 @@ class Observer {
 
   // A node is about to pass a write to its replica, which has this version vector.
   virtual void OnProposed(NodeIndex, const kv::Proposal&, const kv::VersionVector&) {}
+  // The present group merges a version into the node's table, which holds the version `held` of the key. The
+  // node has written the version itself, or received it.
+  virtual void OnMerge(NodeIndex, const std::string& /*key*/, const std::optional<Timestamp>& /*held*/,
+                       const kv::Version&) {}
   // A group is complete, and the clock shows `now`. Its batch may not reach the disk.
   virtual void OnAttempted(NodeIndex, const kv::Output&, uint64_t /*now*/) {}
   // The group's batch is as durable as the mode requires. Nothing of its output has left the node yet.

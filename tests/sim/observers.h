@@ -42,6 +42,10 @@ class Observers : public Observer {
                   const kv::VersionVector& version_vector) override {
     for (Observer* observer : all_) observer->OnProposed(node, proposal, version_vector);
   }
+  void OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
+               const kv::Version& version) override {
+    for (Observer* observer : all_) observer->OnMerge(node, key, held, version);
+  }
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override {
     for (Observer* observer : all_) observer->OnAttempted(node, output, now);
   }

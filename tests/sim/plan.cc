@@ -1,8 +1,5 @@
 #include "tests/sim/plan.h"
 
-#include "absl/strings/numbers.h"
-#include "absl/strings/strip.h"
-
 namespace lamppost::sim {
 
 const char* NameOf(Rate rate) {
@@ -12,14 +9,14 @@ const char* NameOf(Rate rate) {
 }
 
 const char* NameOf(Act act) {
-  static constexpr const char* kNames[kActs] = {"put",  "delete", "write",   "get",
-                                                "scan", "reuse",  "resolve", "increment"};
+  static constexpr const char* kNames[kActs] = {"put",   "delete",  "write",     "get",   "scan",
+                                                "reuse", "resolve", "increment", "expire"};
   return kNames[static_cast<size_t>(act)];
 }
 
-bool IsCounterKey(absl::string_view key) {
-  size_t number = 0;
-  return absl::ConsumePrefix(&key, "k") && absl::SimpleAtoi(key, &number) && number >= kFirstCounterKey;
+const char* NameOf(Guard guard) {
+  static constexpr const char* kNames[kGuards] = {"none", "absent", "present", "version"};
+  return kNames[static_cast<size_t>(guard)];
 }
 
 std::string NodeId(NodeIndex node) {

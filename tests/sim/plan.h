@@ -11,7 +11,6 @@
 #include <string>
 #include <vector>
 
-#include "absl/strings/string_view.h"
 #include "services/storage/storage.h"
 #include "tests/sim/scheduler.h"
 
@@ -19,6 +18,9 @@ namespace lamppost::sim {
 
 using NodeIndex = size_t;  // Node 0 has the id "A", node 1 "B", …
 using ClientIndex = size_t;
+
+// A correct wall clock shows this time when the run begins. It leaves room to jump back by years.
+constexpr uint64_t kStartUnixMs = 1'800'000'000'000;
 
 // Faults that can affect any message. The plan contains the probability of each one, per thousand.
 enum class Rate {
@@ -54,13 +56,23 @@ enum class Act {
   kReuse,      // A put with the request id of an earlier write of the client.
   kResolve,    // A put that resolves the conflicts of the key. Fails if there are none.
   kIncrement,  // Increments one key, or several at once.
+  kExpire,     // Changes the expiry of one key or several. Without a time, it removes the expiry.
 };
-constexpr size_t kActs = 8;
+constexpr size_t kActs = 9;
 const char* NameOf(Act act);
 
-// Only keys from this number on are incremented.
+// The condition of a write.
+enum class Guard {
+  kNone,
+  kAbsent,
+  kPresent,
+  kVersion,  // The version that the client has last read or written.
+};
+constexpr size_t kGuards = 4;
+const char* NameOf(Guard guard);
+
+// Most Puts of the keys from this number on write integers.
 constexpr size_t kFirstCounterKey = 1000;
-bool IsCounterKey(absl::string_view key);
 
 // An operation of a client. A client performs one operation at a time, so it may begin later than planned.
 struct ClientOperation {
@@ -68,10 +80,14 @@ struct ClientOperation {
   ClientIndex client = 0;
   NodeIndex node = 0;  // The first node to try.
   Act act = Act::kPut;
-  std::vector<size_t> keys;  // Key 3 is "k3".
-  bool named = false;        // Whether it has a request id. Such writes are retried.
-  size_t replicas = 1;       // The number of nodes that must store a write before it is acknowledged.
-  uint64_t ttl_ms = 0;       // The lifetime of the written values; 0: unlimited.
+  std::vector<size_t> keys;   // Key 3 is "k3".
+  bool named = false;         // Whether it has a request id. Such writes are retried.
+  size_t replicas = 1;        // The number of nodes that must store a write before it is acknowledged.
+  uint64_t ttl_ms = 0;        // The lifetime of the written values; 0: unlimited.
+  uint64_t until_ms = 0;      // Instead of ttl_ms: the expiry in virtual time, which may have passed.
+  bool if_no_expiry = false;  // An increment or Expire sets the expiry only if the key has none.
+  Guard guard = Guard::kNone;
+  bool is_common = false;  // A Put writes a value that other Puts write, too.
 };
 
 // How links transport messages.
@@ -104,6 +120,8 @@ struct Plan {
   uint64_t tombstones_max = 200000;
   // 1: after a restart, a node can prove that its disk is unchanged (Continuity::kProven).
   uint64_t commit_marks = 0;
+  uint64_t hybrid_nodes = 0;  // The nodes that start with the hybrid clock, as bits.
+  uint64_t wall_skew_ms = 0;  // Each wall clock is wrong by up to this time, for the whole run.
 
   uint64_t faults_end_ms = 10000;  // The end of all faults.
   uint64_t events_max = Scheduler::kEventsMax;

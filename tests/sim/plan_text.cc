@@ -34,6 +34,8 @@ constexpr NumberSetting kNumbers[] = {
     {"tombstone_retention_ms", &Plan::tombstone_retention_ms},
     {"tombstones_max", &Plan::tombstones_max},
     {"commit_marks", &Plan::commit_marks},
+    {"hybrid_nodes", &Plan::hybrid_nodes},
+    {"wall_skew_ms", &Plan::wall_skew_ms},
     {"faults_end_ms", &Plan::faults_end_ms},
     {"events_max", &Plan::events_max},
 };
@@ -54,6 +56,10 @@ std::string ToText(const ClientOperation& client_operation) {
   for (const size_t key : client_operation.keys) absl::StrAppend(&text, " k", key);
   if (client_operation.replicas != 1) absl::StrAppend(&text, " replicas=", client_operation.replicas);
   if (client_operation.ttl_ms > 0) absl::StrAppend(&text, " ttl=", client_operation.ttl_ms);
+  if (client_operation.until_ms > 0) absl::StrAppend(&text, " until=", client_operation.until_ms);
+  if (client_operation.guard != Guard::kNone) absl::StrAppend(&text, " if=", NameOf(client_operation.guard));
+  if (client_operation.if_no_expiry) absl::StrAppend(&text, " if-no-expiry");
+  if (client_operation.is_common) absl::StrAppend(&text, " common");
   return client_operation.named ? text + " named" : text;
 }
 
@@ -94,6 +100,14 @@ bool ReadClientOperation(const Words& words, Plan* plan) {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.replicas) && client_operation.replicas >= 1;
     } else if (parts.first == "ttl") {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.ttl_ms);
+    } else if (parts.first == "until") {
+      is_valid = absl::SimpleAtoi(parts.second, &client_operation.until_ms);
+    } else if (parts.first == "if") {
+      is_valid = ReadName(parts.second, kGuards, &client_operation.guard);
+    } else if (words[i] == "if-no-expiry") {
+      is_valid = client_operation.if_no_expiry = true;
+    } else if (words[i] == "common") {
+      is_valid = client_operation.is_common = true;
     } else if (words[i] == "named") {
       is_valid = client_operation.named = true;
     } else if (words[i][0] == 'k' && absl::SimpleAtoi(words[i].substr(1), &key)) {

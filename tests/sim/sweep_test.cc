@@ -54,8 +54,9 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   const auto idle = summary.tally.other.find("planned faults without effect");
   EXPECT_TRUE(idle == summary.tally.other.end() || idle->second <= kSeeds / 50);
   for (const char* invariant :
-       {"I1",  "I2",  "I3",  "I4",  "I5",  "I6",     "I7",       "I8",    "I10",    "I11",     "I12",
-        "I13", "I14", "I15", "I16", "I17", "fences", "replicas", "watch", "expiry", "members", "counters"}) {
+       {"I1",    "I2",     "I3",      "I4",       "I5",    "I6",         "I7",     "I8",       "I10",
+        "I11",   "I12",    "I13",     "I14",      "I15",   "I16",        "I17",    "fences",   "replicas",
+        "watch", "expiry", "members", "counters", "model", "conditions", "hybrid", "readiness"}) {
     // I13 is checked only when a commit fails.
     const uint64_t at_least = invariant == std::string("I13") ? kSeeds / 10 : kSeeds;
     const auto checked = summary.tally.checked.find(invariant);

@@ -5,6 +5,7 @@
 #include <set>
 #include <utility>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/kv/core/salvage.h"
@@ -20,6 +21,8 @@ constexpr uint64_t kNoEffectMs = 2500;
 // How long the fault phase may be extended until every fault has taken effect.
 constexpr uint64_t kOvertimeMs = 60000;
 constexpr uint64_t kRoundMs = 250;
+// A run does not end while it stores a value that expired this long ago.
+constexpr uint64_t kRemovalMs = 3000;
 
 }  // namespace
 
@@ -278,9 +281,15 @@ void World::RestoreMembers() {
   }
 }
 
-// AddMember rejects a node that holds data, because tombstones were collected without waiting for that node.
+// AddMember rejects a node that holds data of other nodes, because tombstones were collected without waiting
+// for that node.
 void World::EmptyIfItHoldsData(NodeIndex node) {
-  if (!nodes_[node]->IsUp() || nodes_[node]->replica().state().max_write == 0) return;
+  if (!nodes_[node]->IsUp()) return;
+  const kv::State state = nodes_[node]->replica().state();
+  const auto is_of_other = [&](const auto& entry) { return entry.first.node_id != NodeId(node); };
+  const bool knows_others =
+      std::any_of(state.version_vector.begin(), state.version_vector.end(), is_of_other);
+  if (state.max_write == 0 || (!state.removed && !knows_others)) return;
   Note(absl::StrCat("the disk of ", NodeId(node), ", which is not a member, is emptied"));
   ExchangeDisk(node, std::make_unique<Disk>(), 1);
 }
@@ -328,11 +337,24 @@ bool World::IsSettled() const {
   for (const std::unique_ptr<Client>& client : clients_) {
     if (!client->IsIdle()) return false;
   }
-  return true;
+  return !FindOverdueKey();
+}
+
+// Returns a key whose value the cluster should have removed, because it has long expired on all wall clocks.
+std::optional<std::string> World::FindOverdueKey() const {
+  uint64_t slowest_ms = UINT64_MAX;
+  for (const std::unique_ptr<Node>& node : nodes_) slowest_ms = std::min(slowest_ms, node->WallMs());
+  for (const auto& [key, writes] : facts_.changes()) {
+    const Write::Change* const held = facts_.HeldChange(0, key);
+    if (held != nullptr && held->value && !held->IsVisible(slowest_ms - kRemovalMs)) return key;
+  }
+  return std::nullopt;
 }
 
 std::string World::DescribeUnsettled() const {
   std::string what = "the cluster has not converged:";
+  if (const auto key = FindOverdueKey())
+    absl::StrAppend(&what, " the expired value of ", absl::CEscape(*key), " stays;");
   for (ClientIndex i = 0; i < clients_.size(); ++i) {
     if (!clients_[i]->IsIdle()) absl::StrAppend(&what, " client ", i, " waits;");
   }
@@ -345,7 +367,7 @@ std::string World::DescribeUnsettled() const {
     absl::StrAppend(&what, "\n  ", ToString(replica.me()), " version vector {",
                     ToString(replica.version_vector()), "} hash ",
                     kv::ToHex(replica.state().hash.Total()).substr(24), ", ", nodes_[i]->waiting_writes(),
-                    " waiting writes");
+                    " waiting writes", replica.readiness() == kv::Readiness::kReady ? "" : ", not ready");
     for (const kv::Peer& peer : replica.peers()) {
       absl::StrAppend(&what, "\n    ", peer.address, " state ", static_cast<int>(peer.state), " ",
                       peer.detail, " version vector {", ToString(peer.version_vector), "}");
@@ -388,9 +410,10 @@ std::vector<std::string> World::IdleFaults() const {
 }
 
 history::History World::TakeHistory() {
-  // There is no guarantee for keys that a disk has lost without a trace. Counters have their own check.
+  // There is no guarantee for keys that a disk has lost without a trace. The versions of a revived key fall
+  // once.
   const auto is_left_out = [this](const std::string& key) {
-    return facts_.IsRotten(key) || IsCounterKey(key);
+    return facts_.IsRotten(key) || facts_.IsRevived(key);
   };
   history_.disk_losses = facts_.losses();
   for (NodeIndex i = 0; i < nodes_.size(); ++i) {

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -103,6 +104,7 @@ class World {
   void RestoreMembers();
   void EmptyIfItHoldsData(NodeIndex node);
   bool IsSettled() const;
+  std::optional<std::string> FindOverdueKey() const;
   std::string DescribeUnsettled() const;
   void Reply(sim::Reply reply);
   void OnSelfStop(NodeIndex node);

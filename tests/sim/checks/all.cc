@@ -5,6 +5,7 @@
 #include "tests/sim/checks/fences.h"
 #include "tests/sim/checks/ledger.h"
 #include "tests/sim/checks/members.h"
+#include "tests/sim/checks/model.h"
 #include "tests/sim/checks/order.h"
 #include "tests/sim/checks/requests.h"
 #include "tests/sim/checks/sessions.h"
@@ -48,6 +49,10 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    ConflictsAreCountedOnce,        // I17
                    LedgerIsCorrect,                // I17
                    LosingWritesAreRecorded,        // I17
+                   ValuesFollowTheModel,           // model
+                   ConditionsHold,                 // conditions
+                   LaterBasesWin,                  // hybrid
+                   UnreadyNodesDoNotRead,          // readiness
                    IncrementsAddUp,                // counters
                    ReplicasHoldTheWrite,           // replicas
                    OtherIncarnationsAreFenced,     // fences

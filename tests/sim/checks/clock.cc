@@ -11,51 +11,51 @@ bool CarriesWrites(const kv::SyncMessage& message) {
   return message.entries != nullptr && !message.entries->empty();
 }
 
+// Whether the reservation is nearly used up, so that an answer to a client may repeat a counter.
+bool MayRepeat(const Node& node) {
+  constexpr uint64_t kHeadroom = 64;
+  return node.counter_limit() <= node.counter() + kHeadroom;
+}
+
 }  // namespace
 
 // ---- I1
 
-void ClockCondition::Issued(NodeIndex node, uint64_t counter, const char* event) {
+void ClockCondition::CheckCounter(NodeIndex node, uint64_t counter, uint64_t least, const char* event) {
   Compared();
-  if (counter > floors_[node]) return;
-  Violated(absl::StrCat("node ", NodeId(node), " issues ", counter, " for ", event, ", which is not above ",
-                        floors_[node]));
-}
-
-void ClockCondition::Stamped(NodeIndex node, uint64_t counter, const char* event) {
-  Compared();
-  if (counter >= floors_[node]) return;
-  Violated(absl::StrCat("node ", NodeId(node), " stamps ", event, " with ", counter, ", which is below ",
-                        floors_[node]));
+  if (counter >= least) return;
+  Violated(
+      absl::StrCat("node ", NodeId(node), " stamps ", event, " with ", counter, ", which is below ", least));
 }
 
 void ClockCondition::OnReceived(NodeIndex node, const Packet& packet, uint64_t now) {
-  floors_[node] = std::max(floors_[node], packet.clock().counter);
-  Stamped(node, now, "the receipt of a message");
-  floors_[node] = std::max(floors_[node], now);
+  Floors& floors = floors_[node];
+  floors.received = std::max(floors.received, packet.clock().counter);
+  CheckCounter(node, now, floors.Greatest(), "the receipt of a message");
 }
 
 void ClockCondition::OnRequest(NodeIndex node, const Request& request, uint64_t now) {
-  floors_[node] = std::max(floors_[node], request.clock);
-  Issued(node, now, "the receipt of a request");
-  floors_[node] = std::max(floors_[node], now);
+  Floors& floors = floors_[node];
+  CheckCounter(node, now, std::max(floors.Greatest(), request.clock) + 1, "the receipt of a request");
+  floors.lasting = std::max(floors.lasting, now);
 }
 
 // Everything that a group issues follows everything that the node has received before.
 void ClockCondition::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
-  uint64_t latest = floors_[node];
-  for (const Timestamp& version : facts().issued()) {
-    Issued(node, version.counter, "a write");
+  const uint64_t floor = floors_[node].Greatest();
+  uint64_t latest = floor;
+  for (const Timestamp& version : facts().IssuedBy(node)) {
+    CheckCounter(node, version.counter, floor + 1, "a write");
     latest = std::max(latest, version.counter);
   }
   for (const kv::OutgoingMessage& outgoing : output.messages) {
     const kv::SyncMessage& message = outgoing.message;
     latest = std::max(latest, message.clock.counter);
     if (!CarriesWrites(message)) {
-      Stamped(node, message.clock.counter, "a message");
+      CheckCounter(node, message.clock.counter, floor, "a message");
       continue;
     }
-    Issued(node, message.clock.counter, "a message with writes");
+    CheckCounter(node, message.clock.counter, floor + 1, "a message with writes");
     for (const kv::KeyedVersion& entry : *message.entries) {
       Compared();
       if (entry.version.timestamp.counter < message.clock.counter) continue;
@@ -64,16 +64,21 @@ void ClockCondition::OnAttempted(NodeIndex node, const kv::Output& output, uint6
     }
   }
   for (const kv::OutgoingAnswer& outgoing : output.answers) {
-    Stamped(node, outgoing.answer.clock.counter, "an answer");
+    CheckCounter(node, outgoing.answer.clock.counter, floor, "an answer");
     latest = std::max(latest, outgoing.answer.clock.counter);
   }
-  floors_[node] = latest;
+  floors_[node].attempted = latest;
+}
+
+void ClockCondition::OnCommitted(NodeIndex node, const kv::Output&) {
+  floors_[node].lasting = std::max(floors_[node].lasting, floors_[node].attempted);
 }
 
 void ClockCondition::OnReply(NodeIndex node, const Request&, const Reply& reply) {
-  Issued(node, reply.clock, "an answer to a client");
-  floors_at_start_[node].reset();
-  floors_[node] = std::max(floors_[node], reply.clock);
+  Floors& floors = floors_[node];
+  CheckCounter(node, reply.clock, MayRepeat(facts().node(node)) ? floors.lasting : floors.Greatest() + 1,
+               "an answer to a client");
+  floors.lasting = std::max(floors.lasting, reply.clock);
 }
 
 // ---- I2
@@ -103,7 +108,7 @@ void UniqueTimestamps::Issued(NodeIndex node, uint64_t incarnation, uint64_t cou
   counters.issued = std::max(counters.issued, counter);
 }
 
-void UniqueTimestamps::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
+void UniqueTimestamps::OnCommitted(NodeIndex node, const kv::Output& output) {
   uint64_t latest = 0;
   for (const kv::OutgoingMessage& outgoing : output.messages) {
     const Timestamp& clock = outgoing.message.clock;
@@ -115,7 +120,8 @@ void UniqueTimestamps::OnAttempted(NodeIndex node, const kv::Output& output, uin
     }
     latest = clock.counter;
   }
-  for (const Timestamp& version : facts().issued()) Issued(node, version.origin.incarnation, version.counter);
+  for (const Timestamp& version : facts().IssuedBy(node))
+    Issued(node, version.origin.incarnation, version.counter);
 }
 
 void UniqueTimestamps::OnReply(NodeIndex node, const Request&, const Reply& reply) {
@@ -151,16 +157,18 @@ void OnlyEventsMoveTheClock::OnRequest(NodeIndex node, const Request& request, u
 }
 
 void OnlyEventsMoveTheClock::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) {
-  // One more, because an idle node may raise its own entry in the version vector.
-  uint64_t events = facts().issued().size() + facts().internal_writes() + 1;
+  const uint64_t writes = facts().IssuedBy(node).size() + facts().internal_writes();
+  uint64_t events = writes + 1;  // An idle node may raise its own entry in the version vector.
   for (const kv::OutgoingMessage& outgoing : output.messages) events += CarriesWrites(outgoing.message);
   const uint64_t before = expected_[node];
-  CheckClock(node, before, before + events + receipts_[node], now, "a group");
-  const uint64_t moved = now - before;
-  if (moved > events) receipts_[node] -= std::min(receipts_[node], moved - events);
+  const bool follows_wall = writes > 0 && facts().node(node).IsHybrid();
+  const uint64_t start = follows_wall ? std::max(before, facts().node(node).group_unix_us()) : before;
+  CheckClock(node, before, start + events + receipts_[node], now, "a group");
+  if (now > start + events) receipts_[node] -= std::min(receipts_[node], now - start - events);
 }
 
 void OnlyEventsMoveTheClock::OnReply(NodeIndex node, const Request&, const Reply& reply) {
+  if (reply.clock <= expected_[node] && MayRepeat(facts().node(node))) return;
   CheckClock(node, expected_[node] + 1, expected_[node] + 1, reply.clock, "an answer");
 }
 
@@ -168,7 +176,9 @@ void OnlyEventsMoveTheClock::OnReply(NodeIndex node, const Request&, const Reply
 
 void ClockJumpsAreBounded::CheckClock(NodeIndex node, uint64_t now) {
   Compared();
-  if (now >= kHostileMax) Violated(absl::StrCat("the clock of ", NodeId(node), " was pushed to ", now));
+  const uint64_t honest = has_hybrid_node_ && now >= kHostileMax ? 1000 * facts().HighestWallMs() : 0;
+  if (now >= honest + kHostileMax)
+    Violated(absl::StrCat("the clock of ", NodeId(node), " was pushed to ", now));
 }
 
 void ClockJumpsAreBounded::OnReceived(NodeIndex node, const Packet&, uint64_t now) {
@@ -184,6 +194,45 @@ void ClockJumpsAreBounded::OnRefused(NodeIndex node, ClientIndex client, uint64_
   if (client != kUnknownClient && counter <= now + JumpBudget::kFree)
     Violated(absl::StrCat("node ", NodeId(node), " (clock ", now, ") has rejected counter ", counter,
                           ", which is not too far ahead"));
+}
+
+// ---- The hybrid clock
+
+void LaterBasesWin::NoteClock(uint64_t unix_us) {
+  const int64_t offset_us = static_cast<int64_t>(unix_us - 1000 * kStartUnixMs - facts().now_us());
+  slowest_us_ = std::min(slowest_us_, offset_us);
+  fastest_us_ = std::max(fastest_us_, offset_us);
+}
+
+void LaterBasesWin::OnRequest(NodeIndex node, const Request& request, uint64_t) {
+  if (request.client == kUnknownClient) NoteClock(std::max(request.clock, facts().node(node).WallUs()));
+}
+
+// Compares the bases of all keys, because any two of them could have had the same key.
+void LaterBasesWin::CheckBase(const Timestamp& base) {
+  Compared();
+  const auto now_us = static_cast<int64_t>(facts().now_us());
+  const auto winner = records_.upper_bound(base);
+  if (winner == records_.end()) {
+    records_.emplace(base, now_us);
+    return;
+  }
+  const int64_t age_us = now_us - winner->second;
+  if (age_us <= fastest_us_ - slowest_us_ + kEventsUs) return;
+  Violated(absl::StrCat(ToString(winner->first), " beats ", ToString(base), ", although it is ", age_us,
+                        " us older and the clock error is ", fastest_us_ - slowest_us_, " us"));
+}
+
+void LaterBasesWin::OnAttempted(NodeIndex node, const kv::Output&, uint64_t) {
+  NoteClock(facts().node(node).WallUs());
+  if (!facts().node(node).IsHybrid()) return;
+  for (const Timestamp& version : facts().IssuedBy(node)) {
+    const std::vector<Write::Change>& changes = facts().Find(version)->changes;
+    const auto is_base = [](const Write::Change& change) {
+      return change.edit != nullptr && change.edit->IsBase();
+    };
+    if (std::any_of(changes.begin(), changes.end(), is_base)) CheckBase(version);
+  }
 }
 
 }  // namespace lamppost::sim

@@ -1,9 +1,9 @@
-// I1, I2, I15 and I16: the guarantees of the Lamport clocks.
+// I1, I2, I15 and I16: the guarantees of the Lamport clocks. Also the guarantee of the hybrid clock.
 #ifndef LAMPPOST_TESTS_SIM_CHECKS_CLOCK_H_
 #define LAMPPOST_TESTS_SIM_CHECKS_CLOCK_H_
 
+#include <algorithm>
 #include <map>
-#include <optional>
 #include <string>
 #include <vector>
 
@@ -16,30 +16,34 @@ namespace lamppost::sim {
 //
 // Each counter is compared with the greatest one in its node's past, which this class tracks itself. That is
 // enough, because the past of a received message was checked at its sender. A node that has lost its disk
-// starts from zero. A process that ends before anything has left it is in no other event's past.
+// starts from zero. A group that is never committed, and the messages that it has received, are in no other
+// event's past.
 class ClockCondition : public Check {
  public:
   ClockCondition(const Facts* facts, Findings* findings)
-      : Check("I1", facts, findings), floors_(facts->size()), floors_at_start_(facts->size()) {}
-  void OnStarted(NodeIndex node) override { floors_at_start_[node] = floors_[node]; }
-  void OnCommitted(NodeIndex node, const kv::Output&) override { floors_at_start_[node].reset(); }
-  void OnStopped(NodeIndex node, Loss, size_t) override {
-    floors_[node] = floors_at_start_[node].value_or(floors_[node]);
-  }
+      : Check("I1", facts, findings), floors_(facts->size()) {}
+  void OnCommitted(NodeIndex node, const kv::Output&) override;
+  void OnStopped(NodeIndex node, Loss, size_t) override { floors_[node] = {floors_[node].lasting, 0, 0}; }
   void OnReceived(NodeIndex node, const Packet& packet, uint64_t now) override;
   void OnRequest(NodeIndex node, const Request& request, uint64_t now) override;
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
-  void OnDiskExchanged(NodeIndex node) override { floors_[node] = 0; }
+  void OnDiskExchanged(NodeIndex node) override { floors_[node] = {}; }
 
  private:
-  // Checks the counter of an event, which must be greater than all counters in the node's past.
-  void Issued(NodeIndex node, uint64_t counter, const char* event);
-  // Checks the counter of a message without writes, which may also be equal.
-  void Stamped(NodeIndex node, uint64_t counter, const char* event);
+  // The greatest counters in a node's past.
+  struct Floors {
+    uint64_t lasting = 0;    // Of committed groups, requests and replies.
+    uint64_t received = 0;   // Of peers' messages.
+    uint64_t attempted = 0;  // Of the latest group.
 
-  std::vector<uint64_t> floors_;                          // The greatest counter in each node's past.
-  std::vector<std::optional<uint64_t>> floors_at_start_;  // Until the first commit or reply of the process.
+    uint64_t Greatest() const { return std::max({lasting, received, attempted}); }
+  };
+
+  // Checks that the counter of the event is at least `least`.
+  void CheckCounter(NodeIndex node, uint64_t counter, uint64_t least, const char* event);
+
+  std::vector<Floors> floors_;
 };
 
 // I2: no incarnation issues a counter twice. Counters that were lost with a disk and that no other node has
@@ -50,7 +54,7 @@ class UniqueTimestamps : public Check {
       : Check("I2", facts, findings), latest_(facts->size()) {}
   void OnStarted(NodeIndex node) override;
   void OnReceived(NodeIndex node, const Packet& packet, uint64_t now) override;
-  void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
+  void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
   void OnDiskExchanged(NodeIndex node) override;
 
@@ -65,7 +69,8 @@ class UniqueTimestamps : public Check {
   std::vector<std::map<uint64_t, Counters>> latest_;  // By node and incarnation.
 };
 
-// I16: only events advance a clock, by one each. Wall clocks have no influence.
+// I16: only events advance a clock, by one each. The wall clock has no influence, except that a write of
+// a hybrid node may advance the clock to it.
 class OnlyEventsMoveTheClock : public Check {
  public:
   OnlyEventsMoveTheClock(const Facts* facts, Findings* findings)
@@ -87,16 +92,41 @@ class OnlyEventsMoveTheClock : public Check {
 // I15: clients cannot push a clock far ahead, however many messages they send.
 class ClockJumpsAreBounded : public Check {
  public:
-  // The highest counter that hostile clients can reach if each start of each node gives them a new budget.
+  // How far hostile clients can get if each start of each node gives them a new budget.
   static constexpr uint64_t kHostileMax = uint64_t{1} << 50;
 
   ClockJumpsAreBounded(const Facts* facts, Findings* findings) : Check("I15", facts, findings) {}
+  void OnStarted(NodeIndex node) override { has_hybrid_node_ |= facts().node(node).IsHybrid(); }
   void OnReceived(NodeIndex node, const Packet& packet, uint64_t now) override;
   void OnRequest(NodeIndex node, const Request& request, uint64_t now) override;
   void OnRefused(NodeIndex node, ClientIndex client, uint64_t counter, uint64_t now) override;
 
  private:
   void CheckClock(NodeIndex node, uint64_t now);
+
+  bool has_hybrid_node_ = false;
+};
+
+// Of two Puts or Deletes at hybrid nodes, the one with the higher timestamp is never older by more than the
+// clock error so far: the distance between the slowest and the fastest wall clock of the run. A counter that
+// a hostile client has pushed into the future counts as a wall clock.
+class LaterBasesWin : public Check {
+ public:
+  // A counter also advances by one microsecond for each event.
+  static constexpr int64_t kEventsUs = 2000;
+
+  LaterBasesWin(const Facts* facts, Findings* findings) : Check("hybrid", facts, findings) {}
+  void OnRequest(NodeIndex node, const Request& request, uint64_t now) override;
+  void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
+
+ private:
+  void NoteClock(uint64_t unix_us);
+  void CheckBase(const Timestamp& base);
+
+  // Relative to the true time.
+  int64_t slowest_us_ = INT64_MAX;
+  int64_t fastest_us_ = INT64_MIN;
+  std::map<Timestamp, int64_t> records_;  // The bases that were the highest so far, with their true times.
 };
 
 }  // namespace lamppost::sim

@@ -54,16 +54,12 @@ void LedgerIsCorrect::CheckSize() {
 void LedgerIsCorrect::OnEnd() {
   CheckSize();
   const std::map<std::string, kv::Conflict> entries = EntriesOf(facts().node(0));
-  for (const auto& [key, conflict] : entries) {
-    if (IsCounterKey(conflict.key)) continue;
-    Compared();
-    CheckEntry(conflict);
-  }
   std::set<std::string> dropped;
   for (const auto& [origin, writes] : facts().writes()) {
     for (const std::unique_ptr<Write>& write : writes) {
       for (const Write::Change& change : write->changes) {
         if (!change.value) dropped.insert(change.key);
+        if (change.value && kv::IsConflictKey(change.key)) CheckEntry(change);
       }
     }
   }
@@ -89,96 +85,120 @@ void LedgerIsCorrect::CheckResolved(const Write& write, const std::map<std::stri
   }
 }
 
-bool LedgerIsCorrect::WasWritten(const std::string& key, const kv::Version& version) const {
-  const Write* write = facts().Find(version.timestamp);
-  // If a value expired and the key was written again in the same group, no event reports the deletion.
-  if (write == nullptr && version.IsTombstone()) return true;
-  const Write::Change* change = write == nullptr ? nullptr : write->Find(key);
-  return change != nullptr && change->value == version.value;
-}
-
-void LedgerIsCorrect::CheckEntry(const kv::Conflict& conflict) {
-  const std::string what =
-      absl::StrCat("the ledger has ", ToString(conflict.loser.timestamp), " of ", conflict.key,
-                   ", which lost to ", ToString(conflict.winner.timestamp));
-  for (const kv::Version* version : {&conflict.loser, &conflict.winner}) {
-    if (facts().IsRotten(conflict.key) || WasWritten(conflict.key, *version)) continue;
-    Violated(absl::StrCat(what, ": no client has written ", ToString(version->timestamp)));
-    return;
+// A tombstone that stands for an expiry appears with its own timestamp.
+std::vector<const KeyState*> LedgerIsCorrect::StatesOf(const std::string& key,
+                                                       const kv::Version& version) const {
+  std::vector<const KeyState*> states;
+  for (const Write* write : facts().changes().at(key)) {
+    const Write::Change& change = *write->Find(key);
+    if (!(change.value == version.value) || write->timestamp < version.timestamp) continue;
+    if (change.state->LastContentWrite() == version.timestamp ||
+        (!change.value && write->timestamp == version.timestamp))
+      states.push_back(change.state.get());
   }
-  const Write* winner = facts().Find(conflict.winner.timestamp);
-  if (winner == nullptr) return;
-  const std::optional<bool> knew = facts().Knew(*winner, conflict.loser.timestamp, conflict.key);
-  if (knew.value_or(false))
-    Violated(absl::StrCat(what, ", although the writer of the winner knew the loser"));
+  return states;
 }
 
-void LosingWritesAreRecorded::Collect() {
-  // If a process died after its group had reached the disk, no event reports the group, but its entries are
-  // in the store.
-  for (const auto& [key, conflict] : EntriesOf(facts().node(0))) recorded_.insert(key);
-  for (const auto& [origin, writes] : facts().writes()) {
-    for (const std::unique_ptr<Write>& write : writes) {
-      for (const Write::Change& change : write->changes) {
-        // Entries that were lost with a disk also count, because such a loss is excused for every write.
-        if (kv::IsConflictKey(change.key) && write->committed) recorded_.insert(change.key);
-        if (change.replaced) replaced_.insert({change.key, *change.replaced});
-        for (const Timestamp& maybe : change.maybe_replaced) replaced_.insert({change.key, maybe});
-        of_key_[change.key].push_back(write.get());
-        CollectResolved(change);
-      }
-    }
+bool LedgerIsCorrect::KnewAll(const Write& winner, const KeyState& loser, const std::string& key) const {
+  // A change of the expiry loses only to a later generation of its base, which it would have prevented.
+  const bool has_same_base = winner.Find(key)->state->base() == loser.base();
+  return std::all_of(loser.edits().begin(), loser.edits().end(), [&](const Edit* edit) {
+    if (edit->kind == Edit::Kind::kExpire && !has_same_base) return true;
+    return facts().Knew(winner, edit->timestamp, key).value_or(false);
+  });
+}
+
+void LedgerIsCorrect::CheckEntry(const Write::Change& entry) {
+  Compared();
+  const absl::StatusOr<kv::Conflict> conflict = kv::DecodeConflict(entry.value->bytes);
+  if (!conflict.ok()) return Violated("a node writes an unreadable entry into the ledger");
+  const auto& [key, loser, winner] = std::tie(conflict->key, conflict->loser, conflict->winner);
+  const auto violated = [&](const char* why) {
+    Violated(absl::StrCat("the ledger has ", ToString(conflict->loser.timestamp), " of ", conflict->key,
+                          ", which lost to ", ToString(conflict->winner.timestamp), ", although ", why));
+  };
+  if (loser.value == winner.value) return violated("their values are equal");
+  if (loser.IsExpired(conflict->found_unix_ms)) return violated("the loser had expired");
+  const bool both_expire = loser.expires_unix_ms != 0 && winner.expires_unix_ms != 0;
+  if (both_expire && entry.expires_unix_ms > std::max(loser.expires_unix_ms, winner.expires_unix_ms))
+    return violated("the entry outlasts both values");
+  if (facts().IsRotten(key)) return;
+  const std::vector<const KeyState*> losers = StatesOf(key, loser);
+  const std::vector<const KeyState*> winners = StatesOf(key, winner);
+  const Write* const last = facts().Find(winner.timestamp);
+  const char* why = nullptr;
+  if (losers.empty() || winners.empty() || last == nullptr) {
+    why = "no node has had one of the two values";
+  } else if (!losers.front()->IsBelow(*winners.front())) {
+    why = "the winner has no higher base or generation";
+  } else if (std::all_of(losers.begin(), losers.end(),
+                         [&](const KeyState* state) { return KnewAll(*last, *state, conflict->key); })) {
+    why = "the writer of the winner knew the loser";
   }
+  if (why != nullptr && !facts().HasOrphan(key, *KeyState::Initial())) violated(why);
 }
 
-// A client that resolves a conflict has seen both versions, even if a node has not received the winner.
-void LosingWritesAreRecorded::CollectResolved(const Write::Change& change) {
-  if (!kv::IsConflictKey(change.key) || !change.value) return;
-  const absl::StatusOr<kv::Conflict> conflict = kv::DecodeConflict(change.value->bytes);
-  if (!conflict.ok() || conflict->resolution == kv::Resolution::kOpen) return;
-  replaced_.insert({conflict->key, conflict->winner.timestamp});
+// Entries that were lost with a disk also count, because such a loss is excused for every write. So do those
+// of a group whose process died during the commit.
+bool LosingWritesAreRecorded::IsRecorded(const std::string& key, const KeyState& loser) const {
+  return facts().changes().count(kv::ConflictKey(loser.LastContentWrite(), key)) > 0;
 }
 
-bool LosingWritesAreRecorded::WasReplacedKnowingly(const Place& place) const {
-  if (replaced_.count(place) > 0) return true;
-  const auto of_key = of_key_.find(place.first);
-  return std::any_of(of_key->second.begin(), of_key->second.end(), [&](const Write* later) {
-    return place.second < later->timestamp && later->unapplied_session.Covers(place.second);
+bool LosingWritesAreRecorded::HasLostToEqualValue(const Write& loser, const std::string& key) const {
+  const Write::Change& lost = *loser.Find(key);
+  const std::vector<const Write*>& writes = facts().changes().at(key);
+  return std::any_of(writes.begin(), writes.end(), [&](const Write* other) {
+    const Write::Change& won = *other->Find(key);
+    return won.value == lost.value && lost.state->IsBelow(*won.state) &&
+           !other->version_vector.Covers(loser.timestamp);
+  });
+}
+
+// A client knows what its session covers, and both versions of the conflicts that it resolves, even if its
+// node has not received them.
+bool LosingWritesAreRecorded::WasReplacedByAClient(const Write& write, const std::string& key) const {
+  const std::vector<const Write*>& writes = facts().changes().at(key);
+  return std::any_of(writes.begin(), writes.end(), [&](const Write* later) {
+    if (later->timestamp <= write.timestamp) return false;
+    if (later->unapplied_session.Covers(write.timestamp)) return true;
+    const bool is_resolution = !later->internal && kv::IsConflictKey(later->changes.back().key);
+    return is_resolution &&
+           later->Find(key)->causal_context.Includes(later->timestamp.counter, write.timestamp);
   });
 }
 
 // Whether another attempt of the same request has written the key, because the client had no answer.
 bool LosingWritesAreRecorded::WasWrittenAgain(const Write& write, const std::string& key) const {
-  const auto of_key = of_key_.find(key);
-  return std::any_of(of_key->second.begin(), of_key->second.end(), [&](const Write* other) {
+  const std::vector<const Write*>& writes = facts().changes().at(key);
+  return std::any_of(writes.begin(), writes.end(), [&](const Write* other) {
     return other != &write && !write.request_id.empty() && other->request_id == write.request_id;
   });
 }
 
-void LosingWritesAreRecorded::CheckWrite(const Write& write, const Write::Change& change) {
-  const auto held = facts().HeldBy(0).find(change.key);
-  if (held != facts().HeldBy(0).end() && held->second == write.timestamp) return;
-  if (!change.value && facts().IsCollected(change.key, write.timestamp)) return;
+void LosingWritesAreRecorded::CheckWrite(const Write& write, const std::string& key, const KeyState& last) {
+  const Edit* const edit = write.Find(key)->edit;
+  if (edit == nullptr || edit->kind == Edit::Kind::kExpire || !write.Find(key)->state->IsBelow(last)) return;
   Compared();
-  if (recorded_.count(kv::ConflictKey(write.timestamp, change.key)) > 0) return;
-  if (WasReplacedKnowingly({change.key, write.timestamp}) || WasWrittenAgain(write, change.key)) return;
-  Violated(absl::StrCat(ToString(write.timestamp), " of ", change.key,
-                        " was acknowledged, but the final version is ",
-                        held == facts().HeldBy(0).end() ? "absent" : ToString(held->second),
-                        ", and the ledger has no entry for the write"));
+  if (edit->has_ended) return;
+  for (const Write* version : facts().changes().at(key)) {
+    const KeyState& state = *version->Find(key)->state;
+    if (state.Contains(edit) && (IsRecorded(key, state) || HasLostToEqualValue(*version, key))) return;
+  }
+  if (WasReplacedByAClient(write, key) || WasWrittenAgain(write, key) ||
+      facts().HasOrphan(key, *KeyState::Initial()))
+    return;
+  Violated(absl::StrCat(ToString(write.timestamp), " of ", key, " was acknowledged, but the key ends with ",
+                        ToString(last), ", and the ledger has no entry for the write"));
 }
 
 // A full ledger may count a loss without an entry, so nothing can be checked then.
 void LosingWritesAreRecorded::OnEnd() {
   if (facts().node(0).replica().ledger().dropped() > 0) return;
-  Collect();
-  for (const auto& [origin, writes] : facts().writes()) {
-    for (const std::unique_ptr<Write>& write : writes) {
-      if (!write->committed || write->gone || write->internal) continue;
-      for (const Write::Change& change : write->changes) {
-        if (!kv::IsSystemKey(change.key) && !IsCounterKey(change.key) && !facts().IsRotten(change.key))
-          CheckWrite(*write, change);
-      }
+  for (const auto& [key, writes] : facts().changes()) {
+    if (kv::IsSystemKey(key) || facts().IsRotten(key)) continue;
+    const KeyState::Ptr last = facts().StateAt(0, key);
+    for (const Write* write : writes) {
+      if (write->committed && !write->gone) CheckWrite(*write, key, *last);
     }
   }
 }

@@ -5,7 +5,6 @@
 #include <map>
 #include <set>
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "services/kv/core/conflict.h"
@@ -13,8 +12,10 @@
 
 namespace lamppost::sim {
 
-// Each ledger entry describes two real writes, and the winner's writer did not know the loser. The ledger
-// stays within its limit, and drops no entry while there is room. Resolved conflicts stay resolved.
+// Each ledger entry describes two real, different values. The winner has the higher base or generation, and
+// its writer did not know all of the loser. The loser had not expired, and the entry expires with the values.
+// The ledger stays within its limit, and drops no entry while there is room. Resolved conflicts stay
+// resolved.
 class LedgerIsCorrect : public Check {
  public:
   LedgerIsCorrect(const Facts* facts, Findings* findings) : Check("I17", facts, findings) {}
@@ -22,32 +23,30 @@ class LedgerIsCorrect : public Check {
 
  private:
   void CheckSize();
-  void CheckEntry(const kv::Conflict& conflict);
+  void CheckEntry(const Write::Change& entry);
   void CheckResolved(const Write& write, const std::map<std::string, kv::Conflict>& entries,
                      const std::set<std::string>& dropped);
-  // Whether a write of this run created the version.
-  bool WasWritten(const std::string& key, const kv::Version& version) const;
+  // Returns the states of the real versions that match a version in an entry.
+  std::vector<const KeyState*> StatesOf(const std::string& key, const kv::Version& version) const;
+  // Whether the writer of the winner knew all edits of the loser that can be lost.
+  bool KnewAll(const Write& winner, const KeyState& loser, const std::string& key) const;
 };
 
-// If an acknowledged write is not the final version of its key, it is in the ledger, or a writer that knew it
-// has replaced it. I5 covers the loss of ledger entries, as of any other record.
+// If an acknowledged Put, Delete or increment does not count in the end, it is in the ledger. Or a writer
+// that knew it has replaced it, or it has expired, or it has lost to an equal value. I5 covers the loss of
+// ledger entries, as of any other record.
 class LosingWritesAreRecorded : public Check {
  public:
   LosingWritesAreRecorded(const Facts* facts, Findings* findings) : Check("I17", facts, findings) {}
   void OnEnd() override;
 
  private:
-  using Place = std::pair<std::string, Timestamp>;  // A key and one of its versions.
-
-  void Collect();
-  void CollectResolved(const Write::Change& change);
-  bool WasReplacedKnowingly(const Place& place) const;
+  bool IsRecorded(const std::string& key, const KeyState& loser) const;
+  bool HasLostToEqualValue(const Write& loser, const std::string& key) const;
+  bool WasReplacedByAClient(const Write& write, const std::string& key) const;
   bool WasWrittenAgain(const Write& write, const std::string& key) const;
-  void CheckWrite(const Write& write, const Write::Change& change);
-
-  std::set<std::string> recorded_;  // The keys of all entries that ever existed.
-  std::set<Place> replaced_;        // Versions that another writer knew and replaced.
-  std::map<std::string, std::vector<const Write*>> of_key_;  // All writes, by key.
+  // last: the final state of the key.
+  void CheckWrite(const Write& write, const std::string& key, const KeyState& last);
 };
 
 }  // namespace lamppost::sim

@@ -1,21 +1,46 @@
 #include "tests/sim/checks/members.h"
 
+#include <algorithm>
+
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/membership.h"
 
 namespace lamppost::sim {
 
-void ExpiredValuesAreAbsent::OnReply(NodeIndex node, const Request&, const Reply& reply) {
-  const uint64_t now_ms = facts().node(node).WallMs();
-  for (const history::Item& item : reply.items) {
-    const Write* write = facts().Find(item.version);
-    const Write::Change* change = write == nullptr ? nullptr : write->Find(item.key);
-    if (change == nullptr || change->expires_unix_ms == 0) continue;
-    Compared();
-    if (change->expires_unix_ms > now_ms) continue;
-    Violated(absl::StrCat("node ", NodeId(node), " returns ", ToString(item.version), " of ", item.key, " ",
-                          now_ms - change->expires_unix_ms, " ms after its expiry"));
+bool UnreadyNodesDoNotRead::IsUnready(NodeIndex node) const {
+  const kv::Replica& replica = facts().node(node).replica();
+  if (replica.local_state().removed || replica.data_state().refilling) return true;
+  const std::string id = NodeId(node);
+  for (const auto& [origin, counter] : replica.version_vector()) {
+    if (origin.node_id != id && counter != 0) return false;
   }
+  const Facts::Holding& held = facts().HeldBy(node);
+  return std::any_of(held.begin(), held.end(),
+                     [&](const auto& entry) { return entry.second.origin.node_id != id; });
+}
+
+void UnreadyNodesDoNotRead::OnCommitted(NodeIndex node, const kv::Output&) {
+  const bool was_unready = is_unready_[node];
+  is_unready_[node] = IsUnready(node);
+  if (!was_unready || !is_unready_[node]) return;
+  for (const Timestamp& version : facts().IssuedBy(node)) {
+    for (const Write::Change& change : facts().Find(version)->changes) {
+      if (!change.operation) continue;
+      Compared();
+      const kv::Operation& operation = *change.operation;
+      if (!operation.delta && !operation.is_expire &&
+          operation.condition.kind == kv::WriteCondition::Kind::kNone)
+        continue;
+      Violated(absl::StrCat(ToString(version), " reads ", change.key, ", although its node is not ready"));
+    }
+  }
+}
+
+void UnreadyNodesDoNotRead::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
+  if (request.IsWrite() || !is_unready_[node]) return;
+  Compared();
+  if (reply.status.ok())
+    Violated(absl::StrCat("node ", NodeId(node), " answers a read, although it is not ready"));
 }
 
 bool RemovedMembersAreRejected::IsBarred(NodeIndex node, const kv::SyncMessage& message) const {

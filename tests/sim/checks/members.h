@@ -1,4 +1,4 @@
-// Checks that expired values are not returned, and that removed members are rejected.
+// Checks that unready nodes serve no reads, and that removed members are rejected.
 #ifndef LAMPPOST_TESTS_SIM_CHECKS_MEMBERS_H_
 #define LAMPPOST_TESTS_SIM_CHECKS_MEMBERS_H_
 
@@ -12,11 +12,22 @@
 
 namespace lamppost::sim {
 
-// No read returns a value that has expired by the wall clock of the answering node.
-class ExpiredValuesAreAbsent : public Check {
+// A node that lacks part of the data, or has been removed, answers no read and applies no write that reads.
+//
+// A node lacks data if it has been salvaged and not refilled, or if it has received versions from its peers
+// and its version vector covers none of their writes yet.
+class UnreadyNodesDoNotRead : public Check {
  public:
-  ExpiredValuesAreAbsent(const Facts* facts, Findings* findings) : Check("expiry", facts, findings) {}
+  UnreadyNodesDoNotRead(const Facts* facts, Findings* findings)
+      : Check("readiness", facts, findings), is_unready_(facts->size()) {}
+  void OnStarted(NodeIndex node) override { is_unready_[node] = IsUnready(node); }
+  void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
+
+ private:
+  bool IsUnready(NodeIndex node) const;
+
+  std::vector<bool> is_unready_;  // By node, after its latest commit.
 };
 
 // A node that knows of another node's removal rejects its messages. After the other node has been added

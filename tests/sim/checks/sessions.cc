@@ -73,15 +73,18 @@ void ReadsCoverTheirSession::OnReply(NodeIndex node, const Request& request, con
 bool ReplicasHoldTheWrite::Holds(NodeIndex node, const Facts::Answered& answered) const {
   if (facts().DiskLost(node)) return true;
   const Timestamp& version = answered.result.version;
-  for (const kv::Operation& operation : answered.proposal.operations) {
+  const Write* const write = facts().Find(version);
+  if (write == nullptr) return false;
+  for (const Write::Change& change : write->changes) {
+    if (!change.operation) continue;
     const Facts::Holding& holding = facts().DurablyHeldBy(node);
-    const auto held = holding.find(operation.key);
+    const auto held = holding.find(change.key);
     if (held != holding.end()) {
       if (held->second < version) return false;
       continue;
     }
     // The write may have been a deletion, or the key was deleted later, and the tombstone is collected.
-    if (!facts().IsCollected(operation.key, version)) return false;
+    if (!facts().IsCollected(change.key, version)) return false;
   }
   return true;
 }

@@ -18,33 +18,22 @@ bool MustBeKept(const Write& write) {
   return write.committed && !write.gone;
 }
 
-std::string Quoted(const std::optional<kv::Value>& value) {
-  return value ? absl::StrCat("\"", value->bytes, "\"") : "a deletion";
-}
-
 }  // namespace
 
 void VersionVectorInvariant::OnCommitted(NodeIndex node, const kv::Output&) {
   const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
   kv::VersionVector& checked = checked_[node];
-  for (const auto& [origin, writes] : facts().writes()) {
-    const uint64_t from = checked.At(origin);
-    const uint64_t counter = version_vector.At(origin);
-    if (counter <= from) continue;
-    for (auto it = After(writes, from); it != writes.end(); ++it) {
-      const Write& write = **it;
-      if (write.timestamp.counter > counter) break;
-      if (!MustBeKept(write)) continue;
-      for (const Write::Change& change : write.changes) {
-        Compared();
-        if (facts().Holds(node, change.key, write.timestamp)) continue;
-        if (facts().IsCollectedBy(node, change.key, write.timestamp)) continue;
-        if (facts().IsRotten(change.key)) continue;
-        Violated(absl::StrCat("node ", NodeId(node), " covers ", ToString(write.timestamp), " of ",
-                              change.key, " but has neither this nor a higher version"));
-      }
+  facts().ForEachWrite(checked, version_vector, [&](const Write& write) {
+    if (!MustBeKept(write)) return;
+    for (const Write::Change& change : write.changes) {
+      Compared();
+      if (facts().Holds(node, change.key, write.timestamp)) continue;
+      if (facts().IsCollectedBy(node, change.key, write.timestamp)) continue;
+      if (facts().IsRotten(change.key)) continue;
+      Violated(absl::StrCat("node ", NodeId(node), " covers ", ToString(write.timestamp), " of ", change.key,
+                            " but has neither this nor a higher version"));
     }
-  }
+  });
   checked = version_vector;
 }
 
@@ -154,10 +143,12 @@ void StoredValuesWereWritten::OnCommitted(NodeIndex node, const kv::Output&) {
     if (change == nullptr) {
       Violated(absl::StrCat("node ", NodeId(node), " stores ", ToString(stored.version.timestamp), " of ",
                             stored.key, ", but no such write exists"));
-    } else if (!(change->value == stored.version.value)) {
-      Violated(absl::StrCat("node ", NodeId(node), " stores ", Quoted(stored.version.value), " as ",
-                            ToString(stored.version.timestamp), " of ", stored.key, ", but the client wrote ",
-                            Quoted(change->value)));
+    } else if (!(change->value == stored.version.value) ||
+               change->expires_unix_ms != stored.version.expires_unix_ms) {
+      Violated(absl::StrCat("node ", NodeId(node), " stores ",
+                            DescribeValue(stored.version.value, stored.version.expires_unix_ms), " as ",
+                            ToString(stored.version.timestamp), " of ", stored.key, ", but its writer wrote ",
+                            DescribeValue(change->value, change->expires_unix_ms)));
     }
   }
 }

@@ -86,13 +86,20 @@ bool WatchIsComplete::Follow(NodeIndex node) {
   return true;
 }
 
+// A node can join with its own write of a key whose higher tombstone the members have collected.
+bool WatchIsComplete::MayFall(const std::string& key, const Timestamp& from, const Timestamp& to) const {
+  const Write* const write = facts().Find(to);
+  return write != nullptr && !facts().WasAlwaysMember(write->coordinator) && facts().IsCollected(key, from);
+}
+
 void WatchIsComplete::CheckEvent(const kv::KeyedVersion& version) {
   const Timestamp& timestamp = version.version.timestamp;
   const std::string event = absl::StrCat("the watch reports ", ToString(timestamp), " of ", version.key);
   Compared();
   if (!reported_.insert({version.key, timestamp}).second) {
     Violated(absl::StrCat(event, " twice"));
-  } else if (const auto it = view_.find(version.key); it != view_.end() && timestamp < it->second) {
+  } else if (const auto it = view_.find(version.key);
+             it != view_.end() && timestamp < it->second && !MayFall(version.key, it->second, timestamp)) {
     Violated(absl::StrCat(event, " after the higher version ", ToString(it->second)));
   }
   if (!feed_->reached().Covers(timestamp))

@@ -36,6 +36,7 @@ class WatchIsComplete : public Check {
   bool Follow(NodeIndex node);
   // Whether the plan retains tombstones for the whole run.
   bool KeepsAllTombstones() const;
+  bool MayFall(const std::string& key, const Timestamp& from, const Timestamp& to) const;
   // Checks and records a reported version.
   void CheckEvent(const kv::KeyedVersion& version);
 

@@ -1,0 +1,263 @@
+// The part of Facts that records the writes of a group, and what each version stands for.
+#include <algorithm>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_split.h"
+#include "services/common/error.h"
+#include "services/kv/core/messages.h"
+#include "services/kv/core/record.h"
+#include "tests/sim/facts.h"
+
+namespace lamppost::sim {
+namespace {
+
+// Returns the version of a write that was applied, even if it is not on the requested number of nodes yet.
+std::optional<Timestamp> DoneBy(const kv::Reply& reply) {
+  if (reply.result.ok()) return reply.result->version;
+  if (ErrorReason(reply.result.status()) != "REPLICAS_PENDING") return std::nullopt;
+  const std::vector<std::string> parts = absl::StrSplit(ErrorMetadata(reply.result.status())["version"], '/');
+  Timestamp version;
+  LAMPPOST_CHECK(parts.size() == 3 && absl::SimpleAtoi(parts[0], &version.counter) &&
+                     absl::SimpleAtoi(parts[2], &version.origin.incarnation),
+                 "a pending write must have a version");
+  version.origin.node_id = parts[1];
+  return version;
+}
+
+void MarkEnded(const KeyState& state) {
+  for (const Edit* edit : state.edits()) edit->has_ended = true;
+}
+
+}  // namespace
+
+void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
+                       const kv::VersionVector& version_vector) {
+  Proposed proposed{proposal, version_vector, {}};
+  // The writer also knows what its client's session covers, but only for nodes that the coordinator knows.
+  const kv::Replica& replica = this->node(node).replica();
+  for (const auto& [origin, counter] : proposal.session) {
+    if (version_vector.At(origin) >= counter) continue;
+    proposed.unapplied_session.Raise(origin, counter);
+    const std::string& id = origin.node_id;
+    const bool is_known = id == NodeId(node) || version_vector.NewestIncarnation(id) != 0 ||
+                          std::any_of(replica.peers().begin(), replica.peers().end(),
+                                      [&](const kv::Peer& peer) { return peer.node_id == id; });
+    proposed.exact &= is_known;
+    if (!is_known) continue;
+    proposed.version_vector.Raise(origin, counter);
+  }
+  for (const kv::Operation& operation : proposal.operations) {
+    for (NodeIndex member = 0; member < size() && kv::IsSystemKey(operation.key); ++member) {
+      if (operation.key != kv::MemberKey(NodeId(member))) continue;
+      views_[member].was_removed |=
+          kv::DecodeMemberRecord(operation.value->bytes)->state == kv::MemberState::kRemoved;
+    }
+  }
+  views_[node].proposed[proposal.id] = std::move(proposed);
+}
+
+std::optional<Timestamp> Facts::LastCollected(NodeIndex node, const std::string& key) const {
+  const auto of_key = collected_.find(key);
+  if (of_key == collected_.end()) return std::nullopt;
+  const kv::DataState& data = this->node(node).replica().data_state();
+  for (auto it = of_key->second.rbegin(); it != of_key->second.rend(); ++it) {
+    if (data.gc_watermark.Covers(*it) || data.version_vector.Covers(*it)) return *it;
+  }
+  return std::nullopt;
+}
+
+KeyState::Ptr Facts::StateOf(const std::optional<Timestamp>& version, const std::string& key) const {
+  const Write::Change* const change = version ? FindChange(*version, key) : nullptr;
+  return change == nullptr || change->state == nullptr ? KeyState::Initial() : change->state;
+}
+
+KeyState::Ptr Facts::StateAt(NodeIndex node, const std::string& key) const {
+  const auto held = views_[node].current.find(key);
+  return StateOf(held == views_[node].current.end() ? LastCollected(node, key) : held->second, key);
+}
+
+KeyState::Ptr Facts::StateBefore(NodeIndex node, const Merge& merge) const {
+  if (!merge.held) return StateOf(merge.collected, merge.key);
+  const auto merged = views_[node].merged.find(merge.key);
+  return merged == views_[node].merged.end() ? StateOf(merge.held, merge.key) : merged->second;
+}
+
+bool Facts::HasOrphan(const std::string& key, const KeyState& state) const {
+  const auto tombstones = collected_.find(key);
+  if (tombstones == collected_.end()) return false;
+  const Write* const base = state.base() == nullptr ? nullptr : Find(state.base()->timestamp);
+  for (const Write* write : changes_.at(key)) {
+    if (write->internal || (!DiskLost(write->coordinator) && WasAlwaysMember(write->coordinator))) continue;
+    if (base != nullptr && base->version_vector.Covers(write->timestamp)) continue;
+    const KeyState& written = *write->Find(key)->state;
+    const bool amends_a_put = !write->Find(key)->edit->IsBase() && written.generation() == 0 &&
+                              written.base() != nullptr && written.base()->value;
+    for (const Timestamp& tombstone : tombstones->second) {
+      const KeyState::Ptr deleted = StateOf(tombstone, key);
+      if (write->version_vector.Covers(tombstone) || deleted->IsBelow(written)) continue;
+      // The other nodes know that they once had this Put, so they can tell that it has been deleted.
+      if (amends_a_put && written.IsBelow(*deleted)) continue;
+      return true;
+    }
+  }
+  return false;
+}
+
+void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
+                    const kv::Version& version) {
+  const bool is_written = version.arrival.way == kv::Arrival::Way::kWritten;
+  if (!is_written && kv::IsSystemKey(key)) return;
+  Merge merge{key, held, std::nullopt, version.timestamp, std::nullopt, {}};
+  if (!held) {
+    merge.collected = LastCollected(node, key);
+    // The present group may have collected the tombstone.
+    const Write::Change* const committed = HeldChange(node, key);
+    if (committed != nullptr && !committed->value)
+      merge.collected = std::max(merge.collected.value_or(Timestamp()), HeldBy(node).at(key));
+  }
+  if (is_written) {
+    merge.written = version;
+    merge.version_vector = this->node(node).replica().version_vector();
+  }
+  views_[node].merges.push_back(std::move(merge));
+}
+
+Write* Facts::Add(NodeIndex node, const Timestamp& timestamp) {
+  auto write = std::make_unique<Write>();
+  write->timestamp = timestamp;
+  write->number = next_number_++;
+  write->coordinator = node;
+  write->unix_ms = this->node(node).group_unix_ms();
+  views_[node].uncommitted.push_back(write.get());
+  // Two writes have the same timestamp if the first one has never left its node, and was lost in a crash or
+  // with a disk (docs/testing.md). Find returns the later one.
+  Writes& writes = writes_[timestamp.origin];
+  const auto at = std::partition_point(
+      writes.begin(), writes.end(),
+      [&](const std::unique_ptr<Write>& other) { return other->timestamp.counter < timestamp.counter; });
+  return writes.insert(at, std::move(write))->get();
+}
+
+// A merge also knows what the merged versions knew, so its knowledge is not exact.
+Write* Facts::AddInternal(NodeIndex node, const Timestamp& timestamp) {
+  ++internal_writes_;
+  Write* const write = Add(node, timestamp);
+  write->exact = false;
+  write->internal = true;
+  return write;
+}
+
+Write* Facts::AddClientWrite(NodeIndex node, const Proposed& proposed, const Timestamp& timestamp) {
+  views_[node].issued.push_back(timestamp);
+  Write* const write = Add(node, timestamp);
+  write->version_vector = proposed.version_vector;
+  write->unapplied_session = proposed.unapplied_session;
+  write->request_id = proposed.proposal.request_id;
+  // A resolution also knows the versions of the conflict, which only the replica has.
+  write->exact = proposed.exact && !proposed.waits && !proposed.proposal.resolution_request;
+  return write;
+}
+
+const Edit* Facts::AddEdit(const kv::Operation& operation, const Write& write,
+                           uint64_t expires_before_unix_ms) {
+  Edit edit;
+  edit.timestamp = write.timestamp;
+  edit.number = edits_.size();
+  edit.value = operation.value;
+  edit.delta = operation.delta.value_or(0);
+  edit.expires_unix_ms = operation.ttl_ms != 0 ? write.unix_ms + operation.ttl_ms : operation.expires_unix_ms;
+  if (operation.delta) {
+    edit.kind = Edit::Kind::kIncrement;
+    edit.sets_expiry = edit.expires_unix_ms != 0 && (!operation.if_no_expiry || expires_before_unix_ms == 0);
+  } else if (operation.is_expire && (edit.expires_unix_ms == 0 || edit.expires_unix_ms > write.unix_ms)) {
+    edit.kind = Edit::Kind::kExpire;
+    edit.sets_expiry = true;
+  } else {
+    edit.kind = operation.value ? Edit::Kind::kPut : Edit::Kind::kDelete;
+    edit.sets_expiry = operation.value.has_value();
+  }
+  return &edits_.emplace_back(std::move(edit));
+}
+
+// proposal: null for a write that no client requested.
+void Facts::AddChange(const Merge& merge, const kv::Proposal* proposal, Write* write) {
+  Write::Change change;
+  change.key = merge.key;
+  change.value = merge.written->value;
+  change.replaced = merge.held;
+  change.causal_context = merge.written->causal_context;
+  change.expires_unix_ms = merge.written->expires_unix_ms;
+  for (size_t i = 0; proposal != nullptr && i < proposal->operations.size(); ++i) {
+    const kv::Operation& operation = proposal->operations[i];
+    if (operation.key != merge.key) continue;
+    change.operation = operation;
+    if (!operation.delta && !operation.is_expire) change.value = operation.value;
+  }
+  if (!kv::IsSystemKey(merge.key)) {
+    KeyState::Ptr state = StateBefore(write->coordinator, merge);
+    const Write::Change* const held = merge.held ? FindChange(*merge.held, merge.key) : nullptr;
+    const bool is_over = held == nullptr || !held->value || state->IsExpired(write->unix_ms);
+    if (change.operation) {
+      if (change.operation->delta && is_over && state->Value()) {
+        MarkEnded(*state);
+        state = state->NextGeneration();
+      }
+      change.edit = AddEdit(*change.operation, *write, state->ExpiresUnixMs());
+      if (change.edit->IsBase()) MarkEnded(*state);
+      state = state->After(change.edit);
+    } else if (!change.value && state->Value()) {
+      MarkEnded(*state);
+    }
+    change.state = state;
+    views_[write->coordinator].merged[merge.key] = std::move(state);
+  }
+  changes_[merge.key].push_back(write);
+  write->changes.push_back(std::move(change));
+}
+
+void Facts::AddReceived(NodeIndex node, const Merge& merge) {
+  const KeyState::Ptr held = StateBefore(node, merge);
+  const KeyState::Ptr received = StateOf(merge.timestamp, merge.key);
+  const KeyState::Ptr joined = KeyState::Join(held, received);
+  const KeyState& lower = held->IsBelow(*received) ? *held : *received;
+  // A Delete loses nothing to a value that has expired.
+  const KeyState& decisive = lower.Value() ? lower : *joined;
+  if (lower.IsBelow(*joined) && decisive.IsExpired(this->node(node).group_unix_ms())) MarkEnded(lower);
+  views_[node].merged[merge.key] = joined;
+}
+
+void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
+  View& view = views_[node];
+  view.issued.clear();
+  view.merged.clear();
+  internal_writes_ = 0;
+  // A replay follows its original, so the first proposal with a version has written it.
+  std::map<Timestamp, kv::ProposalId> proposals;
+  const auto note = [&](const Timestamp& version, kv::ProposalId id) {
+    kv::ProposalId& first = proposals.try_emplace(version, id).first->second;
+    first = std::min(first, id);
+  };
+  for (const kv::Reply& reply : output.replies) {
+    if (const std::optional<Timestamp> version = DoneBy(reply)) note(*version, reply.id);
+  }
+  for (const auto& held : this->node(node).replica().held_replies()) note(held.result.version, held.id);
+
+  Write* write = nullptr;
+  for (const Merge& merge : std::exchange(view.merges, {})) {
+    if (!merge.written) {
+      AddReceived(node, merge);
+      continue;
+    }
+    const auto id = proposals.find(merge.timestamp);
+    const Proposed* const proposed = id == proposals.end() ? nullptr : &view.proposed.at(id->second);
+    if (write == nullptr || write->timestamp != merge.timestamp) {
+      write = proposed == nullptr ? AddInternal(node, merge.timestamp)
+                                  : AddClientWrite(node, *proposed, merge.timestamp);
+      write->version_vector.RaiseAll(merge.version_vector);
+    }
+    AddChange(merge, proposed == nullptr ? nullptr : &proposed->proposal, write);
+  }
+  for (auto& [id, proposed] : view.proposed) proposed.waits = true;
+}
+
+}  // namespace lamppost::sim
