@@ -8,14 +8,17 @@
     client.call("add", {"a": 1, "b": 2})     # 3
 """
 
-from lamppost.client import Client, Entry, Session, Version
-from lamppost.errors import Error, FunctionFailed, NotDone, OutcomeUnknown, ReplicasPending
+from lamppost.client import Client, Conflict, Entry, If, Session, Version
+from lamppost.errors import ConditionFailed, Error, FunctionFailed, NotDone, OutcomeUnknown, ReplicasPending
 
 __all__ = [
     "Client",
+    "ConditionFailed",
+    "Conflict",
     "Entry",
     "Error",
     "FunctionFailed",
+    "If",
     "NotDone",
     "OutcomeUnknown",
     "ReplicasPending",

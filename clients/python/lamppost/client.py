@@ -1,5 +1,7 @@
 """The client of lamppost-kv and lamppost-rpc."""
 
+import enum
+import math
 import secrets
 import threading
 import time
@@ -7,12 +9,14 @@ import uuid
 from typing import Any, Dict, Iterator, List, Mapping, NamedTuple, Optional, Tuple, Union
 
 import grpc
-from google.protobuf import json_format
+from google.protobuf import duration_pb2, json_format
 
 from lamppost.connection import Connection
-from lamppost.errors import FunctionFailed, OutcomeUnknown
+from lamppost.errors import FunctionFailed, NotDone, OutcomeUnknown
+from lamppost.kv.v1 import conflicts_pb2
 from lamppost.kv.v1 import kv_service_pb2 as kv
 from lamppost.kv.v1 import types_pb2
+from lamppost.kv.v1.admin_service_pb2_grpc import AdminServiceStub
 from lamppost.kv.v1.kv_service_pb2_grpc import KvServiceStub
 from lamppost.rpc.v1 import function_service_pb2 as rpc
 from lamppost.rpc.v1.function_service_pb2_grpc import FunctionServiceStub
@@ -23,7 +27,7 @@ _FOREVER_S = 1e9
 
 
 class Version(NamedTuple):
-    """The Lamport timestamp of a write. Of two versions of a key, every node keeps the greater one."""
+    """The Lamport timestamp of a write. With the hybrid clock, the counter is a time in microseconds since 1970."""
 
     counter: int
     node_id: str
@@ -36,6 +40,28 @@ class Entry(NamedTuple):
     key: str
     value: Optional[Value]
     version: Version
+
+
+class Conflict(NamedTuple):
+    """Two concurrent writes of a key. The key may have changed since."""
+
+    key: str
+    winner: Entry
+    loser: Entry
+
+
+class If(enum.Enum):
+    """A condition of a write. A Version is a condition, too: the key must have a value with that version.
+
+    A condition is no lock. Each node checks only its own data, so the same write can succeed at two nodes. If their
+    values differ, Client.conflicts then shows the loser.
+    """
+
+    ABSENT = enum.auto()
+    PRESENT = enum.auto()
+
+
+Condition = Union[If, Version, None]
 
 
 class Session:
@@ -65,6 +91,12 @@ class Session:
         return self.message().SerializeToString()
 
 
+class _StoreStub(KvServiceStub, AdminServiceStub):
+    def __init__(self, channel: grpc.Channel) -> None:
+        KvServiceStub.__init__(self, channel)
+        AdminServiceStub.__init__(self, channel)
+
+
 class Client:
     """Stores values in a cluster, and calls functions. Thread-safe.
 
@@ -74,6 +106,9 @@ class Client:
 
     Operations raise one of the exceptions in lamppost.errors. After OutcomeUnknown, repeat the operation with
     request_id=error.request_id. This performs it if the server does not know it yet.
+
+    A write with a `condition` raises ConditionFailed if the condition does not hold at the answering node. A condition
+    is no lock across nodes; see lamppost.If.
     """
 
     def __init__(
@@ -85,19 +120,27 @@ class Client:
         credentials: Optional[grpc.ChannelCredentials] = None,
     ) -> None:
         self._session = session
-        self._store = Connection(nodes, credentials, KvServiceStub, timeout_s, attempt_timeout_s=2)
+        self._store = Connection(nodes, credentials, _StoreStub, timeout_s, attempt_timeout_s=2)
         self._functions = Connection(servers, credentials, FunctionServiceStub, timeout_s, attempt_timeout_s=5)
 
     def put(
-        self, key: str, value: Value, ttl_s: Optional[float] = None, replicas: int = 1, request_id: str = ""
+        self,
+        key: str,
+        value: Value,
+        ttl_s: Optional[float] = None,
+        replicas: int = 1,
+        request_id: str = "",
+        condition: Condition = None,
     ) -> Version:
-        """Sets a key. ttl_s: the key expires after this time. replicas: how many nodes must store the write before the call
-        returns."""
-        return self._write("Put", _put(kv.PutRequest(replicas=replicas), key, value, ttl_s), request_id)
+        """Sets a key. ttl_s: the key expires after this time. replicas: how many nodes must store the write before the
+        call returns. condition: is checked only at the answering node, so it is no lock."""
+        request = kv.PutRequest(replicas=replicas, **_put_fields(key, value, ttl_s, condition))
+        return _version(self._write("Put", request, request_id).version)
 
-    def delete(self, key: str, replicas: int = 1, request_id: str = "") -> Version:
-        """Deletes a key, whether it exists or not."""
-        return self._write("Delete", kv.DeleteRequest(key=key, replicas=replicas), request_id)
+    def delete(self, key: str, replicas: int = 1, request_id: str = "", condition: Condition = None) -> Version:
+        """Deletes a key, whether it exists or not. condition: as for put; it is no lock."""
+        request = kv.DeleteRequest(key=key, replicas=replicas, condition=_condition(condition))
+        return _version(self._write("Delete", request, request_id).version)
 
     def increment(
         self,
@@ -107,13 +150,40 @@ class Client:
         replicas: int = 1,
         request_id: str = "",
         node: str = "",
+        renew: bool = False,
+        condition: Condition = None,
     ) -> int:
-        """Adds to a counter, and returns its new value at the answering node. Without ttl_s, the expiry stays. With a
-        request_id, the call may be a retry, so it goes only to `node` (error.node), or else to the first node."""
-        request = kv.IncrementRequest(key=key, delta=delta, replicas=replicas, request_id=request_id or _new_request_id())
-        if ttl_s is not None:
-            request.ttl.FromMilliseconds(round(ttl_s * 1000))
-        return int(self._call("Increment", request, request.request_id, bool(request_id), node).value)
+        """Adds to a counter, and returns its new value at the answering node.
+
+        ttl_s: sets the expiry if the counter has none, as a rate limit needs it; with renew, at every call.
+        request_id: the call may be a retry, so it goes only to `node` (error.node), or else to the first node.
+        condition: as for put; it is no lock.
+        """
+        request = kv.IncrementRequest(replicas=replicas, **_increment_fields(key, delta, ttl_s, renew, condition))
+        return int(self._write("Increment", request, request_id, node).value)
+
+    def expire(
+        self,
+        key: str,
+        ttl_s: float,
+        replicas: int = 1,
+        request_id: str = "",
+        if_no_expiry: bool = False,
+        condition: Condition = None,
+    ) -> bool:
+        """Lets a key expire after ttl_s, and keeps its value. Returns False if the key has no value.
+
+        A ttl_s of 0 deletes the key. The change loses to a concurrent put or delete. if_no_expiry: keeps an existing
+        expiry. Like the condition, this is checked only at the answering node, so it is no lock.
+        """
+        fields = _expire_fields(key, ttl_s, condition)
+        request = kv.ExpireRequest(replicas=replicas, if_no_expiry=if_no_expiry, **fields)
+        response = self._write("Expire", request, request_id)
+        return bool(response.found or response.replayed)
+
+    def persist(self, key: str, replicas: int = 1, request_id: str = "", condition: Condition = None) -> bool:
+        """Removes the expiry of a key. Otherwise like expire."""
+        return self.expire(key, math.inf, replicas, request_id, condition=condition)
 
     def write(
         self,
@@ -122,34 +192,86 @@ class Client:
         request_id: str = "",
         increments: Optional[Mapping[str, int]] = None,
         node: str = "",
-    ) -> Version:
+        ttls_s: Optional[Mapping[str, float]] = None,
+        renew: bool = False,
+        conditions: Optional[Mapping[str, Condition]] = None,
+    ) -> Optional[Version]:
         """Sets several keys, deletes those whose value is None, and adds the increments, all at once or not at all.
-        node: as for increment."""
-        request = kv.WriteRequest(replicas=replicas)
-        for key, value in changes.items():
-            if value is None:
-                request.operations.add().delete.key = key
-            else:
-                _put(request.operations.add().put, key, value, None)
-        for key, delta in (increments or {}).items():
-            request.operations.add(increment=kv.IncrementOperation(key=key, delta=delta))
-        return self._write("Write", request, request_id, node if increments else None)
+        Returns None if nothing has changed.
 
-    def get(self, key: str) -> Optional[Value]:
-        """Returns the value that the answering node has; None if there is none."""
+        ttls_s: the time to live by key, as for put and increment. For any other key, the batch changes only the expiry,
+        as expire does; math.inf removes it. node, renew: as for increment.
+        conditions: by key. If one fails, nothing is written. They are no lock; see lamppost.If.
+        """
+        ttls_s, conditions = dict(ttls_s or {}), dict(conditions or {})
+        request = kv.WriteRequest(replicas=replicas)
+        add = request.operations.add
+        for key, value in changes.items():
+            condition = conditions.pop(key, None)
+            if value is None:
+                add(delete={"key": key, "condition": _condition(condition)})
+            else:
+                add(put=_put_fields(key, value, ttls_s.pop(key, None), condition))
+        for key, delta in (increments or {}).items():
+            add(increment=_increment_fields(key, delta, ttls_s.pop(key, None), renew, conditions.pop(key, None)))
+        for key, ttl_s in ttls_s.items():
+            add(expire=_expire_fields(key, ttl_s, conditions.pop(key, None)))
+        if conditions:
+            raise ValueError(f"a condition needs an operation on its key, but the batch has none for {list(conditions)}")
+        response = self._write("Write", request, request_id, node if increments else None)
+        return _version(response.version) if response.HasField("version") else None
+
+    def get(self, key: str, ttl_s: Optional[float] = None) -> Optional[Value]:
+        """Returns the value that the answering node has; None if there is none. ttl_s: also renews the expiry in the
+        same step, as expire does. This never brings a deleted key back."""
+        if ttl_s is None:
+            return _value(self._call("Get", kv.GetRequest(key=key)))
+        return _value(self._write("Expire", kv.ExpireRequest(return_value=True, **_expire_fields(key, ttl_s, None))))
+
+    def entry(self, key: str) -> Optional[Entry]:
+        """Like get, but also returns the version, which can be the condition of a write."""
         response = self._call("Get", kv.GetRequest(key=key))
-        return _value(response.value) if response.found else None
+        return _entry(key, response) if response.found else None
+
+    def ttl(self, key: str) -> Optional[float]:
+        """Returns the seconds until a key expires, by this machine's clock: math.inf if it never expires, and None if
+        it has no value."""
+        response = self._call("Get", kv.GetRequest(key=key))
+        if not response.found:
+            return None
+        if not response.HasField("expires_at"):
+            return math.inf
+        return max(0.0, response.expires_at.ToMilliseconds() / 1000 - time.time())
 
     def scan(self, prefix: str = "") -> Iterator[Entry]:
         """Returns all keys with this prefix, in order."""
-        request = kv.ScanRequest(prefix=prefix)
-        while True:
-            page = self._call("Scan", request)
+        for page in self._pages("Scan", kv.ScanRequest(prefix=prefix)):
             for entry in page.entries:
-                yield _entry(entry)
-            request.page_token = page.next_page_token
-            if not request.page_token:
-                return
+                yield _entry(entry.key, entry)
+
+    def conflicts(self, prefix: str = "") -> Iterator[Conflict]:
+        """Returns the open conflicts of all keys with this prefix."""
+        for page in self._pages("ListConflicts", conflicts_pb2.ListConflictsRequest(prefix=prefix, open_only=True)):
+            for each in page.conflicts:
+                yield Conflict(each.key, _entry(each.key, each.winner), _entry(each.key, each.loser))
+
+    def resolve(self, key: str = "", prefix: Optional[str] = None, keep: str = "winner") -> int:
+        """Resolves the open conflicts of a key, or of all keys with a prefix, and returns their number. keep: "winner"
+        leaves the present values, and "loser" writes the losers again."""
+        if keep not in ("winner", "loser"):
+            raise ValueError(f'keep must be "winner" or "loser", not {keep!r}')
+        request = conflicts_pb2.ResolveConflictRequest(key=key, prefix=prefix, **{f"keep_{keep}": True})
+        resolved = 0
+        while True:
+            try:
+                response = self._write("ResolveConflict", request)
+            except NotDone as error:
+                if error.reason == "CONFLICT_UNKNOWN":
+                    return resolved
+                raise
+            resolved += response.resolved
+            if not (response.has_more or response.replayed):
+                return resolved
 
     def watch(
         self, prefix: str = "", since: Optional[Session] = None, timeout_s: float = _FOREVER_S
@@ -172,7 +294,7 @@ class Client:
                     while True:
                         self._store.observe(message.clock.counter)
                         if message.events:
-                            yield [_entry(event, event.deleted) for event in message.events]
+                            yield [_entry(event.key, event) for event in message.events]
                         request.session.CopyFrom(message.session)
                         if since is not None:
                             since.merge(message.session)
@@ -203,9 +325,17 @@ class Client:
             raise OutcomeUnknown(outcome.unknown.message, outcome.unknown.reason, request.request_id)
         return _from_json(outcome.result)
 
-    def _write(self, method: str, request: Any, request_id: str, counts_at: Optional[str] = None) -> Version:
+    def _write(self, method: str, request: Any, request_id: str = "", counts_at: Optional[str] = None) -> Any:
         request.request_id = request_id or _new_request_id()
-        return _version(self._call(method, request, request.request_id, bool(request_id), counts_at).version)
+        return self._call(method, request, request.request_id, bool(request_id), counts_at)
+
+    def _pages(self, method: str, request: Any) -> Iterator[Any]:
+        while True:
+            page = self._call(method, request)
+            yield page
+            request.page_token = page.next_page_token
+            if not request.page_token:
+                return
 
     def _call(
         self, method: str, request: Any, request_id: str = "", is_repeated: bool = False, counts_at: Optional[str] = None
@@ -215,7 +345,7 @@ class Client:
         send = lambda stub, request, timeout_s: getattr(stub, method)(request, timeout=timeout_s)
         response = self._store.call(send, request, request_id, is_repeated, counts_at)
         self._store.observe(response.clock.counter)
-        if self._session is not None:
+        if self._session is not None and hasattr(response, "session"):
             self._session.merge(response.session)
         return response
 
@@ -239,23 +369,47 @@ def _new_request_id() -> str:
     return str(uuid.UUID(int=unix_ms << 80 | 7 << 76 | high << 64 | 2 << 62 | low))
 
 
-def _put(request: Any, key: str, value: Value, ttl_s: Optional[float]) -> Any:
-    request.key = key
-    if isinstance(value, str):
-        request.value.text = value
-    else:
-        request.value.data = value
-    if ttl_s is not None:
-        request.ttl.FromMilliseconds(round(ttl_s * 1000))
-    return request
+# A request and the same operation in a batch have these fields in common.
+def _put_fields(key: str, value: Value, ttl_s: Optional[float], condition: Condition) -> Dict[str, Any]:
+    kind = "text" if isinstance(value, str) else "data"
+    return {"key": key, "value": {kind: value}, "ttl": _duration(ttl_s), "condition": _condition(condition)}
 
 
-def _value(value: types_pb2.Value) -> Value:
-    return value.text if value.HasField("text") else value.data
+def _increment_fields(key: str, delta: int, ttl_s: Optional[float], renew: bool, condition: Condition) -> Dict[str, Any]:
+    ttl = _duration(ttl_s)
+    if_no_expiry = ttl is not None and not renew
+    return {"key": key, "delta": delta, "ttl": ttl, "if_no_expiry": if_no_expiry, "condition": _condition(condition)}
 
 
-def _entry(entry: Any, is_deleted: bool = False) -> Entry:
-    return Entry(entry.key, None if is_deleted else _value(entry.value), _version(entry.version))
+def _expire_fields(key: str, ttl_s: float, condition: Condition) -> Dict[str, Any]:
+    expiry = {"persist": True} if ttl_s == math.inf else {"ttl": _duration(ttl_s)}
+    return {"key": key, "condition": _condition(condition), **expiry}
+
+
+def _duration(seconds: Optional[float]) -> Optional[duration_pb2.Duration]:
+    if seconds is None or seconds == math.inf:
+        return None
+    duration = duration_pb2.Duration()
+    duration.FromMilliseconds(round(seconds * 1000))
+    return duration
+
+
+def _condition(condition: Condition) -> Optional[kv.Condition]:
+    if condition is None:
+        return None
+    if isinstance(condition, If):
+        return kv.Condition(exists=condition is If.PRESENT)
+    return kv.Condition(version=condition._asdict())
+
+
+def _value(message: Any) -> Optional[Value]:
+    if not message.HasField("value"):
+        return None
+    return message.value.text if message.value.HasField("text") else message.value.data
+
+
+def _entry(key: str, message: Any) -> Entry:
+    return Entry(key, _value(message), _version(message.version))
 
 
 def _version(version: Any) -> Version:

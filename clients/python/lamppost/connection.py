@@ -12,7 +12,7 @@ from google.rpc import error_details_pb2
 from grpc_status import rpc_status
 
 from lamppost.clock.v1 import clock_pb2
-from lamppost.errors import Error, NotDone, OutcomeUnknown, ReplicasPending
+from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending
 
 _log = logging.getLogger("lamppost")
 
@@ -35,7 +35,7 @@ _TEMPORARY = (_Code.UNAVAILABLE, _Code.DEADLINE_EXCEEDED, _Code.CANCELLED)
 # gRPC has not sent a request that fails with one of these messages.
 _NOT_SENT = ("failed to connect", "DNS resolution failed", "errors resolving")
 # These reasons concern one server, so that another one can help at once.
-_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED")
+_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED", "STARTING", "REFILLING", "NOT_A_MEMBER")
 # A request that fails with one of these codes had no effect. The same holds for UNAVAILABLE with a reason, except those
 # in _REASONS_WITH_EFFECT.
 _REJECTED = (
@@ -128,12 +128,13 @@ class Connection:
         start = time.monotonic()
         until = start + self._timeout_s
         pause_s = _PAUSE_MIN_S
-        may_be_done = is_repeated
         pending = None  # A failure that proves the write done. Later failures do not change that.
         tried = set()
         server = self._preferred
+        may_be_done_at = set(range(len(self._addresses)) if is_repeated else ())
         if counts_at is not None and is_repeated:
             server = self._addresses.index(counts_at or self._addresses[0])
+            may_be_done_at = {server}
         for attempts in itertools.count(1):
             try:
                 return self._attempt(server, send, request, until)
@@ -141,7 +142,12 @@ class Connection:
                 failure = caught
             address = self._addresses[server]
             _log.info("attempt %d at %s: %s", attempts, address, failure)
-            may_be_done = may_be_done or failure.may_have_had_effect
+            if failure.may_have_had_effect:
+                may_be_done_at.add(server)
+            # A failed condition proves only that this node has not applied the write.
+            if failure.reason == "CONDITION_FAILED":
+                may_be_done_at.discard(server)
+                break
             pending = failure if failure.reason == "REPLICAS_PENDING" else pending
 
             # If a write may have taken effect, it is repeated once at the same server, because only this one is certain
@@ -150,7 +156,7 @@ class Connection:
             tried.add(server)
             if not stays and failure.reason != "REPLICAS_PENDING":
                 following = self._leave(server)  # Other operations move on in any case.
-                server = server if counts_at is not None and may_be_done else following
+                server = server if counts_at is not None and may_be_done_at else following
             if failure.concerns_only_this_server and server not in tried:
                 continue
             wait_s = failure.delay_s + random.uniform(0, pause_s)
@@ -159,10 +165,11 @@ class Connection:
             time.sleep(wait_s)
             pause_s = min(2 * pause_s, _PAUSE_MAX_S)
 
-        outcome: Callable[..., Error] = NotDone
+        outcome: Callable[..., Error] = ConditionFailed if failure.reason == "CONDITION_FAILED" else NotDone
+        is_refuted = failure.code == _Code.INVALID_ARGUMENT or failure.reason in _NOT_COUNTED
         if pending is not None:
             outcome, failure = ReplicasPending, pending
-        elif request_id and may_be_done and failure.code != _Code.INVALID_ARGUMENT and failure.reason not in _NOT_COUNTED:
+        elif request_id and may_be_done_at and not is_refuted:
             outcome = OutcomeUnknown
         message = f"{failure} ({attempts} attempts in {time.monotonic() - start:.1f} s)"
         raise outcome(message, failure.reason, request_id, failure.code, address)

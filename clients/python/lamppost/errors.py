@@ -22,10 +22,17 @@ class NotDone(Error):
     """Nothing has changed, and nothing will. It is safe to start the operation again."""
 
 
+class ConditionFailed(NotDone):
+    """The condition of a write does not hold at the answering node, so nothing was written."""
+
+
 class OutcomeUnknown(Error):
     """The operation may have taken effect, or may still do so. To retry, pass the request_id of this exception. A
     function then starts at most once. A node that already has the write does not apply it again, but another may. So
-    for an increment, also pass the node of this exception."""
+    for an increment, also pass the node of this exception.
+
+    With the reason CONDITION_FAILED, one node may have applied the write, and another node has then rejected the
+    retry. Read the key to find out."""
 
 
 class ReplicasPending(Error):

@@ -3,6 +3,7 @@
 import collections
 import contextlib
 import logging
+import math
 import os
 import random
 import socket
@@ -19,6 +20,7 @@ import lamppost
 
 KV = os.environ["LAMPPOST_KV"]
 RPC = os.environ["LAMPPOST_RPC"]
+HOUR_S = 3600
 THREADS = 8
 OPERATIONS = 5000
 KILLS = 6  # By in_threads.
@@ -42,7 +44,7 @@ class Server:
     def __init__(self, command, port, data):
         self.data = data
         self._command = [*command, "--port", str(port), "--data-dir", data]
-        self._port = port
+        self.port = port
         self._process = None
         self._pairs = []
         self.loses_responses = False
@@ -75,7 +77,7 @@ class Server:
             while True:
                 client = self._listener.accept()[0]
                 try:
-                    server = socket.create_connection(("127.0.0.1", self._port))
+                    server = socket.create_connection(("127.0.0.1", self.port))
                 except OSError:
                     client.close()
                     continue
@@ -143,7 +145,7 @@ class StoreTest(unittest.TestCase):
         self.nodes = []
         for node_id, port in zip("ABC", ports):
             peers = ",".join(f"127.0.0.1:{other}" for other in ports if other != port)
-            command = [KV, "--id", node_id, "--peers", peers]
+            command = [KV, "--id", node_id, "--peers", peers, "--enable-faults"]
             self.nodes.append(Server(command, port, f"{directory}/{node_id}"))
             self.addCleanup(self.nodes[-1].close)
         self.client = self.connect(*self.nodes)
@@ -152,6 +154,15 @@ class StoreTest(unittest.TestCase):
     def connect(self, *nodes, **options):
         options.setdefault("timeout_s", 30)
         return self.enterContext(lamppost.Client(",".join(node.address for node in nodes), **options))
+
+    def wait_until(self, is_done):
+        deadline = time.monotonic() + 60
+        while not is_done():
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.05)
+
+    def assert_hours_left(self, client, **hours):
+        self.assertEqual({key: round(client.ttl(key) / HOUR_S) for key in hours}, hours)
 
     def test_writes_and_reads(self):
         first = self.client.put("x", "10")
@@ -168,6 +179,104 @@ class StoreTest(unittest.TestCase):
         while self.client.get("z") is not None:
             time.sleep(0.01)
         self.assertEqual([entry.key for entry in self.client.scan("y")], ["y"])
+
+    def test_changes_the_expiry_and_keeps_the_value(self):
+        client = self.connect(self.nodes[0])
+        client.put("x", "10", ttl_s=HOUR_S)
+        self.assert_hours_left(client, x=1)
+        self.assertEqual(client.get("x", ttl_s=2 * HOUR_S), "10")
+        self.assertTrue(client.expire("x", 3 * HOUR_S, if_no_expiry=True))
+        self.assert_hours_left(client, x=2)
+        self.assertTrue(client.persist("x"))
+        self.assertEqual((client.get("x"), client.ttl("x")), ("10", math.inf))
+        self.assertTrue(client.expire("x", 0))
+        self.assertFalse(client.expire("x", HOUR_S))
+        self.assertIsNone(client.get("x", ttl_s=HOUR_S))
+        self.assertIsNone(client.ttl("x"))
+
+    def test_an_increment_renews_the_expiry_only_on_request(self):
+        client = self.connect(self.nodes[0])
+        client.increment("x", ttl_s=HOUR_S)
+        client.increment("x", ttl_s=2 * HOUR_S)
+        self.assert_hours_left(client, x=1)
+        self.assertEqual(client.increment("x", ttl_s=3 * HOUR_S, renew=True), 3)
+        self.assert_hours_left(client, x=3)
+
+    def test_a_batch_has_expiries_and_conditions(self):
+        client = self.connect(self.nodes[0])
+        client.write({"old": "1", "kept": "1"}, ttls_s={"kept": HOUR_S})
+        batch = {"increments": {"n": 1}, "ttls_s": {"new": HOUR_S, "n": 2 * HOUR_S, "old": 3 * HOUR_S, "kept": math.inf}}
+        with self.assertRaises(lamppost.ConditionFailed):
+            client.write({"new": "1"}, conditions={"old": lamppost.If.ABSENT}, **batch)
+        self.assertIsNone(client.get("new"))
+        client.write({"new": "1"}, conditions={"new": lamppost.If.ABSENT}, **batch)
+        self.assert_hours_left(client, new=1, n=2, old=3)
+        self.assertEqual(client.ttl("kept"), math.inf)
+        self.assertIsNone(client.write({}, ttls_s={"unknown": HOUR_S}))
+        with self.assertRaises(ValueError):
+            client.write({"x": "1"}, conditions={"y": lamppost.If.ABSENT})
+
+    def test_writes_only_if_the_condition_holds(self):
+        first = self.client.put("x", "1", condition=lamppost.If.ABSENT)
+        self.assertEqual(self.client.entry("x"), ("x", "1", first))
+        self.client.put("x", "2", condition=first)
+        for write in (
+            lambda: self.client.put("x", "3", condition=lamppost.If.ABSENT),
+            lambda: self.client.delete("x", condition=first),
+            lambda: self.client.expire("x", 0, condition=first),
+            lambda: self.client.increment("y", condition=lamppost.If.PRESENT),
+        ):
+            self.assertRaises(lamppost.ConditionFailed, write)
+        self.assertEqual((self.client.get("x"), self.client.entry("y")), ("2", None))
+
+    def test_a_condition_does_not_fail_plainly_if_another_node_may_have_the_write(self):
+        first, second, _ = self.nodes
+        client = self.connect(first, second)
+        client.put("x", "1", replicas=3)
+        first.loses_responses = True
+        with self.assertRaises(lamppost.OutcomeUnknown) as caught:
+            client.put("x", "2", condition=lamppost.If.ABSENT)
+        self.assertEqual(caught.exception.reason, "CONDITION_FAILED")
+
+    def test_moves_on_from_a_node_that_is_not_ready(self):
+        peers = ",".join(f"127.0.0.1:{node.port}" for node in self.nodes)
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        stranger = Server([KV, "--id", "D", "--peers", peers], free_ports(1)[0], directory)
+        self.addCleanup(stranger.close)
+
+        def is_rejected():
+            try:
+                self.connect(stranger, timeout_s=1).get("ready")
+            except lamppost.NotDone as error:
+                return error.reason == "NOT_A_MEMBER"
+
+        self.wait_until(is_rejected)
+        self.connect(self.nodes[0]).put("x", "10")
+        connect = lambda: self.connect(stranger, self.nodes[0])
+        self.assertEqual(connect().get("x"), "10")
+        self.assertEqual(connect().increment("x"), 11)
+        self.assertRaises(lamppost.ConditionFailed, connect().put, "x", "0", condition=lamppost.If.ABSENT)
+
+    def test_lists_and_resolves_conflicts_by_prefix(self):
+        def fault(*words):
+            nodes = ",".join(f"127.0.0.1:{node.port}" for node in self.nodes)
+            command = [os.environ["LAMPPOST"], "--nodes", nodes, "--timeout", "30s", "fault", *words]
+            subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+        client, other = (self.connect(node, session=lamppost.Session()) for node in self.nodes[:2])
+        keys = ["flag", *(f"user/{i}" for i in range(150))]  # More than one page, and more than one call resolves.
+        fault("pause", "A")
+        client.write(dict.fromkeys(keys, "a"))
+        other.write(dict.fromkeys(keys, "b"))
+        fault("clear")
+        self.wait_until(lambda: len(list(client.conflicts())) == len(keys))
+        (conflict,) = client.conflicts("fl")
+        self.assertEqual({conflict.winner.value, conflict.loser.value}, {"a", "b"})
+        self.assertEqual(client.resolve(prefix="user/"), 150)
+        self.assertEqual(client.get("user/0"), conflict.winner.value)
+        self.assertEqual(client.resolve("flag", keep="loser"), 1)
+        self.assertEqual(client.get("flag"), conflict.loser.value)
+        self.assertEqual(client.resolve(prefix=""), 0)
 
     def test_scan_returns_all_pages(self):
         keys = [f"page/{i:04}" for i in range(2500)]
