@@ -118,6 +118,9 @@ Mappings:
         LAMPPOST_KV_PORT=$PORT
         LAMPPOST_KV_PEERS=$PEERS
         LAMPPOST_KV_CLUSTER=$CLUSTER
+        # logical: counts 1, 2, 3, and of two concurrent writes, that of the busier node wins. For an application,
+        # choose hybrid: the later write then wins. Restart the nodes one by one after a change.
+        #LAMPPOST_KV_CLOCK=logical
         END
           systemctl enable --now "lamppost-kv@$NODE_ID"
         }

@@ -45,6 +45,13 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
+      - alert: LamppostClocksDiffer
+        expr: abs(lamppost_kv_peer_clock_offset_seconds) > 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the wall clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ $value | humanizeDuration }}"
       - alert: LamppostStabilityBlocked
         expr: lamppost_kv_stable_blocked_by > 0 and on (job, instance) lamppost_kv_stable_lag_seconds > 3600
         for: 10m

@@ -102,6 +102,22 @@ tests:
       - {series: 'lamppost_kv_peer_lag_seconds{job="lamppost-kv", instance="a:1", peer="C"}', values: "59x20"}
     alert_rule_test:
       - {eval_time: 10m, alertname: LamppostReplicationLag, exp_alerts: []}
+  - name: LamppostClocksDiffer fires
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_peer_clock_offset_seconds{job="lamppost-kv", instance="a:1", peer="C"}', values: "-90x20"}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: LamppostClocksDiffer
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C}
+            exp_annotations: {summary: "the wall clocks of a:1 and C differ by 1m 30s"}
+  - name: LamppostClocksDiffer stays quiet
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_peer_clock_offset_seconds{job="lamppost-kv", instance="a:1", peer="C"}', values: "0.5x20"}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: LamppostClocksDiffer, exp_alerts: []}
   - name: LamppostStabilityBlocked fires
     interval: 1m
     input_series:
