@@ -3,8 +3,10 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
+#include "services/clock/clock.h"
 #include "services/common/text.h"
 
 namespace lamppost::diagram {
@@ -51,6 +53,13 @@ Event MakeNote(std::string node, uint64_t counter, std::string text) {
   note.counter = counter;
   note.detail = std::move(text);
   return note;
+}
+
+std::string CounterText(uint64_t counter) {
+  if (!IsHybridCounter(counter)) return absl::StrCat(counter);
+  const uint64_t seconds = counter / 1'000'000;
+  return absl::StrFormat("%02d:%02d:%02d.%06d", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60,
+                         counter % 1'000'000);
 }
 
 void InsertNote(Event note, std::vector<Event>* events) {

@@ -79,6 +79,9 @@ Event MakeNote(std::string node, uint64_t counter, std::string text);
 // Inserts a note before the first event of its node with a higher counter.
 void InsertNote(Event note, std::vector<Event>* events);
 
+// Returns the number, or for the counter of a hybrid clock its time of day in UTC, such as "14:03:59.250001".
+std::string CounterText(uint64_t counter);
+
 // The functions below make text from a trace safe for drawings: no key or value can break the markup or
 // control the page. Pure and thread-safe.
 

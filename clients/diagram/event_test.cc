@@ -9,6 +9,11 @@ TEST(MarkupTest, EscapesSpecialCharacters) {
   EXPECT_EQ(Markup("</text><script>\"&'"), "&lt;/text&gt;&lt;script&gt;&quot;&amp;&#39;");
 }
 
+TEST(CounterTextTest, ShowsHybridCountersAsTimes) {
+  EXPECT_EQ(CounterText(1'048'576), "1048576");
+  EXPECT_EQ(CounterText(1'700'000'000'000'042), "22:13:20.000042");
+}
+
 TEST(FitTest, CutsBetweenCharacters) {
   EXPECT_EQ(Fit("short", 20), "short");
   const std::string cut = Fit("ääääääääää", 4);

@@ -632,8 +632,8 @@ std::string LabelOf(const Point& point) {
   const uint64_t sent = event.message.counter;
   if (event.kind != Event::Kind::kReceive || event.counter <= sent) return label;
   // The trace shows the receiver's own counter only if it was the higher one. The spaces do not break.
-  const std::string own = event.counter - 1 > sent ? absl::StrCat("own\u00a0", event.counter - 1) : "own";
-  return absl::StrCat(label, ": max(", own, ",\u00a0", sent, ")\u00a0+\u00a01");
+  const std::string own = event.counter - 1 > sent ? "own\u00a0" + CounterText(event.counter - 1) : "own";
+  return absl::StrCat(label, ": max(", own, ",\u00a0", CounterText(sent), ")\u00a0+\u00a01");
 }
 
 std::vector<std::string> ConflictsOf(const Point& point) {

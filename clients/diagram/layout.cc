@@ -188,7 +188,7 @@ constexpr double kBold = 1.1;  // How much wider bold text is.
 void PlaceColumns(const History& history, const View& view, double width, Layout& layout) {
   uint64_t highest = 100;
   for (const size_t point : view.points) highest = std::max(highest, history.points[point].event.counter);
-  layout.counters_right = Metrics::kMargin + WidthEm(absl::StrCat(highest)) * Metrics::kFont * kBold;
+  layout.counters_right = Metrics::kMargin + WidthEm(CounterText(highest)) * Metrics::kFont * kBold;
   const double lanes = std::max<double>(1, history.lanes.size());
   layout.lane_gap = std::clamp((width - kLabelsWidthMin) * kLanesShare / lanes, kGapMin, kGapMax);
   const double border = std::min(layout.lane_gap / 2, 28.0) + 6;

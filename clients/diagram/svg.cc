@@ -143,7 +143,7 @@ std::string Drawing::TextOf(const PlacedEvent& placed) const {
   double y = placed.spot.y + 4.5;
   std::string text;
   if (!IsOfProcess(event.kind))
-    text = TextAt({layout_.counters_right, y}, Anchor::kEnd, "counter", absl::StrCat(event.counter));
+    text = TextAt({layout_.counters_right, y}, Anchor::kEnd, "counter", CounterText(event.counter));
   const auto add = [&](const std::vector<std::string>& lines, absl::string_view style) {
     for (const std::string& line : lines) {
       text += TextAt({layout_.labels_left, y}, Anchor::kStart, style, line);
