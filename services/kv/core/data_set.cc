@@ -375,6 +375,15 @@ Refusal DataSet::MergeFull(const SyncMessage& message, OnLoss on_loss) {
   return Refusal::kNone;
 }
 
+// The sender has no version of a key that this node has amended. With an old disk, this node may have amended
+// a base that was deleted in the meantime, so its version is merged with the collected tombstone.
+void DataSet::ConsiderUnsentAmendment(const std::string& key, const SyncMessage& message) {
+  const absl::StatusOr<const Version*> held = table_.Find(key);
+  if (!held.ok() || *held == nullptr || (*held)->amendments.empty() || (*held)->IsTombstone()) return;
+  if (message.gc_watermark.IsCoveredBy(RaisedBy(**held, {}))) return;
+  siblings_.emplace(key, Siblings{**held, CollectedTombstone(node_->me(), message.to)});
+}
+
 // Deletes keys in the message's range that `to` covers and that were not sent: they were deleted, and the
 // sender has collected their tombstones. Returns their number, which is above kDropsMax if the message must
 // be repeated.
@@ -406,7 +415,10 @@ absl::StatusOr<size_t> DataSet::DropUnsent(const SyncMessage& message) {
     if (is_sent(cursor->key())) continue;
     const absl::StatusOr<Version> version = DecodeVersion(cursor->value());
     if (!version.ok()) return version.status();
-    if (!message.to.Covers(version->timestamp)) continue;
+    if (!message.to.Covers(version->timestamp)) {
+      if (!version->amendments.empty()) ConsiderUnsentAmendment(std::string(cursor->key()), message);
+      continue;
+    }
     if (absl::Status status = consider(std::string(cursor->key())); !status.ok()) return status;
   }
   if (!cursor->status().ok()) return cursor->status();

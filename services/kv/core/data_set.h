@@ -141,6 +141,7 @@ class DataSet {
   bool HasRoomFor(const Origin& incarnation);
   bool MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const;
   bool MayAmendCollectedKey(const KeyedVersion& entry);
+  void ConsiderUnsentAmendment(const std::string& key, const SyncMessage& message);
   bool AddSibling(const KeyedVersion& entry, const Version* rival);
   std::optional<Version> RecordAt(const std::string& key);
   Refusal MergeEntry(const KeyedVersion& entry, const SyncMessage& message, OnLoss on_loss);
