@@ -294,8 +294,6 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   }
   receiver_.Merged(link, message, group_.now_ms);
   if (message.last) EndFillingIfComplete();
-  // The first copy of the peers' data has begun. Own writes may have hidden that this node is new.
-  if (data_.HasPartialSync() && !data_.HasCountersOfOthers()) data_.SetFilling(true);
   return refusal;
 }
 
@@ -540,6 +538,8 @@ uint64_t Replica::PatienceMs() const {
 }
 
 bool Replica::IsFilling() const {
+  // Own writes may have hidden that the node is new. Then only the first copy of the peers' data shows it.
+  if (data_.HasPartialSync() && !data_.HasCountersOfOthers() && member_count() > 1) return true;
   return data_.state().refilling || (data_.state().filling && member_count() > 1) ||
          (data_.IsHalfway() && members_.OthersMayKnowMore());
 }
