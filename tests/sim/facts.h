@@ -195,7 +195,7 @@ class Facts : public TimedObserver {
   struct Merge {
     std::string key;
     std::optional<Timestamp> held;
-    std::optional<Timestamp> collected;  // Without `held`: the tombstone that the node last knew.
+    std::optional<Timestamp> collected;  // The collected tombstone that the node last knew.
     Timestamp timestamp;
     std::optional<kv::Version> written;  // Unset: the version was received.
     kv::VersionVector version_vector;    // Only with `written`.

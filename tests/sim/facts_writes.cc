@@ -116,6 +116,7 @@ void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<
       merge.collected = std::max(merge.collected.value_or(Timestamp()), HeldBy(node).at(key));
   }
   if (is_written) {
+    if (held && version.IsTombstone()) merge.collected = LastCollected(node, key);
     merge.written = version;
     merge.version_vector = this->node(node).replica().version_vector();
   }
@@ -207,6 +208,8 @@ void Facts::AddChange(const Merge& merge, const kv::Proposal* proposal, Write* w
       state = state->After(change.edit);
     } else if (!change.value && state->Value()) {
       MarkEnded(*state);
+      // A full Sync may have shown that the key was deleted.
+      state = KeyState::Join(state, StateOf(merge.collected, merge.key));
     }
     change.state = state;
     views_[write->coordinator].merged[merge.key] = std::move(state);
