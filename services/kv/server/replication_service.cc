@@ -110,9 +110,18 @@ class InboundStream : public SyncReactor {
     if (absl::Status status = CheckSender(*message); !status.ok()) return Close(status);
     message_ = *std::move(message);
     message_.reached_at = reached_at_;
+    // The message may have to wait for a reservation of counters. OnDone must not reset self_ in that time.
+    if (!lifecycle_.Begin()) return;
     node_context_->Follow(
-        message_.clock.counter, &service_->jumps_, [this, self = self_] { PassToDriver(); },
-        [this, self = self_](const absl::Status& status) { Close(status); });
+        message_.clock.counter, &service_->jumps_,
+        [this, self = self_] {
+          PassToDriver();
+          lifecycle_.End();
+        },
+        [this, self = self_](const absl::Status& status) {
+          Close(status);
+          lifecycle_.End();
+        });
   }
 
   // Passes the message to the driver. The next one is read once the driver has taken it.
