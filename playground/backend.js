@@ -61,8 +61,9 @@ export class Backend {
     const [verb, id, key] = words;
     if (verb === 'explain') return this.#explain(id, key);
     if (verb === 'get') return this.#get(words);
+    if (verb === 'resolve-all') return this.#resolveAll(id, key);
     if (this.timeline.isReadOnly) throw new Error('A recording takes no commands. Choose "New cluster" to experiment.');
-    const isWrite = ['put', 'incr', 'del'].includes(verb);
+    const isWrite = ['put', 'incr', 'expire', 'del'].includes(verb);
     if (isWrite && !this.#node(id)?.status) throw new Error(`${id} is down. Click it in the picture to start it.`);
     let line = words.map(escaped).join(' ');
     if (isWrite && this.traps.has(id))
@@ -75,7 +76,7 @@ export class Backend {
 
   async read({ prefix, pinned }) {
     if (this.#waiting && this.#node(this.#waiting.words[1]).mayRead) this.#endWait(this.#answer(this.#waiting.words));
-    const { hasSession, nodes } = this.timeline.state();
+    const { hasSession, unixMs, nodes } = this.timeline.state();
     const found = [...new Set(nodes.flatMap(({ entries = [] }) => entries.map(([key]) => key)))]
       .filter((key) => key.startsWith(prefix))
       .sort();
@@ -94,10 +95,11 @@ export class Backend {
     return {
       isReadOnly: this.timeline.isReadOnly,
       hasSession,
+      unixMs,
       nodes,
       keys,
       hasMoreKeys: found.length > KEYS_MAX,
-      conflicts: open.slice(0, CONFLICTS_MAX),
+      conflicts: open.filter(({ key }) => key.startsWith(prefix)).slice(0, CONFLICTS_MAX),
     };
   }
 
@@ -120,6 +122,11 @@ export class Backend {
 
   #node(id) {
     return this.timeline.state().nodes.find((node) => node.id === id);
+  }
+
+  async #resolveAll(id, prefix) {
+    const open = this.#node(id).conflicts.filter(({ key, isOpen }) => isOpen && key.startsWith(prefix));
+    for (const key of new Set(open.map((conflict) => conflict.key))) await this.run(['resolve', id, key, 'winner']);
   }
 
   #get(words) {

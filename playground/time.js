@@ -1,6 +1,6 @@
 // Time and messages in the reader's hands: the time bar, the list of messages, and their symbols in the picture.
 import { button, byId, create, hint, make, remembered, row, show } from '../clients/console/elements.js';
-import { shortened } from '../clients/console/state.js';
+import { counterOf, shortened } from '../clients/console/state.js';
 import { TICK_MS } from './core.js';
 
 const SPEEDS = [0.1, 0.25, 1, 4];
@@ -220,7 +220,7 @@ export class TimeView {
         {},
         make('b', {}, `${from} → ${to} `),
         shortened(detail || what, 24),
-        make('small', {}, ` sent at ${counter}`),
+        make('small', {}, ` sent at ${counterOf(counter, this.#page.state.unixMs)}`),
       ),
       make('span', {}, ACTIONS.map(action)),
     );

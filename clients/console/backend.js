@@ -29,6 +29,16 @@ function mergeSessions(...sessions) {
   return { versionVector: [...latest.values()] };
 }
 
+// The fields of a request for the options of a command, besides ttl=MS.
+const OPTIONS = {
+  persist: { persist: true },
+  'if=absent': { condition: { exists: false } },
+  'if=present': { condition: { exists: true } },
+  'if=no-expiry': { ifNoExpiry: true },
+};
+const fieldsOf = (options) =>
+  Object.assign({}, ...options.map((word) => OPTIONS[word] ?? { ttl: `${word.replace('ttl=', '') / 1000}s` }));
+
 export class Backend {
   servers = []; // The addresses of the function servers.
   #state = { nodes: [], keys: [], conflicts: [] };
@@ -48,7 +58,8 @@ export class Backend {
     return (await fetch('lessons.txt')).text();
   }
 
-  // Runs a command, such as ['put', 'A', 'x', '1']; lessons.txt has examples. * stands for all other nodes.
+  // Runs a command, such as ['put', 'A', 'x', '1']; docs/teaching.md lists them. * stands for all other nodes.
+  // ['resolve-all', 'A', 'user/'] keeps the present values of all keys with a prefix.
   // `get` returns an entry, and `explain` an ExplainResponse. Errors have a `reason`.
   async run([verb, node, ...words]) {
     const [key, text] = words;
@@ -58,9 +69,11 @@ export class Backend {
       this.#changeLinks(node, words[0], 'SetLinkFault', (to) => ({ fault: { to, ...fault } }));
     switch (verb) {
       case 'put':
-        return write('KvService/Put', { value: { text } });
+        return write('KvService/Put', { value: { text }, ...fieldsOf(words.slice(2)) });
       case 'incr':
-        return write('KvService/Increment', { delta: text });
+        return write('KvService/Increment', { delta: text, ...fieldsOf(words.slice(2)) });
+      case 'expire':
+        return write('KvService/Expire', fieldsOf(words.slice(1)));
       case 'del':
         return write('KvService/Delete');
       case 'resolve':
@@ -68,6 +81,10 @@ export class Backend {
           [text === 'loser' ? 'keepLoser' : 'keepWinner']: true,
           loser: words[2]?.match(/^(?<counter>\d+)@(?<nodeId>.+)\.(?<incarnation>\d+)$/).groups,
         });
+      case 'resolve-all':
+        for (let hasMore = true; hasMore; )
+          ({ hasMore } = await write('AdminService/ResolveConflict', { key: '', prefix: key, keepWinner: true }));
+        return undefined;
       case 'get':
         return this.#get(node, key);
       case 'explain':
@@ -101,7 +118,8 @@ export class Backend {
     return Promise.all([this.run(['session', 'off']), this.run(['mend'])]);
   }
 
-  // Returns the state (see state.js) with the first keys that have the prefix, and the pinned keys. One call at a time.
+  // Returns the state (see state.js) with the first keys and conflicts that have the prefix, and the pinned keys.
+  // One call at a time.
   async read({ prefix, pinned }) {
     const state = this.#state;
     if (state.nodes.length === 0) await this.#readMembers();
@@ -117,13 +135,14 @@ export class Backend {
     const stamp = JSON.stringify([
       prefix,
       pinned,
-      nodes.map(({ id, status }) => [id, status.contentHash, status.ledgerOpen, status.tombstones]),
+      nodes.map(({ id, status }) => [id, status.state, status.contentHash, status.ledgerOpen, status.tombstones]),
     ]);
     if (stamp !== this.#dataStamp) {
       this.#dataStamp = stamp;
       await this.#readData(nodes, prefix, pinned);
     }
     state.hasSession = Boolean(this.#saved.session);
+    state.unixMs = Date.now();
     return state;
   }
 
@@ -211,7 +230,12 @@ export class Backend {
       .filter((node) => node.status.ledgerOpen > 0)
       .sort((a, b) => b.status.ledgerOpen - a.status.ledgerOpen);
     for (const key of !ledger ? [] : ledger.status.ledgerOpen > CONFLICTS_MAX ? [...pinned, ''] : ['']) {
-      const page = await ask(ledger, 'AdminService/ListConflicts', { key, openOnly: true, pageSize: CONFLICTS_MAX });
+      if (key && !key.startsWith(prefix)) continue;
+      const request = { ...(key ? { key } : { prefix }), openOnly: true, pageSize: CONFLICTS_MAX };
+      let page;
+      do {
+        page = await ask(ledger, 'AdminService/ListConflicts', { ...request, pageToken: page?.nextPageToken });
+      } while (page?.nextPageToken && !page.conflicts);
       for (const conflict of page?.conflicts ?? [])
         conflicts.set(JSON.stringify([conflict.key, conflict.loser.version]), { ...conflict, node: ledger.id });
     }

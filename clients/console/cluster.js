@@ -2,13 +2,16 @@
 import { button, byId, hint, make, row, show } from './elements.js';
 import {
   HOLD_MS,
+  clockOffsetMsOf,
   countOf,
+  counterOf,
   describeFault,
   durationOf,
   faultOf,
   hasFaults,
   isHeld,
   isPaused,
+  isTime,
   peerOf,
   shortened,
   stateName,
@@ -29,9 +32,10 @@ function nameOf(node) {
 
 function stateOf(node) {
   if (node.error) return 'no answer';
-  if (node.status.refilling) return 'refilling';
+  if (node.status.state !== 'serving') return stateName(node.status.state);
   if (node.status.writeRefusal) return 'no writes';
   const counter = String(node.status.clock.counter ?? 0);
+  if (isTime(counter)) return counterOf(counter).slice(-12);
   return `clock ${counter.length > 7 ? `…${counter.slice(-5)}` : counter}`;
 }
 
@@ -235,6 +239,7 @@ export class ClusterView {
     const { id, status } = node;
     const title = make('b', {}, `Node ${shortened(id, 40)}`);
     if (node.error) return [title, hint(node.error)];
+    const offsetMs = clockOffsetMsOf(status);
     return [
       [
         title,
@@ -244,7 +249,9 @@ export class ClusterView {
           : this.#action('hold', 'Hold its messages', 'delay', id, '*', `${HOLD_MS}ms`),
       ],
       hint(
-        `${countOf(status.keys ?? 0, 'key')}, content hash ${status.contentHash.slice(0, 8)}. `,
+        `${countOf(status.keys ?? 0, 'key')}, content hash ${status.contentHash.slice(0, 8)}, `,
+        `${status.clockKind} clock, ${stateName(status.state)}. `,
+        offsetMs > 0 && `Its wall clock differs from that of a peer by ${durationOf(offsetMs)}. `,
         status.writeRefusal
           ? `Rejects writes: ${status.writeRefusal}.`
           : 'A pause drops its messages, which are sent again later; holding delays them.',

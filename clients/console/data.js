@@ -2,13 +2,17 @@
 import { button, byId, hint, make, row, table } from './elements.js';
 import {
   answering,
+  counterOf,
   describeConflict,
   describeRead,
   isStale,
+  isTime,
   listOf,
   newestOf,
+  parseDuration,
   shortened,
   textOf,
+  timeLeftOf,
   versionOf,
 } from './state.js';
 
@@ -19,25 +23,31 @@ function describeParts({ start = 0, parts }) {
   return listOf([`${start} at the start`, ...[...sums].map(([id, sum]) => `${sum < 0 ? '' : '+'}${sum} at ${id}`)]);
 }
 
-function describeKey(node, { current, stable, blockedBy = [], rivals = [] }) {
+function describeKey(node, { current, stable, blockedBy = [], rivals = [] }, unixMs) {
   if (!current) return [`${node} has neither a value nor a tombstone of this key.`];
-  const { value, version, counter, merged } = current;
+  const { value, version, counter, merged, expiresAt } = current;
   const blockers = listOf(blockedBy.map(({ nodeId, address }) => nodeId || address));
   return [
-    `${node} has ${value ? `the value ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${version.counter}.`,
+    `${node} has ${value ? `the value ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${counterOf(version.counter)}${isTime(version.counter) ? ' UTC' : ''}.`,
+    expiresAt && `Its expiry is ${new Date(expiresAt).toISOString().replace('T', ' ').slice(0, 19)} UTC.`,
     merged && `${version.nodeId} wrote this version by itself, to merge concurrent ones.`,
     counter && `The value is the sum of ${describeParts(counter)}.`,
     stable
       ? 'Every node has this version on disk.'
       : blockers && `${node} waits for ${blockers} to confirm that it is on disk.`,
-    ...rivals.map(describeConflict),
+    ...rivals.map((conflict) => describeConflict(conflict, unixMs)),
   ];
 }
+
+// form: "none" keeps Enter in this field from writing a value.
+const durationInput = (id, placeholder, form) =>
+  make('input', { id, form, size: 6, placeholder, autocomplete: 'off', autocapitalize: 'none' });
 
 export class DataTab {
   name = 'Data';
   #page;
   #explained; // {key, lines}
+  #condition = ''; // An option of the commands put and incr.
 
   constructor(page) {
     this.#page = page;
@@ -50,7 +60,7 @@ export class DataTab {
     const { key } = explained;
     const node = answering(state).find((each) => !isStale(state, key, each.entries.get(key)))?.id;
     explained.lines = await backend.run(['explain', node, key]).then(
-      (answer) => describeKey(node, answer),
+      (answer) => describeKey(node, answer, state.unixMs),
       (error) => [error.message],
     );
   }
@@ -64,6 +74,7 @@ export class DataTab {
         'form',
         { id: 'write', onsubmit: (event) => this.#write(event) },
         this.#controls(),
+        !state.isReadOnly && this.#options(),
         make('p', { id: 'answer', role: 'status' }, read && describeRead(read)),
         table(
           'keys',
@@ -74,7 +85,8 @@ export class DataTab {
       ),
       hint(
         state.hasMoreKeys && 'There are more keys; enter a prefix to find them. ',
-        'The version 25@A means that A wrote the value when its Lamport clock showed 25. A copy is stale if another node has a higher version. Click a value to read it, or a key to explain or delete it.',
+        'The version 25@A means that A wrote the value when its Lamport clock showed 25; a hybrid clock shows a time in UTC. ',
+        'A copy is stale if another node has a higher version. Click a value to read it, or a key to explain it, delete it or change its expiry.',
       ),
     ];
   }
@@ -94,7 +106,7 @@ export class DataTab {
           'Write',
         ),
       !page.state.isReadOnly &&
-        make('button', { id: 'add-now', title: 'Adds each number to the counter, at its node' }, 'Increment'),
+        make('button', { id: 'add-now', title: 'Adds each number at its node; keeps an existing expiry' }, 'Increment'),
       make(
         'label',
         {},
@@ -107,10 +119,32 @@ export class DataTab {
         form: 'none',
         size: 11,
         placeholder: 'find by prefix',
-        'aria-label': 'Find keys by prefix',
+        'aria-label': 'Find keys and conflicts by prefix',
         value: page.prefix,
         oninput,
       }),
+    );
+  }
+
+  #options() {
+    const onchange = ({ target }) => {
+      this.#condition = target.value;
+      this.#page.render();
+    };
+    const choices = [
+      ['', 'always'],
+      ['if=absent', 'if the key is absent'],
+      ['if=present', 'if the key is present'],
+    ];
+    return row(
+      make('label', {}, 'Time to live ', durationInput('ttl', 'none')),
+      make(
+        'select',
+        { id: 'condition', 'aria-label': 'Condition of the write', onchange },
+        choices.map(([value, text]) => make('option', { value, selected: value === this.#condition }, text)),
+      ),
+      this.#condition &&
+        make('small', { id: 'no-lock' }, 'This is no lock: each node checks only its own copy, so two can succeed.'),
     );
   }
 
@@ -137,14 +171,20 @@ export class DataTab {
       .map(({ id }) => ({ id, input: byId(`value-${id}`) }))
       .filter(({ input }) => input.value !== '');
     const verb = event.submitter?.id === 'add-now' ? 'incr' : 'put';
-    const reject = (message) => void page.attempt(() => Promise.reject(new Error(message)));
-    if (key === '' || targets.length === 0) return reject('Enter a key, and a value under at least one node.');
+    if (key === '' || targets.length === 0) return this.#reject('Enter a key, and a value under at least one node.');
     if (verb === 'incr' && targets.some(({ input }) => !/^[+-]?\d+$/.test(input.value)))
-      return reject('Increment needs integers. Enter a number such as 5 or -1.');
+      return this.#reject('Increment needs integers. Enter a number such as 5 or -1.');
+    const options = this.#condition ? [this.#condition] : [];
+    try {
+      if (byId('ttl').value) options.push(`ttl=${parseDuration(byId('ttl').value)}`);
+    } catch (error) {
+      return this.#reject(error.message);
+    }
+    if (verb === 'incr' && byId('ttl').value) options.push('if=no-expiry');
     for (const { id, input } of targets) {
       const text = input.value;
       input.value = '';
-      page.run([verb, id, key, verb === 'incr' ? String(BigInt(text)) : text]).then((isWritten) => {
+      page.run([verb, id, key, verb === 'incr' ? String(BigInt(text)) : text, ...options]).then((isWritten) => {
         input.value ||= isWritten ? '' : text;
       });
     }
@@ -183,7 +223,7 @@ export class DataTab {
             make(
               'div',
               {},
-              !page.state.isReadOnly && row(deletions()),
+              !page.state.isReadOnly && [row(deletions()), this.#expiryControls(key)],
               this.#explained.lines.map((line) => make('p', {}, line)),
             ),
           ),
@@ -191,14 +231,43 @@ export class DataTab {
     ];
   }
 
+  #expiryControls(key) {
+    const page = this.#page;
+    const change = (option) => page.run(['expire', byId('expiry-node').value, key, option]);
+    const expire = () => {
+      try {
+        change(`ttl=${parseDuration(byId('new-ttl').value)}`);
+      } catch (error) {
+        this.#reject(error.message);
+      }
+    };
+    return row(
+      make(
+        'select',
+        { id: 'expiry-node', 'aria-label': 'Node that changes the expiry' },
+        answering(page.state).map(({ id }) => make('option', { value: id }, `At ${id}`)),
+      ),
+      make('label', {}, 'Time to live ', durationInput('new-ttl', '90s', 'none')),
+      button('expire', 'Set the expiry', expire),
+      button('persist', 'Remove the expiry', () => change('persist')),
+    );
+  }
+
+  #reject(message) {
+    this.#page.attempt(() => Promise.reject(new Error(message)));
+  }
+
   #cell(node, key) {
+    const { state } = this.#page;
     const entry = node.entries.get(key);
     if (node.error || !entry) return make('td', {}, '?');
-    const isOld = isStale(this.#page.state, key, entry);
+    const isOld = isStale(state, key, entry);
+    const timeLeft = timeLeftOf(entry, state.unixMs);
     const content = [
       entry.value ? textOf(entry.value) : make('i', {}, entry.version ? 'tombstone' : 'no value'),
       ' ',
-      make('small', {}, entry.version && `(${versionOf(entry.version)})`),
+      make('small', {}, entry.version && `(${versionOf(entry.version, state.unixMs)})`),
+      timeLeft && make('small', {}, ` ${timeLeft}`),
       isOld && make('small', { class: 'bad' }, ' stale'),
     ];
     return make(
@@ -212,13 +281,24 @@ export class DataTab {
   }
 
   #conflicts() {
-    const { state } = this.#page;
+    const { state, prefix } = this.#page;
     if (state.conflicts.length === 0) return false;
+    const scope = prefix && ` under ${shortened(prefix, 24)}`;
     const open = Math.max(state.conflicts.length, ...answering(state).map(({ status }) => status.ledgerOpen ?? 0));
     return make(
       'section',
       { id: 'conflicts' },
-      make('h2', {}, `Conflict ledger: ${open} open `, make('small', {}, "Neither writer knew the other's write.")),
+      make(
+        'h2',
+        {},
+        `Conflict ledger: ${open} open `,
+        make('small', {}, prefix ? `The list shows those${scope}.` : "Neither writer knew the other's write."),
+      ),
+      !state.isReadOnly &&
+        state.conflicts.length > 1 &&
+        button('resolve-all', `Keep all present values${scope}`, () =>
+          this.#page.run(['resolve-all', state.conflicts[0].node, prefix]),
+        ),
       make(
         'ul',
         {},
@@ -230,7 +310,7 @@ export class DataTab {
   #conflict(conflict) {
     const { state } = this.#page;
     const { node, key, loser } = conflict;
-    const version = `${versionOf(loser.version)}.${loser.version.incarnation}`;
+    const version = `${loser.version.counter}@${loser.version.nodeId}.${loser.version.incarnation}`;
     const keep = (side, text) => [
       ' ',
       button(`keep-${side}-${key}-${version}`, text, () => this.#page.run(['resolve', node, key, side, version])),
@@ -239,7 +319,7 @@ export class DataTab {
     return make(
       'li',
       { id: `conflict-${key}-${version}` },
-      describeConflict(conflict),
+      describeConflict(conflict, state.unixMs),
       !state.isReadOnly && [
         keep('winner', `Keep ${present ? textOf(present.value) : 'the present value'}`),
         keep('loser', loser.value ? `Restore ${textOf(loser.value)}` : 'Delete'),

@@ -3,6 +3,7 @@
 import { button, byId, hint, make, remembered, row, show } from './elements.js';
 import {
   agree,
+  counterOf,
   describeAgreement,
   describeConflict,
   describeRead,
@@ -47,10 +48,10 @@ export const CONDITIONS = {
 const FACTS = {
   agreement: (page) => describeAgreement(page.state),
   value: (page, node, key) => textOf(entryOf(page, node, key).value),
-  clock: (page, node) => nodeOf(page, node).status?.clock.counter ?? 0,
+  clock: (page, node) => counterOf(nodeOf(page, node).status?.clock.counter, page.state.unixMs),
   version: (page, node, key) =>
-    entryOf(page, node, key).version ? versionOf(entryOf(page, node, key).version) : 'none',
-  conflict: (page, key) => (conflictOf(page, key) ? describeConflict(conflictOf(page, key)) : ''),
+    entryOf(page, node, key).version ? versionOf(entryOf(page, node, key).version, page.state.unixMs) : 'none',
+  conflict: (page, key) => (conflictOf(page, key) ? describeConflict(conflictOf(page, key), page.state.unixMs) : ''),
   read: (page) => (page.read ? describeRead(page.read) : ''),
   call: (page) => page.saved.call?.text ?? '',
 };

@@ -1,7 +1,7 @@
 // The members and their numbers, for operators. Each row names its metric of docs/metrics.md. A value beyond the threshold
 // of an alert in deploy/prometheus/alerts.yaml names that alert.
 import { hint, make, table } from './elements.js';
-import { answering, durationOf, stateName } from './state.js';
+import { answering, clockOffsetMsOf, durationOf, stateName } from './state.js';
 
 const INTERVAL_MS = 4000;
 const CLIENT_METHODS = /service="lamppost.kv.v1.KvService"/;
@@ -60,6 +60,21 @@ const bytes = (count) =>
 const STATUS_ROWS = [
   { title: 'Version', metric: 'lamppost_build_info', read: (status) => status.version },
   { title: 'Up for', metric: 'process_start_time_seconds', read: (status) => status.uptimeMs, format: durationOf },
+  {
+    title: 'State',
+    metric: 'lamppost_kv_state',
+    read: (status) => status.state,
+    format: stateName,
+    alert: ['LamppostNotServing', (state) => state !== 'serving'],
+  },
+  { title: 'Clock', metric: '--clock', read: (status) => status.clockKind },
+  {
+    title: 'Greatest offset to the wall clock of a peer',
+    metric: 'lamppost_kv_peer_clock_offset_seconds',
+    read: clockOffsetMsOf,
+    format: durationOf,
+    alert: ['LamppostClocksDiffer', (ms) => ms > 1000],
+  },
   {
     title: 'Writes rejected',
     metric: 'lamppost_kv_writes_refused',

@@ -117,7 +117,7 @@ export class Page {
     const [verb, node, key] = command;
     if (verb !== 'get') {
       await this.backend.run(command);
-      if (['put', 'incr', 'del'].includes(verb)) this.pin(key);
+      if (['put', 'incr', 'expire', 'del'].includes(verb)) this.pin(key);
       return;
     }
     const read = { node, key };

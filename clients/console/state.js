@@ -1,7 +1,8 @@
 // Answers questions about the state of a cluster, and describes it in words. No side effects.
 //
-// A state is {isReadOnly, hasSession, isSampled, keys, hasMoreKeys, conflicts, nodes}.
-// A node is {id, error, status, faults, entries}. `entries` maps keys to {value, version}; a deleted key has no value.
+// A state is {isReadOnly, hasSession, isSampled, unixMs, keys, hasMoreKeys, conflicts, nodes}.
+// A node is {id, error, status, faults, entries}. `entries` maps keys to {value, version, expiresAt}; a deleted key has
+// no value.
 // A node without an error has a status. Status, faults, values, versions and conflicts have the JSON form of docs/api.md.
 
 // The longest delay that a node accepts. The page calls such messages "held".
@@ -22,7 +23,19 @@ export const listOf = (names) => LIST.format(names);
 export const countOf = (count, noun) => `${count} ${noun}${Number(count) === 1 ? '' : 's'}`;
 export const shortened = (text, length) =>
   text.length > length ? `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…` : text;
-export const versionOf = ({ counter, nodeId }) => `${counter}@${nodeId}`;
+
+// A counter in this range comes from a hybrid clock, and is a time in microseconds since 1970.
+export const isTime = (counter) => counter >= 1.6e15 && counter < 2 ** 53;
+
+// Returns the number, or the time in UTC. The time has no date if it is on the day of `unixMs`.
+export function counterOf(counter = 0, unixMs = 0) {
+  if (!isTime(counter)) return String(counter);
+  const [day, time] = new Date(counter / 1000).toISOString().split(/[TZ]/);
+  return new Date(unixMs).toISOString().startsWith(day) ? time : `${day} ${time}`;
+}
+
+export const versionOf = ({ counter, nodeId }, unixMs) => `${counterOf(counter, unixMs)}@${nodeId}`;
+
 // "PEER_STATE_CATCHING_UP" becomes "catching up".
 export const stateName = (name) =>
   name
@@ -39,6 +52,25 @@ export function durationOf(ms = 0) {
   ].find(([each]) => ms >= 2 * each) ?? [1, 'ms'];
   return `${Number((ms / size).toFixed(ms / size < 10 ? 1 : 0))} ${unit}`;
 }
+
+// Parses a text such as "90s" or "2h". Returns milliseconds.
+export function parseDuration(text) {
+  const [, number, unit] = text.trim().match(/^(\d+(?:\.\d+)?) ?(ms|s|m|h|d)$/) ?? [];
+  const ms = Math.round(number * { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }[unit]);
+  if (!(ms > 0)) throw new Error('The time to live needs a positive number and a unit, such as 90s, 30m or 2h.');
+  return ms;
+}
+
+// "90 s left", "expired", or "" for an entry without an expiry.
+export function timeLeftOf({ expiresAt }, unixMs) {
+  if (!expiresAt) return '';
+  const ms = new Date(expiresAt) - unixMs;
+  return ms > 0 ? `${durationOf(ms)} left` : 'expired';
+}
+
+// The greatest difference between the wall clocks of a node and of its peers.
+export const clockOffsetMsOf = (status) =>
+  Math.max(0, ...(status.peers ?? []).map(({ clockOffsetMs = 0 }) => Math.abs(clockOffsetMs)));
 
 export function textOf(value, length = 24) {
   if (!value) return 'no value';
@@ -113,14 +145,18 @@ export function describeAgreement(state) {
   return `${start} differ${parts.length > 0 ? ': ' : ''}${parts.slice(0, 3).join('; ')}${parts.length > 3 ? '; …' : '.'}`;
 }
 
-export function describeConflict({ key, winner, loser, decidedBy }) {
+export function describeConflict({ key, winner, loser, decidedBy }, unixMs) {
   const side = ({ value, version, lapsed }) =>
-    `${value ? textOf(value, 80) : lapsed ? 'the expiry' : 'the deletion'} (${versionOf(version)})`;
+    `${value ? textOf(value, 80) : lapsed ? 'the expiry' : 'the deletion'} (${versionOf(version, unixMs)})`;
+  const [high, low] = [winner.version.counter, loser.version.counter];
   const reason = {
-    CONFLICT_RULE_COUNTER: `its counter ${winner.version.counter} is higher than ${loser.version.counter}`,
+    CONFLICT_RULE_COUNTER: isTime(low)
+      ? `its timestamp is ${durationOf(Math.ceil((high - low) / 1000))} later`
+      : `its counter ${high} is higher than ${low}`,
     CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} comes after ${loser.version.nodeId}`,
     CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
     CONFLICT_RULE_BASE: 'a write or deletion replaces concurrent increments, even those with a higher version',
+    CONFLICT_RULE_GENERATION: 'its node saw the value expire, and an increment there started the key again from 0',
   }[decidedBy];
   return `${shortened(key, 80)}: ${side(winner)} won over ${side(loser)}, because ${reason}.`;
 }

@@ -19,8 +19,8 @@ ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.text
 
 
 class ConsoleTest(unittest.TestCase):
-    def open(self, ids="ABC", *flags):
-        self.cluster = self.enterContext(Cluster(sys.argv[1:4], ids))
+    def open(self, ids="ABC", *flags, clock="logical"):
+        self.cluster = self.enterContext(Cluster(sys.argv[1:4], ids, clock))
         self.browser = self.enterContext(Browser(find_chromium()))
         self.console, address = self.cluster.start_console(*flags)
         reader = Reader(Page(self.browser, address))
@@ -65,6 +65,63 @@ class ConsoleTest(unittest.TestCase):
         reader.click("#key-n")
         reader.sees("#explanation", r"0 at the start, \+2 at A and -7 at B")
         reader.sees("#drawings", r"n = -5 \(merged\)")
+
+    def test_expiry(self):
+        reader = self.open()
+        reader.enter("#ttl", "soon")
+        reader.write("x", A="1")
+        reader.sees("#message", "such as 90s")
+        reader.enter("#ttl", "30h")
+        reader.write("x", A="1")
+        reader.sees("#cell-B-x", "^1 .* 30 h left")
+        reader.enter("#ttl", "40h")
+        reader.write("x", "#add-now", A="1")
+        reader.sees("#cell-B-x", "^2 .* 30 h left")
+        reader.click("#key-x")
+        reader.enter("#new-ttl", "20d")
+        reader.click("#expire")
+        reader.sees("#cell-B-x", "^2 .* 20 days left")
+        reader.sees("#explanation", "Its expiry is 2")
+        reader.look("expiry")
+        reader.click("#persist")
+        reader.sees("#cell-B-x", r"^2 \(\d+@A\)$")
+
+    def test_conditions_and_conflicts_by_prefix(self):
+        reader = self.open()
+        reader.enter("#condition", "if=absent")
+        reader.sees("#no-lock", "no lock")
+        reader.write("ready", A="no")
+        reader.sees("#message", "ready")
+        reader.perform("pause", "A")
+        reader.sees("#node-A", "paused")
+        for key in ("user/1", "user/2", "flag"):
+            reader.write(key, A="red", B="blue")
+            reader.sees(f"[id='row-{key}']", "red.*blue")
+        reader.perform("mend")
+        reader.sees("#conflicts", "3 open")
+        reader.enter("#prefix", "user/")
+        reader.sees("#conflicts", "^(?!.*flag).*values under user/.*user/.*user/")
+        reader.click("#resolve-all")
+        reader.until("!document.getElementById('conflicts')")
+        reader.enter("#prefix", "")
+        reader.sees("#conflicts", "1 open.*flag")
+
+    def test_hybrid_timestamps_are_times(self):
+        reader = self.open(clock="hybrid")
+        time = r"\d\d:\d\d:\d\d\.\d{3}"
+        reader.perform("pause", "A")
+        reader.sees("#node-A", "paused")
+        for node, value in (("B", "early"), ("A", "late")):
+            reader.write("x", **{node: value})
+            reader.sees(f"#cell-{node}-x", f"{value} .*{time}@{node}")
+        reader.perform("mend")
+        reader.sees("#conflicts", f"late .*{time}@A.* won over early .* later")
+        reader.sees("#chosen-part", "hybrid clock, serving")
+        for part in ("#node-B", "#drawings .counter"):
+            reader.sees(part, time)
+        reader.look("hybrid")
+        reader.perform("resolve", "A", "x", "loser")
+        reader.sees("#cell-C-x", "early")
 
     def test_lessons(self):
         reader = self.open()
@@ -174,8 +231,8 @@ class ConsoleTest(unittest.TestCase):
         )
         reader.until("document.getElementById('sampled').hidden")
 
-    def check_views(self, ids):
-        reader = self.open(ids)
+    def check_views(self, ids, clock):
+        reader = self.open(ids, clock=clock)
         self.cluster.run("call", "sleep", "ms=200")
         self.cluster.run("fault", "pause", "A")
         reader.write("color", A="red", B="a rather long shade of blue")
@@ -200,10 +257,10 @@ class ConsoleTest(unittest.TestCase):
         reader.look(f"operations-{len(ids)}")
 
     def test_views_of_three_nodes(self):
-        self.check_views("ABC")
+        self.check_views("ABC", "logical")
 
     def test_views_of_seven_nodes(self):
-        self.check_views("ABCDEFG")
+        self.check_views("ABCDEFG", "hybrid")
 
     def test_names_only_existing_metrics_and_alerts(self):
         def names(*paths):

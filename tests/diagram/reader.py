@@ -197,8 +197,9 @@ def free_ports():
 class Cluster(contextlib.ExitStack):
     """Nodes and a function server, as a context manager. programs: the paths of lamppost-kv, lamppost-rpc and lamppost."""
 
-    def __init__(self, programs, ids):
+    def __init__(self, programs, ids, clock="logical"):
         super().__init__()
+        self._clock = clock
         self._kv, self._rpc, lamppost = programs
         self._free = free_ports()
         self.work = self.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("TEST_TMPDIR")))
@@ -242,6 +243,8 @@ class Cluster(contextlib.ExitStack):
             self.ports[node],
             "--peers",
             self._peers,
+            "--clock",
+            self._clock,
             "--enable-faults",
             "--metrics-port",
             self._metrics[node],
