@@ -3,11 +3,12 @@ import { Core, Recording, Timeline } from './core.js';
 
 const KEYS_MAX = 20;
 const CONFLICTS_MAX = 20;
+const WALL_MS = Date.UTC(2030, 0, 1, 12); // The wall clocks at the beginning.
 
 // Returns the commands that start a cluster of this size.
-export function setUp(count) {
+export function setUp(count, tuning = '') {
   const ids = [...'ABCDEFG'.slice(0, count)].join(' ');
-  return `cluster ${ids}\nquietly start ${ids}\nquietly stabilize\n`;
+  return `tuning wall_ms=${WALL_MS}\n${tuning}cluster ${ids}\nquietly start ${ids}\nquietly stabilize\n`;
 }
 
 const escaped = (word) =>
@@ -51,9 +52,7 @@ export class Backend {
   prepare({ commands }) {
     const own = commands.map((words) => `${words.map(escaped).join(' ')}\n`).join('');
     const tuning = /^tuning .*\n/gm;
-    this.open(
-      /^(cluster|node) /m.test(own) ? own : (own.match(tuning)?.join('') ?? '') + setUp(3) + own.replace(tuning, ''),
-    );
+    this.open(/^(cluster|node) /m.test(own) ? own : setUp(3, own.match(tuning)?.join('')) + own.replace(tuning, ''));
     this.timeline.first = this.timeline.position;
   }
 
@@ -76,7 +75,7 @@ export class Backend {
 
   async read({ prefix, pinned }) {
     if (this.#waiting && this.#node(this.#waiting.words[1]).mayRead) this.#endWait(this.#answer(this.#waiting.words));
-    const { hasSession, unixMs, nodes } = this.timeline.state();
+    const { hasSession, nodes } = this.timeline.state();
     const found = [...new Set(nodes.flatMap(({ entries = [] }) => entries.map(([key]) => key)))]
       .filter((key) => key.startsWith(prefix))
       .sort();
@@ -95,7 +94,7 @@ export class Backend {
     return {
       isReadOnly: this.timeline.isReadOnly,
       hasSession,
-      unixMs,
+      unixMs: Math.max(...nodes.map(({ unixMs = 0 }) => unixMs)),
       nodes,
       keys,
       hasMoreKeys: found.length > KEYS_MAX,
@@ -130,6 +129,8 @@ export class Backend {
   }
 
   #get(words) {
+    const { state = 'serving' } = this.#node(words[1]).status ?? {};
+    if (state !== 'serving') throw new Error(`${words[1]} rejects reads, because it is not ready. Let the time run.`);
     this.#endWait();
     return this.#node(words[1]).mayRead
       ? this.#answer(words)

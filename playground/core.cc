@@ -60,7 +60,7 @@ class ObservedScript : public kv::testing::Script {
       state["nodes"].push_back({{"id", Id(node)}, {"faults", FaultsJson(node)}, {"mayRead", MayRead(node)}});
       const auto data = cluster().disk(node).Scan(kv::Space::kData, "", "");
       replicas.push_back(cluster().IsUp(node) ? NodeJson(cluster().replica(node), cluster().counter(node),
-                                                         data.get(), cluster().now_ms())
+                                                         data.get(), cluster().WallMs(node))
                                               : "null");
     }
     return absl::StrCat("[", Dump(state), ",[", absl::StrJoin(replicas, ","), "]]");
@@ -182,8 +182,9 @@ class ObservedScript : public kv::testing::Script {
       is_stale |=
           version == nullptr ? found->second.value.has_value() : version->timestamp < found->second.timestamp;
     }
+    const bool has_value = version != nullptr && version->IsVisible(cluster().WallMs(node));
     Note(node, absl::StrCat(is_stale ? "stale " : "", "read of ", key, ": ",
-                            version != nullptr && version->value ? version->value->bytes : "no value"));
+                            has_value ? version->value->bytes : "no value"));
   }
 
   void OnCommand(const Words& words) override {

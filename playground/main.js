@@ -21,6 +21,7 @@ Object.assign(CONDITIONS, {
   down: ['$1 is down', (page, id) => !statusOf(page, id)],
   ready: ['$1 has finished starting', (page, id) => statusOf(page, id)?.generation > 0],
   clock: ['the clock of $1 shows $2', (page, id, counter) => statusOf(page, id)?.clock.counter === counter],
+  hybrid: ['$1 runs with the hybrid clock', (page, id) => statusOf(page, id)?.clockKind === 'hybrid'],
   unknown: [
     '$1 has no trace of $2',
     (page, id, key) => !page.state.nodes.find((node) => node.id === id)?.entries.get(key)?.version,
@@ -195,6 +196,8 @@ class Playground extends Page {
       );
     }
     const onchange = ({ target }) => (target.value ? traps.set(id, target.value) : traps.delete(id)) && this.render();
+    const otherClock = status.clockKind === 'hybrid' ? 'logical' : 'hybrid';
+    const changeClock = async () => (await this.run(['clock', otherClock, id])) && this.run(['restart', id]);
     const interrupted = this.backend.latestLine(`dying ${id}`)?.replace(/^.*?: /, '');
     return row(
       action('crash', 'Crash', 'crash', id),
@@ -208,6 +211,7 @@ class Playground extends Page {
         ].map(([value, text]) => make('option', { value, selected: value === (traps.get(id) ?? '') }, text)),
       ),
       action('save', 'Copy its disk', 'save', id),
+      button('clock', `Restart with the ${otherClock} clock`, changeClock),
       interrupted &&
         button('retry', 'Retry the write', () => this.attempt(() => this.backend.timeline.push(interrupted))),
       hint(status.generation ? `incarnation ${status.generation}` : 'starting; this needs up to 2 s of running time'),

@@ -42,6 +42,7 @@ Json EntryJson(const kv::Version& version) {
   Json entry = {{"version", OriginJson(version.timestamp.origin)}};
   entry["version"]["counter"] = absl::StrCat(version.timestamp.counter);
   if (version.value) entry["value"]["text"] = version.value->bytes;
+  if (version.value && version.expires_unix_ms != 0) entry["expiresAt"] = version.expires_unix_ms;
   if (version.amendments.empty()) return entry;
   const kv::CounterState state = kv::AmendmentsOf(version).counter;
   if (!state.HasIncrements()) return entry;
@@ -74,6 +75,7 @@ Json PeerJson(const kv::Peer& peer, const std::vector<kv::Version>& versions, ui
   return {{"nodeId", peer.address},
           {"state", absl::StrCat("PEER_STATE_", kStates[static_cast<int>(peer.state)])},
           {"detail", peer.detail},
+          {"clockOffsetMs", peer.clock_offset_ms},
           {"lagWrites", missing},
           {"lagMs", unix_ms - oldest_ms}};
 }
@@ -118,7 +120,7 @@ std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch
 }
 
 std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* data, uint64_t unix_ms) {
-  Json node = {{"entries", Json::array()}, {"conflicts", Json::array()}};
+  Json node = {{"unixMs", unix_ms}, {"entries", Json::array()}, {"conflicts", Json::array()}};
   std::vector<kv::Version> versions;
   for (; data->Valid(); data->Next()) {
     const std::string key(data->key());
@@ -137,7 +139,9 @@ std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* d
   status["clock"]["counter"] = absl::StrCat(counter);
   status["keys"] = replica.data_state().keys;
   status["contentHash"] = ToHex(replica.data_state().hash.Total());
-  status["refilling"] = replica.IsFilling();
+  constexpr const char* kStates[] = {"serving", "deciding", "refilling", "not_a_member"};
+  status["state"] = kStates[static_cast<int>(replica.readiness())];
+  status["clockKind"] = replica.options().clock == kv::ClockKind::kHybrid ? "hybrid" : "logical";
   status["stable"] = replica.Stable();
   status["generation"] = replica.IsIncarnationDecided() ? replica.me().generation() : 0;
   if (const auto refusal = replica.WriteRefusal()) status["writeRefusal"] = ErrorReason(*refusal);

@@ -36,6 +36,10 @@ class Player(Reader):
         elif verb in ("start", "crash", "save", "restore", "wipe", "skip", "retry"):
             self.click(f"#node-{words[0]}")
             self.click(f"#{verb}")
+        elif verb == "clock":
+            self.click(f"#node-{words[1]}")
+        elif verb == "restart":  # Follows "clock".
+            self.click("#clock")
         elif verb == "dying":
             self.click(f"#node-{words[0]}")
             self.enter("#trap", words[2][:-1])
@@ -107,6 +111,18 @@ class Chromium(InEveryBrowser, InChromium):
         if self.player.page.value("document.getElementById('run').textContent") == "Run":
             self.player.click("#run")
         self.player.sees("#cell-C-n", "^-5 ")
+
+    def test_expiry_and_conditions(self):
+        player = self.player
+        player.enter("#ttl", "90s")
+        player.enter("#condition", "if=absent")
+        player.write("x", "#add-now", A="1")
+        player.sees("#cell-A-x", "90 s left")
+        player.write("x", A="2")
+        player.sees("#message", "CONDITION_FAILED")
+        player.click("#key-x")
+        player.click("#persist")
+        player.sees("#cell-A-x", r"^1 \(\d+@A\)$")
 
     def test_size(self):
         self.assertLessEqual(sum(len(gzip.compress(path.read_bytes())) for path in FOLDER.iterdir()), 400_000)
