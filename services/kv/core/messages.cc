@@ -91,7 +91,7 @@ absl::Status CheckCondition(const Operation& operation, const Version* visible) 
   const auto failed = [&](absl::string_view why) {
     return WithMetadata(
         MakeError(absl::StatusCode::kFailedPrecondition, "CONDITION_FAILED",
-                  absl::StrCat("nothing was written: key ", Printable(operation.key), " ", why)),
+                  absl::StrCat("the condition does not hold: key ", Printable(operation.key), " ", why)),
         "key", operation.key);
   };
   const auto& [kind, wanted] = operation.condition;
