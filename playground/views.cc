@@ -72,12 +72,10 @@ Json PeerJson(const kv::Peer& peer, const std::vector<kv::Version>& versions, ui
     ++missing;
     oldest_ms = std::min(oldest_ms, version.arrival.unix_ms);
   }
-  return {{"nodeId", peer.address},
-          {"state", absl::StrCat("PEER_STATE_", kStates[static_cast<int>(peer.state)])},
-          {"detail", peer.detail},
-          {"clockOffsetMs", peer.clock_offset_ms},
-          {"lagWrites", missing},
-          {"lagMs", unix_ms - oldest_ms}};
+  return {
+      {"nodeId", peer.address}, {"state", absl::StrCat("PEER_STATE_", kStates[static_cast<int>(peer.state)])},
+      {"detail", peer.detail},  {"clockOffsetMs", peer.clock_offset_ms},
+      {"lagWrites", missing},   {"lagMs", unix_ms - oldest_ms}};
 }
 
 }  // namespace

@@ -424,7 +424,7 @@ TEST_F(ReplicaTest, RejectsMessagesFromUnknownOrDuplicateNodes) {
   EXPECT_EQ(SendToA(message), Refusal::kClusterMismatch);
   message = ValidMessage();
   message.clock.origin.node_id = "C";
-  EXPECT_EQ(SendToA(message), Refusal::kUnknownMember);
+  EXPECT_EQ(SendToA(message), Refusal::kNotAMember);
   message = ValidMessage();
   message.clock.origin.node_id = "A";
   EXPECT_EQ(SendToA(message), Refusal::kDuplicateNodeId);
@@ -595,9 +595,17 @@ TEST_F(ReplicaTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
 TEST_F(ReplicaTest, UnfinishedExpiryWaitsWhileWritesAreRejected) {
   Proposal proposal;
   for (int i = 0; i < 300; ++i)  // More than one group expires.
-    proposal.operations.push_back({"x" + std::to_string(i), Value{Value::Kind::kText, "v"}, /*ttl_ms=*/100});
+    proposal.operations.push_back(
+        {"x" + std::to_string(i), Value{Value::Kind::kText, "v"}, /*ttl_ms=*/60000});
   cluster_.Run(0, [&](Replica* replica) { replica->Propose(proposal); });
-  cluster_.Advance(1000);
+  Settle();
+  cluster_.Advance(60000);
+  cluster_.RunUntilIdle(0);
+  for (; !cluster_.wire().empty(); cluster_.wire().pop_front()) {  // B reports that the expiry has passed.
+    const testing::Packet packet = cluster_.wire().front();
+    cluster_.Receive(packet.to, {packet});
+  }
+  cluster_.Advance(250);
   cluster_.Run(0, [](Replica* replica) { replica->RefuseWrites(absl::ResourceExhaustedError("disk full")); });
   EXPECT_GT(cluster_.replica(0).PatienceMs(), 0u);
   cluster_.Run(0, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });

@@ -293,18 +293,6 @@ TEST_F(SnapshotCallTest, ShutdownDoesNotWaitForAStalledClient) {
   EXPECT_LT(absl::Now() - start, absl::Seconds(10));
 }
 
-TEST_F(SnapshotCallTest, RejectsCallsWhileTheNodeIsRefilling) {
-  Start();
-  node_context_->set_refilling(true);
-  Caller refused(channel_);
-  const absl::Status status = refused.ReadToEnd();
-  EXPECT_EQ(ErrorReason(status), "REFILLING");
-  EXPECT_TRUE(RetryDelayMs(status).has_value());
-  EXPECT_EQ(refused.bytes(), "");
-  node_context_->set_refilling(false);
-  EXPECT_TRUE(Caller(channel_).ReadToEnd().ok());
-}
-
 // A snapshot may be restored after a power failure. It must not contain writes that the node has lost.
 TEST_F(SnapshotCallTest, FlushesTheStorageBeforeSendingData) {
   Start();

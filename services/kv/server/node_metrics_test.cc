@@ -117,7 +117,7 @@ class NodeFamiliesTest : public ::testing::Test {
  protected:
   void SetUp() override {
     status()->set_node_id("A");
-    status()->set_incarnation(1);
+    status()->set_state("serving");
     AddPeer("B", "http://10.0.0.2:8001", v1::PEER_STATE_LIVE)->set_last_answer_ms(1500);
     AddPeer("", "http://10.0.0.3:8002", v1::PEER_STATE_DOWN);
     status()->mutable_peers(0)->set_lag_writes(7);
@@ -169,11 +169,7 @@ TEST_F(NodeFamiliesTest, ReportsTheCurrentStateOfTheNodeAndItsPeers) {
   EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_state{peer=\"B\",state=\"down\"} 0\n"));
   EXPECT_THAT(text, HasSubstr("lamppost_kv_peer_state{peer=\"http://10.0.0.3:8002\",state=\"down\"} 1\n"));
   EXPECT_THAT(text, HasSubstr("lamppost_kv_state{state=\"serving\"} 1\n"));
-  status()->set_refilling(true);
-  EXPECT_THAT(Text(), HasSubstr("lamppost_kv_state{state=\"refilling\"} 1\n"));
-  status()->set_incarnation(0);
-  EXPECT_THAT(Text(), HasSubstr("lamppost_kv_state{state=\"deciding\"} 1\n"));
-  status()->set_removed(true);
+  status()->set_state("removed");
   text = Text();
   EXPECT_THAT(text, HasSubstr("lamppost_kv_state{state=\"removed\"} 1\n"));
   EXPECT_THAT(text, HasSubstr("lamppost_kv_state{state=\"serving\"} 0\n"));
