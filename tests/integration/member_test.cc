@@ -289,8 +289,7 @@ TEST_F(MemberTest, RemovedNodeCanReturnOnlyWithAnEmptyDisk) {
   }
   ASSERT_OK(WaitMembers(cluster_.client("A"), "A member self, B member, C removed"));
 
-  // C returns with its old data. It is rejected and reports that it was removed. Its data can still be read
-  // there.
+  // C returns with its old data. It is rejected and reports that it was removed.
   ASSERT_OK(cluster_.node("C")->Launch());
   ASSERT_OK(WaitFor("C to report that it was removed", absl::Seconds(15), [&] {
     const auto status = cluster_.client("C")->Status();
@@ -300,7 +299,7 @@ TEST_F(MemberTest, RemovedNodeCanReturnOnlyWithAnEmptyDisk) {
   const auto write = cluster_.client("C")->Put("y", "1");
   EXPECT_EQ(write.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_EQ(ReasonOf(write.status()), "NODE_REMOVED");
-  EXPECT_EQ(cluster_.client("C")->Text("from C"), "1");
+  EXPECT_EQ(ReasonOf(cluster_.client("C")->Get("from C").status()), "NOT_A_MEMBER");
   EXPECT_OK(WaitFor("C to report NOT_SERVING", absl::Seconds(5),
                     [&] { return !cluster_.client("C")->IsServing(); }));
   EXPECT_EQ(ReasonOf(Add("A", cluster_.node("C")->address())), "MEMBER_NOT_EMPTY");

@@ -100,6 +100,20 @@ absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(const Operation& o
   return step;
 }
 
+// A change of the expiry replicates with the whole value, and no message splits an event.
+absl::Status DataSet::CheckRenewedBytes(const std::vector<Step>& steps) {
+  constexpr size_t kBytesMax = Limits().batch_bytes_max;
+  size_t bytes = 0;
+  for (const Step& step : steps) {
+    if (!step.operation->is_expire || !step.amendments) continue;
+    bytes += (*table_.Find(step.operation->key))->value->bytes.size();  // Prepare has read it.
+  }
+  if (steps.size() == 1 || bytes <= kBytesMax) return absl::OkStatus();
+  return MakeError(absl::StatusCode::kInvalidArgument, "BATCH_TOO_LARGE",
+                   absl::StrCat("the batch changes the expiry of values with ", bytes,
+                                " bytes, more than the allowed ", kBytesMax, "; split it"));
+}
+
 absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* result) {
   if (!operation.is_expire) return absl::OkStatus();
   const absl::StatusOr<const Version*> current = table_.Find(operation.key);
@@ -129,6 +143,7 @@ absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, Reques
     if (!step.ok()) return step.status();
     if (*step) steps.push_back(**std::move(step));
   }
+  if (absl::Status status = CheckRenewedBytes(steps); !status.ok()) return status;
   if (steps.empty()) return written;
   const bool is_session_ahead = !proposal.session.IsCoveredBy(state_.version_vector);
   if (is_session_ahead) {

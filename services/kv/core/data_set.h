@@ -53,7 +53,7 @@ class DataSet {
   // Applies a write as one event, with a counter of at least `least_counter`. is_node: whether a node may
   // exist; the causal context ignores all others that the client's session contains. may_fold: see
   // CounterState::Add. Nothing has changed after an error. DATA_LOSS: a version is unreadable. Also the
-  // errors of CheckSession, CheckCondition and CheckIncrement.
+  // errors of CheckSession, CheckCondition and CheckIncrement, and INVALID_ARGUMENT (BATCH_TOO_LARGE).
   struct Written {
     WriteResult result;
     std::vector<KeyedVersion> entries;  // Empty if no operation had an effect.
@@ -136,6 +136,7 @@ class DataSet {
   };
 
   absl::StatusOr<std::optional<Step>> Prepare(const Operation& operation, const VersionVector& session);
+  absl::Status CheckRenewedBytes(const std::vector<Step>& steps);
   VersionVector RaisedBySession(const VersionVector& session, VersionVector version_vector,
                                 NodePredicate is_node);
   bool HasRoomFor(const Origin& incarnation);

@@ -29,14 +29,6 @@ size_t BytesOf(const Conflict& conflict) {
   return sizeof(Conflict) + conflict.key.size() + of(conflict.loser) + of(conflict.winner);
 }
 
-// Returns an operation that writes the version's value again, with the same expiry, or deletes the key.
-Operation RewriteOperation(const std::string& key, const Version& version, uint64_t now_unix_ms) {
-  if (!version.IsVisible(now_unix_ms)) return {key};
-  Operation operation{key, version.value};
-  operation.expires_unix_ms = version.expires_unix_ms;
-  return operation;
-}
-
 }  // namespace
 
 bool Ledger::IsRecorded(const std::string& entry_key) const {
@@ -222,6 +214,19 @@ absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& 
   return open;
 }
 
+// An expired loser has nothing to give back. A request for many keys also spares those that have changed
+// since their conflict, because the ledger does not show the client these values.
+absl::StatusOr<bool> Ledger::MayRestoreLoser(const ResolutionRequest& request,
+                                             const Conflict& conflict) const {
+  const uint64_t unix_ms = group_->unix_ms;
+  if (conflict.loser.IsExpired(unix_ms)) return false;
+  if (!request.is_prefix) return true;
+  const absl::StatusOr<const Version*> present = table_->Find(conflict.key);
+  if (!present.ok()) return present.status();
+  if (*present == nullptr || !(*present)->IsVisible(unix_ms)) return !conflict.winner.IsVisible(unix_ms);
+  return (*present)->value == conflict.winner.value;
+}
+
 absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal& request,
                                                                  const VersionVector& version_vector) const {
   const ResolutionRequest& resolution = *request.resolution_request;
@@ -246,11 +251,17 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
   if (resolution.keep == Resolution::kOtherValue)
     plan.proposal.operations.push_back({resolution.key, resolution.value});
   for (Conflict& conflict : conflicts) {
-    if (resolution.keep == Resolution::kLoserKept)
-      plan.proposal.operations.push_back(RewriteOperation(conflict.key, conflict.loser, group_->unix_ms));
+    conflict.resolution = resolution.keep;
+    if (resolution.keep == Resolution::kLoserKept) {
+      const absl::StatusOr<bool> restores = MayRestoreLoser(resolution, conflict);
+      if (!restores.ok()) return restores.status();
+      Operation put{conflict.key, conflict.loser.value};
+      put.expires_unix_ms = conflict.loser.expires_unix_ms;
+      if (*restores) plan.proposal.operations.push_back(std::move(put));
+      if (!*restores) conflict.resolution = Resolution::kWinnerKept;
+    }
     plan.proposal.session =
         RaisedBy(conflict.winner, RaisedBy(conflict.loser, std::move(plan.proposal.session)));
-    conflict.resolution = resolution.keep;
     plan.proposal.operations.push_back(EntryOf(conflict));
   }
   return plan;

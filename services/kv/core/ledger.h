@@ -92,6 +92,7 @@ class Ledger {
   bool IsOver() const { return entries_.size() > limits().entries_max || bytes_ > limits().bytes_max; }
   bool IsRecorded(const std::string& entry_key) const;
   Operation EntryOf(const Conflict& conflict) const;
+  absl::StatusOr<bool> MayRestoreLoser(const ResolutionRequest& request, const Conflict& conflict) const;
   size_t DropSurplus(Write write) const;
   absl::StatusOr<std::vector<Conflict>> FindOpen(const ResolutionRequest& request, bool* has_more) const;
 

@@ -74,6 +74,7 @@ class LocalNode {
   // A peer knows that the node is not a member any more, or does not know it.
   void RemovedByPeers();
   void UnknownToPeers() { is_nonmember_ = !state_.joined; }
+  void BecomeNonmember() { is_nonmember_ = true; }
   bool IsNonmember() const { return is_nonmember_; }
   // Only the operator knows which of two processes should stay. This one rejects writes, also after a
   // restart, until a peer reaches it at the node's address.

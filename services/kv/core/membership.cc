@@ -213,6 +213,7 @@ bool Membership::Learn(PeerIndex index, const SyncAnswer& answer) {
   peer.answered = true;
   peer.is_preliminary = answer.refusal == Refusal::kNotAtAddress;
   peer.last_answer_ms = group_->now_ms;
+  peer.last_refusal = answer.refusal;
   static_cast<NodeReport&>(peer) = answer;
   peer.unix_ms = std::min(peer.unix_ms, kUnixMsMax);
   if (sent_ms) MeasureClockOffset(&peer, group_->now_ms - *sent_ms);
@@ -257,6 +258,16 @@ bool Membership::ShowsMissingData(const Peer& peer, bool is_first_answer) const 
   });
 }
 
+bool Membership::IsOutsider() const {
+  return std::any_of(peers_.begin(), peers_.end(), [&](const Peer& denier) {
+    if (!denier.answered || denier.last_refusal != Refusal::kNotAMember) return false;
+    return std::none_of(peers_.begin(), peers_.end(), [&](const Peer& other) {
+      return ImpliesMembership(other.last_refusal) &&
+             other.version_vector.NewestIncarnation(denier.node_id) != 0;
+    });
+  });
+}
+
 // The version vector rises only at the end of a catch-up. Comparing nodes instead of counters lets any
 // complete peer fill this node, even if another peer was ahead and is gone.
 bool Membership::HasDataOfAllNodes() const {
@@ -266,6 +277,8 @@ bool Membership::HasDataOfAllNodes() const {
   for (const Peer& peer : peers_) {
     if (peer.retired) continue;
     has_all_writes &= peer.answered && peer.version_vector.IsCoveredBy(own);
+    // It answered before a restart, and may have reported data then.
+    if (!peer.answered && peer.seed && !peer.node_id.empty()) has_all_nodes &= own.HasCounterOf(peer.node_id);
     for (const auto& [origin, counter] : peer.version_vector)
       has_all_nodes &= counter == 0 || origin.node_id == options_.node_id || own.HasCounterOf(origin.node_id);
   }

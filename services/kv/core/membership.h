@@ -94,6 +94,9 @@ class Membership {
   bool ShowsMissingData(const Peer& peer, bool is_first_answer) const;
   // Whether filling is over: this node has been sent the data of every node that a peer has reported.
   bool HasDataOfAllNodes() const;
+  // Whether a peer denies that this node is a member, and no peer that knows that one accepts it. Two new
+  // nodes that list each other accept each other, but that makes neither a member.
+  bool IsOutsider() const;
   // Returns the wall clock in microseconds since 1970, but at most a minute more than the foremost peer's. So
   // one wrong wall clock cannot push the counters of a cluster years ahead.
   uint64_t PlausibleUnixUs() const;

@@ -94,6 +94,7 @@ struct Peer : NodeReport {
   // accepts messages of an earlier process, so its answers are preliminary.
   bool is_preliminary = false;
   uint64_t last_answer_ms = 0;
+  Refusal last_refusal = Refusal::kNone;  // In the latest answer.
   // How far the peer's wall clock is at least ahead of this node's; negative if it is behind.
   int64_t clock_offset_ms = 0;
   bool has_wrong_clock = false;  // The offset is large, and the log says so.

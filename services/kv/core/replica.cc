@@ -140,6 +140,7 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
     waiting_.pop_front();
     Write(proposal);
   }
+  if (data_.state().filling && member_count() == 1) data_.SetFilling(false);
   RecordPeers();
   ExpireDue();
 }
@@ -337,6 +338,7 @@ void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
     StartNewIncarnation("another process had its node id");
   sender_.FollowUp(index, answer, IsReceiving());
   ConsiderRefusal(peers()[index], answer);
+  if (data_.state().filling && members_.IsOutsider()) node_.BecomeNonmember();
   EndFillingIfComplete();
   if (node_.IsNonmember() || members_.ShowsMissingData(peers()[index], is_first_answer))
     data_.SetFilling(true);
