@@ -197,7 +197,12 @@ class Playground extends Page {
     }
     const onchange = ({ target }) => (target.value ? traps.set(id, target.value) : traps.delete(id)) && this.render();
     const otherClock = status.clockKind === 'hybrid' ? 'logical' : 'hybrid';
-    const changeClock = async () => (await this.run(['clock', otherClock, id])) && this.run(['restart', id]);
+    const changeClock = () =>
+      this.attempt(async () => {
+        await this.backend.run(['stop', id]);
+        await this.backend.run(['clock', otherClock, id]);
+        await this.backend.run(['restart', id]);
+      });
     const interrupted = this.backend.latestLine(`dying ${id}`)?.replace(/^.*?: /, '');
     return row(
       action('crash', 'Crash', 'crash', id),

@@ -38,8 +38,9 @@ class Player(Reader):
             self.click(f"#{verb}")
         elif verb == "clock":
             self.click(f"#node-{words[1]}")
-        elif verb == "restart":  # Follows "clock".
             self.click("#clock")
+        elif verb in ("stop", "restart"):
+            pass  # The button for the clock also runs these commands.
         elif verb == "dying":
             self.click(f"#node-{words[0]}")
             self.enter("#trap", words[2][:-1])
