@@ -404,7 +404,7 @@ TEST_F(Snapshot, FailsUntilAWipedNodeHasAllData) {
   c->WipeDisk();
   // C can query the other nodes, but they cannot send it any data.
   for (const std::string id : {"A", "B"}) cluster.link(id, "C")->SetMode(LinkProxy::Mode::kCut);
-  ASSERT_OK(c->Start());
+  ASSERT_OK(c->Launch());
   ASSERT_OK(WaitFor("C to have an incarnation", absl::Seconds(20), [&] {
     const auto status = c->client()->Status();
     return status.ok() && status->incarnation() != 0;
