@@ -188,20 +188,20 @@ TEST_F(MemberTest, NewMemberReceivesAllDataWhileWritesContinue) {
 TEST_F(MemberTest, NonMemberReceivesNoData) {
   ASSERT_OK(cluster_.client("A")->Put("x", "1").status());
   auto d = MakeNode("D");
-  ASSERT_OK(d->Start());
+  ASSERT_OK(d->Launch());
   ASSERT_OK(WaitFor("D to be rejected", absl::Seconds(15), [&] {
     const auto status = d->client()->Status();
     return status.ok() && status->peers_size() == 3 && status->peers(0).state() == kv::v1::PEER_STATE_REFUSED;
   }));
   EXPECT_THAT(d->client()->Status()->peers(0).detail(), HasSubstr("among its members"));
-  EXPECT_FALSE(d->client()->Text("x"));
+  EXPECT_EQ(d->client()->Status()->keys(), 0u);
   EXPECT_OK(cluster_.WaitConverged());
 }
 
-// Otherwise its writes could bring back keys that the cluster has deleted before the node is added.
+// Its writes would not replicate, and its reads would miss all keys.
 TEST_F(MemberTest, NonMemberRejectsWrites) {
   auto d = MakeNode("D");
-  ASSERT_OK(d->Start());
+  ASSERT_OK(d->Launch());
   ASSERT_OK(WaitFor("D to learn that it is not a member", absl::Seconds(20), [&] {
     const auto status = d->client()->Status();
     return status.ok() && status->write_refusal() == "NOT_A_MEMBER";
@@ -219,9 +219,7 @@ TEST_F(MemberTest, NonMemberRejectsWrites) {
   EXPECT_EQ(after->content_hash(), before->content_hash());
   EXPECT_EQ(after->keys(), 0u);
   EXPECT_EQ(after->tombstones(), 0u);
-  const auto got = d->client()->Get("y");
-  ASSERT_OK(got.status());
-  EXPECT_FALSE(got->found());
+  EXPECT_EQ(ReasonOf(d->client()->Get("y").status()), "NOT_A_MEMBER");
 
   // Once the node is a member, a retry of the same call succeeds. It is not a replay, because the rejected
   // call wrote nothing.
