@@ -51,6 +51,7 @@ Membership::Membership(const ReplicaOptions& options, const DataSet* data, Group
 }
 
 absl::Status Membership::Load(const Store& store) {
+  was_filling_ = data_->state().filling;
   absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kMembersKey);
   if (!bytes.ok()) return bytes.status();
   if (!*bytes) return absl::OkStatus();
@@ -277,8 +278,8 @@ bool Membership::HasDataOfAllNodes() const {
   for (const Peer& peer : peers_) {
     if (peer.retired) continue;
     has_all_writes &= peer.answered && peer.version_vector.IsCoveredBy(own);
-    // It answered before a restart, and may have reported data then.
-    if (!peer.answered && peer.seed && !peer.node_id.empty()) has_all_nodes &= own.HasCounterOf(peer.node_id);
+    const bool is_forgotten = was_filling_ && !peer.answered && peer.seed && !peer.node_id.empty();
+    if (is_forgotten) has_all_nodes &= own.NewestIncarnation(peer.node_id) != 0;
     for (const auto& [origin, counter] : peer.version_vector)
       has_all_nodes &= counter == 0 || origin.node_id == options_.node_id || own.HasCounterOf(origin.node_id);
   }

@@ -164,6 +164,8 @@ class Membership {
   const DataSet* const data_;
   Group* const group_;
   std::vector<Peer> peers_;
+  // The node was filling before its restart, and has forgotten what its peers had reported.
+  bool was_filling_ = false;
   std::map<std::string, RecordedMember> records_;          // By node id.
   std::map<ProcessId, std::optional<uint64_t>> rejected_;  // Since when; unset once that has been logged.
 };
