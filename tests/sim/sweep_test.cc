@@ -57,8 +57,9 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
        {"I1",    "I2",     "I3",      "I4",       "I5",    "I6",         "I7",     "I8",       "I10",
         "I11",   "I12",    "I13",     "I14",      "I15",   "I16",        "I17",    "fences",   "replicas",
         "watch", "expiry", "members", "counters", "model", "conditions", "hybrid", "readiness"}) {
-    // I13 is checked only when a commit fails.
-    const uint64_t at_least = invariant == std::string("I13") ? kSeeds / 10 : kSeeds;
+    // These are checked only when a commit fails, or when a request meets a node that is not ready.
+    const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness");
+    const uint64_t at_least = is_rare ? kSeeds / 10 : kSeeds;
     const auto checked = summary.tally.checked.find(invariant);
     EXPECT_TRUE(checked != summary.tally.checked.end() && checked->second >= at_least)
         << invariant << " was checked too rarely";
