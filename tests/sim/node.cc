@@ -277,6 +277,7 @@ void Node::OnRequest(Request request) {
       }
     };
     if (!client_jumps_->Allows(counter, replica_->clock()->now(), NodeMs(), WallUs())) return refuse();
+    env_.observer->OnAllowed(index_, request.client, counter);
     Observe(&LamportClock::Observe, counter, admit, refuse);
   });
 }

@@ -56,6 +56,8 @@ class Observer {
   // A node has received a packet or a request. Its clock has already observed it and shows `now`.
   virtual void OnReceived(NodeIndex, const Packet&, uint64_t /*now*/) {}
   virtual void OnRequest(NodeIndex, const Request&, uint64_t /*now*/) {}
+  // A node allows the counter of a client, and is about to reserve and observe it. It may die in between.
+  virtual void OnAllowed(NodeIndex, ClientIndex, uint64_t /*counter*/) {}
   // A node has rejected a counter that is too far ahead. Its clock shows `now`.
   virtual void OnRefused(NodeIndex, ClientIndex, uint64_t /*counter*/, uint64_t /*now*/) {}
 

@@ -35,6 +35,9 @@ class Observers : public Observer {
   void OnRequest(NodeIndex node, const Request& request, uint64_t now) override {
     for (Observer* observer : all_) observer->OnRequest(node, request, now);
   }
+  void OnAllowed(NodeIndex node, ClientIndex client, uint64_t counter) override {
+    for (Observer* observer : all_) observer->OnAllowed(node, client, counter);
+  }
   void OnRefused(NodeIndex node, ClientIndex client, uint64_t counter, uint64_t now) override {
     for (Observer* observer : all_) observer->OnRefused(node, client, counter, now);
   }

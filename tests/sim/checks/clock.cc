@@ -204,8 +204,8 @@ void LaterBasesWin::NoteClock(uint64_t unix_us) {
   fastest_us_ = std::max(fastest_us_, offset_us);
 }
 
-void LaterBasesWin::OnRequest(NodeIndex node, const Request& request, uint64_t) {
-  if (request.client == kUnknownClient) NoteClock(std::max(request.clock, facts().node(node).WallUs()));
+void LaterBasesWin::OnAllowed(NodeIndex node, ClientIndex client, uint64_t counter) {
+  if (client == kUnknownClient) NoteClock(std::max(counter, facts().node(node).WallUs()));
 }
 
 // Compares the bases of all keys, because any two of them could have had the same key.

@@ -116,7 +116,7 @@ class LaterBasesWin : public Check {
   static constexpr int64_t kEventsUs = 2000;
 
   LaterBasesWin(const Facts* facts, Findings* findings) : Check("hybrid", facts, findings) {}
-  void OnRequest(NodeIndex node, const Request& request, uint64_t now) override;
+  void OnAllowed(NodeIndex node, ClientIndex client, uint64_t counter) override;
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
 
  private:
