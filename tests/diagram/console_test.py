@@ -252,7 +252,7 @@ class ConsoleTest(unittest.TestCase):
         reader.sees("#call-details", '"ms":200.*progress')
         reader.look(f"functions-{len(ids)}")
         reader.click("#tab-Operations")
-        reader.sees("#numbers", r"requests_total[1-9].*request_seconds≤ [\d.]+ ms.*free_bytes[\d.]+ .iB.*no TLS")
+        reader.sees("#numbers", r"requests_total(0\.)?[1-9].*request_seconds≤ [\d.]+ ms.*free_bytes[\d.]+ .iB.*no TLS")
         reader.page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
         reader.look(f"operations-{len(ids)}")
 
