@@ -312,10 +312,12 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   if (!plausible) return refuse("the peer sent an invalid node id or incarnation");
   if (IsRefused(node_id, answer.birth))
     return refuse("the peer was removed: it can return with an empty data directory after 'member add'");
-  if (!ResolveDuplicate(peer, answer)) return false;
-  if (peer->node_id.empty() || peer->node_id == node_id) return true;
-  return refuse(absl::StrCat("the address belonged to node ", peer->node_id, ", but node ", node_id,
-                             " answers there now"));
+  // A name can lead to another member for a while. That must not retire either of the two.
+  if (!peer->node_id.empty() && peer->node_id != node_id) {
+    return refuse(absl::StrCat("the address belonged to node ", peer->node_id, ", but node ", node_id,
+                               " answers there now"));
+  }
+  return ResolveDuplicate(peer, answer);
 }
 
 // Handles a peer that has identified itself with the node id of another peer. Returns false if this peer must
@@ -336,10 +338,8 @@ bool Membership::ResolveDuplicate(Peer* peer, const SyncAnswer& answer) {
       Retire(peer, also);
       ++other.link_generation;
       return false;
-    } else if (&other < peer) {
-      const bool is_same = other.boot_id == answer.boot_id;
-      const bool was_another = !peer->node_id.empty() && peer->node_id != node_id;
-      if (is_same && !was_another) {
+    } else if (peer->node_id.empty() || &other < peer) {
+      if (other.boot_id == answer.boot_id) {
         Retire(peer, also);
         ++other.link_generation;
       } else {

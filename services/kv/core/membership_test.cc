@@ -44,6 +44,25 @@ TEST_F(MembershipTest, CountsTwoAddressesOfOneProcessAsOneMember) {
   EXPECT_TRUE(members_.peers()[1].retired);
 }
 
+TEST_F(MembershipTest, KeepsMembersWhoseNamesAreSwappedForAWhile) {
+  members_.Apply({"D", {MemberState::kMember, "d", 0}}, {1, kB});
+  ASSERT_TRUE(Answer(0, AnswerOf("B", {})));
+  ASSERT_TRUE(Answer(2, AnswerOf("D", {})));
+  EXPECT_FALSE(Answer(0, AnswerOf("D", {})));
+  EXPECT_FALSE(Answer(2, AnswerOf("B", {})));
+  EXPECT_EQ(members_.count(), 4u);
+  EXPECT_TRUE(Answer(0, AnswerOf("B", {})));
+  EXPECT_TRUE(Answer(2, AnswerOf("D", {})));
+}
+
+// The node's own entry in --peers has no id after each start, and its name can still lead to an old address.
+TEST_F(MembershipTest, UnknownAddressDoesNotTakeTheIdOfAKnownMember) {
+  ASSERT_TRUE(Answer(1, AnswerOf("C", {})));
+  EXPECT_FALSE(Answer(0, AnswerOf("C", {})));
+  EXPECT_TRUE(Answer(1, AnswerOf("C", {})));
+  EXPECT_EQ(members_.peers()[0].node_id, "");
+}
+
 // Otherwise a node that has received all data from D would still report that it lacks some.
 TEST_F(MembershipTest, RetiredDuplicateDoesNotCountAsRefilling) {
   members_.Apply({"D", {MemberState::kMember, "d", 0}}, {1, kB});

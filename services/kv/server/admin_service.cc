@@ -533,6 +533,7 @@ void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::Chann
   // Uses a separate connection, because gRPC would delay a retry on one that has failed before.
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
+  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   probe->stub = v1::KvService::NewStub(grpc::CreateCustomChannel(
       address.Target(), credentials == nullptr ? grpc::InsecureChannelCredentials() : credentials,
       arguments));

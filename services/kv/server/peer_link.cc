@@ -18,9 +18,11 @@ namespace {
 // An answer is small, but its version vector grows with the incarnations of the members.
 constexpr int kAnswerBytesMax = 4 << 20;
 
-std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target,
+std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std::string& authority,
                                            const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
   grpc::ChannelArguments arguments;
+  arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, authority);
+  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, PeerLink::kKeepaliveTimeMs);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, PeerLink::kKeepaliveTimeoutMs);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, 1);
@@ -213,39 +215,79 @@ class OutboundStream : public grpc::ClientBidiReactor<v1::SyncRequest, v1::SyncR
   bool released_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
-PeerLink::PeerLink(PeerIndex peer, std::string address, const std::string& target,
-                   const std::shared_ptr<grpc::ChannelCredentials>& credentials, NodeContext* node_context,
+PeerLink::PeerLink(PeerIndex peer, std::string address_text, const Address& address,
+                   std::shared_ptr<grpc::ChannelCredentials> credentials, NodeContext* node_context,
                    StreamCount* streams)
     : peer_(peer),
-      address_(std::move(address)),
-      check_(credentials == nullptr ? PeerCheck::kNone : PeerCheck::kCertified),
+      address_text_(std::move(address_text)),
+      authority_(address.HostPort()),
+      credentials_(std::move(credentials)),
       node_context_(node_context),
       streams_(streams),
-      channel_(MakeChannel(target, credentials)),
-      stub_(v1::ReplicationService::NewStub(channel_)),
+      resolver_(address),
       jitter_(peer * 7) {}
 
 PeerLink::~PeerLink() {
   Shutdown();
 }
 
+void PeerLink::FollowName() {
+  const NameResolver::Targets& targets = resolver_.targets();
+  if (!targets.ok()) {
+    node_context_->driver()->Post([peer = peer_, why = std::string(targets.status().message())](
+                                      Replica* replica) { replica->LinkDown(peer, why); });
+    return;
+  }
+  if (std::find(targets->begin(), targets->end(), target_) != targets->end()) return;
+  target_.clear();
+  backoff_ms_ = kBackoffMinMs;
+  next_attempt_ms_ = 0;
+  std::shared_ptr<OutboundStream> stream;
+  {
+    absl::MutexLock lock(&mutex_);
+    stream = stream_;
+  }
+  if (stream) stream->Cancel();
+}
+
+void PeerLink::UseTarget(const std::string& target) {
+  if (target == target_) return;
+  target_ = target;
+  stub_ = v1::ReplicationService::NewStub(MakeChannel(target, authority_, credentials_));
+}
+
+// Tries all addresses of a name without a pause. If none connects, waits twice as long as before.
+void PeerLink::BackOff(bool was_connected, uint64_t now_ms) {
+  const std::vector<std::string>& targets = *resolver_.targets();
+  const auto tried = std::find(targets.begin(), targets.end(), target_);
+  if (tried == targets.end()) return;
+  if (!was_connected) {
+    const bool is_last = tried + 1 == targets.end();
+    UseTarget(is_last ? targets.front() : *(tried + 1));
+    if (!is_last) return;
+  }
+  backoff_ms_ = was_connected ? kBackoffMinMs : std::min(backoff_ms_ * 2, kBackoffMaxMs);
+  jitter_ = (jitter_ * 31 + now_ms) % (backoff_ms_ / 2 + 1);
+  next_attempt_ms_ = now_ms + backoff_ms_ / 2 + jitter_;
+}
+
 void PeerLink::Poll(uint64_t now_ms) {
+  if (resolver_.Poll(now_ms)) FollowName();
   std::shared_ptr<OutboundStream> new_stream;
   {
     absl::MutexLock lock(&mutex_);
-    if (shutdown_) return;
+    if (shutdown_ || !resolver_.targets().ok()) return;
     if (stream_ && !stream_->ended()) return;
     if (stream_) {
-      // The stream has ended since the last call. The next attempt has to wait, twice as long as before if
-      // the stream was never connected.
-      backoff_ms_ = stream_->connected() ? kBackoffMinMs : std::min(backoff_ms_ * 2, kBackoffMaxMs);
-      jitter_ = (jitter_ * 31 + now_ms) % (backoff_ms_ / 2 + 1);
-      next_attempt_ms_ = now_ms + backoff_ms_ / 2 + jitter_;
+      BackOff(stream_->connected(), now_ms);
       stream_.reset();
     }
     if (now_ms < next_attempt_ms_) return;
-    new_stream = stream_ = std::make_shared<OutboundStream>(peer_, address_, check_, node_context_, streams_);
+    const PeerCheck check = credentials_ == nullptr ? PeerCheck::kNone : PeerCheck::kCertified;
+    new_stream = stream_ =
+        std::make_shared<OutboundStream>(peer_, address_text_, check, node_context_, streams_);
   }
+  if (target_.empty()) UseTarget(resolver_.targets()->front());
   new_stream->Begin(stub_.get(), new_stream);
 }
 
@@ -284,8 +326,8 @@ void PeerLinks::UpdateLink(PeerIndex index, const Peer& peer) {
   if (peer.retired || slot.link != nullptr) return;
   const absl::StatusOr<Address> address = ParseAddress(peer.address);
   if (!address.ok()) return;
-  slot.link = std::make_unique<PeerLink>(index, peer.address, address->Target(), credentials_, node_context_,
-                                         &streams_);
+  slot.link =
+      std::make_unique<PeerLink>(index, peer.address, *address, credentials_, node_context_, &streams_);
   slot.link_generation = peer.link_generation;
 }
 

@@ -12,8 +12,10 @@
 #include "absl/synchronization/mutex.h"
 #include "grpcpp/grpcpp.h"
 #include "lamppost/kv/v1/replication_service.grpc.pb.h"
+#include "services/common/address.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/peer.h"
+#include "services/kv/server/name_resolver.h"
 #include "services/kv/server/node_context.h"
 
 namespace lamppost::kv {
@@ -52,7 +54,10 @@ enum class PeerCheck {
   kCertified  // TLS: the peer's certificate must contain the node id.
 };
 
-// The link to one peer. Driver thread only, except for Shutdown.
+// The link to one peer. If the peer is given by name, the link moves when the name gets another address,
+// whatever answers at the old one.
+//
+// Driver thread only, except for Shutdown.
 class PeerLink {
  public:
   // A peer that has silently disappeared is detected after the sum of these two times.
@@ -61,11 +66,11 @@ class PeerLink {
   static constexpr uint64_t kBackoffMinMs = 100;
   static constexpr uint64_t kBackoffMaxMs = 2000;
 
-  // address: of the peer, as in --peers or in its member record. target: the same address for
-  // grpc::CreateChannel. credentials: null for plain text; with TLS, the peer must be the node in its
-  // certificate. node_context and `streams` must outlive the link and its streams.
-  PeerLink(PeerIndex peer, std::string address, const std::string& target,
-           const std::shared_ptr<grpc::ChannelCredentials>& credentials, NodeContext* node_context,
+  // address_text: as in --peers or in the peer's member record. address: the same, parsed. credentials: null
+  // for plain text; with TLS, the peer must be the node in its certificate. node_context and `streams` must
+  // outlive the link and its streams.
+  PeerLink(PeerIndex peer, std::string address_text, const Address& address,
+           std::shared_ptr<grpc::ChannelCredentials> credentials, NodeContext* node_context,
            StreamCount* streams);
   ~PeerLink();
 
@@ -80,14 +85,20 @@ class PeerLink {
   bool IsOver();
 
  private:
-  friend class OutboundStream;
+  // Leaves an address that the peer's name no longer has.
+  void FollowName();
+  // Chooses the time and the address of the next attempt after a stream has ended.
+  void BackOff(bool was_connected, uint64_t now_ms);
+  void UseTarget(const std::string& target);
 
   const PeerIndex peer_;
-  const std::string address_;
-  const PeerCheck check_;
+  const std::string address_text_;
+  const std::string authority_;
+  const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   NodeContext* const node_context_;
   StreamCount* const streams_;
-  std::shared_ptr<grpc::Channel> channel_;
+  NameResolver resolver_;
+  std::string target_;  // The one of resolver_.targets() that stub_ calls. Empty: none is chosen.
   std::unique_ptr<v1::ReplicationService::Stub> stub_;
 
   absl::Mutex mutex_;

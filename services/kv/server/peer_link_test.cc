@@ -80,7 +80,8 @@ TEST(PeerLink, KeepsTheCallWhileAnAnswerAwaitsAClockReservation) {
   StreamCount streams;
   Driver driver({}, replica.get(), &storage, &outbox);
   NodeContext node_context("A", replica->clock(), &driver);
-  outbox.link = std::make_unique<PeerLink>(0, "http://peer", target, nullptr, &node_context, &streams);
+  outbox.link =
+      std::make_unique<PeerLink>(0, "http://peer", *ParseAddress(target), nullptr, &node_context, &streams);
   ASSERT_TRUE(driver.Start().ok());
   ASSERT_TRUE(peer.greeted.WaitForNotificationWithTimeout(kWaitTimeout));
 

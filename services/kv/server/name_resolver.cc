@@ -1,0 +1,71 @@
+#include "services/kv/server/name_resolver.h"
+
+#include <netdb.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <chrono>
+#include <thread>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+
+namespace lamppost::kv {
+namespace {
+
+absl::Status Unresolved(const Address& address, absl::string_view why) {
+  return absl::UnavailableError(absl::StrCat("cannot resolve the name ", address.host, ": ", why));
+}
+
+// Blocks.
+NameResolver::Targets LookUpName(const Address& address) {
+  addrinfo hints = {};
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* list = nullptr;
+  if (const int error = getaddrinfo(address.host.c_str(), nullptr, &hints, &list); error != 0)
+    return Unresolved(address, gai_strerror(error));
+  std::vector<std::string> targets;
+  for (const addrinfo* each = list; each != nullptr; each = each->ai_next) {
+    char ip[NI_MAXHOST];
+    if (getnameinfo(each->ai_addr, each->ai_addrlen, ip, sizeof(ip), nullptr, 0, NI_NUMERICHOST) != 0)
+      continue;
+    std::string target = Address{AddressScheme::kNone, ip, address.port}.Target();
+    if (std::find(targets.begin(), targets.end(), target) == targets.end())
+      targets.push_back(std::move(target));
+  }
+  freeaddrinfo(list);
+  if (targets.empty()) return Unresolved(address, "it has no IP address");
+  return targets;
+}
+
+}  // namespace
+
+NameResolver::NameResolver(Address address)
+    : address_(std::move(address)), targets_(Unresolved(address_, "no answer yet")) {
+  if (absl::StartsWith(address_.Target(), "dns:")) return;
+  targets_ = std::vector<std::string>{address_.Target()};
+  due_ms_ = UINT64_MAX;
+}
+
+bool NameResolver::Poll(uint64_t now_ms) {
+  const auto newest = std::find_if(lookups_.rbegin(), lookups_.rend(), [](const auto& lookup) {
+    return lookup.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
+  });
+  const bool has_ended = newest != lookups_.rend();
+  if (has_ended) {
+    Targets found = newest->get();
+    if (found.ok() || !targets_.ok()) targets_ = std::move(found);
+    lookups_.erase(lookups_.begin(), newest.base());
+  }
+  if (now_ms >= due_ms_ && lookups_.size() < kLookupsMax) {
+    due_ms_ = now_ms + kIntervalMs;
+    // getaddrinfo cannot be cancelled, so nothing waits for its thread.
+    std::packaged_task<Targets(const Address&)> lookup(LookUpName);
+    lookups_.push_back(lookup.get_future());
+    std::thread(std::move(lookup), address_).detach();
+  }
+  return has_ended;
+}
+
+}  // namespace lamppost::kv
