@@ -1,5 +1,6 @@
 // Watches of real nodes: the reported events, resuming, and the cost of a client that does not read.
 #include <csignal>
+#include <ctime>
 #include <memory>
 #include <string>
 #include <thread>
@@ -364,6 +365,41 @@ TEST_F(Watch, DoesNotBufferEventsForAClientThatDoesNotRead) {
     ASSERT_TRUE(watch.Read(&response));
     for (const v1::WatchEvent& event : response.events()) view[event.key()] = event.value().text();
   }
+}
+
+// Compares two processor times of one run. If each watch scanned all writes, the ratio would be about 30.
+TEST_F(Watch, WritesCostNothingForWatchesOfOtherKeys) {
+  Start({{"A"}});
+  Node* const node = cluster_->node("A");
+  clockid_t clock = 0;
+  ASSERT_EQ(clock_getcpuclockid(node->process()->pid(), &clock), 0);
+  const auto processor_time = [&] {
+    timespec time = {};
+    clock_gettime(clock, &time);
+    return absl::DurationFromTimespec(time);
+  };
+  std::vector<std::unique_ptr<WatchCall>> watches;
+  v1::WatchResponse response;
+  const auto add_watch = [&](const std::string& key) {
+    v1::WatchRequest request;
+    *(watches.size() % 2 == 0 ? request.mutable_key() : request.mutable_prefix()) = key;
+    watches.push_back(std::make_unique<WatchCall>(node, request));
+    ASSERT_TRUE(watches.back()->Read(&response));
+  };
+  // The newest watch is served last.
+  const auto cost_of_writes = [&](const std::string& name) {
+    add_watch(name + "/end");
+    const absl::Duration before = processor_time();
+    EXPECT_OK(client("A")->Fill(name, 30'000, "v"));
+    EXPECT_OK(client("A")->Put(name + "/end", "v").status());
+    while (watches.back()->Read(&response) && response.events().empty()) {
+    }
+    EXPECT_EQ(response.events_size(), 1);
+    return processor_time() - before;
+  };
+  const absl::Duration alone = cost_of_writes("first");
+  for (int i = 0; i < 900; ++i) add_watch(absl::StrCat("idle/", i));
+  EXPECT_LT(cost_of_writes("second"), 6 * alone);
 }
 
 TEST_F(Watch, RejectsCallsOverTheLimit) {

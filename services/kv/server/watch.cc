@@ -172,7 +172,11 @@ constexpr uint64_t kCheckIntervalMaxMs = 250;
 
 WatchPump::WatchPump(const Store* store, const PublishedVersionVectors* version_vector,
                      WatchPumpOptions options)
-    : store_(store), version_vector_(version_vector), options_(options), thread_([this] { Run(); }) {}
+    : store_(store),
+      version_vector_(version_vector),
+      options_(options),
+      shared_feed_(options.feed),
+      thread_([this] { Run(); }) {}
 
 WatchPump::~WatchPump() {
   Drain();
@@ -209,9 +213,11 @@ void WatchPump::AddNewWatches() {
   }
   has_watches_.store(!watches_.empty() || !taken.empty(), std::memory_order_relaxed);
   // A watch with an empty session does not need tombstones that are already collected.
-  const PublishedVersionVectors::View view = version_vector_->Now();
+  const View view = version_vector_->Now();
+  if (watches_.empty()) shared_feed_.Reset(*view.written);
   for (auto& [spec, stream] : taken) {
-    Watch watch;
+    Watch& watch = watches_[++last_id_];
+    watch.id = last_id_;
     watch.feed = std::make_unique<ChangeFeed>(spec.scope, spec.from ? *spec.from : *view.written,
                                               *view.committed, *view.gc_watermark, options_.feed);
     watch.spec = std::move(spec);
@@ -219,27 +225,87 @@ void WatchPump::AddNewWatches() {
     if (absl::Status status = watch.feed->CheckGcWatermark(*view.gc_watermark); !status.ok()) {
       watch.stream->End(status);
     }
-    watches_.push_back(std::move(watch));
   }
 }
 
-bool WatchPump::IsBehind(const Watch& watch, const PublishedVersionVectors::View& view) {
-  return watch.version_vector_number != view.number && watch.feed->IsBehind(*view.written);
+void WatchPump::Unfollow(Watch* watch, VersionVector reached) {
+  shared_feed_.Leave(watch->id);
+  // Without a GC watermark, the feed counts every collected tombstone beyond `reached` as missed.
+  watch->feed = std::make_unique<ChangeFeed>(watch->spec.scope, std::move(reached), VersionVector(),
+                                             VersionVector(), options_.feed);
+  watch->version_vector_number = 0;
 }
 
-absl::Status WatchPump::BeginRound(Watch* watch, const PublishedVersionVectors::View& view, uint64_t now_ms) {
+void WatchPump::ResetSharedFeed(const View& view) {
+  for (auto& [id, watch] : watches_) {
+    if (watch.feed == nullptr) Unfollow(&watch, shared_feed_.ReachedBy(id));
+  }
+  shared_feed_.Reset(*view.written);
+}
+
+void WatchPump::BeginSharedRound(const View& view) {
+  std::unique_ptr<StoreReader> snapshot = store_->Snapshot();
+  // Loaded after the snapshot, so that the GC watermark covers every tombstone that the snapshot lacks.
+  const std::shared_ptr<const VersionVector> gc_watermark = version_vector_->Now().gc_watermark;
+  for (auto& [id, watch] : watches_) {
+    if (watch.feed == nullptr || watch.feed->IsInRound()) continue;
+    const VersionVector& reached = watch.feed->reached();
+    if (!shared_feed_.Admits(reached) || !gc_watermark->IsCoveredBy(reached)) continue;
+    shared_feed_.Join(id, watch.spec.scope, reached);
+    watch.feed = nullptr;
+  }
+  if (!shared_feed_.Begin(std::move(snapshot), *view.written, *gc_watermark)) ResetSharedFeed(view);
+}
+
+WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
+  if (!shared_feed_.IsInRound()) {
+    if (now_ms < shared_round_due_ms_ || !shared_feed_.IsBehind(*view.written)) return Visit::kIdle;
+    BeginSharedRound(view);
+  }
+  shared_round_due_ms_ = now_ms + options_.round_gap_ms;
+  if (!shared_feed_.IsInRound()) return Visit::kIdle;
+  auto events = shared_feed_.Next();
+  if (!events.ok()) {
+    ResetSharedFeed(view);
+    return Visit::kWorked;
+  }
+  for (auto& [id, of_watch] : *events) {
+    Watch* const watch = &watches_.at(id);
+    if (watch->stream->IsReady()) {
+      Send(watch, of_watch.versions, now_ms);
+    } else {
+      Unfollow(watch, std::move(of_watch.before));
+    }
+  }
+  return Visit::kWorked;
+}
+
+void WatchPump::Send(Watch* watch, const std::vector<KeyedVersion>& versions, uint64_t now_ms) {
+  const VersionVector reached = watch->feed ? watch->feed->reached() : shared_feed_.ReachedBy(watch->id);
+  watch->stream->Send(WatchAnswer(versions, reached, watch->spec.content));
+  watch->message_due_ms = now_ms + watch->spec.progress_interval_ms;
+}
+
+// A watch that the shared feed admits waits for the next shared round.
+bool WatchPump::IsBehind(const Watch& watch, const View& view) const {
+  return watch.feed != nullptr && watch.version_vector_number != view.number &&
+         watch.feed->IsBehind(*view.written) && !shared_feed_.Admits(watch.feed->reached());
+}
+
+absl::Status WatchPump::BeginRound(Watch* watch, const View& view, uint64_t now_ms) {
   std::unique_ptr<StoreReader> snapshot = store_->Snapshot();
   watch->round_began_ms = now_ms;
   watch->version_vector_number = view.number;
   // Loaded after the snapshot, so that the GC watermark covers every tombstone that the snapshot lacks.
-  const PublishedVersionVectors::View later = version_vector_->Now();
+  const View later = version_vector_->Now();
   return watch->feed->Begin(std::move(snapshot), *view.written, *later.gc_watermark);
 }
 
 // Handles a watch whose caller has not read the previous message or has disconnected.
 WatchPump::Visit WatchPump::ServeUnready(Watch* watch, uint64_t now_ms) {
   if (watch->stream->IsFinished()) return Visit::kOver;
-  if (watch->feed->IsInRound() && now_ms >= watch->round_began_ms + options_.snapshot_age_max_ms) {
+  if (watch->feed && watch->feed->IsInRound() &&
+      now_ms >= watch->round_began_ms + options_.snapshot_age_max_ms) {
     watch->feed->Abandon();
     watch->version_vector_number = 0;
   }
@@ -249,9 +315,13 @@ WatchPump::Visit WatchPump::ServeUnready(Watch* watch, uint64_t now_ms) {
   return Visit::kIdle;
 }
 
-WatchPump::Visit WatchPump::Serve(Watch* watch, const PublishedVersionVectors::View& view, uint64_t now_ms) {
+WatchPump::Visit WatchPump::Serve(Watch* watch, const View& view, uint64_t now_ms) {
   if (is_draining_) watch->stream->End(ShuttingDown());
   if (!watch->stream->IsReady()) return ServeUnready(watch, now_ms);
+  if (watch->feed == nullptr) {
+    if (now_ms >= watch->message_due_ms) Send(watch, {}, now_ms);
+    return Visit::kIdle;
+  }
   ChangeFeed& feed = *watch->feed;
   absl::StatusOr<std::vector<KeyedVersion>> versions = std::vector<KeyedVersion>();
   if (!feed.IsInRound() && now_ms >= watch->round_due_ms && IsBehind(*watch, view)) {
@@ -268,34 +338,37 @@ WatchPump::Visit WatchPump::Serve(Watch* watch, const PublishedVersionVectors::V
     return ServeUnready(watch, now_ms);
   }
   if (versions->empty() && now_ms < watch->message_due_ms) return visit;
-  watch->stream->Send(WatchAnswer(*versions, feed.reached(), watch->spec.content));
-  watch->message_due_ms = now_ms + watch->spec.progress_interval_ms;
+  Send(watch, *versions, now_ms);
   return Visit::kWorked;
 }
 
-uint64_t WatchPump::DueMs(const Watch& watch, const PublishedVersionVectors::View& view,
-                          uint64_t now_ms) const {
+uint64_t WatchPump::DueMs(const Watch& watch, const View& view, uint64_t now_ms) const {
   if (!watch.stream->IsReady()) return now_ms + kCheckIntervalMaxMs;
-  if (watch.feed->IsInRound()) return now_ms;
+  if (watch.feed && watch.feed->IsInRound()) return now_ms;
   return IsBehind(watch, view) ? std::min(watch.message_due_ms, watch.round_due_ms) : watch.message_due_ms;
 }
 
 WatchPump::Visit WatchPump::ServeAll() {
-  const PublishedVersionVectors::View view = version_vector_->Now();
+  const View view = version_vector_->Now();
   const uint64_t now_ms = MonotonicMs();
-  due_ms_ = std::numeric_limits<uint64_t>::max();
-  Visit all = Visit::kIdle;
-  for (Watch& watch : watches_) {
+  Visit all = ServeFollowers(view, now_ms);
+  due_ms_ =
+      shared_feed_.IsBehind(*view.written) ? shared_round_due_ms_ : std::numeric_limits<uint64_t>::max();
+  if (shared_feed_.IsInRound()) due_ms_ = now_ms;
+  for (auto it = watches_.begin(); it != watches_.end();) {
+    Watch& watch = it->second;
     const Visit visit = Serve(&watch, view, now_ms);
     if (visit == Visit::kWorked) all = visit;
     if (visit == Visit::kOver) {
-      watch.stream.reset();
+      if (watch.feed == nullptr) shared_feed_.Leave(watch.id);
+      it = watches_.erase(it);
     } else {
       due_ms_ = std::min(due_ms_, DueMs(watch, view, now_ms));
+      ++it;
     }
   }
-  const auto is_over = [](const Watch& watch) { return watch.stream == nullptr; };
-  watches_.erase(std::remove_if(watches_.begin(), watches_.end(), is_over), watches_.end());
+  // Releases the snapshot, because the pump now sleeps until the next watch.
+  if (watches_.empty()) shared_feed_.Reset(*view.written);
   return all;
 }
 

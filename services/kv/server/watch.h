@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <thread>
@@ -23,6 +24,7 @@
 #include "services/kv/core/version.h"
 #include "services/kv/server/driver.h"
 #include "services/kv/server/node_context.h"
+#include "services/kv/server/shared_feed.h"
 #include "services/server/call_context.h"
 #include "services/server/stream.h"
 #include "services/storage/storage.h"
@@ -111,7 +113,7 @@ v1::WatchResponse WatchAnswer(const std::vector<KeyedVersion>& versions, const V
 
 struct WatchPumpOptions {
   ChangeFeedOptions feed;
-  uint64_t round_gap_ms = 10;          // Minimum time between two rounds of a watch.
+  uint64_t round_gap_ms = 10;          // Minimum time between two rounds of a feed.
   uint64_t idle_gap_ms = 1;            // Pause after a visit of all watches with nothing to do.
   uint64_t snapshot_age_max_ms = 500;  // When the pump releases the snapshot of a caller that does not read.
   // When the pump cancels a call that should end but whose caller does not read.
@@ -120,11 +122,13 @@ struct WatchPumpOptions {
 
 // The thread that serves all watches.
 //
-// The pump visits the watches in turn. A round reports all changes up to the version vector at its start. A
-// watch that is ready sends the next chunk of its round. Without a round, it starts one if the version vector
-// has risen, or sends a progress message if progress_interval has passed. One chunk per visit keeps a long
-// catch-up from delaying other watches, and a single thread limits all watches to one CPU. Between two rounds
-// of a watch there is a short pause in which changes gather.
+// A round reports all changes up to the version vector at its start. Between two rounds there is a short
+// pause in which changes gather. Watches that are up to date follow the rounds of one SharedFeed. A watch
+// that begins in the past, or whose caller reads too slowly, has rounds of its own until it has caught up.
+//
+// The pump visits the feeds in turn, and reads one chunk per visit, so that a long catch-up does not delay
+// other watches. A single thread limits all watches to one CPU. A watch without events gets a progress
+// message after its progress_interval.
 //
 // A caller that does not read costs only the one message that gRPC holds: the pump releases the snapshot of
 // its round and continues later from the same position.
@@ -150,10 +154,13 @@ class WatchPump {
   void Drain();
 
  private:
+  using View = PublishedVersionVectors::View;
+
   struct Watch {
+    SharedFeed::FollowerId id = 0;
     WatchSpec spec;
     std::shared_ptr<WatchStream> stream;
-    std::unique_ptr<ChangeFeed> feed;
+    std::unique_ptr<ChangeFeed> feed;    // Null while the watch follows the shared feed.
     uint64_t version_vector_number = 0;  // View::number at the start of the latest round.
     uint64_t round_began_ms = 0;
     uint64_t round_due_ms = 0;
@@ -170,13 +177,20 @@ class WatchPump {
   void Run();
   void AddNewWatches();
   Visit ServeAll();
-  Visit Serve(Watch* watch, const PublishedVersionVectors::View& view, uint64_t now_ms);
+  Visit ServeFollowers(const View& view, uint64_t now_ms);
+  void BeginSharedRound(const View& view);
+  // Gives a follower a feed of its own, which continues from `reached`.
+  void Unfollow(Watch* watch, VersionVector reached);
+  // Lets each follower continue alone, and so find out whether a failure of the shared feed concerns it.
+  void ResetSharedFeed(const View& view);
+  Visit Serve(Watch* watch, const View& view, uint64_t now_ms);
   Visit ServeUnready(Watch* watch, uint64_t now_ms);
-  absl::Status BeginRound(Watch* watch, const PublishedVersionVectors::View& view, uint64_t now_ms);
-  // Whether there are changes for a new round.
-  static bool IsBehind(const Watch& watch, const PublishedVersionVectors::View& view);
+  absl::Status BeginRound(Watch* watch, const View& view, uint64_t now_ms);
+  void Send(Watch* watch, const std::vector<KeyedVersion>& versions, uint64_t now_ms);
+  // Whether the watch needs a new round of its own.
+  bool IsBehind(const Watch& watch, const View& view) const;
   // Returns when to visit the watch next unless the pump is woken earlier.
-  uint64_t DueMs(const Watch& watch, const PublishedVersionVectors::View& view, uint64_t now_ms) const;
+  uint64_t DueMs(const Watch& watch, const View& view, uint64_t now_ms) const;
   void AwaitWork();
 
   const Store* const store_;
@@ -185,7 +199,10 @@ class WatchPump {
   std::atomic<bool> has_watches_{false};
 
   // Pump thread only.
-  std::vector<Watch> watches_;
+  std::map<SharedFeed::FollowerId, Watch> watches_;
+  SharedFeed::FollowerId last_id_ = 0;
+  SharedFeed shared_feed_;
+  uint64_t shared_round_due_ms_ = 0;
   uint64_t due_ms_ = 0;
   bool is_draining_ = false;
 
