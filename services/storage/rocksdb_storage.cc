@@ -19,11 +19,13 @@
 #include "rocksdb/filter_policy.h"
 #include "rocksdb/options.h"
 #include "rocksdb/table.h"
+#include "rocksdb/utilities/table_properties_collectors.h"
 #if __has_include("rocksdb/advanced_cache.h")  // RocksDB 8 and later.
 #include "rocksdb/advanced_cache.h"
 #endif
 #include "services/common/error.h"
 #include "services/common/process.h"
+#include "services/storage/compactor.h"
 #include "services/storage/data_directory.h"
 #include "services/storage/hash_memtable.h"
 #include "services/storage/rocksdb_files.h"
@@ -155,6 +157,9 @@ rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& o
   db.memtable_factory = NewHashMemTableFactory(options.memtable_bytes);
   db.compaction_style = rocksdb::kCompactionStyleLevel;
   db.level_compaction_dynamic_level_bytes = true;
+  // Compacts a table with a long run of deletions at once, because each scan would have to skip over the run.
+  db.table_properties_collector_factories.push_back(rocksdb::NewCompactOnDeletionCollectorFactory(
+      /*sliding_window_size=*/16384, /*deletion_trigger=*/15000));
   db.compression = BestCompression();
   db.max_background_jobs = 2;
   db.max_open_files = std::min(options.open_files_max, static_cast<int>(DescriptorsMax() / 8));
@@ -283,6 +288,8 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
       storage->directory_, &db);
   if (!status.ok()) return FromRocksDb(status, storage->directory_);
   storage->db_.reset(db);
+  storage->compactor_ = std::make_unique<Compactor>(db, storage->directory_,
+                                                    absl::Milliseconds(options.garbage_check_interval_ms));
   std::string id;
   if (!options.mark_directory.empty() && db->GetDbIdentity(id).ok()) {
     storage->mark_ = CommitMark::Open(options.mark_directory, id, db->GetLatestSequenceNumber());
@@ -296,6 +303,7 @@ RocksDbStorage::RocksDbStorage(std::string directory, std::function<void(const a
 
 RocksDbStorage::~RocksDbStorage() {
   if (db_ == nullptr) return;
+  compactor_.reset();
   // No caller is left to receive the error, and no call has promised that these writes are durable.
   Flush().IgnoreError();
   db_->Close().PermitUncheckedError();
@@ -336,6 +344,10 @@ absl::Status RocksDbStorage::Commit(const WriteBatch& batch, Durability durabili
     const char letter = static_cast<char>(operation.space);
     const std::array<rocksdb::Slice, 2> key = {rocksdb::Slice(&letter, 1), ToSlice(operation.key)};
     const rocksdb::SliceParts key_parts(key.data(), static_cast<int>(key.size()));
+    if (operation.space == Space::kData) {
+      compactor_->NoteWrite(key_parts,
+                            operation.value ? std::make_optional(operation.value->size()) : std::nullopt);
+    }
     rocksdb::Status status;
     if (operation.value) {
       const rocksdb::Slice value = ToSlice(*operation.value);
@@ -357,6 +369,7 @@ absl::Status RocksDbStorage::Commit(const WriteBatch& batch, Durability durabili
   }
   const rocksdb::Status status = db_->Write(options, &write_batch_);
   if (is_marked_ && status.ok()) mark_->End(db_->GetLatestSequenceNumber());
+  compactor_->NoteCommit();
   if (write_batch_.GetDataSize() > kKeptBatchBytesMax) write_batch_ = rocksdb::WriteBatch();
   return FinishWrite(status);
 }

@@ -25,6 +25,8 @@
 
 namespace lamppost::kv {
 
+class Compactor;
+
 // Rejects gaps between RocksDB's write-ahead logs.
 //
 // Every batch in a log starts with the sequence number of its first operation, and each operation uses one
@@ -90,6 +92,7 @@ struct RocksDbOptions {
   // Size of each of the two memtables. One takes writes while the other is flushed.
   uint64_t memtable_bytes = uint64_t{64} << 20;
   int open_files_max = 256;
+  uint64_t garbage_check_interval_ms = 3000;  // See Compactor.
   // A tmpfs for the number of the latest commit (CommitMark). Empty: no mark.
   std::string mark_directory = {};
   // Called for every damaged read or write, from any thread and possibly often. Must not call back. May be
@@ -191,6 +194,7 @@ class RocksDbStorage : public Storage {
   std::shared_ptr<rocksdb::Cache> block_cache_;
   WalContinuity wal_continuity_;
   std::unique_ptr<rocksdb::DB> db_;
+  std::unique_ptr<Compactor> compactor_;
   std::unique_ptr<CommitMark> mark_;  // May be null.
   bool is_latest_ = false;
   bool is_marked_ = false;           // True if every commit updates the mark.

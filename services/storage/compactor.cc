@@ -1,0 +1,101 @@
+#include "services/storage/compactor.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/time/clock.h"
+#include "services/storage/data_directory.h"
+
+namespace lamppost::kv {
+namespace {
+
+constexpr uint64_t kGarbageBytesMin = uint64_t{4} << 20;
+// Besides its value, a deleted key leaves index entries and deletion markers, over which scans have to skip.
+constexpr uint64_t kDeletionBytes = 256;
+// A deletion first replaces the value with a tombstone, which is smaller than this.
+constexpr size_t kSmallValueBytes = 128;
+constexpr uint64_t kWritesPerSample = 8;
+constexpr int kPauseFactor = 9;
+// RocksDB compacts at most 25 files of 64 MiB at once, before it deletes the old files.
+constexpr uint64_t kCompactionBytesMax = uint64_t{2} << 30;
+
+uint64_t PropertyOf(rocksdb::DB* db, const std::string& name) {
+  uint64_t value = 0;
+  db->GetIntProperty(name, &value);
+  return value;
+}
+
+}  // namespace
+
+Compactor::Compactor(rocksdb::DB* db, std::string directory, absl::Duration interval)
+    : db_(db), directory_(std::move(directory)), interval_(interval), thread_([this] { Run(); }) {}
+
+Compactor::~Compactor() {
+  {
+    absl::MutexLock lock(&mutex_);
+    stopped_ = true;
+  }
+  db_->DisableManualCompaction();
+  thread_.join();
+}
+
+// The writer has just read the old value, so it is in a cache.
+void Compactor::NoteWrite(const rocksdb::SliceParts& key, std::optional<size_t> value_bytes) {
+  if (!value_bytes) uncommitted_bytes_ += kDeletionBytes;
+  if (value_bytes >= kSmallValueBytes || random_() % kWritesPerSample != 0) return;
+  std::string joined;
+  rocksdb::PinnableSlice old;
+  if (!db_->Get({}, db_->DefaultColumnFamily(), rocksdb::Slice(key, &joined), &old).ok()) return;
+  if (old.size() > kSmallValueBytes) uncommitted_bytes_ += kWritesPerSample * old.size();
+}
+
+void Compactor::NoteCommit() {
+  garbage_bytes_ += std::exchange(uncommitted_bytes_, 0);
+}
+
+bool Compactor::Sleep(absl::Duration duration) {
+  absl::MutexLock lock(&mutex_);
+  return !mutex_.AwaitWithTimeout(absl::Condition(&stopped_), duration);
+}
+
+bool Compactor::ShouldCompact(uint64_t garbage_bytes) const {
+  using Properties = rocksdb::DB::Properties;
+  const uint64_t table_bytes = PropertyOf(db_, Properties::kLiveSstFilesSize);
+  if (garbage_bytes < table_bytes / 4) return false;
+  // A compaction keeps everything that an open snapshot can read, such as that of a backup.
+  const auto snapshot_unix_s = static_cast<int64_t>(PropertyOf(db_, Properties::kOldestSnapshotTime));
+  if (snapshot_unix_s != 0 && snapshot_unix_s + 1 < absl::ToUnixSeconds(absl::Now())) return false;
+  // A compaction that fills the disk would stop all writes.
+  const uint64_t live_bytes = table_bytes - std::min(table_bytes, garbage_bytes / 2);
+  const uint64_t needed_bytes =
+      std::min(live_bytes, kCompactionBytesMax) + PropertyOf(db_, Properties::kCurSizeAllMemTables);
+  return FreeBytes(directory_).value_or(0) > needed_bytes;
+}
+
+// Ignores errors, because the next commit reports them.
+void Compactor::Run() {
+  uint64_t previous_bytes = 0;  // The garbage at the previous check.
+  uint64_t flushed_bytes = 0;   // The garbage at the latest flush.
+  absl::Duration worked;
+  while (Sleep(std::max(interval_, kPauseFactor * worked))) {
+    const absl::Time began = absl::Now();
+    const uint64_t bytes = garbage_bytes_;
+    const bool is_growing = bytes != std::exchange(previous_bytes, bytes);
+    if (bytes >= kGarbageBytesMin && ShouldCompact(bytes)) {
+      rocksdb::CompactRangeOptions options;
+      options.exclusive_manual_compaction = false;
+      options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
+      db_->CompactRange(options, nullptr, nullptr).PermitUncheckedError();
+      garbage_bytes_ -= bytes;
+      previous_bytes = flushed_bytes = 0;
+    } else if (bytes >= flushed_bytes + kGarbageBytesMin && !is_growing) {
+      rocksdb::FlushOptions options;
+      options.wait = false;
+      db_->Flush(options).PermitUncheckedError();
+      flushed_bytes = bytes;
+    }
+    worked = absl::Now() - began;
+  }
+}
+
+}  // namespace lamppost::kv

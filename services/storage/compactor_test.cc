@@ -1,0 +1,88 @@
+// The disk space of deleted data comes back without further writes.
+#include <filesystem>
+#include <memory>
+#include <optional>
+#include <random>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "gtest/gtest.h"
+#include "services/storage/rocksdb_storage.h"
+
+namespace lamppost::kv {
+namespace {
+
+class CompactorTest : public ::testing::Test {
+ protected:
+  static constexpr size_t kLargeBytes = 64 << 10;
+
+  void SetUp() override {
+    RocksDbOptions options;
+    options.memtable_bytes = 8 << 20;
+    options.garbage_check_interval_ms = 10;
+    storage_ = RocksDbStorage::Open(directory_, options).value();
+  }
+  void TearDown() override {
+    storage_.reset();
+    std::filesystem::remove_all(directory_);
+  }
+
+  // Writes values that cannot be compressed, or deletes the keys.
+  void Write(const std::string& prefix, int keys, std::optional<size_t> value_bytes) {
+    WriteBatch batch;
+    for (int i = 0; i < keys; ++i) {
+      std::string value(value_bytes.value_or(0), '\0');
+      for (char& byte : value) byte = static_cast<char>(random_() >> 8);
+      if (value_bytes) {
+        batch.Put(Space::kData, absl::StrCat(prefix, i), std::move(value));
+      } else {
+        batch.Remove(Space::kData, absl::StrCat(prefix, i));
+      }
+    }
+    ASSERT_TRUE(storage_->Commit(batch, Durability::kInterval).ok());
+  }
+  // Of tables and write-ahead logs.
+  uint64_t FileBytes() const {
+    uint64_t bytes = 0;
+    for (const auto& file : std::filesystem::directory_iterator(directory_)) {
+      std::error_code gone;
+      const uint64_t size = file.file_size(gone);
+      if (!gone && (file.path().extension() == ".sst" || file.path().extension() == ".log")) bytes += size;
+    }
+    return bytes;
+  }
+  bool ShrinksTo(uint64_t bytes) const {
+    const absl::Time deadline = absl::Now() + absl::Seconds(30);
+    while (FileBytes() > bytes && absl::Now() < deadline) absl::SleepFor(absl::Milliseconds(10));
+    return FileBytes() <= bytes;
+  }
+
+  const std::string directory_ = absl::StrCat(
+      ::testing::TempDir(), "/compactor_", ::testing::UnitTest::GetInstance()->current_test_info()->name());
+  std::minstd_rand random_;
+  std::unique_ptr<RocksDbStorage> storage_;
+};
+
+TEST_F(CompactorTest, FreesAFewLargeValuesAmongManySmallOnes) {
+  Write("small", 10'000, 20);
+  Write("large", 256, kLargeBytes);
+  Write("large", 256, std::nullopt);
+  EXPECT_TRUE(ShrinksTo(1 << 20)) << FileBytes();
+  EXPECT_TRUE(storage_->Get(Space::kData, "small7").value().has_value());
+}
+
+TEST_F(CompactorTest, FreesValuesThatTombstonesHaveReplaced) {
+  Write("large", 256, kLargeBytes);
+  Write("large", 256, 30);
+  EXPECT_TRUE(ShrinksTo(1 << 20)) << FileBytes();
+}
+
+TEST_F(CompactorTest, RemovesTheMarkersOfManySmallDeletions) {
+  Write("small", 30'000, 20);
+  Write("small", 30'000, std::nullopt);
+  EXPECT_TRUE(ShrinksTo(4096)) << FileBytes();
+}
+
+}  // namespace
+}  // namespace lamppost::kv
