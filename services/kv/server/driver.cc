@@ -150,7 +150,8 @@ void Driver::Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter) {
 absl::Status Driver::Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter) {
   absl::MutexLock lock(&mutex_);
   if (stopping_) return ShuttingDown();
-  if (queued_writes_ >= options_.queued_writes_max || queued_bytes_ + bytes > options_.queued_bytes_max) {
+  const bool is_too_large = queued_writes_ > 0 && queued_bytes_ + bytes > options_.queued_bytes_max;
+  if (queued_writes_ >= options_.queued_writes_max || is_too_large) {
     meter_.overloaded.fetch_add(1, std::memory_order_relaxed);
     return Overloaded();
   }

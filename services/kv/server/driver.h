@@ -110,8 +110,8 @@ struct DriverOptions {
   uint64_t tick_ms = 50;              // The maximum time between two groups, unless the outbox is quiet.
   size_t queued_writes_max = 20000;   // Beyond it: RESOURCE_EXHAUSTED.
   size_t queued_tasks_max = 10000;    // Beyond it: RESOURCE_EXHAUSTED.
-  uint64_t queued_bytes_max = uint64_t{64} << 20;
-  size_t group_inputs_max = 4096;  // The maximum number of inputs in one commit.
+  uint64_t queued_bytes_max = uint64_t{64} << 20;  // A single write may be larger.
+  size_t group_inputs_max = 4096;                  // The maximum number of inputs in one commit.
   uint64_t group_bytes_max = uint64_t{4} << 20;
   std::string data_directory;                               // Monitored for free space. Empty: not monitored.
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;         // Writes are rejected while less is free.

@@ -43,12 +43,13 @@ class KvServiceImpl : public RawKvService {
   using Bytes = grpc::ByteBuffer;
 
   // All must outlive the service.
-  KvServiceImpl(Limits limits, NodeContext* node_context, const Store* store, StatusFn status)
+  KvServiceImpl(Limits limits, const BulkLimits& bulk_limits, NodeContext* node_context, const Store* store,
+                StatusFn status)
       : limits_(limits),
         node_context_(node_context),
         store_(store),
         status_(std::move(status)),
-        bulks_(limits, node_context),
+        bulks_(limits, node_context, bulk_limits),
         watches_(node_context, store) {}
 
   grpc::ServerUnaryReactor* Put(Context* context, const Bytes* in, Bytes* out) override;

@@ -158,6 +158,7 @@ DriverOptions MakeDriverOptions(const Settings& settings) {
   options.durability = settings.durability;
   options.data_directory = settings.data_directory;
   options.disk_reserve_bytes = settings.disk_reserve_bytes;
+  options.queued_bytes_max = settings.queued_bytes_max;
   return options;
 }
 
@@ -242,7 +243,9 @@ absl::Status Node::Open() {
 absl::Status Node::Serve() {
   Limits limits;
   limits.value_bytes_max = settings_.value_bytes_max;
-  kv_service_ = std::make_unique<KvServiceImpl>(limits, node_context_.get(), storage_.get(),
+  BulkLimits bulk_limits;
+  bulk_limits.all_bytes_max = settings_.queued_bytes_max;
+  kv_service_ = std::make_unique<KvServiceImpl>(limits, bulk_limits, node_context_.get(), storage_.get(),
                                                 [this] { return PrepareStatus(); });
   driver_->SetVersionVectorListener([this] { kv_service_->VersionVectorChanged(); });
   replication_service_ = std::make_unique<ReplicationServiceImpl>(node_context_.get());

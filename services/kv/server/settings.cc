@@ -30,8 +30,8 @@ struct Flags {
   std::string clock = "logical";
   uint64_t value_bytes_max = uint64_t{1} << 20;
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;
-  uint64_t block_cache_bytes = uint64_t{64} << 20;
-  uint64_t memtable_bytes = uint64_t{64} << 20;
+  uint64_t block_cache_bytes = 0;  // 0: not given.
+  uint64_t memtable_bytes = 0;     // 0: not given.
   std::string scrub_interval = "24h";
   std::string tombstone_retention = "1h";
   bool enable_faults = false;
@@ -66,11 +66,13 @@ void Declare(CLI::App* app, Flags* flags) {
   app->add_option("--disk-reserve-bytes", flags->disk_reserve_bytes,
                   "Reject writes while the disk has less free space than this")
       ->capture_default_str();
-  app->add_option("--block-cache-bytes", flags->block_cache_bytes, "The memory for caching data from disk")
-      ->capture_default_str()
+  app->add_option("--block-cache-bytes", flags->block_cache_bytes,
+                  "The memory for caching data from disk; if not given, an eighth of --memory-bytes-max, at "
+                  "most 64 MiB")
       ->check(CLI::Range(uint64_t{1} << 20, uint64_t{1} << 40));
-  app->add_option("--memtable-bytes", flags->memtable_bytes, "The memory for each of the two write buffers")
-      ->capture_default_str()
+  app->add_option("--memtable-bytes", flags->memtable_bytes,
+                  "The memory for each of the two write buffers; if not given, a sixteenth of "
+                  "--memory-bytes-max, at most 64 MiB")
       ->check(CLI::Range(uint64_t{1} << 20, uint64_t{1} << 33));
   app->add_option("--scrub-interval", flags->scrub_interval,
                   "Check all stored data for damage at this interval, such as 12h; 0: never")
@@ -134,6 +136,23 @@ absl::StatusOr<uint64_t> ParseMs(absl::string_view flag, const std::string& text
   return static_cast<uint64_t>(absl::ToInt64Milliseconds(duration));
 }
 
+// The caches get a quarter of the memory. The rest is for the program itself, for the copies of a write on
+// its way to the disk and to the peers, and for connections.
+absl::Status DivideMemory(const Flags& flags, Settings* settings) {
+  const auto share = [&](uint64_t parts) {
+    return std::clamp(settings->memory_bytes_max / parts, uint64_t{1} << 20, uint64_t{64} << 20);
+  };
+  settings->block_cache_bytes = flags.block_cache_bytes > 0 ? flags.block_cache_bytes : share(8);
+  settings->memtable_bytes = flags.memtable_bytes > 0 ? flags.memtable_bytes : share(16);
+  settings->queued_bytes_max = share(32);
+  const uint64_t cache_bytes = settings->block_cache_bytes + 2 * settings->memtable_bytes;
+  if (cache_bytes <= settings->memory_bytes_max / 4 * 3) return absl::OkStatus();
+  return UsageError(absl::StrCat("--block-cache-bytes and two times --memtable-bytes need ",
+                                 cache_bytes >> 20, " MiB, which leaves too little of the node's ",
+                                 settings->memory_bytes_max >> 20,
+                                 " MiB for clients: reduce them, or raise --memory-bytes-max"));
+}
+
 absl::StatusOr<Settings> Check(const Flags& flags) {
   Settings settings;
   if (absl::Status status = CheckNodeId(flags.id); !status.ok())
@@ -154,8 +173,7 @@ absl::StatusOr<Settings> Check(const Flags& flags) {
   settings.clock = flags.clock == "hybrid" ? ClockKind::kHybrid : ClockKind::kLogical;
   settings.value_bytes_max = flags.value_bytes_max;
   settings.disk_reserve_bytes = flags.disk_reserve_bytes;
-  settings.block_cache_bytes = flags.block_cache_bytes;
-  settings.memtable_bytes = flags.memtable_bytes;
+  if (absl::Status memory = DivideMemory(flags, &settings); !memory.ok()) return memory;
   const auto scrub_interval_ms = ParseMs("--scrub-interval", flags.scrub_interval, absl::Seconds(1));
   if (!scrub_interval_ms.ok()) return scrub_interval_ms.status();
   settings.scrub_interval_ms = *scrub_interval_ms;

@@ -28,6 +28,7 @@ struct Settings : ServerSettings {
   uint64_t disk_reserve_bytes = 0;
   uint64_t block_cache_bytes = 0;
   uint64_t memtable_bytes = 0;
+  uint64_t queued_bytes_max = 0;   // Of writes that wait for a commit. Beyond it, writers have to slow down.
   uint64_t scrub_interval_ms = 0;  // 0: never.
   uint64_t tombstone_retention_ms = 0;
   FaultMode faults = FaultMode::kDisabled;

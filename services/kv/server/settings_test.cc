@@ -33,6 +33,16 @@ std::string UsageErrorText(std::vector<const char*> arguments) {
   return exit_now->text;
 }
 
+TEST(SettingsTest, SizesTheCachesByTheMemoryLimit) {
+  const Settings small = ParseValid({"--id", "A", "--port", "1", "--memory-bytes-max", "134217728"});
+  EXPECT_EQ(small.block_cache_bytes + 2 * small.memtable_bytes, uint64_t{32} << 20);
+  const Settings large = ParseValid({"--id", "A", "--port", "1", "--memory-bytes-max", "100000000000"});
+  EXPECT_EQ(large.memtable_bytes, uint64_t{64} << 20);
+  const std::string error = UsageErrorText(
+      {"--id", "A", "--port", "1", "--memory-bytes-max", "134217728", "--memtable-bytes", "67108864"});
+  EXPECT_NE(error.find("need 144 MiB"), std::string::npos) << error;
+}
+
 TEST(SettingsTest, ParsesTheCommandFromTheReadme) {
   const Settings settings =
       ParseValid({"--id", "A", "--port", "8000", "--peers", "http://127.0.0.1:8001,http://127.0.0.1:8002"});
