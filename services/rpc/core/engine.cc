@@ -265,9 +265,9 @@ constexpr char kShutDown[] = "SHUT_DOWN";
 
 FunctionError KilledFor(const std::string& reason, const FunctionSpec& spec, FunctionError error) {
   error.reason = reason;
-  error.message = reason == "TIME_LIMIT"
-                      ? absl::StrCat("the run exceeded its time limit of ", spec.time_limit_ms, " ms")
-                      : "the run was cancelled because no caller was waiting for it";
+  error.message = reason == "TIME_LIMIT" ? absl::StrCat("the run exceeded its time limit of ",
+                                                        spec.time_limit_ms, " ms (time_limit_ms)")
+                                         : "the run was cancelled because no caller was waiting for it";
   return error;
 }
 

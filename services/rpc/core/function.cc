@@ -28,7 +28,8 @@ RunResult MakeResult(const Json& result, size_t result_bytes_max) {
   std::string text = CanonicalText(result);
   if (text.size() <= result_bytes_max) return text;
   error.reason = "RESULT_TOO_LARGE";
-  error.message = absl::StrCat("the result has ", text.size(), " bytes; the limit is ", result_bytes_max);
+  error.message = absl::StrCat("the result has ", text.size(), " bytes; the limit is ", result_bytes_max,
+                               " (result_bytes_max)");
   return error;
 }
 

@@ -107,6 +107,17 @@ TEST_F(FunctionHostTest, RegistersBuiltInAndManifestFunctions) {
   EXPECT_TRUE(host_->registry()->problems().empty());
 }
 
+TEST_F(FunctionHostTest, DefaultManifestAddsNoLimitOfTheKernel) {
+  setenv("HOME", "/home/server", 1);
+  WriteScript(directory_ + "/f", R"sh(#!/bin/sh
+limits() { grep -v 'core file' "/proc/$1/limits"; }
+[ "$(limits $$)" = "$(limits $PPID)" ] && echo "[\"$HOME\", $(cat /proc/$$/oom_score_adj)]"
+)sh");
+  WriteManifest("f.json", R"({"command": ["./f"]})");
+  StartHost();
+  EXPECT_EQ(Call("f"), R"(["/home/server",1000])");
+}
+
 TEST_F(FunctionHostTest, ReportsBadManifestsAndKeepsOtherFunctionsWorking) {
   WriteEcho("good");
   WriteManifest("bad.json", "{");

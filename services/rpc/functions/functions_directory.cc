@@ -11,6 +11,7 @@
 #include <cerrno>
 #include <cmath>
 #include <cstddef>
+#include <cstdlib>
 #include <cstring>
 #include <optional>
 #include <utility>
@@ -25,6 +26,7 @@
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/process.h"
 #include "services/rpc/functions/program_runner.h"
 
 namespace lamppost::rpc {
@@ -33,11 +35,7 @@ namespace {
 constexpr absl::string_view kPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 constexpr size_t kWordsMax = 256;
 constexpr size_t kVariablesMax = 256;
-constexpr uint64_t kMib = uint64_t{1} << 20;
-constexpr uint64_t kMemoryBytesDefault = 512 * kMib;
-constexpr uint64_t kMemoryBytesMin = 8 * kMib;
-constexpr uint64_t kFileBytesMax = 1024 * kMib;
-constexpr uint64_t kOpenFilesMax = 1024;
+constexpr uint64_t kMemoryBytesMin = uint64_t{8} << 20;
 constexpr uint64_t kNumberMax = uint64_t{1} << 50;
 
 absl::Status Invalid(absl::string_view message) {
@@ -187,19 +185,14 @@ void ReadSpec(Reader* reader, FunctionSpec* spec) {
 
 void ReadLimits(Reader* reader, Manifest* manifest) {
   ProgramLimits& limits = manifest->program.limits;
-  limits.memory_bytes = kMemoryBytesDefault;
-  limits.file_bytes = kFileBytesMax;
-  limits.open_files = kOpenFilesMax;
-  reader->Number("memory_bytes_max", &limits.memory_bytes);
+  // Java and Node let garbage fill up to a quarter of the available memory, so a fixed default would end
+  // programs that need little.
+  if (!reader->Number("memory_bytes_max", &limits.memory_bytes)) limits.memory_bytes = AllowedBytes() / 2;
   if (limits.memory_bytes < kMemoryBytesMin)
     reader->Refuse(absl::StrCat("memory_bytes_max: must be at least ", kMemoryBytesMin));
-  // The CPU time equals the time limit, unless the program has several threads.
-  limits.cpu_s = manifest->spec.time_limit_ms / 1000 + 1;
-  const bool given = reader->Number("cpu_limit_s", &limits.cpu_s);
-  if (given && limits.cpu_s == 0) reader->Refuse("cpu_limit_s: must be at least 1");
-  if (manifest->mode == Manifest::Mode::kProcess) return;
-  limits.cpu_s = 0;
-  if (given) reader->Refuse("cpu_limit_s: is not available for workers");
+  if (!reader->Number("cpu_limit_s", &limits.cpu_s)) return;
+  if (limits.cpu_s == 0) reader->Refuse("cpu_limit_s: must be at least 1");
+  if (manifest->mode == Manifest::Mode::kWorker) reader->Refuse("cpu_limit_s: is not available for workers");
 }
 
 }  // namespace
@@ -235,6 +228,7 @@ absl::StatusOr<Manifest> ParseManifest(absl::string_view text, const std::string
   };
   add_unless_given("PATH", kPath);
   add_unless_given("LANG", "C.UTF-8");
+  if (const char* home = std::getenv("HOME"); home != nullptr) add_unless_given("HOME", home);
   environment.push_back(absl::StrCat("LAMPPOST_FUNCTION=", manifest.spec.name));
   if (manifest.mode == Manifest::Mode::kProcess) environment.push_back("LAMPPOST_PROGRESS_FD=3");
   return manifest;

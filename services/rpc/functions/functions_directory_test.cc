@@ -8,6 +8,7 @@
 #include <atomic>
 #include <filesystem>
 
+#include "services/common/process.h"
 #include "services/rpc/functions/testing/program_fixture.h"
 
 namespace lamppost::rpc {
@@ -30,8 +31,8 @@ TEST(ManifestTest, UsesDefaultsForOmittedFields) {
   EXPECT_EQ(manifest->spec.when_abandoned, WhenAbandoned::kFinish);
   EXPECT_EQ(manifest->spec.time_limit_ms, 30'000u);
   EXPECT_EQ(manifest->mode, Manifest::Mode::kProcess);
-  EXPECT_EQ(manifest->program.limits.memory_bytes, 512u << 20);
-  EXPECT_EQ(manifest->program.limits.cpu_s, 31u);
+  EXPECT_EQ(manifest->program.limits.memory_bytes, AllowedBytes() / 2);
+  EXPECT_EQ(manifest->program.limits.cpu_s, 0u);
   EXPECT_EQ(manifest->program.directory, "/functions");
   EXPECT_THAT(manifest->program.environment, Contains("LAMPPOST_FUNCTION=f"));
   EXPECT_THAT(manifest->program.environment, Contains("LANG=C.UTF-8"));

@@ -1,6 +1,5 @@
 #include "services/rpc/functions/launcher.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
@@ -33,6 +32,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/common/error.h"
+#include "services/rpc/functions/processes.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -351,7 +351,7 @@ class LauncherProcess {
     report.step = guard.failure.step;
     report.error = guard.failure.error;
     report.wait_status = guard.wait_status;
-    report.cpu_ms = guard.cpu_ms;
+    report.exceeded = guard.exceeded;
     reports_.push_back(report);
   }
 
@@ -425,24 +425,9 @@ bool PlaceDescriptors(const int (&fds)[kProgramFds], int error_fd) {
   return syscall(SYS_close_range, kOutOfTheWay, ~0U, 0) == 0;
 }
 
-bool SetLimit(decltype(RLIMIT_CPU) resource, uint64_t soft, uint64_t hard) {
-  if (soft == 0) return true;
-  rlimit limit = {};
-  if (getrlimit(resource, &limit) != 0) return false;
-  // Does not exceed the present hard limit, which only root may raise.
-  limit.rlim_max = std::min<rlim_t>(limit.rlim_max, hard);
-  limit.rlim_cur = std::min<rlim_t>(limit.rlim_max, soft);
-  return setrlimit(resource, &limit) == 0;
-}
-
-bool SetLimits(const ProgramLimits& limits) {
-  const rlimit no_core = {0, 0};
-  return setrlimit(RLIMIT_CORE, &no_core) == 0 &&
-         // Sends SIGXCPU first, which explains the end of the program, and SIGKILL a second later.
-         SetLimit(RLIMIT_CPU, limits.cpu_s, limits.cpu_s + 1) &&
-         SetLimit(RLIMIT_AS, limits.memory_bytes, limits.memory_bytes) &&
-         SetLimit(RLIMIT_FSIZE, limits.file_bytes, limits.file_bytes) &&
-         SetLimit(RLIMIT_NOFILE, limits.open_files, limits.open_files);
+// Makes this process and its descendants the first that the kernel kills when memory runs out.
+void PreferForOutOfMemoryKill() {
+  std::ofstream("/proc/self/oom_score_adj") << 1000;
 }
 
 void ResetSignals() {
@@ -470,7 +455,6 @@ std::vector<char*> Pointers(const std::vector<std::string>& strings) {
 }  // namespace
 
 void BecomeProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int error_fd, pid_t parent) {
-  // Allocates before the memory limit applies.
   const std::vector<char*> command = Pointers(spec.command);
   const std::vector<char*> environment = Pointers(spec.environment);
   setsid();
@@ -481,7 +465,9 @@ void BecomeProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int e
   prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
   umask(022);
   ResetSignals();
-  if (!SetLimits(spec.limits)) Fail(kErrorFd, LaunchStep::kLimits, errno);
+  const rlimit no_core = {0, 0};
+  setrlimit(RLIMIT_CORE, &no_core);
+  PreferForOutOfMemoryKill();
   execve(command[0], command.data(), environment.data());
   Fail(kErrorFd, LaunchStep::kExec, errno);
 }
@@ -496,9 +482,60 @@ constexpr int kFailureFd = 1;
 // must not delay the outcome; the launcher inherits it.
 constexpr uint64_t kLeftoversMs = 1000;
 
-uint64_t MsOf(const timeval& time) {
-  return static_cast<uint64_t>(time.tv_sec * 1000 + time.tv_usec / 1000);
+uint64_t ClockMs(clockid_t clock) {
+  timespec now = {};
+  clock_gettime(clock, &now);
+  return static_cast<uint64_t>(absl::ToInt64Milliseconds(absl::DurationFromTimespec(now)));
 }
+
+// Compares the descendants of this process with their limits. Measures more often as their memory approaches
+// its limit, and not at all if the program ends quickly.
+class LimitCheck {
+ public:
+  explicit LimitCheck(const ProgramLimits& limits) : limits_(limits) { Schedule(0, 0); }
+
+  absl::Duration TimeUntilDue() const {
+    return absl::Milliseconds(due_ms_ - std::min(due_ms_, ClockMs(CLOCK_MONOTONIC)));
+  }
+
+  // Measures if a measurement is due. Otherwise returns kNone.
+  ExceededLimit Poll() {
+    if (TimeUntilDue() > absl::ZeroDuration()) return ExceededLimit::kNone;
+    const uint64_t own_cpu_ms = ClockMs(CLOCK_PROCESS_CPUTIME_ID);
+    const std::vector<pid_t> processes = DescendantsOf(getpid());
+    if (limits_.cpu_s > 0 && ReapedCpuMs() + CpuMsOf(processes) > limits_.cpu_s * 1000)
+      return ExceededLimit::kCpu;
+    uint64_t bytes = MemoryBytesBoundOf(processes);
+    if (bytes > BytesMax()) bytes = MemoryBytesOf(processes);
+    if (bytes > BytesMax()) return ExceededLimit::kMemory;
+    Schedule(bytes, ClockMs(CLOCK_PROCESS_CPUTIME_ID) - own_cpu_ms);
+    return ExceededLimit::kNone;
+  }
+
+ private:
+  static constexpr uint64_t kGrowthBytesPerMs = uint64_t{4} << 20;  // The fastest expected growth.
+  static constexpr uint64_t kPauseMsMin = 20;
+  static constexpr uint64_t kPauseMsMax = 500;
+  static constexpr uint64_t kPausePerCost = 20;  // Keeps the guard below 5 % of a processor.
+
+  static uint64_t ReapedCpuMs() {
+    rusage usage = {};
+    getrusage(RUSAGE_CHILDREN, &usage);
+    return static_cast<uint64_t>(absl::ToInt64Milliseconds(absl::DurationFromTimeval(usage.ru_utime) +
+                                                           absl::DurationFromTimeval(usage.ru_stime)));
+  }
+
+  uint64_t BytesMax() const { return limits_.memory_bytes > 0 ? limits_.memory_bytes : UINT64_MAX; }
+
+  void Schedule(uint64_t used_bytes, uint64_t cost_ms) {
+    const uint64_t until_full_ms = (BytesMax() - used_bytes) / kGrowthBytesPerMs;
+    const uint64_t pause_ms = std::clamp(until_full_ms, kPauseMsMin, kPauseMsMax);
+    due_ms_ = ClockMs(CLOCK_MONOTONIC) + std::max(pause_ms, cost_ms * kPausePerCost);
+  }
+
+  const ProgramLimits limits_;
+  uint64_t due_ms_ = 0;
+};
 
 [[noreturn]] void End(int report_fd, const GuardReport& report) {
   [[maybe_unused]] const ssize_t written = write(report_fd, &report, sizeof(report));
@@ -514,13 +551,11 @@ uint64_t MsOf(const timeval& time) {
 // Reaps dead children. Returns true once the program is among them.
 bool Reap(pid_t program, GuardReport* report) {
   int status = 0;
-  rusage usage = {};
   bool ended = false;
-  for (pid_t pid = 0; (pid = wait4(-1, &status, WNOHANG, &usage)) > 0 || (pid < 0 && errno == EINTR);) {
+  for (pid_t pid = 0; (pid = waitpid(-1, &status, WNOHANG)) > 0 || (pid < 0 && errno == EINTR);) {
     if (pid != program) continue;
     ended = true;
     report->wait_status = status;
-    report->cpu_ms = MsOf(usage.ru_utime) + MsOf(usage.ru_stime);
   }
   return ended;
 }
@@ -554,12 +589,17 @@ void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int re
   syscall(SYS_close_range, kFailureFd + 1, ~0U, 0);
 
   GuardReport report;
+  LimitCheck limits(spec.limits);
   while (!Reap(program, &report)) {
-    siginfo_t info;
-    if (sigwaitinfo(&awaited, &info) != SIGTERM) continue;
+    const ExceededLimit exceeded = limits.Poll();
+    const timespec pause = absl::ToTimespec(limits.TimeUntilDue());
+    if (exceeded == ExceededLimit::kNone && sigtimedwait(&awaited, nullptr, &pause) != SIGTERM) continue;
+    report.exceeded = exceeded;
     // The program has not been reaped, so its number has not been reused.
     kill(-program, SIGKILL);
     kill(program, SIGKILL);  // The program may not have its own group yet.
+    waitpid(program, &report.wait_status, 0);
+    break;
   }
   KillAllChildren(ChildrenOf, kLeftoversMs);
   [[maybe_unused]] const ssize_t bytes = read(kFailureFd, &report.failure, sizeof(report.failure));
@@ -587,73 +627,11 @@ uint64_t KillAllChildren(std::vector<pid_t> (*children_of)(pid_t), uint64_t time
   }
 }
 
-namespace {
-
-constexpr size_t kProcFileBytesMax = size_t{4} << 20;
-
-// Appends the contents of the file to the text. Returns false if the file cannot be opened.
-bool ReadProcFile(const std::string& path, std::string* text) {
-  const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return false;
-  char buffer[16 * 1024];
-  ssize_t bytes = 0;
-  while (text->size() < kProcFileBytesMax && (bytes = read(fd, buffer, sizeof(buffer))) > 0)
-    text->append(buffer, static_cast<size_t>(bytes));
-  close(fd);
-  return true;
-}
-
-}  // namespace
-
-std::vector<pid_t> ChildrenOf(pid_t pid) {
-  std::string text;
-  if (!ReadProcFile(absl::StrCat("/proc/", pid, "/task/", pid, "/children"), &text))
-    return ChildrenOfAllThreads(pid);  // The kernel lacks this file.
-  std::vector<pid_t> children;
-  for (const absl::string_view word : absl::StrSplit(text, ' ', absl::SkipWhitespace())) {
-    pid_t child = 0;
-    if (absl::SimpleAtoi(word, &child)) children.push_back(child);
-  }
-  return children;
-}
-
-std::vector<pid_t> ChildrenOfAllThreads(pid_t parent) {
-  std::vector<pid_t> children;
-  DIR* const directory = opendir("/proc");
-  if (directory == nullptr) return children;
-  while (const dirent* entry = readdir(directory)) {
-    pid_t pid = 0;
-    std::string stat;
-    if (!absl::SimpleAtoi(entry->d_name, &pid) || !ReadProcFile(absl::StrCat("/proc/", pid, "/stat"), &stat))
-      continue;
-    // "pid (name) state parent ..."; the name can contain anything, including parentheses.
-    const size_t name_end = stat.rfind(')');
-    if (name_end == std::string::npos || name_end + 4 > stat.size()) continue;
-    if (std::strtol(stat.c_str() + name_end + 4, nullptr, 10) == parent) children.push_back(pid);
-  }
-  closedir(directory);
-  return children;
-}
-
 std::vector<pid_t> ChildrenExceptGuards(pid_t parent) {
-  std::vector<pid_t> children = ChildrenOfAllThreads(parent);
-  const auto is_guard = [](pid_t pid) {
-    std::string name;
-    return ReadProcFile(absl::StrCat("/proc/", pid, "/comm"), &name) &&
-           absl::StripTrailingAsciiWhitespace(name) == kGuardName;
-  };
+  std::vector<pid_t> children = ChildrenOf(parent);
+  const auto is_guard = [](pid_t pid) { return NameOf(pid) == kGuardName; };
   children.erase(std::remove_if(children.begin(), children.end(), is_guard), children.end());
   return children;
-}
-
-std::string EnvironmentVariable(pid_t pid, absl::string_view name) {
-  std::string text;
-  ReadProcFile(absl::StrCat("/proc/", pid, "/environ"), &text);
-  const std::string start = absl::StrCat(name, "=");
-  for (const absl::string_view variable : absl::StrSplit(text, '\0')) {
-    if (absl::StartsWith(variable, start)) return std::string(variable.substr(start.size()));
-  }
-  return "";
 }
 
 }  // namespace lamppost::rpc

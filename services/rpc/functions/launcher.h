@@ -51,13 +51,14 @@ class Launcher {
 
 using ProgramId = uint64_t;  // Unique within a server process.
 
-// Resource limits of a program. 0: as the server's.
+// Limits for all processes of a program together, which its guard enforces. 0: no limit.
 struct ProgramLimits {
   uint64_t cpu_s = 0;
-  uint64_t memory_bytes = 0;  // Address space.
-  uint64_t file_bytes = 0;    // Of each written file.
-  uint64_t open_files = 0;
+  uint64_t memory_bytes = 0;  // As MemoryBytesOf counts them.
 };
+
+// The limit for which a guard has killed its program.
+enum class ExceededLimit : uint32_t { kNone, kCpu, kMemory };
 
 struct ProgramSpec {
   std::vector<std::string> command;      // The first word is a path, absolute or relative to the directory.
@@ -81,7 +82,7 @@ struct LaunchRequest {
 };
 
 // The step at which starting a program failed.
-enum class LaunchStep : uint32_t { kReceive, kFork, kDescriptors, kDirectory, kLimits, kExec };
+enum class LaunchStep : uint32_t { kReceive, kFork, kDescriptors, kDirectory, kExec };
 
 // The end of a program.
 struct LaunchReport {
@@ -89,9 +90,9 @@ struct LaunchReport {
   // If the program never ran: errno and the failed step.
   int32_t error = 0;
   LaunchStep step = LaunchStep::kExec;
-  // Otherwise: the status of wait(2) and the used CPU time.
+  // Otherwise: the status of wait(2).
   int32_t wait_status = 0;
-  uint64_t cpu_ms = 0;
+  ExceededLimit exceeded = ExceededLimit::kNone;
 };
 
 // Returns the packet, or nothing if it is too large or a string contains a NUL.
@@ -116,9 +117,9 @@ struct ExecFailure {
 };
 
 // Turns the process into the program: in its own session and process group, with the four descriptors as 0 to
-// 3 and no others, in its directory, within its limits, with default signal handling, without a way to gain
-// privileges, and with SIGKILL at the death of its parent. On failure, writes an ExecFailure to error_fd and
-// exits.
+// 3 and no others, in its directory, without core dumps, with default signal handling, without a way to gain
+// privileges, and with SIGKILL at the death of its parent. If memory runs out, the kernel kills the program
+// rather than the server. On failure, writes an ExecFailure to error_fd and exits.
 [[noreturn]] void BecomeProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int error_fd,
                                 pid_t parent);
 
@@ -129,12 +130,16 @@ struct ExecFailure {
 // does not end a program's descendants. The guard does: as a subreaper (PR_SET_CHILD_SUBREAPER), it becomes
 // the parent of every orphaned descendant. It kills them all when the program has ended, on request, and when
 // the launcher is gone, even if server and launcher were killed at the same moment.
+//
+// The guard also measures these processes, and kills them when they exceed a limit. The limits of setrlimit
+// cannot do that: they apply to each process alone, count address space instead of memory, and do not tell
+// why a program has failed.
 
 // The end of the program, written to the guard's pipe before the guard exits. A killed guard writes nothing.
 struct GuardReport {
   ExecFailure failure;  // error is 0 if the program has run.
   int32_t wait_status = 0;
-  uint64_t cpu_ms = 0;
+  ExceededLimit exceeded = ExceededLimit::kNone;
 };
 
 // Turns the process into the guard of the program, which gets the four descriptors. Call it in a fork of the
@@ -145,24 +150,15 @@ struct GuardReport {
 // Cleans up after dead processes.
 
 // Kills and reaps all children of this process, a subreaper, including those that it inherits meanwhile, for
-// at most time_ms. Returns the number of remaining children that `children_of` finds, which is one of the
-// functions below.
+// at most time_ms. Returns the number of remaining children that `children_of` finds, which is ChildrenOf or
+// ChildrenExceptGuards.
 uint64_t KillAllChildren(std::vector<pid_t> (*children_of)(pid_t), uint64_t time_ms);
 
-// Information about processes from /proc.
+// As ChildrenOf, without guards.
+std::vector<pid_t> ChildrenExceptGuards(pid_t pid);
 
 // The environment variable that identifies the program to which a process belongs.
 inline constexpr char kMarkName[] = "LAMPPOST_RUN";
-
-// Returns the children of a single-threaded process, or an empty list if they are unknown.
-std::vector<pid_t> ChildrenOf(pid_t pid);
-// As ChildrenOf, for a process with any number of threads. Slower, because it visits every process.
-std::vector<pid_t> ChildrenOfAllThreads(pid_t pid);
-// As ChildrenOfAllThreads, without guards.
-std::vector<pid_t> ChildrenExceptGuards(pid_t pid);
-
-// Returns a variable from the initial environment of a process. Empty if it is missing or inaccessible.
-std::string EnvironmentVariable(pid_t pid, absl::string_view name);
 
 }  // namespace lamppost::rpc
 

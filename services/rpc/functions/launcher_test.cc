@@ -117,7 +117,7 @@ TEST_F(LauncherTest, LeavesNoProcessesAndReportsNoResultsWhenKilled) {
   kill(launcher_.pid(), SIGKILL);
   ASSERT_TRUE(launcher_gone_.WaitForNotificationWithTimeout(RunCollector::kDeadline));
   EXPECT_TRUE(MarkedProcesses(launcher_.pid()).empty());
-  EXPECT_TRUE(ChildrenOfAllThreads(getpid()).empty());
+  EXPECT_TRUE(ChildrenOf(getpid()).empty());
   const RunId later = runs_.Start(*function, {});
   function->runnable->Kill(running);
   host_->Stop();

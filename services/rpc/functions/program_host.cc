@@ -18,6 +18,7 @@
 #include "services/common/log.h"
 #include "services/common/process.h"
 #include "services/rpc/functions/launcher.h"
+#include "services/rpc/functions/processes.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -61,8 +62,6 @@ std::string WhyNotStarted(const LaunchReport& report, const ProgramSpec& spec) {
     }
     case LaunchStep::kDirectory:
       return absl::StrCat("cannot enter ", spec.directory, ": ", error);
-    case LaunchStep::kLimits:
-      return absl::StrCat("cannot set the resource limits: ", error);
     default:
       return absl::StrCat("cannot start a process: ", error);
   }
@@ -215,7 +214,8 @@ ProgramId ProgramHost::Launch(ProgramSpec spec, std::shared_ptr<ProgramListener>
   Program* const program = owned.get();
   program->spec = std::move(spec);
   program->listener = std::move(listener);
-  const bool full = programs_.size() >= std::min(kProgramsMax, DescriptorsMax() / 4 / kProgramFds);
+  const size_t programs_max = std::min(kProgramsMax, DescriptorsMax() / 4 / kProgramFds);
+  const bool full = programs_.size() >= programs_max;
   programs_[id] = std::move(owned);
   if (stopping_) {
     FailLater(id, "the server is shutting down");
@@ -226,8 +226,13 @@ ProgramId ProgramHost::Launch(ProgramSpec spec, std::shared_ptr<ProgramListener>
   request.spec = program->spec;
   std::optional<std::string> packet = EncodeRequest(request);
   std::array<int, kProgramFds> theirs;
-  if (!packet || full) {
-    FailLater(id, full ? "too many programs are running" : "the command and the environment are too long");
+  if (full) {
+    FailLater(id, absl::StrCat("the server already runs its limit of ", programs_max, " programs; ",
+                               programs_max < kProgramsMax ? "raise its limit of open files (ulimit -n)"
+                                                           : "add another server"));
+  } else if (!packet) {
+    FailLater(id, absl::StrCat("the command and the environment are too long; the limit is ",
+                               kLaunchPacketBytesMax, " bytes"));
   } else if (!program->pipes.Open(&theirs)) {
     FailLater(id, absl::StrCat("cannot start a process: ", std::strerror(errno)));
   } else {
@@ -354,7 +359,8 @@ void ProgramHost::TakeReports() {
     ProgramEnd end;
     if (report.error != 0) end.not_started = WhyNotStarted(report, found->second->spec);
     end.wait_status = report.wait_status;
-    end.cpu_ms = report.cpu_ms;
+    end.exceeded = report.exceeded;
+    end.limits = found->second->spec.limits;
     End(report.program, end);
   }
 }
@@ -368,7 +374,7 @@ void ProgramHost::LoseLauncher() {
   epoll_ctl(epoll_fd_, EPOLL_CTL_DEL, launcher_fd_, nullptr);
   for (const auto& [id, program] : std::exchange(programs_, {})) program->listener->Lost();
   KillAllChildren(ChildrenExceptGuards, kGuardsMs);
-  const uint64_t left = KillAllChildren(ChildrenOfAllThreads, kOrphansMs);
+  const uint64_t left = KillAllChildren(ChildrenOf, kOrphansMs);
   if (left > 0) Log(LogLevel::kError, "cannot kill all processes of the programs", {{"count", left}});
   if (on_launcher_gone_) on_launcher_gone_();
 }

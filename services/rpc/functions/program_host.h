@@ -29,7 +29,8 @@ namespace lamppost::rpc {
 struct ProgramEnd {
   std::string not_started;  // Why it did not start, or empty.
   int wait_status = 0;
-  uint64_t cpu_ms = 0;
+  ExceededLimit exceeded = ExceededLimit::kNone;
+  ProgramLimits limits;
 };
 
 // Receives the events of one program, on the host's thread.

@@ -35,14 +35,10 @@ std::string StringOr(const Json& object, const char* name, std::string otherwise
   return found != object.end() && found->is_string() ? found->get<std::string>() : std::move(otherwise);
 }
 
-std::string DescribeSignal(int signal_number, const ProgramEnd& end, uint64_t cpu_limit_s) {
-  // The kernel sends SIGKILL after SIGXCPU.
-  const bool cpu = signal_number == SIGXCPU || (signal_number == SIGKILL && end.cpu_ms >= cpu_limit_s * 1000);
-  if (cpu_limit_s > 0 && cpu)
-    return absl::StrCat("the program used up its CPU time limit of ", cpu_limit_s, " s");
+std::string DescribeSignal(int signal_number) {
   const char* name = strsignal(signal_number);
   return absl::StrCat("the program was killed by signal ", signal_number, " (", name == nullptr ? "?" : name,
-                      ")");
+                      ")", signal_number == SIGKILL ? "; the host or container may be out of memory" : "");
 }
 
 }  // namespace
@@ -114,10 +110,19 @@ std::optional<FunctionError> ParseOwnFailure(const Json& error) {
   return MakeFailure(good ? reason : "FUNCTION_FAILED", StringOr(error, "message", ""));
 }
 
-FunctionError FailureOf(const ProgramEnd& end, uint64_t cpu_limit_s) {
+FunctionError FailureOf(const ProgramEnd& end) {
   if (!end.not_started.empty()) return MakeFailure("NOT_EXECUTABLE", end.not_started);
+  if (end.exceeded == ExceededLimit::kMemory) {
+    return MakeFailure("MEMORY_LIMIT",
+                       absl::StrCat("the program exceeded its memory limit of ", end.limits.memory_bytes,
+                                    " bytes; raise memory_bytes_max in the manifest"));
+  }
+  if (end.exceeded == ExceededLimit::kCpu) {
+    return MakeFailure("CPU_LIMIT", absl::StrCat("the program exceeded its processor time limit of ",
+                                                 end.limits.cpu_s, " s; raise cpu_limit_s in the manifest"));
+  }
   if (WIFSIGNALED(end.wait_status)) {
-    FunctionError error = MakeFailure("SIGNAL", DescribeSignal(WTERMSIG(end.wait_status), end, cpu_limit_s));
+    FunctionError error = MakeFailure("SIGNAL", DescribeSignal(WTERMSIG(end.wait_status)));
     error.signal = WTERMSIG(end.wait_status);
     return error;
   }

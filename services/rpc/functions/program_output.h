@@ -62,8 +62,9 @@ std::optional<FunctionError> ParseOwnFailure(const Json& error);
 
 FunctionError MakeFailure(absl::string_view reason, absl::string_view message);
 
-// The failure of a program that did not exit with code 0: NOT_EXECUTABLE, EXIT_CODE or SIGNAL.
-FunctionError FailureOf(const ProgramEnd& end, uint64_t cpu_limit_s);
+// The failure of a program that did not exit with code 0: NOT_EXECUTABLE, MEMORY_LIMIT, CPU_LIMIT,
+// EXIT_CODE or SIGNAL.
+FunctionError FailureOf(const ProgramEnd& end);
 
 // Makes text from programs safe to store and display: valid UTF-8 of limited size. Pure and thread-safe.
 

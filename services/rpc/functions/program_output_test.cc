@@ -54,15 +54,15 @@ TEST(TextTailTest, KeepsOnlyTheEndOfALongText) {
 TEST(FailureOfTest, ExplainsWhyTheProgramEnded) {
   ProgramEnd end;
   end.not_started = "why";
-  EXPECT_EQ(FailureOf(end, 0).reason, "NOT_EXECUTABLE");
+  EXPECT_EQ(FailureOf(end).reason, "NOT_EXECUTABLE");
   end.not_started = "";
   end.wait_status = 3 << 8;
-  EXPECT_EQ(FailureOf(end, 0).exit_code, 3);
+  EXPECT_EQ(FailureOf(end).exit_code, 3);
   end.wait_status = SIGKILL;
-  EXPECT_EQ(FailureOf(end, 0).message, "the program was killed by signal 9 (Killed)");
-  EXPECT_EQ(FailureOf(end, 2).message, "the program was killed by signal 9 (Killed)");
-  end.cpu_ms = 2000;
-  EXPECT_EQ(FailureOf(end, 2).message, "the program used up its CPU time limit of 2 s");
+  EXPECT_EQ(FailureOf(end).message,
+            "the program was killed by signal 9 (Killed); the host or container may be out of memory");
+  end.exceeded = ExceededLimit::kCpu;
+  EXPECT_EQ(FailureOf(end).reason, "CPU_LIMIT");
 }
 
 TEST(Utf8PrefixAndSuffixTest, KeepsOnlyWholeCharactersThatFit) {

@@ -60,13 +60,11 @@ std::optional<FunctionError> OwnFailure(const std::string& output) {
 
 class ProcessRunnable::Run final : public ProgramListener {
  public:
-  Run(ProgramHost* host, std::shared_ptr<Runs> runs, RunRequest request, RunSink* sink, uint64_t cpu_limit_s,
-      ResultFormat format)
+  Run(ProgramHost* host, std::shared_ptr<Runs> runs, RunRequest request, RunSink* sink, ResultFormat format)
       : host_(host),
         runs_(std::move(runs)),
         request_(std::move(request)),
         sink_(sink),
-        cpu_limit_s_(cpu_limit_s),
         format_(format),
         progress_(host, request_.run, sink) {}
 
@@ -132,13 +130,13 @@ class ProcessRunnable::Run final : public ProgramListener {
     if (too_large_) {
       return MakeFailure("RESULT_TOO_LARGE",
                          absl::StrCat("the program wrote more than ", request_.result_bytes_max,
-                                      " bytes to its standard output"));
+                                      " bytes (result_bytes_max) to its standard output"));
     }
     if (exited && WEXITSTATUS(end.wait_status) == 0) {
       return format_ == ResultFormat::kText ? TextResultOf(output_, request_.result_bytes_max)
                                             : JsonResultOf(output_, request_.result_bytes_max);
     }
-    FunctionError error = FailureOf(end, cpu_limit_s_);
+    FunctionError error = FailureOf(end);
     if (exited) {
       if (std::optional<FunctionError> own = OwnFailure(output_)) {
         error.reason = own->reason;
@@ -152,7 +150,6 @@ class ProcessRunnable::Run final : public ProgramListener {
   const std::shared_ptr<Runs> runs_;
   const RunRequest request_;
   RunSink* const sink_;
-  const uint64_t cpu_limit_s_;
   const ResultFormat format_;
   ProgramId program_ = 0;
   ProgressRelay progress_;
@@ -173,8 +170,7 @@ ProcessRunnable::ProcessRunnable(std::shared_ptr<ProgramHost> host, ProgramSpec 
 void ProcessRunnable::Start(RunRequest request, RunSink* sink) {
   const RunId id = request.run;
   // Moved into the task, so that the run is destroyed on the host's thread.
-  auto run =
-      std::make_shared<Run>(host_.get(), runs_, std::move(request), sink, program_->limits.cpu_s, format_);
+  auto run = std::make_shared<Run>(host_.get(), runs_, std::move(request), sink, format_);
   const bool posted = host_->Post([host = host_.get(), program = program_, run = std::move(run), id, sink] {
     if (host->stopping()) return sink->Finished(id, MakeFailure(kKilled, "the run was cancelled"));
     Run::Launch(run, *program);
@@ -386,9 +382,9 @@ void Worker::TakeOutput(absl::string_view bytes) {
   lines_.Add(bytes, [this](absl::string_view line) { TakeLine(line); });
   if (call_ && !failure_ &&
       lines_.pending_bytes() > call_->request.result_bytes_max + kAroundResultBytesMax) {
-    FailAndKill(MakeFailure(
-        "RESULT_TOO_LARGE",
-        absl::StrCat("the worker wrote more than ", call_->request.result_bytes_max, " bytes in a line")));
+    FailAndKill(MakeFailure("RESULT_TOO_LARGE",
+                            absl::StrCat("the worker wrote more than ", call_->request.result_bytes_max,
+                                         " bytes (result_bytes_max) in a line")));
   }
   if (!std::exchange(answered_now_, false) || failure_) return;
   if (lines_.pending_bytes() > 0)
@@ -482,8 +478,8 @@ void Worker::Lost() {
 RunResult Worker::ResultOf(const ProgramEnd& end) const {
   if (killed_ || host_->stopping()) return MakeFailure(kKilled, "the run was cancelled");
   if (failure_) return *failure_;
-  FunctionError error = FailureOf(end, 0);
-  if (!end.not_started.empty()) return error;
+  FunctionError error = FailureOf(end);
+  if (!end.not_started.empty() || end.exceeded != ExceededLimit::kNone) return error;
   if (output_closed_ && error.signal == SIGKILL)
     return WorkerFailed("the worker closed its standard output during the call");
   error.reason = "WORKER_FAILED";

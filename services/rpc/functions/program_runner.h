@@ -23,6 +23,7 @@ namespace lamppost::rpc {
 //                          RESULT_TOO_LARGE, RESULT_TOO_DEEP
 //   another exit code      {"error": {"reason": …, "message": …}} on standard output; otherwise EXIT_CODE
 //   a signal               SIGNAL
+//   a limit is exceeded    the program is killed: MEMORY_LIMIT, CPU_LIMIT
 //   failure to start       NOT_EXECUTABLE
 //   too much output        the program is killed: RESULT_TOO_LARGE
 //
@@ -71,8 +72,8 @@ struct WorkerOptions {
   uint64_t back_off_max_ms = 5'000;
 };
 
-// A call fails with WORKER_FAILED if its worker ends or writes invalid output, and with NOT_EXECUTABLE if no
-// worker starts. Killing a run kills its worker.
+// A call fails with WORKER_FAILED if its worker ends or writes invalid output, with MEMORY_LIMIT if the
+// worker exceeds that limit, and with NOT_EXECUTABLE if no worker starts. Killing a run kills its worker.
 class WorkerRunnable final : public Runnable {
  public:
   WorkerRunnable(std::shared_ptr<ProgramHost> host, ProgramSpec program, WorkerOptions options);

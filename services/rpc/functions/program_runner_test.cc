@@ -2,7 +2,10 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <linux/kcmp.h>
 #include <signal.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include <set>
 
@@ -134,7 +137,8 @@ TEST_F(ProcessRunnableTest, SupportsPlainTextResults) {
 TEST_F(ProcessRunnableTest, RejectsResultsOverTheSizeLimit) {
   const RunResult result = Call("#!/bin/sh\nyes 1234567\n");
   EXPECT_EQ(TextOf(result),
-            "RESULT_TOO_LARGE: the program wrote more than 1048576 bytes to its standard output");
+            "RESULT_TOO_LARGE: the program wrote more than 1048576 bytes (result_bytes_max) to its standard "
+            "output");
   // Short enough to be read, but longer than allowed.
   EXPECT_EQ(ReasonOf(Call("#!/usr/bin/python3\nprint('\"' + 'x' * (1 << 20) + '\"')\n")), "RESULT_TOO_LARGE");
 }
@@ -147,8 +151,8 @@ TEST_F(ProcessRunnableTest, LimitsTheNumberOfPrograms) {
   host_->Post([&] {
     for (size_t i = 0; i <= ProgramHost::kProgramsMax; ++i) runs_.Start(*function, {});
   });
-  EXPECT_EQ(TextOf(runs_.Wait(ProgramHost::kProgramsMax + 1)),
-            "NOT_EXECUTABLE: too many programs are running");
+  EXPECT_THAT(TextOf(runs_.Wait(ProgramHost::kProgramsMax + 1)),
+              StartsWith("NOT_EXECUTABLE: the server already runs its limit of "));
 }
 
 TEST_F(ProcessRunnableTest, KeepsTheEndOfTheErrorOutputAsValidUtf8) {
@@ -208,33 +212,53 @@ TEST_F(ProcessRunnableTest, ExplainsWhyAProgramCannotStart) {
   EXPECT_THAT(TextOf(runs_.Call(*MakeFunction(program), {})), HasSubstr("too long"));
 }
 
-TEST_F(ProcessRunnableTest, LimitsProcessorTime) {
-  ProgramSpec program = Program("#!/bin/sh\nwhile :; do :; done\n");
+TEST_F(ProcessRunnableTest, LimitsTheProcessorTimeOfAllProcessesTogether) {
+  // Each child ends long before it reaches the limit.
+  ProgramSpec program = Program("#!/bin/sh\nwhile :; do head -c 10000000 /dev/zero | cksum >&2; done\n");
   program.limits.cpu_s = 1;
   EXPECT_EQ(TextOf(runs_.Call(*MakeFunction(program), {})),
-            "SIGNAL: the program used up its CPU time limit of 1 s");
-  program = Program(
-      "#!/usr/bin/python3\nimport signal\nsignal.signal(signal.SIGXCPU, signal.SIG_IGN)\nwhile True: pass\n");
-  program.limits.cpu_s = 1;
-  EXPECT_EQ(TextOf(runs_.Call(*MakeFunction(program), {})),
-            "SIGNAL: the program used up its CPU time limit of 1 s");
+            "CPU_LIMIT: the program exceeded its processor time limit of 1 s; raise cpu_limit_s in the "
+            "manifest");
 }
 
-TEST_F(ProcessRunnableTest, LimitsMemoryAndFileSize) {
+constexpr uint64_t kMemoryBytes = uint64_t{64} << 20;
+constexpr char kMemoryError[] =
+    "MEMORY_LIMIT: the program exceeded its memory limit of 67108864 bytes; raise memory_bytes_max in the "
+    "manifest";
+
+TEST_F(ProcessRunnableTest, LimitsTheMemoryOfAllProcessesTogether) {
+  for (const char* body : {
+           "x = b'x' * (80 << 20)",
+           "x = mmap.mmap(-1, 80 << 20)\nfor _ in range(80): x.write(b'x' * (1 << 20))",
+           // A child of another thread, and an orphan in its own session. Each stays below the limit.
+           "def hold(): x = b'x' * (40 << 20); time.sleep(1000)\n"
+           "if os.fork() == 0: os.setsid(); os._exit(0) if os.fork() else hold()\n"
+           "threading.Thread(target=lambda: time.sleep(1000) if os.fork() else hold()).start()",
+       }) {
+    ProgramSpec program = Program(
+        absl::StrCat("#!/usr/bin/python3\nimport mmap, os, threading, time\n", body, "\ntime.sleep(1000)\n"));
+    program.limits.memory_bytes = kMemoryBytes;
+    EXPECT_EQ(TextOf(runs_.Call(*MakeFunction(program), {})), kMemoryError) << body;
+  }
+}
+
+TEST_F(ProcessRunnableTest, CountsNeitherAddressSpaceNorSharedPagesTwice) {
+  if (syscall(SYS_kcmp, getpid(), getpid(), KCMP_VM, 0, 0) != 0) GTEST_SKIP() << "kcmp is not available";
   ProgramSpec program = Program(R"(#!/usr/bin/python3
-try:
-    x = 'x' * (1 << 28)
-    print('"had it"')
-except MemoryError:
-    print('"refused"')
+import mmap, os, time
+reserved = mmap.mmap(-1, 1 << 30, flags=mmap.MAP_PRIVATE)
+shared = b'x' * (36 << 20)
+# This child uses the address space of its parent until it has opened the pipe.
+os.mkfifo('pipe')
+os.system('(sleep 0.3; : > pipe) &')
+os.posix_spawn('/bin/true', ['true'], {}, file_actions=[(os.POSIX_SPAWN_OPEN, 0, 'pipe', os.O_RDONLY, 0)])
+for _ in range(2):
+    if os.fork() == 0: time.sleep(1000)
+time.sleep(0.3)
+print(1)
 )");
-  program.limits.memory_bytes = uint64_t{128} << 20;
-  EXPECT_EQ(TextOf(runs_.Call(*MakeFunction(program), {})), "\"refused\"");
-  program.limits.memory_bytes = uint64_t{1} << 30;
-  EXPECT_EQ(TextOf(runs_.Call(*MakeFunction(program), {})), "\"had it\"");
-  program = Program("#!/bin/sh\nhead -c 2000000 /dev/zero > big || exit 1\necho 1\n");
-  program.limits.file_bytes = 1'000'000;
-  EXPECT_EQ(ReasonOf(runs_.Call(*MakeFunction(program), {})), "EXIT_CODE");
+  program.limits.memory_bytes = kMemoryBytes;
+  EXPECT_EQ(TextOf(runs_.Call(*MakeFunction(program), {})), "1");
 }
 
 TEST_F(ProcessRunnableTest, KillEndsAllProcessesOfTheRun) {
@@ -296,6 +320,7 @@ for line in sys.stdin:
     elif do == 'fail': say(error={'reason': 'NO_MILK', 'message': 'none left'})
     elif do == 'exit': sys.stderr.write('going\n'); sys.exit(3)
     elif do == 'crash': os.kill(os.getpid(), signal.SIGSEGV)
+    elif do == 'grow': x = b'x' * (80 << 20); time.sleep(1000)
     elif do == 'rubbish': print('Hello', flush=True)
     elif do == 'twice': sys.stdout.write('{"result": 1, "request_id": "%s"}\n' % call['request_id'] * 2); sys.stdout.flush()
     elif do == 'other': print('{"result": 1, "request_id": "00000000-0000-0000-0000-00000000ffff"}', flush=True)
@@ -366,6 +391,15 @@ TEST_F(WorkerRunnableTest, FailsTheCallAndReplacesAWorkerThatDies) {
   EXPECT_EQ(exited.error_output, "going\n");
   EXPECT_EQ(ErrorOf(runs_.Call(*function, Do("crash"))).signal, SIGSEGV);
   EXPECT_EQ(TextOf(runs_.Call(*function, Do("served"))), "1");
+}
+
+TEST_F(WorkerRunnableTest, NamesTheMemoryLimitAndReplacesTheWorker) {
+  ProgramSpec program = Program(kWorker);
+  program.limits.memory_bytes = kMemoryBytes;
+  Function function;
+  function.runnable = std::make_shared<WorkerRunnable>(host_, program, WorkerOptions());
+  EXPECT_EQ(TextOf(runs_.Call(function, Do("grow"))), kMemoryError);
+  EXPECT_EQ(TextOf(runs_.Call(function, Do("served"))), "1");
 }
 
 TEST_F(WorkerRunnableTest, ReplacesAWorkerThatSendsInvalidAnswers) {

@@ -22,6 +22,7 @@
 #include "absl/strings/strip.h"
 #include "absl/synchronization/notification.h"
 #include "services/rpc/functions/launcher.h"
+#include "services/rpc/functions/processes.h"
 #include "services/rpc/functions/program_host.h"
 #include "services/rpc/functions/program_runner.h"
 #include "services/rpc/functions/testing/run_collector.h"
