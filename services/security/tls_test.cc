@@ -52,6 +52,22 @@ TEST(FileWatchTest, DetectsAChangeOfPermissions) {
   EXPECT_NE(FileWatch::ReadStates({path}), before);
 }
 
+// Kubernetes updates the files of a Secret in this way.
+TEST(FileWatchTest, DetectsASwappedLinkOnThePath) {
+  const std::filesystem::path volume = absl::StrCat(::testing::TempDir(), "/volume");
+  for (const char* version : {"..1", "..2"}) {
+    std::filesystem::create_directories(volume / version);
+    std::ofstream(volume / version / "access") << version;
+  }
+  std::filesystem::create_directory_symlink("..1", volume / "..data");
+  std::filesystem::create_symlink("..data/access", volume / "access");
+  const std::vector<std::string> paths = {volume / "access"};
+  const std::vector<FileWatch::FileState> before = FileWatch::ReadStates(paths);
+  std::filesystem::create_directory_symlink("..2", volume / "..new");
+  std::filesystem::rename(volume / "..new", volume / "..data");
+  EXPECT_NE(FileWatch::ReadStates(paths), before);
+}
+
 using ::testing::HasSubstr;
 using ::testing::Not;
 

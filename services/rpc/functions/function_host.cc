@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
-#include "absl/strings/match.h"
 #include "absl/synchronization/mutex.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
@@ -97,9 +96,7 @@ class FunctionHost::Impl {
 
   absl::Status Watch(const std::string& path) {
     DirectoryWatcher::Hooks hooks;
-    hooks.matters = [this](absl::string_view name) {
-      return absl::EndsWith(name, ".json") || directory_->program_files().count(std::string(name)) > 0;
-    };
+    hooks.state = [this] { return directory_->State(); };
     hooks.changed = [this] { Reload(); };
     absl::StatusOr<std::unique_ptr<DirectoryWatcher>> watcher =
         DirectoryWatcher::Start(path, std::move(hooks));

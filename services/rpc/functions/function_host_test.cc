@@ -232,6 +232,44 @@ TEST_F(FunctionHostTest, HandlesCreationRemovalAndReplacementOfTheDirectory) {
   ASSERT_TRUE(EventuallyGone("two"));
 }
 
+// Points the link to another target atomically.
+void SwapLink(const std::string& link, const std::string& target) {
+  std::filesystem::create_directory_symlink(target, link + ".new");
+  std::filesystem::rename(link + ".new", link);
+}
+
+TEST_F(FunctionHostTest, FollowsTheSwappedLinkOfAKubernetesVolume) {
+  for (const std::string version : {"1", "2"}) {
+    std::filesystem::create_directory(directory_ + "/.." + version);
+    WriteManifest(".." + version + "/f.json", R"({"command": ["echo", ")" + version + "\"]}");
+  }
+  SwapLink(directory_ + "/..data", "..1");
+  std::filesystem::create_symlink("..data/f.json", directory_ + "/f.json");
+  StartHost();
+  WriteEcho("later");  // Once this function is there, the watcher has loaded the directory, too.
+  ASSERT_TRUE(EventuallyThere("later"));
+  EXPECT_EQ(Call("f"), "1");
+  SwapLink(directory_ + "/..data", "..2");
+  EXPECT_TRUE(Eventually([&] { return Call("f") == "2"; }));
+}
+
+TEST_F(FunctionHostTest, FollowsLinksThatChangeOutsideTheDirectory) {
+  const std::string releases = NewDirectory();
+  for (const std::string version : {"1", "2"}) {
+    std::filesystem::create_directory(releases + "/" + version);
+    WriteScript(releases + "/" + version + "/w", ShellWorker(version));
+  }
+  SwapLink(releases + "/current", "1");
+  WriteManifest("w.json", R"({"mode": "worker", "command": [")" + releases + "/current/w\"]}");
+  std::filesystem::create_symlink(releases + "/f.json", directory_ + "/f.json");
+  StartHost();
+  EXPECT_EQ(Call("w"), "1");
+  SwapLink(releases + "/current", "2");
+  EXPECT_TRUE(Eventually([&] { return Call("w") == "2"; }));
+  std::ofstream(releases + "/f.json") << R"({"command": ["cat"]})";
+  EXPECT_TRUE(EventuallyThere("f"));
+}
+
 TEST_F(FunctionHostTest, CombinesManyManifestChangesIntoFewUpdates) {
   StartHost();
   for (int i = 0; i < 100; ++i) WriteEcho(absl::StrCat("f", i));

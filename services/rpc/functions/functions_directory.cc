@@ -296,8 +296,8 @@ absl::StatusOr<std::string> ReadManifest(const std::string& path) {
 std::string FileSignature(const std::string& path) {
   struct stat facts = {};
   if (stat(path.c_str(), &facts) != 0) return "none";
-  return absl::StrCat(facts.st_dev, ":", facts.st_ino, ":", facts.st_size, ":", facts.st_mtim.tv_sec, ".",
-                      facts.st_mtim.tv_nsec, ":", facts.st_mode);
+  return absl::StrCat(facts.st_dev, ":", facts.st_ino, ":", facts.st_size, ":", facts.st_ctim.tv_sec, ".",
+                      facts.st_ctim.tv_nsec, ":", facts.st_mode);
 }
 
 // Returns the names of the manifests in order, or an error.
@@ -317,7 +317,7 @@ absl::StatusOr<std::set<std::string>> ManifestsIn(const std::string& path) {
 
 FunctionsDirectory::Contents FunctionsDirectory::Load() {
   Contents contents;
-  program_files_.clear();
+  used_paths_.clear();
   absl::StatusOr<std::set<std::string>> files = ManifestsIn(path_);
   if (!files.ok()) {
     contents.problems.push_back(
@@ -343,9 +343,21 @@ FunctionsDirectory::Contents FunctionsDirectory::Load() {
   return contents;
 }
 
+std::string FunctionsDirectory::State() const {
+  // Starts from the known files, so that a lack of descriptors for the listing does not look like a change.
+  std::set<std::string> paths = used_paths_;
+  for (const std::string& file : ManifestsIn(path_).value_or(std::set<std::string>()))
+    paths.insert(absl::StrCat(path_, "/", file));
+  std::string state = access(path_.c_str(), R_OK) == 0 ? "readable" : "unreadable";
+  for (const std::string& path : paths) absl::StrAppend(&state, "\n", path, " ", FileSignature(path));
+  return state;
+}
+
 absl::StatusOr<FunctionsDirectory::Loaded> FunctionsDirectory::LoadFile(const std::string& file,
                                                                         const Loaded* before) {
-  absl::StatusOr<std::string> text = ReadManifest(absl::StrCat(path_, "/", file));
+  const std::string manifest_path = absl::StrCat(path_, "/", file);
+  used_paths_.insert(manifest_path);
+  absl::StatusOr<std::string> text = ReadManifest(manifest_path);
   if (!text.ok()) return text.status();
   absl::StatusOr<Manifest> manifest = ParseManifest(*text, file, path_);
   if (!manifest.ok()) return manifest.status();
@@ -353,10 +365,11 @@ absl::StatusOr<FunctionsDirectory::Loaded> FunctionsDirectory::LoadFile(const st
   loaded.signature = *std::move(text);
   std::vector<std::string>& command = manifest->program.command;
   for (const std::string& word : command) {
-    if (!absl::StartsWith(word, "./")) continue;
-    const std::string name(absl::StripPrefix(word, "./"));
-    program_files_.insert(name);
-    absl::StrAppend(&loaded.signature, "\n", FileSignature(absl::StrCat(path_, "/", name)));
+    const bool is_program_path = word == command.front() && absl::StrContains(word, '/');
+    if (!is_program_path && !absl::StartsWith(word, "./")) continue;
+    const std::string used = absl::StartsWith(word, "/") ? word : absl::StrCat(path_, "/", word);
+    used_paths_.insert(used);
+    absl::StrAppend(&loaded.signature, "\n", FileSignature(used));
   }
   absl::StatusOr<std::string> path = FindCommand(command.front(), path_);
   if (!path.ok()) return path.status();
@@ -400,7 +413,7 @@ absl::StatusOr<std::unique_ptr<DirectoryWatcher>> DirectoryWatcher::Start(std::s
   }
   watcher->inotify_fd_ = inotify_init1(IN_CLOEXEC | IN_NONBLOCK);
   if (watcher->inotify_fd_ < 0) {
-    Log(LogLevel::kWarn, "cannot watch the functions directory with inotify; reading it every second instead",
+    Log(LogLevel::kWarn, "cannot watch the functions directory with inotify; changes take up to a second",
         {{"error", std::strerror(errno)}});
   }
   watcher->thread_ = std::thread([raw = watcher.get()] { raw->Loop(); });
@@ -421,72 +434,40 @@ void DirectoryWatcher::Stop() {
 }
 
 void DirectoryWatcher::Loop() {
-  CheckPath();
-  hooks_.changed();
-  for (;;) {
-    pollfd fds[] = {{stop_fd_, POLLIN, 0}, {inotify_fd_, POLLIN, 0}};
-    poll(fds, 2, kPathCheckIntervalMs);
-    if (fds[0].revents != 0) return;
-    const bool touched = TakeEvents();
-    const bool replaced = CheckPath();
-    if (!touched && !replaced) continue;
-    if (!WaitUntilQuiet()) return;
-    hooks_.changed();
-  }
-}
-
-// Watches the directory at the path. Returns true if the directory has been created, replaced or deleted, or
-// if it cannot be watched.
-bool DirectoryWatcher::CheckPath() {
-  struct stat facts = {};
-  const bool there = stat(path_.c_str(), &facts) == 0 && S_ISDIR(facts.st_mode);
-  const uint64_t device = there ? facts.st_dev : 0;
-  const uint64_t inode = there ? facts.st_ino : 0;
-  if (device == device_ && inode == inode_ && (watch_ >= 0 || !there)) return false;
-  if (watch_ >= 0) inotify_rm_watch(inotify_fd_, watch_);
-  watch_ = there ? inotify_add_watch(inotify_fd_, path_.c_str(), kEvents) : -1;
-  device_ = device;
-  inode_ = inode;
-  return true;
-}
-
-// Returns true if any event is relevant.
-bool DirectoryWatcher::TakeEvents() {
-  if (inotify_fd_ < 0) return false;
-  bool matters = false;
-  alignas(inotify_event) char buffer[16 * 1024];
-  for (;;) {
-    const ssize_t bytes = read(inotify_fd_, buffer, sizeof(buffer));
-    if (bytes <= 0) return matters;
-    for (const char* at = buffer; at < buffer + bytes;) {
-      inotify_event event;
-      std::memcpy(&event, at, sizeof(event));
-      const char* const name = at + sizeof(event);
-      at += sizeof(event) + event.len;
-      if (event.mask & IN_IGNORED) {
-        // The watched directory is gone. Ignores events of an earlier directory.
-        if (event.wd == watch_) watch_ = -1;
-        matters = matters || watch_ < 0;
-      } else if (event.len == 0 || (event.mask & IN_Q_OVERFLOW)) {
-        matters = true;
-      } else if (event.wd == watch_) {
-        matters = matters || hooks_.matters(name);
-      }
+  std::optional<std::string> reported;
+  do {
+    RenewWatch();
+    std::string state = hooks_.state();
+    for (int i = 0; i < kQuietWaitsMax; ++i) {
+      // Also waits without a change, so that events of other files cannot keep this thread busy.
+      if (!Wait(kQuietMs, -1)) return;
+      if (state == reported) break;
+      const std::string before = std::exchange(state, hooks_.state());
+      if (state == before) break;
     }
+    if (state != reported) {
+      reported = std::move(state);
+      hooks_.changed();
+    }
+  } while (Wait(kCheckIntervalMs - kQuietMs, inotify_fd_));
+}
+
+// Watches the directory that is now at the path, and discards the events so far.
+void DirectoryWatcher::RenewWatch() {
+  if (inotify_fd_ < 0) return;
+  const int before = std::exchange(watch_, inotify_add_watch(inotify_fd_, path_.c_str(), kEvents));
+  if (before >= 0 && before != watch_) inotify_rm_watch(inotify_fd_, before);
+  char events[16 * 1024];
+  while (read(inotify_fd_, events, sizeof(events)) > 0) {
   }
 }
 
-// Waits for the end of a burst of changes. Returns false if the watcher should stop.
-bool DirectoryWatcher::WaitUntilQuiet() {
-  for (int i = 0; i < kQuietWaitsMax; ++i) {
-    pollfd fds[] = {{stop_fd_, POLLIN, 0}, {inotify_fd_, POLLIN, 0}};
-    const int ready = poll(fds, 2, kQuietMs);
-    if (fds[0].revents != 0) return false;
-    if (ready <= 0) return true;
-    TakeEvents();
-    CheckPath();
-  }
-  return true;
+// Waits until the time has passed or wake_fd (-1: none) is readable. Returns false if the watcher should
+// stop.
+bool DirectoryWatcher::Wait(int time_ms, int wake_fd) const {
+  pollfd fds[] = {{stop_fd_, POLLIN, 0}, {wake_fd, POLLIN, 0}};
+  poll(fds, 2, time_ms);
+  return fds[0].revents == 0;
 }
 
 }  // namespace lamppost::rpc

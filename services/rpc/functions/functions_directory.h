@@ -66,8 +66,9 @@ class FunctionsDirectory {
   // before, so that its workers and counters survive. Ignores hidden files.
   Contents Load();
 
-  // The files in the directory that affect Load, besides "*.json".
-  const std::set<std::string>& program_files() const { return program_files_; }
+  // Returns a text that changes whenever Load may return other contents. Follows symbolic links, and reads no
+  // file.
+  std::string State() const;
 
  private:
   struct Loaded {
@@ -81,25 +82,24 @@ class FunctionsDirectory {
   const std::string path_;
   const std::shared_ptr<ProgramHost> host_;
   std::map<std::string, Loaded> loaded_;  // By file name.
-  std::set<std::string> program_files_;
+  std::set<std::string> used_paths_;      // The manifests and programs of the last Load, also missing ones.
 };
 
-// Watches a directory for changes, on its own thread.
+// Watches the state of a directory, on its own thread.
 //
-// The directory may be missing, now or later. The watcher also checks the path every second, to notice when
-// the directory is created, replaced or deleted. If the system has no watches left, all files are checked at
-// this rate.
+// The watcher compares the state every second. This finds every change, also behind symbolic links, on
+// network file systems, and while the directory is missing. Events of inotify only make it compare earlier.
 class DirectoryWatcher {
  public:
+  // Both run on the watcher's thread.
   struct Hooks {
-    // Returns true if a change of this file is relevant. Called on the watcher's thread.
-    std::function<bool(absl::string_view)> matters;
-    // Called after a possible change, on the watcher's thread. Several changes within kQuietMs are combined.
+    std::function<std::string()> state;
+    // Called when the state has changed and then stayed the same for kQuietMs, or keeps changing.
     std::function<void()> changed;
   };
 
   static constexpr int kQuietMs = 50;
-  static constexpr int kPathCheckIntervalMs = 1000;
+  static constexpr int kCheckIntervalMs = 1000;
 
   // Also calls `changed` once at the start, so that no change after Start is missed. INTERNAL
   // (WATCHER_FAILED): the system has no descriptors left.
@@ -115,17 +115,14 @@ class DirectoryWatcher {
   DirectoryWatcher(std::string path, Hooks hooks) : path_(std::move(path)), hooks_(std::move(hooks)) {}
 
   void Loop();
-  bool CheckPath();
-  bool TakeEvents();
-  bool WaitUntilQuiet();
+  void RenewWatch();
+  bool Wait(int time_ms, int wake_fd) const;
 
   const std::string path_;
   const Hooks hooks_;
   int inotify_fd_ = -1;
   int stop_fd_ = -1;
   int watch_ = -1;
-  uint64_t device_ = 0;  // Of the watched directory.
-  uint64_t inode_ = 0;   // 0: no directory.
   std::thread thread_;
 };
 

@@ -127,6 +127,7 @@ TEST(DirectoryWatcherTest, NoticesARemovedDirectoryWithoutInotify) {
   const std::string directory = NewDirectory();
   std::atomic<bool> noticed{false};
   DirectoryWatcher::Hooks hooks;
+  hooks.state = [&] { return FunctionsDirectory(directory, nullptr).State(); };
   // The first call removes the directory, which must cause a second one.
   hooks.changed = [&] { noticed = !std::filesystem::remove(directory); };
   rlimit before = {};
