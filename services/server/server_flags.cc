@@ -1,16 +1,19 @@
 #include "services/server/server_flags.h"
 
+#include <fnmatch.h>
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdlib>
-#include <set>
+#include <map>
+#include <utility>
 
 #include "absl/status/statusor.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "services/common/error.h"
 #include "services/common/process.h"
 #include "services/common/usage_error.h"
@@ -84,28 +87,47 @@ std::string VariableName(absl::string_view words) {
   return name;
 }
 
-void NameVariables(CLI::App* app, absl::string_view program) {
+// Returns true for the variables that Kubernetes sets for each service of a namespace, and Docker for each
+// link. Their names begin with the name of the service, so they can look like options.
+bool DescribesAService(const std::string& name, const std::string& value) {
+  // Patterns for the name and the value.
+  constexpr std::pair<const char*, const char*> kForms[] = {
+      {"*_PORT", "tcp://*"},   {"*_PORT", "udp://*"},    {"*_PORT", "sctp://*"}, {"*_PORT_[0-9]*_*", "*"},
+      {"*_SERVICE_HOST", "*"}, {"*_SERVICE_PORT*", "*"}, {"*_NAME", "/*"},       {"*_ENV_*", "*"}};
+  for (const auto& [names, values] : kForms) {
+    if (fnmatch(names, name.c_str(), 0) == 0 && fnmatch(values, value.c_str(), 0) == 0) return true;
+  }
+  return false;
+}
+
+// Lets each option read its environment variable. Returns warnings about the variables that look like options
+// of this program but have no effect.
+std::vector<std::string> BindVariables(CLI::App* app, absl::string_view program) {
+  const std::string prefix = VariableName(absl::StrCat(program, "-"));
+  std::map<std::string, std::string> unbound;
+  for (char** variable = environ; *variable != nullptr; ++variable) {
+    const std::pair<std::string, std::string> parts = absl::StrSplit(*variable, absl::MaxSplits('=', 1));
+    if (absl::StartsWith(parts.first, prefix)) unbound.insert(parts);
+  }
+  std::vector<std::string> warnings;
   for (CLI::Option* option : app->get_options()) {
     const std::vector<std::string>& names = option->get_lnames();
     if (names.empty() || names[0] == "help" || names[0] == "version") continue;
-    option->envname(VariableName(absl::StrCat(program, "-", names[0])));
+    const std::string name = prefix + VariableName(names[0]);
+    const auto variable = unbound.extract(name);
+    if (variable.empty() || !DescribesAService(name, variable.mapped())) {
+      option->envname(name);
+      continue;
+    }
+    option->required(false);  // The address may have replaced the value of the image; see DeclarePort.
+    warnings.push_back(absl::StrCat("ignoring the environment variable ", name,
+                                    ", which Kubernetes or Docker has set to the address of a service"));
   }
-}
-
-// Returns environment variables that look like options of this program but are not. They may be misspelt, or
-// belong to another program that derives their names from the service's name.
-std::vector<std::string> UnknownVariables(const CLI::App& app, absl::string_view program) {
-  const std::string prefix = VariableName(absl::StrCat(program, "-"));
-  std::set<std::string> known;
-  for (const CLI::Option* option : app.get_options()) known.insert(option->get_envname());
-  std::vector<std::string> unknown;
-  for (char** variable = environ; *variable != nullptr; ++variable) {
-    const absl::string_view text = *variable;
-    std::string name(text.substr(0, text.find('=')));
-    if (absl::StartsWith(name, prefix) && known.count(name) == 0) unknown.push_back(std::move(name));
+  for (const auto& [name, value] : unbound) {
+    if (!DescribesAService(name, value))
+      warnings.push_back(absl::StrCat("ignoring the unknown environment variable ", name));
   }
-  std::sort(unknown.begin(), unknown.end());
-  return unknown;
+  return warnings;
 }
 
 // Names the environment variable that an invalid value came from. Empty if the value was on the command line.
@@ -137,7 +159,8 @@ std::vector<std::string> SkippedVariables(const CLI::App& app) {
 
 }  // namespace
 
-void DeclarePort(CLI::App* app, ServerFlags* flags) {
+void DeclarePort(CLI::App* app, int image_port, ServerFlags* flags) {
+  flags->port = image_port;
   app->add_option("--port", flags->port, "Serve on this port; 0 selects a free port")
       ->required()
       ->check(CLI::Range(0, 65535));
@@ -193,8 +216,7 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
 std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int argc, const char* const* argv,
                                   ServerFlags* flags) {
   app->name(std::string(program));  // Otherwise the help shows the path in argv[0].
-  NameVariables(app, program);
-  flags->unknown_variables = UnknownVariables(*app, program);
+  flags->warnings = BindVariables(app, program);
   std::vector<const char*> arguments(argv, argv + argc);
   const auto parse = [&]() -> std::optional<ExitNow> {
     try {
@@ -241,8 +263,7 @@ absl::Status CheckServerFlags(const ServerFlags& flags, PlainText plain_text, ab
   settings->log = {*level, *format};
   settings->drain_ms = flags.drain_ms;
   settings->memory_bytes_max = flags.memory_bytes_max > 0 ? flags.memory_bytes_max : AllowedBytes() / 2;
-  for (const std::string& name : flags.unknown_variables)
-    settings->warnings.push_back(absl::StrCat("ignoring the unknown environment variable ", name));
+  settings->warnings.insert(settings->warnings.end(), flags.warnings.begin(), flags.warnings.end());
   return absl::OkStatus();
 }
 

@@ -39,7 +39,7 @@ struct ServerFlags {
   std::string metrics_listen;
   std::string log_level = "info";
   std::string log_format = "logfmt";
-  std::vector<std::string> unknown_variables;  // Environment variables that ParseFlags did not recognise.
+  std::vector<std::string> warnings;  // About environment variables that ParseFlags has ignored.
 };
 
 // The checked options.
@@ -58,13 +58,15 @@ struct ServerSettings {
 enum class PlainText { kNotRequested, kRequested };
 
 // Declares --port, which is required. Separate from the other options, so that it comes first in the help.
-void DeclarePort(CLI::App* app, ServerFlags* flags);
+// image_port: the value of the option's variable in deploy/image/config.json. It applies if the address of a
+// service has overwritten that variable.
+void DeclarePort(CLI::App* app, int image_port, ServerFlags* flags);
 // Declares all options but --port. listen_default: describes the default of --listen.
 void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerFlags* flags);
 
 // Parses the command line. Takes missing options from the environment: --data-dir of lamppost-kv from
-// LAMPPOST_KV_DATA_DIR. Ignores empty variables. Returns nothing on success; the caller then checks the
-// values.
+// LAMPPOST_KV_DATA_DIR. Ignores empty variables, and those that Kubernetes and Docker set for services with
+// names such as lamppost-kv. Returns nothing on success; the caller then checks the values.
 std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int argc, const char* const* argv,
                                   ServerFlags* flags);
 

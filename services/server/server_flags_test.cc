@@ -16,7 +16,7 @@ std::variant<ServerSettings, ExitNow> Parse(std::vector<const char*> arguments,
   arguments.insert(arguments.begin(), "/somewhere/lamppost-test");
   CLI::App app;
   ServerFlags flags;
-  DeclarePort(&app, &flags);
+  DeclarePort(&app, /*image_port=*/8000, &flags);
   DeclareServerFlags(&app, "only loopback", &flags);
   if (auto exit_now =
           ParseFlags(&app, "lamppost-test", static_cast<int>(arguments.size()), arguments.data(), &flags)) {
@@ -85,6 +85,31 @@ TEST(ServerFlagsTest, WarnsAboutUnknownEnvironmentVariables) {
   const auto warnings = std::get<ServerSettings>(Parse({"--port", "1"})).warnings;
   ASSERT_EQ(warnings.size(), 1u);
   EXPECT_EQ(warnings[0], "ignoring the unknown environment variable LAMPPOST_TEST_PROT");
+}
+
+TEST(ServerFlagsTest, IgnoresTheAddressOfAServiceInTheVariableOfAnOption) {
+  for (const char* address : {"tcp://192.0.2.1:80", "udp://192.0.2.1:80", "sctp://[2001:db8::1]:80"}) {
+    const Variable port("LAMPPOST_TEST_PORT", address);
+    const Variable metrics("LAMPPOST_TEST_METRICS_PORT", address);
+    EXPECT_EQ(std::get<ServerSettings>(Parse({"--port", "1"})).listen[0].port, 1);
+    const auto settings = std::get<ServerSettings>(Parse({}));
+    EXPECT_EQ(settings.listen[0].port, 8000);
+    EXPECT_FALSE(settings.metrics.has_value());
+    ASSERT_EQ(settings.warnings.size(), 2u);
+    EXPECT_EQ(
+        settings.warnings[0],
+        "ignoring the environment variable LAMPPOST_TEST_PORT, which Kubernetes or Docker has set to the "
+        "address of a service");
+  }
+}
+
+TEST(ServerFlagsTest, DoesNotWarnAboutTheOtherVariablesOfServices) {
+  const Variable variables[] = {
+      {"LAMPPOST_TEST_SERVICE_HOST", "192.0.2.1"},  {"LAMPPOST_TEST_SERVICE_PORT", "80"},
+      {"LAMPPOST_TEST_SERVICE_PORT_GRPC", "80"},    {"LAMPPOST_TEST_PORT_80_TCP", "tcp://192.0.2.1:80"},
+      {"LAMPPOST_TEST_PORT_80_TCP_PORT", "80"},     {"LAMPPOST_TEST_PEERS_PORT", "tcp://192.0.2.2:80"},
+      {"LAMPPOST_TEST_NAME", "/web/lamppost-test"}, {"LAMPPOST_TEST_ENV_LANG", "C"}};
+  EXPECT_TRUE(std::get<ServerSettings>(Parse({"--port", "1"})).warnings.empty());
 }
 
 TEST(ServerFlagsTest, ServesTlsOnEveryInterfaceWithoutAWarning) {

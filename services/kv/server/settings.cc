@@ -40,7 +40,7 @@ struct Flags {
 void Declare(CLI::App* app, Flags* flags) {
   app->description("lamppost-kv: a node of a replicated key-value store that takes writes at any time.");
   app->add_option("--id", flags->id, "This node's name: 1 to 32 characters of A-Z a-z 0-9 . _ -")->required();
-  DeclarePort(app, &flags->server);
+  DeclarePort(app, /*image_port=*/8000, &flags->server);
   app->add_option(
       "--peers", flags->peers,
       "The cluster's nodes, as http://HOST:PORT,http://HOST:PORT, or with https:// for TLS; the same "

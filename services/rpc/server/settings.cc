@@ -38,7 +38,7 @@ struct Flags {
 
 void Declare(CLI::App* app, Flags* flags) {
   app->description("lamppost-rpc: runs functions by name, at most once for each request id.");
-  DeclarePort(app, &flags->server);
+  DeclarePort(app, /*image_port=*/5000, &flags->server);
   app->add_option("--functions-dir", flags->functions_dir,
                   "The directory with a manifest for each function; if not given, built-in functions only");
   app->add_option("--data-dir", flags->data_dir,
