@@ -25,6 +25,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
+#include "clients/cli/browser_ticket.h"
 #include "clients/cli/context.h"
 #include "clients/cli/json_output.h"
 #include "clients/cli/run.h"
@@ -114,8 +115,10 @@ using MetricsAddresses = std::map<std::string, Address>;  // By node id.
 
 class Console {
  public:
-  Console(Context* context, const Directory& directory, MetricsAddresses metrics)
+  // `ticket` is null, or outlives the console.
+  Console(Context* context, const Directory& directory, MetricsAddresses metrics, BrowserTicket* ticket)
       : context_(context),
+        ticket_(ticket),
         metrics_(std::move(metrics)),
         caller_({kv::v1::KvService::service_full_name(), kv::v1::AdminService::service_full_name(),
                  rpc::v1::FunctionService::service_full_name(), rpc::v1::FaultService::service_full_name()}),
@@ -133,9 +136,6 @@ class Console {
 
   HttpServer* server() { return &server_; }
   const std::string& token() const { return token_; }
-  // A page can exchange the ticket for the token, but only once. Unlike the token, it may therefore stay on
-  // the command line of a browser, which other users of this machine can read.
-  const std::string& ticket() const { return ticket_; }
 
  private:
   struct Node {
@@ -166,8 +166,8 @@ class Console {
       if (file == files_.end()) return answer(TextAnswer(404, "There is no such file.\n"));
       return answer({200, file->second.content_type, file->second.text, {}});
     }
-    if (request.path == "/token" && request.Header(kTokenHeader) == ticket_ &&
-        !std::exchange(is_ticket_used_, true)) {
+    if (request.path == "/token" && ticket_ != nullptr &&
+        ticket_->Redeem(request.Header(kTokenHeader), absl::Now())) {
       return answer({200, "application/json", Line(token_), {}});
     }
     if (request.Header(kTokenHeader) != token_)
@@ -339,8 +339,7 @@ class Console {
 
   Context* const context_;
   const std::string token_ = client::MintRequestId();
-  const std::string ticket_ = "once-" + client::MintRequestId();
-  bool is_ticket_used_ = false;  // Only for the thread of the server.
+  BrowserTicket* const ticket_;  // Only for the thread of the server.
   const std::map<std::string, console::PageFile> files_ = console::PageFiles();
   const MetricsAddresses metrics_;
   std::map<std::string, std::shared_ptr<grpc::GenericStub>> servers_;  // By their positions in --server.
@@ -368,10 +367,10 @@ absl::StatusOr<MetricsAddresses> ParseMetricsAddresses(const std::vector<std::st
   return addresses;
 }
 
-bool StartBrowser(std::string url) {
+bool StartBrowser(std::string path) {
   const char* const chosen = std::getenv("BROWSER");
   std::string program = chosen != nullptr && *chosen != 0 ? chosen : "xdg-open";
-  char* const words[] = {program.data(), url.data(), nullptr};
+  char* const words[] = {program.data(), path.data(), nullptr};
   // The browser must neither inherit the blocked signals nor receive the Ctrl-C that ends the console.
   posix_spawnattr_t attributes;
   posix_spawnattr_init(&attributes);
@@ -407,12 +406,22 @@ int RunConsole(Context* context) {
     failure.hint = "choose another address, such as --listen 127.0.0.1:8081";
     return context->Report(failure);
   }
-  Console console(context, *directory, *metrics);
+  const std::string url = absl::StrCat("http://", listen->HostPort(), "/#");
+  std::unique_ptr<BrowserTicket> ticket;
+  if (context->arguments().console.opens_browser) {
+    absl::StatusOr<std::unique_ptr<BrowserTicket>> created = BrowserTicket::Create(url, absl::Now());
+    if (created.ok()) {
+      ticket = *std::move(created);
+    } else {
+      *context->io().err << "lamppost: cannot start a browser: " << created.status().message()
+                         << "; set $TMPDIR, or open the address yourself" << std::endl;
+    }
+  }
+  Console console(context, *directory, *metrics, ticket.get());
   if (!console.server()->Listen(*port))
     return context->Report(absl::UnavailableError("cannot listen; choose another address with --listen"));
-  const std::string url = absl::StrCat("http://", listen->HostPort(), "/#");
   *context->io().out << "Open " << url << console.token() << std::endl;
-  if (context->arguments().console.opens_browser && !StartBrowser(url + console.ticket())) {
+  if (ticket != nullptr && !StartBrowser(ticket->path())) {
     *context->io().err << "lamppost: cannot start a browser; set $BROWSER, or open the address yourself"
                        << std::endl;
   }

@@ -209,9 +209,12 @@ class ConsoleTest(unittest.TestCase):
     def test_open_gives_the_browser_a_ticket_for_one_use(self):
         self.open()
         console, address = self.cluster.start_console("--open", env={**os.environ, "BROWSER": "echo"})
-        ticket = console.stdout.readline().strip()
+        argument = console.stdout.readline().strip()
+        self.assertNotIn("#", argument, "other users can read the command line")
+        file = pathlib.Path(argument)
+        ticket = re.search(r'url=(.*?)"', file.read_text())[1]
         self.assertNotEqual(ticket, address)
-        first = Reader(Page(self.browser, ticket))
+        first = Reader(Page(self.browser, file.as_uri()))
         first.sees("#agreement", "All nodes agree")
         first.page.reload()
         first.sees("#agreement", "All nodes agree")
