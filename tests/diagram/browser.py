@@ -135,6 +135,12 @@ class Page:
         self.call("Page.navigate", url=self.url)
         browser.wait_for_event("Page.loadEventFired", self._session)
 
+    def follow_redirect(self):
+        """Waits until the page that the first one redirects to has loaded."""
+        events = self._browser.events
+        events.remove(next(event for event in events if event["method"] == "Page.loadEventFired"))
+        self._browser.wait_for_event("Page.loadEventFired", self._session)
+
     def reload(self):
         self._browser.events[:] = [event for event in self._browser.events if event["method"] != "Page.loadEventFired"]
         self.call("Page.reload")

@@ -215,6 +215,7 @@ class ConsoleTest(unittest.TestCase):
         ticket = re.search(r'url=(.*?)"', file.read_text())[1]
         self.assertNotEqual(ticket, address)
         first = Reader(Page(self.browser, file.as_uri()))
+        first.page.follow_redirect()
         first.sees("#agreement", "All nodes agree")
         first.page.reload()
         first.sees("#agreement", "All nodes agree")

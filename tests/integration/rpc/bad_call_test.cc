@@ -149,7 +149,9 @@ TEST_F(FunctionFailureTest, OutcomeContainsTheReasonForEachFailure) {
   EXPECT_EQ(TextOf(dies), "error SIGNAL");
   EXPECT_EQ(dies.error().signal(), 9);
   EXPECT_EQ(TextOf(OutcomeOf("silent")), "error RESULT_NOT_JSON");
-  EXPECT_EQ(TextOf(OutcomeOf("hangs")), "error TIME_LIMIT");
+  const rpc::v1::Outcome hangs = OutcomeOf("hangs");
+  EXPECT_EQ(TextOf(hangs), "error TIME_LIMIT");
+  EXPECT_THAT(hangs.error().message(), HasSubstr("time_limit_ms"));
   const rpc::v1::Outcome reports = OutcomeOf("reports");
   EXPECT_EQ(TextOf(reports), "error OUT_OF_STOCK");
   EXPECT_EQ(reports.error().message(), "none left");
