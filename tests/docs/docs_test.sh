@@ -7,7 +7,7 @@
 #
 # usage: docs_test.sh [--check-output] LAMPPOST_KV LAMPPOST_RPC LAMPPOST RUN_D PAGE…
 # With --check-output, each command must print the lines that follow it in its console block; … stands for any text.
-# $GRPCURL is the path of grpcurl. If it is empty, the grpcurl calls are skipped. $WHEEL is the path of the Python client.
+# $GRPCURL is the path of grpcurl. If it is empty, the grpcurl calls are skipped.
 set -euo pipefail
 
 checks_output=no
@@ -76,8 +76,7 @@ to_local() {
     -e "s|127.0.0.1:5001\b|127.0.0.1:$port_functions|g; s|--port 5001\b|--port $port_functions|" \
     -e "s|127.0.0.1:5002\b|127.0.0.1:$port_faults|g; s|--port 5002\b|--port $port_faults|" \
     -e "s|--port 8000\b|--port $port_a|; s|--port 8001\b|--port $port_b|; s|--port 8002\b|--port $port_c|" \
-    -e "s|^dist/lamppost-kv|$kv|; s|^dist/lamppost-rpc|$rpc|; s|^dist/lamppost|$cli|; s|^! dist/lamppost|! $cli|; s|^lamppost watch .*|& --timeout 1s|; s|^lamppost |$cli --node 127.0.0.1:$port_a |; s|^grpcurl|${GRPCURL:-}|" \
-    -e "s|dist/lamppost-[0-9.]*-py3-none-any.whl|${WHEEL:-}|"
+    -e "s|^dist/lamppost-kv|$kv|; s|^dist/lamppost-rpc|$rpc|; s|^dist/lamppost|$cli|; s|^! dist/lamppost|! $cli|; s|^lamppost watch .*|& --timeout 1s|; s|^lamppost |$cli --node 127.0.0.1:$port_a |; s|^grpcurl|${GRPCURL:-}|"
 }
 
 run_command() {
@@ -100,6 +99,8 @@ check_output() {
 
 ran=0 skipped=0
 ln -s "$PWD/proto" "$work/proto"
+# A copy, because pip builds in the folder of the sources.
+if [ -d clients/python ]; then cp -rL --parents clients/python "$work"; fi
 for page in "$@"; do
   if [[ $page == *#* ]]; then
     awk -v heading="## ${page#*#}" '/^## / { is_other = $0 != heading } !is_other' "${page%#*}" >"$work/section.md"

@@ -79,9 +79,8 @@ client_example() {
     echo "the tools for $language are not installed, or their registry cannot be reached"
     return 77
   fi
-  run_bazel build --config=opt //clients/cli:lamppost //clients/python:wheel \
-    //services/kv/server:lamppost-kv //services/rpc/server:lamppost-rpc
-  PATH=$PATH:${BUF%/*} WHEEL=$(echo "$PWD"/bazel-bin/clients/python/*.whl) \
+  run_bazel build --config=opt //clients/cli:lamppost //services/kv/server:lamppost-kv //services/rpc/server:lamppost-rpc
+  PATH=$PATH:${BUF%/*} \
     tests/docs/docs_test.sh bazel-bin/services/kv/server/lamppost-kv bazel-bin/services/rpc/server/lamppost-rpc \
     bazel-bin/clients/cli/lamppost tools/run.d "docs/clients.md#$language"
 }
@@ -125,11 +124,13 @@ run_lint_checks check
 wait
 need_tool buf
 [ -z "$scope" ] || need_tool grpc_python
+[ -z "$scope" ] || need_tool oldest_grpc_python
 # Building grpcurl takes two minutes of processor time, so the main tests use it only if it is already there.
 if [ -n "$scope" ] || command -v grpcurl >/dev/null || [ -x "$LAMPPOST_CACHE/go/grpcurl-$GRPCURL_VERSION" ]; then
   need_tool grpcurl
 fi
-tools=("--test_env=BUF=$BUF" "--test_env=GRPCURL=$GRPCURL" "--test_env=GRPC_PYTHON=$GRPC_PYTHON")
+tools=("--test_env=BUF=$BUF" "--test_env=GRPCURL=$GRPCURL" "--test_env=GRPC_PYTHON=$GRPC_PYTHON"
+  "--test_env=OLDEST_GRPC_PYTHON=$OLDEST_GRPC_PYTHON")
 run_bazel_tests "tests" run_bazel opt "${skipped_tags[*]}" "${tools[@]}" --build_tests_only
 if [ -n "$scope" ]; then
   step "Python example" client_example Python '[ -n "$GRPC_PYTHON" ]'

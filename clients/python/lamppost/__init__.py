@@ -2,14 +2,15 @@
 
     import lamppost
 
-    client = lamppost.Client("10.0.0.1:8000,10.0.0.2:8000", servers="10.0.0.1:5000")
+    client = lamppost.Client(["10.0.0.1:8000", "10.0.0.2:8000"], servers="10.0.0.1:5000")
     client.put("x", "10")
     client.get("x")                          # "10"
     client.call("add", {"a": 1, "b": 2})     # 3
 """
 
-from lamppost.client import Client, Conflict, Entry, If, Session, Version
+from lamppost.client import Client, Conflict, Entry, If, Version
 from lamppost.errors import ConditionFailed, Error, FunctionFailed, NotDone, OutcomeUnknown, ReplicasPending
+from lamppost.session import Session
 
 __all__ = [
     "Client",

@@ -1,29 +1,31 @@
 """The client of lamppost-kv and lamppost-rpc."""
 
 import enum
+import itertools
 import math
-import secrets
-import threading
 import time
-import uuid
-from typing import Any, Dict, Iterator, List, Mapping, NamedTuple, Optional, Tuple, Union
+from typing import Any, Dict, Iterator, List, Mapping, NamedTuple, Optional, Union
 
 import grpc
 from google.protobuf import duration_pb2, json_format
 
-from lamppost.connection import Connection
+from lamppost.connection import Addresses, Connection, Kind
 from lamppost.errors import FunctionFailed, NotDone, OutcomeUnknown
-from lamppost.kv.v1 import conflicts_pb2
+from lamppost.kv.v1 import admin_service_pb2, conflicts_pb2
 from lamppost.kv.v1 import kv_service_pb2 as kv
-from lamppost.kv.v1 import types_pb2
-from lamppost.kv.v1.admin_service_pb2_grpc import AdminServiceStub
-from lamppost.kv.v1.kv_service_pb2_grpc import KvServiceStub
 from lamppost.rpc.v1 import function_service_pb2 as rpc
-from lamppost.rpc.v1.function_service_pb2_grpc import FunctionServiceStub
+from lamppost.session import Session
+from lamppost.watch import Watch
 
 Value = Union[str, bytes]
 
 _FOREVER_S = 1e9
+
+_STORE_METHODS = {
+    **admin_service_pb2.DESCRIPTOR.services_by_name["AdminService"].methods_by_name,
+    **kv.DESCRIPTOR.services_by_name["KvService"].methods_by_name,
+}
+_CALL = rpc.DESCRIPTOR.services_by_name["FunctionService"].methods_by_name["Call"]
 
 
 class Version(NamedTuple):
@@ -64,45 +66,14 @@ class If(enum.Enum):
 Condition = Union[If, Version, None]
 
 
-class Session:
-    """Records the reads and writes of its clients, so that they never read older data from another node. Several clients
-    can share one; bytes(session) stores it, and Session(stored) continues it. Thread-safe."""
-
-    def __init__(self, stored: bytes = b"") -> None:
-        self._mutex = threading.Lock()
-        self._counters: Dict[Any, int] = {}
-        self.merge(types_pb2.Session.FromString(stored))
-
-    def merge(self, session: types_pb2.Session) -> None:
-        with self._mutex:
-            for entry in session.version_vector:
-                origin = (entry.origin.node_id, entry.origin.incarnation)
-                self._counters[origin] = max(entry.counter, self._counters.get(origin, 0))
-
-    def message(self) -> types_pb2.Session:
-        session = types_pb2.Session()
-        with self._mutex:
-            for (node_id, incarnation), counter in sorted(self._counters.items()):
-                entry = session.version_vector.add(counter=counter)
-                entry.origin.node_id, entry.origin.incarnation = node_id, incarnation
-        return session
-
-    def __bytes__(self) -> bytes:
-        return self.message().SerializeToString()
-
-
-class _StoreStub(KvServiceStub, AdminServiceStub):
-    def __init__(self, channel: grpc.Channel) -> None:
-        KvServiceStub.__init__(self, channel)
-        AdminServiceStub.__init__(self, channel)
-
-
 class Client:
-    """Stores values in a cluster, and calls functions. Thread-safe.
+    """Stores values in a cluster, and calls functions. Thread-safe, and usable in both processes after a fork.
 
-    nodes: lamppost-kv, for example "10.0.0.1:8000,10.0.0.2:8000". servers: lamppost-rpc, for example
-    "10.0.0.1:5000". One of the two is enough. An operation goes to the server that worked last, and is repeated at the
-    next one when it fails, for timeout_s at most. credentials: for TLS; see docs/clients.md.
+    nodes: lamppost-kv, as a list or as "10.0.0.1:8000,10.0.0.2:8000". servers: lamppost-rpc, in the same way; several
+    servers must share a request store. One of the two is enough. An operation goes to the first address that works, and
+    is repeated at the next one when it fails, for timeout_s at most. credentials: for TLS; see docs/clients.md.
+
+    session: lets operations read their own writes at every node. The `session` of a single operation replaces it.
 
     Operations raise one of the exceptions in lamppost.errors. After OutcomeUnknown, repeat the operation with
     request_id=error.request_id. This performs it if the server does not know it yet.
@@ -113,15 +84,15 @@ class Client:
 
     def __init__(
         self,
-        nodes: str = "",
-        servers: str = "",
+        nodes: Addresses = "",
+        servers: Addresses = "",
         session: Optional[Session] = None,
         timeout_s: float = 10,
         credentials: Optional[grpc.ChannelCredentials] = None,
     ) -> None:
         self._session = session
-        self._store = Connection(nodes, credentials, _StoreStub, timeout_s, attempt_timeout_s=2)
-        self._functions = Connection(servers, credentials, FunctionServiceStub, timeout_s, attempt_timeout_s=5)
+        self._store = Connection(nodes, credentials, timeout_s)
+        self._functions = Connection(servers, credentials, timeout_s)
 
     def put(
         self,
@@ -131,16 +102,24 @@ class Client:
         replicas: int = 1,
         request_id: str = "",
         condition: Condition = None,
+        session: Optional[Session] = None,
     ) -> Version:
         """Sets a key. ttl_s: the key expires after this time. replicas: how many nodes must store the write before the
         call returns. condition: is checked only at the answering node, so it is no lock."""
         request = kv.PutRequest(replicas=replicas, **_put_fields(key, value, ttl_s, condition))
-        return _version(self._write("Put", request, request_id).version)
+        return _version(self._write("Put", request, session, request_id).version)
 
-    def delete(self, key: str, replicas: int = 1, request_id: str = "", condition: Condition = None) -> Version:
+    def delete(
+        self,
+        key: str,
+        replicas: int = 1,
+        request_id: str = "",
+        condition: Condition = None,
+        session: Optional[Session] = None,
+    ) -> Version:
         """Deletes a key, whether it exists or not. condition: as for put; it is no lock."""
         request = kv.DeleteRequest(key=key, replicas=replicas, condition=_condition(condition))
-        return _version(self._write("Delete", request, request_id).version)
+        return _version(self._write("Delete", request, session, request_id).version)
 
     def increment(
         self,
@@ -152,15 +131,17 @@ class Client:
         node: str = "",
         renew: bool = False,
         condition: Condition = None,
+        session: Optional[Session] = None,
     ) -> int:
         """Adds to a counter, and returns its new value at the answering node.
 
         ttl_s: sets the expiry if the counter has none, as a rate limit needs it; with renew, at every call.
-        request_id: the call may be a retry, so it goes only to `node` (error.node), or else to the first node.
+        request_id: an increment counts once only if every call with its id reaches the same node. The id of an exception
+        names that node. With an id of your own, the call goes only to the address `node`, by default the first one.
         condition: as for put; it is no lock.
         """
         request = kv.IncrementRequest(replicas=replicas, **_increment_fields(key, delta, ttl_s, renew, condition))
-        return int(self._write("Increment", request, request_id, node).value)
+        return int(self._write("Increment", request, session, request_id, Kind.INCREMENT, node).value)
 
     def expire(
         self,
@@ -170,6 +151,7 @@ class Client:
         request_id: str = "",
         if_no_expiry: bool = False,
         condition: Condition = None,
+        session: Optional[Session] = None,
     ) -> bool:
         """Lets a key expire after ttl_s, and keeps its value. Returns False if the key has no value.
 
@@ -178,12 +160,19 @@ class Client:
         """
         fields = _expire_fields(key, ttl_s, condition)
         request = kv.ExpireRequest(replicas=replicas, if_no_expiry=if_no_expiry, **fields)
-        response = self._write("Expire", request, request_id)
+        response = self._write("Expire", request, session, request_id)
         return bool(response.found or response.replayed)
 
-    def persist(self, key: str, replicas: int = 1, request_id: str = "", condition: Condition = None) -> bool:
+    def persist(
+        self,
+        key: str,
+        replicas: int = 1,
+        request_id: str = "",
+        condition: Condition = None,
+        session: Optional[Session] = None,
+    ) -> bool:
         """Removes the expiry of a key. Otherwise like expire."""
-        return self.expire(key, math.inf, replicas, request_id, condition=condition)
+        return self.expire(key, math.inf, replicas, request_id, condition=condition, session=session)
 
     def write(
         self,
@@ -195,12 +184,13 @@ class Client:
         ttls_s: Optional[Mapping[str, float]] = None,
         renew: bool = False,
         conditions: Optional[Mapping[str, Condition]] = None,
+        session: Optional[Session] = None,
     ) -> Optional[Version]:
         """Sets several keys, deletes those whose value is None, and adds the increments, all at once or not at all.
         Returns None if nothing has changed.
 
         ttls_s: the time to live by key, as for put and increment. For any other key, the batch changes only the expiry,
-        as expire does; math.inf removes it. node, renew: as for increment.
+        as expire does; math.inf removes it. With increments, request_id, node and renew are as for increment.
         conditions: by key. If one fails, nothing is written. They are no lock; see lamppost.If.
         """
         ttls_s, conditions = dict(ttls_s or {}), dict(conditions or {})
@@ -218,44 +208,48 @@ class Client:
             add(expire=_expire_fields(key, ttl_s, conditions.pop(key, None)))
         if conditions:
             raise ValueError(f"a condition needs an operation on its key, but the batch has none for {list(conditions)}")
-        response = self._write("Write", request, request_id, node if increments else None)
+        response = self._write("Write", request, session, request_id, Kind.INCREMENT if increments else Kind.WRITE, node)
         return _version(response.version) if response.HasField("version") else None
 
-    def get(self, key: str, ttl_s: Optional[float] = None) -> Optional[Value]:
+    def get(self, key: str, ttl_s: Optional[float] = None, session: Optional[Session] = None) -> Optional[Value]:
         """Returns the value that the answering node has; None if there is none. ttl_s: also renews the expiry in the
         same step, as expire does. This never brings a deleted key back."""
         if ttl_s is None:
-            return _value(self._call("Get", kv.GetRequest(key=key)))
-        return _value(self._write("Expire", kv.ExpireRequest(return_value=True, **_expire_fields(key, ttl_s, None))))
+            return _value(self._call("Get", kv.GetRequest(key=key), session))
+        request = kv.ExpireRequest(return_value=True, **_expire_fields(key, ttl_s, None))
+        return _value(self._write("Expire", request, session))
 
-    def entry(self, key: str) -> Optional[Entry]:
+    def entry(self, key: str, session: Optional[Session] = None) -> Optional[Entry]:
         """Like get, but also returns the version, which can be the condition of a write."""
-        response = self._call("Get", kv.GetRequest(key=key))
+        response = self._call("Get", kv.GetRequest(key=key), session)
         return _entry(key, response) if response.found else None
 
-    def ttl(self, key: str) -> Optional[float]:
+    def ttl(self, key: str, session: Optional[Session] = None) -> Optional[float]:
         """Returns the seconds until a key expires, by this machine's clock: math.inf if it never expires, and None if
         it has no value."""
-        response = self._call("Get", kv.GetRequest(key=key))
+        response = self._call("Get", kv.GetRequest(key=key), session)
         if not response.found:
             return None
         if not response.HasField("expires_at"):
             return math.inf
         return max(0.0, response.expires_at.ToMilliseconds() / 1000 - time.time())
 
-    def scan(self, prefix: str = "") -> Iterator[Entry]:
+    def scan(self, prefix: str = "", session: Optional[Session] = None) -> Iterator[Entry]:
         """Returns all keys with this prefix, in order."""
-        for page in self._pages("Scan", kv.ScanRequest(prefix=prefix)):
+        for page in self._pages("Scan", kv.ScanRequest(prefix=prefix), session):
             for entry in page.entries:
                 yield _entry(entry.key, entry)
 
-    def conflicts(self, prefix: str = "") -> Iterator[Conflict]:
+    def conflicts(self, prefix: str = "", session: Optional[Session] = None) -> Iterator[Conflict]:
         """Returns the open conflicts of all keys with this prefix."""
-        for page in self._pages("ListConflicts", conflicts_pb2.ListConflictsRequest(prefix=prefix, open_only=True)):
+        request = conflicts_pb2.ListConflictsRequest(prefix=prefix, open_only=True)
+        for page in self._pages("ListConflicts", request, session):
             for each in page.conflicts:
                 yield Conflict(each.key, _entry(each.key, each.winner), _entry(each.key, each.loser))
 
-    def resolve(self, key: str = "", prefix: Optional[str] = None, keep: str = "winner") -> int:
+    def resolve(
+        self, key: str = "", prefix: Optional[str] = None, keep: str = "winner", session: Optional[Session] = None
+    ) -> int:
         """Resolves the open conflicts of a key, or of all keys with a prefix, and returns their number. keep: "winner"
         leaves the present values, and "loser" writes the losers again."""
         if keep not in ("winner", "loser"):
@@ -264,7 +258,7 @@ class Client:
         resolved = 0
         while True:
             try:
-                response = self._write("ResolveConflict", request)
+                response = self._write("ResolveConflict", request, session)
             except NotDone as error:
                 if error.reason == "CONFLICT_UNKNOWN":
                     return resolved
@@ -276,47 +270,32 @@ class Client:
     def watch(
         self, prefix: str = "", since: Optional[Session] = None, timeout_s: float = _FOREVER_S
     ) -> Iterator[List[Entry]]:
-        """Yields lists of the changes after this call, until timeout_s has passed or the client is closed. If a node fails,
-        continues at another one. Values that are replaced quickly may be skipped. since: continues after this session,
-        and updates it; an empty session starts with all existing keys."""
+        """Yields lists of the changes after this call, until timeout_s has passed or the client is closed. Values that are
+        replaced quickly may be skipped. If a node fails or hangs, the watch continues at another one, or waits for one.
+        since: continues after this session, and updates it; an empty session starts with all existing keys."""
         request = kv.WatchRequest(prefix=prefix)
         if since is not None:
             request.session.CopyFrom(since.message())
-        until = time.monotonic() + timeout_s
+        messages = Watch(self._store, request, min(timeout_s, _FOREVER_S)).messages()
 
-        def open_stream(stub: Any, request: kv.WatchRequest, _: float) -> Tuple[Any, Any]:
-            stream = stub.Watch(request, timeout=max(0.0, until - time.monotonic()))
-            return next(stream), stream
+        def changes(first: kv.WatchResponse) -> Iterator[List[Entry]]:
+            for message in itertools.chain([first], messages):
+                if message.events:
+                    yield [_entry(event.key, event) for event in message.events]
+                if since is not None:
+                    since.merge(message.session)
 
-        def changes(message: Any, stream: Any) -> Iterator[List[Entry]]:
-            while True:
-                try:
-                    while True:
-                        self._store.observe(message.clock.counter)
-                        if message.events:
-                            yield [_entry(event.key, event) for event in message.events]
-                        request.session.CopyFrom(message.session)
-                        if since is not None:
-                            since.merge(message.session)
-                        message = next(stream)
-                except grpc.RpcError as error:
-                    if self._store.is_closed or error.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
-                        return
-                finally:
-                    stream.cancel()
-                message, stream = self._store.call(open_stream, request)
-
-        return changes(*self._store.call(open_stream, request))
+        return changes(next(messages))  # The watch starts now, and not with the first iteration.
 
     def call(self, method: str, params: Optional[Mapping[str, Any]] = None, request_id: str = "") -> Any:
         """Runs a function with JSON params, at most once for a request id, and returns its result. If it may run longer
         than timeout_s, create the Client with a larger one."""
-        request = rpc.CallRequest(method=method, request_id=request_id or _new_request_id())
+        request = rpc.CallRequest(method=method, request_id=request_id)
         json_format.ParseDict(dict(params or {}), request.params)
         if _from_json(request.params) != dict(params or {}):
             raise ValueError("the params are not JSON: use text keys, lists instead of tuples, integers up to 2**53")
-        send = lambda stub, request, timeout_s: stub.Call(request, timeout=timeout_s)
-        response = self._functions.call(send, request, request.request_id, is_repeated=bool(request_id))
+        send = lambda _, link, timeout_s: link.call_slow(_CALL, request, timeout_s)
+        response = self._functions.call(Kind.FUNCTION, request, send)
         self._functions.observe(response.clock.counter)
         outcome = response.outcome
         if outcome.HasField("error"):
@@ -325,28 +304,35 @@ class Client:
             raise OutcomeUnknown(outcome.unknown.message, outcome.unknown.reason, request.request_id)
         return _from_json(outcome.result)
 
-    def _write(self, method: str, request: Any, request_id: str = "", counts_at: Optional[str] = None) -> Any:
-        request.request_id = request_id or _new_request_id()
-        return self._call(method, request, request.request_id, bool(request_id), counts_at)
+    def _write(
+        self,
+        method: str,
+        request: Any,
+        session: Optional[Session],
+        request_id: str = "",
+        kind: Kind = Kind.WRITE,
+        node: str = "",
+    ) -> Any:
+        request.request_id = request_id
+        return self._call(method, request, session, kind, node)
 
-    def _pages(self, method: str, request: Any) -> Iterator[Any]:
+    def _pages(self, method: str, request: Any, session: Optional[Session]) -> Iterator[Any]:
         while True:
-            page = self._call(method, request)
+            page = self._call(method, request, session)
             yield page
             request.page_token = page.next_page_token
             if not request.page_token:
                 return
 
-    def _call(
-        self, method: str, request: Any, request_id: str = "", is_repeated: bool = False, counts_at: Optional[str] = None
-    ) -> Any:
-        if self._session is not None:
-            request.session.CopyFrom(self._session.message())
-        send = lambda stub, request, timeout_s: getattr(stub, method)(request, timeout=timeout_s)
-        response = self._store.call(send, request, request_id, is_repeated, counts_at)
+    def _call(self, method: str, request: Any, session: Optional[Session], kind: Kind = Kind.READ, node: str = "") -> Any:
+        session = session or self._session
+        if session is not None:
+            request.session.CopyFrom(session.message())
+        send = lambda _, link, timeout_s: link.call(_STORE_METHODS[method], request, timeout_s)
+        response = self._store.call(kind, request, send, node)
         self._store.observe(response.clock.counter)
-        if self._session is not None and hasattr(response, "session"):
-            self._session.merge(response.session)
+        if session is not None and hasattr(response, "session"):
+            session.merge(response.session)
         return response
 
     def close(self) -> None:
@@ -359,14 +345,6 @@ class Client:
 
     def __exit__(self, *_: Any) -> None:
         self.close()
-
-
-def _new_request_id() -> str:
-    """A UUID of version 7 (RFC 9562). It begins with its time, so that servers can forget old ids."""
-    unix_ms = time.time_ns() // 1_000_000
-    random_bits = secrets.randbits(74)
-    high, low = random_bits >> 62, random_bits & (1 << 62) - 1
-    return str(uuid.UUID(int=unix_ms << 80 | 7 << 76 | high << 64 | 2 << 62 | low))
 
 
 # A request and the same operation in a batch have these fields in common.

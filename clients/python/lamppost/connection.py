@@ -1,209 +1,270 @@
 """Repeats an operation at one server after another until it succeeds or its time is up."""
 
+import enum
 import itertools
 import logging
+import math
 import random
-import threading
 import time
-from typing import Any, Callable, Optional
+from typing import Any, Callable, Dict, Iterable, List, Optional, Set, Union
 
 import grpc
-from google.rpc import error_details_pb2
-from grpc_status import rpc_status
 
-from lamppost.clock.v1 import clock_pb2
+from lamppost import request_ids
 from lamppost.errors import ConditionFailed, Error, NotDone, OutcomeUnknown, ReplicasPending
+from lamppost.failure import CONDITION_FAILED, REPLICAS_PENDING, Failure, Interruption, OtherNode
+from lamppost.fork import GUARD
+from lamppost.link import Address, Link
+from lamppost.server import Server
+from lamppost.session import Session
+
+Addresses = Union[str, Iterable[str]]
+# Makes an attempt on a link of a server within a number of seconds. Returns the response, or raises Failure.
+Send = Callable[[Server, Link, float], Any]
 
 _log = logging.getLogger("lamppost")
 
+_ATTEMPT_TIMEOUT_S = 2.0
+_ANSWER_AGE_MAX_S = 0.1  # An older answer does not show that the server still runs.
+_CATCH_UP_TIMEOUT_S = 0.5
 _PAUSE_MIN_S = 0.05
-_PAUSE_MAX_S = 2.0
-
-_CHANNEL_OPTIONS = [
-    ("grpc.enable_retries", 0),  # Repetitions are decided here.
-    ("grpc.enable_http_proxy", 0),
-    ("grpc.min_reconnect_backoff_ms", 1000),  # The time limit for connecting.
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.max_reconnect_backoff_ms", 1000),
-    ("grpc.keepalive_time_ms", 20_000),  # Notices a server that has vanished during a call.
-    ("grpc.keepalive_timeout_ms", 5_000),
-    ("grpc.max_receive_message_length", -1),
-]
-
-_Code = grpc.StatusCode
-_TEMPORARY = (_Code.UNAVAILABLE, _Code.DEADLINE_EXCEEDED, _Code.CANCELLED)
-# gRPC has not sent a request that fails with one of these messages.
-_NOT_SENT = ("failed to connect", "DNS resolution failed", "errors resolving")
-# These reasons concern one server, so that another one can help at once.
-_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED", "STARTING", "REFILLING", "NOT_A_MEMBER")
-# A request that fails with one of these codes had no effect. The same holds for UNAVAILABLE with a reason, except those
-# in _REASONS_WITH_EFFECT.
-_REJECTED = (
-    _Code.INVALID_ARGUMENT,
-    _Code.NOT_FOUND,
-    _Code.ALREADY_EXISTS,
-    _Code.FAILED_PRECONDITION,
-    _Code.OUT_OF_RANGE,
-    _Code.RESOURCE_EXHAUSTED,
-    _Code.PERMISSION_DENIED,
-    _Code.UNAUTHENTICATED,
-    _Code.UNIMPLEMENTED,
-)
-_REASONS_WITH_EFFECT = ("", "STORAGE_FAILED", "RUN_INTERRUPTED")
-# A node gives these reasons only for a request id that it does not know.
-_NOT_COUNTED = ("VALUE_NOT_INTEGER", "COUNTER_OVERFLOW")
+_PAUSE_MAX_S = 1.0
 
 
-class _Failure(Exception):
-    """A failed attempt."""
+class Kind(enum.Enum):
+    """Selects the rules for an operation. A *check* is a call without an effect that precedes the attempt.
 
-    def __init__(self, error: grpc.RpcError) -> None:
-        super().__init__(error.details() or str(error.code()))
-        self.code: grpc.StatusCode = error.code()
-        self.reason = ""  # As in docs/api.md; "" if the error does not come from the server.
-        self.delay_s = 0.0  # How long the server asks the client to wait.
-        self.server_clock = 0
-        for name, value in error.trailing_metadata() or ():
-            if name == "lamppost-clock-bin":
-                self.server_clock = clock_pb2.Timestamp.FromString(value).counter
-        status = rpc_status.from_call(error)
-        for detail in status.details if status else ():
-            info, retry = error_details_pb2.ErrorInfo(), error_details_pb2.RetryInfo()
-            if detail.Unpack(info):
-                self.reason = info.reason
-            elif detail.Unpack(retry):
-                self.delay_s = retry.retry_delay.ToTimedelta().total_seconds()
-        was_sent = bool(self.reason) or not str(self).startswith(_NOT_SENT)
-        self.concerns_only_this_server = not was_sent or self.reason in _ONLY_HERE
-        is_rejected = self.code in _REJECTED or (
-            self.code == _Code.UNAVAILABLE and self.reason not in _REASONS_WITH_EFFECT
-        )
-        self.may_have_had_effect = was_sent and not is_rejected
+    kind       checks the server      limit of an attempt   after an attempt that may have had an effect
+    READ       on a new link          2 s
+    WATCH      after 0.1 s of quiet   the watch's own
+    REWATCH    as WATCH; continues a watch whose stream has broken
+    WRITE      on a new link          2 s                   tries the same server once more, then the others
+    INCREMENT  after 0.1 s of quiet   2 s                   tries only the same node, at any address
+    FUNCTION   after 0.1 s of quiet   none                  tries the same server while it is reachable
+    """
+
+    READ = enum.auto()
+    WATCH = enum.auto()
+    REWATCH = enum.auto()
+    WRITE = enum.auto()
+    INCREMENT = enum.auto()
+    FUNCTION = enum.auto()
 
 
 class Connection:
-    """Interchangeable servers, and the client's Lamport clock. Thread-safe."""
+    """Interchangeable servers in order of preference, and the client's Lamport clock. Thread-safe."""
 
-    def __init__(
-        self,
-        addresses: str,
-        credentials: Optional[grpc.ChannelCredentials],
-        stub: Callable[[grpc.Channel], Any],
-        timeout_s: float,
-        attempt_timeout_s: float,
-    ) -> None:
-        self._addresses = [address.strip() for address in addresses.split(",")] if addresses else []
-        if not all(self._addresses):
-            raise ValueError(f"not a list of addresses such as 10.0.0.1:8000,10.0.0.2:8000: {addresses!r}")
-        self._channels = [_open_channel(address, credentials) for address in self._addresses]
-        self._stubs = [stub(channel) for channel in self._channels]
-        self._timeout_s = timeout_s
-        self._attempt_timeout_s = attempt_timeout_s
-        self._mutex = threading.Lock()
-        self._clock = 0
-        self._preferred = 0  # The server that operations begin with.
+    def __init__(self, addresses: Addresses, credentials: Optional[grpc.ChannelCredentials], timeout_s: float) -> None:
+        if isinstance(addresses, str):
+            addresses = addresses.split(",") if addresses else []
+        self.servers = [Server(Address(address.strip(), credentials)) for address in addresses]
+        self.timeout_s = timeout_s
         self.is_closed = False
+        self._clock = 0
+
+    def tick(self) -> int:
+        """Returns the counter for an outgoing message."""
+        with GUARD.lock:
+            self._clock += 1
+            return self._clock
 
     def observe(self, counter: int) -> None:
         """Receives a message from a server: the clock passes the server's clock."""
-        with self._mutex:
+        with GUARD.lock:
             self._clock = max(self._clock, counter) + 1
 
-    def call(
-        self,
-        send: Callable[..., Any],
-        request: Any,
-        request_id: str = "",
-        is_repeated: bool = False,
-        counts_at: Optional[str] = None,
-    ) -> Any:
-        """Returns the first response of send(stub, request, timeout_s).
+    def call(self, kind: Kind, request: Any, send: Send, node: str = "", timeout_s: Optional[float] = None) -> Any:
+        """Returns the first response of `send`, or raises an Error whose __cause__ is the deciding Failure.
 
-        request_id: of an operation with an effect. is_repeated: an earlier call may have used this id.
-        counts_at: for increments, which must not leave a server where they may have counted. If is_repeated, this is
-        the address of that server; "" is the first one.
+        Sets the clock of the request before each attempt, and its request id if it needs one. An id that is already set
+        may have been used before. node: the only address for an increment with such an id.
         """
-        if not self._addresses:
+        if not self.servers:
             raise ValueError("no server for this operation: pass nodes=… (for the store) or servers=… to the Client")
-        start = time.monotonic()
-        until = start + self._timeout_s
-        pause_s = _PAUSE_MIN_S
-        pending = None  # A failure that proves the write done. Later failures do not change that.
-        tried = set()
-        server = self._preferred
-        may_be_done_at = set(range(len(self._addresses)) if is_repeated else ())
-        if counts_at is not None and is_repeated:
-            server = self._addresses.index(counts_at or self._addresses[0])
-            may_be_done_at = {server}
-        for attempts in itertools.count(1):
-            try:
-                return self._attempt(server, send, request, until)
-            except _Failure as caught:
-                failure = caught
-            address = self._addresses[server]
-            _log.info("attempt %d at %s: %s", attempts, address, failure)
-            if failure.may_have_had_effect:
-                may_be_done_at.add(server)
-            # A failed condition proves only that this node has not applied the write.
-            if failure.reason == "CONDITION_FAILED":
-                may_be_done_at.discard(server)
-                break
-            pending = failure if failure.reason == "REPLICAS_PENDING" else pending
-
-            # If a write may have taken effect, it is repeated once at the same server, because only this one is certain
-            # to recognise the request id.
-            stays = bool(request_id) and failure.may_have_had_effect and server not in tried
-            tried.add(server)
-            if not stays and failure.reason != "REPLICAS_PENDING":
-                following = self._leave(server)  # Other operations move on in any case.
-                server = server if counts_at is not None and may_be_done_at else following
-            if failure.concerns_only_this_server and server not in tried:
-                continue
-            wait_s = failure.delay_s + random.uniform(0, pause_s)
-            if not (failure.code in _TEMPORARY or failure.delay_s) or time.monotonic() + wait_s >= until:
-                break
-            time.sleep(wait_s)
-            pause_s = min(2 * pause_s, _PAUSE_MAX_S)
-
-        outcome: Callable[..., Error] = ConditionFailed if failure.reason == "CONDITION_FAILED" else NotDone
-        is_refuted = failure.code == _Code.INVALID_ARGUMENT or failure.reason in _NOT_COUNTED
-        if pending is not None:
-            outcome, failure = ReplicasPending, pending
-        elif request_id and may_be_done_at and not is_refuted:
-            outcome = OutcomeUnknown
-        message = f"{failure} ({attempts} attempts in {time.monotonic() - start:.1f} s)"
-        raise outcome(message, failure.reason, request_id, failure.code, address)
-
-    def _attempt(self, server: int, send: Callable[..., Any], request: Any, until: float) -> Any:
-        with self._mutex:
-            self._clock += 1
-            request.clock.counter = self._clock
-        timeout_s = min(self._attempt_timeout_s, max(0.0, until - time.monotonic()))
-        try:
-            return send(self._stubs[server], request, timeout_s)
-        except grpc.RpcError as error:
-            failure = _Failure(error)
-            self.observe(failure.server_clock)
-            raise failure from error
-
-    def _leave(self, failed: int) -> int:
-        with self._mutex:
-            if self._preferred == failed:  # Otherwise another thread has left it already.
-                self._preferred = (failed + 1) % len(self._addresses)
-            return self._preferred
+        for server in self.servers:
+            server.check_if_due()
+        return _Operation(self, kind, request, send, node, self.timeout_s if timeout_s is None else timeout_s).run()
 
     def close(self) -> None:
         self.is_closed = True
-        for channel in self._channels:
-            channel.close()
+        for server in self.servers:
+            server.close()
 
 
-def _open_channel(address: str, credentials: Optional[grpc.ChannelCredentials]) -> grpc.Channel:
-    scheme, _, target = address.rpartition("://")
-    if scheme not in ("", "http", "https"):
-        raise ValueError(f"not an address such as 10.0.0.1:8000: {address!r}")
-    if scheme == "https" and credentials is None:
-        credentials = grpc.ssl_channel_credentials()
-    if credentials is None:
-        return grpc.insecure_channel(target, _CHANNEL_OPTIONS)
-    return grpc.secure_channel(target, credentials, _CHANNEL_OPTIONS)
+class _Operation:
+    """The attempts of one Connection.call."""
+
+    def __init__(self, connection: Connection, kind: Kind, request: Any, send: Send, node: str, timeout_s: float) -> None:
+        self._connection = connection
+        self._kind = kind
+        self._request = request
+        self._send = send
+        self._started_at = time.monotonic()
+        self._until = self._started_at + timeout_s
+        self._has_effect = kind in (Kind.WRITE, Kind.INCREMENT, Kind.FUNCTION)
+        self._given_id = request.request_id if self._has_effect else ""
+        self._new_id = request_ids.NewId() if self._has_effect and not self._given_id else None
+        self._counts_at = request_ids.node_of_increment(self._given_id)  # The only node id to send to; "" for any.
+        self._servers = self._allowed_servers(node)
+        self._may_be_done_at: Set[Server] = set(self._servers if self._given_id else ())
+        self._last_attempts: Dict[Server, int] = {}  # The number of the latest attempt at each server.
+        self._round: Set[Server] = set()  # The servers that were tried since the latest pause.
+        self._pause_s = _PAUSE_MIN_S
+        self._has_stayed = False
+
+    def run(self) -> Any:
+        server = self._first_server()
+        deciding: Optional[Failure] = None
+        for attempts in itertools.count(1):
+            try:
+                return self._attempt(server)
+            except Failure as caught:
+                failure = caught
+            _log.info("attempt %d at %s: %s", attempts, server.address.text, failure)
+            self._record(server, failure, attempts)
+            # REPLICAS_PENDING proves the write done, whatever follows. An increment is decided at its own node.
+            is_elsewhere = isinstance(failure, OtherNode) or (self._counts_at and server not in self._may_be_done_at)
+            if deciding is None or not (deciding.reason == REPLICAS_PENDING or is_elsewhere):
+                deciding, deciding_server = failure, server
+            if not self._stays(server, failure):
+                server = self._next_server()
+            if not self._await_retry(server, failure):
+                break
+        raise self._error(deciding, deciding_server, attempts) from deciding
+
+    def _allowed_servers(self, node: str) -> List[Server]:
+        servers = self._connection.servers
+        if self._kind != Kind.INCREMENT or not self._given_id or self._counts_at:
+            return servers
+        # An id of the caller does not name its node, so every call with it must choose the same one.
+        matching = [server for server in servers if node in ("", server.address.text)]
+        if not matching:
+            raise ValueError(f"node={node!r} is not one of the client's nodes")
+        return matching[:1]
+
+    def _first_server(self) -> Server:
+        for server in self._servers:
+            if request_ids.suggests_address(self._given_id, server.address.target):
+                return server
+        return self._next_server()
+
+    def _next_server(self) -> Server:
+        """Takes turns. Within a turn, the working servers come first, in order of preference."""
+        return min(self._servers, key=lambda server: (self._last_attempts.get(server, 0), server.failed_at))
+
+    def _remaining_s(self) -> float:
+        return max(0.0, self._until - time.monotonic())
+
+    def _attempt(self, server: Server) -> Any:
+        started_at = time.monotonic()
+        with server.linked() as link:
+            self._check(server, link)
+            if self._counts_at not in ("", link.node_id):
+                raise OtherNode(self._counts_at)
+            if self._new_id is not None and not self._may_be_done_at:
+                if self._kind == Kind.INCREMENT:
+                    self._request.request_id = self._new_id.for_increment(link.node_id)
+                else:
+                    self._request.request_id = self._new_id.for_address(server.address.target)
+            self._request.clock.counter = self._connection.tick()
+            node_id = link.node_id
+            limit_s = math.inf if self._kind == Kind.FUNCTION else _ATTEMPT_TIMEOUT_S
+            try:
+                response = self._send(server, link, min(limit_s, self._remaining_s()))
+            except Failure as failure:
+                if self._kind == Kind.INCREMENT and failure.may_have_had_effect:
+                    self._counts_at = node_id
+                raise
+        server.on_success(started_at)
+        if server is not self._connection.servers[0] and hasattr(response, "session"):
+            with GUARD.lock:
+                server.seen = server.seen or Session()
+                server.seen.merge(response.session)
+        return response
+
+    def _check(self, server: Server, link: Link) -> None:
+        """Keeps the request away from a server that hangs. There, its outcome would be unknown."""
+        timeout_s = min(_ATTEMPT_TIMEOUT_S, self._remaining_s())
+        if len(self._servers) > 1:
+            timeout_s = min(timeout_s, self._connection.timeout_s / 2)  # Leaves time for another server.
+        recently = time.monotonic() - _ANSWER_AGE_MAX_S
+        try:
+            if self._kind == Kind.INCREMENT:
+                if link.identified_at < recently:
+                    link.identify(timeout_s)
+            elif self._kind in (Kind.WATCH, Kind.REWATCH, Kind.FUNCTION):
+                if link.answered_at < recently:
+                    link.check(timeout_s)
+            elif link.answered_at == -math.inf:
+                link.check(timeout_s)
+            if not self._last_attempts:
+                self._await_catch_up(server, link, min(timeout_s, _CATCH_UP_TIMEOUT_S))
+        except Failure as failure:
+            failure.was_sent = False
+            raise
+
+    def _await_catch_up(self, server: Server, link: Link, timeout_s: float) -> None:
+        """The client leaves a working node for a more preferred one only if it then reads no older data."""
+        for other in self._servers[self._servers.index(server) + 1 :]:
+            seen = other.seen
+            if seen is None or other.is_avoided:
+                continue
+            session = seen.message()
+            link.await_session(session, timeout_s)
+            with GUARD.lock:
+                if other.seen is seen and seen.message() == session:  # Another thread may have added to it.
+                    other.seen = None
+
+    def _record(self, server: Server, failure: Failure, attempts: int) -> None:
+        self._last_attempts[server] = attempts
+        self._round.add(server)
+        if failure.server_clock is not None:
+            self._connection.observe(failure.server_clock.counter)
+        is_pinned_node = self._counts_at and failure.was_sent
+        if self._has_effect and (failure.may_have_had_effect or is_pinned_node):
+            self._may_be_done_at.add(server)
+        if failure.reason == CONDITION_FAILED:  # This proves only that this node has not applied the write.
+            self._may_be_done_at -= set(self._servers) if self._kind == Kind.INCREMENT else {server}
+        is_only_slow = self._kind == Kind.FUNCTION and failure.was_sent and not self._remaining_s()
+        if not is_only_slow:
+            server.on_failure(failure)
+
+    def _stays(self, server: Server, failure: Failure) -> bool:
+        """Only the server that may have the request is certain to recognise its id; see Kind."""
+        if isinstance(failure, Interruption) or failure.reason == REPLICAS_PENDING:
+            return True
+        if self._kind == Kind.FUNCTION:
+            return server in self._may_be_done_at and failure.was_sent
+        self._has_stayed = self._has_effect and failure.may_have_had_effect and not self._has_stayed
+        return self._has_stayed
+
+    def _await_retry(self, server: Server, failure: Failure) -> bool:
+        """Waits until the next attempt, which goes to `server`, is due. Returns False if there is none."""
+        if self._connection.is_closed or not self._remaining_s():
+            return False
+        if isinstance(failure, Interruption) or (failure.concerns_only_this_server and server not in self._round):
+            return True
+        wait_s = failure.delay_s + random.uniform(0, self._pause_s)
+        if not self._may_pass(failure) or wait_s >= self._remaining_s():
+            return False
+        time.sleep(wait_s)
+        self._pause_s = min(2 * self._pause_s, _PAUSE_MAX_S)
+        self._round.clear()
+        return True
+
+    def _may_pass(self, failure: Failure) -> bool:
+        if failure.is_temporary or self._kind != Kind.REWATCH:
+            return failure.is_temporary
+        # While a name is out of date, it can lead to a node of another cluster, which rejects the session or the caller.
+        has_names = any(server.address.name for server in self._servers)
+        return not failure.reason or (has_names and time.monotonic() < self._started_at + self._connection.timeout_s)
+
+    def _error(self, failure: Failure, server: Server, attempts: int) -> Error:
+        outcome: Callable[..., Error] = ConditionFailed if failure.reason == CONDITION_FAILED else NotDone
+        if failure.reason == REPLICAS_PENDING:
+            outcome = ReplicasPending
+        elif self._may_be_done_at and not failure.excludes_earlier_effect:
+            outcome = OutcomeUnknown
+        message = f"{failure} ({attempts} attempts in {time.monotonic() - self._started_at:.1f} s)"
+        request_id = self._request.request_id if self._has_effect else ""
+        return outcome(message, failure.reason, request_id, failure.code, server.address.text)

@@ -13,7 +13,7 @@ class Error(Exception):
     ):
         super().__init__(message)
         self.reason = reason  # As in docs/api.md, such as KEY_EMPTY; "" if no server has given one.
-        self.request_id = request_id  # Of a write or a function call.
+        self.request_id = request_id  # Of a write or a function call; "" if it needed a new one and was never sent.
         self.code = code
         self.node = node  # The address that was used last.
 
@@ -28,8 +28,8 @@ class ConditionFailed(NotDone):
 
 class OutcomeUnknown(Error):
     """The operation may have taken effect, or may still do so. To retry, pass the request_id of this exception. A
-    function then starts at most once. A node that already has the write does not apply it again, but another may. So
-    for an increment, also pass the node of this exception.
+    function then starts at most once. A node that already has the write does not apply it again, but another may. An
+    increment counts once, because its retry goes only to the node that may have it.
 
     With the reason CONDITION_FAILED, one node may have applied the write, and another node has then rejected the
     retry. Read the key to find out."""

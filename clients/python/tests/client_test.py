@@ -1,12 +1,10 @@
 """Tests the Python client with real servers. Some of them are killed, and connections are cut."""
 
 import collections
-import contextlib
 import logging
 import math
 import os
 import random
-import socket
 import subprocess
 import tempfile
 import threading
@@ -17,79 +15,12 @@ import uuid
 import grpc
 
 import lamppost
+from servers import KV, RPC, Server, ServerTest, free_ports
 
-KV = os.environ["LAMPPOST_KV"]
-RPC = os.environ["LAMPPOST_RPC"]
 HOUR_S = 3600
 THREADS = 8
 OPERATIONS = 5000
 KILLS = 6  # By in_threads.
-
-
-def free_ports(count):
-    """These are not in the range from which the system assigns ports, so no connection takes them before the servers start."""
-    ports = []
-    for port in random.sample(range(15000, 32000), 1000):
-        with contextlib.suppress(OSError), socket.socket() as probe:
-            probe.bind(("127.0.0.1", port))
-            ports.append(port)
-        if len(ports) == count:
-            break
-    return ports
-
-
-class Server:
-    """A program behind a proxy that can cut its connections or lose its responses."""
-
-    def __init__(self, command, port, data):
-        self.data = data
-        self._command = [*command, "--port", str(port), "--data-dir", data]
-        self.port = port
-        self._process = None
-        self._pairs = []
-        self.loses_responses = False
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
-        threading.Thread(target=self._accept, daemon=True).start()
-        self.start()
-
-    def start(self):
-        self._process = subprocess.Popen(self._command)
-
-    def kill(self):
-        self._process.kill()
-        self._process.wait()
-
-    def cut(self):
-        for pair in self._pairs:
-            for end in pair:
-                with contextlib.suppress(OSError):
-                    end.shutdown(socket.SHUT_RDWR)
-        self._pairs.clear()
-
-    def close(self):
-        self.kill()
-        self._listener.close()
-        self.cut()
-
-    def _accept(self):
-        with contextlib.suppress(OSError):  # Until close().
-            while True:
-                client = self._listener.accept()[0]
-                try:
-                    server = socket.create_connection(("127.0.0.1", self.port))
-                except OSError:
-                    client.close()
-                    continue
-                self._pairs.append((client, server))
-                threading.Thread(target=self._forward, args=(client, server, False), daemon=True).start()
-                threading.Thread(target=self._forward, args=(server, client, True), daemon=True).start()
-
-    def _forward(self, source, target, are_responses):
-        with contextlib.suppress(OSError), source, target:
-            while data := source.recv(65536):
-                if not (are_responses and self.loses_responses):
-                    target.sendall(data)
 
 
 def in_threads(operation, servers):
@@ -138,28 +69,10 @@ class TlsTest(unittest.TestCase):
         self.assertEqual(client.get("x"), "10")
 
 
-class StoreTest(unittest.TestCase):
+class StoreTest(ServerTest):
     def setUp(self):
-        directory = self.enterContext(tempfile.TemporaryDirectory())
-        ports = free_ports(3)
-        self.nodes = []
-        for node_id, port in zip("ABC", ports):
-            peers = ",".join(f"127.0.0.1:{other}" for other in ports if other != port)
-            command = [KV, "--id", node_id, "--peers", peers, "--enable-faults"]
-            self.nodes.append(Server(command, port, f"{directory}/{node_id}"))
-            self.addCleanup(self.nodes[-1].close)
+        self.nodes = self.start_cluster("ABC")
         self.client = self.connect(*self.nodes)
-        self.client.put("ready", "", replicas=3)
-
-    def connect(self, *nodes, **options):
-        options.setdefault("timeout_s", 30)
-        return self.enterContext(lamppost.Client(",".join(node.address for node in nodes), **options))
-
-    def wait_until(self, is_done):
-        deadline = time.monotonic() + 60
-        while not is_done():
-            self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.05)
 
     def assert_hours_left(self, client, **hours):
         self.assertEqual({key: round(client.ttl(key) / HOUR_S) for key in hours}, hours)
@@ -240,9 +153,7 @@ class StoreTest(unittest.TestCase):
 
     def test_moves_on_from_a_node_that_is_not_ready(self):
         peers = ",".join(f"127.0.0.1:{node.port}" for node in self.nodes)
-        directory = self.enterContext(tempfile.TemporaryDirectory())
-        stranger = Server([KV, "--id", "D", "--peers", peers], free_ports(1)[0], directory)
-        self.addCleanup(stranger.close)
+        stranger = self.start([KV, "--id", "D", "--peers", peers])
 
         def is_rejected():
             try:
@@ -258,17 +169,12 @@ class StoreTest(unittest.TestCase):
         self.assertRaises(lamppost.ConditionFailed, connect().put, "x", "0", condition=lamppost.If.ABSENT)
 
     def test_lists_and_resolves_conflicts_by_prefix(self):
-        def fault(*words):
-            nodes = ",".join(f"127.0.0.1:{node.port}" for node in self.nodes)
-            command = [os.environ["LAMPPOST"], "--nodes", nodes, "--timeout", "30s", "fault", *words]
-            subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-
         client, other = (self.connect(node, session=lamppost.Session()) for node in self.nodes[:2])
         keys = ["flag", *(f"user/{i}" for i in range(150))]  # More than one page, and more than one call resolves.
-        fault("pause", "A")
+        self.fault(self.nodes, "pause", "A")
         client.write(dict.fromkeys(keys, "a"))
         other.write(dict.fromkeys(keys, "b"))
-        fault("clear")
+        self.fault(self.nodes, "clear")
         self.wait_until(lambda: len(list(client.conflicts())) == len(keys))
         (conflict,) = client.conflicts("fl")
         self.assertEqual({conflict.winner.value, conflict.loser.value}, {"a", "b"})
@@ -293,6 +199,17 @@ class StoreTest(unittest.TestCase):
         later = self.connect(self.nodes[0], session=lamppost.Session(bytes(session)))
         self.assertEqual(later.get("x"), "299")
 
+    def test_the_session_of_a_single_call_travels_as_text(self):
+        self.fault(self.nodes, "pause", "B")
+        session = lamppost.Session()
+        self.connect(self.nodes[1]).put("login", "alice", session=session)
+        cookie = str(session)
+        self.assertRegex(cookie, r"^[A-Za-z0-9_-]+$")
+        self.assertIsNone(self.client.get("login"))
+        self.assertEqual(self.client.get("login", session=lamppost.Session(cookie)), "alice")
+        for damaged in ("not a session", "ä", cookie[:-2]):
+            self.assertRaises(ValueError, lamppost.Session, damaged)
+
     def test_a_pending_write_stays_pending_if_its_node_fails(self):
         alone, *others = self.nodes
         for node in others:
@@ -312,13 +229,13 @@ class StoreTest(unittest.TestCase):
             node.kill()
         with self.assertRaises(lamppost.ReplicasPending):
             client.put("pending", "10", replicas=2)
-        alone.loses_responses = True
+        alone.loses_responses_after = b"lost answer"
         with self.assertRaises(lamppost.OutcomeUnknown) as caught:
-            client.put("x", "10")
+            client.put("x", "lost answer")
         alone.loses_responses = False
         alone.cut()
         stored = {entry.key: entry for entry in self.connect(alone).scan()}
-        self.assertEqual(client.put("x", "10", request_id=caught.exception.request_id), stored["x"].version)
+        self.assertEqual(client.put("x", "lost answer", request_id=caught.exception.request_id), stored["x"].version)
         for unreachable in (f"http://127.0.0.1:{free_ports(1)[0]}", "no-such-host-" * 9 + ":8000"):
             with self.assertRaises(lamppost.NotDone):
                 lamppost.Client(unreachable, timeout_s=1).put("x", "11")
@@ -363,30 +280,32 @@ class StoreTest(unittest.TestCase):
             self.connect(node, session=session).write({}, increments={"x": -1})
         self.assertEqual(self.connect(*self.nodes, session=session).increment("x", 0), 2 * OPERATIONS - 3)
 
-    def test_an_increment_is_repeated_only_at_its_node(self):
+    def test_the_request_id_leads_an_increment_back_to_its_node(self):
         first, second, _ = self.nodes
-        client = self.connect(first, second, timeout_s=3)
-        client.get("x")
-        first.kill()
-        client.get("x")
-        first.start()
-        second.loses_responses = True
+        self.fault(self.nodes, "pause", "B")  # So A does not learn the request id.
+        second.loses_responses_after = b"visits"
         with self.assertRaises(lamppost.OutcomeUnknown) as caught:
-            client.increment("x", 5)
+            self.connect(second, first, timeout_s=3).increment("visits", 5)
         self.assertEqual(caught.exception.node, second.address)
+        repeat = lambda client: client.increment("visits", 5, request_id=caught.exception.request_id)
+        self.assertRaises(lamppost.OutcomeUnknown, repeat, self.connect(first, timeout_s=0.3))
         second.loses_responses = False
-        second.cut()
-        self.assertEqual(self.client.increment("x", 5, request_id=caught.exception.request_id, node=second.address), 5)
+        self.assertEqual(repeat(self.client), 5)
+        self.assertIsNone(self.connect(first).get("visits"))
+
+    def test_an_increment_with_an_id_of_the_caller_goes_to_one_address(self):
+        for _ in range(2):
+            self.assertEqual(self.client.increment("x", request_id="order-17", node=self.nodes[1].address), 1)
+        self.assertEqual(self.connect(self.nodes[1]).entry("x").version.node_id, "B")
+        self.assertRaises(ValueError, self.client.increment, "x", request_id="order-17", node="127.0.0.1:1")
         with self.assertRaises(lamppost.NotDone):
             self.client.increment("ready", request_id="not-a-number")
 
 
-class FunctionsTest(unittest.TestCase):
+class FunctionsTest(ServerTest):
     def setUp(self):
-        directory = self.enterContext(tempfile.TemporaryDirectory())
-        self.server = Server([RPC], free_ports(1)[0], directory)
-        self.addCleanup(self.server.close)
-        self.client = self.enterContext(lamppost.Client(servers=self.server.address, timeout_s=30))
+        self.server = self.start([RPC])
+        self.client = self.make_client(servers=self.server.address)
 
     def test_returns_results_and_failures(self):
         self.assertEqual(self.client.call("add", {"a": 1, "b": 2}), 3)

@@ -1,8 +1,30 @@
 #!/usr/bin/env bash
-# Runs client_test.py with $GRPC_PYTHON, a Python that has grpcio. Without it, there is nothing to test.
+# Tests the wheel with $GRPC_PYTHON, a Python that has grpcio. Without it, there is nothing to test. The tests of faults
+# on the network mostly wait, so they run at the same time. They use $OLDEST_GRPC_PYTHON too, if it is set.
 #
-# usage: client_test.sh WHEEL CLIENT_TEST_PY LAMPPOST_KV LAMPPOST_RPC LAMPPOST
+# usage: client_test.sh WHEEL LAMPPOST_KV LAMPPOST_RPC LAMPPOST
 set -euo pipefail
 [ -n "${GRPC_PYTHON:-}" ] || exit 0
 "$GRPC_PYTHON" -m zipfile -e "$1" "$TEST_TMPDIR/package"
-PYTHONPATH=$TEST_TMPDIR/package LAMPPOST_KV=$3 LAMPPOST_RPC=$4 LAMPPOST=$5 exec "$GRPC_PYTHON" "$2" -v
+export PYTHONPATH=$TEST_TMPDIR/package PYTHONDONTWRITEBYTECODE=1 LAMPPOST_KV=$2 LAMPPOST_RPC=$3 LAMPPOST=$4
+tests=clients/python/tests
+
+own_mounts=(unshare --map-root-user --mount env HAS_OWN_MOUNTS=1)
+"${own_mounts[@]}" true || own_mounts=()
+
+pids=()
+# start COMMAND…: prints the output at the end, so that the outputs of the commands do not mix.
+start() {
+  ("$@" >"$TEST_TMPDIR/${#pids[@]}.log" 2>&1) &
+  pids+=($!)
+}
+start "$GRPC_PYTHON" "$tests/client_test.py" -v
+for python in "$GRPC_PYTHON" ${OLDEST_GRPC_PYTHON:+"$OLDEST_GRPC_PYTHON"}; do
+  start "${own_mounts[@]}" "$python" "$tests/network_test.py" -v
+done
+status=0
+for i in "${!pids[@]}"; do
+  wait "${pids[i]}" || status=1
+  cat "$TEST_TMPDIR/$i.log"
+done
+exit "$status"

@@ -14,8 +14,9 @@ CFN_LINT_VERSION=1.58.0
 CLANG_FORMAT_VERSION=14.0.6
 GRPC_PYTHON_VERSION=1.86.0
 
-export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON=''
+export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON='' OLDEST_GRPC_PYTHON=''
 export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' WHY_NO_CLANG_FORMAT='' WHY_NO_GRPC_PYTHON=''
+export WHY_NO_OLDEST_GRPC_PYTHON=''
 
 _probe_seconds=60
 _install_seconds=600
@@ -55,8 +56,8 @@ _go_tool() {
   return "$status"
 }
 
-# _pypi_tool PACKAGE VERSION [COMMAND]: prints the path of the command, which normally has the package's name, or the
-# reason why it is not available.
+# _pypi_tool PACKAGE VERSION [COMMAND [PIP_ARG…]]: prints the path of the command, which normally has the package's name,
+# or the reason why it is not available.
 _pypi_tool() {
   local package=$1 version=$2 command=${3:-$1} dir=$LAMPPOST_CACHE/pypi/$1-$2
   if [ -e "$dir/installed" ] && "$dir/bin/$command" --version >/dev/null 2>&1; then
@@ -75,7 +76,7 @@ _pypi_tool() {
   fi
   say "installing $package $version from PyPI into .cache/"
   # Python compiles the modules that are used. Compiling all of them would take longer than the installation.
-  if ! timeout "$_install_seconds" "$dir/bin/pip" -q install --no-compile --disable-pip-version-check "$package==$version" >&2; then
+  if ! timeout "$_install_seconds" "$dir/bin/pip" -q install --no-compile --disable-pip-version-check "$package==$version" "${@:4}" >&2; then
     rm -rf "$dir"
     echo "PyPI answers, but $package $version could not be installed"
     return 1
@@ -107,6 +108,13 @@ find_clang_format() {
   _find CLANG_FORMAT _pypi_tool clang-format "$CLANG_FORMAT_VERSION"
 }
 find_grpc_python() { _find GRPC_PYTHON _pypi_tool grpcio-status "$GRPC_PYTHON_VERSION" python; }
+# Has the lowest versions that the Python client allows.
+find_oldest_grpc_python() {
+  local pins
+  mapfile -t pins < <(grep ^dependencies "$LAMPPOST_TOP/clients/python/pyproject.toml" | grep -o '[a-z-]*>=[0-9.]*' | tr '>' =)
+  _find OLDEST_GRPC_PYTHON _pypi_tool grpcio "$(printf '%s\n' "${pins[@]}" | sed -n 's/^grpcio==//p')" python \
+    --only-binary :all: "${pins[@]}"
+}
 find_buildifier() { _find BUILDIFIER _go_tool github.com/bazelbuild/buildtools buildifier "$BUILDIFIER_VERSION"; }
 find_grpcurl() {
   GRPCURL=${GRPCURL:-$(command -v grpcurl || true)}

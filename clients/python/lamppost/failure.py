@@ -1,0 +1,126 @@
+"""Classifies a failed attempt. docs/api.md lists the reasons."""
+
+import contextlib
+from typing import Optional
+
+import grpc
+from google.rpc import error_details_pb2
+from grpc_status import rpc_status
+
+from lamppost.clock.v1 import clock_pb2
+
+Code = grpc.StatusCode
+
+# These codes mean that no answer has arrived, unless they have a reason.
+NO_ANSWER = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
+
+CONDITION_FAILED = "CONDITION_FAILED"
+REPLICAS_PENDING = "REPLICAS_PENDING"
+
+# gRPC has not sent a request that fails with one of these messages.
+_NOT_SENT = ("failed to connect", "DNS resolution failed", "errors resolving")
+# These reasons concern one server, so that another one can help at once.
+_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED", "STARTING", "REFILLING", "NOT_A_MEMBER")
+# A request that fails with one of these codes had no effect. The same holds for UNAVAILABLE with a reason, except those
+# in _REASONS_WITH_EFFECT.
+_REJECTED = (
+    Code.INVALID_ARGUMENT,
+    Code.NOT_FOUND,
+    Code.ALREADY_EXISTS,
+    Code.FAILED_PRECONDITION,
+    Code.OUT_OF_RANGE,
+    Code.RESOURCE_EXHAUSTED,
+    Code.PERMISSION_DENIED,
+    Code.UNAUTHENTICATED,
+    Code.UNIMPLEMENTED,
+)
+_REASONS_WITH_EFFECT = ("", "STORAGE_FAILED", "RUN_INTERRUPTED")
+# A node gives these reasons only for a request id that it does not know.
+_NOT_COUNTED = ("VALUE_NOT_INTEGER", "COUNTER_OVERFLOW")
+
+
+class Failure(Exception):
+    """A failed attempt."""
+
+    def __init__(self, code: Code, message: str, was_sent: bool = True) -> None:
+        super().__init__(message)
+        self.code = code
+        self.was_sent = was_sent
+        self.reason = ""  # "" if the error comes from gRPC, a proxy or another program, and not from Lamppost.
+        self.delay_s = 0.0  # How long the server asks the client to wait.
+        self.server_clock: Optional[clock_pb2.Timestamp] = None
+
+    @staticmethod
+    def from_grpc(error: grpc.RpcError) -> "Failure":
+        failure = Failure(error.code(), error.details() or str(error.code()))
+        if str(failure).endswith("status: 413"):  # gRPC has no code for this HTTP status.
+            return Failure(Code.RESOURCE_EXHAUSTED, "a proxy rejects a request of this size (HTTP 413); raise its limit")
+        for name, value in error.trailing_metadata() or ():
+            if name == "lamppost-clock-bin":
+                failure.server_clock = clock_pb2.Timestamp.FromString(value)
+        status = None
+        with contextlib.suppress(ValueError):  # A proxy has changed the code or the message.
+            status = rpc_status.from_call(error)
+        for detail in status.details if status else ():
+            info, retry = error_details_pb2.ErrorInfo(), error_details_pb2.RetryInfo()
+            if detail.Unpack(info) and info.domain == "lamppost":
+                failure.reason = info.reason
+            elif detail.Unpack(retry):
+                failure.delay_s = retry.retry_delay.ToTimedelta().total_seconds()
+        failure.was_sent = bool(failure.reason) or not str(failure).startswith(_NOT_SENT)
+        return failure
+
+    @property
+    def is_link_fault(self) -> bool:
+        """The request or its answer was lost on the way, or another program has answered, whatever the code is. The
+        exception is the rejection of a message that is too large."""
+        return not self.reason and self.code != Code.RESOURCE_EXHAUSTED
+
+    @property
+    def is_server_fault(self) -> bool:
+        """Other operations should avoid the server."""
+        return self.is_link_fault or self.code == Code.UNAVAILABLE or self.reason in _ONLY_HERE
+
+    @property
+    def is_temporary(self) -> bool:
+        return self.is_link_fault or self.code in NO_ANSWER or self.delay_s > 0
+
+    @property
+    def concerns_only_this_server(self) -> bool:
+        return not self.was_sent or self.reason in _ONLY_HERE
+
+    @property
+    def may_have_had_effect(self) -> bool:
+        is_refused = self.code == Code.UNAVAILABLE and self.reason not in _REASONS_WITH_EFFECT
+        return self.was_sent and self.code not in _REJECTED and not is_refused
+
+    @property
+    def excludes_earlier_effect(self) -> bool:
+        """No attempt with the same request can have had an effect."""
+        return (self.code == Code.INVALID_ARGUMENT and bool(self.reason)) or self.reason in _NOT_COUNTED
+
+
+class Interruption(Failure):
+    """The client has ended the attempt for a fork, or because it was closed. The server is not at fault."""
+
+    is_server_fault = False
+
+    def __init__(self, was_sent: bool) -> None:
+        super().__init__(Code.CANCELLED, "the client has closed the connection", was_sent)
+
+
+class Silence(Failure):
+    """The client has ended the attempt, because the server has stopped answering."""
+
+    def __init__(self, duration_s: float) -> None:
+        super().__init__(Code.DEADLINE_EXCEEDED, f"the server has not answered for {duration_s:g} s")
+
+
+class OtherNode(Failure):
+    """An increment was not sent, because the address does not lead to the node where it may have counted."""
+
+    is_server_fault = is_link_fault = False
+
+    def __init__(self, wanted_id: str) -> None:
+        message = f"the increment may have counted at node {wanted_id}, but no address of this client leads there"
+        super().__init__(Code.UNAVAILABLE, message, was_sent=False)

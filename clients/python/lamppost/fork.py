@@ -1,0 +1,79 @@
+"""Keeps clients usable in both processes after os.fork.
+
+In many releases of grpcio, a fork during a call makes the child hang and can crash the parent. So all links are closed
+before a fork, and the fork waits until their threads have left gRPC. Operations then continue on new links, as they do
+after any broken connection.
+"""
+
+import contextlib
+import os
+import threading
+import weakref
+from typing import Any, Iterator, Optional
+
+import grpc
+
+_WAIT_MAX_S = 2.0  # Only a name lookup can take this long, because closing a link does not end it.
+
+
+class ForkGuard:
+    """Tracks the links of a process, and the threads that use them. Thread-safe."""
+
+    def __init__(self) -> None:
+        # Protects all shared state of this package. A fork holds it, so a child never inherits it from another thread.
+        # It is reentrant. Never wait for I/O while holding it.
+        self.lock = threading.Condition()
+        self._links: "weakref.WeakSet[Any]" = weakref.WeakSet()
+        self._busy_threads = 0
+        self._pending_forks = 0
+        # A channel that never connects. Without it, closing the last link would shut gRPC down in the background, and a
+        # fork during the shutdown hangs.
+        self._anchor: Optional[grpc.Channel] = None
+
+    def await_forks(self) -> None:
+        """Releases the lock until no fork is pending. REQUIRES: the caller holds the lock."""
+        self.lock.wait_for(lambda: not self._pending_forks)
+
+    def add(self, link: Any) -> None:
+        """Lets the next fork close the link. REQUIRES: the caller has held the lock since await_forks."""
+        assert not self._pending_forks
+        self._links.add(link)
+        if self._anchor is None and hasattr(os, "register_at_fork"):
+            self._anchor = grpc.insecure_channel("127.0.0.1:1")
+            # With GRPC_ENABLE_FORK_SUPPORT, gRPC's first channel registers a hook that pauses the threads which close
+            # needs. A hook that is registered later runs earlier.
+            os.register_at_fork(before=self._prepare, after_in_parent=self._resume, after_in_child=self._resume_child)
+
+    @contextlib.contextmanager
+    def delaying_forks(self) -> Iterator[None]:
+        """Encloses every use of gRPC or of the system's resolver."""
+        with self.lock:
+            self._busy_threads += 1
+        try:
+            yield
+        finally:
+            with self.lock:
+                self._busy_threads -= 1
+                self.lock.notify_all()
+
+    def _prepare(self) -> None:
+        with self.lock:
+            self._pending_forks += 1
+            links = list(self._links)
+        for link in links:
+            link.close()
+        self.lock.acquire()
+        self.lock.wait_for(lambda: not self._busy_threads, _WAIT_MAX_S)
+
+    def _resume(self) -> None:
+        self._pending_forks -= 1
+        self.lock.notify_all()
+        self.lock.release()
+
+    def _resume_child(self) -> None:
+        self._busy_threads = self._pending_forks = 0  # The other threads do not exist here.
+        self.lock.release()
+
+
+# A fork affects the whole process, so all clients share one guard.
+GUARD = ForkGuard()

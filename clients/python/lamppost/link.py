@@ -1,0 +1,215 @@
+"""A gRPC channel to one address. After a fault, a new link replaces it, and looks up the name again."""
+
+import contextlib
+import ipaddress
+import math
+import socket
+import threading
+import time
+import urllib.parse
+from typing import Any, Dict, Iterator, Optional, Set
+
+import grpc
+from google.protobuf import empty_pb2, symbol_database, wrappers_pb2
+from google.protobuf.descriptor import MethodDescriptor
+
+from lamppost.failure import NO_ANSWER, Code, Failure, Interruption, Silence
+from lamppost.fork import GUARD
+from lamppost.kv.v1 import kv_service_pb2 as kv
+from lamppost.kv.v1 import types_pb2
+
+_LOOKUP_INTERVAL_S = 2.0
+_LOOKUP_WAIT_S = 0.2  # A slower lookup continues in the background.
+_SLOW_CALL_CHECK_INTERVAL_S = 1.0
+_SLOW_CALL_CHECK_TIMEOUT_S = 2.0
+
+_KV_METHODS = kv.DESCRIPTOR.services_by_name["KvService"].methods_by_name
+_SERVING = 1  # In grpc.health.v1.HealthCheckResponse.
+
+_CHANNEL_OPTIONS = [
+    ("grpc.enable_retries", 0),  # The client makes its own.
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.use_local_subchannel_pool", 1),  # A new link inherits neither a connection nor a back-off.
+    ("grpc.max_receive_message_length", -1),
+]
+
+
+class Address:
+    """An address such as 10.0.0.1:8000 or https://kv:8000. Raises ValueError for any other text. Immutable."""
+
+    def __init__(self, text: str, credentials: Optional[grpc.ChannelCredentials]) -> None:
+        scheme, _, self.target = text.rpartition("://")
+        host = urllib.parse.urlsplit(f"//{self.target}").hostname
+        if scheme not in ("", "http", "https") or not host:
+            raise ValueError(f"not an address such as 10.0.0.1:8000: {text!r}")
+        self.text = text
+        self.name: Optional[str] = host  # None for an IP address.
+        with contextlib.suppress(ValueError):
+            ipaddress.ip_address(host)
+            self.name = None
+        self.credentials = grpc.ssl_channel_credentials() if scheme == "https" and credentials is None else credentials
+
+
+class Link:
+    """Makes single attempts, and raises Failure if they fail. Thread-safe.
+
+    The link counts its users, beginning with its creator, and closes when the last one releases it.
+    """
+
+    def __init__(self, address: Address) -> None:
+        if address.credentials is None:
+            self._channel = grpc.insecure_channel(address.target, _CHANNEL_OPTIONS)
+        else:
+            self._channel = grpc.secure_channel(address.target, address.credentials, _CHANNEL_OPTIONS)
+        self._name = address.name
+        self._ips: Set[str] = set()  # All addresses that the name has had since the link was opened.
+        self._lookup_due_at = 0.0 if address.name else math.inf
+        self._has_moved = False
+        self._users = 1
+        self.is_closed = False
+        self.answered_at = -math.inf  # When anything has last answered, by time.monotonic.
+        self.identified_at = -math.inf  # When a server has last given its id.
+        self.node_id = ""
+
+    def acquire(self) -> None:
+        with GUARD.lock:
+            self._users += 1
+
+    def release(self) -> None:
+        with GUARD.lock:
+            self._users -= 1
+            is_unused = self._users == 0
+        if is_unused:
+            self.close()
+
+    def close(self) -> None:
+        """Ends all calls with Interruption. Idempotent."""
+        with GUARD.delaying_forks():
+            with GUARD.lock:
+                channel, self._channel = self._channel, None
+                self.is_closed = True
+            if channel is not None:
+                channel.close()
+
+    def call(self, method: MethodDescriptor, request: Any, timeout_s: float) -> Any:
+        with self.using_grpc() as channel:
+            response = channel.unary_unary(**_signature(method))(request, timeout=timeout_s)
+        self._record_answer(response.clock.node_id)
+        return response
+
+    def call_slow(self, method: MethodDescriptor, request: Any, timeout_s: float) -> Any:
+        """Like call, but checks the server while it waits. If a check gets no answer, closes the link and raises Silence."""
+        is_over, is_silent = threading.Event(), threading.Event()
+
+        def keep_checking() -> None:
+            while not is_over.wait(_SLOW_CALL_CHECK_INTERVAL_S):
+                try:
+                    self.check(_SLOW_CALL_CHECK_TIMEOUT_S)
+                except Failure as failure:
+                    # A server that shuts down refuses new calls, but may still finish this one.
+                    if failure.code == Code.DEADLINE_EXCEEDED:
+                        is_silent.set()
+                        self.close()
+
+        threading.Thread(target=keep_checking, name="lamppost-check", daemon=True).start()
+        try:
+            return self.call(method, request, timeout_s)
+        except Interruption:
+            if is_silent.is_set():
+                raise Silence(_SLOW_CALL_CHECK_TIMEOUT_S) from None
+            raise
+        finally:
+            is_over.set()
+
+    def open_stream(self, method: MethodDescriptor, request: Any, timeout_s: float) -> Any:
+        """Returns gRPC's iterator of the responses. Read it only within using_grpc."""
+        with self.using_grpc() as channel:
+            return channel.unary_stream(**_signature(method))(request, timeout=timeout_s)
+
+    def check(self, timeout_s: float) -> bool:
+        """Raises Failure if nothing answers a health check. Returns False if the server says that it is not ready."""
+        try:
+            with self.using_grpc() as channel:
+                # These two types have the encoding of the health messages, which would need another package.
+                check = channel.unary_unary(
+                    "/grpc.health.v1.Health/Check", empty_pb2.Empty.SerializeToString, wrappers_pb2.Int32Value.FromString
+                )
+                is_ready = check(empty_pb2.Empty(), timeout=timeout_s).value == _SERVING
+        except Failure as failure:
+            if failure.code in NO_ANSWER:
+                raise
+            is_ready = True  # A proxy may forward only Lamppost's own services.
+        self._record_answer("")
+        return is_ready
+
+    def identify(self, timeout_s: float) -> None:
+        """Updates node_id. REQUIRES: the address is that of a node."""
+        try:
+            self.call(_KV_METHODS["Status"], kv.StatusRequest(), timeout_s)
+        except Failure as failure:
+            if failure.server_clock is None:  # A caller without the role read learns the id from the rejection.
+                raise
+
+    def await_session(self, session: types_pb2.Session, timeout_s: float) -> None:
+        """Raises Failure if the node does not catch up with the session in time. REQUIRES: as for identify."""
+        try:
+            self.call(_KV_METHODS["Get"], kv.GetRequest(key="lamppost", session=session), timeout_s)  # Any key will do.
+        except Failure as failure:
+            if failure.is_temporary:  # Otherwise the session is lost, or the caller lacks the role read.
+                raise
+
+    def has_moved(self) -> bool:
+        """Returns whether the name has lost an address, so that the link may lead to a wrong server. The first call must
+        precede the first attempt. Looks up the name at most every _LOOKUP_INTERVAL_S."""
+        with GUARD.lock:
+            is_due = time.monotonic() >= self._lookup_due_at
+            if is_due:
+                self._lookup_due_at = math.inf
+        if is_due:
+            lookup = threading.Thread(target=self._look_up, name="lamppost-lookup", daemon=True)
+            lookup.start()
+            lookup.join(_LOOKUP_WAIT_S)
+        return self._has_moved
+
+    @contextlib.contextmanager
+    def using_grpc(self) -> Iterator[grpc.Channel]:
+        """Yields the channel, and turns gRPC's errors into Failure."""
+        with GUARD.delaying_forks():
+            channel = self._channel
+            if channel is None:
+                raise Interruption(was_sent=False)
+            try:
+                yield channel
+            except ValueError:  # gRPC raises it for a closed channel.
+                if self.is_closed:
+                    raise Interruption(was_sent=False) from None
+                raise
+            except grpc.RpcError as error:
+                failure = Failure.from_grpc(error)
+                if failure.server_clock is not None:
+                    self._record_answer(failure.server_clock.node_id)
+                elif self.is_closed:
+                    failure = Interruption(failure.was_sent)
+                raise failure from None
+
+    def _record_answer(self, node_id: str) -> None:
+        self.answered_at = time.monotonic()
+        if node_id:
+            self.node_id = node_id
+            self.identified_at = self.answered_at
+
+    def _look_up(self) -> None:
+        # If the lookup fails, the link stays: an outage of the name service must not end working connections.
+        with contextlib.suppress(OSError, UnicodeError), GUARD.delaying_forks():
+            ips = {entry[4][0] for entry in socket.getaddrinfo(self._name, None, type=socket.SOCK_STREAM)}
+            self._has_moved = self._has_moved or not self._ips <= ips
+            self._ips = ips
+        self._lookup_due_at = time.monotonic() + _LOOKUP_INTERVAL_S
+
+
+def _signature(method: MethodDescriptor) -> Dict[str, Any]:
+    return {
+        "method": f"/{method.containing_service.full_name}/{method.name}",
+        "request_serializer": lambda request: request.SerializeToString(),
+        "response_deserializer": symbol_database.Default().GetSymbol(method.output_type.full_name).FromString,
+    }

@@ -1,0 +1,46 @@
+"""Request ids that name their destination, so that a repeated operation finds the server that knows the id.
+
+The id alone is enough for this, also in another process.
+"""
+
+import re
+import secrets
+import time
+import uuid
+import zlib
+
+_INCREMENT_ID = re.compile(r"incr-[0-9a-f]{24}@(.+)")
+
+
+class NewId:
+    """Makes the id of one operation. The same destination always gets the same id."""
+
+    def __init__(self) -> None:
+        self._unix_ms = time.time_ns() // 1_000_000
+        self._random = secrets.randbits(96)
+
+    def for_address(self, address: str) -> str:
+        """Returns a UUID of version 7 (RFC 9562). It begins with its time, so that servers can forget old ids. It has 58
+        random bits, and ends with 16 bits of a hash of the address."""
+        high, low = self._random >> 84, self._random & (1 << 46) - 1
+        text = str(uuid.UUID(int=self._unix_ms << 80 | 7 << 76 | high << 64 | 2 << 62 | low << 16))
+        return text[:-4] + _hash(address)
+
+    def for_increment(self, node_id: str) -> str:
+        """Names the node instead of its address, because an address can lead to another node later."""
+        return f"incr-{self._random:024x}@{node_id}"
+
+
+def suggests_address(request_id: str, address: str) -> bool:
+    """Returns True for the ids that for_address has made with this address, and rarely for others."""
+    return request_id.endswith(_hash(address))
+
+
+def node_of_increment(request_id: str) -> str:
+    """Returns the node id that for_increment has put into an id; "" for any other id."""
+    match = _INCREMENT_ID.fullmatch(request_id)
+    return match[1] if match else ""
+
+
+def _hash(address: str) -> str:
+    return f"{zlib.crc32(address.encode()) & 0xFFFF:04x}"

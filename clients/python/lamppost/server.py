@@ -1,0 +1,118 @@
+"""One of a client's servers: its current link, and whether operations should avoid it."""
+
+import contextlib
+import math
+import threading
+import time
+import weakref
+from typing import Iterator, Optional
+
+from lamppost.failure import Failure, Interruption
+from lamppost.fork import GUARD
+from lamppost.link import Address, Link
+from lamppost.session import Session
+
+_CHECK_INTERVAL_S = 1.0
+_CHECK_TIMEOUT_S = 2.0
+# A server can pass health checks and still fail operations. So if it fails within _PROBATION_S after its return, it
+# rests twice as long as before.
+_REST_MIN_S = 1.0
+_REST_MAX_S = 30.0
+_PROBATION_S = 10.0
+
+
+class Server:
+    """Is avoided from a fault until it passes a health check or completes an operation. Thread-safe."""
+
+    def __init__(self, address: Address) -> None:
+        self.address = address
+        self.failed_at = -math.inf  # By time.monotonic; -math.inf unless the server is avoided.
+        # What the client has read and written here, until a more preferred node has caught up with it.
+        self.seen: Optional[Session] = None
+        self._is_closed = False
+        self._link: Optional[Link] = None  # For new attempts. This object is one of its users.
+        self._links: "weakref.WeakSet[Link]" = weakref.WeakSet()  # Also the replaced ones that still have calls.
+        self._rest_s = _REST_MIN_S
+        self._returned_at = -math.inf
+        self._check_due_at = math.inf
+
+    @property
+    def is_avoided(self) -> bool:
+        return self.failed_at != -math.inf
+
+    @contextlib.contextmanager
+    def linked(self) -> Iterator[Link]:
+        """Yields an open link to the current address of the name. Replaces the link after a fault of it."""
+        link = self._acquire()
+        while link.has_moved():
+            self.retire(link)
+            link.release()
+            link = self._acquire()
+        try:
+            yield link
+        except Failure as failure:
+            if failure.is_link_fault:
+                self.retire(link)
+            raise
+        finally:
+            link.release()
+
+    def retire(self, link: Link) -> None:
+        """New attempts get a new link. Calls in progress keep the old one."""
+        with GUARD.lock:
+            if self._link is not link:
+                return
+            self._link = None
+        link.release()
+
+    def on_failure(self, failure: Failure) -> None:
+        if not failure.is_server_fault:
+            return
+        with GUARD.lock:
+            now = time.monotonic()
+            if not self.is_avoided:
+                is_relapse = now < self._returned_at + _PROBATION_S
+                self._rest_s = min(2 * self._rest_s, _REST_MAX_S) if is_relapse else _REST_MIN_S
+                self._check_due_at = now + self._rest_s
+            self.failed_at = now
+
+    def on_success(self, started_at: float) -> None:
+        """started_at: the start of the attempt. An attempt from before the latest fault proves nothing."""
+        with GUARD.lock:
+            if self.is_avoided and self.failed_at < started_at:
+                self.failed_at = -math.inf
+                self._check_due_at = math.inf
+                self._returned_at = time.monotonic()
+
+    def check_if_due(self) -> None:
+        """Starts a health check of an avoided server. It runs in the background, so that no operation waits for it."""
+        with GUARD.lock:
+            now = time.monotonic()
+            if now < self._check_due_at:
+                return
+            self._check_due_at = now + _CHECK_INTERVAL_S
+        threading.Thread(target=self._check, args=(now,), name="lamppost-check", daemon=True).start()
+
+    def close(self) -> None:
+        with GUARD.lock:
+            self._is_closed = True
+            links = list(self._links)
+        for link in links:
+            link.close()
+
+    def _check(self, started_at: float) -> None:
+        with contextlib.suppress(Failure), self.linked() as link:
+            if link.check(_CHECK_TIMEOUT_S):
+                self.on_success(started_at)
+
+    def _acquire(self) -> Link:
+        with GUARD.lock:
+            GUARD.await_forks()
+            if self._is_closed:
+                raise Interruption(was_sent=False)
+            if self._link is None or self._link.is_closed:
+                self._link = Link(self.address)
+                GUARD.add(self._link)
+                self._links.add(self._link)
+            self._link.acquire()
+            return self._link

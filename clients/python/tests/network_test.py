@@ -1,0 +1,240 @@
+"""Tests the Python client with servers that hang, proxies, names whose addresses change, and forks.
+
+NamesTest replaces /etc/hosts, so it needs a mount namespace of its own; see client_test.sh.
+"""
+
+import concurrent.futures
+import multiprocessing
+import os
+import queue
+import signal
+import subprocess
+import threading
+import time
+import traceback
+import unittest
+
+import grpc
+
+import lamppost
+from servers import KV, PATIENCE_S, RPC, Proxy, ServerTest, free_ports
+
+
+def follow(watch):
+    """Reads a watch on a thread. Returns a function that waits until the watch reports a key."""
+    keys = queue.Queue()
+
+    def read():
+        for entries in watch:
+            for entry in entries:
+                keys.put(entry.key)
+
+    def await_key(key):
+        while keys.get(timeout=PATIENCE_S) != key:
+            pass
+
+    threading.Thread(target=read, daemon=True).start()
+    return await_key
+
+
+class HangingServerTest(ServerTest):
+    def test_leaves_a_node_that_hangs_and_returns_when_it_has_caught_up(self):
+        nodes = first, second = self.start_cluster("AB")
+        client, idle, late = (self.connect(first, second) for _ in range(3))
+        await_key = follow(self.connect(first, second).watch())
+        for each in (client, idle, late):
+            each.get("ready")
+        self.fault(nodes, "pause", "A")
+        first.freeze()
+        time.sleep(0.1)  # A more recent answer counts as a sign of life.
+        with concurrent.futures.ThreadPoolExecutor(27) as pool:
+            new_watch = pool.submit(lambda: next(late.watch("ready", since=lamppost.Session())))
+            counts = pool.map(lambda each: each.increment("n"), [idle] * 24 + [self.connect(first, second)])
+            client.put("x", "10")
+            self.assertEqual(sorted(counts), list(range(1, 26)))
+            self.assertEqual(new_watch.result(PATIENCE_S)[0].key, "ready")
+        await_key("x")
+
+        first.thaw()
+        with self.assertLogs("lamppost") as log:  # Until the client has tried to return.
+            self.wait_until(lambda: self.assertEqual(client.get("x"), "10") or log.output)
+        self.fault(nodes, "clear")
+        self.wait_until(lambda: client.put("y", "").node_id == "A")
+
+    def test_a_function_call_leaves_a_server_that_hangs_but_not_a_slow_one(self):
+        first, second = self.start([RPC]), self.start([RPC])
+        for server in (first, second):
+            self.make_client(servers=server.address).call("echo")
+        # The first server works on the call, so neither broken connections nor the timeout may move it.
+        client = self.make_client(servers=[first.address, second.address], timeout_s=2)
+        for delay_s in (0.4, 0.8):
+            threading.Timer(delay_s, first.cut).start()
+        with self.assertRaises(lamppost.OutcomeUnknown) as caught:
+            client.call("sleep", {"ms": 2500})
+        self.assertEqual(caught.exception.node, first.address)
+        client = self.make_client(servers=[second.address, first.address])
+        client.call("sleep", {"ms": 2500}, request_id=caught.exception.request_id)
+        calls = [os.environ["LAMPPOST"], "--server", second.address, "calls"]
+        self.assertNotIn("sleep", subprocess.run(calls, check=True, capture_output=True, text=True).stdout)
+
+        threading.Timer(0.2, second.freeze).start()
+        client.call("sleep", {"ms": 400})
+
+
+class FailingProxy(grpc.GenericRpcHandler):
+    """Forwards the first message of each watch, and then fails with the next of `codes`; OK ends the stream. After every
+    such failure, it also rejects the next watch. Forwards everything once the codes are used up."""
+
+    def __init__(self, channel, codes):
+        self._channel = channel
+        self.steps = [(code, forwards) for code in codes for forwards in (True, False)]
+
+    def service(self, details):
+        if details.method != "/lamppost.kv.v1.KvService/Watch":
+            return None
+
+        def watch(request, context):
+            responses = self._channel.unary_stream(details.method)(request)
+            context.add_callback(responses.cancel)
+            if not self.steps:
+                yield from responses
+            code, forwards = self.steps.pop(0)
+            if forwards:
+                yield next(responses)
+            context.set_code(code)
+
+        return grpc.unary_stream_rpc_method_handler(watch)
+
+
+class ProxyTest(ServerTest):
+    def test_a_watch_continues_after_every_status_of_a_proxy(self):
+        node = self.start([KV, "--id", "A"])
+        self.connect(node).get("x")
+        channel = grpc.insecure_channel(node.address)
+        self.addCleanup(channel.close)
+        proxy = FailingProxy(channel, grpc.StatusCode)
+        server = grpc.server(concurrent.futures.ThreadPoolExecutor(4), [proxy])
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        self.addCleanup(server.stop, None)
+        await_key = follow(self.make_client(f"127.0.0.1:{port}").watch())
+        self.wait_until(lambda: not proxy.steps)
+        self.connect(node).put("x", "10")
+        await_key("x")
+
+
+@unittest.skipUnless(os.environ.get("HAS_OWN_MOUNTS"), "needs a mount namespace")
+class NamesTest(ServerTest):
+    def setUp(self):
+        self._hosts = f"{self.folder()}/hosts"
+        self.set_names()
+        subprocess.run(["mount", "--bind", self._hosts, "/etc/hosts"], check=True)
+        self.addCleanup(subprocess.run, ["umount", "/etc/hosts"], check=True)
+        self.port = free_ports(1)[0]
+
+    def set_names(self, **numbers):
+        """Overwrites the file in one step, so that a name is never missing."""
+        lines = "".join(f"127.0.0.{number} {name}.test\n" for name, number in numbers.items())
+        file = os.open(self._hosts, os.O_WRONLY | os.O_CREAT)
+        os.write(file, lines.encode())
+        os.close(file)
+
+    def place(self, node, number):
+        proxy = Proxy(node.port, (f"127.0.0.{number}", self.port))
+        self.addCleanup(proxy.close)
+        return proxy
+
+    def test_follows_a_name_whatever_remains_at_the_old_address(self):
+        node, stranger, functions = self.start([KV, "--id", "A"]), self.start([KV, "--id", "Z"]), self.start([RPC])
+        self.connect(stranger).get("x")
+        cases = {"silence": node.port, "stranger": stranger.port, "functions": functions.port}
+        old = {name: self.place(node, 11 + i) for i, name in enumerate(cases)}
+        self.place(node, 20)
+        self.set_names(**{name: 11 + i for i, name in enumerate(cases)})
+        clients = {name: self.make_client(f"{name}.test:{self.port}") for name in cases}
+        clients["silence"].put("x", "10")
+        watches = [follow(client.watch()) for client in clients.values()]
+
+        old["silence"].loses_responses = True
+        for name in ("stranger", "functions"):
+            old[name].port = cases[name]
+            old[name].cut()
+        self.wait_until(lambda: clients["stranger"].get("x") is None)
+        self.set_names(**dict.fromkeys(cases, 20))
+        for client in clients.values():
+            self.wait_until(lambda: client.get("x") == "10")
+        self.connect(node).put("y", "")
+        for await_key in watches:
+            await_key("y")
+
+    def test_an_increment_stays_with_its_node_when_addresses_swap(self):
+        first, second = self.start([KV, "--id", "A"]), self.start([KV, "--id", "B"])
+        old, other = self.place(first, 11), self.place(second, 12)
+        self.set_names(a=11, b=12)
+        client = self.make_client([f"a.test:{self.port}", f"b.test:{self.port}"])
+        for node in (first, second):
+            self.connect(node).get("visits")
+        old.loses_responses_after = b"visits"
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            count = pool.submit(client.increment, "visits")
+            self.wait_until(lambda: self.connect(first).get("visits"))
+            old.port, other.port = other.port, old.port
+            old.cut()
+            old.loses_responses = False
+            self.assertEqual(count.result(), 1)
+        self.assertIsNone(self.connect(second).get("visits"))
+
+
+def fork_while_busy(nodes, servers):
+    """Runs in a process of its own, which has no gRPC objects of other tests."""
+    client = lamppost.Client(nodes, servers, session=lamppost.Session(), timeout_s=30)
+    await_key, suspended = follow(client.watch("end")), client.watch("child")
+    is_over = threading.Event()
+
+    def count_in_parent():
+        count = 0
+        while not is_over.is_set():
+            count += 1
+            assert client.increment("parent") == count
+
+    def count_in_child(key):
+        assert [client.increment(key) for _ in range(20)][-1] == 20
+        assert next(suspended)[0].key.startswith("child")
+
+    with concurrent.futures.ThreadPoolExecutor(2) as pool:
+        busy = [pool.submit(count_in_parent), pool.submit(client.call, "sleep", {"ms": 500})]
+        try:
+            for i in range(3):
+                child = os.fork()
+                if child == 0:
+                    run_and_exit(count_in_child, f"child/{i}")
+                assert os.waitpid(child, 0)[1] == 0
+        finally:
+            is_over.set()
+        for each in busy:
+            each.result()
+    client.put("end", "")
+    await_key("end")
+
+
+def run_and_exit(function, *arguments):
+    signal.alarm(PATIENCE_S)
+    try:
+        function(*arguments)
+        os._exit(0)
+    finally:
+        traceback.print_exc()
+        os._exit(1)
+
+
+class ForkTest(ServerTest):
+    def test_both_processes_continue_after_a_fork(self):
+        addresses = self.start([KV, "--id", "A"]).address, self.start([RPC]).address
+        process = multiprocessing.get_context("spawn").Process(target=run_and_exit, args=(fork_while_busy, *addresses))
+        process.start()
+        process.join()
+        self.assertEqual(process.exitcode, 0)
+
+
+if __name__ == "__main__":
+    unittest.main()
