@@ -57,8 +57,9 @@ bool Watch(int epoll_fd, int fd, uint32_t events, int operation) {
 }
 
 // Lets epoll report the socket only once this many bytes have arrived.
-bool SetWakeUpBytes(int fd, int bytes) {
-  return setsockopt(fd, SOL_SOCKET, SO_RCVLOWAT, &bytes, sizeof(bytes)) == 0;
+bool SetWakeUpBytes(int fd, size_t bytes) {
+  const int value = static_cast<int>(bytes);
+  return setsockopt(fd, SOL_SOCKET, SO_RCVLOWAT, &value, sizeof(value)) == 0;
 }
 
 // The ALPN list of a client (RFC 7301).
@@ -103,16 +104,41 @@ Protocol TlsProtocolOf(absl::string_view begin) {
   return is_http ? Protocol::kHttpTls : Protocol::kGrpcTls;
 }
 
-// Returns how many bytes have to arrive before ProtocolOf can know more. In TLS, the length of a record is in
-// its fourth and fifth byte.
-int BytesForDecision(absl::string_view begin) {
-  const bool has_length = begin[0] == kHandshake && begin.size() >= 5;
-  const int record =
-      has_length ? 5 + (static_cast<uint8_t>(begin[3]) << 8) + static_cast<uint8_t>(begin[4]) : 0;
-  return std::clamp(record, static_cast<int>(begin.size()) + 1, static_cast<int>(kFirstBytesMax));
+size_t BigEndianNumber(absl::string_view bytes) {
+  size_t number = 0;
+  for (const char byte : bytes) number = number << 8 | static_cast<uint8_t>(byte);
+  return number;
+}
+
+// Returns the least size of the TLS records that contain the client's first message. The header of a record
+// ends with two bytes of length, that of the message with three (RFC 8446, sections 5.1 and 4).
+size_t HelloBytesMin(absl::string_view begin) {
+  constexpr size_t kRecordHeaderBytes = 5;
+  constexpr size_t kMessageHeaderBytes = 4;
+  std::string header;
+  // Both count the records whose headers have arrived.
+  size_t records_bytes = 0;
+  size_t content_bytes = 0;
+  while (records_bytes + kRecordHeaderBytes <= begin.size()) {
+    const size_t length = BigEndianNumber(begin.substr(records_bytes + 3, 2));
+    records_bytes += kRecordHeaderBytes;
+    absl::StrAppend(&header,
+                    begin.substr(records_bytes, std::min(length, kMessageHeaderBytes - header.size())));
+    records_bytes += length;
+    content_bytes += length;
+  }
+  size_t message_bytes = kMessageHeaderBytes;
+  if (header.size() == kMessageHeaderBytes) message_bytes += BigEndianNumber(header.substr(1));
+  if (content_bytes >= message_bytes) return records_bytes;
+  return records_bytes + kRecordHeaderBytes + message_bytes - content_bytes;
 }
 
 }  // namespace
+
+size_t BytesForDecision(absl::string_view begin) {
+  const size_t bytes_min = begin[0] == kHandshake ? HelloBytesMin(begin) : 0;
+  return std::clamp(bytes_min, begin.size() + 1, kFirstBytesMax);
+}
 
 Protocol ProtocolOf(absl::string_view begin) {
   if (absl::StartsWith(begin, absl::string_view(&kHandshake, 1))) return TlsProtocolOf(begin);
@@ -222,7 +248,9 @@ void Listener::Accept(int listener_fd, int64_t now_ms) {
     const int one = 1;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
     guard_->Add(fd);
-    if (!Watch(epoll_fd_, fd, EPOLLIN | EPOLLRDHUP, EPOLL_CTL_ADD)) {
+    // The bytes stay in the socket, so only new ones must wake the thread. The kernel ignores SetWakeUpBytes
+    // when it is short of memory.
+    if (!Watch(epoll_fd_, fd, EPOLLIN | EPOLLRDHUP | EPOLLET, EPOLL_CTL_ADD)) {
       close(fd);
       continue;
     }
@@ -239,7 +267,8 @@ void Listener::Dispatch(int fd, uint32_t events) {
   const Protocol protocol =
       got > 0 ? ProtocolOf(absl::string_view(first.data(), static_cast<size_t>(got))) : Protocol::kUndecided;
   const bool may_send_more = got > 0 && (events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) == 0;
-  if (protocol == Protocol::kUndecided && may_send_more &&
+  ++it->second->attempts;
+  if (protocol == Protocol::kUndecided && may_send_more && it->second->attempts < kAttemptsMax &&
       SetWakeUpBytes(fd, BytesForDecision(absl::string_view(first.data(), static_cast<size_t>(got)))))
     return;
   grpc::experimental::ExternalConnectionAcceptor::NewConnectionParameters connection;

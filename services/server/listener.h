@@ -36,6 +36,11 @@ enum class Protocol {
 // Returns the protocol of a connection that begins with these bytes.
 Protocol ProtocolOf(absl::string_view begin);
 
+// Returns how many bytes the connection must have sent before ProtocolOf can decide, if it is valid. Waiting
+// for them keeps the number of attempts below Listener::kAttemptsMax, however the client splits its first
+// message. REQUIRES: `begin` is not empty, and its protocol is undecided.
+size_t BytesForDecision(absl::string_view begin);
+
 // Start and Stop must be called on the same thread.
 class Listener {
  public:
@@ -49,6 +54,8 @@ class Listener {
 
   // A connection whose protocol is still unknown after this time is closed.
   static constexpr int64_t kSilenceMaxMs = 10'000;
+  // So is a connection whose first bytes have been read this often, since each attempt reads all of them.
+  static constexpr int kAttemptsMax = 64;
 
   // Listens at all addresses or, after an error, at none. 0.0.0.0 and [::] both mean every interface, of
   // either IP version. The guard sees every connection and must outlive the listener. Errors as for BindPort.
@@ -72,6 +79,7 @@ class Listener {
     int fd;
     int listener_fd;
     int64_t until_ms;
+    int attempts = 0;
   };
 
   explicit Listener(ConnectionGuard* guard) : guard_(guard) {}

@@ -119,14 +119,15 @@ const std::string& GrpcHello() {
   return *hello;
 }
 
-// Splits the record into two of half the size. Some clients do so to pass firewalls.
-std::string InTwoRecords(const std::string& hello) {
-  const auto record = [](const std::string& part) {
-    return std::string("\x16\x03\x01") + static_cast<char>(part.size() >> 8) +
-           static_cast<char>(part.size()) + part;
-  };
-  const std::string message = hello.substr(5);
-  return record(message.substr(0, message.size() / 2)) + record(message.substr(message.size() / 2));
+// Splits the record into records with at most this much content. Some clients do so to pass firewalls.
+std::string InRecordsOf(size_t bytes, const std::string& hello) {
+  std::string records;
+  for (size_t begin = 5; begin < hello.size(); begin += bytes) {
+    const std::string part = hello.substr(begin, bytes);
+    records += std::string("\x16\x03\x01") + static_cast<char>(part.size() >> 8) +
+               static_cast<char>(part.size()) + part;
+  }
+  return records;
 }
 
 TEST(ProtocolTest, DependsOnTheFirstBytes) {
@@ -136,11 +137,11 @@ TEST(ProtocolTest, DependsOnTheFirstBytes) {
       {"POST / HTTP/1.1", Protocol::kHttp},
       {"*1\r\n$4\r\nPING\r\n", Protocol::kHttp},
       {GrpcHello(), Protocol::kGrpcTls},
-      {InTwoRecords(GrpcHello()), Protocol::kGrpcTls},
+      {InRecordsOf(200, GrpcHello()), Protocol::kGrpcTls},
       {ClientHello("\x02h2\x08http/1.1"), Protocol::kHttpTls},
       {ClientHello("\x08http/1.1"), Protocol::kHttpTls},
       {ClientHello(""), Protocol::kHttpTls},
-      {InTwoRecords(ClientHello("\x02h2\x08http/1.1")), Protocol::kHttpTls},
+      {InRecordsOf(200, ClientHello("\x02h2\x08http/1.1")), Protocol::kHttpTls},
       {"\x16 and then no TLS, but enough bytes for the length of a record", Protocol::kGrpcTls},
   };
   for (const auto& [bytes, protocol] : connections) {
@@ -151,6 +152,24 @@ TEST(ProtocolTest, DependsOnTheFirstBytes) {
       const Protocol early = ProtocolOf(bytes.substr(0, size));
       EXPECT_TRUE(early == protocol || early == Protocol::kUndecided) << size;
     }
+  }
+}
+
+TEST(ProtocolTest, NeedsFewAttemptsHoweverAClientSplitsItsFirstMessage) {
+  std::string protocols = "\x08http/1.1";
+  for (int i = 0; i < 700; ++i) protocols += "\x02h2";
+  const std::string hello = ClientHello(protocols);
+  for (const size_t record_bytes : {1, 2, 3, 7, 100, 2000, 16'000}) {
+    SCOPED_TRACE(record_bytes);
+    const std::string bytes = InRecordsOf(record_bytes, hello);
+    int attempts = 1;
+    size_t arrived = 1;
+    for (; ProtocolOf(bytes.substr(0, arrived)) == Protocol::kUndecided; ++attempts) {
+      arrived = BytesForDecision(bytes.substr(0, arrived));
+      ASSERT_LE(arrived, bytes.size());
+    }
+    EXPECT_EQ(ProtocolOf(bytes.substr(0, arrived)), Protocol::kHttpTls);
+    EXPECT_LT(attempts, Listener::kAttemptsMax);
   }
 }
 
