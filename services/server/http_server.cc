@@ -31,6 +31,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
@@ -119,13 +120,14 @@ void SetKeepalive(int fd) {
   set(IPPROTO_TCP, TCP_USER_TIMEOUT, 30'000);
 }
 
-std::string HeadOf(const HttpAnswer& answer, std::optional<size_t> length, bool keeps_alive) {
+// Without a length, the body consists of chunks or, for HTTP/1.0, ends with the connection.
+std::string HeadOf(const HttpAnswer& answer, std::optional<size_t> length, bool keeps_alive, bool is_http10) {
   http::response<http::empty_body> head(static_cast<http::status>(answer.status), 11);
   if (!answer.content_type.empty()) head.set(http::field::content_type, answer.content_type);
   for (const auto& [name, value] : answer.headers) head.insert(name, value);
   if (length) {
     head.content_length(*length);
-  } else {
+  } else if (!is_http10) {
     head.chunked(true);
   }
   head.keep_alive(keeps_alive);
@@ -134,8 +136,26 @@ std::string HeadOf(const HttpAnswer& answer, std::optional<size_t> length, bool 
   return text.str();
 }
 
-std::string ChunkOf(const std::string& part) {
-  return part.empty() ? "" : absl::StrCat(absl::Hex(part.size()), "\r\n", part, "\r\n");
+// Returns a request with the method, the path and the headers.
+HttpRequest RequestOf(const http::request_header<>& head) {
+  HttpRequest request;
+  request.method = std::string(head.method_string());
+  for (const auto& field : head) {
+    std::string& value = request.headers[absl::AsciiStrToLower(std::string(field.name_string()))];
+    if (!value.empty()) value += ", ";
+    value.append(field.value().data(), field.value().size());
+  }
+  absl::string_view target(head.target().data(), head.target().size());
+  target = target.substr(0, target.find('?'));
+  // A complete URL replaces the header Host (RFC 9112, section 3.2.2).
+  if (absl::StartsWithIgnoreCase(target, "http://") || absl::StartsWithIgnoreCase(target, "https://")) {
+    target.remove_prefix(target.find('/') + 2);
+    const size_t slash = target.find('/');
+    request.headers["host"] = std::string(target.substr(0, slash));
+    target = slash == absl::string_view::npos ? "/" : target.substr(slash);
+  }
+  request.path = std::string(target);
+  return request;
 }
 
 // Counts a large body in the sum of all, as long as it exists.
@@ -188,6 +208,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
                  const Common* common, std::function<void()> on_close)
       : stream_(std::move(stream)),
         timer_(stream_->socket().get_executor()),
+        probe_timer_(stream_->socket().get_executor()),
         posts_(stream_->socket().get_executor()),
         peer_(std::move(peer)),
         is_encrypted_(is_encrypted),
@@ -223,6 +244,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     body_bytes_.reset();
     error_code ignored;
     timer_.cancel();
+    probe_timer_.cancel();
     stream_->socket().close(ignored);
     if (const auto on_disconnect = std::exchange(on_disconnect_, nullptr)) on_disconnect();
     for (const Part& part : std::exchange(unsent_, {})) part.next();
@@ -234,8 +256,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   void Send(uint64_t exchange, HttpAnswer answer, Next next) {
     Post(exchange, std::move(next), [this, answer = std::move(answer)](Next next) {
       const bool has_body = method_ != "HEAD";
-      WriteLast(HeadOf(answer, answer.body.size(), KeepsAlive()) + (has_body ? answer.body : ""),
-                std::move(next));
+      WriteLast(TakeHead(answer, answer.body.size()) + (has_body ? answer.body : ""), std::move(next));
     });
   }
 
@@ -243,7 +264,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     Post(
         exchange, [] {},
         [this, answer = std::move(answer)](Next next) {
-          Write(HeadOf(answer, std::nullopt, KeepsAlive()), std::move(next));
+          Write(TakeHead(answer, std::nullopt), std::move(next));
         });
   }
 
@@ -254,12 +275,14 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
   void End(uint64_t exchange, std::string last_part, Next next) {
     Post(exchange, std::move(next), [this, part = std::move(last_part)](Next next) {
-      WriteLast(ChunkOf(part) + "0\r\n\r\n", std::move(next));
+      WriteLast(ChunkOf(part) + (is_http10_ ? "" : "0\r\n\r\n"), std::move(next));
     });
   }
 
  private:
   enum class State { kReading, kAnswering, kLingering, kClosed };
+  // How much of the current answer has been passed to Write.
+  enum class Progress { kNothing, kFirstByte, kHead };
 
   struct Part {
     std::shared_ptr<const std::string> bytes;
@@ -268,6 +291,17 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
   bool KeepsAlive() const { return keeps_alive_ && !is_draining_; }
   int64_t WriteMs() const { return is_draining_ ? kLingerMs : common_->limits.write_ms; }
+
+  // Returns the part of the answer's head that Probe has not sent.
+  std::string TakeHead(const HttpAnswer& answer, std::optional<size_t> length) {
+    const size_t sent_bytes = progress_ == Progress::kFirstByte ? 1 : 0;
+    progress_ = Progress::kHead;
+    return HeadOf(answer, length, KeepsAlive(), is_http10_).substr(sent_bytes);
+  }
+
+  std::string ChunkOf(const std::string& part) const {
+    return part.empty() || is_http10_ ? part : absl::StrCat(absl::Hex(part.size()), "\r\n", part, "\r\n");
+  }
 
   void Post(uint64_t exchange, Next next, std::function<void(Next)> action) {
     asio::post(posts_, [self = shared_from_this(), exchange, next = std::move(next),
@@ -295,52 +329,93 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     parser_.emplace();
     parser_->header_limit(static_cast<uint32_t>(common_->limits.header_bytes_max));
     parser_->body_limit(common_->limits.body_bytes_max);
-    parser_->eager(true);
     body_bytes_ = std::make_shared<BodyBytes>(common_->body_bytes);
     has_begun_ = false;
-    has_continued_ = false;
+    head_bytes_ = 0;
+    progress_ = Progress::kNothing;
     Limit(common_->limits.idle_ms);
     Parse();
   }
 
+  // Continues to read. During an answer, this collects the next requests and notices a reset. Once enough has
+  // been collected, further requests wait in the kernel.
   void Read() {
     if (is_reading_ || state_ == State::kClosed) return;
+    if (state_ == State::kAnswering &&
+        (has_input_ended_ || received_.size() > common_->limits.header_bytes_max))
+      return ProbeLater();
+    if (has_input_ended_) return IsReading() && has_begun_ ? Refuse(http::error::partial_message) : Close();
     is_reading_ = true;
     stream_->Read(asio::buffer(buffer_), [self = shared_from_this()](error_code error, size_t bytes) {
-      self->is_reading_ = false;
-      if (error) return self->Close();
-      self->OnRead(bytes);
+      self->OnRead(error, bytes);
     });
   }
 
-  void OnRead(size_t bytes) {
-    if (state_ == State::kLingering) return Read();  // Until the client closes the connection.
-    received_.append(buffer_.data(), bytes);
+  void OnRead(error_code error, size_t bytes) {
+    is_reading_ = false;
+    has_input_ended_ = error == asio::error::eof || error == asio::ssl::error::stream_truncated;
+    if (error && !has_input_ended_) return Close();
+    if (state_ != State::kLingering) received_.append(buffer_.data(), bytes);
     if (IsReading()) return Parse();
-    // The next request has begun before the answer to this one. Reads on to notice that the client
-    // disconnects.
-    if (received_.size() > common_->limits.header_bytes_max) return Close();
     Read();
   }
 
+  void ProbeLater() {
+    probe_timer_.expires_after(std::chrono::milliseconds(common_->limits.probe_ms));
+    probe_timer_.async_wait([self = shared_from_this(), exchange = exchange_](error_code error) {
+      if (!error && exchange == self->exchange_) self->Probe();
+    });
+  }
+
+  // TCP does not show whether a client has closed only its sending side or has left. But a client that has
+  // left answers any data with a reset. So this function sends a byte that fits whatever follows it. If the
+  // client leaves later, the keepalive causes the reset.
+  void Probe() {
+    if (!std::exchange(awaits_reset_, true)) {
+      stream_->socket().async_wait(asio::socket_base::wait_error, [self = shared_from_this()](error_code) {
+        if (self->state_ != State::kLingering) self->Close();  // An orderly end also wakes this function.
+      });
+    }
+    if (!unsent_.empty()) return;
+    if (progress_ == Progress::kNothing) {
+      progress_ = Progress::kFirstByte;
+      Write("H", [] {});  // Of "HTTP/1.1".
+    } else if (progress_ == Progress::kHead && !is_http10_) {
+      Write("0", [] {});  // A leading zero in the size of the next chunk.
+    }
+  }
+
+  // Passes the received bytes to the parser. Returns false if it has rejected the request.
+  bool Feed() {
+    if (received_.empty() || parser_->is_done()) return true;
+    const bool is_head = !parser_->is_header_done();
+    error_code error;
+    const absl::string_view used(received_.data(), parser_->put(asio::buffer(received_), error));
+    if (is_head) {
+      // Beast applies its limit to each piece of the head that it receives, not to their sum.
+      head_bytes_ += used.size();
+      if (head_bytes_ > common_->limits.header_bytes_max) error = http::error::header_limit;
+      // Beast joins a header of several lines, which a proxy could read differently (RFC 9112, section 5.2).
+      if (absl::StrContains(used, "\n ") || absl::StrContains(used, "\n\t"))
+        error = http::error::bad_obs_fold;
+    }
+    received_.erase(0, used.size());
+    if (!error || error == http::error::need_more) return true;
+    Refuse(error);
+    return false;
+  }
+
   void Parse() {
+    // Some clients send an empty line after a body (RFC 9112, section 2.2).
+    if (!has_begun_) received_.erase(0, received_.find_first_not_of("\r\n"));
     if (received_.empty()) return Read();
     if (!std::exchange(has_begun_, true)) Limit(common_->limits.request_ms);
-    error_code error;
-    size_t used = 1;
-    while (!received_.empty() && !parser_->is_done() && !error && used > 0) {
-      used = parser_->put(asio::buffer(received_), error);
-      received_.erase(0, used);
+    if (!parser_->is_header_done()) {
+      if (!Feed()) return;
+      if (!parser_->is_header_done()) return Read();
+      if (!AcceptHead()) return;
     }
-    if (error && error != http::error::need_more) return Refuse(error);
-    // Clients that offer both protocols with TLS expect HTTP/2, and do not end the request before the answer.
-    if (parser_->is_header_done() &&
-        parser_->get()[http::field::content_type].starts_with("application/grpc"))
-      return Refuse(415, "gRPC needs HTTP/2; the client must offer only h2 in its ALPN list");
-    // Beast ignores other encodings than "chunked", and would take the body for the next request.
-    if (parser_->is_header_done() && !parser_->chunked() &&
-        parser_->get().count(http::field::transfer_encoding) > 0)
-      return Refuse(http::error::bad_transfer_encoding);
+    if (!Feed()) return;
     if (body_bytes_->Set(parser_->get().body().size()) > common_->limits.large_bodies_bytes_max) {
       common_->close_largest();
       if (!IsReading()) return;  // It was this one.
@@ -348,37 +423,49 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     if (parser_->is_done()) return Handle();
     // Beast limits neither the extensions of a chunk nor the trailers after the last one.
     if (received_.size() > common_->limits.header_bytes_max) return Refuse(http::error::header_limit);
-    if (parser_->is_header_done() && !std::exchange(has_continued_, true) &&
-        boost::beast::iequals(parser_->get()[http::field::expect], "100-continue")) {
-      return Write("HTTP/1.1 100 Continue\r\n\r\n", [self = shared_from_this()] {
-        if (self->state_ != State::kClosed) self->Limit(self->common_->limits.request_ms);
-        self->Read();
-      });
+    if (!std::exchange(expects_continue_, false)) return Read();
+    Write("HTTP/1.1 100 Continue\r\n\r\n", [self = shared_from_this()] {
+      if (self->IsReading()) self->Limit(self->common_->limits.request_ms);
+      self->Read();
+    });
+  }
+
+  // Copies the head before the parser reads on, because Beast adds trailers to the headers. Returns false if
+  // it has rejected the request.
+  bool AcceptHead() {
+    request_ = RequestOf(parser_->get());
+    method_ = request_.method;
+    is_http10_ = parser_->get().version() < 11;
+    keeps_alive_ = parser_->get().keep_alive() && !is_http10_;
+    expects_continue_ = !is_http10_ && absl::EqualsIgnoreCase(request_.Header("expect"), "100-continue");
+    parser_->eager(true);
+    // Clients that offer both protocols with TLS expect HTTP/2, and do not end the request before the answer.
+    if (absl::StartsWith(request_.Header("content-type"), "application/grpc")) {
+      Refuse(415, "gRPC needs HTTP/2; the client must offer only h2 in its ALPN list");
+      return false;
     }
-    Read();
+    // Beast ignores other encodings than "chunked", and HTTP/1.0 has none. A proxy could see another end of
+    // the request than this server.
+    const bool is_chunked =
+        !is_http10_ && absl::EqualsIgnoreCase(request_.Header("transfer-encoding"), "chunked");
+    if (parser_->get().count(http::field::transfer_encoding) != (is_chunked ? 1 : 0)) {
+      Refuse(http::error::bad_transfer_encoding);
+      return false;
+    }
+    return true;
   }
 
   void Handle() {
     state_ = State::kAnswering;
     RemoveLimit();  // The handler decides how long the answer may take.
-    auto message = parser_->release();
-    HttpRequest request;
-    request.method = method_ = std::string(message.method_string());
-    const std::string target(message.target());
-    request.path = target.substr(0, target.find('?'));
-    for (const auto& field : message) {
-      std::string& value = request.headers[absl::AsciiStrToLower(std::string(field.name_string()))];
-      if (!value.empty()) value += ", ";
-      value.append(field.value().data(), field.value().size());
-    }
-    request.body = std::move(message.body());
-    request.body_bytes = std::move(body_bytes_);
-    request.peer = peer_;
-    request.certificates = certificates_;
-    request.is_encrypted = is_encrypted_;
-    keeps_alive_ = message.keep_alive() && message.version() >= 11;
-    on_disconnect_ = common_->handler(std::move(request), HttpExchange(shared_from_this(), exchange_));
-    Read();  // Notices a client that disconnects.
+    request_.body = std::move(parser_->get().body());
+    request_.body_bytes = std::move(body_bytes_);
+    request_.peer = peer_;
+    request_.certificates = certificates_;
+    request_.is_encrypted = is_encrypted_;
+    on_disconnect_ =
+        common_->handler(std::exchange(request_, {}), HttpExchange(shared_from_this(), exchange_));
+    Read();
   }
 
   void Refuse(error_code error) {
@@ -392,7 +479,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     state_ = State::kAnswering;
     keeps_alive_ = false;
     const HttpAnswer answer = TextAnswer(status, why + "\n");
-    WriteLast(HeadOf(answer, answer.body.size(), false) + answer.body, [] {});
+    WriteLast(TakeHead(answer, answer.body.size()) + answer.body, [] {});
   }
 
   // Parts can follow each other at once, but Asio writes one buffer at a time.
@@ -444,6 +531,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
   const std::unique_ptr<ByteStream> stream_;
   asio::steady_timer timer_;
+  asio::steady_timer probe_timer_;
   // Keeps the order of the exchange's functions. Without it, Asio prefers those that were called on other
   // threads.
   asio::strand<asio::ip::tcp::socket::executor_type> posts_;
@@ -456,10 +544,16 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   std::array<char, kReadBytes> buffer_;
   std::string received_;  // Not parsed yet.
   std::optional<http::request_parser<http::string_body>> parser_;
+  HttpRequest request_;                    // The head of the request that is arriving.
   std::shared_ptr<BodyBytes> body_bytes_;  // Of the request that is arriving.
+  size_t head_bytes_ = 0;                  // Of the same request, as far as they have been parsed.
+  Progress progress_ = Progress::kNothing;
   bool is_reading_ = false;
-  bool has_begun_ = false;      // A part of the request has arrived.
-  bool has_continued_ = false;  // The client has been asked for the body.
+  bool has_input_ended_ = false;  // The client has closed its sending side, or the whole connection.
+  bool awaits_reset_ = false;
+  bool has_begun_ = false;         // A part of the request has arrived.
+  bool expects_continue_ = false;  // The client holds back the body until the server asks for it.
+  bool is_http10_ = false;
   bool keeps_alive_ = true;
   bool is_draining_ = false;
   std::string method_;

@@ -1,7 +1,8 @@
 // Serves HTTP/1.1 with or without TLS. Boost.Beast parses the requests.
 //
 // One thread serves all connections. No client can delay the others: requests have limits of size and time,
-// and each answer is sent only as fast as its client reads it.
+// and each answer is sent only as fast as its client reads it. The requests of a connection are handled one
+// after the other. A client can send any number of them ahead, and can then close its sending side.
 #ifndef LAMPPOST_SERVICES_SERVER_HTTP_SERVER_H_
 #define LAMPPOST_SERVICES_SERVER_HTTP_SERVER_H_
 
@@ -22,7 +23,7 @@ namespace lamppost {
 struct HttpRequest {
   std::string method;  // "GET"
   std::string path;    // "/healthz", without the query.
-  // By name in lower case. Repeated headers are joined with ", ".
+  // By name in lower case. Repeated headers are joined with ", ". Trailers are left out.
   std::map<std::string, std::string> headers;
   std::string body;
   std::shared_ptr<const void> body_bytes;  // While it exists, the body counts in large_bodies_bytes_max.
@@ -85,7 +86,10 @@ struct HttpLimits {
   int64_t idle_ms = 60'000;     // Between two requests.
   int64_t request_ms = 20'000;  // For the TLS handshake, and from the first to the last byte of a request.
   int64_t write_ms = 20'000;    // For each 64 KiB of an answer.
-  size_t clients_max = 32;      // Of Listen.
+  // If a client has stopped sending and waits this long for an answer, the server checks that it is still
+  // there.
+  int64_t probe_ms = 1000;
+  size_t clients_max = 32;  // Of Listen.
 };
 
 // Thread-safe. Has a thread of its own.

@@ -13,8 +13,10 @@
 #include <string>
 #include <thread>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "absl/synchronization/blocking_counter.h"
 #include "absl/synchronization/notification.h"
 #include "absl/time/time.h"
@@ -26,6 +28,7 @@ namespace {
 using ::testing::AllOf;
 using ::testing::EndsWith;
 using ::testing::HasSubstr;
+using ::testing::Not;
 using ::testing::StartsWith;
 
 constexpr char kGet[] = "GET /a?b=c HTTP/1.1\r\nHost: x\r\n\r\n";
@@ -79,6 +82,39 @@ class HttpServerTest : public ::testing::Test {
     return ReadAll(fd);
   }
 
+  static std::string ReadBytes(int fd, size_t count) {
+    std::string text(count, '\0');
+    EXPECT_EQ(recv(fd, text.data(), count, MSG_WAITALL), static_cast<ssize_t>(count));
+    return text;
+  }
+  static std::shared_ptr<SSL_CTX> MakeTlsContext() {
+    signal(SIGPIPE, SIG_IGN);  // OpenSSL's client can write to a closed connection.
+    const std::shared_ptr<EVP_PKEY> key(EVP_EC_gen("P-256"), EVP_PKEY_free);
+    const std::shared_ptr<X509> certificate(X509_new(), X509_free);
+    X509_gmtime_adj(X509_getm_notBefore(certificate.get()), 0);
+    X509_gmtime_adj(X509_getm_notAfter(certificate.get()), 1000);
+    X509_set_pubkey(certificate.get(), key.get());
+    X509_sign(certificate.get(), key.get(), EVP_sha256());
+    std::shared_ptr<SSL_CTX> context(SSL_CTX_new(TLS_method()), SSL_CTX_free);
+    SSL_CTX_use_certificate(context.get(), certificate.get());
+    SSL_CTX_use_PrivateKey(context.get(), key.get());
+    return context;
+  }
+  // Returns a client that has sent kGet. It owns its socket.
+  std::shared_ptr<SSL> GetWithTls(const std::shared_ptr<SSL_CTX>& context) {
+    int port = 0;
+    const int listener = testing::ListenOnLoopback(&port);
+    const int client = testing::ConnectToLoopback(port);
+    server_->Serve(accept4(listener, nullptr, nullptr, SOCK_NONBLOCK), "", context);
+    close(listener);
+    std::shared_ptr<SSL> tls(SSL_new(context.get()), &SSL_free);
+    BIO* const socket = BIO_new_socket(client, BIO_CLOSE);
+    SSL_set_bio(tls.get(), socket, socket);
+    EXPECT_EQ(SSL_connect(tls.get()), 1);
+    EXPECT_GT(SSL_write(tls.get(), kGet, sizeof(kGet) - 1), 0);
+    return tls;
+  }
+
   HttpLimits limits_;
   int port_ = 0;
   std::optional<HttpServer> server_;
@@ -90,6 +126,141 @@ TEST_F(HttpServerTest, AnswersSeveralRequestsOnOneConnectionInOrder) {
       Ask(absl::StrCat(kGet, "POST /b HTTP/1.1\r\nContent-Length: 4\r\n\r\nbody", kLastGet));
   EXPECT_THAT(text, AllOf(StartsWith("HTTP/1.1 200 OK\r\n"), HasSubstr("GET /a HTTP/1.1 200"),
                           HasSubstr("POST /b bodyHTTP/1.1 200"), EndsWith("GET /last ")));
+}
+
+TEST_F(HttpServerTest, AnswersAllRequestsThatAClientSendsAheadBeforeItClosesItsSendingSide) {
+  Start();
+  const int fd = Connect();
+  std::vector<std::string> bodies;
+  for (int i = 0; i < 300; ++i)
+    bodies.push_back(absl::StrCat(i, std::string(i % 100 == 1 ? 60'000 : 50, 'x')));
+  std::thread sender([&] {
+    std::string requests;
+    for (const std::string& body : bodies)  // Each is followed by an empty line, as some clients send it.
+      absl::StrAppend(&requests, "POST / HTTP/1.1\r\nContent-Length: ", body.size(), "\r\n\r\n", body,
+                      "\r\n");
+    Send(fd, requests);
+    shutdown(fd, SHUT_WR);
+  });
+  const std::vector<std::string> answers =
+      absl::StrSplit(ReadAll(dup(fd)), "HTTP/1.1 200 OK", absl::SkipEmpty());
+  sender.join();
+  close(fd);
+  ASSERT_EQ(answers.size(), bodies.size());
+  for (size_t i = 0; i < bodies.size(); ++i) ASSERT_THAT(answers[i], EndsWith("POST / " + bodies[i]));
+}
+
+TEST_F(HttpServerTest, RejectsARequestThatTheClientHasCutShort) {
+  Start();
+  const int fd = Connect();
+  Send(fd, absl::StrCat(kGet, "POST / HTTP/1.1\r\nContent-Length: 4\r\n\r\nbo"));
+  shutdown(fd, SHUT_WR);
+  EXPECT_THAT(ReadAll(fd), AllOf(StartsWith("HTTP/1.1 200"), HasSubstr("GET /a HTTP/1.1 400")));
+}
+
+// A server whose handler leaves the answer to the test.
+class LateAnswerTest : public HttpServerTest {
+ protected:
+  void SetUp() override {
+    limits_.probe_ms = 1;
+    Start([this](const HttpRequest& request, const HttpExchange& exchange) {
+      if (request.path == "/stream") exchange.Begin({200, "", "", {}});
+      exchange_ = exchange;
+      has_begun_.Notify();
+      return [this] { is_gone_.Notify(); };
+    });
+  }
+  void TearDown() override {
+    server_->Close();
+    exchange_.reset();
+    server_.reset();
+  }
+  const HttpExchange& AwaitExchange() {
+    has_begun_.WaitForNotification();
+    return *exchange_;
+  }
+  // Returns a connection on which the head of a streamed answer has been read.
+  int OpenStream() {
+    const int fd = Connect();
+    Send(fd, "GET /stream HTTP/1.1\r\n\r\n");
+    const std::string head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
+    EXPECT_EQ(ReadBytes(fd, head.size()), head);
+    return fd;
+  }
+  void ExpectAnswerOverTls(SSL* tls) {
+    std::string text(1, '\0');
+    ASSERT_EQ(SSL_read(tls, text.data(), 1), 1);
+    AwaitExchange().Send({200, "", "late", {}});
+    for (char byte = 0; SSL_read(tls, &byte, 1) == 1;) text += byte;
+    EXPECT_THAT(text, AllOf(StartsWith("HTTP/1.1 200 OK\r\n"), EndsWith("\r\n\r\nlate")));
+  }
+
+  absl::Notification has_begun_;
+  absl::Notification is_gone_;
+  std::optional<HttpExchange> exchange_;
+};
+
+TEST_F(LateAnswerTest, ReachesAClientThatHasClosedItsSendingSide) {
+  const int fd = Connect();
+  Send(fd, kGet);
+  shutdown(fd, SHUT_WR);
+  ASSERT_EQ(ReadBytes(fd, 1), "H");
+  AwaitExchange().Send({200, "", "late", {}});
+  EXPECT_EQ(ReadAll(fd), "TTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nlate");
+  EXPECT_FALSE(is_gone_.HasBeenNotified());
+}
+
+TEST_F(LateAnswerTest, ReachesAClientThatHasEndedItsSideOfTls) {
+  const std::shared_ptr<SSL> tls = GetWithTls(MakeTlsContext());
+  SSL_shutdown(tls.get());
+  ExpectAnswerOverTls(tls.get());
+}
+
+TEST_F(LateAnswerTest, ReachesAClientThatHasClosedItsSendingSideBelowTls) {
+  const std::shared_ptr<SSL> tls = GetWithTls(MakeTlsContext());
+  shutdown(SSL_get_fd(tls.get()), SHUT_WR);
+  ExpectAnswerOverTls(tls.get());
+}
+
+TEST_F(LateAnswerTest, ContinuesAStreamForAClientThatHasClosedItsSendingSide) {
+  const int fd = OpenStream();
+  shutdown(fd, SHUT_WR);
+  ASSERT_EQ(ReadBytes(fd, 1), "0");
+  AwaitExchange().End("late", [] {});
+  EXPECT_EQ(ReadAll(fd), "4\r\nlate\r\n0\r\n\r\n");
+}
+
+TEST_F(LateAnswerTest, ReportsAClientThatHasLeftASilentStream) {
+  close(OpenStream());
+  EXPECT_TRUE(is_gone_.WaitForNotificationWithTimeout(absl::Seconds(30)));
+}
+
+TEST_F(LateAnswerTest, ReportsAClientThatHasLeftAfterSendingMuchAhead) {
+  const int fd = Connect();
+  Send(fd, kGet + std::string(2 * limits_.header_bytes_max, 'x'));
+  AwaitExchange();
+  close(fd);
+  EXPECT_TRUE(is_gone_.WaitForNotificationWithTimeout(absl::Seconds(30)));
+}
+
+TEST_F(LateAnswerTest, SendsNeitherChunksNorAnInterimAnswerToHttp10) {
+  const int fd = Connect();
+  Send(fd, "POST /stream HTTP/1.0\r\nExpect: 100-continue\r\nContent-Length: 5000\r\n\r\n" +
+               std::string(5000, 'x'));
+  AwaitExchange().End("late", [] {});
+  EXPECT_EQ(ReadAll(fd), "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nlate");
+}
+
+TEST_F(HttpServerTest, IgnoresTrailersAndTakesTheHostFromACompleteUrl) {
+  Start([](const HttpRequest& request, const HttpExchange& exchange) {
+    exchange.Send(TextAnswer(200, absl::StrCat(request.Header("host"), request.path,
+                                               " a=", request.Header("a"), " b=", request.Header("b"), ".")));
+    return nullptr;
+  });
+  EXPECT_THAT(Ask("POST http://x:1/p?q HTTP/1.1\r\nHost: y\r\nA: 1\r\nTransfer-Encoding: chunked\r\n\r\n"
+                  "0\r\nA: 2\r\nB: 3\r\nConnection: close\r\n\r\n"
+                  "GET HTTP://z?q=/ HTTP/1.1\r\nConnection: close\r\n\r\n"),
+              AllOf(HasSubstr("\r\n\r\nx:1/p a=1 b=."), EndsWith("\r\n\r\nz/ a= b=.")));
 }
 
 TEST_F(HttpServerTest, AcceptsRequestsInPiecesAndInChunks) {
@@ -145,10 +316,25 @@ TEST_F(HttpServerTest, RejectsRequestsBeyondTheLimits) {
   EXPECT_THAT(Ask(absl::StrCat(post, "Content-Type: application/grpc\r\nTransfer-Encoding: chunked\r\n\r\n")),
               StartsWith("HTTP/1.1 415"));
   // A proxy could take the second request for the body of the first one.
-  for (const char* encoding : {"xchunked", "chunked, identity", "gzip"})
-    EXPECT_THAT(Ask(absl::StrCat(post, "Transfer-Encoding: ", encoding, "\r\n\r\n", kLastGet)),
-                StartsWith("HTTP/1.1 400"))
+  for (const char* encoding : {"xchunked", "chunked, identity", "gzip", "gzip, chunked", "\r\n chunked",
+                               "identity\r\nTransfer-Encoding: chunked"})
+    EXPECT_THAT(Ask(absl::StrCat(post, "Transfer-Encoding: ", encoding, "\r\n\r\n0\r\n\r\n", kLastGet)),
+                AllOf(StartsWith("HTTP/1.1 400"), Not(HasSubstr("/last"))))
         << encoding;
+  EXPECT_THAT(Ask("POST / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"),
+              StartsWith("HTTP/1.1 400"));
+}
+
+// The server reads 4 KiB at a time, and each such piece ends one byte after a complete header.
+TEST_F(HttpServerTest, LimitsTheSumOfHeadersThatArriveInPieces) {
+  Start();
+  std::string request = "GET / HTTP/1.1\r\nConnection: close\r\nX";
+  for (size_t end = 4096; end <= 10 * 4096; end += 4096) {
+    request += ": ";
+    request.resize(end - 3, 'x');
+    request += "\r\nX";
+  }
+  EXPECT_THAT(Ask(request + ": x\r\n\r\n"), StartsWith("HTTP/1.1 431"));
 }
 
 TEST_F(HttpServerTest, DisconnectsTheClientOfTheLargestRequestIfAllTogetherAreTooLarge) {
@@ -177,32 +363,13 @@ TEST_F(HttpServerTest, SurvivesTlsClientsThatDisconnectDuringALargeAnswer) {
     exchange.Send({200, "text/plain", std::string(size_t{4} << 20, 'x'), {}});
     return nullptr;
   });
-  signal(SIGPIPE, SIG_IGN);  // OpenSSL's client can write to a closed connection.
-  const std::shared_ptr<EVP_PKEY> key(EVP_EC_gen("P-256"), EVP_PKEY_free);
-  const std::shared_ptr<X509> certificate(X509_new(), X509_free);
-  X509_gmtime_adj(X509_getm_notBefore(certificate.get()), 0);
-  X509_gmtime_adj(X509_getm_notAfter(certificate.get()), 1000);
-  X509_set_pubkey(certificate.get(), key.get());
-  X509_sign(certificate.get(), key.get(), EVP_sha256());
-  const std::shared_ptr<SSL_CTX> context(SSL_CTX_new(TLS_method()), SSL_CTX_free);
-  SSL_CTX_use_certificate(context.get(), certificate.get());
-  SSL_CTX_use_PrivateKey(context.get(), key.get());
-  int port = 0;
-  const int listener = testing::ListenOnLoopback(&port);
+  const std::shared_ptr<SSL_CTX> context = MakeTlsContext();
   for (int i = 0; i < 100; ++i) {
-    const int client = testing::ConnectToLoopback(port);
-    server_->Serve(accept4(listener, nullptr, nullptr, SOCK_NONBLOCK), "", context);
-    const std::unique_ptr<SSL, decltype(&SSL_free)> tls(SSL_new(context.get()), &SSL_free);
-    SSL_set_fd(tls.get(), client);
-    ASSERT_EQ(SSL_connect(tls.get()), 1);
-    ASSERT_GT(SSL_write(tls.get(), kGet, sizeof(kGet) - 1), 0);
+    const std::shared_ptr<SSL> tls = GetWithTls(context);
     std::string bytes(size_t{64} << 10, '\0');
-    for (int reads = 0; SSL_read(tls.get(), bytes.data(), static_cast<int>(bytes.size())) > 0; ++reads) {
-      if (reads == i) shutdown(client, SHUT_WR);
-    }
-    close(client);
+    for (int reads = 0; reads <= i; ++reads)
+      ASSERT_GT(SSL_read(tls.get(), bytes.data(), static_cast<int>(bytes.size())), 0);
   }
-  close(listener);
 }
 
 TEST_F(HttpServerTest, DisconnectsSlowClients) {
@@ -218,6 +385,7 @@ TEST_F(HttpServerTest, DisconnectsSlowClients) {
 }
 
 TEST_F(HttpServerTest, ReportsADisconnectedClientAndStillCallsEveryNext) {
+  limits_.probe_ms = 1;
   absl::Notification has_begun;
   absl::Notification is_gone;
   std::optional<HttpExchange> exchange;
