@@ -63,14 +63,17 @@ absl::Status Denied(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kPermissionDenied, reason, message);
 }
 
+std::string TokenIn(absl::string_view authorization) {
+  // Other schemes do not carry a user's token.
+  if (!absl::StartsWithIgnoreCase(authorization, kBearer)) return "";
+  return std::string(absl::StripAsciiWhitespace(authorization.substr(kBearer.size())));
+}
+
 std::optional<std::string> TokenOf(const Gate::Context& context) {
   const auto& metadata = context.client_metadata();
   const auto it = metadata.find("authorization");
   if (it == metadata.end()) return std::nullopt;
-  absl::string_view value(it->second.data(), it->second.size());
-  // Other schemes do not carry a user's token.
-  if (!absl::StartsWithIgnoreCase(value, kBearer)) return "";
-  return std::string(absl::StripAsciiWhitespace(value.substr(kBearer.size())));
+  return TokenIn(absl::string_view(it->second.data(), it->second.size()));
 }
 
 constexpr char kOriginKey[] = "lamppost-origin-key";
@@ -169,6 +172,12 @@ absl::Status Gate::AuthorizeFunction(const Context& context, absl::string_view m
       Denied("ROLE_MISSING", absl::StrCat(caller->identity.Text(), " may not call this function"));
   Refuse(context, refusal).IgnoreError();
   return WithMetadata(refusal, "role", absl::StrCat("call:", method));
+}
+
+bool Gate::Recognizes(absl::string_view authorization, const std::string& certificates) const {
+  Credentials credentials = {certificates, std::nullopt};
+  if (!authorization.empty()) credentials.token = TokenIn(authorization);
+  return policy()->Identify(credentials, absl::Now()).ok();
 }
 
 absl::Status Gate::RefusePlainText(const Context& context) {

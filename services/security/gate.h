@@ -61,6 +61,9 @@ class Gate {
 
   absl::Status Authorize(const Context& context, Right right);
   absl::Status AuthorizeFunction(const Context& context, absl::string_view method);
+  // Whether an HTTP client has valid credentials. If not, Authorize rejects its call for every right.
+  // `authorization`: the header of that name; empty if it is missing. Does not log.
+  bool Recognizes(absl::string_view authorization, const std::string& certificates) const;
   // Rejects a caller that speaks plain text at the TLS port: UNAUTHENTICATED (PLAIN_TEXT).
   absl::Status RefusePlainText(const Context& context);
   // Returns the node id in the certificate of the caller, which must be a node.

@@ -129,6 +129,7 @@ class ServerTls {
     return https_;
   }
   Gate* gate() { return &gate_; }
+  const Gate* gate() const { return &gate_; }
   // Expiry of the certificate.
   absl::Time not_after() const { return absl::FromUnixSeconds(not_after_unix_s_.load()); }
   // See MakePeerCredentials.

@@ -30,6 +30,7 @@
 #include "services/common/address.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/server/json_request.h"
 
 namespace lamppost {
 namespace {
@@ -38,8 +39,10 @@ using google::protobuf::MethodDescriptor;
 using google::protobuf::util::TypeResolver;
 using Json = nlohmann::ordered_json;
 
-constexpr char kTypeUrl[] = "type.googleapis.com";
+constexpr char kInvalidMessage[] = "\xff";        // An incomplete tag.
+constexpr size_t kMistakeBytesMax = 300;          // Of the description of a mistake in a request.
 constexpr size_t kInlineBytesMax = 4 << 10;       // Messages up to this size are translated at once.
+constexpr size_t kMediumBytesMax = 128 << 10;     // Larger messages wait for each other.
 constexpr size_t kEnvelopeBytes = 5;              // Flags, and the length of the message.
 constexpr char kLastEnvelope = 2;                 // The flags of the last message, which contains the status.
 constexpr int64_t kTimeoutMsMax = 9'999'999'999;  // As the protocol allows.
@@ -78,6 +81,7 @@ struct ConnectMethod {
   const MethodDescriptor* method = nullptr;
   TypeResolver* types = nullptr;
   std::string content_type;
+  RequestBody body = RequestBody::kForward;
 
   std::string Path() const { return absl::StrCat("/", method->service()->full_name(), "/", method->name()); }
   bool IsStream() const { return method->server_streaming(); }
@@ -85,7 +89,7 @@ struct ConnectMethod {
 };
 
 std::string TypeUrl(const std::string& type) {
-  return absl::StrCat(kTypeUrl, "/", type);
+  return absl::StrCat(kTypeUrlPrefix, "/", type);
 }
 
 // One line, which is valid UTF-8.
@@ -116,35 +120,30 @@ std::string FieldsOf(const google::protobuf::Descriptor* type, int depth) {
   return absl::StrJoin(names, ", ");
 }
 
-absl::StatusOr<grpc::ByteBuffer> ReadRequest(const ConnectMethod& connect, const HttpRequest& request) {
+// Returns the bytes of the message for the gRPC server.
+absl::StatusOr<std::string> ReadRequest(const ConnectMethod& connect, const HttpRequest& request) {
+  if (connect.body == RequestBody::kWithhold) return kInvalidMessage;
   const std::string& encoding = request.Header("content-encoding");
   if (!encoding.empty() && encoding != "identity") {
     return MakeError(absl::StatusCode::kUnimplemented, "REQUEST_COMPRESSED",
                      absl::StrCat("requests must not be compressed, but this one uses ", encoding));
   }
-  std::string body = request.body;
+  absl::string_view body = request.body;
   if (connect.IsStream()) {
-    if (body.size() < kEnvelopeBytes || body != Envelope(0, body.substr(kEnvelopeBytes)))
+    if (body.size() < kEnvelopeBytes || body != Envelope(0, request.body.substr(kEnvelopeBytes)))
       return Unreadable("the request must be exactly one message in an uncompressed Connect envelope");
-    body.erase(0, kEnvelopeBytes);
+    body.remove_prefix(kEnvelopeBytes);
   }
-  if (connect.UsesJson()) {
-    const google::protobuf::Descriptor* const type = connect.method->input_type();
-    google::protobuf::util::JsonParseOptions options;
-    // Generated clients can be newer than this server. In other requests, an unknown field is a mistake.
-    options.ignore_unknown_fields = !request.Header("connect-protocol-version").empty();
-    std::string bytes;
-    const auto status = google::protobuf::util::JsonToBinaryString(connect.types, TypeUrl(type->full_name()),
-                                                                   body, &bytes, options);
-    if (!status.ok()) {
-      return Unreadable(absl::StrCat("the request is not a valid ", type->name(),
-                                     " in JSON: ", absl::StripSuffix(std::string(status.message()), "."),
-                                     "; its fields are ", FieldsOf(type, 1)));
-    }
-    body = std::move(bytes);
-  }
-  const grpc::Slice slice(body);
-  return grpc::ByteBuffer(&slice, 1);
+  if (!connect.UsesJson()) return std::string(body);
+  const google::protobuf::Descriptor* const type = connect.method->input_type();
+  google::protobuf::util::JsonParseOptions options;
+  // Generated clients can be newer than this server. In other requests, an unknown field is a mistake.
+  options.ignore_unknown_fields = !request.Header("connect-protocol-version").empty();
+  absl::StatusOr<std::string> bytes = RequestFromJson(body, *type, connect.types, options);
+  if (bytes.ok()) return bytes;
+  const absl::string_view mistake = bytes.status().message().substr(0, kMistakeBytesMax);
+  return Unreadable(absl::StrCat("the request is not a valid ", type->name(), " in JSON: ",
+                                 absl::StripSuffix(mistake, "."), "; its fields are ", FieldsOf(type, 1)));
 }
 
 absl::StatusOr<std::string> WriteResponse(const ConnectMethod& connect, const grpc::ByteBuffer& response) {
@@ -201,17 +200,22 @@ std::multimap<std::string, std::string> TrailersOf(const grpc::ClientContext& co
   return trailers;
 }
 
+struct Translators {
+  WorkerThread* medium;
+  WorkerThread* large;
+};
+
 // One request as a gRPC call. Deletes itself once the client has the answer or has disconnected.
 class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
  public:
-  // translator: translates large messages. on_end: called last.
+  // on_end: called last.
   ConnectCall(ConnectMethod connect, const HttpExchange& exchange,
-              std::shared_ptr<grpc::ClientContext> context, WorkerThread* translator,
+              std::shared_ptr<grpc::ClientContext> context, Translators translators,
               std::function<void()> on_end)
       : connect_(std::move(connect)),
         exchange_(exchange),
         context_(std::move(context)),
-        translator_(translator),
+        translators_(translators),
         on_end_(std::move(on_end)) {}
 
   // Returns a function that cancels the call. It can be called at any time.
@@ -220,7 +224,7 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
     const std::shared_ptr<std::atomic<bool>> is_canceled = is_canceled_;
     if (connect_.IsStream()) exchange_.Begin({200, connect_.content_type, "", {}});
     const absl::Status status = SetContext(request);
-    const size_t bytes = request.body.size();
+    const size_t bytes = connect_.body == RequestBody::kForward ? request.body.size() : 0;
     Translate(bytes, [this, stub = std::move(stub), status, request = std::move(request)] {
       const absl::Status sent = status.ok() ? Send(request, stub.get()) : status;
       if (!sent.ok()) End(ToGrpcStatus(sent));
@@ -236,6 +240,7 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
     if (!connect_.IsStream()) return;
     if (!ok) return RemoveHold();
     Translate(response_.Length(), [this] {
+      if (*is_canceled_) return RemoveHold();
       const absl::StatusOr<std::string> message = WriteResponse(connect_, response_);
       if (message.ok()) return exchange_.Write(Envelope(0, *message), [this] { StartRead(&response_); });
       failure_ = message.status();
@@ -252,15 +257,17 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
  private:
   void Translate(size_t bytes, std::function<void()> work) {
     if (!connect_.UsesJson() || bytes <= kInlineBytesMax) return work();
-    translator_->Post(std::move(work));
+    WorkerThread* const translator = bytes <= kMediumBytesMax ? translators_.medium : translators_.large;
+    translator->Post(std::move(work));
   }
 
   // After an error, the call has not started.
   absl::Status Send(const HttpRequest& request, grpc::GenericStub* stub) {
     if (*is_canceled_) return absl::CancelledError();
-    absl::StatusOr<grpc::ByteBuffer> message = ReadRequest(connect_, request);
+    const absl::StatusOr<std::string> message = ReadRequest(connect_, request);
     if (!message.ok()) return message.status();
-    request_ = *std::move(message);
+    const grpc::Slice slice(*message);
+    request_ = grpc::ByteBuffer(&slice, 1);
     stub->PrepareBidiStreamingCall(context_.get(), connect_.Path(), {}, this);
     StartWriteLast(&request_, {});
     StartRead(&response_);
@@ -313,7 +320,7 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
   const ConnectMethod connect_;
   const HttpExchange exchange_;
   const std::shared_ptr<grpc::ClientContext> context_;
-  WorkerThread* const translator_;
+  const Translators translators_;
   const std::function<void()> on_end_;
   const std::shared_ptr<std::atomic<bool>> is_canceled_ = std::make_shared<std::atomic<bool>>(false);
   grpc::ByteBuffer request_;
@@ -351,7 +358,7 @@ bool IsFromOwnPage(const HttpRequest& request) {
 ConnectCaller::ConnectCaller(std::vector<std::string> services)
     : services_(std::move(services)),
       types_(google::protobuf::util::NewTypeResolverForDescriptorPool(
-          kTypeUrl, google::protobuf::DescriptorPool::generated_pool())) {}
+          kTypeUrlPrefix, google::protobuf::DescriptorPool::generated_pool())) {}
 
 void ConnectCaller::AwaitEnd() {
   const auto no_calls = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return calls_ == 0; };
@@ -368,7 +375,7 @@ const MethodDescriptor* ConnectCaller::FindMethod(const std::string& path) const
 
 std::function<void()> ConnectCaller::Call(HttpRequest request, const HttpExchange& exchange,
                                           std::shared_ptr<grpc::GenericStub> stub,
-                                          std::shared_ptr<grpc::ClientContext> context) {
+                                          std::shared_ptr<grpc::ClientContext> context, RequestBody body) {
   const auto refuse = [&](int http_status, grpc::StatusCode code, const std::string& message) {
     HttpAnswer answer = ErrorAnswer(http_status, types_.get(), grpc::Status(code, message));
     if (http_status == 405) answer.headers.emplace("allow", "POST");
@@ -389,8 +396,9 @@ std::function<void()> ConnectCaller::Call(HttpRequest request, const HttpExchang
     return refuse(501, grpc::StatusCode::UNIMPLEMENTED,
                   "this method has a stream of requests, which needs gRPC");
   connect.types = types_.get();
+  connect.body = body;
   const std::string& type = request.Header("content-type");
-  connect.content_type = absl::AsciiStrToLower(type.substr(0, type.find(';')));
+  connect.content_type = absl::AsciiStrToLower(absl::StripAsciiWhitespace(type.substr(0, type.find(';'))));
   const std::string prefix = connect.IsStream() ? "application/connect+" : "application/";
   if (connect.content_type != prefix + "json" && connect.content_type != prefix + "proto") {
     return refuse(
@@ -404,7 +412,8 @@ std::function<void()> ConnectCaller::Call(HttpRequest request, const HttpExchang
     absl::MutexLock lock(&mutex_);
     ++calls_;
   }
-  auto* const call = new ConnectCall(std::move(connect), exchange, std::move(context), &translator_, [this] {
+  const Translators translators = {&medium_translator_, &large_translator_};
+  auto* const call = new ConnectCall(std::move(connect), exchange, std::move(context), translators, [this] {
     absl::MutexLock lock(&mutex_);
     --calls_;
   });

@@ -35,6 +35,14 @@ bool IsFromOwnPage(const HttpRequest& request);
 // server.
 bool IsLocalName(const std::string& host);
 
+// Whether the gRPC server receives the message of a request.
+enum class RequestBody {
+  kForward,
+  // For a caller that the server is going to reject. The body is not read, and the server receives an invalid
+  // message instead. So the server rejects, logs and counts the call as it does over gRPC.
+  kWithhold,
+};
+
 // Thread-safe.
 class ConnectCaller {
  public:
@@ -48,7 +56,8 @@ class ConnectCaller {
   // The result is for HttpHandler.
   std::function<void()> Call(HttpRequest request, const HttpExchange& exchange,
                              std::shared_ptr<grpc::GenericStub> stub,
-                             std::shared_ptr<grpc::ClientContext> context);
+                             std::shared_ptr<grpc::ClientContext> context,
+                             RequestBody body = RequestBody::kForward);
 
   // Waits for the end of all calls. Use it between HttpServer::Close and the destruction of the HttpServer.
   void AwaitEnd();
@@ -58,7 +67,10 @@ class ConnectCaller {
   const std::unique_ptr<google::protobuf::util::TypeResolver> types_;
   absl::Mutex mutex_;
   int calls_ ABSL_GUARDED_BY(mutex_) = 0;
-  WorkerThread translator_;  // For large messages in JSON, which would delay other clients.
+  // They translate the messages in JSON that would delay the thread of all clients. Large messages have a
+  // thread of their own, so that they do not delay medium ones either.
+  WorkerThread medium_translator_;
+  WorkerThread large_translator_;
 };
 
 }  // namespace lamppost

@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "absl/algorithm/container.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/security/gate.h"
 
 namespace lamppost {
 namespace {
@@ -16,6 +16,10 @@ constexpr HttpLimits kLimits = [] {
   limits.body_bytes_max = kConnectBodyBytesMax;
   return limits;
 }();
+
+// Health checks need no credentials, so their requests must be small.
+constexpr char kHealthPath[] = "/grpc.health.v1.Health/";
+constexpr size_t kHealthBodyBytesMax = 2 << 10;
 
 }  // namespace
 
@@ -60,13 +64,24 @@ std::function<void()> HttpGateway::Handle(HttpRequest request, HttpExchange exch
                   "--allow-origins of this "
                   "server, or open the server by its IP address, as localhost, or with https://.\n");
   }
-  if (request.path != "/") {
-    auto context = std::make_shared<grpc::ClientContext>();
-    security::AttachOrigin(request.peer, request.certificates, context.get());
-    return caller_.Call(std::move(request), exchange, stub_, std::move(context));
-  }
+  if (request.path != "/") return Call(std::move(request), exchange);
   exchange.Send(Page(request));
   return nullptr;
+}
+
+std::function<void()> HttpGateway::Call(HttpRequest request, const HttpExchange& exchange) {
+  const bool is_health = absl::StartsWith(request.path, kHealthPath);
+  if (is_health && request.body.size() > kHealthBodyBytesMax) {
+    exchange.Send(
+        TextAnswer(413, absl::StrCat("A health check has at most ", kHealthBodyBytesMax, " bytes.\n")));
+    return nullptr;
+  }
+  const bool is_admitted = is_health || options_.gate == nullptr ||
+                           options_.gate->Recognizes(request.Header("authorization"), request.certificates);
+  auto context = std::make_shared<grpc::ClientContext>();
+  security::AttachOrigin(request.peer, request.certificates, context.get());
+  return caller_.Call(std::move(request), exchange, stub_, std::move(context),
+                      is_admitted ? RequestBody::kForward : RequestBody::kWithhold);
 }
 
 HttpAnswer HttpGateway::Page(const HttpRequest& request) const {

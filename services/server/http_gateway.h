@@ -12,6 +12,7 @@
 #include <utility>
 #include <vector>
 
+#include "services/security/gate.h"
 #include "services/server/connect_caller.h"
 #include "services/server/http_server.h"
 
@@ -32,6 +33,9 @@ enum class PlainHttp { kServe, kReject };
 struct HttpGatewayOptions {
   std::vector<std::string> services;  // The full names of the services.
   PlainHttp plain_http = PlainHttp::kServe;
+  // The gate of the services; null if they have none. The gateway translates no request of a caller that the
+  // gate does not recognise, except for health checks. Must outlive the gateway.
+  const security::Gate* gate = nullptr;
   std::vector<std::string> allowed_origins;  // Sites whose pages can call the server, besides its own pages.
   HttpPage page;
   std::function<bool()> is_serving;  // For /healthz; must not block.
@@ -50,6 +54,7 @@ class HttpGateway {
 
  private:
   std::function<void()> Handle(HttpRequest request, HttpExchange exchange);
+  std::function<void()> Call(HttpRequest request, const HttpExchange& exchange);
   HttpAnswer Page(const HttpRequest& request) const;
 
   const HttpGatewayOptions options_;

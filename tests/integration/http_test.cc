@@ -35,6 +35,7 @@ using ::testing::StartsWith;
 
 constexpr char kPut[] = "/lamppost.kv.v1.KvService/Put";
 constexpr char kGet[] = "/lamppost.kv.v1.KvService/Get";
+constexpr char kWrite[] = "/lamppost.kv.v1.KvService/Write";
 constexpr char kWatch[] = "/lamppost.kv.v1.KvService/Watch";
 constexpr int kTimeLimitReached = 28;  // curl's exit code.
 
@@ -48,6 +49,10 @@ struct Answer {
 // A message in the envelope of a Connect stream.
 std::string Envelope(const std::string& message) {
   return std::string(4, '\0') + static_cast<char>(message.size()) + message;
+}
+
+std::string DeepWrite() {
+  return absl::StrCat(R"({"operations":)", std::string(50'000, '['), std::string(50'000, ']'), "}");
 }
 
 class Http : public ::testing::Test {
@@ -218,6 +223,11 @@ TEST_F(Http, RejectsOtherPagesAndUnsuitableRequests) {
   std::string deep;
   for (int i = 0; i < 10'000; ++i) deep += "{\"value\":";
   EXPECT_EQ(Call(kPut, deep).status, 400);
+  const Answer arrays = Call(kWrite, DeepWrite());
+  EXPECT_EQ(arrays.status, 400);
+  EXPECT_THAT(arrays.body, HasSubstr("nested more than 64 levels deep"));
+  // An error does not repeat a long request.
+  EXPECT_LT(Call(kGet, absl::StrCat("{\"", std::string(100'000, 'x'), "\":1}")).body.size(), 1000u);
 }
 
 TEST_F(Http, PagesOfAllowedSitesCanCallTheServer) {
@@ -263,6 +273,31 @@ TEST_F(Http, CertificatesAndTokensWorkAsOverGrpc) {
   EXPECT_THAT(Ask(Url() + kGet).body, HasSubstr("write https://"));
   EXPECT_EQ(Ask(Url() + "/healthz").status, 200);
   EXPECT_OK(cluster_->WaitConverged());
+}
+
+TEST_F(Http, RejectsCallersWithoutCredentialsBeforeItReadsTheirJson) {
+  TlsDirectory tls;
+  ASSERT_OK(tls.Init({"node/A=127.0.0.1", "node/B=127.0.0.1", "user/ops=admin"}));
+  ClusterOptions options;
+  options.flags = {"--listen", "127.0.0.1"};
+  options.tls_directory = tls.path();
+  options.credentials = tls.WithCertificate("user-ops");
+  Start(options);
+  const auto call = [&](const std::string& method, const std::string& body,
+                        const std::string& header = "x: y") {
+    const std::string type = method == kWatch ? "connect+json" : "json";
+    return Ask("https://" + cluster_->node("A")->address() + method,
+               {"--cacert", tls.Path("ca.crt"), "-H", "content-type: application/" + type, "-H", header, "-d",
+                body});
+  };
+  EXPECT_THAT(call(kPut, "no JSON").body, HasSubstr("CREDENTIALS_MISSING"));
+  EXPECT_THAT(call(kWatch, "no envelope").body, HasSubstr("CREDENTIALS_MISSING"));
+  EXPECT_THAT(call(kPut, "no JSON", "authorization: Bearer guess").body, HasSubstr("TOKEN_UNKNOWN"));
+  EXPECT_EQ(call(kWrite, DeepWrite()).status, 401);
+  EXPECT_EQ(call(kWrite, DeepWrite(), "authorization: Bearer " + tls.Token("ops")).status, 400);
+  const std::string check = "/grpc.health.v1.Health/Check";
+  EXPECT_EQ(call(check, R"({"service":"lamppost.kv.v1.KvService"})").status, 200);
+  EXPECT_EQ(call(check, DeepWrite()).status, 413);
 }
 
 // The gateway passes the client's certificates to gRPC as metadata.

@@ -192,16 +192,15 @@ grpc::Status ConnectionLost() {
   return grpc::Status(grpc::StatusCode::UNAVAILABLE, "connection lost");
 }
 
-// Reports an invalid request only to callers that may call at least one function.
+// The required role depends on the function that the request names. Callers that can have no such role are
+// rejected first, so that they cannot make the server parse their params.
 template <typename Request>
 absl::Status ParseAndAuthorize(const CallContext& call_context, const grpc::CallbackServerContext& context,
                                const grpc::ByteBuffer& in, Request* request) {
-  const absl::Status parsed = ParseMessage(in, request);
-  if (call_context.gate() == nullptr) return parsed;
-  const absl::Status allowed = parsed.ok()
-                                   ? call_context.gate()->AuthorizeFunction(context, request->method())
-                                   : call_context.Authorize(context, security::Right::kCalls);
-  return allowed.ok() ? parsed : allowed;
+  absl::Status status = call_context.Authorize(context, security::Right::kCalls);
+  if (status.ok()) status = ParseMessage(in, request);
+  if (!status.ok() || call_context.gate() == nullptr) return status;
+  return call_context.gate()->AuthorizeFunction(context, request->method());
 }
 
 // Sets request_id to the text in the request, and begins or rejects the call.
