@@ -240,6 +240,25 @@ void AddHttpSeeds(std::vector<Seed>* seeds) {
                         "Watch HTTP/1.1\r\nContent-Type: application/connect+json\r\nConnect-Timeout-Ms: "
                         "9\r\nContent-Length: 7\r\n\r\n" +
                         Bytes({0, 0, 0, 0, 2}) + "{}"});
+  const std::string store = "/lamppost.kv.v1.KvService/";
+  const auto repeated = [](const std::string& text) { return Bytes({1}) + text + Bytes({1}); };
+  seeds->push_back(
+      {"http", "call",
+       "/lamppost.rpc.v1.FunctionService/Call\n"
+       R"({"clock":{"counter":"7"},"requestId":"r","params":{"a":[1.5e3,null,true,"\u00e9"],"b":{}}})"});
+  seeds->push_back(
+      {"http", "put",
+       store + "Put\n"
+               R"({"key":"k","value":{"data":"AP8="},"ttl":"1.5s","expiresAt":"2030-01-01T00:00:00Z",)"
+               R"("session":{"versionVector":[{"origin":{"nodeId":"A","incarnation":7},"counter":"9"}]}})"});
+  seeds->push_back({"http", "error",
+                    store + "Get\n"
+                            R"({"key":"k"})"});
+  seeds->push_back({"http", "watch",
+                    "/grpc.health.v1.Health/Watch\n"
+                    R"({"service":""})"});
+  seeds->push_back({"http", "finding_deep_arrays",
+                    store + "Write\n{\"operations\":" + repeated("[") + repeated("]") + "}"});
 }
 
 }  // namespace
