@@ -11,6 +11,7 @@
 #include <openssl/ssl.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -60,6 +61,16 @@ bool Watch(int epoll_fd, int fd, uint32_t events, int operation) {
 bool SetWakeUpBytes(int fd, size_t bytes) {
   const int value = static_cast<int>(bytes);
   return setsockopt(fd, SOL_SOCKET, SO_RCVLOWAT, &value, sizeof(value)) == 0;
+}
+
+// Whether fewer bytes have arrived than SetWakeUpBytes has asked for. The kernel reports such a socket if
+// many small packets fill its buffer.
+bool IsEarlyWakeUp(int fd) {
+  int arrived = 0;
+  int wanted = 0;
+  socklen_t size = sizeof(wanted);
+  return ioctl(fd, FIONREAD, &arrived) == 0 && getsockopt(fd, SOL_SOCKET, SO_RCVLOWAT, &wanted, &size) == 0 &&
+         arrived < wanted;
 }
 
 // The ALPN list of a client (RFC 7301).
@@ -248,8 +259,7 @@ void Listener::Accept(int listener_fd, int64_t now_ms) {
     const int one = 1;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
     guard_->Add(fd);
-    // The bytes stay in the socket, so only new ones must wake the thread. The kernel ignores SetWakeUpBytes
-    // when it is short of memory.
+    // The bytes stay in the socket, so only new ones must wake the thread.
     if (!Watch(epoll_fd_, fd, EPOLLIN | EPOLLRDHUP | EPOLLET, EPOLL_CTL_ADD)) {
       close(fd);
       continue;
@@ -261,12 +271,14 @@ void Listener::Accept(int listener_fd, int64_t now_ms) {
 void Listener::Dispatch(int fd, uint32_t events) {
   const auto it = silent_by_fd_.find(fd);
   if (it == silent_by_fd_.end()) return;  // Closed earlier in this round.
+  const bool has_ended = (events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0;
+  if (!has_ended && IsEarlyWakeUp(fd)) return;
   std::array<char, kFirstBytesMax> first;
   const ssize_t got = recv(fd, first.data(), first.size(), MSG_PEEK | MSG_DONTWAIT);
   if (got < 0 && (errno == EAGAIN || errno == EINTR)) return;
   const Protocol protocol =
       got > 0 ? ProtocolOf(absl::string_view(first.data(), static_cast<size_t>(got))) : Protocol::kUndecided;
-  const bool may_send_more = got > 0 && (events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) == 0;
+  const bool may_send_more = got > 0 && !has_ended;
   ++it->second->attempts;
   if (protocol == Protocol::kUndecided && may_send_more && it->second->attempts < kAttemptsMax &&
       SetWakeUpBytes(fd, BytesForDecision(absl::string_view(first.data(), static_cast<size_t>(got)))))
