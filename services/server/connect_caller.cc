@@ -46,6 +46,7 @@ constexpr size_t kMediumBytesMax = 128 << 10;     // Larger messages wait for ea
 constexpr size_t kEnvelopeBytes = 5;              // Flags, and the length of the message.
 constexpr char kLastEnvelope = 2;                 // The flags of the last message, which contains the status.
 constexpr int64_t kTimeoutMsMax = 9'999'999'999;  // As the protocol allows.
+constexpr int64_t kShutdownRetryMs = 1000;
 
 struct CodeName {
   const char* name;
@@ -208,14 +209,18 @@ struct Translators {
 // One request as a gRPC call. Deletes itself once the client has the answer or has disconnected.
 class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
  public:
+  // Runs its argument, which starts the call, unless calls have been stopped. Returns whether it has.
+  using TryStart = std::function<bool(const std::function<void()>&)>;
+
   // on_end: called last.
   ConnectCall(ConnectMethod connect, const HttpExchange& exchange,
-              std::shared_ptr<grpc::ClientContext> context, Translators translators,
+              std::shared_ptr<grpc::ClientContext> context, Translators translators, TryStart try_start,
               std::function<void()> on_end)
       : connect_(std::move(connect)),
         exchange_(exchange),
         context_(std::move(context)),
         translators_(translators),
+        try_start_(std::move(try_start)),
         on_end_(std::move(on_end)) {}
 
   // Returns a function that cancels the call. It can be called at any time.
@@ -268,12 +273,18 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
     if (!message.ok()) return message.status();
     const grpc::Slice slice(*message);
     request_ = grpc::ByteBuffer(&slice, 1);
-    stub->PrepareBidiStreamingCall(context_.get(), connect_.Path(), {}, this);
-    StartWriteLast(&request_, {});
-    StartRead(&response_);
-    if (connect_.IsStream()) AddHold();  // Until the last read, because other reads begin on another thread.
-    StartCall();
-    return absl::OkStatus();
+    const TryStart try_start = try_start_;  // The call can end, and delete this object, before it returns.
+    const bool has_started = try_start([this, stub] {
+      stub->PrepareBidiStreamingCall(context_.get(), connect_.Path(), {}, this);
+      StartWriteLast(&request_, {});
+      StartRead(&response_);
+      if (connect_.IsStream())
+        AddHold();  // Until the last read, because other reads begin on another thread.
+      StartCall();
+    });
+    if (has_started) return absl::OkStatus();
+    return MakeRetryableError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN", "the server is shutting down",
+                              kShutdownRetryMs);
   }
 
   absl::Status SetContext(const HttpRequest& request) const {
@@ -321,6 +332,7 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
   const HttpExchange exchange_;
   const std::shared_ptr<grpc::ClientContext> context_;
   const Translators translators_;
+  const TryStart try_start_;
   const std::function<void()> on_end_;
   const std::shared_ptr<std::atomic<bool>> is_canceled_ = std::make_shared<std::atomic<bool>>(false);
   grpc::ByteBuffer request_;
@@ -359,6 +371,11 @@ ConnectCaller::ConnectCaller(std::vector<std::string> services)
     : services_(std::move(services)),
       types_(google::protobuf::util::NewTypeResolverForDescriptorPool(
           kTypeUrlPrefix, google::protobuf::DescriptorPool::generated_pool())) {}
+
+void ConnectCaller::StopCalling() {
+  absl::MutexLock lock(&start_mutex_);
+  is_stopped_ = true;
+}
 
 void ConnectCaller::AwaitEnd() {
   const auto no_calls = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return calls_ == 0; };
@@ -413,10 +430,16 @@ std::function<void()> ConnectCaller::Call(HttpRequest request, const HttpExchang
     ++calls_;
   }
   const Translators translators = {&medium_translator_, &large_translator_};
-  auto* const call = new ConnectCall(std::move(connect), exchange, std::move(context), translators, [this] {
-    absl::MutexLock lock(&mutex_);
-    --calls_;
-  });
+  const auto try_start = [this](const std::function<void()>& start) {
+    absl::ReaderMutexLock lock(&start_mutex_);
+    if (!is_stopped_) start();
+    return !is_stopped_;
+  };
+  auto* const call =
+      new ConnectCall(std::move(connect), exchange, std::move(context), translators, try_start, [this] {
+        absl::MutexLock lock(&mutex_);
+        --calls_;
+      });
   return call->Start(std::move(request), std::move(stub));
 }
 

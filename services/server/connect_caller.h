@@ -59,6 +59,9 @@ class ConnectCaller {
                              std::shared_ptr<grpc::ClientContext> context,
                              RequestBody body = RequestBody::kForward);
 
+  // Starts no more gRPC calls once it has returned; their requests fail with SHUTTING_DOWN. Use it before a
+  // server in this process shuts down, because gRPC crashes at a later call to that server.
+  void StopCalling();
   // Waits for the end of all calls. Use it between HttpServer::Close and the destruction of the HttpServer.
   void AwaitEnd();
 
@@ -67,6 +70,8 @@ class ConnectCaller {
   const std::unique_ptr<google::protobuf::util::TypeResolver> types_;
   absl::Mutex mutex_;
   int calls_ ABSL_GUARDED_BY(mutex_) = 0;
+  absl::Mutex start_mutex_;  // Shared while a call starts.
+  bool is_stopped_ ABSL_GUARDED_BY(start_mutex_) = false;
   // They translate the messages in JSON that would delay the thread of all clients. Large messages have a
   // thread of their own, so that they do not delay medium ones either.
   WorkerThread medium_translator_;

@@ -206,6 +206,7 @@ void Server::Drain(int64_t deadline_ms) {
   const auto deadline = std::chrono::system_clock::now() + std::chrono::milliseconds(deadline_ms);
   // First, because Shutdown cancels calls from within the process at once. Their clients still get an answer.
   http_->server()->Drain(deadline_ms - kSendMs);
+  http_->StopCalling();
   server_->Shutdown(deadline);
   http_->server()->Drain(kSendMs);
   http_.reset();

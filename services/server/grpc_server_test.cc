@@ -7,7 +7,10 @@
 #include <grpcpp/create_channel.h>
 #include <grpcpp/impl/client_unary_call.h>
 #include <gtest/gtest.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
+#include <algorithm>
 #include <memory>
 #include <string>
 #include <thread>
@@ -19,6 +22,7 @@
 #include "absl/time/clock.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "services/common/error.h"
+#include "tests/integration/testing/ports.h"
 
 namespace lamppost {
 namespace {
@@ -220,6 +224,29 @@ TEST(Server, DrainEndsIdleReflectionStreamsAtTheDeadline) {
   ASSERT_NE(idle.Query("list_services: ''"), "");
   server.Drain(50);
   EXPECT_EQ(idle.WaitForTheEnd().error_code(), grpc::StatusCode::UNAVAILABLE);
+}
+
+TEST(Server, DrainRejectsAnHttpRequestThatIsCompletedAfterTheDeadline) {
+  Server server((ServerOptions()));
+  ASSERT_TRUE(server.Start().ok());
+  ReflectionStream idle(ChannelTo(server));
+  ASSERT_NE(idle.Query("list_services: ''"), "");
+  const int http = testing::ConnectToLoopback(server.port());
+  const auto ask = [http](const std::string& bytes) {
+    send(http, bytes.data(), bytes.size(), MSG_NOSIGNAL);
+    std::string answer(25, '\0');
+    answer.resize(std::max<ssize_t>(0, recv(http, answer.data(), answer.size(), MSG_WAITALL)));
+    return answer;
+  };
+  ASSERT_EQ(ask("POST /grpc.health.v1.Health/Check HTTP/1.1\r\nContent-Type: application/json\r\n"
+                "Content-Length: 2\r\nExpect: 100-continue\r\n\r\n"),
+            "HTTP/1.1 100 Continue\r\n\r\n");
+  std::thread drainer([&] { server.Drain(50); });
+  idle.WaitForTheEnd();  // gRPC has shut down.
+  // On a slow machine, the server has closed the connection by now.
+  EXPECT_THAT(ask("{}"), ::testing::AnyOf(HasSubstr("HTTP/1.1 503"), ::testing::IsEmpty()));
+  close(http);
+  drainer.join();
 }
 
 TEST(Server, DrainWaitsForACallInFlight) {

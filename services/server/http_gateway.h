@@ -51,6 +51,8 @@ class HttpGateway {
 
   // Gives access to the connections.
   HttpServer* server() { return &server_; }
+  // As ConnectCaller::StopCalling. Use it before the gRPC server shuts down.
+  void StopCalling() { caller_.StopCalling(); }
 
  private:
   std::function<void()> Handle(HttpRequest request, HttpExchange exchange);
