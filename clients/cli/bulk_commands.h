@@ -21,7 +21,8 @@
 namespace lamppost::cli {
 
 inline constexpr size_t kBatchOperationsMax = 500;
-inline constexpr size_t kBatchBytesMax = 1 << 20;
+// Of keys and values. With its encoding, a batch stays below client::kShortStreamBytesMax.
+inline constexpr size_t kBatchBytesMax = 900 << 10;
 
 struct LoaderOptions {
   int in_flight = 8;                  // Maximum number of unanswered batches.

@@ -126,7 +126,7 @@ class Console {
                        const HttpExchange& exchange) { return Handle(std::move(request), exchange); },
                 Limits()) {
     for (const Address& server : context->arguments().functions.servers)
-      servers_.emplace(absl::StrCat(servers_.size()), Connect(server.Target()));
+      servers_.emplace(absl::StrCat(servers_.size()), Connect(server));
     Follow(directory);
   }
   ~Console() {
@@ -138,9 +138,10 @@ class Console {
   const std::string& token() const { return token_; }
 
  private:
+  using Link = client::ReadyLink<grpc::GenericStub>;
   struct Node {
     Address address;
-    std::shared_ptr<grpc::GenericStub> stub;
+    std::shared_ptr<Link> link;
   };
   using Nodes = std::map<std::string, Node>;  // By id.
 
@@ -194,18 +195,18 @@ class Console {
     });
   }
 
-  std::shared_ptr<grpc::GenericStub> FindStub(const std::string& kind, const std::string& id) {
+  std::shared_ptr<Link> FindLink(const std::string& kind, const std::string& id) {
     if (kind == "servers" && servers_.count(id) > 0) return servers_.at(id);
     absl::MutexLock lock(&mutex_);
-    return kind == "nodes" && nodes_.count(id) > 0 ? nodes_.at(id).stub : nullptr;
+    return kind == "nodes" && nodes_.count(id) > 0 ? nodes_.at(id).link : nullptr;
   }
 
   // Forwards a request such as /nodes/A/lamppost.kv.v1.KvService/Get or /servers/0/….
   std::function<void()> Forward(HttpRequest request, const HttpExchange& exchange) {
     std::vector<std::string> parts = absl::StrSplit(request.path, absl::MaxSplits('/', 3));
     parts.resize(4);
-    const std::shared_ptr<grpc::GenericStub> stub = FindStub(parts[1], parts[2]);
-    if (stub == nullptr) {
+    const std::shared_ptr<Link> link = FindLink(parts[1], parts[2]);
+    if (link == nullptr) {
       exchange.Send(TextAnswer(404, "There is no such node or server.\n"));
       return nullptr;
     }
@@ -217,7 +218,9 @@ class Console {
       exchange.Send(TextAnswer(403, "This console was started with --read-only.\n"));
       return nullptr;
     }
-    return caller_.Call(std::move(request), exchange, stub, std::make_shared<grpc::ClientContext>());
+    // Cannot fail, because the link has a single address.
+    return caller_.Call(std::move(request), exchange, link->GetUnconnected().value(),
+                        std::make_shared<grpc::ClientContext>());
   }
 
   bool IsReadOnly() const { return context_->arguments().console.access == ConsoleAccess::kReadOnly; }
@@ -227,7 +230,8 @@ class Console {
                           [&](const Address& node) { return node.HostPort() == address.HostPort(); });
   }
 
-  // Connects to the members and traces them. A peer address never replaces an address from --node.
+  // Connects to the members and traces them. A peer address replaces an address from --node only if another
+  // member answers there now.
   void Follow(const Directory& directory) {
     Nodes before;
     {
@@ -239,9 +243,12 @@ class Console {
     bool is_same = before.size() == directory.entries().size();
     for (const DirectoryEntry& entry : directory.entries()) {
       Node& node = nodes[entry.node_id] = before[entry.node_id];
-      const bool is_better = IsGiven(entry.address) || !IsGiven(node.address);
-      if (node.stub == nullptr || (is_better && node.address.HostPort() != entry.address.HostPort())) {
-        node = {entry.address, Connect(entry.address.Target())};
+      const bool is_better = IsGiven(entry.address) || !IsGiven(node.address) ||
+                             absl::c_any_of(directory.entries(), [&](const DirectoryEntry& other) {
+                               return other.address.HostPort() == node.address.HostPort();
+                             });
+      if (node.link == nullptr || (is_better && node.address.HostPort() != entry.address.HostPort())) {
+        node = {entry.address, Connect(entry.address)};
         is_same = false;
       }
       entries.push_back({entry.node_id, node.address});
@@ -253,11 +260,8 @@ class Console {
     trace_.swap(trace);  // The old trace ends after the lock is released.
   }
 
-  std::shared_ptr<grpc::GenericStub> Connect(const std::string& target) const {
-    grpc::ChannelArguments arguments = client::LinkArguments(client::kReceiveBytesMax);
-    arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
-    return std::make_shared<grpc::GenericStub>(
-        client::OpenChannel(target, arguments, context_->credentials()));
+  std::shared_ptr<Link> Connect(const Address& address) const {
+    return std::make_shared<Link>(address, context_->credentials());
   }
 
   HttpAnswer Cluster() {
@@ -342,8 +346,8 @@ class Console {
   BrowserTicket* const ticket_;  // Only for the thread of the server.
   const std::map<std::string, console::PageFile> files_ = console::PageFiles();
   const MetricsAddresses metrics_;
-  std::map<std::string, std::shared_ptr<grpc::GenericStub>> servers_;  // By their positions in --server.
-  std::atomic<size_t> posted_{0};                                      // Requests that wait for a worker.
+  std::map<std::string, std::shared_ptr<Link>> servers_;  // By their positions in --server.
+  std::atomic<size_t> posted_{0};                         // Requests that wait for a worker.
   absl::Mutex mutex_;
   Nodes nodes_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<const LiveTrace> trace_ ABSL_GUARDED_BY(mutex_);

@@ -72,8 +72,9 @@ class WatchProgressFile {
   // Records that the watch has reported all events up to this session. Updates the file now and then.
   absl::Status Advance(const kv::v1::Session& session) {
     if (session.version_vector_size() == 0 && start_ != WatchStart::kBeginning) return absl::OkStatus();
+    // Most messages of an idle watch change nothing.
+    if (stored_ms_ == 0 || session.SerializeAsString() != reached_.SerializeAsString()) is_stored_ = false;
     reached_ = session;
-    is_stored_ = false;
     return time_->NowMs() - stored_ms_ < kStoreIntervalMs ? absl::OkStatus() : Store();
   }
   absl::Status Store() {

@@ -61,7 +61,13 @@ class AdminLink : public ReadyLink<AdminStub> {
 };
 
 AdminClient::AdminClient(const ClientOptions& options, const ClientEnvironment& environment)
-    : mint_request_id_(environment.mint_request_id), connection_(ConnectionOptionsOf(options, environment)) {
+    : mint_request_id_(environment.mint_request_id),
+      connection_(ConnectionOptionsOf(options, environment, [this](size_t node, Probe, int64_t timeout_ms) {
+        v1::ListMembersResponse response;
+        return AttemptOver(links_[node].get(), &AdminStub::ListMembers, v1::ListMembersRequest(), timeout_ms,
+                           &response)
+            .status;
+      })) {
   for (const Address& address : options.nodes) {
     links_.push_back(std::make_unique<AdminLink>(address, options.credentials));
   }
@@ -176,7 +182,8 @@ AttemptEnd FetchFrom(AdminLink* link, const v1::SnapshotRequest& request, int64_
     if (!complete) end.status = receiver->Take(last->chunk(), estimated_bytes);
   }
   if (!end.status.ok()) stream.Cancel();
-  const absl::Status status = FromGrpcStatus(stream.Finish());
+  const absl::Status status = StatusOfRpc(stream.Finish());
+  link->OnEnd(stub->get(), status);
   if (end.status.ok()) end.status = status;
   if (end.status.ok() && !complete)
     end.status = absl::UnavailableError("the node ended the stream before the end of the snapshot");

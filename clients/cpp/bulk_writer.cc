@@ -13,6 +13,7 @@ namespace lamppost::client {
 namespace {
 
 constexpr auto kPollInterval = std::chrono::milliseconds(100);
+constexpr uint64_t kFrameHeaderBytes = 5;  // gRPC sends them before each message.
 
 }  // namespace
 
@@ -58,6 +59,7 @@ bool BulkWriter::Add(std::vector<kv::v1::WriteOperation> operations) {
   if (ended_) return false;
   if (batches_.empty()) progress_ms_ = client_->time().NowMs();
   batch->request.set_sequence(next_sequence_++);
+  if (batch->stays) has_short_streams_ = true;
   bytes_ += batch->bytes;
   batches_.push_back(std::move(batch));
   changed_.notify_all();
@@ -136,6 +138,9 @@ bool BulkWriter::Attempt() {
   const auto stub = links_[retry_.node()]->Get(deadline, connect_ms);
   if (stub.ok()) {
     end = RunStream(stub->get());
+    links_[retry_.node()]->OnEnd(stub->get(), end.status);
+    std::lock_guard<std::mutex> lock(mutex_);
+    if (end.status.ok() && is_full_ && !stopping_) return true;
   } else {
     end.status = stub.status();
   }
@@ -154,6 +159,8 @@ AttemptEnd BulkWriter::RunStream(kv::v1::KvService::Stub* stub) {
     context_ = &context;
     is_up_ = true;
     is_ready_ = false;
+    is_short_ = has_short_streams_;
+    is_full_ = false;
     stalled_ = false;
     next_ = 0;
     progress_ms_ = client_->time().NowMs();
@@ -171,15 +178,17 @@ AttemptEnd BulkWriter::RunStream(kv::v1::KvService::Stub* stub) {
   }
   sender.join();
   AttemptEnd end;
-  end.status = FromGrpcStatus(stream->Finish());
+  end.status = StatusOfRpc(stream->Finish());
   if (const auto clock = ClockFromTrailers(context)) end.server_clock = clock->counter;
   std::lock_guard<std::mutex> lock(mutex_);
   context_ = nullptr;
   if (stalled_) {
     end.status =
         absl::DeadlineExceededError(absl::StrCat("the node has not answered for ", options_.stall_ms, " ms"));
-  } else if (end.status.ok() && !batches_.empty()) {
+  } else if (end.status.ok() && (is_full_ ? next_ > 0 : !batches_.empty())) {
     end.status = absl::UnavailableError("the node ended the stream");
+  } else if (ErrorReason(end.status) == kProxyBodyLimit && !is_short_) {
+    end.status = AsProxyFailure(absl::UnavailableError(end.status.message()));  // A short stream may pass.
   }
   return end;
 }
@@ -193,6 +202,7 @@ bool BulkWriter::MaySendNext() const {
 
 void BulkWriter::SendAll(Stream* stream) {
   ClientSession* const session = client_->options().session.get();
+  uint64_t stream_bytes = 0;
   while (true) {
     std::shared_ptr<Batch> batch;
     {
@@ -200,7 +210,9 @@ void BulkWriter::SendAll(Stream* stream) {
       changed_.wait(lock,
                     [this] { return !is_up_ || MaySendNext() || (finishing_ && next_ == batches_.size()); });
       if (!is_up_) return;
-      if (next_ < batches_.size()) {
+      is_full_ = has_short_streams_ && stream_bytes > 0 && next_ < batches_.size() &&
+                 stream_bytes + batches_[next_]->bytes > kShortStreamBytesMax;
+      if (next_ < batches_.size() && !is_full_) {
         batch = batches_[next_++];
         batch->sent = true;
       }
@@ -211,6 +223,7 @@ void BulkWriter::SendAll(Stream* stream) {
     }
     batch->request.mutable_clock()->set_counter(client_->mutable_clock()->Tick());
     if (session != nullptr) *batch->request.mutable_session() = session->Get();
+    stream_bytes += batch->request.ByteSizeLong() + kFrameHeaderBytes;
     if (!stream->Write(batch->request)) return;
   }
 }
@@ -239,7 +252,10 @@ bool BulkWriter::HandleAnswer(const kv::v1::BulkWriteResponse& response) {
 bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
   const int64_t now_us = client_->time().NowUs();
   if (end.server_clock) client_->mutable_clock()->Observe(*end.server_clock);
-  const Effect effect = EffectOf(CallKind::kRepeatableWrite, end.reach, end.status);
+  // A proxy's limit may have hit any batch of the stream, not only the first unanswered one.
+  const Effect effect = ErrorReason(end.status) == kProxyBodyLimit
+                            ? Effect::kPossible
+                            : EffectOf(CallKind::kRepeatableWrite, end.reach, end.status);
   const std::string node = client_->options().nodes[retry_.node()].HostPort();
   RetryDecision decision;
   bool over = false;
@@ -248,6 +264,7 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
     std::lock_guard<std::mutex> lock(mutex_);
     end_.node = node;
     over = stopping_ || batches_.empty();
+    if (!over && IsProxyFailure(end.status)) has_short_streams_ = true;
     // The node's status concerns the first batch. Later ones may have been written regardless.
     for (const std::shared_ptr<Batch>& batch : batches_) {
       const bool is_first = batch == batches_.front();

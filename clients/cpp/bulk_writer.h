@@ -1,4 +1,4 @@
-// Writes many batches over a single BulkWrite stream, without losses and duplicates.
+// Writes many batches over a BulkWrite stream, without losses and duplicates.
 //
 //   BulkWriter writer(&client, options);
 //   while (…) if (!writer.Add(operations)) break;
@@ -7,6 +7,9 @@
 // Each batch gets a request id. Unanswered batches, limited by BulkOptions, are kept and sent again when the
 // stream breaks: first to the same node, then to others, unless increments or conditional writes may have
 // had an effect. Add blocks while there is no room, so a slow node slows the sender down.
+//
+// A proxy may limit the size of a whole stream. Once a proxy has broken a stream, or a batch could not be
+// sent again through a proxy, the writer therefore starts a new stream after every kShortStreamBytesMax.
 //
 // Call Add and Finish on one thread. The writer has its own threads for the stream.
 #ifndef LAMPPOST_CLIENTS_CPP_BULK_WRITER_H_
@@ -34,6 +37,10 @@
 #include "lamppost/kv/v1/kv_service.pb.h"
 
 namespace lamppost::client {
+
+// Below nginx's default limit of 1 MiB, with room for the clock and the session of a batch. A larger batch
+// gets a stream of its own.
+inline constexpr uint64_t kShortStreamBytesMax = 1'000'000;
 
 struct BulkOptions {
   size_t batches_max = 16;                 // Unanswered batches.
@@ -120,7 +127,10 @@ class BulkWriter {
   int64_t progress_ms_ = 0;                 // Time of the latest answer, or of the first pending batch.
   grpc::ClientContext* context_ = nullptr;  // Of the current stream.
   bool is_up_ = false;                      // The current stream accepts batches.
-  bool is_ready_ = false;  // The current stream has answered a batch that stays with its node.
+  bool is_ready_ = false;           // The current stream has answered a batch that stays with its node.
+  bool has_short_streams_ = false;  // See kShortStreamBytesMax.
+  bool is_short_ = false;           // The current stream has been short from its start.
+  bool is_full_ = false;            // The current stream is short, and has no room for the next batch.
   bool stalled_ = false;
   bool finishing_ = false;
   bool stopping_ = false;

@@ -4,6 +4,7 @@
 #include <type_traits>
 #include <utility>
 
+#include "absl/status/statusor.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "clients/cpp/grpc_stubs.h"
@@ -90,6 +91,15 @@ bool RequestStaysWithItsNode(const Request& request) {
   }
 }
 
+// Reads have no request id.
+template <typename Request>
+void SetRequestId(const std::string& request_id, Request* request) {
+  if constexpr (!std::is_same_v<Request, v1::GetRequest> && !std::is_same_v<Request, v1::ScanRequest> &&
+                !std::is_same_v<Request, v1::StatusRequest>) {
+    request->set_request_id(request_id);
+  }
+}
+
 // The conditions of a batch belong to its operations.
 template <typename Request>
 absl::Status SetCondition(const v1::Condition& condition, Request* request) {
@@ -100,6 +110,20 @@ absl::Status SetCondition(const v1::Condition& condition, Request* request) {
     *request->mutable_condition() = condition;
     return CheckText("the node id of the version", condition.version().node_id(), "CONDITION_INVALID");
   }
+}
+
+// Returns the index of the only node that may get a write with the caller's request id.
+absl::StatusOr<size_t> NodeOfRetry(const std::vector<Address>& nodes, const CallOptions& call) {
+  const absl::string_view plain_id = WithoutNode(call.request_id);
+  if (call.node.empty() && plain_id == call.request_id) return 0;
+  for (size_t i = 0; i < nodes.size(); ++i) {
+    const std::string node = nodes[i].HostPort();
+    if (call.node.empty() ? RequestIdAt(plain_id, node) == call.request_id : node == call.node) return i;
+  }
+  return MakeError(absl::StatusCode::kInvalidArgument, "NODE_UNKNOWN",
+                   call.node.empty() ? "the request id belongs to a node that is not in the list; list the "
+                                       "nodes with the same addresses as in the first call"
+                                     : absl::StrCat(call.node, " is not among the nodes of this client"));
 }
 
 // Status describes a single node and has no session.
@@ -131,8 +155,10 @@ bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperatio
   });
 }
 
-ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment) {
+ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment,
+                                      ProbeFn probe) {
   ConnectionOptions connection;
+  connection.probe = std::move(probe);
   for (const Address& address : options.nodes) connection.nodes.push_back(address.HostPort());
   connection.timeout_ms = options.timeout_ms;
   connection.retry = options.retry;
@@ -187,11 +213,22 @@ Client::Client(ClientOptions options, ClientEnvironment environment)
     : options_(std::move(options)),
       environment_(std::move(environment)),
       session_(options_.session),
-      connection_(ConnectionOptionsOf(options_, environment_)) {
+      connection_(
+          ConnectionOptionsOf(options_, environment_, [this](size_t node, Probe probe, int64_t timeout_ms) {
+            return ProbeNode(node, probe, timeout_ms);
+          })) {
   for (const Address& address : options_.nodes) {
     stubs_.push_back(environment_.stub_factory ? environment_.stub_factory(address)
                                                : MakeGrpcNodeStub(address, options_.credentials));
   }
+}
+
+absl::Status Client::ProbeNode(size_t node, Probe probe, int64_t timeout_ms) {
+  v1::GetRequest request;
+  request.set_key("lamppost-probe");  // Any key will do.
+  if (probe == Probe::kHasCaughtUp) *request.mutable_session() = seen_elsewhere_.Get();
+  v1::GetResponse response;
+  return stubs_[node]->Get(request, timeout_ms, &response).status;
 }
 
 template <typename Request, typename Response>
@@ -200,9 +237,12 @@ void Client::Run(const CallSpec& spec, StubMethod<Request, Response> stub_method
   CallEnd end = connection_.Call(spec, [&](size_t node, uint64_t clock, int64_t timeout_ms) {
     request->mutable_clock()->set_counter(clock);
     if (session_ != nullptr) SetSession(*session_, request);
+    if (spec.failover == Failover::kWithoutEffect)
+      SetRequestId(RequestIdAt(spec.request_id, options_.nodes[node].HostPort()), request);
     result->response.Clear();
     const AttemptEnd end = (stubs_[node].get()->*stub_method)(*request, timeout_ms, &result->response);
     if (session_ != nullptr && end.status.ok()) MergeSession(result->response, session_.get());
+    if (node > 0 && end.status.ok()) MergeSession(result->response, &seen_elsewhere_);
     return end;
   });
   result->status = std::move(end.status);
@@ -235,15 +275,15 @@ Result<Response> Client::Change(absl::string_view method, StubMethod<Request, Re
   CallSpec spec{method, CallKind::kRepeatableWrite, result.request_id, call.timeout_ms};
   if (RequestStaysWithItsNode(request))
     spec.failover = call.request_id.empty() ? Failover::kWithoutEffect : Failover::kNever;
-  if (spec.failover == Failover::kNever) spec.kind = CallKind::kResumedWrite;
-  while (!call.node.empty() && spec.node < stubs_.size() && options_.nodes[spec.node].HostPort() != call.node)
-    ++spec.node;
-  if (spec.node == stubs_.size()) {
-    result.status = MakeError(absl::StatusCode::kInvalidArgument, "NODE_UNKNOWN",
-                              absl::StrCat(call.node, " is not among the nodes of this client"));
-    return result;
+  if (spec.failover == Failover::kNever) {
+    const absl::StatusOr<size_t> node = NodeOfRetry(options_.nodes, call);
+    result.status = node.status();
+    if (!result.ok()) return result;
+    spec.kind = CallKind::kResumedWrite;
+    spec.node = *node;
   }
   Run<Request, Response>(spec, stub_method, &request, &result);
+  if (result.outcome != Outcome::kFailed) result.request_id = request.request_id();
   return result;
 }
 

@@ -66,8 +66,8 @@ class ClientSession {
 struct ClientOptions {
   // Null: plain text. services/security/tls.h creates them.
   std::shared_ptr<grpc::ChannelCredentials> credentials;
-  // In order of preference; at least one. Calls go to the last working node, and move on to the next one in
-  // the list when it fails.
+  // In order of preference; at least one. Calls move on to the next node when one fails, and return to an
+  // earlier node about 5 s after it has caught up with all that this client has seen.
   std::vector<Address> nodes;
   // Limits a whole call, including all attempts and delays. Unset: only retry.attempts_max limits it.
   std::optional<int64_t> timeout_ms = 10'000;
@@ -98,8 +98,8 @@ struct CallOptions {
   // by the deadline, the outcome is kPending.
   uint32_t replicas = 0;
   // Increments and conditional writes with the caller's request_id may be retries, so they go to one node
-  // only: to this one, as Result::node has named it, or else to the first one. NODE_UNKNOWN if the client has
-  // no such node.
+  // only: to this one (host:port), or else to the node that an id from Result::request_id stands for, or else
+  // to the first one. NODE_UNKNOWN if the client has no such node.
   std::string node = {};
   // For writes of a single key: FAILED_PRECONDITION (CONDITION_FAILED) unless the condition holds at the
   // answering node. A condition is no lock: the same write can succeed at two nodes. If Result::outcome is
@@ -191,10 +191,12 @@ class Client {
   template <typename Request, typename Response>
   void Run(const CallSpec& spec, StubMethod<Request, Response> stub_method, Request* request,
            Result<Response>* result);
+  absl::Status ProbeNode(size_t node, Probe probe, int64_t timeout_ms);
 
   const ClientOptions options_;
   const ClientEnvironment environment_;
   const std::shared_ptr<ClientSession> session_;  // May be null.
+  ClientSession seen_elsewhere_;  // The sessions of all answers, except those of the first node.
   std::vector<std::unique_ptr<NodeStub>> stubs_;  // In the order of the connection's nodes.
   Connection connection_;
 };
@@ -240,7 +242,8 @@ bool HasCondition(const v1::WriteOperation& operation);
 bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations);
 
 // Returns the options of the connection to the nodes.
-ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment);
+ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const ClientEnvironment& environment,
+                                      ProbeFn probe = {});
 
 // Checks that text can be sent: returns INVALID_ARGUMENT with this reason if it is not UTF-8. `what` names
 // the text in the message, for example "the address".

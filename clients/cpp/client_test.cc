@@ -386,7 +386,7 @@ TEST_F(ClientTest, AnIncrementStaysWhereItMayHaveCounted) {
   client.Get("x");
   std::vector<int> ports;
   for (const SeenAttempt& attempt : network_.seen) ports.push_back(attempt.port);
-  EXPECT_THAT(ports, ::testing::ElementsAre(1, 2, 2, 2, 2, 2, 3));
+  EXPECT_THAT(ports, ::testing::ElementsAre(1, 2, 2, 2, 2, 2, 2));
 }
 
 TEST_F(ClientTest, IncrementsWithTheCallersRequestIdUseOneNode) {

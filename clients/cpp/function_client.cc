@@ -163,6 +163,7 @@ struct FunctionClient::Started {
   CallSpec spec;
   int64_t started_ms = 0;
   std::optional<int64_t> deadline_ms;  // On environment_.time.
+  std::string server;                  // For the next attempt; see CallPlan.
 };
 
 FunctionClient::FunctionClient(FunctionClientOptions options, FunctionEnvironment environment)
@@ -222,7 +223,12 @@ absl::Status FunctionClient::Begin(absl::string_view method, google::protobuf::S
 template <typename Request>
 CallEnd FunctionClient::Run(const FunctionCallOptions& call, Request* request, Started* started,
                             Connection::Attempt attempt) {
-  CallEnd end = connection_.Call(started->spec, attempt);
+  const auto attempt_and_stay = [&](size_t node, uint64_t clock, int64_t timeout_ms) {
+    AttemptEnd end = attempt(node, clock, timeout_ms);
+    started->server = IsUnanswered(end.status) ? end.server : "";
+    return end;
+  };
+  CallEnd end = connection_.Call(started->spec, attempt_and_stay);
   const bool is_new = started->spec.kind == CallKind::kRepeatableWrite;
   if (!is_new || end.outcome != Outcome::kFailed || !IsRefusedForItsTime(end.status)) return end;
   if (options_.watermark == Watermark::kAutomatic) open_ids_.Close(started->id);
@@ -234,7 +240,7 @@ CallEnd FunctionClient::Run(const FunctionCallOptions& call, Request* request, S
   }
   if (call.on_request_id) call.on_request_id(started->spec.request_id);
   const int attempts = end.attempts;
-  end = connection_.Call(started->spec, attempt);
+  end = connection_.Call(started->spec, attempt_and_stay);
   end.attempts += attempts;
   return end;
 }
@@ -296,7 +302,9 @@ FunctionCallResult FunctionClient::Call(absl::string_view method, google::protob
   CallEnd end = Run(call, &request, &started, [&](size_t, uint64_t clock, int64_t timeout_ms) {
     request.mutable_clock()->set_counter(clock);
     response.Clear();
-    return stub_->Call(request, PlanOf(timeout_ms), &response);
+    CallPlan plan = PlanOf(timeout_ms);
+    plan.server = started.server;
+    return stub_->Call(request, plan, &response);
   });
   return End(started, std::move(end), &response);
 }
@@ -320,7 +328,7 @@ FunctionCallResult FunctionClient::CallStream(absl::string_view method, google::
   CallEnd end = Run(call, &request, &started, [&](size_t, uint64_t clock, int64_t timeout_ms) {
     request.mutable_clock()->set_counter(clock);
     response.Clear();
-    StreamPlan plan{timeout_ms, std::nullopt};
+    StreamPlan plan{timeout_ms, std::nullopt, started.server};
     if (started.deadline_ms) {
       plan.timeout_ms = std::max<int64_t>(1, *started.deadline_ms - environment_.time->NowMs());
     }

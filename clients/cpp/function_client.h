@@ -64,8 +64,9 @@ inline RetryOptions FunctionRetryOptions() {
 struct FunctionClientOptions {
   // Null: plain text. services/security/tls.h creates them.
   std::shared_ptr<grpc::ChannelCredentials> credentials;
-  // Equivalent servers; at least one. Each call goes to the next connected and healthy one. A dns:/// address
-  // must be the only one and stands for all servers behind that name.
+  // Equivalent servers; at least one. Each call goes to the next connected and healthy one, and stays there
+  // while that server works on it. A dns:/// address must be the only one and stands for all servers behind
+  // that name.
   std::vector<Address> servers;
   // Limits a whole call, including all attempts and delays. Unset: only retry.attempts_max limits it.
   std::optional<int64_t> timeout_ms = 30'000;

@@ -1,21 +1,15 @@
 #include "clients/cpp/function_stub.h"
 
-#include <arpa/inet.h>
 #include <grpcpp/channel.h>
 #include <grpcpp/client_context.h>
 #include <grpcpp/completion_queue.h>
 #include <grpcpp/support/async_unary_call.h>
-#include <netdb.h>
-#include <netinet/in.h>
 
 #include <algorithm>
 #include <chrono>
-#include <condition_variable>
 #include <cstddef>
 #include <memory>
-#include <mutex>
 #include <string>
-#include <thread>
 #include <utility>
 #include <vector>
 
@@ -25,6 +19,7 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
 #include "clients/cpp/grpc_stubs.h"
+#include "clients/cpp/resolver.h"
 #include "clients/cpp/retry.h"
 #include "lamppost/rpc/v1/fault_service.grpc.pb.h"
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
@@ -40,6 +35,13 @@ using Deadline = std::chrono::system_clock::time_point;
 constexpr char kServiceConfig[] = R"({"loadBalancingConfig":[{"round_robin":{}}],)"
                                   R"("healthCheckConfig":{"serviceName":"lamppost.rpc.v1.FunctionService"}})";
 
+// How long a slow name lookup may delay the connection to the other servers.
+constexpr std::chrono::milliseconds kLookUpMax{2000};
+// A server that runs a call counts as hanging if it accepts no connection within this time.
+constexpr std::chrono::milliseconds kReconnectMax{2000};
+// Short, because the server may end a run soon after its last caller has left.
+constexpr std::chrono::milliseconds kInquiryMax{500};
+
 struct ServerStubs {
   explicit ServerStubs(const std::shared_ptr<grpc::Channel>& channel)
       : functions(FunctionService::NewStub(channel)), faults(FaultService::NewStub(channel)) {}
@@ -48,16 +50,20 @@ struct ServerStubs {
   const std::unique_ptr<FaultService::Stub> faults;
 };
 
+grpc::ChannelArguments ServerArguments() {
+  grpc::ChannelArguments arguments = LinkArguments(kOutcomeBytesMax);
+  arguments.SetServiceConfigJSON(kServiceConfig);
+  // Ignores load-balancing settings from the name server.
+  arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
+  return arguments;
+}
+
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Open(
     const std::vector<Address>& servers, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
     Deadline deadline) {
   const absl::StatusOr<std::string> target = ResolveTarget(servers, deadline);
   if (!target.ok()) return target.status();
-  grpc::ChannelArguments arguments = LinkArguments(kOutcomeBytesMax);
-  arguments.SetServiceConfigJSON(kServiceConfig);
-  // Ignores load-balancing settings from the name server.
-  arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
-  return OpenChannel(*target, arguments, credentials);
+  return OpenChannel(*target, ServerArguments(), credentials);
 }
 
 std::string NameOf(const std::vector<Address>& servers) {
@@ -78,20 +84,27 @@ class GrpcFunctionStub final : public FunctionStub {
  public:
   GrpcFunctionStub(const std::vector<Address>& servers,
                    const std::shared_ptr<grpc::ChannelCredentials>& credentials)
-      : link_(NameOf(servers),
-              [servers, credentials](Deadline deadline) { return Open(servers, credentials, deadline); }) {}
+      : servers_(servers),
+        credentials_(credentials),
+        link_(
+            NameOf(servers),
+            [servers, credentials](Deadline deadline) { return Open(servers, credentials, deadline); },
+            Resolver(servers)) {}
 
   AttemptEnd Call(const rpc::v1::CallRequest& request, const CallPlan& plan,
                   rpc::v1::CallResponse* response) override {
     const Deadline deadline = DeadlineIn(plan.timeout_ms);
-    const auto stubs = link_.Get(deadline, plan.timeout_ms);
+    const auto stubs = StubsFor(request.request_id(), plan.server, deadline, plan.timeout_ms);
     if (!stubs.ok()) return {stubs.status(), Reach::kNotSent};
-    return RunHedgedCall((*stubs)->functions.get(), request, plan, deadline, response);
+    AttemptEnd end = RunHedgedCall((*stubs)->functions.get(), request, plan, deadline, response);
+    link_.OnEnd(stubs->get(), end.status);
+    return end;
   }
 
   AttemptEnd CallStream(const rpc::v1::CallStreamRequest& request, const StreamPlan& plan,
                         const ProgressFn& on_progress, rpc::v1::CallStreamResponse* response) override {
-    const auto stubs = link_.Get(DeadlineIn(plan.silence_timeout_ms), plan.silence_timeout_ms);
+    const auto stubs = StubsFor(request.request_id(), plan.server, DeadlineIn(plan.silence_timeout_ms),
+                                plan.silence_timeout_ms);
     if (!stubs.ok()) return {stubs.status(), Reach::kNotSent};
     StreamReader<rpc::v1::CallStreamResponse> reader((*stubs)->functions.get(),
                                                      &FunctionService::Stub::AsyncCallStream, request,
@@ -117,6 +130,7 @@ class GrpcFunctionStub final : public FunctionStub {
     }
     AttemptEnd end = EndAtServer(status, reader.context(), *response);
     end.server_clock = std::max(end.server_clock, newest_clock);
+    link_.OnEnd(stubs->get(), end.status);
     return end;
   }
 
@@ -151,6 +165,40 @@ class GrpcFunctionStub final : public FunctionStub {
     return std::chrono::system_clock::now() + std::chrono::milliseconds(timeout_ms);
   }
 
+  // Returns the stubs for an attempt of a call. `server`: see CallPlan.
+  absl::StatusOr<std::shared_ptr<ServerStubs>> StubsFor(const std::string& request_id,
+                                                        const std::string& server, Deadline deadline,
+                                                        int64_t timeout_ms) {
+    if (!server.empty() && HasChoice()) {
+      if (std::shared_ptr<ServerStubs> stubs = ConnectToRun(request_id, server, deadline)) return stubs;
+    }
+    return link_.Get(deadline, timeout_ms);
+  }
+
+  bool HasChoice() const { return servers_.size() > 1 || link_.resolver().addresses()[0].size() > 1; }
+
+  // Opens a channel to this server alone. Returns null if the server hangs, is not healthy, or has no record
+  // of the request.
+  std::shared_ptr<ServerStubs> ConnectToRun(const std::string& request_id, const std::string& server,
+                                            Deadline deadline) const {
+    const absl::StatusOr<Address> address = ParseAddress(server);
+    if (!address.ok()) return nullptr;
+    grpc::ChannelArguments arguments = ServerArguments();
+    // The certificate is for the name, not for the address behind it.
+    if (servers_.size() == 1) arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, servers_[0].HostPort());
+    const std::shared_ptr<grpc::Channel> channel = OpenChannel(address->Target(), arguments, credentials_);
+    const Deadline until = std::min(deadline, DeadlineIn(kReconnectMax.count()));
+    if (!WaitUntilReady(channel.get(), server, until, kReconnectMax.count()).ok()) return nullptr;
+    auto stubs = std::make_shared<ServerStubs>(channel);
+    grpc::ClientContext context;
+    context.set_deadline(std::min(deadline, DeadlineIn(kInquiryMax.count())));
+    rpc::v1::GetCallRequest request;
+    request.set_request_id(request_id);
+    rpc::v1::GetCallResponse response;
+    const grpc::Status status = stubs->functions->GetCall(&context, request, &response);
+    return status.error_code() == grpc::StatusCode::NOT_FOUND ? nullptr : stubs;
+  }
+
   // Makes a unary RPC without hedging.
   template <typename Service, typename Request, typename Response>
   AttemptEnd Invoke(const std::unique_ptr<Service> ServerStubs::*service,
@@ -162,9 +210,13 @@ class GrpcFunctionStub final : public FunctionStub {
     grpc::ClientContext context;
     context.set_deadline(deadline);
     const grpc::Status status = (((**stubs).*service).get()->*method)(&context, request, response);
-    return EndAtServer(status, context, *response);
+    AttemptEnd end = EndAtServer(status, context, *response);
+    link_.OnEnd(stubs->get(), end.status);
+    return end;
   }
 
+  const std::vector<Address> servers_;
+  const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   ReadyLink<ServerStubs> link_;
 };
 
@@ -311,86 +363,6 @@ AttemptEnd RunHedgedCall(rpc::v1::FunctionService::Stub* stub, const rpc::v1::Ca
   return end;
 }
 
-namespace {
-
-// How long a slow name lookup may delay the connection to the other servers.
-constexpr auto kLookUpMax = std::chrono::seconds(2);
-
-enum class IpVersion { k4, k6 };
-
-struct IpAddress {
-  IpVersion version;
-  std::string text;
-};
-
-std::vector<IpAddress> LookUp(const std::string& host) {
-  addrinfo hints = {};
-  hints.ai_family = AF_UNSPEC;
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  std::vector<IpAddress> addresses;
-  if (getaddrinfo(host.c_str(), nullptr, &hints, &found) != 0) return addresses;
-  for (const addrinfo* each = found; each != nullptr; each = each->ai_next) {
-    char text[INET6_ADDRSTRLEN];
-    const bool is_4 = each->ai_family == AF_INET;
-    if (!is_4 && each->ai_family != AF_INET6) continue;
-    const void* bytes =
-        is_4 ? static_cast<const void*>(&reinterpret_cast<const sockaddr_in*>(each->ai_addr)->sin_addr)
-             : static_cast<const void*>(&reinterpret_cast<const sockaddr_in6*>(each->ai_addr)->sin6_addr);
-    if (inet_ntop(each->ai_family, bytes, text, sizeof text) == nullptr) continue;
-    addresses.push_back({is_4 ? IpVersion::k4 : IpVersion::k6, text});
-  }
-  freeaddrinfo(found);
-  return addresses;
-}
-
-// The results of the lookups so far, with one entry for each server.
-struct Findings {
-  std::mutex mutex;
-  std::condition_variable changed;
-  std::vector<std::vector<IpAddress>> addresses;  // Guarded by mutex.
-  size_t missing = 0;                             // Guarded by mutex.
-};
-
-// Looks up a name on its own thread, because the system's resolver cannot be cancelled. The caller can stop
-// waiting at its deadline; the thread ends when the resolver does.
-void LookUpAsync(const std::shared_ptr<Findings>& findings, const std::string& host, size_t index) {
-  std::thread([findings, host, index] {
-    std::vector<IpAddress> addresses = LookUp(host);
-    std::lock_guard<std::mutex> lock(findings->mutex);
-    findings->addresses[index] = std::move(addresses);
-    --findings->missing;
-    findings->changed.notify_all();
-  }).detach();
-}
-
-std::vector<std::vector<IpAddress>> LookUpAll(const std::vector<Address>& servers, Deadline deadline) {
-  auto findings = std::make_shared<Findings>();
-  findings->addresses.resize(servers.size());
-  std::vector<size_t> names;
-  for (size_t i = 0; i < servers.size(); ++i) {
-    const std::string target = servers[i].Target();
-    if (absl::StartsWith(target, "ipv4:")) {
-      findings->addresses[i].push_back({IpVersion::k4, servers[i].host});
-    } else if (absl::StartsWith(target, "ipv6:")) {
-      findings->addresses[i].push_back({IpVersion::k6, servers[i].host});
-    } else if (absl::EqualsIgnoreCase(servers[i].host, "localhost")) {
-      // Servers use the same address. The resolver would fail on a machine without a hosts file.
-      findings->addresses[i].push_back({IpVersion::k4, "127.0.0.1"});
-    } else {
-      names.push_back(i);
-    }
-  }
-  findings->missing = names.size();
-  for (const size_t i : names) LookUpAsync(findings, servers[i].host, i);
-  std::unique_lock<std::mutex> lock(findings->mutex);
-  findings->changed.wait_until(lock, std::min(deadline, std::chrono::system_clock::now() + kLookUpMax),
-                               [&findings] { return findings->missing == 0; });
-  return findings->addresses;
-}
-
-}  // namespace
-
 absl::Status CheckServers(const std::vector<Address>& servers) {
   absl::string_view wrong;
   if (servers.empty()) wrong = "no server is given";
@@ -405,17 +377,21 @@ absl::Status CheckServers(const std::vector<Address>& servers) {
 
 absl::StatusOr<std::string> ResolveTarget(const std::vector<Address>& servers, Deadline deadline) {
   if (servers.size() == 1) return servers[0].Target();
-  const std::vector<std::vector<IpAddress>> found = LookUpAll(servers, deadline);
+  Resolver resolver(servers);
+  resolver.Refresh(std::min(kLookUpMax, std::chrono::duration_cast<std::chrono::milliseconds>(
+                                            deadline - std::chrono::system_clock::now())));
+  const std::vector<IpAddresses> found = resolver.addresses();
+  const auto is_6 = [](const std::string& address) { return absl::StrContains(address, ':'); };
   bool any_6 = false;
-  for (const std::vector<IpAddress>& addresses : found) {
-    for (const IpAddress& address : addresses) any_6 = any_6 || address.version == IpVersion::k6;
+  for (const IpAddresses& addresses : found) {
+    any_6 = any_6 || std::any_of(addresses.begin(), addresses.end(), is_6);
   }
   std::vector<std::string> parts;
   for (size_t i = 0; i < servers.size(); ++i) {
-    for (const IpAddress& address : found[i]) {
-      const absl::string_view mapped = any_6 && address.version == IpVersion::k4 ? "::ffff:" : "";
-      std::string part = any_6 ? absl::StrCat("[", mapped, address.text, "]:", servers[i].port)
-                               : absl::StrCat(address.text, ":", servers[i].port);
+    for (const std::string& address : found[i]) {
+      const absl::string_view mapped = is_6(address) ? "" : "::ffff:";
+      std::string part = any_6 ? absl::StrCat("[", mapped, address, "]:", servers[i].port)
+                               : absl::StrCat(address, ":", servers[i].port);
       if (std::find(parts.begin(), parts.end(), part) == parts.end()) parts.push_back(std::move(part));
     }
   }

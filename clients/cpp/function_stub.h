@@ -32,12 +32,16 @@ struct CallPlan {
   int hedges_max = 1;
   // Ticks the client's clock for a hedged request. Set if hedge_delay_ms is.
   std::function<uint64_t()> tick;
+  // The server that an earlier attempt has reached without an answer, as in AttemptEnd::server. The attempt
+  // goes there again, unless that server is unreachable or does not know the call. Empty: any server.
+  std::string server;
 };
 
 // How to make an attempt of a CallStream.
 struct StreamPlan {
   int64_t silence_timeout_ms = 0;     // Between two messages.
   std::optional<int64_t> timeout_ms;  // For the whole stream.
+  std::string server = {};            // As in CallPlan.
 };
 
 // Makes single attempts for the retry loop. MakeGrpcFunctionStub creates the real implementation; tests use

@@ -125,9 +125,10 @@ grpc::ChannelArguments LinkArguments(int receive_bytes_max) {
   // Detects a vanished server while a call waits for it.
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, 20'000);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 5'000);
+  arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);  // Otherwise gRPC stops after two pings.
   // Makes a new channel connect at once instead of inheriting the back-off of an old one.
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-  // Ignores web proxies, because servers have fixed addresses.
+  // Ignores http_proxy and its relatives, which are meant for the web and not for a private cluster.
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   return arguments;
 }
@@ -150,6 +151,33 @@ absl::Status WaitUntilReady(grpc::Channel* channel, absl::string_view name,
                        absl::StrCat("cannot connect to ", name, " within ", timeout_ms, " ms"));
     }
   }
+}
+
+absl::Status StatusOfRpc(const grpc::Status& rpc_status) {
+  absl::Status status = FromGrpcStatus(rpc_status);
+  if (!IsUnanswered(status)) return status;
+  // gRPC reveals the HTTP status and the reset of a stream only in its message.
+  const absl::string_view message = status.message();
+  if (absl::StrContains(message, "http2 header with status: 413")) {
+    return MakeError(absl::StatusCode::kResourceExhausted, kProxyBodyLimit,
+                     "a proxy rejected the request as too large (HTTP status 413); raise its limit, in nginx "
+                     "with client_max_body_size 0");
+  }
+  bool is_from_proxy = true;
+  switch (status.code()) {
+    case absl::StatusCode::kCancelled:
+    case absl::StatusCode::kDeadlineExceeded:
+      is_from_proxy = false;
+      break;
+    case absl::StatusCode::kUnavailable:
+      is_from_proxy = absl::StrContains(message, "http2 header with status");
+      break;
+    default:
+      is_from_proxy = !IsAdmissionError(status.code()) || absl::StrContains(message, "RST_STREAM");
+  }
+  if (!is_from_proxy) return status;
+  return AsProxyFailure(
+      absl::UnavailableError(absl::StrCat("the call was broken off, probably by a proxy: ", message)));
 }
 
 std::vector<std::unique_ptr<StreamLink>> MakeStreamLinks(

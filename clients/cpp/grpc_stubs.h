@@ -9,6 +9,7 @@
 #include <grpcpp/support/async_stream.h>
 #include <grpcpp/support/channel_arguments.h>
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <functional>
@@ -23,6 +24,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
+#include "clients/cpp/resolver.h"
 #include "clients/cpp/retry.h"
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
@@ -79,8 +81,19 @@ std::shared_ptr<grpc::Channel> OpenChannel(const std::string& target, const grpc
 absl::Status WaitUntilReady(grpc::Channel* channel, absl::string_view name,
                             std::chrono::system_clock::time_point deadline, int64_t timeout_ms);
 
+// Returns the status of an RPC in the terms of the retry loop. A proxy reports a lost server with many codes;
+// all of them become UNAVAILABLE (see IsProxyFailure). HTTP status 413 becomes RESOURCE_EXHAUSTED with the
+// reason kProxyBodyLimit.
+absl::Status StatusOfRpc(const grpc::Status& status);
+
+inline constexpr char kProxyBodyLimit[] = "PROXY_BODY_LIMIT";
+
 // Connects a channel before an RPC starts, to distinguish attempts that reached no server from those that may
 // have had an effect.
+//
+// A channel serves new RPCs only until it loses its connection, an RPC ends without an answer of the server,
+// or a name gets other addresses. Its successor resolves the names again, and is only ready once a server has
+// answered. So no request is sent to a hanging server twice. Running RPCs keep their channel.
 //
 // Stubs is a generated stub, such as KvService::Stub, or another type that is constructed from a
 // std::shared_ptr<grpc::Channel>. Thread-safe if Stubs is.
@@ -92,65 +105,126 @@ class ReadyLink {
   // deadline.
   using OpenFn = std::function<absl::StatusOr<std::shared_ptr<grpc::Channel>>(Deadline)>;
 
-  // `name` is for messages. Does not connect yet.
-  ReadyLink(std::string name, OpenFn open) : name_(std::move(name)), open_(std::move(open)) {}
+  // `name` is for messages. `resolver` has the names that `open` uses. Does not connect yet.
+  ReadyLink(std::string name, OpenFn open, Resolver resolver = Resolver(std::vector<Address>()))
+      : name_(std::move(name)), open_(std::move(open)), resolver_(std::move(resolver)) {}
   // Connects to this address. credentials: null for plain text.
   ReadyLink(const Address& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials)
-      : ReadyLink(address.HostPort(), [target = address.Target(), credentials](Deadline) {
-          return OpenChannel(target, LinkArguments(kReceiveBytesMax), credentials);
-        }) {}
+      : ReadyLink(
+            address.HostPort(),
+            [target = address.Target(), credentials](Deadline) {
+              return OpenChannel(target, LinkArguments(kReceiveBytesMax), credentials);
+            },
+            Resolver(std::vector<Address>{address})) {}
 
-  // Returns the stubs on a connected channel. Replaces a channel that has broken, because gRPC would wait
-  // before it reconnects the old one. If the deadline passes before the reason for a failure is known,
-  // returns the error of the previous attempt, if it failed.
+  // Returns the stubs on a connected channel. If the deadline passes before the reason for a failure is
+  // known, returns the error of the previous attempt, if it failed.
   absl::StatusOr<std::shared_ptr<Stubs>> Get(Deadline deadline, int64_t timeout_ms) {
+    bool has_opened = false;
     while (true) {
-      const std::shared_ptr<Link> old = Current();
-      absl::StatusOr<std::shared_ptr<Link>> link = old ? old : Open(deadline);
-      if (!link.ok()) return link.status();
-      const absl::Status ready = WaitUntilReady((*link)->channel.get(), name_, deadline, timeout_ms);
-      if (ready.ok()) {
-        Remember(ready);
-        return std::shared_ptr<Stubs>(*link, &(*link)->stubs);
+      const uint64_t generation = resolver_.Refresh(LookUpWait(deadline));
+      std::shared_ptr<Link> link = Current(generation);
+      if (link == nullptr) {
+        absl::StatusOr<std::shared_ptr<Link>> opened = Open(deadline, generation);
+        if (!opened.ok()) return opened.status();
+        link = *std::move(opened);
+        has_opened = true;
       }
-      Drop(*link);
-      const bool time_is_up = std::chrono::system_clock::now() >= deadline;
-      if (time_is_up) return LastFailureOr(ready);
-      Remember(ready);
-      if (!old) return ready;
+      const Deadline until = std::min(deadline, Now() + kNameCheckInterval);
+      const absl::Status ready = WaitUntilReady(link->channel.get(), name_, until, timeout_ms);
+      if (ready.ok()) {
+        Remember(link.get(), ready);
+        return StubsOf(link);
+      }
+      const Deadline now = Now();
+      if (now >= deadline) {
+        if (now >= link->opened_at + kConnectMin) Drop(&link->stubs);
+        return LastFailureOr(ready);
+      }
+      if (now >= until) continue;
+      Drop(&link->stubs);
+      Remember(link.get(), ready);
+      if (has_opened) return ready;
     }
   }
 
+  // As Get, but does not wait for the connection. An RPC on the stubs does.
+  absl::StatusOr<std::shared_ptr<Stubs>> GetUnconnected() {
+    const uint64_t generation = resolver_.Refresh();
+    if (const std::shared_ptr<Link> link = Current(generation)) return StubsOf(link);
+    const absl::StatusOr<std::shared_ptr<Link>> opened = Open(Now(), generation);
+    if (!opened.ok()) return opened.status();
+    return StubsOf(*opened);
+  }
+
+  // Call it with the status of each RPC on stubs from Get.
+  void OnEnd(const Stubs* stubs, const absl::Status& status) {
+    if (IsUnanswered(status)) Drop(stubs);
+  }
+
+  // Returns whether a name has got other addresses since these stubs were opened, so that an endless stream
+  // on them should be opened again. Only for the latest stubs from Get.
+  bool HasMoved(const Stubs* stubs) {
+    const uint64_t generation = resolver_.Refresh();
+    std::lock_guard<std::mutex> lock(mutex_);
+    return link_ != nullptr && &link_->stubs == stubs && link_->generation < generation;
+  }
+
+  const Resolver& resolver() const { return resolver_; }
+
  private:
+  // While a channel connects.
+  static constexpr std::chrono::milliseconds kNameCheckInterval{500};
+  // A channel may connect for this long, even if its callers have shorter timeouts.
+  static constexpr std::chrono::milliseconds kConnectMin{1000};
+
   struct Link {
-    explicit Link(std::shared_ptr<grpc::Channel> channel_in)
-        : channel(std::move(channel_in)), stubs(channel) {}
+    Link(std::shared_ptr<grpc::Channel> channel_in, uint64_t generation_in)
+        : channel(std::move(channel_in)), stubs(channel), generation(generation_in) {}
 
     const std::shared_ptr<grpc::Channel> channel;
     Stubs stubs;
+    const uint64_t generation;  // Of the resolver, before the channel was opened.
+    const Deadline opened_at = Now();
+    bool was_ready = false;  // Guarded by mutex_.
   };
 
-  std::shared_ptr<Link> Current() {
+  static Deadline Now() { return std::chrono::system_clock::now(); }
+  static std::shared_ptr<Stubs> StubsOf(const std::shared_ptr<Link>& link) { return {link, &link->stubs}; }
+  // Leaves most of a short timeout for the RPC.
+  static std::chrono::milliseconds LookUpWait(Deadline deadline) {
+    return std::min(Resolver::kWaitMax,
+                    std::chrono::duration_cast<std::chrono::milliseconds>(deadline - Now()) / 4);
+  }
+
+  // Returns null if there is no channel that may serve new RPCs.
+  std::shared_ptr<Link> Current(uint64_t generation) {
     std::lock_guard<std::mutex> lock(mutex_);
+    if (link_ == nullptr) return nullptr;
+    const grpc_connectivity_state state = link_->channel->GetState(/*try_to_connect=*/false);
+    const bool is_broken =
+        link_->was_ready ? state != GRPC_CHANNEL_READY : state == GRPC_CHANNEL_TRANSIENT_FAILURE;
+    if (is_broken || link_->generation < generation) link_ = nullptr;
     return link_;
   }
 
   // Runs without the lock, because it may take long. Another thread may have connected meanwhile.
-  absl::StatusOr<std::shared_ptr<Link>> Open(Deadline deadline) {
+  absl::StatusOr<std::shared_ptr<Link>> Open(Deadline deadline, uint64_t generation) {
     absl::StatusOr<std::shared_ptr<grpc::Channel>> channel = open_(deadline);
     if (!channel.ok()) return channel.status();
     std::lock_guard<std::mutex> lock(mutex_);
-    if (!link_) link_ = std::make_shared<Link>(*std::move(channel));
+    if (!link_) link_ = std::make_shared<Link>(*std::move(channel), generation);
     return link_;
   }
 
-  void Drop(const std::shared_ptr<Link>& broken) {
+  void Drop(const Stubs* broken) {
     std::lock_guard<std::mutex> lock(mutex_);
-    if (link_ == broken) link_ = nullptr;
+    if (link_ != nullptr && &link_->stubs == broken) link_ = nullptr;
   }
 
-  void Remember(const absl::Status& end) {
+  void Remember(Link* link, const absl::Status& end) {
     std::lock_guard<std::mutex> lock(mutex_);
+    if (end.ok()) link->was_ready = true;
     last_end_ = end;
   }
 
@@ -161,6 +235,7 @@ class ReadyLink {
 
   const std::string name_;
   const OpenFn open_;
+  Resolver resolver_;
   std::mutex mutex_;
   std::shared_ptr<Link> link_;  // Guarded by mutex_. The object itself is thread-safe.
   absl::Status last_end_;       // Guarded by mutex_. From the last attempt that had enough time.
@@ -170,7 +245,7 @@ class ReadyLink {
 template <typename Response>
 AttemptEnd EndOf(const grpc::Status& status, const grpc::ClientContext& context, const Response& response) {
   AttemptEnd end;
-  end.status = FromGrpcStatus(status);
+  end.status = StatusOfRpc(status);
   if (end.status.ok()) {
     if (response.has_clock()) end.server_clock = response.clock().counter();
   } else if (const auto clock = ClockFromTrailers(context)) {
@@ -191,7 +266,9 @@ AttemptEnd AttemptOver(ReadyLink<Stub>* link,
   grpc::ClientContext context;
   context.set_deadline(deadline);
   const grpc::Status status = ((**stub).*method)(&context, request, response);
-  return EndOf(status, context, *response);
+  AttemptEnd end = EndOf(status, context, *response);
+  link->OnEnd(stub->get(), end.status);
+  return end;
 }
 
 // Reads a stream with a time limit for each message. Call Finish once, at the end.
@@ -233,6 +310,7 @@ class StreamReader {
     return grpc::Status(grpc::StatusCode::DEADLINE_EXCEEDED,
                         absl::StrCat("the server sent no message for ", silence_ms_, " ms"));
   }
+  // Thread-safe.
   void Cancel() { context_.TryCancel(); }
   const grpc::ClientContext& context() const { return context_; }
 

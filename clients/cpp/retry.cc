@@ -10,29 +10,15 @@
 #include <string>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 
 namespace lamppost::client {
 namespace {
 
-// Codes with which a server rejects a request before processing it.
-bool IsAdmissionError(absl::StatusCode code) {
-  switch (code) {
-    case absl::StatusCode::kInvalidArgument:
-    case absl::StatusCode::kNotFound:
-    case absl::StatusCode::kAlreadyExists:
-    case absl::StatusCode::kPermissionDenied:
-    case absl::StatusCode::kUnauthenticated:
-    case absl::StatusCode::kResourceExhausted:
-    case absl::StatusCode::kFailedPrecondition:
-    case absl::StatusCode::kOutOfRange:
-    case absl::StatusCode::kUnimplemented:
-      return true;
-    default:
-      return false;
-  }
-}
+constexpr absl::string_view kNodeMark = "@node-";
+constexpr size_t kNodeHashDigits = 8;
 
 // Codes that concern the request and not the state of the server.
 bool IsAboutTheRequest(absl::StatusCode code) {
@@ -48,10 +34,11 @@ bool NodeIsInTrouble(const absl::Status& status) {
          ErrorReason(status) != "REPLICAS_PENDING";
 }
 
-// Whether the node rejects every write, while others may accept it.
+// Whether the node rejects every write, or is no such server at all, while others may accept the call.
 bool RejectsWrites(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
-  return reason == "NODE_REMOVED" || reason == "DISK_FULL";
+  return reason == "NODE_REMOVED" || reason == "DISK_FULL" ||
+         (reason.empty() && absl::IsUnimplemented(status));
 }
 
 // Whether the node cannot answer yet, while others may be able to.
@@ -59,6 +46,11 @@ bool IsUnready(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
   return reason == "STARTING" || reason == "REFILLING" || reason == "NOT_A_MEMBER" ||
          reason == "SESSION_AHEAD";
+}
+
+// Returns how the connection has failed, as AsRefusal and AsProxyFailure have noted it.
+std::string ConnectionFailureOf(const absl::Status& status) {
+  return ErrorMetadata(status)["connection"];
 }
 
 }  // namespace
@@ -75,6 +67,27 @@ absl::string_view ToString(Outcome outcome) {
       return "pending";
   }
   return "unknown";
+}
+
+bool IsUnanswered(const absl::Status& status) {
+  return !status.ok() && ErrorReason(status).empty();
+}
+
+bool IsAdmissionError(absl::StatusCode code) {
+  switch (code) {
+    case absl::StatusCode::kInvalidArgument:
+    case absl::StatusCode::kNotFound:
+    case absl::StatusCode::kAlreadyExists:
+    case absl::StatusCode::kPermissionDenied:
+    case absl::StatusCode::kUnauthenticated:
+    case absl::StatusCode::kResourceExhausted:
+    case absl::StatusCode::kFailedPrecondition:
+    case absl::StatusCode::kOutOfRange:
+    case absl::StatusCode::kUnimplemented:
+      return true;
+    default:
+      return false;
+  }
 }
 
 Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
@@ -105,9 +118,22 @@ absl::Status AsRefusal(absl::Status status) {
 }
 
 bool IsRefusal(const absl::Status& status) {
-  const std::map<std::string, std::string> metadata = ErrorMetadata(status);
-  const auto connection = metadata.find("connection");
-  return connection != metadata.end() && connection->second == "refused";
+  return ConnectionFailureOf(status) == "refused";
+}
+
+absl::Status AsProxyFailure(absl::Status status) {
+  return WithMetadata(std::move(status), "connection", "proxy");
+}
+
+bool IsProxyFailure(const absl::Status& status) {
+  return ConnectionFailureOf(status) == "proxy";
+}
+
+RetryDecision UnlessDiverted(RetryDecision decision, const absl::Status& status) {
+  if (decision.action == RetryDecision::Action::kStop || !IsProxyFailure(status)) return decision;
+  decision.action = RetryDecision::Action::kStop;
+  decision.why = "the proxy might pass a retry on to another node";
+  return decision;
 }
 
 void RetryBudget::OnSuccess() {
@@ -253,12 +279,18 @@ void StreamRetry::Begin(int64_t until_ms) {
 
 void StreamRetry::OnAnswer(int64_t until_ms) {
   options_.refusal_timeout_ms.reset();
+  has_answer_ = true;
   Begin(until_ms);
 }
 
 RetryDecision StreamRetry::OnFailure(const absl::Status& status, Reach reach, int64_t now_ms,
                                      Failover failover) {
-  RetryDecision decision = policy_->OnFailure(status, reach, now_ms);
+  // A write can be too large for gRPC, although earlier ones were not.
+  const bool is_too_large = kind_ != CallKind::kRead && absl::IsResourceExhausted(status);
+  const bool is_interruption = has_answer_ && IsUnanswered(status) && !is_too_large;
+  RetryDecision decision =
+      policy_->OnFailure(is_interruption ? absl::UnavailableError("") : status, reach, now_ms);
+  if (failover == Failover::kNever) decision = UnlessDiverted(std::move(decision), status);
   if (decision.use_next_node && failover == Failover::kAlways) node_ = (node_ + 1) % nodes_;
   return decision;
 }
@@ -274,7 +306,10 @@ int64_t DeadlineMs(std::optional<int64_t> timeout_ms, int64_t now_ms) {
 
 Connection::Connection(ConnectionOptions options)
     : options_(std::move(options)),
-      budget_(options_.retry.budget_tokens_max, options_.retry.budget_tokens_per_success) {}
+      quiet_at_ms_(options_.nodes.size()),
+      budget_(options_.retry.budget_tokens_max, options_.retry.budget_tokens_per_success) {
+  for (std::atomic<int64_t>& quiet_at_ms : quiet_at_ms_) quiet_at_ms = kNoDeadline;
+}
 
 CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
   TimeSource& time = *options_.time;
@@ -282,9 +317,9 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
   const auto timeout_ms = spec.timeout_ms ? spec.timeout_ms : options_.timeout_ms;
   RetryOptions retry_options = options_.retry;
   if (has_reached_server_) retry_options.refusal_timeout_ms.reset();  // The server may be restarting.
-  RetryPolicy policy(retry_options, spec.kind, DeadlineMs(timeout_ms, started_ms), &budget_, options_.random,
-                     options_.nodes.size());
-  size_t node = spec.failover == Failover::kNever ? spec.node : current_.load();
+  const int64_t deadline_ms = DeadlineMs(timeout_ms, started_ms);
+  RetryPolicy policy(retry_options, spec.kind, deadline_ms, &budget_, options_.random, options_.nodes.size());
+  size_t node = spec.failover == Failover::kNever ? spec.node : FirstNode(deadline_ms);
   CallEnd call;
   call.status = MakeError(absl::StatusCode::kDeadlineExceeded, "TIMEOUT", "no time is left for an attempt");
   Effect worst = EffectOf(spec.kind, Reach::kNotSent, call.status);
@@ -295,16 +330,21 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
       return Finish(spec, std::move(call), worst, "the timeout has passed", time.NowMs() - started_ms);
     }
     const uint64_t clock = clock_.Tick();
-    AttemptEnd end = attempt(node, clock, attempt_timeout_ms);
+    const bool would_stay = spec.failover == Failover::kWithoutEffect && worst == Effect::kNone;
+    AttemptEnd end = would_stay ? ProbeAndAttempt(attempt, node, clock, attempt_timeout_ms)
+                                : attempt(node, clock, attempt_timeout_ms);
     if (end.server_clock) clock_.Observe(*end.server_clock);
     if (end.reach == Reach::kSent) has_reached_server_ = true;
     const int64_t end_us = time.NowUs();
+    if (end.reach == Reach::kSent && !IsUnanswered(end.status)) quiet_at_ms_[node] = end_us / 1000 + kQuietMs;
 
     RetryDecision decision;
     if (end.status.ok()) {
       policy.OnSuccess();
+      if (call.attempts > 0 && node < current_) current_ = node;  // The node has recovered.
     } else {
       decision = policy.OnFailure(end.status, end.reach, end_us / 1000);
+      if (spec.failover != Failover::kAlways) decision = UnlessDiverted(std::move(decision), end.status);
     }
     const bool retry = decision.action == RetryDecision::Action::kRetry;
     const Effect effect = EffectOf(spec.kind, end.reach, end.status);
@@ -321,17 +361,48 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
     }
     const bool may_leave = spec.failover == Failover::kAlways ||
                            (spec.failover == Failover::kWithoutEffect && worst == Effect::kNone);
-    const size_t next = decision.use_next_node ? MoveOn(node) : node;  // Other calls move on in any case.
-    if (may_leave) node = next;
+    // Other calls leave a failing node at once, even if this call has to stay.
+    const size_t next = decision.use_next_node || NodeIsInTrouble(end.status) ? MoveOn(node) : node;
+    if (decision.use_next_node && may_leave) node = next;
     if (!retry) return Finish(spec, std::move(call), worst, decision.why, end_us / 1000 - started_ms);
     time.SleepMs(decision.delay_ms);
   }
 }
 
+AttemptEnd Connection::ProbeAndAttempt(Attempt attempt, size_t node, uint64_t clock, int64_t timeout_ms) {
+  const int64_t start_ms = options_.time->NowMs();
+  if (options_.probe && options_.nodes.size() > 1 && start_ms >= quiet_at_ms_[node]) {
+    const absl::Status status = options_.probe(node, Probe::kResponds, timeout_ms / 2);
+    if (NodeIsInTrouble(status)) return {status, Reach::kNotSent};
+  }
+  return attempt(node, clock, std::max<int64_t>(1, start_ms + timeout_ms - options_.time->NowMs()));
+}
+
 size_t Connection::MoveOn(size_t failed) {
   const size_t next = (failed + 1) % options_.nodes.size();
   size_t expected = failed;
-  return current_.compare_exchange_strong(expected, next) ? next : expected;
+  if (!current_.compare_exchange_strong(expected, next)) return expected;
+  probe_at_ms_ = options_.time->NowMs() + kProbeIntervalMs;
+  return next;
+}
+
+size_t Connection::FirstNode(int64_t deadline_ms) {
+  const size_t current = current_;
+  if (current == 0 || !options_.probe) return current;
+  const int64_t now_ms = options_.time->NowMs();
+  int64_t due_ms = probe_at_ms_;
+  if (now_ms < due_ms || !probe_at_ms_.compare_exchange_strong(due_ms, now_ms + kProbeIntervalMs))
+    return current;
+  // The probes leave at least half of the time for the call.
+  const int64_t timeout_ms =
+      std::min(kProbeTimeoutMs, (deadline_ms - now_ms) / static_cast<int64_t>(2 * current));
+  for (size_t node = 0; node < current; ++node) {
+    const absl::Status status = options_.probe(node, Probe::kHasCaughtUp, timeout_ms);
+    if (IsUnanswered(status) || NodeIsInTrouble(status)) continue;
+    current_ = node;
+    return node;
+  }
+  return current;
 }
 
 CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, absl::string_view why,
@@ -347,8 +418,11 @@ CallEnd Connection::Finish(const CallSpec& spec, CallEnd end, Effect worst, absl
     absl::StrAppend(&message, "; the ", spec.noun, " may or may not have taken effect");
   }
   const bool needs_request_id = end.outcome == Outcome::kUnknown || end.outcome == Outcome::kPending;
-  if (needs_request_id && !spec.request_id.empty())
-    absl::StrAppend(&message, ", request id ", spec.request_id);
+  if (needs_request_id && !spec.request_id.empty()) {
+    const bool names_node = spec.failover == Failover::kWithoutEffect;
+    absl::StrAppend(&message, ", request id ",
+                    names_node ? RequestIdAt(spec.request_id, end.node) : spec.request_id);
+  }
   if (needs_request_id && spec.failover != Failover::kAlways)
     absl::StrAppend(&message, "; retry it only at the node that may have applied it",
                     spec.failover == Failover::kNever ? "" : ", " + end.node);
@@ -363,6 +437,20 @@ std::string MintRequestId() {
     absl::StrAppend(&id, absl::Hex(static_cast<uint32_t>(device()), absl::kZeroPad8));
   }
   return id;
+}
+
+std::string RequestIdAt(absl::string_view request_id, absl::string_view node) {
+  // FNV-1a, which is the same in every process. The address itself could exceed the length of an id.
+  uint32_t hash = 2166136261;
+  for (const char c : node) hash = (hash ^ static_cast<uint8_t>(c)) * 16777619;
+  return absl::StrCat(request_id, kNodeMark, absl::Hex(hash, absl::kZeroPad8));
+}
+
+absl::string_view WithoutNode(absl::string_view request_id) {
+  const size_t suffix_bytes = kNodeMark.size() + kNodeHashDigits;
+  if (request_id.size() <= suffix_bytes) return request_id;
+  const size_t start = request_id.size() - suffix_bytes;
+  return absl::StartsWith(request_id.substr(start), kNodeMark) ? request_id.substr(0, start) : request_id;
 }
 
 RandomSource MakeRandomSource() {

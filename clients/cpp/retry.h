@@ -63,6 +63,12 @@ enum class Reach {
 // The effect that an attempt may have had.
 enum class Effect { kNone, kPossible, kDone };
 
+// Whether this is an error of gRPC or of a proxy. All errors of a Lamppost server have a reason.
+bool IsUnanswered(const absl::Status& status);
+
+// Whether a server uses this code to reject a request before processing it.
+bool IsAdmissionError(absl::StatusCode code);
+
 // Evaluates the status of an attempt. A request had no effect if it was not sent, or if the server rejected
 // it: with a code such as INVALID_ARGUMENT, or with UNAVAILABLE and a Lamppost reason. There are exceptions:
 // after STORAGE_FAILED the write may be on disk, after RUN_INTERRUPTED the function had started, and after
@@ -139,6 +145,10 @@ using RandomSource = std::function<double()>;
 absl::Status AsRefusal(absl::Status status);
 bool IsRefusal(const absl::Status& status);
 
+// Marks an error as a call that a proxy has broken off. The proxy may pass a retry on to another node.
+absl::Status AsProxyFailure(absl::Status status);
+bool IsProxyFailure(const absl::Status& status);
+
 struct RetryDecision {
   enum class Action { kRetry, kStop };
 
@@ -147,6 +157,9 @@ struct RetryDecision {
   std::string why;             // kStop: the reason, for error messages. Empty if the status explains it.
   bool use_next_node = false;  // Whether the next attempt, or the next call after kStop, uses the next node.
 };
+
+// Returns the decision for a write that must stay with its node: a retry only if no proxy can divert it.
+RetryDecision UnlessDiverted(RetryDecision decision, const absl::Status& status);
 
 // Decides whether, when and at which node to repeat a failed attempt of one call. The caller sleeps. Not
 // thread-safe.
@@ -213,7 +226,8 @@ class StreamRetry {
 
   // Starts a new series without failures, which may last until this time. kNoDeadline: without a limit.
   void Begin(int64_t until_ms);
-  // As Begin, after an answer. From now on, a node that refuses connections counts as restarting.
+  // As Begin, after an answer. From now on, a node that refuses connections counts as restarting, and so does
+  // a node in whose place a proxy or another server rejects the stream.
   void OnAnswer(int64_t until_ms);
   // The time for the next connection attempt; 0 if there is none left.
   int64_t ConnectTimeoutMs(int64_t now_ms) const { return policy_->AttemptTimeoutMs(now_ms); }
@@ -228,6 +242,7 @@ class StreamRetry {
   const RandomSource random_;
   RetryBudget budget_;  // For this stream only, and unlimited, because each series has a time limit.
   std::optional<RetryPolicy> policy_;
+  bool has_answer_ = false;
   size_t node_ = 0;
 };
 
@@ -316,6 +331,15 @@ class ClientClock {
   std::atomic<uint64_t> counter_{0};
 };
 
+// The question of a probe.
+enum class Probe {
+  kResponds,
+  kHasCaughtUp,  // Whether the node also has all data that the client has seen at other nodes.
+};
+
+// Makes a cheap read at a node. Must be thread-safe.
+using ProbeFn = std::function<absl::Status(size_t node, Probe probe, int64_t timeout_ms)>;
+
 struct ConnectionOptions {
   std::vector<std::string> nodes;     // Their names, in order of preference; at least one.
   std::optional<int64_t> timeout_ms;  // For calls without their own.
@@ -323,12 +347,15 @@ struct ConnectionOptions {
   AttemptObserver observer;          // May be empty.
   std::shared_ptr<TimeSource> time;  // Required.
   RandomSource random;               // Required.
+  ProbeFn probe;                     // Empty: no probes, so calls never return to an earlier node.
 };
 
 struct CallSpec {
   absl::string_view method;
   CallKind kind = CallKind::kRead;
-  std::string request_id;             // For calls that change something. Only used in messages.
+  // For calls that change something. Only used in messages. With Failover::kWithoutEffect, attempts must send
+  // RequestIdAt(request_id, node).
+  std::string request_id;
   std::optional<int64_t> timeout_ms;  // Unset: the connection's.
   absl::string_view noun = "write";   // For messages: "the write may or may not have taken effect".
   Failover failover = Failover::kAlways;
@@ -345,10 +372,20 @@ struct CallEnd {
 };
 
 // Makes calls to a list of nodes, with retries and fail-over. Thread-safe.
+//
+// Calls begin at the current node. While that is not the first one, one call every kProbeIntervalMs first
+// probes the nodes before it, and the first node that has caught up becomes the current one.
+//
+// A write with Failover::kWithoutEffect could not leave a node that hangs. So if there is another node, it
+// first probes a node that has not answered for kQuietMs.
 class Connection {
  public:
   // Makes an attempt at options.nodes[node]. `clock` must be sent with the request.
   using Attempt = absl::FunctionRef<AttemptEnd(size_t node, uint64_t clock, int64_t timeout_ms)>;
+
+  static constexpr int64_t kQuietMs = 100;
+  static constexpr int64_t kProbeIntervalMs = 5000;
+  static constexpr int64_t kProbeTimeoutMs = 250;  // For each node.
 
   explicit Connection(ConnectionOptions options);
 
@@ -361,10 +398,18 @@ class Connection {
  private:
   // Makes the next node the first choice of future calls, unless another thread has already done so.
   size_t MoveOn(size_t failed);
+  // Returns the node for the first attempt of a call with this deadline. Probes other nodes if that is due.
+  size_t FirstNode(int64_t deadline_ms);
+  // Makes the attempt, unless the node has been quiet and does not respond to a probe.
+  AttemptEnd ProbeAndAttempt(Attempt attempt, size_t node, uint64_t clock, int64_t timeout_ms);
   CallEnd Finish(const CallSpec& spec, CallEnd end, Effect worst, absl::string_view why, int64_t elapsed_ms);
 
   const ConnectionOptions options_;
   std::atomic<size_t> current_{0};
+  std::atomic<int64_t> probe_at_ms_{0};
+  // For each node, the time from which it counts as quiet. kNoDeadline until its first answer, because a new
+  // connection already shows that the node responds.
+  std::vector<std::atomic<int64_t>> quiet_at_ms_;
   std::atomic<bool> has_reached_server_{false};
   RetryBudget budget_;
   ClientClock clock_;
@@ -372,6 +417,12 @@ class Connection {
 
 // Returns 32 hexadecimal digits from the operating system's generator, unique for each write. Thread-safe.
 std::string MintRequestId();
+
+// Returns the request id with a suffix that stands for the node (host:port), so that a caller who repeats the
+// write with this id reaches the same node.
+std::string RequestIdAt(absl::string_view request_id, absl::string_view node);
+// Returns the request id without the suffix of RequestIdAt, or unchanged if it has none.
+absl::string_view WithoutNode(absl::string_view request_id);
 
 // Returns a fast, thread-safe generator for jitter, seeded by the operating system.
 RandomSource MakeRandomSource();

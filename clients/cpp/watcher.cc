@@ -1,8 +1,5 @@
 #include "clients/cpp/watcher.h"
 
-#include <grpcpp/channel.h>
-#include <grpcpp/client_context.h>
-
 #include <algorithm>
 #include <chrono>
 #include <condition_variable>
@@ -11,6 +8,7 @@
 #include <thread>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "clients/cpp/client.h"
 #include "clients/cpp/grpc_stubs.h"
 #include "lamppost/kv/v1/admin_service.grpc.pb.h"
@@ -19,6 +17,9 @@
 
 namespace lamppost::client {
 namespace {
+
+// How long a name may lead to a node that does not know the watch's session.
+constexpr int64_t kStrangerMs = 30'000;
 
 absl::Status TimeIsUp() {
   return MakeError(absl::StatusCode::kDeadlineExceeded, "TIMEOUT", "the watch's timeout has passed");
@@ -30,9 +31,9 @@ absl::Status NoAnswer(const absl::Status& last) {
                    "no node has answered within the watch's timeout" + why);
 }
 
-bool IsTemporary(absl::StatusCode code) {
-  return code == absl::StatusCode::kUnavailable || code == absl::StatusCode::kCancelled ||
-         code == absl::StatusCode::kDeadlineExceeded;
+bool IsTemporary(const absl::Status& status) {
+  return absl::IsUnavailable(status) || absl::IsCancelled(status) || absl::IsDeadlineExceeded(status) ||
+         IsUnanswered(status);
 }
 
 }  // namespace
@@ -64,7 +65,7 @@ void Watcher::Stop() {
   {
     std::lock_guard<std::mutex> lock(mutex_);
     stopped_ = true;
-    if (call_ != nullptr) call_->context.TryCancel();
+    if (call_ != nullptr) call_->reader->Cancel();
   }
   stopped_changed_.notify_all();
 }
@@ -77,11 +78,7 @@ kv::v1::WatchRequest Watcher::MakeRequest() {
   request.set_conflicts(options_.subject == WatchSubject::kConflicts);
   request.set_keys_only(options_.content == WatchContent::kKeysOnly);
   if (session_) *request.mutable_session() = *session_;
-  if (options_.progress_interval_ms) {
-    request.mutable_progress_interval()->set_seconds(*options_.progress_interval_ms / 1000);
-    request.mutable_progress_interval()->set_nanos(
-        static_cast<int32_t>(*options_.progress_interval_ms % 1000 * 1'000'000));
-  }
+  SetTtl(options_.progress_interval_ms, request.mutable_progress_interval());
   return request;
 }
 
@@ -101,21 +98,23 @@ AttemptEnd Watcher::Open() {
     return end;
   }
   auto call = std::make_unique<Call>();
-  if (options_.timeout_ms) {
-    call->context.set_deadline(now + std::chrono::milliseconds(DeadlineMs() - opened_us_ / 1000));
-  }
+  std::optional<int64_t> timeout_ms;
+  if (options_.timeout_ms) timeout_ms = DeadlineMs() - client_->time().NowMs();
+  const int64_t silence_ms = options_.progress_interval_ms + client_->options().retry.attempt_timeout_ms;
   call->stub = *std::move(stub);
-  call->reader = call->stub->Watch(&call->context, MakeRequest());
+  call->reader.emplace(call->stub.get(), &kv::v1::KvService::Stub::AsyncWatch, MakeRequest(), silence_ms,
+                       timeout_ms);
   std::lock_guard<std::mutex> lock(mutex_);
   call_ = std::move(call);
-  if (stopped_) call_->context.TryCancel();
+  if (stopped_) call_->reader->Cancel();
   return end;
 }
 
 AttemptEnd Watcher::Close() {
   AttemptEnd end;
-  end.status = FromGrpcStatus(call_->reader->Finish());
-  if (const auto clock = ClockFromTrailers(call_->context)) {
+  end.status = StatusOfRpc(call_->reader->Finish());
+  links_[retry_.node()]->OnEnd(call_->stub.get(), end.status);
+  if (const auto clock = ClockFromTrailers(call_->reader->context())) {
     end.server_clock = clock->counter;
     client_->mutable_clock()->Observe(clock->counter);
   }
@@ -129,6 +128,10 @@ AttemptEnd Watcher::Close() {
 bool Watcher::Next() {
   while (status_.ok()) {
     AttemptEnd end;
+    if (call_ != nullptr && links_[retry_.node()]->HasMoved(call_->stub.get())) {
+      call_->reader->Cancel();
+      Close();
+    }
     if (call_ == nullptr) end = Open();
     if (call_ != nullptr) {
       if (call_->reader->Read(&message_)) {
@@ -146,6 +149,12 @@ bool Watcher::Next() {
     if (!PrepareRetry(end)) return false;
   }
   return false;
+}
+
+bool Watcher::MayBeFromAStranger(const absl::Status& status, int64_t now_ms) const {
+  const bool is_name = absl::StartsWith(client_->options().nodes[retry_.node()].Target(), "dns:");
+  return has_answer_ && is_name && ErrorReason(status) == "SESSION_LOST" &&
+         now_ms - interrupted_ms_.value_or(now_ms) < kStrangerMs;
 }
 
 void Watcher::ReportStall(const absl::Status& status, int64_t now_ms) {
@@ -172,7 +181,9 @@ bool Watcher::PrepareRetry(const AttemptEnd& end) {
     status_ = has_answer_ ? TimeIsUp() : connect_error_.ok() ? NoAnswer(end.status) : connect_error_;
     return false;
   }
-  const RetryDecision decision = retry_.OnFailure(end.status, end.reach, now_us / 1000);
+  const absl::Status failure =
+      MayBeFromAStranger(end.status, now_us / 1000) ? absl::UnavailableError("") : end.status;
+  const RetryDecision decision = retry_.OnFailure(failure, end.reach, now_us / 1000);
   const bool again = decision.action == RetryDecision::Action::kRetry;
   if (client_->options().observer) {
     client_->options().observer({"Watch",
@@ -188,7 +199,7 @@ bool Watcher::PrepareRetry(const AttemptEnd& end) {
   }
   if (!again) {
     // Only the time limit ends a watch after a temporary error.
-    const bool late = has_answer_ && options_.timeout_ms && IsTemporary(end.status.code());
+    const bool late = has_answer_ && options_.timeout_ms && IsTemporary(end.status);
     status_ = late ? TimeIsUp() : end.status;
     return false;
   }
@@ -224,21 +235,17 @@ kv::v1::Session SessionAfter(const kv::v1::Session& before, const kv::v1::WatchR
 
 namespace {
 
-constexpr int kTraceBytesMax = 4 << 20;
+constexpr int64_t kTraceSilenceMs = 3000;  // A node sends a message at least once a second.
 constexpr std::chrono::milliseconds kConnectMax{1000};
 constexpr std::chrono::milliseconds kPause{100};  // Before a stream is opened again.
 
 }  // namespace
 
-// A closed connection reveals that a process has ended, and keepalive that it hangs.
 class TraceFeed::Stream {
  public:
-  Stream(size_t node, Address address, std::shared_ptr<grpc::ChannelCredentials> credentials,
+  Stream(size_t node, const Address& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
          TraceReceiver* receiver)
-      : node_(node),
-        address_(std::move(address)),
-        credentials_(std::move(credentials)),
-        receiver_(receiver) {}
+      : node_(node), link_(address, credentials), receiver_(receiver) {}
 
   void Start() {
     thread_ = std::thread([this] { Run(); });
@@ -248,7 +255,7 @@ class TraceFeed::Stream {
     {
       std::lock_guard<std::mutex> lock(mutex_);
       stopped_ = true;
-      if (context_ != nullptr) context_->TryCancel();
+      if (reader_ != nullptr) reader_->Cancel();
     }
     changed_.notify_all();
   }
@@ -257,6 +264,9 @@ class TraceFeed::Stream {
   }
 
  private:
+  using Stub = kv::v1::AdminService::Stub;
+  using Reader = StreamReader<kv::v1::TraceResponse>;
+
   void Run() {
     while (!IsStopped()) {
       const absl::Status status = Follow();
@@ -272,43 +282,37 @@ class TraceFeed::Stream {
     return stopped_;
   }
 
-  // Lets Stop cancel the call. Returns false if Stop was called before.
-  bool Begin(grpc::ClientContext* context) {
+  // Lets Stop cancel this stream; null: none.
+  void SetReader(Reader* reader) {
     std::lock_guard<std::mutex> lock(mutex_);
-    context_ = stopped_ ? nullptr : context;
-    return context_ != nullptr;
-  }
-  void End() {
-    std::lock_guard<std::mutex> lock(mutex_);
-    context_ = nullptr;
+    reader_ = reader;
+    if (stopped_ && reader_ != nullptr) reader_->Cancel();
   }
 
   absl::Status Follow() {
-    const auto channel = OpenChannel(address_.Target(), LinkArguments(kTraceBytesMax), credentials_);
-    const absl::Status ready =
-        WaitUntilReady(channel.get(), address_.HostPort(), std::chrono::system_clock::now() + kConnectMax,
-                       kConnectMax.count());
-    if (!ready.ok()) return ready;
-    const auto stub = kv::v1::AdminService::NewStub(channel);
-    grpc::ClientContext context;
-    if (!Begin(&context)) return absl::OkStatus();
-    const auto reader = stub->Trace(&context, kv::v1::TraceRequest());
+    const auto stub = link_.Get(std::chrono::system_clock::now() + kConnectMax, kConnectMax.count());
+    if (!stub.ok()) return stub.status();
+    Reader reader(stub->get(), &Stub::AsyncTrace, kv::v1::TraceRequest(), kTraceSilenceMs, std::nullopt);
+    SetReader(&reader);
     kv::v1::TraceResponse message;
-    while (reader->Read(&message)) receiver_->OnMessage(node_, message);
-    const absl::Status status = FromGrpcStatus(reader->Finish());
-    End();
+    while (reader.Read(&message)) {
+      receiver_->OnMessage(node_, message);
+      if (link_.HasMoved(stub->get())) reader.Cancel();
+    }
+    const absl::Status status = StatusOfRpc(reader.Finish());
+    SetReader(nullptr);
+    link_.OnEnd(stub->get(), status);
     return status;
   }
 
   const size_t node_;
-  const Address address_;
-  const std::shared_ptr<grpc::ChannelCredentials> credentials_;
+  ReadyLink<Stub> link_;
   TraceReceiver* const receiver_;
   std::thread thread_;
   std::mutex mutex_;
   std::condition_variable changed_;
   bool stopped_ = false;
-  grpc::ClientContext* context_ = nullptr;  // Of the current call.
+  Reader* reader_ = nullptr;  // Of the current stream.
 };
 
 TraceFeed::TraceFeed(const std::vector<Address>& nodes,

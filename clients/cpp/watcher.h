@@ -11,9 +11,7 @@
 #ifndef LAMPPOST_CLIENTS_CPP_WATCHER_H_
 #define LAMPPOST_CLIENTS_CPP_WATCHER_H_
 
-#include <grpcpp/client_context.h>
 #include <grpcpp/security/credentials.h>
-#include <grpcpp/support/sync_stream.h>
 
 #include <condition_variable>
 #include <cstddef>
@@ -46,7 +44,9 @@ struct WatchOptions {
   WatchSubject subject = WatchSubject::kKeys;
   std::optional<kv::v1::Session> session;  // See WatchRequest.
   WatchContent content = WatchContent::kKeysAndValues;
-  std::optional<int64_t> progress_interval_ms;
+  // How often the node sends a message without events. A node counts as hanging if it stays silent for this
+  // time plus the client's attempt timeout. With each message, the watch also checks the address of the node.
+  int64_t progress_interval_ms = 2'000;
   std::optional<int64_t> timeout_ms;  // For the whole watch. Unset: unlimited.
   // Time limit until the first answer of any node. After that answer, the watch reconnects for ever.
   int64_t first_answer_ms = 10'000;
@@ -81,13 +81,10 @@ class Watcher {
   void Stop();
 
  private:
-  using Reader = grpc::ClientReader<kv::v1::WatchResponse>;
-
   // An open stream.
   struct Call {
-    grpc::ClientContext context;
     std::shared_ptr<kv::v1::KvService::Stub> stub;
-    std::unique_ptr<Reader> reader;
+    std::optional<StreamReader<kv::v1::WatchResponse>> reader;
     bool answered = false;
   };
 
@@ -98,6 +95,8 @@ class Watcher {
   // Decides whether to reconnect after this error. If so, waits for the back-off and returns true.
   bool PrepareRetry(const AttemptEnd& end);
   int64_t DeadlineMs() const;
+  // Whether the error may come from another cluster's node at an old address of the node's name.
+  bool MayBeFromAStranger(const absl::Status& status, int64_t now_ms) const;
   // Calls on_stalled if the interruption has lasted too long.
   void ReportStall(const absl::Status& status, int64_t now_ms);
 
@@ -138,7 +137,7 @@ class TraceReceiver {
 };
 
 // Follows the events of several nodes (AdminService.Trace), with one stream for each node that is reopened
-// whenever it breaks.
+// whenever it breaks, the node hangs, or its name gets another address.
 //
 // Call Start and Stop on one thread. They do not throw.
 class TraceFeed {
