@@ -111,7 +111,7 @@ FunctionClientOptions Complete(FunctionClientOptions options) {
 ConnectionOptions ConnectionOptionsOf(const FunctionClientOptions& options,
                                       const FunctionEnvironment& environment) {
   ConnectionOptions connection;
-  // gRPC selects the server, so the retry loop sees a single node.
+  // The stub selects the server, so the retry loop sees a single node.
   connection.nodes = {absl::StrJoin(options.servers, ",", [](std::string* out, const Address& server) {
     absl::StrAppend(out, server.HostPort());
   })};

@@ -191,7 +191,7 @@ class FunctionClient {
  public:
   using ProgressFn = FunctionStub::ProgressFn;
 
-  // Connects at the first call. If the servers cannot be combined (function_stub.h), every call fails with
+  // Connects at the first call. If CheckServers rejects the servers, every call fails with
   // the reason.
   explicit FunctionClient(FunctionClientOptions options, FunctionEnvironment environment = {});
   FunctionClient(const FunctionClient&) = delete;

@@ -155,7 +155,7 @@ TEST(FunctionClientGrpcTest, FailsWithoutSendingIfNoServerIsHealthy) {
 
 TEST(FunctionClientGrpcTest, SkipsUnreachableServersWithoutUsingAnAttempt) {
   FakeFunctionServer b("B");
-  FunctionClient client(PatientOptions({DeadAddress(), b.address(), DeadAddress()}));
+  FunctionClient client(PatientOptions({DeadAddress(), "nowhere.invalid:1", b.address(), DeadAddress()}));
   for (int i = 0; i < 10; ++i) {
     const FunctionCallResult result = client.Call("echo", Json::object());
     ASSERT_TRUE(result.ok()) << result.status;

@@ -14,13 +14,11 @@
 #include <vector>
 
 #include "absl/strings/match.h"
-#include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
 #include "clients/cpp/grpc_stubs.h"
-#include "clients/cpp/resolver.h"
 #include "clients/cpp/retry.h"
+#include "clients/cpp/server_pool.h"
 #include "lamppost/rpc/v1/fault_service.grpc.pb.h"
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
 #include "services/common/error.h"
@@ -32,73 +30,41 @@ using rpc::v1::FaultService;
 using rpc::v1::FunctionService;
 using Deadline = std::chrono::system_clock::time_point;
 
-constexpr char kServiceConfig[] = R"({"loadBalancingConfig":[{"round_robin":{}}],)"
-                                  R"("healthCheckConfig":{"serviceName":"lamppost.rpc.v1.FunctionService"}})";
-
-// How long a slow name lookup may delay the connection to the other servers.
-constexpr std::chrono::milliseconds kLookUpMax{2000};
 // A server that runs a call counts as hanging if it accepts no connection within this time.
 constexpr std::chrono::milliseconds kReconnectMax{2000};
 // Short, because the server may end a run soon after its last caller has left.
 constexpr std::chrono::milliseconds kInquiryMax{500};
 
-struct ServerStubs {
-  explicit ServerStubs(const std::shared_ptr<grpc::Channel>& channel)
-      : functions(FunctionService::NewStub(channel)), faults(FaultService::NewStub(channel)) {}
-
-  const std::unique_ptr<FunctionService::Stub> functions;
-  const std::unique_ptr<FaultService::Stub> faults;
-};
-
-grpc::ChannelArguments ServerArguments() {
-  grpc::ChannelArguments arguments = LinkArguments(kOutcomeBytesMax);
-  arguments.SetServiceConfigJSON(kServiceConfig);
-  // Ignores load-balancing settings from the name server.
-  arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
-  return arguments;
-}
-
-absl::StatusOr<std::shared_ptr<grpc::Channel>> Open(
-    const std::vector<Address>& servers, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
-    Deadline deadline) {
-  const absl::StatusOr<std::string> target = ResolveTarget(servers, deadline);
-  if (!target.ok()) return target.status();
-  return OpenChannel(*target, ServerArguments(), credentials);
-}
-
-std::string NameOf(const std::vector<Address>& servers) {
-  return absl::StrJoin(
-      servers, ",", [](std::string* out, const Address& server) { absl::StrAppend(out, server.HostPort()); });
-}
-
-// As EndOf, with the server that gRPC has selected.
+// As EndOf, with the name of the server. Tells the pool how the RPC has ended.
 template <typename Response>
-AttemptEnd EndAtServer(const grpc::Status& status, const grpc::ClientContext& context,
-                       const Response& response) {
+AttemptEnd EndAtServer(ServerPool* pool, const ServerStubs& server, const grpc::Status& status,
+                       const grpc::ClientContext& context, const Response& response) {
   AttemptEnd end = EndOf(status, context, response);
-  end.server = ServerOfPeer(context.peer());
+  end.server = server.name.empty() ? ServerOfPeer(context.peer()) : server.name;
+  pool->OnEnd(server, end.status);
   return end;
 }
+
+// Makes an attempt of a Call with hedging: if the RPC at `server` takes long, sends a second one with the
+// same request id, if possible to another server. gRPC 1.51 does not implement hedging.
+//
+// Blocks until an RPC succeeds, all have ended, or the deadline has passed. No RPC continues afterwards.
+AttemptEnd RunHedgedCall(ServerPool* pool, const ServerPool::Server& server,
+                         const rpc::v1::CallRequest& request, const CallPlan& plan, Deadline deadline,
+                         rpc::v1::CallResponse* response);
 
 class GrpcFunctionStub final : public FunctionStub {
  public:
   GrpcFunctionStub(const std::vector<Address>& servers,
                    const std::shared_ptr<grpc::ChannelCredentials>& credentials)
-      : servers_(servers),
-        credentials_(credentials),
-        link_(
-            NameOf(servers),
-            [servers, credentials](Deadline deadline) { return Open(servers, credentials, deadline); },
-            Resolver(servers)) {}
+      : pool_(servers, credentials) {}
 
   AttemptEnd Call(const rpc::v1::CallRequest& request, const CallPlan& plan,
                   rpc::v1::CallResponse* response) override {
     const Deadline deadline = DeadlineIn(plan.timeout_ms);
     const auto stubs = StubsFor(request.request_id(), plan.server, deadline, plan.timeout_ms);
     if (!stubs.ok()) return {stubs.status(), Reach::kNotSent};
-    AttemptEnd end = RunHedgedCall((*stubs)->functions.get(), request, plan, deadline, response);
-    link_.OnEnd(stubs->get(), end.status);
-    return end;
+    return RunHedgedCall(&pool_, *stubs, request, plan, deadline, response);
   }
 
   AttemptEnd CallStream(const rpc::v1::CallStreamRequest& request, const StreamPlan& plan,
@@ -128,9 +94,8 @@ class GrpcFunctionStub final : public FunctionStub {
     } else if (status.ok()) {
       status = grpc::Status(grpc::StatusCode::UNAVAILABLE, "the stream ended without an outcome");
     }
-    AttemptEnd end = EndAtServer(status, reader.context(), *response);
+    AttemptEnd end = EndAtServer(&pool_, **stubs, status, reader.context(), *response);
     end.server_clock = std::max(end.server_clock, newest_clock);
-    link_.OnEnd(stubs->get(), end.status);
     return end;
   }
 
@@ -169,34 +134,22 @@ class GrpcFunctionStub final : public FunctionStub {
   absl::StatusOr<std::shared_ptr<ServerStubs>> StubsFor(const std::string& request_id,
                                                         const std::string& server, Deadline deadline,
                                                         int64_t timeout_ms) {
-    if (!server.empty() && HasChoice()) {
-      if (std::shared_ptr<ServerStubs> stubs = ConnectToRun(request_id, server, deadline)) return stubs;
+    if (!server.empty()) {
+      ServerPool::Server same = pool_.Find(server, std::min(deadline, DeadlineIn(kReconnectMax.count())));
+      if (same != nullptr && MayKnow(*same, request_id, deadline)) return same;
     }
-    return link_.Get(deadline, timeout_ms);
+    return pool_.Next(deadline, timeout_ms);
   }
 
-  bool HasChoice() const { return servers_.size() > 1 || link_.resolver().addresses()[0].size() > 1; }
-
-  // Opens a channel to this server alone. Returns null if the server hangs, is not healthy, or has no record
-  // of the request.
-  std::shared_ptr<ServerStubs> ConnectToRun(const std::string& request_id, const std::string& server,
-                                            Deadline deadline) const {
-    const absl::StatusOr<Address> address = ParseAddress(server);
-    if (!address.ok()) return nullptr;
-    grpc::ChannelArguments arguments = ServerArguments();
-    // The certificate is for the name, not for the address behind it.
-    if (servers_.size() == 1) arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, servers_[0].HostPort());
-    const std::shared_ptr<grpc::Channel> channel = OpenChannel(address->Target(), arguments, credentials_);
-    const Deadline until = std::min(deadline, DeadlineIn(kReconnectMax.count()));
-    if (!WaitUntilReady(channel.get(), server, until, kReconnectMax.count()).ok()) return nullptr;
-    auto stubs = std::make_shared<ServerStubs>(channel);
+  // Returns false if the server says that it has no record of the request.
+  static bool MayKnow(const ServerStubs& server, const std::string& request_id, Deadline deadline) {
     grpc::ClientContext context;
     context.set_deadline(std::min(deadline, DeadlineIn(kInquiryMax.count())));
     rpc::v1::GetCallRequest request;
     request.set_request_id(request_id);
     rpc::v1::GetCallResponse response;
-    const grpc::Status status = stubs->functions->GetCall(&context, request, &response);
-    return status.error_code() == grpc::StatusCode::NOT_FOUND ? nullptr : stubs;
+    return server.functions->GetCall(&context, request, &response).error_code() !=
+           grpc::StatusCode::NOT_FOUND;
   }
 
   // Makes a unary RPC without hedging.
@@ -205,19 +158,15 @@ class GrpcFunctionStub final : public FunctionStub {
                     grpc::Status (Service::*method)(grpc::ClientContext*, const Request&, Response*),
                     const Request& request, int64_t timeout_ms, Response* response) {
     const Deadline deadline = DeadlineIn(timeout_ms);
-    const auto stubs = link_.Get(deadline, timeout_ms);
+    const auto stubs = pool_.Next(deadline, timeout_ms);
     if (!stubs.ok()) return {stubs.status(), Reach::kNotSent};
     grpc::ClientContext context;
     context.set_deadline(deadline);
     const grpc::Status status = (((**stubs).*service).get()->*method)(&context, request, response);
-    AttemptEnd end = EndAtServer(status, context, *response);
-    link_.OnEnd(stubs->get(), end.status);
-    return end;
+    return EndAtServer(&pool_, **stubs, status, context, *response);
   }
 
-  const std::vector<Address> servers_;
-  const std::shared_ptr<grpc::ChannelCredentials> credentials_;
-  ReadyLink<ServerStubs> link_;
+  ServerPool pool_;
 };
 
 }  // namespace
@@ -237,6 +186,7 @@ int64_t MicrosecondsSince(SteadyTime start) {
 }
 
 struct Rpc {
+  ServerPool::Server server;
   grpc::ClientContext context;
   rpc::v1::CallResponse response;
   grpc::Status status;
@@ -247,29 +197,31 @@ struct Rpc {
 
 class HedgedCall {
  public:
-  HedgedCall(rpc::v1::FunctionService::Stub* stub, const rpc::v1::CallRequest& request, Deadline deadline)
-      : stub_(stub), request_(request), deadline_(deadline) {}
+  HedgedCall(ServerPool* pool, const rpc::v1::CallRequest& request, Deadline deadline)
+      : pool_(pool), request_(request), deadline_(deadline) {}
 
   ~HedgedCall() {
     for (const std::unique_ptr<Rpc>& rpc : rpcs_) {
       if (!rpc->ended) rpc->context.TryCancel();
     }
-    while (!AllEnded()) Wait(std::nullopt);
-    queue_.Shutdown();
+    // Bypasses End, because a cancelled RPC says nothing about its server.
     void* tag;
     bool ok;
+    while (!AllEnded() && queue_.Next(&tag, &ok)) static_cast<Rpc*>(tag)->ended = true;
+    queue_.Shutdown();
     while (queue_.Next(&tag, &ok)) {
     }
   }
 
-  void Start(uint64_t clock) {
+  void Start(const ServerPool::Server& server, uint64_t clock) {
     rpcs_.push_back(std::make_unique<Rpc>());
     Rpc* rpc = rpcs_.back().get();
+    rpc->server = server;
     request_.mutable_clock()->set_counter(clock);
     rpc->report.clock_sent = clock;
     rpc->report.started_us = MicrosecondsSince(start_);
     rpc->context.set_deadline(deadline_);
-    rpc->reader = stub_->AsyncCall(&rpc->context, request_, &queue_);
+    rpc->reader = server->functions->AsyncCall(&rpc->context, request_, &queue_);
     rpc->reader->Finish(&rpc->response, &rpc->status, rpc);
   }
 
@@ -304,13 +256,13 @@ class HedgedCall {
   void End(Rpc* rpc) {
     rpc->ended = true;
     rpc->report.elapsed_us = MicrosecondsSince(start_) - rpc->report.started_us;
-    AttemptEnd end = EndAtServer(rpc->status, rpc->context, rpc->response);
+    AttemptEnd end = EndAtServer(pool_, *rpc->server, rpc->status, rpc->context, rpc->response);
     rpc->report.status = std::move(end.status);
     rpc->report.server = std::move(end.server);
     rpc->report.clock_received = end.server_clock;
   }
 
-  rpc::v1::FunctionService::Stub* const stub_;
+  ServerPool* const pool_;
   rpc::v1::CallRequest request_;
   const Deadline deadline_;
   const SteadyTime start_ = std::chrono::steady_clock::now();
@@ -330,12 +282,11 @@ const RpcReport& WorstOf(const HedgedCall& call) {
   return *worst;
 }
 
-}  // namespace
-
-AttemptEnd RunHedgedCall(rpc::v1::FunctionService::Stub* stub, const rpc::v1::CallRequest& request,
-                         const CallPlan& plan, Deadline deadline, rpc::v1::CallResponse* response) {
-  HedgedCall call(stub, request, deadline);
-  call.Start(request.clock().counter());
+AttemptEnd RunHedgedCall(ServerPool* pool, const ServerPool::Server& server,
+                         const rpc::v1::CallRequest& request, const CallPlan& plan, Deadline deadline,
+                         rpc::v1::CallResponse* response) {
+  HedgedCall call(pool, request, deadline);
+  call.Start(server, request.clock().counter());
   int hedges_left = plan.hedge_delay_ms ? plan.hedges_max : 0;
   const auto next_hedge = [&plan]() {
     return std::chrono::system_clock::now() + std::chrono::milliseconds(*plan.hedge_delay_ms);
@@ -345,7 +296,8 @@ AttemptEnd RunHedgedCall(rpc::v1::FunctionService::Stub* stub, const rpc::v1::Ca
   while (winner == nullptr && !call.AllEnded()) {
     Rpc* ended = call.Wait(hedges_left > 0 ? std::optional<Deadline>(hedge_at) : std::nullopt);
     if (ended == nullptr) {
-      call.Start(plan.tick());
+      const ServerPool::Server other = pool->NextBesides(*server);
+      call.Start(other == nullptr ? server : other, plan.tick());
       if (--hedges_left > 0) hedge_at = next_hedge();
     } else if (ended->report.status.ok()) {
       winner = ended;
@@ -363,6 +315,8 @@ AttemptEnd RunHedgedCall(rpc::v1::FunctionService::Stub* stub, const rpc::v1::Ca
   return end;
 }
 
+}  // namespace
+
 absl::Status CheckServers(const std::vector<Address>& servers) {
   absl::string_view wrong;
   if (servers.empty()) wrong = "no server is given";
@@ -373,33 +327,6 @@ absl::Status CheckServers(const std::vector<Address>& servers) {
   }
   if (wrong.empty()) return absl::OkStatus();
   return MakeError(absl::StatusCode::kInvalidArgument, "BAD_ADDRESS", wrong);
-}
-
-absl::StatusOr<std::string> ResolveTarget(const std::vector<Address>& servers, Deadline deadline) {
-  if (servers.size() == 1) return servers[0].Target();
-  Resolver resolver(servers);
-  resolver.Refresh(std::min(kLookUpMax, std::chrono::duration_cast<std::chrono::milliseconds>(
-                                            deadline - std::chrono::system_clock::now())));
-  const std::vector<IpAddresses> found = resolver.addresses();
-  const auto is_6 = [](const std::string& address) { return absl::StrContains(address, ':'); };
-  bool any_6 = false;
-  for (const IpAddresses& addresses : found) {
-    any_6 = any_6 || std::any_of(addresses.begin(), addresses.end(), is_6);
-  }
-  std::vector<std::string> parts;
-  for (size_t i = 0; i < servers.size(); ++i) {
-    for (const std::string& address : found[i]) {
-      const absl::string_view mapped = is_6(address) ? "" : "::ffff:";
-      std::string part = any_6 ? absl::StrCat("[", mapped, address, "]:", servers[i].port)
-                               : absl::StrCat(address, ":", servers[i].port);
-      if (std::find(parts.begin(), parts.end(), part) == parts.end()) parts.push_back(std::move(part));
-    }
-  }
-  if (parts.empty()) {
-    return AsRefusal(MakeError(absl::StatusCode::kUnavailable, "NOT_CONNECTED",
-                               "none of the server names can be resolved"));
-  }
-  return absl::StrCat(any_6 ? "ipv6:" : "ipv4:", absl::StrJoin(parts, ","));
 }
 
 std::string ServerOfPeer(absl::string_view peer) {

@@ -1,11 +1,9 @@
-// Connects to several function servers through one gRPC channel, with gRPC's round robin over the connected
-// and healthy ones.
+// Makes single attempts at function servers, which take turns.
 #ifndef LAMPPOST_CLIENTS_CPP_FUNCTION_STUB_H_
 #define LAMPPOST_CLIENTS_CPP_FUNCTION_STUB_H_
 
 #include <grpcpp/security/credentials.h>
 
-#include <chrono>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -80,37 +78,13 @@ class FunctionStub {
 
 using FunctionStubFactory = std::function<std::unique_ptr<FunctionStub>(const std::vector<Address>&)>;
 
-// Far above the limit for results, so that no outcome is too large to receive.
-inline constexpr int kOutcomeBytesMax = 64 << 20;
-
-// Connects at the first call. RPCs only go to connected servers that report through grpc.health.v1.Health
-// that they serve functions, or that have no health service. gRPC keeps trying the others in the background.
-// credentials: null for plain text. Without a usable server, the attempt fails with Reach::kNotSent; see
-// grpc_stubs.h.
+// Connects at the first call. RPCs only go to ready servers; see server_pool.h. credentials: null for plain
+// text. Without a ready server, the attempt fails with Reach::kNotSent; see grpc_stubs.h.
 std::unique_ptr<FunctionStub> MakeGrpcFunctionStub(
     const std::vector<Address>& servers, const std::shared_ptr<grpc::ChannelCredentials>& credentials);
 
-// Makes an attempt of a Call with hedging: if the first RPC takes long, sends a second one with the same
-// request id. gRPC 1.51 does not implement hedging.
-//
-// Blocks until an RPC succeeds, all have ended, or the deadline has passed. No RPC continues afterwards.
-// Thread-safe.
-AttemptEnd RunHedgedCall(rpc::v1::FunctionService::Stub* stub, const rpc::v1::CallRequest& request,
-                         const CallPlan& plan, std::chrono::system_clock::time_point deadline,
-                         rpc::v1::CallResponse* response);
-
-// Checks that ResolveTarget can combine the servers. INVALID_ARGUMENT (BAD_ADDRESS) if the list is empty, or
-// contains a dns:/// address besides others, since gRPC resolves that address itself.
+// INVALID_ARGUMENT (BAD_ADDRESS) if the list is empty, or contains a dns:/// address besides others.
 absl::Status CheckServers(const std::vector<Address>& servers);
-
-// Combines a list of servers into a single gRPC target. Thread-safe.
-//
-// Returns a single server's own target ("dns:///name:port" for a name, which gRPC resolves repeatedly). For
-// several servers, returns "ipv4:a:p,b:p" or "ipv6:[a]:p,[b]:p" with all names resolved now. If both versions
-// occur, IPv4 addresses are mapped to IPv6 (::ffff:a). Skips names that are unknown or take too long:
-// UNAVAILABLE (NOT_CONNECTED) if none is left.
-absl::StatusOr<std::string> ResolveTarget(const std::vector<Address>& servers,
-                                          std::chrono::system_clock::time_point deadline);
 
 // Returns the "host:port" in grpc::ClientContext::peer(), or an empty string if it is not a single peer.
 std::string ServerOfPeer(absl::string_view peer);

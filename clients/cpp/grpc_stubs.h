@@ -88,6 +88,10 @@ absl::Status StatusOfRpc(const grpc::Status& status);
 
 inline constexpr char kProxyBodyLimit[] = "PROXY_BODY_LIMIT";
 
+// A channel may connect for this long, even if its callers have shorter timeouts. Later it is replaced,
+// because TCP waits longer and longer between its attempts.
+inline constexpr std::chrono::milliseconds kConnectMin{1000};
+
 // Connects a channel before an RPC starts, to distinguish attempts that reached no server from those that may
 // have had an effect.
 //
@@ -170,13 +174,9 @@ class ReadyLink {
     return link_ != nullptr && &link_->stubs == stubs && link_->generation < generation;
   }
 
-  const Resolver& resolver() const { return resolver_; }
-
  private:
   // While a channel connects.
   static constexpr std::chrono::milliseconds kNameCheckInterval{500};
-  // A channel may connect for this long, even if its callers have shorter timeouts.
-  static constexpr std::chrono::milliseconds kConnectMin{1000};
 
   struct Link {
     Link(std::shared_ptr<grpc::Channel> channel_in, uint64_t generation_in)

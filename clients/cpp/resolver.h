@@ -22,7 +22,8 @@ using IpAddresses = std::set<std::string>;  // IPv6 addresses have no brackets.
 // Asks the system's resolver. Returns no address if the lookup fails. Blocks without a time limit.
 IpAddresses LookUpHost(const std::string& host);
 
-// Has no thread while it is not used, and none at all for IP addresses and localhost. Thread-safe.
+// Has no thread while it is not used, and none at all for IP addresses and localhost. Copies share their
+// state. Thread-safe.
 class Resolver {
  public:
   // Runs on threads that may outlive the resolver.

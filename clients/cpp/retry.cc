@@ -344,7 +344,8 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
       if (call.attempts > 0 && node < current_) current_ = node;  // The node has recovered.
     } else {
       decision = policy.OnFailure(end.status, end.reach, end_us / 1000);
-      if (spec.failover != Failover::kAlways) decision = UnlessDiverted(std::move(decision), end.status);
+      if (spec.failover != Failover::kAlways && end.reach == Reach::kSent)
+        decision = UnlessDiverted(std::move(decision), end.status);
     }
     const bool retry = decision.action == RetryDecision::Action::kRetry;
     const Effect effect = EffectOf(spec.kind, end.reach, end.status);

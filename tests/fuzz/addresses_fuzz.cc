@@ -1,12 +1,7 @@
 // Addresses in the flags --listen, --peers, --node and --server.
-#include <algorithm>
-#include <chrono>
 #include <string>
 #include <vector>
 
-#include "absl/strings/match.h"
-#include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
 #include "clients/cpp/function_stub.h"
 #include "services/common/address.h"
 #include "tests/fuzz/fuzz.h"
@@ -32,39 +27,9 @@ void CheckAddress(const Address& address, int port_min) {
   FUZZ_CHECK(again->Target() == address.Target(), "a gRPC target changed after formatting and parsing");
 }
 
-// Leaves out host names, because resolving them would need a lookup.
-std::vector<Address> Numeric(const std::vector<Address>& servers) {
-  std::vector<Address> numeric;
-  for (const Address& server : servers) {
-    if (!absl::StartsWith(server.Target(), "dns:")) numeric.push_back(server);
-  }
-  return numeric;
-}
-
-// Checks that the gRPC target of several servers contains only these servers.
-void CheckServerTarget(const std::vector<Address>& servers) {
-  const bool accepted = client::CheckServers(servers).ok();
-  FUZZ_CHECK(accepted || servers.size() > 1, "rejected a list with a single server");
-  if (!accepted) return;
-  const std::vector<Address> numeric = Numeric(servers);
-  if (numeric.size() < 2) return;
-  FUZZ_CHECK(client::CheckServers(numeric).ok(), "rejected a part of an accepted list");
-  const absl::StatusOr<std::string> target =
-      client::ResolveTarget(numeric, std::chrono::system_clock::now() + std::chrono::seconds(1));
-  FUZZ_CHECK(target.ok(), "numeric addresses were not resolved");
-  const std::vector<std::string> parts = absl::StrSplit(target->substr(5), ',');
-  FUZZ_CHECK(parts.size() <= numeric.size(), "the target has more servers than the list");
-  const std::string scheme = target->substr(0, 5);
-  FUZZ_CHECK(scheme == "ipv4:" || scheme == "ipv6:", "the target has an unknown scheme");
-  for (const std::string& part : parts) {
-    const std::string server = client::ServerOfPeer(absl::StrCat(scheme, part));
-    FUZZ_CHECK(ParseAddress(server).ok(), "rejected an address that ServerOfPeer has returned");
-    const bool named = std::any_of(numeric.begin(), numeric.end(), [&](const Address& each) {
-      const bool mapped = absl::StartsWith(each.host, "::ffff:");
-      return each.HostPort() == server || (mapped && ParseAddress(server)->port == each.port);
-    });
-    FUZZ_CHECK(named, "the target has a server that is not in the list");
-  }
+void CheckServerList(const std::vector<Address>& servers) {
+  FUZZ_CHECK(client::CheckServers(servers).ok() || servers.size() > 1,
+             "rejected a list with a single server");
 }
 
 }  // namespace
@@ -84,5 +49,5 @@ FUZZ_TARGET(addresses) {
   if (!list.ok()) return;
   FUZZ_CHECK(!list->empty() && list->size() <= kAddressesMax, "accepted a list that is empty or too long");
   for (const Address& address : *list) fuzz::CheckAddress(address, 1);
-  fuzz::CheckServerTarget(*list);
+  fuzz::CheckServerList(*list);
 }

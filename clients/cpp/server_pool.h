@@ -1,0 +1,94 @@
+// Chooses among equivalent function servers, with one channel for each of their IP addresses.
+//
+// gRPC's own round robin cannot send a retry to the same server, and does not reveal the server of an RPC
+// that has timed out.
+#ifndef LAMPPOST_CLIENTS_CPP_SERVER_POOL_H_
+#define LAMPPOST_CLIENTS_CPP_SERVER_POOL_H_
+
+#include <grpcpp/channel.h>
+#include <grpcpp/security/credentials.h>
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "clients/cpp/grpc_stubs.h"
+#include "clients/cpp/resolver.h"
+#include "lamppost/rpc/v1/fault_service.grpc.pb.h"
+#include "lamppost/rpc/v1/function_service.grpc.pb.h"
+#include "services/common/address.h"
+
+namespace lamppost::client {
+
+// Far above the limit for results, so that no outcome is too large to receive.
+inline constexpr int kOutcomeBytesMax = 64 << 20;
+
+// The channel to one server.
+struct ServerStubs {
+  explicit ServerStubs(const std::shared_ptr<grpc::Channel>& channel_in, std::string name_in = "");
+
+  const std::string name;  // IP address and port. Empty for the only server of a pool.
+  const std::shared_ptr<grpc::Channel> channel;
+  const std::unique_ptr<rpc::v1::FunctionService::Stub> functions;
+  const std::unique_ptr<rpc::v1::FaultService::Stub> faults;
+};
+
+// A server is ready if it is connected and reports through grpc.health.v1.Health that it serves functions, or
+// has no health service. gRPC keeps trying the others in the background. Channels are replaced as in
+// ReadyLink. Thread-safe.
+class ServerPool {
+ public:
+  using Deadline = std::chrono::system_clock::time_point;
+  using Server = std::shared_ptr<ServerStubs>;
+
+  // `servers` must not be empty. credentials: null for plain text. Does not connect yet.
+  ServerPool(const std::vector<Address>& servers,
+             const std::shared_ptr<grpc::ChannelCredentials>& credentials);
+
+  // Returns the ready servers in turn. Errors as for ReadyLink::Get.
+  absl::StatusOr<Server> Next(Deadline deadline, int64_t timeout_ms);
+  // Returns the next ready server besides this one, or null. Does not wait.
+  Server NextBesides(const ServerStubs& server);
+  // Returns the server with this name. Null if there is none, or it is not ready by the deadline.
+  Server Find(const std::string& name, Deadline deadline);
+
+  // Call it with the status of each RPC.
+  void OnEnd(const ServerStubs& server, const absl::Status& status);
+
+ private:
+  struct Entry {
+    Address address;        // An IP address.
+    std::string authority;  // The server as it was given, for the check of its certificate.
+    Server server;
+  };
+
+  // Returns the current servers. Opens new channels if a name has got other addresses.
+  std::vector<Server> Update(std::chrono::milliseconds look_up_max);
+  // Replaces the channels of all servers.
+  void Reopen();
+  Server Open(const Entry& entry) const;
+  Server NextReady(const std::vector<Server>& servers, const std::string& excluded_name);
+
+  const std::vector<Address> given_;
+  const std::string name_;  // For messages.
+  const std::shared_ptr<grpc::ChannelCredentials> credentials_;
+  Resolver resolver_;
+  ReadyLink<ServerStubs> only_;  // Used instead of entries_ while there is a single address.
+
+  std::mutex mutex_;
+  // The members below are guarded by mutex_.
+  std::vector<Entry> entries_;
+  uint64_t generation_ = 0;  // For entries_: that of the resolver plus 1. At first 0.
+  size_t turn_ = 0;
+  absl::Status last_end_;  // Of the last Next that had enough time.
+};
+
+}  // namespace lamppost::client
+
+#endif  // LAMPPOST_CLIENTS_CPP_SERVER_POOL_H_
