@@ -2,6 +2,7 @@
 
 #include <grpcpp/client_context.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/algorithm/container.h"
@@ -11,11 +12,13 @@
 namespace lamppost {
 namespace {
 
-constexpr HttpLimits kLimits = [] {
+HttpLimits LimitsFor(const HttpGatewayOptions& options) {
   HttpLimits limits;
   limits.body_bytes_max = kConnectBodyBytesMax;
+  limits.large_bodies_bytes_max = std::clamp<uint64_t>(options.process_bytes_max / 16, limits.body_bytes_max,
+                                                       limits.large_bodies_bytes_max);
   return limits;
-}();
+}
 
 // Health checks need no credentials, so their requests must be small.
 constexpr char kHealthPath[] = "/grpc.health.v1.Health/";
@@ -29,7 +32,7 @@ HttpGateway::HttpGateway(HttpGatewayOptions options, std::shared_ptr<grpc::Chann
       caller_(options_.services),
       server_([this](HttpRequest request,
                      const HttpExchange& exchange) { return Handle(std::move(request), exchange); },
-              kLimits) {}
+              LimitsFor(options_)) {}
 
 HttpGateway::~HttpGateway() {
   server_.Close();
