@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <set>
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
@@ -51,9 +52,12 @@ class ProxiedNode final : public v1::KvService::Service {
     return options;
   }
   int calls() const { return calls_; }
+  const std::set<std::string>& incrementing_peers() const { return incrementing_peers_; }
 
   grpc::Status Get(grpc::ServerContext*, const v1::GetRequest*, v1::GetResponse*) override { return Next(); }
-  grpc::Status Increment(grpc::ServerContext*, const v1::IncrementRequest*, v1::IncrementResponse*) override {
+  grpc::Status Increment(grpc::ServerContext* context, const v1::IncrementRequest*,
+                         v1::IncrementResponse*) override {
+    incrementing_peers_.insert(context->peer());
     return Next();
   }
   grpc::Status Watch(grpc::ServerContext* context, const v1::WatchRequest*,
@@ -84,7 +88,8 @@ class ProxiedNode final : public v1::KvService::Service {
   grpc::Status Next() { return calls_++ == 0 ? failure_ : grpc::Status::OK; }
 
   const grpc::Status failure_;
-  std::atomic<int> calls_{0};  // Of BulkWrite, only those that have failed.
+  std::atomic<int> calls_{0};                 // Of BulkWrite, only those that have failed.
+  std::set<std::string> incrementing_peers_;  // Increments arrive one after another.
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
 };
@@ -119,6 +124,14 @@ TEST(ProxyTest, RetriesAReadButNoIncrement) {
     EXPECT_EQ(Client(counter.Options()).Increment("x", 1).outcome, Outcome::kUnknown);
     EXPECT_EQ(counter.calls(), 1) << "the proxy could pass a retry on to another node";
   }
+}
+
+TEST(ProxyTest, RepeatsASlowIncrementOnTheSameConnection) {
+  ProxiedNode node(grpc::Status(grpc::StatusCode::DEADLINE_EXCEEDED, "slow"));
+  Client client(node.Options());
+  ASSERT_TRUE(client.Increment("x", 1).ok());
+  EXPECT_EQ(node.calls(), 2);
+  EXPECT_EQ(node.incrementing_peers().size(), 1u) << "a load balancer could have chosen another node";
 }
 
 TEST(ProxyTest, LeavesAnAddressAtWhichAnotherKindOfServerAnswers) {

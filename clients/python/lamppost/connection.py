@@ -242,6 +242,8 @@ class _Operation:
         """Waits until the next attempt, which goes to `server`, is due. Returns False if there is none."""
         if self._connection.is_closed or not self._remaining_s():
             return False
+        if self._kind == Kind.INCREMENT and failure.may_have_had_effect and failure.is_proxy_fault:
+            return False
         if isinstance(failure, Interruption) or (failure.concerns_only_this_server and server not in self._round):
             return True
         wait_s = failure.delay_s + random.uniform(0, self._pause_s)

@@ -77,6 +77,11 @@ class Failure(Exception):
         return not self.reason and self.code != Code.RESOURCE_EXHAUSTED
 
     @property
+    def is_proxy_fault(self) -> bool:
+        """A proxy has broken off the call. It may pass a retry on to another node."""
+        return self.is_link_fault and (self.code not in NO_ANSWER or "header with status" in str(self))
+
+    @property
     def is_server_fault(self) -> bool:
         """Other operations should avoid the server."""
         return self.is_link_fault or self.code == Code.UNAVAILABLE or self.reason in _ONLY_HERE

@@ -107,6 +107,30 @@ class FailingProxy(grpc.GenericRpcHandler):
 
 
 class ProxyTest(ServerTest):
+    def test_does_not_repeat_an_increment_that_a_proxy_has_broken_off(self):
+        increments = []
+
+        def increment(request, context):
+            increments.append(request)
+            context.abort(grpc.StatusCode.INTERNAL, "the upstream has gone")
+
+        node = self.start([KV, "--id", "A"])
+        self.connect(node).get("x")
+        channel = grpc.insecure_channel(node.address)
+        self.addCleanup(channel.close)
+        service = "lamppost.kv.v1.KvService"
+        status = channel.unary_unary(f"/{service}/Status")
+        methods = {"Increment": increment, "Status": lambda request, context: status(request)}
+        handlers = {name: grpc.unary_unary_rpc_method_handler(method) for name, method in methods.items()}
+        proxy = grpc.method_handlers_generic_handler(service, handlers)
+        server = grpc.server(concurrent.futures.ThreadPoolExecutor(4), [proxy])
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        self.addCleanup(server.stop, None)
+        with self.assertRaises(lamppost.OutcomeUnknown):
+            self.make_client(f"127.0.0.1:{port}").increment("x")
+        self.assertEqual(len(increments), 1)
+
     def test_a_watch_continues_after_every_status_of_a_proxy(self):
         node = self.start([KV, "--id", "A"])
         self.connect(node).get("x")
