@@ -87,7 +87,16 @@ std::optional<uint64_t> SumOfBytes(const std::string& text, std::initializer_lis
 }
 
 uint64_t WholeBytesOf(pid_t pid) {
-  return SumOfBytes(ReadProcFile(pid, "status"), {"RssAnon", "RssShmem", "VmSwap"}).value_or(0);
+  const auto bytes_in = [pid](absl::string_view file) {
+    return SumOfBytes(ReadProcFile(pid, file), {"RssAnon", "RssShmem", "VmSwap"});
+  };
+  if (const std::optional<uint64_t> bytes = bytes_in("status")) return *bytes;
+  // If the main thread has ended, only the other threads report the memory.
+  for (const pid_t thread : IdsIn(absl::StrCat("/proc/", pid, "/task"))) {
+    if (const std::optional<uint64_t> bytes = bytes_in(absl::StrCat("task/", thread, "/status")))
+      return *bytes;
+  }
+  return 0;
 }
 
 // Divides each shared page among its processes.
