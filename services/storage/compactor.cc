@@ -12,12 +12,13 @@ namespace {
 constexpr uint64_t kGarbageBytesMin = uint64_t{4} << 20;
 // Besides its value, a deleted key leaves index entries and deletion markers, over which scans have to skip.
 constexpr uint64_t kDeletionBytes = 256;
-// A deletion first replaces the value with a tombstone, which is smaller than this.
-constexpr size_t kSmallValueBytes = 128;
-constexpr uint64_t kWritesPerSample = 8;
+// Between two checks, this many writes are all measured. The samples of further writes get rarer.
+constexpr uint64_t kMeasuredWrites = 256;
+constexpr uint64_t kWritesPerSampleMax = 32;
 constexpr int kPauseFactor = 9;
 // RocksDB compacts at most 25 files of 64 MiB at once, before it deletes the old files.
 constexpr uint64_t kCompactionBytesMax = uint64_t{2} << 30;
+constexpr uint64_t kSpareDiskBytes = uint64_t{64} << 20;
 
 uint64_t PropertyOf(rocksdb::DB* db, const std::string& name) {
   uint64_t value = 0;
@@ -42,11 +43,13 @@ Compactor::~Compactor() {
 // The writer has just read the old value, so it is in a cache.
 void Compactor::NoteWrite(const rocksdb::SliceParts& key, std::optional<size_t> value_bytes) {
   if (!value_bytes) uncommitted_bytes_ += kDeletionBytes;
-  if (value_bytes >= kSmallValueBytes || random_() % kWritesPerSample != 0) return;
+  const uint64_t writes_per_sample = std::min(1 + writes_++ / kMeasuredWrites, kWritesPerSampleMax);
+  if (random_() % writes_per_sample != 0) return;
   std::string joined;
   rocksdb::PinnableSlice old;
   if (!db_->Get({}, db_->DefaultColumnFamily(), rocksdb::Slice(key, &joined), &old).ok()) return;
-  if (old.size() > kSmallValueBytes) uncommitted_bytes_ += kWritesPerSample * old.size();
+  // Larger writes trigger RocksDB's own compactions soon enough.
+  if (old.size() > 2 * value_bytes.value_or(0)) uncommitted_bytes_ += writes_per_sample * old.size();
 }
 
 void Compactor::NoteCommit() {
@@ -66,9 +69,8 @@ bool Compactor::ShouldCompact(uint64_t garbage_bytes) const {
   const auto snapshot_unix_s = static_cast<int64_t>(PropertyOf(db_, Properties::kOldestSnapshotTime));
   if (snapshot_unix_s != 0 && snapshot_unix_s + 1 < absl::ToUnixSeconds(absl::Now())) return false;
   // A compaction that fills the disk would stop all writes.
-  const uint64_t live_bytes = table_bytes - std::min(table_bytes, garbage_bytes / 2);
-  const uint64_t needed_bytes =
-      std::min(live_bytes, kCompactionBytesMax) + PropertyOf(db_, Properties::kCurSizeAllMemTables);
+  const uint64_t needed_bytes = std::min(table_bytes, kCompactionBytesMax) +
+                                PropertyOf(db_, Properties::kCurSizeAllMemTables) + kSpareDiskBytes;
   return FreeBytes(directory_).value_or(0) > needed_bytes;
 }
 
@@ -79,6 +81,7 @@ void Compactor::Run() {
   absl::Duration worked;
   while (Sleep(std::max(interval_, kPauseFactor * worked))) {
     const absl::Time began = absl::Now();
+    writes_ = 0;
     const uint64_t bytes = garbage_bytes_;
     const bool is_growing = bytes != std::exchange(previous_bytes, bytes);
     if (bytes >= kGarbageBytesMin && ShouldCompact(bytes)) {

@@ -50,8 +50,9 @@ class Compactor {
   rocksdb::DB* const db_;
   const std::string directory_;
   const absl::Duration interval_;
-  std::minstd_rand random_;         // Committing thread only.
-  uint64_t uncommitted_bytes_ = 0;  // Committing thread only.
+  std::minstd_rand random_;          // Committing thread only.
+  uint64_t uncommitted_bytes_ = 0;   // Committing thread only.
+  std::atomic<uint64_t> writes_{0};  // Since the latest check.
   std::atomic<uint64_t> garbage_bytes_{0};
   absl::Mutex mutex_;
   bool stopped_ ABSL_GUARDED_BY(mutex_) = false;

@@ -72,9 +72,9 @@ TEST_F(CompactorTest, FreesAFewLargeValuesAmongManySmallOnes) {
   EXPECT_TRUE(storage_->Get(Space::kData, "small7").value().has_value());
 }
 
-TEST_F(CompactorTest, FreesValuesThatTombstonesHaveReplaced) {
+TEST_F(CompactorTest, FreesValuesThatTombstonesOrSmallValuesHaveReplaced) {
   Write("large", 256, kLargeBytes);
-  Write("large", 256, 30);
+  Write("large", 256, 300);
   EXPECT_TRUE(ShrinksTo(1 << 20)) << FileBytes();
 }
 
