@@ -91,12 +91,13 @@ bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVecto
 }
 
 absl::StatusOr<absl::flat_hash_map<SharedFeed::FollowerId, SharedFeed::Events>> SharedFeed::Next() {
-  const absl::StatusOr<CatchUp::Chunk> chunk = scan_->Next(options_.bytes_max);
+  absl::StatusOr<CatchUp::Chunk> chunk = scan_->Next(options_.bytes_max);
   if (!chunk.ok()) return chunk.status();
   absl::flat_hash_map<FollowerId, Events> events;
-  for (const KeyedVersion& entry : chunk->entries) {
+  entries_ = std::move(chunk->entries);
+  for (const KeyedVersion& entry : entries_) {
     ForEachFollower(entry.key, [&](FollowerId id) {
-      if (!followers_.at(id).joined_at.Covers(entry.version.timestamp)) events[id].versions.push_back(entry);
+      if (!followers_.at(id).joined_at.Covers(entry.version.timestamp)) events[id].versions.push_back(&entry);
     });
   }
   for (auto& [id, of_follower] : events) of_follower.before = ReachedBy(id);

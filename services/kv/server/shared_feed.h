@@ -31,8 +31,8 @@ class SharedFeed {
 
   // The events of one follower in one chunk.
   struct Events {
-    std::vector<KeyedVersion> versions;  // Never empty.
-    VersionVector before;                // What the follower had reached without them.
+    std::vector<const KeyedVersion*> versions;  // Never empty. Valid until the next call of Next.
+    VersionVector before;                       // What the follower had reached without them.
   };
 
   explicit SharedFeed(const ChangeFeedOptions& options) : options_(options) {}
@@ -77,6 +77,7 @@ class SharedFeed {
   std::map<size_t, size_t> prefix_lengths_;  // The number of followers in by_prefix_ for each length.
   VersionVector reached_;
   std::unique_ptr<CatchUp> scan_;
+  std::vector<KeyedVersion> entries_;  // Of the latest chunk. All followers share them.
 };
 
 }  // namespace lamppost::kv

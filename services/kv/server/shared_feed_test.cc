@@ -37,7 +37,7 @@ class SharedFeedTest : public testing::PartsTest {
     while (feed_.IsInRound()) {
       const auto chunk = feed_.Next();
       for (const auto& [id, events] : chunk.value()) {
-        for (const KeyedVersion& entry : events.versions) keys[id].push_back(entry.key);
+        for (const KeyedVersion* entry : events.versions) keys[id].push_back(entry->key);
       }
     }
     return keys;

@@ -272,7 +272,9 @@ WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
   for (auto& [id, of_watch] : *events) {
     Watch* const watch = &watches_.at(id);
     if (watch->stream->IsReady()) {
-      Send(watch, of_watch.versions, now_ms);
+      std::vector<KeyedVersion> versions;
+      for (const KeyedVersion* version : of_watch.versions) versions.push_back(*version);
+      Send(watch, versions, now_ms);
     } else {
       Unfollow(watch, std::move(of_watch.before));
     }
