@@ -43,8 +43,14 @@ NameResolver::Targets LookUpName(const Address& address) {
 
 NameResolver::NameResolver(Address address)
     : address_(std::move(address)), targets_(Unresolved(address_, "no answer yet")) {
-  if (absl::StartsWith(address_.Target(), "dns:")) return;
-  targets_ = std::vector<std::string>{address_.Target()};
+  if (absl::EqualsIgnoreCase(address_.host, "localhost")) {  // Even if /etc/hosts lacks it (RFC 6761).
+    targets_ = std::vector<std::string>{Address{AddressScheme::kNone, "127.0.0.1", address_.port}.Target(),
+                                        Address{AddressScheme::kNone, "::1", address_.port}.Target()};
+  } else if (absl::StartsWith(address_.Target(), "dns:")) {
+    return;
+  } else {
+    targets_ = std::vector<std::string>{address_.Target()};
+  }
   due_ms_ = UINT64_MAX;
 }
 

@@ -17,8 +17,8 @@
 
 namespace lamppost::kv {
 
-// Asks the system's resolver once a second, in the background. An IP address needs no lookups. Never blocks,
-// not even in the destructor. Not thread-safe.
+// Asks the system's resolver once a second, in the background. An IP address and localhost need no lookups.
+// Never blocks, not even in the destructor. Not thread-safe.
 class NameResolver {
  public:
   // For grpc::CreateChannel, in the order in which to try them. Distinct, and never empty. UNAVAILABLE: the
