@@ -32,6 +32,7 @@ constexpr char kReflection[] = "grpc.reflection.v1alpha.ServerReflection";
 // next. Further streams get RESOURCE_EXHAUSTED. All other services use callbacks.
 constexpr int kThreadsMax = 16;
 constexpr int kReadBytesMax = 256 << 10;  // Read from a connection at once.
+constexpr uint64_t kLittleMemoryBytes = uint64_t{1} << 30;
 constexpr int kHandshakeMs = 10'000;
 constexpr int64_t kSendMs = 500;
 
@@ -58,6 +59,13 @@ void SetLimits(const ServerOptions& options, grpc::ServerBuilder* builder) {
   builder->AddChannelArgument(GRPC_ARG_TCP_MAX_READ_CHUNK_SIZE, kReadBytesMax);
   // gRPC's default is two minutes, during which a silent client would hold a descriptor.
   builder->AddChannelArgument(GRPC_ARG_SERVER_HANDSHAKE_TIMEOUT_MS, kHandshakeMs);
+  // gRPC enlarges the window of each stream to several MiB if its client sends fast. A server with little
+  // memory keeps the windows small, so that such a client has to wait.
+  if (options.process_bytes_max < kLittleMemoryBytes) {
+    builder->AddChannelArgument(GRPC_ARG_HTTP2_BDP_PROBE, 0);
+    builder->AddChannelArgument(GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES,
+                                static_cast<int>(options.process_bytes_max / 1024));
+  }
   grpc::ResourceQuota quota("server");
   quota.Resize(static_cast<size_t>(options.memory_bytes_max));
   quota.SetMaxThreads(kThreadsMax);

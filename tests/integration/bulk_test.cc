@@ -203,8 +203,10 @@ TEST_F(BulkWriteTest, StopsReadingWhenTooManyBatchesAreUnanswered) {
 }
 
 TEST_F(BulkWriteTest, RejectsStreamsOverTheLimit) {
-  constexpr int kStreamsMax = 128;
-  Start({{"A"}});
+  constexpr int kStreamsMax = 32;
+  ClusterOptions options = OneNode();
+  options.flags = {"--memory-bytes-max", absl::StrCat(kStreamsMax * (16 << 20))};
+  Start(options);
   std::vector<std::unique_ptr<BulkWriteCall>> streams;
   v1::BulkWriteResponse response;
   for (int i = 0; i < kStreamsMax; ++i) {

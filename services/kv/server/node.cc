@@ -150,6 +150,8 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, uint64_t boot_id, Co
   options.stability =
       settings.durability == Durability::kSync ? Stability::kAtEachCommit : Stability::kAtFlushes;
   options.tombstone_retention_ms = settings.tombstone_retention_ms;
+  // The node keeps several windows of new writes for slow peers.
+  options.window_bytes = std::min(options.window_bytes, settings.queued_bytes_max / 4);
   return options;
 }
 
@@ -245,6 +247,8 @@ absl::Status Node::Serve() {
   limits.value_bytes_max = settings_.value_bytes_max;
   BulkLimits bulk_limits;
   bulk_limits.all_bytes_max = settings_.queued_bytes_max;
+  // Each stream may hold a batch beyond that, which has about 1 MiB, and several copies of it.
+  bulk_limits.streams_max = std::clamp<size_t>(settings_.memory_bytes_max >> 24, 4, bulk_limits.streams_max);
   kv_service_ = std::make_unique<KvServiceImpl>(limits, bulk_limits, node_context_.get(), storage_.get(),
                                                 [this] { return PrepareStatus(); });
   driver_->SetVersionVectorListener([this] { kv_service_->VersionVectorChanged(); });
