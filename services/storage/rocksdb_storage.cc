@@ -164,6 +164,7 @@ rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& o
   db.max_background_jobs = 2;
   db.max_open_files = std::min(options.open_files_max, static_cast<int>(DescriptorsMax() / 8));
   db.bytes_per_sync = uint64_t{1} << 20;  // Avoids one large burst of writes at the end of a flush.
+  db.allow_fallocate = false;             // Otherwise even an empty store takes the space of a full memtable.
   db.info_log = std::make_shared<RocksDbLog>(directory, RocksDbLog::kBytesMax);
   db.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   return db;
