@@ -9,6 +9,7 @@
 #include "absl/time/clock.h"
 #include "services/common/address.h"
 #include "services/common/grpc_status.h"
+#include "services/common/log.h"
 #include "services/kv/server/sync_codec.h"
 #include "services/security/tls.h"
 
@@ -234,6 +235,10 @@ PeerLink::~PeerLink() {
 void PeerLink::FollowName() {
   const NameResolver::Targets& targets = resolver_.targets();
   if (!targets.ok()) {
+    if (!std::exchange(has_warned_, true)) {
+      Log(LogLevel::kWarn, "cannot reach a peer yet; check its name in --peers",
+          {{"error", std::string(targets.status().message())}});
+    }
     node_context_->driver()->Post([peer = peer_, why = std::string(targets.status().message())](
                                       Replica* replica) { replica->LinkDown(peer, why); });
     return;

@@ -98,7 +98,8 @@ class PeerLink {
   NodeContext* const node_context_;
   StreamCount* const streams_;
   NameResolver resolver_;
-  std::string target_;  // The one of resolver_.targets() that stub_ calls. Empty: none is chosen.
+  bool has_warned_ = false;  // That the name cannot be resolved.
+  std::string target_;       // The one of resolver_.targets() that stub_ calls. Empty: none is chosen.
   std::unique_ptr<v1::ReplicationService::Stub> stub_;
 
   absl::Mutex mutex_;
