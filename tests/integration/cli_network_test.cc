@@ -150,7 +150,7 @@ TEST_F(CliNetwork, LoadsAndWatchesThroughNginx) {
   const std::string proxy = absl::StrCat("127.0.0.1:", ReservePort().value());
   const std::string config = std::filesystem::absolute(NewTestPath("nginx"));
   std::ofstream(config) << absl::Substitute(R"(
-      daemon off; master_process off; pid $0.pid; events {}
+      daemon off; master_process off; user root; pid $0.pid; events {}
       http {
         access_log off; client_body_temp_path $0.d; proxy_temp_path $0.d; fastcgi_temp_path $0.d;
         uwsgi_temp_path $0.d; scgi_temp_path $0.d;
