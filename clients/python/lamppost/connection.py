@@ -267,6 +267,9 @@ class _Operation:
             outcome = ReplicasPending
         elif self._may_be_done_at and not failure.excludes_earlier_effect:
             outcome = OutcomeUnknown
-        message = f"{failure} ({attempts} attempts in {time.monotonic() - self._started_at:.1f} s)"
+        tries = "1 attempt" if attempts == 1 else f"{attempts} attempts"
+        message = f"{failure} ({tries} in {time.monotonic() - self._started_at:.1f} s)"
+        if not self._remaining_s():
+            message += "; to wait longer, raise timeout_s"
         request_id = self._request.request_id if self._has_effect else ""
         return outcome(message, failure.reason, request_id, failure.code, server.address.text)
