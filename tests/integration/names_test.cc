@@ -31,7 +31,7 @@ class PeerNames : public ::testing::Test {
   }
 
   std::vector<std::string> Launcher() const {
-    return {"unshare",
+    return {"/usr/bin/unshare",
             "-rm",
             "sh",
             "-c",
@@ -107,7 +107,7 @@ TEST(WebProxy, IsNotUsedBetweenNodes) {
     options.id = id;
     options.port = ReservePort().value();
     options.data_directory = NewTestPath(id);
-    options.launcher = {"env", "http_proxy=" + proxy, "https_proxy=" + proxy, "no_proxy="};
+    options.launcher = {"/usr/bin/env", "http_proxy=" + proxy, "https_proxy=" + proxy, "no_proxy="};
     return std::make_unique<Node>(options);
   };
   const std::unique_ptr<Node> a = make_node("A");
