@@ -78,9 +78,13 @@ TEST_F(DiskFull, RejectsWritesButServesReadsUntilThereIsSpace) {
   // The other nodes continue, keep nothing in memory for C, and know that it lags.
   ASSERT_OK(cluster_->client("A")->Fill("missed", 5000, std::string(200, 'v')));
   ASSERT_OK(cluster_->WaitText("B", "missed004999", std::string(200, 'v'), absl::Seconds(10)));
-  ASSERT_OK(WaitFor("A to notice that C rejects its writes", absl::Seconds(10),
-                    [&] { return cluster_->PeerOf("A", "C").state() == kv::v1::PEER_STATE_REFUSED; }));
-  EXPECT_NE(cluster_->PeerOf("A", "C").detail(), "");
+  // A keeps trying again, so the state alternates.
+  kv::v1::PeerStatus peer;
+  ASSERT_OK(WaitFor("A to notice that C rejects its writes", absl::Seconds(10), [&] {
+    peer = cluster_->PeerOf("A", "C");
+    return peer.state() == kv::v1::PEER_STATE_REFUSED;
+  }));
+  EXPECT_NE(peer.detail(), "");
   EXPECT_EQ(cluster_->client("C")->Status()->content_hash(), before->content_hash());
   EXPECT_FALSE(cluster_->client("A")->Status()->converged());
 
@@ -95,8 +99,8 @@ TEST_F(DiskFull, RejectsWritesButServesReadsUntilThereIsSpace) {
 TEST_F(DiskFull, LosesNoAcknowledgedWriteWhenTheReserveIsUsedUp) {
   int acknowledged = 0;
   FillDiskLeaving(1 << 20);
-  // More than fits on the disk. The first writes still succeed, because the log has some room of its own and
-  // the node checks the disk only periodically.
+  // More than fits on the disk. The first writes still succeed, because the node checks the disk only
+  // periodically.
   constexpr size_t kValueBytes = 20000;
   constexpr int kWrites = kDiskBytes / kValueBytes;
   while (acknowledged < kWrites &&
