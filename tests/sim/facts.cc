@@ -59,6 +59,11 @@ bool Facts::IsCollected(const std::string& key, const Timestamp& at_least) const
   return of_key != collected_.end() && !(*of_key->second.rbegin() < at_least);
 }
 
+bool Facts::IsCollectedExactly(const std::string& key, const Timestamp& tombstone) const {
+  const auto of_key = collected_.find(key);
+  return of_key != collected_.end() && of_key->second.count(tombstone) > 0;
+}
+
 bool Facts::IsCollectedBy(NodeIndex node, const std::string& key, const Timestamp& at_least) const {
   const auto of_key = collected_.find(key);
   if (of_key == collected_.end()) return false;

@@ -143,6 +143,8 @@ class Facts : public TimedObserver {
   // whether this node's GC watermark covers such a tombstone.
   bool IsCollected(const std::string& key, const Timestamp& at_least) const;
   bool IsCollectedBy(NodeIndex node, const std::string& key, const Timestamp& at_least) const;
+  // Whether any node has collected exactly this tombstone.
+  bool IsCollectedExactly(const std::string& key, const Timestamp& tombstone) const;
   // Returns a collected deletion of the key that was made after `version` and has a higher timestamp, or
   // null. If a node is given, only deletions that its GC watermark covers count. A deletion must have
   // known the write of a node that was not always a member, because its collection did not wait for that

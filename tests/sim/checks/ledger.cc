@@ -180,11 +180,12 @@ void LosingWritesAreRecorded::CheckWrite(const Write& write, const std::string& 
   if (edit == nullptr || edit->kind == Edit::Kind::kExpire || !write.Find(key)->state->IsBelow(last)) return;
   Compared();
   if (edit->has_ended) return;
-  // A Delete whose tombstone was collected has taken effect at all members, and has not lost.
-  if (!write.Find(key)->value && facts().IsCollected(key, write.timestamp)) return;
   for (const Write* version : facts().changes().at(key)) {
     const KeyState& state = *version->Find(key)->state;
-    if (state.Contains(edit) && (IsRecorded(key, state) || HasLostToEqualValue(*version, key))) return;
+    if (!state.Contains(edit)) continue;
+    if (IsRecorded(key, state) || HasLostToEqualValue(*version, key)) return;
+    // A Delete whose own tombstone was collected has taken effect at all members, and has not lost.
+    if (!write.Find(key)->value && facts().IsCollectedExactly(key, version->timestamp)) return;
   }
   if (WasReplacedByAClient(write, key) || WasWrittenAgain(write, key) ||
       facts().HasOrphan(key, *KeyState::Initial()))
