@@ -22,29 +22,34 @@ class GrpcNodeStub final : public NodeStub {
       : link_(address, credentials) {}
 
   AttemptEnd Put(const v1::PutRequest& request, int64_t timeout_ms, v1::PutResponse* response) override {
-    return AttemptWrite(&v1::KvService::Stub::Put, request, timeout_ms, response);
+    return AttemptOver(&link_, &v1::KvService::Stub::Put, request, timeout_ms, response,
+                       AfterTimeout::kKeepConnection);
   }
   AttemptEnd Get(const v1::GetRequest& request, int64_t timeout_ms, v1::GetResponse* response) override {
     return AttemptOver(&link_, &v1::KvService::Stub::Get, request, timeout_ms, response);
   }
   AttemptEnd Delete(const v1::DeleteRequest& request, int64_t timeout_ms,
                     v1::DeleteResponse* response) override {
-    return AttemptWrite(&v1::KvService::Stub::Delete, request, timeout_ms, response);
+    return AttemptOver(&link_, &v1::KvService::Stub::Delete, request, timeout_ms, response,
+                       AfterTimeout::kKeepConnection);
   }
   AttemptEnd Increment(const v1::IncrementRequest& request, int64_t timeout_ms,
                        v1::IncrementResponse* response) override {
-    return AttemptWrite(&v1::KvService::Stub::Increment, request, timeout_ms, response);
+    return AttemptOver(&link_, &v1::KvService::Stub::Increment, request, timeout_ms, response,
+                       AfterTimeout::kKeepConnection);
   }
   AttemptEnd Expire(const v1::ExpireRequest& request, int64_t timeout_ms,
                     v1::ExpireResponse* response) override {
-    return AttemptWrite(&v1::KvService::Stub::Expire, request, timeout_ms, response);
+    return AttemptOver(&link_, &v1::KvService::Stub::Expire, request, timeout_ms, response,
+                       AfterTimeout::kKeepConnection);
   }
   AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
     return AttemptOver(&link_, &v1::KvService::Stub::Scan, request, timeout_ms, response);
   }
   AttemptEnd Write(const v1::WriteRequest& request, int64_t timeout_ms,
                    v1::WriteResponse* response) override {
-    return AttemptWrite(&v1::KvService::Stub::Write, request, timeout_ms, response);
+    return AttemptOver(&link_, &v1::KvService::Stub::Write, request, timeout_ms, response,
+                       AfterTimeout::kKeepConnection);
   }
   AttemptEnd Status(const v1::StatusRequest& request, int64_t timeout_ms,
                     v1::StatusResponse* response) override {
@@ -52,23 +57,6 @@ class GrpcNodeStub final : public NodeStub {
   }
 
  private:
-  // As AttemptOver, but keeps the connection after a timeout. Behind a load balancer, a new connection could
-  // lead the retry to a node that does not know its request id yet.
-  template <typename Request, typename Response>
-  AttemptEnd AttemptWrite(grpc::Status (v1::KvService::Stub::*method)(grpc::ClientContext*, const Request&,
-                                                                      Response*),
-                          const Request& request, int64_t timeout_ms, Response* response) {
-    const auto deadline = std::chrono::system_clock::now() + std::chrono::milliseconds(timeout_ms);
-    const auto stub = link_.Get(deadline, timeout_ms);
-    if (!stub.ok()) return {stub.status(), Reach::kNotSent};
-    grpc::ClientContext context;
-    context.set_deadline(deadline);
-    const grpc::Status status = ((**stub).*method)(&context, request, response);
-    AttemptEnd end = EndOf(status, context, *response);
-    if (!absl::IsDeadlineExceeded(end.status)) link_.OnEnd(stub->get(), end.status);
-    return end;
-  }
-
   ReadyLink<v1::KvService::Stub> link_;
 };
 

@@ -254,12 +254,17 @@ AttemptEnd EndOf(const grpc::Status& status, const grpc::ClientContext& context,
   return end;
 }
 
+// What happens to the connection of an attempt that times out. Behind a load balancer, a new connection could
+// lead the retry of a write to a node that does not know its request id yet.
+enum class AfterTimeout { kReconnect, kKeepConnection };
+
 // Makes an attempt of a unary call: waits for the connection, and then calls `method`, such as
 // &KvService::Stub::Put.
 template <typename Stub, typename Request, typename Response>
 AttemptEnd AttemptOver(ReadyLink<Stub>* link,
                        grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
-                       const Request& request, int64_t timeout_ms, Response* response) {
+                       const Request& request, int64_t timeout_ms, Response* response,
+                       AfterTimeout after_timeout = AfterTimeout::kReconnect) {
   const auto deadline = std::chrono::system_clock::now() + std::chrono::milliseconds(timeout_ms);
   const absl::StatusOr<std::shared_ptr<Stub>> stub = link->Get(deadline, timeout_ms);
   if (!stub.ok()) return {stub.status(), Reach::kNotSent};
@@ -267,7 +272,8 @@ AttemptEnd AttemptOver(ReadyLink<Stub>* link,
   context.set_deadline(deadline);
   const grpc::Status status = ((**stub).*method)(&context, request, response);
   AttemptEnd end = EndOf(status, context, *response);
-  link->OnEnd(stub->get(), end.status);
+  if (after_timeout == AfterTimeout::kReconnect || !absl::IsDeadlineExceeded(end.status))
+    link->OnEnd(stub->get(), end.status);
   return end;
 }
 

@@ -175,6 +175,39 @@ TEST(HangingNodeTest, AWatchReconnectsAfterSilence) {
   EXPECT_TRUE(watcher.Next() && watcher.Next()) << watcher.status();
 }
 
+// Every watch begins at once, but its event takes longer than the client's first limit on silence.
+class NodeOnASlowLink final : public v1::KvService::Service {
+ public:
+  grpc::Status Watch(grpc::ServerContext*, const v1::WatchRequest*,
+                     grpc::ServerWriter<v1::WatchResponse>* writer) override {
+    v1::WatchResponse message;
+    writer->Write(message);
+    absl::SleepFor(absl::Milliseconds(900));
+    message.add_events()->set_key("large");
+    writer->Write(message);
+    return grpc::Status::OK;
+  }
+};
+
+TEST(HangingNodeTest, AWatchWaitsLongerForAMessageThatKeepsTimingOut) {
+  NodeOnASlowLink node;
+  int port = 0;
+  grpc::ServerBuilder builder;
+  builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port);
+  builder.RegisterService(&node);
+  const std::unique_ptr<grpc::Server> server = builder.BuildAndStart();
+  ClientOptions options = OptionsFor({port});
+  options.retry.attempt_timeout_ms = 200;
+  Client client(options);
+  WatchOptions watch;
+  watch.progress_interval_ms = 100;
+  watch.timeout_ms = 20'000;
+  Watcher watcher(&client, watch);
+  bool has_event = false;
+  while (!has_event && watcher.Next()) has_event = watcher.message().events_size() > 0;
+  EXPECT_TRUE(has_event) << watcher.status();
+}
+
 class FailoverTest : public ::testing::Test {
  protected:
   // Returns the attempts since the last call, such as "Get 1".
@@ -283,7 +316,10 @@ TEST(ResolverTest, KeepsTheAddressesWhileLookupsFailAndNeverWaitsForLong) {
   }
   EXPECT_EQ(resolver.Refresh(), 1u);
   release->Notify();
-  absl::SleepFor(absl::Milliseconds(10));
+  while (*lookups < 3) {  // The third lookup begins only after the second has failed.
+    EXPECT_EQ(resolver.Refresh(), 1u);
+    absl::SleepFor(absl::Milliseconds(10));
+  }
   EXPECT_THAT(resolver.addresses(), ElementsAre(IpAddresses{"10.0.0.1"}, IpAddresses{"10.0.0.9"}));
 }
 

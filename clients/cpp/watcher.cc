@@ -20,6 +20,7 @@ namespace {
 
 // How long a name may lead to a node that does not know the watch's session.
 constexpr int64_t kStrangerMs = 30'000;
+constexpr int64_t kSilenceFactorMax = 16;
 
 absl::Status TimeIsUp() {
   return MakeError(absl::StatusCode::kDeadlineExceeded, "TIMEOUT", "the watch's timeout has passed");
@@ -100,7 +101,8 @@ AttemptEnd Watcher::Open() {
   auto call = std::make_unique<Call>();
   std::optional<int64_t> timeout_ms;
   if (options_.timeout_ms) timeout_ms = DeadlineMs() - client_->time().NowMs();
-  const int64_t silence_ms = options_.progress_interval_ms + client_->options().retry.attempt_timeout_ms;
+  const int64_t silence_ms =
+      silence_factor_ * (options_.progress_interval_ms + client_->options().retry.attempt_timeout_ms);
   call->stub = *std::move(stub);
   call->reader.emplace(call->stub.get(), &kv::v1::KvService::Stub::AsyncWatch, MakeRequest(), silence_ms,
                        timeout_ms);
@@ -114,6 +116,8 @@ AttemptEnd Watcher::Close() {
   AttemptEnd end;
   end.status = StatusOfRpc(call_->reader->Finish());
   links_[retry_.node()]->OnEnd(call_->stub.get(), end.status);
+  if (absl::IsDeadlineExceeded(end.status))
+    silence_factor_ = std::min(2 * silence_factor_, kSilenceFactorMax);
   if (const auto clock = ClockFromTrailers(call_->reader->context())) {
     end.server_clock = clock->counter;
     client_->mutable_clock()->Observe(clock->counter);
@@ -140,7 +144,11 @@ bool Watcher::Next() {
         if (client_->options().session) client_->options().session->Merge(*session_);
         has_answer_ = true;
         interrupted_ms_.reset();
-        if (!call_->answered) retry_.OnAnswer(DeadlineMs());
+        if (call_->answered) {
+          silence_factor_ = 1;
+        } else {
+          retry_.OnAnswer(DeadlineMs());
+        }
         call_->answered = true;
         return true;
       }

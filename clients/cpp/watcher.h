@@ -113,6 +113,9 @@ class Watcher {
   std::optional<int64_t> interrupted_ms_;  // When the current interruption began.
   bool has_reported_stall_ = false;        // In this interruption.
   int64_t opened_us_ = 0;
+  // Multiplies the time for which a stream may be silent. A large message on a slow link looks like silence,
+  // so the factor doubles after each timeout, until a stream makes progress.
+  int64_t silence_factor_ = 1;
 
   mutable std::mutex mutex_;
   std::condition_variable stopped_changed_;
