@@ -1,11 +1,13 @@
 workspace(name = "lamppost")
 
-load("//third_party/bazel:debian.bzl", "debian_rules_cc", "empty_coverage_tools", "system_libraries")
+load("//third_party/bazel:debian.bzl", "builtin_rules_shell", "debian_rules_cc", "empty_coverage_tools", "system_libraries")
 
 # Everything comes from Debian's packages; nothing is downloaded by Bazel.
 # third_party/README.md lists the packages and says why each is here.
 
 debian_rules_cc(name = "rules_cc")
+
+builtin_rules_shell(name = "rules_shell")
 
 local_repository(
     name = "rules_java",

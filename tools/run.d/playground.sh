@@ -9,7 +9,7 @@ source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 
 no_options "$0" "$@"
 need_packages playground
-flags=(-std=c++17 -Os -flto -DNDEBUG -fno-exceptions -fno-rtti)
+flags=(-std=c++20 -Os -flto -DNDEBUG -fno-exceptions -fno-rtti)
 cache=$LAMPPOST_CACHE/playground-$(em++ -dumpversion)-$(cksum <<<"${flags[*]}" | cut -d" " -f1)
 work=$(mktemp -d)
 at_exit rm -rf "$work"
