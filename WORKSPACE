@@ -1,9 +1,9 @@
 workspace(name = "lamppost")
 
-load("//third_party/bazel:debian.bzl", "builtin_rules_shell", "debian_rules_cc", "empty_coverage_tools", "system_libraries")
+load("//third_party/bazel:debian.bzl", "builtin_rules_shell", "debian_rules_cc", "empty_coverage_tools")
+load("//third_party/bazel:system.bzl", "system_libraries")
 
-# Everything comes from Debian's packages; nothing is downloaded by Bazel.
-# third_party/README.md lists the packages and says why each is here.
+# For Debian's Bazel 4, which downloads nothing. Bazel 9 reads MODULE.bazel instead.
 
 debian_rules_cc(name = "rules_cc")
 

@@ -16,8 +16,8 @@
 #include "clients/cli/run.h"
 #include "clients/cli/text_output.h"
 #include "clients/cli/version_text.h"
+#include "services/common/library_versions.h"
 #include "services/common/usage_error.h"
-#include "services/common/version.h"
 
 namespace lamppost::cli {
 namespace {
@@ -298,7 +298,7 @@ void AddCommonOptions(CLI::App* app, RawArguments* raw) {
                   "Limit the duration of each attempt [2s; functions: 5s]")
       ->type_name("DURATION");
   app->add_flag("-v,--verbose", raw->verbose, "Log each attempt on stderr");
-  app->set_version_flag("--version", absl::StrCat("lamppost ", kVersion));
+  app->set_version_flag("--version", VersionWithLibraries("lamppost"));
 }
 
 // For commands that read or write keys, except watch.

@@ -1,5 +1,4 @@
 // The lamppost command, documented in docs/cli.md.
-#include <grpc/support/log.h>
 #include <poll.h>
 #include <unistd.h>
 
@@ -8,6 +7,7 @@
 #include <iostream>
 
 #include "clients/cli/run.h"
+#include "third_party/compat/library_log.h"
 
 namespace {
 
@@ -21,7 +21,7 @@ bool IsStdoutClosed() {
 
 int main(int argc, char** argv) {
   // The command reports errors itself. gRPC would also log every failed handshake.
-  if (std::getenv("GRPC_VERBOSITY") == nullptr) gpr_set_log_function([](gpr_log_func_args*) {});
+  if (std::getenv("GRPC_VERBOSITY") == nullptr) lamppost::SetLibraryLogHandler(nullptr);
   using namespace lamppost::cli;
   std::signal(SIGPIPE, SIG_IGN);  // A closed pipe then only makes writes fail.
   std::ios::sync_with_stdio(false);

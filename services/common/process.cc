@@ -6,12 +6,14 @@
 #include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <sys/signalfd.h>
+#include <sys/socket.h>
 #include <sys/sysinfo.h>
-#include <systemd/sd-daemon.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
+#include <cstddef>
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>
@@ -93,17 +95,36 @@ constexpr uint64_t kStartExtensionMs = 30'000;
 // Requests for more time and watchdog messages are repeated this often before the previous one runs out.
 constexpr uint64_t kMessagesPerPeriod = 4;
 
-// A failed notification is not worth stopping the service for.
-void Send(const std::string& message) {
-  if (!message.empty()) sd_notify(0, message.c_str());
+std::string Variable(const char* name) {
+  const char* value = std::getenv(name);
+  return value == nullptr ? "" : value;
+}
+
+// Returns 0 if there is no watchdog, or if it monitors another process. See sd_watchdog_enabled(3).
+uint64_t WatchdogUs() {
+  const std::string pid = Variable("WATCHDOG_PID");
+  if (!pid.empty() && pid != absl::StrCat(getpid())) return 0;
+  uint64_t period_us = 0;
+  return absl::SimpleAtoi(Variable("WATCHDOG_USEC"), &period_us) ? period_us : 0;
 }
 
 }  // namespace
 
-ServiceNotices::ServiceNotices() {
-  const char* socket = std::getenv("NOTIFY_SOCKET");
-  enabled_ = socket != nullptr && *socket != '\0';
-  if (sd_watchdog_enabled(0, &watchdog_us_) <= 0) watchdog_us_ = 0;
+ServiceNotices::ServiceNotices() : socket_(Variable("NOTIFY_SOCKET")), watchdog_us_(WatchdogUs()) {}
+
+// A failed notification is not worth stopping the service for.
+void ServiceNotices::Send(const std::string& message) const {
+  sockaddr_un address{};
+  if (message.empty() || socket_.size() >= sizeof(address.sun_path)) return;
+  address.sun_family = AF_UNIX;
+  socket_.copy(address.sun_path, socket_.size());
+  if (address.sun_path[0] == '@') address.sun_path[0] = '\0';  // The abstract namespace of unix(7).
+  const auto address_bytes = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + socket_.size());
+  const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  if (fd < 0) return;
+  sendto(fd, message.data(), message.size(), MSG_NOSIGNAL, reinterpret_cast<sockaddr*>(&address),
+         address_bytes);
+  close(fd);
 }
 
 std::string ServiceNotices::StatusMessage(absl::string_view status) {
@@ -136,7 +157,7 @@ std::string ServiceNotices::StateMessage(Readiness readiness, uint64_t now_ms) {
 }
 
 void ServiceNotices::Alive(Readiness readiness, uint64_t now_ms, absl::string_view status) {
-  if (!enabled_) return;
+  if (socket_.empty()) return;
   absl::MutexLock lock(&mutex_);
   if (stopping_) return;
   const std::string message = StateMessage(readiness, now_ms);
@@ -144,7 +165,7 @@ void ServiceNotices::Alive(Readiness readiness, uint64_t now_ms, absl::string_vi
 }
 
 void ServiceNotices::SuspendWatchdog(absl::string_view status) {
-  if (!enabled_) return;
+  if (socket_.empty()) return;
   absl::MutexLock lock(&mutex_);
   if (stopping_) return;
   watchdog_suspended_ = true;
@@ -152,7 +173,7 @@ void ServiceNotices::SuspendWatchdog(absl::string_view status) {
 }
 
 void ServiceNotices::Stopping(uint64_t stop_ms) {
-  if (!enabled_) return;
+  if (socket_.empty()) return;
   absl::MutexLock lock(&mutex_);
   if (stopping_) return;
   stopping_ = true;

@@ -58,7 +58,7 @@ class SignalWaiter {
 //   ServiceNotices notices;             // Before any other thread starts.
 //   notices.Alive(kReady, now_ms, "");  // Often, from the thread that the watchdog should monitor.
 //
-// See sd_notify(3). Thread-safe.
+// Speaks the protocol of sd_notify(3), so that the programs also run without libsystemd. Thread-safe.
 class ServiceNotices {
  public:
   enum class Readiness { kNotYet, kReady };
@@ -83,9 +83,10 @@ class ServiceNotices {
   // Both return a part of the message to systemd, with one assignment per line.
   std::string StateMessage(Readiness readiness, uint64_t now_ms) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   std::string StatusMessage(absl::string_view status) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void Send(const std::string& message) const;
 
-  bool enabled_ = false;      // False without systemd.
-  uint64_t watchdog_us_ = 0;  // 0: no watchdog.
+  const std::string socket_;    // Empty without systemd.
+  const uint64_t watchdog_us_;  // 0: no watchdog.
 
   absl::Mutex mutex_;
   bool ready_ ABSL_GUARDED_BY(mutex_) = false;

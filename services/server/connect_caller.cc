@@ -89,7 +89,7 @@ struct ConnectMethod {
   bool UsesJson() const { return absl::EndsWith(content_type, "json"); }
 };
 
-std::string TypeUrl(const std::string& type) {
+std::string TypeUrl(absl::string_view type) {
   return absl::StrCat(kTypeUrlPrefix, "/", type);
 }
 
@@ -114,7 +114,7 @@ std::string FieldsOf(const google::protobuf::Descriptor* type, int depth) {
   std::vector<std::string> names;
   for (int i = 0; i < type->field_count(); ++i) {
     const auto* const inner = type->field(i)->message_type();
-    names.push_back(type->field(i)->json_name());
+    names.emplace_back(type->field(i)->json_name());
     if (depth > 0 && inner != nullptr && !absl::StartsWith(inner->full_name(), "google.protobuf."))
       absl::StrAppend(&names.back(), " {", FieldsOf(inner, depth - 1), "}");
   }
@@ -174,7 +174,7 @@ std::string Base64(absl::string_view bytes) {
 Json ErrorOf(TypeResolver* types, const grpc::Status& status) {
   Json error = {{"code", CodeOf(status).name}, {"message", status.error_message()}};
   google::rpc::Status details;
-  details.ParseFromString(status.error_details());
+  if (!details.ParseFromString(status.error_details())) return error;
   for (const google::protobuf::Any& any : details.details()) {
     const std::string type(absl::StripPrefix(any.type_url(), TypeUrl("")));
     Json detail = {{"type", type}, {"value", Base64(any.value())}};

@@ -1,7 +1,5 @@
 #include "services/server/grpc_server.h"
 
-#include <google/protobuf/stubs/logging.h>
-#include <grpc/support/log.h>
 #include <grpcpp/ext/proto_server_reflection_plugin.h>
 #include <grpcpp/health_check_service_interface.h>
 #include <grpcpp/resource_quota.h>
@@ -222,70 +220,6 @@ void Server::Drain(int64_t deadline_ms) {
   server_.reset();
   listener_.reset();
   plain_text_refusal_.reset();
-}
-
-namespace {
-
-LogLevel LevelOf(gpr_log_severity severity) {
-  switch (severity) {
-    case GPR_LOG_SEVERITY_DEBUG:
-    case GPR_LOG_SEVERITY_INFO:  // gRPC's info messages are for its own developers.
-      return LogLevel::kDebug;
-    case GPR_LOG_SEVERITY_ERROR:
-      break;
-  }
-  return LogLevel::kWarn;  // gRPC recovers from the error, or the call's status reports it.
-}
-
-// Returns the error in gRPC's message about a failed TLS handshake, or an empty string for other messages.
-std::string HandshakeError(absl::string_view message) {
-  if (!absl::StartsWith(message, "Handshake failed")) return "";
-  if (absl::StrContains(message, "wrong version number") || absl::StrContains(message, "http request"))
-    return "the other side does not use TLS";
-  const size_t colons = message.rfind("::");  // "…:SSL routines::certificate verify failed."
-  return std::string(message.substr(colons == absl::string_view::npos ? 0 : colons + 2));
-}
-
-// True once an hour for the same text.
-bool IsNew(absl::string_view reason, absl::string_view text) {
-  static auto* const log = new security::RefusalLog;  // Global, like the libraries' messages.
-  const absl::Status message = MakeError(absl::StatusCode::kUnauthenticated, reason, text);
-  return log->Judge("", message, absl::Now()) == security::RefusalLog::Verdict::kLog;
-}
-
-void LogLibraryMessage(absl::string_view library, LogLevel level, absl::string_view path, int line,
-                       absl::string_view text) {
-  const absl::string_view file = path.substr(path.rfind('/') + 1);  // npos + 1 is 0.
-  if (level != LogLevel::kDebug && !IsNew("LIBRARY", absl::StrCat(file, ":", line))) return;
-  Log(level,
-      absl::StrCat("message from ", library,
-                   level == LogLevel::kDebug ? "" : "; this source line is not logged again for an hour"),
-      {{"text", text}, {"file", file}, {"line", line}});
-}
-
-void LogHandshakeError(absl::string_view error) {
-  if (!IsNew("TLS_HANDSHAKE_FAILED", error)) return;
-  Log(LogLevel::kWarn, "a TLS handshake failed; not logged again for an hour", {{"error", error}});
-}
-
-void OnGrpcMessage(gpr_log_func_args* args) {
-  if (const std::string error = HandshakeError(args->message); !error.empty())
-    return LogHandshakeError(error);
-  LogLibraryMessage("gRPC", LevelOf(args->severity), args->file, args->line, args->message);
-}
-
-// Protobuf aborts the process after a fatal message. The status of a call contains everything else.
-void OnProtobufMessage(google::protobuf::LogLevel level, const char* file, int line,
-                       const std::string& text) {
-  const bool is_fatal = level == google::protobuf::LOGLEVEL_FATAL;
-  LogLibraryMessage("Protocol Buffers", is_fatal ? LogLevel::kError : LogLevel::kWarn, file, line, text);
-}
-
-}  // namespace
-
-void SendLibraryMessagesToLog() {
-  gpr_set_log_function(&OnGrpcMessage);
-  google::protobuf::SetLogHandler(&OnProtobufMessage);
 }
 
 }  // namespace lamppost

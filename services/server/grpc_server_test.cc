@@ -22,6 +22,7 @@
 #include "absl/time/clock.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "services/common/error.h"
+#include "services/server/library_messages.h"
 #include "tests/integration/testing/ports.h"
 
 namespace lamppost {

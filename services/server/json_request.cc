@@ -94,18 +94,18 @@ absl::StatusOr<std::string> TakeStructs(const google::protobuf::Descriptor& type
   for (int i = 0; i < type.field_count(); ++i) {
     const google::protobuf::FieldDescriptor& field = *type.field(i);
     if (field.message_type() != google::protobuf::Struct::descriptor()) continue;
-    for (const std::string& name : {field.json_name(), field.name()}) {
+    for (const std::string& name : {std::string(field.json_name()), std::string(field.name())}) {
       const auto member = request->find(name);
       if (member == request->end() || member->is_null()) continue;
       if (!member->is_object()) return absl::InvalidArgumentError(absl::StrCat(name, " must be an object"));
       google::protobuf::Struct message;
       FillStruct(*member, &message);
       request->erase(member);
-      message.SerializeToString(taken.AddLengthDelimited(field.number()));
+      taken.AddLengthDelimited(field.number(), message.SerializeAsString());
     }
   }
   std::string bytes;
-  taken.SerializeToString(&bytes);
+  if (!taken.SerializeToString(&bytes)) return absl::InvalidArgumentError("the request is too large");
   return bytes;
 }
 

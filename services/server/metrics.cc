@@ -107,8 +107,8 @@ constexpr std::array<const char*, 17> kCodes = {
 enum class Kind { kUnary, kStream };
 
 struct Method {
-  Method(std::string its_service, std::string its_name, Kind its_kind)
-      : service(std::move(its_service)), name(std::move(its_name)), kind(its_kind) {}
+  Method(absl::string_view its_service, absl::string_view its_name, Kind its_kind)
+      : service(its_service), name(its_name), kind(its_kind) {}
 
   MetricLabels labels() const { return {{"service", service}, {"method", name}}; }
 

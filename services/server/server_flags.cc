@@ -15,6 +15,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "services/common/error.h"
+#include "services/common/library_versions.h"
 #include "services/common/process.h"
 #include "services/common/usage_error.h"
 #include "services/common/version.h"
@@ -222,7 +223,7 @@ std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int 
     try {
       app->parse(static_cast<int>(arguments.size()), arguments.data());
     } catch (const CLI::CallForVersion&) {
-      return ExitNow{0, absl::StrCat(program, " ", kVersion, "\n")};
+      return ExitNow{0, VersionWithLibraries(program) + "\n"};
     } catch (const CLI::Success&) {
       return ExitNow{0, app->help()};
     } catch (const CLI::ParseError& error) {

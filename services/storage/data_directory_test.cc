@@ -11,6 +11,7 @@
 #include "rocksdb/options.h"
 #include "services/common/error.h"
 #include "services/storage/testing/test_files.h"
+#include "third_party/compat/rocksdb.h"
 
 namespace lamppost::kv {
 namespace {
@@ -41,13 +42,13 @@ std::string WriteLog() {
   rocksdb::Options options;
   options.create_if_missing = true;
   EXPECT_TRUE(rocksdb::DestroyDB(directory, options).ok());
-  rocksdb::DB* db = nullptr;
-  EXPECT_TRUE(rocksdb::DB::Open(options, directory, &db).ok());
+  std::unique_ptr<rocksdb::DB> db;
+  EXPECT_TRUE(OpenRocksDb(options, directory, &db).ok());
   for (int i = 0; i < kPuts; ++i) {
     EXPECT_TRUE(
         db->Put(rocksdb::WriteOptions(), absl::StrCat("k", i), RandomBytes(i == 5 ? 70000 : 500, i)).ok());
   }
-  delete db;
+  db.reset();
   const std::vector<std::string> logs = FilesEndingIn(directory, ".log");
   EXPECT_EQ(logs.size(), 1u);
   return ReadBytes(logs.front());

@@ -33,6 +33,17 @@ uint64_t TagOf(const rocksdb::Slice& internal_key) {
   return tag;
 }
 
+// An entry begins with its internal key, behind the key's length as a varint. rocksdb/memtablerep.h declares
+// this format frozen. Its own decoder needs a function that current versions of RocksDB do not export.
+rocksdb::Slice InternalKeyOf(const char* entry) {
+  size_t bytes = 0;
+  for (int shift = 0;; shift += 7) {
+    const auto byte = static_cast<uint8_t>(*entry++);
+    bytes |= size_t{byte & 0x7fu} << shift;
+    if (byte < 0x80) return rocksdb::Slice(entry, bytes);
+  }
+}
+
 rocksdb::Slice UserKeyOf(const rocksdb::Slice& internal_key) {
   return rocksdb::Slice(internal_key.data(), internal_key.size() - kTagBytes);
 }
@@ -120,7 +131,7 @@ class HashMemTable : public rocksdb::MemTableRep {
   // because new entries have higher sequence numbers than any read that has already begun may see.
   void Insert(rocksdb::KeyHandle handle) override {
     auto* const entry = new (handle) Entry;
-    const rocksdb::Slice user_key = UserKeyOf(comparator_.decode_key(entry->encoded()));
+    const rocksdb::Slice user_key = UserKeyOf(InternalKeyOf(entry->encoded()));
     entry->hash = HashOf(user_key);
     std::atomic<Entry*>* link = &buckets_[entry->hash & mask_];
     std::atomic<Entry*>* const bucket = link;
@@ -140,7 +151,7 @@ class HashMemTable : public rocksdb::MemTableRep {
   }
 
   bool Contains(const char* encoded) const override {
-    const rocksdb::Slice internal_key = comparator_.decode_key(encoded);
+    const rocksdb::Slice internal_key = InternalKeyOf(encoded);
     const Entry* entry = FindLatest(UserKeyOf(internal_key));
     while (entry != nullptr && comparator_(entry->encoded(), encoded) != 0) entry = entry->older;
     return entry != nullptr;
@@ -188,7 +199,7 @@ class HashMemTable : public rocksdb::MemTableRep {
     void Seek(const rocksdb::Slice& internal_key, const char* /*memtable_key*/) override {
       const uint64_t tag = TagOf(internal_key);
       entry_ = table_.FindLatest(UserKeyOf(internal_key));
-      while (entry_ != nullptr && TagOf(table_.comparator_.decode_key(entry_->encoded())) > tag) {
+      while (entry_ != nullptr && TagOf(InternalKeyOf(entry_->encoded())) > tag) {
         entry_ = entry_->older;
       }
     }
@@ -257,7 +268,7 @@ class HashMemTable : public rocksdb::MemTableRep {
   }
 
   bool IsOf(const Entry& entry, uint64_t hash, const rocksdb::Slice& user_key) const {
-    return entry.hash == hash && UserKeyOf(comparator_.decode_key(entry.encoded())) == user_key;
+    return entry.hash == hash && UserKeyOf(InternalKeyOf(entry.encoded())) == user_key;
   }
 
   const Entry* FindLatest(const rocksdb::Slice& user_key) const {
@@ -384,11 +395,11 @@ class EntrySorter {
     SortRange(longer, end, depth);
   }
 
-  size_t UserKeyBytes(const char* entry) const { return comparator_.decode_key(entry).size() - kTagBytes; }
+  size_t UserKeyBytes(const char* entry) const { return InternalKeyOf(entry).size() - kTagBytes; }
 
   // Returns the next bytes of the user key as a number that sorts the same way, padded with NULs.
   uint64_t WordOf(const char* entry, size_t depth) const {
-    const rocksdb::Slice key = comparator_.decode_key(entry);
+    const rocksdb::Slice key = InternalKeyOf(entry);
     const size_t left = key.size() - kTagBytes - depth;
     uint64_t word = 0;
     std::memcpy(&word, key.data() + depth, std::min(left, kWordBytes));

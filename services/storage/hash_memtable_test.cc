@@ -15,6 +15,7 @@
 #include "gtest/gtest.h"
 #include "rocksdb/db.h"
 #include "rocksdb/write_batch.h"
+#include "third_party/compat/rocksdb.h"
 
 namespace lamppost::kv {
 namespace {
@@ -50,11 +51,9 @@ class HashMemTableTest : public ::testing::Test {
     options.allow_concurrent_memtable_write = false;
     options.write_buffer_size = memtable_bytes;
     options.memtable_factory = NewHashMemTableFactory(memtable_bytes);
-    rocksdb::DB* db = nullptr;
     db_.reset();
-    const rocksdb::Status status = rocksdb::DB::Open(options, directory_, &db);
+    const rocksdb::Status status = OpenRocksDb(options, directory_, &db_);
     ASSERT_TRUE(status.ok()) << status.ToString();
-    db_.reset(db);
   }
 
   void Put(const std::string& key, const std::string& value) { ASSERT_TRUE(db_->Put({}, key, value).ok()); }

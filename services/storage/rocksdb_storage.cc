@@ -20,15 +20,13 @@
 #include "rocksdb/options.h"
 #include "rocksdb/table.h"
 #include "rocksdb/utilities/table_properties_collectors.h"
-#if __has_include("rocksdb/advanced_cache.h")  // RocksDB 8 and later.
-#include "rocksdb/advanced_cache.h"
-#endif
 #include "services/common/error.h"
 #include "services/common/process.h"
 #include "services/storage/compactor.h"
 #include "services/storage/data_directory.h"
 #include "services/storage/hash_memtable.h"
 #include "services/storage/rocksdb_files.h"
+#include "third_party/compat/rocksdb.h"
 
 namespace lamppost::kv {
 namespace {
@@ -127,6 +125,7 @@ rocksdb::CompressionType BestCompression() {
 rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& options,
                            const std::shared_ptr<rocksdb::Cache>& cache, rocksdb::WalFilter* wal_filter) {
   rocksdb::BlockBasedTableOptions table;
+  table.format_version = 5;  // The latest that RocksDB 7.8 reads, so that every build opens the directory.
   table.block_cache = cache;
   table.cache_index_and_filter_blocks = true;
   table.pin_l0_filter_and_index_blocks_in_cache = true;
@@ -283,12 +282,11 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
 
   std::unique_ptr<RocksDbStorage> storage(new RocksDbStorage(*std::move(canonical), options.on_damage));
   storage->block_cache_ = rocksdb::NewLRUCache(options.block_cache_bytes);
-  rocksdb::DB* db = nullptr;
-  const rocksdb::Status status = rocksdb::DB::Open(
-      DbOptions(storage->directory_, options, storage->block_cache_, &storage->wal_continuity_),
-      storage->directory_, &db);
+  const rocksdb::Status status =
+      OpenRocksDb(DbOptions(storage->directory_, options, storage->block_cache_, &storage->wal_continuity_),
+                  storage->directory_, &storage->db_);
   if (!status.ok()) return FromRocksDb(status, storage->directory_);
-  storage->db_.reset(db);
+  rocksdb::DB* const db = storage->db_.get();
   storage->compactor_ = std::make_unique<Compactor>(db, storage->directory_,
                                                     absl::Milliseconds(options.garbage_check_interval_ms));
   std::string id;

@@ -7,8 +7,6 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include <google/protobuf/stubs/logging.h>
-
 #include <algorithm>
 #include <cstdlib>
 #include <cstring>
@@ -21,6 +19,7 @@
 
 #include "gtest/gtest.h"
 #include "tests/fuzz/fuzz.h"
+#include "third_party/compat/library_log.h"
 
 namespace lamppost::fuzz {
 namespace {
@@ -132,7 +131,7 @@ class CorpusTest : public ::testing::TestWithParam<std::string> {
 };
 
 TEST_P(CorpusTest, HandlesEveryInputWithoutCrashing) {
-  google::protobuf::SetLogHandler(nullptr);  // It would log every message that it cannot parse.
+  SetLibraryLogHandler(nullptr);  // It would log every message that it cannot parse.
   const std::vector<std::string> corpus = ReadCorpus(GetParam());
   ASSERT_FALSE(corpus.empty());
   Run("");

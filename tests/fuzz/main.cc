@@ -1,10 +1,9 @@
 // The program of ./run fuzz: runs libFuzzer on the target named by LAMPPOST_FUZZ_TARGET.
-#include <google/protobuf/stubs/logging.h>
-
 #include <cstdio>
 #include <cstdlib>
 
 #include "tests/fuzz/fuzz.h"
+#include "third_party/compat/library_log.h"
 
 namespace {
 
@@ -26,6 +25,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
 
 extern "C" int LLVMFuzzerInitialize(int*, char***) {
   // Protobuf would log every message that it cannot parse.
-  google::protobuf::SetLogHandler(nullptr);
+  lamppost::SetLibraryLogHandler(nullptr);
   return 0;
 }

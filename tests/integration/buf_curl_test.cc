@@ -31,7 +31,7 @@ constexpr char kKey[] = R"({"key":"x"})";
 // Writes the file and those that it imports, in the order that buf needs.
 void AddSchema(const google::protobuf::FileDescriptor* file, std::set<std::string>* added,
                google::protobuf::FileDescriptorSet* schema) {
-  if (!added->insert(file->name()).second) return;
+  if (!added->emplace(file->name()).second) return;
   for (int i = 0; i < file->dependency_count(); ++i) AddSchema(file->dependency(i), added, schema);
   file->CopyTo(schema->add_file());
 }

@@ -19,6 +19,7 @@
 #include "services/storage/rocksdb_storage.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/wait.h"
+#include "third_party/compat/rocksdb.h"
 
 namespace lamppost::testing {
 namespace {
@@ -218,9 +219,8 @@ TEST_F(StoreDamageTest, ScrubDetectsAWrongValueInAnIntactTable) {
   ASSERT_EQ(c()->Stop().value(), 0);
   const std::string key = PrefixOf(3) + "000123";
   {
-    rocksdb::DB* opened = nullptr;
-    ASSERT_TRUE(rocksdb::DB::Open(rocksdb::Options(), c()->data_directory(), &opened).ok());
-    const std::unique_ptr<rocksdb::DB> db(opened);
+    std::unique_ptr<rocksdb::DB> db;
+    ASSERT_TRUE(OpenRocksDb(rocksdb::Options(), c()->data_directory(), &db).ok());
     std::string record;
     ASSERT_TRUE(db->Get(rocksdb::ReadOptions(), "d" + key, &record).ok());
     record.back() ^= 1;

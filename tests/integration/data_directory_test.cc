@@ -18,6 +18,7 @@
 #include "gtest/gtest.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/wait.h"
+#include "third_party/compat/rocksdb.h"
 
 namespace lamppost::testing {
 namespace {
@@ -106,9 +107,8 @@ TEST_F(DataDirectory, RejectsTheDirectoryOfAnotherNodeOrCluster) {
 
 TEST_F(DataDirectory, RejectsAnUnknownFormat) {
   Fill();
-  rocksdb::DB* opened = nullptr;
-  ASSERT_TRUE(rocksdb::DB::Open(rocksdb::Options(), node()->data_directory(), &opened).ok());
-  std::unique_ptr<rocksdb::DB> db(opened);
+  std::unique_ptr<rocksdb::DB> db;
+  ASSERT_TRUE(OpenRocksDb(rocksdb::Options(), node()->data_directory(), &db).ok());
   std::string format;
   ASSERT_TRUE(db->Get(rocksdb::ReadOptions(), "mformat", &format).ok());
   ASSERT_TRUE(db->Put(rocksdb::WriteOptions(), "mformat", "99").ok());

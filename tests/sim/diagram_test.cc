@@ -1,8 +1,6 @@
 // Tests that every arrow of a recorded diagram leads to a later event, and that message faults are visible.
 #include "tests/sim/diagram.h"
 
-#include <google/protobuf/stubs/logging.h>
-
 #include <algorithm>
 #include <map>
 #include <set>
@@ -17,6 +15,7 @@
 #include "gtest/gtest.h"
 #include "tests/sim/draw_plan.h"
 #include "tests/sim/play.h"
+#include "third_party/compat/library_log.h"
 
 namespace lamppost::sim {
 namespace {
@@ -49,7 +48,7 @@ Plan PlanWithoutFaults() {
 }
 
 TEST(DiagramRecorderTest, RecordsIncreasingCountersUnderAllFaults) {
-  google::protobuf::SetLogHandler(nullptr);  // Flipped bits make messages unreadable on purpose.
+  SetLibraryLogHandler(nullptr);  // Flipped bits make messages unreadable on purpose.
   std::map<Event::Kind, size_t> kinds;
   std::map<Arrow::Status, size_t> statuses;
   std::set<std::string> lanes;

@@ -1,5 +1,4 @@
 // sim: simulates whole clusters. docs/testing.md describes the faults and checks, and how to add more.
-#include <google/protobuf/stubs/logging.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -25,6 +24,7 @@
 #include "tests/sim/plan_text.h"
 #include "tests/sim/play.h"
 #include "tests/sim/shrink.h"
+#include "third_party/compat/library_log.h"
 
 namespace lamppost::sim {
 namespace {
@@ -194,7 +194,7 @@ int SweepSeeds(const Options& options, size_t threads) {
 }
 
 int Main(int argc, const char* const* argv) {
-  google::protobuf::SetLogHandler(nullptr);  // Flipped bits make messages unreadable on purpose.
+  SetLibraryLogHandler(nullptr);  // Flipped bits make messages unreadable on purpose.
   const auto parsed = ParseCommandLine(argc, argv);
   if (const auto* exit_now = std::get_if<ExitNow>(&parsed)) return exit_now->code;
   const auto& options = std::get<Options>(parsed);

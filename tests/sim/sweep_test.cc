@@ -1,6 +1,4 @@
 // Simulates hundreds of random clusters, and all plans that once revealed a bug.
-#include <google/protobuf/stubs/logging.h>
-
 #include <algorithm>
 #include <filesystem>
 #include <iostream>
@@ -12,6 +10,7 @@
 #include "tests/sim/faults.h"
 #include "tests/sim/plan_text.h"
 #include "tests/sim/play.h"
+#include "third_party/compat/library_log.h"
 
 namespace lamppost::sim {
 namespace {
@@ -20,7 +19,7 @@ constexpr uint64_t kSeeds = 400;  // ./run soak runs more.
 constexpr char kRegressions[] = "tests/sim/regressions";
 
 TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
-  google::protobuf::SetLogHandler(nullptr);  // Flipped bits make messages unreadable on purpose.
+  SetLibraryLogHandler(nullptr);  // Flipped bits make messages unreadable on purpose.
   Sweep sweep;
   sweep.seeds = kSeeds;
   sweep.threads = 2;

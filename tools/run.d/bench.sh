@@ -12,10 +12,10 @@ source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
 node=//services/kv/server:lamppost-kv
 bench=//tests/bench:bench
 
-need_packages build
+need_build_tools
 say "building"
 run_bazel build --config=opt "$node" "$bench"
-bin=$(run_bazel info --config=opt bazel-bin 2>/dev/null)
+bin=$(bazel_bin)
 
 # This script owns the directory, so it is removed even if the program is interrupted. The programs are copies,
 # so that a simultaneous build does not change them.

@@ -15,10 +15,10 @@ case ${1:-} in
   '') set -- //clients/cli:lamppost //services/kv/server:lamppost-kv //services/rpc/server:lamppost-rpc ;;
 esac
 
-need_packages build
+need_build_tools
 say "building $*"
 run_bazel build --config=opt "$@"
-bin=$(run_bazel info --config=opt bazel-bin 2>/dev/null)
+bin=$(bazel_bin)
 mkdir -p dist
 for label in "$@"; do
   path=${label#//}

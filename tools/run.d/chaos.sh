@@ -41,10 +41,11 @@ done
 
 program=tests/integration/chaos/chaos
 node=services/kv/server/lamppost-kv
-need_packages build chaos
+need_build_tools
+need_packages chaos
 say "building"
 run_bazel build --config=opt "//${program%/*}:chaos" "//${node%/*}:lamppost-kv"
-bin=$(run_bazel info --config=opt bazel-bin 2>/dev/null)
+bin=$(bazel_bin)
 
 # The data directories are on a real disk, so that fsync has an effect. The programs are copies, so that a
 # simultaneous build does not change them.

@@ -175,7 +175,7 @@ show_usage_of_nodes() {
   tell "To stop them: kill ${PID[A]} ${PID[B]} ${PID[C]} $RPC_PID $CONSOLE_PID      Logs: demo-out/*.log"
 }
 
-[ -d bazel-bin ] || say "the first run installs packages and compiles: 5 to 10 minutes on 2 cores"
+[ -x dist/lamppost ] || say "the first run installs packages and compiles: 5 to 10 minutes on 2 cores"
 bash "$LAMPPOST_TOP/tools/run.d/build.sh" >/dev/null
 rm -rf "$OUT"
 mkdir -p "$OUT/data"

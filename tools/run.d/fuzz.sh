@@ -53,7 +53,8 @@ done
 [ -z "$input" ] || [ ${#targets[@]} = 1 ] || wrong_usage "--input takes one target"
 [ ${#targets[@]} -gt 0 ] || mapfile -t targets < <(fuzz_target_names)
 
-need_packages build fuzz
+need_build_tools
+need_packages fuzz
 say "building"
 build_fuzz_targets
 if [ -n "$input" ]; then

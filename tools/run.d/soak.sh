@@ -6,6 +6,7 @@
 #                   [--draw FILE [--from-ms N] [--until-ms N]]   and draw it: .svg .html .shiviz .jsonl .playground
 #        ./run soak --shrink SEED|FILE [--out FILE]   make a failed run as small as possible
 #        ./run soak --functions [OPTION…]             function servers instead of clusters
+#        ./run soak --sanitize [--functions] …        with AddressSanitizer and UndefinedBehaviorSanitizer
 #        ./run soak [--functions] --help              list all options
 # Installs missing packages, builds, and runs 1,000 seeds on all processors. docs/testing.md describes the faults
 # and the checks. The summary shows how often each fault and each check occurred. Exit status 0: no check failed.
@@ -19,16 +20,21 @@ case ${1:-} in
     exit 0
     ;;
 esac
+config=opt
+if [ "${1:-}" = --sanitize ]; then
+  config=asan
+  shift
+fi
 simulator=tests/sim
 options=("$@")
 if [ "${1:-}" = --functions ]; then
   simulator=tests/rpc_sim
   options=(--jobs "$(nproc)" "${@:2}")
 fi
-need_packages build
+need_build_tools
 say "building"
-run_bazel build --config=opt "//$simulator:sim" >&2
-bin=$(run_bazel info --config=opt bazel-bin 2>/dev/null)
+run_bazel build --config="$config" "//$simulator:sim" >&2
+bin=$(bazel_bin "$config")
 # Runs a copy, so that a simultaneous build does not change it.
 work=$(mktemp -d)
 at_exit rm -rf "$work"

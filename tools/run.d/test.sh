@@ -9,13 +9,17 @@
 # --extended adds the other steps that CI runs (about 10 minutes more on 2 cores):
 #   4. the Bazel tests tagged extended, such as TLS, snapshots, watches and rarer faults of real processes; the
 #      tests and examples that use grpcurl; and those of the Python client and of docs/clients.md
-#   5. ./run soak with 1,000 seeds
-# --all also adds, for releases and large changes (about 40 minutes more on 2 cores):
+#   5. the unit tests of the pure folders, and 200 seeds of each simulator, with AddressSanitizer and
+#      UndefinedBehaviorSanitizer
+# --all also adds, for releases and large changes (about two hours more on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, diagrams in a browser, and replays
-#      of the fuzzing corpus
-#   7. ./run playground, tested in Chromium and Firefox; ./run package, twice, with identical results
-#   8. the unit tests with AddressSanitizer and UndefinedBehaviorSanitizer
-#   9. every fuzz target for 30 seconds or 20,000 inputs
+#      of the fuzzing corpus; ./run soak with 1,000 further seeds
+#   7. all Bazel tests with the current libraries, and clusters with nodes of both builds
+#   8. ./run playground, tested in Chromium and Firefox; ./run package, twice, with identical results
+#   9. a build that compiles each file by itself
+#  10. all unit tests and the main tests with real processes, with the sanitizers
+#  11. every fuzz target for 30 seconds or 20,000 inputs
+# With LAMPPOST_LIBRARIES=current, the tests use the current libraries instead of Debian's (third_party/README.md).
 # Tests that use buf, grpcurl or grpcio are skipped if it is missing. Only --extended and --all install the last two. The
 # logs of failed tests are printed and stay in bazel-testlogs/. The last line is "N passed, N failed[, N skipped]".
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
@@ -28,7 +32,7 @@ source "$LAMPPOST_TOP/tools/run.d/lib/bazel_tests.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/fuzz_targets.sh"
 
 scope=${1:-}
-packages=(build lint test)
+packages=(lint test)
 case $scope in
   '')
     tests="lint, tests and demo: about 15 minutes"
@@ -40,7 +44,8 @@ case $scope in
     shift
     ;;
   --all)
-    tests="lint, all tests and demo: about 70 minutes"
+    tests="lint, all tests and demo: about two and a half hours"
+    [ "$LAMPPOST_LIBRARIES" = debian ] || die "--all starts with Debian's libraries; use --extended for the current ones"
     skipped_tags=(manual)
     packages+=(all playground package fuzz chaos)
     shift
@@ -74,22 +79,35 @@ fuzz_briefly() {
 
 # client_example LANGUAGE PROBE: runs a section of docs/clients.md, or skips it if the command PROBE fails.
 client_example() {
-  local language=$1 probe=$2
+  local language=$1 probe=$2 bin
   if ! (cd "$(mktemp -d)" && timeout 60 bash -c "$probe" >/dev/null 2>&1); then
     echo "the tools for $language are not installed, or their registry cannot be reached"
     return 77
   fi
   run_bazel build --config=opt //clients/cli:lamppost //services/kv/server:lamppost-kv //services/rpc/server:lamppost-rpc
+  bin=$(bazel_bin)
   PATH=$PATH:${BUF%/*} \
-    tests/docs/docs_test.sh bazel-bin/services/kv/server/lamppost-kv bazel-bin/services/rpc/server/lamppost-rpc \
-    bazel-bin/clients/cli/lamppost tools/run.d "docs/clients.md#$language"
+    tests/docs/docs_test.sh "$bin/services/kv/server/lamppost-kv" "$bin/services/rpc/server/lamppost-rpc" \
+    "$bin/clients/cli/lamppost" tools/run.d "docs/clients.md#$language"
 }
 
-soak() {
-  ./run soak --seeds 1000
-  ./run soak --replay 7 --brief >/dev/null
-  ./run soak --functions --seeds 50
+# The Bazel tests have run the first 400 seeds of clusters, and the first 1,000 of function servers.
+soak_with_sanitizers() {
+  ./run soak --sanitize --first 401 --seeds 200
+  ./run soak --sanitize --replay 7 --brief >/dev/null
+  ./run soak --sanitize --functions --first 1001 --seeds 200
 }
+
+# A subshell with its own cleanup, because bazel.sh serves one set of libraries.
+test_with_current_libraries() (
+  debian_bin=$(bazel_bin)
+  _at_exit=() LAMPPOST_LIBRARIES=current
+  trap _run_at_exit EXIT
+  source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
+  need_build_tools
+  run_bazel_tests "tests with the current libraries" run_bazel "$(all_targets)" manual --config=opt "${tools[@]}"
+  step "nodes of both builds" tests/integration/two_builds_test.sh "$debian_bin" "$(bazel_bin)"
+)
 
 playground() {
   ./run playground
@@ -116,6 +134,7 @@ end_build() {
 
 start=$SECONDS
 say "$tests on 2 cores the first time, then only what has changed"
+need_build_tools
 need_packages "${packages[@]}"
 # While lint downloads its tools, the processors build the libraries that most tests need.
 run_bazel build --config=opt //services/kv/core //services/server >/dev/null 2>&1 &
@@ -131,21 +150,29 @@ if [ -n "$scope" ] || command -v grpcurl >/dev/null || [ -x "$LAMPPOST_CACHE/go/
 fi
 tools=("--test_env=BUF=$BUF" "--test_env=GRPCURL=$GRPCURL" "--test_env=GRPC_PYTHON=$GRPC_PYTHON"
   "--test_env=OLDEST_GRPC_PYTHON=$OLDEST_GRPC_PYTHON")
-run_bazel_tests "tests" run_bazel opt "${skipped_tags[*]}" "${tools[@]}" --build_tests_only
+run_bazel_tests "tests" run_bazel "$(all_targets)" "${skipped_tags[*]}" --config=opt "${tools[@]}"
 if [ -n "$scope" ]; then
   step "Python example" client_example Python '[ -n "$GRPC_PYTHON" ]'
   step "JavaScript example" client_example JavaScript 'npm view @connectrpc/connect version'
 fi
 step demo ./run demo
-[ -z "$scope" ] || step soak soak
+if [ -n "$scope" ]; then
+  run_bazel_tests "pure folders with sanitizers" run_bazel \
+    "//services/clock:all //services/kv/core:all //services/rpc/core:all //clients/diagram:all" manual --config=asan
+  step "soak with sanitizers" soak_with_sanitizers
+fi
 if [ "$scope" = --all ]; then
+  step soak ./run soak --first 601 --seeds 1000
+  test_with_current_libraries
   step "Go example" client_example Go 'go mod init x && go get google.golang.org/grpc@v1.62.1'
   step "Java example" client_example Java 'mvn -q dependency:get -Dartifact=io.grpc:grpc-api:1.71.0'
   step playground playground
   step package package_twice
+  read -r -a targets < <(all_targets)
+  step "each file by itself" run_bazel build --config=separate --keep_going -- "${targets[@]}"
   # With the sanitizers, tests take up to ten times as long.
-  run_bazel_tests "unit tests under ASan and UBSan" "run_bazel_apart fuzz" fuzz \
-    "${skipped_tags[*]} integration noasan" --build_tests_only --symlink_prefix=/ --test_timeout=1800
+  run_bazel_tests "tests with sanitizers" run_bazel_with_clang "${targets[*]}" "manual noasan" --config=fuzz \
+    --test_timeout=1800
   fuzz_briefly
 fi
 say "total: $((SECONDS - start)) s"

@@ -22,6 +22,7 @@
 #include "services/kv/server/node.h"
 #include "services/kv/server/settings.h"
 #include "services/server/grpc_server.h"
+#include "services/server/library_messages.h"
 #include "services/server/server_flags.h"
 #include "services/storage/rocksdb_files.h"
 

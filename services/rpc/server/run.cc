@@ -15,6 +15,7 @@
 #include "services/rpc/server/rpc_server.h"
 #include "services/rpc/server/settings.h"
 #include "services/server/grpc_server.h"
+#include "services/server/library_messages.h"
 #include "services/server/server_flags.h"
 
 namespace lamppost::rpc {

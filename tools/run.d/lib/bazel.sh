@@ -1,37 +1,66 @@
-# Runs Bazel with little output and stops its server at the end. Sourced after common.sh.
+# Runs Bazel with little output and stops its servers at the end. Sourced after common.sh and packages.sh.
 # LAMPPOST_BAZEL_STARTUP: additional startup options, such as --output_user_root=DIR.
 # shellcheck shell=bash
+source "$LAMPPOST_TOP/tools/run.d/lib/libraries.sh"
 
 read -r -a _bazel_startup <<<"${LAMPPOST_BAZEL_STARTUP:-}"
 _bazel_quiet=(--ui_event_filters=-info --show_result=0)
 [ -t 2 ] || _bazel_quiet+=(--noshow_progress --color=no --curses=no)
 
+# Bazel detects the compiler only once for each output base, so every other compiler than Debian's GCC gets its own.
+# _output_base NAME
+_output_base() {
+  echo "${XDG_CACHE_HOME:-$HOME/.cache}/bazel/lamppost-$1-$(sha256sum <<<"$LAMPPOST_TOP" | cut -c 1-8)"
+}
+
+_bazel_options=()
+if [ "$LAMPPOST_LIBRARIES" = current ]; then
+  _bazel_startup+=("--output_base=$(_output_base current)")
+  # Links such as bazel-bin would make //... search this output base, too.
+  _bazel_options+=(--symlink_prefix=.cache/bazel-current/)
+fi
+
 # At the end, the script stops the Bazel server that it has started. A server that was already running stays.
 _bazel_server_runs() {
+  local argument=--workspace_directory=$LAMPPOST_TOP
+  [ "$LAMPPOST_LIBRARIES" = debian ] || argument=${_bazel_startup[-1]}
   # grep's own argument has a different form, so that grep does not find itself.
   # shellcheck disable=SC2062
-  grep -qszxF --regexp="--workspace_directory=$LAMPPOST_TOP" /proc/[0-9]*/cmdline
+  grep -qszxF --regexp="$argument" /proc/[0-9]*/cmdline
 }
 _stop_bazel() { bazel "${_bazel_startup[@]}" shutdown >/dev/null 2>&1; }
 _bazel_server_runs || at_exit _stop_bazel
 
-# run_bazel COMMAND ARG…
+# run_bazel COMMAND ARG…: call need_build_tools first.
 run_bazel() {
   local command=$1
   shift
   case $command in
-    build | test) set -- "${_bazel_quiet[@]}" "$@" ;;
+    build | test | aquery) set -- "${_bazel_quiet[@]}" "${_bazel_options[@]}" "$@" ;;
     query) set -- --noshow_progress "$@" ;;
   esac
+  if [ "$LAMPPOST_LIBRARIES" = current ] && [[ ! $command =~ help|shutdown ]]; then
+    # Bazel finds the compiler and pkg-config on this PATH.
+    set -- "--repo_env=PATH=$LAMPPOST_PREFIX/bin:/usr/bin:/bin" "--repo_env=CC=$LAMPPOST_PREFIX/bin/gcc" "$@"
+  fi
   bazel "${_bazel_startup[@]}" "$command" "$@"
 }
 
-# run_bazel_apart NAME COMMAND ARG…: runs Bazel with a separate output base, and without a server. For builds with
-# another compiler, because Bazel detects the compiler only once for each output base.
-run_bazel_apart() {
-  local base
-  base=$(run_bazel info output_base 2>/dev/null)-$1 || return
-  shift
-  local _bazel_startup=("${_bazel_startup[@]}" --batch "--output_base=$base")
+# bazel_bin [CONFIG]: prints the directory of the programs that --config=opt, or another one, has built.
+# shellcheck disable=SC2120
+bazel_bin() { run_bazel info "--config=${1:-opt}" bazel-bin 2>/dev/null; }
+
+# all_targets: prints patterns for all targets, in one line. In another output base, //... would follow the links
+# such as bazel-bin.
+all_targets() {
+  find . -name '.?*' -prune -o -path './*/*' -name BUILD.bazel -print | cut -d / -f 2 | sort -u | sed 's|.*|//&/...|' |
+    paste -sd ' '
+}
+
+# run_bazel_with_clang COMMAND ARG…: for --config=fuzz, which needs Debian's libraries. Runs without a server.
+run_bazel_with_clang() {
+  [ "$LAMPPOST_LIBRARIES" = debian ] || die "fuzzing needs clang and the libraries of Debian or Ubuntu"
+  local _bazel_startup=("${_bazel_startup[@]}" --batch "--output_base=$(_output_base clang)")
+  local _bazel_options=(--symlink_prefix=.cache/bazel-clang/)
   run_bazel "$@"
 }

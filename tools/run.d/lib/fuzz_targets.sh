@@ -20,8 +20,8 @@ fuzz_target_names() {
 # Builds the program that contains all targets. Copies it, so that a later build does not change it.
 build_fuzz_targets() {
   local bin
-  run_bazel_apart fuzz build --config=fuzz --symlink_prefix=/ //tests/fuzz:fuzz || return
-  bin=$(run_bazel_apart fuzz info --config=fuzz bazel-bin 2>/dev/null) || return
+  run_bazel_with_clang build --config=fuzz //tests/fuzz:fuzz || return
+  bin=$(run_bazel_with_clang info --config=fuzz bazel-bin 2>/dev/null) || return
   mkdir -p "$FUZZ_DIR/findings"
   cp -f "$bin/tests/fuzz/fuzz" "$FUZZ_DIR/fuzz"
 }

@@ -24,6 +24,19 @@ _system_is_known() {
   case "$id $version" in "debian 12" | "debian 13" | "ubuntu 24.04") ;; *) return 1 ;; esac
 }
 
+# has_packages GROUP…: succeeds if no package of the groups is missing.
+has_packages() {
+  local package command _
+  while read -r package command _; do _is_there "$package" "$command" || return 1; done < <(_packages_of "$@")
+}
+
+# sudo may ask for a password. Its usual groups tell whether the user has the right to use it.
+can_install_packages() {
+  _system_is_known || return 1
+  [ "$(id -u)" != 0 ] || return 0
+  command -v sudo >/dev/null && { [[ " $(id -nG) " =~ \ (sudo|admin)\  ]] || sudo -n true 2>/dev/null; }
+}
+
 # Updates the package lists once per script, and only if a package is missing.
 _apt_updated=no
 _apt_install() {
@@ -43,7 +56,7 @@ _mask_service_of() {
   esac
 }
 
-# need_packages GROUP…: lists and installs the missing packages of the groups. On an unsupported system, it only lists
+# need_packages GROUP…: lists and installs the missing packages of the groups. If it cannot install them, it only lists
 # them and succeeds, because the tools and libraries may come from another source.
 need_packages() {
   local missing=() package command reason log
@@ -54,9 +67,9 @@ need_packages() {
     missing+=("$package")
   done < <(_packages_of "$@")
   [ ${#missing[@]} -gt 0 ] || return 0
-  if ! _system_is_known; then
-    complain "./run installs packages only on Debian 12, Debian 13 and Ubuntu 24.04. It continues without them."
-    complain "If a step fails, install what it needs, or use one of these systems, for example in a container."
+  if ! can_install_packages; then
+    complain "./run installs packages only as root or with sudo, on Debian 12, Debian 13 and Ubuntu 24.04."
+    complain "It continues without them. If a step fails, install what it needs."
     return 0
   fi
 
@@ -64,8 +77,7 @@ need_packages() {
   for package in "${missing[@]}"; do _mask_service_of "$package"; done
   log=$(mktemp)
   at_exit rm -f "$log"
-  # In a subshell, because without root and sudo, as_root ends the shell, and its reason is only in the log.
-  if ! (_apt_install "${missing[@]}") >"$log" 2>&1; then
+  if ! _apt_install "${missing[@]}" >"$log" 2>&1; then
     tail -n 40 "$log" >&2
     die "the packages could not be installed (the last lines of the log are above)"
   fi

@@ -1,0 +1,62 @@
+# Selects and installs the libraries, the compiler and Bazel; see third_party/README.md. Sourced by bazel.sh.
+#
+# LAMPPOST_LIBRARIES  debian or current. If it is not set: debian, unless its packages are missing and cannot be
+#                     installed.
+# LAMPPOST_PREFIX     for the current libraries: an environment that you have created from environment.yml. If it is
+#                     not set, need_build_tools creates one in .cache/.
+# shellcheck shell=bash
+
+_conda_bazel=bazel=9.0.0
+
+if [ -z "${LAMPPOST_LIBRARIES:-}" ]; then
+  LAMPPOST_LIBRARIES=current
+  if can_install_packages || has_packages bazel libraries; then LAMPPOST_LIBRARIES=debian; fi
+fi
+case $LAMPPOST_LIBRARIES in
+  debian | current) export LAMPPOST_LIBRARIES ;;
+  *) die "LAMPPOST_LIBRARIES is '$LAMPPOST_LIBRARIES'; set it to debian or current" ;;
+esac
+
+# _need_environment DIRECTORY WHAT ARG…: creates a conda environment from a file or from packages, unless it exists.
+_need_environment() {
+  local directory=$1 what=$2 conda log
+  shift 2
+  [ ! -e "$directory/installed" ] || return 0
+  # In an interactive shell, these programs are often functions, and the variables name their files.
+  conda=$(command -v micromamba mamba conda "${MAMBA_EXE:-}" "${CONDA_EXE:-}" | head -n 1 || true)
+  [ -n "$conda" ] || die "cannot install $what from conda-forge, because neither micromamba, mamba nor conda is installed.
+Install micromamba, a single file that needs no root, and run this command again:
+https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html"
+  say "installing $what from conda-forge into .cache/"
+  rm -rf "$directory"
+  mkdir -p "${directory%/*}"
+  log=$(mktemp)
+  at_exit rm -f "$log"
+  if ! CONDA_ALWAYS_YES=true MAMBA_ALWAYS_YES=true "$conda" "$@" --quiet --prefix "$directory" >"$log" 2>&1; then
+    tail -n 40 "$log" >&2
+    die "${conda##*/} could not install $what (the last lines of its log are above)"
+  fi
+  touch "$directory/installed"
+}
+
+# need_build_tools: installs everything that run_bazel needs. For the current libraries, exports LAMPPOST_PREFIX.
+need_build_tools() {
+  if [ "$LAMPPOST_LIBRARIES" = debian ]; then
+    need_packages bazel libraries
+    return 0
+  fi
+  if [ -z "${LAMPPOST_PREFIX:-}" ]; then
+    # Bazel does not notice changed libraries, but it notices a compiler in another directory.
+    LAMPPOST_PREFIX=$LAMPPOST_CACHE/conda/libraries-$(sed 's/ *#.*//; /^$/d' environment.yml | sha256sum | cut -c 1-8)
+    _need_environment "$LAMPPOST_PREFIX" "the current libraries" env create --file environment.yml
+  fi
+  [ -x "$LAMPPOST_PREFIX/bin/g++" ] ||
+    die "LAMPPOST_PREFIX is $LAMPPOST_PREFIX, which has no compiler. Unset it, or create it from environment.yml."
+  export LAMPPOST_PREFIX
+  command -v bazel >/dev/null || ! can_install_packages || need_packages bazel
+  command -v bazel >/dev/null && return 0
+  # An environment of its own, because Bazel needs other versions of gRPC and Abseil.
+  local directory=$LAMPPOST_CACHE/conda/${_conda_bazel/=/-}
+  _need_environment "$directory" "Bazel" create --override-channels --channel conda-forge "$_conda_bazel"
+  PATH=$PATH:$directory/bin
+}
