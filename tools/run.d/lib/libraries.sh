@@ -52,6 +52,7 @@ need_build_tools() {
   fi
   [ -x "$LAMPPOST_PREFIX/bin/g++" ] ||
     die "LAMPPOST_PREFIX is $LAMPPOST_PREFIX, which has no compiler. Unset it, or create it from environment.yml."
+  LAMPPOST_PREFIX=$(realpath "$LAMPPOST_PREFIX")
   export LAMPPOST_PREFIX
   command -v bazel >/dev/null || ! can_install_packages || need_packages bazel
   command -v bazel >/dev/null && return 0
