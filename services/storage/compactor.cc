@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <utility>
+#include <vector>
 
+#include "absl/algorithm/container.h"
 #include "absl/time/clock.h"
 #include "services/storage/data_directory.h"
 
@@ -24,6 +26,14 @@ uint64_t PropertyOf(rocksdb::DB* db, const std::string& name) {
   uint64_t value = 0;
   db->GetIntProperty(name, &value);
   return value;
+}
+
+std::vector<uint64_t> TableNumbers(rocksdb::DB* db) {
+  std::vector<rocksdb::LiveFileMetaData> tables;
+  db->GetLiveFilesMetaData(&tables);
+  std::vector<uint64_t> numbers;
+  for (const rocksdb::LiveFileMetaData& table : tables) numbers.push_back(table.file_number);
+  return numbers;
 }
 
 }  // namespace
@@ -74,6 +84,20 @@ bool Compactor::ShouldCompact(uint64_t garbage_bytes) const {
   return FreeBytes(directory_).value_or(0) > needed_bytes;
 }
 
+// CompactRange first finds the lowest level with data. If RocksDB then moves a table further down by itself,
+// the table keeps its deletions. A second run finds it there.
+void Compactor::CompactAll() {
+  db_->Flush(rocksdb::FlushOptions()).PermitUncheckedError();
+  const std::vector<uint64_t> before = TableNumbers(db_);
+  rocksdb::CompactRangeOptions options;
+  options.exclusive_manual_compaction = false;
+  options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
+  if (!db_->CompactRange(options, nullptr, nullptr).ok()) return;
+  const std::vector<uint64_t> after = TableNumbers(db_);
+  if (absl::c_find_first_of(after, before) == after.end()) return;
+  db_->CompactRange(options, nullptr, nullptr).PermitUncheckedError();
+}
+
 // Ignores errors, because the next commit reports them.
 void Compactor::Run() {
   uint64_t previous_bytes = 0;  // The garbage at the previous check.
@@ -85,10 +109,7 @@ void Compactor::Run() {
     const uint64_t bytes = garbage_bytes_;
     const bool is_growing = bytes != std::exchange(previous_bytes, bytes);
     if (bytes >= kGarbageBytesMin && ShouldCompact(bytes)) {
-      rocksdb::CompactRangeOptions options;
-      options.exclusive_manual_compaction = false;
-      options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
-      db_->CompactRange(options, nullptr, nullptr).PermitUncheckedError();
+      CompactAll();
       garbage_bytes_ -= bytes;
       previous_bytes = flushed_bytes = 0;
     } else if (bytes >= flushed_bytes + kGarbageBytesMin && !is_growing) {

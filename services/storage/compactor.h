@@ -43,6 +43,7 @@ class Compactor {
 
  private:
   void Run();
+  void CompactAll();
   // Returns false once the compactor is being destroyed.
   bool Sleep(absl::Duration duration);
   bool ShouldCompact(uint64_t garbage_bytes) const;
