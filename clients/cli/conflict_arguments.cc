@@ -12,7 +12,6 @@ CLI::App* AddConflictVerbs(CLI::App* app, ConflictArguments* arguments) {
   };
   CLI::App* conflicts =
       app->add_subcommand("conflicts", "List and resolve conflicts between concurrent writes");
-  conflicts->add_option("KEY", arguments->key, "Show the conflicts of this key in detail");
   add_prefix(conflicts, "Show only the conflicts of keys with PREFIX");
   conflicts->add_flag_callback(
       "--open", [arguments] { arguments->filter = ConflictFilter::kOpen; }, "Show unresolved conflicts only");
@@ -34,6 +33,8 @@ CLI::App* AddConflictVerbs(CLI::App* app, ConflictArguments* arguments) {
                    "Resolve only the conflict that VERSION lost, such as 25@B.1 [all open conflicts]")
       ->type_name("VERSION");
   resolve->final_callback([arguments] { arguments->action = ConflictAction::kResolve; });
+  // Last, because CLI11 2.7 rejects a positional argument whose name the parent command already has.
+  conflicts->add_option("KEY", arguments->key, "Show the conflicts of this key in detail");
   return resolve;
 }
 
