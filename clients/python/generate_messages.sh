@@ -8,6 +8,12 @@
 # release of protobuf, whereas the output of a newer protoc requires an equally new release.
 set -euo pipefail
 
+if [[ $(protoc --version 2>/dev/null) != "libprotoc 3.21."* ]]; then
+  echo "skipped, because protoc 3.21 is not installed; Debian's package protobuf-compiler has it" >&2
+  [ "${1:-}" = --check ]
+  exit
+fi
+
 package=clients/python/lamppost
 fresh=$(mktemp -d)
 trap 'rm -r "$fresh"' EXIT

@@ -15,7 +15,7 @@ if [ "$1" = --check-output ]; then
   checks_output=yes
   shift
 fi
-kv=$PWD/$1 rpc=$PWD/$2 cli=$PWD/$3 run_d=$PWD/$4
+kv=$(realpath -s "$1") rpc=$(realpath -s "$2") cli=$(realpath -s "$3") run_d=$(realpath -s "$4")
 shift 4
 work=$(mktemp -d "${TEST_TMPDIR:-/tmp}/docs.XXXXXX")
 pids=()
