@@ -18,7 +18,6 @@
 #include "absl/strings/str_cat.h"
 #include "clients/cli/function_commands.h"
 #include "clients/cli/run.h"
-#include "clients/cpp/testing/cutting_proxy.h"
 #include "clients/cpp/testing/fake_function_service.h"
 #include "clients/cpp/testing/fake_kv_service.h"
 #include "services/common/error.h"

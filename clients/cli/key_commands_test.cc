@@ -16,9 +16,9 @@
 
 #include "clients/cli/files.h"
 #include "clients/cli/testing/run_words.h"
-#include "clients/cpp/testing/cutting_proxy.h"
 #include "clients/cpp/testing/fake_kv_service.h"
 #include "services/common/error.h"
+#include "tests/integration/testing/link_proxy.h"
 
 namespace lamppost::cli {
 namespace {
@@ -348,8 +348,8 @@ TEST_F(WriteCommandTest, ReportsBatchesRejectedByTheNode) {
 }
 
 TEST_F(WriteCommandTest, ReportsTheRequestIdIfTheOutcomeIsUnknown) {
-  client::CuttingProxy proxy(node_.port());
-  node_.service().SetAfterApply([&proxy] { proxy.Cut(); });
+  lamppost::testing::LinkProxy proxy(node_.port());
+  node_.service().SetAfterApply([&proxy] { proxy.BreakConnections(); });
   const CommandResult result = RunWords({"--node", "127.0.0.1:" + std::to_string(proxy.port()), "--timeout",
                                          "1s", "write", "--request-id", "r7"},
                                         kBatch);

@@ -10,10 +10,10 @@
 #include <nlohmann/json.hpp>
 #include <sstream>
 
-#include "clients/cpp/testing/cutting_proxy.h"
 #include "clients/cpp/testing/fake_function_service.h"
 #include "clients/cpp/testing/fake_kv_service.h"
 #include "services/common/error.h"
+#include "tests/integration/testing/link_proxy.h"
 
 namespace lamppost::cli {
 namespace {
@@ -172,8 +172,8 @@ TEST_F(RunTest, ReportsAServerThatIsNotAKvNode) {
 }
 
 TEST_F(RunTest, ExitsWithCodeFourIfTheOutcomeIsUnknown) {
-  client::CuttingProxy proxy(node_.port());
-  node_.service().SetAfterApply([&proxy] { proxy.Cut(); });
+  lamppost::testing::LinkProxy proxy(node_.port());
+  node_.service().SetAfterApply([&proxy] { proxy.BreakConnections(); });
   const std::string address = "127.0.0.1:" + std::to_string(proxy.port());
   EXPECT_EQ(Run({"--node", address, "--timeout", "1s", "put", "x", "1", "--request-id", "r7"}), 4);
   // The error is that of the last attempt, which may have had only a millisecond.

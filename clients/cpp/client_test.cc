@@ -9,10 +9,10 @@
 #include <mutex>
 #include <thread>
 
-#include "clients/cpp/testing/cutting_proxy.h"
 #include "clients/cpp/testing/fake_kv_service.h"
 #include "clients/cpp/testing/fake_stub.h"
 #include "services/common/error.h"
+#include "tests/integration/testing/link_proxy.h"
 
 namespace lamppost::client {
 namespace {
@@ -128,10 +128,10 @@ TEST(ClientGrpcTest, FailsOverWhenANodeStopsBetweenCalls) {
 
 TEST(ClientGrpcTest, ReceivesTheStoredResultAfterALostReply) {
   FakeNode node("A");
-  CuttingProxy proxy(node.port());
+  lamppost::testing::LinkProxy proxy(node.port());
   std::atomic<int> cuts_left{1};
   node.service().SetAfterApply([&] {
-    if (cuts_left.fetch_sub(1) > 0) proxy.Cut();
+    if (cuts_left.fetch_sub(1) > 0) proxy.BreakConnections();
   });
   Client client(PatientOptions({proxy.port()}));
   const auto put = client.Put("x", TextValue("1"));
@@ -143,8 +143,8 @@ TEST(ClientGrpcTest, ReceivesTheStoredResultAfterALostReply) {
 
 TEST(ClientGrpcTest, ReportsUnknownIfAllRepliesAreLost) {
   FakeNode node("A");
-  CuttingProxy proxy(node.port());
-  node.service().SetAfterApply([&] { proxy.Cut(); });
+  lamppost::testing::LinkProxy proxy(node.port());
+  node.service().SetAfterApply([&] { proxy.BreakConnections(); });
   ClientOptions options = PatientOptions({proxy.port()});
   options.retry.attempts_max = 3;
   Client client(options);

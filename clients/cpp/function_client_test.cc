@@ -14,11 +14,11 @@
 #include <vector>
 
 #include "absl/strings/str_join.h"
-#include "clients/cpp/testing/cutting_proxy.h"
 #include "clients/cpp/testing/fake_function_service.h"
 #include "clients/cpp/testing/fake_function_stub.h"
 #include "clients/cpp/testing/fake_stub.h"
 #include "services/common/error.h"
+#include "tests/integration/testing/link_proxy.h"
 
 namespace lamppost::client {
 namespace {
@@ -90,7 +90,7 @@ TEST(FunctionClientGrpcTest, ReceivesTheStoredResultAfterLostReplies) {
 TEST(FunctionClientGrpcTest, LearnsAnUnknownOutcomeByRepeatingTheRequestId) {
   const auto functions = std::make_shared<FakeFunctions>();
   FakeFunctionServer server("A", functions);
-  CuttingProxy proxy(server.port());
+  lamppost::testing::LinkProxy proxy(server.port());
   FunctionClientOptions options = PatientOptions({"127.0.0.1:" + std::to_string(proxy.port())});
   options.retry.attempts_max = 1;
   FunctionClient client(options);
@@ -98,7 +98,7 @@ TEST(FunctionClientGrpcTest, LearnsAnUnknownOutcomeByRepeatingTheRequestId) {
   std::thread caller([&] { cut = client.Call("wait", Json::object()); });
   EXPECT_TRUE(Eventually([&] { return !server.service().seen().empty(); }));
   EXPECT_TRUE(Eventually([&] { return functions->IsRunning(server.service().seen()[0].request_id); }));
-  proxy.Cut();
+  proxy.BreakConnections();
   caller.join();
   EXPECT_EQ(cut.outcome, CallOutcome::kUnknown) << cut.status;
   functions->Release();
@@ -247,7 +247,7 @@ TEST(FunctionClientGrpcTest, SucceedsIfEitherHedgedRequestSucceeds) {
 TEST(FunctionClientGrpcTest, ResumesAStreamAfterALostConnection) {
   const auto functions = std::make_shared<FakeFunctions>();
   FakeFunctionServer server("A", functions);
-  CuttingProxy proxy(server.port());
+  lamppost::testing::LinkProxy proxy(server.port());
   FunctionClientOptions options = PatientOptions({"127.0.0.1:" + std::to_string(proxy.port())});
   options.retry.attempt_timeout_ms = 20'000;
   FunctionClient client(options);
@@ -256,7 +256,7 @@ TEST(FunctionClientGrpcTest, ResumesAStreamAfterALostConnection) {
       client.CallStream("wait", Json::object(), [&](const rpc::v1::Progress& progress) {
         EXPECT_GT(progress.fraction(), 0);
         ++updates;
-        if (updates == 2) proxy.Cut();
+        if (updates == 2) proxy.BreakConnections();
         if (updates == 6) functions->Release();
       });
   ASSERT_TRUE(result.ok()) << result.status;

@@ -9,6 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "tests/bench/cluster.h"
+#include "tests/bench/files.h"
 #include "tests/bench/kv_lanes.h"
 #include "tests/bench/load.h"
 
@@ -65,9 +66,8 @@ class CatchUp {
   }
 
   absl::Status MeasureSizes(uint64_t* resident, uint64_t* disk) {
-    const absl::StatusOr<MemoryBytes> memory = cluster_.process(0).Memory();
-    if (!memory.ok()) return memory.status();
-    *resident = memory->resident;
+    *resident = cluster_.process(0).MemoryBytes();
+    if (*resident == 0) return absl::UnavailableError("cannot read the memory usage of node A");
     *disk = FileBytes(cluster_.DataDirectory(0));
     return absl::OkStatus();
   }
@@ -126,25 +126,22 @@ class CatchUp {
   }
 
   absl::Status FinishWithoutPuts() {
-    for (const int sender : {0, 1}) cluster_.process(sender).ResetPeak();
+    for (const int sender : {0, 1}) cluster_.process(sender).ResetPeakMemory();
     const absl::StatusOr<kv::v1::StatusResponse> before = cluster_.Status(kStopped);
     if (!before.ok()) return before.status();
     const Clock::time_point start = Clock::now();
     absl::Status status = WaitAllKeys(kStopped, kDeadlineMs);
     result_.keys_per_second = static_cast<double>(result_.keys - before->keys()) / SecondsSince(start);
     if (status.ok()) status = cluster_.WaitConverged(kDeadlineMs);
-    if (status.ok()) status = ReadPeaks();
+    ReadPeaks();
     return status;
   }
 
-  absl::Status ReadPeaks() {
+  void ReadPeaks() {
     for (int node = 0; node < kNodes; ++node) {
-      const absl::StatusOr<MemoryBytes> memory = cluster_.process(node).Memory();
-      if (!memory.ok()) return memory.status();
       uint64_t& peak = node == kStopped ? result_.receiver_peak : result_.sender_peak;
-      peak = std::max(peak, memory->peak);
+      peak = std::max(peak, cluster_.process(node).PeakMemoryBytes());
     }
-    return absl::OkStatus();
   }
 
   const Options& options_;
@@ -158,17 +155,15 @@ absl::StatusOr<RedisCopy> MeasureRedisCopy(const KeySpace& space, const RedisPro
                                            const std::string& directory) {
   absl::StatusOr<std::unique_ptr<RedisServers>> redis = RedisServers::Start(programs, directory, 0);
   if (!redis.ok()) return redis.status();
-  const absl::StatusOr<MemoryBytes> empty = (*redis)->master().Memory();
-  if (!empty.ok()) return empty.status();
+  const uint64_t empty_bytes = (*redis)->master().MemoryBytes();
   if (absl::Status status = (*redis)->Fill(space); !status.ok()) return status;
-  const absl::StatusOr<MemoryBytes> full = (*redis)->master().Memory();
-  if (!full.ok()) return full.status();
+  const uint64_t full_bytes = (*redis)->master().MemoryBytes();
   const Clock::time_point start = Clock::now();
   if (absl::Status status = (*redis)->AddReplica(); !status.ok()) return status;
   RedisCopy copy;
   copy.seconds = SecondsSince(start);
   copy.keys_per_second = static_cast<double>(space.keys) / copy.seconds;
-  copy.resident_bytes_per_key = BytesPerKey(full->resident, empty->resident, space.keys);
+  copy.resident_bytes_per_key = BytesPerKey(full_bytes, empty_bytes, space.keys);
   return copy;
 }
 

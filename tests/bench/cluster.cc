@@ -7,10 +7,13 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "tests/bench/kv_lanes.h"
+#include "tests/integration/testing/ports.h"
 
 namespace lamppost::bench {
 namespace {
 
+constexpr int64_t kStartDeadlineMs = 30'000;
+constexpr absl::Duration kNodeStopLimit = absl::Seconds(30);
 constexpr int64_t kFillDeadlineMs = 3'600'000;
 constexpr int kKeysPerBatch = 250;
 constexpr size_t kBatchBytesMax = size_t{1} << 20;
@@ -41,7 +44,7 @@ absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Start(const std::string& progr
                                                         const std::string& durability,
                                                         const std::string& directory, int nodes) {
   std::filesystem::create_directories(directory);
-  absl::StatusOr<std::vector<int>> ports = FreePorts(nodes);
+  absl::StatusOr<std::vector<int>> ports = testing::ReservePorts(nodes);
   if (!ports.ok()) return ports.status();
   std::unique_ptr<Cluster> cluster(new Cluster(program, durability, directory, *std::move(ports)));
   for (int node = 0; node < nodes; ++node) {
@@ -68,14 +71,15 @@ absl::Status Cluster::StartNode(int node) {
                                       "--log-level",
                                       "warn"};
   if (!peers.empty()) command.insert(command.end(), {"--peers", peers});
-  auto process = Process::Start(command, absl::StrCat(DataDirectory(node), ".log"));
+  auto process =
+      testing::Process::Start({.command = command, .output_path = absl::StrCat(DataDirectory(node), ".log")});
   if (!process.ok()) return process.status();
   processes_[node] = *std::move(process);
   return absl::OkStatus();
 }
 
 absl::Status Cluster::StopNode(int node) {
-  absl::Status status = processes_[node]->Stop(kStopDeadlineMs);
+  absl::Status status = processes_[node]->Stop(kNodeStopLimit).status();
   processes_[node].reset();
   return status;
 }

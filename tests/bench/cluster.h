@@ -1,4 +1,7 @@
 // lamppost-kv nodes on loopback. Each one is a process with its own data directory.
+//
+// The cluster of tests/integration would distort measurements: it changes the defaults of the nodes, and
+// makes gRPC poll all connections of the calling process every 10 ms.
 #ifndef LAMPPOST_TESTS_BENCH_CLUSTER_H_
 #define LAMPPOST_TESTS_BENCH_CLUSTER_H_
 
@@ -11,7 +14,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
-#include "tests/bench/process.h"
+#include "tests/integration/testing/process.h"
 
 namespace lamppost::bench {
 
@@ -32,7 +35,7 @@ class Cluster {
   // host:port
   std::string Target(int node) const;
   std::string DataDirectory(int node) const;
-  const Process& process(int node) const { return *processes_[node]; }
+  const testing::Process& process(int node) const { return *processes_[node]; }
   // Of all running nodes.
   double CpuSeconds() const;
   absl::StatusOr<kv::v1::StatusResponse> Status(int node);
@@ -51,7 +54,7 @@ class Cluster {
   const std::string directory_;
   const std::vector<int> ports_;
   std::vector<std::unique_ptr<kv::v1::KvService::Stub>> stubs_;
-  std::vector<std::unique_ptr<Process>> processes_;
+  std::vector<std::unique_ptr<testing::Process>> processes_;
 };
 
 // Writes all keys of a key space in atomic batches through the given nodes. Returns the keys per second.

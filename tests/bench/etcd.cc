@@ -9,12 +9,14 @@
 #include "etcd.grpc.pb.h"
 #include "tests/bench/keys.h"
 #include "tests/bench/unary_lane.h"
+#include "tests/integration/testing/ports.h"
 
 namespace lamppost::bench {
 namespace {
 
 constexpr int kMembers = 3;
 constexpr int64_t kLeaderDeadlineMs = 30'000;
+constexpr absl::Duration kEtcdStopLimit = absl::Seconds(30);
 
 std::string Url(int port) {
   return absl::StrCat("http://127.0.0.1:", port);
@@ -25,7 +27,7 @@ std::string Url(int port) {
 absl::StatusOr<std::unique_ptr<EtcdCluster>> EtcdCluster::Start(const std::string& program,
                                                                 const std::string& directory) {
   std::filesystem::create_directories(directory);
-  absl::StatusOr<std::vector<int>> ports = FreePorts(2 * kMembers);
+  absl::StatusOr<std::vector<int>> ports = testing::ReservePorts(2 * kMembers);
   if (!ports.ok()) return ports.status();
   const std::vector<int> client_ports(ports->begin(), ports->begin() + kMembers);
   const std::vector<int> peer_ports(ports->begin() + kMembers, ports->end());
@@ -36,28 +38,28 @@ absl::StatusOr<std::unique_ptr<EtcdCluster>> EtcdCluster::Start(const std::strin
   std::unique_ptr<EtcdCluster> cluster(new EtcdCluster);
   for (int i = 0; i < kMembers; ++i) {
     const std::string name = absl::StrCat("e", i);
-    auto process = Process::Start({program,
-                                   "--name",
-                                   name,
-                                   "--data-dir",
-                                   absl::StrCat(directory, "/", name),
-                                   "--initial-cluster",
-                                   members,
-                                   "--initial-cluster-state",
-                                   "new",
-                                   "--listen-client-urls",
-                                   Url(client_ports[i]),
-                                   "--advertise-client-urls",
-                                   Url(client_ports[i]),
-                                   "--listen-peer-urls",
-                                   Url(peer_ports[i]),
-                                   "--initial-advertise-peer-urls",
-                                   Url(peer_ports[i]),
-                                   "--logger",
-                                   "zap",
-                                   "--log-level",
-                                   "error"},
-                                  absl::StrCat(directory, "/", name, ".log"));
+    auto process = testing::Process::Start({.command = {program,
+                                                        "--name",
+                                                        name,
+                                                        "--data-dir",
+                                                        absl::StrCat(directory, "/", name),
+                                                        "--initial-cluster",
+                                                        members,
+                                                        "--initial-cluster-state",
+                                                        "new",
+                                                        "--listen-client-urls",
+                                                        Url(client_ports[i]),
+                                                        "--advertise-client-urls",
+                                                        Url(client_ports[i]),
+                                                        "--listen-peer-urls",
+                                                        Url(peer_ports[i]),
+                                                        "--initial-advertise-peer-urls",
+                                                        Url(peer_ports[i]),
+                                                        "--logger",
+                                                        "zap",
+                                                        "--log-level",
+                                                        "error"},
+                                            .output_path = absl::StrCat(directory, "/", name, ".log")});
     if (!process.ok()) return process.status();
     cluster->processes_.push_back(*std::move(process));
   }
@@ -98,7 +100,7 @@ double EtcdCluster::CpuSeconds() const {
 
 absl::Status EtcdCluster::Stop() {
   absl::Status first;
-  for (const auto& process : processes_) first.Update(process->Stop(kStopDeadlineMs));
+  for (const auto& process : processes_) first.Update(process->Stop(kEtcdStopLimit).status());
   return first;
 }
 

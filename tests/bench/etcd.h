@@ -9,7 +9,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "tests/bench/kv_lanes.h"
-#include "tests/bench/process.h"
+#include "tests/integration/testing/process.h"
 
 namespace lamppost::bench {
 
@@ -30,7 +30,7 @@ class EtcdCluster {
   EtcdCluster() = default;
   absl::Status FindLeader(const std::vector<int>& client_ports);
 
-  std::vector<std::unique_ptr<Process>> processes_;
+  std::vector<std::unique_ptr<testing::Process>> processes_;
   std::string leader_target_;
   std::string version_;
 };

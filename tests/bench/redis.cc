@@ -1,7 +1,5 @@
 #include "tests/bench/redis.h"
 
-#include <arpa/inet.h>
-#include <netinet/in.h>
 #include <sys/socket.h>
 #include <sys/time.h>
 #include <unistd.h>
@@ -18,6 +16,7 @@
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "tests/bench/keys.h"
+#include "tests/integration/testing/ports.h"
 
 namespace lamppost::bench {
 namespace {
@@ -27,22 +26,16 @@ constexpr int64_t kReplicationDeadlineMs = 300'000;
 // Sends a command; `command` does not include the final line break. Returns as much of the answer as one read
 // delivers, or an empty string if the server is unreachable.
 std::string SendCommand(int port, const std::string& command) {
-  const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  const int fd = testing::ConnectToLoopback(port);
   if (fd < 0) return "";
   const timeval patience{10, 0};  // A slow disk can delay writes by seconds.
   setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  address.sin_port = htons(static_cast<uint16_t>(port));
   std::string answer;
-  if (connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0) {
-    const std::string line = command + "\r\n";
-    char buffer[8192];
-    if (send(fd, line.data(), line.size(), MSG_NOSIGNAL) == static_cast<ssize_t>(line.size())) {
-      const ssize_t size = read(fd, buffer, sizeof(buffer));
-      if (size > 0) answer.assign(buffer, static_cast<size_t>(size));
-    }
+  const std::string line = command + "\r\n";
+  char buffer[8192];
+  if (send(fd, line.data(), line.size(), MSG_NOSIGNAL) == static_cast<ssize_t>(line.size())) {
+    const ssize_t size = read(fd, buffer, sizeof(buffer));
+    if (size > 0) answer.assign(buffer, static_cast<size_t>(size));
   }
   close(fd);
   return answer;
@@ -89,7 +82,7 @@ absl::StatusOr<CsvFigures> ParseCsv(const std::string& text) {
 absl::StatusOr<std::unique_ptr<RedisServers>> RedisServers::Start(const RedisPrograms& programs,
                                                                   const std::string& directory,
                                                                   int replicas) {
-  absl::StatusOr<std::vector<int>> ports = FreePorts(1 + kReplicasMax);
+  absl::StatusOr<std::vector<int>> ports = testing::ReservePorts(1 + kReplicasMax);
   if (!ports.ok()) return ports.status();
   std::unique_ptr<RedisServers> servers(new RedisServers(programs, directory, *std::move(ports)));
   for (int i = 0; i <= replicas; ++i) {
@@ -119,7 +112,7 @@ absl::Status RedisServers::StartServer() {
                                    "--save",
                                    ""};
   if (!processes_.empty()) argv.insert(argv.end(), {"--replicaof", absl::StrCat("127.0.0.1 ", ports_[0])});
-  auto process = Process::Start(argv, absl::StrCat(own, ".log"));
+  auto process = testing::Process::Start({.command = argv, .output_path = absl::StrCat(own, ".log")});
   if (!process.ok()) return process.status();
   processes_.push_back(*std::move(process));
   return absl::OkStatus();
@@ -179,14 +172,14 @@ absl::StatusOr<LoadResult> RedisServers::Set(int concurrency, int pipeline, cons
       static_cast<uint64_t>(std::max(1000.0, expected_per_second_ * static_cast<double>(duration_ms) / 1000));
   const std::string output = absl::StrCat(directory_, "/set", rounds_++, ".csv");
   const auto start = std::chrono::steady_clock::now();
-  auto process =
-      Process::Start({programs_.benchmark, "-p", absl::StrCat(ports_[0]), "-t", "set", "-n",
-                      absl::StrCat(calls), "-c", absl::StrCat(concurrency), "-P", absl::StrCat(pipeline),
-                      "-d", absl::StrCat(space.value_bytes), "-r", absl::StrCat(space.keys), "-q", "--csv"},
-                     output);
+  auto process = testing::Process::Start(
+      {.command = {programs_.benchmark, "-p", absl::StrCat(ports_[0]), "-t", "set", "-n", absl::StrCat(calls),
+                   "-c", absl::StrCat(concurrency), "-P", absl::StrCat(pipeline), "-d",
+                   absl::StrCat(space.value_bytes), "-r", absl::StrCat(space.keys), "-q", "--csv"},
+       .output_path = output});
   if (!process.ok()) return process.status();
-  if (absl::Status status = (*process)->Wait(); !status.ok()) return status;
-  const absl::StatusOr<CsvFigures> figures = ParseCsv(ReadFile(output));
+  if ((*process)->Wait(absl::InfiniteDuration()).value() != 0) return (*process)->CheckRunning();
+  const absl::StatusOr<CsvFigures> figures = ParseCsv(testing::ReadFile(output));
   if (!figures.ok()) return figures.status();
   expected_per_second_ = figures->per_second;
   LoadResult result;

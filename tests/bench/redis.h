@@ -12,7 +12,7 @@
 #include "absl/status/statusor.h"
 #include "tests/bench/kv_lanes.h"
 #include "tests/bench/load.h"
-#include "tests/bench/process.h"
+#include "tests/integration/testing/process.h"
 
 namespace lamppost::bench {
 
@@ -34,7 +34,7 @@ class RedisServers {
   // Waits until all replicas have applied all writes of the master.
   absl::Status WaitConverged();
   double CpuSeconds() const;
-  const Process& master() const { return *processes_[0]; }
+  const testing::Process& master() const { return *processes_[0]; }
 
   // Writes all keys of a key space to the master.
   absl::Status Fill(const KeySpace& space);
@@ -52,7 +52,7 @@ class RedisServers {
   const RedisPrograms programs_;
   const std::string directory_;
   const std::vector<int> ports_;
-  std::vector<std::unique_ptr<Process>> processes_;
+  std::vector<std::unique_ptr<testing::Process>> processes_;
   double expected_per_second_ = 50'000;  // The rate of the latest round, to choose the number of calls.
   int rounds_ = 0;
 };

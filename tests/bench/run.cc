@@ -22,17 +22,19 @@
 #include "tests/bench/catch_up.h"
 #include "tests/bench/cluster.h"
 #include "tests/bench/etcd.h"
+#include "tests/bench/files.h"
 #include "tests/bench/keys.h"
 #include "tests/bench/kv_lanes.h"
 #include "tests/bench/pairs.h"
-#include "tests/bench/process.h"
 #include "tests/bench/redis.h"
+#include "tests/integration/testing/ports.h"
+#include "tests/integration/testing/process.h"
 
 namespace lamppost::bench {
 namespace {
 
 constexpr int64_t kConvergeMs = 600'000;
-constexpr int64_t kStopMs = 10'000;
+constexpr absl::Duration kEchoStopLimit = absl::Seconds(10);
 constexpr int kIdleSeconds = 10;
 
 void PrintProgress(const std::string& text) {
@@ -120,20 +122,21 @@ class Runner {
     if (status.ok()) status = MeasureIntervalNodes();
     if (status.ok()) status = MeasureSingleNode();
     if (!status.ok()) return status;
-    if (status = echo_->Stop(kStopMs); !status.ok()) return status;
+    if (status = echo_->Stop(kEchoStopLimit).status(); !status.ok()) return status;
     return CatchUp();
   }
 
  private:
   absl::Status StartEcho(const std::string& own_program) {
-    const absl::StatusOr<std::vector<int>> port = FreePorts(1);
+    const absl::StatusOr<int> port = testing::ReservePort();
     if (!port.ok()) return port.status();
-    auto process = Process::Start({own_program, "echo-server", "--port", absl::StrCat((*port)[0]),
-                                   "--value-bytes", absl::StrCat(options_.value_bytes)},
-                                  Path("echo.log"));
+    auto process =
+        testing::Process::Start({.command = {own_program, "echo-server", "--port", absl::StrCat(*port),
+                                             "--value-bytes", absl::StrCat(options_.value_bytes)},
+                                 .output_path = Path("echo.log")});
     if (!process.ok()) return process.status();
     echo_ = *std::move(process);
-    echo_channels_ = Connect(absl::StrCat("127.0.0.1:", (*port)[0]), options_.channels);
+    echo_channels_ = Connect(absl::StrCat("127.0.0.1:", *port), options_.channels);
     for (const auto& channel : echo_channels_) {
       if (channel->WaitForConnected(std::chrono::system_clock::now() + std::chrono::seconds(10))) continue;
       absl::Status status = echo_->CheckRunning();
@@ -401,7 +404,7 @@ class Runner {
   const PairPlan plan_;
   const KeySpace space_;
   std::unique_ptr<TemporaryDirectory> directory_;  // Must outlive the processes.
-  std::unique_ptr<Process> echo_;
+  std::unique_ptr<testing::Process> echo_;
   Channels echo_channels_;
   RedisPrograms redis_programs_;  // Empty without Redis.
   int clusters_ = 0;              // Started so far.

@@ -13,7 +13,6 @@
 #include "gtest/gtest.h"
 #include "services/common/address.h"
 #include "tests/integration/testing/cluster.h"
-#include "tests/integration/testing/peak_memory.h"
 #include "tests/integration/testing/wait.h"
 
 namespace lamppost::testing {
@@ -70,14 +69,14 @@ TEST(GigabyteBulkWrite, StaysWithinTheMemoryLimitWhileANodeIsFrozen) {
   EXPECT_EQ(end.answered, kBatches);
   EXPECT_GE(cluster.PeerOf("A", "C").lag(), kBatches) << "the frozen node has received writes";
   for (const std::string id : {"A", "B"}) {
-    EXPECT_LT(PeakMemoryBytes(*cluster.node(id)->process()), kMemoryBytesMax) << id << " while C is frozen";
+    EXPECT_LT(cluster.node(id)->process()->PeakMemoryBytes(), kMemoryBytesMax) << id << " while C is frozen";
   }
 
   cluster.node("C")->Resume();
   ASSERT_OK(cluster.WaitConverged(absl::Seconds(120)));
   for (const std::string& id : cluster.ids()) {
     EXPECT_EQ(cluster.client(id)->Status()->keys(), kBatches * kBatchKeys) << id;
-    const uint64_t peak = PeakMemoryBytes(*cluster.node(id)->process());
+    const uint64_t peak = cluster.node(id)->process()->PeakMemoryBytes();
     EXPECT_GT(peak, 0u) << id;
     EXPECT_LT(peak, kMemoryBytesMax) << id;
   }

@@ -5,7 +5,6 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "tests/integration/testing/cluster.h"
-#include "tests/integration/testing/peak_memory.h"
 #include "tests/integration/testing/steady_writer.h"
 #include "tests/integration/testing/wait.h"
 

@@ -24,7 +24,6 @@
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/grpc_status.h"
 #include "tests/integration/testing/cluster.h"
-#include "tests/integration/testing/peak_memory.h"
 #include "tests/integration/testing/ports.h"
 #include "tests/integration/testing/tls_files.h"
 #include "tests/integration/testing/wait.h"
@@ -343,7 +342,7 @@ TEST_P(ResourceExhaustionTest, ServesOtherClientsInBoundedMemoryWithoutLosingWri
       WaitFor("a compressed message to be rejected", absl::Seconds(60), [this] { return refused_ > 0; }));
   is_client_done_ = true;
   user.join();
-  const uint64_t peak_bytes = PeakMemoryBytes(*node_->process());
+  const uint64_t peak_bytes = node_->process()->PeakMemoryBytes();
   const absl::Time stopped = absl::Now();
   EXPECT_EQ(node_->Stop(absl::Seconds(30)).value_or(-1), 0);
   const absl::Duration stop = absl::Now() - stopped;

@@ -5,7 +5,6 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "tests/integration/testing/cluster.h"
-#include "tests/integration/testing/peak_memory.h"
 #include "tests/integration/testing/steady_writer.h"
 #include "tests/integration/testing/wait.h"
 
@@ -22,7 +21,7 @@ const std::vector<std::string>& SmallMemory() {
 // Checks the peak since the start of each process.
 void ExpectBoundedMemory(Cluster* cluster) {
   for (const std::string& id : cluster->ids()) {
-    const uint64_t peak = PeakMemoryBytes(*cluster->node(id)->process());
+    const uint64_t peak = cluster->node(id)->process()->PeakMemoryBytes();
     EXPECT_GT(peak, 0u) << id;
     EXPECT_LT(peak, kMemoryBytesMax) << id;
   }

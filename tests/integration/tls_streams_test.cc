@@ -16,6 +16,7 @@
 #include "services/common/grpc_status.h"
 #include "services/kv/server/sync_codec.h"
 #include "tests/integration/testing/cluster.h"
+#include "tests/integration/testing/lamppost_command.h"
 #include "tests/integration/testing/tls_files.h"
 #include "tests/integration/testing/wait.h"
 
@@ -71,25 +72,11 @@ class AccessRevocationTest : public ::testing::Test {
 using TlsCommandTest = AccessRevocationTest;
 
 TEST_F(TlsCommandTest, EndsInAnOrderlyWayAtASignal) {
-  ProcessOptions options;
-  options.command = {"clients/cli/lamppost",
-                     "--node",
-                     "https://" + node()->address(),
-                     "--tls-ca",
-                     tls_.Path("ca.crt"),
-                     "--token-file",
-                     tls_.Path("user-ops.token"),
-                     "trace",
-                     "-o",
-                     "svg"};
-  options.output_path = NewTestPath("trace");
-  auto trace = Process::Start(options);
-  ASSERT_OK(trace.status());
-  ASSERT_OK(WaitFor("the trace", kPatience,
-                    [&] { return absl::StrContains(ReadFile(options.output_path), "tracing"); }));
-  (*trace)->Signal(SIGTERM);
-  EXPECT_EQ((*trace)->Wait(kPatience).value_or(-1), 0);
-  EXPECT_TRUE(absl::StrContains(ReadFile(options.output_path), "</svg>"));
+  RunningLamppost trace({"--node", "https://" + node()->address(), "--tls-ca", tls_.Path("ca.crt"),
+                         "--token-file", tls_.Path("user-ops.token"), "trace", "-o", "svg"});
+  ASSERT_OK(trace.WaitOutput("tracing"));
+  EXPECT_EQ(trace.SignalAndWait(SIGTERM), 0);
+  EXPECT_TRUE(absl::StrContains(trace.out(), "</svg>"));
 }
 
 TEST_F(AccessRevocationTest, EndsAWatchBeforeItsNextEvent) {

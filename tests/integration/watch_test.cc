@@ -371,13 +371,6 @@ TEST_F(Watch, DoesNotBufferEventsForAClientThatDoesNotRead) {
 TEST_F(Watch, WritesCostNothingForWatchesOfOtherKeys) {
   Start({{"A"}});
   Node* const node = cluster_->node("A");
-  clockid_t clock = 0;
-  ASSERT_EQ(clock_getcpuclockid(node->process()->pid(), &clock), 0);
-  const auto processor_time = [&] {
-    timespec time = {};
-    clock_gettime(clock, &time);
-    return absl::DurationFromTimespec(time);
-  };
   std::vector<std::unique_ptr<WatchCall>> watches;
   v1::WatchResponse response;
   const auto add_watch = [&](const std::string& key) {
@@ -389,15 +382,15 @@ TEST_F(Watch, WritesCostNothingForWatchesOfOtherKeys) {
   // The newest watch is served last.
   const auto cost_of_writes = [&](const std::string& name) {
     add_watch(name + "/end");
-    const absl::Duration before = processor_time();
+    const double before = node->process()->CpuSeconds();
     EXPECT_OK(client("A")->Fill(name, 30'000, "v"));
     EXPECT_OK(client("A")->Put(name + "/end", "v").status());
     while (watches.back()->Read(&response) && response.events().empty()) {
     }
     EXPECT_EQ(response.events_size(), 1);
-    return processor_time() - before;
+    return node->process()->CpuSeconds() - before;
   };
-  const absl::Duration alone = cost_of_writes("first");
+  const double alone = cost_of_writes("first");
   for (int i = 0; i < 900; ++i) add_watch(absl::StrCat("idle/", i));
   EXPECT_LT(cost_of_writes("second"), 6 * alone);
 }

@@ -89,8 +89,7 @@ absl::Status Node::WaitServing(absl::Duration limit) {
 }
 
 absl::StatusOr<int> Node::Stop(absl::Duration limit) {
-  process_->Signal(SIGTERM);
-  return process_->Wait(limit);
+  return process_->Stop(limit);
 }
 
 void Node::RebootHost() {
@@ -180,6 +179,12 @@ std::vector<std::string> Cluster::ids() const {
   std::vector<std::string> ids;
   for (const auto& [id, node] : nodes_) ids.push_back(id);
   return ids;
+}
+
+std::string Cluster::Addresses() const {
+  std::vector<std::string> addresses;
+  for (const auto& [id, node] : nodes_) addresses.push_back(node->address());
+  return absl::StrJoin(addresses, ",");
 }
 
 void Cluster::SetBoth(const std::string& one, const std::string& other, LinkProxy::Mode mode) {

@@ -5,6 +5,7 @@
 #ifndef LAMPPOST_TESTS_INTEGRATION_TESTING_CLUSTER_H_
 #define LAMPPOST_TESTS_INTEGRATION_TESTING_CLUSTER_H_
 
+#include <cstdint>
 #include <map>
 #include <memory>
 #include <string>
@@ -21,6 +22,9 @@ namespace lamppost::testing {
 
 // The program under test, relative to Bazel's working directory.
 inline constexpr char kNodeProgram[] = "services/kv/server/lamppost-kv";
+
+// The memory limit for a node in tests, even if peers and clients do not read its messages.
+inline constexpr uint64_t kMemoryBytesMax = uint64_t{300} << 20;
 
 struct NodeOptions {
   std::string id;
@@ -111,6 +115,8 @@ class Cluster {
   Node* node(const std::string& id) { return nodes_.at(id).get(); }
   KvClient* client(const std::string& id) { return node(id)->client(); }
   std::vector<std::string> ids() const;
+  // The addresses of all nodes, as a value for --node.
+  std::string Addresses() const;
 
   // The proxy for connections that `from` opens to `to`. Only with Links::kProxied.
   LinkProxy* link(const std::string& from, const std::string& to) { return links_.at({from, to}).get(); }

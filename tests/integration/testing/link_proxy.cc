@@ -157,16 +157,16 @@ void LinkProxy::Accept() {
 }
 
 void LinkProxy::Read(Connection* connection, Pipe* pipe) {
+  char buffer[kChunkBytes];
   while (!pipe->ended && !connection->broken && pipe->queued_bytes < kQueuedBytesMax) {
-    std::string bytes(kChunkBytes, '\0');
-    const ssize_t count = read(pipe->from, bytes.data(), bytes.size());
+    const ssize_t count = read(pipe->from, buffer, sizeof(buffer));
     if (count < 0 && errno == EINTR) continue;
     if (count < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) return;
     if (count <= 0) {
       pipe->ended = true;
       return;
     }
-    bytes.resize(static_cast<size_t>(count));
+    std::string bytes(buffer, static_cast<size_t>(count));
     const bool upwards = pipe == &connection->up;
     if (upwards && !marker_.empty() && !connection->drops_responses && absl::StrContains(bytes, marker_)) {
       connection->drops_responses = true;

@@ -42,7 +42,7 @@ class LinkProxy {
   void DropResponsesAfter(std::string marker);
   // The number of connections that have carried the marker.
   int marked_connections() const;
-  // Closes all current connections.
+  // Closes all current connections. Forwards none of their bytes after it returns.
   void BreakConnections();
 
  private:

@@ -64,6 +64,16 @@ absl::StatusOr<int> ReservePort() {
   return absl::UnavailableError(absl::StrCat("found no free port in ", kAttemptsMax, " attempts"));
 }
 
+absl::StatusOr<std::vector<int>> ReservePorts(int count) {
+  std::vector<int> ports;
+  for (int i = 0; i < count; ++i) {
+    const absl::StatusOr<int> port = ReservePort();
+    if (!port.ok()) return port.status();
+    ports.push_back(*port);
+  }
+  return ports;
+}
+
 int ListenOnLoopback(int* port) {
   const int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_in address = Loopback(0);

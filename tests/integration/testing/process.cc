@@ -9,6 +9,7 @@
 #include <atomic>
 #include <cerrno>
 #include <cstring>
+#include <ctime>
 #include <fstream>
 #include <sstream>
 #include <utility>
@@ -25,6 +26,7 @@ namespace lamppost::testing {
 namespace {
 
 constexpr int kExecFailed = 127;
+constexpr size_t kShownOutputBytes = 2000;
 
 // The arguments of the child, prepared before the fork. The child must not allocate memory.
 struct Prepared {
@@ -111,7 +113,7 @@ absl::StatusOr<std::unique_ptr<Process>> Process::Start(const ProcessOptions& op
   if (pid < 0) {
     return absl::InternalError(absl::StrCat("cannot start ", program, ": ", std::strerror(error)));
   }
-  return std::unique_ptr<Process>(new Process(pid));
+  return std::unique_ptr<Process>(new Process(pid, options));
 }
 
 Process::~Process() {
@@ -131,10 +133,23 @@ bool Process::IsRunning() {
   return false;
 }
 
+absl::Status Process::CheckRunning() {
+  if (IsRunning()) return absl::OkStatus();
+  std::string output = ReadFile(options_.error_path.empty() ? options_.output_path : options_.error_path);
+  if (output.size() > kShownOutputBytes) output.erase(0, output.size() - kShownOutputBytes);
+  return absl::UnavailableError(
+      absl::StrCat(options_.command[0], " exited with code ", exit_code_, ". Its last output:\n", output));
+}
+
 absl::StatusOr<int> Process::Wait(absl::Duration limit) {
   const absl::Status ended = WaitFor("the end of a process", limit, [this] { return !IsRunning(); });
   if (!ended.ok()) return ended;
   return exit_code_;
+}
+
+absl::StatusOr<int> Process::Stop(absl::Duration limit) {
+  Signal(SIGTERM);
+  return Wait(limit);
 }
 
 void Process::Kill() {
@@ -152,10 +167,21 @@ std::vector<std::string> Process::StatusWords(const std::string& name) const {
   return {};
 }
 
-uint64_t Process::MemoryBytes() const {
-  const std::vector<std::string> words = StatusWords("VmRSS");
+uint64_t Process::StatusBytes(const std::string& name) const {
+  const std::vector<std::string> words = StatusWords(name);
   uint64_t kibibytes = 0;
   return !words.empty() && absl::SimpleAtoi(words[0], &kibibytes) ? kibibytes << 10 : 0;
+}
+
+double Process::CpuSeconds() const {
+  clockid_t clock;
+  timespec time = {};
+  if (reaped_ || clock_getcpuclockid(pid_, &clock) != 0 || clock_gettime(clock, &time) != 0) return 0;
+  return absl::ToDoubleSeconds(absl::DurationFromTimespec(time));
+}
+
+void Process::ResetPeakMemory() const {
+  std::ofstream(absl::StrCat("/proc/", pid_, "/clear_refs")) << "5\n";
 }
 
 bool Process::Blocks(int signal) const {

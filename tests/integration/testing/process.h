@@ -1,4 +1,4 @@
-// Child processes of a test.
+// Child processes of a test or a benchmark.
 //
 // Not thread-safe. A child dies with the thread that started it, so start children only from the test's main
 // thread.
@@ -11,20 +11,22 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 
 namespace lamppost::testing {
 
 struct ProcessOptions {
-  std::vector<std::string> command;                // The program and its arguments.
-  std::map<std::string, std::string> environment;  // Added to the test's own, except GRPC_….
-  std::string input_path;                          // Standard input. Empty: none.
-  std::string output_path;                         // Standard output is appended here.
-  std::string error_path;                          // Standard error. Empty: same as output_path.
-  std::string directory;                           // The working directory. Empty: that of the test.
+  std::vector<std::string> command = {};                // The program and its arguments.
+  std::map<std::string, std::string> environment = {};  // Added to the test's own, except GRPC_….
+  std::string input_path = {};                          // Standard input. Empty: none.
+  std::string output_path = {};                         // Standard output is appended here.
+  std::string error_path = {};                          // Standard error. Empty: same as output_path.
+  std::string directory = {};                           // The working directory. Empty: that of the test.
 };
 
 class Process {
@@ -38,22 +40,33 @@ class Process {
   pid_t pid() const { return pid_; }
   void Signal(int signal);
   bool IsRunning();
+  // OK while the child runs. Otherwise an error with its exit code and the end of its error output.
+  absl::Status CheckRunning();
   // Returns the exit code, or 128 + the number of the signal that ended the child. DEADLINE_EXCEEDED if it is
   // still running after `limit`.
   absl::StatusOr<int> Wait(absl::Duration limit);
+  // Sends SIGTERM and waits, with the results of Wait.
+  absl::StatusOr<int> Stop(absl::Duration limit);
   void Kill();
-  // Resident memory (VmRSS), or 0 if the child is not running.
-  uint64_t MemoryBytes() const;
+
+  // These return 0 if the child is not running.
+  uint64_t MemoryBytes() const { return StatusBytes("VmRSS"); }
+  uint64_t PeakMemoryBytes() const { return StatusBytes("VmHWM"); }  // Since the start or ResetPeakMemory.
+  double CpuSeconds() const;                                         // Of all its threads.
+
+  void ResetPeakMemory() const;
   // Whether the child blocks the signal, as programs do that handle signals on a thread of their own.
   bool Blocks(int signal) const;
 
  private:
   // Returns the words after "NAME:" in /proc/PID/status. Empty if the child is not running.
   std::vector<std::string> StatusWords(const std::string& name) const;
+  uint64_t StatusBytes(const std::string& name) const;
 
-  explicit Process(pid_t pid) : pid_(pid) {}
+  Process(pid_t pid, ProcessOptions options) : pid_(pid), options_(std::move(options)) {}
 
   const pid_t pid_;
+  const ProcessOptions options_;
   bool reaped_ = false;
   int exit_code_ = 0;
 };

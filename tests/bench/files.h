@@ -1,0 +1,37 @@
+// Temporary directories, their sizes, and programs on the PATH.
+#ifndef LAMPPOST_TESTS_BENCH_FILES_H_
+#define LAMPPOST_TESTS_BENCH_FILES_H_
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "absl/status/statusor.h"
+
+namespace lamppost::bench {
+
+// A new directory below `parent`. The destructor deletes it with its contents.
+class TemporaryDirectory {
+ public:
+  static absl::StatusOr<std::unique_ptr<TemporaryDirectory>> Make(const std::string& parent);
+  ~TemporaryDirectory();
+  TemporaryDirectory(const TemporaryDirectory&) = delete;
+  TemporaryDirectory& operator=(const TemporaryDirectory&) = delete;
+  const std::string& path() const { return path_; }
+
+ private:
+  explicit TemporaryDirectory(std::string path) : path_(std::move(path)) {}
+  const std::string path_;
+};
+
+// Returns the total size of the files below the directory. Allocated blocks would be misleading, because a
+// log has far more of them than it has content.
+uint64_t FileBytes(const std::string& directory);
+
+// Returns the path of a program on the PATH, or an empty string.
+std::string FindProgram(const std::string& name);
+
+}  // namespace lamppost::bench
+
+#endif  // LAMPPOST_TESTS_BENCH_FILES_H_
