@@ -9,6 +9,7 @@
 
 #include "clients/cli/arguments.h"
 #include "clients/cli/context.h"
+#include "clients/cli/testing/arguments_fixture.h"
 
 namespace lamppost::cli {
 namespace {
@@ -16,27 +17,7 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 
-class FunctionArgumentsTest : public ::testing::Test {
- protected:
-  void SetUp() override { unsetenv("LAMPPOST_SERVER"); }
-  void TearDown() override { unsetenv("LAMPPOST_SERVER"); }
-
-  static ParsedArguments Parse(std::vector<const char*> words) {
-    words.insert(words.begin(), "lamppost");
-    return ParseArguments(static_cast<int>(words.size()), words.data());
-  }
-  static Arguments Good(const std::vector<const char*>& words) {
-    ParsedArguments parsed = Parse(words);
-    EXPECT_TRUE(parsed.arguments.has_value()) << parsed.error;
-    return parsed.arguments.value_or(Arguments());
-  }
-  static std::string Bad(const std::vector<const char*>& words) {
-    const ParsedArguments parsed = Parse(words);
-    EXPECT_FALSE(parsed.arguments.has_value());
-    EXPECT_EQ(parsed.exit_code, kExitUsage);
-    return parsed.error;
-  }
-};
+using FunctionArgumentsTest = ArgumentsFixture;
 
 TEST_F(FunctionArgumentsTest, AppliesDefaults) {
   const Arguments arguments = Good({"call", "add"});
@@ -144,32 +125,14 @@ TEST_F(FunctionArgumentsTest, PrintsHelpForCommandsAndSubcommands) {
   Bad({"help", "fault", "kv"});
 }
 
-class LinkFaultArgumentsTest : public ::testing::Test {
+class LinkFaultArgumentsTest : public ArgumentsFixture {
  protected:
-  void SetUp() override {
-    unsetenv("LAMPPOST_NODE");
-    unsetenv("LAMPPOST_SERVER");
-  }
+  LinkFaultArgumentsTest() : ArgumentsFixture("fault") {}
 
-  static ParsedArguments Parse(std::vector<std::string> words) {
-    words.insert(words.begin(), {"lamppost", "fault"});
-    std::vector<const char*> argv;
-    for (const std::string& word : words) argv.push_back(word.c_str());
-    return ParseArguments(static_cast<int>(argv.size()), argv.data());
-  }
-  static LinkFaultArguments Good(const std::vector<std::string>& words) {
-    const ParsedArguments parsed = Parse(words);
-    EXPECT_TRUE(parsed.arguments.has_value()) << parsed.error;
-    if (!parsed.arguments) return {};
-    EXPECT_EQ(parsed.arguments->verb, Verb::kFaultLink);
-    return parsed.arguments->link_fault;
-  }
-  static std::string Bad(const std::vector<std::string>& words) {
-    const ParsedArguments parsed = Parse(words);
-    EXPECT_FALSE(parsed.arguments.has_value()) << ::testing::PrintToString(words);
-    EXPECT_EQ(parsed.exit_code, kExitUsage);
-    EXPECT_EQ(parsed.output, "");
-    return parsed.error;
+  LinkFaultArguments Good(const std::vector<const char*>& words) const {
+    const Arguments arguments = ArgumentsFixture::Good(words);
+    EXPECT_EQ(arguments.verb, Verb::kFaultLink);
+    return arguments.link_fault;
   }
 };
 
@@ -225,30 +188,29 @@ TEST_F(LinkFaultArgumentsTest, AcceptsNodeIdsThatEqualCommandNames) {
 }
 
 TEST_F(LinkFaultArgumentsTest, RejectsInvalidUsageWithExitCodeTwo) {
-  for (const std::vector<std::string>& words :
-       std::vector<std::vector<std::string>>{{},
-                                             {"delay"},
-                                             {"delay", "A"},
-                                             {"delay", "A", "C"},
-                                             {"drop", "A", "C"},
-                                             {"cut"},
-                                             {"cut", "A"},
-                                             {"pause"},
-                                             {"cut", "A", ""},
-                                             {"cut", "", "C"},
-                                             {"pause", ""},
-                                             {"clear", "A", ""},
-                                             {"clear", "", "C"},
-                                             {"clear", ""},
-                                             {"cut", "A", "C", "B"},
-                                             {"pause", "A", "C"},
-                                             {"list", "A"},
-                                             {"break", "A", "C"},
-                                             {"pause", "A", "--one-way"},
-                                             {"clear", "--one-way"},
-                                             {"clear", "A", "C", "--for", "1s"},
-                                             {"list", "--for", "1s"},
-                                             {"cut", "A", "C", "--jitter", "1s"}}) {
+  for (const auto& words : std::vector<std::vector<const char*>>{{},
+                                                                 {"delay"},
+                                                                 {"delay", "A"},
+                                                                 {"delay", "A", "C"},
+                                                                 {"drop", "A", "C"},
+                                                                 {"cut"},
+                                                                 {"cut", "A"},
+                                                                 {"pause"},
+                                                                 {"cut", "A", ""},
+                                                                 {"cut", "", "C"},
+                                                                 {"pause", ""},
+                                                                 {"clear", "A", ""},
+                                                                 {"clear", "", "C"},
+                                                                 {"clear", ""},
+                                                                 {"cut", "A", "C", "B"},
+                                                                 {"pause", "A", "C"},
+                                                                 {"list", "A"},
+                                                                 {"break", "A", "C"},
+                                                                 {"pause", "A", "--one-way"},
+                                                                 {"clear", "--one-way"},
+                                                                 {"clear", "A", "C", "--for", "1s"},
+                                                                 {"list", "--for", "1s"},
+                                                                 {"cut", "A", "C", "--jitter", "1s"}}) {
     Bad(words);
   }
   for (const char* verb : {"cut", "clear"})

@@ -3,9 +3,7 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
-#include <unistd.h>
 
-#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <nlohmann/json.hpp>
@@ -19,6 +17,7 @@
 #include "clients/cpp/testing/fake_kv_service.h"
 #include "services/common/error.h"
 #include "tests/integration/testing/link_proxy.h"
+#include "tests/integration/testing/process.h"
 
 namespace lamppost::cli {
 namespace {
@@ -244,12 +243,7 @@ constexpr char kBatch[] =
 
 class WriteCommandTest : public ::testing::Test {
  protected:
-  void SetUp() override {
-    unsetenv("LAMPPOST_NODE");
-    std::string pattern = ::testing::TempDir() + "/writeXXXXXX";
-    directory_ = mkdtemp(pattern.data());
-  }
-  void TearDown() override { std::filesystem::remove_all(directory_); }
+  WriteCommandTest() { std::filesystem::create_directory(directory_); }
 
   CommandResult Run(std::vector<std::string> words, const std::string& input = "") {
     const std::vector<std::string> defaults = {
@@ -261,21 +255,8 @@ class WriteCommandTest : public ::testing::Test {
   std::string Path(const std::string& name) const { return (directory_ / name).string(); }
 
   client::FakeNode node_{"A"};
-  std::filesystem::path directory_;
+  const std::filesystem::path directory_ = lamppost::testing::NewTestPath("write");
 };
-
-TEST_F(WriteCommandTest, AppliesAllLinesAsASingleWrite) {
-  ASSERT_EQ(Run({"put", "c", "old"}).exit_code, 0);
-  const CommandResult result = Run({"write"}, kBatch);
-  EXPECT_EQ(result.exit_code, 0) << result.err;
-  EXPECT_THAT(result.out, StartsWith("OK "));
-  const auto entries = node_.service().entries();
-  ASSERT_EQ(entries.size(), 2u);
-  EXPECT_EQ(entries.at("a").value.text(), "1");
-  EXPECT_EQ(entries.at("b").value.data(), std::string("\0\xff", 2));
-  EXPECT_EQ(entries.at("a").counter, entries.at("b").counter);
-  EXPECT_EQ(node_.service().writes_applied(), 2);
-}
 
 TEST_F(WriteCommandTest, ReadsAFileAndPrintsEachOutputFormat) {
   std::ofstream(Path("batch")) << kBatch;
@@ -286,15 +267,6 @@ TEST_F(WriteCommandTest, ReadsAFileAndPrintsEachOutputFormat) {
   EXPECT_EQ(written["replayed"], false);
   EXPECT_EQ(written["version"]["node_id"], "A");
   EXPECT_EQ(written["request_id"].get<std::string>().size(), 32u);
-}
-
-TEST_F(WriteCommandTest, ReplaysAWriteWithTheSameRequestId) {
-  EXPECT_EQ(Run({"write", "--request-id", "r"}, kBatch).exit_code, 0);
-  EXPECT_THAT(Run({"write", "--request-id", "r"}, kBatch).out, HasSubstr(" (already written)"));
-  const json again = json::parse(Run({"write", "--request-id", "r", "-o", "json"}, kBatch).out);
-  EXPECT_EQ(again["replayed"], true);
-  EXPECT_EQ(again["request_id"], "r");
-  EXPECT_EQ(node_.service().writes_applied(), 1);
 }
 
 TEST_F(WriteCommandTest, ReportsAnInvalidLineAndWritesNothing) {
@@ -313,6 +285,7 @@ TEST_F(WriteCommandTest, ReportsAnInvalidLineAndWritesNothing) {
   EXPECT_THAT(Run({"write"}, "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"\",\"value\":\"1\"}\n").err,
               StartsWith("lamppost: failed: INVALID_ARGUMENT/KEY_EMPTY: line 2: "))
       << "an invalid key has its own reason";
+  EXPECT_THAT(Run({"write"}, R"({"event":"delete","key":""})").err, HasSubstr("KEY_EMPTY"));
   EXPECT_EQ(Run({"write"}, std::string(9 << 20, ' ')).exit_code, 3) << "the line is too long";
   EXPECT_EQ(node_.service().calls(), 0);
 }

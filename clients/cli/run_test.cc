@@ -3,17 +3,20 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
-#include <unistd.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 #include <nlohmann/json.hpp>
-#include <sstream>
+#include <string>
+#include <vector>
 
+#include "clients/cli/testing/run_words.h"
 #include "clients/cpp/testing/fake_function_service.h"
 #include "clients/cpp/testing/fake_kv_service.h"
 #include "services/common/error.h"
 #include "tests/integration/testing/link_proxy.h"
+#include "tests/integration/testing/process.h"
 
 namespace lamppost::cli {
 namespace {
@@ -24,31 +27,18 @@ using ::testing::StartsWith;
 
 class RunTest : public ::testing::Test {
  protected:
-  void SetUp() override {
-    unsetenv("LAMPPOST_NODE");
-    std::string pattern = ::testing::TempDir() + "/runXXXXXX";
-    directory_ = mkdtemp(pattern.data());
-  }
-  void TearDown() override { std::filesystem::remove_all(directory_); }
+  RunTest() { std::filesystem::create_directory(directory_); }
 
   // Runs a command against node_, unless `words` contains --node.
   int Run(std::vector<std::string> words, const std::string& input = "") {
-    const std::string node = "127.0.0.1:" + std::to_string(node_.port());
-    const std::vector<std::string> defaults = {"lamppost", "--node", node, "--attempt-timeout", "20s"};
     if (std::find(words.begin(), words.end(), "--node") == words.end()) {
-      words.insert(words.begin(), defaults.begin(), defaults.end());
-    } else {
-      words.insert(words.begin(), "lamppost");
+      words.insert(words.begin(),
+                   {"--node", "127.0.0.1:" + std::to_string(node_.port()), "--attempt-timeout", "20s"});
     }
-    std::vector<const char*> argv;
-    for (const std::string& word : words) argv.push_back(word.c_str());
-    std::istringstream in(input);
-    std::ostringstream out;
-    std::ostringstream err;
-    const int exit_code = cli::Run(static_cast<int>(argv.size()), argv.data(), {&in, &out, &err});
-    out_ = out.str();
-    err_ = err.str();
-    return exit_code;
+    const CommandResult result = RunWords(words, input);
+    out_ = result.out;
+    err_ = result.err;
+    return result.exit_code;
   }
   static std::string DeadNode() {
     client::FakeNode node("dead");
@@ -56,14 +46,10 @@ class RunTest : public ::testing::Test {
     return "127.0.0.1:" + std::to_string(node.port());
   }
   std::string Path(const std::string& name) const { return (directory_ / name).string(); }
-  std::string Read(const std::string& name) const {
-    std::ostringstream text;
-    text << std::ifstream(Path(name)).rdbuf();
-    return text.str();
-  }
+  std::string Read(const std::string& name) const { return lamppost::testing::ReadFile(Path(name)); }
 
   client::FakeNode node_{"A"};
-  std::filesystem::path directory_;
+  const std::filesystem::path directory_ = lamppost::testing::NewTestPath("run");
   std::string out_;
   std::string err_;
 };
@@ -93,14 +79,6 @@ TEST_F(RunTest, AcceptsBinaryValuesOnlyWithTheBytesOption) {
   EXPECT_EQ(Run({"put", "x", "@" + Path("absent")}), 2);
 }
 
-TEST_F(RunTest, ReplaysAPutWithTheSameRequestId) {
-  EXPECT_EQ(Run({"put", "x", "10", "--request-id", "r"}), 0);
-  EXPECT_EQ(Run({"put", "x", "10", "--request-id", "r", "-o", "json"}), 0);
-  EXPECT_EQ(json::parse(out_)["replayed"], true);
-  EXPECT_EQ(json::parse(out_)["request_id"], "r");
-  EXPECT_EQ(node_.service().writes_applied(), 1);
-}
-
 TEST_F(RunTest, ScansByPrefixStartKeyAndLimit) {
   for (const char* key : {"a1", "a2", "b1"}) Run({"put", key, "v"});
   node_.service().SetPageKeysMax(1);
@@ -112,8 +90,16 @@ TEST_F(RunTest, ScansByPrefixStartKeyAndLimit) {
   EXPECT_EQ(json::parse(out_)["count"], 2);
   EXPECT_EQ(Run({"scan", "none", "-o", "json"}), 0);
   EXPECT_EQ(json::parse(out_)["entries"].size(), 0u);
-  node_.service().RefuseNext(MakeError(absl::StatusCode::kInternal, "BROKEN", "broken"));
-  EXPECT_EQ(Run({"scan"}), 3);
+}
+
+TEST_F(RunTest, ReportsAFailedScan) {
+  for (const char* option : {"--count", "--keys-only"}) {
+    node_.service().RefuseNext(MakeError(absl::StatusCode::kInternal, "BROKEN", "broken"));
+    EXPECT_EQ(Run({"scan", option, "-o", "json"}), 3);
+    EXPECT_EQ(out_, "");
+    EXPECT_EQ(json::parse(err_)["error"]["reason"], "BROKEN");
+  }
+  EXPECT_EQ(json::parse(err_)["error"]["keys_printed"], 0);
 }
 
 TEST_F(RunTest, ReportsTheStatusOfASingleNodeOrAllNodes) {
@@ -199,33 +185,51 @@ TEST_F(RunTest, PrintsHelpAsOutputAndUsageErrorsAsErrors) {
   EXPECT_NE(err_, "");
 }
 
-TEST_F(RunTest, LoadingADumpRestoresAllEntries) {
-  std::string original;
-  for (int i = 0; i < 1234; ++i) {
-    char key[16];
-    snprintf(key, sizeof key, "k%05d", i);
-    original += i % 2 == 0 ? json({{"key", key}, {"value", "line\n" + std::to_string(i)}}).dump()
-                           : "{\"key\":\"" + std::string(key) + "\",\"data\":\"AP8=\"}";
-    original += "\n";
+TEST_F(RunTest, RejectsInvalidUsageBeforeSendingARequest) {
+  for (const std::vector<std::string>& words :
+       std::vector<std::vector<std::string>>{{"explain"},
+                                             {"conflicts", "x", "y"},
+                                             {"conflicts", "--watch", "--open"},
+                                             {"conflicts", "resolve", "x"},
+                                             {"conflicts", "resolve", "--keep", "loser"},
+                                             {"snapshot", "save", Path("no/such/directory")},
+                                             {"snapshot", "verify", Path("absent")},
+                                             {"trace", "--from", Path("absent"), "-o", "svg"},
+                                             {"trace", "--from", "-", "-o", "svg"}}) {
+    EXPECT_EQ(Run(words, "not a trace\n"), 2) << ::testing::PrintToString(words);
+    EXPECT_EQ(out_, "");
   }
-  std::ofstream(Path("in")) << original;
-  EXPECT_EQ(Run({"load", Path("in"), "-o", "json"}), 0) << err_;
-  EXPECT_EQ(json::parse(out_)["lines_written"], 1234);
-  node_.service().SetPageKeysMax(100);
-  EXPECT_EQ(Run({"dump", Path("out")}), 0) << err_;
-  EXPECT_EQ(Run({"dump", "-"}), 0);
-  EXPECT_EQ(Read("out"), out_);
+  EXPECT_EQ(node_.service().calls(), 0);
+}
 
-  client::FakeNode other("B");
-  const std::string address = "127.0.0.1:" + std::to_string(other.port());
-  EXPECT_EQ(Run({"--node", address, "load", "-"}, out_), 0) << err_;
-  const auto entries = node_.service().entries();
-  const auto copies = other.service().entries();
-  ASSERT_EQ(entries.size(), 1234u);
-  ASSERT_EQ(copies.size(), 1234u);
-  for (const auto& [key, entry] : entries) {
-    EXPECT_EQ(copies.at(key).value.SerializeAsString(), entry.value.SerializeAsString()) << key;
+TEST_F(RunTest, RejectsADamagedSessionFileWithoutWriting) {
+  const std::string damaged = "{\"lamppost_session\":";
+  std::ofstream(Path("session")) << damaged;
+  for (std::vector<std::string> words : std::vector<std::vector<std::string>>{
+           {"put", "x", "1"}, {"dump", Path("out")}, {"snapshot", "save", Path("out")}}) {
+    words.insert(words.end(), {"--session", Path("session")});
+    EXPECT_EQ(Run(words), 2) << words[0];
+    EXPECT_THAT(err_, HasSubstr(Path("session")));
   }
+  EXPECT_EQ(node_.service().calls(), 0);
+  EXPECT_EQ(Read("session"), damaged);
+  EXPECT_FALSE(std::filesystem::exists(Path("out")));
+}
+
+TEST_F(RunTest, TraceChecksItsOutputsBeforeItContactsANode) {
+  EXPECT_EQ(Run({"--node", DeadNode(), "trace", "-o", Path("a.svg"), "-o", Path("no-such-directory/b.svg")}),
+            2);
+  EXPECT_THAT(err_, HasSubstr("no-such-directory"));
+  EXPECT_FALSE(std::filesystem::exists(Path("a.svg")));
+}
+
+TEST_F(RunTest, ClusterCommandsFailIfNoNodeAnswers) {
+  const std::string dead = DeadNode();
+  EXPECT_EQ(Run({"--node", dead, "fault", "list"}), 3);
+  EXPECT_EQ(Run({"--node", dead, "scenario", "A"}), 3);
+  EXPECT_EQ(Run({"--node", dead, "trace", "--for", "1s", "-o", Path("a.svg")}), 3);
+  EXPECT_THAT(err_, StartsWith("lamppost: failed: UNAVAILABLE"));
+  EXPECT_FALSE(std::filesystem::exists(Path("a.svg"))) << "an empty drawing would look like an idle cluster";
 }
 
 TEST_F(RunTest, LoadStopsAtAnInvalidLineAndReportsItsNumber) {

@@ -3,12 +3,11 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include <cstdlib>
 #include <string>
 #include <vector>
 
 #include "clients/cli/arguments.h"
-#include "clients/cli/context.h"
+#include "clients/cli/testing/arguments_fixture.h"
 #include "clients/diagram/export.h"
 
 namespace lamppost::cli {
@@ -18,37 +17,14 @@ using diagram::KeyFilter;
 using diagram::Quiet;
 using ::testing::HasSubstr;
 
-class TraceArgumentsTest : public ::testing::Test {
+class TraceArgumentsTest : public ArgumentsFixture {
  protected:
-  void SetUp() override {
-    unsetenv("LAMPPOST_NODE");
-    unsetenv("LAMPPOST_SERVER");
-  }
-
-  static ParsedArguments Parse(std::vector<std::string> words) {
-    words.insert(words.begin(), {"lamppost", "trace"});
-    std::vector<const char*> argv;
-    for (const std::string& word : words) argv.push_back(word.c_str());
-    return ParseArguments(static_cast<int>(argv.size()), argv.data());
-  }
-  static Arguments Good(const std::vector<std::string>& words) {
-    const ParsedArguments parsed = Parse(words);
-    EXPECT_TRUE(parsed.arguments.has_value()) << parsed.error;
-    if (!parsed.arguments) return {};
-    EXPECT_EQ(parsed.arguments->verb, Verb::kTrace);
-    return *parsed.arguments;
-  }
-  static std::string Bad(const std::vector<std::string>& words) {
-    const ParsedArguments parsed = Parse(words);
-    EXPECT_FALSE(parsed.arguments.has_value()) << ::testing::PrintToString(words);
-    EXPECT_EQ(parsed.exit_code, kExitUsage);
-    EXPECT_EQ(parsed.output, "");
-    return parsed.error;
-  }
+  TraceArgumentsTest() : ArgumentsFixture("trace") {}
 };
 
 TEST_F(TraceArgumentsTest, RequiresOnlyAnOutput) {
   const Arguments arguments = Good({"-o", "a.svg"});
+  EXPECT_EQ(arguments.verb, Verb::kTrace);
   const TraceArguments& trace = arguments.trace;
   ASSERT_EQ(trace.outputs.size(), 1u);
   EXPECT_EQ(trace.outputs[0].form, TraceForm::kSvg);
@@ -83,8 +59,8 @@ TEST_F(TraceArgumentsTest, ParsesSourceAndDrawingOptions) {
 }
 
 TEST_F(TraceArgumentsTest, RejectsInvalidUsageWithExitCodeTwo) {
-  for (const std::vector<std::string>& words :
-       std::vector<std::vector<std::string>>{{},
+  for (const auto& words :
+       std::vector<std::vector<const char*>>{{},
                                              {"-o"},
                                              {"-o", "a.svg", "b.svg"},
                                              {"-o", "a.svg", "--from", "t.jsonl", "--for", "2s"},

@@ -41,9 +41,8 @@ class CliConflict : public ::testing::Test {
     ASSERT_OK(cluster_->WaitConverged());
   }
 
-  Finished RunAt(const std::string& id, std::vector<std::string> words) {
-    words.insert(words.begin(), {"--node", cluster_->node(id)->address()});
-    return RunLamppost(words);
+  Finished RunAt(const std::string& id, const std::vector<std::string>& words) {
+    return RunLamppostAt(cluster_->node(id)->address(), words);
   }
 
   json Listed(const std::string& id, const std::vector<std::string>& more = {}) {
@@ -59,6 +58,9 @@ class CliConflict : public ::testing::Test {
 
 TEST_F(CliConflict, ListsAndResolvesConflicts) {
   EXPECT_EQ(RunAt("A", {"conflicts", "x"}).out, "no conflicts\n");
+  const Finished unknown = RunAt("A", {"conflicts", "resolve", "x", "--keep", "winner"});
+  EXPECT_EQ(unknown.exit_code, 3);
+  EXPECT_THAT(unknown.err, HasSubstr("NOT_FOUND/CONFLICT_UNKNOWN"));
   CauseConflict("x");
   CauseConflict("y");
   const json list = Listed("A");
@@ -84,6 +86,9 @@ TEST_F(CliConflict, SelectsALostWriteByVersionWhenAKeyHasSeveral) {
   const Finished ambiguous = RunAt("A", {"conflicts", "resolve", "x", "--keep", "loser"});
   EXPECT_EQ(ambiguous.exit_code, 3);
   EXPECT_THAT(ambiguous.err, HasSubstr("FAILED_PRECONDITION/CONFLICT_AMBIGUOUS"));
+  const Finished unknown = RunAt("A", {"conflicts", "resolve", "x", "--keep", "loser", "--loser", "7@Z.1"});
+  EXPECT_EQ(unknown.exit_code, 3);
+  EXPECT_THAT(unknown.err, HasSubstr("CONFLICT_UNKNOWN"));
   const std::string raw = RunAt("A", {"conflicts", "-o", "raw"}).out;
   const size_t tab = raw.find('\t');
   const std::string loser = raw.substr(tab + 1, raw.find('\t', tab + 1) - tab - 1);
@@ -124,32 +129,14 @@ TEST_F(CliConflict, ResolvesAllConflictsUnderAPrefix) {
 }
 
 TEST_F(CliConflict, WatchReportsOnlyNewConflicts) {
-  EXPECT_EQ(RunAt("A", {"conflicts", "--watch", "--open"}).exit_code, 2);
   CauseConflict("old");
-  ProcessOptions options;
-  options.command = {
-      "clients/cli/lamppost", "--node", cluster_->node("A")->address(), "conflicts", "--watch", "-o", "raw"};
-  options.output_path = NewTestPath("watched");
-  const auto watch = Process::Start(options);
-  ASSERT_OK(watch.status());
+  RunningLamppost watch({"--node", cluster_->node("A")->address(), "conflicts", "--watch", "-o", "raw"});
   // The watch misses conflicts that occur while it starts.
   ASSERT_OK(WaitFor("the watch to report a new conflict", kPatience, [&] {
     CauseConflict("new");
-    return absl::StrContains(ReadFile(options.output_path), "new\t");
+    return absl::StrContains(watch.out(), "new\t");
   }));
-  EXPECT_THAT(ReadFile(options.output_path), Not(HasSubstr("old\t")));
-}
-
-TEST_F(CliConflict, RejectsInvalidArgumentsAndUnknownConflicts) {
-  const Finished unknown = RunAt("A", {"conflicts", "resolve", "x", "--keep", "winner"});
-  EXPECT_EQ(unknown.exit_code, 3);
-  EXPECT_THAT(unknown.err, HasSubstr("NOT_FOUND/CONFLICT_UNKNOWN"));
-  EXPECT_EQ(RunAt("A", {"conflicts", "resolve", "x"}).exit_code, 2) << "--keep is required";
-  EXPECT_EQ(RunAt("A", {"conflicts", "resolve", "--keep", "loser"}).exit_code, 2);
-  EXPECT_EQ(RunAt("A", {"conflicts", "x", "y"}).exit_code, 2);
-  const Finished loser = RunAt("A", {"conflicts", "resolve", "x", "--keep", "loser", "--loser", "7@Z.1"});
-  EXPECT_EQ(loser.exit_code, 3);
-  EXPECT_THAT(loser.err, HasSubstr("CONFLICT_UNKNOWN"));
+  EXPECT_THAT(watch.out(), Not(HasSubstr("old\t")));
 }
 
 }  // namespace

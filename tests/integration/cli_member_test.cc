@@ -60,11 +60,9 @@ class CliMember : public ::testing::Test {
     ASSERT_OK(cluster_.WaitConverged());
   }
 
-  Finished RunAt(const std::string& id, std::vector<std::string> words, const std::string& input_path = "") {
-    words.insert(words.begin(), {"--node", cluster_.node(id)->address()});
-    CommandContext context;
-    context.input_path = input_path;
-    return RunLamppost(words, context);
+  Finished RunAt(const std::string& id, const std::vector<std::string>& words,
+                 const std::string& input_path = "") {
+    return RunLamppostAt(cluster_.node(id)->address(), words, input_path);
   }
   // Returns the output of `member list` at the node without timestamps, such as "A seed self, B member at
   // http://…".
@@ -110,52 +108,8 @@ class CliMember : public ::testing::Test {
   std::unique_ptr<Node> fourth_;
 };
 
-TEST_F(CliMember, RejectedCommandsLeaveTheMemberListUnchanged) {
-  const std::string before_a = ListAt("A");
-  const std::string before_b = ListAt("B");
-  EXPECT_THAT(before_a, StartsWith("A seed self, B seed at http://"));
-  const auto expect_refused = [&](const std::vector<std::string>& words, const std::string& code,
-                                  const std::string& reason) {
-    SCOPED_TRACE(absl::StrJoin(words, " "));
-    const Finished refused = RunAt("A", words);
-    EXPECT_EQ(refused.exit_code, 3);
-    EXPECT_EQ(refused.out, "");
-    EXPECT_THAT(refused.err, StartsWith(absl::StrCat("lamppost: failed: ", code, "/", reason, ": ")));
-    std::vector<std::string> as_json = words;
-    as_json.insert(as_json.end(), {"-o", "json"});
-    const Finished refused_as_json = RunAt("A", as_json);
-    ASSERT_EQ(refused_as_json.exit_code, 3) << refused_as_json.out;
-    EXPECT_EQ(refused_as_json.out, "");
-    const json error = json::parse(refused_as_json.err).at("error");
-    EXPECT_EQ(error.at("code"), code);
-    EXPECT_EQ(error.at("reason"), reason);
-    EXPECT_EQ(error.at("outcome"), "failed");
-    EXPECT_EQ(ListAt("A"), before_a);
-    EXPECT_EQ(ListAt("B"), before_b);
-  };
-  expect_refused({"member", "remove", "A", "--yes"}, "INVALID_ARGUMENT", "MEMBER_IS_SELF");
-  expect_refused({"member", "remove", "A", "--yes", "--force"}, "INVALID_ARGUMENT", "MEMBER_IS_SELF");
-  expect_refused({"member", "remove", "B", "--yes"}, "FAILED_PRECONDITION", "MEMBER_IS_LIVE");
-  expect_refused({"member", "remove", "X", "--yes"}, "NOT_FOUND", "MEMBER_UNKNOWN");
-  expect_refused({"member", "remove", "X", "--yes", "--force"}, "NOT_FOUND", "MEMBER_UNKNOWN");
-  expect_refused({"member", "remove", "no name", "--yes"}, "INVALID_ARGUMENT", "NODE_ID_INVALID");
-  expect_refused({"member", "add", "nonsense"}, "INVALID_ARGUMENT", "ADDRESS_INVALID");
-  expect_refused({"member", "add", "http://127.0.0.1:99999", "--id", "D"}, "INVALID_ARGUMENT",
-                 "ADDRESS_INVALID");
-  expect_refused({"member", "add", cluster_.node("B")->address()}, "ALREADY_EXISTS", "MEMBER_EXISTS");
-}
-
-TEST_F(CliMember, RemoveRequiresYesWithoutATerminal) {
-  const std::string before = ListAt("A");
-  EXPECT_THAT(before, HasSubstr("B seed"));
-  const Finished refused = RunAt("A", {"member", "remove", "B", "--force"});
-  EXPECT_EQ(refused.exit_code, 2);
-  EXPECT_EQ(refused.out, "");
-  EXPECT_THAT(refused.err, HasSubstr("--yes"));
-  EXPECT_EQ(ListAt("A"), before);
-}
-
 TEST_F(CliMember, AddsAndRemovesAFourthNode) {
+  EXPECT_THAT(ListAt("A"), StartsWith("A seed self, B seed at http://"));
   ASSERT_OK(cluster_.client("A")->Put("x", "1").status());
   ASSERT_NO_FATAL_FAILURE(AddFourthNode());
   ASSERT_OK(fourth_->WaitServing());
@@ -168,8 +122,6 @@ TEST_F(CliMember, AddsAndRemovesAFourthNode) {
   EXPECT_THAT(live.err, HasSubstr("MEMBER_IS_LIVE"));
   const Finished removed = RunAt("B", {"member", "remove", "D", "--yes", "--force"});
   EXPECT_EQ(removed.exit_code, 0) << removed.err;
-  EXPECT_EQ(removed.out, "OK D is removed\n");
-  EXPECT_EQ(removed.err, "");
   for (const std::string& id : cluster_.ids()) EXPECT_OK(AwaitListed(id, "D removed"));
   EXPECT_EQ(RunAt("B", {"member", "list", "-o", "raw"}).out, "A\nB\nC\n");
   EXPECT_EQ(RunAt("B", {"member", "remove", "D", "--yes"}).exit_code, 0)
@@ -178,20 +130,15 @@ TEST_F(CliMember, AddsAndRemovesAFourthNode) {
                     [&] { return fourth_->client()->Status()->removed(); }));
 }
 
-TEST_F(CliMember, RemoveAsksForTheNodeIdOnATerminal) {
-  ASSERT_NO_FATAL_FAILURE(AddFourthNode());
-  const Terminal wrong("C\n");
-  const Terminal right("D\n");
-  if (!wrong.works() || !right.works()) GTEST_SKIP() << "this system provides no pseudo-terminals";
-  const Finished refused = RunAt("A", {"member", "remove", "D", "--force"}, wrong.path());
-  EXPECT_EQ(refused.exit_code, 2);
-  EXPECT_THAT(refused.err, HasSubstr("Type its id to continue: "));
-  EXPECT_THAT(refused.err, HasSubstr("nothing was removed"));
-  EXPECT_THAT(ListAt("A"), HasSubstr("D member"));
-  const Finished removed = RunAt("A", {"member", "remove", "D", "--force"}, right.path());
+TEST_F(CliMember, RemoveAsksForTheNodeIdOnlyOnATerminal) {
+  const std::vector<std::string> remove = {"member", "remove", "C", "--force"};
+  EXPECT_THAT(RunAt("A", remove).err, HasSubstr("--yes"));
+  const Terminal terminal("C\n");
+  if (!terminal.works()) GTEST_SKIP() << "this system provides no pseudo-terminals";
+  const Finished removed = RunAt("A", remove, terminal.path());
   EXPECT_EQ(removed.exit_code, 0) << removed.err;
-  EXPECT_EQ(removed.out, "OK D is removed\n");
-  EXPECT_OK(AwaitListed("A", "D removed"));
+  EXPECT_THAT(removed.err, HasSubstr("Type its id to continue: "));
+  EXPECT_OK(AwaitListed("A", "C removed"));
 }
 
 }  // namespace

@@ -27,13 +27,12 @@ class CliSession : public ::testing::Test {
     ASSERT_OK(cluster_.WaitConverged());
   }
 
-  Finished RunAt(const std::vector<std::string>& ids, std::vector<std::string> words) {
+  Finished RunAt(const std::vector<std::string>& ids, const std::vector<std::string>& words) {
     std::string nodes;
     for (const std::string& id : ids) {
       absl::StrAppend(&nodes, nodes.empty() ? "" : ",", cluster_.node(id)->address());
     }
-    words.insert(words.begin(), {"--node", nodes});
-    return RunLamppost(words);
+    return RunLamppostAt(nodes, words);
   }
   void SetLinksOfB(LinkProxy::Mode mode) {
     cluster_.SetBoth("A", "B", mode);
@@ -99,19 +98,6 @@ TEST_F(CliSession, SnapshotIsNeverOlderThanTheSession) {
   const Finished later = RunAt({"B"}, {"snapshot", "save", file_, "--session", session_, "-o", "json"});
   ASSERT_EQ(later.exit_code, 0) << later.err;
   EXPECT_EQ(json::parse(later.out).at("content_hash"), json::parse(saved.out).at("content_hash"));
-}
-
-TEST_F(CliSession, RejectsAnInvalidSessionFileWithoutWritingOutput) {
-  const std::string other = cluster_.node("A")->data_directory();
-  for (const std::vector<std::string>& words :
-       std::vector<std::vector<std::string>>{{"dump", file_}, {"snapshot", "save", file_}}) {
-    std::vector<std::string> with_session = words;
-    with_session.insert(with_session.end(), {"--session", other});
-    const Finished refused = RunAt({"A"}, with_session);
-    EXPECT_EQ(refused.exit_code, 2);
-    EXPECT_THAT(refused.err, HasSubstr(other));
-    EXPECT_FALSE(fs::exists(file_));
-  }
 }
 
 }  // namespace

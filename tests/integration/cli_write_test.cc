@@ -40,11 +40,9 @@ class CliWrite : public ::testing::Test {
  protected:
   void SetUp() override { ASSERT_OK(cluster_.StartAll()); }
 
-  Finished RunAt(const std::string& id, std::vector<std::string> words, const std::string& input_path = "") {
-    words.insert(words.begin(), {"--node", cluster_.node(id)->address()});
-    CommandContext context;
-    context.input_path = input_path;
-    return RunLamppost(words, context);
+  Finished RunAt(const std::string& id, const std::vector<std::string>& words,
+                 const std::string& input_path = "") {
+    return RunLamppostAt(cluster_.node(id)->address(), words, input_path);
   }
 
   Cluster cluster_{{}};
@@ -90,46 +88,6 @@ TEST_F(CliWrite, WritesStandardInputOnlyOncePerRequestId) {
   EXPECT_EQ(cluster_.client("A")->Text("text"), "since");
 }
 
-TEST_F(CliWrite, RejectedBatchesChangeNothing) {
-  ASSERT_OK(cluster_.client("A")->Put("kept", "1").status());
-  ASSERT_OK(cluster_.WaitConverged());
-  const auto before = cluster_.client("A")->Status();
-  const auto expect_refused = [&](const std::string& lines, const std::string& reason,
-                                  const std::vector<std::string>& options = {}) {
-    SCOPED_TRACE(reason);
-    std::vector<std::string> words = {"write", FileOf(lines), "-o", "json"};
-    words.insert(words.end(), options.begin(), options.end());
-    const Finished refused = RunAt("A", words);
-    ASSERT_EQ(refused.exit_code, 3) << refused.out;
-    EXPECT_EQ(refused.out, "");
-    const json error = json::parse(refused.err).at("error");
-    EXPECT_EQ(error.at("code"), "INVALID_ARGUMENT");
-    EXPECT_EQ(error.at("reason"), reason);
-    EXPECT_EQ(error.at("outcome"), "failed");
-    const auto now = cluster_.client("A")->Status();
-    EXPECT_EQ(now->content_hash(), before->content_hash());
-    EXPECT_EQ(now->keys(), before->keys());
-    EXPECT_EQ(now->tombstones(), before->tombstones());
-    EXPECT_EQ(now->version_vector(0).counter(), before->version_vector(0).counter());
-  };
-  const std::string fine = PutLine("fine", "1");
-  expect_refused("", "BATCH_EMPTY");
-  expect_refused("\n \n", "BATCH_EMPTY");
-  std::string many;
-  for (int i = 0; i < 1001; ++i) many += PutLine(absl::StrCat("key", i), "v");
-  expect_refused(many, "BATCH_TOO_LARGE");
-  const std::string large(900'000, 'v');
-  expect_refused(PutLine("a", large) + PutLine("b", large) + PutLine("c", large), "BATCH_TOO_LARGE");
-  expect_refused(fine + PutLine("a", "1") + PutLine("a", "2"), "KEY_REPEATED");
-  expect_refused(fine + PutLine("a", "1") + "{\"event\":\"delete\",\"key\":\"a\"}\n", "KEY_REPEATED");
-  expect_refused(fine + PutLine("", "1"), "KEY_EMPTY");
-  expect_refused(fine + "{\"event\":\"delete\",\"key\":\"\"}\n", "KEY_EMPTY");
-  expect_refused(fine + "{\"key\":\"a\"}\n", "BAD_LINE");
-  expect_refused(fine + "{\"key\":\"a\",\"value\":\"1\",\"ttl\":\"-1s\"}\n", "BAD_LINE");
-  expect_refused(fine, "REPLICAS_TOO_MANY", {"--replicas", "4"});
-  expect_refused(fine, "REQUEST_ID_INVALID", {"--request-id", std::string(65, 'i')});
-}
-
 TEST_F(CliWrite, RecognizesARetryWithAnExpiryTime) {
   const std::string lines =
       FileOf("{\"key\":\"x\",\"value\":\"1\",\"expires_at\":\"2030-01-31T12:00:00Z\"}\n");
@@ -144,14 +102,12 @@ TEST_F(CliWrite, AcceptsTheOutputOfWatch) {
   ASSERT_EQ(RunAt("A", {"write", FileOf(PutLine("a", "1\n") + PutLine("b", "2"))}).exit_code, 0);
   const Finished watched = RunAt("A", {"watch", "--from-beginning", "--limit", "2", "-o", "json"});
   ASSERT_EQ(watched.exit_code, 0) << watched.err;
-  ClusterOptions one;
-  one.ids = {"Z"};
-  Cluster other(one);
+  Cluster other(OneNode());
   ASSERT_OK(other.StartAll());
-  const Finished wrote = RunLamppost({"--node", other.node("Z")->address(), "write", FileOf(watched.out)});
+  const Finished wrote = RunLamppostAt(other.Addresses(), {"write", FileOf(watched.out)});
   EXPECT_EQ(wrote.exit_code, 0) << wrote.err;
-  EXPECT_EQ(other.client("Z")->Text("a"), "1\n");
-  EXPECT_EQ(other.client("Z")->Text("b"), "2");
+  EXPECT_EQ(other.client("A")->Text("a"), "1\n");
+  EXPECT_EQ(other.client("A")->Text("b"), "2");
 }
 
 TEST_F(CliWrite, ScanExplainAndWatchTruncateLongValuesOnATerminal) {

@@ -11,7 +11,6 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "absl/time/time.h"
 #include "clients/cli/context.h"
 #include "clients/cli/scenario_command.h"
@@ -168,11 +167,10 @@ TEST_F(ScenarioTest, AllScenariosSucceedAndAreDrawn) {
 TEST_F(ScenarioTest, RepeatedScenariosLeaveOtherKeysUnchanged) {
   Start();
   ASSERT_OK(cluster_->client("C")->Put("mine", "1").status());
-  for (const char* name : {"C", "B", "B"}) {
-    const Finished one = Scenario({name});
+  for (int round = 0; round < 2; ++round) {
+    const Finished one = Scenario({"B"});
     EXPECT_EQ(one.exit_code, 0) << one.out << one.err;
-    EXPECT_THAT(one.out, StartsWith(absl::StrCat(name, ". ")));
-    EXPECT_THAT(one.out, Not(HasSubstr("drawn")));
+    EXPECT_THAT(one.out, AllOf(StartsWith("B. "), Not(HasSubstr("drawn"))));
   }
   ASSERT_OK(cluster_->WaitConverged());
   EXPECT_THAT(cluster_->client("B")->Everything().value(), ::testing::SizeIs(1));
@@ -184,20 +182,10 @@ TEST_F(ScenarioTest, RepeatedScenariosLeaveOtherKeysUnchanged) {
 // An interrupted scenario removes its faults and keys.
 TEST_F(ScenarioTest, InterruptRemovesFaultsAndKeys) {
   Start();
-  const std::string out_path = NewTestPath("scenario-out");
-  ProcessOptions options;
-  options.command = {"clients/cli/lamppost"};
-  for (const std::string& word : Words({"scenario", "A"})) options.command.push_back(word);
-  options.output_path = out_path;
-  options.error_path = NewTestPath("scenario-err");
-  const std::unique_ptr<Process> scenario = Process::Start(options).value();
-  ASSERT_OK(WaitFor("the scenario to add its delay", absl::Seconds(20),
-                    [&] { return ReadFile(out_path).find("delay from A to C") != std::string::npos; }));
-  scenario->Signal(SIGINT);
-  const absl::StatusOr<int> exit_code = scenario->Wait(absl::Seconds(10));
-  ASSERT_OK(exit_code.status());
-  EXPECT_EQ(*exit_code, 3);
-  EXPECT_THAT(ReadFile(options.error_path), HasSubstr("CANCELLED/INTERRUPTED"));
+  RunningLamppost scenario(Words({"scenario", "A"}));
+  ASSERT_OK(scenario.WaitOutput("delay from A to C"));
+  EXPECT_EQ(scenario.SignalAndWait(SIGINT), 3);
+  EXPECT_THAT(scenario.err(), HasSubstr("CANCELLED/INTERRUPTED"));
   ExpectNoFaults();
   ExpectNoKeys();
 }
@@ -271,11 +259,7 @@ TEST_F(ScenarioTest, FailsIfTheClusterDoesNotConverge) {
   cluster_->SetBoth("C", "B", LinkProxy::Mode::kCut);
   // Names all three nodes. Otherwise the command would use the addresses that the nodes have for each other,
   // which lead through the cut proxies.
-  const std::string nodes =
-      absl::StrJoin(cluster_->ids(), ",", [this](std::string* out, const std::string& id) {
-        absl::StrAppend(out, cluster_->node(id)->address());
-      });
-  const Finished failed = RunLamppost({"--node", nodes, "scenario", "B"});
+  const Finished failed = RunLamppostAt(cluster_->Addresses(), {"scenario", "B"});
   EXPECT_EQ(failed.exit_code, 3) << failed.out;
   EXPECT_THAT(failed.err, HasSubstr("FAILED_PRECONDITION/NOT_AS_PROMISED"));
   EXPECT_THAT(failed.out, HasSubstr("→ the cuts end"));
@@ -283,10 +267,6 @@ TEST_F(ScenarioTest, FailsIfTheClusterDoesNotConverge) {
   cluster_->SetBoth("C", "B", LinkProxy::Mode::kOpen);
   ExpectNoFaults();
   ASSERT_OK(cluster_->WaitConverged());
-}
-
-TEST(ScenarioCommand, FailsIfNoNodeAnswers) {
-  EXPECT_EQ(RunLamppost({"--node", "127.0.0.1:1", "scenario", "A"}).exit_code, 3);
 }
 
 }  // namespace

@@ -330,11 +330,6 @@ TEST_F(Snapshot, SaveAndRestoreDoNotOverwriteExistingData) {
           .exit_code,
       3);
   EXPECT_EQ(ReadFile(file_), sound);
-  EXPECT_EQ(RunLamppost({"snapshot", "verify", file_ + "-missing"}).exit_code, 2);
-  EXPECT_EQ(RunLamppost({"snapshot", "save", "/no/such/folder/file"}).exit_code, 2);
-  EXPECT_EQ(RunLamppost({"snapshot", "restore", file_, "--data-dir", NewTestPath("d"), "--id", "no name"})
-                .exit_code,
-            2);
 }
 
 TEST_F(Snapshot, FailsIfTheNodeIsBehindTheSession) {

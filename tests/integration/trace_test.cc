@@ -12,7 +12,6 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "absl/time/time.h"
 #include "clients/diagram/export.h"
 #include "clients/diagram/history.h"
@@ -36,39 +35,9 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 using ::testing::Not;
 using ::testing::SizeIs;
-using ::testing::StartsWith;
 
-// A trace in the background.
-class RunningTrace {
- public:
-  RunningTrace(const std::string& nodes, std::vector<std::string> words)
-      : out_path_(NewTestPath("trace-out")), error_path_(NewTestPath("trace-err")) {
-    ProcessOptions options;
-    options.command = {"clients/cli/lamppost", "--node", nodes, "trace"};
-    options.command.insert(options.command.end(), words.begin(), words.end());
-    options.output_path = out_path_;
-    options.error_path = error_path_;
-    process_ = Process::Start(options).value();
-  }
-
-  // Waits until all nodes report their events.
-  absl::Status WaitBegun() {
-    return WaitFor("the trace to start", absl::Seconds(20),
-                   [this] { return err().find("tracing 3 of 3 nodes") != std::string::npos; });
-  }
-  absl::StatusOr<int> Interrupt() {
-    process_->Signal(SIGINT);
-    return process_->Wait(absl::Seconds(20));
-  }
-  absl::StatusOr<int> Wait() { return process_->Wait(absl::Seconds(40)); }
-  std::string out() const { return ReadFile(out_path_); }
-  std::string err() const { return ReadFile(error_path_); }
-
- private:
-  const std::string out_path_;
-  const std::string error_path_;
-  std::unique_ptr<Process> process_;
-};
+// The command prints this once all nodes report their events.
+constexpr char kTraceBegun[] = "tracing 3 of 3 nodes";
 
 // Opens a second trace of a node, to find out how far the node has reported its events.
 class SecondTrace {
@@ -178,10 +147,9 @@ class TraceTest : public ::testing::Test {
     ASSERT_OK(cluster_->StartAll());
   }
 
-  std::string Addresses() {
-    return absl::StrJoin(cluster_->ids(), ",", [this](std::string* out, const std::string& id) {
-      absl::StrAppend(out, cluster_->node(id)->address());
-    });
+  RunningLamppost StartTrace(std::vector<std::string> words) {
+    words.insert(words.begin(), {"--node", cluster_->Addresses(), "trace"});
+    return RunningLamppost(words);
   }
   void PutByCommand(const std::string& id, const std::string& key, const std::string& value) {
     const Finished put = RunLamppost({"--node", cluster_->node(id)->address(), "put", key, value});
@@ -213,29 +181,27 @@ class TraceTest : public ::testing::Test {
       return processes.size() == 2;
     }));
   }
-  std::vector<Event> TraceOf(RunningTrace* trace, const std::string& path) {
+  std::vector<Event> TraceOf(RunningLamppost* trace, const std::string& path) {
     WaitUntilReported();
-    const auto exit_code = trace->Interrupt();
-    EXPECT_TRUE(exit_code.ok() && *exit_code == 0) << trace->err();
+    EXPECT_EQ(trace->SignalAndWait(SIGINT), 0) << trace->err();
     return EventsIn(ReadFile(path));
   }
 
   std::unique_ptr<Cluster> cluster_;
 };
 
-TEST_F(TraceTest, WritesATraceInAllFormats) {
+TEST_F(TraceTest, WritesATraceInAllFormatsAndRedrawsIt) {
   std::map<std::string, std::string> paths;
   std::vector<std::string> words = {"--for", "3s", "--title", "Three writers"};
   for (const std::string form : {"jsonl", "svg", "html", "shiviz"}) {
     paths[form] = absl::StrCat(NewTestPath("trace"), ".", form);
     words.insert(words.end(), {"-o", paths[form]});
   }
-  RunningTrace trace(Addresses(), words);
-  ASSERT_OK(trace.WaitBegun());
+  RunningLamppost trace = StartTrace(words);
+  ASSERT_OK(trace.WaitOutput(kTraceBegun));
   for (const std::string& id : cluster_->ids()) PutByCommand(id, "x", absl::StrCat("from ", id));
-  const auto exit_code = trace.Wait();
-  ASSERT_OK(exit_code.status());
-  EXPECT_EQ(*exit_code, 0) << trace.err();
+  PutByCommand("A", "other", "1");
+  ASSERT_EQ(trace.Wait(), 0) << trace.err();
   EXPECT_EQ(trace.out(), "");
   EXPECT_THAT(trace.err(), AllOf(HasSubstr(" events, "), HasSubstr(" messages"), HasSubstr(paths["svg"])));
   const std::vector<Event> events = EventsIn(ReadFile(paths["jsonl"]));
@@ -251,16 +217,28 @@ TEST_F(TraceTest, WritesATraceInAllFormats) {
   EXPECT_THAT(ReadFile(paths["svg"]), AllOf(HasSubstr("<svg"), HasSubstr("Three writers")));
   EXPECT_THAT(ReadFile(paths["html"]), AllOf(HasSubstr("<svg"), HasSubstr("Three writers")));
   EXPECT_THAT(ReadFile(paths["shiviz"]), HasSubstr("{\"A\":1"));
+
+  const std::string stored = paths["jsonl"];
+  const Finished again =
+      RunLamppost({"trace", "--from", "-", "--title", "Three writers", "-o", "svg"}, {.input_path = stored});
+  EXPECT_EQ(again.exit_code, 0) << again.err;
+  EXPECT_EQ(again.out, ReadFile(paths["svg"]));
+  EXPECT_THAT(again.out, HasSubstr("other"));
+  EXPECT_THAT(RunLamppost({"trace", "--from", stored, "--key", "x", "-o", "svg"}).out,
+              Not(HasSubstr("other")));
+  EXPECT_EQ(RunLamppost({"trace", "--from", stored, "-o", "jsonl"}).out, ReadFile(stored));
 }
 
 // A write, the message that carries it and its receipt: each has the previous one in its vector clock.
 TEST_F(TraceTest, ShowsHowAWriteReachesTheOtherNodes) {
   const std::string path = absl::StrCat(NewTestPath("trace"), ".jsonl");
-  RunningTrace trace(Addresses(), {"-o", path});
-  ASSERT_OK(trace.WaitBegun());
+  RunningLamppost trace = StartTrace({"-o", path});
+  ASSERT_OK(trace.WaitOutput(kTraceBegun));
   PutByCommand("A", "seen", "1");
   ASSERT_OK(cluster_->WaitConverged());
-  const History history = BuildHistory(TraceOf(&trace, path));
+  const std::vector<Event> events = TraceOf(&trace, path);
+  ExpectConsistentTrace(events);
+  const History history = BuildHistory(events);
   const auto find = [&](Event::Kind kind, const std::string& node) {
     for (size_t i = 0; i < history.points.size(); ++i) {
       const Event& event = history.points[i].event;
@@ -280,24 +258,10 @@ TEST_F(TraceTest, ShowsHowAWriteReachesTheOtherNodes) {
   }
 }
 
-TEST_F(TraceTest, WritesTheTraceAfterAnInterrupt) {
-  RunningTrace trace(Addresses(), {"-o", "jsonl"});
-  ASSERT_OK(trace.WaitBegun());
-  for (int i = 0; i < 5; ++i) PutByCommand("B", absl::StrCat("k", i), "v");
-  ASSERT_OK(cluster_->WaitConverged());
-  WaitUntilReported();
-  const auto exit_code = trace.Interrupt();
-  ASSERT_OK(exit_code.status());
-  EXPECT_EQ(*exit_code, 0) << trace.err();
-  const std::vector<Event> events = EventsIn(trace.out());
-  ExpectConsistentTrace(events);
-  EXPECT_THAT(CountOf(events, Event::Kind::kWrite, "B"), Gt(4u));
-}
-
 TEST_F(TraceTest, ShowsACrashAndTheRestart) {
   const std::string path = absl::StrCat(NewTestPath("trace"), ".jsonl");
-  RunningTrace trace(Addresses(), {"-o", path});
-  ASSERT_OK(trace.WaitBegun());
+  RunningLamppost trace = StartTrace({"-o", path});
+  ASSERT_OK(trace.WaitOutput(kTraceBegun));
   PutByCommand("B", "before", "1");
   ASSERT_OK(cluster_->WaitConverged());
   WaitUntilReported();
@@ -323,8 +287,8 @@ TEST_F(TraceTest, ShowsACrashAndTheRestart) {
 
 TEST_F(TraceTest, ShowsAnOrderlyShutdownAsAStop) {
   const std::string path = absl::StrCat(NewTestPath("trace"), ".jsonl");
-  RunningTrace trace(Addresses(), {"-o", path});
-  ASSERT_OK(trace.WaitBegun());
+  RunningLamppost trace = StartTrace({"-o", path});
+  ASSERT_OK(trace.WaitOutput(kTraceBegun));
   PutByCommand("C", "x", "1");
   ASSERT_OK(cluster_->WaitConverged());
   EXPECT_EQ(cluster_->node("C")->Stop().value(), 0);
@@ -345,29 +309,11 @@ TEST_F(TraceTest, ReportsANodeThatIsDown) {
   EXPECT_THAT(EventsIn(ReadFile(path)), SizeIs(Gt(0)));
 }
 
-TEST_F(TraceTest, RedrawsAStoredTrace) {
-  const std::string stem = NewTestPath("trace");
-  RunningTrace trace(Addresses(), {"--for", "1s", "-o", stem + ".jsonl", "-o", stem + ".svg"});
-  ASSERT_OK(trace.WaitBegun());
-  PutByCommand("A", "x", "1");
-  PutByCommand("A", "other", "2");
-  ASSERT_EQ(trace.Wait().value(), 0) << trace.err();
-  const Finished again = RunLamppost({"trace", "--from", stem + ".jsonl", "-o", "svg"});
-  EXPECT_EQ(again.exit_code, 0) << again.err;
-  EXPECT_EQ(again.out, ReadFile(stem + ".svg"));
-  EXPECT_THAT(again.out, HasSubstr("other"));
-  CommandContext context;
-  context.input_path = stem + ".jsonl";
-  EXPECT_EQ(RunLamppost({"trace", "--from", "-", "-o", "svg"}, context).out, again.out);
-  EXPECT_EQ(RunLamppost({"trace", "--from", stem + ".jsonl", "-o", "jsonl"}).out, ReadFile(stem + ".jsonl"));
-  const Finished filtered = RunLamppost({"trace", "--from", stem + ".jsonl", "--key", "x", "-o", "svg"});
-  EXPECT_THAT(filtered.out, Not(HasSubstr("other")));
-}
-
 // An untraced node does not count its events, so it has no vector clock to send.
 TEST_F(TraceTest, UntracedNodesDoNotCountEvents) {
   const auto own_counts = [this] {
-    const Finished traced = RunLamppost({"--node", Addresses(), "trace", "--for", "700ms", "-o", "jsonl"});
+    const Finished traced =
+        RunLamppost({"--node", cluster_->Addresses(), "trace", "--for", "700ms", "-o", "jsonl"});
     EXPECT_EQ(traced.exit_code, 0) << traced.err;
     std::vector<uint64_t> counts;
     for (const Event& event : EventsIn(traced.out)) {
@@ -385,32 +331,6 @@ TEST_F(TraceTest, UntracedNodesDoNotCountEvents) {
   ASSERT_THAT(after, SizeIs(Gt(0)));
   EXPECT_GT(after.front(), before.back()) << "an event number must not be reused";
   EXPECT_LT(after.front() - before.back(), kWrites) << "an untraced node must not count events";
-}
-
-TEST(TraceCommand, FailsBeforeTracingIfAnOutputIsNotWritable) {
-  const std::string good = absl::StrCat(NewTestPath("trace"), ".svg");
-  const Finished refused = RunLamppost({"--node", "127.0.0.1:1", "trace", "--for", "1s", "-o", good, "-o",
-                                        NewTestPath("no-such-directory") + "/trace.svg"});
-  EXPECT_EQ(refused.exit_code, 2) << "the command must check its outputs before it contacts a node";
-  EXPECT_THAT(refused.err, HasSubstr("no-such-directory"));
-  EXPECT_EQ(ReadFile(good), "");
-}
-
-TEST(TraceCommand, FailsIfNoNodeAnswers) {
-  const std::string path = absl::StrCat(NewTestPath("trace"), ".svg");
-  const Finished failed = RunLamppost({"--node", "127.0.0.1:1", "trace", "--for", "1s", "-o", path});
-  EXPECT_EQ(failed.exit_code, 3);
-  EXPECT_THAT(failed.err, StartsWith("lamppost: failed: UNAVAILABLE"));
-  EXPECT_EQ(ReadFile(path), "") << "an empty drawing would look like an idle cluster";
-}
-
-TEST(TraceCommand, RejectsAnInvalidStoredTrace) {
-  EXPECT_EQ(RunLamppost({"trace", "--from", NewTestPath("no-such-file"), "-o", "svg"}).exit_code, 2);
-  CommandContext context;
-  context.input_path = "clients/cli/lamppost";
-  const Finished refused = RunLamppost({"trace", "--from", "-", "-o", "svg"}, context);
-  EXPECT_EQ(refused.exit_code, 2);
-  EXPECT_EQ(refused.out, "");
 }
 
 }  // namespace

@@ -232,6 +232,7 @@ TEST_F(RestoreDirectoryTest, RejectsANonEmptyOrUnusableDirectory) {
   fs::create_directories(plan_.data_directory);
   std::ofstream(fs::path(plan_.data_directory) / "letter.txt") << "mine";
   ExpectRefused("DATA_DIR_NOT_EMPTY");
+  EXPECT_NE(RestoreDirectory(plan_).status().message().find("letter.txt"), std::string::npos);
   int entries = 0;
   for ([[maybe_unused]] const auto& entry : fs::directory_iterator(plan_.data_directory)) ++entries;
   EXPECT_EQ(entries, 1);
