@@ -20,20 +20,23 @@ TEST(FrozenNode, DoesNotDelayOtherNodesAndCatchesUp) {
   const absl::Time frozen_until = absl::Now() + absl::Seconds(20);
   SteadyWriter at_a(cluster.node("A")->address(), "a-steady");
   SteadyWriter at_b(cluster.node("B")->address(), "b-steady");
-  // 100 MB in a thousand keys, written at least three times: far more than any queue may hold.
-  const std::string large(100000, 'v');
   uint64_t most_memory = 0;
-  int rounds = 0;
-  for (; absl::Now() < frozen_until || rounds < 3; ++rounds) {
-    for (int i = 0; i < 1000 && (absl::Now() < frozen_until || rounds < 3); i += 10) {
-      TextPairs pairs;
-      for (int k = i; k < i + 10; ++k) pairs.emplace_back(absl::StrCat("large", k), large);
-      ASSERT_OK(cluster.client(i % 20 == 0 ? "A" : "B")->Write(Batch(pairs)).status());
-      for (const std::string& id : {"A", "B"}) {
-        most_memory = std::max(most_memory, cluster.node(id)->process()->MemoryBytes());
-      }
-    }
+  const auto measure_memory = [&] {
+    for (const char* id : {"A", "B"})
+      most_memory = std::max(most_memory, cluster.node(id)->process()->MemoryBytes());
+  };
+  // 100 MB in a thousand keys, written three to five times: far more than any queue may hold.
+  const std::string large(100000, 'v');
+  for (int i = 0; i < 3000 || (i < 5000 && absl::Now() < frozen_until); i += 10) {
+    TextPairs pairs;
+    for (int k = i; k < i + 10; ++k) pairs.emplace_back(absl::StrCat("large", k % 1000), large);
+    ASSERT_OK(cluster.client(i % 20 == 0 ? "A" : "B")->Write(Batch(pairs)).status());
+    measure_memory();
   }
+  ASSERT_OK(WaitFor("the end of the freeze", kPatience, [&] {
+    measure_memory();
+    return absl::Now() >= frozen_until;
+  }));
   EXPECT_LT(most_memory, kMemoryBytesMax);
   ASSERT_OK(WaitFor("A to notice that C does not answer", absl::Seconds(30),
                     [&] { return !cluster.client("A")->Status()->converged(); }));

@@ -18,11 +18,15 @@
 namespace lamppost::sim {
 namespace {
 
-TEST(DeterminismTest, TheSameSeedGivesTheSameRun) {
+TEST(DeterminismTest, TheSameSeedAndItsPlanAsTextGiveTheSameRun) {
   std::set<uint64_t> hashes;
   for (uint64_t seed = 1; seed <= 25; ++seed) {
-    const Played one = Play(DrawPlan(seed));
-    const Played two = Play(DrawPlan(seed));
+    const Plan plan = DrawPlan(seed);
+    const absl::StatusOr<Plan> read = FromText(ToText(DrawPlan(seed)));
+    ASSERT_TRUE(read.ok()) << read.status();
+    EXPECT_EQ(ToText(*read), ToText(plan));
+    const Played one = Play(plan);
+    const Played two = Play(*read);
     EXPECT_EQ(one.trace_hash, two.trace_hash) << "seed " << seed;
     EXPECT_EQ(one.result.events, two.result.events) << "seed " << seed;
     EXPECT_TRUE(one.result.tally == two.result.tally) << "seed " << seed;
@@ -36,16 +40,6 @@ TEST(DeterminismTest, TracingDoesNotChangeTheRun) {
   const Plan plan = DrawPlan(3);
   EXPECT_EQ(Play(plan).trace_hash, Play(plan, &trace, TraceText::Detail::kAll).trace_hash);
   EXPECT_GT(trace.str().size(), 1000u);
-}
-
-TEST(DeterminismTest, APlanReadFromTextGivesTheSameRun) {
-  for (uint64_t seed = 1; seed <= 10; ++seed) {
-    const Plan plan = DrawPlan(seed);
-    const absl::StatusOr<Plan> read = FromText(ToText(plan));
-    ASSERT_TRUE(read.ok()) << read.status();
-    EXPECT_EQ(ToText(*read), ToText(plan));
-    EXPECT_EQ(Play(*read).trace_hash, Play(plan).trace_hash) << "seed " << seed;
-  }
 }
 
 TEST(PlanTextTest, RejectsAnInvalidLineWithItsNumber) {
