@@ -1,8 +1,5 @@
 #include "clients/cpp/resolver.h"
 
-#include <netdb.h>
-#include <sys/socket.h>
-
 #include <algorithm>
 #include <condition_variable>
 #include <mutex>
@@ -10,6 +7,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
+#include "services/common/resolve_host.h"
 
 namespace lamppost::client {
 namespace {
@@ -30,19 +28,8 @@ struct Host {
 }  // namespace
 
 IpAddresses LookUpHost(const std::string& host) {
-  addrinfo hints = {};
-  hints.ai_family = AF_UNSPEC;
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  IpAddresses addresses;
-  if (getaddrinfo(host.c_str(), nullptr, &hints, &found) != 0) return addresses;
-  for (const addrinfo* each = found; each != nullptr; each = each->ai_next) {
-    char text[NI_MAXHOST];
-    if (getnameinfo(each->ai_addr, each->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST) == 0)
-      addresses.insert(text);
-  }
-  freeaddrinfo(found);
-  return addresses;
+  const absl::StatusOr<std::vector<std::string>> ips = ResolveHost(host);
+  return ips.ok() ? IpAddresses(ips->begin(), ips->end()) : IpAddresses();
 }
 
 struct Resolver::State {

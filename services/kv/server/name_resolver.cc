@@ -1,8 +1,5 @@
 #include "services/kv/server/name_resolver.h"
 
-#include <netdb.h>
-#include <sys/socket.h>
-
 #include <algorithm>
 #include <chrono>
 #include <thread>
@@ -10,6 +7,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/resolve_host.h"
 
 namespace lamppost::kv {
 namespace {
@@ -20,22 +18,11 @@ absl::Status Unresolved(const Address& address, absl::string_view why) {
 
 // Blocks.
 NameResolver::Targets LookUpName(const Address& address) {
-  addrinfo hints = {};
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* list = nullptr;
-  if (const int error = getaddrinfo(address.host.c_str(), nullptr, &hints, &list); error != 0)
-    return Unresolved(address, gai_strerror(error));
+  const absl::StatusOr<std::vector<std::string>> ips = ResolveHost(address.host);
+  if (!ips.ok()) return Unresolved(address, ips.status().message());
   std::vector<std::string> targets;
-  for (const addrinfo* each = list; each != nullptr; each = each->ai_next) {
-    char ip[NI_MAXHOST];
-    if (getnameinfo(each->ai_addr, each->ai_addrlen, ip, sizeof(ip), nullptr, 0, NI_NUMERICHOST) != 0)
-      continue;
-    std::string target = Address{AddressScheme::kNone, ip, address.port}.Target();
-    if (std::find(targets.begin(), targets.end(), target) == targets.end())
-      targets.push_back(std::move(target));
-  }
-  freeaddrinfo(list);
-  if (targets.empty()) return Unresolved(address, "it has no IP address");
+  for (const std::string& ip : *ips)
+    targets.push_back(Address{AddressScheme::kNone, ip, address.port}.Target());
   return targets;
 }
 
@@ -66,7 +53,7 @@ bool NameResolver::Poll(uint64_t now_ms) {
   }
   if (now_ms >= due_ms_ && lookups_.size() < kLookupsMax) {
     due_ms_ = now_ms + kIntervalMs;
-    // getaddrinfo cannot be cancelled, so nothing waits for its thread.
+    // A lookup cannot be cancelled, so nothing waits for its thread.
     std::packaged_task<Targets(const Address&)> lookup(LookUpName);
     lookups_.push_back(lookup.get_future());
     std::thread(std::move(lookup), address_).detach();
