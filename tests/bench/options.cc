@@ -63,7 +63,7 @@ std::variant<Options, EchoServerCommand, ExitNow> ParseCommandLine(int argc, con
                  "Directory for the data of the servers; must be on a real disk");
   app.add_option("--json", options.json_file, "Also write the results to this file, as JSON");
   const CLI::Option* const quick =
-      app.add_flag("--quick", "Use fewer and shorter rounds and fewer keys, for a rough result");
+      app.add_flag("--quick")->description("Use fewer and shorter rounds and fewer keys, for a rough result");
   app.add_option("--only", only, "Run only these parts, separated by commas")
       ->delimiter(',')
       ->check(CLI::IsMember(part_names));
