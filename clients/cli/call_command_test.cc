@@ -459,17 +459,6 @@ TEST_F(FunctionCommandsTest, PrintsEachAttemptIfVerbose) {
                                        server_.address() + ": OK after [0-9.]+ ms, clock 2 -> [0-9]+\n"));
 }
 
-TEST_F(FunctionCommandsTest, PrintsHedgedRequestsIfVerbose) {
-  server_.service().Hold(true);
-  std::thread release = When([this] { return server_.service().seen().size() == 2; },
-                             [this] { server_.service().Hold(false); });
-  EXPECT_EQ(Run({"-v", "call", "count", "--hedge", "20ms"}), 0) << err_;
-  release.join();
-  EXPECT_EQ(functions_->runs(), 1);
-  EXPECT_THAT(err_, ::testing::ContainsRegex("\n  sent after 0.[0-9] ms, at .*, clock 1"));
-  EXPECT_THAT(err_, ::testing::ContainsRegex("\n  hedge after 2[0-9.]+ ms, at .*, clock 2"));
-}
-
 TEST_F(FunctionCommandsTest, ShowsAProgressBarForAStreamingCall) {
   std::thread release =
       When([this] { return server_.service().clock() >= 6; }, [this] { functions_->Release(); });

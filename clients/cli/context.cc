@@ -171,7 +171,6 @@ std::unique_ptr<client::FunctionClient> Context::MakeFunctionClient(const std::v
   options.timeout_ms = arguments_.timeout_ms ? arguments_.timeout_ms : kCallTimeoutMs;
   options.retry.attempt_timeout_ms = arguments_.attempt_timeout_ms;
   options.retry.budget_tokens_max = client::kNoRetryBudget;
-  options.hedge.delay_ms = arguments_.functions.hedge_delay_ms;
   if (arguments_.functions.retries) {
     options.retry.attempts_max = *arguments_.functions.retries + 1;
   } else {
@@ -203,14 +202,6 @@ void Context::PrintAttempt(const client::AttemptReport& report) {
   if (report.reach == client::Reach::kNotSent) absl::StrAppend(&line, ", request not sent");
   if (report.retry_after_ms) absl::StrAppend(&line, ", retrying in ", *report.retry_after_ms, " ms");
   absl::StrAppend(&line, "\n");
-  for (const client::RpcReport& rpc : report.rpcs) {
-    absl::StrAppendFormat(&line, "  %s after %.1f ms, at %s: %s after %.1f ms, %s\n",
-                          rpc.started_us == report.rpcs[0].started_us ? "sent" : "hedge",
-                          static_cast<double>(rpc.started_us) / 1000,
-                          rpc.server.empty() ? "a server" : Printable(rpc.server), CodeAndReason(rpc.status),
-                          static_cast<double>(rpc.elapsed_us) / 1000,
-                          ClocksOf(rpc.clock_sent, rpc.clock_received));
-  }
   *io_.err << line << std::flush;  // A single write, because several threads may report at the same time.
 }
 

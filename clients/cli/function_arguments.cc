@@ -69,9 +69,6 @@ void AddCall(CLI::App* app, RawFunctionArguments* raw) {
   call->add_option("--retries", raw->retries, "Retry at most N times [as often as --timeout allows]")
       ->check(CLI::Range(0, kRetriesMax))
       ->type_name("N");
-  call->add_option("--hedge", raw->hedge,
-                   "Send the call to a second server, too, if there is no answer after DURATION")
-      ->type_name("DURATION");
   call->add_flag("--stream", raw->stream, "Show the function's progress: a bar on a terminal, lines with -v");
   call->footer(kCallFooter);
 }
@@ -183,13 +180,7 @@ absl::Status CheckFunctionArguments(RawFunctionArguments* raw) {
   absl::StatusOr<std::vector<Address>> servers = ParseAddresses(arguments->server_list);
   if (!servers.ok()) return Wrong("--server", servers.status().message());
   arguments->servers = *std::move(servers);
-  if (!raw->hedge.empty()) {
-    const absl::StatusOr<int64_t> delay_ms = ParseDurationMs(raw->hedge);
-    if (!delay_ms.ok()) return Wrong("--hedge", delay_ms.status().message());
-    arguments->hedge_delay_ms = *delay_ms;
-  }
   if (raw->stream) arguments->form = CallForm::kStream;
-  if (raw->stream && arguments->hedge_delay_ms) return Wrong("--hedge", "cannot be combined with --stream");
   if (raw->retries >= 0) arguments->retries = raw->retries;
   return CheckFault(*raw, arguments);
 }

@@ -41,7 +41,6 @@ struct FunctionArguments {
   std::string timeout;              // For call, as typed, or empty.
   std::string output;               // For call: "json", "raw", or empty for the table.
   std::optional<int> retries;       // For call. Unset: any number within the time limit.
-  std::optional<int64_t> hedge_delay_ms;
   CallForm form = CallForm::kUnary;
 
   std::string state;  // For calls: as from CallStateName, or empty.
@@ -53,7 +52,6 @@ struct FunctionArguments {
 
 // The values that CLI11 fills in, before they are checked.
 struct RawFunctionArguments {
-  std::string hedge;
   bool stream = false;
   int retries = -1;
   std::string fault_kind;  // The subcommand: "delay", …, "list" or "clear".

@@ -29,7 +29,6 @@ TEST_F(FunctionArgumentsTest, AppliesDefaults) {
   EXPECT_EQ(arguments.timeout_ms, 30'000);
   EXPECT_EQ(arguments.attempt_timeout_ms, 5'000);
   EXPECT_FALSE(arguments.functions.retries.has_value());
-  EXPECT_FALSE(arguments.functions.hedge_delay_ms.has_value());
   EXPECT_EQ(arguments.functions.form, CallForm::kUnary);
   EXPECT_EQ(Good({"functions"}).timeout_ms, 10'000);
   EXPECT_EQ(Good({"functions"}).attempt_timeout_ms, 5'000);
@@ -37,12 +36,11 @@ TEST_F(FunctionArgumentsTest, AppliesDefaults) {
 }
 
 TEST_F(FunctionArgumentsTest, ParsesCallOptions) {
-  const Arguments arguments = Good({"call", "add", "--server", "a:1,b:2", "--retries", "0", "--hedge", "50ms",
-                                    "--request-id", "id", "--timeout", "1m", "x=1"});
+  const Arguments arguments = Good({"call", "add", "--server", "a:1,b:2", "--retries", "0", "--request-id",
+                                    "id", "--timeout", "1m", "x=1"});
   EXPECT_EQ(arguments.functions.server_list, "a:1,b:2");
   EXPECT_EQ(arguments.functions.servers.size(), 2u);
   EXPECT_EQ(arguments.functions.retries, 0);
-  EXPECT_EQ(arguments.functions.hedge_delay_ms, 50);
   EXPECT_EQ(arguments.functions.request_id, "id");
   EXPECT_EQ(arguments.functions.timeout, "1m");
   EXPECT_THAT(arguments.functions.params, ElementsAre("x=1"));
@@ -97,8 +95,6 @@ TEST_F(FunctionArgumentsTest, RejectsInvalidUsageWithExitCodeTwo) {
   Bad({"fault", "rpc", "delay"});
   Bad({"call", "add", "--retries", "-1"});
   Bad({"call", "add", "--retries", "some"});
-  EXPECT_THAT(Bad({"call", "add", "--hedge", "soon"}), HasSubstr("--hedge"));
-  EXPECT_THAT(Bad({"call", "add", "--hedge", "1s", "--stream"}), HasSubstr("--hedge"));
   EXPECT_THAT(Bad({"--server", "nonsense", "call", "add"}), HasSubstr("--server"));
   EXPECT_THAT(Bad({"fault", "rpc", "delay", "2h"}), HasSubstr("at most 1h"));
   EXPECT_THAT(Bad({"fault", "rpc", "delay", "soon"}), HasSubstr("DELAY"));
@@ -113,7 +109,7 @@ TEST_F(FunctionArgumentsTest, PrintsHelpForCommandsAndSubcommands) {
   EXPECT_THAT(Parse({"help"}).output, HasSubstr("LAMPPOST_SERVER"));
   for (const auto& words : std::vector<std::vector<const char*>>{{"help", "call"}, {"call", "--help"}}) {
     const std::string output = Parse(words).output;
-    for (const char* part : {"lamppost call", "--hedge", "--request-id", "@FILE", "Examples"}) {
+    for (const char* part : {"lamppost call", "--retries", "--request-id", "@FILE", "Examples"}) {
       EXPECT_THAT(output, HasSubstr(part));
     }
   }

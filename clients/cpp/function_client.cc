@@ -273,16 +273,6 @@ FunctionCallResult FunctionClient::End(const Started& started, CallEnd end, Resp
   return result;
 }
 
-CallPlan FunctionClient::PlanOf(int64_t timeout_ms) {
-  CallPlan plan;
-  plan.timeout_ms = timeout_ms;
-  if (options_.hedge.hedges_max < 1 || !connection_.budget().HasPlenty()) return plan;
-  plan.hedge_delay_ms = options_.hedge.delay_ms;
-  plan.hedges_max = options_.hedge.hedges_max;
-  plan.tick = [this] { return connection_.clock().Tick(); };
-  return plan;
-}
-
 FunctionCallResult FunctionClient::Call(absl::string_view method, const rpc::Json& params,
                                         const FunctionCallOptions& call) {
   absl::StatusOr<google::protobuf::Struct> value = StructFromJson(params);
@@ -302,9 +292,7 @@ FunctionCallResult FunctionClient::Call(absl::string_view method, google::protob
   CallEnd end = Run(call, &request, &started, [&](size_t, uint64_t clock, int64_t timeout_ms) {
     request.mutable_clock()->set_counter(clock);
     response.Clear();
-    CallPlan plan = PlanOf(timeout_ms);
-    plan.server = started.server;
-    return stub_->Call(request, plan, &response);
+    return stub_->Call(request, CallPlan{timeout_ms, started.server}, &response);
   });
   return End(started, std::move(end), &response);
 }

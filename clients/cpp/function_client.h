@@ -1,5 +1,5 @@
 // The client of lamppost-rpc: calls functions by name. However often a call is retried, the function runs at
-// most once. Supports deadlines, retries and hedging over several servers.
+// most once. Supports deadlines, and retries over several servers.
 //
 //   lamppost::client::FunctionClientOptions options;
 //   options.servers = *lamppost::ParseAddresses("10.0.0.1:5000,10.0.0.2:5000");
@@ -10,7 +10,7 @@
 //
 // Every call has a request id, a UUID of version 7 that is generated before the first attempt. If a server
 // rejects its time because a clock is wrong, nothing has run, and the client continues with a random id. The
-// client keeps a Lamport clock over all attempts and hedges.
+// client keeps a Lamport clock over all attempts.
 //
 // Thread-safe. Calls block and do not throw.
 #ifndef LAMPPOST_CLIENTS_CPP_FUNCTION_CLIENT_H_
@@ -44,13 +44,6 @@ enum class Watermark {
   kAutomatic,  // Sends the oldest unfinished id with each call. All ids below it are finished.
 };
 
-struct HedgeOptions {
-  // Sends a second request if an attempt has no answer after this time. Unset: no hedging. Also disabled
-  // while too many attempts fail (RetryBudget).
-  std::optional<int64_t> delay_ms;
-  int hedges_max = 1;  // For each attempt.
-};
-
 // Five seconds for an attempt, with any number of attempts. An attempt that only waited does not use the
 // retry budget.
 inline RetryOptions FunctionRetryOptions() {
@@ -71,7 +64,6 @@ struct FunctionClientOptions {
   // Limits a whole call, including all attempts and delays. Unset: only retry.attempts_max limits it.
   std::optional<int64_t> timeout_ms = 30'000;
   RetryOptions retry = FunctionRetryOptions();
-  HedgeOptions hedge;
   Watermark watermark = Watermark::kNone;
   // Identifies the client's watermark: 1 to 64 printable ASCII characters. It must be unique, also among
   // previous runs of this client whose calls may be repeated. Empty: generated if kAutomatic needs it.
@@ -204,7 +196,7 @@ class FunctionClient {
   FunctionCallResult Call(absl::string_view method, google::protobuf::Struct params,
                           const FunctionCallOptions& call = {});
   // As Call, but also reports the function's progress, on the calling thread. The timeout of an attempt
-  // limits the time between two messages. Does not hedge.
+  // limits the time between two messages.
   FunctionCallResult CallStream(absl::string_view method, const rpc::Json& params, ProgressFn on_progress,
                                 const FunctionCallOptions& call = {});
   FunctionCallResult CallStream(absl::string_view method, google::protobuf::Struct params,
@@ -249,7 +241,6 @@ class FunctionClient {
   InquiryResult<Response> Inquire(absl::string_view method, CallKind kind,
                                   AttemptEnd (FunctionStub::*stub_method)(const Request&, int64_t, Response*),
                                   Request request, const FunctionCallOptions& call);
-  CallPlan PlanOf(int64_t timeout_ms);
   FunctionCallResult Refused(absl::Status status, const FunctionCallOptions& call) const;
 
   const FunctionEnvironment environment_;

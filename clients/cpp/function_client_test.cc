@@ -1,4 +1,4 @@
-// Tests of FunctionClient against real gRPC servers: balancing, health, hedging, streams, lost replies.
+// Tests of FunctionClient against real gRPC servers: balancing, health, streams, lost replies.
 #include "clients/cpp/function_client.h"
 
 #include <gmock/gmock.h>
@@ -190,58 +190,6 @@ TEST(FunctionClientGrpcTest, RetriesATimedOutAttemptWithoutASecondRun) {
   EXPECT_GE(result.attempts, 2);
   EXPECT_EQ(functions->runs(), 1);
   EXPECT_LE(server.service().seen()[0].deadline_ms, 500);
-}
-
-TEST(FunctionClientGrpcTest, CancelsTheSlowerRequestWhenAHedgeSucceeds) {
-  const auto functions = std::make_shared<FakeFunctions>();
-  FakeFunctionServer a("A", functions);
-  FakeFunctionServer b("B", functions);
-  FunctionClientOptions options = PatientOptions({a.address(), b.address()});
-  options.hedge.delay_ms = 50;
-  std::vector<RpcReport> rpcs;
-  options.observer = [&rpcs](const AttemptReport& report) { rpcs = report.rpcs; };
-  FunctionClient client(options);
-  // Waits until both servers are connected, so that a call and its hedge go to different ones.
-  std::set<std::string> servers;
-  EXPECT_TRUE(Eventually([&] {
-    servers.insert(client.Call("echo", Json::object()).server);
-    return servers.size() == 2;
-  }));
-  const size_t seen_a = a.service().seen().size();
-  const size_t seen_b = b.service().seen().size();
-  a.service().Hold(true);
-  FunctionCallResult result;
-  do {  // Until a call has started at A.
-    result = client.Call("count", Json::object());
-    ASSERT_TRUE(result.ok()) << result.status;
-    EXPECT_EQ(result.attempts, 1);
-  } while (rpcs.empty());
-  EXPECT_EQ(result.server, b.address());
-  ASSERT_EQ(rpcs.size(), 2u);
-  EXPECT_EQ(rpcs[0].status.code(), absl::StatusCode::kCancelled);
-  EXPECT_TRUE(rpcs[1].status.ok());
-  EXPECT_GE(rpcs[1].started_us, 45'000);
-  EXPECT_LT(rpcs[0].clock_sent, rpcs[1].clock_sent);
-  EXPECT_TRUE(Eventually([&] { return a.service().cancelled() == 1; }));
-  EXPECT_EQ(a.service().seen().at(seen_a).request_id, b.service().seen().back().request_id);
-  EXPECT_GT(b.service().seen().size(), seen_b);
-}
-
-TEST(FunctionClientGrpcTest, SucceedsIfEitherHedgedRequestSucceeds) {
-  FakeFunctionServer server("A");
-  FunctionClientOptions options = PatientOptions({server.address()});
-  options.hedge.delay_ms = 20;
-  options.retry.attempts_max = 1;
-  FunctionClient client(options);
-  ASSERT_TRUE(client.Call("echo", Json::object()).ok());
-  server.service().Hold(true);
-  server.service().RefuseNext(MakeError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN", "stopping"));
-  FunctionCallResult result;
-  std::thread caller([&] { result = client.Call("count", Json::object()); });
-  EXPECT_TRUE(Eventually([&] { return server.service().seen().size() == 3; }));
-  server.service().Hold(false);
-  caller.join();
-  EXPECT_TRUE(result.ok()) << "one of the two requests was accepted: " << result.status;
 }
 
 TEST(FunctionClientGrpcTest, ResumesAStreamAfterALostConnection) {
@@ -511,20 +459,6 @@ TEST_F(FunctionClientTest, WaitsForASlowFunctionWithoutUsingTheRetryBudget) {
   EXPECT_TRUE(result.ok()) << result.status;
   EXPECT_EQ(result.attempts, 61);
   EXPECT_THAT(network_.time->sleeps_ms, ::testing::Each(50));
-}
-
-TEST_F(FunctionClientTest, DisablesHedgingWhileManyAttemptsFail) {
-  options_.hedge.delay_ms = 200;
-  options_.retry.budget_tokens_max = 4;
-  EXPECT_TRUE(Call().ok());
-  EXPECT_EQ(network_.seen[0].plan.hedge_delay_ms, 200);
-  EXPECT_EQ(network_.seen[0].plan.hedges_max, 1);
-  const uint64_t before = client().clock();
-  EXPECT_EQ(network_.seen[0].plan.tick(), before + 1) << "a hedge must advance the client's clock";
-  for (int i = 0; i < 3; ++i) network_.Add(kLost);
-  EXPECT_FALSE(Call().ok());
-  EXPECT_TRUE(Call().ok());
-  EXPECT_FALSE(network_.seen.back().plan.hedge_delay_ms.has_value());
 }
 
 TEST_F(FunctionClientTest, ReportsStreamProgressAndLimitsSilence) {

@@ -2,8 +2,6 @@
 
 #include <grpcpp/channel.h>
 #include <grpcpp/client_context.h>
-#include <grpcpp/completion_queue.h>
-#include <grpcpp/support/async_unary_call.h>
 
 #include <algorithm>
 #include <chrono>
@@ -45,14 +43,6 @@ AttemptEnd EndAtServer(ServerPool* pool, const ServerStubs& server, const grpc::
   return end;
 }
 
-// Makes an attempt of a Call with hedging: if the RPC at `server` takes long, sends a second one with the
-// same request id, if possible to another server. gRPC 1.51 does not implement hedging.
-//
-// Blocks until an RPC succeeds, all have ended, or the deadline has passed. No RPC continues afterwards.
-AttemptEnd RunHedgedCall(ServerPool* pool, const ServerPool::Server& server,
-                         const rpc::v1::CallRequest& request, const CallPlan& plan, Deadline deadline,
-                         rpc::v1::CallResponse* response);
-
 class GrpcFunctionStub final : public FunctionStub {
  public:
   GrpcFunctionStub(const std::vector<Address>& servers,
@@ -64,7 +54,10 @@ class GrpcFunctionStub final : public FunctionStub {
     const Deadline deadline = DeadlineIn(plan.timeout_ms);
     const auto stubs = StubsFor(request.request_id(), plan.server, deadline, plan.timeout_ms);
     if (!stubs.ok()) return {stubs.status(), Reach::kNotSent};
-    return RunHedgedCall(&pool_, *stubs, request, plan, deadline, response);
+    grpc::ClientContext context;
+    context.set_deadline(deadline);
+    const grpc::Status status = (*stubs)->functions->Call(&context, request, response);
+    return EndAtServer(&pool_, **stubs, status, context, *response);
   }
 
   AttemptEnd CallStream(const rpc::v1::CallStreamRequest& request, const StreamPlan& plan,
@@ -152,7 +145,7 @@ class GrpcFunctionStub final : public FunctionStub {
            grpc::StatusCode::NOT_FOUND;
   }
 
-  // Makes a unary RPC without hedging.
+  // Makes a unary RPC at the next server.
   template <typename Service, typename Request, typename Response>
   AttemptEnd Invoke(const std::unique_ptr<Service> ServerStubs::*service,
                     grpc::Status (Service::*method)(grpc::ClientContext*, const Request&, Response*),
@@ -175,147 +168,6 @@ std::unique_ptr<FunctionStub> MakeGrpcFunctionStub(
     const std::vector<Address>& servers, const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
   return std::make_unique<GrpcFunctionStub>(servers, credentials);
 }
-
-namespace {
-
-using SteadyTime = std::chrono::steady_clock::time_point;
-
-int64_t MicrosecondsSince(SteadyTime start) {
-  const auto elapsed = std::chrono::steady_clock::now() - start;
-  return std::chrono::duration_cast<std::chrono::microseconds>(elapsed).count();
-}
-
-struct Rpc {
-  ServerPool::Server server;
-  grpc::ClientContext context;
-  rpc::v1::CallResponse response;
-  grpc::Status status;
-  std::unique_ptr<grpc::ClientAsyncResponseReader<rpc::v1::CallResponse>> reader;
-  RpcReport report;
-  bool ended = false;
-};
-
-class HedgedCall {
- public:
-  HedgedCall(ServerPool* pool, const rpc::v1::CallRequest& request, Deadline deadline)
-      : pool_(pool), request_(request), deadline_(deadline) {}
-
-  ~HedgedCall() {
-    for (const std::unique_ptr<Rpc>& rpc : rpcs_) {
-      if (!rpc->ended) rpc->context.TryCancel();
-    }
-    // Bypasses End, because a cancelled RPC says nothing about its server.
-    void* tag;
-    bool ok;
-    while (!AllEnded() && queue_.Next(&tag, &ok)) static_cast<Rpc*>(tag)->ended = true;
-    queue_.Shutdown();
-    while (queue_.Next(&tag, &ok)) {
-    }
-  }
-
-  void Start(const ServerPool::Server& server, uint64_t clock) {
-    rpcs_.push_back(std::make_unique<Rpc>());
-    Rpc* rpc = rpcs_.back().get();
-    rpc->server = server;
-    request_.mutable_clock()->set_counter(clock);
-    rpc->report.clock_sent = clock;
-    rpc->report.started_us = MicrosecondsSince(start_);
-    rpc->context.set_deadline(deadline_);
-    rpc->reader = server->functions->AsyncCall(&rpc->context, request_, &queue_);
-    rpc->reader->Finish(&rpc->response, &rpc->status, rpc);
-  }
-
-  // Waits until an RPC ends or until this time. Returns the RPC that ended.
-  Rpc* Wait(std::optional<Deadline> until) {
-    void* tag = nullptr;
-    bool ok = false;
-    if (until) {
-      if (queue_.AsyncNext(&tag, &ok, *until) != grpc::CompletionQueue::GOT_EVENT) return nullptr;
-    } else {
-      queue_.Next(&tag, &ok);
-    }
-    Rpc* rpc = static_cast<Rpc*>(tag);
-    End(rpc);
-    return rpc;
-  }
-
-  bool AllEnded() const {
-    return std::all_of(rpcs_.begin(), rpcs_.end(), [](const auto& rpc) { return rpc->ended; });
-  }
-  const std::vector<std::unique_ptr<Rpc>>& rpcs() const { return rpcs_; }
-
-  // Reports an RPC that has not ended.
-  RpcReport ReportUnfinished(const Rpc& rpc) const {
-    RpcReport report = rpc.report;
-    report.status = absl::CancelledError("cancelled: another attempt has succeeded");
-    report.elapsed_us = MicrosecondsSince(start_) - report.started_us;
-    return report;
-  }
-
- private:
-  void End(Rpc* rpc) {
-    rpc->ended = true;
-    rpc->report.elapsed_us = MicrosecondsSince(start_) - rpc->report.started_us;
-    AttemptEnd end = EndAtServer(pool_, *rpc->server, rpc->status, rpc->context, rpc->response);
-    rpc->report.status = std::move(end.status);
-    rpc->report.server = std::move(end.server);
-    rpc->report.clock_received = end.server_clock;
-  }
-
-  ServerPool* const pool_;
-  rpc::v1::CallRequest request_;
-  const Deadline deadline_;
-  const SteadyTime start_ = std::chrono::steady_clock::now();
-  grpc::CompletionQueue queue_;
-  std::vector<std::unique_ptr<Rpc>> rpcs_;
-};
-
-// Returns the failure that may have had the greatest effect, and of equal ones the first.
-const RpcReport& WorstOf(const HedgedCall& call) {
-  const RpcReport* worst = &call.rpcs()[0]->report;
-  for (const std::unique_ptr<Rpc>& rpc : call.rpcs()) {
-    const auto effect = [](const RpcReport& report) {
-      return EffectOf(CallKind::kRepeatableWrite, report.reach, report.status);
-    };
-    if (effect(rpc->report) > effect(*worst)) worst = &rpc->report;
-  }
-  return *worst;
-}
-
-AttemptEnd RunHedgedCall(ServerPool* pool, const ServerPool::Server& server,
-                         const rpc::v1::CallRequest& request, const CallPlan& plan, Deadline deadline,
-                         rpc::v1::CallResponse* response) {
-  HedgedCall call(pool, request, deadline);
-  call.Start(server, request.clock().counter());
-  int hedges_left = plan.hedge_delay_ms ? plan.hedges_max : 0;
-  const auto next_hedge = [&plan]() {
-    return std::chrono::system_clock::now() + std::chrono::milliseconds(*plan.hedge_delay_ms);
-  };
-  Deadline hedge_at = hedges_left > 0 ? next_hedge() : deadline;
-  Rpc* winner = nullptr;
-  while (winner == nullptr && !call.AllEnded()) {
-    Rpc* ended = call.Wait(hedges_left > 0 ? std::optional<Deadline>(hedge_at) : std::nullopt);
-    if (ended == nullptr) {
-      const ServerPool::Server other = pool->NextBesides(*server);
-      call.Start(other == nullptr ? server : other, plan.tick());
-      if (--hedges_left > 0) hedge_at = next_hedge();
-    } else if (ended->report.status.ok()) {
-      winner = ended;
-    }
-  }
-  const RpcReport& report = winner != nullptr ? winner->report : WorstOf(call);
-  AttemptEnd end{report.status, report.reach, {}, report.server, {}};
-  for (const std::unique_ptr<Rpc>& rpc : call.rpcs()) {
-    end.server_clock = std::max(end.server_clock, rpc->report.clock_received);
-    if (call.rpcs().size() > 1) {
-      end.rpcs.push_back(rpc->ended ? rpc->report : call.ReportUnfinished(*rpc));
-    }
-  }
-  if (winner != nullptr) response->Swap(&winner->response);
-  return end;
-}
-
-}  // namespace
 
 absl::Status CheckServers(const std::vector<Address>& servers) {
   absl::string_view wrong;

@@ -25,11 +25,6 @@ namespace lamppost::client {
 // How to make an attempt of a Call.
 struct CallPlan {
   int64_t timeout_ms = 0;
-  // When to send a second request besides the first one. Unset: never.
-  std::optional<int64_t> hedge_delay_ms;
-  int hedges_max = 1;
-  // Ticks the client's clock for a hedged request. Set if hedge_delay_ms is.
-  std::function<uint64_t()> tick;
   // The server that an earlier attempt has reached without an answer, as in AttemptEnd::server. The attempt
   // goes there again, unless that server is unreachable or does not know the call. Empty: any server.
   std::string server;
@@ -53,8 +48,6 @@ class FunctionStub {
 
   virtual ~FunctionStub() = default;
 
-  // Returns the first success and cancels all other requests of the attempt. If all fail, returns the failure
-  // that may have had the greatest effect.
   virtual AttemptEnd Call(const rpc::v1::CallRequest& request, const CallPlan& plan,
                           rpc::v1::CallResponse* response) = 0;
   // Stores the message with the outcome in `response`. A stream without such a message is a failure. Calls

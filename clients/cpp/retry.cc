@@ -358,7 +358,7 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
     if (options_.observer) {
       options_.observer({spec.method, call.attempts, call.node, end.status, end.reach, end_us - start_us,
                          clock, end.server_clock,
-                         retry ? std::optional<int64_t>(decision.delay_ms) : std::nullopt, end.rpcs});
+                         retry ? std::optional<int64_t>(decision.delay_ms) : std::nullopt});
     }
     const bool may_leave = spec.failover == Failover::kAlways ||
                            (spec.failover == Failover::kWithoutEffect && worst == Effect::kNone);

@@ -124,8 +124,6 @@ class RetryBudget {
     size_t attempts = 0;
   };
   Recent recent() const;
-  // Whether optional requests, such as hedges, may be sent.
-  bool HasPlenty() const { return tokens() >= tokens_max_ / 2; }
   double tokens() const;
 
  private:
@@ -246,24 +244,12 @@ class StreamRetry {
   size_t node_ = 0;
 };
 
-// One of several concurrent RPCs of a hedged attempt.
-struct RpcReport {
-  std::string server;  // host:port, or empty if unknown.
-  absl::Status status;
-  Reach reach = Reach::kSent;
-  int64_t started_us = 0;  // Since the start of the attempt.
-  int64_t elapsed_us = 0;
-  uint64_t clock_sent = 0;
-  std::optional<uint64_t> clock_received;
-};
-
 // The result of an attempt.
 struct AttemptEnd {
   absl::Status status;
   Reach reach = Reach::kSent;
   std::optional<uint64_t> server_clock = {};  // From the response, or from the trailers of an error.
-  std::string server = {};           // The answering server, if a node's name stands for several servers.
-  std::vector<RpcReport> rpcs = {};  // For a hedged attempt, in the order of their starts.
+  std::string server = {};  // The answering server, if a node's name stands for several servers.
 };
 
 // An attempt as reported to an observer at its end.
@@ -277,7 +263,6 @@ struct AttemptReport {
   uint64_t clock_sent = 0;
   std::optional<uint64_t> clock_received;
   std::optional<int64_t> retry_after_ms;  // Unset: this was the last attempt.
-  std::vector<RpcReport> rpcs;            // As in AttemptEnd.
 };
 
 // Called after each attempt, on the thread that makes the attempts. Must be thread-safe if several threads
@@ -393,7 +378,6 @@ class Connection {
 
   ClientClock& clock() { return clock_; }
   const ClientClock& clock() const { return clock_; }
-  const RetryBudget& budget() const { return budget_; }
 
  private:
   // Makes the next node the first choice of future calls, unless another thread has already done so.

@@ -497,13 +497,6 @@ TEST_F(RetryPolicyTest, TakesNoTokenForATimeoutInWaitMode) {
   EXPECT_EQ(budget.tokens(), 3) << "an attempt without a connection must cost a token";
 }
 
-TEST(RetryBudgetTest, HasPlentyWithAtLeastHalfOfTheTokens) {
-  RetryBudget budget(4, 0.5);
-  EXPECT_TRUE(budget.HasPlenty());
-  for (int i = 0; i < 3; ++i) budget.OnFailure();
-  EXPECT_FALSE(budget.HasPlenty());
-}
-
 TEST(RetryBudgetTest, AllowsRetriesOnlyWithAtLeastHalfOfTheTokens) {
   RetryBudget budget(4, 0.5);
   EXPECT_TRUE(budget.OnFailure());   // 3 tokens left.
@@ -548,7 +541,6 @@ TEST_F(RetryPolicyTest, RetriesUpToTheAttemptLimitWithoutABudget) {
   for (int i = 1; i < 1000; ++i) {
     ASSERT_EQ(policy.OnFailure(absl::UnavailableError(""), Reach::kSent, 0).action, Action::kRetry);
   }
-  EXPECT_TRUE(budget.HasPlenty());
 }
 
 TEST_F(RetryPolicyTest, GivesUpOnRefusedConnectionsAfterTheRefusalTimeout) {

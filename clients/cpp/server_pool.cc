@@ -62,7 +62,7 @@ absl::StatusOr<ServerPool::Server> ServerPool::Next(Deadline deadline, int64_t t
       return AsRefusal(MakeError(absl::StatusCode::kUnavailable, "NOT_CONNECTED",
                                  "none of the server names can be resolved"));
     }
-    if (Server server = NextReady(servers, "")) return server;
+    if (Server server = NextReady(servers)) return server;
     const auto connecting = absl::c_find_if(servers, [](const Server& server) {
       return server->channel->GetState(/*try_to_connect=*/false) != GRPC_CHANNEL_TRANSIENT_FAILURE;
     });
@@ -82,10 +82,6 @@ absl::StatusOr<ServerPool::Server> ServerPool::Next(Deadline deadline, int64_t t
       return last_end_.ok() ? status : last_end_;
     }
   }
-}
-
-ServerPool::Server ServerPool::NextBesides(const ServerStubs& server) {
-  return NextReady(Update(std::chrono::milliseconds(0)), server.name);
 }
 
 ServerPool::Server ServerPool::Find(const std::string& name, Deadline deadline) {
@@ -144,8 +140,7 @@ ServerPool::Server ServerPool::Open(const Entry& entry) const {
                                        entry.address.HostPort());
 }
 
-ServerPool::Server ServerPool::NextReady(const std::vector<Server>& servers,
-                                         const std::string& excluded_name) {
+ServerPool::Server ServerPool::NextReady(const std::vector<Server>& servers) {
   std::lock_guard<std::mutex> lock(mutex_);
   Server chosen;
   const size_t first = turn_;
@@ -153,7 +148,7 @@ ServerPool::Server ServerPool::NextReady(const std::vector<Server>& servers,
   for (size_t i = 0; i < servers.size(); ++i) {
     const size_t index = (first + i) % servers.size();
     const bool is_ready = servers[index]->channel->GetState(/*try_to_connect=*/true) == GRPC_CHANNEL_READY;
-    if (!is_ready || chosen != nullptr || servers[index]->name == excluded_name) continue;
+    if (!is_ready || chosen != nullptr) continue;
     chosen = servers[index];
     turn_ = index + 1;
     last_end_ = absl::OkStatus();

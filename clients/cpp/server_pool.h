@@ -53,8 +53,6 @@ class ServerPool {
 
   // Returns the ready servers in turn. Errors as for ReadyLink::Get.
   absl::StatusOr<Server> Next(Deadline deadline, int64_t timeout_ms);
-  // Returns the next ready server besides this one, or null. Does not wait.
-  Server NextBesides(const ServerStubs& server);
   // Returns the server with this name. Null if there is none, or it is not ready by the deadline.
   Server Find(const std::string& name, Deadline deadline);
 
@@ -73,7 +71,7 @@ class ServerPool {
   // Replaces the channels of all servers.
   void Reopen();
   Server Open(const Entry& entry) const;
-  Server NextReady(const std::vector<Server>& servers, const std::string& excluded_name);
+  Server NextReady(const std::vector<Server>& servers);
 
   const std::vector<Address> given_;
   const std::string name_;  // For messages.

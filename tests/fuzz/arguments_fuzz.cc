@@ -23,10 +23,6 @@ void CheckFunctions(Verb verb, const FunctionArguments& functions) {
   FUZZ_CHECK(ParseAddresses(functions.server_list).ok(), "the stored server list cannot be parsed");
   FUZZ_CHECK(!functions.retries || (*functions.retries >= 0 && *functions.retries <= kRetriesMax),
              "the number of retries is out of range");
-  FUZZ_CHECK(!functions.hedge_delay_ms || IsDurationMs(*functions.hedge_delay_ms),
-             "the hedge delay is out of range");
-  FUZZ_CHECK(!functions.hedge_delay_ms || functions.form == CallForm::kUnary,
-             "accepted hedging for a streaming call");
   FUZZ_CHECK(functions.timeout.empty() || ParseDurationMs(functions.timeout).ok(),
              "accepted an invalid timeout");
   if (verb != Verb::kFaultRpc || functions.fault_action != FaultAction::kAdd) return;

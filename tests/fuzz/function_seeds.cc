@@ -235,8 +235,8 @@ void AddAnswerSeeds(std::vector<Seed>* seeds) {
 void AddCommandSeeds(std::vector<Seed>* seeds) {
   const std::string servers = "http://127.0.0.1:5000,[::1]:5001";
   seeds->push_back({"arguments", "call",
-                    Words({"--server", servers, "call", "add", "a=1", "b=two", "--retries", "3", "--hedge",
-                           "50ms", "--request-id", rpc::ToString(kSeedId)})});
+                    Words({"--server", servers, "call", "add", "a=1", "b=two", "--retries", "3",
+                           "--request-id", rpc::ToString(kSeedId)})});
   seeds->push_back(
       {"arguments", "fault",
        Words({"fault", "rpc", "delay", "2s", "--method", "f", "--times", "3", "--probability", "0.5"})});

@@ -101,7 +101,7 @@ void Client::Try(size_t index) {
   Job& job = jobs_[index];
   ++job.tries;
   const size_t copies = random_.Percent(8) ? 2 : 1;
-  if (copies > 1) env_.journal->Strike(Fault::kHedged);
+  if (copies > 1) env_.journal->Strike(Fault::kTwoAttempts);
   for (size_t i = 0; i < copies; ++i) {
     Request request = job.request;
     request.attempt = next_attempt_++;

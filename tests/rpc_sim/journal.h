@@ -68,7 +68,7 @@ namespace lamppost::rpc::sim {
   X(kStoreFull, "rejected because the store is full")           \
   X(kClientCrash, "client crash")                               \
   X(kLeft, "caller left")                                       \
-  X(kHedged, "two attempts at once")                            \
+  X(kTwoAttempts, "two attempts at once")                       \
   X(kReuse, "id reused")                                        \
   X(kClockJump, "client with a counter far ahead")              \
   X(kRetriedLate, "call repeated after its id has expired")     \

@@ -115,11 +115,6 @@ std::vector<SeenCall> FakeFunctionService::seen() const {
   return seen_;
 }
 
-int FakeFunctionService::cancelled() const {
-  std::lock_guard<std::mutex> lock(mutex_);
-  return cancelled_;
-}
-
 uint64_t FakeFunctionService::clock() const {
   std::lock_guard<std::mutex> lock(mutex_);
   return clock_;
@@ -140,10 +135,7 @@ grpc::Status FakeFunctionService::Admit(grpc::ServerContext* context, const cloc
   clock_ = std::max(clock_, clock.counter()) + 1;
   const auto until = std::chrono::steady_clock::now() + kWaitMax;
   while (hold_ && std::chrono::steady_clock::now() < until) {
-    if (context->IsCancelled()) {
-      ++cancelled_;
-      return grpc::Status::CANCELLED;
-    }
+    if (context->IsCancelled()) return grpc::Status::CANCELLED;
     changed_.wait_for(lock, kPoll);
   }
   if (refusals_.empty()) return grpc::Status::OK;
@@ -175,11 +167,7 @@ grpc::Status FakeFunctionService::Call(grpc::ServerContext* context, const rpc::
   }
   const auto end = functions_->Call(request->request_id(), request->method(), request->params(),
                                     [context] { return context->IsCancelled(); });
-  if (!end) {
-    std::lock_guard<std::mutex> lock(mutex_);
-    ++cancelled_;
-    return grpc::Status::CANCELLED;
-  }
+  if (!end) return grpc::Status::CANCELLED;
   if (ShouldLoseReply()) return grpc::Status(grpc::StatusCode::UNAVAILABLE, "Socket closed");
   response->set_request_id(request->request_id());
   *response->mutable_outcome() = end->outcome;

@@ -80,7 +80,6 @@ class FakeFunctionService final : public rpc::v1::FunctionService::Service {
   void Hold(bool hold);
 
   std::vector<SeenCall> seen() const;
-  int cancelled() const;
   uint64_t clock() const;
 
   grpc::Status Call(grpc::ServerContext* context, const rpc::v1::CallRequest* request,
@@ -107,7 +106,6 @@ class FakeFunctionService final : public rpc::v1::FunctionService::Service {
   int replies_to_lose_ = 0;
   bool hold_ = false;
   std::vector<SeenCall> seen_;
-  int cancelled_ = 0;
   uint64_t clock_ = 0;
 };
 
