@@ -68,45 +68,7 @@ rpc::RequestId MintUuidV7() {
   return UuidV7Minter().Mint();
 }
 
-rpc::RequestId WatermarkKeeper::Open(UuidV7Minter* minter) {
-  std::lock_guard<std::mutex> lock(mutex_);
-  newest_ = minter->Mint();
-  if (frozen_) return newest_;
-  open_.insert(newest_);
-  if (open_.size() > kOpenMax) {
-    frozen_ = true;
-    frozen_at_ = *open_.begin();
-    open_.clear();
-  }
-  return newest_;
-}
-
-bool WatermarkKeeper::IsOpen(const rpc::RequestId& id) const {
-  std::lock_guard<std::mutex> lock(mutex_);
-  return frozen_ ? !(id < frozen_at_) : open_.count(id) > 0;
-}
-
-void WatermarkKeeper::Close(const rpc::RequestId& id) {
-  std::lock_guard<std::mutex> lock(mutex_);
-  open_.erase(id);
-}
-
-rpc::RequestId WatermarkKeeper::watermark() const {
-  std::lock_guard<std::mutex> lock(mutex_);
-  if (frozen_) return frozen_at_;
-  return open_.empty() ? newest_ : *open_.begin();
-}
-
 namespace {
-
-constexpr size_t kClientIdBytesMax = 64;
-
-FunctionClientOptions Complete(FunctionClientOptions options) {
-  if (options.watermark == Watermark::kAutomatic && options.client_id.empty()) {
-    options.client_id = MintRequestId();
-  }
-  return options;
-}
 
 ConnectionOptions ConnectionOptionsOf(const FunctionClientOptions& options,
                                       const FunctionEnvironment& environment) {
@@ -121,17 +83,6 @@ ConnectionOptions ConnectionOptionsOf(const FunctionClientOptions& options,
   connection.time = environment.time;
   connection.random = environment.random;
   return connection;
-}
-
-absl::Status CheckOptions(const FunctionClientOptions& options) {
-  const std::string& id = options.client_id;
-  const bool printable = std::all_of(id.begin(), id.end(), [](char c) { return c >= ' ' && c <= '~'; });
-  if (!printable || id.size() > kClientIdBytesMax) {
-    return MakeError(
-        absl::StatusCode::kInvalidArgument, "CLIENT_ID_INVALID",
-        absl::StrCat("a client id must have 1 to ", kClientIdBytesMax, " printable ASCII characters"));
-  }
-  return CheckServers(options.servers);
 }
 
 // Returns whether the server rejected the id as too old or from the future.
@@ -159,7 +110,6 @@ rpc::Json FunctionCallResult::result() const {
 
 // A call in progress.
 struct FunctionClient::Started {
-  rpc::RequestId id;
   CallSpec spec;
   int64_t started_ms = 0;
   std::optional<int64_t> deadline_ms;  // On environment_.time.
@@ -168,8 +118,8 @@ struct FunctionClient::Started {
 
 FunctionClient::FunctionClient(FunctionClientOptions options, FunctionEnvironment environment)
     : environment_(std::move(environment)),
-      options_(Complete(std::move(options))),
-      servers_status_(CheckOptions(options_)),
+      options_(std::move(options)),
+      servers_status_(CheckServers(options_.servers)),
       stub_(!servers_status_.ok()       ? nullptr
             : environment_.stub_factory ? environment_.stub_factory(options_.servers)
                                         : MakeGrpcFunctionStub(options_.servers, options_.credentials)),
@@ -191,25 +141,14 @@ absl::Status FunctionClient::Begin(absl::string_view method, google::protobuf::S
     return MakeError(absl::StatusCode::kInvalidArgument, "METHOD_INVALID", "the method is not valid UTF-8");
   }
   if (absl::Status status = CheckStruct(params); !status.ok()) return status;
-  const bool automatic = options_.watermark == Watermark::kAutomatic;
-  bool is_own = true;
   if (call.request_id.empty()) {
-    started->id = automatic ? open_ids_.Open(&minter_) : minter_.Mint();
+    request->set_request_id(rpc::ToString(minter_.Mint()));
   } else {
-    const absl::StatusOr<rpc::RequestId> given = rpc::ParseRequestId(call.request_id);
-    if (!given.ok()) return given.status();
-    started->id = *given;
-    is_own = automatic && open_ids_.IsOpen(*given);
+    if (absl::Status status = rpc::ParseRequestId(call.request_id).status(); !status.ok()) return status;
+    request->set_request_id(rpc::CanonicalRequestId(call.request_id));
   }
-  request->set_request_id(call.request_id.empty() ? rpc::ToString(started->id)
-                                                  : rpc::CanonicalRequestId(call.request_id));
   request->set_method(std::string(method));
   request->mutable_params()->Swap(&params);
-  // The watermark only applies to ids of this client.
-  if (automatic && is_own) {
-    request->set_client_id(options_.client_id);
-    request->set_watermark(rpc::ToString(open_ids_.watermark()));
-  }
   started->spec.kind = call.request_id.empty() ? CallKind::kRepeatableWrite : CallKind::kResumedWrite;
   started->spec.request_id = request->request_id();
   started->spec.timeout_ms = call.timeout_ms ? call.timeout_ms : options_.timeout_ms;
@@ -231,9 +170,7 @@ CallEnd FunctionClient::Run(const FunctionCallOptions& call, Request* request, S
   CallEnd end = connection_.Call(started->spec, attempt_and_stay);
   const bool is_new = started->spec.kind == CallKind::kRepeatableWrite;
   if (!is_new || end.outcome != Outcome::kFailed || !IsRefusedForItsTime(end.status)) return end;
-  if (options_.watermark == Watermark::kAutomatic) open_ids_.Close(started->id);
-  started->id = *rpc::ParseRequestId(MintRequestId());  // Random, without a time.
-  started->spec.request_id = rpc::ToString(started->id);
+  started->spec.request_id = rpc::ToString(*rpc::ParseRequestId(MintRequestId()));  // Without a time.
   request->set_request_id(started->spec.request_id);
   if (started->deadline_ms) {
     started->spec.timeout_ms = std::max<int64_t>(1, *started->deadline_ms - environment_.time->NowMs());
@@ -267,9 +204,6 @@ FunctionCallResult FunctionClient::End(const Started& started, CallEnd end, Resp
   } else {
     result.outcome = end.outcome == Outcome::kUnknown ? CallOutcome::kUnknown : CallOutcome::kFailed;
   }
-  // Recorded outcomes are final, including unknown ones. A retry would return the same outcome.
-  const bool done = result.status.ok() || result.outcome == CallOutcome::kFailed;
-  if (options_.watermark == Watermark::kAutomatic && done) open_ids_.Close(started.id);
   return result;
 }
 
@@ -349,16 +283,14 @@ InquiryResult<Response> FunctionClient::Inquire(absl::string_view method, CallKi
 InquiryResult<rpc::v1::GetCallResponse> FunctionClient::GetCall(absl::string_view request_id,
                                                                 const FunctionCallOptions& call) {
   const absl::StatusOr<rpc::RequestId> id = rpc::ParseRequestId(request_id);
-  InquiryResult<rpc::v1::GetCallResponse> result;
   if (!id.ok()) {
+    InquiryResult<rpc::v1::GetCallResponse> result;
     result.status = id.status();
     return result;
   }
   rpc::v1::GetCallRequest request;
   request.set_request_id(rpc::CanonicalRequestId(request_id));
-  result = Inquire("GetCall", CallKind::kRead, &FunctionStub::GetCall, std::move(request), call);
-  if (result.ok() && result.response.state() == rpc::v1::CALL_STATE_DONE) open_ids_.Close(*id);
-  return result;
+  return Inquire("GetCall", CallKind::kRead, &FunctionStub::GetCall, std::move(request), call);
 }
 
 InquiryResult<rpc::v1::ListFunctionsResponse> FunctionClient::ListFunctions(const FunctionCallOptions& call) {
@@ -386,11 +318,6 @@ InquiryResult<rpc::v1::ClearFaultsResponse> FunctionClient::ClearFaults(const Fu
 InquiryResult<rpc::v1::ListFaultsResponse> FunctionClient::ListFaults(const FunctionCallOptions& call) {
   return Inquire("ListFaults", CallKind::kRead, &FunctionStub::ListFaults, rpc::v1::ListFaultsRequest(),
                  call);
-}
-
-void FunctionClient::Forget(absl::string_view request_id) {
-  if (const absl::StatusOr<rpc::RequestId> id = rpc::ParseRequestId(request_id); id.ok())
-    open_ids_.Close(*id);
 }
 
 }  // namespace lamppost::client

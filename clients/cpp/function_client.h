@@ -24,7 +24,6 @@
 #include <memory>
 #include <mutex>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -37,12 +36,6 @@
 #include "services/rpc/core/request_id.h"
 
 namespace lamppost::client {
-
-// Whether calls inform the servers which request ids are finished.
-enum class Watermark {
-  kNone,
-  kAutomatic,  // Sends the oldest unfinished id with each call. All ids below it are finished.
-};
 
 // Five seconds for an attempt, with any number of attempts. An attempt that only waited does not use the
 // retry budget.
@@ -64,10 +57,6 @@ struct FunctionClientOptions {
   // Limits a whole call, including all attempts and delays. Unset: only retry.attempts_max limits it.
   std::optional<int64_t> timeout_ms = 30'000;
   RetryOptions retry = FunctionRetryOptions();
-  Watermark watermark = Watermark::kNone;
-  // Identifies the client's watermark: 1 to 64 printable ASCII characters. It must be unique, also among
-  // previous runs of this client whose calls may be repeated. Empty: generated if kAutomatic needs it.
-  std::string client_id;
   AttemptObserver observer;
 };
 
@@ -115,31 +104,6 @@ class UuidV7Minter {
 
 // Generates a single id.
 rpc::RequestId MintUuidV7();
-
-// Tracks which request ids of a client are finished: all below the oldest open one. Thread-safe.
-class WatermarkKeeper {
- public:
-  // Ids with an unknown outcome stay open, because the call may be repeated. Beyond this number, the
-  // watermark stops for good.
-  static constexpr size_t kOpenMax = 100'000;
-
-  // Generates an id and opens it atomically, so that no watermark passes it.
-  rpc::RequestId Open(UuidV7Minter* minter);
-  bool IsOpen(const rpc::RequestId& id) const;
-  // Marks the id as finished: it will not be used again.
-  void Close(const rpc::RequestId& id);
-  // Returns an id below which all ids of this client are closed. Only decreases if the wall clock steps back
-  // so far that new ids do. Before the first Open, returns the nil UUID.
-  rpc::RequestId watermark() const;
-
- private:
-  mutable std::mutex mutex_;
-  // The members below are guarded by mutex_.
-  std::set<rpc::RequestId> open_;
-  rpc::RequestId newest_;
-  rpc::RequestId frozen_at_;
-  bool frozen_ = false;
-};
 
 // The outcome of a call.
 enum class CallOutcome {
@@ -218,10 +182,6 @@ class FunctionClient {
   InquiryResult<rpc::v1::ClearFaultsResponse> ClearFaults(const FunctionCallOptions& call = {});
   InquiryResult<rpc::v1::ListFaultsResponse> ListFaults(const FunctionCallOptions& call = {});
 
-  // Marks an id as finished, whatever its outcome: the caller will not use it again. Only has an effect with
-  // Watermark::kAutomatic.
-  void Forget(absl::string_view request_id);
-
   // The client's Lamport counter.
   uint64_t clock() const { return connection_.clock().now(); }
 
@@ -244,11 +204,10 @@ class FunctionClient {
   FunctionCallResult Refused(absl::Status status, const FunctionCallOptions& call) const;
 
   const FunctionEnvironment environment_;
-  const FunctionClientOptions options_;  // With a client id, if one is needed.
+  const FunctionClientOptions options_;
   const absl::Status servers_status_;
   const std::unique_ptr<FunctionStub> stub_;
   UuidV7Minter minter_;
-  WatermarkKeeper open_ids_;
   Connection connection_;
 };
 

@@ -241,7 +241,6 @@ TEST(FunctionClientGrpcTest, RunsConcurrentCallsExactlyOnce) {
   FakeFunctionServer a("A", functions);
   FakeFunctionServer b("B", functions);
   FunctionClientOptions options = PatientOptions({a.address(), DeadAddress(), b.address()});
-  options.watermark = Watermark::kAutomatic;
   FunctionClient client(options);
   std::vector<std::thread> threads;
   std::atomic<int> done{0};
@@ -259,7 +258,7 @@ TEST(FunctionClientGrpcTest, RunsConcurrentCallsExactlyOnce) {
 
 }  // namespace
 
-// Tests of FunctionClient against scripted servers: request ids, outcomes, timeouts, watermarks.
+// Tests of FunctionClient against scripted servers: request ids, outcomes, timeouts.
 namespace {
 
 using ::testing::ElementsAre;
@@ -475,37 +474,6 @@ TEST_F(FunctionClientTest, ReportsStreamProgressAndLimitsSilence) {
   EXPECT_EQ(network_.stream_plans[1].timeout_ms, 29'950);
 }
 
-TEST_F(FunctionClientTest, SendsNoWatermarkByDefault) {
-  EXPECT_TRUE(Call().ok());
-  EXPECT_EQ(network_.seen[0].request.client_id(), "");
-  EXPECT_EQ(network_.seen[0].request.watermark(), "");
-}
-
-TEST_F(FunctionClientTest, KeepsTheWatermarkAtTheOldestUnknownOutcome) {
-  options_.watermark = Watermark::kAutomatic;
-  options_.client_id = "me";
-  options_.retry.attempts_max = 1;
-  const std::string first = Call().request_id;
-  EXPECT_EQ(network_.seen[0].request.client_id(), "me");
-  EXPECT_EQ(network_.seen[0].request.watermark(), first);
-  const std::string second = Call().request_id;
-  EXPECT_EQ(network_.seen[1].request.watermark(), second) << "the first call is finished";
-  network_.Add(kLost);
-  const std::string unknown = Call().request_id;
-  Call();
-  EXPECT_EQ(network_.seen[3].request.watermark(), unknown);
-  EXPECT_TRUE(Call(unknown).ok());  // The retry succeeds, so the outcome is now known.
-  EXPECT_EQ(network_.seen[4].request.client_id(), "me");
-  const std::string last = Call().request_id;
-  EXPECT_EQ(network_.seen[5].request.watermark(), last);
-  EXPECT_TRUE(Call(kId).ok());
-  EXPECT_EQ(network_.seen[6].request.client_id(), "") << "the watermark must not cover ids of other clients";
-  network_.Add(kLost);
-  client().Forget(Call().request_id);
-  const std::string after = Call().request_id;
-  EXPECT_EQ(network_.seen.back().request.watermark(), after);
-}
-
 TEST_F(FunctionClientTest, DoesNotRetryAddFaultWithAnUnknownOutcome) {
   network_.Add(kLost);
   const auto added = client().AddFault({});
@@ -592,35 +560,6 @@ TEST(UuidV7MinterTest, ReturnsUniqueIdsAcrossThreadsAndMinters) {
     for (const RequestId& id : mine) all.insert(rpc::ToString(id));
   }
   EXPECT_EQ(all.size(), 4000u);
-}
-
-TEST(WatermarkKeeperTest, ReturnsTheOldestOpenId) {
-  UuidV7Minter minter;
-  WatermarkKeeper keeper;
-  EXPECT_EQ(keeper.watermark(), RequestId());
-  const RequestId first = keeper.Open(&minter);
-  const RequestId second = keeper.Open(&minter);
-  const RequestId third = keeper.Open(&minter);
-  EXPECT_EQ(keeper.watermark(), first);
-  keeper.Close(second);
-  EXPECT_EQ(keeper.watermark(), first) << "the oldest id is still open";
-  EXPECT_FALSE(keeper.IsOpen(second));
-  keeper.Close(first);
-  EXPECT_EQ(keeper.watermark(), third);
-  keeper.Close(third);
-  EXPECT_EQ(keeper.watermark(), third)
-      << "the watermark must not pass the newest id before there is a later one";
-}
-
-TEST(WatermarkKeeperTest, StopsAdvancingWhenTooManyIdsAreOpen) {
-  UuidV7Minter minter([] { return 1; }, [] { return 1; });
-  WatermarkKeeper keeper;
-  std::vector<RequestId> ids;
-  for (size_t i = 0; i < WatermarkKeeper::kOpenMax + 2; ++i) ids.push_back(keeper.Open(&minter));
-  EXPECT_EQ(keeper.watermark(), ids.front());
-  for (const RequestId& id : ids) keeper.Close(id);
-  EXPECT_EQ(keeper.watermark(), ids.front());
-  EXPECT_TRUE(keeper.IsOpen(ids.back())) << "requests with this id still carry the client id";
 }
 
 }  // namespace

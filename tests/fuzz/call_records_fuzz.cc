@@ -54,8 +54,8 @@ void CheckText(absl::string_view text) {
   FUZZ_CHECK(again->state == record->state && again->method == record->method &&
                  again->fingerprint == record->fingerprint && again->owner == record->owner &&
                  again->run == record->run && again->repeat == record->repeat &&
-                 again->client_id == record->client_id && again->first_seen_ms == record->first_seen_ms &&
-                 again->started == record->started && again->outcome == record->outcome,
+                 again->first_seen_ms == record->first_seen_ms && again->started == record->started &&
+                 again->outcome == record->outcome,
              "a field of a record changed after encoding and decoding");
   FUZZ_CHECK(
       HoldsAll(rpc::ParseJson(text, text.size()).value(), rpc::ParseJson(encoded, encoded.size()).value()),

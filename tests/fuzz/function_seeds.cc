@@ -39,8 +39,6 @@ std::string CallOf(uint8_t kind, uint8_t end, const char* method, const char* pa
   Request request;
   request.set_request_id(rpc::ToString(kSeedId));
   request.set_method(method);
-  request.set_client_id("me");
-  request.set_watermark(rpc::ToString(IdAt(kWallMs - 1, 0)));
   rpc::ToProto(rpc::ParseJson(params, rpc::kParamsBytesMax).value(), request.mutable_params());
   return Bytes({kind, end}) + request.SerializeAsString();
 }
@@ -66,7 +64,6 @@ rpc::Record RecordOf(rpc::Record::State state) {
   record.fingerprint = rpc::Fingerprint("again", "{}");
   record.owner = "A";
   record.run = 7;
-  record.client_id = "me";
   record.first_seen_ms = kWallMs;
   record.started = {5, {"A", uint64_t{1} << 63}};
   return record;

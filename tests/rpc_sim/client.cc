@@ -25,7 +25,6 @@ Client::Client(size_t index, Environment environment, Random random)
       env_(std::move(environment)),
       random_(random),
       skew_ms_(DrawSkew(&random_)),
-      client_id_(random_.Percent(40) ? absl::StrCat("client", index) : ""),
       next_attempt_(index * 1'000'000 + 1) {
   if (skew_ms_ != 0) env_.journal->Strike(Fault::kSkew);
 }
@@ -50,7 +49,6 @@ Request Client::NewRequest() {
   request.id = Mint();
   request.method = SimFunctions()[random_.Below(SimFunctions().size())].spec.name;
   request.params = Json{{"n", random_.Below(100)}};
-  request.client_id = client_id_;
   return request;
 }
 
@@ -58,7 +56,6 @@ Request Client::NewRequest() {
 Request Client::Reused() {
   Request request = (*env_.calls)[random_.Below(env_.calls->size())];
   request.client = index_;
-  request.client_id = client_id_;
   env_.journal->Strike(Fault::kReuse);
   switch (random_.Below(4)) {
     case 0:
@@ -87,16 +84,6 @@ size_t Client::ServerFor(const RequestId& id) {
   return random_.Below(env_.setup->servers);
 }
 
-void Client::RaiseWatermark(Request* request) const {
-  if (client_id_.empty()) return;
-  std::optional<RequestId> watermark;
-  for (const Job& job : jobs_) {
-    const bool counts = !job.done && job.request.id.minted_ms();
-    if (counts && (!watermark || job.request.id < *watermark)) watermark = job.request.id;
-  }
-  request->watermark = watermark;
-}
-
 void Client::Try(size_t index) {
   Job& job = jobs_[index];
   ++job.tries;
@@ -109,7 +96,6 @@ void Client::Try(size_t index) {
     request.clock = ++clock_;
     request.kind = random_.Percent(job.tries > 1 ? 15 : 3) ? Request::Kind::kLook : Request::Kind::kCall;
     request.timeout_ms = random_.Percent(30) ? random_.Between(5, 80) : random_.Between(200, 900);
-    if (request.kind == Request::Kind::kCall && random_.Percent(50)) RaiseWatermark(&request);
     const size_t server = ServerFor(request.id);
     job.attempts[request.attempt] = server;
     attempts_[request.attempt] = index;

@@ -60,13 +60,11 @@ class Client {
   void TimedOut(size_t job, uint64_t attempt);
   void TryLater(size_t job);
   void Done(size_t job);
-  void RaiseWatermark(Request* request) const;
 
   const size_t index_;
   const Environment env_;
   Random random_;
   int64_t skew_ms_;
-  const std::string client_id_;  // Empty: the client sends no watermark.
   uint64_t clock_ = 0;
   bool healed_ = false;
   bool down_ = false;

@@ -159,9 +159,6 @@ void Oracle::KillsAll(const IncarnationFacts& incarnation) {
 
 void Oracle::Received(const Request& request) {
   if (request.kind == Request::Kind::kCall) ids_[request.id].calls.insert(request.MethodAndParams());
-  if (!request.watermark) return;
-  RequestId& watermark = watermarks_[request.client_id];
-  watermark = std::max(watermark, *request.watermark);
 }
 
 void Oracle::CallReplied(const IncarnationFacts& incarnation, const Request& request,
@@ -230,9 +227,10 @@ void Oracle::CheckRefusal(const IncarnationFacts& incarnation, const Request& re
   }
   if (reason == "REQUEST_ID_EXPIRED") {
     journal_.Count("rejected as expired");
-    if (TooOld(incarnation, request.id)) ids_[request.id].too_old_for.insert(incarnation.owners.front());
-    return journal_.Expect(CheckId::kExpired, MayBeExpired(incarnation, request, facts), Name(request.id),
-                           " is rejected as expired without a reason: ", status.message());
+    const bool too_old = TooOld(incarnation, request.id);
+    if (too_old) ids_[request.id].too_old_for.insert(incarnation.owners.front());
+    return journal_.Expect(CheckId::kExpired, too_old || facts.outcome_deleted || facts.expired,
+                           Name(request.id), " is rejected as expired without a reason: ", status.message());
   }
   if (reason == "REQUEST_STORE_FULL") return journal_.Strike(Fault::kStoreFull);
   if (status.code() == absl::StatusCode::kResourceExhausted) journal_.Strike(Fault::kBusy);
@@ -247,16 +245,6 @@ void Oracle::CheckRefusal(const IncarnationFacts& incarnation, const Request& re
 
 bool Oracle::TooOld(const IncarnationFacts& incarnation, const RequestId& id) const {
   return id.minted_ms() && *id.minted_ms() + setup_.engine.sweeper.retention_ms < incarnation.wall_ms;
-}
-
-bool Oracle::MayBeExpired(const IncarnationFacts& incarnation, const Request& request,
-                          const Facts& facts) const {
-  if (facts.outcome_deleted || facts.expired) return true;
-  const std::optional<uint64_t> minted_ms = request.id.minted_ms();
-  if (!minted_ms) return false;
-  if (TooOld(incarnation, request.id)) return true;
-  const auto watermark = watermarks_.find(request.client_id);
-  return watermark != watermarks_.end() && request.id < watermark->second;
 }
 
 void Oracle::CheckStamp(const Timestamp& stamp, const std::string& event) {

@@ -93,7 +93,6 @@ class Oracle {
   void CheckOutcome(const RequestId& id, const Facts& facts, const Outcome& outcome, uint64_t clock);
   void CheckRefusal(const IncarnationFacts& incarnation, const Request& request, const absl::Status& status);
   bool TooOld(const IncarnationFacts& incarnation, const RequestId& id) const;
-  bool MayBeExpired(const IncarnationFacts& incarnation, const Request& request, const Facts& facts) const;
   std::string Name(const RequestId& id) const { return ToString(id); }
 
   const Setup& setup_;
@@ -103,8 +102,6 @@ class Oracle {
   std::vector<Run> runs_;
   std::map<std::pair<size_t, std::string>, size_t> running_;  // By server and function.
   std::set<std::string> killed_owners_;
-  // The greatest watermark that any server has received, by client id.
-  std::map<std::string, RequestId> watermarks_;
   std::map<uint64_t, uint64_t> expiry_bounds_ms_;                   // By day.
   std::map<std::pair<std::string, uint64_t>, std::string> stamps_;  // The event at each node and counter.
   // The lowest and highest counter of each incarnation, by node.

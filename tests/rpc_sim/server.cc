@@ -256,9 +256,7 @@ void Server::Receive(const Request& request) {
     if (request.kind == Request::Kind::kLook) {
       incarnation->engine.Look(caller, request.id, Now());
     } else {
-      incarnation->engine.Call(caller,
-                               {request.id, request.method, request.params, request.client_id,
-                                request.watermark, ToString(request.id)},
+      incarnation->engine.Call(caller, {request.id, request.method, request.params, ToString(request.id)},
                                Now());
     }
     DeliverLater(request.timeout_ms * 1000, [this, caller](Incarnation* now) { Leave(now, caller); });

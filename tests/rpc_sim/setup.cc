@@ -37,7 +37,6 @@ EngineOptions DrawEngine(Random* random) {
   options.sweeper.page_records = random->Between(2, 10);
   options.sweeper.round_interval_ms = 300;
   options.sweeper.records_max = random->Percent(15) ? 10 : 10'000;
-  options.sweeper.clients_max = random->Percent(15) ? 1 : 100;
   return options;
 }
 

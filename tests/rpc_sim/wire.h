@@ -4,7 +4,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
@@ -23,8 +22,6 @@ struct Request {
   RequestId id;
   std::string method;
   Json params;
-  std::string client_id;
-  std::optional<RequestId> watermark;
   uint64_t timeout_ms = 0;  // From the arrival at the server.
 
   // Method and params, which must not change under the same id.

@@ -122,7 +122,7 @@ uint64_t FakeFunctionService::clock() const {
 
 template <typename Request>
 void FakeFunctionService::Note(grpc::ServerContext* context, const Request& request) {
-  SeenCall call{request.request_id(), request.client_id(), request.watermark(), request.clock().counter(), 0};
+  SeenCall call{request.request_id(), request.clock().counter(), 0};
   call.deadline_ms = std::chrono::duration_cast<std::chrono::milliseconds>(context->deadline() -
                                                                            std::chrono::system_clock::now())
                          .count();

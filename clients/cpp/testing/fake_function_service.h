@@ -59,8 +59,6 @@ class FakeFunctions {
 
 struct SeenCall {
   std::string request_id;
-  std::string client_id;
-  std::string watermark;
   uint64_t clock = 0;
   int64_t deadline_ms = 0;  // The time left when the call arrived.
 };

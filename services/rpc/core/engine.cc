@@ -22,7 +22,7 @@ Engine::Engine(EngineOptions options, LamportClock* clock, std::string owner,
 Engine::~Engine() = default;
 
 void Engine::Call(CallerId caller, CallInput input, const Times& now) {
-  if (absl::Status status = CheckInput(input, now); !status.ok()) return ReplyTo(caller, std::move(status));
+  if (draining_) return ReplyTo(caller, ShuttingDown());
   const std::string params = CanonicalText(input.params);
   std::string fingerprint = Fingerprint(input.method, params);
   call_log_.SetTime(now.wall_ms);
@@ -60,29 +60,10 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   Admit(request, now);
 }
 
-absl::Status Engine::CheckInput(const CallInput& input, const Times& now) {
-  if (draining_) return ShuttingDown();
-  if (input.watermark) {
-    if (input.client_id.empty() || !input.watermark->minted_ms()) {
-      return MakeError(absl::StatusCode::kInvalidArgument, "WATERMARK_INVALID",
-                       "a watermark must be a UUID version 7 and needs a client_id");
-    }
-    // Ignores a watermark from the future, which would lock its client out. Watermarks only allow the server
-    // to drop records.
-    if (!sweeper_.IsFromTheFuture(*input.watermark, now.wall_ms)) {
-      sweeper_.Raise(input.client_id, *input.watermark);
-    }
-  }
-  return absl::OkStatus();
-}
-
 // A call whose run is under way is never too old. Otherwise a rejected caller could see its function start
 // afterwards.
 absl::Status Engine::CheckAge(const CallInput& input, const Times& now) const {
   if (sweeper_.IsTooOld(input.id, now.wall_ms)) return Expired("it is older than the retention time");
-  if (sweeper_.IsBelowWatermark(input.client_id, input.id, now.wall_ms)) {
-    return Expired("it is below its client's watermark");
-  }
   if (sweeper_.IsFromTheFuture(input.id, now.wall_ms)) {
     return MakeError(absl::StatusCode::kOutOfRange, "REQUEST_ID_FROM_THE_FUTURE",
                      "the request id was created by a clock that is far ahead of the server's clock");
@@ -288,7 +269,6 @@ void Engine::AwaitSlot(Request* request, const Times& now) {
 
 // The request has a slot. Creates its record, or takes over the record of a dead owner.
 void Engine::BeginRecording(Request* request, const Times& now) {
-  const std::string client_id = request->revision == 0 ? request->input.client_id : request->record.client_id;
   const uint64_t first_seen_ms = request->revision == 0 ? now.wall_ms : request->record.first_seen_ms;
   Record& record = request->record;
   record = Record();
@@ -297,7 +277,6 @@ void Engine::BeginRecording(Request* request, const Times& now) {
   record.owner = owner_;
   record.run = request->run = next_run_++;
   record.repeat = request->function->spec.repeat;
-  record.client_id = client_id;
   record.first_seen_ms = first_seen_ms;
   record.started = Stamp();
   request->phase = Request::Phase::kRecording;

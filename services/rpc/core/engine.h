@@ -128,10 +128,8 @@ using CallerId = uint64_t;
 struct CallInput {
   RequestId id;
   std::string method;
-  Json params;  // Normalised.
-  std::string client_id;
-  std::optional<RequestId> watermark;  // Of version 7.
-  std::string id_text;                 // CanonicalRequestId, for the function.
+  Json params;          // Normalised.
+  std::string id_text;  // CanonicalRequestId, for the function.
 };
 
 enum class Replay { kFirst, kReplayed };
@@ -192,10 +190,10 @@ class Engine {
   Engine& operator=(const Engine&) = delete;
 
   // Handles a call. The caller gets exactly one reply, unless Leave comes first. Errors:
-  //   INVALID_ARGUMENT     REQUEST_ID_REUSED, PARAMS_INVALID, WATERMARK_INVALID
+  //   INVALID_ARGUMENT     REQUEST_ID_REUSED, PARAMS_INVALID
   //   NOT_FOUND            FUNCTION_UNKNOWN, FUNCTION_UNUSABLE
   //   OUT_OF_RANGE         REQUEST_ID_FROM_THE_FUTURE: created too far ahead of this clock
-  //   FAILED_PRECONDITION  REQUEST_ID_EXPIRED: too old, or below its client's watermark
+  //   FAILED_PRECONDITION  REQUEST_ID_EXPIRED: older than the retention time
   //   RESOURCE_EXHAUSTED   FUNCTION_BUSY, OVERLOADED, REQUEST_STORE_FULL: nothing has run
   //   UNAVAILABLE          SHUTTING_DOWN, REQUEST_STORE_UNAVAILABLE: nothing has run;
   //                        RUN_INTERRUPTED: by KillAll; the function is idempotent, a retry runs it again
@@ -258,7 +256,6 @@ class Engine {
   };
 
   // Calls (engine.cc).
-  absl::Status CheckInput(const CallInput& input, const Times& now);
   absl::Status CheckAge(const CallInput& input, const Times& now) const;
   absl::Status RefusalIfNew(const CallInput& input, const Function* function) const;
   void Join(Request* request, CallerId caller, const CallInput& input);

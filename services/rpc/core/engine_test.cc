@@ -316,17 +316,13 @@ TEST_F(EngineRecoveryTest, KeepsNewRecordsWhenAnotherServersClockIsAhead) {
 TEST_F(EngineRecoveryTest, AcceptsNewCallsWithoutRerunsAfterTheClockIsSetBack) {
   server_.now()->wall_ms += kYearMs;
   const RequestId ahead = IdAt(kWallMs + kYearMs, 1);
-  CallInput named = Input(IdAt(kWallMs + kYearMs, 2));
-  named.client_id = "client";
-  named.watermark = named.id;
   RunToEnd(Input(ahead));
-  RunToEnd(named);
+  RunToEnd(Input(IdAt(kWallMs + kYearMs, 2)));
   server_.Pass(2 * kDayMs, kHourMs / 4);
   EXPECT_TRUE(table_.records().empty());
 
   server_.now()->wall_ms -= kYearMs;
   CallInput next = Input(IdAt(server_.now()->wall_ms, 3));
-  next.client_id = "client";
   EXPECT_EQ(ReasonAfter(0, next), "no reply") << "the call runs, so it has no reply yet";
   EXPECT_EQ(server_.starts().size(), 3u);
   EXPECT_EQ(ReasonAfter(0, Input(ahead)), "REQUEST_ID_FROM_THE_FUTURE");
@@ -371,38 +367,9 @@ TEST_F(EngineRecoveryTest, RemembersExpiredIdsWithoutACreationTime) {
   EXPECT_EQ(server_.starts().size(), 1u);
 }
 
-TEST_F(EngineRecoveryTest, ExpiresIdsBelowTheClientsWatermark) {
-  CallInput first = Input(kId);
-  first.client_id = "client";
-  RunToEnd(first);
-  CallInput second = Input(IdAt(kWallMs + 1, 2));
-  second.client_id = "client";
-  second.watermark = second.id;
-  RunToEnd(second);
-  EXPECT_EQ(ReasonAfter(0, first), "REQUEST_ID_EXPIRED");
-  EXPECT_EQ(DecodeRecord(table_.records().at(kId).value)->state, Record::State::kExpired);
-  // The id of the second call is not below its own watermark.
-  EXPECT_EQ(ReasonAfter(0, second), "");
-  // The record is deleted once the id is expired by its age.
-  EXPECT_EQ(ReasonAfter(2 * kDayMs, first), "REQUEST_ID_EXPIRED");
-  EXPECT_EQ(table_.records().size(), 0u);
-  EXPECT_EQ(server_.starts().size(), 2u);
-}
-
-TEST_F(EngineRecoveryTest, RejectsFutureIdsAndInvalidWatermarks) {
+TEST_F(EngineRecoveryTest, RejectsIdsFromTheFuture) {
   EXPECT_EQ(ReasonOf(server_, server_.Call(IdAt(kWallMs + 2 * kDayMs, 1), "once")),
             "REQUEST_ID_FROM_THE_FUTURE");
-  CallInput nameless = Input(kId);
-  nameless.watermark = kId;
-  EXPECT_EQ(ReasonOf(server_, server_.Call(nameless)), "WATERMARK_INVALID");
-  CallInput hasty = Input(kId);
-  hasty.client_id = "client";
-  hasty.watermark = IdAt(kWallMs + 2 * kDayMs, 1);
-  RunToEnd(hasty);
-  CallInput next = Input(IdAt(kWallMs, 2));
-  next.client_id = "client";
-  RunToEnd(next);
-  EXPECT_EQ(server_.starts().size(), 2u) << "a watermark from the future must be ignored";
 }
 
 TEST_F(EngineRecoveryTest, ExpiresOldUnfinishedRunsOnlyIfTheirOwnerIsDead) {

@@ -140,7 +140,6 @@ Record ReadRecord(const Json& json, Reader* reader) {
   if (json.contains("idempotent") && reader->Expect(json["idempotent"] == true)) {
     record.repeat = Repeat::kIdempotent;
   }
-  if (json.contains("client_id")) record.client_id = reader->Text(json, "client_id");
   record.started = reader->Time(json, "started");
   if (record.state == Record::State::kDone) {
     if (const Json* const outcome = reader->Find(json, "outcome"))
@@ -185,7 +184,6 @@ std::string Encode(const Record& record) {
   json["owner"] = record.owner;
   json["run"] = record.run;
   if (record.repeat == Repeat::kIdempotent) json["idempotent"] = true;
-  if (!record.client_id.empty()) json["client_id"] = record.client_id;
   json["started"] = ToJson(record.started);
   if (record.state == Record::State::kDone) json["outcome"] = ToJson(record.outcome);
   return json.dump(-1, ' ', false, Json::error_handler_t::replace);

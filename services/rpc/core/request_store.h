@@ -196,7 +196,6 @@ struct Record {
   std::string owner;              // The server process that runs it (RequestStore::owner).
   uint64_t run = 0;               // The number of the run in that process.
   Repeat repeat = Repeat::kOnce;  // As declared when the run began.
-  std::string client_id;          // Identifies the client's watermark. May be empty.
   uint64_t first_seen_ms = 0;     // Unix time by the clock of the accepting server.
   Timestamp started;
   Outcome outcome;  // For kDone.

@@ -17,7 +17,6 @@ Record FinishedRecord() {
   record.owner = "S";
   record.run = 7;
   record.repeat = Repeat::kIdempotent;
-  record.client_id = "c";
   record.first_seen_ms = 1'800'000'000'000;
   record.started = {5, {"S", uint64_t{1} << 63}};
   record.outcome.kind = Outcome::Kind::kResult;
@@ -38,7 +37,6 @@ TEST(RecordTest, RoundTripsARecordWithAResult) {
   EXPECT_EQ(decoded->owner, "S");
   EXPECT_EQ(decoded->run, 7u);
   EXPECT_EQ(decoded->repeat, Repeat::kIdempotent);
-  EXPECT_EQ(decoded->client_id, "c");
   EXPECT_EQ(decoded->first_seen_ms, record.first_seen_ms);
   EXPECT_EQ(decoded->started, record.started);
   EXPECT_TRUE(decoded->outcome == record.outcome);

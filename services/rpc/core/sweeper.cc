@@ -32,24 +32,6 @@ bool Sweeper::IsFromTheFuture(const RequestId& id, uint64_t wall_ms) const {
   return minted_ms && *minted_ms > wall_ms + options_.retention_ms;
 }
 
-void Sweeper::Raise(const std::string& client_id, const RequestId& watermark) {
-  const auto [it, added] = watermarks_.insert({client_id, watermark});
-  if (!added) {
-    it->second = std::max(it->second, watermark);
-    return;
-  }
-  clients_.push_back(client_id);
-  if (clients_.size() <= options_.clients_max) return;
-  watermarks_.erase(clients_.front());
-  clients_.pop_front();
-}
-
-bool Sweeper::IsBelowWatermark(const std::string& client_id, const RequestId& id, uint64_t wall_ms) const {
-  const auto it = watermarks_.find(client_id);
-  return it != watermarks_.end() && id.minted_ms() && id < it->second &&
-         !IsFromTheFuture(it->second, wall_ms);
-}
-
 bool Sweeper::IsOld(const StoredRecord& stored, const Record& record, uint64_t wall_ms) const {
   const bool unchanged = stored.revision <= unchanged_revision_;
   const bool is_new = first_revision_ && stored.revision > *first_revision_;
@@ -87,9 +69,12 @@ Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64
     newest_revision_ = std::max(newest_revision_, stored.revision);
     const auto minted_ms = stored.id.minted_ms();
     const absl::StatusOr<Record> record = DecodeRecord(stored.value);
-    const bool is_mark = record.ok() && record->state == Record::State::kExpired;
-    ++(is_mark && !minted_ms ? this_round_.marks : this_round_.records);
-    if (!record.ok() || (is_mark && !minted_ms)) continue;
+    if (record.ok() && record->state == Record::State::kExpired) {
+      ++this_round_.marks;
+      continue;
+    }
+    ++this_round_.records;
+    if (!record.ok()) continue;
     const bool old = IsOld(stored, *record, wall_ms);
     if (record->state == Record::State::kRunning) {
       if (old) page.suspects.push_back(stored);
@@ -101,7 +86,7 @@ Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64
       }
       expirations.back().expiry_bound_ms = std::max(expirations.back().expiry_bound_ms, expiry_bound_ms);
       expirations.back().records.push_back({stored.id, stored.revision});
-    } else if (!is_mark && (old || IsBelowWatermark(record->client_id, stored.id, wall_ms))) {
+    } else if (old) {
       page.operations.push_back(ReplaceRecord{stored.id, stored.revision, MarkOf(*record)});
     }
   }

@@ -6,8 +6,7 @@
 // calls with such ids are rejected anyway.
 //
 // The record of an old id of version 7 is deleted, and the expiry bound of its day rises to the id's time, so
-// the id is rejected for ever. The record of any other old id becomes a permanent mark (State::kExpired). The
-// record of an id below its client's watermark becomes a mark until the id is old.
+// the id is rejected for ever. The record of any other old id becomes a permanent mark (State::kExpired).
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_SWEEPER_H_
@@ -17,9 +16,7 @@
 #include <cstdint>
 #include <deque>
 #include <limits>
-#include <map>
 #include <optional>
-#include <string>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -35,7 +32,6 @@ struct SweeperOptions {
   uint64_t round_interval_ms = 10'000;  // Between two rounds.
   size_t records_max = 1'000'000;       // Beyond it, new requests are rejected.
   size_t marks_max = 10'000'000;        // Beyond it, new ids that are not of version 7 are rejected.
-  size_t clients_max = 10'000;          // Clients with a watermark. Beyond it, the oldest client is dropped.
 };
 
 class Sweeper {
@@ -46,11 +42,6 @@ class Sweeper {
   bool IsTooOld(const RequestId& id, uint64_t wall_ms) const;
   // True if the id's creation time is more than retention_ms ahead of wall_ms.
   bool IsFromTheFuture(const RequestId& id, uint64_t wall_ms) const;
-
-  // The client has finished all of its ids below the watermark.
-  void Raise(const std::string& client_id, const RequestId& watermark);
-  // Ignores a watermark that is in the future because the clock has been set back.
-  bool IsBelowWatermark(const std::string& client_id, const RequestId& id, uint64_t wall_ms) const;
 
   // Returns the next page to scan, if it is due and no scan is in progress.
   std::optional<ScanRecords> NextPage(uint64_t steady_ms);
@@ -91,10 +82,8 @@ class Sweeper {
   void EndRound(uint64_t steady_ms);
 
   const SweeperOptions options_;
-  std::map<std::string, RequestId> watermarks_;
-  std::deque<std::string> clients_;  // The oldest first.
-  std::optional<RequestId> after_;   // The last id scanned in this round.
-  bool waiting_ = false;             // A scan is in progress.
+  std::optional<RequestId> after_;  // The last id scanned in this round.
+  bool waiting_ = false;            // A scan is in progress.
   uint64_t next_page_ms_ = 0;
   Count last_round_;
   Count this_round_;

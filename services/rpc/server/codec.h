@@ -59,7 +59,7 @@ struct FunctionList {
 void ToProto(const FunctionList& list, v1::ListFunctionsResponse* message);
 
 // Converts a CallRequest or CallStreamRequest. INVALID_ARGUMENT: REQUEST_ID_MISSING, REQUEST_ID_INVALID,
-// METHOD_MISSING, METHOD_INVALID, CLIENT_ID_INVALID, WATERMARK_INVALID, and errors as for ParamsFromProto.
+// METHOD_MISSING, METHOD_INVALID, and errors as for ParamsFromProto.
 template <typename Request>
 absl::StatusOr<CallInput> ToCallInput(const Request& request);
 

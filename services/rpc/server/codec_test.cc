@@ -186,8 +186,6 @@ v1::CallRequest ValidRequest() {
 
 TEST(CallInputTest, AcceptsACompleteRequest) {
   v1::CallRequest request = ValidRequest();
-  request.set_client_id("me");
-  request.set_watermark(kId);
   (*request.mutable_params()->mutable_fields())["a"].set_number_value(1);
   const absl::StatusOr<CallInput> input = ToCallInput(request);
   ASSERT_TRUE(input.ok()) << input.status();
@@ -195,8 +193,6 @@ TEST(CallInputTest, AcceptsACompleteRequest) {
   EXPECT_EQ(input->id_text, kId);
   EXPECT_EQ(input->method, "add");
   EXPECT_EQ(input->params.dump(), R"({"a":1})");
-  EXPECT_EQ(input->client_id, "me");
-  EXPECT_EQ(ToString(*input->watermark), kId);
 }
 
 TEST(CallInputTest, ExplainsWhyARequestIsInvalid) {
@@ -210,14 +206,6 @@ TEST(CallInputTest, ExplainsWhyARequestIsInvalid) {
   EXPECT_EQ(reason([](Request r) { r->set_request_id("two words"); }), "REQUEST_ID_INVALID");
   EXPECT_EQ(reason([](Request r) { r->clear_method(); }), "METHOD_MISSING");
   EXPECT_EQ(reason([](Request r) { r->set_method(std::string(65, 'x')); }), "METHOD_INVALID");
-  EXPECT_EQ(reason([](Request r) { r->set_client_id("ü"); }), "CLIENT_ID_INVALID");
-  EXPECT_EQ(reason([](Request r) { r->set_client_id(std::string(65, 'x')); }), "CLIENT_ID_INVALID");
-  EXPECT_EQ(reason([](Request r) { r->set_watermark(kId); }), "WATERMARK_INVALID");
-  EXPECT_EQ(reason([](Request r) {
-              r->set_client_id("me");
-              r->set_watermark("11111111-1111-4111-8111-111111111111");
-            }),
-            "WATERMARK_INVALID");
   EXPECT_EQ(reason([](Request) {}), "");
 }
 

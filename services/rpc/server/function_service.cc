@@ -4,7 +4,6 @@
 #include <memory>
 #include <utility>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
@@ -324,8 +323,6 @@ void StreamedCall::Continue() {
 // Checks requests as far as possible without the engine.
 namespace {
 
-constexpr size_t kClientIdBytesMax = 64;
-
 absl::Status Refuse(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
 }
@@ -337,24 +334,6 @@ absl::Status CheckMethod(absl::string_view method) {
                 absl::StrCat("a function's name must have at most ", kFunctionNameBytesMax, " characters"));
 }
 
-absl::Status CheckClientId(absl::string_view id) {
-  if (id.size() <= kClientIdBytesMax && std::all_of(id.begin(), id.end(), absl::ascii_isprint)) {
-    return absl::OkStatus();
-  }
-  return Refuse("CLIENT_ID_INVALID", absl::StrCat("client_id must have at most ", kClientIdBytesMax,
-                                                  " printable ASCII characters"));
-}
-
-absl::StatusOr<std::optional<RequestId>> ReadWatermark(absl::string_view text, absl::string_view client_id) {
-  if (text.empty()) return std::nullopt;
-  if (client_id.empty()) return Refuse("WATERMARK_INVALID", "a watermark needs a client_id");
-  const absl::StatusOr<RequestId> id = ParseRequestId(text);
-  if (!id.ok() || !id->minted_ms()) {
-    return Refuse("WATERMARK_INVALID", "a watermark must be a UUID version 7");
-  }
-  return *id;
-}
-
 }  // namespace
 
 template <typename Request>
@@ -363,16 +342,11 @@ absl::StatusOr<CallInput> ToCallInput(const Request& request) {
   const absl::StatusOr<RequestId> id = ParseRequestId(request.request_id());
   if (!id.ok()) return id.status();
   if (absl::Status status = CheckMethod(request.method()); !status.ok()) return status;
-  if (absl::Status status = CheckClientId(request.client_id()); !status.ok()) return status;
-  auto watermark = ReadWatermark(request.watermark(), request.client_id());
-  if (!watermark.ok()) return watermark.status();
   absl::StatusOr<Json> params = ParamsFromProto(request.params());
   if (!params.ok()) return params.status();
   input.id = *id;
   input.id_text = CanonicalRequestId(request.request_id());
   input.method = request.method();
-  input.client_id = request.client_id();
-  input.watermark = *watermark;
   input.params = *std::move(params);
   return input;
 }

@@ -76,12 +76,6 @@ TEST_F(FunctionServiceTest, ErrorsIncludeACodeAReasonAndTheClock) {
   request.set_request_id("not a name");
   expect(request, StatusCode::INVALID_ARGUMENT, "REQUEST_ID_INVALID");
   request = Request(2, "echo");
-  request.set_client_id("\n");
-  expect(request, StatusCode::INVALID_ARGUMENT, "CLIENT_ID_INVALID");
-  request.set_client_id("me");
-  request.set_watermark(IdText(3));  // An id of version 4.
-  expect(request, StatusCode::INVALID_ARGUMENT, "WATERMARK_INVALID");
-  request = Request(2, "echo");
   (*request.mutable_params()->mutable_fields())["n"].set_number_value(
       std::numeric_limits<double>::infinity());
   expect(request, StatusCode::INVALID_ARGUMENT, "PARAMS_NOT_JSON");

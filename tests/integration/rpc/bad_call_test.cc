@@ -90,15 +90,6 @@ TEST_F(CallValidationTest, RejectsInvalidParams) {
   Expect(client_->Call(request), absl::StatusCode::kOutOfRange, "CLOCK_TOO_FAR_AHEAD");
 }
 
-TEST_F(CallValidationTest, RejectsInvalidClientIdsAndWatermarks) {
-  rpc::v1::CallRequest request = MakeCall(kId, "add", R"({"a":1,"b":2})");
-  request.set_client_id(std::string(65, 'x'));
-  Expect(client_->Call(request), absl::StatusCode::kInvalidArgument, "CLIENT_ID_INVALID");
-  request.set_client_id("c");
-  request.set_watermark(kId);
-  Expect(client_->Call(request), absl::StatusCode::kInvalidArgument, "WATERMARK_INVALID");
-}
-
 TEST_F(CallValidationTest, RejectsAReusedRequestId) {
   ASSERT_TRUE(client_->Call(kId, "add", R"({"a":1,"b":2})").ok());
   Expect(client_->Call(kId, "add", R"({"a":1,"b":3})"), absl::StatusCode::kInvalidArgument,
