@@ -99,7 +99,7 @@ std::string IdBytes(const rpc::RequestId& id) {
 
 std::string StateOf(uint64_t clock_limit, uint64_t revision) {
   std::string state;
-  for (const uint64_t number : {clock_limit, kWallMs - 5, revision}) kv::PutVarint(number, &state);
+  for (const uint64_t number : {clock_limit, revision}) kv::PutVarint(number, &state);
   return FrameOf("state") + FrameOf(state);
 }
 
@@ -119,13 +119,12 @@ void AddStoreSeeds(std::vector<Seed>* seeds) {
     pair->set_mod_revision(revision);
   };
   found(codec.RecordKey(kSeedId), "text", 8);
-  found("expiry_bound", "00000000000000000007", 1);
+  found("format", "1", 1);
   seeds->push_back({"call_records", "etcd", Bytes({2}) + response.SerializeAsString()});
   response.mutable_responses(0)->mutable_response_range()->mutable_kvs(0)->set_mod_revision(0);
   seeds->push_back({"call_records", "finding_no_revision", Bytes({2}) + response.SerializeAsString()});
   response.clear_responses();
   found("format", "1", 1);
-  found("expiry_bound", "00000000000000000007", 1);
   found("clock", "00000000000000000007", 1);
   seeds->push_back({"call_records", "etcd_clock", Bytes({2}) + response.SerializeAsString()});
 }

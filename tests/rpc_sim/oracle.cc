@@ -92,14 +92,13 @@ void Oracle::ExpiryBoundRaised(uint64_t expiry_bound_ms) {
   present_ms = std::max(present_ms, expiry_bound_ms);
 }
 
-void Oracle::FoundExpired(const RequestId& id, uint64_t old_expiry_bound_ms) {
+void Oracle::FoundExpired(const RequestId& id) {
   ids_[id].expired = true;
   const uint64_t minted_ms = id.minted_ms().value_or(UINT64_MAX);
   const auto expiry_bound = expiry_bounds_ms_.find(minted_ms / kDayMs);
   journal_.Expect(CheckId::kExpired,
-                  minted_ms <= old_expiry_bound_ms ||
-                      (expiry_bound != expiry_bounds_ms_.end() && minted_ms <= expiry_bound->second),
-                  Name(id), " counts as expired, but no equally recent id of its day has expired");
+                  expiry_bound != expiry_bounds_ms_.end() && minted_ms <= expiry_bound->second, Name(id),
+                  " counts as expired, but no equally recent id of its day has expired");
 }
 
 uint64_t Oracle::Started(const IncarnationFacts& incarnation, const FunctionSpec& spec,

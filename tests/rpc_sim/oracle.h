@@ -42,7 +42,7 @@ class Oracle {
   void Deleted(const RequestId& id);
   void ExpiryBoundRaised(uint64_t expiry_bound_ms);
   // The store has no record of the id and reports it as expired.
-  void FoundExpired(const RequestId& id, uint64_t old_expiry_bound_ms);
+  void FoundExpired(const RequestId& id);
 
   // Events of runs. Started returns the run's number in the oracle, which the run's outcome contains.
   uint64_t Started(const IncarnationFacts& incarnation, const FunctionSpec& spec, const RunRequest& request);

@@ -74,7 +74,6 @@ Setup DrawSetup(uint64_t seed) {
     setup.active_ms += 8000;
     setup.jobs += 40;
   }
-  if (random.Percent(10)) setup.old_expiry_bound_ms = kEpochMs + kSiteJumpMs;
   setup.client_crashes = Sometimes(&random, 3);
   setup.bursts = Sometimes(&random, 2);
   setup.swaps = random.Percent(30) ? random.Between(1, 4) : 0;

@@ -62,9 +62,8 @@ struct Setup {
   size_t stops = 0;  // Orderly shutdowns of a server.
   size_t wall_jumps = 0;
   size_t site_jumps = 0;  // The wall clocks of all servers and clients jump together by kSiteJumpMs.
-  uint64_t old_expiry_bound_ms = 0;  // Left in the stores by an earlier software version.
-  size_t cuts = 0;                   // Between a server and the shared store.
-  size_t outages = 0;                // Of the shared store.
+  size_t cuts = 0;        // Between a server and the shared store.
+  size_t outages = 0;     // Of the shared store.
   size_t client_crashes = 0;
   size_t bursts = 0;
   size_t swaps = 0;  // Of a server's functions.

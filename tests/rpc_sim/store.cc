@@ -21,8 +21,7 @@ std::vector<RequestId> IdsOf(const StoreOperation& operation) {
 }
 
 const char* NameOf(const StoreOperation& operation) {
-  static constexpr const char* kNames[] = {"get",  "create", "replace", "expire",
-                                           "scan", "find",   "reserve", "cap"};
+  static constexpr const char* kNames[] = {"get", "create", "replace", "expire", "scan", "find", "reserve"};
   return kNames[operation.index()];
 }
 
@@ -38,9 +37,7 @@ std::string Describe(const StoreOperation& operation) {
 bool Store::IsChange(const StoreOperation& operation) const {
   return std::holds_alternative<CreateRecord>(operation) ||
          std::holds_alternative<ReplaceRecord>(operation) ||
-         std::holds_alternative<ExpireRecords>(operation) ||
-         std::holds_alternative<ReserveClock>(operation) ||
-         std::holds_alternative<CapOldExpiryBound>(operation);
+         std::holds_alternative<ExpireRecords>(operation) || std::holds_alternative<ReserveClock>(operation);
 }
 
 StoreAnswer Store::Unavailable(uint64_t number) {
@@ -63,7 +60,7 @@ StoreAnswer Store::Apply(size_t server, const NumberedOperation& operation) {
                     kVerdicts[static_cast<int>(answer.verdict)], answer.record ? " " : "",
                     answer.record ? answer.record->value : "");
   if (answer.verdict == StoreAnswer::Verdict::kExpired) {
-    env_.oracle->FoundExpired(IdsOf(operation.operation).front(), table_.old_expiry_bound_ms());
+    env_.oracle->FoundExpired(IdsOf(operation.operation).front());
   }
   if (answer.verdict != StoreAnswer::Verdict::kDone) return answer;
   if (const auto* create = std::get_if<CreateRecord>(&operation.operation)) {

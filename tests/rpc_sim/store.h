@@ -34,9 +34,7 @@ class Store {
     uint64_t clock_start = 0;
   };
 
-  Store(Environment environment, Random random) : env_(environment), random_(random) {
-    table_.SetOldExpiryBound(env_.setup->old_expiry_bound_ms);
-  }
+  Store(Environment environment, Random random) : env_(environment), random_(random) {}
   virtual ~Store() = default;
 
   // Begins an incarnation of the server. Returns nothing if the store is unreachable. Answers to earlier

@@ -334,7 +334,6 @@ void Engine::Sweep(const Times& now) {
   pending.purpose = Pending::Purpose::kSweep;
   const std::optional<ScanRecords> scan = sweeper_.NextPage(now.steady_ms);
   if (!scan) return;
-  if (!scan->after) SubmitUntracked(CapOldExpiryBound{now.wall_ms});
   Submit(*scan, std::move(pending));
 }
 

@@ -346,20 +346,6 @@ TEST_F(EngineRecoveryTest, ExpiresRecordsWrittenWhileTheClockWasAhead) {
   EXPECT_EQ(DecodeRecord(table_.records().at(RandomId(2)).value)->state, Record::State::kExpired);
 }
 
-TEST_F(EngineRecoveryTest, CapsAFutureExpiryBoundOfAnEarlierVersion) {
-  table_.SetOldExpiryBound(kWallMs + kYearMs);
-  server_.Crash();
-  EngineServer next(&table_, "T");
-  next.Pass(50);
-  next.Call(IdAt(next.now()->wall_ms + 1, 1), "once");
-  next.Settle();
-  EXPECT_EQ(next.starts().size(), 1u);
-  const CallerId earlier = next.Call(kId, "once");
-  next.Settle();
-  EXPECT_EQ(ReasonOf(next, earlier), "REQUEST_ID_EXPIRED")
-      << "the call may have run before its record was deleted";
-}
-
 TEST_F(EngineRecoveryTest, RemembersExpiredIdsWithoutACreationTime) {
   RunToEnd(Input(RandomId(1)));
   EXPECT_EQ(ReasonAfter(2 * kDayMs, Input(RandomId(1))), "REQUEST_ID_EXPIRED");

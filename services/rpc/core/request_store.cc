@@ -243,7 +243,7 @@ void RecordTable::Do(const ReplaceRecord& replace, StoreAnswer* answer) {
 
 bool RecordTable::IsExpired(const RequestId& id) const {
   const std::optional<uint64_t> minted_ms = id.minted_ms();
-  return minted_ms && (*minted_ms <= old_expiry_bound_ms_ || expiry_bounds_.Covers(*minted_ms));
+  return minted_ms && expiry_bounds_.Covers(*minted_ms);
 }
 
 void RecordTable::Do(const ExpireRecords& expiration, StoreAnswer*) {
@@ -267,10 +267,6 @@ void RecordTable::Do(const FindOwner& find, StoreAnswer* answer) {
 
 void RecordTable::Do(const ReserveClock& reserve, StoreAnswer*) {
   clock_limit_ = std::max(clock_limit_, reserve.limit);
-}
-
-void RecordTable::Do(const CapOldExpiryBound& cap, StoreAnswer*) {
-  old_expiry_bound_ms_ = std::min(old_expiry_bound_ms_, cap.now_ms);
 }
 
 }  // namespace lamppost::rpc

@@ -109,15 +109,8 @@ struct ReserveClock {
   uint64_t limit = 0;
 };
 
-// Lowers the expiry bound of earlier software versions to now_ms, if it is above. These versions had a single
-// bound for all days. A wrong clock could move it into the future, so that every call was rejected.
-// CreateRecord still respects this bound. kDone.
-struct CapOldExpiryBound {
-  uint64_t now_ms = 0;
-};
-
-using StoreOperation = std::variant<GetRecord, CreateRecord, ReplaceRecord, ExpireRecords, ScanRecords,
-                                    FindOwner, ReserveClock, CapOldExpiryBound>;
+using StoreOperation =
+    std::variant<GetRecord, CreateRecord, ReplaceRecord, ExpireRecords, ScanRecords, FindOwner, ReserveClock>;
 
 inline constexpr size_t kExpireRecordsMax = 100;
 
@@ -226,9 +219,6 @@ class RecordTable {
   const std::map<RequestId, StoredRecord>& records() const { return records_; }
   // True if the id's creation time is covered by an expiry bound.
   bool IsExpired(const RequestId& id) const;
-  // As left by an earlier software version; see CapOldExpiryBound.
-  uint64_t old_expiry_bound_ms() const { return old_expiry_bound_ms_; }
-  void SetOldExpiryBound(uint64_t expiry_bound_ms) { old_expiry_bound_ms_ = expiry_bound_ms; }
   // The greatest reserved counter.
   uint64_t clock_limit() const { return clock_limit_; }
 
@@ -240,12 +230,10 @@ class RecordTable {
   void Do(const ScanRecords& scan, StoreAnswer* answer);
   void Do(const FindOwner& find, StoreAnswer* answer);
   void Do(const ReserveClock& reserve, StoreAnswer* answer);
-  void Do(const CapOldExpiryBound& cap, StoreAnswer* answer);
 
   std::map<RequestId, StoredRecord> records_;
   std::set<std::string> owners_;
   ExpiryBounds expiry_bounds_;
-  uint64_t old_expiry_bound_ms_ = 0;
   uint64_t clock_limit_ = 0;
   uint64_t revision_ = 0;  // The latest revision of any record.
 };

@@ -13,6 +13,11 @@ constexpr uint64_t kRetryMs = 1000;
 // The number of checkpoints per retention time. A record may be kept longer by one interval.
 constexpr uint64_t kCheckpoints = 8;
 
+// Never 0, which in ExpireRecords means no bound.
+uint64_t ExpiryBoundFor(uint64_t minted_ms) {
+  return std::max<uint64_t>(minted_ms, 1);
+}
+
 std::string MarkOf(const Record& record) {
   Record mark;
   mark.state = Record::State::kExpired;
@@ -54,7 +59,7 @@ void Sweeper::PageFailed(uint64_t steady_ms) {
 
 StoreOperation Sweeper::MakeExpiration(const StoredRecord& stored, const Record& record) {
   if (const auto minted_ms = stored.id.minted_ms()) {
-    return ExpireRecords{*minted_ms, {{stored.id, stored.revision}}};
+    return ExpireRecords{ExpiryBoundFor(*minted_ms), {{stored.id, stored.revision}}};
   }
   return ReplaceRecord{stored.id, stored.revision, MarkOf(record)};
 }
@@ -79,7 +84,7 @@ Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64
     if (record->state == Record::State::kRunning) {
       if (old) page.suspects.push_back(stored);
     } else if (old && minted_ms) {
-      const uint64_t expiry_bound_ms = *minted_ms;
+      const uint64_t expiry_bound_ms = ExpiryBoundFor(*minted_ms);
       if (expirations.empty() || expirations.back().records.size() == kExpireRecordsMax ||
           DayOf(expirations.back().expiry_bound_ms) != DayOf(expiry_bound_ms)) {
         expirations.emplace_back();

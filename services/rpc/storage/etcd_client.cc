@@ -196,12 +196,12 @@ const mvccpb::KeyValue* Found(const TxnResponse& response, int index) {
 class Encoder {
  public:
   Encoder(const std::string& records_prefix, const std::string& owners_prefix,
-          const std::string& expiry_bounds_prefix, const std::string& old_expiry_bound_key,
+          const std::string& expiry_bounds_prefix, const std::string& format_key,
           const std::string& clock_key)
       : records_prefix_(records_prefix),
         owners_prefix_(owners_prefix),
         expiry_bounds_prefix_(expiry_bounds_prefix),
-        old_expiry_bound_key_(old_expiry_bound_key),
+        format_key_(format_key),
         clock_key_(clock_key) {}
 
   TxnRequest operator()(const GetRecord& get) const {
@@ -218,7 +218,7 @@ class Encoder {
     IsNotExpired(create.id, &request);
     Write(RecordKey(create.id), create.value, request.add_success());
     Read(RecordKey(create.id), request.add_failure());
-    Read(old_expiry_bound_key_, request.add_failure());
+    Read(format_key_, request.add_failure());
     return request;
   }
 
@@ -234,7 +234,7 @@ class Encoder {
   TxnRequest operator()(const ExpireRecords& expiration) const {
     TxnRequest request;
     // Requires the store's own keys. Without them, a record that is deleted here could be created again.
-    Exists(old_expiry_bound_key_, request.add_compare());
+    Exists(format_key_, request.add_compare());
     if (expiration.expiry_bound_ms != 0) {
       // Deletes lower bounds of the same day, which are redundant. A higher bound may remain.
       const std::string key = ExpiryBoundKey(expiration.expiry_bound_ms);
@@ -278,21 +278,14 @@ class Encoder {
     return request;
   }
 
-  TxnRequest operator()(const CapOldExpiryBound& cap) const {
-    TxnRequest request;
-    IsLess(old_expiry_bound_key_, cap.now_ms, request.add_compare());
-    request.mutable_compare(0)->set_result(Compare::GREATER);
-    Write(old_expiry_bound_key_, NumberText(cap.now_ms), request.add_success());
-    return request;
-  }
-
  private:
   static uint64_t NextDayMs(uint64_t ms) { return (ms / kExpiryDayMs + 1) * kExpiryDayMs; }
   std::string ExpiryBoundKey(uint64_t ms) const { return expiry_bounds_prefix_ + NumberText(ms); }
   void IsNotExpired(const RequestId& id, TxnRequest* request) const {
     const std::optional<uint64_t> minted_ms = id.minted_ms();
     if (!minted_ms) return;
-    IsLess(old_expiry_bound_key_, *minted_ms, request->add_compare());
+    // If the keys of the store have been deleted, a missing bound proves nothing.
+    Exists(format_key_, request->add_compare());
     IsEmpty(ExpiryBoundKey(*minted_ms), ExpiryBoundKey(NextDayMs(*minted_ms)), request->add_compare());
   }
   std::string RecordKey(const RequestId& id) const { return records_prefix_ + ToString(id); }
@@ -300,7 +293,7 @@ class Encoder {
   const std::string& records_prefix_;
   const std::string& owners_prefix_;
   const std::string& expiry_bounds_prefix_;
-  const std::string& old_expiry_bound_key_;
+  const std::string& format_key_;
   const std::string& clock_key_;
 };
 
@@ -322,8 +315,7 @@ class Decoder {
       answer_->verdict = StoreAnswer::Verdict::kConflict;
       return TakeRecord(record);
     }
-    if (Found(response_, 1) == nullptr || !create.id.minted_ms())
-      return EtcdDamaged("its expiry bound is missing");
+    if (Found(response_, 1) == nullptr || !create.id.minted_ms()) return EtcdDamaged("its format is missing");
     answer_->verdict = StoreAnswer::Verdict::kExpired;
     return absl::OkStatus();
   }
@@ -335,7 +327,7 @@ class Decoder {
   }
 
   absl::Status operator()(const ExpireRecords&) const {
-    return response_.succeeded() ? absl::OkStatus() : EtcdDamaged("its expiry bound is missing");
+    return response_.succeeded() ? absl::OkStatus() : EtcdDamaged("its format is missing");
   }
 
   absl::Status operator()(const ScanRecords& scan) const {
@@ -358,8 +350,6 @@ class Decoder {
     const bool exists = response_.succeeded() || Found(response_, 0) != nullptr;
     return exists ? absl::OkStatus() : EtcdDamaged("its clock is missing");
   }
-
-  absl::Status operator()(const CapOldExpiryBound&) const { return absl::OkStatus(); }
 
  private:
   // Keys written by a transaction have the revision of the response.
@@ -398,14 +388,12 @@ EtcdCodec::EtcdCodec(absl::string_view name)
       records_prefix_(prefix_ + "records/"),
       owners_prefix_(prefix_ + "owners/"),
       expiry_bounds_prefix_(prefix_ + "expiry_bounds/"),
-      old_expiry_bound_key_(prefix_ + "expiry_bound"),
       clock_key_(prefix_ + "clock"),
       format_key_(prefix_ + "format") {}
 
 TxnRequest EtcdCodec::Encode(const StoreOperation& operation) const {
-  return std::visit(
-      Encoder(records_prefix_, owners_prefix_, expiry_bounds_prefix_, old_expiry_bound_key_, clock_key_),
-      operation);
+  return std::visit(Encoder(records_prefix_, owners_prefix_, expiry_bounds_prefix_, format_key_, clock_key_),
+                    operation);
 }
 
 StoreAnswer EtcdCodec::Decode(const NumberedOperation& operation, const TxnResponse& response) const {
@@ -419,7 +407,6 @@ TxnRequest EtcdCodec::EncodeSetUp() const {
   TxnRequest request;
   IsMissing(format_key_, request.add_compare());
   Write(format_key_, kEtcdFormat, request.add_success());
-  Write(old_expiry_bound_key_, NumberText(0), request.add_success());
   Write(clock_key_, NumberText(0), request.add_success());
   return request;
 }
@@ -427,7 +414,6 @@ TxnRequest EtcdCodec::EncodeSetUp() const {
 TxnRequest EtcdCodec::EncodeReadClock() const {
   TxnRequest request;
   Read(format_key_, request.add_success());
-  Read(old_expiry_bound_key_, request.add_success());
   Read(clock_key_, request.add_success());
   return request;
 }
@@ -441,8 +427,7 @@ absl::StatusOr<uint64_t> EtcdCodec::DecodeReadClock(const TxnResponse& response)
                                   absl::CEscape(format->value().substr(0, kShownFormatBytesMax)),
                                   "\"; this version only reads format ", kEtcdFormat));
   }
-  if (Found(response, 1) == nullptr) return EtcdDamaged("its expiry bound is missing");
-  const mvccpb::KeyValue* const clock = Found(response, 2);
+  const mvccpb::KeyValue* const clock = Found(response, 1);
   uint64_t limit = 0;
   if (clock == nullptr || clock->value().size() != kNumberDigits ||
       !absl::SimpleAtoi(clock->value(), &limit) || limit > LamportClock::kLimitMax) {

@@ -70,7 +70,7 @@ void SetTimeout(absl::Duration timeout, grpc::ClientContext* context);
 // transaction, so it is atomic, and durable once answered.
 //
 // Keys below /lamppost/rpc/NAME/ (docs/on-disk-format.md): records/ID, owners/NAME, expiry_bounds/MS,
-// expiry_bound (of earlier versions), clock, format. The revision of a record is etcd's mod_revision, which
+// clock, format. The revision of a record is etcd's mod_revision, which
 // is never reused.
 //
 // Pure; thread-safe.
@@ -83,7 +83,7 @@ class EtcdCodec {
   // The answer has the status DATA_LOSS (DATA_CORRUPT) if the data in etcd is invalid.
   StoreAnswer Decode(const NumberedOperation& operation, const etcdserverpb::TxnResponse& response) const;
 
-  // Creates the keys for format, clock and old expiry bound if there is no format.
+  // Creates the keys for format and clock if there is no format.
   etcdserverpb::TxnRequest EncodeSetUp() const;
   // Reads these keys.
   etcdserverpb::TxnRequest EncodeReadClock() const;
@@ -101,7 +101,6 @@ class EtcdCodec {
   const std::string records_prefix_;
   const std::string owners_prefix_;
   const std::string expiry_bounds_prefix_;
-  const std::string old_expiry_bound_key_;
   const std::string clock_key_;
   const std::string format_key_;
 };

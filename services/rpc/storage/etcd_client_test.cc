@@ -37,7 +37,7 @@ TEST_F(EtcdCodecTest, PrefixesKeysWithTheFleetName) {
   EXPECT_EQ(codec_.OwnerKey("me"), "/lamppost/rpc/fleet/owners/me");
 }
 
-TEST_F(EtcdCodecTest, ReportsAMissingExpiryBoundAsDataCorruption) {
+TEST_F(EtcdCodecTest, ReportsAMissingFormatAsDataCorruption) {
   TxnResponse response;
   AddMissingKey(&response);
   AddMissingKey(&response);
@@ -45,7 +45,7 @@ TEST_F(EtcdCodecTest, ReportsAMissingExpiryBoundAsDataCorruption) {
   EXPECT_EQ(Reason(ExpireRecords{1, {}}, TxnResponse()), "DATA_CORRUPT");
   response.clear_responses();
   AddMissingKey(&response);
-  AddExistingKey(&response, "/lamppost/rpc/fleet/expiry_bound", number_);
+  AddExistingKey(&response, "/lamppost/rpc/fleet/format", "1");
   EXPECT_EQ(codec_.Decode({1, CreateRecord{IdAt(1), ""}}, response).verdict, StoreAnswer::Verdict::kExpired);
 }
 
@@ -91,12 +91,11 @@ TEST_F(EtcdCodecTest, ReturnsAtMostTheRequestedNumberOfRecords) {
 TEST_F(EtcdCodecTest, ReadsTheClockOnlyIfAllMetadataIsValid) {
   TxnResponse response;
   AddExistingKey(&response, "format", "1");
-  AddExistingKey(&response, "expiry_bound", number_);
   AddExistingKey(&response, "clock", number_);
   EXPECT_EQ(codec_.DecodeReadClock(response).value(), 7u);
   // The last one is a valid number, but leaves no counters above it.
   for (const char* clock : {"7", "0000000000000000000x", "18446744073709551615"}) {
-    response.mutable_responses(2)->mutable_response_range()->mutable_kvs(0)->set_value(clock);
+    response.mutable_responses(1)->mutable_response_range()->mutable_kvs(0)->set_value(clock);
     EXPECT_EQ(ErrorReason(codec_.DecodeReadClock(response).status()), "DATA_CORRUPT") << clock;
   }
   response.mutable_responses(0)->mutable_response_range()->mutable_kvs(0)->set_value("2");

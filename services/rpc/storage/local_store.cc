@@ -73,7 +73,6 @@ absl::StatusOr<StoredRecord> DecodeStored(absl::string_view key, absl::string_vi
 std::string StagedRecords::Encode(const State& state) {
   std::string text;
   kv::PutVarint(state.clock_limit, &text);
-  kv::PutVarint(state.old_expiry_bound_ms, &text);
   kv::PutVarint(state.revision, &text);
   return text;
 }
@@ -82,7 +81,6 @@ absl::StatusOr<StagedRecords::State> StagedRecords::Decode(absl::string_view tex
   kv::Decoder decoder(text);
   State state;
   state.clock_limit = decoder.Varint();
-  state.old_expiry_bound_ms = decoder.Varint();
   state.revision = decoder.Varint();
   if (!decoder.Done() || state.clock_limit > LamportClock::kLimitMax || state.revision > kRevisionMax) {
     return Damaged("its state cannot be read");
@@ -180,7 +178,7 @@ uint64_t StagedRecords::Put(const RequestId& id, const std::string& value) {
 
 bool StagedRecords::IsExpired(const RequestId& id) const {
   const std::optional<uint64_t> minted_ms = id.minted_ms();
-  return minted_ms && (*minted_ms <= state_.old_expiry_bound_ms || expiry_bounds_.Covers(*minted_ms));
+  return minted_ms && expiry_bounds_.Covers(*minted_ms);
 }
 
 absl::Status StagedRecords::Do(const GetRecord& get, StoreAnswer* answer) {
@@ -262,13 +260,6 @@ absl::Status StagedRecords::Do(const FindOwner& find, StoreAnswer* answer) {
 absl::Status StagedRecords::Do(const ReserveClock& reserve, StoreAnswer*) {
   if (reserve.limit <= state_.clock_limit) return absl::OkStatus();
   state_.clock_limit = reserve.limit;
-  state_changed_ = true;
-  return absl::OkStatus();
-}
-
-absl::Status StagedRecords::Do(const CapOldExpiryBound& cap, StoreAnswer*) {
-  if (state_.old_expiry_bound_ms <= cap.now_ms) return absl::OkStatus();
-  state_.old_expiry_bound_ms = cap.now_ms;
   state_changed_ = true;
   return absl::OkStatus();
 }

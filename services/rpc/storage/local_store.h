@@ -28,9 +28,8 @@ namespace lamppost::rpc {
 // Request records over a kv::Storage. Applies operations in order to the stored and staged records; a commit
 // makes all staged changes durable at once.
 //
-// Layout (docs/on-disk-format.md): meta has `format`, `state` (clock limit, revision, the expiry bound of
-// earlier versions) and an expiry bound for each day. data maps the 16 bytes of an id to the record's
-// revision and value.
+// Layout (docs/on-disk-format.md): meta has `format`, `state` (clock limit, revision) and an expiry bound for
+// each day. data maps the 16 bytes of an id to the record's revision and value.
 //
 // Not thread-safe.
 class StagedRecords {
@@ -55,7 +54,6 @@ class StagedRecords {
  private:
   struct State {
     uint64_t clock_limit = 0;
-    uint64_t old_expiry_bound_ms = 0;
     uint64_t revision = 0;  // The latest revision of any record.
   };
 
@@ -75,7 +73,6 @@ class StagedRecords {
   absl::Status Do(const ScanRecords& scan, StoreAnswer* answer);
   absl::Status Do(const FindOwner& find, StoreAnswer* answer);
   absl::Status Do(const ReserveClock& reserve, StoreAnswer* answer);
-  absl::Status Do(const CapOldExpiryBound& cap, StoreAnswer* answer);
 
   kv::Storage* const storage_;
   const std::string owner_;

@@ -104,27 +104,6 @@ TEST(StagedRecordsTest, ReportsDamagedRecords) {
   }
 }
 
-// Earlier versions had one expiry bound for all days. A clock that was a year ahead raised it for a whole
-// year.
-TEST(StagedRecordsTest, CapsTheExpiryBoundOfAnEarlierVersion) {
-  kv::MemoryStorage storage;
-  ASSERT_TRUE(StagedRecords(&storage, "me").Load().ok());
-  std::string state;
-  for (const uint64_t number : {0, 200, 1}) kv::PutVarint(number, &state);
-  kv::WriteBatch batch;
-  batch.Put(kv::Space::kMeta, "state", state);
-  ASSERT_TRUE(storage.Commit(batch, kv::Durability::kSync).ok());
-  StagedRecords before(&storage, "me");
-  ASSERT_TRUE(before.Load().ok());
-  EXPECT_EQ(before.Apply({0, CreateRecord{IdAt(150), ""}}).verdict, StoreAnswer::Verdict::kExpired);
-  before.Apply({0, CapOldExpiryBound{100}});
-  ASSERT_TRUE(before.Commit().ok());
-  StagedRecords after(&storage, "me");
-  ASSERT_TRUE(after.Load().ok());
-  EXPECT_EQ(after.Apply({0, CreateRecord{IdAt(100), ""}}).verdict, StoreAnswer::Verdict::kExpired);
-  EXPECT_EQ(after.Apply({0, CreateRecord{IdAt(101), ""}}).verdict, StoreAnswer::Verdict::kDone);
-}
-
 // With such a state, the next revision would be 0, or no more counters could be reserved.
 TEST(StagedRecordsTest, ReportsExhaustedCountersAsDataCorruption) {
   kv::MemoryStorage storage;
@@ -132,7 +111,7 @@ TEST(StagedRecordsTest, ReportsExhaustedCountersAsDataCorruption) {
   for (const auto& [clock_limit, revision] :
        {std::pair(UINT64_MAX, uint64_t{1}), std::pair(uint64_t{1}, UINT64_MAX)}) {
     std::string state;
-    for (const uint64_t number : {clock_limit, uint64_t{0}, revision}) kv::PutVarint(number, &state);
+    for (const uint64_t number : {clock_limit, revision}) kv::PutVarint(number, &state);
     kv::WriteBatch batch;
     batch.Put(kv::Space::kMeta, "state", state);
     ASSERT_TRUE(storage.Commit(batch, kv::Durability::kSync).ok());

@@ -158,15 +158,6 @@ TEST_P(RequestStoreContractTest, KeepsASeparateExpiryBoundForEachDay) {
   }
 }
 
-// Only stores of earlier software versions have an old bound, so this has no effect here.
-TEST_P(RequestStoreContractTest, CappingTheOldExpiryBoundChangesNoOtherBound) {
-  ExpectVerdict(Verdict::kDone, ExpireRecords{1000, {}});
-  ExpectVerdict(Verdict::kDone, CapOldExpiryBound{10});
-  ExpectVerdict(Verdict::kDone, CapOldExpiryBound{2000});
-  ExpectVerdict(Verdict::kExpired, CreateRecord{IdAt(1000), "value"});
-  Create(IdAt(1001), "value");
-}
-
 TEST_P(RequestStoreContractTest, ReturnsTheExistingRecordOfAnExpiredId) {
   Create(IdAt(1000), "value");
   ExpectVerdict(Verdict::kDone, ExpireRecords{1000, {}});
