@@ -22,6 +22,7 @@ Engine::Engine(EngineOptions options, LamportClock* clock, std::string owner,
 Engine::~Engine() = default;
 
 void Engine::Call(CallerId caller, CallInput input, const Times& now) {
+  LAMPPOST_CHECK(!callers_.contains(caller), "a caller waits for one request at a time");
   if (draining_) return ReplyTo(caller, ShuttingDown());
   const std::string params = CanonicalText(input.params);
   std::string fingerprint = Fingerprint(input.method, params);
@@ -34,7 +35,7 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   };
   if (const auto it = requests_.find(input.id); it != requests_.end()) {
     Request* const request = it->second.get();
-    if (request->fingerprint != fingerprint) return reject(Reused());
+    if (request->fingerprint != fingerprint) return reject(RequestIdReused());
     request->log_number = log_number;  // The log may have dropped the entry of an earlier run.
     return Join(request, caller, input);
   }
@@ -47,7 +48,7 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   auto owned = std::make_unique<Request>();
   Request* const request = owned.get();
   request->function = registry_->Find(input.method);
-  request->refusal = RefusalIfNew(input, request->function.get());
+  request->rejection = CheckNewCall(input, request->function.get());
   request->fingerprint = std::move(fingerprint);
   request->params_bytes = params.size();
   request->log_number = log_number;
@@ -63,7 +64,8 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
 // A call whose run is under way is never too old. Otherwise a rejected caller could see its function start
 // afterwards.
 absl::Status Engine::CheckAge(const CallInput& input, const Times& now) const {
-  if (sweeper_.IsTooOld(input.id, now.wall_ms)) return Expired("it is older than the retention time");
+  if (sweeper_.IsTooOld(input.id, now.wall_ms))
+    return RequestIdExpired("it is older than the retention time");
   if (sweeper_.IsFromTheFuture(input.id, now.wall_ms)) {
     return MakeError(absl::StatusCode::kOutOfRange, "REQUEST_ID_FROM_THE_FUTURE",
                      "the request id was created by a clock that is far ahead of the server's clock");
@@ -72,7 +74,7 @@ absl::Status Engine::CheckAge(const CallInput& input, const Times& now) const {
 }
 
 // Not final: a recorded outcome is returned even if its function no longer exists.
-absl::Status Engine::RefusalIfNew(const CallInput& input, const Function* function) const {
+absl::Status Engine::CheckNewCall(const CallInput& input, const Function* function) const {
   if (function == nullptr) return registry_->UnknownError(input.method);
   if (absl::Status status = function->params->Check(input.params); !status.ok()) return status;
   return sweeper_.CheckRoom(input.id);
@@ -88,14 +90,14 @@ void Engine::Join(Request* request, CallerId caller, const CallInput& input) {
   if (request->progress) output_.progress_updates.push_back({caller, *request->progress});
   if (request->phase != Request::Phase::kRunning || !request->abandon_at_ms) return;
   request->abandon_at_ms.reset();
-  ArmRun(request);
+  SetRunTimer(request);
 }
 
 // Usually takes one operation: if a slot is free, creates the record at once, and an existing record is
 // returned as a conflict. Without a free slot, the store must be queried first, because a recorded call may
 // not be rejected.
 void Engine::Admit(Request* request, const Times& now) {
-  if (request->refusal.ok() &&
+  if (request->rejection.ok() &&
       limiter_.Take(request->input.method, request->function->spec.concurrency_max)) {
     return BeginRecording(request, now);
   }
@@ -114,17 +116,18 @@ void Engine::Leave(CallerId caller, const Times& now) {
   if (it == callers_.end()) return;
   Request* const request = requests_.at(it->second).get();
   callers_.erase(it);
-  request->callers.erase(std::find(request->callers.begin(), request->callers.end(), caller));
+  const size_t erased = std::erase(request->callers, caller);
+  LAMPPOST_CHECK(erased == 1, "a request must list each of its callers once");
   if (!request->callers.empty()) return;
   switch (request->phase) {
     case Request::Phase::kLooking:
-    case Request::Phase::kElsewhere:
+    case Request::Phase::kRunningElsewhere:
     case Request::Phase::kWaiting:
-      return Refuse(request, Abandoned());  // Nothing has been started for it.
+      return Reject(request, AllCallersLeft());  // Nothing has been started for it.
     case Request::Phase::kRunning:
       if (request->function->spec.when_abandoned != WhenAbandoned::kKill) return;
       request->abandon_at_ms = now.steady_ms + request->function->spec.abandon_grace_ms;
-      return ArmRun(request);
+      return SetRunTimer(request);
     case Request::Phase::kRecording:
     case Request::Phase::kStoring:
       return;
@@ -136,7 +139,9 @@ void Engine::ReplyTo(CallerId caller, absl::StatusOr<CallReply> reply) {
   output_.replies.push_back({caller, std::move(reply)});
 }
 
-void Engine::Reply(Request* request, const Outcome& outcome) {
+void Engine::ReplyWithOutcome(Request* request) {
+  LAMPPOST_CHECK(request->record.state == Record::State::kDone, "a reply needs an outcome");
+  const Outcome& outcome = request->record.outcome;
   call_log_.Finished(request->log_number, outcome);
   for (const CallerId caller : request->callers) {
     const Replay replay = caller == request->first_caller ? Replay::kFirst : Replay::kReplayed;
@@ -146,18 +151,19 @@ void Engine::Reply(Request* request, const Outcome& outcome) {
   Erase(request);
 }
 
-void Engine::Refuse(Request* request, const absl::Status& status) {
+void Engine::Reject(Request* request, const absl::Status& status) {
   call_log_.Aborted(request->log_number, status);
   for (const CallerId caller : request->callers) ReplyTo(caller, status);
   Erase(request);
 }
 
-// The request must have released its slot, if any.
+// REQUIRES: the request has released its slot, if any, and its run has ended.
 void Engine::Erase(Request* request) {
+  LAMPPOST_CHECK(!runs_.contains(request->run), "a request must outlive its run");
+  LAMPPOST_CHECK(params_bytes_ >= request->params_bytes, "the params of a request are not counted");
   if (request->phase == Request::Phase::kWaiting) limiter_.Withdraw(request->input.method, request->id());
   if (request->operation != 0) pending_.erase(request->operation);
-  if (request->wake_ms != 0) timers_.erase({request->wake_ms, request->id()});
-  runs_.erase(request->run);
+  ClearTimer(request);
   params_bytes_ -= request->params_bytes;
   requests_.erase(RequestId(request->id()));
 }
@@ -166,19 +172,18 @@ void Engine::Tick(const Times& now) {
   call_log_.SetTime(now.wall_ms);
   while (!timers_.empty() && timers_.begin()->first <= now.steady_ms) {
     Request* const request = requests_.at(timers_.begin()->second).get();
-    timers_.erase(timers_.begin());
-    request->wake_ms = 0;
-    Wake(request, now);
+    ClearTimer(request);
+    HandleTimer(request, now);
   }
   AdmitWaiting(now);
   Sweep(now);
-  if (store_fails_ && now.steady_ms >= probe_ms_ && !reserving_ && !killing_) Reserve(0);
+  if (store_fails_ && now.steady_ms >= store_probe_at_ms_ && !reserving_ && !killing_) Reserve(0);
 }
 
 uint64_t Engine::NextTickMs() const {
   uint64_t next_ms = std::numeric_limits<uint64_t>::max();
   if (!store_fails_ && !killing_) next_ms = sweeper_.NextPageMs();
-  if (store_fails_ && !reserving_ && !killing_) next_ms = std::min(next_ms, probe_ms_);
+  if (store_fails_ && !reserving_ && !killing_) next_ms = std::min(next_ms, store_probe_at_ms_);
   if (!timers_.empty()) next_ms = std::min(next_ms, timers_.begin()->first);
   return next_ms;
 }
@@ -196,11 +201,11 @@ void Engine::KillAll(const Times& now) {
     switch (request->phase) {
       case Request::Phase::kLooking:
       case Request::Phase::kWaiting:
-      case Request::Phase::kElsewhere:
-        Refuse(request, ShuttingDown());
+      case Request::Phase::kRunningElsewhere:
+        Reject(request, ShuttingDown());
         break;
       case Request::Phase::kRunning:
-        Kill(request, "SHUT_DOWN");
+        Kill(request, kShutDown);
         break;
       case Request::Phase::kRecording:  // See StartRun.
       case Request::Phase::kStoring:
@@ -242,8 +247,6 @@ EngineOutput Engine::TakeOutput() {
 // Runs, from the concurrency slot to the outcome.
 namespace {
 
-constexpr char kShutDown[] = "SHUT_DOWN";
-
 FunctionError KilledFor(const std::string& reason, const FunctionSpec& spec, FunctionError error) {
   error.reason = reason;
   error.message = reason == "TIME_LIMIT" ? absl::StrCat("the run exceeded its time limit of ",
@@ -258,7 +261,7 @@ void Engine::AwaitSlot(Request* request, const Times& now) {
   const FunctionSpec& spec = request->function->spec;
   if (limiter_.Take(request->input.method, spec.concurrency_max)) return BeginRecording(request, now);
   if (!limiter_.Wait(request->input.method, spec.queue_max, request->id())) {
-    return Refuse(request, MakeRetryableError(absl::StatusCode::kResourceExhausted, "FUNCTION_BUSY",
+    return Reject(request, MakeRetryableError(absl::StatusCode::kResourceExhausted, "FUNCTION_BUSY",
                                               absl::StrCat(spec.name, " is busy: ", spec.concurrency_max,
                                                            " runs are in progress and ", spec.queue_max,
                                                            " calls are waiting"),
@@ -267,34 +270,41 @@ void Engine::AwaitSlot(Request* request, const Times& now) {
   request->phase = Request::Phase::kWaiting;
 }
 
-// The request has a slot. Creates its record, or takes over the record of a dead owner.
+// Creates the request's record, or takes over the record of a dead owner. REQUIRES: the request has a slot.
 void Engine::BeginRecording(Request* request, const Times& now) {
-  const uint64_t first_seen_ms = request->revision == 0 ? now.wall_ms : request->record.first_seen_ms;
+  const bool takes_over = request->revision != 0;
+  LAMPPOST_CHECK(!takes_over || request->record.repeat == Repeat::kIdempotent,
+                 "only an idempotent run may be repeated");
+  const uint64_t first_seen_ms = takes_over ? request->record.first_seen_ms : now.wall_ms;
+  request->run = next_run_++;
   Record& record = request->record;
   record = Record();
   record.method = request->input.method;
   record.fingerprint = request->fingerprint;
   record.owner = owner_;
-  record.run = request->run = next_run_++;
+  record.run = request->run;
   record.repeat = request->function->spec.repeat;
   record.first_seen_ms = first_seen_ms;
-  record.started = Stamp();
+  record.started = NextTimestamp();
   request->phase = Request::Phase::kRecording;
-  if (request->revision == 0) {
-    SubmitFor(request, CreateRecord{request->id(), Encode(record)});
-  } else {
+  if (takes_over) {
     SubmitFor(request, ReplaceRecord{request->id(), request->revision, Encode(record)});
+  } else {
+    SubmitFor(request, CreateRecord{request->id(), Encode(record)});
   }
 }
 
+// REQUIRES: the record of the run is durable at this revision.
 void Engine::StartRun(Request* request, uint64_t revision, const Times& now) {
-  const bool created = std::exchange(request->revision, revision) == 0;
+  LAMPPOST_CHECK(request->phase == Request::Phase::kRecording, "a run must be recorded before it starts");
+  const bool created = request->revision == 0;
+  request->revision = revision;
   if (killing_) {
     // The run has not started and never will. Deletes the record, so that another server can run it. A record
     // that was taken over stays, because its run had already started once.
     if (created) SubmitUntracked(ExpireRecords{0, {{request->id(), revision}}});
-    Release(request);
-    return Refuse(request, ShuttingDown());
+    ReleaseSlot(request);
+    return Reject(request, ShuttingDown());
   }
   request->phase = Request::Phase::kRunning;
   request->started_ms = now.steady_ms;
@@ -314,7 +324,7 @@ void Engine::StartRun(Request* request, uint64_t revision, const Times& now) {
   if (request->callers.empty() && spec.when_abandoned == WhenAbandoned::kKill) {
     request->abandon_at_ms = now.steady_ms + spec.abandon_grace_ms;
   }
-  ArmRun(request);
+  SetRunTimer(request);
 }
 
 void Engine::Progressed(RunId run, Progress progress, const Times&) {
@@ -330,20 +340,21 @@ void Engine::Finished(RunId run, RunResult result, const Times& now) {
   const auto it = runs_.find(run);
   if (it == runs_.end()) return;
   Request* const request = it->second;
+  LAMPPOST_CHECK(request->phase == Request::Phase::kRunning, "only a running request has a run");
   runs_.erase(it);
-  Release(request);
+  ReleaseSlot(request);
   const auto* const error = std::get_if<FunctionError>(&result);
   const bool shut_down = error != nullptr && error->reason == kKilled && request->kill_reason == kShutDown;
   if (shut_down && request->record.repeat == Repeat::kIdempotent) {
     // Keeps the record, so that a retry after the next start takes it over.
     ++counts_.interrupted;
-    Refuse(request, Interrupted());
+    Reject(request, RunInterrupted());
   } else if (shut_down) {
     Outcome outcome = UnknownOutcome(kShutDown, "the server was shut down while the function ran");
     outcome.elapsed_ms = now.steady_ms - request->started_ms;
-    Store(request, std::move(outcome));
+    StoreOutcome(request, std::move(outcome));
   } else {
-    Store(request, OutcomeOf(request, std::move(result), now));
+    StoreOutcome(request, OutcomeOf(request, std::move(result), now));
   }
   AdmitWaiting(now);
 }
@@ -364,29 +375,31 @@ Outcome Engine::OutcomeOf(Request* request, RunResult result, const Times& now) 
   return outcome;
 }
 
-void Engine::Store(Request* request, Outcome outcome) {
-  End(&request->record, std::move(outcome));
+void Engine::StoreOutcome(Request* request, Outcome outcome) {
+  SetOutcome(&request->record, std::move(outcome));
   request->phase = Request::Phase::kStoring;
-  if (request->wake_ms != 0) timers_.erase({std::exchange(request->wake_ms, 0), request->id()});
+  ClearTimer(request);
   SubmitFor(request, ReplaceRecord{request->id(), request->revision, Encode(request->record)});
 }
 
-void Engine::End(Record* record, Outcome outcome) {
+void Engine::SetOutcome(Record* record, Outcome outcome) {
+  LAMPPOST_CHECK(record->state == Record::State::kRunning, "an outcome is final");
   outcome.started = record->started;
-  outcome.finished = Stamp();
+  outcome.finished = NextTimestamp();
   record->state = Record::State::kDone;
   record->outcome = std::move(outcome);
 }
 
 // Frees the slot for the longest waiting call, which gets it after the present input.
-void Engine::Release(Request* request) {
+void Engine::ReleaseSlot(Request* request) {
   limiter_.GiveBack(request->input.method);
-  released_.insert(request->input.method);
+  freed_functions_.insert(request->input.method);
 }
 
 void Engine::AdmitWaiting(const Times& now) {
-  while (!released_.empty()) {
-    const std::string function = std::move(released_.extract(released_.begin()).value());
+  while (!freed_functions_.empty()) {
+    const std::string function = *freed_functions_.begin();
+    freed_functions_.erase(function);
     while (const auto id = limiter_.First(function)) {
       Request* const request = requests_.at(*id).get();
       if (!limiter_.TakeFirst(function, request->function->spec.concurrency_max)) break;
@@ -401,11 +414,12 @@ void Engine::Kill(Request* request, absl::string_view reason) {
   output_.kills.push_back({request->function, request->run});
 }
 
-// Handles the request's timer.
-void Engine::Wake(Request* request, const Times& now) {
+// The timer of a running request enforces its limits. Any other timer delays a store operation.
+void Engine::HandleTimer(Request* request, const Times& now) {
   if (request->phase != Request::Phase::kRunning) {
-    StoreOperation operation = *std::move(request->repeat);
-    request->repeat.reset();
+    LAMPPOST_CHECK(request->next_operation.has_value(), "a timer has nothing to do");
+    StoreOperation operation = *std::move(request->next_operation);
+    request->next_operation.reset();
     return SubmitFor(request, std::move(operation));
   }
   if (now.steady_ms >= request->started_ms + request->function->spec.time_limit_ms) {
@@ -413,24 +427,29 @@ void Engine::Wake(Request* request, const Times& now) {
   } else if (request->abandon_at_ms && now.steady_ms >= *request->abandon_at_ms) {
     Kill(request, "CANCELLED");
   } else {
-    ArmRun(request);
+    SetRunTimer(request);
   }
 }
 
-void Engine::ArmRun(Request* request) {
+void Engine::SetRunTimer(Request* request) {
   const uint64_t limit_ms = request->started_ms + request->function->spec.time_limit_ms;
-  Arm(request, std::min(limit_ms, request->abandon_at_ms.value_or(limit_ms)));
+  SetTimer(request, std::min(limit_ms, request->abandon_at_ms.value_or(limit_ms)));
 }
 
-void Engine::Arm(Request* request, uint64_t steady_ms) {
-  if (request->wake_ms != 0) timers_.erase({request->wake_ms, request->id()});
-  request->wake_ms = std::max<uint64_t>(steady_ms, 1);
-  timers_.insert({request->wake_ms, request->id()});
+void Engine::SetTimer(Request* request, uint64_t steady_ms) {
+  ClearTimer(request);
+  request->timer_ms = std::max<uint64_t>(steady_ms, 1);
+  timers_.insert({request->timer_ms, request->id()});
+}
+
+void Engine::ClearTimer(Request* request) {
+  timers_.erase({request->timer_ms, request->id()});
+  request->timer_ms = 0;
 }
 
 // If the store has not answered for so long that the reservation is used up, repeats the last counter instead
 // of failing the call.
-Timestamp Engine::Stamp() {
+Timestamp Engine::NextTimestamp() {
   return {clock_->OwnerTick().value_or(clock_->now()), options_.origin};
 }
 

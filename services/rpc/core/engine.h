@@ -244,12 +244,12 @@ class Engine {
   struct Request;
   // The purpose of a store operation in progress.
   struct Pending {
-    enum class Purpose { kRequest, kLook, kSweep, kSuspect, kReserve, kUntracked };
+    enum class Purpose { kRequest, kLook, kSweep, kUnfinished, kReserve, kUntracked };
 
     Purpose purpose = Purpose::kRequest;
-    RequestId id;              // For kRequest, kLook and kSuspect.
+    RequestId id;              // For kRequest, kLook and kUnfinished.
     CallerId caller = 0;       // For kLook; 0 once the caller has left.
-    Record record;             // For kLook and kSuspect: the record that was found
+    Record record;             // For kLook and kUnfinished: the record that was found
     uint64_t revision = 0;     // and its revision.
     uint64_t clock_limit = 0;  // For kReserve.
     StoreOperation operation;  // For kRequest: repeated if the store fails.
@@ -257,11 +257,11 @@ class Engine {
 
   // Calls (engine.cc).
   absl::Status CheckAge(const CallInput& input, const Times& now) const;
-  absl::Status RefusalIfNew(const CallInput& input, const Function* function) const;
+  absl::Status CheckNewCall(const CallInput& input, const Function* function) const;
   void Join(Request* request, CallerId caller, const CallInput& input);
   void Admit(Request* request, const Times& now);
-  void Reply(Request* request, const Outcome& outcome);
-  void Refuse(Request* request, const absl::Status& status);
+  void ReplyWithOutcome(Request* request);
+  void Reject(Request* request, const absl::Status& status);
   void Erase(Request* request);
   void ReplyTo(CallerId caller, absl::StatusOr<CallReply> reply);
 
@@ -269,16 +269,16 @@ class Engine {
   uint64_t Submit(StoreOperation operation, Pending pending);
   void SubmitUntracked(StoreOperation operation);
   void SubmitFor(Request* request, StoreOperation operation);
-  void AdmitNew(Request* request, const Times& now);
+  void AdmitUnrecorded(Request* request, const Times& now);
   void RetryLater(Request* request, StoreOperation operation, const Times& now);
   void RequestAnswered(Request* request, const StoreAnswer& answer, const Times& now);
   void RecordFound(Request* request, const StoredRecord& stored, const Times& now);
   void OwnerChecked(Request* request, bool is_alive, const Times& now);
-  void Recorded(Request* request, const StoreAnswer& answer, const Times& now);
-  void Stored(Request* request, const StoreAnswer& answer, const Times& now);
+  void RecordingAnswered(Request* request, const StoreAnswer& answer, const Times& now);
+  void StoringAnswered(Request* request, const StoreAnswer& answer, const Times& now);
   void ReplyStored(Request* request);
-  void Damaged(Request* request, const absl::Status& status, const Times& now);
-  bool Observe(const StoreAnswer& answer);
+  void RejectDamaged(Request* request, const absl::Status& status, const Times& now);
+  bool ObserveRecord(const StoreAnswer& answer);
   void NoteStoreHealth(const absl::Status& status, const Times& now);
   void ReserveIfLow();
 
@@ -290,22 +290,23 @@ class Engine {
   void ReplyToLook(CallerId caller, absl::StatusOr<CallInfo> reply);
   void Sweep(const Times& now);
   void PageAnswered(const StoreAnswer& answer, const Times& now);
-  void SuspectAnswered(const Pending& pending, const StoreAnswer& answer);
+  void ExpireIfOwnerIsDead(const Pending& pending, const StoreAnswer& answer);
 
   // Runs (engine.cc).
   void AwaitSlot(Request* request, const Times& now);
   void BeginRecording(Request* request, const Times& now);
   void StartRun(Request* request, uint64_t revision, const Times& now);
-  void Release(Request* request);
+  void ReleaseSlot(Request* request);
   void AdmitWaiting(const Times& now);
   Outcome OutcomeOf(Request* request, RunResult result, const Times& now);
-  void Store(Request* request, Outcome outcome);
-  void End(Record* record, Outcome outcome);
+  void StoreOutcome(Request* request, Outcome outcome);
+  void SetOutcome(Record* record, Outcome outcome);
   void Kill(Request* request, absl::string_view reason);
-  void Wake(Request* request, const Times& now);
-  void Arm(Request* request, uint64_t steady_ms);
-  void ArmRun(Request* request);
-  Timestamp Stamp();
+  void HandleTimer(Request* request, const Times& now);
+  void SetTimer(Request* request, uint64_t steady_ms);
+  void SetRunTimer(Request* request);
+  void ClearTimer(Request* request);
+  Timestamp NextTimestamp();
 
   const EngineOptions options_;
   LamportClock* const clock_;
@@ -320,16 +321,16 @@ class Engine {
   std::map<RunId, Request*> runs_;
   std::map<uint64_t, Pending> pending_;  // Operations in progress, by number.
   std::set<std::pair<uint64_t, RequestId>> timers_;
-  std::set<std::string> released_;  // Functions with a newly freed slot.
+  std::set<std::string> freed_functions_;  // Functions with a newly freed slot.
   EngineCounts counts_;
   CallLog call_log_;
   uint64_t params_bytes_ = 0;
-  uint64_t next_operation_ = 1;
+  uint64_t next_operation_number_ = 1;
   RunId next_run_ = 1;
-  uint64_t reserve_wanted_ = 0;  // The requested clock limit; 0: the default.
+  uint64_t wanted_clock_limit_ = 0;  // The requested clock limit; 0: the default.
   bool reserving_ = false;
-  bool store_fails_ = false;  // According to the store's latest answer.
-  uint64_t probe_ms_ = 0;     // While the store fails: when to try again.
+  bool store_fails_ = false;        // According to the store's latest answer.
+  uint64_t store_probe_at_ms_ = 0;  // While the store fails: when to try again.
   bool draining_ = false;
   bool killing_ = false;
   EngineOutput output_;
@@ -345,7 +346,7 @@ inline absl::Status ShuttingDown() {
 }
 
 // Unlike the others, this error implies that the function may have run.
-inline absl::Status Interrupted() {
+inline absl::Status RunInterrupted() {
   return MakeRetryableError(absl::StatusCode::kUnavailable, "RUN_INTERRUPTED",
                             "the server is shutting down and has interrupted the run; a retry runs it again",
                             kRefusalRetryDelayMs);
@@ -356,7 +357,7 @@ inline absl::Status Overloaded(absl::string_view message) {
                             kRefusalRetryDelayMs);
 }
 
-inline absl::Status Expired(absl::string_view why) {
+inline absl::Status RequestIdExpired(absl::string_view why) {
   return MakeError(absl::StatusCode::kFailedPrecondition, "REQUEST_ID_EXPIRED",
                    absl::StrCat("the request id has expired: ", why));
 }
@@ -369,12 +370,12 @@ inline absl::Status OutcomeLost() {
 }
 
 // Only for the call log, since no caller is left to receive it.
-inline absl::Status Abandoned() {
+inline absl::Status AllCallersLeft() {
   return MakeError(absl::StatusCode::kCancelled, "CANCELLED",
                    "all callers left before a run began on this server");
 }
 
-inline absl::Status Reused() {
+inline absl::Status RequestIdReused() {
   return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_ID_REUSED",
                    "the request id was used with another method or other params; choose a new one");
 }
@@ -393,6 +394,7 @@ inline Outcome UnknownOutcome(absl::string_view reason, absl::string_view messag
 }
 
 inline constexpr char kServerCrashed[] = "SERVER_CRASHED";
+inline constexpr char kShutDown[] = "SHUT_DOWN";
 
 inline Outcome ServerCrashed() {
   return UnknownOutcome(kServerCrashed,
@@ -403,12 +405,13 @@ inline Outcome ServerCrashed() {
 
 struct Engine::Request {
   enum class Phase {
-    kLooking,    // Looking for a record, because none can be created at present.
-    kWaiting,    // Waiting for a concurrency slot.
-    kRecording,  // Has a slot. The record is being stored.
-    kRunning,    // Has a slot.
-    kStoring,    // The outcome is being stored.
-    kElsewhere,  // Another server owns the run. Either its owner is being looked up, or a timer is running.
+    kLooking,           // Looking for a record, because none can be created at present.
+    kWaiting,           // Waiting for a concurrency slot.
+    kRecording,         // Has a slot. The record is being stored.
+    kRunning,           // Has a slot.
+    kStoring,           // The outcome is being stored.
+    kRunningElsewhere,  // Another server owns the run. Either its owner is being looked up, or a timer is
+                        // running.
   };
 
   CallInput input;
@@ -416,18 +419,18 @@ struct Engine::Request {
   CallLog::Number log_number = 0;
   std::string fingerprint;
   Registry::FunctionPtr function;  // Null if there is no such function.
-  absl::Status refusal;            // kLooking: the reply if there is no record.
+  absl::Status rejection;          // kLooking: the reply if there is no record.
 
   Phase phase = Phase::kLooking;
   std::vector<CallerId> callers;
   CallerId first_caller = 0;  // The caller that caused the run; 0: none.
 
-  uint64_t operation = 0;                // In progress; 0: none.
-  bool checking_owner = false;           // kElsewhere: the operation looks up the owner.
-  uint64_t poll_ms = 0;                  // kElsewhere: the latest interval.
-  std::optional<StoreOperation> repeat;  // At wake_ms, after an error of the store.
+  uint64_t operation = 0;                        // In progress; 0: none.
+  bool checking_owner = false;                   // kRunningElsewhere: the operation looks up the owner.
+  uint64_t poll_ms = 0;                          // kRunningElsewhere: the latest interval.
+  std::optional<StoreOperation> next_operation;  // At timer_ms, after an error of the store.
   uint64_t backoff_ms = 0;
-  uint64_t wake_ms = 0;  // Its entry in timers_; 0: none.
+  uint64_t timer_ms = 0;  // Its entry in timers_; 0: none.
 
   Record record;          // As stored, or as being stored.
   uint64_t revision = 0;  // Of the stored record; 0: there is none.

@@ -7,7 +7,7 @@
 namespace lamppost::rpc {
 
 uint64_t Engine::Submit(StoreOperation operation, Pending pending) {
-  const uint64_t number = next_operation_++;
+  const uint64_t number = next_operation_number_++;
   pending_.insert({number, std::move(pending)});
   output_.operations.push_back({number, std::move(operation)});
   return number;
@@ -21,6 +21,8 @@ void Engine::SubmitUntracked(StoreOperation operation) {
 }
 
 void Engine::SubmitFor(Request* request, StoreOperation operation) {
+  LAMPPOST_CHECK(request->operation == 0 && request->timer_ms == 0,
+                 "a request waits for one operation or timer at a time");
   Pending pending;
   pending.purpose = Pending::Purpose::kRequest;
   pending.id = request->id();
@@ -33,8 +35,8 @@ void Engine::SubmitFor(Request* request, StoreOperation operation) {
 void Engine::RetryLater(Request* request, StoreOperation operation, const Times& now) {
   request->backoff_ms =
       std::clamp(request->backoff_ms * 2, options_.store_retry_ms, options_.store_retry_max_ms);
-  request->repeat = std::move(operation);
-  Arm(request, now.steady_ms + request->backoff_ms);
+  request->next_operation = std::move(operation);
+  SetTimer(request, now.steady_ms + request->backoff_ms);
 }
 
 void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
@@ -48,14 +50,14 @@ void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
     case Pending::Purpose::kRequest: {
       Request* const request = requests_.at(pending.id).get();
       request->operation = 0;
-      if (absl::IsDataLoss(answer.status)) return Damaged(request, answer.status, now);
+      if (absl::IsDataLoss(answer.status)) return RejectDamaged(request, answer.status, now);
       if (!answer.status.ok()) return RetryLater(request, std::move(pending.operation), now);
-      if (!Observe(answer)) return SubmitFor(request, std::move(pending.operation));
+      if (!ObserveRecord(answer)) return SubmitFor(request, std::move(pending.operation));
       RequestAnswered(request, answer, now);
       return AdmitWaiting(now);
     }
     case Pending::Purpose::kLook:
-      if (pending.caller != 0 && !Observe(answer)) {
+      if (pending.caller != 0 && !ObserveRecord(answer)) {
         pending.revision = 0;
         GetRecord again{pending.id};
         return SubmitLook(std::move(again), std::move(pending));
@@ -63,8 +65,8 @@ void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
       return LookAnswered(std::move(pending), answer, now);
     case Pending::Purpose::kSweep:
       return PageAnswered(answer, now);
-    case Pending::Purpose::kSuspect:
-      return SuspectAnswered(pending, answer);
+    case Pending::Purpose::kUnfinished:
+      return ExpireIfOwnerIsDead(pending, answer);
     case Pending::Purpose::kReserve:
       reserving_ = false;
       if (answer.status.ok()) clock_->Reserve(pending.clock_limit);
@@ -75,16 +77,16 @@ void Engine::StoreAnswered(StoreAnswer answer, const Times& now) {
 }
 
 // The record is unreadable, so nothing may run for this id.
-void Engine::Damaged(Request* request, const absl::Status& status, const Times& now) {
-  if (request->phase == Request::Phase::kRecording) Release(request);
-  Refuse(request, status);
+void Engine::RejectDamaged(Request* request, const absl::Status& status, const Times& now) {
+  if (request->phase == Request::Phase::kRecording) ReleaseSlot(request);
+  Reject(request, status);
   AdmitWaiting(now);
 }
 
 // A record is a message from the server that wrote it, so replies about it need a greater counter. Returns
 // false if counters must be reserved first. The reservation is then in progress, and the operation, which has
 // changed nothing, must be repeated after it.
-bool Engine::Observe(const StoreAnswer& answer) {
+bool Engine::ObserveRecord(const StoreAnswer& answer) {
   if (!answer.record) return true;
   const absl::StatusOr<Record> record = DecodeRecord(answer.record->value);
   if (!record.ok()) return true;
@@ -96,63 +98,65 @@ bool Engine::Observe(const StoreAnswer& answer) {
 
 void Engine::NoteStoreHealth(const absl::Status& status, const Times& now) {
   store_fails_ = !status.ok() && !absl::IsDataLoss(status);
-  if (store_fails_) probe_ms_ = now.steady_ms + options_.store_retry_ms;
+  if (store_fails_) store_probe_at_ms_ = now.steady_ms + options_.store_retry_ms;
 }
 
 void Engine::Reserve(uint64_t counter) {
   const uint64_t limit = std::max(clock_->now(), counter) + LamportClock::kBlock;
   if (reserving_) {
-    reserve_wanted_ = std::max(reserve_wanted_, limit);
+    wanted_clock_limit_ = std::max(wanted_clock_limit_, limit);
     return;
   }
   reserving_ = true;
   Pending pending;
   pending.purpose = Pending::Purpose::kReserve;
-  pending.clock_limit = std::max({limit, clock_->limit(), std::exchange(reserve_wanted_, 0)});
+  pending.clock_limit = std::max({limit, clock_->limit(), wanted_clock_limit_});
+  wanted_clock_limit_ = 0;
   ReserveClock operation{pending.clock_limit};
   Submit(std::move(operation), std::move(pending));
 }
 
 void Engine::ReserveIfLow() {
   if (reserving_ || store_fails_ || killing_) return;
-  if (clock_->RunsLow() || reserve_wanted_ > clock_->limit()) Reserve(0);
+  if (clock_->RunsLow() || wanted_clock_limit_ > clock_->limit()) Reserve(0);
 }
 
 void Engine::RequestAnswered(Request* request, const StoreAnswer& answer, const Times& now) {
+  LAMPPOST_CHECK(request->phase != Request::Phase::kWaiting && request->phase != Request::Phase::kRunning,
+                 "a waiting or running request has no store operation");
   request->backoff_ms = 0;
-  switch (request->phase) {
-    case Request::Phase::kRecording:
-      return Recorded(request, answer, now);
-    case Request::Phase::kStoring:
-      return Stored(request, answer, now);
-    case Request::Phase::kElsewhere:
-    case Request::Phase::kLooking:
-      break;
-    case Request::Phase::kWaiting:
-    case Request::Phase::kRunning:
-      return;  // No operation is in progress.
-  }
-  if (request->phase == Request::Phase::kElsewhere && request->checking_owner) {
+  if (request->phase == Request::Phase::kRecording) return RecordingAnswered(request, answer, now);
+  if (request->phase == Request::Phase::kStoring) return StoringAnswered(request, answer, now);
+  if (request->checking_owner) {
     request->checking_owner = false;
     return OwnerChecked(request, answer.owner_is_alive, now);
   }
   if (answer.record) return RecordFound(request, *answer.record, now);
-  AdmitNew(request, now);
+  AdmitUnrecorded(request, now);
 }
 
 // There is no record, and no operation is in progress. The call is rejected, starts, or waits for a slot.
-void Engine::AdmitNew(Request* request, const Times& now) {
+void Engine::AdmitUnrecorded(Request* request, const Times& now) {
   request->revision = 0;
-  if (!request->refusal.ok()) return Refuse(request, absl::Status(request->refusal));
+  if (!request->rejection.ok()) return Reject(request, request->rejection);
   AwaitSlot(request, now);
 }
 
+// The store has a record of the request's id. The first matching row applies:
+//
+//   the record                     the callers get
+//   is unreadable                  DATA_CORRUPT
+//   is the mark of an expired id   REQUEST_ID_EXPIRED
+//   has another method or params   REQUEST_ID_REUSED
+//   has an outcome                 that outcome, as a replay
+//   has no outcome yet             what OwnerChecked decides; without callers, the request is dropped
 void Engine::RecordFound(Request* request, const StoredRecord& stored, const Times& now) {
   absl::StatusOr<Record> record = DecodeRecord(stored.value);
-  if (!record.ok()) return Refuse(request, record.status());
-  if (record->state == Record::State::kExpired)
-    return Refuse(request, Expired("its record has been deleted"));
-  if (record->fingerprint != request->fingerprint) return Refuse(request, Reused());
+  if (!record.ok()) return Reject(request, record.status());
+  if (record->state == Record::State::kExpired) {
+    return Reject(request, RequestIdExpired("its record has been deleted"));
+  }
+  if (record->fingerprint != request->fingerprint) return Reject(request, RequestIdReused());
   // Does not count a record again when it is polled, nor the record of a run on this server.
   const bool is_new =
       request->phase == Request::Phase::kLooking || request->phase == Request::Phase::kRecording;
@@ -160,73 +164,93 @@ void Engine::RecordFound(Request* request, const StoredRecord& stored, const Tim
   request->first_caller = 0;
   request->record = *std::move(record);
   request->revision = stored.revision;
-  if (request->record.state == Record::State::kDone) return Reply(request, Outcome(request->record.outcome));
-  request->phase = Request::Phase::kElsewhere;
-  if (request->callers.empty()) return Refuse(request, Abandoned());
+  if (request->record.state == Record::State::kDone) return ReplyWithOutcome(request);
+  request->phase = Request::Phase::kRunningElsewhere;
+  if (request->callers.empty()) return Reject(request, AllCallersLeft());
   request->checking_owner = true;
   SubmitFor(request, FindOwner{request->record.owner});
 }
 
+// The record has no outcome. A run may be repeated only if the function was idempotent when the run began,
+// and still is.
+//
+//   owner   may be repeated   next step
+//   alive   either            read the record again later
+//   dead    no                store the outcome "unknown"
+//   dead    yes               take the record over and run the function, unless a new call would be rejected
 void Engine::OwnerChecked(Request* request, bool is_alive, const Times& now) {
   if (is_alive) {
     call_log_.Started(request->log_number);
     request->poll_ms = std::clamp(request->poll_ms * 2, options_.owner_poll_ms, options_.owner_poll_max_ms);
-    request->repeat = GetRecord{request->id()};
-    return Arm(request, now.steady_ms + request->poll_ms);
+    request->next_operation = GetRecord{request->id()};
+    return SetTimer(request, now.steady_ms + request->poll_ms);
   }
   const bool may_repeat = request->record.repeat == Repeat::kIdempotent && request->function != nullptr &&
                           request->function->spec.repeat == Repeat::kIdempotent;
-  if (!may_repeat) return Store(request, ServerCrashed());
-  if (!request->refusal.ok()) return Refuse(request, absl::Status(request->refusal));
+  if (!may_repeat) return StoreOutcome(request, ServerCrashed());
+  if (!request->rejection.ok()) return Reject(request, request->rejection);
   AwaitSlot(request, now);
 }
 
-// The record for the run has been created, or there is another one.
-void Engine::Recorded(Request* request, const StoreAnswer& answer, const Times& now) {
+// The store has answered the attempt to create or take over the record. Only the first two rows start a run:
+//
+//   verdict    record in the store   meaning
+//   done                             the record of this run is durable
+//   conflict   of this run           the same, but the answer to an earlier attempt was lost
+//   conflict   of another run        another call came first: see RecordFound
+//   conflict   none                  the record to take over has been deleted: start again as a new call
+//   expired    none                  the id is covered by an expiry bound
+void Engine::RecordingAnswered(Request* request, const StoreAnswer& answer, const Times& now) {
   if (answer.verdict == StoreAnswer::Verdict::kDone) {
     if (request->revision == 0) sweeper_.CountCreated();
     return StartRun(request, answer.revision, now);
   }
   if (answer.verdict == StoreAnswer::Verdict::kConflict && answer.record) {
     const absl::StatusOr<Record> found = DecodeRecord(answer.record->value);
-    // An earlier attempt has created the record, but its answer was lost.
     if (found.ok() && found->state == Record::State::kRunning && found->owner == request->record.owner &&
         found->run == request->record.run) {
       return StartRun(request, answer.record->revision, now);
     }
   }
-  Release(request);
+  ReleaseSlot(request);
   if (answer.record) {
     RecordFound(request, *answer.record, now);
   } else if (answer.verdict == StoreAnswer::Verdict::kExpired) {
-    Refuse(request, Expired("records of its age have been deleted"));
+    Reject(request, RequestIdExpired("records of its age have been deleted"));
   } else {
-    AdmitNew(request, now);  // The record to take over no longer exists.
+    AdmitUnrecorded(request, now);
   }
 }
 
-// The outcome is durable, or another server has changed the record meanwhile.
-void Engine::Stored(Request* request, const StoreAnswer& answer, const Times& now) {
+// The store has answered the attempt to store the outcome:
+//
+//   verdict    record in the store   ran here   meaning
+//   done                             either     the outcome is durable
+//   conflict   none                  yes        the record has expired during the run: the outcome is lost
+//   conflict   none                  no         the owner deleted it before the run started (see StartRun)
+//   conflict   with this outcome     either     it is durable, but the answer to an earlier attempt was lost
+//   conflict   any other             either     another server has decided first: see RecordFound
+void Engine::StoringAnswered(Request* request, const StoreAnswer& answer, const Times& now) {
   if (answer.verdict == StoreAnswer::Verdict::kDone) return ReplyStored(request);
   const Outcome& outcome = request->record.outcome;
-  const bool ran_here = outcome.kind != Outcome::Kind::kUnknown || outcome.error.reason != kServerCrashed;
-  if (!answer.record && ran_here) return Refuse(request, OutcomeLost());
   if (!answer.record) {
-    // The owner shut down before the run started, and deleted its record (StartRun).
-    return request->callers.empty() ? Refuse(request, Abandoned()) : AdmitNew(request, now);
+    const bool ran_here = outcome.kind != Outcome::Kind::kUnknown || outcome.error.reason != kServerCrashed;
+    if (ran_here) return Reject(request, OutcomeLost());
+    if (request->callers.empty()) return Reject(request, AllCallersLeft());
+    return AdmitUnrecorded(request, now);
   }
   const absl::StatusOr<Record> found = DecodeRecord(answer.record->value);
   if (found.ok() && found->state == Record::State::kDone && found->owner == request->record.owner &&
-      found->run == request->record.run && found->outcome == request->record.outcome) {
-    return ReplyStored(request);  // The answer to an earlier attempt was lost.
+      found->run == request->record.run && found->outcome == outcome) {
+    return ReplyStored(request);
   }
-  RecordFound(request, StoredRecord(*answer.record), now);
+  RecordFound(request, *answer.record, now);
 }
 
 // The outcome in the store is this server's.
 void Engine::ReplyStored(Request* request) {
   counts_.Ended(request->record.method, request->record.outcome);
-  Reply(request, Outcome(request->record.outcome));
+  ReplyWithOutcome(request);
 }
 
 // Look, and the old records that the sweeper finds.
@@ -240,7 +264,7 @@ CallInfo InfoOf(const Record& record) {
   return info;
 }
 
-CallInfo Queued(absl::string_view method) {
+CallInfo QueuedInfo(absl::string_view method) {
   CallInfo info;
   info.method = std::string(method);
   return info;
@@ -281,6 +305,12 @@ void Engine::ReplyToLook(CallerId caller, absl::StatusOr<CallInfo> reply) {
   output_.look_replies.push_back({caller, std::move(reply)});
 }
 
+// A lookup takes up to three operations. `pending` tells which one the store has answered:
+//
+//   revision   record    operation       next step
+//   0                    GetRecord       LookAtRecord, or explain why there is no record
+//   set        running   FindOwner       LookAtOwner
+//   set        done      ReplaceRecord   reply with "unknown"; after a conflict, continue as in the first row
 void Engine::LookAnswered(Pending pending, const StoreAnswer& answer, const Times& now) {
   const bool stored = answer.status.ok() && answer.verdict == StoreAnswer::Verdict::kDone &&
                       pending.revision != 0 && pending.record.state == Record::State::kDone;
@@ -294,10 +324,10 @@ void Engine::LookAnswered(Pending pending, const StoreAnswer& answer, const Time
   if (stored) return ReplyToLook(pending.caller, InfoOf(pending.record));
   if (answer.record) return LookAtRecord(std::move(pending), *answer.record);
   if (const auto it = requests_.find(pending.id); it != requests_.end()) {
-    return ReplyToLook(pending.caller, Queued(it->second->input.method));
+    return ReplyToLook(pending.caller, QueuedInfo(it->second->input.method));
   }
   if (answer.verdict == StoreAnswer::Verdict::kExpired || sweeper_.IsTooOld(pending.id, now.wall_ms)) {
-    return ReplyToLook(pending.caller, Expired("it is older than the retention time"));
+    return ReplyToLook(pending.caller, RequestIdExpired("it is older than the retention time"));
   }
   ReplyToLook(pending.caller, MakeError(absl::StatusCode::kNotFound, "REQUEST_ID_UNKNOWN",
                                         "the server has no record of this request id"));
@@ -307,7 +337,7 @@ void Engine::LookAtRecord(Pending pending, const StoredRecord& stored) {
   absl::StatusOr<Record> record = DecodeRecord(stored.value);
   if (!record.ok()) return ReplyToLook(pending.caller, record.status());
   if (record->state == Record::State::kExpired) {
-    return ReplyToLook(pending.caller, Expired("its record has been deleted"));
+    return ReplyToLook(pending.caller, RequestIdExpired("its record has been deleted"));
   }
   if (record->state == Record::State::kDone) return ReplyToLook(pending.caller, InfoOf(*record));
   pending.record = *std::move(record);
@@ -323,7 +353,7 @@ void Engine::LookAtOwner(Pending pending, const StoreAnswer& answer) {
     if (!answer.owner_is_alive) info.state = CallInfo::State::kInterrupted;
     return ReplyToLook(pending.caller, std::move(info));
   }
-  End(&pending.record, ServerCrashed());
+  SetOutcome(&pending.record, ServerCrashed());
   ReplaceRecord replace{pending.id, pending.revision, Encode(pending.record)};
   SubmitLook(std::move(replace), std::move(pending));
 }
@@ -342,11 +372,11 @@ void Engine::PageAnswered(const StoreAnswer& answer, const Times& now) {
   Sweeper::Page page = sweeper_.TakePage(answer.records, now.steady_ms, now.wall_ms);
   // Operations that fail are repeated in the next round.
   for (StoreOperation& operation : page.operations) SubmitUntracked(std::move(operation));
-  for (const StoredRecord& stored : page.suspects) {
+  for (const StoredRecord& stored : page.unfinished) {
     const absl::StatusOr<Record> record = DecodeRecord(stored.value);
     if (!record.ok() || requests_.count(stored.id) > 0) continue;
     Pending pending;
-    pending.purpose = Pending::Purpose::kSuspect;
+    pending.purpose = Pending::Purpose::kUnfinished;
     pending.id = stored.id;
     pending.record = *record;
     pending.revision = stored.revision;
@@ -354,7 +384,7 @@ void Engine::PageAnswered(const StoreAnswer& answer, const Times& now) {
   }
 }
 
-void Engine::SuspectAnswered(const Pending& pending, const StoreAnswer& answer) {
+void Engine::ExpireIfOwnerIsDead(const Pending& pending, const StoreAnswer& answer) {
   if (!answer.status.ok() || answer.owner_is_alive) return;
   SubmitUntracked(Sweeper::MakeExpiration({pending.id, "", pending.revision}, pending.record));
 }

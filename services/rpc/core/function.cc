@@ -166,6 +166,7 @@ void ConcurrencyLimiter::Withdraw(const std::string& function, const RequestId& 
 }
 
 void ConcurrencyLimiter::GiveBack(const std::string& function) {
+  LAMPPOST_CHECK(taken(function) > 0, "no slot of the function is taken");
   --slots_.at(function).taken;
   DropIfUnused(function);
 }
@@ -177,6 +178,7 @@ std::optional<RequestId> ConcurrencyLimiter::First(const std::string& function) 
 }
 
 bool ConcurrencyLimiter::TakeFirst(const std::string& function, size_t slots_max) {
+  LAMPPOST_CHECK(waiting(function) > 0, "no request waits for the function");
   Slots& slots = slots_.at(function);
   if (slots.taken >= slots_max) return false;
   ++slots.taken;

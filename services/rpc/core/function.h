@@ -151,11 +151,13 @@ class ConcurrencyLimiter {
   // Joins the end of the queue. Returns false if it is full.
   bool Wait(const std::string& function, size_t queue_max, const RequestId& id);
   void Withdraw(const std::string& function, const RequestId& id);
+  // REQUIRES: a slot of the function is taken.
   void GiveBack(const std::string& function);
 
   // Returns the longest waiting request.
   std::optional<RequestId> First(const std::string& function) const;
   // Takes a slot for the longest waiting request, which leaves the queue. Returns false if none is free.
+  // REQUIRES: a request waits.
   bool TakeFirst(const std::string& function, size_t slots_max);
 
   size_t taken(absl::string_view function) const;

@@ -225,7 +225,8 @@ void RecordTable::Do(const CreateRecord& create, StoreAnswer* answer) {
     answer->verdict = StoreAnswer::Verdict::kExpired;
     return;
   }
-  answer->revision = ++revision_;
+  ++revision_;
+  answer->revision = revision_;
   records_[create.id] = StoredRecord{create.id, create.value, answer->revision};
 }
 
@@ -236,7 +237,8 @@ void RecordTable::Do(const ReplaceRecord& replace, StoreAnswer* answer) {
     if (found != records_.end()) answer->record = found->second;
     return;
   }
-  answer->revision = ++revision_;
+  ++revision_;
+  answer->revision = revision_;
   found->second.value = replace.value;
   found->second.revision = answer->revision;
 }

@@ -9,7 +9,7 @@
 namespace lamppost::rpc {
 namespace {
 
-constexpr uint64_t kRetryMs = 1000;
+constexpr uint64_t kScanRetryMs = 1000;
 // The number of checkpoints per retention time. A record may be kept longer by one interval.
 constexpr uint64_t kCheckpoints = 8;
 
@@ -37,6 +37,13 @@ bool Sweeper::IsFromTheFuture(const RequestId& id, uint64_t wall_ms) const {
   return minted_ms && *minted_ms > wall_ms + options_.retention_ms;
 }
 
+// Whether a record is old depends on its time (that of its id, or else of its first call) and on its last
+// change:
+//
+//   last change, by the steady clock       time is over retention_ms ago   over retention_ms ahead
+//   at least retention_ms ago              old                             old
+//   later, and seen in the first round     old                             not old
+//   later, and after the first round       not old                         not old
 bool Sweeper::IsOld(const StoredRecord& stored, const Record& record, uint64_t wall_ms) const {
   const bool unchanged = stored.revision <= unchanged_revision_;
   const bool is_new = first_revision_ && stored.revision > *first_revision_;
@@ -47,14 +54,14 @@ bool Sweeper::IsOld(const StoredRecord& stored, const Record& record, uint64_t w
 }
 
 std::optional<ScanRecords> Sweeper::NextPage(uint64_t steady_ms) {
-  if (waiting_ || steady_ms < next_page_ms_) return std::nullopt;
-  waiting_ = true;
-  return ScanRecords{after_, options_.page_records};
+  if (scanning_ || steady_ms < next_page_ms_) return std::nullopt;
+  scanning_ = true;
+  return ScanRecords{last_scanned_, options_.page_records};
 }
 
 void Sweeper::PageFailed(uint64_t steady_ms) {
-  waiting_ = false;
-  next_page_ms_ = steady_ms + kRetryMs;
+  scanning_ = false;
+  next_page_ms_ = steady_ms + kScanRetryMs;
 }
 
 StoreOperation Sweeper::MakeExpiration(const StoredRecord& stored, const Record& record) {
@@ -64,9 +71,15 @@ StoreOperation Sweeper::MakeExpiration(const StoredRecord& stored, const Record&
   return ReplaceRecord{stored.id, stored.revision, MarkOf(record)};
 }
 
+// Keeps marks, unreadable records, and records that are not old. For an old record:
+//
+//   outcome   id                action
+//   none      any               report it as unfinished: its run may still be in progress
+//   stored    of version 7      delete it, and raise the expiry bound of its day
+//   stored    any other         replace it with a mark
 Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64_t steady_ms,
                                 uint64_t wall_ms) {
-  waiting_ = false;
+  scanning_ = false;
   next_page_ms_ = steady_ms + options_.page_interval_ms;
   Page page;
   std::vector<ExpireRecords> expirations;  // One for each day.
@@ -79,11 +92,10 @@ Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64
       continue;
     }
     ++this_round_.records;
-    if (!record.ok()) continue;
-    const bool old = IsOld(stored, *record, wall_ms);
+    if (!record.ok() || !IsOld(stored, *record, wall_ms)) continue;
     if (record->state == Record::State::kRunning) {
-      if (old) page.suspects.push_back(stored);
-    } else if (old && minted_ms) {
+      page.unfinished.push_back(stored);
+    } else if (minted_ms) {
       const uint64_t expiry_bound_ms = ExpiryBoundFor(*minted_ms);
       if (expirations.empty() || expirations.back().records.size() == kExpireRecordsMax ||
           DayOf(expirations.back().expiry_bound_ms) != DayOf(expiry_bound_ms)) {
@@ -91,7 +103,7 @@ Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64
       }
       expirations.back().expiry_bound_ms = std::max(expirations.back().expiry_bound_ms, expiry_bound_ms);
       expirations.back().records.push_back({stored.id, stored.revision});
-    } else if (old) {
+    } else {
       page.operations.push_back(ReplaceRecord{stored.id, stored.revision, MarkOf(*record)});
     }
   }
@@ -99,7 +111,7 @@ Sweeper::Page Sweeper::TakePage(const std::vector<StoredRecord>& records, uint64
   if (records.size() < options_.page_records) {
     EndRound(steady_ms);
   } else {
-    after_ = records.back().id;
+    last_scanned_ = records.back().id;
   }
   return page;
 }
@@ -108,7 +120,7 @@ void Sweeper::EndRound(uint64_t steady_ms) {
   last_round_ = this_round_;
   this_round_ = {};
   created_ = 0;
-  after_.reset();
+  last_scanned_.reset();
   next_page_ms_ = steady_ms + options_.round_interval_ms;
   if (!first_revision_) first_revision_ = newest_revision_;
   if (checkpoints_.empty() ||

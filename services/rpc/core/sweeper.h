@@ -46,12 +46,12 @@ class Sweeper {
   // Returns the next page to scan, if it is due and no scan is in progress.
   std::optional<ScanRecords> NextPage(uint64_t steady_ms);
   // When to call NextPage again.
-  uint64_t NextPageMs() const { return waiting_ ? std::numeric_limits<uint64_t>::max() : next_page_ms_; }
+  uint64_t NextPageMs() const { return scanning_ ? std::numeric_limits<uint64_t>::max() : next_page_ms_; }
   // The result of a scan.
   struct Page {
     std::vector<StoreOperation> operations;  // To be submitted.
     // Old records without an outcome. They expire if their owner is dead.
-    std::vector<StoredRecord> suspects;
+    std::vector<StoredRecord> unfinished;
   };
   Page TakePage(const std::vector<StoredRecord>& records, uint64_t steady_ms, uint64_t wall_ms);
   // The scan has failed.
@@ -82,8 +82,8 @@ class Sweeper {
   void EndRound(uint64_t steady_ms);
 
   const SweeperOptions options_;
-  std::optional<RequestId> after_;  // The last id scanned in this round.
-  bool waiting_ = false;            // A scan is in progress.
+  std::optional<RequestId> last_scanned_;  // In this round.
+  bool scanning_ = false;
   uint64_t next_page_ms_ = 0;
   Count last_round_;
   Count this_round_;

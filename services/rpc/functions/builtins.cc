@@ -31,13 +31,6 @@
 namespace lamppost::rpc {
 namespace {
 
-FunctionError Killed() {
-  FunctionError error;
-  error.reason = kKilled;
-  error.message = "the run was cancelled";
-  return error;
-}
-
 FunctionError Failed(std::string reason, absl::string_view message) {
   FunctionError error;
   error.reason = reason.empty() ? "FUNCTION_FAILED" : std::move(reason);
@@ -87,7 +80,7 @@ void BuiltInPool::Start(std::shared_ptr<const BuiltInHandler> handler, RunReques
       return;
     }
   }
-  sink->Finished(id, Killed());
+  sink->Finished(id, KilledFailure());
 }
 
 void BuiltInPool::Kill(RunId run) {
@@ -134,12 +127,12 @@ void BuiltInPool::Work() {
 
 RunResult BuiltInPool::RunOne(Run& run) {
   FunctionContext& context = run.context;
-  if (context.Cancelled()) return Killed();
+  if (context.Cancelled()) return KilledFailure();
   // Handlers may throw, because libraries that they use may.
   try {
     const absl::StatusOr<Json> result = (*run.handler)(context);
     if (result.ok()) return MakeResult(*result, context.request_.result_bytes_max);
-    if (context.Cancelled()) return Killed();
+    if (context.Cancelled()) return KilledFailure();
     return Failed(ErrorReason(result.status()), result.status().message());
   } catch (const std::exception& error) {
     return Failed("", absl::StrCat("the function threw an exception: ", error.what()));

@@ -138,15 +138,16 @@ std::optional<std::string> EncodeRequest(const LaunchRequest& request) {
   header.program = request.program;
   header.limits = request.spec.limits;
   std::string packet(reinterpret_cast<const char*>(&header), sizeof(header));
+  bool has_nul = false;
   const auto append = [&](const std::string& text) {
     packet.append(text);
     packet.push_back('\0');
-    return !absl::StrContains(text, '\0');
+    if (absl::StrContains(text, '\0')) has_nul = true;
   };
-  bool good = append(request.spec.directory);
-  for (const std::string& word : request.spec.command) good = append(word) && good;
-  for (const std::string& variable : request.spec.environment) good = append(variable) && good;
-  if (!good || packet.size() > kLaunchPacketBytesMax) return std::nullopt;
+  append(request.spec.directory);
+  for (const std::string& word : request.spec.command) append(word);
+  for (const std::string& variable : request.spec.environment) append(variable);
+  if (has_nul || packet.size() > kLaunchPacketBytesMax) return std::nullopt;
   return packet;
 }
 
@@ -312,16 +313,18 @@ class LauncherProcess {
 
   // Returns true if a child has died.
   bool ReapAll() {
-    int status = 0;
     bool any = false;
-    for (pid_t pid = 0; (pid = waitpid(-1, &status, WNOHANG)) > 0; any = true) {
+    for (;;) {
+      int status = 0;
+      const pid_t pid = waitpid(-1, &status, WNOHANG);
+      if (pid <= 0) return any;
+      any = true;
       const auto program = programs_.find(pid);
       if (program == programs_.end()) continue;
       ReportEnd(program->second, status);
       pids_.erase(program->second.id);
       programs_.erase(program);
     }
-    return any;
   }
 
   std::string MarkOf(ProgramId program) const { return absl::StrCat(self_, ".", program); }
@@ -360,8 +363,10 @@ class LauncherProcess {
     while (!reports_.empty()) {
       const ssize_t sent = send(socket_, &reports_.front(), sizeof(LaunchReport), MSG_NOSIGNAL);
       if (sent < 0 && (errno == EAGAIN || errno == EINTR)) return;
-      if (sent < 0) connected_ = false;
-      if (sent < 0) return;
+      if (sent < 0) {
+        connected_ = false;
+        return;
+      }
       reports_.pop_front();
     }
   }
@@ -537,27 +542,28 @@ class LimitCheck {
   uint64_t due_ms_ = 0;
 };
 
-[[noreturn]] void End(int report_fd, const GuardReport& report) {
+[[noreturn]] void ExitWithReport(int report_fd, const GuardReport& report) {
   [[maybe_unused]] const ssize_t written = write(report_fd, &report, sizeof(report));
   _exit(0);
 }
 
-[[noreturn]] void Fail(int report_fd, int error) {
+[[noreturn]] void FailFork(int report_fd, int error) {
   GuardReport report;
   report.failure = {LaunchStep::kFork, error};
-  End(report_fd, report);
+  ExitWithReport(report_fd, report);
 }
 
 // Reaps dead children. Returns true once the program is among them.
 bool Reap(pid_t program, GuardReport* report) {
-  int status = 0;
   bool ended = false;
-  for (pid_t pid = 0; (pid = waitpid(-1, &status, WNOHANG)) > 0 || (pid < 0 && errno == EINTR);) {
+  for (;;) {
+    int status = 0;
+    const pid_t pid = waitpid(-1, &status, WNOHANG);
+    if (pid == 0 || (pid < 0 && errno != EINTR)) return ended;
     if (pid != program) continue;
     ended = true;
     report->wait_status = status;
   }
-  return ended;
 }
 
 }  // namespace
@@ -576,10 +582,10 @@ void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int re
   if (getppid() != launcher) _exit(0);
 
   int failure_pipe[2];
-  if (pipe2(failure_pipe, O_CLOEXEC | O_NONBLOCK) != 0) Fail(report_fd, errno);
+  if (pipe2(failure_pipe, O_CLOEXEC | O_NONBLOCK) != 0) FailFork(report_fd, errno);
   const pid_t self = getpid();
   const pid_t program = fork();
-  if (program < 0) Fail(report_fd, errno);
+  if (program < 0) FailFork(report_fd, errno);
   if (program == 0) BecomeProgram(spec, fds, failure_pipe[1], self);
   // Copies both first, so that neither dup2 closes the other descriptor.
   const int report_copy = fcntl(report_fd, F_DUPFD, kFailureFd + 1);
@@ -603,7 +609,7 @@ void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int re
   }
   KillAllChildren(ChildrenOf, kLeftoversMs);
   [[maybe_unused]] const ssize_t bytes = read(kFailureFd, &report.failure, sizeof(report.failure));
-  End(kReportFd, report);
+  ExitWithReport(kReportFd, report);
 }
 
 namespace {
@@ -615,9 +621,8 @@ constexpr absl::Duration kPause = absl::Milliseconds(2);  // For killed processe
 uint64_t KillAllChildren(std::vector<pid_t> (*children_of)(pid_t), uint64_t time_ms) {
   const absl::Time end = absl::Now() + absl::Milliseconds(time_ms);
   for (;;) {
-    pid_t reaped = 0;
-    while ((reaped = waitpid(-1, nullptr, WNOHANG)) > 0 || (reaped < 0 && errno == EINTR)) {
-    }
+    const pid_t reaped = waitpid(-1, nullptr, WNOHANG);
+    if (reaped > 0 || (reaped < 0 && errno == EINTR)) continue;
     if (reaped < 0) return 0;  // ECHILD: no child is left.
     // Unreaped children keep their process ids, so kill() is safe. Each death may add new children.
     const std::vector<pid_t> children = children_of(getpid());

@@ -102,6 +102,10 @@ FunctionError MakeFailure(absl::string_view reason, absl::string_view message) {
   return error;
 }
 
+FunctionError KilledFailure() {
+  return MakeFailure(kKilled, "the run was cancelled");
+}
+
 std::optional<FunctionError> ParseOwnFailure(const Json& error) {
   if (!error.is_object()) return std::nullopt;
   const std::string reason = StringOr(error, "reason", "");

@@ -61,6 +61,8 @@ std::optional<Progress> ParseProgressLine(absl::string_view line);
 std::optional<FunctionError> ParseOwnFailure(const Json& error);
 
 FunctionError MakeFailure(absl::string_view reason, absl::string_view message);
+// The failure of a run that Runnable::Kill or a shutdown has ended.
+FunctionError KilledFailure();
 
 // The failure of a program that did not exit with code 0: NOT_EXECUTABLE, MEMORY_LIMIT, CPU_LIMIT,
 // EXIT_CODE or SIGNAL.

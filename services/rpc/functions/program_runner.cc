@@ -126,7 +126,7 @@ class ProcessRunnable::Run final : public ProgramListener {
 
   RunResult ResultOf(const ProgramEnd& end) const {
     const bool exited = end.not_started.empty() && WIFEXITED(end.wait_status);
-    if ((killed_ || host_->stopping()) && !exited) return MakeFailure(kKilled, "the run was cancelled");
+    if ((killed_ || host_->stopping()) && !exited) return KilledFailure();
     if (too_large_) {
       return MakeFailure("RESULT_TOO_LARGE",
                          absl::StrCat("the program wrote more than ", request_.result_bytes_max,
@@ -172,10 +172,10 @@ void ProcessRunnable::Start(RunRequest request, RunSink* sink) {
   // Moved into the task, so that the run is destroyed on the host's thread.
   auto run = std::make_shared<Run>(host_.get(), runs_, std::move(request), sink, format_);
   const bool posted = host_->Post([host = host_.get(), program = program_, run = std::move(run), id, sink] {
-    if (host->stopping()) return sink->Finished(id, MakeFailure(kKilled, "the run was cancelled"));
+    if (host->stopping()) return sink->Finished(id, KilledFailure());
     Run::Launch(run, *program);
   });
-  if (!posted) sink->Finished(id, MakeFailure(kKilled, "the run was cancelled"));
+  if (!posted) sink->Finished(id, KilledFailure());
 }
 
 void ProcessRunnable::Kill(RunId run) {
@@ -203,7 +203,7 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
     if (waiting != waiting_.end()) {
       RunSink* const sink = waiting->sink;
       waiting_.erase(waiting);
-      sink->Finished(run, MakeFailure(kKilled, "the run was cancelled"));
+      sink->Finished(run, KilledFailure());
       return;
     }
     for (const auto& [raw, worker] : workers_) {
@@ -228,12 +228,12 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
       if (host_->launcher_gone()) return waiting_.clear();  // Lost, like the calls of the workers.
       if (host_->stopping()) {
         const WorkerCall call = TakeFirst();
-        call.sink->Finished(call.request.run, MakeFailure(kKilled, "the run was cancelled"));
+        call.sink->Finished(call.request.run, KilledFailure());
         continue;
       }
       Worker* const worker = IdleWorker();
       if (worker == nullptr) return;
-      if (worker->idle_timer) host_->Cancel(*std::exchange(worker->idle_timer, std::nullopt));
+      CancelIdleTimer(worker);
       worker->Take(TakeFirst());
     }
   }
@@ -278,18 +278,23 @@ class WorkerPool : public std::enable_shared_from_this<WorkerPool> {
     Serve();
   }
 
+  void CancelIdleTimer(Worker* worker) {
+    if (worker->idle_timer) host_->Cancel(*worker->idle_timer);
+    worker->idle_timer.reset();
+  }
+
   void EndWorker(Worker* worker) {
-    if (worker->idle_timer) host_->Cancel(*std::exchange(worker->idle_timer, std::nullopt));
+    CancelIdleTimer(worker);
     worker->End(options_.end_grace_ms);
   }
 
   void HasEnded(Worker* worker) {
     const auto self = shared_from_this();
-    if (worker->idle_timer) host_->Cancel(*worker->idle_timer);
-    const bool useless =
+    CancelIdleTimer(worker);
+    const bool has_failed =
         !worker->has_answered() && !worker->was_killed() && !host_->stopping() && !host_->launcher_gone();
     workers_.erase(worker);
-    if (useless) BackOff();
+    if (has_failed) BackOff();
     Serve();
     if (retired_ && workers_.empty() && waiting_.empty()) self_.reset();
   }
@@ -330,7 +335,7 @@ void WorkerRunnable::Start(RunRequest request, RunSink* sink) {
   const RunId run = request.run;
   const bool posted =
       host_->Post([pool = pool_, call = WorkerCall{std::move(request), sink}] { pool->Start(call); });
-  if (!posted) sink->Finished(run, MakeFailure(kKilled, "the run was cancelled"));
+  if (!posted) sink->Finished(run, KilledFailure());
 }
 
 void WorkerRunnable::Kill(RunId run) {
@@ -386,7 +391,9 @@ void Worker::TakeOutput(absl::string_view bytes) {
                             absl::StrCat("the worker wrote more than ", call_->request.result_bytes_max,
                                          " bytes (result_bytes_max) in a line")));
   }
-  if (!std::exchange(answered_now_, false) || failure_) return;
+  if (!answered_now_) return;
+  answered_now_ = false;
+  if (failure_) return;
   if (lines_.pending_bytes() > 0)
     return FailAndKill(WorkerFailed("the worker wrote more output after its answer"));
   // Only now, so that output after the answer does not count as the answer to the next call.
@@ -476,7 +483,7 @@ void Worker::Lost() {
 }
 
 RunResult Worker::ResultOf(const ProgramEnd& end) const {
-  if (killed_ || host_->stopping()) return MakeFailure(kKilled, "the run was cancelled");
+  if (killed_ || host_->stopping()) return KilledFailure();
   if (failure_) return *failure_;
   FunctionError error = FailureOf(end);
   if (!end.not_started.empty() || end.exceeded != ExceededLimit::kNone) return error;

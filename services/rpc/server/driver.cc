@@ -13,19 +13,19 @@
 namespace lamppost::rpc {
 
 void StoreWatch::Submitted(size_t operations, uint64_t now_ms) {
-  under_way_ += operations;
+  in_progress_ += operations;
   if (!doubtful_since_ms_) doubtful_since_ms_ = now_ms;
 }
 
 void StoreWatch::Answered(uint64_t number, AnswerKind kind, uint64_t now_ms) {
-  --under_way_;
+  --in_progress_;
   if (number == probe_) {
     probe_.reset();
     next_probe_ms_ = now_ms + kProbeIntervalMs;
   }
   if (kind == AnswerKind::kUnavailable) return;
   doubtful_since_ms_.reset();
-  if (under_way_ > 0) doubtful_since_ms_ = now_ms;
+  if (in_progress_ > 0) doubtful_since_ms_ = now_ms;
 }
 
 bool StoreWatch::TakeProbe(uint64_t number, uint64_t now_ms) {

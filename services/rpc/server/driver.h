@@ -55,7 +55,7 @@ class StoreWatch {
   uint64_t NextMs(uint64_t now_ms) const;
 
  private:
-  size_t under_way_ = 0;
+  size_t in_progress_ = 0;
   // No good answer has arrived since this time, although one was expected.
   std::optional<uint64_t> doubtful_since_ms_;
   uint64_t next_probe_ms_ = 0;

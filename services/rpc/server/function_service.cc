@@ -25,11 +25,11 @@ absl::Status FaultInjected() {
 
 CallFlow::CallFlow(const CallParts& parts, grpc::CallbackServerContext* context)
     : parts_(parts), context_(context), caller_(parts.driver->NextCaller()) {
-  parts_.calls_under_way->fetch_add(1, std::memory_order_relaxed);
+  parts_.calls_in_progress->fetch_add(1, std::memory_order_relaxed);
 }
 
 CallFlow::~CallFlow() {
-  parts_.calls_under_way->fetch_sub(1, std::memory_order_relaxed);
+  parts_.calls_in_progress->fetch_sub(1, std::memory_order_relaxed);
 }
 
 void CallFlow::Begin(uint64_t counter, absl::StatusOr<CallInput> input, size_t bytes) {
@@ -43,7 +43,7 @@ void CallFlow::Begin(uint64_t counter, absl::StatusOr<CallInput> input, size_t b
 
 void CallFlow::Admitted() {
   if (!input_.ok()) return Fail(input_.status());
-  if (parts_.calls_under_way->load(std::memory_order_relaxed) > parts_.calls_max)
+  if (parts_.calls_in_progress->load(std::memory_order_relaxed) > parts_.calls_max)
     return Fail(Overloaded("too many calls are in progress"));
   if (absl::Status status = CheckDeadline(); !status.ok()) return Fail(status);
   id_ = input_->id;

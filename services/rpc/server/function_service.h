@@ -32,7 +32,7 @@ struct CallParts {
   CallContext* call_context = nullptr;
   Driver* driver = nullptr;
   Faults* faults = nullptr;
-  std::atomic<size_t>* calls_under_way = nullptr;
+  std::atomic<size_t>* calls_in_progress = nullptr;
   size_t calls_max = 0;  // Beyond it: OVERLOADED.
 };
 
@@ -101,9 +101,9 @@ class FunctionServiceImpl : public RawFunctionService {
 
   // All must outlive the service.
   FunctionServiceImpl(CallContext* call_context, Driver* driver, Faults* faults, size_t calls_max = kCallsMax)
-      : parts_{call_context, driver, faults, &calls_under_way_, calls_max} {}
+      : parts_{call_context, driver, faults, &calls_in_progress_, calls_max} {}
 
-  size_t calls_under_way() const { return calls_under_way_.load(std::memory_order_relaxed); }
+  size_t calls_in_progress() const { return calls_in_progress_.load(std::memory_order_relaxed); }
   size_t calls_max() const { return parts_.calls_max; }
 
   grpc::ServerUnaryReactor* Call(Context* context, const Bytes* in, Bytes* out) override;
@@ -113,7 +113,7 @@ class FunctionServiceImpl : public RawFunctionService {
   grpc::ServerUnaryReactor* ListFunctions(Context* context, const Bytes* in, Bytes* out) override;
 
  private:
-  std::atomic<size_t> calls_under_way_{0};
+  std::atomic<size_t> calls_in_progress_{0};
   const CallParts parts_;
 };
 

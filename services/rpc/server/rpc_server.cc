@@ -347,7 +347,7 @@ absl::Status RpcServer::ServeMetrics() {
   RpcMetricsParts parts;
   parts.driver = driver_.get();
   parts.services = [this](RpcServerFacts* facts) {
-    facts->calls = function_service_->calls_under_way();
+    facts->calls = function_service_->calls_in_progress();
     facts->calls_max = function_service_->calls_max();
     absl::MutexLock lock(&mutex_);
     facts->store_is_up = store_state_ == StoreState::kAvailable;

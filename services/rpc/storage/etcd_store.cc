@@ -48,17 +48,18 @@ void OperationOrder::Add(NumberedOperation operation) {
 }
 
 std::optional<OperationOrder::Begun> OperationOrder::Begin() {
-  if (ready_.empty() || under_way_ >= under_way_max_) return std::nullopt;
+  if (ready_.empty() || in_progress_ >= in_progress_max_) return std::nullopt;
   Begun begun;
   begun.ticket = ready_.front();
   ready_.pop_front();
   begun.operation = std::move(entries_.at(begun.ticket).operation);
-  ++under_way_;
+  ++in_progress_;
   return begun;
 }
 
 void OperationOrder::Done(uint64_t ticket) {
   const auto entry = entries_.find(ticket);
+  LAMPPOST_CHECK(entry != entries_.end() && in_progress_ > 0, "the operation has not begun");
   for (const RequestId& id : entry->second.ids) {
     const auto queue = queues_.find(id);
     queue->second.pop_front();
@@ -67,10 +68,12 @@ void OperationOrder::Done(uint64_t ticket) {
       continue;
     }
     const uint64_t next = queue->second.front();
-    if (--entries_.at(next).blocked_ids == 0) ready_.push_back(next);
+    size_t& blocked_ids = entries_.at(next).blocked_ids;
+    --blocked_ids;
+    if (blocked_ids == 0) ready_.push_back(next);
   }
   entries_.erase(entry);
-  --under_way_;
+  --in_progress_;
 }
 
 namespace {

@@ -35,7 +35,7 @@ class OperationOrder {
     NumberedOperation operation;
   };
 
-  explicit OperationOrder(size_t under_way_max) : under_way_max_(under_way_max) {}
+  explicit OperationOrder(size_t in_progress_max) : in_progress_max_(in_progress_max) {}
 
   void Add(NumberedOperation operation);
   // Returns the next operation that may start, if there is one.
@@ -43,7 +43,7 @@ class OperationOrder {
   // The operation has ended, and its successors may start.
   void Done(uint64_t ticket);
 
-  size_t under_way() const { return under_way_; }
+  size_t in_progress() const { return in_progress_; }
   // Neither waiting nor running operations.
   bool empty() const { return entries_.empty(); }
 
@@ -54,8 +54,8 @@ class OperationOrder {
     size_t blocked_ids = 0;  // The number of ids that earlier operations block.
   };
 
-  const size_t under_way_max_;
-  size_t under_way_ = 0;
+  const size_t in_progress_max_;
+  size_t in_progress_ = 0;
   uint64_t next_ticket_ = 1;
   std::map<uint64_t, Entry> entries_;  // By ticket.
   // Operations for each id, in order. The first may be running.

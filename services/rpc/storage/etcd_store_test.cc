@@ -107,7 +107,7 @@ TEST_F(OperationOrderTest, StartsOperationsWithoutAnIdImmediately) {
 TEST_F(OperationOrderTest, LimitsConcurrentOperations) {
   for (uint8_t i = 1; i <= 6; ++i) Add(i, GetRecord{Id(i)});
   EXPECT_EQ(Begin(), (Numbers{1, 2, 3, 4}));
-  EXPECT_EQ(order_.under_way(), 4u);
+  EXPECT_EQ(order_.in_progress(), 4u);
   order_.Done(2);
   EXPECT_EQ(Begin(), (Numbers{5}));
 }

@@ -171,7 +171,8 @@ absl::StatusOr<std::optional<StoredRecord>> StagedRecords::Get(const RequestId& 
 }
 
 uint64_t StagedRecords::Put(const RequestId& id, const std::string& value) {
-  staged_[id] = StoredRecord{id, value, ++state_.revision};
+  ++state_.revision;
+  staged_[id] = StoredRecord{id, value, state_.revision};
   state_changed_ = true;
   return state_.revision;
 }
