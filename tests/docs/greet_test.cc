@@ -2,7 +2,9 @@
 #include <memory>
 
 #include "gtest/gtest.h"
-#include "services/rpc/functions/builtins.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/functions/builtin_definition.h"
+#include "services/rpc/functions/builtin_pool.h"
 #include "services/rpc/functions/testing/run_collector.h"
 
 namespace lamppost::rpc {

@@ -11,11 +11,16 @@
 
 #include "etcd/rpc.pb.h"
 #include "services/common/error.h"
+#include "services/rpc/core/engine.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/record.h"
+#include "services/rpc/core/record_table.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/core/testing/engine_server.h"
 #include "services/rpc/server/codec.h"
-#include "services/rpc/storage/etcd_client.h"
-#include "services/rpc/storage/local_store.h"
+#include "services/rpc/storage/etcd_codec.h"
+#include "services/rpc/storage/staged_records.h"
 #include "services/storage/testing/memory_storage.h"
 #include "tests/fuzz/fuzz.h"
 

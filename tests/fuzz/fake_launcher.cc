@@ -9,7 +9,7 @@
 #include <optional>
 #include <utility>
 
-#include "services/rpc/functions/launcher.h"
+#include "services/rpc/functions/launch_messages.h"
 #include "tests/fuzz/fuzz.h"
 
 namespace lamppost::fuzz {

@@ -7,8 +7,10 @@
 
 #include "services/common/error.h"
 #include "services/common/text.h"
+#include "services/rpc/core/registry.h"
 #include "services/rpc/core/testing/engine_server.h"
-#include "services/rpc/functions/functions_directory.h"
+#include "services/rpc/functions/launch_messages.h"
+#include "services/rpc/functions/manifest.h"
 #include "services/rpc/server/codec.h"
 #include "tests/fuzz/fuzz.h"
 

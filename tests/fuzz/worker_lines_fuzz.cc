@@ -19,9 +19,12 @@
 #include "absl/time/time.h"
 #include "services/common/log.h"
 #include "services/common/text.h"
+#include "services/rpc/core/function.h"
 #include "services/rpc/core/testing/engine_server.h"
+#include "services/rpc/functions/launch_messages.h"
+#include "services/rpc/functions/process_runnable.h"
 #include "services/rpc/functions/program_output.h"
-#include "services/rpc/functions/program_runner.h"
+#include "services/rpc/functions/worker_runnable.h"
 #include "tests/fuzz/fake_launcher.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -14,7 +14,9 @@
 #include <utility>
 #include <vector>
 
-#include "services/rpc/core/engine.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/record.h"
 #include "services/rpc/core/request_store.h"
 #include "tests/rpc_sim/journal.h"
 #include "tests/rpc_sim/setup.h"

@@ -15,7 +15,8 @@
 #include <optional>
 #include <string>
 
-#include "services/rpc/core/engine.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/registry.h"
 #include "tests/rpc_sim/journal.h"
 #include "tests/rpc_sim/oracle.h"
 #include "tests/rpc_sim/setup.h"

@@ -12,6 +12,7 @@
 #include <utility>
 #include <vector>
 
+#include "services/rpc/core/record_table.h"
 #include "services/rpc/core/request_store.h"
 #include "tests/rpc_sim/journal.h"
 #include "tests/rpc_sim/oracle.h"

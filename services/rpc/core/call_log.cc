@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "services/rpc/core/record.h"
+
 namespace lamppost::rpc {
 
 CallLog::Number CallLog::Attempted(const RequestId& id, const std::string& id_text,

@@ -14,7 +14,7 @@
 
 #include "absl/status/status.h"
 #include "services/rpc/core/function.h"
-#include "services/rpc/core/request_store.h"
+#include "services/rpc/core/record.h"
 
 namespace lamppost::rpc {
 

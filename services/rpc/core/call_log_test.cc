@@ -2,6 +2,9 @@
 
 #include <gtest/gtest.h>
 
+#include "services/common/error.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/record_table.h"
 #include "services/rpc/core/testing/engine_server.h"
 
 namespace lamppost::rpc {

@@ -2,10 +2,25 @@
 
 #include <algorithm>
 #include <limits>
+#include <memory>
+#include <string>
 #include <utility>
+#include <vector>
 
-#include "absl/strings/str_cat.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/clock/clock.h"
 #include "services/common/error.h"
+#include "services/rpc/core/call_errors.h"
+#include "services/rpc/core/call_log.h"
+#include "services/rpc/core/engine_counts.h"
+#include "services/rpc/core/engine_request.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/record.h"
+#include "services/rpc/core/registry.h"
+#include "services/rpc/core/request_id.h"
+#include "services/rpc/core/request_store.h"
 
 namespace lamppost::rpc {
 
@@ -37,7 +52,7 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
     Request* const request = it->second.get();
     if (request->fingerprint != fingerprint) return reject(RequestIdReused());
     request->log_number = log_number;  // The log may have dropped the entry of an earlier run.
-    return Join(request, caller, input);
+    return Join(request, caller);
   }
   if (absl::Status status = CheckAge(input, now); !status.ok()) return reject(status);
   if (store_fails_) return reject(StoreUnavailable());
@@ -80,7 +95,7 @@ absl::Status Engine::CheckNewCall(const CallInput& input, const Function* functi
   return sweeper_.CheckRoom(input.id);
 }
 
-void Engine::Join(Request* request, CallerId caller, const CallInput& input) {
+void Engine::Join(Request* request, CallerId caller) {
   if (request->callers.size() >= options_.callers_per_request_max) {
     return ReplyTo(caller, Overloaded("too many callers wait for this request id"));
   }
@@ -242,215 +257,6 @@ EngineLoad Engine::load() const {
 EngineOutput Engine::TakeOutput() {
   ReserveIfLow();
   return std::exchange(output_, {});
-}
-
-// Runs, from the concurrency slot to the outcome.
-namespace {
-
-FunctionError KilledFor(const std::string& reason, const FunctionSpec& spec, FunctionError error) {
-  error.reason = reason;
-  error.message = reason == "TIME_LIMIT" ? absl::StrCat("the run exceeded its time limit of ",
-                                                        spec.time_limit_ms, " ms (time_limit_ms)")
-                                         : "the run was cancelled because no caller was waiting for it";
-  return error;
-}
-
-}  // namespace
-
-void Engine::AwaitSlot(Request* request, const Times& now) {
-  const FunctionSpec& spec = request->function->spec;
-  if (limiter_.Take(request->input.method, spec.concurrency_max)) return BeginRecording(request, now);
-  if (!limiter_.Wait(request->input.method, spec.queue_max, request->id())) {
-    return Reject(request, MakeRetryableError(absl::StatusCode::kResourceExhausted, "FUNCTION_BUSY",
-                                              absl::StrCat(spec.name, " is busy: ", spec.concurrency_max,
-                                                           " runs are in progress and ", spec.queue_max,
-                                                           " calls are waiting"),
-                                              kRefusalRetryDelayMs));
-  }
-  request->phase = Request::Phase::kWaiting;
-}
-
-// Creates the request's record, or takes over the record of a dead owner. REQUIRES: the request has a slot.
-void Engine::BeginRecording(Request* request, const Times& now) {
-  const bool takes_over = request->revision != 0;
-  LAMPPOST_CHECK(!takes_over || request->record.repeat == Repeat::kIdempotent,
-                 "only an idempotent run may be repeated");
-  const uint64_t first_seen_ms = takes_over ? request->record.first_seen_ms : now.wall_ms;
-  request->run = next_run_++;
-  Record& record = request->record;
-  record = Record();
-  record.method = request->input.method;
-  record.fingerprint = request->fingerprint;
-  record.owner = owner_;
-  record.run = request->run;
-  record.repeat = request->function->spec.repeat;
-  record.first_seen_ms = first_seen_ms;
-  record.started = NextTimestamp();
-  request->phase = Request::Phase::kRecording;
-  if (takes_over) {
-    SubmitFor(request, ReplaceRecord{request->id(), request->revision, Encode(record)});
-  } else {
-    SubmitFor(request, CreateRecord{request->id(), Encode(record)});
-  }
-}
-
-// REQUIRES: the record of the run is durable at this revision.
-void Engine::StartRun(Request* request, uint64_t revision, const Times& now) {
-  LAMPPOST_CHECK(request->phase == Request::Phase::kRecording, "a run must be recorded before it starts");
-  const bool created = request->revision == 0;
-  request->revision = revision;
-  if (killing_) {
-    // The run has not started and never will. Deletes the record, so that another server can run it. A record
-    // that was taken over stays, because its run had already started once.
-    if (created) SubmitUntracked(ExpireRecords{0, {{request->id(), revision}}});
-    ReleaseSlot(request);
-    return Reject(request, ShuttingDown());
-  }
-  request->phase = Request::Phase::kRunning;
-  request->started_ms = now.steady_ms;
-  runs_.insert({request->run, request});
-  counts_.Started(request->input.method);
-  call_log_.Started(request->log_number);
-  const FunctionSpec& spec = request->function->spec;
-  RunRequest run;
-  run.run = request->run;
-  run.id = request->id();
-  run.id_text = request->input.id_text;
-  // Copied, because another server may take the run over and this one take it back.
-  run.params = request->input.params;
-  run.time_limit_ms = spec.time_limit_ms;
-  run.result_bytes_max = std::min(spec.result_bytes_max, options_.result_bytes_max);
-  output_.starts.push_back({request->function, std::move(run)});
-  if (request->callers.empty() && spec.when_abandoned == WhenAbandoned::kKill) {
-    request->abandon_at_ms = now.steady_ms + spec.abandon_grace_ms;
-  }
-  SetRunTimer(request);
-}
-
-void Engine::Progressed(RunId run, Progress progress, const Times&) {
-  const auto it = runs_.find(run);
-  if (it == runs_.end()) return;
-  Request* const request = it->second;
-  for (const CallerId caller : request->callers) output_.progress_updates.push_back({caller, progress});
-  call_log_.Progressed(request->log_number, progress);
-  request->progress = std::move(progress);
-}
-
-void Engine::Finished(RunId run, RunResult result, const Times& now) {
-  const auto it = runs_.find(run);
-  if (it == runs_.end()) return;
-  Request* const request = it->second;
-  LAMPPOST_CHECK(request->phase == Request::Phase::kRunning, "only a running request has a run");
-  runs_.erase(it);
-  ReleaseSlot(request);
-  const auto* const error = std::get_if<FunctionError>(&result);
-  const bool shut_down = error != nullptr && error->reason == kKilled && request->kill_reason == kShutDown;
-  if (shut_down && request->record.repeat == Repeat::kIdempotent) {
-    // Keeps the record, so that a retry after the next start takes it over.
-    ++counts_.interrupted;
-    Reject(request, RunInterrupted());
-  } else if (shut_down) {
-    Outcome outcome = UnknownOutcome(kShutDown, "the server was shut down while the function ran");
-    outcome.elapsed_ms = now.steady_ms - request->started_ms;
-    StoreOutcome(request, std::move(outcome));
-  } else {
-    StoreOutcome(request, OutcomeOf(request, std::move(result), now));
-  }
-  AdmitWaiting(now);
-}
-
-Outcome Engine::OutcomeOf(Request* request, RunResult result, const Times& now) {
-  Outcome outcome;
-  outcome.elapsed_ms = now.steady_ms - request->started_ms;
-  if (auto* const text = std::get_if<std::string>(&result)) {
-    outcome.kind = Outcome::Kind::kResult;
-    outcome.result = std::move(*text);
-    return outcome;
-  }
-  outcome.kind = Outcome::Kind::kError;
-  outcome.error = std::get<FunctionError>(std::move(result));
-  if (outcome.error.reason == kKilled && !request->kill_reason.empty()) {
-    outcome.error = KilledFor(request->kill_reason, request->function->spec, std::move(outcome.error));
-  }
-  return outcome;
-}
-
-void Engine::StoreOutcome(Request* request, Outcome outcome) {
-  SetOutcome(&request->record, std::move(outcome));
-  request->phase = Request::Phase::kStoring;
-  ClearTimer(request);
-  SubmitFor(request, ReplaceRecord{request->id(), request->revision, Encode(request->record)});
-}
-
-void Engine::SetOutcome(Record* record, Outcome outcome) {
-  LAMPPOST_CHECK(record->state == Record::State::kRunning, "an outcome is final");
-  outcome.started = record->started;
-  outcome.finished = NextTimestamp();
-  record->state = Record::State::kDone;
-  record->outcome = std::move(outcome);
-}
-
-// Frees the slot for the longest waiting call, which gets it after the present input.
-void Engine::ReleaseSlot(Request* request) {
-  limiter_.GiveBack(request->input.method);
-  freed_functions_.insert(request->input.method);
-}
-
-void Engine::AdmitWaiting(const Times& now) {
-  while (!freed_functions_.empty()) {
-    const std::string function = *freed_functions_.begin();
-    freed_functions_.erase(function);
-    while (const auto id = limiter_.First(function)) {
-      Request* const request = requests_.at(*id).get();
-      if (!limiter_.TakeFirst(function, request->function->spec.concurrency_max)) break;
-      BeginRecording(request, now);
-    }
-  }
-}
-
-void Engine::Kill(Request* request, absl::string_view reason) {
-  if (!request->kill_reason.empty() && reason != kShutDown) return;
-  request->kill_reason = std::string(reason);
-  output_.kills.push_back({request->function, request->run});
-}
-
-// The timer of a running request enforces its limits. Any other timer delays a store operation.
-void Engine::HandleTimer(Request* request, const Times& now) {
-  if (request->phase != Request::Phase::kRunning) {
-    LAMPPOST_CHECK(request->next_operation.has_value(), "a timer has nothing to do");
-    StoreOperation operation = *std::move(request->next_operation);
-    request->next_operation.reset();
-    return SubmitFor(request, std::move(operation));
-  }
-  if (now.steady_ms >= request->started_ms + request->function->spec.time_limit_ms) {
-    Kill(request, "TIME_LIMIT");
-  } else if (request->abandon_at_ms && now.steady_ms >= *request->abandon_at_ms) {
-    Kill(request, "CANCELLED");
-  } else {
-    SetRunTimer(request);
-  }
-}
-
-void Engine::SetRunTimer(Request* request) {
-  const uint64_t limit_ms = request->started_ms + request->function->spec.time_limit_ms;
-  SetTimer(request, std::min(limit_ms, request->abandon_at_ms.value_or(limit_ms)));
-}
-
-void Engine::SetTimer(Request* request, uint64_t steady_ms) {
-  ClearTimer(request);
-  request->timer_ms = std::max<uint64_t>(steady_ms, 1);
-  timers_.insert({request->timer_ms, request->id()});
-}
-
-void Engine::ClearTimer(Request* request) {
-  timers_.erase({request->timer_ms, request->id()});
-  request->timer_ms = 0;
-}
-
-// If the store has not answered for so long that the reservation is used up, repeats the last counter instead
-// of failing the call.
-Timestamp Engine::NextTimestamp() {
-  return {clock_->OwnerTick().value_or(clock_->now()), options_.origin};
 }
 
 }  // namespace lamppost::rpc

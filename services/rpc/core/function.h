@@ -1,19 +1,14 @@
-// Functions, the registry of all functions, and the limit on their concurrent runs.
+// A function: its properties, the interface that runs it, and the results of its runs.
 #ifndef LAMPPOST_SERVICES_RPC_CORE_FUNCTION_H_
 #define LAMPPOST_SERVICES_RPC_CORE_FUNCTION_H_
 
 #include <cstddef>
 #include <cstdint>
-#include <deque>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
 #include <variant>
-#include <vector>
 
-#include "absl/status/status.h"
-#include "absl/strings/string_view.h"
 #include "services/rpc/core/json.h"
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/core/schema.h"
@@ -104,73 +99,6 @@ struct Function {
   FunctionSpec spec;
   std::shared_ptr<const ParamsSchema> params;
   std::shared_ptr<Runnable> runnable;
-};
-
-// The registry: all functions by name.
-
-// Why a manifest does not define a function.
-struct FunctionProblem {
-  // The name of the manifest, or the path of the functions directory if that is unreadable.
-  std::string file;
-  std::string message;
-};
-
-// Built once and then shared as `const Registry`, which is immutable and thread-safe.
-class Registry {
- public:
-  using FunctionPtr = std::shared_ptr<const Function>;
-
-  // INVALID_ARGUMENT (FUNCTION_INVALID): the name or a limit is out of range. ALREADY_EXISTS
-  // (FUNCTION_EXISTS).
-  absl::Status Add(FunctionPtr function);
-  void AddProblem(FunctionProblem problem) { problems_.push_back(std::move(problem)); }
-
-  // Returns null if there is no function with this name.
-  FunctionPtr Find(absl::string_view name) const;
-  // Explains why Find returns null. NOT_FOUND: FUNCTION_UNUSABLE with the error in its manifest or program,
-  // or FUNCTION_UNKNOWN with the most similar names.
-  absl::Status UnknownError(absl::string_view name) const;
-  const std::map<std::string, FunctionPtr, std::less<>>& functions() const { return functions_; }
-  const std::vector<FunctionProblem>& problems() const { return problems_; }
-
- private:
-  std::map<std::string, FunctionPtr, std::less<>> functions_;
-  std::vector<FunctionProblem> problems_;
-};
-
-// The number of insertions, deletions, substitutions and swaps that turn one text into the other.
-size_t EditDistance(absl::string_view a, absl::string_view b);
-
-// Limits the concurrent runs of each function, with a queue.
-//
-// Pure; not thread-safe.
-class ConcurrencyLimiter {
- public:
-  // Takes a slot of the function if one is free and the queue is empty.
-  bool Take(const std::string& function, size_t slots_max);
-  // Joins the end of the queue. Returns false if it is full.
-  bool Wait(const std::string& function, size_t queue_max, const RequestId& id);
-  void Withdraw(const std::string& function, const RequestId& id);
-  // REQUIRES: a slot of the function is taken.
-  void GiveBack(const std::string& function);
-
-  // Returns the longest waiting request.
-  std::optional<RequestId> First(const std::string& function) const;
-  // Takes a slot for the longest waiting request, which leaves the queue. Returns false if none is free.
-  // REQUIRES: a request waits.
-  bool TakeFirst(const std::string& function, size_t slots_max);
-
-  size_t taken(absl::string_view function) const;
-  size_t waiting(absl::string_view function) const;
-
- private:
-  struct Slots {
-    size_t taken = 0;
-    std::deque<RequestId> queue;
-  };
-  void DropIfUnused(const std::string& function);
-
-  std::map<std::string, Slots, std::less<>> slots_;  // Functions with runs or a queue.
 };
 
 }  // namespace lamppost::rpc

@@ -5,6 +5,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/rpc/core/expiry_bounds.h"
+#include "services/rpc/core/record.h"
 
 namespace lamppost::rpc {
 namespace {

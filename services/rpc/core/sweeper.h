@@ -20,6 +20,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "services/rpc/core/record.h"
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/core/request_store.h"
 

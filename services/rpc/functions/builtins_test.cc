@@ -15,6 +15,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/rpc/functions/builtin_pool.h"
 #include "services/rpc/functions/testing/run_collector.h"
 
 namespace lamppost::rpc {

@@ -10,7 +10,11 @@
 #include "absl/synchronization/mutex.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/rpc/core/registry.h"
+#include "services/rpc/functions/builtin_definition.h"
+#include "services/rpc/functions/builtin_pool.h"
 #include "services/rpc/functions/builtins.h"
+#include "services/rpc/functions/directory_watcher.h"
 #include "services/rpc/functions/functions_directory.h"
 #include "services/rpc/functions/program_host.h"
 

@@ -10,7 +10,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "services/rpc/core/function.h"
+#include "services/rpc/core/registry.h"
 #include "services/rpc/functions/launcher.h"
 
 namespace lamppost::rpc {

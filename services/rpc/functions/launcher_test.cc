@@ -8,6 +8,8 @@
 
 #include <random>
 
+#include "services/rpc/functions/launch_messages.h"
+#include "services/rpc/functions/process_runnable.h"
 #include "services/rpc/functions/testing/program_fixture.h"
 
 namespace lamppost::rpc {

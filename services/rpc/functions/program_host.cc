@@ -29,7 +29,8 @@
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/process.h"
-#include "services/rpc/functions/launcher.h"
+#include "services/rpc/functions/guard.h"
+#include "services/rpc/functions/launch_messages.h"
 #include "services/rpc/functions/processes.h"
 
 namespace lamppost::rpc {

@@ -12,7 +12,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/rpc/functions/launcher.h"
+#include "services/rpc/functions/launch_messages.h"
 
 namespace lamppost::rpc {
 

@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "services/common/text.h"
+#include "services/rpc/functions/launch_messages.h"
 
 namespace lamppost::rpc {
 namespace {

@@ -8,13 +8,16 @@
 #include <functional>
 #include <optional>
 #include <string>
-#include <utility>
 
 #include "absl/strings/string_view.h"
 #include "services/rpc/core/function.h"
+#include "services/rpc/core/json.h"
 #include "services/rpc/functions/program_host.h"
 
 namespace lamppost::rpc {
+
+// An error quotes at most this many bytes of a program's invalid output.
+inline constexpr size_t kShownOutputBytesMax = 60;
 
 // The format of a successful program's standard output.
 enum class ResultFormat {
@@ -74,45 +77,6 @@ FunctionError FailureOf(const ProgramEnd& end);
 // invalid bytes.
 std::string Utf8Prefix(absl::string_view text, size_t bytes_max);
 std::string Utf8Suffix(absl::string_view text, size_t bytes_max);
-
-// Limits the rate at which a run's progress reaches its sink, but always delivers the latest progress.
-//
-// Host thread only.
-class ProgressRelay {
- public:
-  static constexpr uint64_t kIntervalMs = 20;
-
-  ProgressRelay(ProgramHost* host, RunId run, RunSink* sink) : host_(host), run_(run), sink_(sink) {}
-  ~ProgressRelay() {
-    if (timer_) host_->Cancel(*timer_);
-  }
-  ProgressRelay(const ProgressRelay&) = delete;
-  ProgressRelay& operator=(const ProgressRelay&) = delete;
-
-  void Report(Progress progress) {
-    newest_ = std::move(progress);
-    if (!timer_) Send();
-  }
-  // Delivers pending progress. Call it before reporting the end of the run.
-  void Flush() {
-    if (newest_) sink_->Progressed(run_, *std::exchange(newest_, std::nullopt));
-  }
-
- private:
-  void Send() {
-    Flush();
-    timer_ = host_->RunAfter(kIntervalMs, [this] {
-      timer_.reset();
-      if (newest_) Send();
-    });
-  }
-
-  ProgramHost* const host_;
-  const RunId run_;
-  RunSink* const sink_;
-  std::optional<Progress> newest_;
-  std::optional<ProgramHost::TimerId> timer_;
-};
 
 }  // namespace lamppost::rpc
 

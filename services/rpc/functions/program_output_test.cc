@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "services/common/text.h"
+#include "services/rpc/functions/launch_messages.h"
 
 namespace lamppost::rpc {
 namespace {

@@ -8,19 +8,29 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/text.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/record.h"
+#include "services/rpc/core/registry.h"
 
 namespace lamppost::rpc {
 namespace {
 
 namespace pb = google::protobuf;
 
-absl::Status InvalidParams(absl::string_view reason, absl::string_view message) {
+absl::Status InvalidRequest(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
 }
 
+absl::Status CheckMethod(absl::string_view method) {
+  if (method.empty()) return InvalidRequest("METHOD_MISSING", "the request has no method");
+  if (method.size() <= kFunctionNameBytesMax) return absl::OkStatus();
+  return InvalidRequest("METHOD_INVALID", absl::StrCat("a function's name must have at most ",
+                                                       kFunctionNameBytesMax, " characters"));
+}
+
 absl::Status TooDeep() {
-  return InvalidParams("PARAMS_TOO_DEEP",
-                       absl::StrCat("params are nested more than ", kJsonDepthMax, " levels deep"));
+  return InvalidRequest("PARAMS_TOO_DEEP",
+                        absl::StrCat("params are nested more than ", kJsonDepthMax, " levels deep"));
 }
 
 absl::StatusOr<Json> FromProto(const pb::Value& message, size_t depth_left);
@@ -53,7 +63,7 @@ absl::StatusOr<Json> FromProto(const pb::Value& message, size_t depth_left) {
       return Json(nullptr);
     case pb::Value::kNumberValue:
       if (std::isfinite(message.number_value())) return Normalised(message.number_value());
-      return InvalidParams("PARAMS_NOT_JSON", "params contain a number that is NaN or infinite");
+      return InvalidRequest("PARAMS_NOT_JSON", "params contain a number that is NaN or infinite");
     case pb::Value::kStringValue:
       return Json(message.string_value());
     case pb::Value::kBoolValue:
@@ -65,7 +75,7 @@ absl::StatusOr<Json> FromProto(const pb::Value& message, size_t depth_left) {
     case pb::Value::KIND_NOT_SET:
       break;
   }
-  return InvalidParams("PARAMS_NOT_JSON", "params contain a value without a kind");
+  return InvalidRequest("PARAMS_NOT_JSON", "params contain a value without a kind");
 }
 
 void Write(const Json& value, size_t depth_left, pb::Value* message);
@@ -157,8 +167,8 @@ absl::StatusOr<Json> ParamsFromProto(const pb::Struct& params) {
   absl::StatusOr<Json> value = FromProto(params, kJsonDepthMax);
   if (!value.ok()) return value;
   if (CanonicalText(*value).size() > kParamsBytesMax) {
-    return InvalidParams("PARAMS_TOO_LARGE",
-                         absl::StrCat("params exceed ", kParamsBytesMax, " bytes of JSON"));
+    return InvalidRequest("PARAMS_TOO_LARGE",
+                          absl::StrCat("params exceed ", kParamsBytesMax, " bytes of JSON"));
   }
   return value;
 }
@@ -272,5 +282,23 @@ void ToProto(const FunctionList& list, v1::ListFunctionsResponse* message) {
     added->set_message(AsStored(problem.message));
   }
 }
+
+template <typename Request>
+absl::StatusOr<CallInput> ToCallInput(const Request& request) {
+  CallInput input;
+  const absl::StatusOr<RequestId> id = ParseRequestId(request.request_id());
+  if (!id.ok()) return id.status();
+  if (absl::Status status = CheckMethod(request.method()); !status.ok()) return status;
+  absl::StatusOr<Json> params = ParamsFromProto(request.params());
+  if (!params.ok()) return params.status();
+  input.id = *id;
+  input.id_text = CanonicalRequestId(request.request_id());
+  input.method = request.method();
+  input.params = *std::move(params);
+  return input;
+}
+
+template absl::StatusOr<CallInput> ToCallInput(const v1::CallRequest&);
+template absl::StatusOr<CallInput> ToCallInput(const v1::CallStreamRequest&);
 
 }  // namespace lamppost::rpc

@@ -12,10 +12,12 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "lamppost/rpc/v1/function_service.pb.h"
-#include "services/rpc/core/engine.h"
+#include "services/rpc/core/call_log.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
-#include "services/rpc/core/request_store.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/record.h"
+#include "services/rpc/core/registry.h"
 
 namespace lamppost::rpc {
 

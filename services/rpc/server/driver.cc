@@ -2,48 +2,32 @@
 
 #include <algorithm>
 #include <chrono>
+#include <functional>
+#include <memory>
+#include <thread>
 #include <utility>
+#include <variant>
+#include <vector>
 
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/string_view.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
+#include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/engine.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/registry.h"
+#include "services/rpc/core/request_id.h"
+#include "services/rpc/core/request_store.h"
+#include "services/rpc/server/store_watch.h"
 
 namespace lamppost::rpc {
-
-void StoreWatch::Submitted(size_t operations, uint64_t now_ms) {
-  in_progress_ += operations;
-  if (!doubtful_since_ms_) doubtful_since_ms_ = now_ms;
-}
-
-void StoreWatch::Answered(uint64_t number, AnswerKind kind, uint64_t now_ms) {
-  --in_progress_;
-  if (number == probe_) {
-    probe_.reset();
-    next_probe_ms_ = now_ms + kProbeIntervalMs;
-  }
-  if (kind == AnswerKind::kUnavailable) return;
-  doubtful_since_ms_.reset();
-  if (in_progress_ > 0) doubtful_since_ms_ = now_ms;
-}
-
-bool StoreWatch::TakeProbe(uint64_t number, uint64_t now_ms) {
-  if (probe_ || now_ms < next_probe_ms_) return false;
-  probe_ = number;
-  Submitted(1, now_ms);
-  return true;
-}
-
-StoreState StoreWatch::StateAt(uint64_t now_ms) const {
-  const bool failed = doubtful_since_ms_ && now_ms >= *doubtful_since_ms_ + kFailureTimeoutMs;
-  return failed ? StoreState::kUnavailable : StoreState::kAvailable;
-}
-
-uint64_t StoreWatch::NextMs(uint64_t now_ms) const {
-  return probe_ ? now_ms + kProbeIntervalMs : std::max(now_ms, next_probe_ms_);
-}
-
 namespace {
 
 // Numbers of the driver's own operations. The engine counts from 1.

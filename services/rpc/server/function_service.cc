@@ -9,7 +9,9 @@
 #include "absl/time/time.h"
 #include "lamppost/rpc/v1/function_service.pb.h"
 #include "services/common/error.h"
+#include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/engine.h"
+#include "services/rpc/core/messages.h"
 #include "services/rpc/server/codec.h"
 #include "services/server/call_context.h"
 
@@ -319,39 +321,5 @@ void StreamedCall::Continue() {
   writing_ = true;
   StartWrite(&writing_bytes_);
 }
-
-// Checks requests as far as possible without the engine.
-namespace {
-
-absl::Status Refuse(absl::string_view reason, absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
-}
-
-absl::Status CheckMethod(absl::string_view method) {
-  if (method.empty()) return Refuse("METHOD_MISSING", "the request has no method");
-  if (method.size() <= kFunctionNameBytesMax) return absl::OkStatus();
-  return Refuse("METHOD_INVALID",
-                absl::StrCat("a function's name must have at most ", kFunctionNameBytesMax, " characters"));
-}
-
-}  // namespace
-
-template <typename Request>
-absl::StatusOr<CallInput> ToCallInput(const Request& request) {
-  CallInput input;
-  const absl::StatusOr<RequestId> id = ParseRequestId(request.request_id());
-  if (!id.ok()) return id.status();
-  if (absl::Status status = CheckMethod(request.method()); !status.ok()) return status;
-  absl::StatusOr<Json> params = ParamsFromProto(request.params());
-  if (!params.ok()) return params.status();
-  input.id = *id;
-  input.id_text = CanonicalRequestId(request.request_id());
-  input.method = request.method();
-  input.params = *std::move(params);
-  return input;
-}
-
-template absl::StatusOr<CallInput> ToCallInput(const v1::CallRequest&);
-template absl::StatusOr<CallInput> ToCallInput(const v1::CallStreamRequest&);
 
 }  // namespace lamppost::rpc

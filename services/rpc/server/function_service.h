@@ -18,6 +18,7 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
+#include "services/rpc/core/messages.h"
 #include "services/rpc/server/driver.h"
 #include "services/rpc/server/faults.h"
 #include "services/server/call_context.h"

@@ -3,90 +3,32 @@
 #ifndef LAMPPOST_SERVICES_RPC_SERVER_RPC_SERVER_H_
 #define LAMPPOST_SERVICES_RPC_SERVER_RPC_SERVER_H_
 
-#include <prometheus/collectable.h>
-
 #include <atomic>
-#include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <optional>
-#include <string>
 #include <utility>
-#include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
-#include "services/rpc/core/engine.h"
+#include "services/rpc/core/registry.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/functions/function_host.h"
 #include "services/rpc/functions/launcher.h"
 #include "services/rpc/server/driver.h"
 #include "services/rpc/server/faults.h"
 #include "services/rpc/server/function_service.h"
+#include "services/rpc/server/rpc_metrics.h"
 #include "services/rpc/server/settings.h"
+#include "services/rpc/server/store_watch.h"
 #include "services/security/tls.h"
 #include "services/server/call_context.h"
 #include "services/server/grpc_server.h"
 #include "services/server/metrics.h"
 
 namespace lamppost::rpc {
-
-// Converts facts about a function server into metrics, which docs/metrics.md lists. Pure.
-
-// Collected on the driver's thread.
-struct EngineFacts {
-  struct Function {
-    std::string name;
-    size_t running = 0;
-    size_t running_max = 0;
-    size_t waiting = 0;
-    size_t waiting_max = 0;
-  };
-
-  EngineCounts counts;
-  EngineLoad load;
-  std::vector<Function> functions;  // Callable at present.
-};
-
-// Available without the driver's thread.
-struct RpcServerFacts {
-  size_t queued_calls = 0;
-  size_t queued_calls_max = 0;
-  uint64_t queued_bytes = 0;
-  uint64_t queued_bytes_max = 0;
-  size_t calls = 0;  // gRPC calls in progress.
-  size_t calls_max = 0;
-  bool store_is_up = false;
-};
-
-// `engine`: null if the driver's thread has not answered; the engine's metrics are then missing.
-MetricFamilies RpcFamilies(const EngineFacts* engine, const RpcServerFacts& server);
-
-// The metrics of a function server, collected at each scrape.
-
-// All must outlive the metrics.
-struct RpcMetricsParts {
-  Driver* driver = nullptr;
-  // Fills in the facts that neither the driver nor the engine has. Called on any thread.
-  std::function<void(RpcServerFacts*)> services;
-};
-
-// Thread-safe. Queries the driver's thread, and continues without an answer if it is stuck or has ended.
-class RpcMetrics : public prometheus::Collectable {
- public:
-  explicit RpcMetrics(RpcMetricsParts parts);
-
-  MetricFamilies Collect() const override;
-
- private:
-  using Answer = std::optional<EngineFacts>;
-
-  const RpcMetricsParts parts_;
-  mutable CoalescedRequest<Answer> coalesced_request_;
-};
 
 // Callbacks to the owner of the server. Called on any thread. Must not call back.
 struct RpcEnvironment {

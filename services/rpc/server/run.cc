@@ -14,6 +14,7 @@
 #include "services/rpc/functions/launcher.h"
 #include "services/rpc/server/rpc_server.h"
 #include "services/rpc/server/settings.h"
+#include "services/rpc/server/store_watch.h"
 #include "services/server/grpc_server.h"
 #include "services/server/library_messages.h"
 #include "services/server/server_flags.h"

@@ -11,8 +11,10 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "absl/time/time.h"
+#include "services/rpc/storage/etcd_address.h"
 #include "services/rpc/storage/etcd_store.h"
 #include "services/rpc/storage/local_store.h"
+#include "services/rpc/storage/memory_store.h"
 
 namespace lamppost::rpc {
 namespace {

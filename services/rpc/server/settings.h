@@ -12,7 +12,7 @@
 #include "absl/strings/string_view.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/server/faults.h"
-#include "services/rpc/storage/etcd_store.h"
+#include "services/rpc/storage/etcd_address.h"
 #include "services/server/server_flags.h"
 
 namespace lamppost::rpc {

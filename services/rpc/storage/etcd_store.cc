@@ -1,121 +1,25 @@
 #include "services/rpc/storage/etcd_store.h"
 
 #include <algorithm>
-#include <cstddef>
 #include <memory>
+#include <optional>
 #include <utility>
-#include <variant>
+#include <vector>
 
+#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
-#include "absl/strings/ascii.h"
-#include "absl/strings/match.h"
+#include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/strip.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
+#include "absl/time/time.h"
 #include "services/common/error.h"
+#include "services/rpc/core/request_store.h"
+#include "services/rpc/storage/etcd_channels.h"
+#include "services/rpc/storage/etcd_lease.h"
+#include "services/rpc/storage/operation_order.h"
 
 namespace lamppost::rpc {
-namespace {
-
-// Returns the distinct ids that the operation reads or changes. A scan has none.
-std::vector<RequestId> IdsOf(const StoreOperation& operation) {
-  if (const auto* get = std::get_if<GetRecord>(&operation)) return {get->id};
-  if (const auto* create = std::get_if<CreateRecord>(&operation)) return {create->id};
-  if (const auto* replace = std::get_if<ReplaceRecord>(&operation)) return {replace->id};
-  std::vector<RequestId> ids;
-  if (const auto* expiration = std::get_if<ExpireRecords>(&operation)) {
-    for (const auto& [id, revision] : expiration->records) ids.push_back(id);
-    std::sort(ids.begin(), ids.end());
-    ids.erase(std::unique(ids.begin(), ids.end()), ids.end());
-  }
-  return ids;
-}
-
-}  // namespace
-
-void OperationOrder::Add(NumberedOperation operation) {
-  const uint64_t ticket = next_ticket_++;
-  Entry entry;
-  entry.ids = IdsOf(operation.operation);
-  entry.operation = std::move(operation);
-  for (const RequestId& id : entry.ids) {
-    std::deque<uint64_t>& queue = queues_[id];
-    if (!queue.empty()) ++entry.blocked_ids;
-    queue.push_back(ticket);
-  }
-  if (entry.blocked_ids == 0) ready_.push_back(ticket);
-  entries_.emplace(ticket, std::move(entry));
-}
-
-std::optional<OperationOrder::Begun> OperationOrder::Begin() {
-  if (ready_.empty() || in_progress_ >= in_progress_max_) return std::nullopt;
-  Begun begun;
-  begun.ticket = ready_.front();
-  ready_.pop_front();
-  begun.operation = std::move(entries_.at(begun.ticket).operation);
-  ++in_progress_;
-  return begun;
-}
-
-void OperationOrder::Done(uint64_t ticket) {
-  const auto entry = entries_.find(ticket);
-  LAMPPOST_CHECK(entry != entries_.end() && in_progress_ > 0, "the operation has not begun");
-  for (const RequestId& id : entry->second.ids) {
-    const auto queue = queues_.find(id);
-    queue->second.pop_front();
-    if (queue->second.empty()) {
-      queues_.erase(queue);
-      continue;
-    }
-    const uint64_t next = queue->second.front();
-    size_t& blocked_ids = entries_.at(next).blocked_ids;
-    --blocked_ids;
-    if (blocked_ids == 0) ready_.push_back(next);
-  }
-  entries_.erase(entry);
-  --in_progress_;
-}
-
-namespace {
-
-constexpr char kScheme[] = "etcd://";
-constexpr size_t kNameBytesMax = 63;
-
-absl::Status Bad(absl::string_view problem) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_ADDRESS",
-                   absl::StrCat("request store: ", problem,
-                                "; expected etcd://host:2379,host2:2379, optionally with /NAME"));
-}
-
-bool IsNameCharacter(char c) {
-  return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '-' || c == '_' || c == '.';
-}
-
-}  // namespace
-
-bool IsEtcdAddress(absl::string_view text) {
-  return absl::StartsWith(text, "etcd:");
-}
-
-absl::StatusOr<EtcdAddress> ParseEtcdEndpoints(absl::string_view text) {
-  if (!absl::ConsumePrefix(&text, kScheme)) return Bad("the address does not begin with etcd://");
-  EtcdAddress address;
-  const size_t slash = text.find('/');
-  if (slash != absl::string_view::npos) {
-    const absl::string_view name = text.substr(slash + 1);
-    if (!name.empty()) address.name = std::string(name);
-    text = text.substr(0, slash);
-  }
-  if (address.name.size() > kNameBytesMax ||
-      !std::all_of(address.name.begin(), address.name.end(), IsNameCharacter)) {
-    return Bad("the name must have up to 63 letters, digits, '-', '_' and '.'");
-  }
-  absl::StatusOr<std::vector<Address>> endpoints = ParseAddresses(text);
-  if (!endpoints.ok()) return Bad(endpoints.status().message());
-  address.endpoints = *std::move(endpoints);
-  return address;
-}
-
 namespace {
 
 constexpr absl::Duration kSetUpCallTimeout =

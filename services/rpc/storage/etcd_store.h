@@ -4,77 +4,21 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <deque>
-#include <map>
 #include <memory>
-#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
-#include "absl/status/statusor.h"
-#include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/time.h"
-#include "services/common/address.h"
-#include "services/rpc/core/request_id.h"
 #include "services/rpc/core/request_store.h"
-#include "services/rpc/storage/etcd_client.h"
+#include "services/rpc/storage/etcd_address.h"
+#include "services/rpc/storage/etcd_channels.h"
+#include "services/rpc/storage/etcd_codec.h"
+#include "services/rpc/storage/etcd_lease.h"
+#include "services/rpc/storage/operation_order.h"
 
 namespace lamppost::rpc {
-
-// Decides which operations may run concurrently: never two on the same id, so that these take effect in
-// order, and no more than a fixed number.
-//
-// Pure; not thread-safe.
-class OperationOrder {
- public:
-  struct Begun {
-    uint64_t ticket = 0;  // For Done.
-    NumberedOperation operation;
-  };
-
-  explicit OperationOrder(size_t in_progress_max) : in_progress_max_(in_progress_max) {}
-
-  void Add(NumberedOperation operation);
-  // Returns the next operation that may start, if there is one.
-  std::optional<Begun> Begin();
-  // The operation has ended, and its successors may start.
-  void Done(uint64_t ticket);
-
-  size_t in_progress() const { return in_progress_; }
-  // Neither waiting nor running operations.
-  bool empty() const { return entries_.empty(); }
-
- private:
-  struct Entry {
-    NumberedOperation operation;
-    std::vector<RequestId> ids;
-    size_t blocked_ids = 0;  // The number of ids that earlier operations block.
-  };
-
-  const size_t in_progress_max_;
-  size_t in_progress_ = 0;
-  uint64_t next_ticket_ = 1;
-  std::map<uint64_t, Entry> entries_;  // By ticket.
-  // Operations for each id, in order. The first may be running.
-  std::map<RequestId, std::deque<uint64_t>> queues_;
-  std::deque<uint64_t> ready_;
-};
-
-// The address of an etcd cluster on the command line. Pure; thread-safe.
-struct EtcdAddress {
-  std::vector<Address> endpoints;  // At least one, all of the same cluster.
-  std::string name = "default";    // Servers with the same name share their records.
-};
-
-// Parses "etcd://host:2379,host2:2379", or "etcd://host:2379/NAME" with a name of 1 to 63 letters, digits,
-// '-', '_' and '.'. INVALID_ARGUMENT (BAD_ADDRESS).
-absl::StatusOr<EtcdAddress> ParseEtcdEndpoints(absl::string_view text);
-
-// True if the text is meant as an etcd address, valid or not.
-bool IsEtcdAddress(absl::string_view text);
 
 struct EtcdOptions {
   EtcdAddress address;

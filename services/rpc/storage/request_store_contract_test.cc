@@ -5,6 +5,7 @@
 
 #include "gtest/gtest.h"
 #include "services/rpc/storage/local_store.h"
+#include "services/rpc/storage/memory_store.h"
 #include "services/rpc/storage/testing/request_store_contract.h"
 #include "services/rpc/storage/testing/test_directory.h"
 #include "services/storage/testing/memory_storage.h"

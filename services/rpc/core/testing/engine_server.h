@@ -15,6 +15,9 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "services/rpc/core/engine.h"
+#include "services/rpc/core/messages.h"
+#include "services/rpc/core/record_table.h"
+#include "services/rpc/core/registry.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/core/testing/request_ids.h"
 

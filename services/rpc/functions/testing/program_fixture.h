@@ -21,10 +21,13 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "absl/synchronization/notification.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/functions/launch_messages.h"
 #include "services/rpc/functions/launcher.h"
+#include "services/rpc/functions/launcher_process.h"
+#include "services/rpc/functions/process_runnable.h"
 #include "services/rpc/functions/processes.h"
 #include "services/rpc/functions/program_host.h"
-#include "services/rpc/functions/program_runner.h"
 #include "services/rpc/functions/testing/run_collector.h"
 
 namespace lamppost::rpc {
@@ -75,6 +78,12 @@ inline size_t OpenDescriptors(pid_t pid) {
   closedir(directory);
   return count;
 }
+
+// A memory limit, and the failure of a program that exceeds it.
+inline constexpr uint64_t kMemoryBytes = uint64_t{64} << 20;
+inline constexpr char kMemoryError[] =
+    "MEMORY_LIMIT: the program exceeded its memory limit of 67108864 bytes; raise memory_bytes_max in the "
+    "manifest";
 
 class ProgramTest : public ::testing::Test {
  protected:

@@ -105,6 +105,12 @@ inline std::string ReasonOf(const RunResult& result) {
   return error == nullptr ? "" : error->reason;
 }
 
+// Returns the failure of the run, or an empty one.
+inline FunctionError ErrorOf(const RunResult& result) {
+  const auto* error = std::get_if<FunctionError>(&result);
+  return error == nullptr ? FunctionError() : *error;
+}
+
 }  // namespace lamppost::rpc
 
 #endif  // LAMPPOST_SERVICES_RPC_FUNCTIONS_TESTING_RUN_COLLECTOR_H_

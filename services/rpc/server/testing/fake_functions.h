@@ -13,6 +13,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "services/rpc/core/function.h"
+#include "services/rpc/core/registry.h"
 
 namespace lamppost::rpc::testing {
 

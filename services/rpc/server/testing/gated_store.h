@@ -11,8 +11,9 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
+#include "services/rpc/core/record_table.h"
 #include "services/rpc/core/request_store.h"
-#include "services/rpc/storage/local_store.h"
+#include "services/rpc/storage/memory_store.h"
 
 namespace lamppost::rpc::testing {
 

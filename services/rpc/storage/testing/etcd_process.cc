@@ -10,7 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
-#include "services/rpc/storage/etcd_client.h"
+#include "services/rpc/storage/etcd_channels.h"
 #include "tests/integration/testing/ports.h"
 #include "tests/integration/testing/wait.h"
 

@@ -8,7 +8,6 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "services/rpc/storage/etcd_store.h"
 #include "services/rpc/storage/testing/test_directory.h"
 #include "tests/integration/testing/process.h"
 

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "services/rpc/core/expiry_bounds.h"
 #include "services/rpc/core/testing/request_ids.h"
 
 namespace lamppost::rpc {

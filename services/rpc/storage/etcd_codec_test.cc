@@ -1,10 +1,12 @@
 // Tests with invalid data in etcd, which the contract suite cannot produce.
-#include "services/rpc/storage/etcd_client.h"
+#include "services/rpc/storage/etcd_codec.h"
 
+#include <optional>
 #include <string>
 
 #include "gtest/gtest.h"
 #include "services/common/error.h"
+#include "services/rpc/core/request_store.h"
 #include "services/rpc/core/testing/request_ids.h"
 
 namespace lamppost::rpc {

@@ -1,19 +1,23 @@
-#include "services/rpc/core/request_store.h"
+#include "services/rpc/core/record.h"
 
 #include <openssl/sha.h>
 
-#include <algorithm>
 #include <array>
-#include <cstddef>
 #include <optional>
+#include <string>
 #include <tuple>
 #include <utility>
-#include <variant>
 
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/string_view.h"
+#include "services/clock/clock.h"
 #include "services/common/error.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/core/json.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -159,10 +163,6 @@ bool operator==(const Outcome& a, const Outcome& b) {
   return Members(a) == Members(b);
 }
 
-uint64_t DayOf(uint64_t minted_ms) {
-  return minted_ms / kExpiryDayMs;
-}
-
 std::string Fingerprint(absl::string_view method, absl::string_view params) {
   // A method's name cannot contain a NUL.
   const std::string both = absl::StrCat(method, absl::string_view("\0", 1), params);
@@ -196,79 +196,6 @@ absl::StatusOr<Record> DecodeRecord(absl::string_view text) {
   if (json.ok()) record = ReadRecord(*json, &reader);
   if (json.ok() && reader.ok()) return record;
   return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT", "a stored request record cannot be read");
-}
-
-StoreAnswer RecordTable::Apply(const NumberedOperation& operation) {
-  StoreAnswer answer;
-  answer.number = operation.number;
-  std::visit([&](const auto& each) { Do(each, &answer); }, operation.operation);
-  return answer;
-}
-
-void RecordTable::Do(const GetRecord& get, StoreAnswer* answer) {
-  const auto found = records_.find(get.id);
-  if (found != records_.end()) {
-    answer->record = found->second;
-  } else if (IsExpired(get.id)) {
-    answer->verdict = StoreAnswer::Verdict::kExpired;
-  }
-}
-
-void RecordTable::Do(const CreateRecord& create, StoreAnswer* answer) {
-  const auto found = records_.find(create.id);
-  if (found != records_.end()) {
-    answer->verdict = StoreAnswer::Verdict::kConflict;
-    answer->record = found->second;
-    return;
-  }
-  if (IsExpired(create.id)) {
-    answer->verdict = StoreAnswer::Verdict::kExpired;
-    return;
-  }
-  ++revision_;
-  answer->revision = revision_;
-  records_[create.id] = StoredRecord{create.id, create.value, answer->revision};
-}
-
-void RecordTable::Do(const ReplaceRecord& replace, StoreAnswer* answer) {
-  const auto found = records_.find(replace.id);
-  if (found == records_.end() || found->second.revision != replace.revision) {
-    answer->verdict = StoreAnswer::Verdict::kConflict;
-    if (found != records_.end()) answer->record = found->second;
-    return;
-  }
-  ++revision_;
-  answer->revision = revision_;
-  found->second.value = replace.value;
-  found->second.revision = answer->revision;
-}
-
-bool RecordTable::IsExpired(const RequestId& id) const {
-  const std::optional<uint64_t> minted_ms = id.minted_ms();
-  return minted_ms && expiry_bounds_.Covers(*minted_ms);
-}
-
-void RecordTable::Do(const ExpireRecords& expiration, StoreAnswer*) {
-  expiry_bounds_.Raise(expiration.expiry_bound_ms);
-  for (const auto& [id, revision] : expiration.records) {
-    const auto found = records_.find(id);
-    if (found != records_.end() && found->second.revision == revision) records_.erase(found);
-  }
-}
-
-void RecordTable::Do(const ScanRecords& scan, StoreAnswer* answer) {
-  auto next = scan.after ? records_.upper_bound(*scan.after) : records_.begin();
-  for (; next != records_.end() && answer->records.size() < scan.records_max; ++next) {
-    answer->records.push_back(next->second);
-  }
-}
-
-void RecordTable::Do(const FindOwner& find, StoreAnswer* answer) {
-  answer->owner_is_alive = owners_.count(find.owner) != 0;
-}
-
-void RecordTable::Do(const ReserveClock& reserve, StoreAnswer*) {
-  clock_limit_ = std::max(clock_limit_, reserve.limit);
 }
 
 }  // namespace lamppost::rpc

@@ -1,10 +1,11 @@
-#include "services/rpc/server/rpc_server.h"
+#include "services/rpc/server/rpc_metrics.h"
 
 #include <set>
 #include <string>
 
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
+#include "services/rpc/core/record.h"
 #include "services/server/testing/families_text.h"
 
 namespace lamppost::rpc {

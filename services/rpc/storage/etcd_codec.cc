@@ -1,122 +1,27 @@
-#include "services/rpc/storage/etcd_client.h"
-
-#include <grpcpp/create_channel.h>
-#include <grpcpp/security/credentials.h>
-#include <grpcpp/support/channel_arguments.h>
+#include "services/rpc/storage/etcd_codec.h"
 
 #include <algorithm>
 #include <optional>
+#include <string>
 #include <utility>
 #include <variant>
 
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
-#include "absl/strings/str_join.h"
+#include "absl/strings/string_view.h"
 #include "absl/strings/strip.h"
-#include "absl/synchronization/notification.h"
-#include "absl/time/clock.h"
+#include "etcd/rpc.pb.h"
 #include "services/clock/clock.h"
 #include "services/common/error.h"
-#include "services/rpc/storage/local_store.h"
+#include "services/rpc/core/expiry_bounds.h"
+#include "services/rpc/core/request_id.h"
+#include "services/rpc/core/request_store.h"
 
 namespace lamppost::rpc {
-namespace {
-
-// A page of the largest records that etcd accepts by default.
-constexpr int kResponseBytesMax = 160 << 20;
-// etcd closes connections that are pinged more often than every 5 s.
-constexpr int kKeepaliveTimeMs = 10'000;
-constexpr int kKeepaliveTimeoutMs = 3000;
-constexpr int kBackoffMinMs = 100;
-constexpr int kBackoffMaxMs = 1000;
-constexpr int kConnectTimeoutMs = 1000;
-constexpr int64_t kEtcdRetryDelayMs = 500;
-
-std::shared_ptr<grpc::Channel> MakeChannel(const Address& address) {
-  grpc::ChannelArguments arguments;
-  arguments.SetMaxReceiveMessageSize(kResponseBytesMax);
-  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kKeepaliveTimeMs);
-  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveTimeoutMs);
-  arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, kBackoffMinMs);
-  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, kConnectTimeoutMs);
-  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, kBackoffMaxMs);
-  arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
-  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  // By default, gRPC would notice a member's new address only after 30 s.
-  arguments.SetInt(GRPC_ARG_DNS_MIN_TIME_BETWEEN_RESOLUTIONS_MS, kBackoffMaxMs);
-  return grpc::CreateCustomChannel(address.Target(), grpc::InsecureChannelCredentials(), arguments);
-}
-
-// True if etcd has understood and rejected the request. After any other error the result is unknown: a
-// stopping member, a member without a leader and a broken connection use many codes.
-bool IsRefusal(grpc::StatusCode code) {
-  return code == grpc::StatusCode::INVALID_ARGUMENT || code == grpc::StatusCode::PERMISSION_DENIED ||
-         code == grpc::StatusCode::UNAUTHENTICATED || code == grpc::StatusCode::UNIMPLEMENTED;
-}
-
-}  // namespace
-
-EtcdChannels::EtcdChannels(const std::vector<Address>& addresses) {
-  for (const Address& address : addresses) {
-    const std::shared_ptr<grpc::Channel> channel = MakeChannel(address);
-    endpoints_.push_back(
-        {address.HostPort(), etcdserverpb::KV::NewStub(channel), etcdserverpb::Lease::NewStub(channel)});
-  }
-}
-
-absl::Status EtcdChannels::CheckResult(size_t index, const grpc::Status& status) {
-  if (status.ok()) return absl::OkStatus();
-  const std::string message =
-      absl::StrCat("etcd at ", endpoints_[index].address, ": ", status.error_message());
-  if (IsRefusal(status.error_code())) {
-    return MakeError(static_cast<absl::StatusCode>(status.error_code()), "REQUEST_STORE_REFUSED", message);
-  }
-  // Has no effect if another call has already switched to another endpoint.
-  size_t expected = index;
-  present_.compare_exchange_strong(expected, (index + 1) % endpoints_.size());
-  return MakeRetryableError(absl::StatusCode::kUnavailable, "REQUEST_STORE_UNAVAILABLE", message,
-                            kEtcdRetryDelayMs);
-}
-
-absl::Status EtcdChannels::Call(absl::Duration timeout, const CallFn& call) {
-  const size_t index = present();
-  grpc::ClientContext context;
-  SetTimeout(timeout, &context);
-  return CheckResult(index, call(endpoints_[index], &context));
-}
-
-absl::StatusOr<etcdserverpb::TxnResponse> EtcdChannels::Txn(absl::Duration timeout,
-                                                            const etcdserverpb::TxnRequest& request) {
-  etcdserverpb::TxnResponse response;
-  // Uses gRPC's callbacks, whose threads also maintain the connections between calls. With occasional
-  // synchronous calls, a connection would never be established, and each call would fail at once.
-  const auto call = [&](const Endpoint& endpoint, grpc::ClientContext* context) {
-    absl::Notification done;
-    grpc::Status result;
-    endpoint.kv->async()->Txn(context, &request, &response, [&](grpc::Status status) {
-      result = std::move(status);
-      done.Notify();
-    });
-    done.WaitForNotification();
-    return result;
-  };
-  const absl::Status status = Call(timeout, call);
-  if (!status.ok()) return status;
-  return response;
-}
-
-std::string EtcdChannels::Describe() const {
-  return absl::StrJoin(endpoints_, ", ", [](std::string* out, const Endpoint& endpoint) {
-    absl::StrAppend(out, endpoint.address);
-  });
-}
-
-void SetTimeout(absl::Duration timeout, grpc::ClientContext* context) {
-  context->set_deadline(absl::ToChronoTime(absl::Now() + timeout));
-}
-
 namespace {
 
 using etcdserverpb::Compare;
@@ -450,110 +355,6 @@ std::string EtcdCodec::OwnerKey(absl::string_view owner) const {
 
 std::string EtcdCodec::RecordKey(const RequestId& id) const {
   return records_prefix_ + ToString(id);
-}
-
-namespace {
-
-constexpr absl::Duration kCallTimeout = absl::Seconds(2);
-constexpr absl::Duration kRetryInterval = absl::Milliseconds(200);
-
-}  // namespace
-
-absl::Status EtcdLease::Start() {
-  if (absl::Status status = TakeName(); !status.ok()) return status;
-  thread_ = std::thread([this] { Run(); });
-  return absl::OkStatus();
-}
-
-void EtcdLease::Stop(End end) {
-  {
-    absl::MutexLock lock(&mutex_);
-    stopping_ = true;
-  }
-  if (!thread_.joinable()) return;
-  thread_.join();
-  if (end == End::kAbandon) return;
-  etcdserverpb::LeaseRevokeRequest request;
-  request.set_id(lease_);
-  // If this fails, the lease expires by itself.
-  channels_
-      ->Call(kCallTimeout,
-             [&](const EtcdChannels::Endpoint& endpoint, grpc::ClientContext* context) {
-               etcdserverpb::LeaseRevokeResponse response;
-               return endpoint.lease->LeaseRevoke(context, request, &response);
-             })
-      .IgnoreError();
-}
-
-std::string EtcdLease::owner() const {
-  absl::MutexLock lock(&mutex_);
-  return owner_;
-}
-
-// If the name cannot be written, its new lease expires by itself.
-absl::Status EtcdLease::TakeName() {
-  etcdserverpb::LeaseGrantRequest request;
-  request.set_ttl(ttl_s_);
-  etcdserverpb::LeaseGrantResponse granted;
-  const absl::Status status = channels_->Call(
-      kCallTimeout, [&](const EtcdChannels::Endpoint& endpoint, grpc::ClientContext* context) {
-        return endpoint.lease->LeaseGrant(context, request, &granted);
-      });
-  if (!status.ok()) return status;
-  const std::string name = MakeOwnerName();
-  const auto added = channels_->Txn(kCallTimeout, codec_->EncodeAddOwner(name, granted.id()));
-  if (!added.ok()) return added.status();
-  if (!added->succeeded()) {
-    return MakeError(absl::StatusCode::kUnavailable, "REQUEST_STORE_UNAVAILABLE",
-                     "the random owner name already exists");
-  }
-  lease_ = granted.id();
-  granted_ = absl::Seconds(std::max<int64_t>(granted.ttl(), 1));
-  absl::MutexLock lock(&mutex_);
-  owner_ = name;
-  return absl::OkStatus();
-}
-
-absl::StatusOr<EtcdLease::LeaseState> EtcdLease::KeepAlive() {
-  etcdserverpb::LeaseKeepAliveRequest request;
-  request.set_id(lease_);
-  etcdserverpb::LeaseKeepAliveResponse response;
-  // Opens a stream for each request, so that it can go to any responding endpoint.
-  const auto keep_alive = [&](const EtcdChannels::Endpoint& endpoint, grpc::ClientContext* context) {
-    const auto stream = endpoint.lease->LeaseKeepAlive(context);
-    const bool is_answered = stream->Write(request) && stream->Read(&response);
-    stream->WritesDone();
-    const grpc::Status status = stream->Finish();
-    if (is_answered) return grpc::Status::OK;
-    return status.ok() ? grpc::Status(grpc::StatusCode::UNAVAILABLE, "the stream ended") : status;
-  };
-  const absl::Status status = channels_->Call(std::min(kCallTimeout, granted_ / 3), keep_alive);
-  if (!status.ok()) return status;
-  return response.ttl() > 0 ? LeaseState::kActive : LeaseState::kExpired;
-}
-
-void EtcdLease::Run() {
-  LeaseState state = LeaseState::kActive;
-  absl::Duration pause = granted_ / 3;
-  while (Wait(pause)) {
-    pause = kRetryInterval;
-    if (state == LeaseState::kActive) {
-      const absl::StatusOr<LeaseState> renewed = KeepAlive();
-      if (!renewed.ok()) continue;
-      state = *renewed;
-    }
-    // Takes a new name immediately, because the other servers consider a server without a name dead.
-    if (state == LeaseState::kExpired) {
-      if (!TakeName().ok()) continue;
-      state = LeaseState::kActive;
-    }
-    pause = granted_ / 3;
-  }
-}
-
-bool EtcdLease::Wait(absl::Duration duration) {
-  absl::MutexLock lock(&mutex_);
-  return !mutex_.AwaitWithTimeout(absl::Condition(&stopping_), duration);
 }
 
 }  // namespace lamppost::rpc

@@ -1,0 +1,81 @@
+// The errors with which the engine and its driver reject calls, and those for unknown outcomes.
+#ifndef LAMPPOST_SERVICES_RPC_CORE_CALL_ERRORS_H_
+#define LAMPPOST_SERVICES_RPC_CORE_CALL_ERRORS_H_
+
+#include <cstdint>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/string_view.h"
+#include "services/common/error.h"
+#include "services/rpc/core/record.h"
+
+namespace lamppost::rpc {
+
+inline constexpr int64_t kRefusalRetryDelayMs = 500;
+
+inline absl::Status ShuttingDown() {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN", "the server is shutting down",
+                            kRefusalRetryDelayMs);
+}
+
+// Unlike the others, this error implies that the function may have run.
+inline absl::Status RunInterrupted() {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, "RUN_INTERRUPTED",
+                            "the server is shutting down and has interrupted the run; a retry runs it again",
+                            kRefusalRetryDelayMs);
+}
+
+inline absl::Status Overloaded(absl::string_view message) {
+  return MakeRetryableError(absl::StatusCode::kResourceExhausted, "OVERLOADED", message,
+                            kRefusalRetryDelayMs);
+}
+
+inline absl::Status RequestIdExpired(absl::string_view why) {
+  return MakeError(absl::StatusCode::kFailedPrecondition, "REQUEST_ID_EXPIRED",
+                   absl::StrCat("the request id has expired: ", why));
+}
+
+// Unlike the error for an expired id, this error does not promise that nothing has run.
+inline absl::Status OutcomeLost() {
+  return MakeError(
+      absl::StatusCode::kUnavailable, "STORAGE_FAILED",
+      "the function has run, but its record was removed in the meantime, so its outcome cannot be stored");
+}
+
+// Only for the call log, since no caller is left to receive it.
+inline absl::Status AllCallersLeft() {
+  return MakeError(absl::StatusCode::kCancelled, "CANCELLED",
+                   "all callers left before a run began on this server");
+}
+
+inline absl::Status RequestIdReused() {
+  return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_ID_REUSED",
+                   "the request id was used with another method or other params; choose a new one");
+}
+
+inline absl::Status StoreUnavailable() {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, "REQUEST_STORE_UNAVAILABLE",
+                            "the request store cannot be reached", kRefusalRetryDelayMs);
+}
+
+inline Outcome UnknownOutcome(absl::string_view reason, absl::string_view message) {
+  Outcome outcome;
+  outcome.kind = Outcome::Kind::kUnknown;
+  outcome.error.reason = std::string(reason);
+  outcome.error.message = std::string(message);
+  return outcome;
+}
+
+inline constexpr char kServerCrashed[] = "SERVER_CRASHED";
+inline constexpr char kShutDown[] = "SHUT_DOWN";
+
+inline Outcome ServerCrashed() {
+  return UnknownOutcome(kServerCrashed,
+                        "the server stopped during the run; the function may or may not have finished");
+}
+
+}  // namespace lamppost::rpc
+
+#endif  // LAMPPOST_SERVICES_RPC_CORE_CALL_ERRORS_H_

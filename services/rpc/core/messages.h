@@ -1,0 +1,85 @@
+// The inputs and outputs of the engine. Plain values.
+#ifndef LAMPPOST_SERVICES_RPC_CORE_MESSAGES_H_
+#define LAMPPOST_SERVICES_RPC_CORE_MESSAGES_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/core/json.h"
+#include "services/rpc/core/record.h"
+#include "services/rpc/core/registry.h"
+#include "services/rpc/core/request_id.h"
+#include "services/rpc/core/request_store.h"
+
+namespace lamppost::rpc {
+
+// The present time on two clocks: a monotonic one for waiting, and Unix time for the age of ids.
+struct Times {
+  uint64_t steady_ms = 0;
+  uint64_t wall_ms = 0;
+};
+
+// Chosen by the driver, once for each waiting call.
+using CallerId = uint64_t;
+
+struct CallInput {
+  RequestId id;
+  std::string method;
+  Json params;          // Normalised.
+  std::string id_text;  // CanonicalRequestId, for the function.
+};
+
+enum class Replay { kFirst, kReplayed };
+
+struct CallReply {
+  Outcome outcome;
+  Replay replay = Replay::kFirst;
+};
+
+// The answer to Look.
+struct CallInfo {
+  enum class State { kQueued, kRunning, kDone, kInterrupted };
+
+  State state = State::kQueued;
+  std::string method;
+  std::optional<Outcome> outcome;
+  std::optional<Progress> progress;
+};
+
+struct EngineOutput {
+  struct Start {
+    Registry::FunctionPtr function;
+    RunRequest request;
+  };
+  struct Kill {
+    Registry::FunctionPtr function;
+    RunId run = 0;
+  };
+  struct Reply {
+    CallerId caller = 0;
+    absl::StatusOr<CallReply> reply;
+  };
+  struct LookReply {
+    CallerId caller = 0;
+    absl::StatusOr<CallInfo> reply;
+  };
+  struct ProgressUpdate {
+    CallerId caller = 0;
+    Progress progress;
+  };
+
+  std::vector<NumberedOperation> operations;
+  std::vector<Start> starts;
+  std::vector<Kill> kills;
+  std::vector<Reply> replies;
+  std::vector<LookReply> look_replies;
+  std::vector<ProgressUpdate> progress_updates;
+};
+
+}  // namespace lamppost::rpc
+
+#endif  // LAMPPOST_SERVICES_RPC_CORE_MESSAGES_H_

@@ -1,0 +1,59 @@
+// The record of a request, and its text in the store.
+//
+// Plain values. Encoding and decoding are pure and thread-safe.
+#ifndef LAMPPOST_SERVICES_RPC_CORE_RECORD_H_
+#define LAMPPOST_SERVICES_RPC_CORE_RECORD_H_
+
+#include <cstdint>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/clock/clock.h"
+#include "services/rpc/core/function.h"
+
+namespace lamppost::rpc {
+
+// The outcome of a run.
+struct Outcome {
+  enum class Kind { kResult, kError, kUnknown };
+
+  Kind kind = Kind::kUnknown;
+  std::string result;   // kResult: JSON.
+  FunctionError error;  // kError; kUnknown with reason and message.
+  Timestamp started;
+  Timestamp finished;
+  uint64_t elapsed_ms = 0;
+};
+
+bool operator==(const Outcome& a, const Outcome& b);
+
+struct Record {
+  enum class State {
+    kRunning,  // Recorded before the start. No outcome yet.
+    kDone,     // With its outcome.
+    kExpired,  // The id was used and has expired; nothing else is kept.
+  };
+
+  State state = State::kRunning;
+  std::string method;
+  std::string fingerprint;        // Of method and params.
+  std::string owner;              // The server process that runs it (RequestStore::owner).
+  uint64_t run = 0;               // The number of the run in that process.
+  Repeat repeat = Repeat::kOnce;  // As declared when the run began.
+  uint64_t first_seen_ms = 0;     // Unix time by the clock of the accepting server.
+  Timestamp started;
+  Outcome outcome;  // For kDone.
+};
+
+// Returns the SHA-256 of method and params in hexadecimal. `params` is a CanonicalText.
+std::string Fingerprint(absl::string_view method, absl::string_view params);
+
+// Encodes as JSON, so that people can read the store.
+std::string Encode(const Record& record);
+// DATA_LOSS (DATA_CORRUPT) unless the text comes from Encode.
+absl::StatusOr<Record> DecodeRecord(absl::string_view text);
+
+}  // namespace lamppost::rpc
+
+#endif  // LAMPPOST_SERVICES_RPC_CORE_RECORD_H_

@@ -1,0 +1,85 @@
+#include "services/rpc/core/record_table.h"
+
+#include <algorithm>
+#include <optional>
+#include <variant>
+
+#include "services/rpc/core/request_id.h"
+#include "services/rpc/core/request_store.h"
+
+namespace lamppost::rpc {
+
+StoreAnswer RecordTable::Apply(const NumberedOperation& operation) {
+  StoreAnswer answer;
+  answer.number = operation.number;
+  std::visit([&](const auto& each) { Do(each, &answer); }, operation.operation);
+  return answer;
+}
+
+void RecordTable::Do(const GetRecord& get, StoreAnswer* answer) {
+  const auto found = records_.find(get.id);
+  if (found != records_.end()) {
+    answer->record = found->second;
+  } else if (IsExpired(get.id)) {
+    answer->verdict = StoreAnswer::Verdict::kExpired;
+  }
+}
+
+void RecordTable::Do(const CreateRecord& create, StoreAnswer* answer) {
+  const auto found = records_.find(create.id);
+  if (found != records_.end()) {
+    answer->verdict = StoreAnswer::Verdict::kConflict;
+    answer->record = found->second;
+    return;
+  }
+  if (IsExpired(create.id)) {
+    answer->verdict = StoreAnswer::Verdict::kExpired;
+    return;
+  }
+  ++revision_;
+  answer->revision = revision_;
+  records_[create.id] = StoredRecord{create.id, create.value, answer->revision};
+}
+
+void RecordTable::Do(const ReplaceRecord& replace, StoreAnswer* answer) {
+  const auto found = records_.find(replace.id);
+  if (found == records_.end() || found->second.revision != replace.revision) {
+    answer->verdict = StoreAnswer::Verdict::kConflict;
+    if (found != records_.end()) answer->record = found->second;
+    return;
+  }
+  ++revision_;
+  answer->revision = revision_;
+  found->second.value = replace.value;
+  found->second.revision = answer->revision;
+}
+
+bool RecordTable::IsExpired(const RequestId& id) const {
+  const std::optional<uint64_t> minted_ms = id.minted_ms();
+  return minted_ms && expiry_bounds_.Covers(*minted_ms);
+}
+
+void RecordTable::Do(const ExpireRecords& expiration, StoreAnswer*) {
+  expiry_bounds_.Raise(expiration.expiry_bound_ms);
+  for (const auto& [id, revision] : expiration.records) {
+    const auto found = records_.find(id);
+    if (found != records_.end() && found->second.revision == revision) records_.erase(found);
+  }
+}
+
+void RecordTable::Do(const ScanRecords& scan, StoreAnswer* answer) {
+  auto next = scan.after ? records_.upper_bound(*scan.after) : records_.begin();
+  for (; next != records_.end() && answer->records.size() < scan.records_max; ++next) {
+    answer->records.push_back(next->second);
+  }
+}
+
+void RecordTable::Do(const FindOwner& find, StoreAnswer* answer) {
+  answer->owner_is_alive = owners_.count(find.owner) != 0;
+}
+
+void RecordTable::Do(const ReserveClock& reserve, StoreAnswer*) {
+  clock_limit_ = std::max(clock_limit_, reserve.limit);
+}
+
+}  // namespace lamppost::rpc

@@ -1,0 +1,47 @@
+// The guard: a small process between the launcher and each program, which leaves no process of the program
+// behind.
+//
+// The kernel only kills a process at the death of its parent if the process has requested that, so the kernel
+// does not end a program's descendants. The guard does: as a subreaper (PR_SET_CHILD_SUBREAPER), it becomes
+// the parent of every orphaned descendant. It kills them all when the program has ended, on request, and when
+// the launcher is gone, even if server and launcher were killed at the same moment.
+//
+// The guard also measures these processes, and kills them when they exceed a limit. The limits of setrlimit
+// cannot do that: they apply to each process alone, count address space instead of memory, and do not tell
+// why a program has failed.
+#ifndef LAMPPOST_SERVICES_RPC_FUNCTIONS_GUARD_H_
+#define LAMPPOST_SERVICES_RPC_FUNCTIONS_GUARD_H_
+
+#include <sys/types.h>
+
+#include <cstdint>
+#include <vector>
+
+#include "services/rpc/functions/launch_messages.h"
+#include "services/rpc/functions/program_exec.h"
+
+namespace lamppost::rpc {
+
+// The end of the program, written to the guard's pipe before the guard exits. A killed guard writes nothing.
+struct GuardReport {
+  ExecFailure failure;  // error is 0 if the program has run.
+  int32_t wait_status = 0;
+  ExceededLimit exceeded = ExceededLimit::kNone;
+};
+
+// Turns the process into the guard of the program, which gets the four descriptors. Call it in a fork of the
+// launcher. SIGTERM ends the program with all its descendants.
+[[noreturn]] void GuardProgram(const ProgramSpec& spec, const int (&fds)[kProgramFds], int report_fd,
+                               pid_t launcher);
+
+// Kills and reaps all children of this process, a subreaper, including those that it inherits meanwhile, for
+// at most time_ms. Returns the number of remaining children that `children_of` finds, which is ChildrenOf or
+// ChildrenExceptGuards.
+uint64_t KillAllChildren(std::vector<pid_t> (*children_of)(pid_t), uint64_t time_ms);
+
+// As ChildrenOf, without guards.
+std::vector<pid_t> ChildrenExceptGuards(pid_t pid);
+
+}  // namespace lamppost::rpc
+
+#endif  // LAMPPOST_SERVICES_RPC_FUNCTIONS_GUARD_H_

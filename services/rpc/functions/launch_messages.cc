@@ -1,0 +1,82 @@
+#include "services/rpc/functions/launch_messages.h"
+
+#include <cstring>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/match.h"
+#include "absl/strings/string_view.h"
+
+namespace lamppost::rpc {
+namespace {
+
+struct Header {
+  LaunchRequest::Kind kind = LaunchRequest::Kind::kStart;
+  uint32_t words = 0;      // Of the command.
+  uint32_t variables = 0;  // Of the environment.
+  ProgramId program = 0;
+  ProgramLimits limits;
+};
+
+// Removes and returns the string at the beginning of the packet.
+std::optional<std::string> TakeString(absl::string_view* packet) {
+  const size_t end = packet->find('\0');
+  if (end == absl::string_view::npos) return std::nullopt;
+  std::string text(packet->substr(0, end));
+  packet->remove_prefix(end + 1);
+  return text;
+}
+
+bool TakeStrings(absl::string_view* packet, uint32_t count, std::vector<std::string>* strings) {
+  for (uint32_t i = 0; i < count; ++i) {
+    std::optional<std::string> text = TakeString(packet);
+    if (!text) return false;
+    strings->push_back(*std::move(text));
+  }
+  return true;
+}
+
+}  // namespace
+
+std::optional<std::string> EncodeRequest(const LaunchRequest& request) {
+  Header header;
+  header.kind = request.kind;
+  header.words = static_cast<uint32_t>(request.spec.command.size());
+  header.variables = static_cast<uint32_t>(request.spec.environment.size());
+  header.program = request.program;
+  header.limits = request.spec.limits;
+  std::string packet(reinterpret_cast<const char*>(&header), sizeof(header));
+  bool has_nul = false;
+  const auto append = [&](const std::string& text) {
+    packet.append(text);
+    packet.push_back('\0');
+    if (absl::StrContains(text, '\0')) has_nul = true;
+  };
+  append(request.spec.directory);
+  for (const std::string& word : request.spec.command) append(word);
+  for (const std::string& variable : request.spec.environment) append(variable);
+  if (has_nul || packet.size() > kLaunchPacketBytesMax) return std::nullopt;
+  return packet;
+}
+
+std::optional<LaunchRequest> DecodeRequest(absl::string_view packet) {
+  Header header;
+  if (packet.size() < sizeof(header)) return std::nullopt;
+  std::memcpy(&header, packet.data(), sizeof(header));
+  packet.remove_prefix(sizeof(header));
+  LaunchRequest request;
+  request.kind = header.kind;
+  request.program = header.program;
+  request.spec.limits = header.limits;
+  std::optional<std::string> directory = TakeString(&packet);
+  if (!directory || !TakeStrings(&packet, header.words, &request.spec.command) ||
+      !TakeStrings(&packet, header.variables, &request.spec.environment)) {
+    return std::nullopt;
+  }
+  request.spec.directory = *std::move(directory);
+  return request;
+}
+
+}  // namespace lamppost::rpc

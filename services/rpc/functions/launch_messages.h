@@ -1,0 +1,70 @@
+// The messages between the server and its launcher, on a SOCK_SEQPACKET socket with one message per packet.
+//
+// Both processes run the same program, so the messages are plain structs without a stable format.
+#ifndef LAMPPOST_SERVICES_RPC_FUNCTIONS_LAUNCH_MESSAGES_H_
+#define LAMPPOST_SERVICES_RPC_FUNCTIONS_LAUNCH_MESSAGES_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/strings/string_view.h"
+
+namespace lamppost::rpc {
+
+using ProgramId = uint64_t;  // Unique within a server process.
+
+// Limits for all processes of a program together, which its guard enforces. 0: no limit.
+struct ProgramLimits {
+  uint64_t cpu_s = 0;
+  uint64_t memory_bytes = 0;  // As MemoryBytesOf counts them.
+};
+
+// The limit for which a guard has killed its program.
+enum class ExceededLimit : uint32_t { kNone, kCpu, kMemory };
+
+struct ProgramSpec {
+  std::vector<std::string> command;      // The first word is a path, absolute or relative to the directory.
+  std::vector<std::string> environment;  // The complete environment, as "NAME=value".
+  std::string directory;
+  ProgramLimits limits;
+};
+
+// The maximum size of a spec with all its strings.
+inline constexpr size_t kLaunchPacketBytesMax = 64 * 1024;
+
+// The number of a program's descriptors: standard input, output and error, and descriptor 3 for progress.
+inline constexpr int kProgramFds = 4;
+
+struct LaunchRequest {
+  enum class Kind : uint32_t { kStart, kKill };
+
+  Kind kind = Kind::kStart;
+  ProgramId program = 0;
+  ProgramSpec spec;  // For kStart.
+};
+
+// The step at which starting a program failed.
+enum class LaunchStep : uint32_t { kReceive, kFork, kDescriptors, kDirectory, kExec };
+
+// The end of a program.
+struct LaunchReport {
+  ProgramId program = 0;
+  // If the program never ran: errno and the failed step.
+  int32_t error = 0;
+  LaunchStep step = LaunchStep::kExec;
+  // Otherwise: the status of wait(2).
+  int32_t wait_status = 0;
+  ExceededLimit exceeded = ExceededLimit::kNone;
+};
+
+// Returns the packet, or nothing if it is too large or a string contains a NUL.
+std::optional<std::string> EncodeRequest(const LaunchRequest& request);
+// Returns nothing if the packet is invalid.
+std::optional<LaunchRequest> DecodeRequest(absl::string_view packet);
+
+}  // namespace lamppost::rpc
+
+#endif  // LAMPPOST_SERVICES_RPC_FUNCTIONS_LAUNCH_MESSAGES_H_

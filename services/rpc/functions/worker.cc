@@ -1,0 +1,176 @@
+#include "services/rpc/functions/worker.h"
+
+#include <signal.h>
+
+#include <algorithm>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <variant>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/string_view.h"
+#include "services/common/error.h"
+#include "services/rpc/core/function.h"
+#include "services/rpc/core/json.h"
+#include "services/rpc/functions/launch_messages.h"
+#include "services/rpc/functions/program_host.h"
+#include "services/rpc/functions/program_output.h"
+
+namespace lamppost::rpc {
+namespace {
+
+constexpr size_t kAroundResultBytesMax = 1024;
+
+FunctionError WorkerFailed(absl::string_view message) {
+  return MakeFailure("WORKER_FAILED", message);
+}
+
+}  // namespace
+
+void Worker::Launch(const std::shared_ptr<Worker>& worker, const ProgramSpec& program) {
+  worker->program_ = worker->host_->Launch(program, worker);
+}
+
+void Worker::Take(WorkerCall call) {
+  call_ = std::move(call);
+  progress_.emplace(host_, call_->request.run, call_->sink);
+  error_output_ = TextTail();
+  const Json line = {{"request_id", call_->request.id_text}, {"params", call_->request.params}};
+  host_->Write(program_, absl::StrCat(CanonicalText(line), "\n"));
+}
+
+std::optional<RunId> Worker::run() const {
+  if (!call_) return std::nullopt;
+  return call_->request.run;
+}
+
+void Worker::Kill() {
+  killed_ = true;
+  ending_ = true;
+  host_->Kill(program_);
+}
+
+void Worker::End(uint64_t grace_ms) {
+  if (ending_) return;
+  ending_ = true;
+  host_->CloseInput(program_);
+  host_->RunAfter(grace_ms, [host = host_, program = program_] { host->Kill(program); });
+}
+
+void Worker::TakeOutput(absl::string_view bytes) {
+  if (failure_) return;
+  lines_.Add(bytes, [this](absl::string_view line) { TakeLine(line); });
+  if (call_ && !failure_ &&
+      lines_.pending_bytes() > call_->request.result_bytes_max + kAroundResultBytesMax) {
+    FailAndKill(MakeFailure("RESULT_TOO_LARGE",
+                            absl::StrCat("the worker wrote more than ", call_->request.result_bytes_max,
+                                         " bytes (result_bytes_max) in a line")));
+  }
+  if (!answered_now_) return;
+  answered_now_ = false;
+  if (failure_) return;
+  if (lines_.pending_bytes() > 0)
+    return FailAndKill(WorkerFailed("the worker wrote more output after its answer"));
+  // Only now, so that output after the answer does not count as the answer to the next call.
+  hooks_.idle(this);
+}
+
+void Worker::TakeLine(absl::string_view line) {
+  if (failure_ || absl::StripAsciiWhitespace(line).empty()) return;
+  if (!call_) return FailAndKill(WorkerFailed("the worker wrote a line without a call"));
+  const absl::StatusOr<Json> json = ParseJson(line, line.size());
+  if (!json.ok() && ErrorReason(json.status()) == "JSON_TOO_DEEP") {
+    // The answer cannot be assigned to a call.
+    FailAndKill(MakeFailure("RESULT_TOO_DEEP",
+                            absl::StrCat("the result is nested more than ", kJsonDepthMax, " levels deep")));
+  } else if (!json.ok() || !json->is_object()) {
+    FailAndKill(
+        WorkerFailed(absl::StrCat("the worker wrote a line that is not a JSON object; it begins with: ",
+                                  Utf8Prefix(line, kShownOutputBytesMax))));
+  } else if (const auto id = json->find("request_id"); id == json->end()) {
+    FailAndKill(WorkerFailed("the worker wrote an answer without a request id"));
+  } else if (*id != Json(call_->request.id_text)) {
+    // A late answer, which must not reach another caller.
+    FailAndKill(WorkerFailed("the worker wrote an answer with the request id of another call"));
+  } else if (const auto result = json->find("result"); result != json->end()) {
+    Answer(MakeResult(*result, call_->request.result_bytes_max));
+  } else if (const auto error = json->find("error"); error != json->end()) {
+    std::optional<FunctionError> failure = ParseOwnFailure(*error);
+    Answer(failure ? *std::move(failure) : MakeFailure("FUNCTION_FAILED", CanonicalText(*error)));
+  } else if (const auto progress = json->find("progress"); progress != json->end()) {
+    TakeProgressOf(*progress);
+  } else {
+    FailAndKill(WorkerFailed("the worker wrote a line without \"result\", \"error\" or \"progress\""));
+  }
+}
+
+void Worker::TakeProgressOf(const Json& report) {
+  if (!report.is_object()) return;
+  Progress progress;
+  const auto fraction = report.find("fraction");
+  if (fraction != report.end() && fraction->is_number())
+    progress.fraction = std::clamp(fraction->get<double>(), 0.0, 1.0);
+  const auto message = report.find("message");
+  if (message != report.end() && message->is_string())
+    progress.message = Utf8Prefix(message->get_ref<const std::string&>(), kProgressMessageBytesMax);
+  progress_->Report(std::move(progress));
+}
+
+void Worker::Answer(RunResult result) {
+  has_answered_ = true;
+  answered_now_ = true;
+  Finish(std::move(result));
+}
+
+void Worker::Finish(RunResult result) {
+  if (auto* error = std::get_if<FunctionError>(&result)) error->error_output = error_output_.Text();
+  progress_->Flush();
+  progress_.reset();
+  const WorkerCall call = *std::exchange(call_, std::nullopt);
+  call.sink->Finished(call.request.run, std::move(result));
+}
+
+void Worker::FailAndKill(FunctionError error) {
+  failure_ = std::move(error);
+  ending_ = true;
+  host_->Kill(program_);
+}
+
+// No answer can arrive any more. If the program is ending anyway, its exit status explains more.
+void Worker::OutputClosed() {
+  if (ending_) return;
+  output_closed_ = true;
+  ending_ = true;
+  host_->Kill(program_);
+}
+
+void Worker::Ended(const ProgramEnd& end) {
+  if (call_) Finish(ResultOf(end));
+  hooks_.ended(this);
+}
+
+// It is unknown whether the call was completed, so no end is reported.
+void Worker::Lost() {
+  ending_ = true;
+  progress_.reset();
+  call_.reset();
+  hooks_.ended(this);
+}
+
+RunResult Worker::ResultOf(const ProgramEnd& end) const {
+  if (killed_ || host_->stopping()) return KilledFailure();
+  if (failure_) return *failure_;
+  FunctionError error = FailureOf(end);
+  if (!end.not_started.empty() || end.exceeded != ExceededLimit::kNone) return error;
+  if (output_closed_ && error.signal == SIGKILL)
+    return WorkerFailed("the worker closed its standard output during the call");
+  error.reason = "WORKER_FAILED";
+  error.message = absl::StrCat("the worker ended during the call: ", error.message);
+  return error;
+}
+
+}  // namespace lamppost::rpc

@@ -1,0 +1,56 @@
+// Converts operations into etcd transactions, and their responses into answers. Each operation is a single
+// transaction, so it is atomic, and durable once answered.
+//
+// Keys below /lamppost/rpc/NAME/ (docs/on-disk-format.md): records/ID, owners/NAME, expiry_bounds/MS,
+// clock, format. The revision of a record is etcd's mod_revision, which
+// is never reused.
+//
+// Pure; thread-safe.
+#ifndef LAMPPOST_SERVICES_RPC_STORAGE_ETCD_CODEC_H_
+#define LAMPPOST_SERVICES_RPC_STORAGE_ETCD_CODEC_H_
+
+#include <cstdint>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "etcd/rpc.pb.h"
+#include "services/rpc/core/request_id.h"
+#include "services/rpc/core/request_store.h"
+
+namespace lamppost::rpc {
+
+class EtcdCodec {
+ public:
+  // `name`: EtcdAddress::name.
+  explicit EtcdCodec(absl::string_view name);
+
+  etcdserverpb::TxnRequest Encode(const StoreOperation& operation) const;
+  // The answer has the status DATA_LOSS (DATA_CORRUPT) if the data in etcd is invalid.
+  StoreAnswer Decode(const NumberedOperation& operation, const etcdserverpb::TxnResponse& response) const;
+
+  // Creates the keys for format and clock if there is no format.
+  etcdserverpb::TxnRequest EncodeSetUp() const;
+  // Reads these keys.
+  etcdserverpb::TxnRequest EncodeReadClock() const;
+  // Returns the reserved limit. FAILED_PRECONDITION (FORMAT_UNKNOWN), DATA_LOSS (DATA_CORRUPT).
+  absl::StatusOr<uint64_t> DecodeReadClock(const etcdserverpb::TxnResponse& response) const;
+
+  // Writes a new owner name that is attached to the lease.
+  etcdserverpb::TxnRequest EncodeAddOwner(const std::string& owner, int64_t lease) const;
+
+  std::string OwnerKey(absl::string_view owner) const;
+  std::string RecordKey(const RequestId& id) const;
+
+ private:
+  const std::string prefix_;
+  const std::string records_prefix_;
+  const std::string owners_prefix_;
+  const std::string expiry_bounds_prefix_;
+  const std::string clock_key_;
+  const std::string format_key_;
+};
+
+}  // namespace lamppost::rpc
+
+#endif  // LAMPPOST_SERVICES_RPC_STORAGE_ETCD_CODEC_H_
