@@ -33,7 +33,7 @@ namespace lamppost::rpc::sim {
       {"slot-freed-too-early", {"bounds"}},
       {"end-not-stamped", {"I1", "I2"}},
       {"cancel-ignored", {"replies"}},
-      {"params-not-kept", {"I11"}, 2581},
+      {"params-not-kept", {"I11"}, 178},
       {"queue-unbounded", {"bounds"}},
       {"age-before-join", {"expired"}, 2049},
       {"record-not-observed", {"I1"}},
