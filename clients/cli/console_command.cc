@@ -42,7 +42,10 @@
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
 #include "services/common/process.h"
 #include "services/server/connect_caller.h"
+#include "services/server/http_client.h"
 #include "services/server/http_server.h"
+#include "services/server/request_origin.h"
+#include "services/server/worker_thread.h"
 
 namespace lamppost::cli {
 namespace {

@@ -19,7 +19,8 @@
 #include "lamppost/clock/v1/clock.pb.h"
 #include "services/clock/clock.h"
 #include "services/security/gate.h"
-#include "services/server/connection_guard.h"
+#include "services/server/message_bytes.h"
+#include "services/server/unread_answers.h"
 
 namespace lamppost {
 
@@ -103,20 +104,6 @@ class CallContext {
   std::shared_ptr<UnreadAnswers> unread_answers_;
   std::atomic<uint64_t> incarnation_{0};
 };
-
-// Parses and serialises messages. gRPC's own functions cannot explain errors and are not deterministic.
-// Thread-safe.
-
-// Maximum nesting depth of messages. Protobuf's usual limit is 100. Parsing a little deeper lets the server
-// itself report messages that are too deep.
-inline constexpr int kMessageDepthMax = 400;
-
-// Parses the bytes without consuming them. INVALID_ARGUMENT (REQUEST_UNREADABLE): they are not a message of
-// this type, or contain a string that is not UTF-8.
-absl::Status ParseMessage(const grpc::ByteBuffer& bytes, google::protobuf::MessageLite* message);
-
-// Deterministic: equal messages have equal bytes, even if they contain maps.
-grpc::ByteBuffer MessageBytes(const google::protobuf::MessageLite& message);
 
 // Unary calls on raw bytes. gRPC's generated handlers answer an invalid request (such as a key that is not
 // UTF-8) with a bare UNIMPLEMENTED. This server parses requests itself, so that it can report the error.

@@ -5,12 +5,10 @@
 #include <google/protobuf/util/type_resolver_util.h>
 #include <grpcpp/support/byte_buffer.h>
 #include <grpcpp/support/client_callback.h>
-#include <unistd.h>
 
 #include <array>
 #include <atomic>
 #include <chrono>
-#include <climits>
 #include <cstdint>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -27,7 +25,6 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "google/rpc/status.pb.h"
-#include "services/common/address.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/server/json_request.h"
@@ -340,32 +337,7 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
   absl::Status failure_;
 };
 
-std::string HostName() {
-  std::array<char, HOST_NAME_MAX + 1> name = {};
-  gethostname(name.data(), name.size() - 1);
-  return name.data();
-}
-
 }  // namespace
-
-bool IsLocalName(const std::string& host) {
-  const bool has_port = host.find(':', host.rfind(']') + 1) != std::string::npos;
-  if (ParseListenAddress(has_port ? host : host + ":80").ok()) return true;  // An IP address or localhost.
-  const std::string name = host.substr(0, host.find(':'));
-  return !absl::StrContains(name, '.') || absl::EndsWithIgnoreCase(name, ".internal") ||
-         absl::EqualsIgnoreCase(name, HostName());
-}
-
-// Browsers send an Origin with every POST, so a GET without an Origin is judged by its Host. With TLS,
-// browsers verify the name of the server themselves.
-bool IsFromOwnPage(const HttpRequest& request) {
-  const std::string& host = request.Header("host");
-  const std::string& origin = request.Header("origin");
-  if (origin.empty() && request.method == "POST") return true;
-  if (!origin.empty() && origin != absl::StrCat(request.is_encrypted ? "https://" : "http://", host))
-    return false;
-  return request.is_encrypted || IsLocalName(host);
-}
 
 ConnectCaller::ConnectCaller(std::vector<std::string> services)
     : services_(std::move(services)),

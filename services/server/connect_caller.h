@@ -18,6 +18,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "services/server/http_server.h"
+#include "services/server/worker_thread.h"
 
 namespace google::protobuf {
 class MethodDescriptor;
@@ -27,13 +28,6 @@ namespace lamppost {
 
 // For HttpLimits: enough for the largest value (3 MiB) in base64.
 inline constexpr size_t kConnectBodyBytesMax = 5 << 20;
-
-// Returns false for requests that a page of another site may have sent.
-bool IsFromOwnPage(const HttpRequest& request);
-
-// Returns whether `host` is an IP address or a local name. Another site cannot point such a host at this
-// server.
-bool IsLocalName(const std::string& host);
 
 // Whether the gRPC server receives the message of a request.
 enum class RequestBody {

@@ -1,7 +1,6 @@
 #include "services/server/connection_guard.h"
 
 #include <arpa/inet.h>
-#include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 #include <netinet/in.h>
 #include <poll.h>
@@ -15,7 +14,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
-#include "services/common/error.h"
 #include "services/common/process.h"
 
 namespace lamppost {
@@ -172,31 +170,6 @@ TEST(ConnectionGuardTest, CollectsMessagesThatAreSentTogether) {
     guard.SendTogether(4, [&] { is_collected = !pair.DeliversWithin(absl::Milliseconds(20)); });
   EXPECT_TRUE(is_collected);
   EXPECT_TRUE(pair.DeliversWithin(kLong));
-}
-
-TEST(UnreadAnswersTest, RejectsAConnectionUntilItsLargeResponsesAreFreed) {
-  std::vector<std::string> resets;
-  const auto answers = std::make_shared<UnreadAnswers>(
-      4 << 20, [&resets](const std::string& peer) { resets.push_back(peer); });
-  const grpc::CallbackServerContext caller;
-  const auto respond = [&](size_t bytes) {
-    const grpc::Slice slice(std::string(bytes, 'x'));
-    return answers->Count(caller, grpc::ByteBuffer(&slice, 1));
-  };
-  std::vector<grpc::ByteBuffer> unread;
-  for (int i = 0; i < 100'000; ++i) unread.push_back(respond(100));
-  EXPECT_TRUE(answers->Check(caller).ok()) << "small responses do not count";
-  unread.clear();
-
-  unread.push_back(respond(2 << 20));
-  EXPECT_EQ(unread[0].Length(), size_t{2} << 20);
-  EXPECT_EQ(ErrorReason(answers->Check(caller)), "ANSWERS_UNREAD");
-  unread.clear();
-  EXPECT_TRUE(answers->Check(caller).ok());
-  EXPECT_TRUE(resets.empty());
-
-  for (int i = 0; i < 3; ++i) unread.push_back(respond(2 << 20));
-  EXPECT_EQ(resets.size(), 1u) << "together, the connections exceed the limit";
 }
 
 TEST(ProcessLimitsTest, ReportsPlausibleMemoryAndDescriptorLimits) {

@@ -142,7 +142,7 @@ void Server::Build() {
   std::shared_ptr<grpc::ServerCredentials> credentials = grpc::InsecureServerCredentials();
   if (options_.tls != nullptr) {
     credentials = options_.tls->server_credentials();
-    plain_text_refusal_ = std::make_unique<security::PlainTextRefusal>(options_.refuse_plain_text);
+    plain_text_refusal_ = std::make_unique<PlainTextRefusal>(options_.refuse_plain_text);
     acceptors.plain_text = plain_text_refusal_->TakeAcceptor();
   }
   // Global, and may be called any number of times.

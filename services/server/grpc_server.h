@@ -24,7 +24,9 @@
 #include "services/server/connection_guard.h"
 #include "services/server/http_gateway.h"
 #include "services/server/listener.h"
+#include "services/server/plain_text_refusal.h"
 #include "services/server/standard_services.h"
+#include "services/server/unread_answers.h"
 
 namespace lamppost {
 
@@ -38,7 +40,7 @@ struct ServerOptions {
   std::vector<Address> listen = {Address{AddressScheme::kNone, "127.0.0.1", 0}};
   const security::ServerTls* tls = nullptr;  // Null: plain text. Must outlive the Server.
   // With TLS: returns the status for calls in plain text. Called on any thread. May add trailers.
-  security::PlainTextRefusal::RefuseFn refuse_plain_text;
+  PlainTextRefusal::RefuseFn refuse_plain_text;
   std::vector<ServedService> services;
   HttpPage page;
   std::vector<std::string> allowed_origins;  // See HttpGatewayOptions.
@@ -105,7 +107,7 @@ class Server {
   ConnectionGuard guard_;
   const std::shared_ptr<UnreadAnswers> unread_answers_;
   std::unique_ptr<Listener> listener_;
-  std::unique_ptr<security::PlainTextRefusal> plain_text_refusal_;
+  std::unique_ptr<PlainTextRefusal> plain_text_refusal_;
   std::unique_ptr<HttpGateway> http_;
   absl::Mutex drain_mu_;
   std::unique_ptr<grpc::Server> server_;

@@ -14,7 +14,6 @@
 #include <boost/asio/ssl/stream.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/strand.hpp>
-#include <boost/asio/thread_pool.hpp>
 #include <boost/asio/write.hpp>
 #include <boost/beast/http/empty_body.hpp>
 #include <boost/beast/http/message.hpp>
@@ -709,42 +708,6 @@ void HttpServer::Close() {
   state_->ForAll(&HttpConnection::Close);
   absl::MutexLock lock(&state_->mutex);
   state_->mutex.Await(absl::Condition(state_.get(), &State::IsIdle));
-}
-
-absl::StatusOr<std::string> HttpGet(const std::string& host, int port, const std::string& path,
-                                    int64_t timeout_ms) {
-  asio::ip::tcp::iostream stream;
-  stream.expires_after(std::chrono::milliseconds(timeout_ms));
-  stream.connect(host, absl::StrCat(port));
-  stream << "GET " << path << " HTTP/1.0\r\nHost: localhost\r\n\r\n" << std::flush;
-  std::string bytes;
-  for (std::array<char, kReadBytes> block; stream && bytes.size() < (8 << 20);) {
-    bytes.append(block.data(), stream.read(block.data(), block.size()).gcount());
-  }
-  if (bytes.empty()) return absl::UnavailableError(stream.error().message());
-  http::response_parser<http::string_body> parser;
-  parser.eager(true);
-  error_code error;
-  parser.put(asio::buffer(bytes), error);
-  if (!error && !parser.is_done()) parser.put_eof(error);
-  if (error) return absl::UnavailableError(error.message());
-  if (parser.get().result_int() != 200)
-    return absl::UnavailableError(absl::StrCat("HTTP status ", parser.get().result_int()));
-  return parser.release().body();
-}
-
-struct WorkerThread::State {
-  asio::thread_pool pool{1};
-};
-
-WorkerThread::WorkerThread() : state_(std::make_unique<State>()) {}
-
-WorkerThread::~WorkerThread() {
-  state_->pool.join();
-}
-
-void WorkerThread::Post(std::function<void()> work) {
-  asio::post(state_->pool, std::move(work));
 }
 
 }  // namespace lamppost

@@ -16,8 +16,6 @@
 #include <string>
 #include <utility>
 
-#include "absl/status/statusor.h"
-
 namespace lamppost {
 
 struct HttpRequest {
@@ -115,26 +113,6 @@ class HttpServer {
   void Drain(int64_t timeout_ms);
   // Stops listening and disconnects all clients.
   void Close();
-
- private:
-  struct State;
-  const std::unique_ptr<State> state_;
-};
-
-// Fetches a page of at most 8 MiB over plain HTTP and returns its body. Blocks until the name is resolved,
-// and then for at most timeout_ms. UNAVAILABLE unless the status is 200. Thread-safe.
-absl::StatusOr<std::string> HttpGet(const std::string& host, int port, const std::string& path,
-                                    int64_t timeout_ms);
-
-// Runs functions one after the other on a thread of its own. Thread-safe.
-class WorkerThread {
- public:
-  WorkerThread();
-  ~WorkerThread();  // Runs all functions first.
-  WorkerThread(const WorkerThread&) = delete;
-  WorkerThread& operator=(const WorkerThread&) = delete;
-
-  void Post(std::function<void()> work);
 
  private:
   struct State;

@@ -1,9 +1,5 @@
 #include "services/server/listener.h"
 
-#include <grpcpp/generic/async_generic_service.h>
-#include <grpcpp/impl/server_builder_option.h>
-#include <grpcpp/resource_quota.h>
-#include <grpcpp/security/server_credentials.h>
 #include <grpcpp/server_builder.h>
 #include <linux/tcp.h>
 #include <netinet/in.h>
@@ -313,70 +309,3 @@ void Listener::CloseSilent(int64_t now_ms) {
 }
 
 }  // namespace lamppost
-
-namespace lamppost::security {
-namespace {
-
-// Rejecting calls needs few resources.
-constexpr size_t kMemoryBytesMax = size_t{16} << 20;
-constexpr int kThreadsMax = 4;
-constexpr int kStreamsMax = 16;
-constexpr int kIdleMs = 10'000;  // Also for the handshake.
-constexpr int kAgeMs = 60'000;
-
-// Leaves out gRPC's reflection, which is a plugin of every server once it is linked in.
-class WithoutPlugins : public grpc::ServerBuilderOption {
- public:
-  void UpdateArguments(grpc::ChannelArguments*) override {}
-  void UpdatePlugins(std::vector<std::unique_ptr<grpc::ServerBuilderPlugin>>* plugins) override {
-    plugins->clear();
-  }
-};
-
-class Refused : public grpc::ServerGenericBidiReactor {
- public:
-  explicit Refused(const grpc::Status& status) { Finish(status); }
-  void OnDone() override { delete this; }
-};
-
-}  // namespace
-
-class PlainTextRefusal::Service : public grpc::CallbackGenericService {
- public:
-  explicit Service(RefuseFn refuse) : refuse_(std::move(refuse)) {}
-
-  grpc::ServerGenericBidiReactor* CreateReactor(grpc::GenericCallbackServerContext* context) override {
-    return new Refused(refuse_(context));
-  }
-
- private:
-  const RefuseFn refuse_;
-};
-
-PlainTextRefusal::PlainTextRefusal(RefuseFn refuse) : service_(std::make_unique<Service>(std::move(refuse))) {
-  grpc::ServerBuilder builder;
-  grpc::ResourceQuota quota("plain text");
-  quota.Resize(kMemoryBytesMax);
-  quota.SetMaxThreads(kThreadsMax);
-  builder.SetResourceQuota(quota);
-  builder.SetOption(std::make_unique<WithoutPlugins>());
-  builder.AddChannelArgument(GRPC_ARG_SERVER_HANDSHAKE_TIMEOUT_MS, kIdleMs);
-  builder.AddChannelArgument(GRPC_ARG_MAX_CONCURRENT_STREAMS, kStreamsMax);
-  builder.AddChannelArgument(GRPC_ARG_MAX_CONNECTION_IDLE_MS, kIdleMs);
-  builder.AddChannelArgument(GRPC_ARG_MAX_CONNECTION_AGE_MS, kAgeMs);
-  builder.AddChannelArgument(GRPC_ARG_MAX_CONNECTION_AGE_GRACE_MS, kIdleMs);
-  builder.SetSyncServerOption(grpc::ServerBuilder::NUM_CQS, 1);
-  builder.SetSyncServerOption(grpc::ServerBuilder::MIN_POLLERS, 1);
-  builder.SetSyncServerOption(grpc::ServerBuilder::MAX_POLLERS, 1);
-  acceptor_ = builder.experimental().AddExternalConnectionAcceptor(
-      grpc::ServerBuilder::experimental_type::ExternalConnectionType::FROM_FD,
-      grpc::InsecureServerCredentials());
-  builder.RegisterCallbackGenericService(service_.get());
-  server_ = builder.BuildAndStart();
-}
-
-PlainTextRefusal::~PlainTextRefusal() {
-  if (server_ != nullptr) server_->Shutdown(std::chrono::system_clock::now());
-}
-
-}  // namespace lamppost::security

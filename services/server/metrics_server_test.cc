@@ -1,4 +1,4 @@
-#include "services/server/metrics.h"
+#include "services/server/metrics_server.h"
 
 #include <sys/resource.h>
 #include <sys/socket.h>

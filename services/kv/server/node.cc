@@ -13,6 +13,7 @@
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
 #include "services/server/metrics.h"
+#include "services/server/process_metrics.h"
 #include "services/storage/rocksdb_files.h"
 #include "services/storage/rocksdb_storage.h"
 

@@ -30,6 +30,8 @@
 #include "services/security/tls.h"
 #include "services/server/grpc_server.h"
 #include "services/server/metrics.h"
+#include "services/server/metrics_server.h"
+#include "services/server/request_metrics.h"
 #include "services/storage/rocksdb_storage.h"
 
 namespace lamppost::kv {

@@ -20,6 +20,7 @@
 #include "services/kv/core/replica.h"
 #include "services/kv/core/version.h"
 #include "services/kv/server/driver.h"
+#include "services/server/coalesced_request.h"
 #include "services/server/metrics.h"
 #include "services/storage/rocksdb_storage.h"
 #include "services/storage/storage.h"

@@ -34,6 +34,7 @@
 #include "services/security/tls.h"
 #include "services/server/call_context.h"
 #include "services/server/metrics.h"
+#include "services/server/process_metrics.h"
 
 namespace lamppost::rpc {
 namespace {

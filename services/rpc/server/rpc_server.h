@@ -25,8 +25,11 @@
 #include "services/rpc/server/store_watch.h"
 #include "services/security/tls.h"
 #include "services/server/call_context.h"
+#include "services/server/coalesced_request.h"
 #include "services/server/grpc_server.h"
 #include "services/server/metrics.h"
+#include "services/server/metrics_server.h"
+#include "services/server/request_metrics.h"
 
 namespace lamppost::rpc {
 
