@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <atomic>
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/io_context.hpp>
@@ -15,9 +14,11 @@
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/strand.hpp>
 #include <boost/asio/write.hpp>
+#include <boost/beast/core/flat_buffer.hpp>
 #include <boost/beast/http/empty_body.hpp>
 #include <boost/beast/http/message.hpp>
 #include <boost/beast/http/parser.hpp>
+#include <boost/beast/http/read.hpp>
 #include <boost/beast/http/string_body.hpp>
 #include <boost/beast/http/write.hpp>
 #include <chrono>
@@ -51,59 +52,68 @@ constexpr int64_t kLingerMs = 2000;
 constexpr size_t kLargeBodyBytes = 4 << 10;
 constexpr int64_t kAcceptRetryMs = 200;  // While the process has no free descriptor.
 
-// A connection with or without TLS.
+// A connection with or without TLS. Meets Beast's requirements for an AsyncReadStream.
 class ByteStream {
  public:
-  using Done = std::function<void(error_code error, size_t bytes)>;
+  using executor_type = asio::ip::tcp::socket::executor_type;
 
-  virtual ~ByteStream() = default;
-  virtual void Handshake(std::function<void(error_code)> done) = 0;
-  virtual void Read(asio::mutable_buffer into, Done done) = 0;
-  virtual void WriteAll(asio::const_buffer bytes, Done done) = 0;
-  virtual std::string Certificates() = 0;
-  virtual asio::ip::tcp::socket& socket() = 0;
-};
-
-class PlainStream final : public ByteStream {
- public:
-  explicit PlainStream(asio::ip::tcp::socket socket) : socket_(std::move(socket)) {}
-
-  void Handshake(std::function<void(error_code)> done) override { done({}); }
-  void Read(asio::mutable_buffer into, Done done) override { socket_.async_read_some(into, std::move(done)); }
-  void WriteAll(asio::const_buffer bytes, Done done) override {
-    asio::async_write(socket_, bytes, std::move(done));
+  // context: null for plain text.
+  ByteStream(asio::ip::tcp::socket socket, SSL_CTX* context) : socket_(std::move(socket)) {
+    if (context == nullptr) return;
+    SSL_CTX_up_ref(context);  // Asio's object frees the reference.
+    tls_.emplace(socket_, context_.emplace(context));
   }
-  std::string Certificates() override { return ""; }
-  asio::ip::tcp::socket& socket() override { return socket_; }
+
+  executor_type get_executor() { return socket_.get_executor(); }
+  asio::ip::tcp::socket& socket() { return socket_; }
+  bool is_encrypted() const { return tls_.has_value(); }
+  std::string Certificates() { return tls_ ? security::CertificatesOf(tls_->native_handle()) : ""; }
+
+  void Handshake(std::function<void(error_code)> done) {
+    if (!tls_) return done({});
+    tls_->async_handshake(asio::ssl::stream_base::server, std::move(done));
+  }
+  template <typename Buffers, typename Done>
+  void async_read_some(const Buffers& into, Done&& done) {
+    if (!tls_) return socket_.async_read_some(into, std::forward<Done>(done));
+    tls_->async_read_some(into, std::forward<Done>(done));
+  }
+  void WriteAll(asio::const_buffer bytes, std::function<void(error_code, size_t)> done) {
+    if (!tls_) return asio::async_write(socket_, bytes, std::move(done));
+    asio::async_write(*tls_, bytes, std::move(done));
+  }
 
  private:
   asio::ip::tcp::socket socket_;
+  std::optional<asio::ssl::context> context_;
+  std::optional<asio::ssl::stream<asio::ip::tcp::socket&>> tls_;
 };
 
-class TlsStream final : public ByteStream {
+// The bytes that a client has sent and Beast has not parsed yet.
+//
+// Beast 1.74 limits neither the sum of a head that arrives in pieces, nor the extensions of a chunk, nor the
+// trailers. So parsed bytes count towards the size of this buffer until TakeParsed, and a read operation that
+// needs more than bytes_max fails with buffer_overflow.
+class InputBuffer : public boost::beast::flat_buffer {
  public:
-  TlsStream(asio::ip::tcp::socket socket, const std::shared_ptr<SSL_CTX>& context)
-      : context_(Share(context.get())), stream_(std::move(socket), context_) {}
+  explicit InputBuffer(size_t bytes_max) : bytes_max_(bytes_max) { reserve(kReadBytes); }
 
-  void Handshake(std::function<void(error_code)> done) override {
-    stream_.async_handshake(asio::ssl::stream_base::server, std::move(done));
+  // Beast calls these two instead of those of the base class.
+  size_t max_size() const { return bytes_max_ - parsed_.size(); }
+  void consume(size_t bytes) {
+    parsed_.append(Text().data(), bytes);
+    basic_flat_buffer::consume(bytes);
   }
-  void Read(asio::mutable_buffer into, Done done) override { stream_.async_read_some(into, std::move(done)); }
-  void WriteAll(asio::const_buffer bytes, Done done) override {
-    asio::async_write(stream_, bytes, std::move(done));
-  }
-  std::string Certificates() override { return security::CertificatesOf(stream_.native_handle()); }
-  asio::ip::tcp::socket& socket() override { return stream_.next_layer(); }
+
+  std::string TakeParsed() { return std::exchange(parsed_, {}); }
+  // Some clients send an empty line after a body (RFC 9112, section 2.2).
+  void SkipEmptyLines() { basic_flat_buffer::consume(std::min(size(), Text().find_first_not_of("\r\n"))); }
 
  private:
-  // Asio's object frees the reference.
-  static SSL_CTX* Share(SSL_CTX* context) {
-    SSL_CTX_up_ref(context);
-    return context;
-  }
+  absl::string_view Text() const { return {static_cast<const char*>(data().data()), size()}; }
 
-  asio::ssl::context context_;
-  asio::ssl::stream<asio::ip::tcp::socket> stream_;
+  const size_t bytes_max_;
+  std::string parsed_;
 };
 
 // Lets the kernel notice clients whose machine or network is gone, like gRPC's keepalive. The last option is
@@ -203,22 +213,23 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     std::function<void()> close_largest;              // Closes the connection that has sent the largest body.
   };
 
-  HttpConnection(std::unique_ptr<ByteStream> stream, std::string peer, bool is_encrypted,
-                 const Common* common, std::function<void()> on_close)
-      : stream_(std::move(stream)),
-        timer_(stream_->socket().get_executor()),
-        probe_timer_(stream_->socket().get_executor()),
-        posts_(stream_->socket().get_executor()),
+  // tls: null for plain text.
+  HttpConnection(asio::ip::tcp::socket socket, SSL_CTX* tls, std::string peer, const Common* common,
+                 std::function<void()> on_close)
+      : stream_(std::move(socket), tls),
+        timer_(stream_.get_executor()),
+        probe_timer_(stream_.get_executor()),
+        posts_(stream_.get_executor()),
         peer_(std::move(peer)),
-        is_encrypted_(is_encrypted),
         common_(common),
-        on_close_(std::move(on_close)) {}
+        on_close_(std::move(on_close)),
+        input_(common->limits.header_bytes_max) {}
 
   void Start() {
     Limit(common_->limits.request_ms);
-    stream_->Handshake([self = shared_from_this()](error_code error) {
+    stream_.Handshake([self = shared_from_this()](error_code error) {
       if (error) return self->Close();
-      self->certificates_ = self->stream_->Certificates();
+      self->certificates_ = self->stream_.Certificates();
       self->Await();
     });
   }
@@ -244,7 +255,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     error_code ignored;
     timer_.cancel();
     probe_timer_.cancel();
-    stream_->socket().close(ignored);
+    stream_.socket().close(ignored);
     if (const auto on_disconnect = std::exchange(on_disconnect_, nullptr)) on_disconnect();
     for (const Part& part : std::exchange(unsent_, {})) part.next();
     on_close_();
@@ -325,38 +336,34 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   void Await() {
     if (is_draining_) return Close();
     state_ = State::kReading;
-    parser_.emplace();
-    parser_->header_limit(static_cast<uint32_t>(common_->limits.header_bytes_max));
-    parser_->body_limit(common_->limits.body_bytes_max);
-    body_bytes_ = std::make_shared<BodyBytes>(common_->body_bytes);
     has_begun_ = false;
-    head_bytes_ = 0;
     progress_ = Progress::kNothing;
     Limit(common_->limits.idle_ms);
-    Parse();
+    ReadAhead();
   }
 
-  // Continues to read. During an answer, this collects the next requests and notices a reset. Once enough has
-  // been collected, further requests wait in the kernel.
-  void Read() {
-    if (is_reading_ || state_ == State::kClosed) return;
-    if (state_ == State::kAnswering &&
-        (has_input_ended_ || received_.size() > common_->limits.header_bytes_max))
-      return ProbeLater();
-    if (has_input_ended_) return IsReading() && has_begun_ ? Refuse(http::error::partial_message) : Close();
-    is_reading_ = true;
-    stream_->Read(asio::buffer(buffer_), [self = shared_from_this()](error_code error, size_t bytes) {
-      self->OnRead(error, bytes);
-    });
+  // Reads between two requests, until the next one begins. During an answer, this notices a client that
+  // leaves. Beast needs the stream for itself, so no such read may be pending once a request has begun.
+  void ReadAhead() {
+    if (is_reading_ahead_ || state_ == State::kClosed) return;
+    if (state_ == State::kLingering) input_.clear();
+    input_.SkipEmptyLines();
+    if (input_.size() > 0 || has_input_ended_) {
+      if (state_ == State::kAnswering) return ProbeLater();
+      return has_input_ended_ ? Close() : ReadHead();
+    }
+    is_reading_ahead_ = true;
+    stream_.async_read_some(
+        input_.prepare(std::min(kReadBytes, input_.max_size())),
+        [self = shared_from_this()](error_code error, size_t bytes) { self->OnReadAhead(error, bytes); });
   }
 
-  void OnRead(error_code error, size_t bytes) {
-    is_reading_ = false;
+  void OnReadAhead(error_code error, size_t bytes) {
+    is_reading_ahead_ = false;
     has_input_ended_ = error == asio::error::eof || error == asio::ssl::error::stream_truncated;
     if (error && !has_input_ended_) return Close();
-    if (state_ != State::kLingering) received_.append(buffer_.data(), bytes);
-    if (IsReading()) return Parse();
-    Read();
+    input_.commit(bytes);
+    ReadAhead();
   }
 
   void ProbeLater() {
@@ -371,7 +378,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   // client leaves later, the keepalive causes the reset.
   void Probe() {
     if (!std::exchange(awaits_reset_, true)) {
-      stream_->socket().async_wait(asio::socket_base::wait_error, [self = shared_from_this()](error_code) {
+      stream_.socket().async_wait(asio::socket_base::wait_error, [self = shared_from_this()](error_code) {
         if (self->state_ != State::kLingering) self->Close();  // An orderly end also wakes this function.
       });
     }
@@ -384,74 +391,71 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     }
   }
 
-  // Passes the received bytes to the parser. Returns false if it has rejected the request.
-  bool Feed() {
-    if (received_.empty() || parser_->is_done()) return true;
-    const bool is_head = !parser_->is_header_done();
-    error_code error;
-    const absl::string_view used(received_.data(), parser_->put(asio::buffer(received_), error));
-    if (is_head) {
-      // Beast applies its limit to each piece of the head that it receives, not to their sum.
-      head_bytes_ += used.size();
-      if (head_bytes_ > common_->limits.header_bytes_max) error = http::error::header_limit;
-      // Beast joins a header of several lines, which a proxy could read differently (RFC 9112, section 5.2).
-      if (absl::StrContains(used, "\n ") || absl::StrContains(used, "\n\t"))
-        error = http::error::bad_obs_fold;
-    }
-    received_.erase(0, used.size());
-    if (!error || error == http::error::need_more) return true;
-    Refuse(error);
-    return false;
+  // Returns the handler for a read operation of Beast. It calls `next` with the parsed bytes, unless the
+  // operation has failed.
+  std::function<void(error_code, size_t)> AfterParsing(void (HttpConnection::*next)(absl::string_view)) {
+    return [this, self = shared_from_this(), next](error_code error, size_t) {
+      if (state_ == State::kClosed) return;
+      const std::string parsed = input_.TakeParsed();
+      if (!error) return (this->*next)(parsed);
+      if (error == asio::ssl::error::stream_truncated) error = http::error::partial_message;
+      if (error == http::error::buffer_overflow) error = http::error::header_limit;
+      const bool is_invalid = error.category() == make_error_code(http::error::partial_message).category();
+      return is_invalid ? Refuse(error) : Close();
+    };
   }
 
-  void Parse() {
-    // Some clients send an empty line after a body (RFC 9112, section 2.2).
-    if (!has_begun_) received_.erase(0, received_.find_first_not_of("\r\n"));
-    if (received_.empty()) return Read();
-    if (!std::exchange(has_begun_, true)) Limit(common_->limits.request_ms);
-    if (!parser_->is_header_done()) {
-      if (!Feed()) return;
-      if (!parser_->is_header_done()) return Read();
-      if (!AcceptHead()) return;
-    }
-    if (!Feed()) return;
-    if (body_bytes_->Set(parser_->get().body().size()) > common_->limits.large_bodies_bytes_max) {
-      common_->close_largest();
-      if (!IsReading()) return;  // It was this one.
-    }
-    if (parser_->is_done()) return Handle();
-    // Beast limits neither the extensions of a chunk nor the trailers after the last one.
-    if (received_.size() > common_->limits.header_bytes_max) return Refuse(http::error::header_limit);
-    if (!std::exchange(expects_continue_, false)) return Read();
-    Write("HTTP/1.1 100 Continue\r\n\r\n", [self = shared_from_this()] {
-      if (self->IsReading()) self->Limit(self->common_->limits.request_ms);
-      self->Read();
-    });
+  void ReadHead() {
+    has_begun_ = true;
+    Limit(common_->limits.request_ms);
+    body_bytes_ = std::make_shared<BodyBytes>(common_->body_bytes);
+    parser_.emplace();
+    parser_->header_limit(static_cast<uint32_t>(common_->limits.header_bytes_max));
+    parser_->body_limit(common_->limits.body_bytes_max);
+    http::async_read_header(stream_, input_, *parser_, AfterParsing(&HttpConnection::OnHead));
   }
 
-  // Copies the head before the parser reads on, because Beast adds trailers to the headers. Returns false if
-  // it has rejected the request.
-  bool AcceptHead() {
+  void OnHead(absl::string_view head) {
+    // Copies the head before the parser reads on, because Beast adds trailers to the headers.
     request_ = RequestOf(parser_->get());
     method_ = request_.method;
     is_http10_ = parser_->get().version() < 11;
     keeps_alive_ = parser_->get().keep_alive() && !is_http10_;
-    expects_continue_ = !is_http10_ && absl::EqualsIgnoreCase(request_.Header("expect"), "100-continue");
-    parser_->eager(true);
+    // Beast joins a header of several lines, which a proxy could read differently (RFC 9112, section 5.2).
+    if (absl::StrContains(head, "\n ") || absl::StrContains(head, "\n\t"))
+      return Refuse(http::error::bad_obs_fold);
     // Clients that offer both protocols with TLS expect HTTP/2, and do not end the request before the answer.
-    if (absl::StartsWith(request_.Header("content-type"), "application/grpc")) {
-      Refuse(415, "gRPC needs HTTP/2; the client must offer only h2 in its ALPN list");
-      return false;
-    }
+    if (absl::StartsWith(request_.Header("content-type"), "application/grpc"))
+      return Refuse(415, "gRPC needs HTTP/2; the client must offer only h2 in its ALPN list");
     // Beast ignores other encodings than "chunked", and HTTP/1.0 has none. A proxy could see another end of
     // the request than this server.
     const bool is_chunked =
         !is_http10_ && absl::EqualsIgnoreCase(request_.Header("transfer-encoding"), "chunked");
-    if (parser_->get().count(http::field::transfer_encoding) != (is_chunked ? 1 : 0)) {
-      Refuse(http::error::bad_transfer_encoding);
-      return false;
+    if (parser_->get().count(http::field::transfer_encoding) != (is_chunked ? 1 : 0))
+      return Refuse(http::error::bad_transfer_encoding);
+
+    const bool holds_back_body = !is_http10_ && !parser_->is_done() && input_.size() == 0 &&
+                                 absl::EqualsIgnoreCase(request_.Header("expect"), "100-continue");
+    if (!holds_back_body) return ReadBody();
+    Write("HTTP/1.1 100 Continue\r\n\r\n", [self = shared_from_this()] {
+      if (!self->IsReading()) return;
+      self->Limit(self->common_->limits.request_ms);
+      self->ReadBody();
+    });
+  }
+
+  // Reads piece by piece, because the bodies of all clients share a limit.
+  void ReadBody() {
+    if (parser_->is_done()) return Handle();
+    http::async_read_some(stream_, input_, *parser_, AfterParsing(&HttpConnection::OnBodyPiece));
+  }
+
+  void OnBodyPiece(absl::string_view) {
+    if (body_bytes_->Set(parser_->get().body().size()) > common_->limits.large_bodies_bytes_max) {
+      common_->close_largest();
+      if (!IsReading()) return;  // It was this one.
     }
-    return true;
+    ReadBody();
   }
 
   void Handle() {
@@ -461,10 +465,10 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     request_.body_bytes = std::move(body_bytes_);
     request_.peer = peer_;
     request_.certificates = certificates_;
-    request_.is_encrypted = is_encrypted_;
+    request_.is_encrypted = stream_.is_encrypted();
     on_disconnect_ =
         common_->handler(std::exchange(request_, {}), HttpExchange(shared_from_this(), exchange_));
-    Read();
+    ReadAhead();
   }
 
   void Refuse(error_code error) {
@@ -499,11 +503,11 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     const std::shared_ptr<const std::string> bytes = unsent_.front().bytes;
     const size_t size = std::min(kWriteBytes, bytes->size() - begin);
     // With TLS, Asio can still read the bytes after Close, so the lambda owns them.
-    stream_->WriteAll(asio::buffer(bytes->data() + begin, size),
-                      [self = shared_from_this(), bytes, end = begin + size](error_code error, size_t) {
-                        if (error) return self->Close();
-                        if (self->state_ != State::kClosed) self->OnWritten(end);
-                      });
+    stream_.WriteAll(asio::buffer(bytes->data() + begin, size),
+                     [self = shared_from_this(), bytes, end = begin + size](error_code error, size_t) {
+                       if (error) return self->Close();
+                       if (self->state_ != State::kClosed) self->OnWritten(end);
+                     });
   }
 
   void OnWritten(size_t end) {
@@ -523,35 +527,31 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     // If the client is still sending, closing the connection at once would make the kernel drop the answer.
     state_ = State::kLingering;
     error_code ignored;
-    stream_->socket().shutdown(asio::ip::tcp::socket::shutdown_send, ignored);
+    stream_.socket().shutdown(asio::ip::tcp::socket::shutdown_send, ignored);
     Limit(kLingerMs);
-    Read();
+    ReadAhead();
   }
 
-  const std::unique_ptr<ByteStream> stream_;
+  ByteStream stream_;
   asio::steady_timer timer_;
   asio::steady_timer probe_timer_;
   // Keeps the order of the exchange's functions. Without it, Asio prefers those that were called on other
   // threads.
   asio::strand<asio::ip::tcp::socket::executor_type> posts_;
   const std::string peer_;
-  const bool is_encrypted_;
   const Common* const common_;
   const std::function<void()> on_close_;
   std::string certificates_;
   State state_ = State::kReading;
-  std::array<char, kReadBytes> buffer_;
-  std::string received_;  // Not parsed yet.
+  InputBuffer input_;
   std::optional<http::request_parser<http::string_body>> parser_;
   HttpRequest request_;                    // The head of the request that is arriving.
   std::shared_ptr<BodyBytes> body_bytes_;  // Of the request that is arriving.
-  size_t head_bytes_ = 0;                  // Of the same request, as far as they have been parsed.
   Progress progress_ = Progress::kNothing;
-  bool is_reading_ = false;
+  bool is_reading_ahead_ = false;
   bool has_input_ended_ = false;  // The client has closed its sending side, or the whole connection.
   bool awaits_reset_ = false;
-  bool has_begun_ = false;         // A part of the request has arrived.
-  bool expects_continue_ = false;  // The client holds back the body until the server asks for it.
+  bool has_begun_ = false;  // A part of the request has arrived.
   bool is_http10_ = false;
   bool keeps_alive_ = true;
   bool is_draining_ = false;
@@ -594,7 +594,7 @@ struct HttpServer::State {
         });
       }
       MakeRoom();
-      Add(std::make_unique<PlainStream>(std::move(socket)), "", false);
+      Add(std::move(socket), nullptr, "");
       Accept();
     });
   }
@@ -623,15 +623,15 @@ struct HttpServer::State {
     largest->Close();
   }
 
-  void Add(std::unique_ptr<ByteStream> stream, std::string peer, bool is_encrypted) {
-    SetKeepalive(stream->socket().native_handle());
+  void Add(asio::ip::tcp::socket socket, SSL_CTX* tls, std::string peer) {
+    SetKeepalive(socket.native_handle());
     absl::MutexLock lock(&mutex);
     const uint64_t number = ++last_connection;
-    auto connection = std::make_shared<HttpConnection>(std::move(stream), std::move(peer), is_encrypted,
-                                                       &common, [this, number] {
-                                                         absl::MutexLock lock(&mutex);
-                                                         connections.erase(number);
-                                                       });
+    auto connection =
+        std::make_shared<HttpConnection>(std::move(socket), tls, std::move(peer), &common, [this, number] {
+          absl::MutexLock lock(&mutex);
+          connections.erase(number);
+        });
     connections[number] = connection;
     asio::post(context, [connection] { connection->Start(); });
   }
@@ -684,9 +684,7 @@ void HttpServer::Serve(int fd, std::string peer, std::shared_ptr<SSL_CTX> contex
     close(fd);
     return;
   }
-  if (context == nullptr)
-    return state_->Add(std::make_unique<PlainStream>(std::move(socket)), std::move(peer), false);
-  state_->Add(std::make_unique<TlsStream>(std::move(socket), context), std::move(peer), true);
+  state_->Add(std::move(socket), context.get(), std::move(peer));
 }
 
 void HttpServer::Drain(int64_t timeout_ms) {

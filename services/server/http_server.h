@@ -1,4 +1,4 @@
-// Serves HTTP/1.1 with or without TLS. Boost.Beast parses the requests.
+// Serves HTTP/1.1 with or without TLS. Boost.Beast reads the requests.
 //
 // One thread serves all connections. No client can delay the others: requests have limits of size and time,
 // and each answer is sent only as fast as its client reads it. The requests of a connection are handled one

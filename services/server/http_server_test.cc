@@ -26,6 +26,7 @@ namespace lamppost {
 namespace {
 
 using ::testing::AllOf;
+using ::testing::AnyOf;
 using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::Not;
@@ -273,6 +274,13 @@ TEST_F(HttpServerTest, AcceptsRequestsInPiecesAndInChunks) {
   EXPECT_THAT(ReadAll(fd), EndsWith("POST /c body"));
 }
 
+TEST_F(HttpServerTest, AcceptsChunksThatTogetherExceedTheLimitOfAHead) {
+  Start();
+  std::string request = "POST /c HTTP/1.1\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n";
+  for (size_t i = 0; i < limits_.header_bytes_max; ++i) request += "2\r\nxx\r\n";
+  EXPECT_THAT(Ask(request + "0\r\n\r\n"), EndsWith("/c " + std::string(2 * limits_.header_bytes_max, 'x')));
+}
+
 TEST_F(HttpServerTest, AsksForTheBodyThatAClientHoldsBack) {
   Start();
   const int fd = ConnectAndSendHeaders();
@@ -309,7 +317,9 @@ TEST_F(HttpServerTest, RejectsRequestsBeyondTheLimits) {
   EXPECT_THAT(Ask(absl::StrCat(post, "Content-Length: 5001\r\n\r\n")), StartsWith("HTTP/1.1 413"));
   const std::string chunks = post + "Transfer-Encoding: chunked\r\n\r\n";
   EXPECT_THAT(Ask(absl::StrCat(chunks, "1389\r\n")), StartsWith("HTTP/1.1 413"));
-  EXPECT_THAT(Ask(absl::StrCat(chunks, "1;", more)), StartsWith("HTTP/1.1 431"));
+  // Later versions of Beast have their own limit for extensions, and call a longer one invalid.
+  EXPECT_THAT(Ask(absl::StrCat(chunks, "1;", more)),
+              AnyOf(StartsWith("HTTP/1.1 431"), StartsWith("HTTP/1.1 400")));
   EXPECT_THAT(Ask(absl::StrCat(chunks, "0\r\nX: ", more)), StartsWith("HTTP/1.1 431"));
   EXPECT_THAT(Ask("\x16\x03\x01\r\n\r\n"), StartsWith("HTTP/1.1 400"));
   // The client waits for an answer before it ends the request.
