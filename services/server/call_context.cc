@@ -9,6 +9,31 @@
 #include "services/common/grpc_status.h"
 
 namespace lamppost {
+namespace {
+
+// Reports the end of a call to the guard, unless the client has cancelled. The call stands for `count` calls.
+class SampledCall final : public grpc::ServerUnaryReactor {
+ public:
+  SampledCall(ConnectionGuard* guard, const grpc::CallbackServerContext* context, uint64_t count)
+      : guard_(guard), context_(context), count_(count) {}
+
+  void OnDone() override {
+    if (!context_->IsCancelled()) guard_->CountAnswers(count_, [this] { return context_->peer(); });
+    delete this;
+  }
+
+ private:
+  ConnectionGuard* const guard_;
+  const grpc::CallbackServerContext* const context_;
+  const uint64_t count_;
+};
+
+}  // namespace
+
+grpc::ServerUnaryReactor* CallContext::CountingReactor(grpc::CallbackServerContext* context) const {
+  const uint64_t count = guard_ == nullptr ? 0 : guard_->SampleCall();
+  return count == 0 ? context->DefaultReactor() : new SampledCall(guard_, context, count);
+}
 
 absl::Status CallContext::CheckJump(uint64_t counter, JumpBudget* budget) const {
   const auto since_start = std::chrono::steady_clock::now().time_since_epoch();
@@ -60,7 +85,17 @@ void CallContext::Stamp(clock::v1::Timestamp* message) {
   message->set_incarnation(incarnation());
 }
 
+void CallContext::CountAnswer(const grpc::CallbackServerContext& context) const {
+  if (guard_ != nullptr && !context.IsCancelled())
+    guard_->CountAnswers(1, [&context] { return context.peer(); });
+}
+
 grpc::Status CallContext::Failure(grpc::CallbackServerContext* context, const absl::Status& status) {
+  if (!absl::IsUnauthenticated(status) && !absl::IsPermissionDenied(status)) CountAnswer(*context);
+  return UncountedFailure(context, status);
+}
+
+grpc::Status CallContext::UncountedFailure(grpc::CallbackServerContext* context, const absl::Status& status) {
   clock::v1::Timestamp stamp;
   Stamp(&stamp);
   AttachClock(context, FromProto(stamp));
@@ -69,6 +104,12 @@ grpc::Status CallContext::Failure(grpc::CallbackServerContext* context, const ab
 
 grpc::ByteBuffer CallContext::ResponseBytes(const grpc::CallbackServerContext& context,
                                             const google::protobuf::MessageLite& response) const {
+  CountAnswer(context);
+  return UncountedResponseBytes(context, response);
+}
+
+grpc::ByteBuffer CallContext::UncountedResponseBytes(const grpc::CallbackServerContext& context,
+                                                     const google::protobuf::MessageLite& response) const {
   grpc::ByteBuffer bytes = MessageBytes(response);
   return unread_answers_ == nullptr ? bytes : unread_answers_->Count(context, std::move(bytes));
 }

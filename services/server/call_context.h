@@ -19,6 +19,7 @@
 #include "lamppost/clock/v1/clock.pb.h"
 #include "services/clock/clock.h"
 #include "services/security/gate.h"
+#include "services/server/connection_guard.h"
 #include "services/server/message_bytes.h"
 #include "services/server/unread_answers.h"
 
@@ -46,6 +47,12 @@ class CallContext {
   absl::Status CheckReader(const grpc::CallbackServerContext& context) const {
     return unread_answers_ == nullptr ? absl::OkStatus() : unread_answers_->Check(context);
   }
+  // Lets the guard tell honest connections from floods. Set it before the first call; it must outlive all
+  // calls.
+  void set_guard(ConnectionGuard* guard) { guard_ = guard; }
+  // Tells the guard that an authorised call has made progress. ResponseBytes and Failure do so
+  // themselves.
+  void CountAnswer(const grpc::CallbackServerContext& context) const;
 
   // Returns OK if the caller has the right. Errors as for Gate. Call it before parsing the request.
   absl::Status Authorize(const grpc::CallbackServerContext& context, security::Right right) const {
@@ -88,9 +95,19 @@ class CallContext {
   // for each failed call.
   grpc::Status Failure(grpc::CallbackServerContext* context, const absl::Status& status);
 
+  // Returns the reactor for an authorised unary call. It counts the call at its end, because a handler that
+  // answers at once cannot know yet whether the client has cancelled.
+  grpc::ServerUnaryReactor* CountingReactor(grpc::CallbackServerContext* context) const;
+
  private:
+  template <typename Request, typename Response>
+  friend class RawCall;
   using Observation = LamportClock::Observed (LamportClock::*)(uint64_t);
 
+  // As ResponseBytes and Failure, for calls that their reactor counts.
+  grpc::ByteBuffer UncountedResponseBytes(const grpc::CallbackServerContext& context,
+                                          const google::protobuf::MessageLite& response) const;
+  grpc::Status UncountedFailure(grpc::CallbackServerContext* context, const absl::Status& status);
   absl::Status CheckJump(uint64_t counter, JumpBudget* budget) const;
   // Reserves counters first if necessary.
   void Observe(Observation observation, uint64_t counter, std::function<void()> on_done,
@@ -101,6 +118,7 @@ class CallContext {
   const ReserveFn reserve_;
   JumpBudget client_jumps_;
   security::Gate* gate_ = nullptr;
+  ConnectionGuard* guard_ = nullptr;
   std::shared_ptr<UnreadAnswers> unread_answers_;
   std::atomic<uint64_t> incarnation_{0};
 };
@@ -113,13 +131,9 @@ class CallContext {
 template <typename Request, typename Response>
 class RawCall {
  public:
-  RawCall(CallContext* call_context, grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
-          grpc::ByteBuffer* out)
-      : call_context_(call_context),
-        context_(context),
-        reactor_(context->DefaultReactor()),
-        in_(in),
-        out_(out) {}
+  RawCall(CallContext* call_context, grpc::CallbackServerContext* context, grpc::ServerUnaryReactor* reactor,
+          const grpc::ByteBuffer* in, grpc::ByteBuffer* out)
+      : call_context_(call_context), context_(context), reactor_(reactor), in_(in), out_(out) {}
 
   grpc::ServerUnaryReactor* reactor() const { return reactor_; }
   const Request& request() const { return request_; }
@@ -136,12 +150,12 @@ class RawCall {
   // Sends the response with the server's clock.
   static void Answer(std::unique_ptr<RawCall> call) {
     call->call_context_->Stamp(call->response_.mutable_clock());
-    *call->out_ = call->call_context_->ResponseBytes(*call->context_, call->response_);
+    *call->out_ = call->call_context_->UncountedResponseBytes(*call->context_, call->response_);
     call->reactor_->Finish(grpc::Status::OK);
   }
 
   static void Fail(std::unique_ptr<RawCall> call, const absl::Status& status) {
-    call->reactor_->Finish(call->call_context_->Failure(call->context_, status));
+    call->reactor_->Finish(call->call_context_->UncountedFailure(call->context_, status));
   }
 
  private:
@@ -169,9 +183,10 @@ grpc::ServerUnaryReactor* BeginCall(CallContext* call_context, grpc::CallbackSer
                                     const grpc::ByteBuffer* in, grpc::ByteBuffer* out, security::Right right,
                                     Handle handle, CounterOf counter_of = {}) {
   using Call = RawCall<Request, Response>;
-  auto call = std::make_unique<Call>(call_context, context, in, out);
-  grpc::ServerUnaryReactor* reactor = call->reactor();
   absl::Status status = call_context->Authorize(*context, right);
+  grpc::ServerUnaryReactor* const reactor =
+      status.ok() ? call_context->CountingReactor(context) : context->DefaultReactor();
+  auto call = std::make_unique<Call>(call_context, context, reactor, in, out);
   if (status.ok()) status = call_context->CheckReader(*context);
   if (status.ok()) status = call->Parse();
   if (!status.ok()) {

@@ -4,7 +4,9 @@
 #include <linux/tcp.h>
 #include <malloc.h>
 #include <netinet/in.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
+#include <time.h>
 
 #include <algorithm>
 #include <cstring>
@@ -26,6 +28,11 @@ namespace {
 
 // The process does not allocate memory faster than this: 4 GiB per second.
 constexpr uint64_t kGrowthBytesPerMs = uint64_t{4} << 20;
+// The processor time between two checks for floods. The second limit keeps their own share small.
+constexpr absl::Duration kFloodCheckTime = absl::Milliseconds(20);
+constexpr absl::Duration kFloodCheckTimeForAConnection = absl::Microseconds(100);
+// The steady rate of Connection::excess_bytes.
+constexpr uint64_t kSteadyBytesForACheck = 1 << 20;
 
 void ReleaseFreeMemory() {
   if (MallocExtension_ReleaseFreeMemory != nullptr) {
@@ -36,6 +43,12 @@ void ReleaseFreeMemory() {
 }
 
 }  // namespace
+
+absl::Duration ProcessorTime() {
+  timespec used = {};
+  clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used);
+  return absl::DurationFromTimespec(used);
+}
 
 int PortOf(int fd) {
   sockaddr_storage local = {};
@@ -90,6 +103,12 @@ tcp_info InfoOf(int fd) {
   return info;
 }
 
+// Returns the bytes that have arrived and that the socket's owner has not read yet.
+uint64_t WaitingBytes(int fd) {
+  int bytes = 0;
+  return ioctl(fd, FIONREAD, &bytes) == 0 ? bytes : 0;
+}
+
 bool IsOpen(int fd, uint64_t cookie) {
   return cookie != 0 && CookieOf(fd) == cookie;
 }
@@ -135,6 +154,32 @@ void ConnectionGuard::Add(int fd) {
   absl::MutexLock lock(&mutex_);
   has_new_ = true;
   connections_[std::move(client.peer)] = {fd, CookieOf(fd), client.network};
+}
+
+bool ConnectionGuard::AdmitToGrpc(int fd) {
+  const Client client = ClientOf(fd);
+  absl::MutexLock lock(&mutex_);
+  const auto it = connections_.find(client.peer);
+  if (it == connections_.end()) return true;  // The client has disconnected.
+  it->second.is_grpc = !held_.contains(client.network);
+  return it->second.is_grpc;
+}
+
+uint64_t ConnectionGuard::SampleCall() {
+  constexpr uint64_t kCallsForASample = 16;
+  if (has_suspects_.load(std::memory_order_relaxed)) return 1;
+  return calls_.fetch_add(1, std::memory_order_relaxed) % kCallsForASample == 0 ? kCallsForASample : 0;
+}
+
+void ConnectionGuard::CountAnswers(uint64_t count, absl::FunctionRef<std::string()> peer) {
+  answers_.fetch_add(count, std::memory_order_relaxed);
+  if (!has_suspects_.load(std::memory_order_relaxed)) return;
+  const std::string address = peer();
+  absl::MutexLock lock(&mutex_);
+  const auto it = connections_.find(address);
+  if (it == connections_.end()) return;
+  it->second.strikes = 0;
+  it->second.excess_bytes = 0;
 }
 
 void ConnectionGuard::Reset(absl::string_view peer) {
@@ -186,6 +231,8 @@ void ConnectionGuard::Run() {
   Reason connections{
       "too many connections: closing the most idle ones of the addresses with the most connections"};
   Reason memory{"memory is low: closing the connections that send the most"};
+  Reason floods{
+      "flood of frames: closing the connections that cause much work and complete no authorised call"};
   while (true) {
     Resets idle;
     {
@@ -195,6 +242,7 @@ void ConnectionGuard::Run() {
     }
     connections.Add(idle, options_.connections_max);
     memory.Add(CheckMemory(), options_.process_bytes_max);
+    floods.Add(CheckFloods(), options_.floods.strikes_max);
   }
 }
 
@@ -203,7 +251,8 @@ bool ConnectionGuard::AwaitCheck() {
   const auto is_crowded = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
     return stopping_ || connections_.size() > options_.connections_max / 2;
   };
-  if (pause_ms_ > options_.interval_ms && !is_crowded()) {
+  const bool is_alert = absl::Now() < alert_until_;
+  if (pause_ms_ > options_.interval_ms && !is_alert && !is_crowded()) {
     mutex_.AwaitWithTimeout(absl::Condition(&is_crowded), absl::Milliseconds(pause_ms_));
   } else {
     mutex_.AwaitWithTimeout(absl::Condition(&stopping_), absl::Milliseconds(options_.interval_ms));
@@ -285,6 +334,65 @@ ConnectionGuard::Resets ConnectionGuard::CheckMemory() {
   senders.resize(std::min(senders.size(), options_.senders_max));
   Resets resets;
   for (const auto& [sent_bytes, entry] : senders) Reset(entry->first, &entry->second, &resets);
+  return resets;
+}
+
+bool ConnectionGuard::Observe(Connection* connection, absl::Duration* explained) const {
+  // In this order, bytes that arrive in between do not look as if they had been read.
+  const uint64_t sent_bytes =
+      std::max<uint64_t>(InfoOf(connection->fd).tcpi_bytes_received, connection->sent_bytes);
+  const uint64_t waiting_bytes = std::min(WaitingBytes(connection->fd), sent_bytes);
+  const uint64_t new_bytes = sent_bytes - connection->sent_bytes;
+  const bool was_read = sent_bytes - waiting_bytes > connection->read_bytes;
+  connection->sent_bytes = sent_bytes;
+  if (was_read) connection->read_bytes = sent_bytes - waiting_bytes;
+  *explained += new_bytes * options_.floods.byte_cost;
+  if (!connection->is_grpc) return false;
+
+  const uint64_t excess_bytes =
+      std::max(connection->excess_bytes + new_bytes, kSteadyBytesForACheck) - kSteadyBytesForACheck;
+  // Counting begins only now, because the guard may have missed the answers to the earlier bytes.
+  connection->excess_bytes =
+      connection->excess_bytes == 0 ? std::min<uint64_t>(excess_bytes, 1) : excess_bytes;
+  if (waiting_bytes >= options_.floods.waiting_bytes_min) return was_read;
+  if (connection->strikes > 0) --connection->strikes;
+  return false;
+}
+
+// Checks are spaced by processor time, so a machine that is slow or busy with other programs gives no
+// strikes.
+ConnectionGuard::Resets ConnectionGuard::CheckFloods() {
+  const FloodLimits& limits = options_.floods;
+  const absl::Duration used = limits.processor_time() - processor_time_;
+  const absl::Time now = absl::Now();
+  absl::MutexLock lock(&mutex_);
+  absl::erase_if(held_, [now](const auto& held) { return held.second <= now; });
+  if (used < std::max(kFloodCheckTime, connections_.size() * kFloodCheckTimeForAConnection)) return {};
+  processor_time_ += used;
+  DropClosed();
+
+  absl::Duration explained = answers_.exchange(0, std::memory_order_relaxed) * limits.answer_cost;
+  std::vector<Connection*> busy;
+  for (auto& [peer, connection] : connections_) {
+    if (!connection.is_reset && Observe(&connection, &explained)) busy.push_back(&connection);
+  }
+  if (used > explained) {
+    for (Connection* const connection : busy) connection->strikes += 2;
+  }
+
+  Resets resets;
+  bool has_suspects = false;
+  for (auto& [peer, connection] : connections_) {
+    if (connection.is_reset || (connection.strikes == 0 && connection.excess_bytes == 0)) continue;
+    has_suspects = true;
+    alert_until_ = now + 2 * limits.hold;  // A flood is likely to resume after the hold.
+    if (connection.strikes >= limits.strikes_max ||
+        connection.excess_bytes > options_.process_bytes_max / 4) {
+      Reset(peer, &connection, &resets);
+      held_[connection.network] = now + limits.hold;
+    }
+  }
+  has_suspects_.store(has_suspects, std::memory_order_relaxed);
   return resets;
 }
 

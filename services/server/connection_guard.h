@@ -1,6 +1,6 @@
-// Keeps client connections from exhausting the descriptors and the memory of a server.
+// Keeps client connections from exhausting the descriptors, the memory and the processor time of a server.
 //
-// gRPC 1.51 does not limit them, so a few hostile clients could stop a server before it has authenticated
+// gRPC does not limit them, so a few hostile clients could stop a server before it has authenticated
 // them. The guard resets connections that exceed a limit. An honest client that loses its connection connects
 // again.
 //
@@ -9,11 +9,29 @@
 //
 // Memory: while the process uses too much, the connections that send the most are reset. This limits what a
 // client makes gRPC keep, for example by opening streams and resetting them at once (CVE-2023-44487).
+//
+// Floods: a gRPC connection is reset if it keeps the server busy and completes no authorised call. gRPC does
+// not tell what a connection costs, so the guard compares the processor time of the whole process with the
+// most that the completed calls and the received bytes can have cost. While time is unaccounted for, each
+// check changes the strikes of a connection:
+//
+//   data is waiting   gRPC has read some   the client                   strikes
+//   yes               yes                  keeps gRPC busy              + 2
+//   yes               no                   waits behind other clients   unchanged
+//   no                                     is slower than gRPC          - 1
+//
+// Bytes can also be as cheap as an upload. But gRPC keeps an upload in memory, so a connection that quickly
+// sends a quarter of process_bytes_max without an answer is a flood, too.
+//
+// An answer clears the record of its connection. After a reset, new gRPC connections from the same address
+// wait, so that the flood cannot continue on them at once.
 #ifndef LAMPPOST_SERVICES_SERVER_CONNECTION_GUARD_H_
 #define LAMPPOST_SERVICES_SERVER_CONNECTION_GUARD_H_
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <string>
 #include <thread>
 
@@ -31,6 +49,19 @@ int PortOf(int fd);
 // Returns the address of the other end as gRPC writes it: "ipv4:10.0.0.5:51234". Empty after an error.
 std::string PeerOf(int fd);
 
+// Returns the processor time that all threads of this process have used.
+absl::Duration ProcessorTime();
+
+struct FloodLimits {
+  // Upper estimates of the processor time of honest traffic.
+  absl::Duration answer_cost = absl::Microseconds(500);
+  absl::Duration byte_cost = absl::Nanoseconds(5);
+  uint64_t waiting_bytes_min = 16 << 10;   // Fewer bytes in a socket do not count as waiting.
+  int strikes_max = 12;                    // A connection with this many is reset.
+  absl::Duration hold = absl::Seconds(2);  // New connections wait until the last reset is this long ago.
+  std::function<absl::Duration()> processor_time = ProcessorTime;
+};
+
 struct ConnectionGuardOptions {
   size_t connections_max = SIZE_MAX;
   uint64_t process_bytes_max = UINT64_MAX;  // Resident memory.
@@ -38,6 +69,7 @@ struct ConnectionGuardOptions {
   uint64_t recent_ms = 1000;       // Data sent longer than this before memory ran short does not count.
   size_t senders_max = 16;         // Connections that one check of memory resets.
   uint64_t sent_bytes_min = 4096;  // Connections that have sent less are not reset for lack of memory.
+  FloodLimits floods;
 };
 
 // Thread-safe. Has a thread of its own.
@@ -52,6 +84,15 @@ class ConnectionGuard {
   bool HasCapacity() const;
   // Guards an accepted TCP connection until its owner closes the descriptor.
   void Add(int fd);
+  // Call it before gRPC gets an added connection. Returns false while the connection has to wait, because its
+  // address has flooded the server. Only admitted connections count as floods.
+  bool AdmitToGrpc(int fd);
+  // Samples calls, because it takes time to follow one to its end. Returns for how many calls the next one
+  // stands; 0: it need not be counted. While there are suspects, every call counts.
+  uint64_t SampleCall();
+  // Reports answers to authorised calls that their client has not cancelled. Unless there are
+  // suspects, it takes no lock and does not call `peer`, which returns the client's address as for Reset.
+  void CountAnswers(uint64_t count, absl::FunctionRef<std::string()> peer);
   // Resets a client's connection. `peer` is the client's address as gRPC writes it: "ipv4:10.0.0.5:51234".
   void Reset(absl::string_view peer);
   // Calls `send`, which sends about this many messages to clients. The kernel collects the messages of each
@@ -65,6 +106,13 @@ class ConnectionGuard {
     uint64_t network = 0;            // All connections of one network count as one address.
     uint64_t sent_bytes_before = 0;  // By the client, when the process last had enough memory.
     bool is_reset = false;           // The owner still has to close the descriptor.
+    bool is_grpc = false;
+    // By the client and by the owner, at the last check for floods.
+    uint64_t sent_bytes = 0;
+    uint64_t read_bytes = 0;
+    // Since the last answer. The connection is a suspect while one of them is not 0.
+    int strikes = 0;
+    uint64_t excess_bytes = 0;  // Sent beyond a steady rate.
   };
 
   // The connections that a check has reset.
@@ -78,6 +126,10 @@ class ConnectionGuard {
   bool AwaitCheck() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   Resets CheckNumber() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   Resets CheckMemory() ABSL_LOCKS_EXCLUDED(mutex_);
+  Resets CheckFloods() ABSL_LOCKS_EXCLUDED(mutex_);
+  // Updates the record of a connection for a check, and adds the cost of its new bytes to *explained. Returns
+  // whether it has kept gRPC busy.
+  bool Observe(Connection* connection, absl::Duration* explained) const;
   static void Reset(const std::string& peer, Connection* connection, Resets* resets);
   void DropClosed() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
@@ -87,7 +139,14 @@ class ConnectionGuard {
   // By the client's address. Some may have been closed since the last check.
   absl::flat_hash_map<std::string, Connection> connections_ ABSL_GUARDED_BY(mutex_);
   bool has_new_ ABSL_GUARDED_BY(mutex_) = false;  // Since the last check of their number.
+  // Networks that have flooded the server, and until when their new connections wait.
+  absl::flat_hash_map<uint64_t, absl::Time> held_ ABSL_GUARDED_BY(mutex_);
+  std::atomic<uint64_t> calls_{0};         // For SampleCall.
+  std::atomic<uint64_t> answers_{0};       // Since the last check for floods.
+  std::atomic<bool> has_suspects_{false};  // After that check.
   // Guard thread only.
+  absl::Duration processor_time_ = options_.floods.processor_time();  // At the last check for floods.
+  absl::Time alert_until_ = absl::InfinitePast();  // Until then, checks follow each other without a pause.
   absl::Time sent_bytes_taken_ = absl::InfinitePast();  // When sent_bytes_before was read.
   uint64_t pause_ms_ = 0;                               // For how long memory cannot run short.
   std::thread thread_;

@@ -7,11 +7,17 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <functional>
 #include <memory>
+#include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/common/process.h"
@@ -69,6 +75,19 @@ class TcpPair {
       if (IsReset(absl::Milliseconds(5))) return true;
     }
     return false;
+  }
+  // Reads up to this many bytes at the server. The client then sends as much as the kernel takes.
+  void SendFasterThanServerReads(size_t read_bytes) {
+    std::string bytes(std::max<size_t>(read_bytes, 64 << 10), 'x');
+    if (read_bytes > 0) recv(server_, bytes.data(), read_bytes, MSG_DONTWAIT);
+    while (send(client_, bytes.data(), bytes.size(), MSG_NOSIGNAL | MSG_DONTWAIT) > 0) {
+    }
+  }
+  // Sends bytes that the server reads at once.
+  void SendSlowerThanServerReads(size_t count) {
+    std::string bytes(count, 'x');
+    send(client_, bytes.data(), count, MSG_NOSIGNAL);
+    recv(server_, bytes.data(), count, MSG_WAITALL);
   }
   // Sends a byte to the client. Returns whether it arrives in time.
   bool DeliversWithin(absl::Duration limit) const {
@@ -170,6 +189,151 @@ TEST(ConnectionGuardTest, CollectsMessagesThatAreSentTogether) {
     guard.SendTogether(4, [&] { is_collected = !pair.DeliversWithin(absl::Milliseconds(20)); });
   EXPECT_TRUE(is_collected);
   EXPECT_TRUE(pair.DeliversWithin(kLong));
+}
+
+// The guard's thread runs the test's traffic before each check, so the outcome does not depend on timing.
+class FloodTest : public ::testing::Test {
+ protected:
+  static constexpr int kChecks = 100;
+
+  FloodTest() {
+    options_.interval_ms = 1;
+    options_.recent_ms = 1;
+    options_.floods.waiting_bytes_min = 1;
+    options_.floods.hold = absl::Hours(1);
+    options_.floods.processor_time = [this] {
+      absl::MutexLock lock(&mutex_);
+      if (checks_left_ == 0) return used_;
+      --checks_left_;
+      traffic_();
+      return used_ += absl::Seconds(1);
+    };
+  }
+
+  // Returns whether the guard resets the connection while each check finds that the process has used a
+  // second.
+  bool IsResetDuring(std::function<void()> traffic) {
+    absl::MutexLock lock(&mutex_);
+    traffic_ = std::move(traffic);
+    checks_left_ = kChecks;
+    const auto is_over = [this] { return checks_left_ == 0; };
+    mutex_.Await(absl::Condition(&is_over));
+    return pair_.IsReset();
+  }
+  void Start() {
+    guard_.emplace(options_);
+    guard_->Add(pair_.server());
+  }
+  void StartWithGrpc() {
+    Start();
+    ASSERT_TRUE(guard_->AdmitToGrpc(pair_.server()));
+  }
+  void Flood() { pair_.SendFasterThanServerReads(32 << 10); }
+  void Answer(const std::string& peer) {
+    guard_->CountAnswers(1, [&peer] { return peer; });
+  }
+
+  ConnectionGuardOptions options_;
+  TcpPair pair_;
+  absl::Mutex mutex_;
+  int checks_left_ = 0;
+  absl::Duration used_;
+  std::function<void()> traffic_;
+  std::optional<ConnectionGuard> guard_;
+};
+
+TEST_F(FloodTest, ResetsAFloodAndHoldsBackOnlyNewConnectionsOfItsAddress) {
+  TcpPair earlier;
+  StartWithGrpc();
+  guard_->Add(earlier.server());
+  EXPECT_TRUE(guard_->AdmitToGrpc(earlier.server()));
+  ASSERT_TRUE(IsResetDuring([this] { Flood(); }));
+  EXPECT_FALSE(earlier.IsReset());
+  TcpPair later;
+  TcpPair elsewhere("127.0.0.2");
+  guard_->Add(later.server());
+  guard_->Add(elsewhere.server());
+  EXPECT_FALSE(guard_->AdmitToGrpc(later.server()));
+  EXPECT_TRUE(guard_->AdmitToGrpc(elsewhere.server()));
+}
+
+TEST_F(FloodTest, AdmitsTheAddressAgainAfterTheHold) {
+  options_.floods.hold = absl::Milliseconds(200);
+  StartWithGrpc();
+  ASSERT_TRUE(IsResetDuring([this] { Flood(); }));
+  TcpPair later;
+  guard_->Add(later.server());
+  const absl::Time end = absl::Now() + kLong;
+  while (!guard_->AdmitToGrpc(later.server()) && absl::Now() < end) absl::SleepFor(absl::Milliseconds(5));
+  EXPECT_TRUE(guard_->AdmitToGrpc(later.server()));
+}
+
+TEST_F(FloodTest, KeepsAConnectionOnlyWhileItGetsAnswers) {
+  StartWithGrpc();
+  EXPECT_FALSE(IsResetDuring([this] {
+    Flood();
+    Answer(pair_.peer());
+  }));
+  EXPECT_TRUE(IsResetDuring([this] {
+    Flood();
+    Answer("ipv4:127.0.0.2:1");
+  }));
+}
+
+TEST_F(FloodTest, KeepsAnUploadWhileTheServerIsBusyWithOtherCalls) {
+  options_.floods.answer_cost = absl::Seconds(1);
+  StartWithGrpc();
+  EXPECT_FALSE(IsResetDuring([this] {
+    Flood();
+    Answer("ipv4:127.0.0.2:1");
+  }));
+}
+
+TEST_F(FloodTest, KeepsAnUploadWhoseBytesExplainTheWork) {
+  options_.floods.byte_cost = absl::Seconds(1);
+  StartWithGrpc();
+  EXPECT_FALSE(IsResetDuring([this] { pair_.SendFasterThanServerReads(256 << 10); }));
+}
+
+TEST_F(FloodTest, KeepsAnUploadThatTheServerKeepsUpWith) {
+  StartWithGrpc();
+  EXPECT_FALSE(IsResetDuring([this] { pair_.SendSlowerThanServerReads(8 << 10); }));
+}
+
+TEST_F(FloodTest, ResetsAConnectionThatSendsMoreWithoutAnAnswerThanMemoryCouldHold) {
+  options_.process_bytes_max = 2 * ResidentBytes() + (64 << 20);
+  StartWithGrpc();
+  const auto upload = [this] {
+    for (uint64_t sent = 0; sent < (1 << 20) + options_.process_bytes_max / kChecks; sent += 32 << 10)
+      pair_.SendSlowerThanServerReads(32 << 10);
+  };
+  EXPECT_FALSE(IsResetDuring([&] {
+    upload();
+    Answer(pair_.peer());
+  }));
+  EXPECT_TRUE(IsResetDuring(upload));
+}
+
+TEST_F(FloodTest, KeepsARequestThatWaitsWhileOthersFlood) {
+  StartWithGrpc();
+  EXPECT_FALSE(IsResetDuring([this] { pair_.SendFasterThanServerReads(0); }));
+}
+
+TEST_F(FloodTest, KeepsAnHttpClientThatSendsRequestsAhead) {
+  Start();
+  EXPECT_FALSE(IsResetDuring([this] { Flood(); }));
+}
+
+TEST_F(FloodTest, LooksAtFewCallsAndNotAtTheirClientsWithoutSuspects) {
+  StartWithGrpc();
+  std::vector<uint64_t> counts;
+  for (int i = 0; i < 160; ++i) counts.push_back(guard_->SampleCall());
+  EXPECT_EQ(absl::c_accumulate(counts, uint64_t{0}), 160u);
+  EXPECT_EQ(absl::c_count(counts, 0u), 150);
+  guard_->CountAnswers(1, [] {
+    ADD_FAILURE();
+    return std::string();
+  });
 }
 
 TEST(ProcessLimitsTest, ReportsPlausibleMemoryAndDescriptorLimits) {

@@ -89,6 +89,8 @@ class Server {
   HealthService& health() { return health_; }
   // For services with large responses; see CallContext::set_unread_answers.
   std::shared_ptr<UnreadAnswers> unread_answers() const { return unread_answers_; }
+  // For CallContext::set_guard.
+  ConnectionGuard* guard() { return &guard_; }
   // Calls `send`, which answers about this many calls. See ConnectionGuard::SendTogether.
   void SendTogether(size_t answers, absl::FunctionRef<void()> send) { guard_.SendTogether(answers, send); }
 

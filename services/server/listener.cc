@@ -31,6 +31,7 @@ namespace {
 constexpr int kBacklog = 1024;
 constexpr int kAcceptsMax = 64;   // At a time.
 constexpr int64_t kPauseMs = 20;  // While the server is at its limit of connections or descriptors.
+constexpr int64_t kHeldRetryMs = 100;
 constexpr char kHandshake = 22;   // The first byte of a TLS connection (RFC 8446, section 5.1).
 constexpr absl::string_view kHttp2 = "PRI ";         // The beginning of HTTP/2 (RFC 9113, section 3.4).
 constexpr size_t kFirstBytesMax = size_t{16} << 10;  // Longer greetings are taken for gRPC.
@@ -186,6 +187,7 @@ absl::Status Listener::Listen(const Address& address) {
 Listener::~Listener() {
   Stop();
   for (const Silent& silent : silent_) close(silent.fd);
+  for (const Held& held : held_) close(held.fd);
   for (const int fd : listeners_) close(fd);
   if (stop_fd_ >= 0) close(stop_fd_);
   if (epoll_fd_ >= 0) close(epoll_fd_);
@@ -222,6 +224,7 @@ void Listener::Loop() {
       }
     }
     CloseSilent(now_ms);
+    RetryHeld(now_ms);
     if (paused_until_ms_ != 0 && now_ms >= paused_until_ms_) SetAccepting(EPOLLIN);
   }
 }
@@ -229,6 +232,7 @@ void Listener::Loop() {
 int64_t Listener::WaitMs(int64_t now_ms) const {
   int64_t until_ms = silent_.empty() ? now_ms + kSilenceMaxMs : silent_.front().until_ms;
   if (paused_until_ms_ != 0) until_ms = std::min(until_ms, paused_until_ms_);
+  if (!held_.empty()) until_ms = std::min(until_ms, held_until_ms_);
   return std::clamp<int64_t>(until_ms - now_ms, 1, kSilenceMaxMs);
 }
 
@@ -279,9 +283,7 @@ void Listener::Dispatch(int fd, uint32_t events) {
   if (protocol == Protocol::kUndecided && may_send_more && it->second->attempts < kAttemptsMax &&
       SetWakeUpBytes(fd, BytesForDecision(absl::string_view(first.data(), static_cast<size_t>(got)))))
     return;
-  grpc::experimental::ExternalConnectionAcceptor::NewConnectionParameters connection;
-  connection.listener_fd = it->second->listener_fd;
-  connection.fd = fd;
+  const int listener_fd = it->second->listener_fd;
   StopWatching(it->second);
   if (protocol == Protocol::kUndecided || !SetWakeUpBytes(fd, 1)) {
     close(fd);
@@ -291,7 +293,21 @@ void Listener::Dispatch(int fd, uint32_t events) {
     return acceptors_.http(fd, protocol);
   const bool is_tls = protocol != Protocol::kGrpc && acceptors_.tls != nullptr;
   const Acceptor& acceptor = is_tls ? acceptors_.tls : acceptors_.plain_text;
-  acceptor->HandleNewConnection(&connection);
+  PassToGrpc({fd, listener_fd, acceptor.get()});
+}
+
+void Listener::PassToGrpc(Held held) {
+  if (!guard_->AdmitToGrpc(held.fd)) return held_.push_back(held);
+  grpc::experimental::ExternalConnectionAcceptor::NewConnectionParameters connection;
+  connection.listener_fd = held.listener_fd;
+  connection.fd = held.fd;
+  held.acceptor->HandleNewConnection(&connection);
+}
+
+void Listener::RetryHeld(int64_t now_ms) {
+  if (now_ms < held_until_ms_) return;
+  held_until_ms_ = now_ms + kHeldRetryMs;
+  for (const Held& held : std::exchange(held_, {})) PassToGrpc(held);
 }
 
 void Listener::StopWatching(std::list<Silent>::iterator silent) {

@@ -82,6 +82,13 @@ class Listener {
     int attempts = 0;
   };
 
+  // A gRPC connection that the guard has not admitted yet. The guard limits their number.
+  struct Held {
+    int fd;
+    int listener_fd;
+    grpc::experimental::ExternalConnectionAcceptor* acceptor;
+  };
+
   explicit Listener(ConnectionGuard* guard) : guard_(guard) {}
   absl::Status Listen(const Address& address);
   void Loop();
@@ -91,6 +98,9 @@ class Listener {
   void SetAccepting(uint32_t events);
   // Passes a connection to an acceptor once its protocol is known.
   void Dispatch(int fd, uint32_t events);
+  // Passes the connection to gRPC, or holds it until the guard admits it.
+  void PassToGrpc(Held held);
+  void RetryHeld(int64_t now_ms);
   void StopWatching(std::list<Silent>::iterator silent);
   void CloseSilent(int64_t now_ms);
 
@@ -103,6 +113,8 @@ class Listener {
   // Listener thread only.
   std::list<Silent> silent_;  // The longest silent first.
   absl::flat_hash_map<int, std::list<Silent>::iterator> silent_by_fd_;
+  std::vector<Held> held_;
+  int64_t held_until_ms_ = 0;  // When the guard is asked about them again.
   int64_t paused_until_ms_ = 0;  // Until then nothing is accepted; 0: not paused.
   std::thread thread_;
 };

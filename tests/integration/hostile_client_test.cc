@@ -40,17 +40,14 @@ std::string RandomBytes(size_t count, unsigned seed) {
 
 constexpr char kHttp2Preface[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-std::string HttpFrame(uint32_t length, char type, const std::string& payload) {
-  std::string frame = {static_cast<char>(length >> 16),
-                       static_cast<char>(length >> 8),
-                       static_cast<char>(length),
-                       type,
-                       0,
-                       0,
-                       0,
-                       0,
-                       1};
-  return frame + payload;
+std::string BigEndian(uint32_t number) {
+  return {static_cast<char>(number >> 24), static_cast<char>(number >> 16), static_cast<char>(number >> 8),
+          static_cast<char>(number)};
+}
+
+std::string HttpFrame(uint32_t length, char type, const std::string& payload, char flags = 0,
+                      uint32_t stream = 1) {
+  return BigEndian(length).substr(1) + type + flags + BigEndian(stream) + payload;
 }
 
 // Sends all bytes unless the node closes the connection.
@@ -141,6 +138,63 @@ TEST_F(MalformedTrafficTest, RepeatedAttacksDoNotLeakMemory) {
   for (int i = 0; i < 5; ++i) round();
   ExpectServing();
   EXPECT_LT(node()->process()->MemoryBytes(), before_bytes + (64u << 20));
+}
+
+// Returns a connection's first bytes, followed by many Gets that are cancelled at once (CVE-2023-44487).
+std::string RapidResets() {
+  constexpr char kData = 0, kHeaders = 1, kReset = 3, kSettings = 4;
+  constexpr char kEndOfStream = 1, kAcknowledged = 1, kEndOfHeaders = 4;
+  const std::map<std::string, std::string> fields = {{":authority", "x"},
+                                                     {":method", "POST"},
+                                                     {":path", "/lamppost.kv.v1.KvService/Get"},
+                                                     {":scheme", "http"},
+                                                     {"content-type", "application/grpc"},
+                                                     {"te", "trailers"}};
+  std::string head;  // Adds the fields to HPACK's table.
+  for (const auto& [name, value] : fields)
+    head +=
+        std::string{0x40, static_cast<char>(name.size())} + name + static_cast<char>(value.size()) + value;
+  const std::string get("\0\0\0\0\3\x12\1x", 8);
+  std::string bytes =
+      kHttp2Preface + HttpFrame(0, kSettings, "", 0, 0) + HttpFrame(0, kSettings, "", kAcknowledged, 0);
+  for (uint32_t stream = 1; bytes.size() < (16 << 20); stream += 2) {
+    bytes += HttpFrame(head.size(), kHeaders, head, kEndOfHeaders, stream);
+    bytes += HttpFrame(get.size(), kData, get, kEndOfStream, stream);
+    bytes += HttpFrame(4, kReset, BigEndian(8), 0, stream);
+    head = "\xc3\xc2\xc1\xc0\xbf\xbe";  // Refers to the table.
+  }
+  return bytes;
+}
+
+TEST_F(MalformedTrafficTest, ClosesAFloodButNoOtherConnectionOfItsAddress) {
+  const std::string flood = RapidResets();
+  EXPECT_OK(WaitFor("the node to close a flood", absl::Seconds(200), [&] {
+    const int connection = ConnectToLoopback(node()->port());
+    std::thread reader([connection] {
+      for (char ignored[4096]; recv(connection, ignored, sizeof(ignored), 0) > 0;) {
+      }
+    });
+    SendBytes(connection, flood);
+    shutdown(connection, SHUT_WR);
+    reader.join();
+    close(connection);
+    return node()->Log().find("flood of frames") != std::string::npos;
+  }));
+  EXPECT_EQ(node()->client()->Text("x"), "10");
+  ExpectServing();  // On a new connection, which has to wait.
+}
+
+TEST_F(MalformedTrafficTest, KeepsANewConnectionThatBeginsWithManyLargeRequests) {
+  KvClient client(node()->address());
+  std::vector<std::thread> writers;
+  for (int i = 0; i < 32; ++i) {
+    writers.emplace_back([&client, i] {
+      // An overloaded node may reject the write, but it must not close the connection.
+      client.Put(absl::StrCat("big/", i), std::string(3'000'000, 'x')).IgnoreError();
+    });
+  }
+  for (std::thread& writer : writers) writer.join();
+  EXPECT_EQ(node()->Log().find("flood of frames"), std::string::npos);
 }
 
 // Requests large pages and reads none of them.

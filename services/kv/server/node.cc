@@ -306,6 +306,7 @@ absl::Status Node::Serve() {
   };
   server_ = std::make_unique<Server>(std::move(options));
   node_context_->set_unread_answers(server_->unread_answers());
+  node_context_->set_guard(server_->guard());
   // The driver starts before the server, because the first call may need it.
   if (absl::Status status = driver_->Start(); !status.ok()) return status;
   if (absl::Status status = server_->Start(); !status.ok()) return status;

@@ -108,6 +108,7 @@ class InboundStream : public SyncReactor {
     if (!message.ok()) return Close(message.status());
     if (absl::Status denied = authorizer_.Check(absl::Now()); !denied.ok()) return Close(denied);
     if (absl::Status status = CheckSender(*message); !status.ok()) return Close(status);
+    node_context_->CountAnswer(*context_);
     message_ = *std::move(message);
     message_.reached_at = reached_at_;
     // The message may have to wait for a reservation of counters. OnDone must not reset self_ in that time.

@@ -200,6 +200,7 @@ absl::Status RpcServer::Serve() {
   options.on_drain = [this] { driver_->Drain(settings_.drain_ms); };
   server_ = std::make_unique<Server>(std::move(options));
   call_context_->set_unread_answers(server_->unread_answers());
+  call_context_->set_guard(server_->guard());
   if (absl::Status status = server_->Start(); !status.ok()) return status;
   if (absl::Status status = ServeMetrics(); !status.ok()) return status;
   absl::MutexLock lock(&mutex_);
