@@ -13,9 +13,8 @@ import time
 import zlib
 
 SUITE = "bookworm"
-# Added to a minimal Debian: systemd, the usual tools of a cloud image, and the dependencies of the package,
-# because hosts cannot download them.
-PACKAGES = "systemd,systemd-sysv,dbus,iproute2,libstdc++6,bash-completion,curl"
+# Added to a minimal Debian: systemd and the usual tools of a cloud image.
+PACKAGES = "systemd,systemd-sysv,dbus,iproute2,bash-completion,curl"
 NETWORK = "10.77.{}."
 
 

@@ -1,4 +1,4 @@
-"""Installs, upgrades, removes and purges the Debian package on a host with systemd."""
+"""Installs, upgrades, removes and purges the Debian package on a host with systemd, and installs the archive."""
 
 import os
 import re
@@ -9,6 +9,7 @@ import unittest
 import hosts
 
 PACKAGE = os.environ["LAMPPOST_PACKAGE"]
+ARCHIVE = os.environ["LAMPPOST_ARCHIVE"]
 CACHE = os.environ["LAMPPOST_HOSTS"]
 DEB = "/root/lamppost.deb"
 NEWER = "/root/lamppost-newer.deb"
@@ -27,6 +28,15 @@ def newer_package(target):
         with open(control, "w", encoding="utf-8") as file:
             file.write(text)
         subprocess.run(["dpkg-deb", "--root-owner-group", "-b", tree, target], check=True, stdout=subprocess.DEVNULL)
+
+
+def commands_of(heading):
+    """Returns the blocks of shell commands in a section of docs/packages.md."""
+    with open(PAGE, encoding="utf-8") as page:
+        section = re.search(rf"(?ms)^#+ {heading}\n(.*?)^#", page.read()).group(1)
+    blocks = re.findall(r"(?ms)^```sh\n(.*?)^```", section)
+    assert blocks, heading
+    return blocks
 
 
 class PackageTest(unittest.TestCase):
@@ -154,13 +164,18 @@ class PackageTest(unittest.TestCase):
 
     def test_documented_commands_work(self):
         self.host.copy_in(PACKAGE, "/root/" + os.path.basename(PACKAGE))
-        with open(PAGE, encoding="utf-8") as page:
-            blocks = re.findall(r"(?ms)^```sh\n(.*?)^```", page.read())
-        self.assertEqual(len(blocks), 2)
-        for block in blocks:
+        for block in commands_of("A node") + commands_of("A function server"):
             # A test host cannot reach package repositories, but it already has the package's dependencies.
             self.host.run("cd /root; set -e\n" + block.replace("apt-get install", "dpkg -i"))
         self.assertEqual(self.host.run("lamppost get x").strip(), "10")
+
+    def test_documented_commands_install_the_archive(self):
+        self.host.copy_in(ARCHIVE, "/root/" + os.path.basename(ARCHIVE))
+        self.host.ask("userdel lamppost")
+        self.addCleanup(self.host.ask, "systemctl disable --now lamppost-kv@A; find /usr/local -name '*lamppost*' | xargs rm -rf")
+        for block in commands_of("The archive as a service"):
+            self.host.run("cd /root; set -e\n" + block)
+        self.assertEqual(self.host.run("/usr/local/bin/lamppost get x").strip(), "10")
 
     def test_units_are_valid_and_hardened(self):
         self.install()

@@ -1,99 +1,214 @@
-"""The contents of the Debian package: its programs run on older systems, and it follows Debian's rules."""
+"""The tar archive and the Debian package: they need only glibc 2.34, and nothing from the machine that built them.
 
+LAMPPOST_ARCHIVE and LAMPPOST_PACKAGE name the two files. Without LAMPPOST_PACKAGE, only the archive is tested.
+"""
+
+import json
 import os
-import platform
 import re
+import shutil
+import socket
 import subprocess
 import tempfile
 import unittest
+from pathlib import Path
 
-PACKAGE = os.environ["LAMPPOST_PACKAGE"]
+ARCHIVE = os.environ["LAMPPOST_ARCHIVE"]
+PACKAGE = os.environ.get("LAMPPOST_PACKAGE")
+CHECKOUT = Path(__file__).resolve().parents[2]
 PROGRAMS = ["lamppost", "lamppost-kv", "lamppost-rpc"]
-# A package that was built on a newer release than Debian 12 needs that release.
-IS_PORTABLE = tuple(map(int, platform.libc_ver()[1].split("."))) <= (2, 36)
-# The versions in Ubuntu 22.04.
-NEWEST = {"GLIBC": (2, 35), "GLIBCXX": (3, 4, 30), "CXXABI": (1, 3, 13)}
-# Libraries that the package includes. Only the servers use them.
-BUNDLED = {"libprometheus-cpp-core.so.1.0"}
-SERVERS = ["lamppost-kv", "lamppost-rpc"]
-LIBRARIES = {"libc.so.6", "libm.so.6", "libstdc++.so.6", "libgcc_s.so.1", "libsystemd.so.0", "ld-linux-x86-64.so.2"}
+GLIBC = {"ld-linux-x86-64.so.2", "libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1"}
+TLS_OF_NODE = "--tls-cert tls/node-{0}.crt --tls-key tls/node-{0}.key --tls-ca tls/ca.crt --access-file tls/access"
+AUTHORITIES_OF_SYSTEMS = {
+    "Debian, Ubuntu": "/etc/ssl/certs/ca-certificates.crt",
+    "Amazon Linux, RHEL": "/etc/pki/tls/certs/ca-bundle.crt",
+    "Fedora": "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+}
 
 
-def output_of(*command):
-    return subprocess.run(command, check=True, text=True, stdout=subprocess.PIPE).stdout
+def output_of(*command, **options):
+    return subprocess.run(command, check=True, text=True, stdout=subprocess.PIPE, **options).stdout
 
 
-class PackageContentsTest(unittest.TestCase):
+def temporary_directory(add_cleanup):
+    directory = tempfile.TemporaryDirectory()
+    add_cleanup(directory.cleanup)
+    return Path(directory.name).resolve()
+
+
+def unpack_archive(add_cleanup):
+    """Returns the top directory of the unpacked archive."""
+    directory = temporary_directory(add_cleanup) / "a directory"
+    directory.mkdir()
+    output_of("tar", "-xzf", ARCHIVE, "-C", directory)
+    [tree] = directory.iterdir()
+    return tree
+
+
+def files_below(directory):
+    return sorted(path for path in directory.rglob("*") if path.is_file())
+
+
+def free_ports(count):
+    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+    ports = [each.getsockname()[1] for each in sockets]
+    for each in sockets:
+        each.close()
+    return ports
+
+
+class ArchiveContentsTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        work = tempfile.TemporaryDirectory()
-        cls.addClassCleanup(work.cleanup)
-        cls.root = work.name
-        output_of("dpkg-deb", "-x", PACKAGE, cls.root)
+        cls.tree = unpack_archive(cls.addClassCleanup)
+        cls.programs = [cls.tree / "bin" / name for name in PROGRAMS]
+        cls.libraries = files_below(cls.tree / "lib/lamppost")
+        cls.headers = {path: output_of("objdump", "-p", path) for path in cls.programs + cls.libraries}
 
-    def program(self, name):
-        return os.path.join(self.root, "usr/bin", name)
+    def test_no_symbol_is_newer_than_glibc_2_34(self):
+        versions = set(re.findall(r"\bGLIBC_(\S+)", "".join(self.headers.values())))
+        self.assertEqual(max(tuple(map(int, version.split("."))) for version in versions), (2, 34))
 
-    def library(self, name):
-        return os.path.join(self.root, "usr/lib/lamppost", name)
+    def test_archive_has_exactly_the_needed_libraries(self):
+        needed = set(re.findall(r"NEEDED\s+(\S+)", "".join(self.headers.values())))
+        self.assertEqual(needed - GLIBC, {path.name for path in self.libraries})
 
-    @unittest.skipUnless(IS_PORTABLE, "only a package built on Debian 12 runs on older systems")
-    def test_no_symbol_is_newer_than_ubuntu_22_04(self):
-        for name in [self.program(name) for name in PROGRAMS] + [self.library(name) for name in BUNDLED]:
-            symbols = output_of("objdump", "-T", name)
-            wanted = set(re.findall(r"\b(GLIBC|GLIBCXX|CXXABI)_([0-9.]+)\b", symbols))
-            self.assertTrue(wanted, name)
-            for family, version in wanted:
-                self.assertLessEqual(tuple(map(int, version.split("."))), NEWEST[family], (name, family))
+    def test_search_paths_name_only_the_bundled_libraries(self):
+        for path, headers in self.headers.items():
+            expected = "$ORIGIN/../lib/lamppost" if path in self.programs else "$ORIGIN"
+            self.assertEqual(re.findall(r"(RPATH|RUNPATH)\s+(\S+)", headers), [("RPATH", expected)], path)
 
-    def test_programs_need_only_standard_and_bundled_libraries(self):
+    def test_no_file_needs_writable_code(self):
+        # The node's unit forbids it with MemoryDenyWriteExecute.
+        for path, headers in self.headers.items():
+            self.assertIn("STACK", headers, path)
+            self.assertNotRegex(headers, "TEXTREL|flags rwx", path)
+
+    def test_no_file_names_a_directory_of_the_build(self):
+        # The conda environment is in .cache, which can be a symbolic link.
+        directories = [CHECKOUT, (CHECKOUT / ".cache").resolve()]
+        patterns = [rb"%s/(?<![\w.-]%s/)" % ((re.escape(bytes(directory)),) * 2) for directory in directories]
+        for path in files_below(self.tree):
+            content = path.read_bytes()
+            for pattern in patterns + [rb"/execroot/", rb"_placehold_"]:
+                self.assertIsNone(re.search(pattern, content), path)
+
+    def test_openssl_loads_files_only_from_a_directory_of_root(self):
+        content = (self.tree / "lib/lamppost/libcrypto.so.3").read_bytes()
+        directories = re.findall(rb'(?:OPENSSL|ENGINES|MODULES)DIR: "([^"]*)"', content)
+        self.assertEqual(len(directories), 3)
+        for directory in directories:
+            self.assertTrue(directory.startswith(b"/usr/lib/lamppost/"), directory)
+
+    def test_every_library_has_a_licence_and_a_pinned_version(self):
+        documents = self.tree / "share/doc/lamppost"
+        versions = dict(re.findall(r"(?m)^(\S+) (\S+) \(build", (documents / "libraries.txt").read_text()))
+        self.assertLessEqual({"libgrpc", "rocksdb", "openssl", "libstdcxx", "cli11"}, set(versions))
+        self.assertEqual({path.name for path in files_below(documents / "licences")}, set(versions))
+        pinned = dict(re.findall(r"(?m)^ +- ([\w-]+)=([\w.]+)", (CHECKOUT / "environment.yml").read_text()))
+        self.assertEqual({name: pinned.get(name) for name in versions}, versions)
+
+    def test_programs_report_their_versions(self):
+        version = self.tree.name.split("-")[1]
+        for program in self.programs:
+            first, second = output_of(program, "--version").splitlines()
+            self.assertEqual(first, f"{program.name} {version}")
+            self.assertRegex(second, r"gRPC \d.*RocksDB \d.*OpenSSL \d")
+
+    def test_manual_page_describes_nested_commands(self):
+        self.assertIn('.SS "tls init"', (self.tree / "share/man/man1/lamppost.1").read_text())
+
+    def test_help_lists_all_sample_settings(self):
+        for program, file in [("lamppost-kv", "kv.env"), ("lamppost-rpc", "rpc.env")]:
+            names = re.findall(r"(?m)^#?(LAMPPOST_\w+)=", (self.tree / "share/doc/lamppost/examples" / file).read_text())
+            self.assertTrue(names)
+            known = output_of(self.tree / "bin" / program, "--help")
+            for name in names:
+                self.assertIn(f"(Env:{name})", known)
+
+
+class ArchiveRunsTest(unittest.TestCase):
+    """Starts the programs through symbolic links, with an empty environment."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.tree = unpack_archive(cls.addClassCleanup)
+
+    def setUp(self):
+        self.work = temporary_directory(self.addCleanup)
         for name in PROGRAMS:
-            bundled = BUNDLED if name in SERVERS else set()
-            needed = set(re.findall(r"NEEDED\s+(\S+)", output_of("objdump", "-p", self.program(name))))
-            self.assertLessEqual(needed, LIBRARIES | bundled, name)
-            # Each program must name the library itself. The loader does not search the package's directory
-            # for libraries that only another library needs.
-            self.assertLessEqual(bundled, needed, name)
-        for name in BUNDLED:
-            needed = set(re.findall(r"NEEDED\s+(\S+)", output_of("objdump", "-p", self.library(name))))
-            self.assertLessEqual(needed, LIBRARIES | BUNDLED, name)
+            (self.work / name).symlink_to(self.tree / "bin" / name)
 
-    def test_servers_load_the_bundled_libraries(self):
-        for name in SERVERS:
-            found = dict(re.findall(r"(\S+) => (\S+)", output_of("ldd", self.program(name))))
-            for library in BUNDLED:
-                self.assertEqual(os.path.realpath(found[library]), os.path.realpath(self.library(library)), name)
+    def start(self, command):
+        server = subprocess.Popen(command.split(), cwd=self.work, env={}, stderr=subprocess.DEVNULL)
+        self.addCleanup(server.wait)
+        self.addCleanup(server.kill)
 
-    def test_package_depends_only_on_packages_of_ubuntu_22_04(self):
-        depends = output_of("dpkg-deb", "-f", PACKAGE, "Depends")
-        self.assertEqual(set(re.findall(r"(?:^|, )([a-z0-9.+-]+)", depends)),
-                         {"libc6", "libgcc-s1", "libstdc++6", "libsystemd0", "systemd"}, depends)
+    def lamppost(self, arguments):
+        return output_of("./lamppost", "--timeout", "60s", *arguments.split(), cwd=self.work, env={}).strip()
 
-    def test_package_contains_the_licences_of_bundled_libraries(self):
-        folder = os.path.join(self.root, "usr/share/doc/lamppost/licences")
-        self.assertEqual(os.listdir(folder), ["libprometheus-cpp-core1.0"])
+    def make_certificates(self):
+        self.lamppost("tls init tls node/A=127.0.0.1 node/B=127.0.0.1 user/ops=admin")
 
-    def test_programs_report_the_version_of_the_package(self):
-        version = output_of("dpkg-deb", "-f", PACKAGE, "Version").strip()
-        for name in PROGRAMS:
-            self.assertEqual(output_of(self.program(name), "--version").strip(), f"{name} {version}")
+    def check_replication(self, scheme, node_options="", client_options=""):
+        """In `node_options`, {0} stands for the id of the node."""
+        a, b = free_ports(2)
+        for name, port, peer in [("A", a, b), ("B", b, a)]:
+            self.start(f"./lamppost-kv --id {name} --port {port} --peers {scheme}://127.0.0.1:{peer} " + node_options.format(name))
+        self.lamppost(f"--node {scheme}://127.0.0.1:{a} {client_options} put x 10 --replicas 2")
+        self.assertEqual(self.lamppost(f"--node {scheme}://127.0.0.1:{b} {client_options} get x"), "10")
 
+    def test_two_nodes_replicate(self):
+        self.check_replication("http")
+
+    def test_two_nodes_replicate_with_tls(self):
+        self.make_certificates()
+        self.check_replication("https", TLS_OF_NODE, "--tls-ca tls/ca.crt --token-file tls/user-ops.token")
+
+    def test_client_trusts_the_authorities_of_the_system(self):
+        in_namespace = ["unshare", "--map-root-user", "--mount", "sh", "-ec"]
+        if subprocess.run([*in_namespace, "mount -t tmpfs none /etc"], check=False).returncode != 0:
+            self.skipTest("this system permits no mount namespace")
+        self.make_certificates()
+        [port] = free_ports(1)
+        self.start(f"./lamppost-kv --id A --port {port} " + TLS_OF_NODE.format("A"))
+        put = f"./lamppost --timeout 60s --node https://127.0.0.1:{port} --token-file tls/user-ops.token put x 10"
+        for system, path in AUTHORITIES_OF_SYSTEMS.items():
+            with self.subTest(system):
+                output_of(*in_namespace, f"mount -t tmpfs none /etc; install -D tls/ca.crt {path}; {put}", cwd=self.work)
+
+    def test_functions_inherit_no_library_path(self):
+        functions = self.work / "functions"
+        functions.mkdir(mode=0o755)
+        manifest = {"name": "variables", "command": ["/bin/sh", "-c", 'echo "\\"$(env | cut -d= -f1 | xargs)\\""']}
+        (functions / "variables.json").write_text(json.dumps(manifest))
+        [port] = free_ports(1)
+        self.start(f"./lamppost-rpc --port {port} --functions-dir functions")
+        variables = self.lamppost(f"--server 127.0.0.1:{port} call variables")
+        self.assertIn("LAMPPOST_FUNCTION", variables)
+        self.assertNotRegex(variables, r"\bLD_")
+
+
+@unittest.skipUnless(PACKAGE, "the Debian package was not built")
+class DebianPackageTest(unittest.TestCase):
+    def test_package_has_the_programs_and_libraries_of_the_archive(self):
+        tree = unpack_archive(self.addCleanup)
+        root = temporary_directory(self.addCleanup)
+        output_of("dpkg-deb", "-x", PACKAGE, root)
+        for directory in ["bin", "lib/lamppost", "share/doc/lamppost/licences", "share/doc/lamppost/examples"]:
+            output_of("diff", "--recursive", tree / directory, root / "usr" / directory)
+        self.assertTrue(output_of(root / "usr/bin/lamppost-kv", "--version").startswith("lamppost-kv "))
+
+    def test_package_depends_only_on_glibc_and_systemd(self):
+        self.assertRegex(output_of("dpkg-deb", "-f", PACKAGE, "Depends"), r"^libc6 \(>= 2\.34\), systemd[^,]*$")
+
+    @unittest.skipUnless(shutil.which("lintian"), "lintian is not installed")
     def test_lintian_reports_no_problems(self):
         done = subprocess.run(
             ["lintian", "--allow-root", "--fail-on", "error,warning", PACKAGE], check=False, text=True,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         )
         self.assertEqual(done.returncode, 0, done.stdout)
-
-    def test_help_lists_all_sample_settings(self):
-        for program, file in [("lamppost-kv", "kv.env"), ("lamppost-rpc", "rpc.env")]:
-            path = os.path.join(self.root, "usr/share/doc/lamppost/examples", file)
-            with open(path, encoding="utf-8") as lines:
-                names = re.findall(r"(?m)^#?(LAMPPOST_\w+)=", lines.read())
-            self.assertTrue(names)
-            known = output_of(self.program(program), "--help")
-            for name in names:
-                self.assertIn(f"(Env:{name})", known)
 
 
 if __name__ == "__main__":

@@ -2,9 +2,9 @@
 # hosts: test the package on hosts with systemd
 #
 # usage: ./run hosts [TEST…]
-# As root: installs missing packages, builds the package (or uses $PACKAGE), and boots containers with systemd.
-# Tests installing, upgrading and removing, then three nodes on three hosts with cut links, crashes, power loss
-# and a full disk, TLS, and the container image. TEST is the name of a test, such as
+# As root: installs missing packages, builds the package and the archive (or uses $PACKAGE and the archive next to
+# it), and boots containers with systemd. Tests installing, upgrading and removing, then three nodes on three hosts
+# with cut links, crashes, power loss and a full disk, TLS, and the container image. TEST is the name of a test, such as
 # package_test.PackageTest.test_units_are_valid_and_hardened. Exit status 77: this system cannot boot containers.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
@@ -33,11 +33,11 @@ except hosts.Unusable as reason:
     sys.exit(77)
 PYTHON
 if [ -z "${PACKAGE:-}" ]; then
-  ./run package
-  PACKAGE=$(ls -t dist/lamppost_*_amd64.deb | head -n 1)
+  PACKAGE=$(./run package | sed -n '/\.deb$/p')
 fi
 LAMPPOST_PACKAGE=$(realpath "$PACKAGE")
-export LAMPPOST_PACKAGE
+version=$(dpkg-deb -f "$PACKAGE" Version)
+export LAMPPOST_PACKAGE LAMPPOST_ARCHIVE=${LAMPPOST_PACKAGE%/*}/lamppost-$version-linux-x86_64.tar.gz
 [ $# -gt 0 ] || set -- package_test quick_start_test image_test cluster_test operations_test tls_test ec2_test abuse_test
 if [[ $* == *image_test* ]]; then
   LAMPPOST_IMAGE=$(PACKAGE=$LAMPPOST_PACKAGE ./run image)

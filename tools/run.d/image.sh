@@ -9,7 +9,8 @@ source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 no_options "$0" "$@"
 
 need_packages image
-package=${PACKAGE:-$(./run package)}
+package=${PACKAGE:-$(./run package | sed -n '/\.deb$/p')}
+[ -n "$package" ] || die "the image needs the Debian package: build it on Debian or Ubuntu, and set PACKAGE to its path"
 version=$(dpkg-deb -f "$package" Version)
 work=$(mktemp -d)
 at_exit rm -rf "$work"
@@ -17,9 +18,10 @@ cp "$package" "$work/lamppost.deb"
 
 say "installing the package into a minimal Debian"
 # The user gets a fixed id, so that volumes stay readable with later images.
-mmdebstrap --quiet --variant=minbase --include=ca-certificates,libstdc++6,systemd-standalone-sysusers \
+mmdebstrap --quiet --variant=minbase --include=ca-certificates,systemd-standalone-sysusers \
   --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
-  --dpkgopt='path-exclude=/usr/share/man/*' \
+  --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-include=/usr/share/doc/*/copyright' \
+  --dpkgopt='path-include=/usr/share/doc/lamppost/*' \
   --customize-hook="copy-in '$work/lamppost.deb' /tmp" \
   --customize-hook='chroot "$1" useradd --system --uid 800 --home-dir /var/lib/lamppost lamppost' \
   --customize-hook='chroot "$1" install --directory --owner=lamppost --mode=700 /var/lib/lamppost' \

@@ -1,32 +1,52 @@
 #!/usr/bin/env bash
-# package: build the Debian package and the Python client into dist/
+# package: build the tar archive, the Debian package and the Python client into dist/
 #
 # usage: ./run package
-# Installs missing packages and builds dist/lamppost_VERSION_amd64.deb with systemd units, manual pages, shell
-# completions, sample settings, a dashboard and alert rules. Built on Debian 12, it runs there, on Ubuntu 22.04 and on
-# later releases. Every build on the same machine gives the same bytes. Also builds the Python client,
-# dist/lamppost-VERSION-py3-none-any.whl.
+# Builds the programs with the current libraries (environment.yml), and packs them with these libraries, systemd units,
+# manual pages, shell completions, sample settings, a dashboard and alert rules. Prints the paths of the results:
+#   dist/lamppost-VERSION-linux-x86_64.tar.gz  runs after unpacking, on any Linux with glibc 2.34 or later
+#   dist/lamppost_VERSION_amd64.deb            for Debian and Ubuntu; skipped without debhelper
+#   dist/lamppost-VERSION-py3-none-any.whl     the Python client; skipped without setuptools and wheel
+# Needs no root, but installs missing packages if it can. Every build in the same directory gives the same bytes.
+export LAMPPOST_LIBRARIES=current
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
-source "$LAMPPOST_TOP/tools/run.d/lib/debian_package.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/package_tree.sh"
 no_options "$0" "$@"
 
-need_packages build package
+need_build_tools
+need_packages package
+command -v python3 >/dev/null || die "cannot bundle the libraries without python3: install it"
 say "building the programs"
 labels=(//clients/cli:lamppost //services/kv/server:lamppost-kv //services/rpc/server:lamppost-rpc)
-run_bazel build --config=portable "${labels[@]}" //clients/python:wheel
-bin=$(run_bazel info --config=portable bazel-bin 2>/dev/null)
+run_bazel build --config=opt "${labels[@]}"
+bin=$(bazel_bin)
 
-stage=$(mktemp -d)
-at_exit rm -rf "$stage"
-mkdir -p "$stage/bin"
+say "packing"
+umask 022
+work=$(mktemp -d)
+at_exit rm -rf "$work"
+tree=$work/tree
 for label in "${labels[@]}"; do
   path=${label#//}
-  cp "$bin/${path/://}" "$stage/bin/"
+  install -D -t "$tree/bin" "$bin/${path/://}"
 done
-bundle_libraries "$stage"
-say "packing"
+complete_tree "$tree"
 mkdir -p dist
-install -m 644 "$bin"/clients/python/*.whl dist/
-pack_debian "$stage" dist
+pack_archive "$tree" dist
+
+if command -v dpkg-buildpackage >/dev/null && command -v dh >/dev/null; then
+  pack_debian "$tree" dist
+else
+  say "skipping the Debian package, which needs dpkg-dev and debhelper"
+fi
+
+if /usr/bin/python3 -c 'import setuptools, wheel' 2>/dev/null; then
+  run_bazel build --config=opt //clients/python:wheel
+  wheel=("$bin"/clients/python/*.whl)
+  install -m 644 "${wheel[-1]}" dist/
+  echo "dist/${wheel[-1]##*/}"
+else
+  say "skipping the Python client, which needs setuptools and wheel for /usr/bin/python3"
+fi

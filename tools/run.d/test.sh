@@ -115,15 +115,15 @@ playground() {
   python3 -B tests/diagram/playground_test.py bazel-bin/tests/sim/sim_mutated
 }
 
-# Builds the package twice in different environments and compares the results.
+# Builds the archive and the packages twice in different environments, compares the results, and tests them.
 package_twice() {
-  local first package
-  package=$(./run package)
-  first=$(sha256sum "$package")
+  local files checksums
+  files=$(./run package)
+  checksums=$(xargs sha256sum <<<"$files")
   (umask 077 && TZ=Asia/Tokyo LC_ALL=C ./run package)
-  [ "$(sha256sum "$package")" = "$first" ] || die "the package is not reproducible: the second build differs from the first"
-  LAMPPOST_PACKAGE=$LAMPPOST_TOP/$package PYTHONPATH=tests/deploy PYTHONDONTWRITEBYTECODE=1 \
-    python3 -m unittest -v portable_test
+  sha256sum --check --quiet <<<"$checksums" || die "./run package is not reproducible: the second build differs from the first"
+  LAMPPOST_ARCHIVE=$(sed -n '/\.tar\.gz$/p' <<<"$files") LAMPPOST_PACKAGE=$(sed -n '/\.deb$/p' <<<"$files") \
+    PYTHONPATH=tests/deploy python3 -B -m unittest -v portable_test
 }
 
 # If the script is interrupted, ends the build that runs in the background. Only jobs that still run are listed.

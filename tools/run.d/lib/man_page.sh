@@ -30,7 +30,7 @@ command_pages() {
   done
 }
 
-printf '.TH %s %s "%s" "%s"\n' "${name^^}" "$section" "$date" "$("$program" --version)"
+printf '.TH %s %s "%s" "%s"\n' "${name^^}" "$section" "$date" "$("$program" --version | sed -n 1p)"
 printf '.SH NAME\n%s \\- %s\n' "${name//-/\\-}" "$summary"
 printf '.SH DESCRIPTION\n'
 "$program" --help | literal
