@@ -85,8 +85,7 @@ class ArchiveContentsTest(unittest.TestCase):
             self.assertNotRegex(headers, "TEXTREL|flags rwx", path)
 
     def test_no_file_names_a_directory_of_the_build(self):
-        # The conda environment is in .cache, which can be a symbolic link.
-        directories = [CHECKOUT, (CHECKOUT / ".cache").resolve()]
+        directories = [CHECKOUT, Path(os.environ.get("LAMPPOST_PREFIX", CHECKOUT / ".cache")).resolve()]
         patterns = [rb"%s/(?<![\w.-]%s/)" % ((re.escape(bytes(directory)),) * 2) for directory in directories]
         for path in files_below(self.tree):
             content = path.read_bytes()
