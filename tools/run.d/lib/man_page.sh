@@ -15,9 +15,9 @@ literal() {
   printf '.fi\n'
 }
 
-# Prints the names under "Subcommands:".
+# Prints the names under "Subcommands:", which newer versions of CLI11 write in capitals.
 commands_of() {
-  "$program" help "$@" | sed -n '/^Subcommands:/,/^$/s/^  \([a-z][a-z-]*\) .*/\1/p'
+  "$program" help "$@" | sed -n '/^Subcommands:/I,/^$/s/^  \([a-z][a-z-]*\) .*/\1/p'
 }
 
 command_pages() {
@@ -34,7 +34,7 @@ printf '.TH %s %s "%s" "%s"\n' "${name^^}" "$section" "$date" "$("$program" --ve
 printf '.SH NAME\n%s \\- %s\n' "${name//-/\\-}" "$summary"
 printf '.SH DESCRIPTION\n'
 "$program" --help | literal
-if "$program" --help | grep -q '^Subcommands:'; then
+if "$program" --help | grep -qi '^Subcommands:'; then
   printf '.SH COMMANDS\n'
   command_pages
 fi
