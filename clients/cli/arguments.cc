@@ -18,6 +18,7 @@
 #include "clients/cli/version_text.h"
 #include "services/common/library_versions.h"
 #include "services/common/usage_error.h"
+#include "third_party/compat/cli11.h"
 
 namespace lamppost::cli {
 namespace {
@@ -473,11 +474,15 @@ void AddHelpVerbs(CLI::App* app, RawArguments* raw) {
   help->add_option("COMMAND", raw->help_topic);
 }
 
-std::unique_ptr<CLI::App> MakeApp(RawArguments* raw) {
+enum class Purpose { kParse, kDescribe };
+
+std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   auto app =
       std::make_unique<CLI::App>("Reads and writes a Lamppost cluster, and calls functions.", "lamppost");
   app->require_subcommand(1);
-  app->fallthrough();  // Allows common options after the command.
+  KeepHelpLayout(app.get());
+  // Allows common options after the command. Current versions of CLI11 would list them for every command.
+  app->fallthrough(purpose == Purpose::kParse);
   app->footer(
       "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
       "5 the function failed, 6 the condition does not hold.");
@@ -511,7 +516,7 @@ ParsedArguments UsageError(absl::string_view message) {
 ParsedArguments Help(const std::vector<std::string>& topic) {
   RawArguments raw;
   // A new app, because CLI11 shows only the help of the parsed command once an app has parsed one.
-  const std::unique_ptr<CLI::App> app = MakeApp(&raw);
+  const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kDescribe);
   ParsedArguments parsed;
   const CLI::App* verb = app.get();
   std::string path;
@@ -532,7 +537,7 @@ ParsedArguments Help(const std::vector<std::string>& topic) {
 
 ParsedArguments Completion(const std::string& shell) {
   RawArguments raw;
-  const std::unique_ptr<CLI::App> app = MakeApp(&raw);
+  const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kDescribe);
   const Shell kind = shell == "bash" ? Shell::kBash : shell == "zsh" ? Shell::kZsh : Shell::kFish;
   ParsedArguments parsed;
   parsed.output = CompletionScript(kind, app->get_name(), DescribeCommands(*app));
@@ -719,7 +724,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
 
 ParsedArguments ParseArguments(int argc, const char* const* argv) {
   RawArguments raw;
-  const std::unique_ptr<CLI::App> app = MakeApp(&raw);
+  const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kParse);
   try {
     app->parse(argc, argv);
   } catch (const CLI::CallForHelp&) {

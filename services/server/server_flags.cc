@@ -19,6 +19,7 @@
 #include "services/common/process.h"
 #include "services/common/usage_error.h"
 #include "services/common/version.h"
+#include "third_party/compat/cli11.h"
 
 namespace lamppost {
 namespace {
@@ -217,6 +218,7 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
 std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int argc, const char* const* argv,
                                   ServerFlags* flags) {
   app->name(std::string(program));  // Otherwise the help shows the path in argv[0].
+  KeepHelpLayout(app);
   flags->warnings = BindVariables(app, program);
   std::vector<const char*> arguments(argv, argv + argc);
   const auto parse = [&]() -> std::optional<ExitNow> {
