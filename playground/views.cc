@@ -68,14 +68,16 @@ Json PeerJson(const kv::Peer& peer, const std::vector<kv::Version>& versions, ui
   uint64_t missing = 0;
   uint64_t oldest_ms = unix_ms;
   for (const kv::Version& version : versions) {
-    if (!peer.answered || peer.version_vector.Covers(version.timestamp)) continue;
+    if (!peer.has_answered() || peer.report().version_vector.Covers(version.timestamp)) continue;
     ++missing;
     oldest_ms = std::min(oldest_ms, version.arrival.unix_ms);
   }
-  return {
-      {"nodeId", peer.address}, {"state", absl::StrCat("PEER_STATE_", kStates[static_cast<int>(peer.state)])},
-      {"detail", peer.detail},  {"clockOffsetMs", peer.clock_offset_ms},
-      {"lagWrites", missing},   {"lagMs", unix_ms - oldest_ms}};
+  return {{"nodeId", peer.address()},
+          {"state", absl::StrCat("PEER_STATE_", kStates[static_cast<int>(peer.link().state())])},
+          {"detail", peer.link().detail()},
+          {"clockOffsetMs", peer.clock_offset().ms()},
+          {"lagWrites", missing},
+          {"lagMs", unix_ms - oldest_ms}};
 }
 
 }  // namespace
@@ -147,7 +149,7 @@ std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* d
     status["versionVector"].push_back({{"origin", OriginJson(origin)}, {"counter", absl::StrCat(known)}});
   }
   for (const kv::Peer& peer : replica.peers()) {
-    if (!peer.retired) status["peers"].push_back(PeerJson(peer, versions, unix_ms));
+    if (!peer.is_retired()) status["peers"].push_back(PeerJson(peer, versions, unix_ms));
   }
   return node.dump(-1, ' ', false, Json::error_handler_t::replace);
 }

@@ -245,7 +245,8 @@ class Console {
     std::vector<DirectoryEntry> entries;
     bool is_same = before.size() == directory.entries().size();
     for (const DirectoryEntry& entry : directory.entries()) {
-      Node& node = nodes[entry.node_id] = before[entry.node_id];
+      Node& node = nodes[entry.node_id];
+      node = before[entry.node_id];
       const bool is_better = IsGiven(entry.address) || !IsGiven(node.address) ||
                              absl::c_any_of(directory.entries(), [&](const DirectoryEntry& other) {
                                return other.address.HostPort() == node.address.HostPort();

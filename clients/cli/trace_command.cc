@@ -383,7 +383,8 @@ TraceRecorder::ProcessNames TraceRecorder::NamesOfProcesses() const {
   const auto name = [&](const std::string& node_id, uint64_t boot_id) {
     const auto [it, is_new] = names.try_emplace({node_id, boot_id});
     if (!is_new) return;
-    const size_t number = ++counts[node_id];
+    ++counts[node_id];
+    const size_t number = counts[node_id];
     it->second = number == 1 ? node_id : absl::StrCat(node_id, "/", number);
   };
   for (const Node& node : nodes_) {

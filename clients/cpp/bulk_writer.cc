@@ -58,7 +58,8 @@ bool BulkWriter::Add(std::vector<kv::v1::WriteOperation> operations) {
   }
   if (ended_) return false;
   if (batches_.empty()) progress_ms_ = client_->time().NowMs();
-  batch->request.set_sequence(next_sequence_++);
+  batch->request.set_sequence(next_sequence_);
+  ++next_sequence_;
   if (batch->stays) has_short_streams_ = true;
   bytes_ += batch->bytes;
   batches_.push_back(std::move(batch));
@@ -213,7 +214,8 @@ void BulkWriter::SendAll(Stream* stream) {
       is_full_ = has_short_streams_ && stream_bytes > 0 && next_ < batches_.size() &&
                  stream_bytes + batches_[next_]->bytes > kShortStreamBytesMax;
       if (next_ < batches_.size() && !is_full_) {
-        batch = batches_[next_++];
+        batch = batches_[next_];
+        ++next_;
         batch->sent = true;
       }
     }

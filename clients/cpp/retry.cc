@@ -239,12 +239,20 @@ RetryDecision RetryPolicy::OnFailure(const absl::Status& status, Reach reach, in
   decision.use_next_node = ShouldLeaveNode(status, reach);
   // If a node rejects all writes, is not ready or refuses the connection, others may still accept
   // the call. So the next one is tried without a delay, until each has been tried once.
-  if (RejectsWrites(status) && ++rejecting_ < nodes_ && attempts_ < options_.attempts_max) {
+  if (RejectsWrites(status)) ++rejecting_;
+  if (RejectsWrites(status) && rejecting_ < nodes_ && attempts_ < options_.attempts_max) {
     decision.action = RetryDecision::Action::kRetry;
     return decision;
   }
-  const bool skips_delay =
-      (IsUnready(status) && ++unready_ < nodes_) || (IsRefusal(status) && ++refused_ < nodes_);
+  bool skips_delay = false;
+  if (IsUnready(status)) {
+    ++unready_;
+    skips_delay = unready_ < nodes_;
+  }
+  if (IsRefusal(status) && !skips_delay) {
+    ++refused_;
+    skips_delay = refused_ < nodes_;
+  }
   if (!MayRepeat(status, reach)) {
     decision.why = "a retry would not help or would not be safe";
     return decision;

@@ -166,7 +166,8 @@ void Builder::SetOrders() {
       Point& point = points_[index];
       if (!IsOfProcess(point.event.kind) || point.event.kind == Event::Kind::kNote)
         point.order = point.event.counter;
-      point.order = before = std::max(before, point.order);
+      point.order = std::max(before, point.order);
+      before = point.order;
     }
   }
 }

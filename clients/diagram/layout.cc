@@ -36,7 +36,10 @@ using Choice = std::vector<bool>;  // For each point.
 void AddOtherEnds(const History& history, Choice& chosen) {
   for (const Arrow& arrow : history.arrows) {
     if (arrow.from == Arrow::kNowhere || arrow.to == Arrow::kNowhere) continue;
-    if (chosen[arrow.from] || chosen[arrow.to]) chosen[arrow.from] = chosen[arrow.to] = true;
+    if (chosen[arrow.from] || chosen[arrow.to]) {
+      chosen[arrow.from] = true;
+      chosen[arrow.to] = true;
+    }
   }
 }
 

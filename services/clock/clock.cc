@@ -60,7 +60,9 @@ bool JumpBudget::Allows(uint64_t remote, uint64_t local, uint64_t now_ms, uint64
   uint64_t next;
   do {
     const uint64_t missing = full_at > refilled ? full_at - refilled : 0;
-    if (jump > (kBurst - missing) / 2) return false;
+    // More than kBurst can be missing if another thread has charged the budget at a later time.
+    const uint64_t left = kBurst - std::min(missing, kBurst);
+    if (jump > left / 2) return false;
     next = refilled + missing + jump;
   } while (!full_at_.compare_exchange_weak(full_at, next, std::memory_order_acq_rel));
   return true;

@@ -156,6 +156,13 @@ TEST(JumpBudgetTest, AllowsSmallJumpsAfterAHostileClientExhaustsTheBudget) {
   EXPECT_TRUE(budget.Allows(clock + 100000, clock, 3000, 0));
 }
 
+TEST(JumpBudgetTest, StaysEmptyForAThreadThatReadTheTimeEarlier) {
+  JumpBudget budget;
+  for (uint64_t jump = JumpBudget::kBurst / 2; jump > JumpBudget::kFree; jump /= 2)
+    ASSERT_TRUE(budget.Allows(jump, 0, /*now_ms=*/2000, 0));
+  EXPECT_FALSE(budget.Allows(uint64_t{1} << 60, 0, /*now_ms=*/1000, 0));
+}
+
 TEST(JumpBudgetTest, AllowsHybridCountersUpToTheWallClock) {
   constexpr uint64_t kUnixUs = 1'800'000'000'000'000;
   JumpBudget budget;

@@ -8,7 +8,6 @@
 #include <optional>
 #include <string>
 
-#include "absl/base/internal/raw_logging.h"
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 
@@ -37,11 +36,5 @@ std::string ErrorReason(const absl::Status& status);
 std::optional<int64_t> RetryDelayMs(const absl::Status& status);
 
 }  // namespace lamppost
-
-// Assertions that stay on in release builds. A replica with broken state must stop before it writes or sends
-// anything else.
-
-// Aborts the process with the message if the condition is false.
-#define LAMPPOST_CHECK(condition, message) ABSL_RAW_CHECK(condition, message)
 
 #endif  // LAMPPOST_SERVICES_COMMON_ERROR_H_

@@ -293,7 +293,9 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   if (!options.mark_directory.empty() && db->GetDbIdentity(id).ok()) {
     storage->mark_ = CommitMark::Open(options.mark_directory, id, db->GetLatestSequenceNumber());
   }
-  storage->is_latest_ = storage->is_marked_ = storage->mark_ != nullptr && storage->mark_->is_latest();
+  const bool is_latest = storage->mark_ != nullptr && storage->mark_->is_latest();
+  storage->is_latest_ = is_latest;
+  storage->is_marked_ = is_latest;
   return storage;
 }
 

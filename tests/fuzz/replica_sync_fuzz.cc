@@ -43,7 +43,8 @@ void CheckGrown(const Before& before, const ReplicaDriver& driver) {
     FUZZ_CHECK(kv::CheckNodeId(origin.node_id).ok(), "the version vector has an invalid node id");
   }
   for (const kv::Peer& peer : replica.peers()) {
-    FUZZ_CHECK(peer.node_id.empty() || kv::CheckNodeId(peer.node_id).ok(), "a peer has an invalid node id");
+    FUZZ_CHECK(peer.node_id().empty() || kv::CheckNodeId(peer.node_id()).ok(),
+               "a peer has an invalid node id");
   }
 }
 

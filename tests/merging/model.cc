@@ -7,7 +7,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "services/common/error.h"
+#include "services/common/check.h"
 
 namespace lamppost::merging {
 namespace {

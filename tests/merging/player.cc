@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "gtest/gtest.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 
 namespace lamppost::merging {

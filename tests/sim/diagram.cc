@@ -22,7 +22,7 @@ const char* WhatOf(const std::vector<kv::KeyedVersion>& written) {
   for (const kv::KeyedVersion& entry : written) {
     if (kv::IsSystemKey(entry.key)) continue;
     if (entry.version.value) return "write";
-    what = entry.version.lapsed ? "expire" : "delete";
+    what = entry.version.replaces_expired ? "expire" : "delete";
   }
   return what;
 }

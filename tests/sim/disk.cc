@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/testing/lose_version.h"

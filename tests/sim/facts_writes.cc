@@ -3,6 +3,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
@@ -41,7 +42,7 @@ void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
     const std::string& id = origin.node_id;
     const bool is_known = id == NodeId(node) || version_vector.NewestIncarnation(id) != 0 ||
                           std::any_of(replica.peers().begin(), replica.peers().end(),
-                                      [&](const kv::Peer& peer) { return peer.node_id == id; });
+                                      [&](const kv::Peer& peer) { return peer.node_id() == id; });
     proposed.exact &= is_known;
     if (!is_known) continue;
     proposed.version_vector.Raise(origin, counter);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/membership.h"
 #include "services/kv/core/messages.h"
@@ -53,13 +54,13 @@ void Node::JumpWall(int64_t by_ms) {
 std::optional<kv::PeerIndex> Node::PeerOf(NodeIndex node) const {
   const std::vector<kv::Peer>& peers = replica_->peers();
   for (kv::PeerIndex peer = 0; peer < peers.size(); ++peer) {
-    if (!peers[peer].retired && NodeOf(peer) == node) return peer;
+    if (!peers[peer].is_retired() && NodeOf(peer) == node) return peer;
   }
   return std::nullopt;
 }
 
 NodeIndex Node::NodeOf(kv::PeerIndex peer) const {
-  return NodeOfId(replica_->peers()[peer].address);
+  return NodeOfId(replica_->peers()[peer].address());
 }
 
 bool RecordsMember(const Disk& disk, NodeIndex member) {
@@ -382,11 +383,11 @@ void Node::PollLinks() {
 void Node::PollLink(kv::PeerIndex peer, uint64_t now_ms) {
   PeerLink& link = links_[peer];
   const kv::Peer& of = replica_->peers()[peer];
-  if (std::exchange(link.link_generation, of.link_generation) != of.link_generation) {
+  if (std::exchange(link.link_generation, of.link_generation()) != of.link_generation()) {
     const bool was_up = std::exchange(link.state, PeerLink::State::kNone) == PeerLink::State::kUp;
     if (was_up) env_.network->Break(link.link);
   }
-  if (of.retired) return;
+  if (of.is_retired()) return;
   if (link.state != PeerLink::State::kNone || now_ms < link.next_attempt_ms) return;
   link.state = PeerLink::State::kConnecting;
   env_.network->Connect(index_, NodeOf(peer));

@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "tests/sim/node.h"
 
@@ -115,7 +116,7 @@ void Node::FinishGroup() {
     (void)disk_->Flush();
     return EndByItself(Loss::kNothing);
   }
-  Wake(inputs_.empty() && !stopping_ ? 1000 * std::min(kTickMs, replica_->PatienceMs()) : 20);
+  Wake(inputs_.empty() && !stopping_ ? 1000 * std::min(kTickMs, replica_->NextTimeoutMs()) : 20);
 }
 
 void Node::SendMessages(const kv::Output& output) {

@@ -7,6 +7,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/salvage.h"
 #include "services/kv/core/testing/store_audit.h"
@@ -304,7 +305,7 @@ NodeIndex World::MemberBeside(NodeIndex node) const {
     const std::vector<kv::Peer>& peers = nodes_[i]->replica().peers();
     const auto refusals =
         static_cast<size_t>(std::count_if(peers.begin(), peers.end(), [](const kv::Peer& peer) {
-          return !peer.retired && peer.state == kv::LinkState::kRefused;
+          return !peer.is_retired() && peer.link().state() == kv::LinkState::kRefused;
         }));
     if (refusals >= least_refusals) continue;
     best = i;
@@ -369,8 +370,8 @@ std::string World::DescribeUnsettled() const {
                     kv::ToHex(replica.state().hash.Total()).substr(24), ", ", nodes_[i]->waiting_writes(),
                     " waiting writes", replica.readiness() == kv::Readiness::kReady ? "" : ", not ready");
     for (const kv::Peer& peer : replica.peers()) {
-      absl::StrAppend(&what, "\n    ", peer.address, " state ", static_cast<int>(peer.state), " ",
-                      peer.detail, " version vector {", ToString(peer.version_vector), "}");
+      absl::StrAppend(&what, "\n    ", peer.address(), " state ", static_cast<int>(peer.link().state()), " ",
+                      peer.link().detail(), " version vector {", ToString(peer.report().version_vector), "}");
     }
   }
   return what;

@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "services/common/error.h"
+#include "services/common/check.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -111,8 +111,12 @@ bool WasDeleted(const Sibling& higher, const Sibling& lower) {
          });
 }
 
-// Whether replacing `loser` removes a write that `winner` did not know. A change of the expiry counts only
-// against a later generation of its base, which it would have prevented.
+// Whether replacing `loser` removes a write that `winner` did not know.
+//
+// | unknown write of the loser | winner has another base | winner is a later generation of the same base |
+// | its base                   | lost                    | lost                                          |
+// | an increment               | lost                    | lost                                          |
+// | a change of the expiry     | replaced with its base  | lost: it would have prevented that generation |
 bool LosesWrites(const Sibling& winner, const Sibling& loser) {
   const Amendments& state = loser.state;
   const auto is_unknown = [&](const Timestamp& write) {
@@ -140,7 +144,13 @@ Amendments Join(const Sibling& a, const Sibling& b, LossCallback on_loss) {
   return joined;
 }
 
-// If only one of the two is the tombstone of an expired value, the other one supplies the value again.
+// Returns the value of two versions of the same base and generation. The first row that applies decides:
+//
+// | case                                              | value                                             |
+// | both versions are tombstones                      | none                                              |
+// | the joined counter has increments or a start      | its sum                                           |
+// | the version with a value has (removed) increments | none: that value was only their sum               |
+// | otherwise                                         | the base's, also if the other version has expired |
 std::optional<Value> JoinedValue(const Sibling& a, const Sibling& b, const CounterState& joined) {
   if (a.version.IsTombstone() && b.version.IsTombstone()) return std::nullopt;
   if (joined.HasIncrements() || joined.start) return SumOf(joined);
@@ -231,12 +241,16 @@ Version LatestContent(Version version) {
   return version;
 }
 
+// | the key's version         | an increment starts from      | other operations start from |
+// | none                      | nothing                       | nothing                     |
+// | expired, or its tombstone | an empty next generation      | the version's amendments    |
+// | any other                 | the amendments, after a check | the version's amendments    |
 absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Version* current,
                                             uint64_t now_unix_ms) {
   if (current == nullptr) return Amendments();
   Amendments amendments = AmendmentsOf(*current);
   if (!operation.delta) return amendments;
-  if (current->lapsed || current->IsExpired(now_unix_ms)) {
+  if (current->replaces_expired || current->IsExpired(now_unix_ms)) {
     ++amendments.generation;
     amendments.expiries.clear();
     amendments.counter = {};
@@ -250,7 +264,7 @@ absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Ve
 
 void Amend(const Operation& operation, const Version* current, Amendments amendments,
            CounterState::IsFinished may_fold, Version* version) {
-  if (operation.lapsed) {
+  if (operation.replaces_expired) {
     amendments.tombstone = version->timestamp;
     amendments.generation_after_tombstone = amendments.generation + 1;
     version->amendments = EncodeAmendments(amendments);
@@ -260,6 +274,7 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
   const bool keeps_expiry = operation.if_no_expiry && amendments.ExpiresUnixMs() != 0;
   if (has_change && !keeps_expiry) amendments.expiries = {{version->timestamp, version->expires_unix_ms}};
   if (operation.delta) amendments.counter.Add(version->timestamp, *operation.delta, may_fold);
+  LAMPPOST_CHECK(operation.delta || current != nullptr, "only an increment can amend a missing key");
   version->value = operation.delta ? SumOf(amendments.counter) : current->value;
   version->expires_unix_ms = amendments.ExpiresUnixMs();
   version->amendments = EncodeAmendments(amendments);
@@ -291,13 +306,13 @@ Operation MergeAmendments(const std::string& key, const Version& a, const Versio
   if (first.Rank() == second.Rank()) {
     amendments = Join(first, second, on_loss);
     merged.value = JoinedValue(first, second, amendments.counter);
-    merged.lapsed = !merged.value && (a.lapsed || b.lapsed);
+    merged.replaces_expired = !merged.value && (a.replaces_expired || b.replaces_expired);
   } else {
     if (WasDeleted(*winner, *loser)) std::swap(winner, loser);
     if (LosesWrites(*winner, *loser)) on_loss(winner->version, loser->version);
     amendments = winner->state;
     merged.value = winner->version.value;
-    merged.lapsed = winner->version.lapsed;
+    merged.replaces_expired = winner->version.replaces_expired;
   }
   const bool has_later_tombstone =
       loser->state.base == amendments.base && winner->state.tombstone < loser->state.tombstone;

@@ -63,9 +63,9 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
 // It has no base, and replaces the bases that the vector covers. Only for MergeAmendments.
 Version CollectedTombstone(const Origin& node, const VersionVector& version_vector);
 
-// Merges two valid, concurrent versions of a key. Commutative. Returns the write that stores the result; its
+// Merges two concurrent versions of a key. Commutative. Returns the write that stores the result; its
 // causal context must cover both versions. Calls on_loss if a version loses writes that the other did not
-// know.
+// know. REQUIRES: HasValidAmendments for both.
 Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, LossCallback on_loss);
 
 }  // namespace lamppost::kv

@@ -7,6 +7,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/conflict.h"
 #include "services/kv/core/record.h"
@@ -72,6 +73,7 @@ absl::Status CatchUp::Advance(size_t index) {
 }
 
 size_t CatchUp::Lowest() const {
+  LAMPPOST_CHECK(!lanes_.empty(), "a lane is left");
   size_t lowest = 0;
   for (size_t i = 1; i < lanes_.size(); ++i) {
     // Lanes are ordered by origin, and the entries of a lane by counter and key.
@@ -236,6 +238,7 @@ absl::Status ChangeFeed::Begin(std::unique_ptr<StoreReader> snapshot, const Vers
 }
 
 absl::StatusOr<std::vector<KeyedVersion>> ChangeFeed::Next() {
+  LAMPPOST_CHECK(IsInRound(), "a feed reads only during a round");
   absl::StatusOr<CatchUp::Chunk> chunk = scan_->Next(options_.bytes_max);
   if (!chunk.ok()) {
     scan_ = nullptr;

@@ -26,6 +26,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "services/common/check.h"
 #include "services/kv/core/content_hash.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
@@ -162,15 +163,17 @@ class ReadAhead {
   ReadAhead(ReadAhead&&) = default;
   ReadAhead& operator=(ReadAhead&&) = default;
 
-  // Returns the next chunk, and reads it if ReadNext was not called. Do not call it while IsReading.
+  // Returns the next chunk, and reads it if ReadNext was not called. REQUIRES: !IsReading().
   absl::StatusOr<Chunk> Next(uint64_t bytes_max) {
+    LAMPPOST_CHECK(!IsReading(), "a scan belongs to one thread at a time");
     if (!state_->next) return state_->scan->Next(bytes_max);
     return *std::exchange(state_->next, std::nullopt);
   }
 
   // Returns a function that reads the next chunk, which must exist. Run the function once, on any thread. It
-  // does nothing if this object no longer exists.
+  // does nothing if this object no longer exists. REQUIRES: Next has returned the chunk of the previous call.
   std::function<void()> ReadNext(uint64_t bytes_max) {
+    LAMPPOST_CHECK(!IsReading() && !state_->next, "a scan reads one chunk ahead at most");
     state_->is_reading.store(true, std::memory_order_relaxed);
     return [weak = std::weak_ptr<State>(state_), bytes_max] {
       const std::shared_ptr<State> state = weak.lock();
@@ -251,7 +254,7 @@ class ChangeFeed {
   absl::Status Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
                      const VersionVector& gc_watermark);
   // Returns the next versions in ascending order of their counters, possibly none. The round ends with its
-  // last chunk or with an error (DATA_LOSS).
+  // last chunk or with an error (DATA_LOSS). REQUIRES: IsInRound().
   absl::StatusOr<std::vector<KeyedVersion>> Next();
   void Abandon() { scan_ = nullptr; }
 

@@ -22,13 +22,15 @@ absl::int128 Plus(absl::int128 a, absl::int128 b) {
   return absl::int128(absl::uint128(a) + absl::uint128(b));
 }
 
-// Whether the counter has replaced or folded a part of another one.
+// Whether the counter has replaced or folded a part of another one: it knew the first increment of the part,
+// but has no part of that origin, or only one that began later.
 bool HasRemoved(VersionedCounter counter, const Origin& origin, const CounterState::Part& part) {
   const auto own = counter.state.parts.find(origin);
   const bool lacks_part = own == counter.state.parts.end() || own->second.first > part.first;
   return lacks_part && counter.version.Knew({part.first, origin});
 }
 
+// Whether the counter knew the fold, but has neither that fold nor a later one. It has then started again.
 bool HasRemovedFold(VersionedCounter counter, const Timestamp& folded_at) {
   return counter.state.folded_at < folded_at && counter.version.Knew(folded_at);
 }
@@ -88,16 +90,36 @@ absl::Status CheckIncrement(const std::string& key, const Value* value, const Co
             "is not the text of a 64-bit integer, such as 10 or -3; put an integer, or delete the key"));
   }
   const absl::int128 sum = Plus(state.Sum(), delta);
-  if (delta > 0 ? sum <= kIntegerMax : delta == 0 || sum >= kIntegerMin) return absl::OkStatus();
+  // Concurrent increments can leave the sum outside the range. A delta towards the range is then allowed.
+  const bool overflows = (delta > 0 && sum > kIntegerMax) || (delta < 0 && sum < kIntegerMin);
+  if (!overflows) return absl::OkStatus();
   return MakeError(absl::StatusCode::kOutOfRange, "COUNTER_OVERFLOW",
                    absl::StrCat("cannot add ", delta, " to ", key, ": the result ", ToDecimal(sum), " is ",
                                 delta > 0 ? "above " : "below ", delta > 0 ? kIntegerMax : kIntegerMin,
                                 "; put a new value to start again"));
 }
 
-// Of two concurrent folds, the later one wins and the earlier one is undone. That loses nothing. The earlier
-// fold needed an answer from every member that it has the folded increments. Such an answer precedes the
-// later fold, which would otherwise have the lower timestamp. So the later version has these increments.
+// Looks at each counter (`one`) from the side of the other. Its folded sums:
+//
+// | the other counter                    | the folded sums of `one`                   |
+// | has a later fold                     | are dropped; the other's sums include them |
+// | knew this fold and has removed it    | are dropped                                |
+// | has the same fold, or no folded sums | are kept                                   |
+// | has an earlier fold                  | are kept, and the other's fold is undone   |
+//
+// Each of its parts:
+//
+// | the other counter                       | the part of `one`                             |
+// | did not know the part                   | is kept                                       |
+// | has the part, too                       | is kept if it has the later last increment    |
+// | has removed it, and its fold is undone  | is kept, because no folded sum counts it now  |
+// | has removed it, and knew all increments | is dropped                                    |
+// | has removed it, and missed an increment | is dropped, and on_loss reports the increment |
+//
+// Undoing the earlier of two concurrent folds loses nothing:
+// 1. The earlier fold needed an answer from every member that it has the folded increments.
+// 2. That answer precedes the later fold, which would otherwise have the lower timestamp.
+// 3. So the later version has these increments, in its parts or in its own folded sums.
 CounterState JoinCounters(VersionedCounter a, VersionedCounter b, LossCallback on_loss) {
   CounterState joined;
   joined.start = std::max(a.state.start, b.state.start);
@@ -114,9 +136,10 @@ CounterState JoinCounters(VersionedCounter a, VersionedCounter b, LossCallback o
     for (const auto& [origin, part] : one.state.parts) {
       if (HasRemoved(other, origin, part) && !undoes_other_fold) {
         loses_writes |= !other.version.Knew({part.last, origin});
-      } else if (CounterState::Part& kept = joined.parts[origin]; kept.last < part.last) {
-        kept = part;
+        continue;
       }
+      CounterState::Part& kept = joined.parts[origin];
+      if (kept.last < part.last) kept = part;
     }
     if (loses_writes) on_loss(other.version, one.version);
   }

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/catch_up.h"
 
@@ -23,12 +24,14 @@ uint64_t ExpiryOf(const Operation& operation, uint64_t unix_ms) {
   return operation.ttl_ms != 0 ? unix_ms + operation.ttl_ms : 0;
 }
 
+Arrival::Way WayOf(const SyncMessage& message) {
+  if (message.full) return Arrival::Way::kFull;
+  if (message.repair_buckets != 0) return Arrival::Way::kRepair;
+  return message.progress != 0 ? Arrival::Way::kCatchUp : Arrival::Way::kLive;
+}
+
 Arrival ArrivalOf(const SyncMessage& message, uint64_t unix_ms) {
-  const Arrival::Way way = message.full                  ? Arrival::Way::kFull
-                           : message.repair_buckets != 0 ? Arrival::Way::kRepair
-                           : message.progress != 0       ? Arrival::Way::kCatchUp
-                                                         : Arrival::Way::kLive;
-  return {way, message.clock.origin.node_id, unix_ms};
+  return {WayOf(message), message.clock.origin.node_id, unix_ms};
 }
 
 }  // namespace
@@ -44,7 +47,8 @@ DataSet::DataSet(const ReplicaOptions& options, const Store* store, LocalNode* n
 
 void DataSet::SetState(const DataState& state) {
   state_ = state;
-  durable_ = written_ = state_.version_vector;
+  durable_ = state_.version_vector;
+  written_ = state_.version_vector;
 }
 
 absl::Status DataSet::Load() {
@@ -67,7 +71,14 @@ void DataSet::LoadTombstoneAges() {
     group_->Note(absl::StrCat("the retention time of tombstones starts again: ", status.message()));
 }
 
-// Returns nothing if the operation has no effect.
+// Returns nothing if the operation has no effect. An operation whose condition holds becomes:
+//
+// | operation                                            | step                                |
+// | the result of a merge                                | a version with the given amendments |
+// | Put, Delete, or removal of an expired system record  | a new base                          |
+// | Expire without a value, or with a kept expiry        | nothing                             |
+// | Expire with a time that has passed                   | a new base: a tombstone             |
+// | other Expire, increment, removal of an expired value | an amendment of the present version |
 absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(const Operation& operation,
                                                               const VersionVector& session) {
   Step step{&operation, std::nullopt, std::nullopt};
@@ -80,7 +91,7 @@ absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(const Operation& o
     step.known->RaiseAll(session);
     return step;
   }
-  const bool removes_expired = operation.lapsed && !IsSystemKey(operation.key);
+  const bool removes_expired = operation.replaces_expired && !IsSystemKey(operation.key);
   if (!operation.ReadsKey() && !removes_expired) return step;
 
   const absl::StatusOr<const Version*> current = table_.Find(operation.key);
@@ -127,6 +138,8 @@ absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* res
 absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, RequestTag tag,
                                                 uint64_t least_counter, NodePredicate is_node,
                                                 CounterState::IsFinished may_fold) {
+  LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
+  LAMPPOST_CHECK(!proposal.operations.empty(), "a write has an operation");
   if (absl::Status status = CheckSession(proposal, state_.version_vector); !status.ok()) return status;
   // Reads everything first, so that an error stops the batch before it has any effect.
   Written written;
@@ -164,7 +177,7 @@ absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, Reques
                     step.known ? CausalContext(*step.known, counter) : causal_context,
                     tag,
                     operation.value || step.amendments ? ExpiryOf(operation, group_->unix_ms) : 0,
-                    operation.lapsed,
+                    operation.replaces_expired,
                     {Arrival::Way::kWritten, "", group_->unix_ms},
                     operation.amendments};
     if (step.amendments) {
@@ -221,6 +234,7 @@ void DataSet::AdvanceIdleVersionVector() {
 }
 
 Refusal DataSet::Merge(const SyncMessage& message, Condition others_may_know_more, OnLoss on_loss) {
+  LAMPPOST_CHECK(siblings_.empty(), "the siblings of a message are merged before the next message");
   if (MayRestoreDeletedKeys(message, others_may_know_more)) return Refusal::kBusy;
   if (message.full) return MergeFull(message, on_loss);
   if (message.repair_buckets != 0) return MergeRepair(message, on_loss);
@@ -440,10 +454,14 @@ absl::StatusOr<size_t> DataSet::DropUnsent(const SyncMessage& message) {
   return dropped;
 }
 
-// Removes the present version of a key if the received one must replace it despite a lower timestamp. This
-// happens if the present version was deleted and its tombstone collected before the received one was written,
-// or if it is a leftover of a damaged disk, which does not count even with the same timestamp. Returns
-// whether a version was removed.
+// Removes the present version of a key if the one in a full Sync must replace it, although MergeVersions
+// would not. Returns whether a version was removed.
+//
+// | the present version    | removed         | why                                                  |
+// | is lower               | no              | the merge replaces it                                |
+// | is not covered by `to` | no              | the sender does not know it yet                      |
+// | has the same timestamp | while refilling | it may be a leftover of a damaged disk               |
+// | is higher              | yes             | it was deleted, and its tombstone has been collected |
 absl::StatusOr<bool> DataSet::ReplaceUnsent(const KeyedVersion& entry, const VersionVector& to) {
   const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(entry.key);
   if (!held.ok()) return held.status();
@@ -566,7 +584,8 @@ bool DataSet::HasOnlyOwnWrites() const {
 }
 
 void DataSet::SetFilling(bool filling) {
-  if (std::exchange(state_.filling, filling) == filling) return;
+  if (state_.filling == filling) return;
+  state_.filling = filling;
   group_->changes_state = true;
   group_->Note(filling ? "lacks the data of its peers: rejects reads until it has a copy"
                        : "has a copy of the data of its peers");

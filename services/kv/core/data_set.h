@@ -54,6 +54,7 @@ class DataSet {
   // exist; the causal context ignores all others that the client's session contains. may_fold: see
   // CounterState::Add. Nothing has changed after an error. DATA_LOSS: a version is unreadable. Also the
   // errors of CheckSession, CheckCondition and CheckIncrement, and INVALID_ARGUMENT (BATCH_TOO_LARGE).
+  // REQUIRES: the incarnation is decided, and the proposal has operations.
   struct Written {
     WriteResult result;
     std::vector<KeyedVersion> entries;  // Empty if no operation had an effect.
@@ -71,7 +72,7 @@ class DataSet {
   // Merges the entries of a valid message, without raising the version vector. others_may_know_more: whether
   // another member may cover the GC watermark. on_loss: called for each version that loses to another one, if
   // the two are concurrent or belong to a system key. kBusy: the sender must repeat the message later.
-  // kStorage: a version is unreadable.
+  // kStorage: a version is unreadable. REQUIRES: TakeSiblings was called after the previous message.
   Refusal Merge(const SyncMessage& message, Condition others_may_know_more, OnLoss on_loss);
   // Two concurrent versions of a key, with amendments.
   struct Siblings {
@@ -112,7 +113,7 @@ class DataSet {
   VersionVector WrittenVersionVector() const;  // See Replica.
   // A node in the middle of a full Sync may still hold the deleted keys between its version vector and its GC
   // watermark. The capped watermark excludes them.
-  bool IsHalfway() const { return !state_.gc_watermark.IsCoveredBy(state_.version_vector); }
+  bool IsBehindGcWatermark() const { return !state_.gc_watermark.IsCoveredBy(state_.version_vector); }
   VersionVector CappedGcWatermark() const;
   // Partially synced versions: their number since the start, whether there are any now, and the writes of a
   // node among them.

@@ -78,7 +78,8 @@ TEST_F(DataSetTest, FullSyncDeletesCoveredKeysThatTheSenderLacks) {
   EXPECT_FALSE(Has("covered"));
   EXPECT_TRUE(Has("later")) << "the sender may not know it yet";
   EXPECT_TRUE(Has("sent"));
-  EXPECT_TRUE(data_.IsHalfway()) << "the version vector does not cover the sender's GC watermark yet";
+  EXPECT_TRUE(data_.IsBehindGcWatermark())
+      << "the version vector does not cover the sender's GC watermark yet";
 }
 
 TEST_F(DataSetTest, CollectsStableTombstonesAndRemembersTheirCounters) {

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 
 namespace lamppost::kv {
@@ -38,6 +39,7 @@ absl::Status HeldReplies::Check(const Proposal& proposal, size_t members) const 
 }
 
 void HeldReplies::Add(const Proposal& proposal, WriteResult result) {
+  LAMPPOST_CHECK(replies_.size() < replies_max_, "Check has found room for the reply");
   replies_.push_back({proposal.id, std::move(result), proposal.replicas, proposal.replicas_until_ms});
 }
 
@@ -51,7 +53,8 @@ void HeldReplies::Release(uint64_t now_ms, CountHolders count_holders, std::vect
       const char* why = is_ending_ ? "the node is shutting down" : "the deadline is near";
       replies->push_back({held.id, Pending(held.result, held.wanted, why)});
     } else {
-      std::swap(replies_[kept++], held);
+      std::swap(replies_[kept], held);
+      ++kept;
     }
   }
   replies_.resize(kept);

@@ -31,6 +31,7 @@ class HeldReplies {
   // INVALID_ARGUMENT (REPLICAS_TOO_MANY): there are fewer members. RESOURCE_EXHAUSTED (OVERLOADED): too many
   // replies wait.
   absl::Status Check(const Proposal& proposal, size_t members) const;
+  // REQUIRES: Check has accepted the proposal, which asks for several replicas.
   void Add(const Proposal& proposal, WriteResult result);
   // Makes the next Release answer all waiting writes, with the replicas known so far.
   void EndWaits() { is_ending_ = true; }

@@ -8,9 +8,9 @@ Horizon HorizonTracker::Advance(const Horizon& own, const VersionVector& version
                                 const std::vector<Peer>& peers) {
   Pending latest{own, version_vector};
   for (const Peer& peer : peers) {
-    if (peer.retired) continue;
-    latest.horizon.unix_ms = std::min(latest.horizon.unix_ms, peer.unix_ms);
-    latest.writes.RaiseAll(peer.version_vector);
+    if (peer.is_retired()) continue;
+    latest.horizon.unix_ms = std::min(latest.horizon.unix_ms, peer.report().unix_ms);
+    latest.writes.RaiseAll(peer.report().version_vector);
   }
   const auto settle = [&] {
     if (!pending_ || !pending_->writes.IsCoveredBy(version_vector)) return;

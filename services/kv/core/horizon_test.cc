@@ -10,9 +10,13 @@ class HorizonTest : public ::testing::Test {
   // B reports its wall clock and its latest write, while this node has B's writes up to `received`.
   Horizon Advance(uint64_t unix_ms, uint64_t written, uint64_t received) {
     std::vector<Peer> peers;
-    peers.emplace_back("B");
-    peers[0].unix_ms = unix_ms;
-    peers[0].version_vector = {{b_, written}};
+    SyncAnswer answer;
+    answer.clock.origin = b_;
+    answer.unix_ms = unix_ms;
+    answer.version_vector = {{b_, written}};
+    Peer& peer = peers.emplace_back("b", "B");
+    peer.mutable_link()->BecomeUp(/*now_ms=*/0);
+    peer.RecordAnswer(answer, /*now_ms=*/0);
     return tracker_.Advance({/*stable=*/received, /*unix_ms=*/9000}, {{b_, received}}, peers);
   }
 

@@ -5,6 +5,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/text.h"
 #include "services/kv/core/amendments.h"
@@ -36,7 +37,7 @@ bool Ledger::IsRecorded(const std::string& entry_key) const {
   return held.ok() && held->has_value();
 }
 
-bool IsSoundLedgerRecord(const KeyedVersion& entry, const VersionVector& known) {
+bool IsValidLedgerRecord(const KeyedVersion& entry, const VersionVector& known) {
   if (!entry.version.value) return IsConflictKey(entry.key);
   if (!IsConflictKey(entry.key)) {
     const absl::StatusOr<uint64_t> dropped = DecodeLedgerDropped(entry.version.value->bytes);
@@ -46,13 +47,13 @@ bool IsSoundLedgerRecord(const KeyedVersion& entry, const VersionVector& known) 
   const absl::StatusOr<Conflict> conflict = ReadConflict(entry.key, entry.version);
   if (!conflict.ok() || !CheckKey(conflict->key).ok() || conflict->found_unix_ms > kUnixMsMax) return false;
   const uint64_t counter = entry.version.timestamp.counter;
-  const auto is_sound = [&](const Version& version) {
+  const auto is_valid = [&](const Version& version) {
     const bool is_readable =
         !version.value || version.value->kind != Value::Kind::kText || IsUtf8(version.value->bytes);
     return is_readable && version.expires_unix_ms <= kUnixMsMax && version.timestamp.counter <= counter &&
            IsPlausible(version.timestamp.origin, known);
   };
-  return is_sound(conflict->loser) && is_sound(conflict->winner);
+  return is_valid(conflict->loser) && is_valid(conflict->winner);
 }
 
 void Ledger::OnRecordChanged(const std::string& stored_key, const Version* version) {
@@ -70,6 +71,8 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
              conflict->resolution == Resolution::kOpen, conflict->key};
   }
   if (const auto it = entries_.find(stored_key); it != entries_.end()) {
+    LAMPPOST_CHECK(it->second.bytes <= bytes_ && (!it->second.is_open || open_ > 0),
+                   "the totals include every entry");
     by_counter_.erase({it->second.counter, stored_key});
     bytes_ -= it->second.bytes;
     open_ -= it->second.is_open ? 1 : 0;
@@ -80,17 +83,19 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
   bytes_ += entry.bytes;
   open_ += entry.is_open ? 1 : 0;
   entries_.emplace(stored_key, std::move(entry));
+  LAMPPOST_CHECK(entries_.size() == by_counter_.size(), "both indexes have every entry");
 }
 
 void Ledger::AddLoss(const std::string& key, const Version& winner, const Version& loser) {
   ++conflicts_;
   const uint64_t unix_ms = group_->unix_ms;
-  if (loser.lapsed || loser.IsExpired(unix_ms) || loser.value == winner.value) return;
+  if (loser.replaces_expired || loser.IsExpired(unix_ms) || loser.value == winner.value) return;
   if (loser.IsTombstone() && !winner.IsVisible(unix_ms)) return;
   Conflict conflict{key, LatestContent(loser), LatestContent(winner), unix_ms, Resolution::kOpen};
   const std::string entry_key = ConflictKey(conflict.loser.timestamp, key);
   if (IsRecorded(entry_key)) return;  // Another node, or another path, was faster.
-  if (!losses_keys_.insert(entry_key).second) return;
+  if (losses_keys_.contains(entry_key)) return;
+  losses_keys_.insert(entry_key);
   losses_.push_back(std::move(conflict));
   losses_bytes_ += BytesOf(losses_.back());
   while (losses_.size() > limits().entries_max || losses_bytes_ > limits().bytes_max) {
@@ -165,7 +170,9 @@ size_t Ledger::DropSurplus(Write write) const {
     if (write(deletions).ok()) {
       dropped += deletions.size();
     } else {
-      for (const Operation& deletion : deletions) dropped += write({deletion}).ok() ? 1 : 0;
+      for (const Operation& deletion : deletions) {
+        if (write({deletion}).ok()) ++dropped;
+      }
     }
   }
   return dropped;
@@ -193,7 +200,8 @@ absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& 
     if (!exists.ok()) return exists.status();
     const auto entry = entries_.find(stored_key);
     if (!*exists || entry == entries_.end()) continue;
-    if (request.keep == Resolution::kLoserKept && !keys.insert(entry->second.key).second) {
+    const bool is_first_of_key = keys.insert(entry->second.key).second;
+    if (request.keep == Resolution::kLoserKept && !is_first_of_key) {
       return MakeError(absl::StatusCode::kFailedPrecondition, "CONFLICT_AMBIGUOUS",
                        absl::StrCat("key ", entry->second.key,
                                     " has more than one open conflict: specify which loser to keep"));
@@ -257,8 +265,11 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
       if (!restores.ok()) return restores.status();
       Operation put{conflict.key, conflict.loser.value};
       put.expires_unix_ms = conflict.loser.expires_unix_ms;
-      if (*restores) plan.proposal.operations.push_back(std::move(put));
-      if (!*restores) conflict.resolution = Resolution::kWinnerKept;
+      if (*restores) {
+        plan.proposal.operations.push_back(std::move(put));
+      } else {
+        conflict.resolution = Resolution::kWinnerKept;
+      }
     }
     plan.proposal.session =
         RaisedBy(conflict.winner, RaisedBy(conflict.loser, std::move(plan.proposal.session)));

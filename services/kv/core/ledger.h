@@ -34,7 +34,7 @@ namespace lamppost::kv {
 
 // Whether a peer may send this record: it must be valid and presentable to clients, and concern writes that
 // precede it. `known`: this node's version vector.
-bool IsSoundLedgerRecord(const KeyedVersion& entry, const VersionVector& known);
+bool IsValidLedgerRecord(const KeyedVersion& entry, const VersionVector& known);
 
 class Ledger {
  public:
@@ -100,11 +100,11 @@ class Ledger {
   Table* const table_;
   Group* const group_;
   absl::flat_hash_map<std::string, Entry> entries_;  // Only for lookups; the order is never used.
-  std::set<std::pair<uint64_t, std::string>>
-      by_counter_;                           // Counter and key of each record, the oldest first.
+  // The counter and the key of each record in entries_, the oldest first.
+  std::set<std::pair<uint64_t, std::string>> by_counter_;
   std::map<std::string, uint64_t> dropped_;  // By node id.
-  uint64_t bytes_ = 0;
-  size_t open_ = 0;
+  uint64_t bytes_ = 0;                       // The sum over entries_.
+  size_t open_ = 0;                          // The number of open ones in entries_.
   std::optional<uint64_t> over_since_ms_;
 
   uint64_t conflicts_ = 0;

@@ -32,7 +32,7 @@ uint64_t LinkFaults::Below(uint64_t bound) {
   return bound == 0 ? 0 : number % bound;
 }
 
-bool LinkFaults::Strikes(double probability) {
+bool LinkFaults::Occurs(double probability) {
   constexpr uint64_t kParts = 1'000'000'000;
   return probability > 0 && Below(kParts) < static_cast<uint64_t>(probability * kParts);
 }
@@ -53,11 +53,11 @@ Fate LinkFaults::Draw(const std::string& to, uint64_t now_ms) {
     return fate;
   }
   const LinkFault& fault = it->second;
-  if (fault.cut || Strikes(fault.drop)) return fate;
-  const int copies = Strikes(fault.duplicate) ? 2 : 1;
+  if (fault.cut || Occurs(fault.drop)) return fate;
+  const int copies = Occurs(fault.duplicate) ? 2 : 1;
   for (int copy = 0; copy < copies; ++copy) {
     uint64_t delay_ms = fault.delay_ms + (fault.jitter_ms == 0 ? 0 : Below(fault.jitter_ms + 1));
-    if (Strikes(fault.reorder)) delay_ms += 1 + Below(kReorderMs);
+    if (Occurs(fault.reorder)) delay_ms += 1 + Below(kReorderMs);
     fate.delays_ms.push_back(delay_ms);
     fate.delayed |= delay_ms > 0;
   }

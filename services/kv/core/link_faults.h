@@ -63,7 +63,7 @@ class LinkFaults {
   static constexpr uint64_t kReorderMs = 100;  // Maximum delay of a reordered message.
 
   uint64_t Below(uint64_t bound);
-  bool Strikes(double probability);
+  bool Occurs(double probability);
 
   uint64_t random_;
   std::map<std::string, LinkFault> faults_;

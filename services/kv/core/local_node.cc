@@ -1,6 +1,7 @@
 #include "services/kv/core/local_node.h"
 
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/random.h"
 
@@ -20,15 +21,18 @@ void LocalNode::Load(const LocalState& state, bool is_duplicate) {
 }
 
 void LocalNode::StartClock() {
+  LAMPPOST_CHECK(clock_ == nullptr, "the clock starts once");
   clock_ = std::make_unique<LamportClock>(state_.clock_limit, kBlockMin / 8);
   block_ = options_.clock == ClockKind::kHybrid ? LamportClock::kBlock : kBlockMin;
 }
 
 void LocalNode::RenewReservation(size_t replies) {
   if (options_.clock == ClockKind::kLogical) AdaptBlock();
-  const uint64_t needed = std::max(clock_->now(), std::exchange(wanted_, 0)) + replies;
+  const uint64_t needed = std::max(clock_->now(), reserve_beyond_) + replies;
+  reserve_beyond_ = 0;
   if (needed + block_ / 2 <= state_.clock_limit) return;
-  if (++period_reservations_ > kReservationsPerPeriod) {
+  ++period_reservations_;
+  if (period_reservations_ > kReservationsPerPeriod) {
     block_ = std::min(4 * block_, LamportClock::kBlock);
     period_reservations_ = 0;
   }
@@ -41,7 +45,8 @@ void LocalNode::RenewReservation(size_t replies) {
 void LocalNode::AdaptBlock() {
   if (group_->now_ms - period_ms_ < kRatePeriodMs) return;
   const uint64_t now = clock_->now();
-  const uint64_t used = now - std::exchange(period_counter_, now);
+  const uint64_t used = now - period_counter_;
+  period_counter_ = now;
   period_ms_ = group_->now_ms;
   period_reservations_ = 0;
   if (block_ == kBlockMin || used >= block_ / 8) return;
@@ -57,7 +62,7 @@ void LocalNode::ReleaseClock() {
 }
 
 template <typename Message>
-void LocalNode::Sign(const std::string& receiver, bool has_entries, Message* message) {
+void LocalNode::Stamp(const std::string& receiver, bool has_entries, Message* message) {
   // The clock of an idle cluster stands still.
   const bool is_event = tracer_.IsOn() || has_entries;
   message->clock = {is_event ? Tick() : clock_->now(), me()};
@@ -71,8 +76,8 @@ void LocalNode::Sign(const std::string& receiver, bool has_entries, Message* mes
   message->trace = tracer_.Happened(std::move(point));
 }
 
-template void LocalNode::Sign(const std::string& receiver, bool has_entries, SyncMessage* message);
-template void LocalNode::Sign(const std::string& receiver, bool has_entries, SyncAnswer* message);
+template void LocalNode::Stamp(const std::string& receiver, bool has_entries, SyncMessage* message);
+template void LocalNode::Stamp(const std::string& receiver, bool has_entries, SyncAnswer* message);
 
 // Traces only the arrival of a rejected message, not its contents, since any process may have sent it. The
 // vector clock of a member still counts, because the message causes the rejecting answer.
@@ -98,6 +103,12 @@ void LocalNode::Received(const Message& message, bool has_entries, Refusal refus
 template void LocalNode::Received(const SyncMessage& message, bool has_entries, Refusal refusal);
 template void LocalNode::Received(const SyncAnswer& message, bool has_entries, Refusal refusal);
 
+void LocalNode::Decide() {
+  LAMPPOST_CHECK(!is_decided_, "a process decides on its incarnation once");
+  LAMPPOST_CHECK(state_.incarnation != 0, "a node without a stored incarnation starts one first");
+  is_decided_ = true;
+}
+
 void LocalNode::StartIncarnation(uint64_t newest, const std::string& why) {
   const uint64_t generation = (newest >> 32) + 1;
   LAMPPOST_CHECK(generation <= Origin::kGenerationMax, "the node has used all incarnations");
@@ -110,6 +121,7 @@ void LocalNode::StartIncarnation(uint64_t newest, const std::string& why) {
 }
 
 void LocalNode::RenewBirth() {
+  LAMPPOST_CHECK(is_decided_, "a data directory is created in a decided incarnation");
   state_.birth = state_.incarnation;
   group_->changes_state = true;
 }
@@ -118,7 +130,8 @@ bool LocalNode::AcceptedByPeer() {
   const bool was_duplicate = std::exchange(is_duplicate_, false);
   is_nonmember_ = false;
   if (was_duplicate) group_->output.batch.Remove(Space::kMeta, std::string(kDuplicateKey));
-  if (!state_.joined) group_->changes_state = state_.joined = true;
+  if (!state_.joined) group_->changes_state = true;
+  state_.joined = true;
   return was_duplicate && is_decided_;
 }
 

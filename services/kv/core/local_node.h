@@ -34,11 +34,11 @@ class LocalNode {
   void Load(const LocalState& state, bool is_duplicate);
   const LocalState& state() const { return state_; }
 
-  // The clock exists after StartClock. Each reservation takes effect when its group is committed.
+  // Call it once; it creates the clock. Each reservation takes effect when its group is committed.
   void StartClock();
   LamportClock* clock() const { return clock_.get(); }
   // Lets the reservation of this group reach well beyond the counter.
-  void Reserve(uint64_t counter) { wanted_ = std::max(wanted_, counter); }
+  void Reserve(uint64_t counter) { reserve_beyond_ = std::max(reserve_beyond_, counter); }
   // Call it after the last Tick of each group. Reserves the counters that the group has issued, `replies`
   // more for its replies, and a block for further events. A crash skips the unused part of the block, so a
   // logical clock adapts the block to its rate of events.
@@ -49,9 +49,9 @@ class LocalNode {
 
   // Returns the counter of a new event, at least `least`.
   uint64_t Tick(uint64_t least = 0) { return clock_->TickUnreserved(least); }
-  // Fills in the sender of a message or answer to this node.
+  // Fills in the clock and the sender of an outgoing message or answer.
   template <typename Message>
-  void Sign(const std::string& receiver, bool has_entries, Message* message);
+  void Stamp(const std::string& receiver, bool has_entries, Message* message);
   // Counts the receipt of a message or answer as an event if it is one. `refusal`: this node's reaction.
   template <typename Message>
   void Received(const Message& message, bool has_entries, Refusal refusal);
@@ -60,12 +60,13 @@ class LocalNode {
   // Until the node has decided whether it may continue in its stored incarnation, it writes nothing, and the
   // origin `me` has no incarnation.
   bool IsDecided() const { return is_decided_; }
-  void Decide() { is_decided_ = true; }
+  // REQUIRES: !IsDecided(), and an incarnation is stored or has been started.
+  void Decide();
   Origin stored_origin() const { return {options_.node_id, state_.incarnation}; }
   Origin me() const { return {options_.node_id, is_decided_ ? state_.incarnation : 0}; }
   // Starts an incarnation above `newest`, the newest one that any node knows. It is durable with the group.
   void StartIncarnation(uint64_t newest, const std::string& why);
-  // Declares the data directory to be created in the present incarnation.
+  // Declares the data directory to be created in the present incarnation. REQUIRES: IsDecided().
   void RenewBirth();
 
   // A peer accepts this node as a member. Returns whether the node needs a new incarnation, because another
@@ -96,8 +97,8 @@ class LocalNode {
   LocalState state_;
   std::unique_ptr<LamportClock> clock_;
   bool is_clock_released_ = false;
-  uint64_t wanted_ = 0;  // See Reserve.
-  uint64_t block_ = 0;   // The number of counters in a reservation.
+  uint64_t reserve_beyond_ = 0;  // See Reserve.
+  uint64_t block_ = 0;           // The number of counters in a reservation.
   // The period in which the rate of events is measured: its start, the counter then, and the reservations
   // since.
   uint64_t period_ms_ = 0;

@@ -68,14 +68,14 @@ TEST_F(LocalNodeTest, ReservesRarelyUnderLoadAndLittleWhenQuiet) {
 
 TEST_F(LocalNodeTest, OnlyMessagesWithEntriesAdvanceTheClock) {
   SyncMessage message;
-  node_.Sign("B", /*has_entries=*/false, &message);
+  node_.Stamp("B", /*has_entries=*/false, &message);
   EXPECT_EQ(message.clock.counter, 100u);
   message.entries = std::make_shared<std::vector<KeyedVersion>>(1, testing::TextEntry("x", "1"));
-  node_.Sign("B", /*has_entries=*/true, &message);
+  node_.Stamp("B", /*has_entries=*/true, &message);
   EXPECT_EQ(message.clock.counter, 101u);
   node_.tracer()->Start();
   SyncAnswer answer;
-  node_.Sign("B", /*has_entries=*/false, &answer);
+  node_.Stamp("B", /*has_entries=*/false, &answer);
   EXPECT_EQ(answer.clock.counter, 102u) << "while the node is traced, every message is an event";
   EXPECT_NE(answer.trace, nullptr);
 }
@@ -91,6 +91,7 @@ TEST_F(LocalNodeTest, StartsAnIncarnationAboveAllKnownOnes) {
 }
 
 TEST_F(LocalNodeTest, RejectsWritesWhileAnotherProcessHasItsNodeId) {
+  node_.StartIncarnation(0, "it has no data yet");
   node_.Decide();
   EXPECT_EQ(node_.WriteRefusal(3), std::nullopt);
   node_.BecomeDuplicate();

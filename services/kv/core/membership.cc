@@ -6,16 +6,33 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 
 namespace lamppost::kv {
 namespace {
 
-constexpr int64_t kClockOffsetWarningMs = 500;
 constexpr uint64_t kClockLeadMaxMs = 60'000;
 
 Operation RecordOperation(const std::string& node_id, const MemberRecord& record) {
   return {MemberKey(node_id), Value{Value::Kind::kData, EncodeMemberRecord(record)}};
+}
+
+// For the log. Returns null unless the refusal concerns the sending process itself.
+const char* WhyRejected(Refusal refusal) {
+  switch (refusal) {
+    case Refusal::kUnknownMember:
+    case Refusal::kNotAMember:
+      return "it is not a member";
+    case Refusal::kClusterMismatch:
+      return "it belongs to another cluster";
+    case Refusal::kNotAtAddress:
+      return "it is not at that member's address";
+    case Refusal::kDuplicateNodeId:
+      return "another node has that id";
+    default:
+      return nullptr;
+  }
 }
 
 absl::Status MemberExists(absl::string_view message) {
@@ -59,7 +76,7 @@ absl::Status Membership::Load(const Store& store) {
   if (!members.ok()) return members.status();
   for (const Member& member : *members) {
     for (Peer& peer : peers_) {
-      if (peer.address == member.address) peer.node_id = member.node_id;
+      if (peer.address() == member.address) peer.Identify(member.node_id);
     }
   }
   return absl::OkStatus();
@@ -68,40 +85,47 @@ absl::Status Membership::Load(const Store& store) {
 void Membership::Save() {
   std::vector<Member> members;
   for (const Peer& peer : peers_) {
-    if (!peer.node_id.empty()) members.push_back({peer.address, peer.node_id});
+    if (!peer.node_id().empty()) members.push_back({peer.address(), peer.node_id()});
   }
   group_->output.batch.Put(Space::kMeta, std::string(kMembersKey), EncodeMembers(members));
 }
 
+Peer* Membership::mutable_peer(PeerIndex index) {
+  LAMPPOST_CHECK(index < peers_.size(), "the index names a peer");
+  return &peers_[index];
+}
+
 size_t Membership::count() const {
-  return 1 + static_cast<size_t>(
-                 std::count_if(peers_.begin(), peers_.end(), [](const Peer& peer) { return !peer.retired; }));
+  return 1 + static_cast<size_t>(std::count_if(peers_.begin(), peers_.end(),
+                                               [](const Peer& peer) { return !peer.is_retired(); }));
 }
 
 bool Membership::IsKnown(const std::string& node_id) const {
-  return node_id == options_.node_id ||
-         std::any_of(peers_.begin(), peers_.end(), [&](const Peer& peer) { return peer.node_id == node_id; });
+  return node_id == options_.node_id || std::any_of(peers_.begin(), peers_.end(), [&](const Peer& peer) {
+           return peer.node_id() == node_id;
+         });
 }
 
 bool Membership::IsRefilling(const std::string& node_id) const {
   return std::any_of(peers_.begin(), peers_.end(),
-                     [&](const Peer& peer) { return peer.node_id == node_id && peer.IsRefilling(); });
+                     [&](const Peer& peer) { return peer.node_id() == node_id && peer.IsRefilling(); });
 }
 
 const Peer* Membership::FindMember(const std::string& node_id) const {
   for (const Peer& peer : peers_) {
-    if (!peer.retired && peer.node_id == node_id) return &peer;
+    if (!peer.is_retired() && peer.node_id() == node_id) return &peer;
   }
   return nullptr;
 }
 
 bool Membership::IsAnswering(const Peer& peer) const {
-  return peer.IsLinked() && peer.answered && group_->now_ms - peer.last_answer_ms <= options_.answer_fresh_ms;
+  return peer.link().IsUp() && peer.has_answered() &&
+         group_->now_ms - peer.last_answer_ms() <= options_.answer_fresh_ms;
 }
 
 bool Membership::IsFirstResponding() const {
   return std::none_of(peers_.begin(), peers_.end(), [&](const Peer& peer) {
-    return !peer.retired && peer.node_id < options_.node_id && IsAnswering(peer);
+    return !peer.is_retired() && peer.node_id() < options_.node_id && IsAnswering(peer);
   });
 }
 
@@ -116,6 +140,14 @@ bool Membership::IsRefused(const std::string& node_id, uint64_t birth) const {
   return record != nullptr && (record->state == MemberState::kRemoved || IsBarred(*record, birth));
 }
 
+// For a sender of this cluster that is neither this node nor removed:
+//
+// | peer with the sender's node id            | result                                   |
+// | none, and some peer is not identified yet | kUnknownMember                           |
+// | none                                      | kNotAMember                              |
+// | has answered as the sending process       | kNone, or kFenced for an old incarnation |
+// | has just answered as another process      | kDuplicateNodeId                         |
+// | any other                                 | kNotAtAddress                            |
 Refusal Membership::CheckSender(const SyncMessage& message) const {
   const Origin& sender = message.clock.origin;
   if (message.cluster != options_.cluster) return Refusal::kClusterMismatch;
@@ -126,18 +158,19 @@ Refusal Membership::CheckSender(const SyncMessage& message) const {
   if (IsRefused(sender.node_id, message.birth)) return Refusal::kRemoved;
   // A member is the process that answers at the member's address. Any other process with its node id is a
   // copy, or a node whose new address is unknown here.
-  const bool knows_all = std::all_of(peers_.begin(), peers_.end(),
-                                     [](const Peer& peer) { return peer.retired || !peer.node_id.empty(); });
+  const bool knows_all = std::all_of(peers_.begin(), peers_.end(), [](const Peer& peer) {
+    return peer.is_retired() || !peer.node_id().empty();
+  });
   Refusal refusal = knows_all ? Refusal::kNotAMember : Refusal::kUnknownMember;
   for (const Peer& peer : peers_) {
-    if (peer.node_id != sender.node_id || peer.retired) continue;
-    const bool is_it = peer.answered && peer.boot_id == message.boot_id;
+    if (peer.node_id() != sender.node_id || peer.is_retired()) continue;
+    const bool is_it = peer.has_answered() && peer.report().boot_id == message.boot_id;
     if (is_it) {
       refusal = Refusal::kNone;
       break;
     }
-    const bool linked = peer.state == LinkState::kLive || peer.state == LinkState::kCatchingUp;
-    const bool other_answers = linked && group_->now_ms - peer.last_answer_ms < 2 * options_.heartbeat_ms;
+    const bool other_answers =
+        peer.link().IsReplicating() && group_->now_ms - peer.last_answer_ms() < 2 * options_.heartbeat_ms;
     if (refusal != Refusal::kDuplicateNodeId)
       refusal = other_answers ? Refusal::kDuplicateNodeId : Refusal::kNotAtAddress;
   }
@@ -151,9 +184,7 @@ Refusal Membership::CheckSender(const SyncMessage& message) const {
 // Right after a start, a member may be unknown for a moment, or its previous process may still be known.
 void Membership::LogRejectedProcess(const SyncMessage& message, Refusal refusal) {
   constexpr size_t kNotedMax = 64;
-  const bool is_stranger = refusal == Refusal::kUnknownMember || refusal == Refusal::kNotAMember;
-  const bool is_rejected = is_stranger || refusal == Refusal::kClusterMismatch ||
-                           refusal == Refusal::kDuplicateNodeId || refusal == Refusal::kNotAtAddress;
+  const bool is_rejected = WhyRejected(refusal) != nullptr;
   if (!is_rejected && rejected_.empty()) return;
   // Includes the boot id, because another process with the same node id may be accepted.
   const ProcessId process{message.clock.origin.node_id, message.boot_id};
@@ -166,105 +197,86 @@ void Membership::LogRejectedProcess(const SyncMessage& message, Refusal refusal)
   std::optional<uint64_t>& since_ms = it->second;
   if (is_new || !since_ms || group_->now_ms - *since_ms < 3 * options_.incarnation_wait_ms) return;
   since_ms.reset();
-  group_->Warn(absl::StrCat("rejects a node with the id ", process.node_id, ": ",
-                            is_stranger                            ? "it is not a member"
-                            : refusal == Refusal::kClusterMismatch ? "it belongs to another cluster"
-                            : refusal == Refusal::kNotAtAddress    ? "it is not at that member's address"
-                                                                   : "another node has that id"));
+  group_->Warn(absl::StrCat("rejects a node with the id ", process.node_id, ": ", WhyRejected(refusal)));
 }
 
 void Membership::DropOwnEntry(const std::string& address) {
   for (Peer& peer : peers_) {
-    const bool is_unknown = peer.seed && !peer.retired && peer.node_id.empty() && !peer.IsLinked();
-    if (is_unknown && peer.address == address) Retire(&peer, ToString(Refusal::kSelf));
+    const bool is_unknown =
+        peer.is_seed() && !peer.is_retired() && peer.node_id().empty() && !peer.link().IsUp();
+    if (is_unknown && peer.address() == address) Retire(&peer, ToString(Refusal::kSelf));
   }
 }
 
 // Stops sending to the peer, and stops waiting for it.
 void Membership::Retire(Peer* peer, std::string why) {
-  group_->Note(absl::StrCat("peer ", peer->node_id.empty() ? peer->address : peer->node_id, ": ", why));
-  peer->ResetLink(LinkState::kDown, std::move(why));
-  peer->retired = true;
-  ++peer->link_generation;
-  peer->incarnation = 0;
-  peer->answered = false;
-  peer->relay_mark = VersionVector();
-  static_cast<NodeReport&>(*peer) = NodeReport();
+  group_->Note(absl::StrCat("peer ", peer->name(), ": ", why));
+  peer->Retire(std::move(why));
 }
 
 void Membership::Refuse(Peer* peer, std::string why) {
-  if (peer->state != LinkState::kRefused || peer->detail != why) {
-    group_->Note(absl::StrCat("peer ", peer->node_id.empty() ? peer->address : peer->node_id, ": ", why));
+  if (peer->link().state() != LinkState::kRefused || peer->link().detail() != why) {
+    group_->Note(absl::StrCat("peer ", peer->name(), ": ", why));
   }
-  peer->state = LinkState::kRefused;
-  peer->detail = std::move(why);
-  peer->StopCatchUp();
+  peer->mutable_link()->BecomeRefused(std::move(why));
 }
 
-bool Membership::Learn(PeerIndex index, const SyncAnswer& answer) {
-  Peer& peer = peers_[index];
-  if (!peer.IsLinked()) return false;
-  const std::optional<uint64_t> sent_ms = peer.Answered(answer.sequence);
+bool Membership::AcceptAnswer(PeerIndex index, const SyncAnswer& answer) {
+  Peer& peer = *mutable_peer(index);
+  if (!peer.link().IsUp()) return false;
+  const std::optional<uint64_t> sent_ms = peer.mutable_link()->Acknowledge(answer.sequence);
   if (!CheckIdentity(&peer, answer)) return false;
-  if (answer.refusal == Refusal::kNone) peer.full.Answered(answer.sequence);
-  if (peer.node_id.empty()) {
-    peer.node_id = answer.clock.origin.node_id;
+  if (answer.refusal == Refusal::kNone)
+    peer.mutable_link()->mutable_full_sync()->RecordAccepted(answer.sequence);
+  if (peer.node_id().empty()) {
+    peer.Identify(answer.clock.origin.node_id);
     Save();
   }
-  peer.answered = true;
-  peer.is_preliminary = answer.refusal == Refusal::kNotAtAddress;
-  peer.last_answer_ms = group_->now_ms;
-  peer.last_refusal = answer.refusal;
-  static_cast<NodeReport&>(peer) = answer;
-  peer.unix_ms = std::min(peer.unix_ms, kUnixMsMax);
+  peer.RecordAnswer(answer, group_->now_ms);
   if (sent_ms) MeasureClockOffset(&peer, group_->now_ms - *sent_ms);
   return true;
 }
 
-// The peer has read its clock at some moment of the round trip (F. Cristian, "Probabilistic Clock
-// Synchronization", 1989). Takes the offset that is closest to 0, so that a slow link is no wrong clock.
 void Membership::MeasureClockOffset(Peer* peer, uint64_t round_trip_ms) {
-  const int64_t least = static_cast<int64_t>(peer->unix_ms) - static_cast<int64_t>(group_->unix_ms);
-  const int64_t greatest = least + static_cast<int64_t>(round_trip_ms);
-  peer->clock_offset_ms = std::clamp<int64_t>(0, least, greatest);
-  const int64_t distance_ms = std::abs(peer->clock_offset_ms);
-  if (!peer->has_wrong_clock && distance_ms > kClockOffsetWarningMs) {
-    peer->has_wrong_clock = true;
-    group_->Warn(absl::StrCat("the wall clock of ", peer->node_id, " is ", distance_ms, " ms ",
-                              peer->clock_offset_ms > 0 ? "ahead of" : "behind",
+  ClockOffset& offset = *peer->mutable_clock_offset();
+  const ClockOffset::Change change = offset.Measure(peer->report().unix_ms, group_->unix_ms, round_trip_ms);
+  if (change == ClockOffset::Change::kBecameLarge) {
+    group_->Warn(absl::StrCat("the wall clock of ", peer->node_id(), " is ", std::abs(offset.ms()), " ms ",
+                              offset.ms() > 0 ? "ahead of" : "behind",
                               " this node's: values expire at different times, and with --clock hybrid an "
                               "earlier write can win; check NTP on both hosts"));
-  } else if (peer->has_wrong_clock && std::max(-least, greatest) < kClockOffsetWarningMs) {
-    peer->has_wrong_clock = false;
-    group_->Note(absl::StrCat("the wall clock of ", peer->node_id, " agrees with this node's again"));
+  } else if (change == ClockOffset::Change::kBecameSmall) {
+    group_->Note(absl::StrCat("the wall clock of ", peer->node_id(), " agrees with this node's again"));
   }
 }
 
 uint64_t Membership::PlausibleUnixUs() const {
-  std::optional<uint64_t> foremost_ms;
+  std::optional<uint64_t> latest_ms;
   for (const Peer& peer : peers_) {
-    if (!peer.answered) continue;
-    foremost_ms = std::max(foremost_ms.value_or(0), peer.unix_ms + (group_->now_ms - peer.last_answer_ms));
+    if (!peer.has_answered()) continue;
+    latest_ms =
+        std::max(latest_ms.value_or(0), peer.report().unix_ms + (group_->now_ms - peer.last_answer_ms()));
   }
-  if (!foremost_ms) return group_->unix_us;
-  return std::min(group_->unix_us, (*foremost_ms + kClockLeadMaxMs) * 1000);
+  if (!latest_ms) return group_->unix_us;
+  return std::min(group_->unix_us, (*latest_ms + kClockLeadMaxMs) * 1000);
 }
 
 bool Membership::ShowsMissingData(const Peer& peer, bool is_first_answer) const {
   if (data_->HasCountersOfOthers()) return false;
-  if (is_first_answer && data_->state().max_write == 0 && peer.version_vector.Max() > 0) return true;
-  return std::any_of(peer.version_vector.begin(), peer.version_vector.end(), [&](const auto& entry) {
-    const auto& [origin, counter] = entry;
-    return origin.node_id == options_.node_id && counter > 0 && data_->version_vector().At(origin) == 0;
-  });
+  if (is_first_answer && data_->state().max_write == 0 && peer.report().version_vector.Max() > 0) return true;
+  return std::any_of(
+      peer.report().version_vector.begin(), peer.report().version_vector.end(), [&](const auto& entry) {
+        const auto& [origin, counter] = entry;
+        return origin.node_id == options_.node_id && counter > 0 && data_->version_vector().At(origin) == 0;
+      });
 }
 
 bool Membership::IsOutsider() const {
   return std::any_of(peers_.begin(), peers_.end(), [&](const Peer& denier) {
-    if (!denier.answered || denier.last_refusal != Refusal::kNotAMember) return false;
+    if (!denier.has_answered() || denier.last_refusal() != Refusal::kNotAMember) return false;
     return std::none_of(peers_.begin(), peers_.end(), [&](const Peer& other) {
-      return ImpliesMembership(other.last_refusal) &&
-             other.version_vector.NewestIncarnation(denier.node_id) != 0;
+      return ImpliesMembership(other.last_refusal()) &&
+             other.report().version_vector.NewestIncarnation(denier.node_id()) != 0;
     });
   });
 }
@@ -276,11 +288,12 @@ bool Membership::HasDataOfAllNodes() const {
   bool has_all_writes = true;
   bool has_all_nodes = data_->HasCountersOfOthers();
   for (const Peer& peer : peers_) {
-    if (peer.retired) continue;
-    has_all_writes &= peer.answered && peer.version_vector.IsCoveredBy(own);
-    const bool is_forgotten = was_filling_ && !peer.answered && peer.seed && !peer.node_id.empty();
-    if (is_forgotten) has_all_nodes &= own.NewestIncarnation(peer.node_id) != 0;
-    for (const auto& [origin, counter] : peer.version_vector)
+    if (peer.is_retired()) continue;
+    has_all_writes &= peer.has_answered() && peer.report().version_vector.IsCoveredBy(own);
+    const bool is_forgotten =
+        was_filling_ && !peer.has_answered() && peer.is_seed() && !peer.node_id().empty();
+    if (is_forgotten) has_all_nodes &= own.NewestIncarnation(peer.node_id()) != 0;
+    for (const auto& [origin, counter] : peer.report().version_vector)
       has_all_nodes &= counter == 0 || origin.node_id == options_.node_id || own.HasCounterOf(origin.node_id);
   }
   return has_all_writes || has_all_nodes;
@@ -299,7 +312,7 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   if (node_id == options_.node_id) {
     if (answer.boot_id != options_.boot_id) return refuse(ToString(Refusal::kDuplicateNodeId));
     // An address that belonged to another member is kept, because that member still exists.
-    if (!peer->node_id.empty()) return refuse(ToString(Refusal::kSelf));
+    if (!peer->node_id().empty()) return refuse(ToString(Refusal::kSelf));
     Retire(peer, ToString(Refusal::kSelf));
     return false;
   }
@@ -313,38 +326,44 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   if (IsRefused(node_id, answer.birth))
     return refuse("the peer was removed: it can return with an empty data directory after 'member add'");
   // A name can lead to another member for a while. That must not retire either of the two.
-  if (!peer->node_id.empty() && peer->node_id != node_id) {
-    return refuse(absl::StrCat("the address belonged to node ", peer->node_id, ", but node ", node_id,
+  if (!peer->node_id().empty() && peer->node_id() != node_id) {
+    return refuse(absl::StrCat("the address belonged to node ", peer->node_id(), ", but node ", node_id,
                                " answers there now"));
   }
   return ResolveDuplicate(peer, answer);
 }
 
 // Handles a peer that has identified itself with the node id of another peer. Returns false if this peer must
-// not be used. Two addresses of one process count as one member; two processes with the same node id are
-// reported.
+// not be used.
+//
+// | this peer                  | the other peer | reaction                                         |
+// | a seed                     | from a record  | retires the other peer                           |
+// | from a record              | a seed         | retires this peer                                |
+// | unidentified, or the later | same process   | retires this peer: two addresses are one member  |
+// | unidentified, or the later | other process  | refuses this peer, and reports the two processes |
+// | identified and the earlier | the same kind  | none: the answer of the other peer decides       |
 //
 // The other node only accepts the newest link of this process, which may be the link of the retired peer. So
 // the remaining peer opens a new link.
 bool Membership::ResolveDuplicate(Peer* peer, const SyncAnswer& answer) {
   const std::string& node_id = answer.clock.origin.node_id;
   for (Peer& other : peers_) {
-    if (&other == peer || other.retired || other.node_id != node_id) continue;
-    const std::string also = absl::StrCat("the same node is reached at ", other.address);
-    if (peer->seed && !other.seed) {
-      Retire(&other, absl::StrCat("the same node is reached at ", peer->address));
-      ++peer->link_generation;
-    } else if (!peer->seed && other.seed) {
+    if (&other == peer || other.is_retired() || other.node_id() != node_id) continue;
+    const std::string also = absl::StrCat("the same node is reached at ", other.address());
+    if (peer->is_seed() && !other.is_seed()) {
+      Retire(&other, absl::StrCat("the same node is reached at ", peer->address()));
+      peer->RequestReconnect();
+    } else if (!peer->is_seed() && other.is_seed()) {
       Retire(peer, also);
-      ++other.link_generation;
+      other.RequestReconnect();
       return false;
-    } else if (peer->node_id.empty() || &other < peer) {
-      if (other.boot_id == answer.boot_id) {
+    } else if (peer->node_id().empty() || &other < peer) {
+      if (other.report().boot_id == answer.boot_id) {
         Retire(peer, also);
-        ++other.link_generation;
+        other.RequestReconnect();
       } else {
-        Refuse(peer, absl::StrCat("node ", node_id, " is in --peers twice, also as ", other.address));
-        peer->boot_id = 0;  // Rejects that process.
+        Refuse(peer, absl::StrCat("node ", node_id, " is in --peers twice, also as ", other.address()));
+        peer->ForgetProcess();
       }
       return false;
     }
@@ -355,10 +374,10 @@ bool Membership::ResolveDuplicate(Peer* peer, const SyncAnswer& answer) {
 Membership::Claims Membership::ClaimsAbout(const Origin& stored) const {
   Claims claims;
   for (const Peer& peer : peers_) {
-    claims.is_duplicate |= peer.duplicate_since_ms != 0;
-    if (peer.retired) continue;
-    claims.is_complete &=
-        peer.answered && !peer.is_preliminary && !peer.IsRefilling() && peer.duplicate_since_ms == 0;
+    claims.is_duplicate |= peer.link().duplicate_since_ms() != 0;
+    if (peer.is_retired()) continue;
+    claims.is_complete &= peer.has_answered() && !peer.IsReportPreliminary() && !peer.IsRefilling() &&
+                          peer.link().duplicate_since_ms() == 0;
     const VersionVector known = peer.Known();
     claims.is_superseded |= known.At(stored) > data_->version_vector().At(stored) ||
                             known.NewestIncarnation(stored.node_id) > stored.incarnation ||
@@ -383,7 +402,7 @@ uint64_t Membership::NewestIncarnation(const std::string& node_id) const {
   uint64_t newest = data_->version_vector().NewestIncarnation(node_id);
   for (const Peer& peer : peers_) {
     newest = std::max(newest, peer.Known().NewestIncarnation(node_id));
-    if (peer.node_id == node_id) newest = std::max(newest, peer.incarnation);
+    if (peer.node_id() == node_id) newest = std::max(newest, peer.incarnation());
   }
   return newest;
 }
@@ -394,8 +413,8 @@ void Membership::Apply(const NamedRecord& named, const Timestamp& timestamp) {
   if (node_id == options_.node_id) return;
   if (record.state == MemberState::kMember) return EnsurePeer(node_id, record.address);
   for (Peer& peer : peers_) {
-    const bool is_it = peer.node_id.empty() ? peer.address == record.address : peer.node_id == node_id;
-    if (is_it && !peer.retired) Retire(&peer, "it was removed");
+    const bool is_it = peer.node_id().empty() ? peer.address() == record.address : peer.node_id() == node_id;
+    if (is_it && !peer.is_retired()) Retire(&peer, "it was removed");
   }
 }
 
@@ -406,23 +425,17 @@ void Membership::EnsurePeer(const std::string& node_id, const std::string& addre
   Peer* best = nullptr;
   for (Peer& peer : peers_) {
     // The node at that seed address will identify itself.
-    if (peer.seed && !peer.retired && peer.node_id.empty() && peer.address == address) return;
-    if (peer.node_id != node_id || !(peer.seed || peer.address == address)) continue;
-    if (best == nullptr || (peer.seed && !best->seed)) best = &peer;
+    if (peer.is_seed() && !peer.is_retired() && peer.node_id().empty() && peer.address() == address) return;
+    if (peer.node_id() != node_id || !(peer.is_seed() || peer.address() == address)) continue;
+    if (best == nullptr || (peer.is_seed() && !best->is_seed())) best = &peer;
   }
-  if (best != nullptr && !best->retired) return;
+  if (best != nullptr && !best->is_retired()) return;
   group_->output.urgency = Urgency::kMustBeStable;
   for (Peer& peer : peers_) {
-    if (peer.node_id == node_id && !peer.retired) Retire(&peer, "its address has changed");
+    if (peer.node_id() == node_id && !peer.is_retired()) Retire(&peer, "its address has changed");
   }
-  if (best != nullptr) {
-    best->retired = false;
-    best->detail.clear();
-    return;
-  }
-  peers_.emplace_back(address);
-  peers_.back().seed = false;
-  peers_.back().node_id = node_id;
+  if (best != nullptr) return best->Reinstate();
+  peers_.emplace_back(address, node_id);
 }
 
 std::optional<Operation> Membership::ExtendRemoval(NamedRecord named) const {
@@ -442,8 +455,8 @@ absl::StatusOr<Proposal> Membership::PlanAddition(const std::string& node_id,
     return MemberExists(absl::StrCat("node ", node_id, " is already a member"));
   }
   for (const Peer& peer : peers_) {
-    if (peer.retired || peer.address != address || peer.node_id.empty()) continue;
-    return MemberExists(absl::StrCat(address, " is the address of node ", peer.node_id, ", a member"));
+    if (peer.is_retired() || peer.address() != address || peer.node_id().empty()) continue;
+    return MemberExists(absl::StrCat(address, " is the address of node ", peer.node_id(), ", a member"));
   }
   MemberRecord record;
   record.address = address;
@@ -476,7 +489,7 @@ absl::StatusOr<Proposal> Membership::PlanRemoval(const std::string& node_id, Rem
   }
   MemberRecord record;
   record.state = MemberState::kRemoved;
-  record.address = before != nullptr ? before->address : peer->address;
+  record.address = before != nullptr ? before->address : peer->address();
   // If no member knows the node, bars its first incarnation, whatever its random half: the node may have run,
   // and written, alone.
   constexpr uint64_t kAnyFirstIncarnation = uint64_t{1} << 32 | 0xFFFFFFFF;
@@ -490,34 +503,37 @@ absl::StatusOr<Proposal> Membership::PlanRemoval(const std::string& node_id, Rem
 
 void Membership::AddMissingRecords(Proposal* proposal) const {
   for (const Peer& peer : peers_) {
-    if (peer.retired || peer.node_id.empty() || RecordOf(peer.node_id) != nullptr) continue;
-    const std::string key = MemberKey(peer.node_id);
+    if (peer.is_retired() || peer.node_id().empty() || RecordOf(peer.node_id()) != nullptr) continue;
+    const std::string key = MemberKey(peer.node_id());
     const bool is_there = std::any_of(proposal->operations.begin(), proposal->operations.end(),
                                       [&](const Operation& operation) { return operation.key == key; });
     if (!is_there)
-      proposal->operations.push_back(RecordOperation(peer.node_id, {MemberState::kMember, peer.address, 0}));
+      proposal->operations.push_back(
+          RecordOperation(peer.node_id(), {MemberState::kMember, peer.address(), 0}));
   }
 }
 
 size_t Membership::CountHolders(const Timestamp& version) const {
   size_t members = data_->DurableAfterCommit().Covers(version) ? 1 : 0;
   for (const Peer& peer : peers_) {
-    if (!peer.retired && peer.durable_version_vector.Covers(version)) ++members;
+    if (!peer.is_retired() && peer.report().durable_version_vector.Covers(version)) ++members;
   }
   return members;
 }
 
 bool Membership::OthersMayKnowMore() const {
   return std::any_of(peers_.begin(), peers_.end(), [&](const Peer& peer) {
-    return !peer.retired && (!peer.answered || data_->state().gc_watermark.IsCoveredBy(peer.version_vector));
+    return !peer.is_retired() &&
+           (!peer.has_answered() || data_->state().gc_watermark.IsCoveredBy(peer.report().version_vector));
   });
 }
 
 std::vector<Membership::Progress> Membership::ProgressOfAll() const {
   std::vector<Progress> members = {{options_.node_id, "", true, &data_->durable()}};
   for (const Peer& peer : peers_) {
-    if (peer.retired) continue;
-    members.push_back({peer.node_id, peer.address, peer.answered, &peer.durable_version_vector});
+    if (peer.is_retired()) continue;
+    members.push_back(
+        {peer.node_id(), peer.address(), peer.has_answered(), &peer.report().durable_version_vector});
   }
   return members;
 }

@@ -16,6 +16,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/types/span.h"
 #include "services/kv/core/data_set.h"
 #include "services/kv/core/group.h"
 #include "services/kv/core/messages.h"
@@ -57,8 +58,9 @@ class Membership {
 
   // Only grows; a peer keeps its index as long as the process runs. Retired peers are not members.
   const std::vector<Peer>& peers() const { return peers_; }
-  // For Sender, which keeps the state of each link.
-  std::vector<Peer>* mutable_peers() { return &peers_; }
+  // For Sender, which drives the link of each peer. REQUIRES: index < peers().size().
+  Peer* mutable_peer(PeerIndex index);
+  absl::Span<Peer> mutable_peers() { return absl::MakeSpan(peers_); }
   size_t count() const;  // Including this node.
   // Whether this node or a peer, even a retired one, has the node id.
   bool IsKnown(const std::string& node_id) const;
@@ -78,8 +80,8 @@ class Membership {
   void DropOwnEntry(const std::string& address);
 
   // Updates what is known about a peer. Returns false, and refuses the peer, if another node answers there.
-  bool Learn(PeerIndex index, const SyncAnswer& answer);
-  // Rejects the peer until a later answer is acceptable.
+  bool AcceptAnswer(PeerIndex index, const SyncAnswer& answer);
+  // Rejects the peer until a later answer is acceptable. REQUIRES: its link is up.
   void Refuse(Peer* peer, std::string why);
 
   // What the peers' answers say about the node's stored incarnation.
@@ -97,7 +99,7 @@ class Membership {
   // Whether a peer denies that this node is a member, and no peer that knows that one accepts it. Two new
   // nodes that list each other accept each other, but that makes neither a member.
   bool IsOutsider() const;
-  // Returns the wall clock in microseconds since 1970, but at most a minute more than the foremost peer's. So
+  // Returns the wall clock in microseconds since 1970, but at most a minute more than any peer's. So
   // one wrong wall clock cannot push the counters of a cluster years ahead.
   uint64_t PlausibleUnixUs() const;
   // Returns the newest incarnation of the node that any member has reported; 0: none.

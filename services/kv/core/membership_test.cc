@@ -16,8 +16,8 @@ class MembershipTest : public testing::PartsTest {
  protected:
   // Lets a peer answer on a new link.
   bool Answer(PeerIndex index, const SyncAnswer& answer) {
-    (*members_.mutable_peers())[index].ResetLink(LinkState::kProbing, "");
-    return members_.Learn(index, answer);
+    members_.mutable_peer(index)->mutable_link()->BecomeUp(group_.now_ms);
+    return members_.AcceptAnswer(index, answer);
   }
   static SyncMessage MessageFrom(const Origin& sender, uint64_t boot_id) {
     SyncMessage message;
@@ -41,7 +41,7 @@ TEST_F(MembershipTest, CountsTwoAddressesOfOneProcessAsOneMember) {
   EXPECT_EQ(members_.count(), 3u);
   EXPECT_FALSE(Answer(1, AnswerOf("B", {})));
   EXPECT_EQ(members_.count(), 2u);
-  EXPECT_TRUE(members_.peers()[1].retired);
+  EXPECT_TRUE(members_.peers()[1].is_retired());
 }
 
 TEST_F(MembershipTest, KeepsMembersWhoseNamesAreSwappedForAWhile) {
@@ -60,7 +60,7 @@ TEST_F(MembershipTest, UnknownAddressDoesNotTakeTheIdOfAKnownMember) {
   ASSERT_TRUE(Answer(1, AnswerOf("C", {})));
   EXPECT_FALSE(Answer(0, AnswerOf("C", {})));
   EXPECT_TRUE(Answer(1, AnswerOf("C", {})));
-  EXPECT_EQ(members_.peers()[0].node_id, "");
+  EXPECT_EQ(members_.peers()[0].node_id(), "");
 }
 
 // Otherwise a node that has received all data from D would still report that it lacks some.
@@ -69,14 +69,14 @@ TEST_F(MembershipTest, RetiredDuplicateDoesNotCountAsRefilling) {
   const SyncAnswer answer = AnswerOf("D", {{kB, 1}});
   ASSERT_TRUE(Answer(2, answer));
   ASSERT_TRUE(Answer(1, answer)) << "an address from --peers takes precedence";
-  ASSERT_TRUE(members_.peers()[2].retired);
+  ASSERT_TRUE(members_.peers()[2].is_retired());
   EXPECT_FALSE(members_.IsRefilling("D"));
 }
 
 TEST_F(MembershipTest, RecordsAddAndRetirePeers) {
   members_.Apply({"D", {MemberState::kMember, "d", 0}}, {1, kB});
   EXPECT_EQ(members_.count(), 4u);
-  EXPECT_EQ(members_.peers().back().address, "d");
+  EXPECT_EQ(members_.peers().back().address(), "d");
   EXPECT_EQ(group_.output.urgency, Urgency::kMustBeStable);
   members_.Apply({"D", {MemberState::kRemoved, "d", 0}}, {2, kB});
   EXPECT_EQ(members_.count(), 3u);

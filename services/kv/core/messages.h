@@ -153,7 +153,7 @@ struct Operation {
   std::string key;
   std::optional<Value> value = {};  // Unset: delete the key.
   uint64_t ttl_ms = 0;              // Time to live. 0: no expiry, unless expires_unix_ms is set.
-  bool lapsed = false;              // See Version.
+  bool replaces_expired = false;    // See Version.
   uint64_t expires_unix_ms = 0;     // Replaces ttl_ms.
   // If set, adds it to the key's integer, and `value` is unset. Without a ttl, the expiry stays.
   std::optional<int64_t> delta = {};

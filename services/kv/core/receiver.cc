@@ -20,8 +20,8 @@ constexpr uint64_t kHeldUnlinkedMs = 2000;
 constexpr uint64_t kLongCatchUpParts = 8;
 
 // Whether a peer may send this system record.
-bool IsSoundRecord(const KeyedVersion& entry, const VersionVector& known) {
-  if (IsLedgerKey(entry.key)) return IsSoundLedgerRecord(entry, known);
+bool IsValidRecord(const KeyedVersion& entry, const VersionVector& known) {
+  if (IsLedgerKey(entry.key)) return IsValidLedgerRecord(entry, known);
   // Records of later software versions are stored and passed on unchanged.
   if (!absl::StartsWith(entry.key, kMemberKeyPrefix)) return true;
   const std::optional<NamedRecord> named = ReadMemberRecord(entry.key, entry.version);
@@ -61,7 +61,7 @@ Refusal CheckContent(const SyncMessage& message, const VersionVector& known) {
     if (timestamp.counter == 0 || timestamp.counter > message.clock.counter) return Refusal::kInvalid;
     if (!IsPlausible(timestamp.origin, known) || timestamp.origin.incarnation == 0) return Refusal::kInvalid;
     if (!CheckStoredKey(entry.key).ok() || !HasValidAmendments(entry.version)) return Refusal::kInvalid;
-    if (IsSystemKey(entry.key) && !IsSoundRecord(entry, known)) return Refusal::kInvalid;
+    if (IsSystemKey(entry.key) && !IsValidRecord(entry, known)) return Refusal::kInvalid;
   }
   return Refusal::kNone;
 }
@@ -86,6 +86,14 @@ bool Receiver::IsCopy(LinkId link, const SyncMessage& message) const {
   return sender.boot_id == message.boot_id && sender.link == link && message.sequence <= sender.sequence;
 }
 
+// The first row that applies decides:
+//
+// | the message                      | fits if                                                         |
+// | is a chunk of a full Sync        | see ReachesFull                                                 |
+// | names its predecessor            | that is the latest merged chunk of the process on this link     |
+// | starts within the version vector | always                                                          |
+// | resumes a catch-up               | earlier chunks of the process, from no newer snapshot, reach it |
+// | is a push                        | never                                                           |
 bool Receiver::Reaches(LinkId link, const VersionVector& version_vector, const SyncMessage& message) const {
   if (message.full) return ReachesFull(link, message);
   const auto it = senders_.find(message.clock.origin.node_id);
@@ -166,7 +174,8 @@ void Receiver::Merged(LinkId link, const SyncMessage& message, uint64_t now_ms) 
   sender.parts = message.last ? 0 : sender.parts + 1;
   sender.merged_ms = now_ms;
   if (message.last) {
-    sender.to = sender.reached = VersionVector();
+    sender.to = VersionVector();
+    sender.reached = VersionVector();
     return;
   }
   sender.to.RaiseAll(message.to);

@@ -19,8 +19,9 @@ constexpr uint8_t kHasAmendments = 0x08;
 constexpr uint8_t kHasRequest = 0x10;
 constexpr uint8_t kExpires = 0x20;
 constexpr uint8_t kHasArrival = 0x40;
-constexpr uint8_t kLapsed = 0x80;
-constexpr uint8_t kKnownFlags = kKindMask | kHasAmendments | kHasRequest | kExpires | kHasArrival | kLapsed;
+constexpr uint8_t kReplacesExpired = 0x80;
+constexpr uint8_t kKnownFlags =
+    kKindMask | kHasAmendments | kHasRequest | kExpires | kHasArrival | kReplacesExpired;
 // Flags of a state.
 constexpr uint8_t kRemoved = 0x01;
 constexpr uint8_t kRefilling = 0x02;
@@ -33,7 +34,7 @@ uint8_t FlagsOf(const Version& version) {
   if (version.value) flags = version.value->kind == Value::Kind::kText ? kText : kData;
   if (!version.request.id.empty()) flags |= kHasRequest;
   if (version.expires_unix_ms != 0) flags |= kExpires;
-  if (version.lapsed) flags |= kLapsed;
+  if (version.replaces_expired) flags |= kReplacesExpired;
   if (!version.amendments.empty()) flags |= kHasAmendments;
   return flags;
 }
@@ -157,14 +158,14 @@ absl::StatusOr<Version> DecodeVersion(absl::string_view bytes) {
     version.amendments = decoder.String();
     if (version.amendments.empty() || !HasValidAmendments(version)) return DamagedRecord("version");
   }
-  version.lapsed = (flags & kLapsed) != 0;
+  version.replaces_expired = (flags & kReplacesExpired) != 0;
   const uint8_t kind = flags & kKindMask;
   if (!decoder.ok() || (flags & ~kKnownFlags) != 0 || kind > kData) return DamagedRecord("version");
   if (kind == kTombstone) {
     if (!decoder.Done() || version.expires_unix_ms != 0) return DamagedRecord("version");
     return version;
   }
-  if (version.lapsed) return DamagedRecord("version");
+  if (version.replaces_expired) return DamagedRecord("version");
   version.value = Value{kind == kText ? Value::Kind::kText : Value::Kind::kData, std::string(decoder.rest())};
   return version;
 }

@@ -172,7 +172,7 @@ TEST(RecordTest, ReturnsDataLossForUnknownFlagsAndKinds) {
 TEST(RecordTest, AcceptsTheLapsedFlagOnlyOnTombstones) {
   Version version;
   version.timestamp = {1, kOriginB};
-  version.lapsed = true;
+  version.replaces_expired = true;
   EXPECT_EQ(*DecodeVersion(EncodeVersion(version)), version);
   version.value = Value{Value::Kind::kText, "x"};
   EXPECT_EQ(DecodeVersion(EncodeVersion(version)).status().code(), absl::StatusCode::kDataLoss);

@@ -5,6 +5,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 
 namespace lamppost::kv {
@@ -22,6 +23,16 @@ bool IsPossible(const State& state) {
          state.incarnation >> 32 <= Origin::kGenerationMax &&
          std::all_of(state.version_vector.begin(), state.version_vector.end(),
                      [](const auto& entry) { return entry.first.generation() <= Origin::kGenerationMax; });
+}
+
+// Returns why the node needs a new incarnation, or null.
+const char* WhyNotContinue(const Origin& stored, const DataState& data, const Membership::Claims& claims) {
+  if (stored.incarnation == 0)
+    return data.max_write == 0 ? "it has no data yet" : "it was restored from a snapshot";
+  if (data.refilling) return "part of its data is lost";
+  if (claims.is_superseded) return "its peers have writes of the last incarnation that are missing here";
+  if (!claims.is_complete) return "not every peer could be asked about the last incarnation";
+  return nullptr;
 }
 
 // Merges two system records if the winner was written without knowledge of the loser.
@@ -123,7 +134,10 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
   group_.unix_us = unix_us;
   group_.unix_ms = unix_us / 1000;
   group_.now_ms = std::max(group_.now_ms, now_ms);
-  if (std::exchange(is_first_group_, false)) return;
+  if (is_first_group_) {
+    is_first_group_ = false;
+    return;
+  }
   if (!started_ms_) {
     started_ms_ = group_.now_ms;
     data_.LoadTombstoneAges();
@@ -145,10 +159,16 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
   ExpireDue();
 }
 
-// Decides whether the node may continue in its stored incarnation. It may if the store is known to be the
-// latest, or if every peer has answered and none has writes of this incarnation that are missing here.
-// Otherwise the disk may hold an older copy, and the node starts a new incarnation, which is always safe. It
-// also does so if some peers do not answer in time.
+// Decides whether the node may continue in its stored incarnation. If the disk may hold an older copy, the
+// node starts a new incarnation, which is always safe. The first row that applies decides:
+//
+// | case                                                                  | decision        |
+// | the store is complete and the latest, and no other process has the id | continue        |
+// | a peer's final answer is missing, and there is time left              | wait            |
+// | there is no stored incarnation, or part of the data is lost           | new incarnation |
+// | a peer may have writes of the incarnation that are missing here       | new incarnation |
+// | a peer's final answer is missing                                      | new incarnation |
+// | otherwise                                                             | continue        |
 void Replica::DecideIncarnation() {
   const DataState& data = data_.state();
   const Origin stored = node_.stored_origin();
@@ -161,13 +181,7 @@ void Replica::DecideIncarnation() {
   const Membership::Claims claims = members_.ClaimsAbout(stored);
   if (!claims.is_complete && group_.now_ms - *started_ms_ < options_.incarnation_wait_ms) return;
   if (claims.is_duplicate) node_.BecomeDuplicate();
-  const char* const obstacle =
-      stored.incarnation == 0
-          ? (data.max_write == 0 ? "it has no data yet" : "it was restored from a snapshot")
-      : data.refilling       ? "part of its data is lost"
-      : claims.is_superseded ? "its peers have writes of the last incarnation that are missing here"
-      : !claims.is_complete  ? "not every peer could be asked about the last incarnation"
-                             : nullptr;
+  const char* const obstacle = WhyNotContinue(stored, data, claims);
   if (obstacle != nullptr) {
     StartNewIncarnation(obstacle);
   } else {
@@ -330,13 +344,16 @@ void Replica::MergeSiblings() {
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
-  const bool is_first_answer = !peers()[index].answered;
-  if (!members_.Learn(index, answer)) return;
+  LAMPPOST_CHECK(index < peers().size(), "the index names a peer");
+  const bool is_first_answer = !peers()[index].has_answered();
+  if (!members_.AcceptAnswer(index, answer)) return;
   node_.Received(answer, /*has_entries=*/false, Refusal::kNone);
   CompareOwnWrites(std::max(answer.version_vector.At(me()), answer.pending.At(me())));
-  if (ImpliesMembership(answer.refusal) && node_.AcceptedByPeer())
-    StartNewIncarnation("another process had its node id");
-  sender_.FollowUp(index, answer, IsReceiving());
+  if (ImpliesMembership(answer.refusal)) {
+    const bool needs_incarnation = node_.AcceptedByPeer();
+    if (needs_incarnation) StartNewIncarnation("another process had its node id");
+  }
+  sender_.HandleAnswer(index, answer, IsReceiving());
   ConsiderRefusal(peers()[index], answer);
   if (data_.state().filling && members_.IsOutsider()) node_.BecomeNonmember();
   EndFillingIfComplete();
@@ -356,19 +373,22 @@ void Replica::ConsiderRefusal(const Peer& peer, const SyncAnswer& answer) {
     node_.RemovedByPeers();
   }
   // A peer that has not identified all of its own peers may still find this node among them.
-  const bool has_waited = group_.now_ms - peer.linked_ms >= 3 * options_.incarnation_wait_ms;
+  const bool has_waited = group_.now_ms - peer.link().up_since_ms() >= 3 * options_.incarnation_wait_ms;
   if (refusal == Refusal::kNotAMember || (refusal == Refusal::kUnknownMember && has_waited))
     node_.UnknownToPeers();
   // Right after a restart, the previous process still counts as alive for a moment.
-  const uint64_t duplicate_ms = group_.now_ms - peer.duplicate_since_ms;
+  const uint64_t duplicate_ms = group_.now_ms - peer.link().duplicate_since_ms();
   if (refusal == Refusal::kDuplicateNodeId && duplicate_ms >= options_.incarnation_wait_ms / 2)
     node_.BecomeDuplicate();
 }
 
-// Decides whether the removed node has a new disk. A disk is new if it was created after every incarnation
-// that the peer knows (`newest`); the node then waits to be added. A disk with only the node's own writes
-// counts as new once the node's incarnation is above those. Any other disk may hold keys whose tombstones the
-// cluster has collected.
+// Decides whether the removed node has a new disk, with which it can be added again. newest: its newest
+// incarnation that the peer knows.
+//
+// | the disk                         | reaction                                                     |
+// | was created after `newest`       | none: it is new, and the node waits to be added              |
+// | holds only the node's own writes | it counts as created in an incarnation above `newest`        |
+// | holds writes of other nodes      | removed for good: it may have keys whose tombstones are gone |
 void Replica::OnReportedRemoved(uint64_t newest) {
   if (node_.state().removed || node_.state().birth > newest) return;
   if (!data_.HasOnlyOwnWrites()) return BecomeRemoved();
@@ -496,9 +516,11 @@ Output Replica::TakeOutput() {
   CompleteAnswers();
   if (!node_.IsClockReleased()) node_.RenewReservation(group_.output.replies.size());
   data_.WriteTo(&group_.output.batch);
-  if (std::exchange(group_.changes_state, false))
+  if (group_.changes_state) {
     group_.output.batch.Put(Space::kMeta, std::string(kStateKey),
                             EncodeStateOf(node_.state(), data_.state()));
+    group_.changes_state = false;
+  }
   if (node_.tracer()->IsOn()) group_.output.trace = node_.tracer()->Take();
   return std::exchange(group_.output, Output());
 }
@@ -509,7 +531,7 @@ void Replica::CompleteAnswers() {
   group_.output.answers = receiver_.TakeAnswers();
   for (OutgoingAnswer& outgoing : group_.output.answers) {
     SyncAnswer& answer = outgoing.answer;
-    node_.Sign(outgoing.to, /*has_entries=*/false, &answer);
+    node_.Stamp(outgoing.to, /*has_entries=*/false, &answer);
     answer.unix_ms = group_.unix_ms;
     answer.content_hash = data.hash.Total();
     if (answer.buckets) answer.buckets = data.hash.buckets();
@@ -535,15 +557,15 @@ absl::Status Replica::Commit(const Output& output, Storage* storage, Durability 
 }
 
 // While writes are rejected, the searches pause or can wait.
-uint64_t Replica::PatienceMs() const {
-  return data_.IsSearching() && !WriteRefusal() ? 0 : sender_.PatienceMs();
+uint64_t Replica::NextTimeoutMs() const {
+  return data_.IsSearching() && !WriteRefusal() ? 0 : sender_.NextTimeoutMs();
 }
 
 bool Replica::IsFilling() const {
   // Own writes may have hidden that the node is new. Then only the first copy of the peers' data shows it.
   if (data_.HasPartialSync() && !data_.HasCountersOfOthers() && member_count() > 1) return true;
   return data_.state().refilling || (data_.state().filling && member_count() > 1) ||
-         (data_.IsHalfway() && members_.OthersMayKnowMore());
+         (data_.IsBehindGcWatermark() && members_.OthersMayKnowMore());
 }
 
 Readiness Replica::readiness() const {
@@ -555,29 +577,29 @@ Readiness Replica::readiness() const {
 
 bool Replica::Converged() const {
   for (const Peer& peer : peers()) {
-    if (peer.retired) continue;
-    const bool linked = peer.state == LinkState::kLive || peer.state == LinkState::kCatchingUp;
-    if (!linked || group_.now_ms - peer.last_answer_ms > options_.answer_fresh_ms) return false;
-    if (!Agree(peer.version_vector, data_.version_vector()) ||
-        peer.content_hash != data_.state().hash.Total())
+    if (peer.is_retired()) continue;
+    if (!peer.link().IsReplicating() || group_.now_ms - peer.last_answer_ms() > options_.answer_fresh_ms)
+      return false;
+    if (!Agree(peer.report().version_vector, data_.version_vector()) ||
+        peer.report().content_hash != data_.state().hash.Total())
       return false;
   }
   return node_.IsDecided() && !data_.state().refilling;
 }
 
-std::optional<VersionVector> Replica::Obtainable() const {
+std::optional<VersionVector> Replica::ClusterWriteBound() const {
   if (!node_.IsDecided() || IsFilling()) return std::nullopt;
-  VersionVector obtainable = data_.version_vector();
-  obtainable.Raise(me(), UINT64_MAX);
+  VersionVector cluster_write_bound = data_.version_vector();
+  cluster_write_bound.Raise(me(), UINT64_MAX);
   for (const Peer& peer : peers()) {
-    if (peer.retired) continue;
+    if (peer.is_retired()) continue;
     const bool is_known =
-        members_.IsAnswering(peer) && peer.state != LinkState::kRefused && peer.incarnation != 0;
+        members_.IsAnswering(peer) && peer.link().state() != LinkState::kRefused && peer.incarnation() != 0;
     if (!is_known || peer.IsRefilling()) return std::nullopt;
-    obtainable.RaiseAll(peer.Known());
-    obtainable.Raise(peer.origin(), UINT64_MAX);
+    cluster_write_bound.RaiseAll(peer.Known());
+    cluster_write_bound.Raise(peer.origin(), UINT64_MAX);
   }
-  return obtainable;
+  return cluster_write_bound;
 }
 
 }  // namespace lamppost::kv

@@ -65,15 +65,15 @@ class Replica {
   // since 1970, which may jump.
   void Begin(uint64_t now_ms, uint64_t unix_us);
 
-  // Applies a client's write that has passed CheckProposal. The reply is in the next output. If the write
+  // Applies a client's write. The reply is in the next output. If the write
   // asks for several replicas, the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
-  // REPLICAS_PENDING; the write stays valid).
+  // REPLICAS_PENDING; the write stays valid). REQUIRES: it has passed CheckProposal.
   void Propose(Proposal proposal);
   // Ends all waits for other members. Their writes are answered with the replicas known so far.
   void EndReplicaWaits() { held_replies_.EndWaits(); }
 
   // Events of the link to a peer. Discard an answer that arrives after LinkDown, because it may be meant for
-  // a previous process.
+  // a previous process. REQUIRES: peer < peers().size().
   void LinkUp(PeerIndex peer) { sender_.LinkUp(peer); }
   void LinkDown(PeerIndex peer, std::string why) { sender_.LinkDown(peer, std::move(why)); }
   void ReceiveAnswer(PeerIndex peer, const SyncAnswer& answer);
@@ -110,7 +110,7 @@ class Replica {
 
   // Returns how long the next group may wait for inputs: 0 if there is work to continue, such as the next
   // chunk for a peer, and a few milliseconds while new writes are being collected.
-  uint64_t PatienceMs() const;
+  uint64_t NextTimeoutMs() const;
 
   // For status, tests and the driver. Call these between groups.
   const ReplicaOptions& options() const { return options_; }
@@ -142,7 +142,7 @@ class Replica {
   // Returns up to which counter the members together have, or will have, the writes of each incarnation. The
   // present incarnations can still write, so their counters are UINT64_MAX. Unset if a member has not
   // answered recently or lacks part of its data, because it may have further writes.
-  std::optional<VersionVector> Obtainable() const;
+  std::optional<VersionVector> ClusterWriteBound() const;
   uint64_t Stable() const { return members_.Stable(); }
   bool Converged() const;
   // No value expires earlier; 0: unknown.

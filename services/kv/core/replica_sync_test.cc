@@ -144,7 +144,7 @@ TEST_F(InterruptedFullSyncTest, ResumesWhereItStopped) {
   cluster_.Crash(1, testing::Notice::kAtOnce);
   cluster_.ExchangeDisk(1, std::make_unique<MemoryStorage>());
   ASSERT_TRUE(cluster_.Start(1).ok());
-  const auto reached = [this] { return cluster_.replica(0).peers()[0].full.reached; };
+  const auto reached = [this] { return cluster_.replica(0).peers()[0].link().full_sync().reached(); };
   DeliverUntil([&] { return !reached().empty(); });
   ASSERT_EQ(reached(), "b") << "B has answered the first message";
 

@@ -244,16 +244,17 @@ TEST_F(ReplicaAcksTest, ObtainableIsUnlimitedOnlyForCurrentIncarnations) {
   Settle();
   const Origin first_incarnation = cluster_.replica(1).me();
   const uint64_t written = cluster_.replica(0).version_vector().At(first_incarnation);
-  ASSERT_TRUE(cluster_.replica(0).Obtainable().has_value());
-  EXPECT_EQ(cluster_.replica(0).Obtainable()->At(first_incarnation), UINT64_MAX);
+  ASSERT_TRUE(cluster_.replica(0).ClusterWriteBound().has_value());
+  EXPECT_EQ(cluster_.replica(0).ClusterWriteBound()->At(first_incarnation), UINT64_MAX);
   cluster_.Crash(1, testing::Notice::kAtOnce);
-  EXPECT_FALSE(cluster_.replica(0).Obtainable().has_value()) << "B may have more writes of this incarnation";
+  EXPECT_FALSE(cluster_.replica(0).ClusterWriteBound().has_value())
+      << "B may have more writes of this incarnation";
   cluster_.ExchangeDisk(1, std::make_unique<MemoryStorage>());
   ASSERT_TRUE(cluster_.Start(1).ok());
   Settle();
-  ASSERT_TRUE(cluster_.replica(0).Obtainable().has_value());
-  EXPECT_EQ(cluster_.replica(0).Obtainable()->At(first_incarnation), written);
-  EXPECT_EQ(cluster_.replica(0).Obtainable()->At(cluster_.replica(1).me()), UINT64_MAX);
+  ASSERT_TRUE(cluster_.replica(0).ClusterWriteBound().has_value());
+  EXPECT_EQ(cluster_.replica(0).ClusterWriteBound()->At(first_incarnation), written);
+  EXPECT_EQ(cluster_.replica(0).ClusterWriteBound()->At(cluster_.replica(1).me()), UINT64_MAX);
 }
 
 // Each write includes the causal context of the version that it replaces, and so the origins that earlier
@@ -372,7 +373,7 @@ TEST_F(ReplicaTest, RejectsAnswersWithInvalidOrigins) {
       replica->LinkUp(0);
       replica->ReceiveAnswer(0, answer);
     });
-    return cluster_.replica(0).peers()[0].state;
+    return cluster_.replica(0).peers()[0].link().state();
   };
   EXPECT_EQ(state_after(valid), LinkState::kCatchingUp);
   for (const Origin& origin : {Origin{"A", uint64_t{UINT32_MAX} << 32}, Origin{"", 1}, Origin{"no good", 1},
@@ -385,7 +386,7 @@ TEST_F(ReplicaTest, RejectsAnswersWithInvalidOrigins) {
     EXPECT_EQ(state_after(forged), LinkState::kRefused) << origin.node_id;
   }
   EXPECT_EQ(cluster_.replica(0).me().incarnation, incarnation);
-  EXPECT_EQ(cluster_.replica(0).peers()[0].node_id, "B");
+  EXPECT_EQ(cluster_.replica(0).peers()[0].node_id(), "B");
 }
 
 // A group may contain a record that needs a correction, followed by a more complete record. The correction
@@ -478,7 +479,7 @@ TEST_F(ReplicaTest, FollowsAPeersClockJustBelowItsOwnLimit) {
     SyncMessage greeting;
     greeting.clock = {cluster_.replica(0).state().clock_limit - below, cluster_.replica(1).me()};
     greeting.cluster = "test";
-    greeting.boot_id = cluster_.replica(0).peers()[0].boot_id;
+    greeting.boot_id = cluster_.replica(0).peers()[0].report().boot_id;
     cluster_.Receive(0, {Packet{1, 0, cluster_.LinkOf(1, 0), greeting}});
     EXPECT_GE(recorder_.last_answer.clock.counter, greeting.clock.counter);
   }
@@ -588,7 +589,7 @@ TEST_F(ReplicaTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
   Settle();
   const auto sound = DecodeVersion(cluster_.disk(0).Get(Space::kData, "sound")->value_or(""));
   EXPECT_FALSE(sound.ok() && sound->value) << "the expired value must be a tombstone or gone";
-  EXPECT_GT(cluster_.replica(0).PatienceMs(), 0u) << "no work must be left";
+  EXPECT_GT(cluster_.replica(0).NextTimeoutMs(), 0u) << "no work must be left";
 }
 
 // Otherwise the driver would run one group after the other until there is space again.
@@ -607,9 +608,9 @@ TEST_F(ReplicaTest, UnfinishedExpiryWaitsWhileWritesAreRejected) {
   }
   cluster_.Advance(250);
   cluster_.Run(0, [](Replica* replica) { replica->RefuseWrites(absl::ResourceExhaustedError("disk full")); });
-  EXPECT_GT(cluster_.replica(0).PatienceMs(), 0u);
+  EXPECT_GT(cluster_.replica(0).NextTimeoutMs(), 0u);
   cluster_.Run(0, [](Replica* replica) { replica->RefuseWrites(std::nullopt); });
-  EXPECT_EQ(cluster_.replica(0).PatienceMs(), 0u) << "the next group continues";
+  EXPECT_EQ(cluster_.replica(0).NextTimeoutMs(), 0u) << "the next group continues";
 }
 
 // A peer must get the same version in a live push as later from the store.
@@ -779,7 +780,7 @@ TEST(ReplicaOpenTest, RejectsStatesWithImpossibleCountersOrIncarnations) {
 TEST_F(ReplicaTest, BirthRemainsTheFirstIncarnation) {
   const uint64_t birth = cluster_.replica(0).state().birth;
   EXPECT_EQ(birth, cluster_.replica(0).me().incarnation);
-  EXPECT_EQ(cluster_.replica(1).peers()[0].birth, birth);
+  EXPECT_EQ(cluster_.replica(1).peers()[0].report().birth, birth);
   cluster_.Crash(0, testing::Notice::kAtOnce);
   cluster_.Crash(1, testing::Notice::kAtOnce);
   ASSERT_TRUE(cluster_.Start(0).ok());

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/storage/storage.h"
 
@@ -69,9 +70,12 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag
 }
 
 void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
-  if (!by_id_.emplace(request.tag.id, request).second) return;
+  LAMPPOST_CHECK(!request.tag.id.empty(), "only writes with a request id are recorded");
+  const bool is_new = by_id_.emplace(request.tag.id, request).second;
+  if (!is_new) return;
   batch->Put(Space::kRequests, NumberKey(next_number_), EncodeRequest(request));
-  QueueOf(request).emplace_back(next_number_++, request.tag.id);
+  QueueOf(request).emplace_back(next_number_, request.tag.id);
+  ++next_number_;
   while (own_.size() + replicated_.size() > entries_max_) {
     Queue& longer = own_.size() > replicated_.size() ? own_ : replicated_;
     batch->Remove(Space::kRequests, NumberKey(longer.front().first));

@@ -39,7 +39,7 @@ class RequestTable {
   // was used for another write.
   std::optional<absl::StatusOr<WriteResult>> Replay(const RequestTag& tag) const;
 
-  // Stores a new request id, and drops an old one if there are too many.
+  // Stores a new request id, and drops an old one if there are too many. REQUIRES: the id is not empty.
   void Record(const RequestRecord& request, WriteBatch* batch);
 
   size_t size() const { return by_id_.size(); }

@@ -4,6 +4,7 @@
 #include <optional>
 #include <utility>
 
+#include "services/common/check.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 
@@ -25,6 +26,7 @@ void Salvage::NextStep() {
 }
 
 absl::StatusOr<bool> Salvage::Next(WriteBatch* batch) {
+  LAMPPOST_CHECK(batch->empty(), "each step of a salvage gets an empty batch");
   while (batch->empty() && step_ != Step::kDone) {
     absl::Status status;
     switch (step_) {
@@ -63,7 +65,8 @@ absl::Status Salvage::Begin(WriteBatch* batch) {
     if (absl::StatusOr<State> state = DecodeState(**state_bytes); state.ok()) state_ = *std::move(state);
   }
   state_.version_vector = VersionVector();
-  state_.keys = state_.tombstones = 0;
+  state_.keys = 0;
+  state_.tombstones = 0;
   state_.hash = ContentHash();
   state_.refilling = true;
   batch->Put(Space::kMeta, std::string(kFormatKey), std::to_string(kFormatVersion));
@@ -109,7 +112,10 @@ void Salvage::Count(const std::string& key, const Version& version, WriteBatch* 
   if (version.expires_unix_ms != 0) {
     batch->Put(Space::kExpiries, EncodeExpiryKey(timestamp.origin.node_id, version.expires_unix_ms, key), "");
   }
-  if (!IsSystemKey(key)) ++(version.IsTombstone() ? state_.tombstones : state_.keys);
+  if (!IsSystemKey(key)) {
+    uint64_t& count = version.IsTombstone() ? state_.tombstones : state_.keys;
+    ++count;
+  }
   if (const auto part = ContentHash::PartOf(key, version)) state_.hash.Add(key, *part);
   state_.max_write = std::max(state_.max_write, timestamp.counter);
   state_.clock_limit = std::max(state_.clock_limit, timestamp.counter);

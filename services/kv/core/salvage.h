@@ -35,9 +35,9 @@ class Salvage {
   // The store must outlive this object.
   explicit Salvage(const Store* store) : store_(store) {}
 
-  // Puts the next changes, a bounded number, into `batch`, which must be empty. Commit it before the next
-  // call. Returns false, with an empty batch, at the end. DATA_LOSS: the owner of the data is unknown, or the
-  // store is unreadable.
+  // Puts the next changes, a bounded number, into `batch`. Commit it before the next call. Returns false,
+  // with an empty batch, at the end. DATA_LOSS: the owner of the data is unknown, or the store is unreadable.
+  // REQUIRES: the batch is empty.
   absl::StatusOr<bool> Next(WriteBatch* batch);
 
   // The number of undecodable records deleted so far.

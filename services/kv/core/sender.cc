@@ -1,10 +1,10 @@
 #include "services/kv/core/sender.h"
 
 #include <algorithm>
-#include <bitset>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 
 namespace lamppost::kv {
 namespace {
@@ -16,13 +16,12 @@ constexpr uint64_t kBacklogWindows = 4;
 // The approximate overhead of an entry besides its key and value, so that the window also limits small ones.
 constexpr uint64_t kEntryOverheadBytes = 64;
 constexpr uint64_t kCausalContextEntryBytes = 4;  // For each origin in the causal context.
-constexpr uint64_t kRepairPauseMaxMs = 60000;
 
 // Moves the entries of a chunk into a message for the peer.
 template <typename Chunk>
 SyncMessage MessageWith(Chunk* chunk, const Peer& peer) {
   SyncMessage message;
-  message.receiver_incarnation = peer.incarnation;
+  message.receiver_incarnation = peer.incarnation();
   message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(chunk->entries));
   message.last = chunk->last;
   return message;
@@ -31,16 +30,15 @@ SyncMessage MessageWith(Chunk* chunk, const Peer& peer) {
 }  // namespace
 
 void Sender::LinkUp(PeerIndex index) {
-  Peer& peer = peers()[index];
-  if (peer.retired) return;
-  peer.ResetLink(LinkState::kProbing, "");
-  peer.linked_ms = group_->now_ms;
+  Peer& peer = *members_->mutable_peer(index);
+  if (peer.is_retired()) return;
+  peer.mutable_link()->BecomeUp(group_->now_ms);
   Send(&peer, SyncMessage(), 0);
 }
 
 void Sender::LinkDown(PeerIndex index, std::string why) {
-  Peer& peer = peers()[index];
-  if (!peer.retired) peer.ResetLink(LinkState::kDown, std::move(why));
+  Peer& peer = *members_->mutable_peer(index);
+  if (!peer.is_retired()) peer.mutable_link()->BecomeDown(std::move(why));
 }
 
 void Sender::Continue(bool is_receiving) {
@@ -56,9 +54,8 @@ void Sender::Continue(bool is_receiving) {
 }
 
 void Sender::Send(Peer* peer, SyncMessage message, uint64_t bytes) {
-  node_->Sign(peer->node_id, !EntriesOf(message).empty(), &message);
-  message.sequence = ++peer->last_sequence;
-  peer->Sent(bytes, group_->now_ms);
+  node_->Stamp(peer->node_id(), !EntriesOf(message).empty(), &message);
+  message.sequence = peer->mutable_link()->RecordMessage(bytes, group_->now_ms);
   group_->output.messages.push_back({static_cast<PeerIndex>(peer - peers().data()), std::move(message)});
 }
 
@@ -66,35 +63,36 @@ void Sender::Send(Peer* peer, SyncMessage message, uint64_t bytes) {
 void Sender::SendPush(Peer* peer, const Push& push) {
   const Origin self = node_->me();
   SyncMessage message;
-  message.receiver_incarnation = peer->incarnation;
-  message.from = {{self, peer->live_sent}};
+  message.receiver_incarnation = peer->incarnation();
+  message.from = {{self, peer->link().own_sent()}};
   message.to = {{self, push.to}};
   message.entries = push.entries;
-  peer->live_sent = push.to;
   Send(peer, std::move(message), push.bytes);
+  peer->mutable_link()->RecordPush(push.to);
 }
 
 // Sends a message of a catch-up, which names its predecessor.
-void Sender::SendPart(Peer* peer, SyncMessage message, uint64_t bytes) {
-  message.after = peer->round_sequence;
-  peer->catch_up_bytes_sent += bytes;
+void Sender::SendChunk(Peer* peer, SyncMessage message, uint64_t bytes) {
+  message.after = peer->link().last_chunk_sequence();
   Send(peer, std::move(message), bytes);
-  peer->round_sequence = peer->last_sequence;
+  peer->mutable_link()->RecordChunk(bytes);
 }
 
 // Requests an answer from a peer that was sent nothing for a while. If the peer has been sent all writes of
 // this node, also announces its latest counter.
 void Sender::Heartbeat(Peer* peer) {
-  if (!peer->IsLinked()) return;
-  uint64_t pause_ms = peer->state == LinkState::kRefused ? options_.refused_retry_ms : options_.heartbeat_ms;
+  const OutgoingLink& link = peer->link();
+  if (!link.IsUp()) return;
+  uint64_t pause_ms = link.state() == LinkState::kRefused ? options_.refused_retry_ms : options_.heartbeat_ms;
   if (!node_->IsDecided()) pause_ms = std::min(pause_ms, options_.undecided_retry_ms);
-  if (group_->now_ms - peer->last_sent_ms < pause_ms) return;
-  if (peer->state != LinkState::kLive) return Send(peer, SyncMessage(), 0);
-  const bool has_unsent = !own_writes_.empty() || (!backlog_.empty() && peer->live_sent < backlog_.back().to);
-  SendPush(peer, {nullptr, 0, has_unsent ? peer->live_sent : data_->version_vector().At(node_->me())});
+  if (group_->now_ms - link.window().last_sent_ms() < pause_ms) return;
+  if (!link.IsLive()) return Send(peer, SyncMessage(), 0);
+  const bool has_unsent = !own_writes_.empty() || (!backlog_.empty() && link.own_sent() < backlog_.back().to);
+  SendPush(peer, {nullptr, 0, has_unsent ? link.own_sent() : data_->version_vector().At(node_->me())});
 }
 
 void Sender::Add(std::vector<KeyedVersion> writes) {
+  LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
   for (KeyedVersion& write : writes) {
     const Version& version = write.version;
     own_bytes_ += kEntryOverheadBytes + kCausalContextEntryBytes * version.causal_context.lags().size() +
@@ -106,28 +104,34 @@ void Sender::Add(std::vector<KeyedVersion> writes) {
 }
 
 void Sender::CompletePush() {
-  auto entries = std::make_shared<const std::vector<KeyedVersion>>(std::exchange(own_writes_, {}));
+  LAMPPOST_CHECK(!own_writes_.empty(), "a push in the backlog has writes");
+  backlog_.push_back({std::make_shared<const std::vector<KeyedVersion>>(std::move(own_writes_)), own_bytes_,
+                      data_->version_vector().At(node_->me())});
   backlog_bytes_ += own_bytes_;
-  backlog_.push_back(
-      {std::move(entries), std::exchange(own_bytes_, 0), data_->version_vector().At(node_->me())});
+  own_writes_.clear();
+  own_bytes_ = 0;
 }
 
 // The peers get the collected writes from the store.
 void Sender::StartIncarnation() {
   own_writes_.clear();
   backlog_.clear();
-  own_bytes_ = backlog_bytes_ = 0;
+  own_bytes_ = 0;
+  backlog_bytes_ = 0;
   backlog_start_ = data_->version_vector().At(node_->me());
   RestartCatchUps();
+}
+
+bool Sender::HasRoom(const Peer& peer) const {
+  return peer.link().window().bytes() < options_.window_bytes;
 }
 
 bool Sender::IsPushDue() const {
   if (own_writes_.empty()) return false;
   if (own_bytes_ >= options_.live_gather_bytes) return true;
   if (group_->now_ms - last_push_ms_ >= options_.live_gather_ms) return true;
-  return std::none_of(peers().begin(), peers().end(), [](const Peer& peer) {
-    return peer.state == LinkState::kLive && !peer.in_flight.empty();
-  });
+  return std::none_of(peers().begin(), peers().end(),
+                      [](const Peer& peer) { return peer.link().IsLive() && !peer.link().window().empty(); });
 }
 
 void Sender::PushWrites() {
@@ -136,16 +140,15 @@ void Sender::PushWrites() {
     CompletePush();
   }
   for (Peer& peer : peers()) {
-    if (peer.state != LinkState::kLive) continue;
-    auto push = std::partition_point(backlog_.begin(), backlog_.end(),
-                                     [&](const Push& earlier) { return earlier.to <= peer.live_sent; });
-    for (; push != backlog_.end() && peer.in_flight_bytes < options_.window_bytes; ++push)
-      SendPush(&peer, *push);
+    if (!peer.link().IsLive()) continue;
+    auto push = std::partition_point(backlog_.begin(), backlog_.end(), [&](const Push& earlier) {
+      return earlier.to <= peer.link().own_sent();
+    });
+    for (; push != backlog_.end() && HasRoom(peer); ++push) SendPush(&peer, *push);
   }
   TrimBacklog();
   for (Peer& peer : peers()) {
-    if (peer.state == LinkState::kLive && peer.live_sent < backlog_start_)
-      BeginCatchUp(&peer, StartFor(peer));
+    if (peer.link().IsLive() && peer.link().own_sent() < backlog_start_) BeginCatchUp(&peer, StartFor(peer));
   }
 }
 
@@ -154,8 +157,9 @@ void Sender::PushWrites() {
 void Sender::TrimBacklog() {
   uint64_t sent = UINT64_MAX;
   for (const Peer& peer : peers()) {
-    const bool will_get_pushes = peer.state == LinkState::kLive || peer.round || peer.full.walk;
-    if (will_get_pushes && peer.live_sent >= backlog_start_) sent = std::min(sent, peer.live_sent);
+    const bool will_get_pushes = peer.link().IsLive() || peer.link().HasOpenRound();
+    if (will_get_pushes && peer.link().own_sent() >= backlog_start_)
+      sent = std::min(sent, peer.link().own_sent());
   }
   const uint64_t bytes_max = kBacklogWindows * options_.window_bytes;
   while (!backlog_.empty() && (backlog_.front().to <= sent || backlog_bytes_ > bytes_max)) {
@@ -163,14 +167,14 @@ void Sender::TrimBacklog() {
     backlog_bytes_ -= backlog_.front().bytes;
     backlog_.pop_front();
   }
+  LAMPPOST_CHECK(!backlog_.empty() || backlog_bytes_ == 0, "an empty backlog has no bytes");
 }
 
-uint64_t Sender::PatienceMs() const {
+uint64_t Sender::NextTimeoutMs() const {
   const bool can_send = std::any_of(peers().begin(), peers().end(), [&](const Peer& peer) {
-    const bool catches_up =
-        peer.state == LinkState::kCatchingUp && (peer.round || peer.wanted || peer.full.walk);
-    return (catches_up || peer.divergence.IsBeingRepaired()) && !peer.IsReading() &&
-           peer.in_flight_bytes < options_.window_bytes && node_->IsDecided();
+    const OutgoingLink& link = peer.link();
+    const bool has_chunks = link.state() == LinkState::kCatchingUp || link.repair().IsRunning();
+    return has_chunks && !link.IsReading() && HasRoom(peer) && node_->IsDecided();
   });
   if (can_send) return 0;
   if (own_writes_.empty()) return UINT64_MAX;
@@ -178,41 +182,44 @@ uint64_t Sender::PatienceMs() const {
   return options_.live_gather_ms - std::min(waited_ms, options_.live_gather_ms);
 }
 
-void Sender::FollowUp(PeerIndex index, const SyncAnswer& answer, bool is_receiving) {
-  Peer& peer = peers()[index];
-  const bool other_incarnation = answer.clock.origin.incarnation != peer.incarnation;
-  peer.incarnation = answer.clock.origin.incarnation;
-  if (ImpliesMembership(answer.refusal)) peer.duplicate_since_ms = 0;
+// | refusal in the answer  | condition                             | the link                           |
+// | none                   | the peer has no incarnation yet       | stays; a later greeting asks again |
+// | none                   | not replicating, or a new incarnation | begins a catch-up                  |
+// | gap, other incarnation | the peer has no incarnation yet       | probes                             |
+// | gap, other incarnation | the first such answer                 | rewinds and begins a catch-up      |
+// | busy                   | the first such answer                 | postpones its catch-up             |
+// | fenced                 |                                       | stays; Replica reacts              |
+// | sender unknown         | the connection is new                 | probes                             |
+// | any other              |                                       | is refused                         |
+//
+// All messages in flight meet the same gap or the same busy peer, so only the first of these answers counts.
+void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_receiving) {
+  Peer& peer = *members_->mutable_peer(index);
+  OutgoingLink& link = *peer.mutable_link();
+  const bool is_new_incarnation = answer.clock.origin.incarnation != peer.incarnation();
+  peer.AdoptIncarnation(answer.clock.origin.incarnation);
+  if (ImpliesMembership(answer.refusal)) link.ClearDuplicate();
   switch (answer.refusal) {
     case Refusal::kNone:
-      if (peer.state == LinkState::kProbing || peer.state == LinkState::kRefused || other_incarnation) {
-        if (peer.incarnation == 0) break;  // The peer is still deciding; a later greeting learns the result.
-        if (other_incarnation) peer.covered = VersionVector();
+      if (peer.incarnation() != 0 && (!link.IsReplicating() || is_new_incarnation)) {
+        if (is_new_incarnation) link.ForgetCovered();
         BeginCatchUp(&peer, StartFor(peer));
       }
-      break;
+      if (answer.buckets && IsComparable(peer, is_receiving)) CompareBuckets(&peer, answer);
+      return;
     case Refusal::kGap:
     case Refusal::kOtherIncarnation:
-      if (peer.incarnation == 0) {
-        peer.state = LinkState::kProbing;
-        return;
-      }
-      // Every message in flight is answered with the same gap. Reacts only to the first answer.
-      if (answer.sequence >= peer.restart_sequence || other_incarnation) {
-        peer.state = LinkState::kProbing;
-        peer.covered = VersionVector();
-        // If nothing was accepted since the full Sync was resumed, resuming it again is pointless.
-        if (!peer.full.moved) peer.full.is_resumable = false;
-        BeginCatchUp(&peer, StartFor(peer));
-      }
-      return;
+      if (peer.incarnation() == 0) return link.BecomeProbing();
+      if (link.IsStale(answer.sequence) && !is_new_incarnation) return;
+      link.RewindAfterGap();
+      return BeginCatchUp(&peer, StartFor(peer));
     case Refusal::kBusy:
-      if (answer.sequence < peer.restart_sequence) return;
-      if (peer.detail != ToString(answer.refusal))
-        group_->Note(absl::StrCat("peer ", peer.node_id, ": ", ToString(answer.refusal)));
-      Postpone(&peer, ToString(answer.refusal));
-      peer.covered = VersionVector();
-      peer.restart_sequence = peer.last_sequence + 1;
+      if (link.IsStale(answer.sequence)) return;
+      if (link.detail() != ToString(answer.refusal))
+        group_->Note(absl::StrCat("peer ", peer.node_id(), ": ", ToString(answer.refusal)));
+      link.Postpone(ToString(answer.refusal));
+      link.ForgetCovered();
+      link.IgnoreAnswersInFlight();
       return;
     case Refusal::kFenced:
       return;
@@ -220,50 +227,38 @@ void Sender::FollowUp(PeerIndex index, const SyncAnswer& answer, bool is_receivi
     case Refusal::kNotAMember:
     case Refusal::kNotAtAddress:
       // A peer learns through its own link which process this is, which takes a moment after a start.
-      if (group_->now_ms - peer.linked_ms < options_.incarnation_wait_ms) {
-        peer.state = LinkState::kProbing;
-        return;
-      }
+      if (group_->now_ms - link.up_since_ms() < options_.incarnation_wait_ms) return link.BecomeProbing();
       return members_->Refuse(&peer, ToString(answer.refusal));
     case Refusal::kDuplicateNodeId:
-      if (peer.duplicate_since_ms == 0) peer.duplicate_since_ms = group_->now_ms;
+      link.RecordDuplicate(group_->now_ms);
       [[fallthrough]];
     default:
       return members_->Refuse(&peer, ToString(answer.refusal));
   }
-  if (answer.buckets && IsComparable(peer, is_receiving)) CompareBuckets(&peer, answer);
 }
 
 // Returns where a catch-up of this peer begins: after everything that the peer has acknowledged or been sent
 // on this link.
 VersionVector Sender::StartFor(const Peer& peer) const {
-  VersionVector start = peer.version_vector;
-  start.RaiseAll(peer.progress);
-  start.RaiseAll(peer.covered);
-  if (peer.state == LinkState::kLive) start.Raise(node_->me(), peer.live_sent);
+  VersionVector start = peer.report().version_vector;
+  start.RaiseAll(peer.report().progress);
+  start.RaiseAll(peer.link().covered());
+  if (peer.link().IsLive()) start.Raise(node_->me(), peer.link().own_sent());
   return start;
 }
 
 // Uses a full Sync if the peer may hold deleted keys. A removed node sends nothing: the peer may not know
 // about the removal yet, but the other members would reject this data.
 void Sender::BeginCatchUp(Peer* peer, VersionVector start) {
-  if (node_->state().removed) return Postpone(peer, "this node was removed");
-  if (NeedsFull(*peer)) return peer->BeginFullSync();
-  peer->BeginCatchUp(std::move(start));
+  if (node_->state().removed) return peer->mutable_link()->Postpone("this node was removed");
+  if (NeedsFull(*peer)) return peer->mutable_link()->BeginFullSync();
+  peer->mutable_link()->BeginCatchUp(std::move(start));
 }
 
 void Sender::RestartCatchUps() {
   for (Peer& peer : peers()) {
-    if (peer.state == LinkState::kLive || peer.state == LinkState::kCatchingUp)
-      BeginCatchUp(&peer, peer.version_vector);
+    if (peer.link().IsReplicating()) BeginCatchUp(&peer, peer.report().version_vector);
   }
-}
-
-// A later greeting checks whether there is something to send.
-void Sender::Postpone(Peer* peer, std::string why) {
-  peer->StopCatchUp();
-  peer->state = LinkState::kProbing;
-  peer->detail = std::move(why);
 }
 
 // Lets the driver read the next chunk while it processes other groups.
@@ -277,39 +272,38 @@ void Sender::ReadInBackground(ReadAhead<Scan>* scan) {
 // The first chunk of a round is always read here. If it is also the last one, no write can come in between,
 // and the peer becomes live.
 void Sender::ContinueCatchUp(Peer* peer) {
-  if (peer->state != LinkState::kCatchingUp || peer->IsReading()) return;
-  if (peer->in_flight_bytes >= options_.window_bytes) return;
-  if (peer->sends_all) return ContinueFull(peer);
-  if (!peer->round) {
-    if (!peer->wanted) return;
+  OutgoingLink& link = *peer->mutable_link();
+  if (link.state() != LinkState::kCatchingUp || link.IsReading() || !HasRoom(*peer)) return;
+  if (link.IsFullSync()) return ContinueFull(peer);
+  if (!link.HasOpenRound()) {
     // The GC watermark may have risen since the catch-up was requested.
     if (NeedsFull(*peer)) return BeginCatchUp(peer, {});
     if (data_->state().refilling && data_->HasReplacedOwn())
-      return Postpone(peer, "this node has lost data and is copying it from a peer");
+      return link.Postpone("this node has lost data and is copying it from a peer");
     // Partially synced versions are included once. Otherwise, with many of them and a steady load, each round
     // would repeat them and cause another round.
-    const bool has_partial = peer->follows_round && peer->round_partial == data_->partial_merged();
-    peer->round.emplace(OpenRound(*std::move(peer->wanted), !has_partial));
-    peer->wanted.reset();
-    if (!has_partial) peer->round_sequence = 0;
-    peer->round_partial = data_->state().refilling ? 0 : data_->partial_merged();
-    peer->live_sent = peer->round->scan().to().At(node_->me());
+    const bool has_partial = link.HasJustSentPartial(data_->partial_merged());
+    link.OpenRound({.scan = ScanFrom(link.NextRoundStart(), /*sends_partial=*/!has_partial),
+                    .partial = data_->state().refilling ? 0 : data_->partial_merged(),
+                    .extends_previous = has_partial},
+                   node_->me());
   }
-  absl::StatusOr<CatchUp::Chunk> chunk = peer->round->Next(options_.chunk_bytes);
+  ReadAhead<CatchUp>* const round = link.round_scan();
+  absl::StatusOr<CatchUp::Chunk> chunk = round->Next(options_.chunk_bytes);
   if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
   SyncMessage message = MessageWith(&*chunk, *peer);
   message.from = std::move(chunk->from);
-  message.to = peer->round->scan().to();
+  message.to = round->scan().to();
   message.progress = chunk->progress;
   const VersionVector to = message.to;
-  SendPart(peer, std::move(message), chunk->bytes);
-  if (chunk->last) return FinishRound(peer, to);
-  if (peer->TakeBackgroundRead()) ReadInBackground(&*peer->round);
+  SendChunk(peer, std::move(message), chunk->bytes);
+  if (chunk->last) return FinishRound(&link, to);
+  if (link.TakeBackgroundRead()) ReadInBackground(round);
 }
 
 // At the start of a group, the store contains exactly what is committed. Only this node's idle counter may
 // have changed, which does not concern any entries. A refilling node can only send its own writes.
-std::unique_ptr<CatchUp> Sender::OpenRound(VersionVector from, bool sends_partial) const {
+std::unique_ptr<CatchUp> Sender::ScanFrom(VersionVector from, bool sends_partial) const {
   VersionVector to = data_->version_vector();
   CatchUpOptions options;
   if (data_->state().refilling) {
@@ -325,21 +319,16 @@ std::unique_ptr<CatchUp> Sender::OpenRound(VersionVector from, bool sends_partia
 
 // The peer gets the writes that were committed meanwhile from the backlog or, if it no longer contains all of
 // them, in another round.
-void Sender::FinishRound(Peer* peer, const VersionVector& to) {
-  peer->round.reset();
-  peer->partial_sent = peer->round_partial;
-  if (peer->live_sent < backlog_start_) {
-    peer->wanted = to;
-    peer->follows_round = true;
-    peer->sends_all = false;
-    return;
+void Sender::FinishRound(OutgoingLink* link, const VersionVector& to) const {
+  if (link->own_sent() < backlog_start_) {
+    link->BeginNextRound(to);
+  } else {
+    link->BecomeLive();
   }
-  peer->state = LinkState::kLive;
-  peer->relay_mark = VersionVector();
 }
 
 void Sender::GiveUpReading(Peer* peer, const absl::Status& why) {
-  group_->Note(absl::StrCat("cannot read the data for peer ", peer->node_id, ": ", why.message()));
+  group_->Note(absl::StrCat("cannot read the data for peer ", peer->node_id(), ": ", why.message()));
   members_->Refuse(peer, std::string(why.message()));
 }
 
@@ -347,35 +336,43 @@ void Sender::GiveUpReading(Peer* peer, const absl::Status& why) {
 // that this node had one period ago, and has received none of that origin since then, the origin may be down
 // or disconnected.
 void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
-  if (peer->state != LinkState::kLive || peer->relay_due_ms > group_->now_ms) return;
-  if (data_->state().refilling || peer->divergence.IsBeingRepaired()) return;
-  peer->relay_due_ms = group_->now_ms + options_.relay_ms;
+  const OutgoingLink& link = peer->link();
+  const RelayCheck& previous = link.relay_check();
+  if (!link.IsLive() || previous.next_ms > group_->now_ms) return;
+  if (data_->state().refilling || link.repair().IsRunning()) return;
   bool lacks = false;
-  for (const auto& [origin, counter] : peer->relay_mark) {
+  for (const auto& [origin, counter] : previous.own) {
     if (origin == node_->me()) continue;
-    const uint64_t known = peer->version_vector.At(origin);
+    const uint64_t known = peer->report().version_vector.At(origin);
     // For this node's own previous incarnations, `pending` also includes partially synced writes, which no
     // node may be sending.
-    const bool is_catching_up = origin.node_id != options_.node_id && peer->pending.At(origin) > known;
-    const bool is_receiving_them = is_catching_up || known > peer->relay_known.At(origin);
-    lacks |= std::max(known, peer->covered.At(origin)) < counter && !is_receiving_them;
+    const bool is_catching_up =
+        origin.node_id != options_.node_id && peer->report().pending.At(origin) > known;
+    const bool is_receiving_them = is_catching_up || known > previous.peer.At(origin);
+    lacks |= std::max(known, link.covered().At(origin)) < counter && !is_receiving_them;
   }
   // Versions that no version vector covers are invisible in the comparison above.
-  lacks |= data_->HasPartialSync() && peer->partial_sent < data_->partial_merged() && !is_receiving;
-  peer->relay_mark = data_->version_vector();
-  peer->relay_known = peer->version_vector;
+  lacks |= data_->HasPartialSync() && link.partial_sent() < data_->partial_merged() && !is_receiving;
+  peer->mutable_link()->RecordRelayCheck(
+      {data_->version_vector(), peer->report().version_vector, group_->now_ms + options_.relay_ms});
   if (lacks) BeginCatchUp(peer, StartFor(*peer));
 }
 
-// A peer whose version vector is below the GC watermark may hold deleted keys. A peer with an empty version
-// vector has lost part of its data, so its contents are unreliable.
+// The first row that applies decides:
+//
+// | case                                                  | full Sync | why                                |
+// | this node is refilling                                | no        | it can send only its own writes    |
+// | a full Sync on this link covers the GC watermark      | no        | the peer has just been sent all    |
+// | no full Sync yet, and the peer's vector is empty      | yes       | the peer's contents are unreliable |
+// | the peer's vector and `covered` miss the GC watermark | yes       | the peer may hold deleted keys     |
+// | otherwise                                             | no        | tombstones carry all deletions     |
 bool Sender::NeedsFull(const Peer& peer) const {
   if (data_->state().refilling) return false;
-  // The peer has just been sent everything.
-  if (!peer.covered.empty() && data_->CappedGcWatermark().IsCoveredBy(peer.covered)) return false;
-  if (peer.version_vector.empty() && peer.covered.empty()) return true;
-  VersionVector known = peer.version_vector;
-  known.RaiseAll(peer.covered);
+  const VersionVector& covered = peer.link().covered();
+  if (!covered.empty() && data_->CappedGcWatermark().IsCoveredBy(covered)) return false;
+  if (peer.report().version_vector.empty() && covered.empty()) return true;
+  VersionVector known = peer.report().version_vector;
+  known.RaiseAll(covered);
   return !data_->state().gc_watermark.IsCoveredBy(known);
 }
 
@@ -383,8 +380,8 @@ bool Sender::NeedsFull(const Peer& peer) const {
 // third node may have some. A node that is receiving a full Sync must not send one either, because only part
 // of its store matches its version vector.
 bool Sender::CanSendFull(const Peer& peer) const {
-  if (data_->IsHalfway() && members_->OthersMayKnowMore()) return false;
-  if (!peer.version_vector.empty() || members_->count() == 2) return true;
+  if (data_->IsBehindGcWatermark() && members_->OthersMayKnowMore()) return false;
+  if (!peer.report().version_vector.empty() || members_->count() == 2) return true;
   const VersionVector& known = data_->version_vector();
   return std::any_of(known.begin(), known.end(), [&](const VersionVector::Entry& entry) {
     return entry.first != node_->me() && entry.first != peer.origin();
@@ -392,47 +389,27 @@ bool Sender::CanSendFull(const Peer& peer) const {
 }
 
 void Sender::ContinueFull(Peer* peer) {
-  OutgoingFullSync& full = peer->full;
-  if (!full.walk) {
-    if (!peer->wanted) return;
-    if (!CanSendFull(*peer)) return Postpone(peer, "the peer has lost data that this node does not have");
-    peer->wanted.reset();
-    // If tombstones above `to` have been collected since then, the receiver may have missed these deletions.
-    const bool resumes = full.is_resumable && full.boot_id == peer->boot_id &&
-                         full.incarnation == peer->incarnation &&
-                         data_->CappedGcWatermark().IsCoveredBy(full.to);
-    if (!resumes) {
-      full.to = data_->version_vector();
-      full.partial = data_->partial_merged();
-      full.reached.clear();
-    }
-    full.boot_id = peer->boot_id;
-    full.incarnation = peer->incarnation;
-    full.is_resumable = true;
-    full.moved = false;
-    full.walk.emplace(std::make_unique<FullSync>(data_->Snapshot(), full.reached, FullSync::kAllBuckets));
+  OutgoingLink& link = *peer->mutable_link();
+  OutgoingFullSync& full = *link.mutable_full_sync();
+  if (!full.IsOpen()) {
+    if (!CanSendFull(*peer)) return link.Postpone("the peer has lost data that this node does not have");
     // The snapshot still contains all tombstones that are collected from now on.
-    full.gc_watermark = data_->CappedGcWatermark();
-    peer->round_sequence = 0;
-    peer->round_partial = full.partial;
-    peer->live_sent = full.to.At(node_->me());
+    link.OpenFullSync({.snapshot = data_->Snapshot(),
+                       .version_vector = data_->version_vector(),
+                       .gc_watermark = data_->CappedGcWatermark(),
+                       .partial = data_->partial_merged()},
+                      {.boot_id = peer->report().boot_id, .incarnation = peer->incarnation()}, node_->me());
   }
-  absl::StatusOr<FullSync::Chunk> chunk = full.walk->Next(options_.chunk_bytes);
+  absl::StatusOr<FullSync::Chunk> chunk = full.scan()->Next(options_.chunk_bytes);
   if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
   SyncMessage message = MessageWith(&*chunk, *peer);
-  message.to = full.to;
+  message.to = full.to();
   message.full = chunk->range;
-  message.gc_watermark = full.gc_watermark;
-  SendPart(peer, std::move(message), chunk->bytes);
-  full.sent.push_back({peer->last_sequence, chunk->range.end, chunk->last});
-  if (!chunk->last) {
-    if (peer->TakeBackgroundRead()) ReadInBackground(&*full.walk);
-    return;
-  }
-  ++peer->full_syncs_sent;
-  peer->covered = full.to;
-  full.walk.reset();
-  FinishRound(peer, full.to);
+  message.gc_watermark = full.gc_watermark();
+  SendChunk(peer, std::move(message), chunk->bytes);
+  full.RecordChunk(link.last_chunk_sequence(), *chunk);
+  if (chunk->last) return FinishRound(&link, full.to());
+  if (link.TakeBackgroundRead()) ReadInBackground(full.scan());
 }
 
 // Repair of different contents. Nodes with the same version vector must hold the same data. If they do not,
@@ -442,88 +419,69 @@ void Sender::ContinueFull(Peer* peer) {
 
 // Whether the content hash in the peer's latest answer must equal this node's.
 bool Sender::IsComparable(const Peer& peer, bool is_receiving) const {
-  if (peer.state != LinkState::kLive || is_receiving || !members_->IsAnswering(peer)) return false;
-  for (const auto& [origin, counter] : peer.pending) {
-    if (origin.node_id != options_.node_id && peer.version_vector.At(origin) < counter) return false;
+  if (!peer.link().IsLive() || is_receiving || !members_->IsAnswering(peer)) return false;
+  for (const auto& [origin, counter] : peer.report().pending) {
+    if (origin.node_id != options_.node_id && peer.report().version_vector.At(origin) < counter) return false;
   }
-  return Agree(peer.version_vector, data_->version_vector());
+  return Agree(peer.report().version_vector, data_->version_vector());
 }
 
 void Sender::ConsiderRepair(Peer* peer, bool is_receiving) {
-  Divergence& divergence = peer->divergence;
-  if (data_->state().refilling || divergence.IsBeingRepaired() || !IsComparable(*peer, is_receiving)) return;
-  if (peer->content_hash == data_->state().hash.Total()) {
-    if (peer->divergent_buckets > 0)
-      group_->Note(absl::StrCat("has the same data as ", peer->node_id, " again"));
-    peer->divergent_buckets = 0;
-    divergence.since_ms = divergence.pause_ms = 0;
-    return;
+  OutgoingRepair& repair = *peer->mutable_link()->mutable_repair();
+  if (data_->state().refilling || repair.IsRunning() || !IsComparable(*peer, is_receiving)) return;
+  if (peer->report().content_hash == data_->state().hash.Total()) {
+    if (repair.divergent_buckets() > 0)
+      group_->Note(absl::StrCat("has the same data as ", peer->node_id(), " again"));
+    return repair.RecordAgreement();
   }
-  if (divergence.since_ms == 0) {
-    divergence.since_ms = group_->now_ms;
-    divergence.due_ms = group_->now_ms + options_.repair_after_ms;
-    return;
-  }
-  if (group_->now_ms < divergence.due_ms) return;
-  divergence.pause_ms =
-      std::min(std::max(2 * divergence.pause_ms, options_.repair_after_ms), kRepairPauseMaxMs);
-  divergence.due_ms = group_->now_ms + divergence.pause_ms;
+  const bool is_due = repair.RecordDifference(group_->now_ms, options_.repair_after_ms);
+  if (!is_due) return;
   SyncMessage greeting;
   greeting.wants_buckets = true;
   Send(peer, std::move(greeting), 0);
 }
 
 void Sender::CompareBuckets(Peer* peer, const SyncAnswer& answer) {
-  if (peer->divergence.IsBeingRepaired()) return;
+  OutgoingRepair& repair = *peer->mutable_link()->mutable_repair();
+  if (repair.IsRunning()) return;
   uint64_t differing = 0;
   for (int bucket = 0; bucket < ContentHash::kBuckets; ++bucket) {
     if ((*answer.buckets)[bucket] != data_->state().hash.buckets()[bucket])
       differing |= uint64_t{1} << bucket;
   }
-  const auto count = static_cast<uint32_t>(std::bitset<64>(differing).count());
-  if (count > 0 && peer->divergent_buckets == 0) {
-    group_->Warn(absl::StrCat("has the same writes as ", peer->node_id, " but different data in ", count,
-                              " of ", ContentHash::kBuckets, " buckets: repairing them"));
+  const bool is_new = differing != 0 && repair.divergent_buckets() == 0;
+  repair.Begin(differing);
+  if (is_new) {
+    group_->Warn(absl::StrCat("has the same writes as ", peer->node_id(), " but different data in ",
+                              repair.divergent_buckets(), " of ", ContentHash::kBuckets,
+                              " buckets: repairing them"));
   }
-  peer->divergent_buckets = count;
-  peer->divergence.buckets = differing;
 }
 
 void Sender::ContinueRepair(Peer* peer) {
-  Divergence& divergence = peer->divergence;
-  if (!divergence.IsBeingRepaired() || peer->state != LinkState::kLive || peer->IsReading()) return;
-  if (peer->in_flight_bytes >= options_.window_bytes) return;
-  if (!divergence.walk) {
-    // At the start of a group, state and store match.
-    divergence.walk.emplace(std::make_unique<FullSync>(data_->Snapshot(), "", divergence.buckets));
-    divergence.from = data_->version_vector();
-    divergence.hash = data_->state().hash;
-  }
-  absl::StatusOr<FullSync::Chunk> chunk = divergence.walk->Next(options_.chunk_bytes);
+  OutgoingRepair& repair = *peer->mutable_link()->mutable_repair();
+  if (!repair.IsRunning() || !peer->link().IsLive() || peer->link().IsReading() || !HasRoom(*peer)) return;
+  // At the start of a group, state and store match.
+  if (!repair.HasScan()) repair.OpenScan(data_->Snapshot(), data_->version_vector(), data_->state().hash);
+  absl::StatusOr<FullSync::Chunk> chunk = repair.scan()->Next(options_.chunk_bytes);
   if (!chunk.ok()) {
     group_->Note(absl::StrCat("cannot read the data to be repaired: ", chunk.status().message()));
-    return divergence.Interrupt();
+    return repair.Interrupt();
   }
-  if (!chunk->last) ReadInBackground(&*divergence.walk);
-  if (!divergence.is_sound) {
+  if (!chunk->last) ReadInBackground(repair.scan());
+  if (!repair.is_verified()) {
     if (!chunk->last) return;
-    const absl::Status status = divergence.walk->scan().Verify(divergence.hash);
-    if (!status.ok()) {
-      group_->output.damage = status;
-      return divergence.Interrupt();
-    }
-    divergence.is_sound = true;
-    return divergence.walk.reset();
+    const absl::Status damage = repair.Verify();
+    if (!damage.ok()) group_->output.damage = damage;
+    return;
   }
   if (!chunk->entries.empty() || chunk->last) {
     SyncMessage message = MessageWith(&*chunk, *peer);
-    message.from = divergence.from;
-    message.repair_buckets = divergence.buckets;
+    message.from = repair.version_vector();
+    message.repair_buckets = repair.buckets();
     Send(peer, std::move(message), chunk->bytes);
   }
-  if (!chunk->last) return;
-  peer->repaired_buckets += std::bitset<64>(divergence.buckets).count();
-  divergence.Interrupt();
+  if (chunk->last) repair.Finish();
 }
 
 }  // namespace lamppost::kv

@@ -16,6 +16,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/types/span.h"
 #include "services/kv/core/data_set.h"
 #include "services/kv/core/group.h"
 #include "services/kv/core/local_node.h"
@@ -39,18 +40,19 @@ class Sender {
   // exactly what the version vector covers. is_receiving: whether this node is receiving a catch-up. It may
   // contain what a comparison with a peer would miss.
   void Continue(bool is_receiving);
-  // Reacts to an answer that Membership::Learn has accepted.
-  void FollowUp(PeerIndex index, const SyncAnswer& answer, bool is_receiving);
+  // Reacts to an answer that has passed Membership::AcceptAnswer.
+  void HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_receiving);
   // Call one of these after this node was removed or has started a new incarnation.
   void RestartCatchUps();
   void StartIncarnation();
 
   // Collects new writes of this node. PushWrites sends them to the peers once they are due.
+  // REQUIRES: the incarnation is decided.
   void Add(std::vector<KeyedVersion> writes);
   void PushWrites();
 
-  // Returns how long the next group may wait for inputs; see Replica::PatienceMs.
-  uint64_t PatienceMs() const;
+  // Returns how long the next group may wait for inputs; see Replica::NextTimeoutMs.
+  uint64_t NextTimeoutMs() const;
 
  private:
   // New writes of this node, for a message to each peer.
@@ -60,23 +62,23 @@ class Sender {
     uint64_t to;  // Together with the earlier pushes, it contains all writes up to this counter.
   };
 
-  std::vector<Peer>& peers() const { return *members_->mutable_peers(); }
+  absl::Span<Peer> peers() const { return members_->mutable_peers(); }
   void Send(Peer* peer, SyncMessage message, uint64_t bytes);
   void SendPush(Peer* peer, const Push& push);
-  void SendPart(Peer* peer, SyncMessage message, uint64_t bytes);
+  void SendChunk(Peer* peer, SyncMessage message, uint64_t bytes);
   void Heartbeat(Peer* peer);
+  bool HasRoom(const Peer& peer) const;
   bool IsPushDue() const;
   void CompletePush();
   void TrimBacklog();
 
   VersionVector StartFor(const Peer& peer) const;
   void BeginCatchUp(Peer* peer, VersionVector start);
-  void Postpone(Peer* peer, std::string why);
   template <typename Scan>
   void ReadInBackground(ReadAhead<Scan>* scan);
   void ContinueCatchUp(Peer* peer);
-  std::unique_ptr<CatchUp> OpenRound(VersionVector from, bool sends_partial) const;
-  void FinishRound(Peer* peer, const VersionVector& to);
+  std::unique_ptr<CatchUp> ScanFrom(VersionVector from, bool sends_partial) const;
+  void FinishRound(OutgoingLink* link, const VersionVector& to) const;
   void GiveUpReading(Peer* peer, const absl::Status& why);
   void ConsiderRelay(Peer* peer, bool is_receiving);
 
@@ -95,9 +97,9 @@ class Sender {
   Membership* const members_;
   Group* const group_;
   std::vector<KeyedVersion> own_writes_;  // Collected for the next push, in this group and earlier ones.
-  uint64_t own_bytes_ = 0;
-  std::deque<Push> backlog_;  // Pushes that some peers have not been sent yet.
-  uint64_t backlog_bytes_ = 0;
+  uint64_t own_bytes_ = 0;                // The approximate size of own_writes_.
+  std::deque<Push> backlog_;              // Pushes that some peers have not been sent yet, the oldest first.
+  uint64_t backlog_bytes_ = 0;            // The sum over backlog_.
   uint64_t backlog_start_ = 0;  // The backlog and own_writes_ contain all writes above this counter.
   uint64_t last_push_ms_ = 0;
 };

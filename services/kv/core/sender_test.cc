@@ -24,9 +24,9 @@ class SenderTest : public testing::PartsTest {
     SyncAnswer answer = AnswerOf("B", version_vector);
     answer.refusal = refusal;
     answer.pending = pending;
-    answer.sequence = peer().last_sequence;
-    ASSERT_TRUE(members_.Learn(0, answer));
-    sender_.FollowUp(0, answer, /*is_receiving=*/false);
+    answer.sequence = peer().link().window().last_sequence();
+    ASSERT_TRUE(members_.AcceptAnswer(0, answer));
+    sender_.HandleAnswer(0, answer, /*is_receiving=*/false);
   }
   // Runs one group with these writes. Returns the messages to B.
   std::vector<SyncMessage> Run(const std::vector<std::string>& writes = {}) {
@@ -67,16 +67,16 @@ TEST_F(SenderTest, SendsMissingWritesFromTheStoreBeforeNewOnes) {
   EXPECT_GT(messages[0].progress, 0u) << "a catch-up";
   EXPECT_EQ(EntriesOf(messages[1]).at(0).key, "new");
   EXPECT_EQ(messages[1].progress, 0u) << "a live push";
-  EXPECT_EQ(peer().state, LinkState::kLive);
+  EXPECT_EQ(peer().link().state(), LinkState::kLive);
 }
 
 TEST_F(SenderTest, StartsACatchUpAfterAGap) {
   Answer({{kB, 1}});
   Run();
   Run({"lost"});
-  ASSERT_EQ(peer().state, LinkState::kLive);
+  ASSERT_EQ(peer().link().state(), LinkState::kLive);
   Answer({{kB, 1}}, Refusal::kGap);
-  EXPECT_EQ(peer().state, LinkState::kCatchingUp);
+  EXPECT_EQ(peer().link().state(), LinkState::kCatchingUp);
   EXPECT_EQ(EntriesOf(Run().at(0)).at(0).key, "lost");
 }
 
@@ -97,10 +97,10 @@ TEST_F(SenderTest, RelaysWritesThatAPeerStillLacksAfterAWhile) {
   const Origin c{"C", uint64_t{1} << 32};
   Answer({{kB, 1}});
   Run();
-  ASSERT_EQ(peer().state, LinkState::kLive);
+  ASSERT_EQ(peer().link().state(), LinkState::kLive);
   data_.RaiseVersionVector({{c, 50}});
   Run();
-  EXPECT_EQ(peer().state, LinkState::kLive);
+  EXPECT_EQ(peer().link().state(), LinkState::kLive);
   group_.now_ms += options_.relay_ms;
   const std::vector<SyncMessage> relay = Run();
   ASSERT_FALSE(relay.empty());
@@ -142,9 +142,9 @@ TEST_F(SenderTest, ReadsALongCatchUpInTheBackground) {
   Answer({{kB, 1}});
   EXPECT_EQ(RunForKey(), "a") << "the first chunk is read at once";
   EXPECT_TRUE(Run({"d"}).empty()) << "the second chunk has not been read";
-  EXPECT_NE(sender_.PatienceMs(), 0u) << "there is nothing to do until then";
+  EXPECT_NE(sender_.NextTimeoutMs(), 0u) << "there is nothing to do until then";
   EXPECT_EQ(Read(), 1u);
-  EXPECT_EQ(sender_.PatienceMs(), 0u);
+  EXPECT_EQ(sender_.NextTimeoutMs(), 0u);
   EXPECT_EQ(RunForKey(), "b");
 }
 
@@ -155,7 +155,7 @@ TEST_F(SenderTest, KeepsSomeNewWritesForASlowPeer) {
   Run();
   EXPECT_EQ(RunForKey({"a"}), "a");
   EXPECT_TRUE(Run({"b"}).empty()) << "the first write has not been answered";
-  EXPECT_EQ(peer().state, LinkState::kLive);
+  EXPECT_EQ(peer().link().state(), LinkState::kLive);
   group_.now_ms += options_.heartbeat_ms;
   const SyncMessage heartbeat = Run().at(0);
   EXPECT_EQ(heartbeat.to, heartbeat.from) << "the peer still lacks the second write";
@@ -164,9 +164,9 @@ TEST_F(SenderTest, KeepsSomeNewWritesForASlowPeer) {
   EXPECT_EQ(EntriesOf(push).at(0).key, "b");
   EXPECT_EQ(push.progress, 0u) << "a live push";
   Run({"c"});
-  EXPECT_EQ(peer().state, LinkState::kLive);
+  EXPECT_EQ(peer().link().state(), LinkState::kLive);
   Run({"d", "e", "f"});
-  EXPECT_EQ(peer().state, LinkState::kCatchingUp) << "the backlog is full";
+  EXPECT_EQ(peer().link().state(), LinkState::kCatchingUp) << "the backlog is full";
   Answer({{kB, 1}});
   EXPECT_EQ(EntriesOf(Run().at(0)).size(), 4u);
 }
@@ -211,9 +211,9 @@ TEST_F(SenderTest, LetsWritesWaitForAPeerThatDoesNotGainOnThem) {
   EXPECT_EQ(next_key({}), "e") << "the third round";
   EXPECT_EQ(Read(), 0u);
   Answer({{kB, 1}});
-  EXPECT_EQ(sender_.PatienceMs(), 0u);
+  EXPECT_EQ(sender_.NextTimeoutMs(), 0u);
   EXPECT_EQ(RunForKey(), "f");
-  EXPECT_EQ(peer().state, LinkState::kLive);
+  EXPECT_EQ(peer().link().state(), LinkState::kLive);
 }
 
 TEST_F(SenderTest, ReleasesTheSnapshotOfAPendingReadWithTheLink) {
@@ -241,7 +241,7 @@ TEST_F(SenderTest, GivesUpACatchUpIfABackgroundReadFails) {
   EXPECT_EQ(RunForKey(), "a");
   EXPECT_EQ(Read(), 1u);
   EXPECT_TRUE(Run().empty());
-  EXPECT_EQ(peer().state, LinkState::kRefused);
+  EXPECT_EQ(peer().link().state(), LinkState::kRefused);
 }
 
 }  // namespace

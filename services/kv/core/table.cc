@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/messages.h"
 
@@ -36,8 +37,10 @@ void VersionCache::Put(std::string key, CachedVersion version) {
 }
 
 void VersionCache::Erase(const std::string& key) {
-  if (young_.erase(key) > 0) young_bytes_ -= std::min(young_bytes_, BytesOf(key));
   old_.erase(key);
+  const size_t erased_bytes = young_.erase(key) * BytesOf(key);
+  LAMPPOST_CHECK(erased_bytes <= young_bytes_, "young_bytes_ counts every key of the young generation");
+  young_bytes_ -= erased_bytes;
 }
 
 // Returns the key's slot. For a cached key, the slot has only the cached fields of the version.
@@ -52,7 +55,8 @@ absl::StatusOr<Table::Slot*> Table::Load(const std::string& key) {
     slot.stored = cached->timestamp;
     slot.stored_is_tombstone = !cached->part;
     slot.part = cached->part;
-    slot.expires = slot.stored_expires = cached->expires_unix_ms;
+    slot.stored_expires = cached->expires_unix_ms;
+    slot.expires = cached->expires_unix_ms;
     slot.is_covered = cached->is_covered;
   } else if (absl::Status status = ReadWhole(&slot); !status.ok()) {
     return status;
@@ -75,7 +79,8 @@ absl::Status Table::ReadWhole(Slot* slot) const {
   if (!version.ok()) return version.status();
   slot->stored = version->timestamp;
   slot->stored_is_tombstone = version->IsTombstone();
-  slot->expires = slot->stored_expires = version->expires_unix_ms;
+  slot->stored_expires = version->expires_unix_ms;
+  slot->expires = version->expires_unix_ms;
   slot->part = ContentHash::PartOf(slot->key, *version);
   slot->now = *std::move(version);
   return absl::OkStatus();
@@ -177,27 +182,27 @@ absl::Status Table::Drop(const std::string& key) {
   return absl::OkStatus();
 }
 
+uint64_t* Table::CountOf(const Slot& slot) {
+  LAMPPOST_CHECK(slot.HasVersion(), "only versions are counted");
+  if (IsSystemKey(slot.key)) return IsTombstone(slot) ? &system_tombstones_ : nullptr;
+  return IsTombstone(slot) ? &state_->tombstones : &state_->keys;
+}
+
 void Table::Discount(const Slot& slot) {
   if (!slot.HasVersion()) return;
   if (slot.part) state_->hash.Remove(slot.key, *slot.part);
-  if (!IsSystemKey(slot.key)) {
-    --(IsTombstone(slot) ? state_->tombstones : state_->keys);
-  } else if (IsTombstone(slot)) {
-    --system_tombstones_;
-  }
+  // The counts come from the disk, so damage can make them too low. That is no reason for an assertion.
+  uint64_t* const count = CountOf(slot);
+  if (count != nullptr && *count > 0) --*count;
 }
 
 void Table::Replace(Slot* slot, Version after) {
   Discount(*slot);
   slot->part = ContentHash::PartOf(slot->key, after);
   if (slot->part) state_->hash.Add(slot->key, *slot->part);
-  if (!IsSystemKey(slot->key)) {
-    ++(after.IsTombstone() ? state_->tombstones : state_->keys);
-  } else if (after.IsTombstone()) {
-    ++system_tombstones_;
-  }
   state_->max_write = std::max(state_->max_write, after.timestamp.counter);
   slot->now = std::move(after);
+  if (uint64_t* const count = CountOf(*slot)) ++*count;
   slot->expires = slot->now->expires_unix_ms;
   if (slot->expires != 0) first_expiry_unix_ms_ = std::min(first_expiry_unix_ms_, slot->expires);
   if (IsSystemKey(slot->key)) changed_system_keys_.push_back(slot->key);

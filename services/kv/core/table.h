@@ -70,8 +70,8 @@ class VersionCache {
 
   const size_t bytes_max_;
   Generation young_;
-  Generation old_;  // Has no key that is in young_.
-  size_t young_bytes_ = 0;
+  Generation old_;          // Has no key that is in young_.
+  size_t young_bytes_ = 0;  // The sum over the keys of young_.
 };
 
 class Table {
@@ -154,6 +154,8 @@ class Table {
 
   absl::StatusOr<Slot*> Load(const std::string& key);
   absl::Status ReadWhole(Slot* slot) const;
+  // Returns the count that includes the slot's present version, or null. REQUIRES: it has a version.
+  uint64_t* CountOf(const Slot& slot);
   // Removes the slot's present version from the counts and the hash.
   void Discount(const Slot& slot);
   // Makes `after` the present version, and updates the counts and the hash.

@@ -71,6 +71,14 @@ TEST_F(TableTest, FindsStagedAndCommittedVersions) {
   EXPECT_EQ(state_.tombstones, 1u);
 }
 
+TEST_F(TableTest, DoesNotWrapADamagedCountAround) {
+  Apply("x", At(1, "one"));
+  Commit();
+  state_.keys = 0;
+  Apply("x", At(2, std::nullopt));
+  EXPECT_EQ(state_.keys, 0u);
+}
+
 TEST_F(TableTest, IgnoresLowerAndEqualVersions) {
   Apply("x", At(5, "five"));
   Commit();

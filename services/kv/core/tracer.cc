@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/kv/core/counter.h"
 #include "services/kv/core/messages.h"
 
@@ -20,9 +21,17 @@ std::string Shortened(const std::string& text) {
 }
 
 std::string ShownOf(const Version& version) {
-  if (!version.value) return version.lapsed ? " expired" : " deleted";
+  if (!version.value) return version.replaces_expired ? " expired" : " deleted";
   if (version.value->kind == Value::Kind::kText) return absl::StrCat(" = ", Shortened(version.value->bytes));
   return absl::StrCat(" = ", version.value->bytes.size(), " bytes");
+}
+
+Carries CarriesOf(const SyncMessage& message) {
+  if (message.IsGreeting()) return Carries::kGreeting;
+  if (message.full) return Carries::kFull;
+  if (message.repair_buckets != 0) return Carries::kRepair;
+  if (message.progress != 0) return Carries::kCatchUp;
+  return EntriesOf(message).empty() ? Carries::kHeartbeat : Carries::kPush;
 }
 
 }  // namespace
@@ -45,15 +54,9 @@ void Describe(const std::vector<KeyedVersion>& entries, TracePoint* point) {
 TracePoint PointOf(const SyncMessage& message) {
   TracePoint point;
   point.counter = message.clock.counter;
-  const bool has_entries = message.entries != nullptr && !message.entries->empty();
-  point.carries = message.IsGreeting()          ? Carries::kGreeting
-                  : message.full                ? Carries::kFull
-                  : message.repair_buckets != 0 ? Carries::kRepair
-                  : message.progress != 0       ? Carries::kCatchUp
-                  : has_entries                 ? Carries::kPush
-                                                : Carries::kHeartbeat;
+  point.carries = CarriesOf(message);
   // A greeting should have no entries, so they are ignored.
-  if (has_entries && point.carries != Carries::kGreeting) Describe(*message.entries, &point);
+  if (!EntriesOf(message).empty() && point.carries != Carries::kGreeting) Describe(*message.entries, &point);
   return point;
 }
 
@@ -84,8 +87,10 @@ void Tracer::Add(TracePoint point) {
 }
 
 Trace Tracer::Happened(TracePoint point) {
+  LAMPPOST_CHECK(IsOn(), "events are recorded only while the node is traced");
   auto vector = std::make_shared<VectorClock>(*vector_);
-  (*vector)[self_] = ++events_;
+  ++events_;
+  (*vector)[self_] = events_;
   vector_ = std::move(vector);
   latest_ = point.counter;
   Add(std::move(point));
@@ -93,6 +98,7 @@ Trace Tracer::Happened(TracePoint point) {
 }
 
 void Tracer::Received(TracePoint point, const Trace& sender_vector) {
+  LAMPPOST_CHECK(IsOn(), "events are recorded only while the node is traced");
   if (sender_vector != nullptr) {
     auto vector = std::make_shared<VectorClock>(*vector_);
     (*vector)[self_] = events_;  // Reserves this process's entry.

@@ -64,11 +64,12 @@ class Tracer {
 
   explicit Tracer(ProcessId self) : self_(std::move(self)) {}
 
-  // Call the functions below only after Start.
   void Start();
   void Stop();
   bool IsOn() const { return vector_ != nullptr; }
 
+  // REQUIRES for all that record or mark an event: IsOn().
+  //
   // Records an event. Returns the vector to send if the event is a sending.
   Trace Happened(TracePoint point);
   // Records the arrival of a message. sender_vector: the vector in the message; null if the sender is not

@@ -56,7 +56,7 @@ TEST(Describe, SummarizesChangesInAShortText) {
   EXPECT_EQ(Described({entry}).detail, "x = 100 bytes");
   entry.version.value.reset();
   EXPECT_EQ(Described({entry}).detail, "x deleted");
-  entry.version.lapsed = true;
+  entry.version.replaces_expired = true;
   EXPECT_EQ(Described({entry}).detail, "x expired");
   // The text must not be cut within a character of several bytes, wherever the limit falls.
   for (size_t before = 0; before < 4; ++before) {

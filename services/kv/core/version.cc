@@ -26,8 +26,8 @@ VersionVector VersionVector::Of(std::vector<Entry> entries) {
     const bool again =
         !version_vector.entries_.empty() && version_vector.entries_.back().first == entry.first;
     // Sorted, so the higher counter comes last.
-    if (again) version_vector.entries_.back() = std::move(entry);
-    if (!again) version_vector.entries_.push_back(std::move(entry));
+    if (again) version_vector.entries_.pop_back();
+    version_vector.entries_.push_back(std::move(entry));
   }
   return version_vector;
 }

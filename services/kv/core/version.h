@@ -119,7 +119,7 @@ struct RequestTag {
 // replicated.
 struct Arrival {
   enum class Way : uint8_t {
-    kUnknown = 0,   // Written before arrivals were recorded.
+    kUnknown = 0,   // Not stored yet, or part of a message or a ledger entry.
     kWritten = 1,   // Written by this node, for a client or because a value had expired.
     kLive = 2,      // Sent directly by the node that wrote it.
     kCatchUp = 3,   // In a catch-up, from the writer or another node.
@@ -139,7 +139,8 @@ struct Version {
   RequestTag request;
   // Expiry by wall clocks; 0: never. An expired version reads as absent.
   uint64_t expires_unix_ms = 0;
-  bool lapsed = false;   // True if this tombstone replaced an expired value; no client deleted the key.
+  bool replaces_expired =
+      false;             // True if this tombstone replaced an expired value; no client deleted the key.
   Arrival arrival = {};  // Ignored in comparisons.
   // Empty for a Put or Delete. Otherwise encoded Amendments (amendments.h).
   std::string amendments = {};
@@ -154,8 +155,8 @@ struct Version {
   bool Knew(const Timestamp& write) const;
   friend bool operator==(const Version& a, const Version& b) {
     return a.timestamp == b.timestamp && a.value == b.value && a.causal_context == b.causal_context &&
-           a.request == b.request && a.expires_unix_ms == b.expires_unix_ms && a.lapsed == b.lapsed &&
-           a.amendments == b.amendments;
+           a.request == b.request && a.expires_unix_ms == b.expires_unix_ms &&
+           a.replaces_expired == b.replaces_expired && a.amendments == b.amendments;
   }
 };
 

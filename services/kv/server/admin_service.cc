@@ -86,7 +86,7 @@ absl::Status CheckLink(const Replica& replica, const std::string& to) {
                      absl::StrCat("node ", to, " has no link to itself"));
   }
   const bool is_peer = std::any_of(replica.peers().begin(), replica.peers().end(), [&](const Peer& peer) {
-    return !peer.retired && !to.empty() && peer.node_id == to;
+    return !peer.is_retired() && !to.empty() && peer.node_id() == to;
   });
   if (is_peer) return absl::OkStatus();
   return MakeError(absl::StatusCode::kNotFound, "MEMBER_UNKNOWN",
@@ -240,13 +240,14 @@ void FillMembers(const Replica& replica, uint64_t now_ms, uint64_t now_unix_ms,
                                                 : StateOf(replica.members().RecordOf(replica.me().node_id)));
   self->set_self(true);
   for (const Peer& peer : replica.peers()) {
-    if (peer.retired) continue;
+    if (peer.is_retired()) continue;
     v1::Member* member = response->add_members();
-    member->set_node_id(peer.node_id);
-    member->set_address(peer.address);
-    member->set_state(StateOf(replica.members().RecordOf(peer.node_id)));
-    if (!peer.answered) continue;
-    ToProto(now_unix_ms - std::min(now_unix_ms, now_ms - peer.last_answer_ms), member->mutable_last_answer());
+    member->set_node_id(peer.node_id());
+    member->set_address(peer.address());
+    member->set_state(StateOf(replica.members().RecordOf(peer.node_id())));
+    if (!peer.has_answered()) continue;
+    ToProto(now_unix_ms - std::min(now_unix_ms, now_ms - peer.last_answer_ms()),
+            member->mutable_last_answer());
   }
   for (const auto& [node_id, recorded] : replica.members().records()) {
     if (recorded.record.state != MemberState::kRemoved || node_id == replica.me().node_id) continue;
@@ -488,11 +489,12 @@ void ExplainStability(const Replica& replica, v1::ExplainResponse* response) {
     AddBlocker(replica.me().node_id, "", progress(replica.durable_version_vector()), response);
   }
   for (const Peer& peer : replica.peers()) {
-    if (peer.retired || (peer.answered && peer.durable_version_vector.Covers(version))) continue;
-    AddBlocker(
-        peer.node_id, peer.address,
-        peer.answered ? progress(peer.durable_version_vector) : "has not answered since this node started",
-        response);
+    if (peer.is_retired() || (peer.has_answered() && peer.report().durable_version_vector.Covers(version)))
+      continue;
+    AddBlocker(peer.node_id(), peer.address(),
+               peer.has_answered() ? progress(peer.report().durable_version_vector)
+                                   : "has not answered since this node started",
+               response);
   }
   response->set_stable(response->blocked_by().empty());
 }

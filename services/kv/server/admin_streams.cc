@@ -130,7 +130,8 @@ class SnapshotStream : public WriteReactor {
     {
       absl::MutexLock lock(&mutex_);
       writer_ = std::make_unique<SnapshotWriter>(std::move(header), calls_->storage_->Snapshot());
-      begun_ms_ = last_message_ms_ = MonotonicMs();
+      begun_ms_ = MonotonicMs();
+      last_message_ms_ = begun_ms_;
     }
     StartSendInitialMetadata();
   }

@@ -25,11 +25,11 @@ void PublishedVersionVectors::SetWritten(const VersionVector& written) {
   if (*now_.written != written) now_.written = std::make_shared<const VersionVector>(written);
 }
 
-void PublishedVersionVectors::SetObtainable(std::optional<VersionVector> obtainable) {
+void PublishedVersionVectors::SetClusterWriteBound(std::optional<VersionVector> cluster_write_bound) {
   std::shared_ptr<const VersionVector> shared;
-  if (obtainable) shared = std::make_shared<const VersionVector>(*std::move(obtainable));
+  if (cluster_write_bound) shared = std::make_shared<const VersionVector>(*std::move(cluster_write_bound));
   absl::MutexLock lock(&mutex_);
-  now_.obtainable = std::move(shared);
+  now_.cluster_write_bound = std::move(shared);
 }
 
 void PublishedVersionVectors::Publish(const VersionVector& version_vector) {
@@ -252,13 +252,13 @@ uint64_t Driver::QuietTickMs() const {
 
 void Driver::AwaitInputs() {
   const uint64_t tick_ms = is_quiet_ ? QuietTickMs() : options_.tick_ms;
-  const uint64_t patience_ms =
-      failed_ ? tick_ms : std::min({tick_ms, replica_->PatienceMs(), outbox_->PatienceMs()});
-  if (patience_ms == 0) return;
+  const uint64_t timeout_ms =
+      failed_ ? tick_ms : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs()});
+  if (timeout_ms == 0) return;
   const auto ready = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
     return !queue_.empty() || !between_groups_.empty() || !reservations_.empty() || stopping_;
   };
-  mutex_.AwaitWithTimeout(absl::Condition(&ready), absl::Milliseconds(patience_ms));
+  mutex_.AwaitWithTimeout(absl::Condition(&ready), absl::Milliseconds(timeout_ms));
 }
 
 std::vector<Driver::Input> Driver::NextInputs() {
@@ -340,7 +340,7 @@ void Driver::RunGroup(std::vector<Input> inputs) {
   for (Input& input : inputs) Apply(std::move(input));
   ReserveCounters();
   if (failed_) return;
-  if (now_ms >= next_poll_ms_ || outbox_->PatienceMs() == 0) {
+  if (now_ms >= next_poll_ms_ || outbox_->NextTimeoutMs() == 0) {
     Poll(now_ms);
     has_polled = true;
   }
@@ -353,7 +353,7 @@ void Driver::RunGroup(std::vector<Input> inputs) {
 
 void Driver::Poll(uint64_t now_ms) {
   next_poll_ms_ = now_ms + options_.tick_ms;
-  published_.SetObtainable(replica_->Obtainable());
+  published_.SetClusterWriteBound(replica_->ClusterWriteBound());
   outbox_->Poll(now_ms);
 }
 

@@ -51,8 +51,8 @@ class PublishedVersionVectors {
     std::shared_ptr<const VersionVector> written = std::make_shared<const VersionVector>();
     // State::gc_watermark after the commit in progress. Tombstones up to it may be missing in the store.
     std::shared_ptr<const VersionVector> gc_watermark = std::make_shared<const VersionVector>();
-    // A recent result of Replica::Obtainable; null if unknown.
-    std::shared_ptr<const VersionVector> obtainable;
+    // A recent result of Replica::ClusterWriteBound; null if unknown.
+    std::shared_ptr<const VersionVector> cluster_write_bound;
   };
 
   // Call it before a commit.
@@ -61,7 +61,7 @@ class PublishedVersionVectors {
   void SetWritten(const VersionVector& written);
   void Publish(const VersionVector& version_vector);
   // Call it at any time.
-  void SetObtainable(std::optional<VersionVector> obtainable);
+  void SetClusterWriteBound(std::optional<VersionVector> cluster_write_bound);
   // Sets a function that runs on the driver's thread after the committed vector has changed. It must not
   // block. Set it before anything is published.
   void SetListener(std::function<void()> listener) { listener_ = std::move(listener); }
@@ -94,11 +94,11 @@ class Outbox {
   virtual ~Outbox() = default;
   virtual void Send(PeerIndex peer, SyncMessage message) = 0;
   virtual void SendAnswer(const OutgoingAnswer& outgoing) = 0;
-  // Called about every tick_ms for periodic work such as reconnecting; sooner if PatienceMs asks for it, and
-  // later while IsQuiet allows it.
+  // Called about every tick_ms for periodic work such as reconnecting; sooner if NextTimeoutMs asks for it,
+  // and later while IsQuiet allows it.
   virtual void Poll(uint64_t now_ms) = 0;
   // The longest time until the next Poll.
-  virtual uint64_t PatienceMs() const { return UINT64_MAX; }
+  virtual uint64_t NextTimeoutMs() const { return UINT64_MAX; }
   // Whether nothing but heartbeats is due within the next `ms` milliseconds, unless an input arrives. Called
   // at the end of a group, after its Poll.
   virtual bool IsQuiet(uint64_t /*ms*/) const { return false; }

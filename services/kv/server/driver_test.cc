@@ -193,7 +193,7 @@ class DriverTest : public ::testing::Test {
     bool is_live = false;
     absl::Notification checked;
     driver_->Post([&](Replica* replica) {
-      is_live = replica->peers()[0].state == LinkState::kLive;
+      is_live = replica->peers()[0].link().state() == LinkState::kLive;
       checked.Notify();
     });
     checked.WaitForNotification();

@@ -85,9 +85,9 @@ Fate FaultyOutbox::FateOf(const std::string& to, const Message& message) {
 
 void FaultyOutbox::Send(PeerIndex peer, SyncMessage message) {
   const Peer& receiver = replica_->peers()[peer];
-  const Fate fate = FateOf(receiver.node_id, message);
+  const Fate fate = FateOf(receiver.node_id(), message);
   for (const uint64_t delay_ms : fate.delays_ms) {
-    Hold(receiver.node_id, delay_ms, HeldMessage{peer, receiver.linked_ms, message});
+    Hold(receiver.node_id(), delay_ms, HeldMessage{peer, receiver.link().up_since_ms(), message});
   }
 }
 
@@ -105,7 +105,7 @@ void FaultyOutbox::Deliver(Held held) {
   if (auto* outgoing = std::get_if<OutgoingAnswer>(&held)) return next_->SendAnswer(*outgoing);
   auto& message = std::get<HeldMessage>(held);
   const Peer& peer = replica_->peers()[message.peer];
-  if (peer.linked_ms == message.linked_ms && peer.state != LinkState::kDown) {
+  if (peer.link().up_since_ms() == message.linked_ms && peer.link().state() != LinkState::kDown) {
     next_->Send(message.peer, std::move(message.message));
   }
 }
@@ -116,7 +116,8 @@ void FaultyOutbox::Release(const std::string& to, Held held) {
   const auto fault = faults.find(to);
   const bool is_cut = fault != faults.end() && fault->second.cut;
   if (!is_cut && !IsPaused()) return Deliver(std::move(held));
-  ++(IsPaused() ? pause_counts_ : counts_[to]).dropped;
+  Counts& counts = IsPaused() ? pause_counts_ : counts_[to];
+  ++counts.dropped;
   if (const auto* outgoing = std::get_if<OutgoingAnswer>(&held)) {
     Mark(TraceKind::kDrop, to, outgoing->answer, 0);
   } else {
@@ -153,7 +154,7 @@ void FaultyOutbox::Poll(uint64_t now_ms) {
   next_->Poll(now_ms);
 }
 
-uint64_t FaultyOutbox::PatienceMs() const {
+uint64_t FaultyOutbox::NextTimeoutMs() const {
   if (held_.empty()) return UINT64_MAX;
   const uint64_t now_ms = MonotonicMs();
   return held_.begin()->first - std::min(held_.begin()->first, now_ms);

@@ -65,7 +65,7 @@ class FaultyOutbox : public Outbox, public Ingress {
   void Send(PeerIndex peer, SyncMessage message) override;
   void SendAnswer(const OutgoingAnswer& outgoing) override;
   void Poll(uint64_t now_ms) override;
-  uint64_t PatienceMs() const override;
+  uint64_t NextTimeoutMs() const override;
   bool IsQuiet(uint64_t ms) const override {
     return held_.empty() && faulty_links_.empty() && !IsPaused() && next_->IsQuiet(ms);
   }
@@ -76,7 +76,7 @@ class FaultyOutbox : public Outbox, public Ingress {
  private:
   struct HeldMessage {
     PeerIndex peer;
-    uint64_t linked_ms;  // Peer::linked_ms. The message must not be sent on a later link.
+    uint64_t linked_ms;  // OutgoingLink::up_since_ms. The message must not be sent on a later link.
     SyncMessage message;
   };
   using Held = std::variant<HeldMessage, OutgoingAnswer>;

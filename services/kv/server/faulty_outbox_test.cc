@@ -100,7 +100,7 @@ class FaultyOutboxTest : public ::testing::Test {
   PeerIndex PeerAt(const std::string& node_id) {
     const std::vector<Peer>& peers = cluster_.replica(0).peers();
     for (PeerIndex peer = 0; peer < peers.size(); ++peer) {
-      if (peers[peer].node_id == node_id) return peer;
+      if (peers[peer].node_id() == node_id) return peer;
     }
     ADD_FAILURE() << "A does not know " << node_id;
     return 0;
@@ -152,7 +152,7 @@ TEST_F(FaultyOutboxTest, ForwardsEverythingImmediatelyWithoutFaults) {
   outbox_->SendAnswer(AnswerTo("C", 2));
   EXPECT_EQ(links_.arrived, (std::vector<Links::Arrived>{{"message", 1}, {"answer", 2}}));
   EXPECT_EQ(links_.last_peer, PeerAt("C"));
-  EXPECT_EQ(outbox_->PatienceMs(), UINT64_MAX);
+  EXPECT_EQ(outbox_->NextTimeoutMs(), UINT64_MAX);
   PollAfter(0);
   EXPECT_EQ(links_.polls, 1) << "the links must also be polled without faults";
   EXPECT_EQ(outbox_->count(), 0u);
@@ -196,19 +196,19 @@ TEST_F(FaultyOutboxTest, HoldsAMessageUntilItsDelayHasPassed) {
   EXPECT_EQ(links_.arrived.size(), 1u);
 }
 
-// The driver polls after PatienceMs, and not only at its ticks.
+// The driver polls after NextTimeoutMs, and not only at its ticks.
 TEST_F(FaultyOutboxTest, PatienceMsReturnsTheTimeUntilTheNextMessageIsDue) {
   outbox_->Set("B", Delay(kLongMs));
   SendTo("B", 1, 1);
-  EXPECT_LE(outbox_->PatienceMs(), kLongMs);
-  EXPECT_GT(outbox_->PatienceMs(), kLongMs / 2);
+  EXPECT_LE(outbox_->NextTimeoutMs(), kLongMs);
+  EXPECT_GT(outbox_->NextTimeoutMs(), kLongMs / 2);
   outbox_->Set("C", Delay(2));
   SendTo("C", 2, 2);
-  EXPECT_LE(outbox_->PatienceMs(), 2u) << "the earliest due time counts";
-  EXPECT_TRUE(Await([&] { return outbox_->PatienceMs() == 0; }));
+  EXPECT_LE(outbox_->NextTimeoutMs(), 2u) << "the earliest due time counts";
+  EXPECT_TRUE(Await([&] { return outbox_->NextTimeoutMs() == 0; }));
   PollAfter(0);
   EXPECT_EQ(links_.arrived, Messages(2, 2));
-  EXPECT_GT(outbox_->PatienceMs(), kLongMs / 2);
+  EXPECT_GT(outbox_->NextTimeoutMs(), kLongMs / 2);
 }
 
 TEST_F(FaultyOutboxTest, ConstantDelayKeepsTheMessageOrder) {
@@ -250,7 +250,7 @@ TEST_F(FaultyOutboxTest, ClearSendsHeldMessagesImmediatelyInOrder) {
   outbox_->Pause(0);
   EXPECT_EQ(outbox_->ClearAll(), 2u) << "the fault of the link to C, and the pause";
   EXPECT_EQ(links_.arrived.back(), (Links::Arrived{"message", 10}));
-  EXPECT_EQ(outbox_->PatienceMs(), UINT64_MAX);
+  EXPECT_EQ(outbox_->NextTimeoutMs(), UINT64_MAX);
   EXPECT_EQ(outbox_->count(), 0u);
   EXPECT_EQ(outbox_->ClearAll(), 0u);
 }
@@ -319,7 +319,7 @@ TEST_F(FaultyOutboxTest, SendsHeldMessagesWhenTheirFaultExpires) {
   outbox_->Set("C", Cut());  // The number of faults is the same as before.
   PollAfter(0);
   EXPECT_EQ(links_.arrived, Messages(1, 3));
-  EXPECT_EQ(outbox_->PatienceMs(), UINT64_MAX);
+  EXPECT_EQ(outbox_->NextTimeoutMs(), UINT64_MAX);
 }
 
 TEST_F(FaultyOutboxTest, DropsHeldMessagesReleasedDuringACutOrPause) {

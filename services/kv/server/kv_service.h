@@ -246,7 +246,8 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
     if (!waits) return propose(std::move(call), *std::move(proposal));
     WaitForSession(node_context, proposal->session, std::move(call),
                    [propose, write = *proposal](std::unique_ptr<Call> waited, const absl::Status& status) {
-                     status.ok() ? propose(std::move(waited), write) : Call::Fail(std::move(waited), status);
+                     if (!status.ok()) return Call::Fail(std::move(waited), status);
+                     propose(std::move(waited), write);
                    });
   };
   return BeginCall<Request, Response>(node_context, context, in, out, right, handle, HighestCounter());

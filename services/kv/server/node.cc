@@ -56,29 +56,29 @@ const char* NameOf(NodeState state) {
 uint64_t LagOf(const Peer& peer, const Replica& replica) {
   uint64_t lag = 0;
   for (const auto& [origin, counter] : replica.version_vector()) {
-    const uint64_t theirs = peer.version_vector.At(origin);
+    const uint64_t theirs = peer.report().version_vector.At(origin);
     if (theirs < counter) lag = std::max(lag, counter - theirs);
   }
   return lag;
 }
 
 void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::PeerStatus* status) {
-  const bool is_silent = peer.state == LinkState::kLive && !replica.members().IsAnswering(peer);
-  status->set_node_id(peer.node_id);
-  status->set_address(peer.address);
-  status->set_state(is_silent ? v1::PEER_STATE_SILENT : ToProto(peer.state));
-  status->set_detail(peer.detail);
+  const bool is_silent = peer.link().state() == LinkState::kLive && !replica.members().IsAnswering(peer);
+  status->set_node_id(peer.node_id());
+  status->set_address(peer.address());
+  status->set_state(is_silent ? v1::PEER_STATE_SILENT : ToProto(peer.link().state()));
+  status->set_detail(peer.link().detail());
   status->set_lag(LagOf(peer, replica));
-  status->set_catch_up_bytes_sent(peer.catch_up_bytes_sent);
-  status->set_full_syncs_sent(peer.full_syncs_sent);
-  status->set_divergent_buckets(peer.divergent_buckets);
-  status->set_repaired_buckets(peer.repaired_buckets);
-  if (!peer.answered) return;
-  ToProto(peer.version_vector, status->mutable_version_vector());
-  status->set_incarnation(peer.incarnation);
-  status->set_content_hash(ToHex(peer.content_hash));
-  status->set_clock_offset_ms(peer.clock_offset_ms);
-  status->set_last_answer_ms(now_ms - peer.last_answer_ms);
+  status->set_catch_up_bytes_sent(peer.link().catch_up_bytes_sent());
+  status->set_full_syncs_sent(peer.link().full_syncs_sent());
+  status->set_divergent_buckets(peer.link().repair().divergent_buckets());
+  status->set_repaired_buckets(peer.link().repair().repaired_buckets());
+  if (!peer.has_answered()) return;
+  ToProto(peer.report().version_vector, status->mutable_version_vector());
+  status->set_incarnation(peer.incarnation());
+  status->set_content_hash(ToHex(peer.report().content_hash));
+  status->set_clock_offset_ms(peer.clock_offset().ms());
+  status->set_last_answer_ms(now_ms - peer.last_answer_ms());
 }
 
 }  // namespace
@@ -97,7 +97,7 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
   response->set_stable(replica.Stable());
   const std::vector<Peer>& peers = replica.peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {
-    if (peers[i].retired) continue;
+    if (peers[i].is_retired()) continue;
     v1::PeerStatus* const status = response->add_peers();
     FillPeer(replica, peers[i], now_ms, status);
     if (i >= lags.size()) continue;

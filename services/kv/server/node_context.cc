@@ -43,12 +43,12 @@ absl::Status Ahead(const VersionVector& session, const PublishedVersionVectors::
       absl::StatusCode::kUnavailable, "SESSION_AHEAD",
       absl::StrCat("this node is behind the session: the session has ", gap.session_has, ", this node up to ",
                    gap.covered,
-                   view.obtainable == nullptr ? "; a disconnected member may have the rest" : ""),
+                   view.cluster_write_bound == nullptr ? "; a disconnected member may have the rest" : ""),
       kRetryDelayMs);
 }
 
-absl::Status Lost(const VersionVector& session, const VersionVector& obtainable) {
-  const Gap gap = FindGap(session, obtainable);
+absl::Status Lost(const VersionVector& session, const VersionVector& cluster_write_bound) {
+  const Gap gap = FindGap(session, cluster_write_bound);
   return MakeError(
       absl::StatusCode::kFailedPrecondition, "SESSION_LOST",
       absl::StrCat("no member has all writes of the session: the session has ", gap.session_has,
@@ -104,9 +104,9 @@ std::vector<SessionGate::Ended> SessionGate::TakeEnded(const PublishedVersionVec
     if (MayServe(*view.committed, waiter.session)) return absl::OkStatus();
     if (waiter.is_cancelled && waiter.is_cancelled()) return absl::CancelledError("the caller has gone");
     if (draining_) return ShuttingDown();
-    const bool may_be_lost = view.obtainable != nullptr && now >= waiter.since + options_.lost_after;
-    if (may_be_lost && !waiter.session.IsCoveredBy(*view.obtainable))
-      return Lost(waiter.session, *view.obtainable);
+    const bool may_be_lost = view.cluster_write_bound != nullptr && now >= waiter.since + options_.lost_after;
+    if (may_be_lost && !waiter.session.IsCoveredBy(*view.cluster_write_bound))
+      return Lost(waiter.session, *view.cluster_write_bound);
     if (now >= waiter.until) return Ahead(waiter.session, view);
     return std::nullopt;
   };

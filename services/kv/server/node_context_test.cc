@@ -101,7 +101,8 @@ TEST(SessionGate, ReportsASessionThatNoMemberCanServeAsLost) {
   EXPECT_EQ(ErrorReason(undecided.Await()), "SESSION_AHEAD")
       << "a disconnected member may have the missing write";
 
-  version_vector.SetObtainable(VersionVector{{kA, 5}, {next_incarnation, UINT64_MAX}, {kB, UINT64_MAX}});
+  version_vector.SetClusterWriteBound(
+      VersionVector{{kA, 5}, {next_incarnation, UINT64_MAX}, {kB, UINT64_MAX}});
   Call lost;
   gate.Wait({{kA, 6}, {kB, 3}}, absl::InfiniteFuture(), nullptr, lost.Next());
   EXPECT_EQ(lost.Await().code(), absl::StatusCode::kFailedPrecondition);

@@ -169,7 +169,8 @@ void AddVersionVector(const v1::StatusResponse& status, MetricFamilies* families
                           "Entry of this node's version vector for the newest incarnation of a node.");
   size_t shown = 0;
   for (const auto& [node, entry] : newest) {
-    if (++shown > kVersionVectorEntriesMax) break;
+    if (shown == kVersionVectorEntriesMax) break;
+    ++shown;
     version_vector.Add(static_cast<double>(entry.second), {{"node", node}});
   }
   version_vector.MoveTo(families);
@@ -323,10 +324,11 @@ void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     const Peer& peer = peers[i];
     peers_[i].clock.Update(now_ms, written_, [&peer](const VersionVector& version_vector) {
-      return version_vector.IsCoveredBy(peer.version_vector);
+      return version_vector.IsCoveredBy(peer.report().version_vector);
     });
-    peers_[i].version_vector =
-        peer.answered && !peer.retired ? std::make_optional(peer.version_vector) : std::nullopt;
+    peers_[i].version_vector = peer.has_answered() && !peer.is_retired()
+                                   ? std::make_optional(peer.report().version_vector)
+                                   : std::nullopt;
   }
   const uint64_t stable = replica.Stable();
   stable_.Update(now_ms, replica.data_state().max_write,
@@ -382,7 +384,7 @@ ReplicaFacts NodeMetrics::FactsOf(const Replica& replica) const {
   facts.ledger_entries_max = replica.ledger().limits().entries_max;
   facts.rocksdb = parts_.rocksdb();
   for (const Peer& peer : replica.peers()) {
-    if (!peer.retired) facts.peers.push_back({peer.in_flight_bytes});
+    if (!peer.is_retired()) facts.peers.push_back({peer.link().window().bytes()});
   }
   return facts;
 }

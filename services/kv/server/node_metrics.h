@@ -95,7 +95,8 @@ class LagClock {
     }
     if (!mark_) mark_.emplace();
     *mark_ = std::move(goal);
-    mark_ms_ = now_ms_ = now_ms;
+    mark_ms_ = now_ms;
+    now_ms_ = now_ms;
   }
 
   // As of the latest Update; 0 without a lag.

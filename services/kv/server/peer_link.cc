@@ -168,7 +168,8 @@ class OutboundStream : public grpc::ClientBidiReactor<v1::SyncRequest, v1::SyncR
   void EndReads() {
     {
       absl::MutexLock lock(&mutex_);
-      closing_ = reads_ended_ = true;
+      closing_ = true;
+      reads_ended_ = true;
     }
     ReleaseIfIdle();
   }
@@ -235,7 +236,8 @@ PeerLink::~PeerLink() {
 void PeerLink::FollowName() {
   const NameResolver::Targets& targets = resolver_.targets();
   if (!targets.ok()) {
-    if (!std::exchange(has_warned_, true)) {
+    if (!has_warned_) {
+      has_warned_ = true;
       Log(LogLevel::kWarn, "cannot reach a peer yet; check its name in --peers",
           {{"error", std::string(targets.status().message())}});
     }
@@ -324,16 +326,16 @@ bool PeerLink::IsOver() {
 // link. The removal and the addition may both have happened since the last call.
 void PeerLinks::UpdateLink(PeerIndex index, const Peer& peer) {
   Slot& slot = slots_[index];
-  if (slot.link != nullptr && slot.link_generation != peer.link_generation) {
+  if (slot.link != nullptr && slot.link_generation != peer.link_generation()) {
     slot.link->Shutdown();
     if (slot.link->IsOver()) slot.link.reset();
   }
-  if (peer.retired || slot.link != nullptr) return;
-  const absl::StatusOr<Address> address = ParseAddress(peer.address);
+  if (peer.is_retired() || slot.link != nullptr) return;
+  const absl::StatusOr<Address> address = ParseAddress(peer.address());
   if (!address.ok()) return;
   slot.link =
-      std::make_unique<PeerLink>(index, peer.address, *address, credentials_, node_context_, &streams_);
-  slot.link_generation = peer.link_generation;
+      std::make_unique<PeerLink>(index, peer.address(), *address, credentials_, node_context_, &streams_);
+  slot.link_generation = peer.link_generation();
 }
 
 void PeerLinks::Poll(const std::vector<Peer>& peers, uint64_t now_ms) {

@@ -75,7 +75,8 @@ class InboundStream : public SyncReactor {
     {
       absl::MutexLock lock(&mutex_);
       queue_.pop_front();
-      more = writing_ = !queue_.empty();
+      more = !queue_.empty();
+      writing_ = more;
     }
     if (!ok) Close(absl::CancelledError("the peer has gone"));
     if (more) WriteNext();

@@ -35,7 +35,10 @@ void SharedFeed::Join(FollowerId id, WatchScope scope, VersionVector reached) {
 void SharedFeed::Leave(FollowerId id) {
   const WatchScope& scope = followers_.at(id).scope;
   const std::optional<std::string> prefix = StoredPrefixOf(scope);
-  if (prefix && --prefix_lengths_[prefix->size()] == 0) prefix_lengths_.erase(prefix->size());
+  if (prefix) {
+    --prefix_lengths_[prefix->size()];
+    if (prefix_lengths_[prefix->size()] == 0) prefix_lengths_.erase(prefix->size());
+  }
   Index& index = prefix ? by_prefix_ : by_key_;
   const auto entry = index.find(prefix ? *prefix : *scope.key);
   std::vector<FollowerId>& ids = entry->second;

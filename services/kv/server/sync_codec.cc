@@ -56,7 +56,8 @@ class OriginTable {
  public:
   int IndexOf(const Origin& origin) {
     // Most versions name the same origins in the same order as the previous one.
-    if (++last_ >= origins_.size()) last_ = 0;
+    ++last_;
+    if (last_ >= origins_.size()) last_ = 0;
     if (last_ < origins_.size() && *origins_[last_] == origin) return static_cast<int>(last_);
     const auto [it, is_new] = indexes_.try_emplace(origin, origins_.size());
     if (is_new) origins_.push_back(&origin);
@@ -97,7 +98,7 @@ void EntryToProto(const KeyedVersion& entry, OriginTable* table, v1::Version* me
   message->set_kind(KindOf(version));
   if (version.value) message->set_value(version.value->bytes);
   if (version.expires_unix_ms != 0) message->set_expires_unix_ms(version.expires_unix_ms);
-  message->set_lapsed(version.lapsed);
+  message->set_lapsed(version.replaces_expired);
   if (!version.amendments.empty()) message->set_amendments(version.amendments);
   if (version.request.id.empty()) return;
   message->set_request_id(version.request.id);
@@ -171,7 +172,7 @@ absl::StatusOr<KeyedVersion> EntryFromProto(const ListedOrigins& origins, const 
   entry.version.value = *std::move(value);
   entry.version.causal_context = CausalContextFromProto(origins, message);
   entry.version.expires_unix_ms = message.expires_unix_ms();
-  entry.version.lapsed = message.lapsed();
+  entry.version.replaces_expired = message.lapsed();
   entry.version.amendments = message.amendments();
   if (!entry.version.IsTombstone() && message.lapsed())
     return Invalid("a version with a value is marked as expired");

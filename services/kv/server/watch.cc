@@ -216,7 +216,8 @@ void WatchPump::AddNewWatches() {
   const View view = version_vector_->Now();
   if (watches_.empty()) shared_feed_.Reset(*view.written);
   for (auto& [spec, stream] : taken) {
-    Watch& watch = watches_[++last_id_];
+    ++last_id_;
+    Watch& watch = watches_[last_id_];
     watch.id = last_id_;
     watch.feed = std::make_unique<ChangeFeed>(spec.scope, spec.from ? *spec.from : *view.written,
                                               *view.committed, *view.gc_watermark, options_.feed);

@@ -97,7 +97,7 @@ void DeletedKeysStayDeleted::OnCommitted(NodeIndex node, const kv::Output&) {
 bool DeletedKeysStayDeleted::WaitsFor(NodeIndex node, NodeIndex other) const {
   const std::vector<kv::Peer>& peers = facts().node(node).replica().peers();
   return std::any_of(peers.begin(), peers.end(), [&](const kv::Peer& peer) {
-    return !peer.retired && peer.answered && peer.node_id == NodeId(other);
+    return !peer.is_retired() && peer.has_answered() && peer.node_id() == NodeId(other);
   });
 }
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "services/common/error.h"
+#include "services/common/check.h"
 #include "services/kv/core/random.h"
 #include "services/kv/core/salvage.h"
 
@@ -146,7 +146,7 @@ void Cluster::Run(NodeIndex index, const Inputs& inputs, CrashPoint crash) {
 void Cluster::RunUntilIdle(NodeIndex index) {
   do {
     Run(index, [](Replica*) {});
-  } while (IsUp(index) && replica(index).PatienceMs() == 0);
+  } while (IsUp(index) && replica(index).NextTimeoutMs() == 0);
 }
 
 bool Cluster::Follow(NodeIndex index, uint64_t remote) {
@@ -231,7 +231,7 @@ void Cluster::Send(Packet packet) {
 
 void Cluster::SendAll(NodeIndex index, const Output& output) {
   for (const OutgoingMessage& outgoing : output.messages) {
-    const NodeIndex to = Find(nodes_[index].replica->peers()[outgoing.peer].address);
+    const NodeIndex to = Find(nodes_[index].replica->peers()[outgoing.peer].address());
     const auto link = links_.find({index, to});
     if (link == links_.end()) continue;
     Send({index, to, link->second, outgoing.message});
@@ -247,15 +247,15 @@ std::optional<PeerIndex> Cluster::PeerOf(NodeIndex node, NodeIndex peer) const {
   const std::vector<Peer>& peers = replica(node).peers();
   std::optional<PeerIndex> found;
   for (PeerIndex i = 0; i < peers.size(); ++i) {
-    if (peers[i].address != nodes_[peer].spec.address) continue;
-    if (!found || !peers[i].retired) found = i;
+    if (peers[i].address() != nodes_[peer].spec.address) continue;
+    if (!found || !peers[i].is_retired()) found = i;
   }
   return found;
 }
 
 void Cluster::OpenLink(NodeIndex from, NodeIndex to) {
   const std::optional<PeerIndex> peer = PeerOf(from, to);
-  if (peer && replica(from).peers()[*peer].retired) return CloseLink(from, to);
+  if (peer && replica(from).peers()[*peer].is_retired()) return CloseLink(from, to);
   if (!peer || HasLink(from, to) || !IsUp(from) || !IsUp(to)) return;
   if (IsCut(from, to) || IsCut(to, from)) return;
   opener_[next_link_] = from;

@@ -1,6 +1,6 @@
 #include "services/kv/core/testing/lose_version.h"
 
-#include "services/common/error.h"
+#include "services/common/check.h"
 #include "services/kv/core/record.h"
 
 namespace lamppost::kv::testing {

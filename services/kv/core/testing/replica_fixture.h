@@ -67,7 +67,7 @@ class ReplicaTest : public ::testing::Test {
     SyncMessage message;
     message.clock = {cluster_.replica(0).state().max_write + 1000, cluster_.replica(1).me()};
     message.cluster = "test";
-    message.boot_id = cluster_.replica(0).peers()[0].boot_id;
+    message.boot_id = cluster_.replica(0).peers()[0].report().boot_id;
     message.receiver_incarnation = cluster_.replica(0).me().incarnation;
     const uint64_t counter = message.clock.counter - 1;
     message.from = {{message.clock.origin, cluster_.replica(0).version_vector().At(message.clock.origin)}};

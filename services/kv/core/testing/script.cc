@@ -9,6 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/conflict.h"
 #include "services/kv/core/membership.h"
@@ -593,10 +594,12 @@ bool Script::IsSettled() const {
     const Replica& replica = cluster_->replica(node);
     if (!replica.IsIncarnationDecided()) return false;
     for (const Peer& peer : replica.peers()) {
-      if (!peer.retired && peer.state == LinkState::kDown && IsReachable(node, peer)) return false;
-      if (!peer.IsLinked()) continue;
-      if (peer.state != LinkState::kLive && peer.state != LinkState::kRefused) return false;
-      if (peer.state == LinkState::kLive && !Agree(peer.version_vector, replica.version_vector()))
+      if (!peer.is_retired() && peer.link().state() == LinkState::kDown && IsReachable(node, peer))
+        return false;
+      if (!peer.link().IsUp()) continue;
+      if (peer.link().state() != LinkState::kLive && peer.link().state() != LinkState::kRefused) return false;
+      if (peer.link().state() == LinkState::kLive &&
+          !Agree(peer.report().version_vector, replica.version_vector()))
         return false;
     }
   }
@@ -605,7 +608,7 @@ bool Script::IsSettled() const {
 
 // Whether a link from the node to this peer can be opened.
 bool Script::IsReachable(NodeIndex node, const Peer& peer) const {
-  const NodeIndex to = cluster_->Find(peer.address);
+  const NodeIndex to = cluster_->Find(peer.address());
   return cluster_->IsUp(to) && !cluster_->IsCut(node, to) && !cluster_->IsCut(to, node);
 }
 

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "services/common/error.h"
+#include "services/common/check.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 

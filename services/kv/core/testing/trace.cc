@@ -49,7 +49,8 @@ std::string DescribeLedgerRecord(const std::string& key, const Version& version)
     if (!dropped.ok()) return "a damaged number of the ledger";
     return absl::StrCat("ledger: ", *dropped, " dropped by ", key.substr(kLedgerDroppedPrefix.size()));
   }
-  if (version.IsTombstone()) return absl::StrCat(key.substr(1), version.lapsed ? " expired" : " dropped");
+  if (version.IsTombstone())
+    return absl::StrCat(key.substr(1), version.replaces_expired ? " expired" : " dropped");
   const auto conflict = ReadConflict(key, version);
   if (!conflict.ok()) return "a damaged conflict";
   static constexpr const char* kResolutions[] = {"open", "loser kept", "winner kept", "written anew"};
@@ -79,7 +80,7 @@ bool IsEssential(const SyncMessage& message) {
 }  // namespace
 
 std::string Describe(const std::string& key, const Version& version) {
-  std::string what = absl::StrCat(key, version.lapsed ? " expired" : " deleted");
+  std::string what = absl::StrCat(key, version.replaces_expired ? " expired" : " deleted");
   if (absl::StartsWith(key, kMemberKeyPrefix)) {
     what = DescribeMember(key, version);
   } else if (IsLedgerKey(key)) {
@@ -166,7 +167,7 @@ std::vector<std::string> DescribeGroup(const Cluster& cluster, NodeIndex node, c
   }
   for (const OutgoingMessage& outgoing : output.messages) {
     if (detail == Detail::kEssential && !IsEssential(outgoing.message)) continue;
-    const std::string& to = cluster.replica(node).peers()[outgoing.peer].address;
+    const std::string& to = cluster.replica(node).peers()[outgoing.peer].address();
     lines.push_back(absl::StrCat(spec.address, "->", to, " ",
                                  Describe(outgoing.message, cluster.spec(cluster.Find(to)).node_id)));
   }
@@ -203,8 +204,9 @@ std::string DescribeNode(const Cluster& cluster, NodeIndex node) {
                     blocker.detail);
   }
   for (const Peer& peer : replica.peers()) {
-    absl::StrAppend(&text, "; ", peer.address, " ", peer.retired ? "retired" : NameOf(peer.state));
-    if (!peer.detail.empty()) absl::StrAppend(&text, " (", peer.detail, ")");
+    absl::StrAppend(&text, "; ", peer.address(), " ",
+                    peer.is_retired() ? "retired" : NameOf(peer.link().state()));
+    if (!peer.link().detail().empty()) absl::StrAppend(&text, " (", peer.link().detail(), ")");
   }
   return text;
 }
