@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "nlohmann/json.hpp"
 #include "services/common/error.h"
+#include "services/kv/core/limits.h"
 
 namespace lamppost::playground {
 namespace {

@@ -8,6 +8,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/str_cat.h"
+#include "clients/cpp/request_id.h"
 #include "clients/cpp/retry.h"
 
 namespace lamppost::cli {

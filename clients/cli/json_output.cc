@@ -21,6 +21,7 @@
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
 #include "services/common/text.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
 
 namespace lamppost::cli {

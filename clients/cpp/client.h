@@ -30,6 +30,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "clients/cpp/grpc_stubs.h"
+#include "clients/cpp/request_id.h"
 #include "clients/cpp/retry.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "lamppost/kv/v1/types.pb.h"

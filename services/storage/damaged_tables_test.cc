@@ -14,8 +14,9 @@
 #include "absl/strings/str_format.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
-#include "services/storage/rocksdb_files.h"
+#include "services/storage/lost_tables.h"
 #include "services/storage/rocksdb_storage.h"
+#include "services/storage/table_check.h"
 #include "services/storage/testing/test_files.h"
 
 namespace lamppost::kv {

@@ -25,7 +25,10 @@
 #include "services/storage/compactor.h"
 #include "services/storage/data_directory.h"
 #include "services/storage/hash_memtable.h"
-#include "services/storage/rocksdb_files.h"
+#include "services/storage/lost_tables.h"
+#include "services/storage/rocksdb_log.h"
+#include "services/storage/rocksdb_status.h"
+#include "services/storage/table_check.h"
 #include "third_party/compat/rocksdb.h"
 
 namespace lamppost::kv {

@@ -18,10 +18,11 @@
 #include "absl/strings/string_view.h"
 #include "rocksdb/cache.h"
 #include "rocksdb/db.h"
+#include "rocksdb/status.h"
 #include "rocksdb/wal_filter.h"
 #include "rocksdb/write_batch.h"
-#include "services/storage/rocksdb_files.h"
 #include "services/storage/storage.h"
+#include "services/storage/table_check.h"
 
 namespace lamppost::kv {
 

@@ -4,7 +4,6 @@
 #define LAMPPOST_SERVICES_STORAGE_STORAGE_H_
 
 #include <cstddef>
-#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
@@ -14,7 +13,6 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/clock/clock.h"
 
 namespace lamppost::kv {
 
@@ -126,41 +124,6 @@ class Storage : public Store {
   // here. From now on, the store records this for the next process if it can. Call this function on the
   // committing thread.
   virtual void MarkLatest() {}
-};
-
-// Building blocks of the on-disk records: LEB128 varints, big-endian integers (which sort as numbers) and
-// length-prefixed strings. docs/on-disk-format.md describes the records.
-
-void PutVarint(uint64_t number, std::string* out);
-void PutBigEndian64(uint64_t number, std::string* out);
-void PutString(absl::string_view text, std::string* out);
-void PutOrigin(const Origin& origin, std::string* out);
-
-// Decodes records. After the first error, every function returns an empty value and ok() is false, so callers
-// only need to check once, at the end.
-class Decoder {
- public:
-  explicit Decoder(absl::string_view input) : rest_(input) {}
-
-  uint8_t Byte();
-  uint64_t Varint();
-  uint64_t BigEndian64();
-  std::string String();
-  Origin GetOrigin();
-  // Returns the number of items that follow, each of at least one byte. Never more than the remaining bytes.
-  uint64_t Count();
-
-  absl::string_view rest() const { return rest_; }
-  bool ok() const { return ok_; }
-  // True if there was no error and no bytes are left.
-  bool Done() const { return ok_ && rest_.empty(); }
-
- private:
-  // Returns the next `size` bytes, or nothing if there are fewer.
-  absl::string_view Take(uint64_t size);
-
-  absl::string_view rest_;
-  bool ok_ = true;
 };
 
 }  // namespace lamppost::kv

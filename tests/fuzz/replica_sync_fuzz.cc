@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "tests/fuzz/fuzz.h"

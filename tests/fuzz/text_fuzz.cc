@@ -7,6 +7,7 @@
 #include "clients/cli/key_commands.h"
 #include "clients/cli/text_output.h"
 #include "services/common/text.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
 #include "tests/fuzz/fuzz.h"
 

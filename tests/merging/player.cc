@@ -8,6 +8,7 @@
 #include "gtest/gtest.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/kv/core/limits.h"
 
 namespace lamppost::merging {
 namespace {

@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "playground/views.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 

@@ -5,6 +5,7 @@
 #include "absl/strings/str_split.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 #include "tests/sim/facts.h"

@@ -5,6 +5,7 @@
 
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/membership.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"

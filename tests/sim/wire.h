@@ -9,6 +9,7 @@
 
 #include "absl/status/status.h"
 #include "services/kv/core/messages.h"
+#include "services/kv/core/proposal.h"
 #include "tests/history/history.h"
 #include "tests/sim/plan.h"
 

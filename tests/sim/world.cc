@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/salvage.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "tests/history/checks.h"

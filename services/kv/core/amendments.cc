@@ -7,7 +7,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
-#include "services/storage/storage.h"
+#include "services/kv/core/limits.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 namespace {

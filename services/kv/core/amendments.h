@@ -15,8 +15,9 @@
 
 #include "absl/status/statusor.h"
 #include "services/kv/core/counter.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/proposal.h"
 #include "services/kv/core/version.h"
+#include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 

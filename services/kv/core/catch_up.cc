@@ -1,16 +1,13 @@
 #include "services/kv/core/catch_up.h"
 
 #include <algorithm>
-#include <tuple>
 #include <utility>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
-#include "services/kv/core/conflict.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 
@@ -153,102 +150,6 @@ absl::StatusOr<CatchUp::Chunk> CatchUp::Next(uint64_t bytes_max) {
   if (chunk.last) chunk.progress = std::max(chunk.progress, to_.Max());
   from_.RaiseAll(Reached(to_, chunk.progress));
   return chunk;
-}
-
-FullSync::FullSync(std::unique_ptr<StoreReader> snapshot, std::string start, uint64_t buckets)
-    : snapshot_(std::move(snapshot)), buckets_(buckets), position_(std::move(start)) {}
-
-absl::StatusOr<FullSync::Chunk> FullSync::Next(uint64_t bytes_max) {
-  if (cursor_ == nullptr) cursor_ = snapshot_->Scan(Space::kData, position_, "");
-  Chunk chunk;
-  chunk.range.start = position_;
-  for (size_t looked_at = 0; cursor_->Valid(); cursor_->Next(), ++looked_at) {
-    const absl::string_view key = cursor_->key();
-    if ((chunk.bytes >= bytes_max && !chunk.entries.empty()) || looked_at == kKeysMax) {
-      position_ = std::string(key);
-      chunk.range.end = position_;
-      return chunk;
-    }
-    if ((buckets_ >> ContentHash::BucketOf(key) & 1) == 0) continue;
-    absl::StatusOr<Version> version = DecodeVersion(cursor_->value());
-    if (!version.ok()) return version.status();
-    if (const auto part = ContentHash::PartOf(key, *version)) found_.Add(key, *part);
-    chunk.bytes += key.size() + cursor_->value().size();
-    chunk.entries.push_back({std::string(key), *std::move(version)});
-  }
-  if (!cursor_->status().ok()) return cursor_->status();
-  chunk.last = true;
-  return chunk;
-}
-
-absl::Status FullSync::Verify(const ContentHash& expected) const {
-  std::vector<int> damaged;
-  for (int bucket = 0; bucket < ContentHash::kBuckets; ++bucket) {
-    const bool differs = found_.buckets()[bucket] != expected.buckets()[bucket];
-    if (differs && (buckets_ >> bucket & 1) != 0) damaged.push_back(bucket);
-  }
-  if (damaged.empty()) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kDataLoss, "CONTENT_DAMAGED",
-                   absl::StrCat("the stored versions differ from those that were written, in bucket ",
-                                absl::StrJoin(damaged, ", "), " of the content hash"));
-}
-
-bool WatchScope::Includes(absl::string_view candidate) const {
-  if (subject == Subject::kConflicts)
-    return IsConflictKey(candidate) && absl::EndsWith(candidate, conflict_key_end);
-  if (key) return candidate == *key;
-  return !IsSystemKey(candidate) && absl::StartsWith(candidate, prefix);
-}
-
-ChangeFeed::ChangeFeed(WatchScope scope, VersionVector from, const VersionVector& version_vector,
-                       const VersionVector& gc_watermark, ChangeFeedOptions options)
-    : scope_(std::move(scope)), options_(options), reached_(std::move(from)) {
-  if (!reached_.empty()) return;
-  is_filling_ = !gc_watermark.IsCoveredBy(version_vector);
-  collected_before_ = gc_watermark;
-}
-
-absl::Status ChangeFeed::CheckGcWatermark(const VersionVector& gc_watermark) const {
-  if (is_filling_) {
-    return MakeRetryableError(
-        absl::StatusCode::kUnavailable, "REFILLING",
-        "this node is still receiving a full Sync: retry later, or watch at another node", 1000);
-  }
-  for (const auto& [origin, counter] : gc_watermark) {
-    if (counter <= reached_.At(origin) || counter <= collected_before_.At(origin)) continue;
-    return MakeError(
-        absl::StatusCode::kOutOfRange, "WATCH_TOO_OLD",
-        absl::StrCat("the watch has missed deletions whose tombstones have been collected: it has reached ",
-                     ToString(origin), " up to ", reached_.At(origin), ", and tombstones up to ", counter,
-                     " are collected; scan, and watch from the session of the scan's first page"));
-  }
-  return absl::OkStatus();
-}
-
-absl::Status ChangeFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
-                               const VersionVector& gc_watermark) {
-  if (absl::Status status = CheckGcWatermark(gc_watermark); !status.ok()) return status;
-  CatchUpOptions options;
-  options.wants = [this](absl::string_view key) { return scope_.Includes(key); };
-  options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
-  options.entries_max = options_.events_max;
-  options.visits_max = options_.visits_max;
-  scan_ = std::make_unique<CatchUp>(std::move(snapshot), reached_, to, std::move(options));
-  return absl::OkStatus();
-}
-
-absl::StatusOr<std::vector<KeyedVersion>> ChangeFeed::Next() {
-  LAMPPOST_CHECK(IsInRound(), "a feed reads only during a round");
-  absl::StatusOr<CatchUp::Chunk> chunk = scan_->Next(options_.bytes_max);
-  if (!chunk.ok()) {
-    scan_ = nullptr;
-    return chunk.status();
-  }
-  // Rises to counters of existing writes only. If an origin is gone, no node's version vector may ever
-  // contain a counter in between.
-  reached_.RaiseAll(chunk->last ? scan_->to() : chunk->visited);
-  if (chunk->last) scan_ = nullptr;
-  return std::move(chunk->entries);
 }
 
 }  // namespace lamppost::kv

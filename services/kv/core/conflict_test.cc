@@ -3,7 +3,7 @@
 #include <string>
 
 #include "gtest/gtest.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/record.h"
 
 namespace lamppost::kv {

@@ -17,7 +17,7 @@
 
 #include "absl/strings/string_view.h"
 #include "services/kv/core/version.h"
-#include "services/storage/storage.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 

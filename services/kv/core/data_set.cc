@@ -8,6 +8,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/catch_up.h"
+#include "services/kv/core/limits.h"
 
 namespace lamppost::kv {
 namespace {

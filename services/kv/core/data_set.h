@@ -26,11 +26,14 @@
 #include "services/kv/core/horizon.h"
 #include "services/kv/core/local_node.h"
 #include "services/kv/core/messages.h"
+#include "services/kv/core/proposal.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/replica_options.h"
 #include "services/kv/core/request_table.h"
 #include "services/kv/core/table.h"
 #include "services/kv/core/tombstones.h"
 #include "services/kv/core/version.h"
+#include "services/kv/core/version_vector.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

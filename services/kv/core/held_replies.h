@@ -11,7 +11,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/proposal.h"
 
 namespace lamppost::kv {
 

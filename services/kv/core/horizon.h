@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "services/kv/core/peer.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 

@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/text.h"
 #include "services/kv/core/amendments.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/record.h"
 
 namespace lamppost::kv {

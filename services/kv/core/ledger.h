@@ -27,7 +27,8 @@
 #include "absl/status/statusor.h"
 #include "services/kv/core/conflict.h"
 #include "services/kv/core/group.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/proposal.h"
+#include "services/kv/core/replica_options.h"
 #include "services/kv/core/table.h"
 
 namespace lamppost::kv {

@@ -3,6 +3,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/random.h"
 
 namespace lamppost::kv {

@@ -20,6 +20,7 @@
 #include "services/kv/core/group.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/replica_options.h"
 #include "services/kv/core/tracer.h"
 
 namespace lamppost::kv {

@@ -21,7 +21,9 @@
 #include "services/kv/core/group.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/peer.h"
+#include "services/kv/core/proposal.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/replica_options.h"
 
 namespace lamppost::kv {
 

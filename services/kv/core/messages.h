@@ -1,4 +1,4 @@
-// Inputs and outputs of a Replica. The server's codecs convert them to and from protobuf messages.
+// The messages between replicas. The server's sync_codec.h converts them to and from protobuf messages.
 // docs/protocol.md explains the protocol.
 #ifndef LAMPPOST_SERVICES_KV_CORE_MESSAGES_H_
 #define LAMPPOST_SERVICES_KV_CORE_MESSAGES_H_
@@ -13,13 +13,10 @@
 #include <tuple>
 #include <vector>
 
-#include "absl/status/status.h"
-#include "absl/status/statusor.h"
-#include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
-#include "services/kv/core/conflict.h"
 #include "services/kv/core/content_hash.h"
 #include "services/kv/core/version.h"
+#include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 
@@ -27,8 +24,6 @@ namespace lamppost::kv {
 using PeerIndex = size_t;
 // A link that a peer has opened to this node. Later links have higher numbers.
 using LinkId = uint64_t;
-// Assigned by the driver, to match a reply with its proposal.
-using ProposalId = uint64_t;
 
 // Versions to send, shared by the messages to all peers.
 using Entries = std::shared_ptr<const std::vector<KeyedVersion>>;
@@ -140,75 +135,6 @@ struct SyncAnswer : NodeReport {
   Trace trace;  // As in SyncMessage.
 };
 
-// What a key must be at the answering node for an operation to apply. An expired value counts as absent.
-struct WriteCondition {
-  enum class Kind : uint8_t { kNone, kAbsent, kPresent, kVersion };
-  Kind kind = Kind::kNone;
-  // For kVersion. If the random half of its incarnation is 0, as in "17@A.1", that half is not compared.
-  Timestamp version = {};
-};
-
-// One part of a client's write. All operations of a write form a single event.
-struct Operation {
-  std::string key;
-  std::optional<Value> value = {};  // Unset: delete the key.
-  uint64_t ttl_ms = 0;              // Time to live. 0: no expiry, unless expires_unix_ms is set.
-  bool replaces_expired = false;    // See Version.
-  uint64_t expires_unix_ms = 0;     // Replaces ttl_ms.
-  // If set, adds it to the key's integer, and `value` is unset. Without a ttl, the expiry stays.
-  std::optional<int64_t> delta = {};
-  std::string amendments = {};  // See Version. Only the replica sets it.
-  // Changes only the expiry, and `value` is unset; without a ttl, the key no longer expires. Has no effect on
-  // a key without a value. An expiry that has passed deletes the key.
-  bool is_expire = false;
-  bool if_no_expiry = false;   // With `delta` or `is_expire`: an existing expiry stays.
-  bool returns_value = false;  // With `is_expire`: see WriteResult::value.
-  WriteCondition condition = {};
-
-  // Whether the effect depends on the key's present version.
-  bool ReadsKey() const { return delta || is_expire || condition.kind != WriteCondition::Kind::kNone; }
-};
-struct Proposal {
-  ProposalId id = 0;
-  std::vector<Operation> operations;  // On distinct keys, within the limits.
-  std::string request_id;             // May be empty.
-  size_t replicas = 1;                // Members that must have the write on stable storage before the reply.
-  uint64_t replicas_until_ms = UINT64_MAX;  // Until when the reply waits for them, on the replica's clock.
-  VersionVector session;                    // The client's session. The write is ordered after it.
-  // If set, `operations` is ignored. The replica derives the operations from the conflict ledger.
-  std::optional<ResolutionRequest> resolution_request = {};
-
-  bool ReadsKeys() const;
-};
-
-struct WriteResult {
-  Timestamp version;  // Its counter is 0 if no operation had an effect, so that nothing was written.
-  bool replayed = false;
-  bool found = false;               // The key of the first operation had a value before.
-  size_t replicas = 1;              // Members known to have the write on stable storage.
-  size_t resolved = 0;              // Conflicts that the write has resolved.
-  bool has_more = false;            // More open conflicts than one event can resolve.
-  std::optional<int64_t> sum = {};  // The new value, if the first operation is an increment.
-  // If the first operation changes an expiry: the key's expiry afterwards, and its value if it was requested.
-  uint64_t expires_unix_ms = 0;
-  std::optional<Value> value = {};
-};
-
-// Whether a node's data is complete enough to answer from it. A node that is merely behind is ready.
-enum class Readiness : uint8_t {
-  kReady,
-  kStarting,    // It has no data, and is asking its peers whether they have some.
-  kFilling,     // It is new or has lost data, and no peer has sent it everything yet.
-  kNotAMember,  // Its peers send it nothing, because it has not been added or was removed.
-};
-// UNAVAILABLE (STARTING, REFILLING, NOT_A_MEMBER) with a retry delay, unless the node is ready.
-absl::Status CheckReady(Readiness readiness);
-// UNAVAILABLE (SESSION_AHEAD) if the proposal reads keys and the version vector does not cover its session.
-// It could then amend a base that the client has already replaced.
-absl::Status CheckSession(const Proposal& proposal, const VersionVector& version_vector);
-// FAILED_PRECONDITION (CONDITION_FAILED). visible: the key's version if it has a value, otherwise null.
-absl::Status CheckCondition(const Operation& operation, const Version* visible);
-
 // Outputs of a replica. The driver makes the batch durable and informs the replica before it sends any of
 // them.
 struct OutgoingMessage {
@@ -220,44 +146,6 @@ struct OutgoingAnswer {
   SyncAnswer answer;
   std::string to;  // The node id of the receiver.
 };
-struct Reply {
-  ProposalId id;
-  absl::StatusOr<WriteResult> result;
-};
-
-// Validates client writes. All input from outside passes these checks before it reaches the replica.
-
-constexpr size_t kKeyBytesMax = 1024;
-constexpr size_t kNodeIdBytesMax = 32;
-constexpr size_t kClusterBytesMax = 64;
-constexpr size_t kRequestIdBytesMax = 64;
-constexpr size_t kOperationsMax = 1000;
-
-struct Limits {
-  size_t value_bytes_max = size_t{1} << 20;
-  // The size of all keys and values of one Write. A single value of value_bytes_max always fits.
-  size_t batch_bytes_max = size_t{2} << 20;
-};
-
-// INVALID_ARGUMENT: KEY_EMPTY, KEY_TOO_LONG, KEY_NOT_UTF8, KEY_HAS_NUL.
-absl::Status CheckKey(absl::string_view key);
-// Whether the key belongs to the store itself. System keys begin with NUL, which client keys cannot contain.
-// They are stored, replicated, collected and repaired like all others, but clients neither see nor count
-// them.
-bool IsSystemKey(absl::string_view key);
-// For entries from peers: a client key, or a system key of a NUL and 1 to kKeyBytesMax - 1 printable ASCII
-// characters. KEY_INVALID, or errors as for CheckKey.
-absl::Status CheckStoredKey(absl::string_view key);
-// Checks the keys, the values (VALUE_TOO_LARGE, VALUE_NOT_UTF8), the number of operations (BATCH_EMPTY,
-// BATCH_TOO_LARGE), that keys are distinct (KEY_REPEATED), and the request id (REQUEST_ID_INVALID).
-absl::Status CheckProposal(const Proposal& proposal, const Limits& limits);
-// 1 to 32 characters of A-Z a-z 0-9 . _ - (NODE_ID_INVALID).
-absl::Status CheckNodeId(absl::string_view node_id);
-// 1 to 64 of the same characters (CLUSTER_INVALID).
-absl::Status CheckCluster(absl::string_view cluster);
-// Whether the incarnation can exist. New incarnations are one above the highest known one, so one that is far
-// above is forged or damaged. Adopting it would use up the remaining ones.
-bool IsPlausible(const Origin& origin, const VersionVector& known);
 
 }  // namespace lamppost::kv
 

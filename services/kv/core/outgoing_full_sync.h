@@ -11,8 +11,9 @@
 #include <optional>
 #include <string>
 
-#include "services/kv/core/catch_up.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/full_sync.h"
+#include "services/kv/core/read_ahead.h"
+#include "services/kv/core/version_vector.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

@@ -30,7 +30,8 @@
 #include "services/kv/core/catch_up.h"
 #include "services/kv/core/outgoing_full_sync.h"
 #include "services/kv/core/outgoing_repair.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/read_ahead.h"
+#include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 

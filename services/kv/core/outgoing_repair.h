@@ -14,9 +14,10 @@
 #include <optional>
 
 #include "absl/status/status.h"
-#include "services/kv/core/catch_up.h"
 #include "services/kv/core/content_hash.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/full_sync.h"
+#include "services/kv/core/read_ahead.h"
+#include "services/kv/core/version_vector.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

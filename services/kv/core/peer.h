@@ -11,7 +11,7 @@
 #include "services/clock/clock.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/outgoing_link.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 

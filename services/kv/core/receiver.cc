@@ -6,6 +6,7 @@
 #include "absl/strings/match.h"
 #include "services/kv/core/amendments.h"
 #include "services/kv/core/ledger.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/membership.h"
 
 namespace lamppost::kv {

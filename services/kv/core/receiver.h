@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "services/kv/core/messages.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 

@@ -5,7 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/kv/core/amendments.h"
-#include "services/storage/storage.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 namespace {

@@ -15,6 +15,7 @@
 #include "absl/strings/string_view.h"
 #include "services/kv/core/content_hash.h"
 #include "services/kv/core/version.h"
+#include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 

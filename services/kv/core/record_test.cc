@@ -1,6 +1,7 @@
 #include "services/kv/core/record.h"
 
 #include <algorithm>
+#include <cstddef>
 #include <functional>
 #include <random>
 #include <string>

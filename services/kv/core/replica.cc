@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/kv/core/limits.h"
 
 namespace lamppost::kv {
 namespace {

@@ -39,8 +39,10 @@
 #include "services/kv/core/membership.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/peer.h"
+#include "services/kv/core/proposal.h"
 #include "services/kv/core/receiver.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/replica_options.h"
 #include "services/kv/core/sender.h"
 #include "services/storage/storage.h"
 

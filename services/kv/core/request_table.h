@@ -19,7 +19,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/proposal.h"
 #include "services/kv/core/record.h"
 #include "services/storage/storage.h"
 

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "services/common/check.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/record.h"
 
 namespace lamppost::kv {

@@ -23,6 +23,7 @@
 #include "services/kv/core/membership.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/peer.h"
+#include "services/kv/core/replica_options.h"
 
 namespace lamppost::kv {
 

@@ -14,6 +14,7 @@
 #include "absl/strings/string_view.h"
 #include "services/kv/core/group.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/replica_options.h"
 #include "services/kv/core/table.h"
 #include "services/storage/storage.h"
 

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "services/kv/core/testing/samples.h"
+#include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 namespace {

@@ -19,7 +19,8 @@
 #include "grpcpp/alarm.h"
 #include "grpcpp/grpcpp.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/limits.h"
+#include "services/kv/core/proposal.h"
 #include "services/kv/server/node_context.h"
 
 namespace lamppost::kv {

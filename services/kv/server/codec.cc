@@ -12,7 +12,9 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/kv/core/amendments.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
+#include "services/kv/core/proposal.h"
 #include "services/kv/core/record.h"
 
 namespace lamppost::kv {

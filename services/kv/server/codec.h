@@ -17,8 +17,10 @@
 #include "lamppost/kv/v1/types.pb.h"
 #include "services/kv/core/conflict.h"
 #include "services/kv/core/messages.h"
+#include "services/kv/core/proposal.h"
 #include "services/kv/core/tracer.h"
 #include "services/kv/core/version.h"
+#include "services/kv/core/version_vector.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

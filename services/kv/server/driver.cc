@@ -9,57 +9,12 @@
 #include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/kv/core/proposal.h"
+#include "services/kv/core/version_vector.h"
 #include "services/server/metrics.h"
 #include "services/storage/data_directory.h"
 
 namespace lamppost::kv {
-
-void PublishedVersionVectors::SetGcWatermark(const VersionVector& gc_watermark) {
-  absl::MutexLock lock(&mutex_);
-  if (*now_.gc_watermark != gc_watermark)
-    now_.gc_watermark = std::make_shared<const VersionVector>(gc_watermark);
-}
-
-void PublishedVersionVectors::SetWritten(const VersionVector& written) {
-  absl::MutexLock lock(&mutex_);
-  if (*now_.written != written) now_.written = std::make_shared<const VersionVector>(written);
-}
-
-void PublishedVersionVectors::SetClusterWriteBound(std::optional<VersionVector> cluster_write_bound) {
-  std::shared_ptr<const VersionVector> shared;
-  if (cluster_write_bound) shared = std::make_shared<const VersionVector>(*std::move(cluster_write_bound));
-  absl::MutexLock lock(&mutex_);
-  now_.cluster_write_bound = std::move(shared);
-}
-
-void PublishedVersionVectors::Publish(const VersionVector& version_vector) {
-  {
-    absl::MutexLock lock(&mutex_);
-    if (*now_.committed == version_vector) return;
-    now_.committed = std::make_shared<const VersionVector>(version_vector);
-    ++now_.number;
-  }
-  if (listener_) listener_();
-}
-
-PublishedVersionVectors::View PublishedVersionVectors::Now() const {
-  absl::ReaderMutexLock lock(&mutex_);
-  return now_;
-}
-
-PublishedVersionVectors::View PublishedVersionVectors::AwaitAfter(uint64_t number,
-                                                                  absl::Time deadline) const {
-  absl::ReaderMutexLock lock(&mutex_);
-  const auto changed = [&]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return closed_ || now_.number != number; };
-  mutex_.AwaitWithDeadline(absl::Condition(&changed), deadline);
-  return now_;
-}
-
-void PublishedVersionVectors::Close() {
-  absl::MutexLock lock(&mutex_);
-  closed_ = true;
-}
-
 namespace {
 
 constexpr uint64_t kDiskCheckMs = 200;

@@ -19,6 +19,7 @@
 #include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/kv/core/testing/samples.h"
+#include "services/kv/server/published_version_vectors.h"
 #include "services/kv/server/testing/driver_parts.h"
 #include "services/storage/testing/memory_storage.h"
 

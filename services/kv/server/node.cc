@@ -14,7 +14,7 @@
 #include "services/kv/server/driver.h"
 #include "services/server/metrics.h"
 #include "services/server/process_metrics.h"
-#include "services/storage/rocksdb_files.h"
+#include "services/storage/lost_tables.h"
 #include "services/storage/rocksdb_storage.h"
 
 namespace lamppost::kv {

@@ -1,6 +1,5 @@
 #include "services/kv/server/node_metrics.h"
 
-#include <algorithm>
 #include <memory>
 #include <set>
 #include <string>
@@ -11,107 +10,13 @@
 #include "absl/time/time.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/testing/samples.h"
+#include "services/kv/server/lag_watch.h"
 #include "services/kv/server/testing/driver_parts.h"
 #include "services/server/testing/families_text.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
 namespace {
-
-class LagClockTest : public ::testing::Test {
- protected:
-  // Returns the lag of a follower at position `reached`.
-  uint64_t LagAt(uint64_t now_ms, uint64_t goal, uint64_t reached) {
-    clock_.Update(now_ms, goal, [reached](uint64_t position) { return position <= reached; });
-    return clock_.lag_ms();
-  }
-
-  LagClock<uint64_t> clock_;
-};
-
-TEST_F(LagClockTest, ReportsNoLagWhenCaughtUp) {
-  EXPECT_EQ(LagAt(1000, 5, 5), 0u);
-  EXPECT_EQ(LagAt(2000, 9, 9), 0u);
-}
-
-TEST_F(LagClockTest, LagGrowsWhileNoProgressIsMade) {
-  EXPECT_EQ(LagAt(1000, 5, 5), 0u);
-  EXPECT_EQ(LagAt(2000, 6, 5), 1000u) << "the follower has reached the goal of 1000 ms";
-  EXPECT_EQ(LagAt(3000, 7, 5), 2000u);
-  EXPECT_EQ(LagAt(60'000, 7, 5), 59'000u);
-  EXPECT_EQ(LagAt(61'000, 7, 7), 0u);
-}
-
-TEST_F(LagClockTest, MeasuresAConstantLag) {
-  // The goal rises by one each millisecond, and the follower is always ten behind.
-  uint64_t max_lag_ms = 0;
-  LagAt(1000, 1000, 1000);
-  for (uint64_t now_ms = 1010; now_ms < 2000; ++now_ms) {
-    const uint64_t lag_ms = LagAt(now_ms, now_ms, now_ms - 10);
-    max_lag_ms = std::max(max_lag_ms, lag_ms);
-    EXPECT_GE(lag_ms, 10u);
-  }
-  EXPECT_LE(max_lag_ms, 20u);
-}
-
-TEST_F(LagClockTest, MeasuresLagSinceTheFirstCallIfNeverCaughtUp) {
-  EXPECT_EQ(LagAt(1000, 5, 0), 0u);
-  EXPECT_EQ(LagAt(1500, 5, 0), 500u);
-}
-
-using testing::kA;
-using testing::kB;
-using testing::NoPeers;
-using testing::Waiter;
-
-constexpr size_t kMany = 1000;
-
-class CountMissingTest : public ::testing::Test {
- protected:
-  void SetUp() override {
-    WriteBatch batch;
-    for (uint64_t counter = 1; counter <= 10; ++counter) {
-      batch.Put(Space::kIndex, EncodeIndexKey({counter, kA}, "a"), "");
-      batch.Put(Space::kIndex, EncodeIndexKey({counter, kA}, "b"), "");
-      batch.Put(Space::kIndex, EncodeIndexKey({counter, kB}, "c"), "");
-    }
-    ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
-  }
-
-  size_t Count(const VersionVector& from, const VersionVector& to, size_t entries_max = kMany) {
-    return CountMissing(storage_, from, to, entries_max).value();
-  }
-
-  MemoryStorage storage_;
-};
-
-TEST_F(CountMissingTest, ReturnsZeroWhenCaughtUp) {
-  EXPECT_EQ(Count({{kA, 10}, {kB, 10}}, {{kA, 10}, {kB, 10}}), 0u);
-  EXPECT_EQ(Count({{kA, 11}, {kB, 10}}, {{kA, 10}}), 0u);
-}
-
-TEST_F(CountMissingTest, CountsEachKeyBetweenTheVersionVectors) {
-  EXPECT_EQ(Count({{kA, 7}, {kB, 10}}, {{kA, 10}, {kB, 10}}), 6u);
-  EXPECT_EQ(Count({{kA, 10}}, {{kA, 10}, {kB, 4}}), 4u);
-  EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}), 30u);
-}
-
-TEST_F(CountMissingTest, DoesNotReadTheOlderPartOfTheIndex) {
-  WriteBatch unreadable;
-  unreadable.Put(Space::kIndex, std::string(1, '\0'), "");
-  ASSERT_TRUE(storage_.Commit(unreadable, Durability::kSync).ok());
-  EXPECT_EQ(Count({{kA, 9}}, {{kA, 10}}), 2u);
-}
-
-TEST_F(CountMissingTest, StopsAtTheGivenLimit) {
-  EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}, 25), 25u);
-  EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}, 5), 5u);
-}
-
-using ::testing::HasSubstr;
-using ::testing::Not;
 
 class NodeFamiliesTest : public ::testing::Test {
  protected:

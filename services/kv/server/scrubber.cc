@@ -8,7 +8,7 @@
 #include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
-#include "services/kv/core/catch_up.h"
+#include "services/kv/core/full_sync.h"
 
 namespace lamppost::kv {
 namespace {

@@ -9,8 +9,8 @@
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
 #include "services/kv/server/driver.h"
-#include "services/storage/rocksdb_files.h"
 #include "services/storage/rocksdb_storage.h"
+#include "services/storage/table_check.h"
 
 namespace lamppost::kv {
 

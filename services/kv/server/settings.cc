@@ -8,7 +8,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/limits.h"
 
 namespace lamppost::kv {
 namespace {

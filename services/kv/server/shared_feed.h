@@ -15,7 +15,9 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/core/catch_up.h"
+#include "services/kv/core/change_feed.h"
 #include "services/kv/core/version.h"
+#include "services/kv/core/version_vector.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

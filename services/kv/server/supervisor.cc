@@ -24,7 +24,8 @@
 #include "services/server/grpc_server.h"
 #include "services/server/library_messages.h"
 #include "services/server/server_flags.h"
-#include "services/storage/rocksdb_files.h"
+#include "services/storage/lost_tables.h"
+#include "services/storage/table_check.h"
 
 namespace lamppost::kv {
 namespace {

@@ -18,7 +18,7 @@
 #include "services/common/error.h"
 #include "services/common/text.h"
 #include "services/kv/server/codec.h"
-#include "services/storage/storage.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 

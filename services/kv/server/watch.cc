@@ -11,9 +11,10 @@
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
+#include "services/kv/server/published_version_vectors.h"
 #include "services/server/call_context.h"
 
 namespace lamppost::kv {

@@ -17,7 +17,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/record.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/rocksdb_storage.h"

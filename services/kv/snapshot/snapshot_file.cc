@@ -8,8 +8,9 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/record.h"
+#include "services/storage/coding.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

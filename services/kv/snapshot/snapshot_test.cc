@@ -7,7 +7,7 @@
 #include "services/kv/snapshot/restore.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/kv/snapshot/testing/sample.h"
-#include "services/storage/storage.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 namespace {

@@ -5,6 +5,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 

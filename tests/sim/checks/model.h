@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "services/kv/core/limits.h"
 #include "tests/sim/check.h"
 
 namespace lamppost::sim {

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/testing/store_audit.h"
 

@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "services/kv/core/catch_up.h"
+#include "services/kv/core/change_feed.h"
 #include "tests/sim/check.h"
 
 namespace lamppost::sim {

@@ -11,6 +11,7 @@
 #include "services/kv/core/group.h"
 #include "services/kv/core/local_node.h"
 #include "services/kv/core/membership.h"
+#include "services/kv/core/replica_options.h"
 #include "services/kv/core/testing/samples.h"
 #include "services/storage/testing/memory_storage.h"
 

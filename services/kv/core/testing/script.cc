@@ -12,6 +12,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/conflict.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/membership.h"
 #include "services/kv/core/testing/lose_version.h"
 #include "services/kv/core/testing/store_audit.h"

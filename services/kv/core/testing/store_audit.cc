@@ -6,7 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/record.h"
 
 namespace lamppost::kv::testing {

@@ -1,4 +1,4 @@
-#include "services/storage/rocksdb_files.h"
+#include "services/storage/rocksdb_log.h"
 
 #include <filesystem>
 #include <string>

@@ -1,4 +1,4 @@
-#include "services/kv/server/admin_streams.h"
+#include "services/kv/server/snapshot_calls.h"
 
 #include <grpcpp/create_channel.h>
 #include <gtest/gtest.h>
@@ -17,6 +17,7 @@
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/kv/server/admin_service.h"
+#include "services/kv/server/member_admin.h"
 #include "services/kv/server/testing/driver_parts.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/server/grpc_server.h"

@@ -1,4 +1,4 @@
-#include "services/kv/server/node_context.h"
+#include "services/kv/server/session_gate.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,6 @@
-#include "services/storage/storage.h"
+#include "services/storage/coding.h"
+
+#include <cstddef>
 
 namespace lamppost::kv {
 

@@ -1,4 +1,4 @@
-#include "services/kv/core/messages.h"
+#include "services/kv/core/limits.h"
 
 #include <string>
 #include <vector>

@@ -1,0 +1,105 @@
+#include "clients/cpp/outcome.h"
+
+#include <string>
+#include <utility>
+
+#include "services/common/error.h"
+
+namespace lamppost::client {
+namespace {
+
+// Codes that concern the request and not the state of the server.
+bool IsAboutTheRequest(absl::StatusCode code) {
+  return IsAdmissionError(code) && code != absl::StatusCode::kResourceExhausted &&
+         code != absl::StatusCode::kFailedPrecondition;
+}
+
+// Returns how the connection has failed, as AsRefusal and AsProxyFailure have noted it.
+std::string ConnectionFailureOf(const absl::Status& status) {
+  return ErrorMetadata(status)["connection"];
+}
+
+}  // namespace
+
+absl::string_view ToString(Outcome outcome) {
+  switch (outcome) {
+    case Outcome::kDone:
+      return "done";
+    case Outcome::kFailed:
+      return "failed";
+    case Outcome::kUnknown:
+      return "unknown";
+    case Outcome::kPending:
+      return "pending";
+  }
+  return "unknown";
+}
+
+bool IsUnanswered(const absl::Status& status) {
+  return !status.ok() && ErrorReason(status).empty();
+}
+
+bool IsAdmissionError(absl::StatusCode code) {
+  switch (code) {
+    case absl::StatusCode::kInvalidArgument:
+    case absl::StatusCode::kNotFound:
+    case absl::StatusCode::kAlreadyExists:
+    case absl::StatusCode::kPermissionDenied:
+    case absl::StatusCode::kUnauthenticated:
+    case absl::StatusCode::kResourceExhausted:
+    case absl::StatusCode::kFailedPrecondition:
+    case absl::StatusCode::kOutOfRange:
+    case absl::StatusCode::kUnimplemented:
+      return true;
+    default:
+      return false;
+  }
+}
+
+Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
+  if (status.ok()) return Effect::kDone;
+  if (kind == CallKind::kRead) return Effect::kNone;
+  const std::string reason = ErrorReason(status);
+  // A node gives these reasons only for a request id that it does not know.
+  if (reason == "VALUE_NOT_INTEGER" || reason == "CONDITION_FAILED") return Effect::kNone;
+  if (kind == CallKind::kResumedWrite && (reach == Reach::kNotSent || !IsAboutTheRequest(status.code()))) {
+    return Effect::kPossible;
+  }
+  if (reach == Reach::kNotSent) return Effect::kNone;
+  if (reason == "REPLICAS_PENDING") return Effect::kDone;
+  if (reason == "STORAGE_FAILED" || reason == "RUN_INTERRUPTED") return Effect::kPossible;
+  if (IsAdmissionError(status.code())) return Effect::kNone;
+  const bool refused = status.code() == absl::StatusCode::kUnavailable && !reason.empty();
+  return refused ? Effect::kNone : Effect::kPossible;
+}
+
+Outcome OutcomeOf(const absl::Status& status, Effect worst) {
+  if (status.ok()) return Outcome::kDone;
+  if (worst == Effect::kDone) return Outcome::kPending;
+  return worst == Effect::kNone ? Outcome::kFailed : Outcome::kUnknown;
+}
+
+bool NodeIsInTrouble(const absl::Status& status) {
+  const absl::StatusCode code = status.code();
+  return (code == absl::StatusCode::kUnavailable || code == absl::StatusCode::kDeadlineExceeded ||
+          code == absl::StatusCode::kCancelled) &&
+         ErrorReason(status) != "REPLICAS_PENDING";
+}
+
+absl::Status AsRefusal(absl::Status status) {
+  return WithMetadata(std::move(status), "connection", "refused");
+}
+
+bool IsRefusal(const absl::Status& status) {
+  return ConnectionFailureOf(status) == "refused";
+}
+
+absl::Status AsProxyFailure(absl::Status status) {
+  return WithMetadata(std::move(status), "connection", "proxy");
+}
+
+bool IsProxyFailure(const absl::Status& status) {
+  return ConnectionFailureOf(status) == "proxy";
+}
+
+}  // namespace lamppost::client

@@ -1,0 +1,50 @@
+// The limits for keys, values and names. All input from outside passes these checks before it reaches the
+// replica.
+#ifndef LAMPPOST_SERVICES_KV_CORE_LIMITS_H_
+#define LAMPPOST_SERVICES_KV_CORE_LIMITS_H_
+
+#include <cstddef>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/proposal.h"
+#include "services/kv/core/version_vector.h"
+
+namespace lamppost::kv {
+
+constexpr size_t kKeyBytesMax = 1024;
+constexpr size_t kNodeIdBytesMax = 32;
+constexpr size_t kClusterBytesMax = 64;
+constexpr size_t kRequestIdBytesMax = 64;
+constexpr size_t kOperationsMax = 1000;
+
+struct Limits {
+  size_t value_bytes_max = size_t{1} << 20;
+  // The size of all keys and values of one Write. A single value of value_bytes_max always fits.
+  size_t batch_bytes_max = size_t{2} << 20;
+};
+
+// INVALID_ARGUMENT: KEY_EMPTY, KEY_TOO_LONG, KEY_NOT_UTF8, KEY_HAS_NUL.
+absl::Status CheckKey(absl::string_view key);
+// Whether the key belongs to the store itself. System keys begin with NUL, which client keys cannot contain.
+// They are stored, replicated, collected and repaired like all others, but clients neither see nor count
+// them.
+bool IsSystemKey(absl::string_view key);
+// For entries from peers: a client key, or a system key of a NUL and 1 to kKeyBytesMax - 1 printable ASCII
+// characters. KEY_INVALID, or errors as for CheckKey.
+absl::Status CheckStoredKey(absl::string_view key);
+// Checks the keys, the values (VALUE_TOO_LARGE, VALUE_NOT_UTF8), the number of operations (BATCH_EMPTY,
+// BATCH_TOO_LARGE), that keys are distinct (KEY_REPEATED), and the request id (REQUEST_ID_INVALID).
+absl::Status CheckProposal(const Proposal& proposal, const Limits& limits);
+// 1 to 32 characters of A-Z a-z 0-9 . _ - (NODE_ID_INVALID).
+absl::Status CheckNodeId(absl::string_view node_id);
+// 1 to 64 of the same characters (CLUSTER_INVALID).
+absl::Status CheckCluster(absl::string_view cluster);
+// Whether the incarnation can exist. New incarnations are one above the highest known one, so one that is far
+// above is forged or damaged. Adopting it would use up the remaining ones.
+bool IsPlausible(const Origin& origin, const VersionVector& known);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_LIMITS_H_

@@ -1,0 +1,101 @@
+// Measures how far peers and causal stability are behind this node, for its status and its metrics.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_LAG_WATCH_H_
+#define LAMPPOST_SERVICES_KV_SERVER_LAG_WATCH_H_
+
+#include <prometheus/client_metric.h>
+#include <prometheus/collectable.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
+#include "services/kv/core/replica.h"
+#include "services/kv/core/version_vector.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// Measures how long a follower has been behind a rising position, such as this node's version vector.
+//
+// Versions have no wall-clock times. So this class remembers an earlier position with its time, the mark.
+// Once the follower reaches the mark, the lag is the time since then. With a single mark, the lag under a
+// steady load is up to twice the true lag.
+//
+// Times are milliseconds of a monotonic clock. Not thread-safe.
+template <typename Position>
+class LagClock {
+ public:
+  // Call it periodically. `goal`: the present position. has_reached(position): whether the follower has
+  // reached it.
+  template <typename HasReached>
+  void Update(uint64_t now_ms, Position goal, HasReached has_reached) {
+    if (!mark_ || has_reached(goal)) {
+      caught_up_ms_ = now_ms;
+    } else if (has_reached(*mark_)) {
+      caught_up_ms_ = mark_ms_;
+    } else {
+      now_ms_ = now_ms;
+      return;  // The mark has not been reached yet.
+    }
+    if (!mark_) mark_.emplace();
+    *mark_ = std::move(goal);
+    mark_ms_ = now_ms;
+    now_ms_ = now_ms;
+  }
+
+  // As of the latest Update; 0 without a lag.
+  uint64_t lag_ms() const { return now_ms_ - caught_up_ms_; }
+
+ private:
+  std::optional<Position> mark_;  // The goal at mark_ms_.
+  uint64_t mark_ms_ = 0;
+  uint64_t caught_up_ms_ = 0;  // The follower has reached the goal of that time.
+  uint64_t now_ms_ = 0;
+};
+
+// Counts the keys that a catch-up would send: `to` covers their latest write, and `from` does not. Reads that
+// part of the index, and stops at writes_max. Errors are the store's.
+absl::StatusOr<size_t> CountMissing(const StoreReader& store, const VersionVector& from,
+                                    const VersionVector& to, size_t writes_max);
+
+struct PeerLag {
+  std::optional<size_t> writes;  // At most LagWatch::kWritesMax. Unset: the peer has never answered.
+  uint64_t ms = 0;               // Since the peer last had all writes of this node.
+};
+
+// Measures how far the peers are behind this node, in writes and in time, and how long stability has been
+// behind the latest write. Thread-safe.
+class LagWatch {
+ public:
+  static constexpr size_t kWritesMax = 10'000;
+
+  // Records all version vectors. Driver thread only. More frequent calls give more precise times.
+  void Update(const Replica& replica, uint64_t now_ms);
+
+  // Returns the lags of replica.peers() in order, as of the latest Update. Reads the store, so do not call it
+  // on the driver's thread.
+  std::vector<PeerLag> PeerLags(const StoreReader& store) const;
+  // Returns how long some member has lacked a write of this node on stable storage.
+  uint64_t StableLagMs() const;
+
+ private:
+  struct PeerMark {
+    LagClock<VersionVector> clock;
+    // Unset: the peer has never answered or is no longer a member.
+    std::optional<VersionVector> version_vector;
+  };
+
+  mutable absl::Mutex mutex_;
+  VersionVector written_ ABSL_GUARDED_BY(mutex_);
+  std::vector<PeerMark> peers_ ABSL_GUARDED_BY(mutex_);
+  LagClock<uint64_t> stable_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_LAG_WATCH_H_

@@ -1,0 +1,66 @@
+// The node's version vectors as gRPC threads see them, with a way to wait until they cover a session.
+//
+// The driver publishes them after each commit. A reader that loads them first and then reads the store sees
+// at least the covered writes.
+//
+// Thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_PUBLISHED_VERSION_VECTORS_H_
+#define LAMPPOST_SERVICES_KV_SERVER_PUBLISHED_VERSION_VECTORS_H_
+
+#include <prometheus/histogram.h>
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "services/kv/core/version_vector.h"
+
+namespace lamppost::kv {
+
+class PublishedVersionVectors {
+ public:
+  struct View {
+    // The store holds all writes that this vector covers.
+    std::shared_ptr<const VersionVector> committed = std::make_shared<const VersionVector>();
+    uint64_t number = 0;  // Counts the published committed vectors.
+    // Replica::WrittenVersionVector as committed. Sessions use this vector.
+    std::shared_ptr<const VersionVector> written = std::make_shared<const VersionVector>();
+    // State::gc_watermark after the commit in progress. Tombstones up to it may be missing in the store.
+    std::shared_ptr<const VersionVector> gc_watermark = std::make_shared<const VersionVector>();
+    // A recent result of Replica::ClusterWriteBound; null if unknown.
+    std::shared_ptr<const VersionVector> cluster_write_bound;
+  };
+
+  // Call it before a commit.
+  void SetGcWatermark(const VersionVector& gc_watermark);
+  // Call these after the commit, in this order.
+  void SetWritten(const VersionVector& written);
+  void Publish(const VersionVector& version_vector);
+  // Call it at any time.
+  void SetClusterWriteBound(std::optional<VersionVector> cluster_write_bound);
+  // Sets a function that runs on the driver's thread after the committed vector has changed. It must not
+  // block. Set it before anything is published.
+  void SetListener(std::function<void()> listener) { listener_ = std::move(listener); }
+
+  View Now() const;
+  // Blocks until the committed vector differs from the one with this number, until the deadline, or until
+  // Close.
+  View AwaitAfter(uint64_t number, absl::Time deadline) const;
+
+  // Ends all waits.
+  void Close();
+
+ private:
+  std::function<void()> listener_;
+  mutable absl::Mutex mutex_;
+  View now_ ABSL_GUARDED_BY(mutex_);
+  bool closed_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_PUBLISHED_VERSION_VECTORS_H_
