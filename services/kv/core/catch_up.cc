@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/version_vector.h"
 
@@ -110,7 +111,7 @@ absl::Status CatchUp::Take(Entry* entry, Chunk* chunk) {
   const absl::StatusOr<std::optional<std::string>>& bytes = *entry->record;
   if (!bytes.ok()) return bytes.status();
   if (!*bytes) {
-    return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT",
+    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                      absl::StrCat("the index refers to a missing version at ", ToString(index.timestamp),
                                   ": the data is damaged"));
   }

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/catch_up.h"
 #include "services/kv/core/conflict.h"
 #include "services/kv/core/limits.h"
@@ -31,13 +32,13 @@ ChangeFeed::ChangeFeed(WatchScope scope, VersionVector from, const VersionVector
 absl::Status ChangeFeed::CheckGcWatermark(const VersionVector& gc_watermark) const {
   if (is_filling_) {
     return MakeRetryableError(
-        absl::StatusCode::kUnavailable, "REFILLING",
+        absl::StatusCode::kUnavailable, reasons::kRefilling,
         "this node is still receiving a full Sync: retry later, or watch at another node", 1000);
   }
   for (const auto& [origin, counter] : gc_watermark) {
     if (counter <= reached_.At(origin) || counter <= collected_before_.At(origin)) continue;
     return MakeError(
-        absl::StatusCode::kOutOfRange, "WATCH_TOO_OLD",
+        absl::StatusCode::kOutOfRange, reasons::kWatchTooOld,
         absl::StrCat("the watch has missed deletions whose tombstones have been collected: it has reached ",
                      ToString(origin), " up to ", reached_.At(origin), ", and tombstones up to ", counter,
                      " are collected; scan, and watch from the session of the scan's first page"));

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 
 namespace lamppost::kv {
@@ -84,7 +85,7 @@ absl::Status CheckIncrement(const std::string& key, const Value* value, const Co
     const std::string& bytes = value->bytes;
     const bool is_shown = bytes.size() <= 24 && bytes.find_first_not_of("+-0123456789. \r\n") == bytes.npos;
     return MakeError(
-        absl::StatusCode::kFailedPrecondition, "VALUE_NOT_INTEGER",
+        absl::StatusCode::kFailedPrecondition, reasons::kValueNotInteger,
         absl::StrCat(
             "cannot increment ", key, ": its value ", is_shown ? "'" + Printable(bytes) + "' " : "",
             "is not the text of a 64-bit integer, such as 10 or -3; put an integer, or delete the key"));
@@ -93,7 +94,7 @@ absl::Status CheckIncrement(const std::string& key, const Value* value, const Co
   // Concurrent increments can leave the sum outside the range. A delta towards the range is then allowed.
   const bool overflows = (delta > 0 && sum > kIntegerMax) || (delta < 0 && sum < kIntegerMin);
   if (!overflows) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kOutOfRange, "COUNTER_OVERFLOW",
+  return MakeError(absl::StatusCode::kOutOfRange, reasons::kCounterOverflow,
                    absl::StrCat("cannot add ", delta, " to ", key, ": the result ", ToDecimal(sum), " is ",
                                 delta > 0 ? "above " : "below ", delta > 0 ? kIntegerMax : kIntegerMin,
                                 "; put a new value to start again"));

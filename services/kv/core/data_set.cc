@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/catch_up.h"
 #include "services/kv/core/limits.h"
 
@@ -121,7 +122,7 @@ absl::Status DataSet::CheckRenewedBytes(const std::vector<Step>& steps) {
     bytes += (*table_.Find(step.operation->key))->value->bytes.size();  // Prepare has read it.
   }
   if (steps.size() == 1 || bytes <= kBytesMax) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, "BATCH_TOO_LARGE",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBatchTooLarge,
                    absl::StrCat("the batch changes the expiry of values with ", bytes,
                                 " bytes, more than the allowed ", kBytesMax, "; split it"));
 }

@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/record.h"
 
 namespace lamppost::kv {
@@ -42,7 +43,7 @@ absl::Status FullSync::Verify(const ContentHash& expected) const {
     if (differs && (buckets_ >> bucket & 1) != 0) damaged.push_back(bucket);
   }
   if (damaged.empty()) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kDataLoss, "CONTENT_DAMAGED",
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kContentDamaged,
                    absl::StrCat("the stored versions differ from those that were written, in bucket ",
                                 absl::StrJoin(damaged, ", "), " of the content hash"));
 }

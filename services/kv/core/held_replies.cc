@@ -5,13 +5,14 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::kv {
 namespace {
 
 absl::Status Pending(const WriteResult& result, size_t wanted, absl::string_view why) {
   absl::Status status = MakeError(
-      absl::StatusCode::kDeadlineExceeded, "REPLICAS_PENDING",
+      absl::StatusCode::kDeadlineExceeded, reasons::kReplicasPending,
       absl::StrCat(
           why, ": ", result.replicas, " of ", wanted,
           " requested replicas have the write on stable storage; the write is kept and replicated further"));
@@ -27,12 +28,12 @@ absl::Status Pending(const WriteResult& result, size_t wanted, absl::string_view
 
 absl::Status HeldReplies::Check(const Proposal& proposal, size_t members) const {
   if (proposal.replicas > members) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "REPLICAS_TOO_MANY",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kReplicasTooMany,
                      absl::StrCat(proposal.replicas, " replicas were requested, but the cluster has ",
                                   members, members == 1 ? " member" : " members"));
   }
   if (proposal.replicas > 1 && replies_.size() >= replies_max_) {
-    return MakeRetryableError(absl::StatusCode::kResourceExhausted, "OVERLOADED",
+    return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
                               "too many writes are waiting for other members", 200);
   }
   return absl::OkStatus();

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/kv/core/amendments.h"
 #include "services/kv/core/limits.h"
@@ -203,7 +204,7 @@ absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& 
     if (!*exists || entry == entries_.end()) continue;
     const bool is_first_of_key = keys.insert(entry->second.key).second;
     if (request.keep == Resolution::kLoserKept && !is_first_of_key) {
-      return MakeError(absl::StatusCode::kFailedPrecondition, "CONFLICT_AMBIGUOUS",
+      return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kConflictAmbiguous,
                        absl::StrCat("key ", entry->second.key,
                                     " has more than one open conflict: specify which loser to keep"));
     }
@@ -244,11 +245,11 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
   if (!open.ok()) return open.status();
   std::vector<Conflict>& conflicts = *open;
   if (conflicts.empty() && !request.session.IsCoveredBy(version_vector)) {
-    return MakeRetryableError(absl::StatusCode::kUnavailable, "SESSION_AHEAD",
+    return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kSessionAhead,
                               "this node is behind the session, so the conflict may still arrive", 100);
   }
   if (conflicts.empty()) {
-    return MakeError(absl::StatusCode::kNotFound, "CONFLICT_UNKNOWN",
+    return MakeError(absl::StatusCode::kNotFound, reasons::kConflictUnknown,
                      absl::StrCat("the ledger has no open conflict ",
                                   resolution.is_prefix ? "with the prefix " : "of key ",
                                   Printable(resolution.key.substr(0, kKeyBytesMax)),

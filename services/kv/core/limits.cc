@@ -6,6 +6,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/kv/core/proposal.h"
 #include "services/kv/core/version_vector.h"
@@ -34,17 +35,17 @@ absl::Status CheckRequestId(absl::string_view id) {
   if (id.size() <= kRequestIdBytesMax && std::all_of(id.begin(), id.end(), absl::ascii_isgraph)) {
     return absl::OkStatus();
   }
-  return Invalid("REQUEST_ID_INVALID", absl::StrCat("a request id is at most ", kRequestIdBytesMax,
-                                                    " printable ASCII characters without spaces"));
+  return Invalid(reasons::kRequestIdInvalid, absl::StrCat("a request id is at most ", kRequestIdBytesMax,
+                                                          " printable ASCII characters without spaces"));
 }
 
 absl::Status CheckValue(const Value& value, size_t bytes_max) {
   if (value.bytes.size() > bytes_max) {
-    return Invalid("VALUE_TOO_LARGE", absl::StrCat("the value has ", value.bytes.size(),
-                                                   " bytes, more than the allowed ", bytes_max));
+    return Invalid(reasons::kValueTooLarge, absl::StrCat("the value has ", value.bytes.size(),
+                                                         " bytes, more than the allowed ", bytes_max));
   }
   if (value.kind == Value::Kind::kText && !IsUtf8(value.bytes)) {
-    return Invalid("VALUE_NOT_UTF8", "a text value is not UTF-8; send it as data");
+    return Invalid(reasons::kValueNotUtf8, "a text value is not UTF-8; send it as data");
   }
   return absl::OkStatus();
 }
@@ -52,13 +53,14 @@ absl::Status CheckValue(const Value& value, size_t bytes_max) {
 }  // namespace
 
 absl::Status CheckKey(absl::string_view key) {
-  if (key.empty()) return Invalid("KEY_EMPTY", "the key is empty");
+  if (key.empty()) return Invalid(reasons::kKeyEmpty, "the key is empty");
   if (key.size() > kKeyBytesMax) {
-    return Invalid("KEY_TOO_LONG",
+    return Invalid(reasons::kKeyTooLong,
                    absl::StrCat("the key has ", key.size(), " bytes, more than the allowed ", kKeyBytesMax));
   }
-  if (key.find('\0') != absl::string_view::npos) return Invalid("KEY_HAS_NUL", "the key contains a NUL byte");
-  if (!IsUtf8(key)) return Invalid("KEY_NOT_UTF8", "the key is not UTF-8");
+  if (key.find('\0') != absl::string_view::npos)
+    return Invalid(reasons::kKeyHasNul, "the key contains a NUL byte");
+  if (!IsUtf8(key)) return Invalid(reasons::kKeyNotUtf8, "the key is not UTF-8");
   return absl::OkStatus();
 }
 
@@ -72,7 +74,7 @@ absl::Status CheckStoredKey(absl::string_view key) {
   if (!name.empty() && key.size() <= kKeyBytesMax &&
       std::all_of(name.begin(), name.end(), absl::ascii_isprint))
     return absl::OkStatus();
-  return Invalid("KEY_INVALID", "the key begins with a NUL byte, but is not a valid system key");
+  return Invalid(reasons::kKeyInvalid, "the key begins with a NUL byte, but is not a valid system key");
 }
 
 absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
@@ -87,17 +89,18 @@ absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
     return CheckRequestId(proposal.request_id);
   }
   const size_t count = proposal.operations.size();
-  if (count == 0) return Invalid("BATCH_EMPTY", "the batch is empty");
+  if (count == 0) return Invalid(reasons::kBatchEmpty, "the batch is empty");
   if (count > kOperationsMax) {
-    return Invalid("BATCH_TOO_LARGE", absl::StrCat("the batch has ", count,
-                                                   " operations, more than the allowed ", kOperationsMax));
+    return Invalid(
+        reasons::kBatchTooLarge,
+        absl::StrCat("the batch has ", count, " operations, more than the allowed ", kOperationsMax));
   }
   size_t bytes = 0;
   absl::flat_hash_set<absl::string_view> keys;
   for (const Operation& operation : proposal.operations) {
     if (absl::Status status = CheckKey(operation.key); !status.ok()) return status;
     if (!keys.insert(operation.key).second) {
-      return Invalid("KEY_REPEATED", "a batch can write a key only once");
+      return Invalid(reasons::kKeyRepeated, "a batch can write a key only once");
     }
     bytes += operation.key.size();
     if (!operation.value) continue;
@@ -106,18 +109,19 @@ absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
     bytes += operation.value->bytes.size();
   }
   if (count > 1 && bytes > limits.batch_bytes_max) {
-    return Invalid("BATCH_TOO_LARGE", absl::StrCat("the batch has ", bytes, " bytes, more than the allowed ",
-                                                   limits.batch_bytes_max));
+    return Invalid(
+        reasons::kBatchTooLarge,
+        absl::StrCat("the batch has ", bytes, " bytes, more than the allowed ", limits.batch_bytes_max));
   }
   return CheckRequestId(proposal.request_id);
 }
 
 absl::Status CheckNodeId(absl::string_view node_id) {
-  return CheckName(node_id, kNodeIdBytesMax, "node id", "NODE_ID_INVALID");
+  return CheckName(node_id, kNodeIdBytesMax, "node id", reasons::kNodeIdInvalid);
 }
 
 absl::Status CheckCluster(absl::string_view cluster) {
-  return CheckName(cluster, kClusterBytesMax, "cluster name", "CLUSTER_INVALID");
+  return CheckName(cluster, kClusterBytesMax, "cluster name", reasons::kClusterInvalid);
 }
 
 bool IsPlausible(const Origin& origin, const VersionVector& known) {

@@ -4,13 +4,14 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/random.h"
 
 namespace lamppost::kv {
 namespace {
 
 absl::Status Invalid(absl::string_view what) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "FAULT_INVALID", what);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFaultInvalid, what);
 }
 
 }  // namespace

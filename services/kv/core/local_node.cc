@@ -3,6 +3,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/random.h"
 
@@ -161,13 +162,13 @@ void LocalNode::BecomeRemoved() {
 std::optional<absl::Status> LocalNode::WriteRefusal(size_t members) const {
   if (state_.removed) {
     return MakeError(
-        absl::StatusCode::kFailedPrecondition, "NODE_REMOVED",
+        absl::StatusCode::kFailedPrecondition, reasons::kNodeRemoved,
         "the node was removed from its cluster and rejects writes. To bring it back, empty its data "
         "directory and use 'member add'");
   }
   if (is_duplicate_ && members > 1) {
     return MakeRetryableError(
-        absl::StatusCode::kUnavailable, "DUPLICATE_NODE_ID",
+        absl::StatusCode::kUnavailable, reasons::kDuplicateNodeId,
         "its peers know another process with this node id, so writes here would not be replicated: "
         "remove this data directory, or stop the other process and start this one at "
         "its address",

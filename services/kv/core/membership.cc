@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
 
 namespace lamppost::kv {
@@ -37,7 +38,7 @@ const char* WhyRejected(Refusal refusal) {
 }
 
 absl::Status MemberExists(absl::string_view message) {
-  return MakeError(absl::StatusCode::kAlreadyExists, "MEMBER_EXISTS", message);
+  return MakeError(absl::StatusCode::kAlreadyExists, reasons::kMemberExists, message);
 }
 
 }  // namespace
@@ -474,7 +475,7 @@ absl::StatusOr<Proposal> Membership::PlanAddition(const std::string& node_id,
 
 absl::StatusOr<Proposal> Membership::PlanRemoval(const std::string& node_id, Removal removal) const {
   if (node_id == options_.node_id) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "MEMBER_IS_SELF",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMemberIsSelf,
                      "a node cannot remove itself: use another node");
   }
   const MemberRecord* before = RecordOf(node_id);
@@ -482,10 +483,11 @@ absl::StatusOr<Proposal> Membership::PlanRemoval(const std::string& node_id, Rem
   Proposal proposal;
   if (peer == nullptr && before != nullptr && before->state == MemberState::kRemoved) return proposal;
   if (peer == nullptr && before == nullptr) {
-    return MakeError(absl::StatusCode::kNotFound, "MEMBER_UNKNOWN", absl::StrCat("unknown member ", node_id));
+    return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
+                     absl::StrCat("unknown member ", node_id));
   }
   if (removal == Removal::kIfAway && peer != nullptr && IsAnswering(*peer)) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, "MEMBER_IS_LIVE",
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
                      absl::StrCat("node ", node_id, " is responding: stop it first, or use force"));
   }
   MemberRecord record;

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/kv/core/version_vector.h"
 
@@ -23,11 +24,13 @@ absl::Status CheckReady(Readiness readiness) {
     case Readiness::kReady:
       break;
     case Readiness::kStarting:
-      return unready("STARTING", "it has no data and is asking its peers; retry, or use another node", 250);
+      return unready(reasons::kStarting, "it has no data and is asking its peers; retry, or use another node",
+                     250);
     case Readiness::kFilling:
-      return unready("REFILLING", "it is copying its data from a peer; retry, or use another node", 250);
+      return unready(reasons::kRefilling, "it is copying its data from a peer; retry, or use another node",
+                     250);
     case Readiness::kNotAMember:
-      return unready("NOT_A_MEMBER",
+      return unready(reasons::kNotAMember,
                      "it is no member of its peers' cluster; use another node, or 'member add'", 1000);
   }
   return absl::OkStatus();
@@ -36,7 +39,7 @@ absl::Status CheckReady(Readiness readiness) {
 absl::Status CheckSession(const Proposal& proposal, const VersionVector& version_vector) {
   if (MayServe(version_vector, proposal.session) || !proposal.ReadsKeys()) return absl::OkStatus();
   return MakeRetryableError(
-      absl::StatusCode::kUnavailable, "SESSION_AHEAD",
+      absl::StatusCode::kUnavailable, reasons::kSessionAhead,
       "cannot read the key for this write yet: this node is behind the session; retry, or use another node",
       100);
 }
@@ -44,7 +47,7 @@ absl::Status CheckSession(const Proposal& proposal, const VersionVector& version
 absl::Status CheckCondition(const Operation& operation, const Version* visible) {
   const auto failed = [&](absl::string_view why) {
     return WithMetadata(
-        MakeError(absl::StatusCode::kFailedPrecondition, "CONDITION_FAILED",
+        MakeError(absl::StatusCode::kFailedPrecondition, reasons::kConditionFailed,
                   absl::StrCat("the condition does not hold: key ", Printable(operation.key), " ", why)),
         "key", operation.key);
   };

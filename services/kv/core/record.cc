@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/amendments.h"
 #include "services/storage/coding.h"
 
@@ -119,7 +120,7 @@ std::string Encode(const Version& version, uint8_t flags) {
 }  // namespace
 
 absl::Status DamagedRecord(absl::string_view kind) {
-  return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT",
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                    absl::StrCat("a stored ", kind, " record cannot be read: the data is damaged"));
 }
 

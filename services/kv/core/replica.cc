@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
 
 namespace lamppost::kv {
@@ -73,25 +74,27 @@ absl::Status Replica::Load() {
     return absl::OkStatus();
   }
   if (**format != absl::StrCat(kFormatVersion)) {
-    return Precondition("FORMAT_UNKNOWN", absl::StrCat("the data has format ", **format,
-                                                       ", but this software reads format ", kFormatVersion));
+    return Precondition(
+        reasons::kFormatUnknown,
+        absl::StrCat("the data has format ", **format, ", but this software reads format ", kFormatVersion));
   }
   absl::StatusOr<std::optional<std::string>> identity_bytes = store_->Get(Space::kMeta, kIdentityKey);
   if (!identity_bytes.ok()) return identity_bytes.status();
   absl::StatusOr<Identity> identity = DecodeIdentity(identity_bytes->value_or(""));
   if (!identity.ok()) return identity.status();
   if (identity->node_id != options_.node_id) {
-    return Precondition("NODE_ID_MISMATCH", absl::StrCat("the data belongs to node ", identity->node_id,
-                                                         ", not to ", options_.node_id));
+    return Precondition(reasons::kNodeIdMismatch, absl::StrCat("the data belongs to node ", identity->node_id,
+                                                               ", not to ", options_.node_id));
   }
   if (identity->cluster != options_.cluster) {
-    return Precondition("CLUSTER_MISMATCH", absl::StrCat("the data belongs to cluster ", identity->cluster,
-                                                         ", not to ", options_.cluster));
+    return Precondition(
+        reasons::kClusterMismatch,
+        absl::StrCat("the data belongs to cluster ", identity->cluster, ", not to ", options_.cluster));
   }
   absl::StatusOr<std::optional<std::string>> salvage = store_->Get(Space::kMeta, kSalvageKey);
   if (!salvage.ok()) return salvage.status();
   if (*salvage)
-    return Precondition("SALVAGE_UNFINISHED",
+    return Precondition(reasons::kSalvageUnfinished,
                         "an earlier salvage of this data was interrupted and must run again");
   absl::StatusOr<std::optional<std::string>> duplicate = store_->Get(Space::kMeta, kDuplicateKey);
   if (!duplicate.ok()) return duplicate.status();
@@ -100,7 +103,7 @@ absl::Status Replica::Load() {
   absl::StatusOr<State> state = DecodeState(state_bytes->value_or(""));
   if (!state.ok()) return state.status();
   if (!IsPossible(*state)) {
-    return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT",
+    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                      "the stored state is inconsistent: the data is damaged");
   }
   node_.Load(*state, duplicate->has_value());
@@ -212,7 +215,7 @@ void Replica::Propose(Proposal proposal) {
     return;
   }
   group_.output.replies.push_back(
-      {proposal.id, MakeRetryableError(absl::StatusCode::kUnavailable, "STARTING",
+      {proposal.id, MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kStarting,
                                        "the node is starting, and too many writes are waiting", 500)});
 }
 

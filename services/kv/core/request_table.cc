@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/storage/coding.h"
 #include "services/storage/storage.h"
 
@@ -59,7 +60,7 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag
   if (before == by_id_.end()) return std::nullopt;
   const RequestRecord& record = before->second;
   if (record.tag.fingerprint != tag.fingerprint) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_ID_REUSED",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdReused,
                      absl::StrCat("request id ", tag.id, " has been used for another write"));
   }
   WriteResult result;

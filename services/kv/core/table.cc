@@ -5,6 +5,7 @@
 
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/version_cache.h"
 
@@ -38,7 +39,7 @@ absl::Status Table::ReadWhole(Slot* slot) const {
   if (!bytes.ok()) return bytes.status();
   if (!*bytes) {
     if (slot->stored) {
-      return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT", "a stored version is missing");
+      return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt, "a stored version is missing");
     }
     return absl::OkStatus();
   }

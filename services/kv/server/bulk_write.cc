@@ -10,6 +10,7 @@
 #include "absl/time/time.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/counter.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
@@ -73,7 +74,7 @@ void BulkStream::OnReadDone(bool ok) {
 absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
   const uint64_t sequence = request_.sequence();
   if (last_sequence_ && sequence != *last_sequence_ + 1) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "SEQUENCE_INVALID",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kSequenceInvalid,
                      absl::StrCat("batch ", sequence, " came after batch ", *last_sequence_,
                                   "; the sequence must increase by 1"));
   }
@@ -265,7 +266,7 @@ Reactor* BulkService::BulkWrite(grpc::CallbackServerContext* context) {
     return new RefusedStream<Reactor>(node_context_->Failure(context, denied));
   if (!budget_.Enter()) {
     return new RefusedStream<Reactor>(node_context_->Failure(
-        context, MakeRetryableError(absl::StatusCode::kResourceExhausted, "BULK_WRITES_EXHAUSTED",
+        context, MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kBulkWritesExhausted,
                                     absl::StrCat("this node already has the maximum of ",
                                                  budget_.limits().streams_max, " bulk writes"),
                                     1000)));

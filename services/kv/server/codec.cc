@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/amendments.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
@@ -39,7 +40,7 @@ absl::StatusOr<Value> FromProto(const v1::Value& message) {
     case v1::Value::KIND_NOT_SET:
       break;
   }
-  return Invalid("VALUE_MISSING", "a value needs either text or data");
+  return Invalid(reasons::kValueMissing, "a value needs either text or data");
 }
 
 void ToProto(const Value& value, v1::Value* message) {
@@ -69,17 +70,19 @@ void ToProto(const VersionVector& version_vector, VersionVectorField* field) {
 absl::StatusOr<VersionVector> FromProto(const v1::Session& message) {
   constexpr int kSessionEntriesMax = 10000;  // The same maximum as for a node's version vector.
   if (message.version_vector_size() > kSessionEntriesMax) {
-    return Invalid("SESSION_INVALID", absl::StrCat("a session has at most ", kSessionEntriesMax, " entries"));
+    return Invalid(reasons::kSessionInvalid,
+                   absl::StrCat("a session has at most ", kSessionEntriesMax, " entries"));
   }
   for (const clock::v1::VersionVectorEntry& entry : message.version_vector()) {
     const Origin origin = FromProto(entry.origin());
     const bool possible = CheckNodeId(origin.node_id).ok() && origin.incarnation != 0 && entry.counter() != 0;
     if (!possible)
-      return Invalid("SESSION_INVALID", "the session contains an invalid node id, incarnation or counter");
+      return Invalid(reasons::kSessionInvalid,
+                     "the session contains an invalid node id, incarnation or counter");
   }
   VersionVector version_vector = FromProto(message.version_vector());
   if (version_vector.size() != static_cast<size_t>(message.version_vector_size())) {
-    return Invalid("SESSION_INVALID", "the session names an origin twice");
+    return Invalid(reasons::kSessionInvalid, "the session names an origin twice");
   }
   return version_vector;
 }
@@ -98,12 +101,12 @@ absl::StatusOr<uint64_t> TtlMs(const google::protobuf::Duration& ttl) {
   constexpr int32_t kNanosPerMs = 1'000'000;
   const bool is_too_short = ttl.seconds() < 0 || (ttl.seconds() == 0 && ttl.nanos() < kNanosPerMs);
   if (is_too_short || ttl.seconds() > kSecondsMax || (ttl.seconds() == kSecondsMax && ttl.nanos() > 0)) {
-    return Invalid("TTL_INVALID",
+    return Invalid(reasons::kTtlInvalid,
                    absl::StrCat("ttl must be 1 ms to 10 years (3650 days), not ", ttl.seconds(), " s and ",
                                 ttl.nanos(), " ns; omit it for a value that does not expire"));
   }
   if (ttl.nanos() < 0 || ttl.nanos() >= 1000 * kNanosPerMs) {
-    return Invalid("TTL_INVALID",
+    return Invalid(reasons::kTtlInvalid,
                    absl::StrCat("the nanos of ttl must be 0 to 999,999,999, not ", ttl.nanos()));
   }
   return static_cast<uint64_t>(ttl.seconds() * 1000 + ttl.nanos() / kNanosPerMs);
@@ -113,10 +116,10 @@ absl::StatusOr<uint64_t> ExpiryUnixMs(const google::protobuf::Timestamp& time) {
   constexpr int64_t kSecondsMax = 253'402'300'799;  // 9999-12-31T23:59:59Z.
   constexpr int32_t kNanosPerMs = 1'000'000;
   if (time.nanos() < 0 || time.nanos() >= 1000 * kNanosPerMs) {
-    return Invalid("EXPIRES_AT_INVALID", "expires_at has nanos below 0 or above 999,999,999");
+    return Invalid(reasons::kExpiresAtInvalid, "expires_at has nanos below 0 or above 999,999,999");
   }
   if (time.seconds() < 0 || time.seconds() > kSecondsMax) {
-    return Invalid("EXPIRES_AT_INVALID", "expires_at is not within the years 1970 to 9999");
+    return Invalid(reasons::kExpiresAtInvalid, "expires_at is not within the years 1970 to 9999");
   }
   // At least 1, because 0 means no expiry.
   return std::max<uint64_t>(1, static_cast<uint64_t>(time.seconds() * 1000 + time.nanos() / kNanosPerMs));
@@ -150,7 +153,7 @@ absl::StatusOr<Operation> WithCondition(Operation operation, const Message& mess
   } else if (condition.has_exists()) {
     operation.condition.kind = condition.exists() ? Kind::kPresent : Kind::kAbsent;
   } else {
-    return Invalid("CONDITION_INVALID",
+    return Invalid(reasons::kConditionInvalid,
                    "the condition is empty: set exists or version, or omit the condition");
   }
   return operation;
@@ -159,7 +162,7 @@ absl::StatusOr<Operation> WithCondition(Operation operation, const Message& mess
 template <typename Message>
 absl::StatusOr<Operation> WithExpiryAndCondition(Operation operation, const Message& message) {
   if (message.has_ttl() && message.has_expires_at()) {
-    return Invalid("EXPIRES_AT_INVALID", "set either ttl or expires_at, not both");
+    return Invalid(reasons::kExpiresAtInvalid, "set either ttl or expires_at, not both");
   }
   if (message.has_ttl()) {
     const absl::StatusOr<uint64_t> ttl_ms = TtlMs(message.ttl());
@@ -195,7 +198,8 @@ absl::StatusOr<Operation> IncrementOf(const Increment& increment) {
 template <typename Expire>
 absl::StatusOr<Operation> ExpireOf(const Expire& expire) {
   if (!expire.has_ttl() && !expire.has_expires_at() && !expire.persist())
-    return Invalid("EXPIRY_MISSING", "the new expiry is missing: set one of ttl, expires_at and persist");
+    return Invalid(reasons::kExpiryMissing,
+                   "the new expiry is missing: set one of ttl, expires_at and persist");
   Operation operation{expire.key()};
   operation.is_expire = true;
   operation.if_no_expiry = expire.if_no_expiry();
@@ -210,7 +214,7 @@ absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
   if (operation.has_increment()) return IncrementOf(operation.increment());
   if (operation.has_delete_()) return WithCondition({operation.delete_().key()}, operation.delete_());
   if (operation.has_expire()) return ExpireOf(operation.expire());
-  return Invalid("OPERATION_MISSING", "each operation needs put, delete, increment or expire");
+  return Invalid(reasons::kOperationMissing, "each operation needs put, delete, increment or expire");
 }
 
 template <typename Request>
@@ -255,7 +259,7 @@ absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request) {
 absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request) {
   ResolutionRequest resolution_request;
   if (request.has_prefix() && (!request.key().empty() || request.has_loser() || request.has_value()))
-    return Invalid("CONFLICT_SCOPE_INVALID", "prefix cannot be combined with key, loser or value");
+    return Invalid(reasons::kConflictScopeInvalid, "prefix cannot be combined with key, loser or value");
   resolution_request.is_prefix = request.has_prefix();
   resolution_request.key = request.has_prefix() ? request.prefix() : request.key();
   if (request.has_loser()) resolution_request.loser = FromProto(request.loser());
@@ -269,7 +273,7 @@ absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request) {
   } else if (request.keep_winner()) {
     resolution_request.keep = Resolution::kWinnerKept;
   } else {
-    return Invalid("RESOLUTION_MISSING", "set one of keep_loser, keep_winner and value");
+    return Invalid(reasons::kResolutionMissing, "set one of keep_loser, keep_winner and value");
   }
   Proposal proposal;
   proposal.resolution_request = std::move(resolution_request);
@@ -423,7 +427,7 @@ absl::StatusOr<std::string> StartOf(const v1::ListConflictsRequest& request) {
   if (request.page_token().empty()) return std::string(kConflictKeyPrefix);
   std::string last;
   if (!absl::WebSafeBase64Unescape(request.page_token(), &last) || !IsConflictKey(last)) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "PAGE_TOKEN_INVALID",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kPageTokenInvalid,
                      "the page token does not belong to a list of conflicts; pass next_page_token");
   }
   return last + '\0';
@@ -483,7 +487,7 @@ absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& re
                           v1::ListConflictsResponse* response) {
   if (!request.key().empty()) {
     if (!request.prefix().empty())
-      return Invalid("CONFLICT_SCOPE_INVALID", "set either key or prefix, not both");
+      return Invalid(reasons::kConflictScopeInvalid, "set either key or prefix, not both");
     if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
   }
   const absl::StatusOr<std::string> start = StartOf(request);

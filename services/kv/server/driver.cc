@@ -9,6 +9,7 @@
 #include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/proposal.h"
 #include "services/kv/core/version_vector.h"
 #include "services/server/metrics.h"
@@ -24,13 +25,13 @@ constexpr double kReaderPauseFactor = 10;
 constexpr double kReaderPauseMaxSeconds = 0.15;
 
 absl::Status Overloaded() {
-  return MakeRetryableError(absl::StatusCode::kResourceExhausted, "OVERLOADED",
+  return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
                             "too many requests are waiting for the storage engine", 100);
 }
 
 absl::Status DiskFull(uint64_t free_bytes, uint64_t reserve_bytes) {
   return MakeRetryableError(
-      absl::StatusCode::kResourceExhausted, "DISK_FULL",
+      absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
       absl::StrCat("the disk is full: ", free_bytes, " bytes are free, ", reserve_bytes, " are reserved"),
       1000);
 }
@@ -376,7 +377,7 @@ void Driver::Fail(const absl::Status& status) {
   failed_ = true;
   Log(LogLevel::kError, "a commit failed; the node stops", {{"error", status.ToString()}});
   const absl::Status error =
-      MakeError(absl::StatusCode::kUnavailable, "STORAGE_FAILED",
+      MakeError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
                 absl::StrCat("the write may or may not have been stored: ", status.message()));
   FailWaiters(error);
   std::exchange(reserving_, {}).clear();

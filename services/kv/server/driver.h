@@ -26,6 +26,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/proposal.h"
 #include "services/kv/core/replica.h"
@@ -226,8 +227,8 @@ inline uint64_t UnixMs() {
 
 // The status of calls that are rejected or cut short during shutdown.
 inline absl::Status ShuttingDown() {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN", "the node is shutting down",
-                            1000);
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kShuttingDown,
+                            "the node is shutting down", 1000);
 }
 
 // A filter between the links and the replica, for injected faults. Called on the driver's thread.

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/kv/server/driver.h"
 #include "services/kv/server/node_context.h"
 
@@ -17,12 +18,12 @@ namespace {
 constexpr uint64_t kFaultDurationMaxMs = uint64_t{7} * 24 * 60 * 60 * 1000;
 
 absl::Status Disabled() {
-  return MakeError(absl::StatusCode::kFailedPrecondition, "FAULTS_DISABLED",
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFaultsDisabled,
                    "the node was not started with --enable-faults");
 }
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "FAULT_INVALID", message);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFaultInvalid, message);
 }
 
 LinkFault FaultFromProto(const v1::LinkFault& message) {
@@ -70,14 +71,14 @@ absl::Status CheckShape(const v1::LinkFault& message) {
 // Checks that this node has a link to the other node.
 absl::Status CheckLink(const Replica& replica, const std::string& to) {
   if (to == replica.me().node_id) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "LINK_TO_SELF",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kLinkToSelf,
                      absl::StrCat("node ", to, " has no link to itself"));
   }
   const bool is_peer = std::any_of(replica.peers().begin(), replica.peers().end(), [&](const Peer& peer) {
     return !peer.is_retired() && !to.empty() && peer.node_id() == to;
   });
   if (is_peer) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kNotFound, "MEMBER_UNKNOWN",
+  return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
                    absl::StrCat("node ", replica.me().node_id, " has no link to a node '", to, "'"));
 }
 

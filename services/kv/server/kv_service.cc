@@ -8,6 +8,7 @@
 #include "absl/strings/escaping.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/record.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
@@ -120,12 +121,12 @@ std::string PrefixEnd(std::string prefix) {
 absl::StatusOr<Range> RangeOf(const v1::ScanRequest& request) {
   const bool bounded = !request.start_key().empty() || !request.end_key().empty();
   if (bounded && !request.prefix().empty()) {
-    return Invalid("SCAN_RANGE_INVALID", "set either prefix or start_key and end_key, not both");
+    return Invalid(reasons::kScanRangeInvalid, "set either prefix or start_key and end_key, not both");
   }
   Range range{request.start_key(), request.end_key()};
   if (!request.prefix().empty()) range = {request.prefix(), PrefixEnd(request.prefix())};
   if (!range.end.empty() && range.end < range.start) {
-    return Invalid("SCAN_RANGE_INVALID", "end_key must not be below start_key");
+    return Invalid(reasons::kScanRangeInvalid, "end_key must not be below start_key");
   }
   range.start = std::max(range.start, std::string(kFirstKey));
   if (request.page_token().empty()) return range;
@@ -134,7 +135,7 @@ absl::StatusOr<Range> RangeOf(const v1::ScanRequest& request) {
   const bool readable = absl::WebSafeBase64Unescape(request.page_token(), &last) && !last.empty();
   if (!readable || last < range.start || (!range.end.empty() && last >= range.end)) {
     return Invalid(
-        "PAGE_TOKEN_INVALID",
+        reasons::kPageTokenInvalid,
         "the page token does not belong to this scan; pass next_page_token and keep the other fields");
   }
   if (request.reverse()) {

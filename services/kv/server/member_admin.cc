@@ -12,6 +12,7 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/membership.h"
 #include "services/kv/core/proposal.h"
@@ -64,7 +65,7 @@ void Write(Driver* driver, absl::StatusOr<Proposal> proposal, std::unique_ptr<Ca
 absl::Status CheckIdentity(const NodeIdentity& found, const std::string& cluster,
                            const std::string& wanted_id) {
   const auto mismatch = [](absl::string_view message) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, "MEMBER_MISMATCH", message);
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberMismatch, message);
   };
   if (found.cluster != cluster) {
     return mismatch(
@@ -86,17 +87,17 @@ absl::Status IdentityUnknown(const std::string& url, const absl::Status& why) {
     case absl::StatusCode::kPermissionDenied:
       return WithMessage(why, message);
     case absl::StatusCode::kUnimplemented:
-      return MakeError(absl::StatusCode::kFailedPrecondition, "MEMBER_MISMATCH",
+      return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberMismatch,
                        absl::StrCat("the server at ", url, " is not a lamppost-kv"));
     default:
-      return MakeRetryableError(absl::StatusCode::kUnavailable, "MEMBER_UNREACHABLE", message, 1000);
+      return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kMemberUnreachable, message, 1000);
   }
 }
 
 // The cluster may have deleted keys that the new node still has, and collected their tombstones, because it
 // did not wait for a node that was no member.
 absl::Status NotEmpty(const std::string& node_id) {
-  return MakeError(absl::StatusCode::kFailedPrecondition, "MEMBER_NOT_EMPTY",
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberNotEmpty,
                    absl::StrCat("node ", node_id,
                                 " holds data of other nodes, which this cluster may have deleted since: "
                                 "empty its data directory, start it again, and add it then"));
@@ -123,7 +124,7 @@ absl::Status CheckCertified(const grpc::ClientContext& context, const std::strin
   if (!identity.ok()) return identity.status();
   if (*identity == security::Identity{security::Identity::Kind::kNode, node_id}) return absl::OkStatus();
   return MakeError(
-      absl::StatusCode::kPermissionDenied, "NODE_MISMATCH",
+      absl::StatusCode::kPermissionDenied, reasons::kNodeMismatch,
       absl::StrCat("it claims to be node ", node_id, ", but its certificate belongs to ", identity->Text()));
 }
 
@@ -196,7 +197,8 @@ void MemberAdmin::Add(std::unique_ptr<AddCall> call, absl::Time deadline) {
   const absl::StatusOr<Address> address = ParseAddress(call->request().address());
   absl::Status status;
   if (!address.ok()) {
-    status = MakeError(absl::StatusCode::kInvalidArgument, "ADDRESS_INVALID", address.status().message());
+    status =
+        MakeError(absl::StatusCode::kInvalidArgument, reasons::kAddressInvalid, address.status().message());
   } else if (!wanted_id.empty()) {
     status = CheckNodeId(wanted_id);
   }

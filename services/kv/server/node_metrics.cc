@@ -6,6 +6,8 @@
 #include <string>
 #include <utility>
 
+#include "services/common/reasons.h"
+
 namespace lamppost::kv {
 namespace {
 
@@ -62,7 +64,8 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
       .MoveTo(families);
   FamilyOf(MetricType::Gauge, "lamppost_kv_writes_refused",
            "1 while all writes are rejected for this reason.")
-      .AddOneOf(status.write_refusal(), {"DISK_FULL", "NODE_REMOVED", "NOT_A_MEMBER", "DUPLICATE_NODE_ID"},
+      .AddOneOf(status.write_refusal(),
+                {reasons::kDiskFull, reasons::kNodeRemoved, reasons::kNotAMember, reasons::kDuplicateNodeId},
                 "reason")
       .MoveTo(families);
   AddGauge(families, "lamppost_kv_converged", "1 if all members are connected and have equal data.",

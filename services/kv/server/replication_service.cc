@@ -9,6 +9,7 @@
 #include "absl/time/clock.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
 #include "services/kv/server/peer_link.h"
 #include "services/kv/server/sync_codec.h"
 #include "services/server/stream.h"
@@ -55,8 +56,8 @@ class InboundStream : public SyncReactor {
       }
     }
     if (!is_full) return WriteNext();
-    Close(
-        MakeError(absl::StatusCode::kResourceExhausted, "ANSWERS_UNREAD", "the peer does not read answers"));
+    Close(MakeError(absl::StatusCode::kResourceExhausted, reasons::kAnswersUnread,
+                    "the peer does not read answers"));
   }
 
   void Close(const absl::Status& status) { lifecycle_.Close(status); }
@@ -180,7 +181,7 @@ SyncReactor* ReplicationServiceImpl::Sync(grpc::CallbackServerContext* context) 
     }
     if (streams_.size() >= kStreamsMax) {
       return new RefusedStream<SyncReactor>(
-          ToGrpcStatus(MakeRetryableError(absl::StatusCode::kResourceExhausted, "TOO_MANY_LINKS",
+          ToGrpcStatus(MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManyLinks,
                                           "too many replication links are open", 5000)));
     }
     const LinkId link = next_link_++;

@@ -8,6 +8,7 @@
 #include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/full_sync.h"
 
 namespace lamppost::kv {
@@ -115,7 +116,7 @@ absl::Status Scrubber::CheckContent() {
     const absl::StatusOr<FullSync::Chunk> chunk = all->Next(kStepBytes);
     if (!chunk.ok() && !absl::IsDataLoss(chunk.status())) return chunk.status();
     if (!chunk.ok()) {
-      return MakeError(absl::StatusCode::kDataLoss, "CONTENT_DAMAGED", chunk.status().message());
+      return MakeError(absl::StatusCode::kDataLoss, reasons::kContentDamaged, chunk.status().message());
     }
     if (!pace_.Take(chunk->bytes)) return absl::CancelledError("stopped");
     if (chunk->last) return all->Verify(expected);

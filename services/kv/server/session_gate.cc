@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/version_vector.h"
 #include "services/kv/server/driver.h"
 #include "services/kv/server/published_version_vectors.h"
@@ -18,7 +19,7 @@ namespace {
 constexpr int64_t kRetryDelayMs = 200;
 
 absl::Status TooManyWaiting() {
-  return MakeRetryableError(absl::StatusCode::kResourceExhausted, "OVERLOADED",
+  return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
                             "too many calls wait for their sessions", kRetryDelayMs);
 }
 
@@ -39,7 +40,7 @@ Gap FindGap(const VersionVector& session, const VersionVector& version_vector) {
 absl::Status Ahead(const VersionVector& session, const PublishedVersionVectors::View& view) {
   const Gap gap = FindGap(session, *view.committed);
   return MakeRetryableError(
-      absl::StatusCode::kUnavailable, "SESSION_AHEAD",
+      absl::StatusCode::kUnavailable, reasons::kSessionAhead,
       absl::StrCat("this node is behind the session: the session has ", gap.session_has, ", this node up to ",
                    gap.covered,
                    view.cluster_write_bound == nullptr ? "; a disconnected member may have the rest" : ""),
@@ -49,7 +50,7 @@ absl::Status Ahead(const VersionVector& session, const PublishedVersionVectors::
 absl::Status Lost(const VersionVector& session, const VersionVector& cluster_write_bound) {
   const Gap gap = FindGap(session, cluster_write_bound);
   return MakeError(
-      absl::StatusCode::kFailedPrecondition, "SESSION_LOST",
+      absl::StatusCode::kFailedPrecondition, reasons::kSessionLost,
       absl::StrCat("no member has all writes of the session: the session has ", gap.session_has,
                    ", the members up to ", gap.covered,
                    "; data was restored or lost, or this is another cluster: start a new session"));

@@ -8,6 +8,7 @@
 #include "absl/time/time.h"
 #include "lamppost/kv/v1/admin_service.pb.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
 #include "services/kv/server/session_gate.h"
@@ -134,7 +135,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
   absl::StatusOr<std::string> NextChunk() {
     absl::MutexLock lock(&mutex_);
     if (writer_ != nullptr) return writer_->Next(calls_->options_.message_bytes_max);
-    return MakeError(absl::StatusCode::kAborted, "SNAPSHOT_STALLED",
+    return MakeError(absl::StatusCode::kAborted, reasons::kSnapshotStalled,
                      "the caller was too slow to receive the snapshot");
   }
 
@@ -188,7 +189,7 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* SnapshotCalls::Start(grpc::CallbackS
     if (draining_) {
       refusal = ShuttingDown();
     } else if (streams_.size() >= options_.calls_max) {
-      refusal = MakeRetryableError(absl::StatusCode::kResourceExhausted, "TOO_MANY_SNAPSHOTS",
+      refusal = MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManySnapshots,
                                    "this node is already sending the maximum number of snapshots", 5000);
     } else {
       stream = new SnapshotStream(this, context);

@@ -18,6 +18,7 @@
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/process.h"
+#include "services/common/reasons.h"
 #include "services/common/version.h"
 #include "services/kv/server/node.h"
 #include "services/kv/server/settings.h"
@@ -219,7 +220,7 @@ void Supervisor::BeginCheck(Node* node, const absl::Status& damage, uint64_t del
   Log(LogLevel::kError, "the data is damaged: checking all tables",
       {{"reason", ErrorReason(damage)}, {"error", std::string(damage.message())}});
   check_ = std::make_unique<Check>();
-  check_->contents_damaged = ErrorReason(damage) == "CONTENT_DAMAGED";
+  check_->contents_damaged = ErrorReason(damage) == reasons::kContentDamaged;
   check_->thread = std::thread([check = check_.get(), node, signals = signals_, delay_ms] {
     absl::StatusOr<TablesReport> report = absl::CancelledError("stopped");
     if (check->pace.Sleep(absl::Milliseconds(delay_ms))) report = node->CheckTables(&check->pace);

@@ -16,6 +16,7 @@
 #include "absl/container/inlined_vector.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/kv/server/codec.h"
 #include "services/storage/coding.h"
@@ -28,14 +29,14 @@ using lamppost::ToProto;
 namespace {
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "MESSAGE_INVALID", message);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMessageInvalid, message);
 }
 
 // A missing checksum counts as wrong.
 template <typename Message>
 absl::Status CheckUndamaged(const Message& message) {
   if (message.checksum() == ChecksumOf(message)) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, "MESSAGE_DAMAGED",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMessageDamaged,
                    "the checksum of a message is wrong: it was damaged in transit");
 }
 

@@ -6,6 +6,7 @@
 
 #include "absl/time/clock.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
 #include "services/server/call_context.h"
@@ -156,7 +157,7 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* TraceCalls::Start(grpc::CallbackServ
     if (draining_) {
       refusal = ShuttingDown();
     } else if (streams_.size() >= options_.calls_max) {
-      refusal = MakeRetryableError(absl::StatusCode::kResourceExhausted, "TOO_MANY_TRACES",
+      refusal = MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManyTraces,
                                    "this node already has the maximum number of traces", 5000);
     } else {
       stream = std::make_shared<TraceStream>(this, context);

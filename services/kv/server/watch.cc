@@ -11,6 +11,7 @@
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
@@ -87,7 +88,7 @@ absl::StatusOr<uint64_t> ReadProgressInterval(const google::protobuf::Duration& 
                            nanos < kMsPerSecond * kNanosPerMs;
   const int64_t interval_ms = is_in_range ? seconds * kMsPerSecond + nanos / kNanosPerMs : 0;
   if (interval_ms < kProgressIntervalMinMs || interval_ms > kProgressIntervalMaxMs) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "PROGRESS_INTERVAL_INVALID",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kProgressIntervalInvalid,
                      absl::StrCat("progress_interval must be from ", kProgressIntervalMinMs, " ms to ",
                                   kProgressIntervalMaxMs / kMsPerSecond, " s"));
   }
@@ -113,7 +114,7 @@ void AddConflict(const std::string& stored_key, const Version& stored, WatchSpec
 absl::StatusOr<WatchSpec> ReadWatch(const v1::WatchRequest& request) {
   WatchSpec spec;
   if (!request.prefix().empty() && (!request.key().empty() || request.conflicts())) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "WATCH_SCOPE_INVALID",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kWatchScopeInvalid,
                      "set either prefix or key, not both, and no prefix together with conflicts");
   }
   if (request.conflicts()) {
@@ -420,7 +421,7 @@ grpc::ServerWriteReactor<grpc::ByteBuffer>* WatchService::Watch(grpc::CallbackSe
   v1::WatchRequest request;
   if (!has_room) {
     stream->End(MakeRetryableError(
-        absl::StatusCode::kResourceExhausted, "WATCHES_EXHAUSTED",
+        absl::StatusCode::kResourceExhausted, reasons::kWatchesExhausted,
         absl::StrCat("this node already has the maximum of ", kWatchesMax, " watches"), 5000));
   } else if (absl::Status denied = stream->Authorize(security::Right::kRead); !denied.ok()) {
     stream->End(denied);

@@ -17,6 +17,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/record.h"
 #include "services/kv/snapshot/snapshot_file.h"
@@ -32,7 +33,7 @@ constexpr size_t kReadBytes = size_t{256} << 10;
 constexpr size_t kBatchBytes = size_t{1} << 20;
 
 absl::Status Unreadable(absl::StatusCode code, const std::string& file, absl::string_view why) {
-  return MakeError(code, "FILE_UNREADABLE", absl::StrCat("cannot read ", file, ": ", why));
+  return MakeError(code, reasons::kFileUnreadable, absl::StrCat("cannot read ", file, ": ", why));
 }
 
 // A regular file that can be read several times.
@@ -131,7 +132,7 @@ bool IsContent(const fs::directory_entry& entry) {
 
 absl::Status NotEmpty(const std::string& directory, absl::string_view content) {
   return MakeError(
-      absl::StatusCode::kFailedPrecondition, "DATA_DIR_NOT_EMPTY",
+      absl::StatusCode::kFailedPrecondition, reasons::kDataDirNotEmpty,
       absl::StrCat(directory, " is not empty (", content, "); a restore needs a missing or empty directory"));
 }
 
@@ -144,7 +145,7 @@ absl::Status CheckEmpty(const std::string& directory) {
     return NotEmpty(directory, entries->path().filename().string());
   }
   if (!error) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kFailedPrecondition, "DATA_DIR_UNUSABLE",
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirUnusable,
                    absl::StrCat("cannot use ", directory, ": ", error.message()));
 }
 
@@ -180,7 +181,7 @@ absl::Status BuildIn(const std::string& directory, InputFile* file, Identity ide
   const fs::path first_missing = FirstMissing(directory);
   absl::StatusOr<std::unique_ptr<RocksDbStorage>> storage = RocksDbStorage::Open(directory, {});
   if (!storage.ok()) {
-    if (ErrorReason(storage.status()) != "DATA_DIR_IN_USE") RemoveAll(directory, first_missing);
+    if (ErrorReason(storage.status()) != reasons::kDataDirInUse) RemoveAll(directory, first_missing);
     return storage.status();
   }
   if ((*storage)->Scan(Space::kMeta, "", "")->Valid()) return NotEmpty(directory, "a node's data");

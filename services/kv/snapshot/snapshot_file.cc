@@ -8,6 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/record.h"
 #include "services/storage/coding.h"
@@ -16,12 +17,12 @@
 namespace lamppost::kv {
 
 absl::Status DamagedSnapshot(absl::string_view why) {
-  return MakeError(absl::StatusCode::kDataLoss, "SNAPSHOT_DAMAGED",
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kSnapshotDamaged,
                    absl::StrCat("the snapshot is damaged: ", why));
 }
 
 absl::Status UnknownSnapshot(absl::string_view why) {
-  return MakeError(absl::StatusCode::kFailedPrecondition, "SNAPSHOT_UNKNOWN_FORMAT", why);
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kSnapshotUnknownFormat, why);
 }
 
 uint64_t SnapshotChecksum(uint64_t before, absl::string_view bytes) {
