@@ -1,9 +1,8 @@
 // Assertions that stay on in release builds. A replica with broken state must stop before it writes or sends
 // anything else.
 //
-// Assert only what the program's own code guarantees: the `REQUIRES:` of a function, or an invariant.
-// Requests, messages of peers and stored bytes can contain anything, so a problem with them is an error
-// (error.h).
+// Assert only a guarantee of the program's own code: the `REQUIRES:` of a function, or an invariant.
+// Requests, messages of peers and stored bytes can contain anything, so a problem with them is an error.
 #ifndef LAMPPOST_SERVICES_COMMON_CHECK_H_
 #define LAMPPOST_SERVICES_COMMON_CHECK_H_
 

@@ -11,7 +11,6 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
-#include "services/kv/core/change_feed.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/table.h"
 #include "services/kv/core/testing/samples.h"

@@ -9,7 +9,6 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
-#include "services/kv/core/full_sync.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/table.h"
 #include "services/storage/testing/memory_storage.h"

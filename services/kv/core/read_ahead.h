@@ -14,7 +14,6 @@
 
 #include "absl/status/statusor.h"
 #include "services/common/check.h"
-#include "services/kv/core/record.h"
 
 namespace lamppost::kv {
 

@@ -1,6 +1,6 @@
 // The state of the links that peers have opened to this node: the receiving half of replication.
 //
-// A record; not thread-safe.
+// Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_RECEIVER_H_
 #define LAMPPOST_SERVICES_KV_CORE_RECEIVER_H_
 
@@ -87,12 +87,12 @@ class Receiver {
   struct SenderState {
     uint64_t boot_id = 0;
     LinkId link = 0;
-    bool under_way = false;  // A catch-up has begun on the link, and its last message has not arrived.
-    uint64_t sequence = 0;   // The sequence number of the latest merged catch-up message on the link.
-    VersionVector to;        // The target of the newest snapshot in the catch-up.
-    VersionVector reached;   // All versions up to here that were live in that snapshot have been merged.
-    uint64_t parts = 0;      // The number of merged messages of an incomplete catch-up.
-    uint64_t merged_ms = 0;  // When the latest of them was merged.
+    bool under_way = false;      // A catch-up has begun on the link, and its last message has not arrived.
+    uint64_t sequence = 0;       // The sequence number of the latest merged catch-up message on the link.
+    VersionVector to = {};       // The target of the newest snapshot in the catch-up.
+    VersionVector reached = {};  // All live versions of that snapshot up to here have been merged.
+    uint64_t parts = 0;          // The number of merged messages of an incomplete catch-up.
+    uint64_t merged_ms = 0;      // When the latest of them was merged.
   };
   bool ReachesFull(LinkId link, const SyncMessage& message) const;
   void MergedFull(LinkId link, const SyncMessage& message, uint64_t now_ms);

@@ -182,15 +182,15 @@ uint64_t Sender::NextTimeoutMs() const {
   return options_.live_gather_ms - std::min(waited_ms, options_.live_gather_ms);
 }
 
-// | refusal in the answer  | condition                             | the link                           |
-// | none                   | the peer has no incarnation yet       | stays; a later greeting asks again |
-// | none                   | not replicating, or a new incarnation | begins a catch-up                  |
-// | gap, other incarnation | the peer has no incarnation yet       | probes                             |
-// | gap, other incarnation | the first such answer                 | rewinds and begins a catch-up      |
-// | busy                   | the first such answer                 | postpones its catch-up             |
-// | fenced                 |                                       | stays; Replica reacts              |
-// | sender unknown         | the connection is new                 | probes                             |
-// | any other              |                                       | is refused                         |
+// | refusal in the answer     | condition                             | the link                           |
+// | none                      | the peer has no incarnation yet       | stays; a later greeting asks again |
+// | none                      | not replicating, or a new incarnation | begins a catch-up                  |
+// | gap, other incarnation    | the peer has no incarnation yet       | probes                             |
+// | gap, other incarnation    | the first such answer                 | rewinds and begins a catch-up      |
+// | busy                      | the first such answer                 | postpones its catch-up             |
+// | fenced                    |                                       | stays; Replica reacts              |
+// | unknown member or process | the connection is new                 | probes                             |
+// | any other                 |                                       | is refused                         |
 //
 // All messages in flight meet the same gap or the same busy peer, so only the first of these answers counts.
 void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_receiving) {

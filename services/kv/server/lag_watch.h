@@ -2,9 +2,6 @@
 #ifndef LAMPPOST_SERVICES_KV_SERVER_LAG_WATCH_H_
 #define LAMPPOST_SERVICES_KV_SERVER_LAG_WATCH_H_
 
-#include <prometheus/client_metric.h>
-#include <prometheus/collectable.h>
-
 #include <cstddef>
 #include <cstdint>
 #include <optional>

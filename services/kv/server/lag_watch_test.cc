@@ -3,12 +3,9 @@
 #include <algorithm>
 #include <string>
 
-#include "absl/synchronization/notification.h"
-#include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/record.h"
-#include "services/kv/server/lag_watch.h"
-#include "services/kv/server/testing/driver_parts.h"
+#include "services/kv/core/testing/samples.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
@@ -57,8 +54,6 @@ TEST_F(LagClockTest, MeasuresLagSinceTheFirstCallIfNeverCaughtUp) {
 
 using testing::kA;
 using testing::kB;
-using testing::NoPeers;
-using testing::Waiter;
 
 constexpr size_t kMany = 1000;
 
@@ -103,9 +98,6 @@ TEST_F(CountMissingTest, StopsAtTheGivenLimit) {
   EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}, 25), 25u);
   EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}, 5), 5u);
 }
-
-using ::testing::HasSubstr;
-using ::testing::Not;
 
 }  // namespace
 }  // namespace lamppost::kv

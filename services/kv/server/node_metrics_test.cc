@@ -18,6 +18,11 @@
 namespace lamppost::kv {
 namespace {
 
+using ::testing::HasSubstr;
+using testing::NoPeers;
+using ::testing::Not;
+using testing::Waiter;
+
 class NodeFamiliesTest : public ::testing::Test {
  protected:
   void SetUp() override {

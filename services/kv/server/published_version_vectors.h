@@ -7,8 +7,6 @@
 #ifndef LAMPPOST_SERVICES_KV_SERVER_PUBLISHED_VERSION_VECTORS_H_
 #define LAMPPOST_SERVICES_KV_SERVER_PUBLISHED_VERSION_VECTORS_H_
 
-#include <prometheus/histogram.h>
-
 #include <cstdint>
 #include <functional>
 #include <memory>

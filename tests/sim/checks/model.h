@@ -6,7 +6,6 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/core/limits.h"
 #include "tests/sim/check.h"
 
 namespace lamppost::sim {
