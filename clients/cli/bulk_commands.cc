@@ -20,7 +20,7 @@
 #include "clients/cli/text_output.h"
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
-#include "services/common/process.h"
+#include "services/common/signal_waiter.h"
 
 namespace lamppost::cli {
 namespace {

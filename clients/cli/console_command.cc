@@ -40,7 +40,7 @@
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "lamppost/rpc/v1/fault_service.grpc.pb.h"
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
-#include "services/common/process.h"
+#include "services/common/signal_waiter.h"
 #include "services/server/connect_caller.h"
 #include "services/server/http_client.h"
 #include "services/server/http_server.h"

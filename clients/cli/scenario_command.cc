@@ -23,7 +23,7 @@
 #include "services/clock/clock.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
-#include "services/common/process.h"
+#include "services/common/signal_waiter.h"
 
 namespace lamppost::cli {
 namespace {

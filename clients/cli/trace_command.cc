@@ -20,7 +20,7 @@
 #include "clients/diagram/export.h"
 #include "clients/diagram/history.h"
 #include "services/common/error.h"
-#include "services/common/process.h"
+#include "services/common/signal_waiter.h"
 #include "services/kv/core/messages.h"
 
 namespace lamppost::cli {

@@ -30,7 +30,7 @@
 #include "clients/cpp/watcher.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
-#include "services/common/process.h"
+#include "services/common/signal_waiter.h"
 #include "services/common/text.h"
 
 extern char** environ;

@@ -17,7 +17,7 @@
 #include "absl/time/clock.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
-#include "services/common/process.h"
+#include "services/common/resources.h"
 #include "services/security/gate.h"
 
 namespace lamppost {

@@ -16,7 +16,7 @@
 #include "absl/strings/str_split.h"
 #include "services/common/error.h"
 #include "services/common/library_versions.h"
-#include "services/common/process.h"
+#include "services/common/resources.h"
 #include "services/common/usage_error.h"
 #include "services/common/version.h"
 #include "third_party/compat/cli11.h"

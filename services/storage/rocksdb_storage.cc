@@ -21,7 +21,7 @@
 #include "rocksdb/table.h"
 #include "rocksdb/utilities/table_properties_collectors.h"
 #include "services/common/error.h"
-#include "services/common/process.h"
+#include "services/common/resources.h"
 #include "services/storage/compactor.h"
 #include "services/storage/data_directory.h"
 #include "services/storage/hash_memtable.h"

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
-#include "services/common/process.h"
+#include "services/common/signal_waiter.h"
 #include "services/server/grpc_server.h"
 #include "tests/bench/keys.h"
 

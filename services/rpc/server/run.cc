@@ -9,7 +9,8 @@
 
 #include "services/common/error.h"
 #include "services/common/log.h"
-#include "services/common/process.h"
+#include "services/common/service_notices.h"
+#include "services/common/signal_waiter.h"
 #include "services/common/version.h"
 #include "services/rpc/functions/launcher.h"
 #include "services/rpc/server/rpc_server.h"

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
 
 namespace lamppost::sim {

@@ -1,8 +1,7 @@
-#include "services/common/process.h"
+#include "services/common/service_notices.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -11,10 +10,7 @@
 #include <cstddef>
 #include <cstdlib>
 #include <cstring>
-#include <filesystem>
-#include <fstream>
 #include <string>
-#include <thread>
 #include <vector>
 
 namespace lamppost {
@@ -126,108 +122,6 @@ TEST_F(ServiceNoticesTest, DoesNotFeedTheWatchdogOfAnotherProcess) {
   ServiceNotices notices;
   notices.Alive(kReady, 1'000, "serving");
   EXPECT_THAT(Received(), ElementsAre("READY=1\nSTATUS=serving\n"));
-}
-
-// Each test body runs in a process of its own, because it changes the signal handling.
-class SignalWaiterTest : public ::testing::Test {
- protected:
-  SignalWaiterTest() { testing::FLAGS_gtest_death_test_style = "threadsafe"; }
-};
-
-[[noreturn]] void EndAtFirstSignal(int signal_number) {
-  SignalWaiter signals;
-  std::thread other([] { pause(); });  // A thread that starts later must not receive the signal.
-  other.detach();
-  kill(getpid(), signal_number);
-  _exit(signals.Wait() == SignalWaiter::Woken::kBySignal ? 7 : 8);
-}
-
-[[noreturn]] void EndAtSecondSignal() {
-  SignalWaiter signals;
-  kill(getpid(), SIGTERM);
-  if (signals.Wait() != SignalWaiter::Woken::kBySignal) _exit(8);
-  kill(getpid(), SIGINT);
-  pause();
-  _exit(9);
-}
-
-[[noreturn]] void SurviveTheSecondSignal() {
-  SignalWaiter signals(SignalWaiter::Second::kWaits);
-  kill(getpid(), SIGTERM);
-  if (signals.Wait() != SignalWaiter::Woken::kBySignal) _exit(8);
-  kill(getpid(), SIGINT);
-  std::thread other([] { kill(getpid(), SIGTERM); });
-  other.join();
-  _exit(7);
-}
-
-[[noreturn]] void EndByWake() {
-  SignalWaiter signals;
-  std::thread waker([&] { signals.Wake(); });
-  const auto woken = signals.Wait();
-  waker.join();
-  _exit(woken == SignalWaiter::Woken::kByProgram ? 7 : 8);
-}
-
-[[noreturn]] void EndBySignalDespiteAnEarlierWake() {
-  SignalWaiter signals;
-  signals.Wake();
-  kill(getpid(), SIGTERM);
-  _exit(signals.Wait() == SignalWaiter::Woken::kBySignal ? 7 : 8);
-}
-
-[[noreturn]] void EndAfterWakesAndASignal() {
-  SignalWaiter signals;
-  for (int i = 0; i < 2; ++i) {
-    signals.Wake();
-    if (signals.WaitOrWake() != SignalWaiter::Woken::kByProgram) _exit(8);
-  }
-  kill(getpid(), SIGTERM);  // Would end the process if the waiter no longer handled it.
-  _exit(signals.WaitOrWake() == SignalWaiter::Woken::kBySignal ? 7 : 9);
-}
-
-TEST_F(SignalWaiterTest, QueuesTheSecondSignalIfConfigured) {
-  EXPECT_EXIT(SurviveTheSecondSignal(), ::testing::ExitedWithCode(7), "");
-}
-
-TEST_F(SignalWaiterTest, CanWaitAgainAfterAWake) {
-  EXPECT_EXIT(EndAfterWakesAndASignal(), ::testing::ExitedWithCode(7), "");
-}
-
-TEST_F(SignalWaiterTest, ReportsTheFirstSignal) {
-  EXPECT_EXIT(EndAtFirstSignal(SIGTERM), ::testing::ExitedWithCode(7), "");
-  EXPECT_EXIT(EndAtFirstSignal(SIGINT), ::testing::ExitedWithCode(7), "");
-}
-
-TEST_F(SignalWaiterTest, SecondSignalEndsTheProcess) {
-  EXPECT_EXIT(EndAtSecondSignal(), ::testing::KilledBySignal(SIGINT), "");
-}
-
-TEST_F(SignalWaiterTest, ReportsAWakeUnlessThereIsASignal) {
-  EXPECT_EXIT(EndByWake(), ::testing::ExitedWithCode(7), "");
-  EXPECT_EXIT(EndBySignalDespiteAnEarlierWake(), ::testing::ExitedWithCode(7), "");
-}
-
-TEST(AllowedBytesTest, AppliesTheLowestLimitOfAllControlGroupsAboveTheProcess) {
-  const std::string root = ::testing::TempDir() + "/machine";
-  const auto write_file = [&](const std::string& path, const std::string& text) {
-    std::filesystem::create_directories(std::filesystem::path(root + path).parent_path());
-    std::ofstream(root + path) << text << "\n";
-  };
-  write_file("/proc/self/cgroup", "0::/a.slice/b.service");
-  write_file("/sys/fs/cgroup/a.slice/b.service/memory.max", "max");
-  write_file("/sys/fs/cgroup/a.slice/memory.max", "2000000");
-  write_file("/sys/fs/cgroup/memory.max", "3000000");
-  EXPECT_EQ(AllowedBytes(root), 2'000'000u);
-  write_file("/sys/fs/cgroup/memory.max", "1000000");  // The limit of a container.
-  for (const char* own : {"0::/a.slice/b.service", "0::/"}) {
-    write_file("/proc/self/cgroup", own);
-    EXPECT_EQ(AllowedBytes(root), 1'000'000u) << own;
-  }
-  // A container on a machine with version 1 of control groups. The group's path exists only outside.
-  write_file("/proc/self/cgroup", "4:memory:/docker/1\n0::/");
-  write_file("/sys/fs/cgroup/memory/memory.limit_in_bytes", "500000");
-  EXPECT_EQ(AllowedBytes(root), 500'000u);
 }
 
 }  // namespace
