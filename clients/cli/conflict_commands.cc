@@ -170,7 +170,7 @@ std::string ResolutionName(const Conflict& conflict) {
 }
 
 std::string ValueText(const DetailedVersion& version) {
-  if (version.lapsed()) return "(expired)";
+  if (version.replaces_expired()) return "(expired)";
   return version.deleted() ? "(deleted)" : Printable(BytesOf(version.value()));
 }
 
@@ -413,7 +413,7 @@ Json ExplanationJson(const client::Result<ExplainResponse>& result) {
 std::string Headline(const ExplainResponse& response) {
   const std::string key = Printable(response.key());
   if (!response.has_current()) return absl::StrCat(key, " has no value");
-  if (response.current().lapsed()) return absl::StrCat(key, " expired and was deleted");
+  if (response.current().replaces_expired()) return absl::StrCat(key, " expired and was deleted");
   if (response.current().deleted()) return absl::StrCat(key, " is deleted");
   const std::string value = Printable(BytesOf(response.current().value()));
   return absl::StrCat(key, response.expired() ? " has expired; it was " : " = ", value);

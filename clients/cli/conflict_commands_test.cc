@@ -208,7 +208,7 @@ TEST(ExplainFormatTest, DescribesDeletedExpiredAndMissingKeys) {
   result.response.mutable_current()->set_deleted(true);
   EXPECT_THAT(AsTable(result), StartsWith("x is deleted\n"));
   EXPECT_THAT(AsTable(result), HasSubstr("will be collected after --tombstone-retention"));
-  result.response.mutable_current()->set_lapsed(true);
+  result.response.mutable_current()->set_replaces_expired(true);
   EXPECT_THAT(AsTable(result), StartsWith("x expired and was deleted\n"));
   result = ExampleExplanation();
   result.response.set_expired(true);

@@ -146,8 +146,8 @@ export function describeAgreement(state) {
 }
 
 export function describeConflict({ key, winner, loser, decidedBy }, unixMs) {
-  const side = ({ value, version, lapsed }) =>
-    `${value ? textOf(value, 80) : lapsed ? 'the expiry' : 'the deletion'} (${versionOf(version, unixMs)})`;
+  const side = ({ value, version, replacesExpired }) =>
+    `${value ? textOf(value, 80) : replacesExpired ? 'the expiry' : 'the deletion'} (${versionOf(version, unixMs)})`;
   const [high, low] = [winner.version.counter, loser.version.counter];
   const reason = {
     CONFLICT_RULE_COUNTER: isTime(low)

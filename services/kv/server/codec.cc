@@ -462,7 +462,7 @@ bool IsWanted(const v1::ListConflictsRequest& request, const Conflict& conflict)
 void ToProto(const Version& version, v1::DetailedVersion* message) {
   lamppost::ToProto(version.timestamp, message->mutable_version());
   message->set_deleted(version.IsTombstone());
-  message->set_lapsed(version.replaces_expired);
+  message->set_replaces_expired(version.replaces_expired);
   message->set_merged(IsMerge(version));
   if (version.value) ToProto(*version.value, message->mutable_value());
   if (version.expires_unix_ms != 0) ToProto(version.expires_unix_ms, message->mutable_expires_at());

@@ -99,7 +99,7 @@ void EntryToProto(const KeyedVersion& entry, OriginTable* table, v1::Version* me
   message->set_kind(KindOf(version));
   if (version.value) message->set_value(version.value->bytes);
   if (version.expires_unix_ms != 0) message->set_expires_unix_ms(version.expires_unix_ms);
-  message->set_lapsed(version.replaces_expired);
+  message->set_replaces_expired(version.replaces_expired);
   if (!version.amendments.empty()) message->set_amendments(version.amendments);
   if (version.request.id.empty()) return;
   message->set_request_id(version.request.id);
@@ -173,9 +173,9 @@ absl::StatusOr<KeyedVersion> EntryFromProto(const ListedOrigins& origins, const 
   entry.version.value = *std::move(value);
   entry.version.causal_context = CausalContextFromProto(origins, message);
   entry.version.expires_unix_ms = message.expires_unix_ms();
-  entry.version.replaces_expired = message.lapsed();
+  entry.version.replaces_expired = message.replaces_expired();
   entry.version.amendments = message.amendments();
-  if (!entry.version.IsTombstone() && message.lapsed())
+  if (!entry.version.IsTombstone() && message.replaces_expired())
     return Invalid("a version with a value is marked as expired");
   if (entry.version.IsTombstone() && message.expires_unix_ms() != 0)
     return Invalid("a tombstone has an expiry time");
@@ -416,7 +416,7 @@ void Add(const v1::Version& version, Digest* digest) {
   digest->Number(version.request_fingerprint());
   digest->Number(version.replaced_value() ? 1 : 0);
   digest->Number(version.expires_unix_ms());
-  if (version.lapsed()) digest->Number(1);
+  if (version.replaces_expired()) digest->Number(1);
   if (!version.amendments().empty()) digest->Text(version.amendments());
 }
 

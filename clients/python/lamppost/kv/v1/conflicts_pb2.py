@@ -16,41 +16,41 @@ from lamppost.clock.v1 import clock_pb2 as lamppost_dot_clock_dot_v1_dot_clock__
 from lamppost.kv.v1 import types_pb2 as lamppost_dot_kv_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1elamppost/kv/v1/conflicts.proto\x12\x0elamppost.kv.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\x1a\x1alamppost/kv/v1/types.proto\"\x90\x02\n\x08\x43onflict\x12\x0b\n\x03key\x18\x01 \x01(\t\x12.\n\x05loser\x18\x02 \x01(\x0b\x32\x1f.lamppost.kv.v1.DetailedVersion\x12/\n\x06winner\x18\x03 \x01(\x0b\x32\x1f.lamppost.kv.v1.DetailedVersion\x12\x30\n\ndecided_by\x18\x04 \x01(\x0e\x32\x1c.lamppost.kv.v1.ConflictRule\x12,\n\x08\x66ound_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x36\n\nresolution\x18\x06 \x01(\x0e\x32\".lamppost.kv.v1.ConflictResolution\"\xa6\x03\n\x0f\x44\x65tailedVersion\x12-\n\x07version\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.lamppost.kv.v1.Value\x12\x0f\n\x07\x64\x65leted\x18\x03 \x01(\x08\x12.\n\nexpires_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12=\n\x0e\x63\x61usal_context\x18\x05 \x03(\x0b\x32%.lamppost.clock.v1.VersionVectorEntry\x12\x0e\n\x06lapsed\x18\x06 \x01(\x08\x12(\n\x07\x63ounter\x18\x07 \x01(\x0b\x32\x17.lamppost.kv.v1.Counter\x12\x0e\n\x06merged\x18\x08 \x01(\x08\x12*\n\x04\x62\x61se\x18\t \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\ngeneration\x18\n \x01(\x04\x12\x34\n\x0e\x65xpiry_changes\x18\x0b \x03(\x0b\x32\x1c.lamppost.kv.v1.ExpiryChange\"m\n\x0c\x45xpiryChange\x12-\n\x07version\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12.\n\nexpires_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"}\n\x07\x43ounter\x12*\n\x04\x62\x61se\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\r\n\x05start\x18\x02 \x01(\x03\x12*\n\x05parts\x18\x03 \x03(\x0b\x32\x1b.lamppost.kv.v1.CounterPart\x12\x0b\n\x03sum\x18\x04 \x01(\t\"W\n\x0b\x43ounterPart\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12*\n\x04last\x18\x02 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03sum\x18\x03 \x01(\t\"t\n\x0e\x45xplainRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03key\x18\x02 \x01(\t\x12(\n\x07session\x18\x03 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\"\xd2\x02\n\x0f\x45xplainResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x30\n\x07\x63urrent\x18\x03 \x01(\x0b\x32\x1f.lamppost.kv.v1.DetailedVersion\x12\x0f\n\x07\x65xpired\x18\x04 \x01(\x08\x12(\n\x07\x61rrival\x18\x05 \x01(\x0b\x32\x17.lamppost.kv.v1.Arrival\x12\x0e\n\x06stable\x18\x06 \x01(\x08\x12\x34\n\nblocked_by\x18\x07 \x03(\x0b\x32 .lamppost.kv.v1.StabilityBlocker\x12(\n\x06rivals\x18\x08 \x03(\x0b\x32\x18.lamppost.kv.v1.Conflict\x12\x17\n\x0fhas_more_rivals\x18\t \x01(\x08\x12\x0f\n\x07members\x18\n \x01(\r\"h\n\x07\x41rrival\x12\'\n\x03way\x18\x01 \x01(\x0e\x32\x1a.lamppost.kv.v1.ArrivalWay\x12\x0c\n\x04\x66rom\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xc4\x01\n\x14ListConflictsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x11\n\topen_only\x18\x03 \x01(\x08\x12\x11\n\tpage_size\x18\x04 \x01(\r\x12\x12\n\npage_token\x18\x05 \x01(\t\x12(\n\x07session\x18\x06 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x0e\n\x06prefix\x18\x07 \x01(\t\"\x9b\x01\n\x15ListConflictsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12+\n\tconflicts\x18\x02 \x03(\x0b\x32\x18.lamppost.kv.v1.Conflict\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t\x12\x0f\n\x07\x64ropped\x18\x04 \x01(\x04\"\xcc\x02\n\x16ResolveConflictRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03key\x18\x02 \x01(\t\x12+\n\x05loser\x18\x03 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x14\n\nkeep_loser\x18\x04 \x01(\x08H\x00\x12\x15\n\x0bkeep_winner\x18\x05 \x01(\x08H\x00\x12&\n\x05value\x18\x06 \x01(\x0b\x32\x15.lamppost.kv.v1.ValueH\x00\x12\x12\n\nrequest_id\x18\x07 \x01(\t\x12\x10\n\x08replicas\x18\x08 \x01(\r\x12(\n\x07session\x18\t \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x13\n\x06prefix\x18\n \x01(\tH\x01\x88\x01\x01\x42\x06\n\x04keepB\t\n\x07_prefix\"\xe7\x01\n\x17ResolveConflictResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12-\n\x07version\x18\x02 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x10\n\x08resolved\x18\x03 \x01(\r\x12\x10\n\x08has_more\x18\x04 \x01(\x08\x12(\n\x07session\x18\x05 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x10\n\x08replayed\x18\x06 \x01(\x08\x12\x10\n\x08replicas\x18\x07 \x01(\r*\xb8\x01\n\x0c\x43onflictRule\x12\x1d\n\x19\x43ONFLICT_RULE_UNSPECIFIED\x10\x00\x12\x19\n\x15\x43ONFLICT_RULE_COUNTER\x10\x01\x12\x19\n\x15\x43ONFLICT_RULE_NODE_ID\x10\x02\x12\x1d\n\x19\x43ONFLICT_RULE_INCARNATION\x10\x03\x12\x16\n\x12\x43ONFLICT_RULE_BASE\x10\x04\x12\x1c\n\x18\x43ONFLICT_RULE_GENERATION\x10\x05*\xb5\x01\n\x12\x43onflictResolution\x12#\n\x1f\x43ONFLICT_RESOLUTION_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONFLICT_RESOLUTION_OPEN\x10\x01\x12\x1d\n\x19\x43ONFLICT_RESOLUTION_LOSER\x10\x02\x12\x1e\n\x1a\x43ONFLICT_RESOLUTION_WINNER\x10\x03\x12\x1d\n\x19\x43ONFLICT_RESOLUTION_VALUE\x10\x04*\xba\x01\n\nArrivalWay\x12\x1b\n\x17\x41RRIVAL_WAY_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41RRIVAL_WAY_WRITTEN\x10\x01\x12\x14\n\x10\x41RRIVAL_WAY_LIVE\x10\x02\x12\x18\n\x14\x41RRIVAL_WAY_CATCH_UP\x10\x03\x12\x14\n\x10\x41RRIVAL_WAY_FULL\x10\x04\x12\x16\n\x12\x41RRIVAL_WAY_REPAIR\x10\x05\x12\x18\n\x14\x41RRIVAL_WAY_RESTORED\x10\x06\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1elamppost/kv/v1/conflicts.proto\x12\x0elamppost.kv.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\x1a\x1alamppost/kv/v1/types.proto\"\x90\x02\n\x08\x43onflict\x12\x0b\n\x03key\x18\x01 \x01(\t\x12.\n\x05loser\x18\x02 \x01(\x0b\x32\x1f.lamppost.kv.v1.DetailedVersion\x12/\n\x06winner\x18\x03 \x01(\x0b\x32\x1f.lamppost.kv.v1.DetailedVersion\x12\x30\n\ndecided_by\x18\x04 \x01(\x0e\x32\x1c.lamppost.kv.v1.ConflictRule\x12,\n\x08\x66ound_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x36\n\nresolution\x18\x06 \x01(\x0e\x32\".lamppost.kv.v1.ConflictResolution\"\xb0\x03\n\x0f\x44\x65tailedVersion\x12-\n\x07version\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.lamppost.kv.v1.Value\x12\x0f\n\x07\x64\x65leted\x18\x03 \x01(\x08\x12.\n\nexpires_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12=\n\x0e\x63\x61usal_context\x18\x05 \x03(\x0b\x32%.lamppost.clock.v1.VersionVectorEntry\x12\x18\n\x10replaces_expired\x18\x06 \x01(\x08\x12(\n\x07\x63ounter\x18\x07 \x01(\x0b\x32\x17.lamppost.kv.v1.Counter\x12\x0e\n\x06merged\x18\x08 \x01(\x08\x12*\n\x04\x62\x61se\x18\t \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x12\n\ngeneration\x18\n \x01(\x04\x12\x34\n\x0e\x65xpiry_changes\x18\x0b \x03(\x0b\x32\x1c.lamppost.kv.v1.ExpiryChange\"m\n\x0c\x45xpiryChange\x12-\n\x07version\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12.\n\nexpires_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"}\n\x07\x43ounter\x12*\n\x04\x62\x61se\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\r\n\x05start\x18\x02 \x01(\x03\x12*\n\x05parts\x18\x03 \x03(\x0b\x32\x1b.lamppost.kv.v1.CounterPart\x12\x0b\n\x03sum\x18\x04 \x01(\t\"W\n\x0b\x43ounterPart\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12*\n\x04last\x18\x02 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03sum\x18\x03 \x01(\t\"t\n\x0e\x45xplainRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03key\x18\x02 \x01(\t\x12(\n\x07session\x18\x03 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\"\xd2\x02\n\x0f\x45xplainResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x30\n\x07\x63urrent\x18\x03 \x01(\x0b\x32\x1f.lamppost.kv.v1.DetailedVersion\x12\x0f\n\x07\x65xpired\x18\x04 \x01(\x08\x12(\n\x07\x61rrival\x18\x05 \x01(\x0b\x32\x17.lamppost.kv.v1.Arrival\x12\x0e\n\x06stable\x18\x06 \x01(\x08\x12\x34\n\nblocked_by\x18\x07 \x03(\x0b\x32 .lamppost.kv.v1.StabilityBlocker\x12(\n\x06rivals\x18\x08 \x03(\x0b\x32\x18.lamppost.kv.v1.Conflict\x12\x17\n\x0fhas_more_rivals\x18\t \x01(\x08\x12\x0f\n\x07members\x18\n \x01(\r\"h\n\x07\x41rrival\x12\'\n\x03way\x18\x01 \x01(\x0e\x32\x1a.lamppost.kv.v1.ArrivalWay\x12\x0c\n\x04\x66rom\x18\x02 \x01(\t\x12&\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xc4\x01\n\x14ListConflictsRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x11\n\topen_only\x18\x03 \x01(\x08\x12\x11\n\tpage_size\x18\x04 \x01(\r\x12\x12\n\npage_token\x18\x05 \x01(\t\x12(\n\x07session\x18\x06 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x0e\n\x06prefix\x18\x07 \x01(\t\"\x9b\x01\n\x15ListConflictsResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12+\n\tconflicts\x18\x02 \x03(\x0b\x32\x18.lamppost.kv.v1.Conflict\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t\x12\x0f\n\x07\x64ropped\x18\x04 \x01(\x04\"\xcc\x02\n\x16ResolveConflictRequest\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x0b\n\x03key\x18\x02 \x01(\t\x12+\n\x05loser\x18\x03 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x14\n\nkeep_loser\x18\x04 \x01(\x08H\x00\x12\x15\n\x0bkeep_winner\x18\x05 \x01(\x08H\x00\x12&\n\x05value\x18\x06 \x01(\x0b\x32\x15.lamppost.kv.v1.ValueH\x00\x12\x12\n\nrequest_id\x18\x07 \x01(\t\x12\x10\n\x08replicas\x18\x08 \x01(\r\x12(\n\x07session\x18\t \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x13\n\x06prefix\x18\n \x01(\tH\x01\x88\x01\x01\x42\x06\n\x04keepB\t\n\x07_prefix\"\xe7\x01\n\x17ResolveConflictResponse\x12+\n\x05\x63lock\x18\x01 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12-\n\x07version\x18\x02 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12\x10\n\x08resolved\x18\x03 \x01(\r\x12\x10\n\x08has_more\x18\x04 \x01(\x08\x12(\n\x07session\x18\x05 \x01(\x0b\x32\x17.lamppost.kv.v1.Session\x12\x10\n\x08replayed\x18\x06 \x01(\x08\x12\x10\n\x08replicas\x18\x07 \x01(\r*\xb8\x01\n\x0c\x43onflictRule\x12\x1d\n\x19\x43ONFLICT_RULE_UNSPECIFIED\x10\x00\x12\x19\n\x15\x43ONFLICT_RULE_COUNTER\x10\x01\x12\x19\n\x15\x43ONFLICT_RULE_NODE_ID\x10\x02\x12\x1d\n\x19\x43ONFLICT_RULE_INCARNATION\x10\x03\x12\x16\n\x12\x43ONFLICT_RULE_BASE\x10\x04\x12\x1c\n\x18\x43ONFLICT_RULE_GENERATION\x10\x05*\xb5\x01\n\x12\x43onflictResolution\x12#\n\x1f\x43ONFLICT_RESOLUTION_UNSPECIFIED\x10\x00\x12\x1c\n\x18\x43ONFLICT_RESOLUTION_OPEN\x10\x01\x12\x1d\n\x19\x43ONFLICT_RESOLUTION_LOSER\x10\x02\x12\x1e\n\x1a\x43ONFLICT_RESOLUTION_WINNER\x10\x03\x12\x1d\n\x19\x43ONFLICT_RESOLUTION_VALUE\x10\x04*\xba\x01\n\nArrivalWay\x12\x1b\n\x17\x41RRIVAL_WAY_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41RRIVAL_WAY_WRITTEN\x10\x01\x12\x14\n\x10\x41RRIVAL_WAY_LIVE\x10\x02\x12\x18\n\x14\x41RRIVAL_WAY_CATCH_UP\x10\x03\x12\x14\n\x10\x41RRIVAL_WAY_FULL\x10\x04\x12\x16\n\x12\x41RRIVAL_WAY_REPAIR\x10\x05\x12\x18\n\x14\x41RRIVAL_WAY_RESTORED\x10\x06\x62\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'lamppost.kv.v1.conflicts_pb2', globals())
 if _descriptor._USE_C_DESCRIPTORS == False:
 
   DESCRIPTOR._options = None
-  _CONFLICTRULE._serialized_start=2661
-  _CONFLICTRULE._serialized_end=2845
-  _CONFLICTRESOLUTION._serialized_start=2848
-  _CONFLICTRESOLUTION._serialized_end=3029
-  _ARRIVALWAY._serialized_start=3032
-  _ARRIVALWAY._serialized_end=3218
+  _CONFLICTRULE._serialized_start=2671
+  _CONFLICTRULE._serialized_end=2855
+  _CONFLICTRESOLUTION._serialized_start=2858
+  _CONFLICTRESOLUTION._serialized_end=3039
+  _ARRIVALWAY._serialized_start=3042
+  _ARRIVALWAY._serialized_end=3228
   _CONFLICT._serialized_start=143
   _CONFLICT._serialized_end=415
   _DETAILEDVERSION._serialized_start=418
-  _DETAILEDVERSION._serialized_end=840
-  _EXPIRYCHANGE._serialized_start=842
-  _EXPIRYCHANGE._serialized_end=951
-  _COUNTER._serialized_start=953
-  _COUNTER._serialized_end=1078
-  _COUNTERPART._serialized_start=1080
-  _COUNTERPART._serialized_end=1167
-  _EXPLAINREQUEST._serialized_start=1169
-  _EXPLAINREQUEST._serialized_end=1285
-  _EXPLAINRESPONSE._serialized_start=1288
-  _EXPLAINRESPONSE._serialized_end=1626
-  _ARRIVAL._serialized_start=1628
-  _ARRIVAL._serialized_end=1732
-  _LISTCONFLICTSREQUEST._serialized_start=1735
-  _LISTCONFLICTSREQUEST._serialized_end=1931
-  _LISTCONFLICTSRESPONSE._serialized_start=1934
-  _LISTCONFLICTSRESPONSE._serialized_end=2089
-  _RESOLVECONFLICTREQUEST._serialized_start=2092
-  _RESOLVECONFLICTREQUEST._serialized_end=2424
-  _RESOLVECONFLICTRESPONSE._serialized_start=2427
-  _RESOLVECONFLICTRESPONSE._serialized_end=2658
+  _DETAILEDVERSION._serialized_end=850
+  _EXPIRYCHANGE._serialized_start=852
+  _EXPIRYCHANGE._serialized_end=961
+  _COUNTER._serialized_start=963
+  _COUNTER._serialized_end=1088
+  _COUNTERPART._serialized_start=1090
+  _COUNTERPART._serialized_end=1177
+  _EXPLAINREQUEST._serialized_start=1179
+  _EXPLAINREQUEST._serialized_end=1295
+  _EXPLAINRESPONSE._serialized_start=1298
+  _EXPLAINRESPONSE._serialized_end=1636
+  _ARRIVAL._serialized_start=1638
+  _ARRIVAL._serialized_end=1742
+  _LISTCONFLICTSREQUEST._serialized_start=1745
+  _LISTCONFLICTSREQUEST._serialized_end=1941
+  _LISTCONFLICTSRESPONSE._serialized_start=1944
+  _LISTCONFLICTSRESPONSE._serialized_end=2099
+  _RESOLVECONFLICTREQUEST._serialized_start=2102
+  _RESOLVECONFLICTREQUEST._serialized_end=2434
+  _RESOLVECONFLICTRESPONSE._serialized_start=2437
+  _RESOLVECONFLICTRESPONSE._serialized_end=2668
 # @@protoc_insertion_point(module_scope)
