@@ -247,7 +247,7 @@ client::BulkOptions BulkOptionsOf(const client::Client& client, const LoaderOpti
   bulk.bytes_max = bulk.batches_max * kBatchBytesMax;
   bulk.replicas = options.replicas;
   bulk.timeout_ms = options.timeout_ms;
-  if (client.options().timeout_ms) bulk.patience_ms = *client.options().timeout_ms;
+  if (client.options().timeout_ms) bulk.idle_timeout_ms = *client.options().timeout_ms;
   bulk.on_answer = [on_answer = std::move(on_answer)](const kv::v1::BulkWriteResponse&) { on_answer(); };
   return bulk;
 }

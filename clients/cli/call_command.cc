@@ -23,6 +23,7 @@
 #include "clients/cpp/function_stub.h"
 #include "clients/cpp/struct_json.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 
 namespace lamppost::cli {
@@ -32,7 +33,7 @@ namespace {
 std::string InterruptText(const Context& context, const rpc::Json& params, const std::string& request_id) {
   const Arguments& arguments = context.arguments();
   Failure failure;
-  failure.status = MakeError(absl::StatusCode::kCancelled, "INTERRUPTED",
+  failure.status = MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted,
                              absl::StrCat("a signal ended the command; the call may or may not have taken "
                                           "effect, request id ",
                                           request_id));
@@ -83,7 +84,7 @@ int PrintOutcome(Context* context, const rpc::v1::Outcome& outcome, const Json& 
 Failure UnknownOutcomeFailure(const rpc::v1::Outcome& outcome, const std::string& request_id) {
   Failure failure;
   const std::string& reason = outcome.unknown().reason();
-  failure.status = MakeError(absl::StatusCode::kUnknown, reason.empty() ? "NO_OUTCOME" : reason,
+  failure.status = MakeError(absl::StatusCode::kUnknown, reason.empty() ? reasons::kNoOutcome : reason,
                              outcome.unknown().message());
   failure.outcome = client::Outcome::kUnknown;
   failure.request_id = request_id;
@@ -95,7 +96,7 @@ Failure CallFailure(const Context& context, const client::FunctionCallResult& re
                     const rpc::Json& params) {
   Failure failure{result.status, client::Outcome::kFailed, result.request_id};
   failure.server = result.server;
-  if (ErrorReason(result.status) == "FUNCTION_UNKNOWN")
+  if (ErrorReason(result.status) == reasons::kFunctionUnknown)
     failure.hint = "run 'lamppost functions' to list the available functions";
   if (result.outcome != client::CallOutcome::kUnknown) return failure;
   failure.outcome = client::Outcome::kUnknown;
@@ -141,7 +142,7 @@ StoredCall FindCall(Context* context) {
   const FunctionArguments& functions = context->arguments().functions;
   const auto rank = [](const absl::Status& status) {
     const std::string reason = ErrorReason(status);
-    return reason == "REQUEST_ID_EXPIRED" ? 2 : reason == "REQUEST_ID_UNKNOWN" ? 0 : 1;
+    return reason == reasons::kRequestIdExpired ? 2 : reason == reasons::kRequestIdUnknown ? 0 : 1;
   };
   StoredCall found;
   for (const Address& server : functions.servers) {
@@ -192,7 +193,7 @@ int RunOutcome(Context* context) {
   if (!stored.ok()) {
     Failure failure{stored.status, stored.outcome, functions.request_id};
     failure.server = stored.server;
-    if (ErrorReason(stored.status) == "REQUEST_ID_EXPIRED") failure.outcome = client::Outcome::kUnknown;
+    if (ErrorReason(stored.status) == reasons::kRequestIdExpired) failure.outcome = client::Outcome::kUnknown;
     return context->Report(failure);
   }
   if (stored.response.state() != rpc::v1::CALL_STATE_DONE) return ReportUnfinished(context, stored);
@@ -369,7 +370,7 @@ absl::StatusOr<rpc::Json> ParseObject(absl::string_view name, absl::string_view 
   if (absl::Status status = client::CheckIntegers(text); !status.ok())
     return WrongParam(name, status.message());
   absl::StatusOr<rpc::Json> value = rpc::ParseJson(text, kInputBytesMax);
-  const bool is_bounded = value.ok() || ErrorReason(value.status()) == "NOT_JSON";
+  const bool is_bounded = value.ok() || ErrorReason(value.status()) == reasons::kNotJson;
   if (!is_bounded) return WrongParam(name, value.status().message());
   if (absl::Status status = ParseJson(text).status(); !status.ok()) return WrongParam(name, status.message());
   if (!value.ok()) return WrongParam(name, value.status().message());
@@ -395,7 +396,7 @@ absl::StatusOr<rpc::Json> ReadMember(absl::string_view name, absl::string_view v
       return WrongParam(name, status.message());
     return json;
   }
-  if (ErrorReason(json.status()) != "NOT_JSON") return WrongParam(name, json.status().message());
+  if (ErrorReason(json.status()) != reasons::kNotJson) return WrongParam(name, json.status().message());
   return ReadText(name, std::string(value));
 }
 

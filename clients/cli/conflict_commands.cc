@@ -17,6 +17,7 @@
 #include "services/clock/clock.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::cli {
 namespace {
@@ -77,7 +78,7 @@ absl::StatusOr<clock::v1::Timestamp> FindLoser(const std::vector<kv::v1::Conflic
     const clock::v1::Timestamp& version = conflict.loser().version();
     if (VersionText(version) == loser || ReadableVersion(version) == loser) return version;
   }
-  return MakeError(absl::StatusCode::kNotFound, "CONFLICT_UNKNOWN",
+  return MakeError(absl::StatusCode::kNotFound, reasons::kConflictUnknown,
                    absl::StrCat("the key has no open conflict with loser ", loser));
 }
 
@@ -124,7 +125,7 @@ int Resolve(Context* context) {
   do {
     call.timeout_ms = context->RemainingMs();
     auto result = client->ResolveConflict(*request, call);
-    if (last && ErrorReason(result.status) == "CONFLICT_UNKNOWN") break;  // No conflict is left.
+    if (last && ErrorReason(result.status) == reasons::kConflictUnknown) break;  // No conflict is left.
     if (!result.ok()) {
       Failure failure = FailureOf(result);
       failure.details["resolved"] = resolved;

@@ -14,6 +14,7 @@
 #include "clients/cli/files.h"
 #include "clients/cli/text_output.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/security/tls.h"
 
 namespace lamppost::cli {
@@ -57,7 +58,7 @@ void ExplainWrongServer(Verb verb, Failure* failure) {
 
 // Adds what the user can do if no server is reachable: correct the address, or wait for the server.
 void ExplainNotConnected(const Arguments& arguments, Failure* failure) {
-  if (ErrorReason(failure->status) != "NOT_CONNECTED") return;
+  if (ErrorReason(failure->status) != reasons::kNotConnected) return;
   const bool is_about_functions = IsAboutFunctions(arguments.verb);
   const bool gave_up = client::IsRefusal(failure->status) && arguments.refusal_timeout_ms;
   const absl::string_view server = is_about_functions ? "server" : "node";
@@ -224,12 +225,12 @@ std::string Context::Describe(const Failure& failure) const {
 
 int Context::Report(Failure failure) {
   ExplainWrongServer(arguments_.verb, &failure);
-  if (ErrorReason(failure.status) == "SESSION_LOST" && !arguments_.session_file.empty())
+  if (ErrorReason(failure.status) == reasons::kSessionLost && !arguments_.session_file.empty())
     failure.hint = absl::StrCat("remove ", arguments_.session_file, " to begin a new session");
   ExplainNotConnected(arguments_, &failure);
   *io_.err << Describe(failure) << std::flush;
   if (failure.outcome != client::Outcome::kFailed) return kExitUnknown;
-  return ErrorReason(failure.status) == "CONDITION_FAILED" ? kExitConditionFailed : kExitFailed;
+  return ErrorReason(failure.status) == reasons::kConditionFailed ? kExitConditionFailed : kExitFailed;
 }
 
 int Context::Report(const absl::Status& status) {
@@ -240,7 +241,7 @@ int Context::Report(const absl::Status& status) {
 
 int Context::ReportUsage(absl::string_view message) {
   Failure failure;
-  failure.status = MakeError(absl::StatusCode::kInvalidArgument, "USAGE", message);
+  failure.status = MakeError(absl::StatusCode::kInvalidArgument, reasons::kUsage, message);
   *io_.err << Describe(failure) << std::flush;
   return kExitUsage;
 }
@@ -350,7 +351,7 @@ absl::StatusOr<DirectoryEntry> Directory::Find(absl::string_view node_id) const 
   const std::string known = absl::StrJoin(entries_, ", ", [](std::string* out, const DirectoryEntry& entry) {
     absl::StrAppend(out, entry.node_id);
   });
-  return MakeError(absl::StatusCode::kNotFound, "MEMBER_UNKNOWN",
+  return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
                    absl::StrCat("there is no node '", node_id, "'; there are ", known));
 }
 

@@ -22,6 +22,7 @@
 #include "clients/cli/json_output.h"
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::cli {
 namespace {
@@ -219,7 +220,7 @@ AtomicFile::~AtomicFile() {
 }
 
 absl::Status AtomicFile::Error(absl::string_view what) const {
-  return MakeError(absl::StatusCode::kFailedPrecondition, "FILE_NOT_WRITTEN",
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
                    absl::StrCat("cannot ", what, " ", path_, ": ", strerror(errno)));
 }
 
@@ -302,7 +303,7 @@ absl::StatusOr<size_t> LiveInput::Read(char* buffer, size_t bytes_max) {
     if (ready < 0 && errno != EINTR) return absl::UnavailableError(strerror(errno));
     if (ready < 0) continue;
     if (fds[1].revents != 0)
-      return MakeError(absl::StatusCode::kCancelled, "INTERRUPTED", "stopped by a signal");
+      return MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted, "stopped by a signal");
     if (ready == 0 && !on_pause_()) return 0;
     if (ready == 0) continue;
     const ssize_t got = read(fd_, buffer, bytes_max);

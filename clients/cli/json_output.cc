@@ -20,6 +20,7 @@
 #include "clients/cli/version_text.h"
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
@@ -419,7 +420,7 @@ absl::StatusOr<kv::v1::WriteOperation> ParseEntryLine(absl::string_view line) {
 
 absl::Status BadLine(const absl::Status& cause, absl::string_view message) {
   if (!ErrorReason(cause).empty()) return WithMessage(cause, message);
-  return MakeError(cause.code(), "BAD_LINE", message);
+  return MakeError(cause.code(), reasons::kBadLine, message);
 }
 
 std::string EntryLine(const std::string& key, const kv::v1::Value& value) {

@@ -18,6 +18,7 @@
 #include "clients/cli/run.h"
 #include "clients/cli/text_output.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::cli {
 namespace {
@@ -41,7 +42,7 @@ template <typename Response>
 Failure FailureAt(const DirectoryEntry& node, const client::Result<Response>& result) {
   Failure failure = FailureOf(result);
   failure.details["node_id"] = node.node_id;
-  failure.hint = ErrorReason(result.status) == "FAULTS_DISABLED"
+  failure.hint = ErrorReason(result.status) == reasons::kFaultsDisabled
                      ? absl::StrCat("start node ", node.node_id, " with --enable-faults")
                      : absl::StrCat("node ", node.node_id, " at ", node.address.HostPort());
   return failure;

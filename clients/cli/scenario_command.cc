@@ -23,6 +23,7 @@
 #include "services/clock/clock.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
 
 namespace lamppost::cli {
@@ -90,7 +91,7 @@ class ScenarioExecutor {
     const absl::Status cleaned = runner_->CleanUp();
     if (status.ok()) return cleaned;
     if (cleaned.ok() && absl::IsCancelled(status)) {
-      return MakeError(absl::StatusCode::kCancelled, "INTERRUPTED",
+      return MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted,
                        "the scenario was interrupted; its faults have ended and its keys are deleted");
     }
     if (cleaned.ok()) return status;
@@ -157,7 +158,7 @@ absl::Status RunAll(Context* context, const Directory& directory, ScenarioRunner
 int ReportFailed(Context* context, const absl::Status& status) {
   Failure failure;
   failure.status = status;
-  if (ErrorReason(status) == "FAULTS_DISABLED") failure.hint = "start the nodes with --enable-faults";
+  if (ErrorReason(status) == reasons::kFaultsDisabled) failure.hint = "start the nodes with --enable-faults";
   return context->Report(failure);
 }
 
@@ -201,19 +202,19 @@ absl::Status FailedPrecondition(const char* reason, const std::string& what) {
 }
 
 absl::Status Cancelled() {
-  return MakeError(absl::StatusCode::kCancelled, "INTERRUPTED", "the scenario was interrupted");
+  return MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted, "the scenario was interrupted");
 }
 
 }  // namespace
 
 absl::Status ScenarioRunner::UnexpectedResult(const std::string& what) {
-  return FailedPrecondition("NOT_AS_PROMISED", what);
+  return FailedPrecondition(reasons::kNotAsPromised, what);
 }
 
 absl::StatusOr<std::unique_ptr<ScenarioRunner>> ScenarioRunner::Open(Context* context,
                                                                      const Directory& directory) {
   if (directory.entries().size() < kScenarioNodes) {
-    return FailedPrecondition("TOO_FEW_MEMBERS",
+    return FailedPrecondition(reasons::kTooFewMembers,
                               absl::StrCat("a scenario needs three members, but the cluster has only ",
                                            directory.entries().size()));
   }
@@ -235,8 +236,9 @@ absl::Status ScenarioRunner::CheckFaults() {
     if (!list.ok()) return list.status;
     if (list.response.faults_size() == 0) continue;
     return FailedPrecondition(
-        "FAULTS_PRESENT", absl::StrCat("node ", node.node_id,
-                                       " already has active faults; end them with 'lamppost fault clear'"));
+        reasons::kFaultsPresent,
+        absl::StrCat("node ", node.node_id,
+                     " already has active faults; end them with 'lamppost fault clear'"));
   }
   return absl::OkStatus();
 }
@@ -251,7 +253,7 @@ absl::Status ScenarioRunner::CheckKeys() {
   if (!scan.ok()) return scan.status;
   if (scan.response.entries_size() == 0) return absl::OkStatus();
   return FailedPrecondition(
-      "KEYS_PRESENT",
+      reasons::kKeysPresent,
       absl::StrCat("the key ", scan.response.entries(0).key(),
                    " already exists; delete all keys that begin with scenario/ first, because scenarios "
                    "overwrite and delete them"));

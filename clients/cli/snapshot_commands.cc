@@ -12,6 +12,7 @@
 #include "clients/cli/text_output.h"
 #include "clients/cpp/admin_client.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/snapshot/restore.h"
 
 namespace lamppost::cli {
@@ -152,7 +153,7 @@ class FileProgress {
 };
 
 int ReportFileFailure(Context* context, const absl::Status& status) {
-  if (ErrorReason(status) == "FILE_UNREADABLE" && absl::IsInvalidArgument(status)) {
+  if (ErrorReason(status) == reasons::kFileUnreadable && absl::IsInvalidArgument(status)) {
     return context->ReportUsage(status.message());
   }
   return context->Report(status);
@@ -194,9 +195,9 @@ int RunRestore(Context* context) {
   const absl::StatusOr<kv::SnapshotFacts> facts = kv::RestoreDirectory(plan);
   if (!facts.ok()) {
     const std::string reason = ErrorReason(facts.status());
-    if (reason == "NODE_ID_INVALID")
+    if (reason == reasons::kNodeIdInvalid)
       return context->ReportUsage(absl::StrCat("--id: ", facts.status().message()));
-    if (reason == "CLUSTER_INVALID") {
+    if (reason == reasons::kClusterInvalid) {
       return context->ReportUsage(absl::StrCat("--cluster: ", facts.status().message()));
     }
     return ReportFileFailure(context, facts.status());

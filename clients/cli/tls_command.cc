@@ -23,6 +23,7 @@
 #include "clients/cli/run.h"
 #include "clients/cli/text_output.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/security/access.h"
 #include "services/security/certificate.h"
 #include "services/security/tls.h"
@@ -62,7 +63,7 @@ absl::Status NotWritten(const std::string& path) {
   const int error_number = errno;
   return MakeError(
       error_number == EEXIST ? absl::StatusCode::kAlreadyExists : absl::StatusCode::kFailedPrecondition,
-      error_number == EEXIST ? "TLS_FILE_EXISTS" : "FILE_NOT_WRITTEN",
+      error_number == EEXIST ? reasons::kTlsFileExists : reasons::kFileNotWritten,
       absl::StrCat("cannot write ", path, ": ", std::strerror(error_number)));
 }
 
@@ -189,7 +190,7 @@ class TlsFileWriter {
 // Returns TLS_FILE_EXISTS if the subject has files, or if the access list already contains the user.
 absl::Status CheckIsNew(const std::string& directory, const TlsSubject& subject) {
   const auto exists = [](const std::string& path) {
-    return MakeError(absl::StatusCode::kAlreadyExists, "TLS_FILE_EXISTS",
+    return MakeError(absl::StatusCode::kAlreadyExists, reasons::kTlsFileExists,
                      absl::StrCat(path, " already exists"));
   };
   for (const char* ending : {".crt", ".key", ".token"}) {
@@ -236,14 +237,14 @@ absl::StatusOr<std::vector<std::string>> RenewTlsDirectory(const std::string& di
       stems.push_back(absl::StrCat(directory, "/", stem));
   }
   if (error) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "TLS_FILE_UNUSABLE",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kTlsFileUnusable,
                      absl::StrCat("cannot read ", directory, ": ", error.message()));
   }
   std::sort(stems.begin(), stems.end());
   // Checked here, because OpenAuthority would create a new authority.
   if (!std::filesystem::exists(directory + "/ca.key")) {
     return MakeError(
-        absl::StatusCode::kInvalidArgument, "TLS_FILE_UNUSABLE",
+        absl::StatusCode::kInvalidArgument, reasons::kTlsFileUnusable,
         absl::StrCat(directory,
                      "/ca.key does not exist; only the original authority can renew certificates"));
   }

@@ -20,6 +20,7 @@
 #include "clients/diagram/export.h"
 #include "clients/diagram/history.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
 #include "services/kv/core/messages.h"
 
@@ -469,7 +470,7 @@ std::vector<Event> TraceRecorder::Events(diagram::Quiet quiet) const {
       AddStart(node, process, &events);
       AddEvents(node, process, names, faults, quiet, &events);
       if (!process.is_broken) continue;
-      const bool is_shutdown = ErrorReason(process.ended) == "SHUTTING_DOWN";
+      const bool is_shutdown = ErrorReason(process.ended) == reasons::kShuttingDown;
       events.push_back(NodeEvent(is_shutdown ? Event::Kind::kStop : Event::Kind::kCrash, node.node_id,
                                  process.ended_unix_us,
                                  is_shutdown ? "stopped" : "the connection broke without a shutdown"));

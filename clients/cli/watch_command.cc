@@ -30,6 +30,7 @@
 #include "clients/cpp/watcher.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
 #include "services/common/text.h"
 
@@ -181,13 +182,13 @@ std::string NewWatchHint(const Arguments& arguments) {
 // Reports the end of the watch and returns the exit code. Reaching --timeout is a success, unless --limit
 // asks for more events.
 int Conclude(Context* context, const absl::Status& status, uint64_t handled, bool by_signal) {
-  const bool is_timeout_expected = ErrorReason(status) == "TIMEOUT" && !context->arguments().limit;
-  const bool is_command_interrupted = by_signal && ErrorReason(status) == "COMMAND_FAILED";
+  const bool is_timeout_expected = ErrorReason(status) == reasons::kTimeout && !context->arguments().limit;
+  const bool is_command_interrupted = by_signal && ErrorReason(status) == reasons::kCommandFailed;
   if (status.ok() || is_timeout_expected || is_command_interrupted) return kExitDone;
   Failure failure;
   failure.status = status;
   failure.details["events"] = handled;
-  if (ErrorReason(status) == "WATCH_TOO_OLD" || ErrorReason(status) == "SESSION_LOST")
+  if (ErrorReason(status) == reasons::kWatchTooOld || ErrorReason(status) == reasons::kSessionLost)
     failure.hint = NewWatchHint(context->arguments());
   return context->Report(failure);
 }
@@ -251,7 +252,7 @@ std::string FormatEvent(const kv::v1::WatchEvent& event, OutputFormat format, Co
 namespace {
 
 absl::Status CommandError(absl::string_view what) {
-  return MakeError(absl::StatusCode::kUnavailable, "COMMAND_FAILED", what);
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kCommandFailed, what);
 }
 
 // The standard input of the command: a file in memory. Writing to a pipe would block if the command does not
@@ -344,7 +345,7 @@ absl::Status RunEventCommand(const std::string& command, const kv::v1::WatchEven
   if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return absl::OkStatus();
   const std::string how = WIFEXITED(status) ? absl::StrCat("exited with code ", WEXITSTATUS(status))
                                             : absl::StrCat("was ended by signal ", WTERMSIG(status));
-  return MakeError(absl::StatusCode::kAborted, "COMMAND_FAILED",
+  return MakeError(absl::StatusCode::kAborted, reasons::kCommandFailed,
                    absl::StrCat("the command ", how, " at ", EventName(event), " of ", event.key(),
                                 ", version ", ToString(FromProto(event.version()))));
 }

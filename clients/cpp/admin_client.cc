@@ -13,6 +13,7 @@
 #include "clients/cpp/retry.h"
 #include "lamppost/kv/v1/admin_service.grpc.pb.h"
 #include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::client {
 namespace {
@@ -23,22 +24,22 @@ absl::Status Check(const v1::ListMembersRequest&) {
   return absl::OkStatus();
 }
 absl::Status Check(const v1::AddMemberRequest& request) {
-  const absl::Status status = CheckText("the address", request.address(), "ADDRESS_INVALID");
-  return status.ok() ? CheckText("the node id", request.node_id(), "NODE_ID_INVALID") : status;
+  const absl::Status status = CheckText("the address", request.address(), reasons::kAddressInvalid);
+  return status.ok() ? CheckText("the node id", request.node_id(), reasons::kNodeIdInvalid) : status;
 }
 absl::Status Check(const v1::RemoveMemberRequest& request) {
-  return CheckText("the node id", request.node_id(), "NODE_ID_INVALID");
+  return CheckText("the node id", request.node_id(), reasons::kNodeIdInvalid);
 }
 absl::Status Check(const v1::ListConflictsRequest& request) {
   absl::Status status = CheckKey(request.key());
-  if (status.ok()) status = CheckText("the prefix", request.prefix(), "CONFLICT_SCOPE_INVALID");
-  return status.ok() ? CheckText("the page token", request.page_token(), "PAGE_TOKEN_INVALID") : status;
+  if (status.ok()) status = CheckText("the prefix", request.prefix(), reasons::kConflictScopeInvalid);
+  return status.ok() ? CheckText("the page token", request.page_token(), reasons::kPageTokenInvalid) : status;
 }
 absl::Status Check(const v1::SetLinkFaultRequest& request) {
-  return CheckText("the node id", request.fault().to(), "NODE_ID_INVALID");
+  return CheckText("the node id", request.fault().to(), reasons::kNodeIdInvalid);
 }
 absl::Status Check(const v1::ClearLinkFaultsRequest& request) {
-  return CheckText("the node id", request.to(), "NODE_ID_INVALID");
+  return CheckText("the node id", request.to(), reasons::kNodeIdInvalid);
 }
 absl::Status Check(const v1::ListLinkFaultsRequest&) {
   return absl::OkStatus();
@@ -49,7 +50,7 @@ absl::Status Check(const v1::ExplainRequest& request) {
 absl::Status Check(const v1::ResolveConflictRequest& request) {
   absl::Status status = CheckRequestId(request.request_id());
   if (status.ok()) status = CheckKey(request.key());
-  if (status.ok()) status = CheckText("the prefix", request.prefix(), "CONFLICT_SCOPE_INVALID");
+  if (status.ok()) status = CheckText("the prefix", request.prefix(), reasons::kConflictScopeInvalid);
   return status.ok() ? CheckValue(request.value()) : status;
 }
 

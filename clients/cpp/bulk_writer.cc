@@ -8,6 +8,7 @@
 #include "clients/cpp/retry.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::client {
 namespace {
@@ -105,8 +106,8 @@ void BulkWriter::BreakIfStalled() {
 }
 
 int64_t BulkWriter::SeriesEndMs(int64_t begin_ms) const {
-  const int64_t patience_ms = begin_ms + options_.patience_ms;
-  return options_.timeout_ms ? std::min(patience_ms, started_ms_ + *options_.timeout_ms) : patience_ms;
+  const int64_t idle_until_ms = begin_ms + options_.idle_timeout_ms;
+  return options_.timeout_ms ? std::min(idle_until_ms, started_ms_ + *options_.timeout_ms) : idle_until_ms;
 }
 
 void BulkWriter::Run() {
@@ -132,7 +133,8 @@ bool BulkWriter::Attempt() {
   AttemptEnd end;
   end.reach = Reach::kNotSent;
   if (connect_ms <= 0) {
-    end.status = MakeError(absl::StatusCode::kDeadlineExceeded, "TIMEOUT", "no time is left for an attempt");
+    end.status =
+        MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "no time is left for an attempt");
     return HandleStreamEnd(std::move(end), started_us);
   }
   const auto deadline = std::chrono::system_clock::now() + std::chrono::milliseconds(connect_ms);

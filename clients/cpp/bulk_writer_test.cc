@@ -146,7 +146,7 @@ TEST(BulkWriterTest, FailsIfNoAnswerArrivesInTime) {
   node->Stop();
   Client client(OptionsFor({port}));
   BulkOptions options;
-  options.patience_ms = 300;
+  options.idle_timeout_ms = 300;
   BulkWriter unreachable(&client, options);
   ASSERT_TRUE(unreachable.Add(PutOf("k")));
   BulkEnd end = unreachable.Finish();
@@ -177,7 +177,7 @@ TEST(BulkWriterTest, ReportsPendingIfABatchIsNotReplicated) {
     node.service().RefuseNext(MakeRetryableError(absl::StatusCode::kUnavailable, "STARTING", "wait", 10));
   }
   BulkOptions options;
-  options.patience_ms = 300;
+  options.idle_timeout_ms = 300;
   BulkWriter writer(&client, options);
   ASSERT_TRUE(writer.Add(PutOf("k")));
   const BulkEnd end = writer.Finish();
@@ -190,13 +190,13 @@ TEST(BulkWriterTest, DoesNotCountIdleTimeAsWaiting) {
   FakeNode node("A");
   Client client(OptionsFor({node.port()}));
   BulkOptions options;
-  options.patience_ms = 2000;
+  options.idle_timeout_ms = 2000;
   std::atomic<int> answers{0};
   options.on_answer = [&](const kv::v1::BulkWriteResponse&) { ++answers; };
   BulkWriter writer(&client, options);
   ASSERT_TRUE(writer.Add(PutOf("k")));
   while (answers == 0) std::this_thread::yield();
-  std::this_thread::sleep_for(std::chrono::milliseconds(options.patience_ms));  // The idle time.
+  std::this_thread::sleep_for(std::chrono::milliseconds(options.idle_timeout_ms));  // The idle time.
   node.service().RefuseNext(MakeRetryableError(absl::StatusCode::kUnavailable, "STARTING", "wait", 10));
   ASSERT_TRUE(writer.Add(PutOf("l")));
   const BulkEnd end = writer.Finish();

@@ -11,6 +11,7 @@
 #include "clients/cpp/retry.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 
 namespace lamppost::client {
@@ -68,7 +69,7 @@ absl::Status Check(const v1::StatusRequest&) {
 absl::Status Check(const v1::ScanRequest& request) {
   for (const std::string* text :
        {&request.prefix(), &request.start_key(), &request.end_key(), &request.page_token()}) {
-    const absl::Status status = CheckText("a bound of the scan", *text, "SCAN_RANGE_INVALID");
+    const absl::Status status = CheckText("a bound of the scan", *text, reasons::kScanRangeInvalid);
     if (!status.ok()) return status;
   }
   return absl::OkStatus();
@@ -104,11 +105,11 @@ void SetRequestId(const std::string& request_id, Request* request) {
 template <typename Request>
 absl::Status SetCondition(const v1::Condition& condition, Request* request) {
   if constexpr (std::is_same_v<Request, v1::WriteRequest>) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "CONDITION_INVALID",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kConditionInvalid,
                      "a batch has no condition of its own; set the conditions of its operations");
   } else {
     *request->mutable_condition() = condition;
-    return CheckText("the node id of the version", condition.version().node_id(), "CONDITION_INVALID");
+    return CheckText("the node id of the version", condition.version().node_id(), reasons::kConditionInvalid);
   }
 }
 
@@ -120,7 +121,7 @@ absl::StatusOr<size_t> NodeOfRetry(const std::vector<Address>& nodes, const Call
     const std::string node = nodes[i].HostPort();
     if (call.node.empty() ? RequestIdAt(plain_id, node) == call.request_id : node == call.node) return i;
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, "NODE_UNKNOWN",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kNodeUnknown,
                    call.node.empty() ? "the request id belongs to a node that is not in the list; list the "
                                        "nodes with the same addresses as in the first call"
                                      : absl::StrCat(call.node, " is not among the nodes of this client"));
@@ -393,7 +394,7 @@ bool ScanIterator::FetchPage() {
   if (page_.ok() && !page_.response.next_page_token().empty() &&
       page_.response.next_page_token() == request_.page_token()) {
     // Prevents an endless scan if a faulty server repeats its token.
-    page_.status = MakeError(absl::StatusCode::kInternal, "BAD_PAGE_TOKEN",
+    page_.status = MakeError(absl::StatusCode::kInternal, reasons::kBadPageToken,
                              "the node returned the same page token again");
     page_.outcome = Outcome::kFailed;
   }
@@ -412,17 +413,18 @@ absl::Status CheckText(absl::string_view what, absl::string_view text, absl::str
 }
 
 absl::Status CheckKey(const std::string& key) {
-  return CheckText("the key", key, "KEY_NOT_UTF8");
+  return CheckText("the key", key, reasons::kKeyNotUtf8);
 }
 
 absl::Status CheckValue(const kv::v1::Value& value) {
-  return value.has_text() ? CheckText("the text value", value.text(), "VALUE_NOT_UTF8") : absl::OkStatus();
+  return value.has_text() ? CheckText("the text value", value.text(), reasons::kValueNotUtf8)
+                          : absl::OkStatus();
 }
 
 absl::Status CheckRequestId(absl::string_view id) {
   const bool printable = std::all_of(id.begin(), id.end(), absl::ascii_isgraph);
   if (printable && !id.empty() && id.size() <= kRequestIdBytesMax) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_ID_INVALID",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdInvalid,
                    absl::StrCat("a request id must have 1 to ", kRequestIdBytesMax,
                                 " printable ASCII characters without spaces"));
 }

@@ -13,6 +13,7 @@
 #include "clients/cpp/retry.h"
 #include "clients/cpp/struct_json.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 
 namespace lamppost::client {
@@ -89,7 +90,7 @@ ConnectionOptions ConnectionOptionsOf(const FunctionClientOptions& options,
 // Returns whether the server rejected the id as too old or from the future.
 bool IsRefusedForItsTime(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
-  return reason == "REQUEST_ID_EXPIRED" || reason == "REQUEST_ID_FROM_THE_FUTURE";
+  return reason == reasons::kRequestIdExpired || reason == reasons::kRequestIdFromTheFuture;
 }
 
 CallOutcome OutcomeOf(const rpc::v1::Outcome& answer) {
@@ -139,7 +140,8 @@ absl::Status FunctionClient::Begin(absl::string_view method, google::protobuf::S
                                    const FunctionCallOptions& call, Request* request, Started* started) {
   if (!servers_status_.ok()) return servers_status_;
   if (!IsUtf8(method)) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "METHOD_INVALID", "the method is not valid UTF-8");
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMethodInvalid,
+                     "the method is not valid UTF-8");
   }
   if (absl::Status status = CheckStruct(params); !status.ok()) return status;
   if (call.request_id.empty()) {
@@ -194,7 +196,7 @@ FunctionCallResult FunctionClient::End(const Started& started, CallEnd end, Resp
   const bool fits = response->outcome().kind_case() != rpc::v1::Outcome::KIND_NOT_SET &&
                     response->request_id() == started.spec.request_id;
   if (result.status.ok() && !fits) {
-    result.status = MakeError(absl::StatusCode::kInternal, "BAD_ANSWER",
+    result.status = MakeError(absl::StatusCode::kInternal, reasons::kBadAnswer,
                               "the server's answer has no outcome, or belongs to another request");
     result.outcome = CallOutcome::kUnknown;
   } else if (result.status.ok()) {

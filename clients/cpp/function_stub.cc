@@ -20,6 +20,7 @@
 #include "lamppost/rpc/v1/fault_service.grpc.pb.h"
 #include "lamppost/rpc/v1/function_service.grpc.pb.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::client {
 namespace {
@@ -178,7 +179,7 @@ absl::Status CheckServers(const std::vector<Address>& servers) {
     }
   }
   if (wrong.empty()) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_ADDRESS", wrong);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress, wrong);
 }
 
 std::string ServerOfPeer(absl::string_view peer) {

@@ -12,6 +12,7 @@
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::client {
 namespace {
@@ -147,12 +148,12 @@ absl::Status WaitUntilReady(grpc::Channel* channel, absl::string_view name,
       const Cause cause = WhyNotConnected(channel);
       const absl::string_view message = cause.message;
       absl::Status status =
-          MakeError(absl::StatusCode::kUnavailable, "NOT_CONNECTED",
+          MakeError(absl::StatusCode::kUnavailable, reasons::kNotConnected,
                     absl::StrCat("cannot connect to ", name, message.empty() ? "" : ": ", message));
       return cause.kind == Cause::Kind::kRefusal ? AsRefusal(std::move(status)) : status;
     }
     if (!channel->WaitForStateChange(state, deadline)) {
-      return MakeError(absl::StatusCode::kUnavailable, "NOT_CONNECTED",
+      return MakeError(absl::StatusCode::kUnavailable, reasons::kNotConnected,
                        absl::StrCat("cannot connect to ", name, " within ", timeout_ms, " ms"));
     }
   }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::client {
 namespace {
@@ -61,13 +62,13 @@ Effect EffectOf(CallKind kind, Reach reach, const absl::Status& status) {
   if (kind == CallKind::kRead) return Effect::kNone;
   const std::string reason = ErrorReason(status);
   // A node gives these reasons only for a request id that it does not know.
-  if (reason == "VALUE_NOT_INTEGER" || reason == "CONDITION_FAILED") return Effect::kNone;
+  if (reason == reasons::kValueNotInteger || reason == reasons::kConditionFailed) return Effect::kNone;
   if (kind == CallKind::kResumedWrite && (reach == Reach::kNotSent || !IsAboutTheRequest(status.code()))) {
     return Effect::kPossible;
   }
   if (reach == Reach::kNotSent) return Effect::kNone;
-  if (reason == "REPLICAS_PENDING") return Effect::kDone;
-  if (reason == "STORAGE_FAILED" || reason == "RUN_INTERRUPTED") return Effect::kPossible;
+  if (reason == reasons::kReplicasPending) return Effect::kDone;
+  if (reason == reasons::kStorageFailed || reason == reasons::kRunInterrupted) return Effect::kPossible;
   if (IsAdmissionError(status.code())) return Effect::kNone;
   const bool refused = status.code() == absl::StatusCode::kUnavailable && !reason.empty();
   return refused ? Effect::kNone : Effect::kPossible;
@@ -83,7 +84,7 @@ bool NodeIsInTrouble(const absl::Status& status) {
   const absl::StatusCode code = status.code();
   return (code == absl::StatusCode::kUnavailable || code == absl::StatusCode::kDeadlineExceeded ||
           code == absl::StatusCode::kCancelled) &&
-         ErrorReason(status) != "REPLICAS_PENDING";
+         ErrorReason(status) != reasons::kReplicasPending;
 }
 
 absl::Status AsRefusal(absl::Status status) {

@@ -11,6 +11,7 @@
 #include "clients/cpp/retry_policy.h"
 #include "clients/cpp/time_source.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::client {
 namespace {
@@ -39,7 +40,8 @@ CallEnd Connection::Call(const CallSpec& spec, Attempt attempt) {
   RetryPolicy policy(retry_options, spec.kind, deadline_ms, &budget_, options_.random, options_.nodes.size());
   size_t node = spec.failover == Failover::kNever ? spec.node : FirstNode(deadline_ms);
   CallEnd call;
-  call.status = MakeError(absl::StatusCode::kDeadlineExceeded, "TIMEOUT", "no time is left for an attempt");
+  call.status =
+      MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "no time is left for an attempt");
   Effect worst = EffectOf(spec.kind, Reach::kNotSent, call.status);
   while (true) {
     const int64_t start_us = time.NowUs();

@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "clients/cpp/outcome.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::client {
 namespace {
@@ -19,15 +20,15 @@ namespace {
 // Whether the node rejects every write, or is no such server at all, while others may accept the call.
 bool RejectsWrites(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
-  return reason == "NODE_REMOVED" || reason == "DISK_FULL" ||
+  return reason == reasons::kNodeRemoved || reason == reasons::kDiskFull ||
          (reason.empty() && absl::IsUnimplemented(status));
 }
 
 // Whether the node cannot answer yet, while others may be able to.
 bool IsUnready(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
-  return reason == "STARTING" || reason == "REFILLING" || reason == "NOT_A_MEMBER" ||
-         reason == "SESSION_AHEAD";
+  return reason == reasons::kStarting || reason == reasons::kRefilling || reason == reasons::kNotAMember ||
+         reason == reasons::kSessionAhead;
 }
 
 }  // namespace
@@ -119,7 +120,7 @@ bool RetryPolicy::MayRepeat(const absl::Status& status, Reach reach) const {
 
 bool RetryPolicy::HasOnlyWaited(const absl::Status& status, Reach reach) const {
   // The next attempt continues to wait with the same id.
-  if (ErrorReason(status) == "REPLICAS_PENDING") return true;
+  if (ErrorReason(status) == reasons::kReplicasPending) return true;
   return options_.slow_attempt == SlowAttempt::kWait && reach == Reach::kSent &&
          status.code() == absl::StatusCode::kDeadlineExceeded;
 }

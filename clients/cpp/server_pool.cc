@@ -8,6 +8,7 @@
 #include "absl/strings/str_join.h"
 #include "clients/cpp/retry.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::client {
 namespace {
@@ -59,7 +60,7 @@ absl::StatusOr<ServerPool::Server> ServerPool::Next(Deadline deadline, int64_t t
     const std::vector<Server> servers = Update(left / 2);
     if (servers.empty() && given_.size() == 1) return only_.Get(deadline, timeout_ms);
     if (servers.empty()) {
-      return AsRefusal(MakeError(absl::StatusCode::kUnavailable, "NOT_CONNECTED",
+      return AsRefusal(MakeError(absl::StatusCode::kUnavailable, reasons::kNotConnected,
                                  "none of the server names can be resolved"));
     }
     if (Server server = NextReady(servers)) return server;

@@ -14,6 +14,7 @@
 #include "lamppost/kv/v1/admin_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::client {
 namespace {
@@ -23,12 +24,12 @@ constexpr int64_t kStrangerMs = 30'000;
 constexpr int64_t kSilenceFactorMax = 16;
 
 absl::Status TimeIsUp() {
-  return MakeError(absl::StatusCode::kDeadlineExceeded, "TIMEOUT", "the watch's timeout has passed");
+  return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "the watch's timeout has passed");
 }
 
 absl::Status NoAnswer(const absl::Status& last) {
   const std::string why = last.ok() ? "" : std::string(": " + std::string(last.message()));
-  return MakeError(absl::StatusCode::kDeadlineExceeded, "NO_ANSWER",
+  return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kNoAnswer,
                    "no node has answered within the watch's timeout" + why);
 }
 
@@ -161,7 +162,7 @@ bool Watcher::Next() {
 
 bool Watcher::MayBeFromAStranger(const absl::Status& status, int64_t now_ms) const {
   const bool is_name = absl::StartsWith(client_->options().nodes[retry_.node()].Target(), "dns:");
-  return has_answer_ && is_name && ErrorReason(status) == "SESSION_LOST" &&
+  return has_answer_ && is_name && ErrorReason(status) == reasons::kSessionLost &&
          now_ms - interrupted_ms_.value_or(now_ms) < kStrangerMs;
 }
 

@@ -11,6 +11,7 @@
 #include "clients/diagram/history.h"
 #include "nlohmann/json.hpp"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::diagram {
 namespace {
@@ -103,7 +104,7 @@ class Members {
 };
 
 absl::Status Invalid(size_t line, absl::string_view why) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "TRACE_INVALID",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kTraceInvalid,
                    absl::StrCat("line ", line, ": ", why));
 }
 

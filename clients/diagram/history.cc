@@ -14,13 +14,14 @@
 #include "absl/strings/strip.h"
 #include "clients/diagram/event.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::diagram {
 namespace {
 
 absl::Status Invalid(const Event& event, absl::string_view why) {
   return MakeError(
-      absl::StatusCode::kInvalidArgument, "TRACE_INVALID",
+      absl::StatusCode::kInvalidArgument, reasons::kTraceInvalid,
       Printable(absl::StrCat(NameOf(event.kind), " ", event.counter, " of node '", event.node, "': ", why)));
 }
 
@@ -330,7 +331,7 @@ absl::StatusOr<History> Build(std::vector<Event> events, const std::vector<std::
   }
   Builder builder(std::move(events), nodes);
   if (builder.IsTooLarge()) {
-    return MakeError(absl::StatusCode::kResourceExhausted, "TRACE_TOO_LARGE",
+    return MakeError(absl::StatusCode::kResourceExhausted, reasons::kTraceTooLarge,
                      absl::StrCat("the trace is too large: events times nodes exceeds ", kSeenMax));
   }
   return builder.Finish();

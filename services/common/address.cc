@@ -19,6 +19,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost {
 namespace {
@@ -44,7 +45,7 @@ constexpr Grammar kToListen = {kAcceptedToListen, 0};
 absl::Status BadAddress(absl::string_view text, absl::string_view problem, const Grammar& grammar) {
   const std::string shown = absl::CEscape(text.substr(0, kShownBytesMax));
   const absl::string_view more = text.size() > kShownBytesMax ? "…" : "";
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_ADDRESS",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress,
                    absl::StrCat("address \"", shown, more, "\": ", problem, "; expected ", grammar.accepted));
 }
 
@@ -253,17 +254,17 @@ absl::Status Explain(int error_number, const Address& address) {
   const std::string where = absl::StrCat("port ", address.port, " on ", address.host);
   switch (error_number) {
     case EADDRINUSE:
-      return MakeError(absl::StatusCode::kFailedPrecondition, "PORT_IN_USE",
+      return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kPortInUse,
                        absl::StrCat(where, " is in use"));
     case EACCES:
-      return MakeError(absl::StatusCode::kPermissionDenied, "PORT_NOT_PERMITTED",
+      return MakeError(absl::StatusCode::kPermissionDenied, reasons::kPortNotPermitted,
                        absl::StrCat(where, " is not permitted for this user"));
     case EADDRNOTAVAIL:
     case EAFNOSUPPORT:
-      return MakeError(absl::StatusCode::kInvalidArgument, "ADDRESS_NOT_HERE",
+      return MakeError(absl::StatusCode::kInvalidArgument, reasons::kAddressNotHere,
                        absl::StrCat("no interface of this host has the address ", address.host));
     default:
-      return MakeError(absl::StatusCode::kUnavailable, "LISTEN_FAILED",
+      return MakeError(absl::StatusCode::kUnavailable, reasons::kListenFailed,
                        absl::StrCat("cannot listen on ", where, ": ", std::strerror(error_number)));
   }
 }

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 
 namespace lamppost {
@@ -120,14 +121,14 @@ absl::StatusOr<LogLevel> ParseLogLevel(absl::string_view text) {
   for (size_t i = 0; i < kLevelNames.size(); ++i) {
     if (text == kLevelNames[i]) return static_cast<LogLevel>(i);
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_LOG_LEVEL",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadLogLevel,
                    absl::StrCat("log level \"", text, "\" is not one of debug, info, warn, error"));
 }
 
 absl::StatusOr<LogFormat> ParseLogFormat(absl::string_view text) {
   if (text == "logfmt") return LogFormat::kLogfmt;
   if (text == "json") return LogFormat::kJson;
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_LOG_FORMAT",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadLogFormat,
                    absl::StrCat("log format \"", text, "\" is not one of logfmt, json"));
 }
 

@@ -29,7 +29,6 @@ inline constexpr char kCertificateNotMade[] = "CERTIFICATE_NOT_MADE";
 inline constexpr char kCertificateOfAnother[] = "CERTIFICATE_OF_ANOTHER";
 inline constexpr char kCertificateRefused[] = "CERTIFICATE_REFUSED";
 inline constexpr char kCertificateWithoutIdentity[] = "CERTIFICATE_WITHOUT_IDENTITY";
-inline constexpr char kClientIdInvalid[] = "CLIENT_ID_INVALID";
 inline constexpr char kClockTooFarAhead[] = "CLOCK_TOO_FAR_AHEAD";
 inline constexpr char kClusterInvalid[] = "CLUSTER_INVALID";
 inline constexpr char kClusterMismatch[] = "CLUSTER_MISMATCH";
@@ -197,7 +196,6 @@ inline constexpr char kWatcherFailed[] = "WATCHER_FAILED";
 inline constexpr char kWatchesExhausted[] = "WATCHES_EXHAUSTED";
 inline constexpr char kWatchScopeInvalid[] = "WATCH_SCOPE_INVALID";
 inline constexpr char kWatchTooOld[] = "WATCH_TOO_OLD";
-inline constexpr char kWatermarkInvalid[] = "WATERMARK_INVALID";
 inline constexpr char kWorkerFailed[] = "WORKER_FAILED";
 
 }  // namespace lamppost::reasons

@@ -17,6 +17,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/security/certificate.h"
 
 namespace lamppost::security {
@@ -46,7 +47,7 @@ absl::StatusOr<Roles> Roles::Parse(absl::string_view text) {
       roles.methods_.insert(std::string(method));
     } else {
       return MakeError(
-          absl::StatusCode::kInvalidArgument, "BAD_ROLE",
+          absl::StatusCode::kInvalidArgument, reasons::kBadRole,
           absl::StrCat("'", word, "' is not a role: use read, write, admin, call:METHOD or call:*"));
     }
   }
@@ -102,7 +103,7 @@ constexpr size_t kTokenBytes = 32;
 absl::StatusOr<std::string> MakeToken() {
   std::string bytes(kTokenBytes, '\0');
   if (RAND_bytes(reinterpret_cast<unsigned char*>(&bytes[0]), static_cast<int>(bytes.size())) != 1) {
-    return MakeError(absl::StatusCode::kInternal, "NO_RANDOM_NUMBERS",
+    return MakeError(absl::StatusCode::kInternal, reasons::kNoRandomNumbers,
                      "the system provides no random numbers");
   }
   return absl::StrCat(kTokenPrefix, absl::WebSafeBase64Escape(bytes));
@@ -121,7 +122,7 @@ absl::StatusOr<TokenHash> TokenHash::Parse(absl::string_view text) {
                                  [](char c) { return absl::ascii_isxdigit(static_cast<unsigned char>(c)); });
   if (!known) {
     // The message omits the text, which could be the token itself.
-    return MakeError(absl::StatusCode::kInvalidArgument, "BAD_TOKEN_HASH",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadTokenHash,
                      "a token's hash must be sha256: and 64 hexadecimal digits");
   }
   const std::string bytes = absl::HexStringToBytes(text);
@@ -141,7 +142,7 @@ bool TokenHash::Equals(const TokenHash& other) const {
 namespace {
 
 absl::Status BadFile(absl::string_view what) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_ACCESS_FILE", what);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAccessFile, what);
 }
 
 absl::StatusOr<AccessList::User> ParseUser(const std::vector<absl::string_view>& words) {
@@ -201,7 +202,7 @@ const AccessList::User* AccessList::FindByToken(absl::string_view token) const {
 absl::StatusOr<Caller> Policy::Identify(const Credentials& credentials, absl::Time now) const {
   if (credentials.token) return ByToken(*credentials.token);
   if (credentials.certificates.empty()) {
-    return MakeError(absl::StatusCode::kUnauthenticated, "CREDENTIALS_MISSING",
+    return MakeError(absl::StatusCode::kUnauthenticated, reasons::kCredentialsMissing,
                      "the call needs a certificate or a token");
   }
   absl::StatusOr<Identity> identity = ByCertificate(credentials.certificates, now);
@@ -214,7 +215,7 @@ absl::StatusOr<Caller> Policy::Identify(const Credentials& credentials, absl::Ti
 absl::StatusOr<Caller> Policy::ByToken(absl::string_view token) const {
   const AccessList::User* const user = access_ ? access_->FindByToken(token) : nullptr;
   if (user == nullptr) {
-    return MakeError(absl::StatusCode::kUnauthenticated, "TOKEN_UNKNOWN",
+    return MakeError(absl::StatusCode::kUnauthenticated, reasons::kTokenUnknown,
                      "the token does not belong to any user");
   }
   return Caller{{Identity::Kind::kUser, user->name}, user->roles};
@@ -247,7 +248,7 @@ absl::StatusOr<Roles> Policy::RolesOf(const Identity& identity) const {
   if (!access_) return Roles::All();
   const AccessList::User* const user = access_->FindByName(identity.name);
   if (user != nullptr) return user->roles;
-  return MakeError(absl::StatusCode::kPermissionDenied, "USER_UNKNOWN",
+  return MakeError(absl::StatusCode::kPermissionDenied, reasons::kUserUnknown,
                    absl::StrCat(identity.Text(), " is not in the access file"));
 }
 

@@ -19,6 +19,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::security {
 namespace {
@@ -51,7 +52,7 @@ absl::Status CheckIdentityName(absl::string_view name) {
         return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '.' || c == '_' || c == '-';
       });
   if (fits) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_IDENTITY",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadIdentity,
                    absl::StrCat("a name must have 1 to ", kNameBytesMax, " characters of A-Z a-z 0-9 . _ -"));
 }
 
@@ -63,7 +64,7 @@ absl::StatusOr<Identity> ParseIdentityUri(absl::string_view uri) {
       if (CheckIdentityName(rest).ok()) return Identity{kind, std::string(rest)};
     }
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_IDENTITY",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadIdentity,
                    "an identity must be lamppost://node/ID, lamppost://server/NAME or lamppost://user/NAME");
 }
 
@@ -76,16 +77,16 @@ using NamesPtr = std::unique_ptr<GENERAL_NAMES, Freer<GENERAL_NAMES_free>>;
 constexpr size_t kChainMax = 8;  // The longest chain of certificates up to an authority.
 
 absl::Status BadCertificate(absl::string_view what) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_CERTIFICATE", what);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadCertificate, what);
 }
 
 absl::Status Refused(absl::string_view why) {
-  return MakeError(absl::StatusCode::kUnauthenticated, "CERTIFICATE_REFUSED",
+  return MakeError(absl::StatusCode::kUnauthenticated, reasons::kCertificateRefused,
                    absl::StrCat("the certificate is rejected: ", why));
 }
 
 absl::Status WithoutIdentity(absl::string_view why) {
-  return MakeError(absl::StatusCode::kUnauthenticated, "CERTIFICATE_WITHOUT_IDENTITY", why);
+  return MakeError(absl::StatusCode::kUnauthenticated, reasons::kCertificateWithoutIdentity, why);
 }
 
 }  // namespace
@@ -187,7 +188,7 @@ absl::Status Failed(absl::string_view what) {
   std::array<char, 256> reason = {};
   ERR_error_string_n(ERR_get_error(), reason.data(), reason.size());
   ERR_clear_error();
-  return MakeError(absl::StatusCode::kInternal, "CERTIFICATE_NOT_MADE",
+  return MakeError(absl::StatusCode::kInternal, reasons::kCertificateNotMade,
                    absl::StrCat(what, ": ", reason.data()));
 }
 
@@ -251,7 +252,7 @@ absl::StatusOr<std::string> AlternativeNames(const CertificateRequest& request) 
   for (const std::string& host : request.hosts) {
     const bool is_address = IsIpAddress(host);
     if (!is_address && !IsHostName(host)) {
-      return MakeError(absl::StatusCode::kInvalidArgument, "BAD_ADDRESS",
+      return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress,
                        absl::StrCat("'", host, "' is neither a host name nor an IP address"));
     }
     absl::StrAppend(&names, is_address ? ",IP:" : ",DNS:", host);

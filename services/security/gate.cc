@@ -11,6 +11,7 @@
 #include "absl/time/clock.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::security {
 
@@ -133,7 +134,7 @@ absl::Status Gate::VerifyNode(const grpc::AuthContext& peer) const {
   if (!node.ok()) return node.status();
   if (node->identity.kind == Identity::Kind::kNode) return absl::OkStatus();
   return Denied(
-      "NOT_A_NODE",
+      reasons::kNotANode,
       absl::StrCat(node->identity.Text(), " is not a node; peers need a certificate for lamppost://node/ID"));
 }
 
@@ -158,7 +159,7 @@ absl::Status Gate::Authorize(const Context& context, Right right) {
   const absl::StatusOr<Caller> caller = Identify(context);
   if (!caller.ok()) return Refuse(context, caller.status());
   if (caller->roles.May(right)) return absl::OkStatus();
-  return Refuse(context, Denied("ROLE_MISSING",
+  return Refuse(context, Denied(reasons::kRoleMissing,
                                 absl::StrCat(caller->identity.Text(), " lacks the role ", NameOf(right))));
 }
 
@@ -169,7 +170,7 @@ absl::Status Gate::AuthorizeFunction(const Context& context, absl::string_view m
   // The caller chooses the method's name, with any length and any number of variants. It goes into the
   // status, but not into the log.
   const absl::Status refusal =
-      Denied("ROLE_MISSING", absl::StrCat(caller->identity.Text(), " may not call this function"));
+      Denied(reasons::kRoleMissing, absl::StrCat(caller->identity.Text(), " may not call this function"));
   Refuse(context, refusal).IgnoreError();
   return WithMetadata(refusal, "role", absl::StrCat("call:", method));
 }
@@ -181,7 +182,7 @@ bool Gate::Recognizes(absl::string_view authorization, const std::string& certif
 }
 
 absl::Status Gate::RefusePlainText(const Context& context) {
-  return Refuse(context, MakeError(absl::StatusCode::kUnauthenticated, "PLAIN_TEXT",
+  return Refuse(context, MakeError(absl::StatusCode::kUnauthenticated, reasons::kPlainText,
                                    "this port uses TLS, but the call was plain text: write https://"));
 }
 
@@ -189,19 +190,19 @@ absl::StatusOr<std::string> Gate::AuthorizeNode(const Context& context) {
   const absl::StatusOr<Caller> caller = Identify(context);
   if (!caller.ok()) return Refuse(context, caller.status());
   if (caller->identity.kind == Identity::Kind::kNode) return caller->identity.name;
-  return Refuse(
-      context,
-      Denied("NOT_A_NODE", absl::StrCat(caller->identity.Text(),
-                                        " is not a node; peers need a certificate for lamppost://node/ID")));
+  return Refuse(context,
+                Denied(reasons::kNotANode,
+                       absl::StrCat(caller->identity.Text(),
+                                    " is not a node; peers need a certificate for lamppost://node/ID")));
 }
 
 absl::Status Gate::CheckSender(const Context& context, absl::string_view certified,
                                absl::string_view claimed) {
   if (certified == claimed) return absl::OkStatus();
-  return Refuse(context,
-                Denied("NODE_MISMATCH", absl::StrCat("the certificate belongs to node ", certified,
-                                                     ", but the message claims to be from ",
-                                                     CheckIdentityName(claimed).ok() ? claimed : "?")));
+  return Refuse(
+      context, Denied(reasons::kNodeMismatch, absl::StrCat("the certificate belongs to node ", certified,
+                                                           ", but the message claims to be from ",
+                                                           CheckIdentityName(claimed).ok() ? claimed : "?")));
 }
 
 absl::Status StreamAuthorizer::Check(absl::Time now) {

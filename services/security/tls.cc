@@ -19,6 +19,7 @@
 #include "absl/time/clock.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/security/certificate.h"
 
 namespace lamppost::security {
@@ -27,7 +28,8 @@ namespace {
 constexpr size_t kFileBytesMax = size_t{4} << 20;
 
 absl::Status Unusable(const std::string& path, absl::string_view why) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "TLS_FILE_UNUSABLE", absl::StrCat(path, ": ", why));
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kTlsFileUnusable,
+                   absl::StrCat(path, ": ", why));
 }
 
 struct CertifiedKey {
@@ -267,7 +269,7 @@ absl::StatusOr<ServerMaterial> Read(const TlsFiles& files, const Identity& self)
   const std::optional<Identity>& named = material->identity;
   if (!named || named->kind != self.kind || (!self.name.empty() && named->name != self.name)) {
     return MakeError(
-        absl::StatusCode::kFailedPrecondition, "CERTIFICATE_OF_ANOTHER",
+        absl::StatusCode::kFailedPrecondition, reasons::kCertificateOfAnother,
         absl::StrCat(files.certificate, " identifies ", named ? named->Text() : "no node or server",
                      ", but must identify ", self.Uri(), self.name.empty() ? "NAME" : ""));
   }
@@ -346,7 +348,7 @@ void ServerTls::WarnOfExpiry() {
 absl::StatusOr<Identity> PeerIdentity(const grpc::AuthContext& context) {
   const absl::StatusOr<std::vector<CertificatePtr>> certificates = ParseCertificates(CertificatesOf(context));
   if (!certificates.ok()) {
-    return MakeError(absl::StatusCode::kUnauthenticated, "CERTIFICATE_WITHOUT_IDENTITY",
+    return MakeError(absl::StatusCode::kUnauthenticated, reasons::kCertificateWithoutIdentity,
                      "the other side did not present a certificate");
   }
   return IdentityOf((*certificates)[0].get());

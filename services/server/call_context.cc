@@ -7,6 +7,7 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
 
 namespace lamppost {
 namespace {
@@ -41,7 +42,7 @@ absl::Status CallContext::CheckJump(uint64_t counter, JumpBudget* budget) const 
   const uint64_t now = clock_->now();
   if (budget->Allows(counter, now, now_ms, absl::ToUnixMicros(absl::Now()))) return absl::OkStatus();
   return MakeError(
-      absl::StatusCode::kOutOfRange, "CLOCK_TOO_FAR_AHEAD",
+      absl::StatusCode::kOutOfRange, reasons::kClockTooFarAhead,
       absl::StrCat("the counter ", counter, " in the message is too far ahead of this server's counter ", now,
                    "; use only counters and sessions that servers of this cluster have returned"));
 }
@@ -53,7 +54,7 @@ void CallContext::Observe(Observation observation, uint64_t counter, std::functi
       return on_done();
     case LamportClock::Observed::kBeyondMax:
       return on_refused(
-          MakeError(absl::StatusCode::kOutOfRange, "CLOCK_TOO_FAR_AHEAD",
+          MakeError(absl::StatusCode::kOutOfRange, reasons::kClockTooFarAhead,
                     absl::StrCat("the counter ", counter, " in the message exceeds the maximum, ",
                                  LamportClock::kCounterMax)));
     case LamportClock::Observed::kNeedsReservation:

@@ -27,6 +27,7 @@
 #include "google/rpc/status.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
 #include "services/server/json_request.h"
 
 namespace lamppost {
@@ -103,7 +104,7 @@ std::string Envelope(char flags, const std::string& message) {
 }
 
 absl::Status Unreadable(absl::string_view why) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_UNREADABLE", why);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestUnreadable, why);
 }
 
 // Lists the fields of a message in JSON, for example "key, value {text, data}, ttl".
@@ -123,7 +124,7 @@ absl::StatusOr<std::string> ReadRequest(const ConnectMethod& connect, const Http
   if (connect.body == RequestBody::kWithhold) return kInvalidMessage;
   const std::string& encoding = request.Header("content-encoding");
   if (!encoding.empty() && encoding != "identity") {
-    return MakeError(absl::StatusCode::kUnimplemented, "REQUEST_COMPRESSED",
+    return MakeError(absl::StatusCode::kUnimplemented, reasons::kRequestCompressed,
                      absl::StrCat("requests must not be compressed, but this one uses ", encoding));
   }
   absl::string_view body = request.body;
@@ -155,7 +156,7 @@ absl::StatusOr<std::string> WriteResponse(const ConnectMethod& connect, const gr
   const auto status = google::protobuf::util::BinaryToJsonString(
       connect.types, TypeUrl(connect.method->output_type()->full_name()), bytes, &text, {});
   if (status.ok()) return text;
-  return MakeError(absl::StatusCode::kInternal, "RESPONSE_UNREADABLE",
+  return MakeError(absl::StatusCode::kInternal, reasons::kResponseUnreadable,
                    absl::StrCat("the response cannot be written as JSON: ", std::string(status.message())));
 }
 
@@ -280,8 +281,8 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
       StartCall();
     });
     if (has_started) return absl::OkStatus();
-    return MakeRetryableError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN", "the server is shutting down",
-                              kShutdownRetryMs);
+    return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kShuttingDown,
+                              "the server is shutting down", kShutdownRetryMs);
   }
 
   absl::Status SetContext(const HttpRequest& request) const {

@@ -18,7 +18,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "services/common/log.h"
-#include "services/common/process.h"
+#include "services/common/resources.h"
 
 // gperftools' malloc, if linked, keeps freed memory. glibc returns it through malloc_trim.
 extern "C" __attribute__((weak)) void MallocExtension_ReleaseFreeMemory();

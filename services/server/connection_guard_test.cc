@@ -20,7 +20,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
-#include "services/common/process.h"
+#include "services/common/resources.h"
 
 namespace lamppost {
 namespace {

@@ -17,6 +17,7 @@
 #include "absl/time/clock.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/common/resources.h"
 #include "services/security/gate.h"
 
@@ -182,7 +183,7 @@ HttpGatewayOptions Server::GatewayOptions() {
 
 absl::Status Server::Start() {
   if (options_.listen.empty()) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "BAD_ADDRESS", "no address to listen on");
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress, "no address to listen on");
   }
   absl::StatusOr<std::unique_ptr<Listener>> listener = Listener::Open(options_.listen, &guard_);
   if (!listener.ok()) return listener.status();
@@ -195,7 +196,7 @@ absl::Status Server::Start() {
   Build();
   if (server_ == nullptr) {
     listener_.reset();
-    return MakeError(absl::StatusCode::kInternal, "SERVER_FAILED",
+    return MakeError(absl::StatusCode::kInternal, reasons::kServerFailed,
                      "gRPC cannot start the server; see its log");
   }
   ports_ = listener_->ports();

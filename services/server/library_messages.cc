@@ -8,6 +8,7 @@
 #include "absl/time/clock.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/security/gate.h"
 #include "third_party/compat/library_log.h"
 
@@ -38,7 +39,7 @@ bool IsNew(absl::string_view reason, absl::string_view text) {
 }
 
 void LogHandshakeError(absl::string_view error) {
-  if (!IsNew("TLS_HANDSHAKE_FAILED", error)) return;
+  if (!IsNew(reasons::kTlsHandshakeFailed, error)) return;
   Log(LogLevel::kWarn, "a TLS handshake failed; not logged again for an hour", {{"error", error}});
 }
 

@@ -24,6 +24,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost {
 namespace {
@@ -32,8 +33,8 @@ constexpr int kBacklog = 1024;
 constexpr int kAcceptsMax = 64;   // At a time.
 constexpr int64_t kPauseMs = 20;  // While the server is at its limit of connections or descriptors.
 constexpr int64_t kHeldRetryMs = 100;
-constexpr char kHandshake = 22;   // The first byte of a TLS connection (RFC 8446, section 5.1).
-constexpr absl::string_view kHttp2 = "PRI ";         // The beginning of HTTP/2 (RFC 9113, section 3.4).
+constexpr char kHandshake = 22;               // The first byte of a TLS connection (RFC 8446, section 5.1).
+constexpr absl::string_view kHttp2 = "PRI ";  // The beginning of HTTP/2 (RFC 9113, section 3.4).
 constexpr size_t kFirstBytesMax = size_t{16} << 10;  // Longer greetings are taken for gRPC.
 
 int64_t NowMs() {
@@ -43,7 +44,7 @@ int64_t NowMs() {
 }
 
 absl::Status Failed(const char* what) {
-  return MakeError(absl::StatusCode::kUnavailable, "LISTEN_FAILED",
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kListenFailed,
                    absl::StrCat("cannot listen: ", what, ": ", std::strerror(errno)));
 }
 

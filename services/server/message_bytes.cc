@@ -6,6 +6,7 @@
 #include <grpcpp/support/slice.h>
 
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost {
 namespace {
@@ -31,7 +32,7 @@ absl::Status ParseMessage(const grpc::ByteBuffer& bytes, google::protobuf::Messa
     return absl::OkStatus();
   }
   if (Parse(&own, message)) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_UNREADABLE",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestUnreadable,
                    "the request is not a valid message of its type, or contains a string that is not UTF-8");
 }
 

@@ -7,13 +7,13 @@ namespace lamppost {
 using prometheus::ClientMetric;
 using prometheus::MetricType;
 
-FamilyOf::FamilyOf(MetricType type, std::string name, std::string help) {
+MetricFamilyBuilder::MetricFamilyBuilder(MetricType type, std::string name, std::string help) {
   family_.type = type;
   family_.name = std::move(name);
   family_.help = std::move(help);
 }
 
-ClientMetric* FamilyOf::NewSeries(const MetricLabels& labels) {
+ClientMetric* MetricFamilyBuilder::NewSeries(const MetricLabels& labels) {
   if (!seen_.insert(labels).second) return nullptr;
   ClientMetric series;
   for (const auto& [name, value] : labels) series.label.push_back({name, value});
@@ -21,7 +21,7 @@ ClientMetric* FamilyOf::NewSeries(const MetricLabels& labels) {
   return &family_.metric.back();
 }
 
-FamilyOf& FamilyOf::Add(double value, const MetricLabels& labels) & {
+MetricFamilyBuilder& MetricFamilyBuilder::Add(double value, const MetricLabels& labels) & {
   ClientMetric* const series = NewSeries(labels);
   if (series == nullptr) return *this;
   if (family_.type == MetricType::Counter) {
@@ -32,14 +32,16 @@ FamilyOf& FamilyOf::Add(double value, const MetricLabels& labels) & {
   return *this;
 }
 
-FamilyOf& FamilyOf::Add(const ClientMetric::Histogram& histogram, const MetricLabels& labels) & {
+MetricFamilyBuilder& MetricFamilyBuilder::Add(const ClientMetric::Histogram& histogram,
+                                              const MetricLabels& labels) & {
   ClientMetric* const series = NewSeries(labels);
   if (series != nullptr) series->histogram = histogram;
   return *this;
 }
 
-FamilyOf& FamilyOf::AddOneOf(const std::string& present, const std::vector<std::string>& names,
-                             const std::string& label, const MetricLabels& labels) {
+MetricFamilyBuilder& MetricFamilyBuilder::AddOneOf(const std::string& present,
+                                                   const std::vector<std::string>& names,
+                                                   const std::string& label, const MetricLabels& labels) {
   for (const std::string& name : names) {
     MetricLabels with_name = labels;
     with_name.push_back({label, name});
@@ -49,11 +51,11 @@ FamilyOf& FamilyOf::AddOneOf(const std::string& present, const std::vector<std::
 }
 
 void AddGauge(MetricFamilies* families, std::string name, std::string help, double value) {
-  FamilyOf(MetricType::Gauge, std::move(name), std::move(help)).Add(value).MoveTo(families);
+  MetricFamilyBuilder(MetricType::Gauge, std::move(name), std::move(help)).Add(value).MoveTo(families);
 }
 
 void AddCounter(MetricFamilies* families, std::string name, std::string help, double value) {
-  FamilyOf(MetricType::Counter, std::move(name), std::move(help)).Add(value).MoveTo(families);
+  MetricFamilyBuilder(MetricType::Counter, std::move(name), std::move(help)).Add(value).MoveTo(families);
 }
 
 std::vector<double> LatencyBounds() {

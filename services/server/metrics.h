@@ -17,19 +17,23 @@ using MetricLabels = std::vector<std::pair<std::string, std::string>>;  // Names
 
 // A family under construction, with one series for each Add. Skips a second series with the same labels,
 // because Prometheus would reject the whole answer.
-class FamilyOf {
+class MetricFamilyBuilder {
  public:
-  FamilyOf(prometheus::MetricType type, std::string name, std::string help);
+  MetricFamilyBuilder(prometheus::MetricType type, std::string name, std::string help);
 
-  FamilyOf& Add(double value, const MetricLabels& labels = {}) &;
-  FamilyOf& Add(const prometheus::ClientMetric::Histogram& histogram, const MetricLabels& labels = {}) &;
-  FamilyOf&& Add(double value, const MetricLabels& labels = {}) && { return std::move(Add(value, labels)); }
-  FamilyOf&& Add(const prometheus::ClientMetric::Histogram& histogram, const MetricLabels& labels = {}) && {
+  MetricFamilyBuilder& Add(double value, const MetricLabels& labels = {}) &;
+  MetricFamilyBuilder& Add(const prometheus::ClientMetric::Histogram& histogram,
+                           const MetricLabels& labels = {}) &;
+  MetricFamilyBuilder&& Add(double value, const MetricLabels& labels = {}) && {
+    return std::move(Add(value, labels));
+  }
+  MetricFamilyBuilder&& Add(const prometheus::ClientMetric::Histogram& histogram,
+                            const MetricLabels& labels = {}) && {
     return std::move(Add(histogram, labels));
   }
   // Adds one series per name, with the name as the value of `label`: 1 for the present one, 0 for the others.
-  FamilyOf& AddOneOf(const std::string& present, const std::vector<std::string>& names,
-                     const std::string& label, const MetricLabels& labels = {});
+  MetricFamilyBuilder& AddOneOf(const std::string& present, const std::vector<std::string>& names,
+                                const std::string& label, const MetricLabels& labels = {});
 
   void MoveTo(MetricFamilies* families) { families->push_back(std::move(family_)); }
 

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/server/connection_guard.h"
 
 namespace lamppost {
@@ -39,7 +40,7 @@ absl::StatusOr<std::unique_ptr<MetricsServer>> MetricsServer::Start(const Addres
   std::unique_ptr<MetricsServer> server(new MetricsServer(std::move(collectables)));
   server->port_ = PortOf(*fd);
   if (!server->server_.Listen(*fd)) {
-    return MakeError(absl::StatusCode::kUnavailable, "LISTEN_FAILED",
+    return MakeError(absl::StatusCode::kUnavailable, reasons::kListenFailed,
                      absl::StrCat("cannot serve metrics on ", address.HostPort()));
   }
   Log(LogLevel::kInfo, "serving metrics", {{"address", address.host}, {"metrics_port", server->port_}});

@@ -17,7 +17,7 @@ using ::testing::Not;
 
 TEST(MetricFamilyTest, SkipsASecondSeriesWithTheSameLabels) {
   MetricFamilies families;
-  FamilyOf family(MetricType::Gauge, "depth", "Length of the queue.");
+  MetricFamilyBuilder family(MetricType::Gauge, "depth", "Length of the queue.");
   family.Add(1, {{"queue", "a"}}).Add(2, {{"queue", "b"}}).Add(3, {{"queue", "a"}}).Add(4, {{"a", "queue"}});
   family.MoveTo(&families);
   const std::string text = TextOf(families);
@@ -31,7 +31,7 @@ TEST(MetricFamilyTest, BucketsAreCumulative) {
   prometheus::Histogram histogram({0.25, 1});
   for (const double seconds : {0.25, 0.5, 1.0, 20.0}) histogram.Observe(seconds);
   MetricFamilies families;
-  FamilyOf(MetricType::Histogram, "took_seconds", "Duration.")
+  MetricFamilyBuilder(MetricType::Histogram, "took_seconds", "Duration.")
       .Add(histogram.Collect().histogram)
       .MoveTo(&families);
   const std::string text = TextOf(families);
@@ -44,7 +44,7 @@ TEST(MetricFamilyTest, BucketsAreCumulative) {
 
 TEST(MetricFamilyTest, AddOneOfMarksOnlyThePresentName) {
   MetricFamilies families;
-  FamilyOf family(MetricType::Gauge, "state", "Current state.");
+  MetricFamilyBuilder family(MetricType::Gauge, "state", "Current state.");
   family.AddOneOf("up", {"up", "down"}, "state", {{"peer", "B"}});
   family.MoveTo(&families);
   EXPECT_THAT(TextOf(families), HasSubstr("state{peer=\"B\",state=\"up\"} 1\n"));

@@ -14,7 +14,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/clock.h"
-#include "services/common/process.h"
+#include "services/common/resources.h"
 
 namespace lamppost {
 namespace {
@@ -87,7 +87,7 @@ ProcessMetrics::ProcessMetrics(std::string program, std::string version, uint64_
 
 MetricFamilies ProcessMetrics::Collect() const {
   MetricFamilies families;
-  FamilyOf(prometheus::MetricType::Gauge, "lamppost_build_info", "Program and version; always 1.")
+  MetricFamilyBuilder(prometheus::MetricType::Gauge, "lamppost_build_info", "Program and version; always 1.")
       .Add(1, {{"program", program_}, {"version", version_}})
       .MoveTo(&families);
   AddGauge(&families, "process_resident_memory_bytes", "Resident memory of the process.",

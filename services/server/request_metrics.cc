@@ -129,11 +129,13 @@ std::shared_ptr<grpc::experimental::ServerInterceptorFactoryInterface> RequestMe
 }
 
 MetricFamilies RequestMetrics::Collect() const {
-  FamilyOf total(MetricType::Counter, "lamppost_requests_total", "Completed gRPC calls, by status code.");
-  FamilyOf seconds(MetricType::Histogram, "lamppost_request_seconds",
-                   "Duration of unary gRPC calls, from their arrival to their status.");
-  FamilyOf in_progress(MetricType::Gauge, "lamppost_requests_in_progress", "Unary gRPC calls in progress.");
-  FamilyOf streams(MetricType::Gauge, "lamppost_open_streams", "Open gRPC streams.");
+  MetricFamilyBuilder total(MetricType::Counter, "lamppost_requests_total",
+                            "Completed gRPC calls, by status code.");
+  MetricFamilyBuilder seconds(MetricType::Histogram, "lamppost_request_seconds",
+                              "Duration of unary gRPC calls, from their arrival to their status.");
+  MetricFamilyBuilder in_progress(MetricType::Gauge, "lamppost_requests_in_progress",
+                                  "Unary gRPC calls in progress.");
+  MetricFamilyBuilder streams(MetricType::Gauge, "lamppost_open_streams", "Open gRPC streams.");
   methods_->ForEach([&](const Method& method) {
     for (size_t code = 0; code < kCodes.size(); ++code) {
       const uint64_t ended = method.ended[code].load(std::memory_order_relaxed);
@@ -151,7 +153,7 @@ MetricFamilies RequestMetrics::Collect() const {
     }
   });
   MetricFamilies families;
-  for (FamilyOf* family : {&total, &seconds, &in_progress, &streams}) family->MoveTo(&families);
+  for (MetricFamilyBuilder* family : {&total, &seconds, &in_progress, &streams}) family->MoveTo(&families);
   return families;
 }
 

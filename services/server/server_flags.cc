@@ -16,6 +16,7 @@
 #include "absl/strings/str_split.h"
 #include "services/common/error.h"
 #include "services/common/library_versions.h"
+#include "services/common/reasons.h"
 #include "services/common/resources.h"
 #include "services/common/usage_error.h"
 #include "services/common/version.h"
@@ -271,7 +272,7 @@ absl::Status CheckServerFlags(const ServerFlags& flags, PlainText plain_text, ab
 }
 
 absl::Status UsageError(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "USAGE", message);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kUsage, message);
 }
 
 ExitNow WrongUsage(absl::string_view program, const absl::Status& error) {

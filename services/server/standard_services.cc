@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
 #include "services/security/gate.h"
 #include "services/server/stream.h"
 
@@ -21,18 +22,18 @@ constexpr int64_t kRetryDelayMs = 1000;
 grpc::Status CheckName(const std::string& service) {
   if (service.size() <= HealthService::kServiceNameBytesMax) return grpc::Status::OK;
   return ToGrpcStatus(MakeError(
-      absl::StatusCode::kInvalidArgument, "SERVICE_NAME_TOO_LONG",
+      absl::StatusCode::kInvalidArgument, reasons::kServiceNameTooLong,
       absl::StrCat("the name of the service exceeds ", HealthService::kServiceNameBytesMax, " bytes")));
 }
 
 grpc::Status ShuttingDown() {
-  return ToGrpcStatus(MakeRetryableError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN",
+  return ToGrpcStatus(MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kShuttingDown,
                                          "the server is shutting down", kRetryDelayMs));
 }
 
 grpc::Status TooMany(absl::string_view message) {
-  return ToGrpcStatus(
-      MakeRetryableError(absl::StatusCode::kResourceExhausted, "TOO_MANY_WATCHERS", message, kRetryDelayMs));
+  return ToGrpcStatus(MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManyWatchers,
+                                         message, kRetryDelayMs));
 }
 
 using RefusedWatch = RefusedStream<grpc::ServerWriteReactor<HealthCheckResponse>>;
@@ -161,7 +162,7 @@ grpc::ServerUnaryReactor* HealthService::Check(grpc::CallbackServerContext* cont
     response->set_status(StateOf(request->service()));
   }
   if (response->status() == HealthCheckResponse::SERVICE_UNKNOWN) {
-    status = ToGrpcStatus(MakeError(absl::StatusCode::kNotFound, "SERVICE_UNKNOWN",
+    status = ToGrpcStatus(MakeError(absl::StatusCode::kNotFound, reasons::kServiceUnknown,
                                     absl::StrCat("unknown service \"", request->service(), "\"")));
   }
   auto* reactor = context->DefaultReactor();

@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/security/gate.h"
 
 namespace lamppost {
@@ -41,7 +42,7 @@ absl::Status UnreadAnswers::Check(const grpc::ServerContextBase& caller) const {
   if (it == connections_.end()) return absl::OkStatus();
   if (it->second.bytes < bytes_max && !it->second.is_reset) return absl::OkStatus();
   return MakeRetryableError(
-      absl::StatusCode::kResourceExhausted, "ANSWERS_UNREAD",
+      absl::StatusCode::kResourceExhausted, reasons::kAnswersUnread,
       absl::StrCat("the client has ", it->second.bytes,
                    " bytes of unread responses on this connection; read them, then retry"),
       kRetryMs);

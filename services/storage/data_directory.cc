@@ -17,6 +17,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::kv {
 namespace {
@@ -25,17 +26,17 @@ namespace fs = std::filesystem;
 
 absl::Status DirectoryError(const std::string& directory, absl::string_view what, std::error_code error) {
   absl::StatusCode code = absl::StatusCode::kUnavailable;
-  absl::string_view reason = "STORAGE_FAILED";
+  absl::string_view reason = reasons::kStorageFailed;
   if (error == std::errc::permission_denied || error == std::errc::operation_not_permitted ||
       error == std::errc::read_only_file_system) {
     code = absl::StatusCode::kPermissionDenied;
-    reason = "DATA_DIR_UNUSABLE";
+    reason = reasons::kDataDirUnusable;
   } else if (error == std::errc::not_a_directory || error == std::errc::file_exists) {
     code = absl::StatusCode::kFailedPrecondition;
-    reason = "DATA_DIR_UNUSABLE";
+    reason = reasons::kDataDirUnusable;
   } else if (error == std::errc::no_space_on_device) {
     code = absl::StatusCode::kResourceExhausted;
-    reason = "DISK_FULL";
+    reason = reasons::kDiskFull;
   }
   return MakeError(code, reason,
                    absl::StrCat("cannot ", what, " the data directory ", directory, ": ", error.message()));
@@ -46,7 +47,7 @@ std::error_code LastError() {
 }
 
 absl::Status Damaged(const std::string& directory, absl::string_view what) {
-  return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT",
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                    absl::StrCat("the data in ", directory, " is damaged: ", what));
 }
 
@@ -124,7 +125,7 @@ absl::Status CheckDataFiles(const std::string& directory) {
     // A crash during the database's creation leaves neither tables nor logs.
     if (files->used || !files->write_ahead_logs.empty()) return Damaged(directory, "CURRENT is missing");
     if (files->foreign.empty()) return absl::OkStatus();
-    return MakeError(absl::StatusCode::kFailedPrecondition, "DATA_DIR_UNUSABLE",
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirUnusable,
                      absl::StrCat("the data directory ", directory, " contains other files (", files->foreign,
                                   ") but no database; use an empty or missing directory"));
   }
@@ -223,7 +224,8 @@ absl::Status ReadFile(const std::string& path, std::string& content) {
     file.read(content.data(), bytes);
     if (file) return absl::OkStatus();
   }
-  return MakeError(absl::StatusCode::kUnavailable, "STORAGE_FAILED", absl::StrCat("cannot read ", path));
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
+                   absl::StrCat("cannot read ", path));
 }
 
 }  // namespace
@@ -245,7 +247,7 @@ absl::Status CheckLogContent(absl::string_view content, absl::string_view file_n
       continue;
     }
     if (IsTornTail(content.substr(at), rest_of_block, block_is_full)) return absl::OkStatus();
-    return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT",
+    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                      absl::StrCat("the log ", file_name, " is damaged at byte ", at, " of ", content.size(),
                                   "; an interrupted write cannot have caused this"));
   }
@@ -268,7 +270,7 @@ absl::StatusOr<uint64_t> FreeBytes(const std::string& directory) {
     const int error = errno;
     const bool missing = error == ENOENT || error == ENOTDIR;
     return MakeError(missing ? absl::StatusCode::kNotFound : absl::StatusCode::kUnavailable,
-                     missing ? "DIRECTORY_NOT_FOUND" : "STORAGE_FAILED",
+                     missing ? reasons::kDirectoryNotFound : reasons::kStorageFailed,
                      absl::StrCat("cannot determine the free space of ", directory, ": ",
                                   std::generic_category().message(error)));
   }

@@ -19,6 +19,7 @@
 #include "rocksdb/sst_file_reader.h"
 #include "rocksdb/utilities/ldb_cmd.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/storage/rocksdb_log.h"
 #include "services/storage/rocksdb_status.h"
 
@@ -30,7 +31,7 @@ namespace fs = std::filesystem;
 constexpr char kMark[] = "SALVAGE";
 
 absl::Status Failed(absl::string_view what, const std::string& path, absl::string_view why) {
-  return MakeError(absl::StatusCode::kUnavailable, "STORAGE_FAILED",
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
                    absl::StrCat("cannot ", what, " ", path, ": ", why));
 }
 

@@ -5,6 +5,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::kv {
 namespace {
@@ -24,22 +25,22 @@ absl::Status FromRocksDb(const rocksdb::Status& status, absl::string_view direct
   const std::string cause = status.ToString();
   // If a table is missing, the data is damaged, too.
   if (status.IsCorruption() || status.IsPathNotFound()) {
-    return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT",
+    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                      absl::StrCat("the data in ", directory, " is damaged: ", cause));
   }
   if (status.IsNoSpace() || status.subcode() == rocksdb::Status::kSpaceLimit) {
-    return MakeError(absl::StatusCode::kResourceExhausted, "DISK_FULL",
+    return MakeError(absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
                      absl::StrCat("no disk space left for ", directory, ": ", cause));
   }
   if (IsLockHeld(status)) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, "DATA_DIR_IN_USE",
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirInUse,
                      absl::StrCat("another process has the data directory ", directory, " open: ", cause));
   }
   if (status.IsNotSupported()) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, "DATA_DIR_UNSUPPORTED",
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirUnsupported,
                      absl::StrCat("this version cannot read the data in ", directory, ": ", cause));
   }
-  return MakeError(absl::StatusCode::kUnavailable, "STORAGE_FAILED",
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
                    absl::StrCat("cannot access the data in ", directory, ": ", cause));
 }
 

@@ -21,6 +21,7 @@
 #include "rocksdb/table.h"
 #include "rocksdb/utilities/table_properties_collectors.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/resources.h"
 #include "services/storage/compactor.h"
 #include "services/storage/data_directory.h"
@@ -177,7 +178,7 @@ absl::Status CheckOptions(const RocksDbOptions& options) {
       options.open_files_max >= 16) {
     return absl::OkStatus();
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, "STORAGE_OPTIONS_INVALID",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kStorageOptionsInvalid,
                    "the minimum is 1 MiB for the block cache, 64 KiB for a memtable and 16 open files");
 }
 
@@ -420,7 +421,7 @@ uint64_t RocksDbStorage::EstimatedDataBytes() const {
 
 absl::Status RocksDbStorage::CheckWritable() const {
   if (!write_failed_.load(std::memory_order_acquire)) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kFailedPrecondition, "STORAGE_FAILED",
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kStorageFailed,
                    absl::StrCat("the store in ", directory_,
                                 " rejects all writes since an earlier one failed; restart the server"));
 }

@@ -18,6 +18,7 @@
 #include "rocksdb/sst_file_reader.h"
 #include "rocksdb/status.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::kv {
 namespace {
@@ -75,10 +76,10 @@ absl::Status FromCheck(const rocksdb::Status& status, const std::string& path, c
   if (status.ok()) return absl::OkStatus();
   if (pace.IsStopped()) return absl::CancelledError("stopped");
   if (IsDamage(status)) {
-    return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT",
+    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                      absl::StrCat("the table ", path, " is damaged: ", status.ToString()));
   }
-  return MakeError(absl::StatusCode::kUnavailable, "STORAGE_FAILED",
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
                    absl::StrCat("the table ", path, " cannot be read: ", status.ToString()));
 }
 

@@ -12,6 +12,7 @@
 #include "services/rpc/functions/launch_messages.h"
 #include "services/rpc/server/codec.h"
 #include "services/rpc/storage/etcd_codec.h"
+#include "services/storage/coding.h"
 #include "services/storage/storage.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/seeds.h"

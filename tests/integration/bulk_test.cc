@@ -296,7 +296,7 @@ TEST_F(BulkWriteTest, KeepsUnansweredIncrementsAtTheirNode) {
   proxy.DropResponsesAfter("the-counter");
   client::Client client(NodesAt({absl::StrCat("127.0.0.1:", proxy.port()), second.node("A")->address()}));
   client::BulkOptions options;
-  options.patience_ms = 3000;
+  options.idle_timeout_ms = 3000;
   client::BulkWriter writer(&client, options);
   v1::WriteOperation operation;
   operation.mutable_increment()->set_key("the-counter");

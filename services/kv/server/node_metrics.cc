@@ -47,7 +47,7 @@ double Seconds(uint64_t ms) {
 template <typename Value>
 void AddOfPeers(const ReplicaFacts& replica, MetricType type, const char* name, const char* help, Value value,
                 MetricFamilies* families) {
-  FamilyOf family(type, name, help);
+  MetricFamilyBuilder family(type, name, help);
   for (int i = 0; i < replica.status.peers_size(); ++i) {
     const v1::PeerStatus& peer = replica.status.peers(i);
     const std::optional<double> number = value(peer, replica.peers[static_cast<size_t>(i)]);
@@ -59,11 +59,11 @@ void AddOfPeers(const ReplicaFacts& replica, MetricType type, const char* name, 
 using Number = std::optional<double>;
 
 void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
-  FamilyOf(MetricType::Gauge, "lamppost_kv_state", "1 for the current state of the node.")
+  MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_state", "1 for the current state of the node.")
       .AddOneOf(status.state(), {"deciding", "refilling", "serving", "not_a_member", "removed"}, "state")
       .MoveTo(families);
-  FamilyOf(MetricType::Gauge, "lamppost_kv_writes_refused",
-           "1 while all writes are rejected for this reason.")
+  MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_writes_refused",
+                      "1 while all writes are rejected for this reason.")
       .AddOneOf(status.write_refusal(),
                 {reasons::kDiskFull, reasons::kNodeRemoved, reasons::kNotAMember, reasons::kDuplicateNodeId},
                 "reason")
@@ -78,8 +78,8 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
 }
 
 void AddPeers(const ReplicaFacts& replica, MetricFamilies* families) {
-  FamilyOf states(MetricType::Gauge, "lamppost_kv_peer_state",
-                  "1 for the current state of the link to the peer.");
+  MetricFamilyBuilder states(MetricType::Gauge, "lamppost_kv_peer_state",
+                             "1 for the current state of the link to the peer.");
   for (const v1::PeerStatus& peer : replica.status.peers()) {
     states.AddOneOf(NameOf(peer.state()), {"down", "probing", "live", "catching_up", "refused", "silent"},
                     "state", {{"peer", NameOf(peer)}});
@@ -165,8 +165,9 @@ void AddVersionVector(const v1::StatusResponse& status, MetricFamilies* families
     auto& known = newest[entry.origin().node_id()];
     known = std::max(known, {entry.origin().incarnation(), entry.counter()});
   }
-  FamilyOf version_vector(MetricType::Gauge, "lamppost_kv_version_vector",
-                          "Entry of this node's version vector for the newest incarnation of a node.");
+  MetricFamilyBuilder version_vector(
+      MetricType::Gauge, "lamppost_kv_version_vector",
+      "Entry of this node's version vector for the newest incarnation of a node.");
   size_t shown = 0;
   for (const auto& [node, entry] : newest) {
     if (shown == kVersionVectorEntriesMax) break;
@@ -185,7 +186,7 @@ void AddStability(const ReplicaFacts& replica, MetricFamilies* families) {
            static_cast<double>(status.stable()));
   AddGauge(families, "lamppost_kv_stable_lag_seconds",
            "How long a member has lacked durable data that this node has.", Seconds(replica.stable_lag_ms));
-  FamilyOf blocked_by(
+  MetricFamilyBuilder blocked_by(
       MetricType::Gauge, "lamppost_kv_stable_blocked_by",
       "Counters between the stable counter and the latest write, for the node that blocks it.");
   for (const v1::StabilityBlocker& blocker : status.blocked_by()) {
@@ -252,15 +253,15 @@ void AddReplica(const ReplicaFacts& replica, MetricFamilies* families) {
 }
 
 void AddCommits(const ServerFacts& server, MetricFamilies* families) {
-  FamilyOf(MetricType::Histogram, "lamppost_kv_commit_seconds",
-           "Duration of commits, including the fsync unless --durability is interval.")
+  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_commit_seconds",
+                      "Duration of commits, including the fsync unless --durability is interval.")
       .Add(server.commit_seconds)
       .MoveTo(families);
-  FamilyOf(MetricType::Histogram, "lamppost_kv_flush_seconds",
-           "Duration of the fsync that runs every second with --durability interval.")
+  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_flush_seconds",
+                      "Duration of the fsync that runs every second with --durability interval.")
       .Add(server.flush_seconds)
       .MoveTo(families);
-  FamilyOf(MetricType::Histogram, "lamppost_kv_commit_writes", "Client writes per commit.")
+  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_commit_writes", "Client writes per commit.")
       .Add(server.commit_writes)
       .MoveTo(families);
   AddCounter(families, "lamppost_kv_committed_bytes_total", "Committed keys and values.",

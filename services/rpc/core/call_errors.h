@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/record.h"
 
 namespace lamppost::rpc {
@@ -16,47 +17,47 @@ namespace lamppost::rpc {
 inline constexpr int64_t kRefusalRetryDelayMs = 500;
 
 inline absl::Status ShuttingDown() {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, "SHUTTING_DOWN", "the server is shutting down",
-                            kRefusalRetryDelayMs);
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kShuttingDown,
+                            "the server is shutting down", kRefusalRetryDelayMs);
 }
 
 // Unlike the others, this error implies that the function may have run.
 inline absl::Status RunInterrupted() {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, "RUN_INTERRUPTED",
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kRunInterrupted,
                             "the server is shutting down and has interrupted the run; a retry runs it again",
                             kRefusalRetryDelayMs);
 }
 
 inline absl::Status Overloaded(absl::string_view message) {
-  return MakeRetryableError(absl::StatusCode::kResourceExhausted, "OVERLOADED", message,
+  return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded, message,
                             kRefusalRetryDelayMs);
 }
 
 inline absl::Status RequestIdExpired(absl::string_view why) {
-  return MakeError(absl::StatusCode::kFailedPrecondition, "REQUEST_ID_EXPIRED",
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRequestIdExpired,
                    absl::StrCat("the request id has expired: ", why));
 }
 
 // Unlike the error for an expired id, this error does not promise that nothing has run.
 inline absl::Status OutcomeLost() {
   return MakeError(
-      absl::StatusCode::kUnavailable, "STORAGE_FAILED",
+      absl::StatusCode::kUnavailable, reasons::kStorageFailed,
       "the function has run, but its record was removed in the meantime, so its outcome cannot be stored");
 }
 
 // Only for the call log, since no caller is left to receive it.
 inline absl::Status AllCallersLeft() {
-  return MakeError(absl::StatusCode::kCancelled, "CANCELLED",
+  return MakeError(absl::StatusCode::kCancelled, reasons::kCancelled,
                    "all callers left before a run began on this server");
 }
 
 inline absl::Status RequestIdReused() {
-  return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_ID_REUSED",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdReused,
                    "the request id was used with another method or other params; choose a new one");
 }
 
 inline absl::Status StoreUnavailable() {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, "REQUEST_STORE_UNAVAILABLE",
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
                             "the request store cannot be reached", kRefusalRetryDelayMs);
 }
 

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "absl/strings/string_view.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/rpc/core/request_id.h"
 

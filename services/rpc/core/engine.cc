@@ -11,7 +11,9 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/call_log.h"
 #include "services/rpc/core/engine_counts.h"
@@ -82,7 +84,7 @@ absl::Status Engine::CheckAge(const CallInput& input, const Times& now) const {
   if (sweeper_.IsTooOld(input.id, now.wall_ms))
     return RequestIdExpired("it is older than the retention time");
   if (sweeper_.IsFromTheFuture(input.id, now.wall_ms)) {
-    return MakeError(absl::StatusCode::kOutOfRange, "REQUEST_ID_FROM_THE_FUTURE",
+    return MakeError(absl::StatusCode::kOutOfRange, reasons::kRequestIdFromTheFuture,
                      "the request id was created by a clock that is far ahead of the server's clock");
   }
   return absl::OkStatus();

@@ -7,6 +7,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/engine.h"
 #include "services/rpc/core/engine_request.h"
@@ -93,7 +94,7 @@ void Engine::LookAnswered(Pending pending, const StoreAnswer& answer, const Time
   if (answer.verdict == StoreAnswer::Verdict::kExpired || sweeper_.IsTooOld(pending.id, now.wall_ms)) {
     return ReplyToLook(pending.caller, RequestIdExpired("it is older than the retention time"));
   }
-  ReplyToLook(pending.caller, MakeError(absl::StatusCode::kNotFound, "REQUEST_ID_UNKNOWN",
+  ReplyToLook(pending.caller, MakeError(absl::StatusCode::kNotFound, reasons::kRequestIdUnknown,
                                         "the server has no record of this request id"));
 }
 

@@ -9,7 +9,9 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/engine.h"
 #include "services/rpc/core/engine_request.h"
@@ -23,9 +25,10 @@ namespace {
 
 FunctionError KilledFor(const std::string& reason, const FunctionSpec& spec, FunctionError error) {
   error.reason = reason;
-  error.message = reason == "TIME_LIMIT" ? absl::StrCat("the run exceeded its time limit of ",
-                                                        spec.time_limit_ms, " ms (time_limit_ms)")
-                                         : "the run was cancelled because no caller was waiting for it";
+  error.message =
+      reason == reasons::kTimeLimit
+          ? absl::StrCat("the run exceeded its time limit of ", spec.time_limit_ms, " ms (time_limit_ms)")
+          : "the run was cancelled because no caller was waiting for it";
   return error;
 }
 
@@ -35,7 +38,7 @@ void Engine::AwaitSlot(Request* request, const Times& now) {
   const FunctionSpec& spec = request->function->spec;
   if (limiter_.Take(request->input.method, spec.concurrency_max)) return BeginRecording(request, now);
   if (!limiter_.Wait(request->input.method, spec.queue_max, request->id())) {
-    return Reject(request, MakeRetryableError(absl::StatusCode::kResourceExhausted, "FUNCTION_BUSY",
+    return Reject(request, MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kFunctionBusy,
                                               absl::StrCat(spec.name, " is busy: ", spec.concurrency_max,
                                                            " runs are in progress and ", spec.queue_max,
                                                            " calls are waiting"),
@@ -197,9 +200,9 @@ void Engine::HandleTimer(Request* request, const Times& now) {
     return SubmitFor(request, std::move(operation));
   }
   if (now.steady_ms >= request->started_ms + request->function->spec.time_limit_ms) {
-    Kill(request, "TIME_LIMIT");
+    Kill(request, reasons::kTimeLimit);
   } else if (request->abandon_at_ms && now.steady_ms >= *request->abandon_at_ms) {
-    Kill(request, "CANCELLED");
+    Kill(request, reasons::kCancelled);
   } else {
     SetRunTimer(request);
   }

@@ -9,6 +9,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -44,15 +45,17 @@ size_t DepthOfText(absl::string_view text) {
 
 absl::StatusOr<Json> ParseJson(absl::string_view text, size_t bytes_max) {
   if (text.size() > bytes_max) {
-    return Refuse("JSON_TOO_LARGE", absl::StrCat("the JSON text exceeds ", bytes_max, " bytes"));
+    return Refuse(reasons::kJsonTooLarge, absl::StrCat("the JSON text exceeds ", bytes_max, " bytes"));
   }
   if (DepthOfText(text) > kJsonDepthMax) {
-    return Refuse("JSON_TOO_DEEP", absl::StrCat("JSON is nested more than ", kJsonDepthMax, " levels deep"));
+    return Refuse(reasons::kJsonTooDeep,
+                  absl::StrCat("JSON is nested more than ", kJsonDepthMax, " levels deep"));
   }
   // The parser would treat a NUL between values as the end of the text.
-  if (absl::StrContains(text, '\0')) return Refuse("NOT_JSON", "not JSON text: it contains a NUL byte");
+  if (absl::StrContains(text, '\0'))
+    return Refuse(reasons::kNotJson, "not JSON text: it contains a NUL byte");
   Json value = Json::parse(text.begin(), text.end(), nullptr, /*allow_exceptions=*/false);
-  if (value.is_discarded()) return Refuse("NOT_JSON", "not JSON text");
+  if (value.is_discarded()) return Refuse(reasons::kNotJson, "not JSON text");
   return value;
 }
 

@@ -16,6 +16,7 @@
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
 
@@ -195,7 +196,8 @@ absl::StatusOr<Record> DecodeRecord(absl::string_view text) {
   Record record;
   if (json.ok()) record = ReadRecord(*json, &reader);
   if (json.ok() && reader.ok()) return record;
-  return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT", "a stored request record cannot be read");
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
+                   "a stored request record cannot be read");
 }
 
 }  // namespace lamppost::rpc

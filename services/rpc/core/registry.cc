@@ -13,6 +13,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
 
 namespace lamppost::rpc {
@@ -27,7 +28,7 @@ constexpr size_t kResultBytesMax = size_t{3} << 20;  // A gRPC message has at mo
 constexpr size_t kNearestMax = 3;
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "FUNCTION_INVALID", message);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFunctionInvalid, message);
 }
 
 bool IsName(absl::string_view name) {
@@ -74,7 +75,7 @@ absl::Status Registry::Add(FunctionPtr function) {
   const auto [existing, added] = functions_.emplace(spec.name, function);
   if (added) return absl::OkStatus();
   return MakeError(
-      absl::StatusCode::kAlreadyExists, "FUNCTION_EXISTS",
+      absl::StatusCode::kAlreadyExists, reasons::kFunctionExists,
       absl::StrCat("there is already a function ", spec.name, " (", existing->second->spec.source, ")"));
 }
 
@@ -89,7 +90,7 @@ absl::Status Registry::UnknownError(absl::string_view name) const {
   for (const FunctionProblem& problem : problems_) {
     const std::string explanation = absl::StrCat(problem.file, ": ", problem.message);
     if (problem.file == absl::StrCat(name, ".json")) {
-      return MakeError(absl::StatusCode::kNotFound, "FUNCTION_UNUSABLE",
+      return MakeError(absl::StatusCode::kNotFound, reasons::kFunctionUnusable,
                        absl::StrCat("the function \"", shown, "\" cannot be called: ", explanation));
     }
     if (absl::StartsWith(problem.file, "/")) hint = explanation;  // The functions directory itself.
@@ -105,7 +106,7 @@ absl::Status Registry::UnknownError(absl::string_view name) const {
   std::vector<std::string> names;
   for (const auto& [distance, each] : near) names.push_back(absl::StrCat("\"", each, "\""));
   if (!names.empty()) hint = absl::StrCat("did you mean ", absl::StrJoin(names, " or "), "?");
-  return MakeError(absl::StatusCode::kNotFound, "FUNCTION_UNKNOWN",
+  return MakeError(absl::StatusCode::kNotFound, reasons::kFunctionUnknown,
                    absl::StrCat("unknown function \"", shown, "\"; ", hint));
 }
 

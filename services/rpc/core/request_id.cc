@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -30,7 +31,7 @@ bool IsUuid(absl::string_view text) {
 }
 
 absl::Status InvalidId(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_ID_INVALID", message);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdInvalid, message);
 }
 
 RequestId UuidForName(absl::string_view name) {
@@ -66,7 +67,7 @@ std::string ToString(const RequestId& id) {
 
 absl::StatusOr<RequestId> ParseRequestId(absl::string_view text) {
   if (text.empty()) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_ID_MISSING",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdMissing,
                      "the request id is missing; choose one, such as a random UUID, and repeat it "
                      "for each retry");
   }

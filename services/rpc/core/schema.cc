@@ -20,6 +20,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/types/span.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -48,7 +49,8 @@ bool IsAnnotation(absl::string_view name) {
 }
 
 absl::Status Invalid(absl::string_view where, absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "SCHEMA_INVALID", absl::StrCat(where, ": ", message));
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kSchemaInvalid,
+                   absl::StrCat(where, ": ", message));
 }
 
 // True if the value is a non-negative integer in any notation.
@@ -486,7 +488,8 @@ absl::StatusOr<std::shared_ptr<const ParamsSchema>> ParamsSchema::Compile(Json s
 absl::Status ParamsSchema::Check(const Json& params) const {
   std::string error;
   if (Matches(expanded_, params, &error)) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, "PARAMS_INVALID", absl::StrCat("params", error));
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kParamsInvalid,
+                   absl::StrCat("params", error));
 }
 
 }  // namespace lamppost::rpc

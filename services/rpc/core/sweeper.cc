@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/expiry_bounds.h"
 #include "services/rpc/core/record.h"
 
@@ -146,13 +147,13 @@ size_t Sweeper::marks() const {
 absl::Status Sweeper::CheckRoom(const RequestId& id) const {
   constexpr int64_t kRetryDelayMs = 10'000;
   if (records() >= options_.records_max) {
-    return MakeRetryableError(absl::StatusCode::kResourceExhausted, "REQUEST_STORE_FULL",
+    return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kRequestStoreFull,
                               absl::StrCat("the request store is full: it has reached its limit of ",
                                            options_.records_max, " records"),
                               kRetryDelayMs);
   }
   if (!id.minted_ms() && marks() >= options_.marks_max) {
-    return MakeError(absl::StatusCode::kResourceExhausted, "REQUEST_STORE_FULL",
+    return MakeError(absl::StatusCode::kResourceExhausted, reasons::kRequestStoreFull,
                      "too many expired request ids are stored; use UUIDs version 7, which contain their age");
   }
   return absl::OkStatus();

@@ -19,6 +19,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/json.h"
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/functions/builtin_definition.h"
@@ -32,7 +33,7 @@ constexpr off_t kLineBytes = 37;  // A request id and a newline.
 constexpr size_t kNameBytesMax = 64;
 
 absl::Status Unavailable(absl::string_view message, int error) {
-  return MakeError(absl::StatusCode::kUnavailable, "COUNTER_UNAVAILABLE",
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kCounterUnavailable,
                    absl::StrCat(message, error == 0 ? "" : ": ", error == 0 ? "" : std::strerror(error)));
 }
 
@@ -67,7 +68,7 @@ absl::StatusOr<Json> Append(int fd, const std::string& line) {
 
 absl::StatusOr<Json> Count(const std::string& directory, const RequestId& id, const std::string& name) {
   if (!IsName(name)) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "NAME_INVALID",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kNameInvalid,
                      "a counter's name must have 1 to 64 characters of a-z 0-9 _ -");
   }
   if (directory.empty()) return Unavailable("this server has no counter directory", 0);

@@ -15,6 +15,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
 #include "services/rpc/functions/program_output.h"
@@ -24,7 +25,7 @@ namespace {
 
 FunctionError Failed(std::string reason, absl::string_view message) {
   FunctionError error;
-  error.reason = reason.empty() ? "FUNCTION_FAILED" : std::move(reason);
+  error.reason = reason.empty() ? reasons::kFunctionFailed : std::move(reason);
   error.message = Utf8Prefix(message, kErrorOutputBytesMax);
   return error;
 }

@@ -20,6 +20,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/rpc/core/json.h"
 #include "services/rpc/functions/builtin_definition.h"
@@ -37,7 +38,7 @@ constexpr int64_t kProgressEveryMs = 100;
 // JSON has no infinity.
 Result Finite(double number) {
   if (std::isfinite(number)) return Json(number);
-  return MakeError(absl::StatusCode::kOutOfRange, "RESULT_OUT_OF_RANGE",
+  return MakeError(absl::StatusCode::kOutOfRange, reasons::kResultOutOfRange,
                    "the result exceeds the range of a double");
 }
 
@@ -63,7 +64,7 @@ Result Hash(FunctionContext&, const std::string& text) {
   unsigned char digest[EVP_MAX_MD_SIZE];
   unsigned int bytes = 0;
   if (EVP_Digest(text.data(), text.size(), digest, &bytes, EVP_sha256(), nullptr) != 1)
-    return MakeError(absl::StatusCode::kInternal, "HASH_FAILED", "OpenSSL has no SHA-256");
+    return MakeError(absl::StatusCode::kInternal, reasons::kHashFailed, "OpenSSL has no SHA-256");
   return Json(absl::BytesToHexString(absl::string_view(reinterpret_cast<const char*>(digest), bytes)));
 }
 
@@ -76,7 +77,7 @@ Result Sleep(FunctionContext& call, int64_t ms, const std::optional<std::string>
     call.ReportProgress(static_cast<double>(slept_ms) / static_cast<double>(ms),
                         absl::StrCat("slept ", slept_ms, " ms"));
   }
-  if (fail) return MakeError(absl::StatusCode::kUnknown, "SLEPT_BADLY", *fail);
+  if (fail) return MakeError(absl::StatusCode::kUnknown, reasons::kSleptBadly, *fail);
   return Json({{"slept_ms", ms}});
 }
 

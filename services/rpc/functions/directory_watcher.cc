@@ -18,6 +18,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -33,7 +34,7 @@ absl::StatusOr<std::unique_ptr<DirectoryWatcher>> DirectoryWatcher::Start(std::s
   std::unique_ptr<DirectoryWatcher> watcher(new DirectoryWatcher(std::move(path), std::move(hooks)));
   watcher->stop_fd_ = eventfd(0, EFD_CLOEXEC);
   if (watcher->stop_fd_ < 0) {
-    return MakeError(absl::StatusCode::kInternal, "WATCHER_FAILED",
+    return MakeError(absl::StatusCode::kInternal, reasons::kWatcherFailed,
                      absl::StrCat("eventfd: ", std::strerror(errno)));
   }
   watcher->inotify_fd_ = inotify_init1(IN_CLOEXEC | IN_NONBLOCK);

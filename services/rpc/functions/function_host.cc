@@ -10,6 +10,7 @@
 #include "absl/synchronization/mutex.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/registry.h"
 #include "services/rpc/functions/builtin_definition.h"
 #include "services/rpc/functions/builtin_pool.h"
@@ -78,12 +79,12 @@ class FunctionHost::Impl {
 
  private:
   static absl::Status HostFailed(const absl::Status& status) {
-    return MakeError(absl::StatusCode::kInternal, "FUNCTION_HOST_FAILED", status.message());
+    return MakeError(absl::StatusCode::kInternal, reasons::kFunctionHostFailed, status.message());
   }
 
   void ReportLauncherGone() const {
     if (!options_.on_fatal_error) return;
-    options_.on_fatal_error(MakeError(absl::StatusCode::kInternal, "LAUNCHER_GONE",
+    options_.on_fatal_error(MakeError(absl::StatusCode::kInternal, reasons::kLauncherGone,
                                       "the process that starts programs has been killed"));
   }
 

@@ -21,6 +21,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/registry.h"
 #include "services/rpc/functions/manifest.h"
@@ -31,7 +32,7 @@ namespace lamppost::rpc {
 namespace {
 
 absl::Status Unreadable(int error) {
-  return MakeError(absl::StatusCode::kFailedPrecondition, "MANIFEST_UNREADABLE", std::strerror(error));
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kManifestUnreadable, std::strerror(error));
 }
 
 absl::StatusOr<std::string> ReadManifest(const std::string& path) {
@@ -42,7 +43,7 @@ absl::StatusOr<std::string> ReadManifest(const std::string& path) {
   struct stat facts = {};
   if (fstat(fd, &facts) != 0) return Unreadable(errno);
   if (!S_ISREG(facts.st_mode))
-    return MakeError(absl::StatusCode::kFailedPrecondition, "MANIFEST_UNREADABLE", "is not a file");
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kManifestUnreadable, "is not a file");
   std::string text(kManifestBytesMax + 1, '\0');
   size_t bytes = 0;
   while (bytes < text.size()) {

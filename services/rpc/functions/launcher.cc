@@ -19,6 +19,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/functions/launcher_process.h"
 
 namespace lamppost::rpc {
@@ -27,7 +28,7 @@ namespace {
 constexpr int kLauncherSocket = 3;
 
 absl::Status LauncherFailed(absl::string_view step) {
-  return MakeError(absl::StatusCode::kInternal, "LAUNCHER_FAILED",
+  return MakeError(absl::StatusCode::kInternal, reasons::kLauncherFailed,
                    absl::StrCat(step, ": ", std::strerror(errno)));
 }
 

@@ -23,7 +23,8 @@
 #include "absl/strings/string_view.h"
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
-#include "services/common/process.h"
+#include "services/common/reasons.h"
+#include "services/common/resources.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
 #include "services/rpc/core/schema.h"
@@ -40,7 +41,7 @@ constexpr uint64_t kMemoryBytesMin = uint64_t{8} << 20;
 constexpr uint64_t kNumberMax = uint64_t{1} << 50;
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "MANIFEST_INVALID", message);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kManifestInvalid, message);
 }
 
 // Reads the members of the manifest one by one and keeps the first error.
@@ -245,7 +246,7 @@ absl::StatusOr<std::string> FindCommand(const std::string& word, const std::stri
     for (const absl::string_view each : absl::StrSplit(kPath, ':'))
       places.push_back(absl::StrCat(each, "/", word));
   }
-  absl::Status status = MakeError(absl::StatusCode::kNotFound, "COMMAND_UNUSABLE",
+  absl::Status status = MakeError(absl::StatusCode::kNotFound, reasons::kCommandUnusable,
                                   absl::StrCat("command: cannot find ", word, " in ", kPath));
   for (const std::string& path : places) {
     struct stat facts = {};
@@ -260,7 +261,7 @@ absl::StatusOr<std::string> FindCommand(const std::string& word, const std::stri
     } else {
       return path;
     }
-    status = MakeError(absl::StatusCode::kFailedPrecondition, "COMMAND_UNUSABLE",
+    status = MakeError(absl::StatusCode::kFailedPrecondition, reasons::kCommandUnusable,
                        absl::StrCat("command: ", path, ": ", problem));
   }
   return status;

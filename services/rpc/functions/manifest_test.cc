@@ -5,7 +5,7 @@
 
 #include <string>
 
-#include "services/common/process.h"
+#include "services/common/resources.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/functions/testing/program_fixture.h"
 

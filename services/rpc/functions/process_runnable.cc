@@ -14,6 +14,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
@@ -39,17 +40,17 @@ std::string WhyNotJson(const std::string& output) {
 
 RunResult TextResultOf(const std::string& output, size_t result_bytes_max) {
   if (IsUtf8(output)) return MakeResult(Json(absl::StripSuffix(output, "\n")), result_bytes_max);
-  return MakeFailure("RESULT_NOT_TEXT",
+  return MakeFailure(reasons::kResultNotText,
                      "the program's standard output is not valid UTF-8, which a text result requires");
 }
 
 RunResult JsonResultOf(const std::string& output, size_t result_bytes_max) {
   const absl::StatusOr<Json> result = ParseJson(output, output.size());
   if (result.ok()) return MakeResult(*result, result_bytes_max);
-  if (ErrorReason(result.status()) == "JSON_TOO_DEEP")
-    return MakeFailure("RESULT_TOO_DEEP",
+  if (ErrorReason(result.status()) == reasons::kJsonTooDeep)
+    return MakeFailure(reasons::kResultTooDeep,
                        absl::StrCat("the result is nested more than ", kJsonDepthMax, " levels deep"));
-  return MakeFailure("RESULT_NOT_JSON", WhyNotJson(output));
+  return MakeFailure(reasons::kResultNotJson, WhyNotJson(output));
 }
 
 // Returns the failure if the output consists only of {"error": …}.
@@ -131,7 +132,7 @@ class ProcessRunnable::Run final : public ProgramListener {
     const bool exited = end.not_started.empty() && WIFEXITED(end.wait_status);
     if ((killed_ || host_->stopping()) && !exited) return KilledFailure();
     if (too_large_) {
-      return MakeFailure("RESULT_TOO_LARGE",
+      return MakeFailure(reasons::kResultTooLarge,
                          absl::StrCat("the program wrote more than ", request_.result_bytes_max,
                                       " bytes (result_bytes_max) to its standard output"));
     }

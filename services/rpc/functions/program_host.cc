@@ -28,7 +28,8 @@
 #include "absl/synchronization/mutex.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
-#include "services/common/process.h"
+#include "services/common/reasons.h"
+#include "services/common/resources.h"
 #include "services/rpc/functions/guard.h"
 #include "services/rpc/functions/launch_messages.h"
 #include "services/rpc/functions/processes.h"
@@ -397,7 +398,7 @@ absl::StatusOr<std::unique_ptr<ProgramHost>> ProgramHost::Start(int launcher_fd,
     return std::unique_ptr<ProgramHost>(
         std::make_unique<AsioProgramHost>(launcher_fd, std::move(on_launcher_gone)));
   } catch (const boost::system::system_error& error) {
-    return MakeError(absl::StatusCode::kInternal, "PROGRAM_HOST_FAILED", error.what());
+    return MakeError(absl::StatusCode::kInternal, reasons::kProgramHostFailed, error.what());
   }
 }
 

@@ -11,6 +11,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/rpc/functions/launch_messages.h"
 
@@ -112,27 +113,28 @@ std::optional<FunctionError> ParseOwnFailure(const Json& error) {
   const std::string reason = StringOr(error, "reason", "");
   // Only the server can report that a run was killed.
   const bool good = IsReason(reason) && reason != kKilled;
-  return MakeFailure(good ? reason : "FUNCTION_FAILED", StringOr(error, "message", ""));
+  return MakeFailure(good ? reason : reasons::kFunctionFailed, StringOr(error, "message", ""));
 }
 
 FunctionError FailureOf(const ProgramEnd& end) {
-  if (!end.not_started.empty()) return MakeFailure("NOT_EXECUTABLE", end.not_started);
+  if (!end.not_started.empty()) return MakeFailure(reasons::kNotExecutable, end.not_started);
   if (end.exceeded == ExceededLimit::kMemory) {
-    return MakeFailure("MEMORY_LIMIT",
+    return MakeFailure(reasons::kMemoryLimit,
                        absl::StrCat("the program exceeded its memory limit of ", end.limits.memory_bytes,
                                     " bytes; raise memory_bytes_max in the manifest"));
   }
   if (end.exceeded == ExceededLimit::kCpu) {
-    return MakeFailure("CPU_LIMIT", absl::StrCat("the program exceeded its processor time limit of ",
-                                                 end.limits.cpu_s, " s; raise cpu_limit_s in the manifest"));
+    return MakeFailure(reasons::kCpuLimit,
+                       absl::StrCat("the program exceeded its processor time limit of ", end.limits.cpu_s,
+                                    " s; raise cpu_limit_s in the manifest"));
   }
   if (WIFSIGNALED(end.wait_status)) {
-    FunctionError error = MakeFailure("SIGNAL", DescribeSignal(WTERMSIG(end.wait_status)));
+    FunctionError error = MakeFailure(reasons::kSignal, DescribeSignal(WTERMSIG(end.wait_status)));
     error.signal = WTERMSIG(end.wait_status);
     return error;
   }
   const int code = WEXITSTATUS(end.wait_status);
-  FunctionError error = MakeFailure("EXIT_CODE", absl::StrCat("the program exited with code ", code));
+  FunctionError error = MakeFailure(reasons::kExitCode, absl::StrCat("the program exited with code ", code));
   error.exit_code = code;
   return error;
 }

@@ -14,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/core/json.h"
 #include "services/rpc/functions/launch_messages.h"
@@ -26,7 +27,7 @@ namespace {
 constexpr size_t kAroundResultBytesMax = 1024;
 
 FunctionError WorkerFailed(absl::string_view message) {
-  return MakeFailure("WORKER_FAILED", message);
+  return MakeFailure(reasons::kWorkerFailed, message);
 }
 
 }  // namespace
@@ -66,7 +67,7 @@ void Worker::TakeOutput(absl::string_view bytes) {
   lines_.Add(bytes, [this](absl::string_view line) { TakeLine(line); });
   if (call_ && !failure_ &&
       lines_.pending_bytes() > call_->request.result_bytes_max + kAroundResultBytesMax) {
-    FailAndKill(MakeFailure("RESULT_TOO_LARGE",
+    FailAndKill(MakeFailure(reasons::kResultTooLarge,
                             absl::StrCat("the worker wrote more than ", call_->request.result_bytes_max,
                                          " bytes (result_bytes_max) in a line")));
   }
@@ -83,9 +84,9 @@ void Worker::TakeLine(absl::string_view line) {
   if (failure_ || absl::StripAsciiWhitespace(line).empty()) return;
   if (!call_) return FailAndKill(WorkerFailed("the worker wrote a line without a call"));
   const absl::StatusOr<Json> json = ParseJson(line, line.size());
-  if (!json.ok() && ErrorReason(json.status()) == "JSON_TOO_DEEP") {
+  if (!json.ok() && ErrorReason(json.status()) == reasons::kJsonTooDeep) {
     // The answer cannot be assigned to a call.
-    FailAndKill(MakeFailure("RESULT_TOO_DEEP",
+    FailAndKill(MakeFailure(reasons::kResultTooDeep,
                             absl::StrCat("the result is nested more than ", kJsonDepthMax, " levels deep")));
   } else if (!json.ok() || !json->is_object()) {
     FailAndKill(
@@ -100,7 +101,7 @@ void Worker::TakeLine(absl::string_view line) {
     Answer(MakeResult(*result, call_->request.result_bytes_max));
   } else if (const auto error = json->find("error"); error != json->end()) {
     std::optional<FunctionError> failure = ParseOwnFailure(*error);
-    Answer(failure ? *std::move(failure) : MakeFailure("FUNCTION_FAILED", CanonicalText(*error)));
+    Answer(failure ? *std::move(failure) : MakeFailure(reasons::kFunctionFailed, CanonicalText(*error)));
   } else if (const auto progress = json->find("progress"); progress != json->end()) {
     TakeProgressOf(*progress);
   } else {
@@ -168,7 +169,7 @@ RunResult Worker::ResultOf(const ProgramEnd& end) const {
   if (!end.not_started.empty() || end.exceeded != ExceededLimit::kNone) return error;
   if (output_closed_ && error.signal == SIGKILL)
     return WorkerFailed("the worker closed its standard output during the call");
-  error.reason = "WORKER_FAILED";
+  error.reason = reasons::kWorkerFailed;
   error.message = absl::StrCat("the worker ended during the call: ", error.message);
   return error;
 }

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/rpc/core/messages.h"
 #include "services/rpc/core/record.h"
@@ -22,14 +23,14 @@ absl::Status InvalidRequest(absl::string_view reason, absl::string_view message)
 }
 
 absl::Status CheckMethod(absl::string_view method) {
-  if (method.empty()) return InvalidRequest("METHOD_MISSING", "the request has no method");
+  if (method.empty()) return InvalidRequest(reasons::kMethodMissing, "the request has no method");
   if (method.size() <= kFunctionNameBytesMax) return absl::OkStatus();
-  return InvalidRequest("METHOD_INVALID", absl::StrCat("a function's name must have at most ",
-                                                       kFunctionNameBytesMax, " characters"));
+  return InvalidRequest(reasons::kMethodInvalid, absl::StrCat("a function's name must have at most ",
+                                                              kFunctionNameBytesMax, " characters"));
 }
 
 absl::Status TooDeep() {
-  return InvalidRequest("PARAMS_TOO_DEEP",
+  return InvalidRequest(reasons::kParamsTooDeep,
                         absl::StrCat("params are nested more than ", kJsonDepthMax, " levels deep"));
 }
 
@@ -63,7 +64,7 @@ absl::StatusOr<Json> FromProto(const pb::Value& message, size_t depth_left) {
       return Json(nullptr);
     case pb::Value::kNumberValue:
       if (std::isfinite(message.number_value())) return Normalised(message.number_value());
-      return InvalidRequest("PARAMS_NOT_JSON", "params contain a number that is NaN or infinite");
+      return InvalidRequest(reasons::kParamsNotJson, "params contain a number that is NaN or infinite");
     case pb::Value::kStringValue:
       return Json(message.string_value());
     case pb::Value::kBoolValue:
@@ -75,7 +76,7 @@ absl::StatusOr<Json> FromProto(const pb::Value& message, size_t depth_left) {
     case pb::Value::KIND_NOT_SET:
       break;
   }
-  return InvalidRequest("PARAMS_NOT_JSON", "params contain a value without a kind");
+  return InvalidRequest(reasons::kParamsNotJson, "params contain a value without a kind");
 }
 
 void Write(const Json& value, size_t depth_left, pb::Value* message);
@@ -122,11 +123,11 @@ void WriteError(const FunctionError& error, v1::FunctionError* message) {
 absl::Status WriteResult(const std::string& text, v1::Outcome* message) {
   const absl::StatusOr<Json> result = ParseJson(text, text.size());
   if (!result.ok()) {
-    return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT", "the stored result is not JSON");
+    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt, "the stored result is not JSON");
   }
   ToProto(*result, message->mutable_result());
   if (message->result().ByteSizeLong() <= kResultMessageBytesMax) return absl::OkStatus();
-  message->mutable_error()->set_reason("RESULT_TOO_LARGE");
+  message->mutable_error()->set_reason(reasons::kResultTooLarge);
   message->mutable_error()->set_message(
       absl::StrCat("the result does not fit into a message of ", kResultMessageBytesMax, " bytes"));
   return absl::OkStatus();
@@ -167,7 +168,7 @@ absl::StatusOr<Json> ParamsFromProto(const pb::Struct& params) {
   absl::StatusOr<Json> value = FromProto(params, kJsonDepthMax);
   if (!value.ok()) return value;
   if (CanonicalText(*value).size() > kParamsBytesMax) {
-    return InvalidRequest("PARAMS_TOO_LARGE",
+    return InvalidRequest(reasons::kParamsTooLarge,
                           absl::StrCat("params exceed ", kParamsBytesMax, " bytes of JSON"));
   }
   return value;
@@ -253,7 +254,7 @@ absl::Status ToProto(const CallLog& log, const v1::ListCallsRequest& request, ui
   constexpr uint32_t kPageSizeMax = 100;
   CallLog::Number first = UINT64_MAX;
   if (!request.page_token().empty() && !absl::SimpleAtoi(request.page_token(), &first)) {
-    return MakeError(absl::StatusCode::kInvalidArgument, "PAGE_TOKEN_INVALID",
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kPageTokenInvalid,
                      "page_token does not come from ListCalls; leave it empty for the first page");
   }
   uint32_t room = request.page_size() == 0 ? kPageSizeMax : std::min(request.page_size(), kPageSizeMax);

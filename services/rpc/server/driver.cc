@@ -18,6 +18,7 @@
 #include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/engine.h"
 #include "services/rpc/core/function.h"
@@ -46,7 +47,7 @@ Times Now() {
 
 // The functions may run or have run, so the reason must not imply that nothing has happened.
 absl::Status OutcomeUnknown(absl::string_view cause) {
-  return MakeError(absl::StatusCode::kUnavailable, "STORAGE_FAILED",
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
                    absl::StrCat("the function may or may not have run: ", cause));
 }
 
@@ -268,7 +269,7 @@ void Driver::RunRound(Inputs inputs) {
 
 void Driver::Apply(QueuedCall call, const Times& now) {
   if (absl::Now() >= call.terms.deadline) {
-    return call.waiter->Done(MakeError(absl::StatusCode::kDeadlineExceeded, "DEADLINE_PASSED",
+    return call.waiter->Done(MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kDeadlinePassed,
                                        "the deadline passed before the function started"));
   }
   waiters_.insert({call.caller, std::move(call.waiter)});

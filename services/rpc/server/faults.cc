@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/function.h"
 #include "services/server/call_context.h"
 
@@ -18,7 +19,7 @@ namespace lamppost::rpc {
 namespace {
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "FAULT_INVALID", message);
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFaultInvalid, message);
 }
 
 void Add(const Fault& fault, CallFaults* call_faults) {
@@ -53,7 +54,7 @@ absl::Status FaultTable::Add(Fault fault) {
         absl::StrCat("a function's name must have at most ", kFunctionNameBytesMax, " characters"));
   }
   if (faults_.size() >= kFaultsMax) {
-    return MakeError(absl::StatusCode::kResourceExhausted, "TOO_MANY_FAULTS",
+    return MakeError(absl::StatusCode::kResourceExhausted, reasons::kTooManyFaults,
                      absl::StrCat("there are already ", kFaultsMax, " faults; clear them first"));
   }
   faults_.push_back(std::move(fault));
@@ -87,7 +88,7 @@ CallFaults FaultTable::Draw(absl::string_view method) {
 
 absl::Status Faults::CheckEnabled() const {
   if (mode_ == Mode::kEnabled) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kFailedPrecondition, "FAULTS_DISABLED",
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFaultsDisabled,
                    "fault injection is disabled; start the server with --enable-faults");
 }
 

@@ -9,6 +9,7 @@
 #include "absl/time/time.h"
 #include "lamppost/rpc/v1/function_service.pb.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/engine.h"
 #include "services/rpc/core/messages.h"
@@ -19,7 +20,7 @@ namespace lamppost::rpc {
 namespace {
 
 absl::Status FaultInjected() {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, "FAULT_INJECTED",
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFaultInjected,
                             "injected fault: the function has not run", kRefusalRetryDelayMs);
 }
 
@@ -92,7 +93,7 @@ absl::Status CallFlow::HandOver() {
 
 absl::Status CallFlow::CheckDeadline() const {
   if (absl::Now() < absl::FromChrono(context_->deadline())) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kDeadlineExceeded, "DEADLINE_PASSED",
+  return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kDeadlinePassed,
                    "the deadline had passed when the call arrived; the function has not run");
 }
 

@@ -33,11 +33,12 @@ std::map<std::string, EngineCounts::Function> AllCounts(const EngineFacts& engin
 }
 
 void AddRuns(const EngineFacts& engine, MetricFamilies* families) {
-  FamilyOf started(MetricType::Counter, "lamppost_rpc_runs_started_total", "Runs started by this server.");
-  FamilyOf outcomes(MetricType::Counter, "lamppost_rpc_outcomes_total",
-                    "Outcomes stored by this server: result, error (of the function) or unknown.");
-  FamilyOf seconds(MetricType::Counter, "lamppost_rpc_run_seconds_total",
-                   "Total duration of completed runs.");
+  MetricFamilyBuilder started(MetricType::Counter, "lamppost_rpc_runs_started_total",
+                              "Runs started by this server.");
+  MetricFamilyBuilder outcomes(MetricType::Counter, "lamppost_rpc_outcomes_total",
+                               "Outcomes stored by this server: result, error (of the function) or unknown.");
+  MetricFamilyBuilder seconds(MetricType::Counter, "lamppost_rpc_run_seconds_total",
+                              "Total duration of completed runs.");
   for (const auto& [name, counts] : AllCounts(engine)) {
     const std::pair<std::string, std::string> function = {"function", name};
     started.Add(static_cast<double>(counts.started), {function});
@@ -46,17 +47,17 @@ void AddRuns(const EngineFacts& engine, MetricFamilies* families) {
     outcomes.Add(static_cast<double>(counts.unknowns), {function, {"outcome", "unknown"}});
     seconds.Add(static_cast<double>(counts.run_ms) / 1000, {function});
   }
-  for (FamilyOf* family : {&started, &outcomes, &seconds}) family->MoveTo(families);
+  for (MetricFamilyBuilder* family : {&started, &outcomes, &seconds}) family->MoveTo(families);
   AddCounter(families, "lamppost_rpc_interrupted_runs_total",
              "Runs of idempotent functions that a shutdown interrupted and a retry repeats.",
              static_cast<double>(engine.counts.interrupted));
 }
 
 void AddConcurrency(const EngineFacts& engine, MetricFamilies* families) {
-  FamilyOf running(MetricType::Gauge, "lamppost_rpc_running", "Current runs.");
-  FamilyOf running_max(MetricType::Gauge, "lamppost_rpc_running_max", "Limit of concurrent runs.");
-  FamilyOf waiting(MetricType::Gauge, "lamppost_rpc_waiting", "Calls that wait for a free slot.");
-  FamilyOf waiting_max(MetricType::Gauge, "lamppost_rpc_waiting_max", "Limit of waiting calls.");
+  MetricFamilyBuilder running(MetricType::Gauge, "lamppost_rpc_running", "Current runs.");
+  MetricFamilyBuilder running_max(MetricType::Gauge, "lamppost_rpc_running_max", "Limit of concurrent runs.");
+  MetricFamilyBuilder waiting(MetricType::Gauge, "lamppost_rpc_waiting", "Calls that wait for a free slot.");
+  MetricFamilyBuilder waiting_max(MetricType::Gauge, "lamppost_rpc_waiting_max", "Limit of waiting calls.");
   for (const EngineFacts::Function& function : engine.functions) {
     const MetricLabels labels = {{"function", function.name}};
     running.Add(static_cast<double>(function.running), labels);
@@ -64,12 +65,14 @@ void AddConcurrency(const EngineFacts& engine, MetricFamilies* families) {
     waiting.Add(static_cast<double>(function.waiting), labels);
     waiting_max.Add(static_cast<double>(function.waiting_max), labels);
   }
-  for (FamilyOf* family : {&running, &running_max, &waiting, &waiting_max}) family->MoveTo(families);
+  for (MetricFamilyBuilder* family : {&running, &running_max, &waiting, &waiting_max})
+    family->MoveTo(families);
 }
 
 void AddRetries(const EngineCounts& counts, MetricFamilies* families) {
-  FamilyOf(MetricType::Counter, "lamppost_rpc_retries_total",
-           "Calls with a known request id, whose request was in progress (joined) or stored (recorded).")
+  MetricFamilyBuilder(
+      MetricType::Counter, "lamppost_rpc_retries_total",
+      "Calls with a known request id, whose request was in progress (joined) or stored (recorded).")
       .Add(static_cast<double>(counts.joined), {{"met", "joined"}})
       .Add(static_cast<double>(counts.found), {{"met", "recorded"}})
       .MoveTo(families);

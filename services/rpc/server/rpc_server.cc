@@ -20,6 +20,7 @@
 #include "services/common/address.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
+#include "services/common/reasons.h"
 #include "services/common/version.h"
 #include "services/rpc/core/registry.h"
 #include "services/rpc/core/request_id.h"
@@ -69,7 +70,7 @@ absl::Status CheckFunctionsDirectory(const std::string& directory) {
     return absl::OkStatus();
   }
   return MakeError(
-      absl::StatusCode::kNotFound, "FUNCTIONS_DIR_UNUSABLE",
+      absl::StatusCode::kNotFound, reasons::kFunctionsDirUnusable,
       absl::StrCat("cannot read the functions directory ", directory, ": ", std::strerror(errno)));
 }
 

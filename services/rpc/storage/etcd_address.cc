@@ -14,6 +14,7 @@
 #include "absl/strings/strip.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -22,7 +23,7 @@ constexpr char kScheme[] = "etcd://";
 constexpr size_t kNameBytesMax = 63;
 
 absl::Status Bad(absl::string_view problem) {
-  return MakeError(absl::StatusCode::kInvalidArgument, "BAD_ADDRESS",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress,
                    absl::StrCat("request store: ", problem,
                                 "; expected etcd://host:2379,host2:2379, optionally with /NAME"));
 }

@@ -22,6 +22,7 @@
 #include "etcd/rpc.pb.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -73,12 +74,13 @@ absl::Status EtcdChannels::CheckResult(size_t index, const grpc::Status& status)
   const std::string message =
       absl::StrCat("etcd at ", endpoints_[index].address, ": ", status.error_message());
   if (IsRefusal(status.error_code())) {
-    return MakeError(static_cast<absl::StatusCode>(status.error_code()), "REQUEST_STORE_REFUSED", message);
+    return MakeError(static_cast<absl::StatusCode>(status.error_code()), reasons::kRequestStoreRefused,
+                     message);
   }
   // Has no effect if another call has already switched to another endpoint.
   size_t expected = index;
   present_.compare_exchange_strong(expected, (index + 1) % endpoints_.size());
-  return MakeRetryableError(absl::StatusCode::kUnavailable, "REQUEST_STORE_UNAVAILABLE", message,
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable, message,
                             kEtcdRetryDelayMs);
 }
 

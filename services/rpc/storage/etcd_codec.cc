@@ -17,6 +17,7 @@
 #include "etcd/rpc.pb.h"
 #include "services/clock/clock.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/expiry_bounds.h"
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/core/request_store.h"
@@ -39,7 +40,7 @@ std::string NumberText(uint64_t number) {
 }
 
 absl::Status EtcdDamaged(absl::string_view problem) {
-  return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT",
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                    absl::StrCat("the request store in etcd is damaged: ", problem));
 }
 
@@ -327,7 +328,7 @@ absl::StatusOr<uint64_t> EtcdCodec::DecodeReadClock(const TxnResponse& response)
   const mvccpb::KeyValue* const format = Found(response, 0);
   if (format == nullptr) return EtcdDamaged("its format is missing");
   if (format->value() != kEtcdFormat) {
-    return MakeError(absl::StatusCode::kFailedPrecondition, "FORMAT_UNKNOWN",
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFormatUnknown,
                      absl::StrCat("the request store in etcd has format \"",
                                   absl::CEscape(format->value().substr(0, kShownFormatBytesMax)),
                                   "\"; this version only reads format ", kEtcdFormat));

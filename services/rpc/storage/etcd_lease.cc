@@ -13,6 +13,7 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/storage/etcd_channels.h"
 #include "services/rpc/storage/owner_name.h"
 
@@ -69,7 +70,7 @@ absl::Status EtcdLease::TakeName() {
   const auto added = channels_->Txn(kCallTimeout, codec_->EncodeAddOwner(name, granted.id()));
   if (!added.ok()) return added.status();
   if (!added->succeeded()) {
-    return MakeError(absl::StatusCode::kUnavailable, "REQUEST_STORE_UNAVAILABLE",
+    return MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
                      "the random owner name already exists");
   }
   lease_ = granted.id();

@@ -14,6 +14,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/storage/etcd_channels.h"
 #include "services/rpc/storage/etcd_lease.h"
@@ -32,7 +33,7 @@ absl::Status CheckOptions(const EtcdOptions& options) {
       options.lease_ttl_s <= kLeaseTtlMaxS && options.call_timeout_ms > 0 && options.calls_max > 0) {
     return absl::OkStatus();
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, "REQUEST_STORE_OPTIONS_INVALID",
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestStoreOptionsInvalid,
                    absl::StrCat("the etcd options need an endpoint, a lease_ttl_s from 1 to ", kLeaseTtlMaxS,
                                 ", and a call_timeout_ms and a calls_max above 0"));
 }
@@ -69,7 +70,7 @@ absl::Status EtcdRequestStore::Start(AnswerFn on_answers) {
     if (status.ok()) status = lease_.Start();
     if (status.code() != absl::StatusCode::kUnavailable) return status;
     if (absl::Now() >= deadline) {
-      return MakeError(absl::StatusCode::kUnavailable, "REQUEST_STORE_UNAVAILABLE",
+      return MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
                        absl::StrCat("no etcd endpoint (", channels_.Describe(), ") responded within ",
                                     options_.start_timeout_ms, " ms; last error: ", status.message()));
     }
@@ -124,7 +125,7 @@ std::vector<OperationOrder::Begun> EtcdRequestStore::TakeReady() {
     }
     StoreAnswer answer;
     answer.number = begun->operation.number;
-    answer.status = MakeError(absl::StatusCode::kUnavailable, "REQUEST_STORE_UNAVAILABLE",
+    answer.status = MakeError(absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
                               "the server stopped before it could send the operation to etcd");
     answers_.push_back(std::move(answer));
     order_.Done(begun->ticket);

@@ -11,6 +11,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/storage/owner_name.h"
 #include "services/rpc/storage/staged_records.h"
@@ -121,7 +122,7 @@ absl::Status CheckDisk(const std::string& directory, uint64_t reserve_bytes) {
   const absl::StatusOr<uint64_t> free_bytes = kv::FreeBytes(directory);
   if (!free_bytes.ok() || *free_bytes >= reserve_bytes) return absl::OkStatus();
   return MakeRetryableError(
-      absl::StatusCode::kUnavailable, "REQUEST_STORE_UNAVAILABLE",
+      absl::StatusCode::kUnavailable, reasons::kRequestStoreUnavailable,
       absl::StrCat("the disk of ", directory, " is nearly full: ", *free_bytes, " bytes are free, but ",
                    reserve_bytes, " are reserved for outcomes"),
       kRetryDelayMs);

@@ -16,9 +16,11 @@
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/rpc/core/expiry_bounds.h"
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/core/request_store.h"
+#include "services/storage/coding.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::rpc {
@@ -44,7 +46,7 @@ std::string Key(const RequestId& id) {
 }
 
 absl::Status Damaged(absl::string_view problem) {
-  return MakeError(absl::StatusCode::kDataLoss, "DATA_CORRUPT",
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                    absl::StrCat("the request store is damaged: ", problem));
 }
 
@@ -52,7 +54,7 @@ absl::Status UnknownFormat(absl::string_view format) {
   const bool is_number = format.find_first_not_of("0123456789") == absl::string_view::npos;
   const std::string shown = absl::CEscape(format.substr(0, kShownFormatBytesMax));
   return MakeError(
-      absl::StatusCode::kFailedPrecondition, "FORMAT_UNKNOWN",
+      absl::StatusCode::kFailedPrecondition, reasons::kFormatUnknown,
       is_number ? absl::StrCat("the directory has the data of a lamppost-kv node (format ", shown,
                                "), not a request store; choose another directory")
                 : absl::StrCat("the data has format \"", shown, "\"; this version only reads ", kFormat));

@@ -12,6 +12,7 @@
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/core/testing/request_ids.h"
+#include "services/storage/coding.h"
 #include "services/storage/storage.h"
 #include "services/storage/testing/memory_storage.h"
 
