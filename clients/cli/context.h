@@ -29,7 +29,7 @@ namespace lamppost::cli {
 struct Failure {
   absl::Status status;
   client::Outcome outcome = client::Outcome::kFailed;
-  std::string request_id;
+  std::string request_id = {};
   std::string retry_command = {};  // The shell command that safely repeats the call, or empty.
   std::string hint = {};           // Follows the message. May be empty.
   Json details = Json::object();   // Further members of the error object.

@@ -282,16 +282,9 @@ bool BulkWriter::HandleStreamEnd(AttemptEnd end, int64_t started_us) {
   if (!over) decision = retry_.OnFailure(end.status, end.reach, now_us / 1000, failover);
   const bool again = !over && decision.action == RetryDecision::Action::kRetry;
   if (client_->options().observer) {
-    client_->options().observer({"BulkWrite",
-                                 std::max(1, retry_.attempts()),
-                                 node,
-                                 end.status,
-                                 end.reach,
-                                 now_us - started_us,
-                                 client_->clock(),
-                                 end.server_clock,
-                                 again ? std::optional<int64_t>(decision.delay_ms) : std::nullopt,
-                                 {}});
+    client_->options().observer({"BulkWrite", std::max(1, retry_.attempts()), node, end.status, end.reach,
+                                 now_us - started_us, client_->clock(), end.server_clock,
+                                 again ? std::optional<int64_t>(decision.delay_ms) : std::nullopt});
   }
   if (over) return false;
   std::unique_lock<std::mutex> lock(mutex_);

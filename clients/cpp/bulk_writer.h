@@ -47,7 +47,7 @@ struct BulkOptions {
   uint64_t bytes_max = uint64_t{8} << 20;  // Size of unanswered batches. A single batch always fits.
   uint32_t replicas = 0;                   // For each batch; see BulkWriteRequest.
   std::optional<int64_t> timeout_ms;       // For everything.
-  int64_t patience_ms = 60'000;            // Fails after this time without any answer.
+  int64_t idle_timeout_ms = 60'000;        // Fails after this time without any answer.
   int64_t stall_ms = 10'000;               // Opens a new stream after this time without an answer.
   // Called for each batch in order, on the writer's thread. May be empty.
   std::function<void(const kv::v1::BulkWriteResponse&)> on_answer;

@@ -185,7 +185,7 @@ TEST(BulkWriterTest, ReportsPendingIfABatchIsNotReplicated) {
   EXPECT_EQ(end.outcome, Outcome::kPending);
 }
 
-// Time without anything to write does not count towards patience_ms.
+// Time without anything to write does not count towards idle_timeout_ms.
 TEST(BulkWriterTest, DoesNotCountIdleTimeAsWaiting) {
   FakeNode node("A");
   Client client(OptionsFor({node.port()}));

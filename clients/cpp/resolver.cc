@@ -18,13 +18,6 @@ constexpr std::chrono::milliseconds kLookUpInterval{1000};
 // After this time without a lookup, callers wait for the next result.
 constexpr std::chrono::milliseconds kAgeMax{1500};
 
-struct Host {
-  std::string name;  // Empty if the address is fixed.
-  IpAddresses addresses;
-  bool is_looked_up = false;  // A lookup is running.
-  Clock::time_point started_at = Clock::time_point::min();
-};
-
 }  // namespace
 
 IpAddresses LookUpHost(const std::string& host) {
@@ -33,6 +26,13 @@ IpAddresses LookUpHost(const std::string& host) {
 }
 
 struct Resolver::State {
+  struct Host {
+    std::string name;  // Empty if the address is fixed.
+    IpAddresses addresses;
+    bool is_looked_up = false;  // A lookup is running.
+    Clock::time_point started_at = Clock::time_point::min();
+  };
+
   // Runs on a thread of its own.
   void LookUp(Host* host) {
     IpAddresses found = look_up(host->name);
@@ -58,7 +58,7 @@ Resolver::Resolver(const std::vector<Address>& servers, LookUpFn look_up)
     : state_(std::make_shared<State>()) {
   state_->look_up = std::move(look_up);
   for (const Address& server : servers) {
-    Host& host = state_->hosts.emplace_back();
+    State::Host& host = state_->hosts.emplace_back();
     if (!absl::StartsWith(server.Target(), "dns:")) {
       host.addresses = {server.host};
     } else if (absl::EqualsIgnoreCase(server.host, "localhost")) {
@@ -73,7 +73,7 @@ Resolver::Resolver(const std::vector<Address>& servers, LookUpFn look_up)
 uint64_t Resolver::Refresh(std::chrono::milliseconds wait_max) {
   const Clock::time_point now = Clock::now();
   std::unique_lock<std::mutex> lock(state_->mutex);
-  for (Host& host : state_->hosts) {
+  for (State::Host& host : state_->hosts) {
     if (host.name.empty() || host.is_looked_up || now < host.started_at + kLookUpInterval) continue;
     if (now >= host.started_at + kAgeMax) state_->wait_until = now + wait_max;
     host.is_looked_up = true;
@@ -83,7 +83,7 @@ uint64_t Resolver::Refresh(std::chrono::milliseconds wait_max) {
   if (now < state_->wait_until) {
     state_->changed.wait_until(lock, std::min(state_->wait_until, now + wait_max), [this] {
       return std::none_of(state_->hosts.begin(), state_->hosts.end(),
-                          [](const Host& host) { return host.is_looked_up; });
+                          [](const State::Host& host) { return host.is_looked_up; });
     });
   }
   return state_->generation;
@@ -92,7 +92,7 @@ uint64_t Resolver::Refresh(std::chrono::milliseconds wait_max) {
 std::vector<IpAddresses> Resolver::addresses() const {
   std::lock_guard<std::mutex> lock(state_->mutex);
   std::vector<IpAddresses> all;
-  for (const Host& host : state_->hosts) all.push_back(host.addresses);
+  for (const State::Host& host : state_->hosts) all.push_back(host.addresses);
   return all;
 }
 

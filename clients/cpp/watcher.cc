@@ -195,16 +195,9 @@ bool Watcher::PrepareRetry(const AttemptEnd& end) {
   const RetryDecision decision = retry_.OnFailure(failure, end.reach, now_us / 1000);
   const bool again = decision.action == RetryDecision::Action::kRetry;
   if (client_->options().observer) {
-    client_->options().observer({"Watch",
-                                 retry_.attempts(),
-                                 tried_node,
-                                 end.status,
-                                 end.reach,
-                                 now_us - opened_us_,
-                                 client_->clock(),
-                                 end.server_clock,
-                                 again ? std::optional<int64_t>(decision.delay_ms) : std::nullopt,
-                                 {}});
+    client_->options().observer({"Watch", retry_.attempts(), tried_node, end.status, end.reach,
+                                 now_us - opened_us_, client_->clock(), end.server_clock,
+                                 again ? std::optional<int64_t>(decision.delay_ms) : std::nullopt});
   }
   if (!again) {
     // Only the time limit ends a watch after a temporary error.

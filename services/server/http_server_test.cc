@@ -50,8 +50,8 @@ class HttpServerTest : public ::testing::Test {
   }
   int Connect() {
     const int fd = testing::ConnectToLoopback(port_);
-    const timeval patience = {30, 0};
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
+    const timeval timeout = {30, 0};
+    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout));
     return fd;
   }
   // Returns false if the server has closed the connection.

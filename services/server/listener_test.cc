@@ -79,8 +79,8 @@ class ListenerTest : public ::testing::Test {
   }
   // Whether the other end has closed the connection.
   static bool IsClosed(int fd) {
-    timeval patience = {30, 0};
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
+    timeval timeout = {30, 0};
+    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout));
     char byte = 0;
     const ssize_t got = read(fd, &byte, 1);
     return got == 0 || (got < 0 && errno == ECONNRESET);

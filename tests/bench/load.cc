@@ -70,10 +70,10 @@ class Round {
 
   void Wait() {
     const auto ended = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return running_ == 0; };
-    const absl::Duration patience = absl::Milliseconds(limits_.duration_ms + kGraceMs);
+    const absl::Duration timeout = absl::Milliseconds(limits_.duration_ms + kGraceMs);
     {
       absl::MutexLock lock(&mutex_);
-      if (mutex_.AwaitWithTimeout(absl::Condition(&ended), patience)) return;
+      if (mutex_.AwaitWithTimeout(absl::Condition(&ended), timeout)) return;
     }
     // The round is over, so no lane starts another call.
     for (const auto& lane : lanes_) lane->Cancel();

@@ -28,8 +28,8 @@ constexpr int64_t kReplicationDeadlineMs = 300'000;
 std::string SendCommand(int port, const std::string& command) {
   const int fd = testing::ConnectToLoopback(port);
   if (fd < 0) return "";
-  const timeval patience{10, 0};  // A slow disk can delay writes by seconds.
-  setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
+  const timeval timeout{10, 0};  // A slow disk can delay writes by seconds.
+  setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout));
   std::string answer;
   const std::string line = command + "\r\n";
   char buffer[8192];
