@@ -343,6 +343,9 @@ bool ConnectionGuard::Observe(Connection* connection, absl::Duration* explained)
       std::max<uint64_t>(InfoOf(connection->fd).tcpi_bytes_received, connection->sent_bytes);
   const uint64_t waiting_bytes = std::min(WaitingBytes(connection->fd), sent_bytes);
   const uint64_t new_bytes = sent_bytes - connection->sent_bytes;
+  // Also looks at the last check, because gRPC can read all data at once and then work on it for a long time.
+  const bool has_waited = std::max(waiting_bytes, connection->sent_bytes - connection->read_bytes) >=
+                          options_.floods.waiting_bytes_min;
   const bool was_read = sent_bytes - waiting_bytes > connection->read_bytes;
   connection->sent_bytes = sent_bytes;
   if (was_read) connection->read_bytes = sent_bytes - waiting_bytes;
@@ -354,7 +357,7 @@ bool ConnectionGuard::Observe(Connection* connection, absl::Duration* explained)
   // Counting begins only now, because the guard may have missed the answers to the earlier bytes.
   connection->excess_bytes =
       connection->excess_bytes == 0 ? std::min<uint64_t>(excess_bytes, 1) : excess_bytes;
-  if (waiting_bytes >= options_.floods.waiting_bytes_min) return was_read;
+  if (has_waited) return was_read;
   if (connection->strikes > 0) --connection->strikes;
   return false;
 }
