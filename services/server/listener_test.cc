@@ -157,7 +157,8 @@ TEST(ProtocolTest, DependsOnTheFirstBytes) {
 
 TEST(ProtocolTest, NeedsFewAttemptsHoweverAClientSplitsItsFirstMessage) {
   std::string protocols = "\x08http/1.1";
-  for (int i = 0; i < 700; ++i) protocols += "\x02h2";
+  // In records of one byte, the message nearly reaches the listener's limit, whatever else OpenSSL offers.
+  for (size_t bytes = ClientHello(protocols).size(); bytes < 2500; bytes += 3) protocols += "\x02h2";
   const std::string hello = ClientHello(protocols);
   for (const size_t record_bytes : {1, 2, 3, 7, 100, 2000, 16'000}) {
     SCOPED_TRACE(record_bytes);
