@@ -31,6 +31,8 @@ constexpr uint64_t kGrowthBytesPerMs = uint64_t{4} << 20;
 // The processor time between two checks for floods. The second limit keeps their own share small.
 constexpr absl::Duration kFloodCheckTime = absl::Milliseconds(20);
 constexpr absl::Duration kFloodCheckTimeForAConnection = absl::Microseconds(100);
+// A write causes most of its work after it has arrived, so traffic can explain this much later work.
+constexpr absl::Duration kCreditMax = absl::Milliseconds(250);
 // The steady rate of Connection::excess_bytes.
 constexpr uint64_t kSteadyBytesForACheck = 1 << 20;
 
@@ -374,7 +376,7 @@ ConnectionGuard::Resets ConnectionGuard::CheckFloods() {
   processor_time_ += used;
   DropClosed();
 
-  absl::Duration explained = answers_.exchange(0, std::memory_order_relaxed) * limits.answer_cost;
+  absl::Duration explained = credit_ + answers_.exchange(0, std::memory_order_relaxed) * limits.answer_cost;
   std::vector<Connection*> busy;
   for (auto& [peer, connection] : connections_) {
     if (!connection.is_reset && Observe(&connection, &explained)) busy.push_back(&connection);
@@ -382,6 +384,7 @@ ConnectionGuard::Resets ConnectionGuard::CheckFloods() {
   if (used > explained) {
     for (Connection* const connection : busy) connection->strikes += 2;
   }
+  credit_ = std::clamp(explained - used, absl::ZeroDuration(), kCreditMax);
 
   Resets resets;
   bool has_suspects = false;

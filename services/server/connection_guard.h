@@ -55,7 +55,7 @@ absl::Duration ProcessorTime();
 struct FloodLimits {
   // Upper estimates of the processor time of honest traffic.
   absl::Duration answer_cost = absl::Microseconds(500);
-  absl::Duration byte_cost = absl::Nanoseconds(5);
+  absl::Duration byte_cost = absl::Nanoseconds(10);
   uint64_t waiting_bytes_min = 16 << 10;   // Fewer bytes in a socket do not count as waiting.
   int strikes_max = 12;                    // A connection with this many is reset.
   absl::Duration hold = absl::Seconds(2);  // New connections wait until the last reset is this long ago.
@@ -146,6 +146,7 @@ class ConnectionGuard {
   std::atomic<bool> has_suspects_{false};  // After that check.
   // Guard thread only.
   absl::Duration processor_time_ = options_.floods.processor_time();  // At the last check for floods.
+  absl::Duration credit_;                          // The explained time that earlier checks have not used up.
   absl::Time alert_until_ = absl::InfinitePast();  // Until then, checks follow each other without a pause.
   absl::Time sent_bytes_taken_ = absl::InfinitePast();  // When sent_bytes_before was read.
   uint64_t pause_ms_ = 0;                               // For how long memory cannot run short.

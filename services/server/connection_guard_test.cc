@@ -206,12 +206,11 @@ class FloodTest : public ::testing::Test {
       if (checks_left_ == 0) return used_;
       --checks_left_;
       traffic_();
-      return used_ += absl::Seconds(1);
+      return used_ += check_time_;
     };
   }
 
-  // Returns whether the guard resets the connection while each check finds that the process has used a
-  // second.
+  // Returns whether the guard resets the connection within kChecks checks.
   bool IsResetDuring(std::function<void()> traffic) {
     absl::MutexLock lock(&mutex_);
     traffic_ = std::move(traffic);
@@ -237,6 +236,7 @@ class FloodTest : public ::testing::Test {
   TcpPair pair_;
   absl::Mutex mutex_;
   int checks_left_ = 0;
+  absl::Duration check_time_ = absl::Seconds(1);  // Processor time between two checks.
   absl::Duration used_;
   std::function<void()> traffic_;
   std::optional<ConnectionGuard> guard_;
@@ -293,6 +293,17 @@ TEST_F(FloodTest, KeepsAnUploadWhoseBytesExplainTheWork) {
   options_.floods.byte_cost = absl::Seconds(1);
   StartWithGrpc();
   EXPECT_FALSE(IsResetDuring([this] { pair_.SendFasterThanServerReads(256 << 10); }));
+}
+
+TEST_F(FloodTest, LetsEarlierTrafficExplainLaterWork) {
+  options_.floods.answer_cost = absl::Milliseconds(200);
+  check_time_ = absl::Milliseconds(50);
+  StartWithGrpc();
+  int check = 0;
+  EXPECT_FALSE(IsResetDuring([&] {
+    Flood();
+    if (check++ % 3 == 0) Answer("ipv4:127.0.0.2:1");
+  }));
 }
 
 TEST_F(FloodTest, KeepsAnUploadThatTheServerKeepsUpWith) {
