@@ -505,6 +505,29 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   return app;
 }
 
+// CLI11 interprets words in square brackets: it splits [1,2], and current versions turn [[11]] into [1]. A
+// final NUL, which no argument can contain, hides the closing bracket from it.
+std::string WithoutMarks(std::string text) {
+  std::erase(text, '\0');
+  return text;
+}
+
+void RemoveMarksFromValues(CLI::App* command) {
+  for (CLI::Option* option : command->get_options()) option->transform(WithoutMarks);
+  for (CLI::App* each : command->get_subcommands([](CLI::App*) { return true; })) RemoveMarksFromValues(each);
+}
+
+// Parses the command line so that each option gets its values as they were typed. Throws as CLI::App::parse.
+void ParseVerbatim(CLI::App* app, int argc, const char* const* argv) {
+  RemoveMarksFromValues(app);
+  std::vector<std::string> reversed;
+  for (int i = argc - 1; i > 0; --i) {
+    std::string& word = reversed.emplace_back(argv[i]);
+    if (word.ends_with(']')) word.push_back('\0');
+  }
+  app->parse(reversed);
+}
+
 ParsedArguments UsageError(absl::string_view message) {
   ParsedArguments parsed;
   parsed.exit_code = kExitUsage;
@@ -726,7 +749,7 @@ ParsedArguments ParseArguments(int argc, const char* const* argv) {
   RawArguments raw;
   const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kParse);
   try {
-    app->parse(argc, argv);
+    ParseVerbatim(app.get(), argc, argv);
   } catch (const CLI::CallForHelp&) {
     return Help(ParsedVerbs(*app));
   } catch (const CLI::CallForVersion& version) {
@@ -734,7 +757,7 @@ ParsedArguments ParseArguments(int argc, const char* const* argv) {
     parsed.output = absl::StrCat(version.what(), "\n");
     return parsed;
   } catch (const CLI::ParseError& error) {
-    return UsageError(DescribeUsageError(*app, error, Synonyms()));
+    return UsageError(WithoutMarks(DescribeUsageError(*app, error, Synonyms())));
   }
   const CLI::App* verb = app->get_subcommands()[0];
   if (verb->get_name() == "help") return Help(raw.help_topic);

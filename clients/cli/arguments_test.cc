@@ -227,6 +227,15 @@ TEST_F(ArgumentsTest, ResolvesAllConflictsOnlyWithAnExplicitPrefix) {
   Bad({"conflicts", "--watch", "--prefix", "p"});
 }
 
+TEST_F(ArgumentsTest, KeepsKeysAndValuesInSquareBrackets) {
+  for (const char* word : {"[]", "[1,2]", "[[]]", "[[11]]", "[[\"\"]]", "{}"}) {
+    const Arguments arguments = Good({"put", word, word});
+    EXPECT_EQ(arguments.key, word);
+    EXPECT_EQ(arguments.value, word);
+  }
+  EXPECT_EQ(Good({"scan", "--start=[[11]]"}).start_key, "[[11]]");
+}
+
 TEST_F(ArgumentsTest, ParsesTheTtl) {
   EXPECT_FALSE(Good({"put", "x", "1"}).ttl_ms.has_value());
   EXPECT_EQ(Good({"put", "x", "1", "--ttl", "60s"}).ttl_ms, 60'000);

@@ -1,7 +1,6 @@
 #include "clients/cli/function_arguments.h"
 
 #include <CLI/CLI.hpp>
-#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <utility>
@@ -44,24 +43,12 @@ constexpr char kOutcomeFooter[] =
 constexpr char kFaultFooter[] =
     "Servers accept faults only with --enable-faults. The command applies to each server of --server.";
 
-// CLI11 splits a word such as [1,2] if an option accepts a variable number of words. Therefore the callbacks
-// set the exact number of words before CLI11 parses them.
-void AddParams(CLI::App* call, FunctionArguments* arguments) {
-  CLI::Option* params =
-      call->add_option("PARAMS", arguments->params, "The arguments of the function; see below");
-  call->preparse_callback([params](size_t words_left) {
-    const int words = static_cast<int>(std::max<size_t>(1, words_left));
-    params->expected(words, words)->allow_extra_args(false);
-  });
-  params->each([params](const std::string&) { params->expected(0, params->get_expected_max()); });
-}
-
 void AddCall(CLI::App* app, RawFunctionArguments* raw) {
   FunctionArguments* arguments = &raw->arguments;
   CLI::App* call = app->add_subcommand("call", "Run a function");
   call->add_option("METHOD", arguments->method, "The name of the function; see 'lamppost functions'")
       ->required();
-  AddParams(call, arguments);
+  call->add_option("PARAMS", arguments->params, "The arguments of the function; see below");
   call->add_option("--request-id", arguments->request_id,
                    "Set the request id, such as nightly-2026-12-18: the function runs once for each id, "
                    "and repeating the command returns the stored outcome [a new UUID]")

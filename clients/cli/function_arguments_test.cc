@@ -1,12 +1,14 @@
 #include "clients/cli/function_arguments.h"
 
 #include <gmock/gmock.h>
+#include <google/protobuf/text_format.h>
 #include <gtest/gtest.h>
 
 #include <cstdlib>
 #include <string>
 #include <vector>
 
+#include "absl/strings/ascii.h"
 #include "clients/cli/arguments.h"
 #include "clients/cli/context.h"
 #include "clients/cli/testing/arguments_fixture.h"
@@ -16,6 +18,14 @@ namespace {
 
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
+
+std::string OneLineOf(const google::protobuf::Message& message) {
+  google::protobuf::TextFormat::Printer printer;
+  printer.SetSingleLineMode(true);
+  std::string text;
+  EXPECT_TRUE(printer.PrintToString(message, &text));
+  return std::string(absl::StripAsciiWhitespace(text));
+}
 
 using FunctionArgumentsTest = ArgumentsFixture;
 
@@ -49,7 +59,7 @@ TEST_F(FunctionArgumentsTest, ParsesCallOptions) {
 
 TEST_F(FunctionArgumentsTest, KeepsParamsUnchanged) {
   for (const char* word : {"{\"a\":[1,2]}", "-", "@file", "a=-1", "a=[1,2]", "a=b=c", "a=", "[\"a\",\"b\"]",
-                           "[a=1,b=2]", "[]", "[[x]]"}) {
+                           "[a=1,b=2]", "[]", "[[x]]", "[[11]]", "[[]]", "{}"}) {
     EXPECT_THAT(Good({"call", "add", word}).functions.params, ElementsAre(word));
   }
   EXPECT_THAT(Good({"call", "add", "a=1", "b=2", "c=3"}).functions.params, ElementsAre("a=1", "b=2", "c=3"));
@@ -139,20 +149,20 @@ TEST_F(LinkFaultArgumentsTest, ParsesDelayAndItsOptions) {
   EXPECT_EQ(plain.from, "A");
   EXPECT_EQ(plain.to, "C");
   EXPECT_EQ(plain.ways, LinkWays::kBoth);
-  EXPECT_EQ(plain.fault.ShortDebugString(), "delay_ms: 5000");
+  EXPECT_EQ(OneLineOf(plain.fault), "delay_ms: 5000");
   const LinkFaultArguments full =
       Good({"delay", "A", "C", "1h", "--jitter", "1.5s", "--one-way", "--for", "30s"});
   EXPECT_EQ(full.ways, LinkWays::kOneWay);
-  EXPECT_EQ(full.fault.ShortDebugString(), "delay_ms: 3600000 jitter_ms: 1500 for_ms: 30000");
+  EXPECT_EQ(OneLineOf(full.fault), "delay_ms: 3600000 jitter_ms: 1500 for_ms: 30000");
 }
 
 TEST_F(LinkFaultArgumentsTest, ParsesEachEffect) {
-  EXPECT_EQ(Good({"drop", "A", "C", "30%"}).fault.ShortDebugString(), "drop: 0.3");
-  EXPECT_EQ(Good({"duplicate", "A", "C", "20%"}).fault.ShortDebugString(), "duplicate: 0.2");
-  EXPECT_EQ(Good({"reorder", "A", "C", "1"}).fault.ShortDebugString(), "reorder: 1");
-  EXPECT_EQ(Good({"cut", "A", "C", "--for", "1m"}).fault.ShortDebugString(), "cut: true for_ms: 60000");
+  EXPECT_EQ(OneLineOf(Good({"drop", "A", "C", "30%"}).fault), "drop: 0.3");
+  EXPECT_EQ(OneLineOf(Good({"duplicate", "A", "C", "20%"}).fault), "duplicate: 0.2");
+  EXPECT_EQ(OneLineOf(Good({"reorder", "A", "C", "1"}).fault), "reorder: 1");
+  EXPECT_EQ(OneLineOf(Good({"cut", "A", "C", "--for", "1m"}).fault), "cut: true for_ms: 60000");
   const LinkFaultArguments pause = Good({"pause", "A"});
-  EXPECT_EQ(pause.fault.ShortDebugString(), "pause: true");
+  EXPECT_EQ(OneLineOf(pause.fault), "pause: true");
   EXPECT_EQ(pause.from, "A");
   EXPECT_EQ(pause.to, "");
   EXPECT_EQ(Good({"drop", "A", "C", "30%"}).effect, LinkEffect::kDrop);
@@ -271,19 +281,18 @@ kv::v1::LinkFault ExistingFault() {
 }
 
 TEST_F(LinkFaultArgumentsTest, AddsAnEffectToAnExistingFault) {
-  EXPECT_EQ(WithEffect(ExistingFault(), Good({"cut", "A", "C"})).ShortDebugString(),
+  EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"cut", "A", "C"}))),
             "to: \"C\" cut: true delay_ms: 100 jitter_ms: 50 drop: 0.5 for_ms: 7000");
-  EXPECT_EQ(WithEffect(ExistingFault(), Good({"duplicate", "A", "C", "1"})).ShortDebugString(),
+  EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"duplicate", "A", "C", "1"}))),
             "to: \"C\" delay_ms: 100 jitter_ms: 50 drop: 0.5 duplicate: 1 for_ms: 7000");
-  EXPECT_EQ(WithEffect(ExistingFault(), Good({"reorder", "A", "C", "1"})).ShortDebugString(),
+  EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"reorder", "A", "C", "1"}))),
             "to: \"C\" delay_ms: 100 jitter_ms: 50 drop: 0.5 reorder: 1 for_ms: 7000");
-  EXPECT_EQ(WithEffect(ExistingFault(), Good({"drop", "A", "C", "1", "--for", "2s"})).ShortDebugString(),
+  EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"drop", "A", "C", "1", "--for", "2s"}))),
             "to: \"C\" delay_ms: 100 jitter_ms: 50 drop: 1 for_ms: 2000");
-  EXPECT_EQ(WithEffect(ExistingFault(), Good({"delay", "A", "C", "2s"})).ShortDebugString(),
+  EXPECT_EQ(OneLineOf(WithEffect(ExistingFault(), Good({"delay", "A", "C", "2s"}))),
             "to: \"C\" delay_ms: 2000 drop: 0.5 for_ms: 7000")
       << "a delay and its jitter are one effect";
-  EXPECT_EQ(WithEffect({}, Good({"pause", "A", "--for", "2s"})).ShortDebugString(),
-            "pause: true for_ms: 2000");
+  EXPECT_EQ(OneLineOf(WithEffect({}, Good({"pause", "A", "--for", "2s"}))), "pause: true for_ms: 2000");
 }
 
 }  // namespace

@@ -31,7 +31,7 @@ class FaultServiceTest : public testing::ServiceFixture {
     grpc::ClientContext context;
     v1::AddFaultResponse response;
     const grpc::Status status = fault_stub_->AddFault(&context, request, &response);
-    if (status.ok()) EXPECT_GT(response.clock().counter(), 0u);
+    EXPECT_TRUE(!status.ok() || response.clock().counter() > 0);
     return Answer(status, context);
   }
 };

@@ -14,6 +14,7 @@
 #include "services/rpc/core/engine_counts.h"
 #include "services/rpc/core/function.h"
 #include "services/rpc/server/driver.h"
+#include "services/server/coalesced_request.h"
 #include "services/server/metrics.h"
 
 namespace lamppost::rpc {

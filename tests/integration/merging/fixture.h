@@ -50,7 +50,9 @@ inline std::string ExpiresAt(absl::Time time) {
 
 // Returns a field for a request, with a message from a response.
 inline std::string Field(const std::string& name, const google::protobuf::Message& message) {
-  return absl::StrCat(" ", name, " {", message.ShortDebugString(), "} ");
+  std::string text;
+  EXPECT_TRUE(google::protobuf::TextFormat::PrintToString(message, &text));
+  return absl::StrCat(" ", name, " {", text, "} ");
 }
 
 inline void SleepUntil(absl::Time time) {
