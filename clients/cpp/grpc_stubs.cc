@@ -86,6 +86,7 @@ Cause FindCause(absl::string_view error) {
       {"No route to host", "no route to host", Kind::kRefusal},
       {"Network is unreachable", "network is unreachable", Kind::kRefusal},
       {"DNS resolution failed", "its name cannot be resolved", Kind::kRefusal},
+      {"errors resolving", "its name cannot be resolved", Kind::kRefusal},
       {"certificate verify failed",
        "its certificate has expired or is not signed by an authority of --tls-ca", Kind::kRefusal},
       {"wrong version number", "it does not use TLS", Kind::kRefusal},

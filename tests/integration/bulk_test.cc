@@ -94,7 +94,7 @@ class BulkWriteTest : public ::testing::Test {
 };
 
 TEST_F(BulkWriteTest, AnswersBatchesInOrderWithVersionAndSession) {
-  Start({{"A"}});
+  Start(OneNode());
   BulkWriteCall bulk(node("A"));
   std::thread sender([&bulk] {
     for (uint64_t i = 0; i < 500; ++i) bulk.Write(BatchOf(7 + i, absl::StrCat("k", i % 10), absl::StrCat(i)));
@@ -119,7 +119,7 @@ TEST_F(BulkWriteTest, AnswersBatchesInOrderWithVersionAndSession) {
 }
 
 TEST_F(BulkWriteTest, FailsAtAnInvalidBatchAfterAnsweringTheEarlierBatches) {
-  Start({{"A"}});
+  Start(OneNode());
   std::vector<std::pair<std::string, v1::BulkWriteRequest>> bad;
   bad.emplace_back("KEY_EMPTY", BatchOf(3, ""));
   bad.emplace_back("SEQUENCE_INVALID", BatchOf(4, "k"));
@@ -151,7 +151,7 @@ TEST_F(BulkWriteTest, FailsAtAnInvalidBatchAfterAnsweringTheEarlierBatches) {
 }
 
 TEST_F(BulkWriteTest, WritesARetriedBatchOnlyOnce) {
-  Start({{"A"}});
+  Start(OneNode());
   v1::BulkWriteRequest batch = BatchOf(1, "k", "1");
   batch.set_request_id("once");
   uint64_t version = 0;
@@ -161,7 +161,9 @@ TEST_F(BulkWriteTest, WritesARetriedBatchOnlyOnce) {
     v1::BulkWriteResponse response;
     ASSERT_TRUE(bulk.Read(&response));
     EXPECT_EQ(response.replayed(), replayed);
-    if (replayed) EXPECT_EQ(response.version().counter(), version);
+    if (replayed) {
+      EXPECT_EQ(response.version().counter(), version);
+    }
     version = response.version().counter();
     bulk.WritesDone();
     EXPECT_THAT(bulk.ReadAll(), IsEmpty());
@@ -227,7 +229,7 @@ TEST_F(BulkWriteTest, RejectsStreamsOverTheLimit) {
 }
 
 TEST_F(BulkWriteTest, EndsWithShuttingDownWhenTheNodeStops) {
-  Start({{"A"}});
+  Start(OneNode());
   BulkWriteCall bulk(node("A"));
   v1::BulkWriteResponse response;
   ASSERT_TRUE(bulk.Write(BatchOf(1, "k")));
@@ -241,7 +243,7 @@ TEST_F(BulkWriteTest, EndsWithShuttingDownWhenTheNodeStops) {
 // Responses are lost and links break repeatedly. A watch counts how often each key is written.
 TEST_F(BulkWriteTest, WritesEachBatchExactlyOnceDespiteBrokenLinks) {
   constexpr int kBatches = 3000;
-  Start({{"A"}});
+  Start(OneNode());
   LinkProxy proxy(node("A")->port());
   client::WatchOptions everything;
   everything.session.emplace();

@@ -115,7 +115,8 @@ TEST_F(CliConflict, ResolvesAllConflictsUnderAPrefix) {
   const Finished resolved =
       RunAt("A", {"conflicts", "resolve", "--prefix", "p/", "--keep", "loser", "--request-id", "r"});
   EXPECT_THAT(resolved.out, HasSubstr(", 130 conflicts resolved\n")) << resolved.err;
-  EXPECT_EQ(RunAt("A", {"get", listed.back()["key"], "-o", "raw"}).out, listed.back()["loser"]["value"]);
+  EXPECT_EQ(RunAt("A", {"get", listed.back()["key"], "-o", "raw"}).out,
+            listed.back()["loser"]["value"].get<std::string>());
   ASSERT_THAT(Listed("A", {"--open"})["conflicts"], SizeIs(1));
 
   const Finished again =

@@ -150,7 +150,7 @@ TEST(Crash, LosesNoWriteWithIntervalDurability) {
 
 // With all nodes down at once, no node can restore what another has lost.
 TEST(Crash, LosesNoWriteWhenAllNodesCrashAtOnce) {
-  for (const std::string& durability : {"sync", "interval"}) {
+  for (const std::string durability : {"sync", "interval"}) {
     ClusterOptions options;
     options.flags = {"--durability", durability};
     Cluster cluster(options);

@@ -48,7 +48,9 @@ TEST(Replication, DeliversADeletionWithItsVersion) {
   ASSERT_OK(got.status());
   EXPECT_FALSE(got->found());
   // The node reports the version until it collects the tombstone, which may happen at any time.
-  if (got->has_version()) EXPECT_EQ(got->version().counter(), deleted->version().counter());
+  if (got->has_version()) {
+    EXPECT_EQ(got->version().counter(), deleted->version().counter());
+  }
   EXPECT_EQ(cluster.client("A")->Status()->keys(), 0u);
   const auto again = cluster.client("A")->Delete("x");
   ASSERT_OK(again.status());

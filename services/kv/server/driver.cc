@@ -375,7 +375,7 @@ void Driver::Dispatch(Output output) {
 // waiting call gets an error, and the process ends. The next start reads the state from the disk.
 void Driver::Fail(const absl::Status& status) {
   failed_ = true;
-  Log(LogLevel::kError, "a commit failed; the node stops", {{"error", status.ToString()}});
+  Log(LogLevel::kError, "a commit failed; the node stops", {{"error", status.message()}});
   const absl::Status error =
       MakeError(absl::StatusCode::kUnavailable, reasons::kStorageFailed,
                 absl::StrCat("the write may or may not have been stored: ", status.message()));

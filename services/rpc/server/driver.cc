@@ -409,7 +409,7 @@ void Driver::Fail(const absl::Status& status) {
   failed_ = true;
   Log(LogLevel::kError,
       "cannot store the outcomes of calls; the server stops, and the outcomes of current runs are unknown",
-      {{"error", status.ToString()}});
+      {{"error", status.message()}});
   {
     absl::MutexLock lock(&mutex_);
     failure_ = status;
