@@ -114,7 +114,7 @@ class Listener {
   std::list<Silent> silent_;  // The longest silent first.
   absl::flat_hash_map<int, std::list<Silent>::iterator> silent_by_fd_;
   std::vector<Held> held_;
-  int64_t held_until_ms_ = 0;  // When the guard is asked about them again.
+  int64_t held_until_ms_ = 0;    // When the guard is asked about them again.
   int64_t paused_until_ms_ = 0;  // Until then nothing is accepted; 0: not paused.
   std::thread thread_;
 };
