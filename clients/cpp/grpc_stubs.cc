@@ -13,6 +13,7 @@
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "third_party/compat/grpc.h"
 
 namespace lamppost::client {
 namespace {
@@ -132,6 +133,7 @@ grpc::ChannelArguments LinkArguments(int receive_bytes_max) {
   // Detects a vanished server while a call waits for it.
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, 20'000);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 5'000);
+  arguments.SetInt(kGrpcArgPingTimeoutMs, 25'000);
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);  // Otherwise gRPC stops after two pings.
   // Makes a new channel connect at once instead of inheriting the back-off of an old one.
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);

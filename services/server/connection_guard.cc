@@ -163,7 +163,10 @@ bool ConnectionGuard::AdmitToGrpc(int fd) {
   absl::MutexLock lock(&mutex_);
   const auto it = connections_.find(client.peer);
   if (it == connections_.end()) return true;  // The client has disconnected.
-  it->second.is_grpc = !held_.contains(client.network);
+  const auto offences = offences_.find(client.network);
+  const bool is_held = offences != offences_.end() && offences->second.strikes >= options_.floods.strikes_max;
+  // No connection waits for more than one hold, or repeated floods would shut out all users of a proxy.
+  it->second.is_grpc = !is_held || absl::Now() >= it->second.added_at + options_.floods.hold;
   return it->second.is_grpc;
 }
 
@@ -262,10 +265,19 @@ bool ConnectionGuard::AwaitCheck() {
   return !stopping_;
 }
 
+void ConnectionGuard::ChargeNetwork(uint64_t network, int strikes) {
+  Offences& offences = offences_[network];
+  offences.strikes = std::min(offences.strikes + strikes, options_.floods.strikes_max);
+  offences.until = absl::Now() + options_.floods.hold;
+}
+
 void ConnectionGuard::DropClosed() {
   for (auto it = connections_.begin(); it != connections_.end();) {
     const auto each = it++;
-    if (!IsOpen(each->second.fd, each->second.cookie)) connections_.erase(each);
+    const Connection& connection = each->second;
+    if (IsOpen(connection.fd, connection.cookie)) continue;
+    if (connection.strikes > 0 && !connection.is_reset) ChargeNetwork(connection.network, connection.strikes);
+    connections_.erase(each);
   }
 }
 
@@ -371,7 +383,7 @@ ConnectionGuard::Resets ConnectionGuard::CheckFloods() {
   const absl::Duration used = limits.processor_time() - processor_time_;
   const absl::Time now = absl::Now();
   absl::MutexLock lock(&mutex_);
-  absl::erase_if(held_, [now](const auto& held) { return held.second <= now; });
+  absl::erase_if(offences_, [now](const auto& each) { return each.second.until <= now; });
   if (used < std::max(kFloodCheckTime, connections_.size() * kFloodCheckTimeForAConnection)) return {};
   processor_time_ += used;
   DropClosed();
@@ -395,7 +407,7 @@ ConnectionGuard::Resets ConnectionGuard::CheckFloods() {
     if (connection.strikes >= limits.strikes_max ||
         connection.excess_bytes > options_.process_bytes_max / 4) {
       Reset(peer, &connection, &resets);
-      held_[connection.network] = now + limits.hold;
+      ChargeNetwork(connection.network, limits.strikes_max);
     }
   }
   has_suspects_.store(has_suspects, std::memory_order_relaxed);

@@ -24,7 +24,8 @@
 // sends a quarter of process_bytes_max without an answer is a flood, too.
 //
 // An answer clears the record of its connection. After a reset, new gRPC connections from the same address
-// wait, so that the flood cannot continue on them at once.
+// wait, so that the flood cannot continue on them at once. They also wait after connections of the address
+// have closed with enough strikes in total.
 #ifndef LAMPPOST_SERVICES_SERVER_CONNECTION_GUARD_H_
 #define LAMPPOST_SERVICES_SERVER_CONNECTION_GUARD_H_
 
@@ -58,7 +59,7 @@ struct FloodLimits {
   absl::Duration byte_cost = absl::Nanoseconds(10);
   uint64_t waiting_bytes_min = 16 << 10;   // Fewer bytes in a socket do not count as waiting.
   int strikes_max = 12;                    // A connection with this many is reset.
-  absl::Duration hold = absl::Seconds(2);  // New connections wait until the last reset is this long ago.
+  absl::Duration hold = absl::Seconds(2);  // For how long after a flood new connections wait.
   std::function<absl::Duration()> processor_time = ProcessorTime;
 };
 
@@ -107,12 +108,19 @@ class ConnectionGuard {
     uint64_t sent_bytes_before = 0;  // By the client, when the process last had enough memory.
     bool is_reset = false;           // The owner still has to close the descriptor.
     bool is_grpc = false;
+    absl::Time added_at = absl::Now();
     // By the client and by the owner, at the last check for floods.
     uint64_t sent_bytes = 0;
     uint64_t read_bytes = 0;
     // Since the last answer. The connection is a suspect while one of them is not 0.
     int strikes = 0;
     uint64_t excess_bytes = 0;  // Sent beyond a steady rate.
+  };
+
+  // The strikes of the connections of one network that have ended lately.
+  struct Offences {
+    int strikes = 0;  // From FloodLimits::strikes_max on, new connections wait.
+    absl::Time until;
   };
 
   // The connections that a check has reset.
@@ -131,6 +139,7 @@ class ConnectionGuard {
   // whether it has kept gRPC busy.
   bool Observe(Connection* connection, absl::Duration* explained) const;
   static void Reset(const std::string& peer, Connection* connection, Resets* resets);
+  void ChargeNetwork(uint64_t network, int strikes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void DropClosed() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const ConnectionGuardOptions options_;
@@ -139,9 +148,8 @@ class ConnectionGuard {
   // By the client's address. Some may have been closed since the last check.
   absl::flat_hash_map<std::string, Connection> connections_ ABSL_GUARDED_BY(mutex_);
   bool has_new_ ABSL_GUARDED_BY(mutex_) = false;  // Since the last check of their number.
-  // Networks that have flooded the server, and until when their new connections wait.
-  absl::flat_hash_map<uint64_t, absl::Time> held_ ABSL_GUARDED_BY(mutex_);
-  std::atomic<uint64_t> calls_{0};         // For SampleCall.
+  absl::flat_hash_map<uint64_t, Offences> offences_ ABSL_GUARDED_BY(mutex_);  // By network.
+  std::atomic<uint64_t> calls_{0};                                            // For SampleCall.
   std::atomic<uint64_t> answers_{0};       // Since the last check for floods.
   std::atomic<bool> has_suspects_{false};  // After that check.
   // Guard thread only.

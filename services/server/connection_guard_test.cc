@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -265,6 +266,42 @@ TEST_F(FloodTest, AdmitsTheAddressAgainAfterTheHold) {
   guard_->Add(later.server());
   const absl::Time end = absl::Now() + kLong;
   while (!guard_->AdmitToGrpc(later.server()) && absl::Now() < end) absl::SleepFor(absl::Milliseconds(5));
+  EXPECT_TRUE(guard_->AdmitToGrpc(later.server()));
+}
+
+TEST_F(FloodTest, HoldsBackAClientThatReconnectsBeforeItIsReset) {
+  Start();
+  std::optional<TcpPair> flood;
+  int check = 0;
+  bool is_held = false;
+  IsResetDuring([&] {
+    if (check++ % 3 == 0) {
+      guard_->Add(flood.emplace().server());
+      if (!guard_->AdmitToGrpc(flood->server())) is_held = true;
+    }
+    flood->SendFasterThanServerReads(32 << 10);
+    EXPECT_FALSE(flood->IsReset());
+  });
+  EXPECT_TRUE(is_held);
+}
+
+TEST_F(FloodTest, AdmitsAWaitingConnectionAlthoughItsAddressKeepsFlooding) {
+  options_.floods.hold = absl::Milliseconds(500);
+  std::array<TcpPair, 30> floods;
+  StartWithGrpc();
+  for (TcpPair& flood : floods) {
+    guard_->Add(flood.server());
+    ASSERT_TRUE(guard_->AdmitToGrpc(flood.server()));
+  }
+  TcpPair later;
+  guard_->Add(later.server());
+  const absl::Time end = absl::Now() + options_.floods.hold;
+  for (TcpPair& flood : floods) {
+    IsResetDuring([&flood] {
+      if (!flood.IsReset()) flood.SendFasterThanServerReads(32 << 10);
+    });
+    if (absl::Now() >= end) break;
+  }
   EXPECT_TRUE(guard_->AdmitToGrpc(later.server()));
 }
 

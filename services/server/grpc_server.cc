@@ -20,6 +20,7 @@
 #include "services/common/reasons.h"
 #include "services/common/resources.h"
 #include "services/security/gate.h"
+#include "third_party/compat/grpc.h"
 
 namespace lamppost {
 namespace {
@@ -98,6 +99,8 @@ void SetInterceptors(const ServerOptions& options, grpc::ServerBuilder* builder)
 void SetKeepalive(const ServerOptions& options, grpc::ServerBuilder* builder) {
   builder->AddChannelArgument(GRPC_ARG_KEEPALIVE_TIME_MS, options.keepalive_time_ms);
   builder->AddChannelArgument(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, options.keepalive_timeout_ms);
+  builder->AddChannelArgument(kGrpcArgPingTimeoutMs,
+                              options.keepalive_time_ms + options.keepalive_timeout_ms);
   builder->AddChannelArgument(GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, 1);
   // Without this option, gRPC stops probing after two pings without data in between.
   builder->AddChannelArgument(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);

@@ -11,6 +11,18 @@
 namespace lamppost::testing {
 namespace {
 
+// The kernel of a frozen node still acknowledges packets, so only a ping without an answer ends the link.
+TEST(FrozenNode, LosesItsLinksBeforeTheMinuteThatGrpcWouldWait) {
+  ClusterOptions options;
+  options.ids = {"A", "B"};
+  Cluster cluster(options);
+  ASSERT_OK(cluster.StartAll());
+  ASSERT_OK(cluster.WaitConverged());
+  cluster.node("B")->Pause();
+  EXPECT_OK(WaitFor("the link to go down", absl::Seconds(40),
+                    [&] { return cluster.PeerOf("A", "B").state() == kv::v1::PEER_STATE_DOWN; }));
+}
+
 TEST(FrozenNode, DoesNotDelayOtherNodesAndCatchesUp) {
   ClusterOptions options;
   options.flags = {"--block-cache-bytes", "16777216", "--memtable-bytes", "16777216"};

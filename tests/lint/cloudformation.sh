@@ -1,5 +1,6 @@
 # cfn-lint accepts the CloudFormation template, and shellcheck accepts the script in it.
 # shellcheck shell=bash
+need_command shellcheck
 template=deploy/ec2/lamppost.yaml
 script=$(
   echo '#!/bin/bash'

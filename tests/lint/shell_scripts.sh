@@ -1,5 +1,6 @@
 # bash can parse all shell scripts, and shellcheck accepts them.
 # shellcheck shell=bash
+need_command shellcheck
 scripts=()
 while IFS= read -r -d '' file; do
   if [[ $file == *.sh ]] || head -n 1 "$file" | grep -qE '^#!.*\b(ba)?sh\b'; then

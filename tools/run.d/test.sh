@@ -21,7 +21,8 @@
 #  11. every fuzz target for 30 seconds or 20,000 inputs
 # With LAMPPOST_LIBRARIES=current, the tests use the current libraries instead of Debian's (third_party/README.md).
 # Tests that use buf, grpcurl or grpcio are skipped if it is missing. Only --extended and --all install the last two. The
-# logs of failed tests are printed and stay in bazel-testlogs/. The last line is "N passed, N failed[, N skipped]".
+# logs of failed tests are printed and stay in bazel-testlogs/, or .cache/bazel-current/testlogs/.
+# The last line is "N passed, N failed[, N skipped]".
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"

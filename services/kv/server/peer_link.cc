@@ -12,6 +12,7 @@
 #include "services/common/log.h"
 #include "services/kv/server/sync_codec.h"
 #include "services/security/tls.h"
+#include "third_party/compat/grpc.h"
 
 namespace lamppost::kv {
 namespace {
@@ -26,6 +27,7 @@ std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std:
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, PeerLink::kKeepaliveTimeMs);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, PeerLink::kKeepaliveTimeoutMs);
+  arguments.SetInt(kGrpcArgPingTimeoutMs, PeerLink::kKeepaliveTimeoutMs);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, 1);
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, PeerLink::kBackoffMinMs);

@@ -1,5 +1,6 @@
 // Three function servers share a request store in etcd. Retries may go to any of them, and one of them is
 // killed.
+#include <cstdlib>
 #include <memory>
 #include <random>
 #include <string>
@@ -21,6 +22,7 @@ namespace {
 class SharedRequestStoreTest : public ::testing::Test {
  protected:
   void SetUp() override {
+    if (std::system("command -v etcd >/dev/null") != 0) GTEST_SKIP() << "etcd is not installed";
     absl::StatusOr<std::unique_ptr<rpc::EtcdProcess>> etcd = rpc::EtcdProcess::Start();
     ASSERT_TRUE(etcd.ok()) << etcd.status();
     etcd_ = *std::move(etcd);

@@ -1,5 +1,5 @@
 # Runs Bazel with little output and stops its servers at the end. Sourced after common.sh and packages.sh.
-# LAMPPOST_BAZEL_STARTUP: additional startup options, such as --output_user_root=DIR.
+# LAMPPOST_BAZEL_STARTUP: additional startup options, such as --host_jvm_args=-Xmx2g.
 # shellcheck shell=bash
 source "$LAMPPOST_TOP/tools/run.d/lib/libraries.sh"
 

@@ -26,7 +26,8 @@ _need_environment() {
   conda=$(command -v micromamba mamba conda "${MAMBA_EXE:-}" "${CONDA_EXE:-}" | head -n 1 || true)
   [ -n "$conda" ] || die "cannot install $what from conda-forge, because neither micromamba, mamba nor conda is installed.
 Install micromamba, a single file that needs no root, and run this command again:
-https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html"
+https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html
+On Debian 12, Debian 13 and Ubuntu 24.04, root or sudo is enough for everything but ./run package."
   say "installing $what from conda-forge into .cache/"
   rm -rf "$directory"
   mkdir -p "${directory%/*}"
@@ -43,8 +44,12 @@ https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html
 need_build_tools() {
   if [ "$LAMPPOST_LIBRARIES" = debian ]; then
     need_packages bazel libraries
+    command -v bazel >/dev/null || die "Bazel is not installed. Set LAMPPOST_LIBRARIES=current to take it from conda-forge."
     return 0
   fi
+  [ "$(uname -m)" = x86_64 ] || die "environment.yml is only for x86-64. Use Debian or Ubuntu, as root or with sudo."
+  [[ $LAMPPOST_TOP != *[[:space:]]* ]] ||
+    die "conda's programs do not work in '$LAMPPOST_TOP', because the path has a space. Move the checkout."
   if [ -z "${LAMPPOST_PREFIX:-}" ]; then
     # Bazel does not notice changed libraries, but it notices a compiler in another directory.
     LAMPPOST_PREFIX=$LAMPPOST_CACHE/conda/libraries-$(sed 's/ *#.*//; /^$/d' environment.yml | sha256sum | cut -c 1-8)
@@ -59,5 +64,5 @@ need_build_tools() {
   # An environment of its own, because Bazel needs other versions of gRPC and Abseil.
   local directory=$LAMPPOST_CACHE/conda/${_conda_bazel/=/-}
   _need_environment "$directory" "Bazel" create --override-channels --channel conda-forge "$_conda_bazel"
-  PATH=$PATH:$directory/bin
+  export PATH=$PATH:$directory/bin JAVA_HOME=$directory/lib/jvm
 }

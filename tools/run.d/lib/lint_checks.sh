@@ -5,6 +5,13 @@
 # skipped; in this case, its last line of output is the reason.
 # shellcheck shell=bash
 
+# need_command NAME: skips the check if the command is missing, as on a system where ./run cannot install packages.
+need_command() {
+  command -v "$1" >/dev/null && return 0
+  echo "$1 is not installed"
+  exit 77
+}
+
 _run_check() {
   # shellcheck source=/dev/null
   source "$1"
