@@ -28,7 +28,7 @@ _need_environment() {
 Install micromamba, a single file that needs no root, and run this command again:
 https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html
 On Debian 12, Debian 13 and Ubuntu 24.04, root or sudo is enough for everything but ./run package."
-  say "installing $what from conda-forge into .cache/"
+  say "installing $what from conda-forge into ${directory#"$LAMPPOST_TOP"/}"
   rm -rf "$directory"
   mkdir -p "${directory%/*}"
   log=$(mktemp)
@@ -61,8 +61,10 @@ need_build_tools() {
   export LAMPPOST_PREFIX
   command -v bazel >/dev/null || ! can_install_packages || need_packages bazel
   command -v bazel >/dev/null && return 0
-  # An environment of its own, because Bazel needs other versions of gRPC and Abseil.
-  local directory=$LAMPPOST_CACHE/conda/${_conda_bazel/=/-}
+  # An environment of its own, because Bazel needs other versions of gRPC and Abseil. It holds Bazel's caches,
+  # which must be outside of the project.
+  local directory=${XDG_CACHE_HOME:-$HOME/.cache}/lamppost/${_conda_bazel/=/-}
   _need_environment "$directory" "Bazel" create --override-channels --channel conda-forge "$_conda_bazel"
   export PATH=$PATH:$directory/bin JAVA_HOME=$directory/lib/jvm
+  _bazel_startup+=(--host_jvm_args=--enable-native-access=ALL-UNNAMED) # Otherwise Java warns at each start.
 }
