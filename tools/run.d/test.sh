@@ -159,7 +159,8 @@ fi
 step demo ./run demo
 if [ -n "$scope" ]; then
   run_bazel_tests "pure folders with sanitizers" run_bazel \
-    "//services/clock:all //services/kv/core:all //services/rpc/core:all //clients/diagram:all" manual --config=asan
+    "//services/clock:all //services/kv/core:all //services/rpc/core:all //clients/diagram:all" manual --config=asan \
+    --test_timeout=1800
   step "soak with sanitizers" soak_with_sanitizers
 fi
 if [ "$scope" = --all ]; then
