@@ -6,7 +6,7 @@
 #   1. the checks of ./run lint
 #   2. the Bazel tests: unit tests, 400 simulated clusters, and the main tests with real processes
 #   3. ./run demo
-# --extended adds the other steps that CI runs (about 10 minutes more on 2 cores):
+# --extended adds the other steps that CI runs (about 25 minutes more on 2 cores):
 #   4. the Bazel tests tagged extended, such as TLS, snapshots, watches and rarer faults of real processes; the
 #      tests and examples that use grpcurl; and those of the Python client and of docs/clients.md
 #   5. the unit tests of the pure folders, and 200 seeds of each simulator, with AddressSanitizer and
@@ -40,7 +40,7 @@ case $scope in
     skipped_tags=(manual slow extended)
     ;;
   --extended)
-    tests="lint, extended tests and demo: about 25 minutes"
+    tests="lint, extended tests and demo: about 40 minutes"
     skipped_tags=(manual slow)
     shift
     ;;
