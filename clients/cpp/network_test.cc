@@ -316,7 +316,9 @@ TEST(ResolverTest, KeepsTheAddressesWhileLookupsFailAndNeverWaitsForLong) {
   }
   EXPECT_EQ(resolver.Refresh(), 1u);
   release->Notify();
+  const absl::Time deadline = absl::Now() + absl::Seconds(30);
   while (*lookups < 3) {  // The third lookup begins only after the second has failed.
+    ASSERT_LT(absl::Now(), deadline) << "the resolver has stopped looking up the name";
     EXPECT_EQ(resolver.Refresh(), 1u);
     absl::SleepFor(absl::Milliseconds(10));
   }
