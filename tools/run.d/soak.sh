@@ -6,7 +6,7 @@
 #                   [--draw FILE [--from-ms N] [--until-ms N]]   and draw it: .svg .html .shiviz .jsonl .playground
 #        ./run soak --shrink SEED|FILE [--out FILE]   make a failed run as small as possible
 #        ./run soak --functions [OPTION…]             function servers instead of clusters
-#        ./run soak --sanitize [--functions] …        with AddressSanitizer and UndefinedBehaviorSanitizer
+#        ./run soak --sanitize [--functions] …        with AddressSanitizer and UBSan in the pure folders
 #        ./run soak [--functions] --help              list all options
 # Installs missing packages, builds, and runs 1,000 seeds on all processors. docs/testing.md describes the faults
 # and the checks. The summary shows how often each fault and each check occurred. Exit status 0: no check failed.

@@ -6,7 +6,7 @@
 #   1. the checks of ./run lint
 #   2. the Bazel tests: unit tests, 400 simulated clusters, and the main tests with real processes
 #   3. ./run demo
-# --extended adds the other steps that CI runs (about 25 minutes more on 2 cores):
+# --extended adds the other steps that CI runs (about 15 minutes more on 2 cores):
 #   4. the Bazel tests tagged extended, such as TLS, snapshots, watches and rarer faults of real processes; the
 #      tests and examples that use grpcurl; and those of the Python client and of docs/clients.md
 #   5. the unit tests of the pure folders, and 200 seeds of each simulator, with AddressSanitizer and
@@ -17,7 +17,7 @@
 #   7. all Bazel tests with the current libraries, and clusters with nodes of both builds
 #   8. ./run playground, tested in Chromium and Firefox; ./run package, twice, with identical results
 #   9. a build that compiles each file by itself
-#  10. all unit tests and the main tests with real processes, with the sanitizers
+#  10. all unit tests and the main tests with real processes, with the sanitizers in all files
 #  11. every fuzz target for 30 seconds or 20,000 inputs
 # With LAMPPOST_LIBRARIES=current, the tests use the current libraries instead of Debian's (third_party/README.md).
 # Tests that use buf, grpcurl or grpcio are skipped if it is missing. Only --extended and --all install the last two. The
@@ -40,7 +40,7 @@ case $scope in
     skipped_tags=(manual slow extended)
     ;;
   --extended)
-    tests="lint, extended tests and demo: about 40 minutes"
+    tests="lint, extended tests and demo: about 30 minutes"
     skipped_tags=(manual slow)
     shift
     ;;
@@ -145,8 +145,8 @@ wait
 need_tool buf
 [ -z "$scope" ] || need_tool grpc_python
 [ -z "$scope" ] || need_tool oldest_grpc_python
-# Building grpcurl takes two minutes of processor time, so the main tests use it only if it is already there.
-if [ -n "$scope" ] || command -v grpcurl >/dev/null || [ -x "$LAMPPOST_CACHE/go/grpcurl-$GRPCURL_VERSION" ]; then
+# Installing grpcurl can take minutes, so the main tests use it only if it is already there.
+if [ -n "$scope" ] || command -v grpcurl >/dev/null || compgen -G "$LAMPPOST_CACHE/*/grpcurl-*" >/dev/null; then
   need_tool grpcurl
 fi
 tools=("--test_env=BUF=$BUF" "--test_env=GRPCURL=$GRPCURL" "--test_env=GRPC_PYTHON=$GRPC_PYTHON"
@@ -157,12 +157,6 @@ if [ -n "$scope" ]; then
   step "JavaScript example" client_example JavaScript 'npm view @connectrpc/connect version'
 fi
 step demo ./run demo
-if [ -n "$scope" ]; then
-  run_bazel_tests "pure folders with sanitizers" run_bazel \
-    "//services/clock:all //services/kv/core:all //services/rpc/core:all //clients/diagram:all" manual --config=asan \
-    --test_timeout=1800
-  step "soak with sanitizers" soak_with_sanitizers
-fi
 if [ "$scope" = --all ]; then
   step soak ./run soak --first 601 --seeds 1000
   test_with_current_libraries
@@ -176,6 +170,13 @@ if [ "$scope" = --all ]; then
   run_bazel_tests "tests with sanitizers" run_bazel_with_clang "${targets[*]}" "manual noasan" --config=fuzz \
     --test_timeout=1800
   fuzz_briefly
+fi
+# Last, because these programs replace those of --config=opt.
+if [ -n "$scope" ]; then
+  run_bazel_tests "pure folders with sanitizers" run_bazel \
+    "//services/clock:all //services/kv/core:all //services/rpc/core:all //clients/diagram:all" manual --config=asan \
+    --test_timeout=1800
+  step "soak with sanitizers" soak_with_sanitizers
 fi
 say "total: $((SECONDS - start)) s"
 print_summary

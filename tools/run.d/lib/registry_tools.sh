@@ -1,6 +1,6 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
-# PyPI, buildifier and grpcurl from Go's module proxy; also a Python with grpcio. The user's configuration determines the registries. Sourced
-# after common.sh and packages.sh.
+# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge; also a Python with grpcio. The user's
+# configuration determines the registries. Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
 # tool is available, 77 if the tests that need it should be skipped, and 1 if its absence is a failure.
@@ -10,6 +10,7 @@ BUF_VERSION=1.75.0
 # Releases that Debian's Go 1.19 compiles.
 BUILDIFIER_VERSION=v0.0.0-20250130132114-635c1223b1e6
 GRPCURL_VERSION=v1.8.9
+CONDA_GRPCURL_VERSION=1.9.3
 CFN_LINT_VERSION=1.58.0
 CLANG_FORMAT_VERSION=14.0.6
 GRPC_PYTHON_VERSION=1.86.0
@@ -85,6 +86,21 @@ _pypi_tool() {
   echo "$dir/bin/$command"
 }
 
+# Building grpcurl takes several minutes of processor time, so micromamba installs a finished program if it can.
+_grpcurl() {
+  local dir=$LAMPPOST_CACHE/conda/grpcurl-$CONDA_GRPCURL_VERSION
+  if [ ! -x "$dir/bin/grpcurl" ] && command -v micromamba >/dev/null; then
+    say "installing grpcurl $CONDA_GRPCURL_VERSION from conda-forge into .cache/"
+    timeout "$_install_seconds" micromamba create --yes --quiet --override-channels --channel conda-forge \
+      --prefix "$dir" "grpcurl=$CONDA_GRPCURL_VERSION" >/dev/null 2>&1 || rm -rf "$dir"
+  fi
+  if [ -x "$dir/bin/grpcurl" ]; then
+    echo "$dir/bin/grpcurl"
+  else
+    _go_tool github.com/fullstorydev/grpcurl cmd/grpcurl "$GRPCURL_VERSION"
+  fi
+}
+
 # _find TOOL COMMAND ARG…: stores the command's output in $TOOL or $WHY_NO_TOOL. In CI, a tool that cannot be installed
 # is a failure, unless its registry cannot be reached. Elsewhere, its tests are skipped.
 _find() {
@@ -118,5 +134,5 @@ find_oldest_grpc_python() {
 find_buildifier() { _find BUILDIFIER _go_tool github.com/bazelbuild/buildtools buildifier "$BUILDIFIER_VERSION"; }
 find_grpcurl() {
   GRPCURL=${GRPCURL:-$(command -v grpcurl || true)}
-  _find GRPCURL _go_tool github.com/fullstorydev/grpcurl cmd/grpcurl "$GRPCURL_VERSION"
+  _find GRPCURL _grpcurl
 }
