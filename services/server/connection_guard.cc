@@ -111,6 +111,15 @@ uint64_t WaitingBytes(int fd) {
   return ioctl(fd, FIONREAD, &bytes) == 0 ? bytes : 0;
 }
 
+// Returns for how long the client has been idle. A client whose bytes are unread is waiting for the server,
+// so it is not idle. A client that has closed its side is the most idle of all.
+uint32_t IdleMs(int fd) {
+  constexpr uint8_t kCloseWait = 8;  // TCP_CLOSE_WAIT of <netinet/tcp.h>, which conflicts with <linux/tcp.h>.
+  const tcp_info info = InfoOf(fd);
+  if (info.tcpi_state == kCloseWait) return UINT32_MAX;
+  return WaitingBytes(fd) > 0 ? 0 : info.tcpi_last_data_recv;
+}
+
 bool IsOpen(int fd, uint64_t cookie) {
   return cookie != 0 && CookieOf(fd) == cookie;
 }
@@ -291,23 +300,23 @@ ConnectionGuard::Resets ConnectionGuard::CheckNumber() {
 
   struct Candidate {
     uint64_t network;
-    uint32_t silent_ms;
+    uint32_t idle_ms;
     decltype(&*connections_.begin()) entry;
     size_t rank = 0;  // Within its network; the most active first.
   };
   std::vector<Candidate> candidates;
   for (auto& entry : connections_) {
     if (entry.second.is_reset) continue;
-    candidates.push_back({entry.second.network, InfoOf(entry.second.fd).tcpi_last_data_recv, &entry});
+    candidates.push_back({entry.second.network, IdleMs(entry.second.fd), &entry});
   }
   std::sort(candidates.begin(), candidates.end(), [](const Candidate& a, const Candidate& b) {
-    return std::tie(a.network, a.silent_ms) < std::tie(b.network, b.silent_ms);
+    return std::tie(a.network, a.idle_ms) < std::tie(b.network, b.idle_ms);
   });
   for (size_t i = 1; i < candidates.size(); ++i) {
     if (candidates[i].network == candidates[i - 1].network) candidates[i].rank = candidates[i - 1].rank + 1;
   }
   std::sort(candidates.begin(), candidates.end(), [](const Candidate& a, const Candidate& b) {
-    return std::tie(a.rank, a.silent_ms) > std::tie(b.rank, b.silent_ms);
+    return std::tie(a.rank, a.idle_ms) > std::tie(b.rank, b.idle_ms);
   });
   // Resets a few more than necessary, so that not every new connection triggers a full check.
   const size_t excess = candidates.size() > keep ? candidates.size() - keep + keep / 8 : 0;

@@ -65,6 +65,8 @@ class TcpPair {
     pollfd hung_up = {client_, POLLRDHUP, 0};
     return poll(&hung_up, 1, static_cast<int>(absl::ToInt64Milliseconds(limit))) == 1;
   }
+  void SendByte() { EXPECT_EQ(send(client_, "x", 1, MSG_NOSIGNAL), 1); }
+  void EndSending() { EXPECT_EQ(shutdown(client_, SHUT_WR), 0); }
   // Sends, and reads at the other end, until the connection is reset or the time is up.
   bool IsResetWhileItSends(size_t bytes, absl::Duration limit) {
     const std::string data(bytes, 'x');
@@ -153,6 +155,29 @@ TEST(ConnectionGuardTest, ResetsIdleConnectionsOfTheAddressWithMostConnections) 
   EXPECT_TRUE(pairs[1]->IsReset(kLong));
   EXPECT_FALSE(pairs.front()->IsReset()) << "it is the only connection of its address";
   EXPECT_FALSE(pairs.back()->IsReset()) << "it has been active most recently";
+}
+
+TEST(ConnectionGuardTest, ResetsClientsThatHaveLeftFirstAndClientsThatWaitForTheServerLast) {
+  TcpPair waiting;
+  waiting.SendByte();
+  absl::SleepFor(absl::Milliseconds(20));
+  const std::vector<TcpPair> idle(7);
+  absl::SleepFor(absl::Milliseconds(20));
+  TcpPair left;
+  left.EndSending();
+  ConnectionGuard guard(WithConnectionLimit(16));  // An address keeps 8 connections.
+  guard.Add(waiting.server());
+  guard.Add(left.server());
+  for (const TcpPair& pair : idle) guard.Add(pair.server());
+  EXPECT_TRUE(left.IsReset(kLong));
+
+  const TcpPair newest;
+  guard.Add(newest.server());
+  const auto is_reset = [](const TcpPair& pair) { return pair.IsReset(); };
+  const absl::Time end = absl::Now() + kLong;
+  while (absl::c_none_of(idle, is_reset) && absl::Now() < end) absl::SleepFor(absl::Milliseconds(1));
+  EXPECT_EQ(absl::c_count_if(idle, is_reset), 1);
+  EXPECT_FALSE(waiting.IsReset());
 }
 
 TEST(ConnectionGuardTest, HasCapacityAgainWhenConnectionsClose) {

@@ -201,7 +201,8 @@ TEST_F(MalformedTrafficTest, KeepsANewConnectionThatBeginsWithManyLargeRequests)
 class NonReadingClient {
  public:
   NonReadingClient(const Node& node, const KvClient::Credentials& credentials, int calls)
-      : stub_(kv::v1::KvService::NewStub(SmallWindowChannel(node.address(), credentials))) {
+      : channel_(SmallWindowChannel(node.address(), credentials)),
+        stub_(kv::v1::KvService::NewStub(channel_)) {
     for (int i = 0; i < calls; ++i) RequestPage();
   }
   ~NonReadingClient() {
@@ -221,6 +222,7 @@ class NonReadingClient {
     calls_.push_back(stub_->AsyncScan(contexts_.back().get(), request, &queue_));
     calls_.back()->ReadInitialMetadata(nullptr);
   }
+  bool IsConnecting() const { return channel_->GetState(false) == GRPC_CHANNEL_CONNECTING; }
   void CancelAll() {
     for (const auto& context : contexts_) context->TryCancel();
   }
@@ -246,6 +248,7 @@ class NonReadingClient {
         address, credentials != nullptr ? credentials : grpc::InsecureChannelCredentials(), arguments);
   }
 
+  const std::shared_ptr<grpc::Channel> channel_;
   const std::unique_ptr<kv::v1::KvService::Stub> stub_;
   grpc::CompletionQueue queue_;
   std::vector<std::unique_ptr<grpc::ClientContext>> contexts_;
@@ -320,11 +323,13 @@ class ResourceExhaustionTest : public ::testing::TestWithParam<Transport> {
     }
     for (const int connection : held) close(connection);
   }
+  // Shares its address with the honest client, so it stays within the connections that an address may keep.
   void LeaveResponsesUnread() {
     std::deque<std::unique_ptr<NonReadingClient>> readers;
     while (!over_) {
-      readers.push_back(std::make_unique<NonReadingClient>(*node_, reader_, 50));
-      if (readers.size() > 150) readers.pop_front();
+      if (readers.size() <= 150) readers.push_back(std::make_unique<NonReadingClient>(*node_, reader_, 50));
+      // The connection of a channel that is destroyed during its handshake can stay open.
+      if (readers.size() > 150 && !readers.front()->IsConnecting()) readers.pop_front();
       absl::SleepFor(absl::Milliseconds(10));
     }
   }
