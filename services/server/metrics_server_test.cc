@@ -1,5 +1,6 @@
 #include "services/server/metrics_server.h"
 
+#include <netinet/in.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -118,16 +119,15 @@ TEST(MetricsServerTest, WaitsForFreeDescriptorsWithoutSpinning) {
   const auto server = StartServer();
   rlimit before = {};
   ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &before), 0);
-  const int last = dup(STDERR_FILENO);
-  rlimit tight = before;
-  tight.rlim_cur = static_cast<rlim_t>(last) + 1;
-  ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &tight), 0);
-  close(last);
+  const int client = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  const rlimit none = {0, before.rlim_max};
+  ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &none), 0);
+  sockaddr_in address = {};
+  address.sin_family = AF_INET;
+  address.sin_port = htons(server->port());
+  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+  EXPECT_EQ(connect(client, reinterpret_cast<const sockaddr*>(&address), sizeof(address)), 0);
   const absl::Time deadline = absl::Now() + absl::Seconds(20);
-  // Takes the last descriptor, which a thread of an earlier test may use for a moment.
-  int client = -1;
-  while (client < 0 && absl::Now() < deadline) client = testing::ConnectToLoopback(server->port());
-  EXPECT_EQ(client, last);
   const int64_t enough = WaitsOfOtherThreads() + 3;
   while (WaitsOfOtherThreads() < enough && absl::Now() < deadline) absl::SleepFor(absl::Milliseconds(5));
   EXPECT_GE(WaitsOfOtherThreads(), enough);
