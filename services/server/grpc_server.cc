@@ -25,7 +25,7 @@
 namespace lamppost {
 namespace {
 
-// gRPC 1.51 has no later version. Clients that try v1 first fall back to this one after UNIMPLEMENTED.
+// Current gRPC also serves v1. With gRPC 1.51, clients that try v1 first fall back to this version.
 constexpr char kReflection[] = "grpc.reflection.v1alpha.ServerReflection";
 
 // Limits reflection to 15 concurrent streams. gRPC uses a thread for each of them, and one to accept the

@@ -176,9 +176,10 @@ TEST_F(Tls, UnauthenticatedCallersReachOnlyHealthAndReflection) {
     EXPECT_TRUE(end.clock.has_value()) << method;
   }
   EXPECT_OK(CallAny(anonymous->channel(), kReflection).status);
-  // Clients that try reflection v1 first fall back to v1alpha only after this code.
+  // Current gRPC also serves reflection v1. Otherwise, clients fall back to v1alpha only after UNIMPLEMENTED.
   const std::string reflection_v1 = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-  EXPECT_EQ(CallAny(anonymous->channel(), reflection_v1).status.code(), absl::StatusCode::kUnimplemented);
+  EXPECT_THAT(CallAny(anonymous->channel(), reflection_v1).status.code(),
+              ::testing::AnyOf(absl::StatusCode::kOk, absl::StatusCode::kUnimplemented));
 }
 
 TEST_F(Tls, EachRoleAllowsOnlyItsMethods) {
@@ -257,9 +258,9 @@ TEST_F(Tls, NodesRejectAPeerWithAnInvalidCertificate) {
     ASSERT_OK(node("C")->Launch());
     ASSERT_OK(cluster_->client("A")->Put("without", wrong->path()).status());
     ASSERT_OK(cluster_->WaitText("B", "without", wrong->path(), kPatience));
-    ASSERT_OK(WaitFor("A to log that it rejects C", kPatience, [&] {
-      return absl::StrContains(node("A")->Log(),
-                               wrong == &other ? "unable to get local issuer" : "certificate has expired");
+    const std::string why = wrong == &other ? "unable to get local issuer" : "certificate has expired";
+    ASSERT_OK(WaitFor("A to log that it rejects a call of C", kPatience, [&] {
+      return absl::StrContains(node("A")->Log(), "the certificate is rejected: " + why);
     }));
     // A also rejects C when A opens the connection.
     ASSERT_OK(WaitFor("A to report C as down", kPatience, [&] {
