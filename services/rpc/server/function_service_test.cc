@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "lamppost/rpc/v1/fault_service.grpc.pb.h"
+#include "services/rpc/server/codec.h"
 #include "services/rpc/server/testing/service_fixture.h"
 
 namespace lamppost::rpc {
