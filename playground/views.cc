@@ -6,6 +6,8 @@
 #include "nlohmann/json.hpp"
 #include "services/common/error.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/record_codec.h"
+#include "services/kv/core/testing/store_audit.h"
 
 namespace lamppost::playground {
 namespace {
@@ -109,10 +111,12 @@ Event MarkOf(const kv::Conflict& conflict, uint64_t counter) {
 }
 
 std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch& batch) {
+  const kv::Dictionary dictionary = kv::testing::DictionaryOf(batch);
+  kv::RecordDecoder decoder(&dictionary);
   std::map<uint64_t, std::vector<kv::KeyedVersion>> written;
   for (const kv::WriteBatch::Operation& operation : batch.operations()) {
     if (operation.space != kv::Space::kData || !operation.value) continue;
-    absl::StatusOr<kv::Version> version = kv::DecodeVersion(*operation.value);
+    absl::StatusOr<kv::Version> version = decoder.Decode(*operation.value);
     if (!version.ok() || version->arrival.way != kv::Arrival::Way::kWritten) continue;
     const uint64_t counter = version->timestamp.counter;
     written[counter].push_back({operation.key, *std::move(version)});
@@ -122,10 +126,11 @@ std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch
 
 std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* data, uint64_t unix_ms) {
   Json node = {{"unixMs", unix_ms}, {"entries", Json::array()}, {"conflicts", Json::array()}};
+  kv::RecordDecoder decoder(&replica.data_state().dictionary);
   std::vector<kv::Version> versions;
   for (; data->Valid(); data->Next()) {
     const std::string key(data->key());
-    absl::StatusOr<kv::Version> version = kv::DecodeVersion(data->value());
+    absl::StatusOr<kv::Version> version = decoder.Decode(data->value());
     if (!version.ok()) continue;
     if (!kv::IsSystemKey(key)) {
       if (!version->IsVisible(unix_ms)) version->value.reset();

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <cstring>
 #include <numeric>
 #include <utility>
 
@@ -74,9 +75,21 @@ Utf8Character FirstUtf8Character(absl::string_view text) {
   return {bytes, code_point};
 }
 
+namespace {
+
+// Whether the text begins with eight ASCII characters.
+bool StartsWithAsciiWord(absl::string_view text) {
+  uint64_t word = 0;
+  if (text.size() < sizeof(word)) return false;
+  std::memcpy(&word, text.data(), sizeof(word));
+  return (word & 0x8080808080808080) == 0;
+}
+
+}  // namespace
+
 bool IsUtf8(absl::string_view text) {
   while (!text.empty()) {
-    const size_t bytes = FirstUtf8Character(text).bytes;
+    const size_t bytes = StartsWithAsciiWord(text) ? sizeof(uint64_t) : FirstUtf8Character(text).bytes;
     if (bytes == 0) return false;
     text.remove_prefix(bytes);
   }

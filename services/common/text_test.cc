@@ -56,5 +56,25 @@ TEST(Utf8, AcceptsValidText) {
   EXPECT_TRUE(IsUtf8("a\0b"s));
 }
 
+// IsUtf8 skips eight ASCII bytes at once.
+TEST(Utf8, ChecksEachPositionOfALongAsciiText) {
+  for (size_t before = 0; before <= 17; ++before) {
+    for (size_t after = 0; after <= 17; ++after) {
+      const auto is_valid = [&](const char* middle) {
+        return IsUtf8(std::string(before, 'a') + middle + std::string(after, '\x7f'));
+      };
+      for (const char* good : {"", "\xc3\xa9", "\xf0\x9f\x92\xa1"})
+        ASSERT_TRUE(is_valid(good)) << before << " " << after;
+      for (const char* bad : {"\x80", "\xff", "\xc3", "\xf0\x9f\x92"})
+        ASSERT_FALSE(is_valid(bad)) << before << " " << after;
+    }
+  }
+}
+
+TEST(Utf8, IgnoresBytesBehindTheText) {
+  const std::string buffer = std::string(16, 'a') + "\xff";
+  for (size_t size = 0; size <= 16; ++size) EXPECT_TRUE(IsUtf8(absl::string_view(buffer).substr(0, size)));
+}
+
 }  // namespace
 }  // namespace lamppost

@@ -4,14 +4,6 @@
 
 namespace lamppost::kv {
 
-void PutVarint(uint64_t number, std::string* out) {
-  while (number >= 0x80) {
-    out->push_back(static_cast<char>(number | 0x80));
-    number >>= 7;
-  }
-  out->push_back(static_cast<char>(number));
-}
-
 void PutBigEndian64(uint64_t number, std::string* out) {
   char bytes[sizeof(number)];
   for (size_t i = sizeof(bytes); i > 0; --i, number >>= 8) bytes[i - 1] = static_cast<char>(number);
@@ -46,11 +38,13 @@ uint8_t Decoder::Byte() {
 
 uint64_t Decoder::Varint() {
   uint64_t number = 0;
-  for (int shift = 0; shift < 64; shift += 7) {
-    const uint8_t byte = Byte();
-    if (!ok_ || (shift == 63 && byte > 1)) break;
-    number |= uint64_t{byte & 0x7fu} << shift;
-    if (byte < 0x80) return number;
+  for (size_t i = 0; i < rest_.size(); ++i) {
+    const auto byte = static_cast<uint8_t>(rest_[i]);
+    if (i == 9 && byte > 1) break;  // More than 64 bits.
+    number |= uint64_t{byte & 0x7fu} << (7 * i);
+    if (byte >= 0x80) continue;
+    rest_.remove_prefix(i + 1);
+    return number;
   }
   Take(UINT64_MAX);  // Fails.
   return 0;
@@ -60,10 +54,6 @@ uint64_t Decoder::BigEndian64() {
   uint64_t number = 0;
   for (const char byte : Take(8)) number = number << 8 | static_cast<uint8_t>(byte);
   return number;
-}
-
-std::string Decoder::String() {
-  return std::string(Take(Varint()));
 }
 
 Origin Decoder::GetOrigin() {

@@ -11,7 +11,10 @@
 
 namespace lamppost::kv {
 
-void PutVarint(uint64_t number, std::string* out);
+inline void PutVarint(uint64_t number, std::string* out) {
+  for (; number >= 0x80; number >>= 7) out->push_back(static_cast<char>(number | 0x80));
+  out->push_back(static_cast<char>(number));
+}
 void PutBigEndian64(uint64_t number, std::string* out);
 void PutString(absl::string_view text, std::string* out);
 void PutOrigin(const Origin& origin, std::string* out);
@@ -25,7 +28,9 @@ class Decoder {
   uint8_t Byte();
   uint64_t Varint();
   uint64_t BigEndian64();
-  std::string String();
+  // The view points into the input.
+  absl::string_view StringView() { return Take(Varint()); }
+  std::string String() { return std::string(StringView()); }
   Origin GetOrigin();
   // Returns the number of items that follow, each of at least one byte. Never more than the remaining bytes.
   uint64_t Count();

@@ -12,11 +12,11 @@ namespace lamppost::kv {
 namespace {
 
 constexpr uint64_t kGarbageBytesMin = uint64_t{4} << 20;
-// Besides its value, a deleted key leaves index entries and deletion markers, over which scans have to skip.
+// Besides its value, a deleted key leaves deletion markers, over which scans have to skip.
 constexpr uint64_t kDeletionBytes = 256;
 // Between two checks, this many writes are all measured. The samples of further writes get rarer.
 constexpr uint64_t kMeasuredWrites = 256;
-constexpr uint64_t kWritesPerSampleMax = 32;
+constexpr uint64_t kWritesPerSampleMax = 256;
 constexpr int kPauseFactor = 9;
 // RocksDB compacts at most 25 files of 64 MiB at once, before it deletes the old files.
 constexpr uint64_t kCompactionBytesMax = uint64_t{2} << 30;
@@ -57,13 +57,17 @@ void Compactor::NoteWrite(const rocksdb::SliceParts& key, std::optional<size_t> 
   if (random_() % writes_per_sample != 0) return;
   std::string joined;
   rocksdb::PinnableSlice old;
-  if (!db_->Get({}, db_->DefaultColumnFamily(), rocksdb::Slice(key, &joined), &old).ok()) return;
+  const rocksdb::Status status = db_->Get({}, db_->DefaultColumnFamily(), rocksdb::Slice(key, &joined), &old);
+  if (status.IsNotFound() && value_bytes)
+    uncommitted_new_bytes_ += writes_per_sample * (kDeletionBytes + *value_bytes);
+  if (!status.ok()) return;
   // Larger writes trigger RocksDB's own compactions soon enough.
   if (old.size() > 2 * value_bytes.value_or(0)) uncommitted_bytes_ += writes_per_sample * old.size();
 }
 
 void Compactor::NoteCommit() {
   garbage_bytes_ += std::exchange(uncommitted_bytes_, 0);
+  new_bytes_ += std::exchange(uncommitted_new_bytes_, 0);
 }
 
 bool Compactor::Sleep(absl::Duration duration) {
@@ -100,12 +104,18 @@ void Compactor::CompactAll() {
 
 // Ignores errors, because the next commit reports them.
 void Compactor::Run() {
-  uint64_t previous_bytes = 0;  // The garbage at the previous check.
-  uint64_t flushed_bytes = 0;   // The garbage at the latest flush.
+  uint64_t previous_bytes = 0;   // The garbage at the previous check.
+  uint64_t flushed_bytes = 0;    // The garbage at the latest flush.
+  uint64_t postponed_bytes = 0;  // Garbage that came together with new keys.
   absl::Duration worked;
   while (Sleep(std::max(interval_, kPauseFactor * worked))) {
     const absl::Time began = absl::Now();
     writes_ = 0;
+    const uint64_t growth_bytes = garbage_bytes_ - previous_bytes;
+    const uint64_t offset_bytes = std::min(growth_bytes, 2 * new_bytes_.exchange(0));
+    garbage_bytes_ -= offset_bytes;
+    postponed_bytes += offset_bytes;
+    if (growth_bytes == 0) garbage_bytes_ += std::exchange(postponed_bytes, 0);
     const uint64_t bytes = garbage_bytes_;
     const bool is_growing = bytes != std::exchange(previous_bytes, bytes);
     if (bytes >= kGarbageBytesMin && ShouldCompact(bytes)) {

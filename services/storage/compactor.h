@@ -26,6 +26,9 @@ namespace lamppost::kv {
 //   a quarter of the tables or more  Compacts the whole store. So the work is proportional to the deletions.
 //   less, and it has stopped growing Flushes the memtable. RocksDB then compacts dense runs of deletions.
 //
+// New keys make RocksDB compact by itself. So garbage that comes with a steady flow of new keys, such as
+// expired sessions, counts only once that flow ends.
+//
 // Ignores less than 4 MiB, and works at most a tenth of the time. Has a thread of its own.
 class Compactor {
  public:
@@ -51,9 +54,11 @@ class Compactor {
   rocksdb::DB* const db_;
   const std::string directory_;
   const absl::Duration interval_;
-  std::minstd_rand random_;          // Committing thread only.
-  uint64_t uncommitted_bytes_ = 0;   // Committing thread only.
-  std::atomic<uint64_t> writes_{0};  // Since the latest check.
+  std::minstd_rand random_;             // Committing thread only.
+  uint64_t uncommitted_bytes_ = 0;      // Committing thread only.
+  uint64_t uncommitted_new_bytes_ = 0;  // Committing thread only.
+  std::atomic<uint64_t> new_bytes_{0};  // Of new keys, since the latest check.
+  std::atomic<uint64_t> writes_{0};     // Since the latest check.
   std::atomic<uint64_t> garbage_bytes_{0};
   absl::Mutex mutex_;
   bool stopped_ ABSL_GUARDED_BY(mutex_) = false;

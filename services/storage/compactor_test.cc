@@ -1,9 +1,11 @@
 // The disk space of deleted data comes back without further writes.
+#include <algorithm>
 #include <filesystem>
 #include <memory>
 #include <optional>
 #include <random>
 #include <string>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
@@ -17,10 +19,12 @@ class CompactorTest : public ::testing::Test {
  protected:
   static constexpr size_t kLargeBytes = 64 << 10;
 
-  void SetUp() override {
+  void SetUp() override { Reopen(); }
+  void Reopen(uint64_t memtable_bytes = 8 << 20, uint64_t interval_ms = 10) {
+    storage_.reset();
     RocksDbOptions options;
-    options.memtable_bytes = 8 << 20;
-    options.garbage_check_interval_ms = 10;
+    options.memtable_bytes = memtable_bytes;
+    options.garbage_check_interval_ms = interval_ms;
     storage_ = RocksDbStorage::Open(directory_, options).value();
   }
   void TearDown() override {
@@ -82,6 +86,32 @@ TEST_F(CompactorTest, RemovesTheMarkersOfManySmallDeletions) {
   Write("small", 30'000, 20);
   Write("small", 30'000, std::nullopt);
   EXPECT_TRUE(ShrinksTo(4096)) << FileBytes();
+}
+
+// The deletions alone would exceed the compactor's threshold. All writes fit into the memtable, so only the
+// compactor could create a table.
+TEST_F(CompactorTest, WaitsForTheEndOfASteadyFlowOfNewAndDeletedKeys) {
+  constexpr int kKeysPerBatch = 50;
+  constexpr int kIntervalMs = 200;
+  Reopen(/*memtable_bytes=*/64 << 20, kIntervalMs);
+  absl::Time committed = absl::Now();
+  bool was_steady = true;
+  for (int first = 0; first < 50'000; first += kKeysPerBatch) {
+    WriteBatch batch;
+    for (int i = first; i < first + kKeysPerBatch; ++i) {
+      batch.Put(Space::kData, absl::StrCat("session", i + kKeysPerBatch), "value");
+      batch.Remove(Space::kData, absl::StrCat("session", i));
+    }
+    absl::SleepFor(absl::Milliseconds(1));
+    ASSERT_TRUE(storage_->Commit(batch, Durability::kInterval).ok());
+    const absl::Time previous = std::exchange(committed, absl::Now());
+    was_steady &= committed - previous < absl::Milliseconds(kIntervalMs / 2);
+  }
+  const bool has_table = std::any_of(std::filesystem::directory_iterator(directory_), {},
+                                     [](const auto& file) { return file.path().extension() == ".sst"; });
+  was_steady &= absl::Now() - committed < absl::Milliseconds(kIntervalMs / 2);
+  EXPECT_FALSE(was_steady && has_table);
+  EXPECT_TRUE(ShrinksTo(64 << 10)) << FileBytes();
 }
 
 }  // namespace

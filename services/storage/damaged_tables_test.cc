@@ -55,7 +55,7 @@ class DamagedTablesTest : public ::testing::Test {
     for (int i = 0; i < 100; ++i) {
       const std::string key = absl::StrFormat("%c%02d", part, i);
       Put(Space::kData, key, RandomBytes(1000, i));
-      Put(Space::kIndex, key, "");
+      Put(Space::kLog, key, "");
     }
     Put(Space::kMeta, absl::StrFormat("identity-%c", part), "of a table");
     Open();
@@ -161,17 +161,17 @@ TEST_F(DamagedTablesTest, KeepsTheOtherDataWhenATableIsSetAside) {
   EXPECT_EQ(**storage_->Get(Space::kData, "b50"), RandomBytes(1000, 50));
   EXPECT_EQ(**storage_->Get(Space::kData, "in the log"), "1");
   EXPECT_FALSE(storage_->Get(Space::kData, "a50")->has_value());
-  EXPECT_EQ(CountOf(Space::kIndex), 100);
+  EXPECT_EQ(CountOf(Space::kLog), 100);
 
   ASSERT_TRUE(storage_->PrepareSalvage().ok());
-  EXPECT_EQ(CountOf(Space::kIndex), 0);
+  EXPECT_EQ(CountOf(Space::kLog), 0);
   EXPECT_EQ(**storage_->Get(Space::kMeta, "identity-a"), "of a table");
-  Put(Space::kIndex, "b50", "");
+  Put(Space::kLog, "b50", "");
   WriteBatch batch;
-  batch.Remove(Space::kIndex, "b50");
+  batch.Remove(Space::kLog, "b50");
   ASSERT_TRUE(storage_->Commit(batch, Durability::kSync).ok());
   Open();
-  EXPECT_EQ(CountOf(Space::kIndex), 0);
+  EXPECT_EQ(CountOf(Space::kLog), 0);
   ASSERT_TRUE(UnmarkSalvage(directory_).ok());
   EXPECT_FALSE(IsSalvageMarked(directory_));
 }

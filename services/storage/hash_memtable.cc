@@ -5,13 +5,16 @@
 #include <xxhash.h>
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
 #include <iterator>
+#include <map>
 #include <memory>
 #include <new>
+#include <optional>
 #include <random>
 #include <utility>
 #include <vector>
@@ -48,11 +51,17 @@ rocksdb::Slice UserKeyOf(const rocksdb::Slice& internal_key) {
   return rocksdb::Slice(internal_key.data(), internal_key.size() - kTagBytes);
 }
 
+// The entries are partitioned by the first byte of their keys.
+constexpr int kPartitions = 256;
+int PartitionOf(const rocksdb::Slice& user_key) {
+  return user_key.empty() ? 0 : static_cast<uint8_t>(user_key[0]);
+}
+
 // Header of each entry. Entries never move, and only `next` changes.
 struct Entry {
   std::atomic<Entry*> next;  // The latest entry of another key in the bucket.
   Entry* older;              // The previous version of the same key.
-  Entry* before;             // The entry that was inserted before this one.
+  Entry* before;             // The entry of the partition that was inserted before this one.
   uint64_t hash;             // Of the user key.
 
   const char* encoded() const { return reinterpret_cast<const char*>(this + 1); }
@@ -117,8 +126,7 @@ class HashMemTable : public rocksdb::MemTableRep {
         comparator_(comparator),
         mask_(buckets - 1),
         seed_(seed),
-        buckets_(new std::atomic<Entry*>[buckets]()),
-        sorted_(comparator) {}
+        buckets_(new std::atomic<Entry*>[buckets]()) {}
 
   rocksdb::KeyHandle Allocate(size_t bytes, char** encoded) override {
     char* const memory = memory_.Allocate(sizeof(Entry) + bytes);
@@ -143,10 +151,11 @@ class HashMemTable : public rocksdb::MemTableRep {
     if (same == nullptr) link = bucket;  // A new key goes to the front.
     const std::atomic<Entry*>& rest = same == nullptr ? *bucket : same->next;
     entry->older = same;
-    entry->before = latest_.load(std::memory_order_relaxed);
+    std::atomic<Entry*>& latest = latest_[PartitionOf(user_key)];
+    entry->before = latest.load(std::memory_order_relaxed);
     entry->next.store(rest.load(std::memory_order_relaxed), std::memory_order_relaxed);
     link->store(entry, std::memory_order_release);
-    latest_.store(entry, std::memory_order_release);
+    latest.store(entry, std::memory_order_release);
     entries_.store(entries_.load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);
   }
 
@@ -163,24 +172,21 @@ class HashMemTable : public rocksdb::MemTableRep {
            entries_.load(std::memory_order_relaxed) * sizeof(const char*);
   }
 
-  // Returns the entries in order, as RocksDB needs them for scans and for the flush. Later entries are not
-  // included, because the reader may not see their sequence numbers.
+  // Returns the entries in order, as RocksDB needs them for scans and for the flush. Later entries may be
+  // missing, because the reader may not see their sequence numbers.
   //
   // RocksDB destroys an iterator in an arena without freeing it, and its arena is not public. So each
   // iterator gets a small frame from this class, which is reused after its destruction.
   MemTableRep::Iterator* GetIterator(rocksdb::Arena* arena) override {
-    absl::MutexLock lock(&order_mutex_);
-    SortAddedEntries();
-    auto iterator = std::make_unique<SortedRuns::Iterator>(sorted_);
+    auto iterator = std::make_unique<OrderedIterator>(this);
     if (arena == nullptr) return iterator.release();
     Frame* const frame = TakeFrame();
     return new (static_cast<void*>(frame->place)) FramedIterator({this, frame}, std::move(iterator));
   }
 
-  // MemTableRep::Get asks for this iterator to read the versions of one key, and does not free it (as of
-  // RocksDB 7.8). It reads one key at a time on each thread, so one iterator per thread suffices. If a later
-  // RocksDB deletes it, the delete frees nothing. Other callers would need a prefix extractor, which this
-  // store does not have.
+  // The default MemTableRep::Get reads the versions of one key with this iterator. An own Get is impossible,
+  // because its argument has no public definition. The header does not say who frees the iterator, and
+  // RocksDB 7.8 to 11 never do. So each thread reuses one place, and a delete would free nothing.
   MemTableRep::Iterator* GetDynamicPrefixIterator(rocksdb::Arena* arena) override {
     if (arena != nullptr) return GetIterator(arena);
     alignas(VersionIterator) thread_local char place[sizeof(VersionIterator)];
@@ -218,6 +224,73 @@ class HashMemTable : public rocksdb::MemTableRep {
    private:
     const HashMemTable& table_;
     const Entry* entry_ = nullptr;
+  };
+
+  // Iterates over all entries. Sorts a partition only when it gets there.
+  class OrderedIterator : public MemTableRep::Iterator {
+   public:
+    explicit OrderedIterator(HashMemTable* table) : table_(*table) {}
+
+    bool Valid() const override { return entries_ && entries_->Valid(); }
+    const char* key() const override { return entries_->key(); }
+    void Next() override {
+      entries_->Next();
+      SkipForward();
+    }
+    void Prev() override {
+      entries_->Prev();
+      SkipBackward();
+    }
+    void Seek(const rocksdb::Slice& internal_key, const char* memtable_key) override {
+      if (Open(PartitionOf(UserKeyOf(internal_key)))) entries_->Seek(internal_key, memtable_key);
+      SkipForward();
+    }
+    void SeekForPrev(const rocksdb::Slice& internal_key, const char* memtable_key) override {
+      if (Open(PartitionOf(UserKeyOf(internal_key)))) entries_->SeekForPrev(internal_key, memtable_key);
+      SkipBackward();
+    }
+    void SeekToFirst() override {
+      if (Open(0)) entries_->SeekToFirst();
+      SkipForward();
+    }
+    void SeekToLast() override {
+      if (Open(kPartitions - 1)) entries_->SeekToLast();
+      SkipBackward();
+    }
+
+   private:
+    // Returns false if the partition is empty.
+    bool Open(int partition) {
+      if (partition == partition_ && entries_) return true;
+      partition_ = partition;
+      entries_.reset();
+      if (table_.latest_[partition].load(std::memory_order_acquire) == nullptr) return false;
+      entries_.emplace(table_.SortedEntries(partition));
+      return true;
+    }
+    void SkipForward() {
+      while (!Valid() && partition_ + 1 < kPartitions) {
+        if (Open(partition_ + 1)) entries_->SeekToFirst();
+      }
+    }
+    void SkipBackward() {
+      while (!Valid() && partition_ > 0) {
+        if (Open(partition_ - 1)) entries_->SeekToLast();
+      }
+    }
+
+    HashMemTable& table_;
+    int partition_ = 0;
+    std::optional<SortedRuns::Iterator> entries_;  // Of that partition, unless it is empty.
+  };
+
+  // The entries of a partition, up to `latest`. Its own lock lets other scans pass a long sort.
+  struct Sorted {
+    explicit Sorted(const KeyComparator& comparator) : runs(comparator) {}
+
+    absl::Mutex mutex;
+    SortedRuns runs ABSL_GUARDED_BY(mutex);
+    const Entry* latest ABSL_GUARDED_BY(mutex) = nullptr;
   };
 
   struct Frame;
@@ -280,17 +353,25 @@ class HashMemTable : public rocksdb::MemTableRep {
     return entry;
   }
 
-  void SortAddedEntries() ABSL_EXCLUSIVE_LOCKS_REQUIRED(order_mutex_) {
-    const Entry* const latest = latest_.load(std::memory_order_acquire);
-    std::vector<const char*> added;
-    for (const Entry* entry = latest; entry != latest_sorted_; entry = entry->before) {
-      added.push_back(entry->encoded());
-    }
-    latest_sorted_ = latest;
-    sorted_.Add(std::move(added));
+  Sorted& SortedOf(int partition) ABSL_LOCKS_EXCLUDED(mutex_) {
+    absl::MutexLock lock(&mutex_);
+    return sorted_.try_emplace(partition, comparator_).first->second;
   }
 
-  Frame* TakeFrame() ABSL_EXCLUSIVE_LOCKS_REQUIRED(order_mutex_) {
+  SortedRuns SortedEntries(int partition) {
+    Sorted& sorted = SortedOf(partition);
+    absl::MutexLock lock(&sorted.mutex);
+    const Entry* const latest = latest_[partition].load(std::memory_order_acquire);
+    std::vector<const char*> added;
+    for (const Entry* entry = latest; entry != sorted.latest; entry = entry->before)
+      added.push_back(entry->encoded());
+    sorted.latest = latest;
+    sorted.runs.Add(std::move(added));
+    return sorted.runs;
+  }
+
+  Frame* TakeFrame() ABSL_LOCKS_EXCLUDED(mutex_) {
+    absl::MutexLock lock(&mutex_);
     if (free_frames_.empty()) {
       frames_.push_back(std::make_unique<Frame>());
       return frames_.back().get();
@@ -300,8 +381,8 @@ class HashMemTable : public rocksdb::MemTableRep {
     return frame;
   }
 
-  void ReturnFrame(Frame* frame) ABSL_LOCKS_EXCLUDED(order_mutex_) {
-    absl::MutexLock lock(&order_mutex_);
+  void ReturnFrame(Frame* frame) ABSL_LOCKS_EXCLUDED(mutex_) {
+    absl::MutexLock lock(&mutex_);
     free_frames_.push_back(frame);
   }
 
@@ -310,15 +391,13 @@ class HashMemTable : public rocksdb::MemTableRep {
   const uint64_t mask_;
   const uint64_t seed_;
   const std::unique_ptr<std::atomic<Entry*>[]> buckets_;
-  std::atomic<Entry*> latest_{nullptr};  // The end of the chain of all entries.
+  std::array<std::atomic<Entry*>, kPartitions> latest_ = {};  // The end of each partition's chain of entries.
   std::atomic<size_t> entries_{0};
 
-  absl::Mutex order_mutex_;
-  SortedRuns sorted_ ABSL_GUARDED_BY(order_mutex_);
-  const Entry* latest_sorted_ ABSL_GUARDED_BY(order_mutex_) = nullptr;
-  std::vector<std::unique_ptr<Frame>> frames_
-      ABSL_GUARDED_BY(order_mutex_);  // As many as were in use at once.
-  std::vector<Frame*> free_frames_ ABSL_GUARDED_BY(order_mutex_);
+  absl::Mutex mutex_;
+  std::map<int, Sorted> sorted_ ABSL_GUARDED_BY(mutex_);                // By partition.
+  std::vector<std::unique_ptr<Frame>> frames_ ABSL_GUARDED_BY(mutex_);  // As many as were in use at once.
+  std::vector<Frame*> free_frames_ ABSL_GUARDED_BY(mutex_);
 };
 
 class HashMemTableFactory : public rocksdb::MemTableRepFactory {
@@ -343,7 +422,7 @@ class HashMemTableFactory : public rocksdb::MemTableRepFactory {
 }  // namespace
 
 std::shared_ptr<rocksdb::MemTableRepFactory> NewHashMemTableFactory(size_t memtable_bytes) {
-  // One bucket per 256 bytes, the typical size of a small write with its index entries.
+  // One bucket per 256 bytes, the typical size of a small write.
   constexpr size_t kBytesPerBucket = 256;
   return std::make_shared<HashMemTableFactory>(
       absl::bit_ceil(std::max<size_t>(memtable_bytes / kBytesPerBucket, 64)));

@@ -1,10 +1,12 @@
 // A RocksDB memtable for many writes and point reads in random order and few scans. Compared with RocksDB's
-// default, it halves the processor time of a write (tests/bench/commit).
+// default, it halves the processor time of a bulk write (docs/benchmarks.md).
 //
 // RocksDB's skip list keeps entries sorted at all times. Each insert follows some twenty pointers to uncached
 // memory. This memtable inserts into a hash table with one or two cache misses and sorts on demand, so most
 // writes are sorted only once, when the memtable is flushed. RocksDB's own hash memtables copy the whole
 // table for each scan, and its vector memtable does so for each read.
+//
+// The keys of each first byte are sorted separately, so a scan of the log or an index does not sort the data.
 #ifndef LAMPPOST_SERVICES_STORAGE_HASH_MEMTABLE_H_
 #define LAMPPOST_SERVICES_STORAGE_HASH_MEMTABLE_H_
 

@@ -163,7 +163,8 @@ rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& o
   // Compacts a table with a long run of deletions at once, because each scan would have to skip over the run.
   db.table_properties_collector_factories.push_back(rocksdb::NewCompactOnDeletionCollectorFactory(
       /*sliding_window_size=*/16384, /*deletion_trigger=*/15000));
-  db.compression = BestCompression();
+  // The tables of a flush are soon compacted, so compressing them would only cost time.
+  db.compression_per_level = {rocksdb::kNoCompression, BestCompression()};
   db.max_background_jobs = 2;
   db.max_open_files = std::min(options.open_files_max, static_cast<int>(DescriptorsMax() / 8));
   db.bytes_per_sync = uint64_t{1} << 20;  // Avoids one large burst of writes at the end of a flush.
@@ -264,6 +265,10 @@ class RocksDbStorage::DbSnapshot : public StoreReader {
   absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override {
     return storage_->GetWith(Reading(snapshot_), space, key);
   }
+  void GetMany(Space space, absl::Span<const absl::string_view> keys, size_t bytes_max,
+               OnRead on_read) const override {
+    storage_->GetManyWith(Reading(snapshot_), space, keys, bytes_max, on_read);
+  }
   std::unique_ptr<Cursor> Scan(Space space, absl::string_view start, absl::string_view end) const override {
     return std::make_unique<DbCursor>(storage_, snapshot_, space, start, end);
   }
@@ -327,6 +332,34 @@ absl::StatusOr<std::optional<std::string>> RocksDbStorage::GetWith(const rocksdb
   return std::optional<std::string>(std::move(value));
 }
 
+void RocksDbStorage::GetMany(Space space, absl::Span<const absl::string_view> keys, size_t bytes_max,
+                             OnRead on_read) const {
+  GetManyWith(Reading(nullptr), space, keys, bytes_max, on_read);
+}
+
+void RocksDbStorage::GetManyWith(rocksdb::ReadOptions options, Space space,
+                                 absl::Span<const absl::string_view> keys, size_t bytes_max,
+                                 OnRead on_read) const {
+  std::string joined;
+  for (const absl::string_view key : keys)
+    joined.append(1, static_cast<char>(space)).append(key.data(), key.size());
+  std::vector<rocksdb::Slice> slices;
+  slices.reserve(keys.size());
+  for (const char* next = joined.data(); const absl::string_view key : keys) {
+    slices.emplace_back(next, 1 + key.size());
+    next += 1 + key.size();
+  }
+  std::vector<rocksdb::PinnableSlice> values(keys.size());
+  std::vector<rocksdb::Status> statuses(keys.size());
+  options.value_size_soft_limit = bytes_max;
+  db_->MultiGet(options, db_->DefaultColumnFamily(), keys.size(), slices.data(), values.data(),
+                statuses.data());
+  for (size_t i = 0; i < keys.size(); ++i) {
+    if (statuses[i].ok()) on_read(i, values[i].ToString());
+    if (statuses[i].IsNotFound()) on_read(i, std::nullopt);
+  }
+}
+
 std::unique_ptr<Cursor> RocksDbStorage::Scan(Space space, absl::string_view start,
                                              absl::string_view end) const {
   return std::make_unique<DbCursor>(this, nullptr, space, start, end);
@@ -357,7 +390,7 @@ absl::Status RocksDbStorage::Commit(const WriteBatch& batch, Durability durabili
     if (operation.value) {
       const rocksdb::Slice value = ToSlice(*operation.value);
       status = write_batch_.Put(key_parts, rocksdb::SliceParts(&value, 1));
-    } else if (operation.space == Space::kIndex) {
+    } else if (IsPutOnce(operation.space)) {
       // Works only for keys that were put once. RocksDB drops the key and its deletion as soon as they meet
       // in a compaction, not only at the last level.
       status = write_batch_.SingleDelete(key_parts);
@@ -464,7 +497,7 @@ absl::StatusOr<TablesReport> RocksDbStorage::CheckTables(Pace* pace) const {
 // twice now, and a single deletion removes only one of the two.
 absl::Status RocksDbStorage::PrepareSalvage() {
   rocksdb::WriteBatch batch;
-  for (const Space space : {Space::kIndex, Space::kTombstones, Space::kExpiries}) {
+  for (const Space space : {Space::kLog, Space::kTombstones, Space::kExpiries}) {
     batch.DeleteRange(DbKey(space, ""), DbEnd(space));
   }
   for (const auto& [key, value] : ReadLostTables(directory_, DbKey(Space::kMeta, ""))) {

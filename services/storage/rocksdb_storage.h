@@ -153,6 +153,8 @@ class RocksDbStorage : public Storage {
   RocksDbStorage& operator=(const RocksDbStorage&) = delete;
 
   absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override;
+  void GetMany(Space space, absl::Span<const absl::string_view> keys, size_t bytes_max,
+               OnRead on_read) const override;
   std::unique_ptr<Cursor> Scan(Space space, absl::string_view start, absl::string_view end) const override;
   std::unique_ptr<Cursor> ScanReverse(Space space, absl::string_view start,
                                       absl::string_view end) const override;
@@ -186,6 +188,8 @@ class RocksDbStorage : public Storage {
 
   absl::StatusOr<std::optional<std::string>> GetWith(const rocksdb::ReadOptions& options, Space space,
                                                      absl::string_view key) const;
+  void GetManyWith(rocksdb::ReadOptions options, Space space, absl::Span<const absl::string_view> keys,
+                   size_t bytes_max, OnRead on_read) const;
   absl::Status CheckWritable() const;
   // Translates the result of a write. After an error, the store rejects all further writes.
   absl::Status FinishWrite(const rocksdb::Status& status);

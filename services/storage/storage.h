@@ -10,9 +10,11 @@
 #include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "absl/types/span.h"
 
 namespace lamppost::kv {
 
@@ -26,7 +28,7 @@ namespace lamppost::kv {
 enum class Space : char {
   kMeta = 'm',        // Format version, identity and state of the node.
   kData = 'd',        // key -> version.
-  kIndex = 'i',       // (origin, counter, key) of the versions in kData. See WriteBatch.
+  kLog = 'l',         // The keys of recent writes, by origin and counter.
   kRequests = 'r',    // Recent request ids and their results.
   kTombstones = 't',  // (counter, key) of the tombstones in kData.
   kExpiries = 'e',    // (node id of the origin, expiry, key) of the versions in kData that expire.
@@ -53,6 +55,18 @@ class StoreReader {
   // Returns the value of the key, or nothing. DATA_LOSS if the value is damaged; damaged data is never
   // returned.
   virtual absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const = 0;
+  // Reads several keys, which may be faster than one Get each. Calls `on_read` with a key's index and its
+  // value or nothing, in any order. Skips damaged keys, and further ones once it has read about bytes_max.
+  using OnRead = absl::FunctionRef<void(size_t index, std::optional<std::string> value)>;
+  virtual void GetMany(Space space, absl::Span<const absl::string_view> keys, size_t bytes_max,
+                       OnRead on_read) const {
+    for (size_t i = 0, bytes = 0; i < keys.size() && bytes <= bytes_max; ++i) {
+      absl::StatusOr<std::optional<std::string>> value = Get(space, keys[i]);
+      if (!value.ok()) continue;
+      bytes += *value ? (*value)->size() : 0;
+      on_read(i, *std::move(value));
+    }
+  }
   // Returns the keys in [start, end) in ascending order. An empty end is no bound.
   virtual std::unique_ptr<Cursor> Scan(Space space, absl::string_view start, absl::string_view end) const = 0;
   // As Scan, in descending order.
@@ -66,10 +80,13 @@ class Store : public StoreReader {
   virtual std::unique_ptr<StoreReader> Snapshot() const = 0;
 };
 
-// Writes that take effect atomically and in order.
-//
-// In kIndex, put a key only while it is absent, and remove it only while it is present. Then a store may
-// discard a put together with the removal that follows it.
+// Whether a batch may put a key of the space only while it is absent, and remove it only while it is present.
+// A store may then discard a put together with the removal that follows it.
+inline bool IsPutOnce(Space space) {
+  return space == Space::kLog || space == Space::kTombstones || space == Space::kExpiries;
+}
+
+// Writes that take effect atomically and in order. See IsPutOnce.
 class WriteBatch {
  public:
   struct Operation {
@@ -86,6 +103,8 @@ class WriteBatch {
     bytes_ += key.size();
     operations_.push_back({space, std::move(key), std::nullopt});
   }
+  // Makes room for this many further operations.
+  void Reserve(size_t count) { operations_.reserve(operations_.size() + count + kUsualOperations); }
   void Clear() {
     operations_.clear();
     bytes_ = 0;
@@ -97,6 +116,8 @@ class WriteBatch {
   const std::vector<Operation>& operations() const { return operations_; }
 
  private:
+  static constexpr size_t kUsualOperations = 8;  // Such as the state.
+
   std::vector<Operation> operations_;
   size_t bytes_ = 0;
 };

@@ -147,21 +147,42 @@ TEST_P(StorageContractTest, OperationsOfABatchApplyInOrder) {
 }
 
 TEST_P(StorageContractTest, KeepsSpacesSeparate) {
-  const std::vector<Space> spaces = {Space::kMeta, Space::kData, Space::kIndex, Space::kRequests};
+  const std::vector<Space> spaces = {Space::kMeta, Space::kData, Space::kLog, Space::kRequests};
   for (const Space space : spaces) Put(space, "x", std::string(1, static_cast<char>(space)));
   Put(Space::kData, "\xff\xff", "last");
   for (const Space space : spaces) EXPECT_EQ(Get(space, "x"), std::string(1, static_cast<char>(space)));
   EXPECT_EQ(Scan(*storage_, Space::kData), (KeysAndValues{{"x", "d"}, {"\xff\xff", "last"}}));
-  EXPECT_EQ(Scan(*storage_, Space::kIndex), (KeysAndValues{{"x", "i"}}));
+  EXPECT_EQ(Scan(*storage_, Space::kLog), (KeysAndValues{{"x", "l"}}));
   Remove(Space::kData, "x");
-  EXPECT_EQ(Get(Space::kIndex, "x"), "i");
+  EXPECT_EQ(Get(Space::kLog, "x"), "l");
 }
 
-// Index keys are put once and removed once. No removed key comes back, and a snapshot keeps its own keys.
-TEST_P(StorageContractTest, AddsAndRemovesManyIndexKeys) {
+// Two versions of a key can have the same entry in an index.
+TEST_P(StorageContractTest, RemovesAndPutsAKeyAgainInOneBatch) {
+  for (const Space space : {Space::kLog, Space::kTombstones, Space::kExpiries}) {
+    Put(space, "x", "1");
+    WriteBatch batch;
+    batch.Remove(space, "x");
+    batch.Put(space, "x", "2");
+    batch.Put(space, "y", "3");
+    batch.Remove(space, "y");
+    Commit(batch);
+    EXPECT_EQ(Scan(*storage_, space), (KeysAndValues{{"x", "2"}}));
+    Remove(space, "x");
+    if (GetParam() != Kind::kMemory) {
+      storage_.reset();
+      Open();
+    }
+    EXPECT_EQ(Scan(*storage_, space), KeysAndValues());
+  }
+}
+
+// Keys of the log are put once and removed once. No removed key comes back, and a snapshot keeps its own
+// keys.
+TEST_P(StorageContractTest, AddsAndRemovesManyLogKeys) {
   const auto key = [](int i) { return absl::StrCat("k", 100000 + i, std::string(80, '-')); };
   const auto expect_window = [&](const StoreReader& reader, int end) {
-    const KeysAndValues found = Scan(reader, Space::kIndex);
+    const KeysAndValues found = Scan(reader, Space::kLog);
     ASSERT_EQ(found.size(), 50u);
     EXPECT_EQ(found.front().first, key(end - 50));
     EXPECT_EQ(found.back().first, key(end - 1));
@@ -169,8 +190,8 @@ TEST_P(StorageContractTest, AddsAndRemovesManyIndexKeys) {
   std::unique_ptr<StoreReader> snapshot;
   for (int i = 0; i < 10000; ++i) {
     WriteBatch batch;
-    if (i >= 50) batch.Remove(Space::kIndex, key(i - 50));
-    batch.Put(Space::kIndex, key(i), "");
+    if (i >= 50) batch.Remove(Space::kLog, key(i - 50));
+    batch.Put(Space::kLog, key(i), "");
     batch.Put(Space::kData, "counter", absl::StrCat(i));
     Commit(batch);
     if (i == 5000) snapshot = storage_->Snapshot();
@@ -209,7 +230,7 @@ TEST_P(StorageContractTest, ReverseScansReturnTheSameRangeInDescendingOrder) {
 
 TEST_P(StorageContractTest, ReverseScansStayInTheirSpaceAndOrderKeysByBytes) {
   using std::string_literals::operator""s;
-  for (const Space space : {Space::kMeta, Space::kIndex, Space::kRequests}) Put(space, "x", "other");
+  for (const Space space : {Space::kMeta, Space::kLog, Space::kRequests}) Put(space, "x", "other");
   for (const std::string& key : {"\0"s, "a\0"s, "a"s, "\xff\xff"s}) Put(Space::kData, key, "v");
   EXPECT_EQ(ScanReverse(*storage_, Space::kData),
             (KeysAndValues{{"\xff\xff", "v"}, {"a\0"s, "v"}, {"a", "v"}, {"\0"s, "v"}}));

@@ -1,9 +1,14 @@
+#include <algorithm>
 #include <memory>
 #include <utility>
 
 #include "lamppost/kv/v1/kv_service.pb.h"
+#include "lamppost/kv/v1/replication_service.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
+#include "services/kv/core/session_floors.h"
+#include "services/kv/core/write_log.h"
 #include "services/kv/server/sync_codec.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/kv/snapshot/testing/sample.h"
@@ -13,6 +18,7 @@
 #include "tests/fuzz/replica_steps.h"
 #include "tests/fuzz/seeds.h"
 #include "tests/fuzz/stored_changes.h"
+#include "tests/fuzz/sync_input.h"
 
 namespace lamppost::fuzz {
 namespace {
@@ -32,21 +38,29 @@ kv::Value Text(std::string bytes) {
   return {kv::Value::Kind::kText, std::move(bytes)};
 }
 
-template <typename Message, typename Sent>
-std::string Wire(const Sent& sent) {
+// Returns the message without its checksum, which the targets append.
+template <typename Message>
+Message FieldsOf(const std::string& bytes) {
   Message message;
-  kv::ToProto(sent, &message);
-  return message.SerializeAsString();
+  FUZZ_CHECK(message.ParseFromString(bytes), "cannot parse an encoded message");
+  message.clear_checksum();
+  return message;
+}
+std::string Wire(const kv::SyncMessage& message) {
+  return FieldsOf<v1::SyncRequest>(EncodeMessage(message)).SerializeAsString();
+}
+std::string Wire(const kv::SyncAnswer& answer) {
+  return FieldsOf<v1::SyncResponse>(kv::EncodeAnswer(answer)).SerializeAsString();
 }
 
 std::string StepOf(Step kind, int which, const std::string& rest) {
   return Bytes({static_cast<int>(kind) + kStepKinds * which}) + rest;
 }
 std::string MessageStep(int link, const kv::SyncMessage& message) {
-  return StepOf(Step::kMessage, link, FrameOf(Wire<v1::SyncRequest>(message)));
+  return StepOf(Step::kMessage, link, FrameOf(Wire(message)));
 }
 std::string AnswerStep(int peer, const kv::SyncAnswer& answer) {
-  return StepOf(Step::kAnswer, peer, FrameOf(Wire<v1::SyncResponse>(answer)));
+  return StepOf(Step::kAnswer, peer, FrameOf(Wire(answer)));
 }
 
 kv::SyncAnswer AnswerOf(const Origin& origin, uint64_t counter) {
@@ -104,8 +118,8 @@ std::string Meet() {
 }
 
 void AddSyncSeeds(std::vector<Seed>* seeds) {
-  seeds->push_back({"sync_codec", "push", Bytes({0}) + Wire<v1::SyncRequest>(Push(20, {}, 12))});
-  seeds->push_back({"sync_codec", "answer", Bytes({1}) + Wire<v1::SyncResponse>(AnswerOf(kA, 7))});
+  seeds->push_back({"sync_codec", "push", Bytes({0}) + Wire(Push(20, {}, 12))});
+  seeds->push_back({"sync_codec", "answer", Bytes({1}) + Wire(AnswerOf(kA, 7))});
   const std::string live = Meet() + MessageStep(0, Push(20, {}, 12)) + StepOf(Step::kWrite, 0, FrameOf("k")) +
                            StepOf(Step::kTime, 0, Bytes({0, 2})) + MessageStep(0, Push(30, {{kA, 12}}, 25)) +
                            AnswerStep(0, AnswerOf(kA, 31));
@@ -119,18 +133,24 @@ void AddSyncSeeds(std::vector<Seed>* seeds) {
                                AnswerStep(1, gap) + StepOf(Step::kTime, 0, Bytes({0, 4})) +
                                StepOf(Step::kLinkDown, 1, "");
   seeds->push_back({"replica_sync", "catch_up", catch_up});
+  kv::SyncMessage floor = Push(20, {}, 12);
+  floor.to.Raise(kC, 2);
+  const kv::Operation record = kv::SessionFloors().NewRecord(kA, {{kC, 2}});
+  floor.entries = std::make_shared<std::vector<kv::KeyedVersion>>(
+      1, kv::KeyedVersion{record.key, {{12, kA}, record.value, {}, {}}});
+  seeds->push_back({"replica_sync", "floor", Meet() + MessageStep(0, floor)});
 }
 
 // Earlier findings.
 void AddSyncFindings(std::vector<Seed>* seeds) {
-  v1::SyncRequest wire;
-  kv::ToProto(Push(20, {}, 12), &wire);
-  wire.mutable_entries(0)->clear_request_id();
+  const auto push = FieldsOf<v1::SyncRequest>(EncodeMessage(Push(20, {}, 12)));
+  v1::SyncRequest wire = push;
+  wire.mutable_events(0)->clear_request_id();
   seeds->push_back({"sync_codec", "finding_tag_without_id", Bytes({0}) + wire.SerializeAsString()});
-  kv::ToProto(Push(20, {}, 12), &(wire = {}));
+  wire = push;
+  wire.mutable_events(0)->add_context_origins(wire.origins_size());
+  wire.mutable_events(0)->add_context_lags(9);
   *wire.add_origins() = wire.origins(0);
-  while (wire.entries(0).causal_context_size() < wire.origins_size())
-    wire.mutable_entries(0)->add_causal_context(9);
   seeds->push_back({"sync_codec", "finding_origin_twice", Bytes({0}) + wire.SerializeAsString()});
 
   const Origin last_incarnation{"B", uint64_t{UINT32_MAX} << 32};
@@ -145,25 +165,49 @@ void AddSyncFindings(std::vector<Seed>* seeds) {
                     StepOf(Step::kLinkUp, 0, "") + AnswerStep(0, AnswerOf({"no name", 1}, 5))});
 }
 
+// Returns the input of the target `records` for a record and its dictionary.
+std::string WithDictionary(const kv::Dictionary& dictionary, const std::string& record) {
+  std::string bytes;
+  kv::PutString(kv::EncodeDictionary(dictionary), &bytes);
+  return bytes + record;
+}
+
+// Returns the key and the value of a log segment with two keys.
+std::pair<std::string, std::string> Segment(kv::OriginNumber origin, uint64_t counter) {
+  kv::DataState state;
+  kv::WriteLog log(UINT64_MAX, &state);
+  log.Add(origin, counter, "k");
+  log.Add(origin, counter - 1, "gone");
+  kv::WriteBatch batch;
+  log.WriteTo(&batch);
+  return {batch.operations()[0].key, *batch.operations()[0].value};
+}
+
 void AddRecordSeeds(std::vector<Seed>* seeds) {
-  const kv::Version version{{12, kA}, Text("v"), kv::CausalContext({{kC, 2}}, 12), {"id-1", 77}};
-  kv::State state;
-  state.clock_limit = 1 << 20;
-  state.incarnation = kA.incarnation;
-  state.version_vector = {{kA, 12}, {kC, 3}};
-  state.keys = 1;
-  state.max_write = 12;
+  kv::Version version{{12, kA}, Text("v"), kv::CausalContext({{kC, 2}}, 12), {"id-1", 77}};
+  kv::State state = kv::ReadState(*SoundStore()).value();
+  kv::RecordEncoder encoder(&state.dictionary);
+  encoder.ExtendFloor({{kC, 2}});
+  const std::string record = encoder.Encode(version, {kv::Arrival::Way::kCatchUp, "C", 1000});
+  const auto [segment_key, segment] = Segment(encoder.NumberOf(kA), 12);
+  state.version_vector.RaiseAll({{kA, 12}, {kC, 3}});
+  state.log_start = {{kC, 2}};
+  state.max_write = std::max<uint64_t>(state.max_write, 12);
   seeds->push_back({"records", "version", kv::EncodeVersion(version)});
+  seeds->push_back({"records", "version_with_floor", WithDictionary(state.dictionary, record)});
   seeds->push_back({"records", "state", kv::EncodeState(state)});
+  seeds->push_back({"records", "dictionary", kv::EncodeDictionary(state.dictionary)});
+  seeds->push_back({"records", "segment_key", segment_key});
+  seeds->push_back({"records", "segment", segment});
+  seeds->push_back({"records", "floor", kv::SessionFloors().NewRecord(kA, {{kA, 5}, {kC, 2}}).value->bytes});
   const auto change = [](int space, absl::string_view key, absl::string_view value) {
     return Bytes({space}) + FrameOf(key) + FrameOf(value);
   };
-  state.version_vector = {{kA, 12}, {{"B", FirstIncarnation()}, 9}};
   seeds->push_back({"stored_replica", "changes",
                     change(0, kv::kStateKey, kv::EncodeState(state)) +
-                        change(0, kv::kMembersKey, kv::EncodeMembers({{"c", "C"}})) +
-                        change(1, "k", kv::EncodeVersion(version)) +
-                        change(2, kv::EncodeIndexKey(version.timestamp, "k"), "") +
+                        change(0, kv::kDictionaryKey, kv::EncodeDictionary(state.dictionary)) +
+                        change(0, kv::kMembersKey, kv::EncodeMembers({{"c", "C"}})) + change(1, "k", record) +
+                        change(2, segment_key, segment) +
                         change(3, Bytes({0, 0, 0, 0, 0, 0, 0, 1}),
                                kv::EncodeRequest({version.request, version.timestamp})) +
                         Bytes({1 + kRemoval}) + FrameOf("gone")});
@@ -171,15 +215,12 @@ void AddRecordSeeds(std::vector<Seed>* seeds) {
   seeds->push_back(
       {"stored_replica", "finding_last_counter", change(0, kv::kStateKey, kv::EncodeState(state))});
 
-  kv::Version untagged = version;
-  untagged.value.reset();
-  untagged.request = {};
-  std::string bytes = kv::EncodeVersion(untagged);
-  bytes[0] = static_cast<char>(bytes[0] | 0x10);   // The version has a request.
-  bytes += Bytes({0, 1, 2, 3, 4, 5, 6, 7, 8, 1});  // No id, a fingerprint, and that the key was present.
-  seeds->push_back({"records", "finding_tag_without_id", bytes});
-  untagged.causal_context = kv::CausalContext(std::vector<kv::CausalContext::Entry>{{kC, 2}, {kA, 1}});
-  seeds->push_back({"records", "finding_origins_out_of_order", kv::EncodeVersion(untagged)});
+  // A tombstone at 12 with an empty context. Its tag has no id, a fingerprint, and that the key was present.
+  const std::string untagged = Bytes({0x10, 12, 0, 1, 0, 10, 0, 1, 2, 3, 4, 5, 6, 7, 8, 1});
+  seeds->push_back({"records", "finding_tag_without_id", WithDictionary({{kA}, {}}, untagged)});
+  version.causal_context = kv::CausalContext(std::vector<kv::CausalContext::Entry>{{kC, 2}, {kA, 1}});
+  version.timestamp.origin = kC;
+  seeds->push_back({"records", "finding_origins_out_of_order", kv::EncodeVersion(version)});
 }
 
 void AddRequestSeeds(std::vector<Seed>* seeds) {
@@ -218,7 +259,8 @@ void AddSnapshotSeeds(std::vector<Seed>* seeds) {
                     Bytes({1, 'H'}) + FrameOf(kv::EncodeSnapshotHeader(store.Header())) + Bytes({'F'}) +
                         FrameOf(std::string(17, '\0'))});
   std::string records = Bytes({1, 'k'});  // A key, followed by its version as a string.
-  const std::string version = kv::EncodeVersion({{12, kA}, Text("v"), {}, {}});
+  kv::Dictionary dictionary = store.state()->dictionary;
+  const std::string version = kv::RecordEncoder(&dictionary).Encode({{12, kA}, Text("v"), {}, {}}, {});
   records += Bytes({static_cast<int>(version.size())}) + version;
   seeds->push_back(
       {"snapshot", "records",

@@ -86,12 +86,12 @@ bool ReplicaDriver::Observe(uint64_t counter) {
 void ReplicaDriver::Check(const kv::Output& output) const {
   const uint64_t clock = replica_->clock()->now();
   for (const kv::OutgoingMessage& outgoing : output.messages) {
-    const auto got = SendAndDecode<kv::SyncMessage, kv::v1::SyncRequest>(outgoing.message);
+    const auto got = SendAndDecode(outgoing.message);
     FUZZ_CHECK(got.ok() && Same(*got, outgoing.message), "a message changed after encoding and decoding");
     FUZZ_CHECK(outgoing.message.clock.counter <= clock, "a message is ahead of the clock");
   }
   for (const kv::OutgoingAnswer& outgoing : output.answers) {
-    const auto got = SendAndDecode<kv::SyncAnswer, kv::v1::SyncResponse>(outgoing.answer);
+    const auto got = SendAndDecode(outgoing.answer);
     FUZZ_CHECK(got.ok() && Same(*got, outgoing.answer), "an answer changed after encoding and decoding");
     FUZZ_CHECK(outgoing.answer.clock.counter <= clock, "an answer is ahead of the clock");
   }

@@ -72,7 +72,7 @@ void CheckTicks(const Before& before, const ReplicaDriver& driver, const kv::Out
 }
 
 void Receive(ReplicaDriver* driver, kv::LinkId link, absl::string_view bytes) {
-  const auto message = DecodeSync<kv::SyncMessage, kv::v1::SyncRequest>(bytes);
+  const auto message = MessageFrom(bytes);
   if (!message.ok() || !driver->Observe(message->clock.counter)) return;
   driver->Advance(0);  // Does all due work, so that it is not attributed to the message.
   const Before before(*driver);
@@ -86,7 +86,7 @@ void Receive(ReplicaDriver* driver, kv::LinkId link, absl::string_view bytes) {
 }
 
 void ReceiveAnswer(ReplicaDriver* driver, kv::PeerIndex peer, absl::string_view bytes) {
-  const auto answer = DecodeSync<kv::SyncAnswer, kv::v1::SyncResponse>(bytes);
+  const auto answer = AnswerFrom(bytes);
   if (!answer.ok() || !driver->Observe(answer->clock.counter)) return;
   driver->Advance(0);
   const Before before(*driver);

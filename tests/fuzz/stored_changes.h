@@ -12,7 +12,7 @@
 namespace lamppost::fuzz {
 
 // A change begins with a byte: the index of its space, plus kRemoval if it removes the key.
-constexpr kv::Space kSpaces[] = {kv::Space::kMeta,     kv::Space::kData,       kv::Space::kIndex,
+constexpr kv::Space kSpaces[] = {kv::Space::kMeta,     kv::Space::kData,       kv::Space::kLog,
                                  kv::Space::kRequests, kv::Space::kTombstones, kv::Space::kExpiries};
 constexpr uint8_t kSpaceCount = std::size(kSpaces);
 constexpr uint8_t kRemoval = 0x80;

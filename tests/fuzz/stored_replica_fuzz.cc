@@ -29,7 +29,7 @@ void DamageReplica(Input* input, kv::MemoryStorage* storage) {
     } else {
       batch.Put(space, std::move(key), std::string(input->Frame()));
     }
-    // Fails if it adds an index key that exists, or removes one that does not.
+    // Fails if it adds a key that exists, or removes one that does not, in a space with IsPutOnce.
     storage->Commit(batch, kv::Durability::kSync).IgnoreError();
   }
 }

@@ -1,4 +1,6 @@
 // Messages between nodes, from their bytes to the types of the core.
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/server/sync_codec.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/sync_input.h"
@@ -7,15 +9,16 @@ namespace lamppost::fuzz {
 namespace {
 
 // Checks that a decoded message does not change when it is encoded and decoded again, as for a relay.
-template <typename Decoded, typename Message>
-void CheckMessage(absl::string_view bytes) {
-  const absl::StatusOr<Decoded> decoded = DecodeSync<Decoded, Message>(bytes);
+template <typename Decoded>
+void CheckMessage(const absl::StatusOr<Decoded>& decoded) {
   if (!decoded.ok()) {
     FUZZ_CHECK(decoded.status().code() == absl::StatusCode::kInvalidArgument,
                "a message was rejected with an unexpected status code");
+    FUZZ_CHECK(ErrorReason(decoded.status()) == reasons::kMessageInvalid,
+               "an input did not pass the checksum");
     return;
   }
-  const absl::StatusOr<Decoded> again = SendAndDecode<Decoded, Message>(*decoded);
+  const absl::StatusOr<Decoded> again = SendAndDecode(*decoded);
   FUZZ_CHECK(again.ok(), "an accepted message cannot be forwarded");
   FUZZ_CHECK(Same(*decoded, *again), "a message changed when it was forwarded");
 }
@@ -27,8 +30,8 @@ FUZZ_TARGET(sync_codec) {
   using namespace lamppost;
   fuzz::Input input(fuzz::BytesOf(data, size));
   if (input.Byte() % 2 == 0) {
-    fuzz::CheckMessage<kv::SyncMessage, kv::v1::SyncRequest>(input.rest());
+    fuzz::CheckMessage(fuzz::MessageFrom(input.rest()));
   } else {
-    fuzz::CheckMessage<kv::SyncAnswer, kv::v1::SyncResponse>(input.rest());
+    fuzz::CheckMessage(fuzz::AnswerFrom(input.rest()));
   }
 }

@@ -2,6 +2,9 @@
 
 #include <vector>
 
+#include "absl/strings/str_cat.h"
+#include "lamppost/kv/v1/replication_service.pb.h"
+
 namespace lamppost::fuzz {
 namespace {
 
@@ -16,7 +19,35 @@ bool Same(const kv::Entries& a, const kv::Entries& b) {
   return true;
 }
 
+template <typename Message>
+std::string WithChecksum(absl::string_view fields, kv::SyncDirection direction) {
+  Message last;
+  last.set_checksum(kv::SyncChecksum(direction, fields));
+  return absl::StrCat(fields, last.SerializeAsString());
+}
+
 }  // namespace
+
+absl::StatusOr<kv::SyncMessage> MessageFrom(absl::string_view fields) {
+  return kv::DecodeSync(WithChecksum<kv::v1::SyncRequest>(fields, kv::SyncDirection::kRequest));
+}
+
+absl::StatusOr<kv::SyncAnswer> AnswerFrom(absl::string_view fields) {
+  return kv::DecodeAnswer(WithChecksum<kv::v1::SyncResponse>(fields, kv::SyncDirection::kResponse));
+}
+
+absl::StatusOr<kv::SyncMessage> SendAndDecode(const kv::SyncMessage& sent) {
+  return kv::DecodeSync(EncodeMessage(sent));
+}
+
+absl::StatusOr<kv::SyncAnswer> SendAndDecode(const kv::SyncAnswer& sent) {
+  return kv::DecodeAnswer(kv::EncodeAnswer(sent));
+}
+
+std::string EncodeMessage(const kv::SyncMessage& message) {
+  const std::string entries = kv::EncodeEntries(kv::EntriesOf(message));
+  return entries + kv::EncodeEnvelope(message, entries);
+}
 
 bool Same(const kv::SyncMessage& a, const kv::SyncMessage& b) {
   return a.clock == b.clock && a.cluster == b.cluster && a.boot_id == b.boot_id &&

@@ -4,35 +4,23 @@
 
 #include <string>
 
-#include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/server/sync_codec.h"
 
 namespace lamppost::fuzz {
 
-// Decodes a v1::SyncRequest or v1::SyncResponse (Message) into the type of the core (Decoded). Returns an
-// error if the bytes are malformed or the codec rejects them.
-//
-// Fields that must match the rest of the message, and that no fuzzer can guess, are corrected before
-// decoding.
-template <typename Decoded, typename Message>
-absl::StatusOr<Decoded> DecodeSync(absl::string_view bytes) {
-  Message message;
-  if (!message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    return absl::InvalidArgumentError("cannot parse the message");
-  }
-  message.set_checksum(kv::ChecksumOf(message));
-  return kv::FromProto(message);
-}
+// Decodes the fields of a v1::SyncRequest or v1::SyncResponse. Appends the checksum first, because no fuzzer
+// can guess it. Returns the errors of the codec.
+absl::StatusOr<kv::SyncMessage> MessageFrom(absl::string_view fields);
+absl::StatusOr<kv::SyncAnswer> AnswerFrom(absl::string_view fields);
 
 // Encodes a message and decodes it again, as if it were sent to a peer.
-template <typename Decoded, typename Message>
-absl::StatusOr<Decoded> SendAndDecode(const Decoded& sent) {
-  Message message;
-  kv::ToProto(sent, &message);
-  return DecodeSync<Decoded, Message>(message.SerializeAsString());
-}
+absl::StatusOr<kv::SyncMessage> SendAndDecode(const kv::SyncMessage& sent);
+absl::StatusOr<kv::SyncAnswer> SendAndDecode(const kv::SyncAnswer& sent);
+
+// Returns the bytes of a message with its checksum.
+std::string EncodeMessage(const kv::SyncMessage& message);
 
 bool Same(const kv::SyncMessage& a, const kv::SyncMessage& b);
 bool Same(const kv::SyncAnswer& a, const kv::SyncAnswer& b);

@@ -18,6 +18,7 @@
 #include "services/kv/core/testing/lose_version.h"
 #include "services/storage/rocksdb_storage.h"
 #include "tests/integration/testing/cluster.h"
+#include "tests/integration/testing/compact_store.h"
 #include "tests/integration/testing/wait.h"
 #include "third_party/compat/rocksdb.h"
 
@@ -324,7 +325,9 @@ TEST_F(StoreDamageTest, SingleNodeReportsDamageAndKeepsItsData) {
     ASSERT_OK(cluster_->client("A")->Fill(PrefixOf(fill), kKeysPerFill, ValueOf(fill)));
   }
   Node* node = cluster_->node("A");
-  ASSERT_OK(WaitFor("a table file", absl::Seconds(20), [&] { return !LargestTable(node).empty(); }));
+  ASSERT_EQ(node->Stop().value(), 0);
+  ASSERT_OK(CompactStore(node->data_directory()));
+  ASSERT_OK(node->Start());
   ASSERT_OK(DamageUntilLogged(node, "there is no other node to copy it from"));
   ASSERT_EQ(node->Stop().value(), 0);
   EXPECT_THAT(node->Log(), Not(ContainsRegex("damaged_tables=[1-9][^\n]* contents=intact")));

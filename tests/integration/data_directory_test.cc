@@ -17,6 +17,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/integration/testing/cluster.h"
+#include "tests/integration/testing/compact_store.h"
 #include "tests/integration/testing/wait.h"
 #include "third_party/compat/rocksdb.h"
 
@@ -147,8 +148,8 @@ TEST_F(DataDirectory, RejectsADirectoryWithoutItsCurrentFile) {
 // RocksDB reads tables on demand, so a start may or may not detect the damage. In both cases the node must
 // not serve damaged data.
 TEST_F(DataDirectory, NeverServesWrongValuesFromDamagedTables) {
-  node()->flags()->assign({"--memtable-bytes", "1048576"});
   Fill();
+  ASSERT_OK(CompactStore(node()->data_directory()));
   const std::vector<fs::path> tables = FilesEndingWith(".sst");
   ASSERT_FALSE(tables.empty());
   for (const fs::path& table : tables) Damage(table);
@@ -161,7 +162,7 @@ TEST_F(DataDirectory, NeverServesWrongValuesFromDamagedTables) {
   }
   int damaged = 0;
   for (int i = 0; i < 20; ++i) {
-    for (int k = 0; k < 1000; k += 37) {
+    for (int k = 0; k < 1000; k += 7) {  // At least one key of each block.
       const auto got = client()->Get(absl::StrFormat("fill%d-%06d", i, k));
       if (got.ok()) {
         EXPECT_EQ(got->value().text(), std::string(200, 'v'));

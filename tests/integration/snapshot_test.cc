@@ -48,7 +48,7 @@ class Content : public kv::SnapshotSink {
     version_vector_ = header.state.version_vector;
     return absl::OkStatus();
   }
-  absl::Status Add(const std::string& key, kv::Version version) override {
+  absl::Status Add(const std::string& key, const kv::Version& version) override {
     if (version.value) values_[key] = version.value->bytes;
     EXPECT_TRUE(version_vector_.Covers(version.timestamp)) << key;
     return absl::OkStatus();

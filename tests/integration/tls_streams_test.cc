@@ -171,7 +171,7 @@ TEST_F(AccessRevocationTest, EndsALinkFromAPeerOfARevokedAuthority) {
   greeting.mutable_clock()->set_node_id("B");
   greeting.mutable_clock()->set_counter(1);
   greeting.set_cluster("lamppost");
-  greeting.set_checksum(kv::ChecksumOf(greeting));
+  greeting.set_checksum(kv::SyncChecksum(kv::SyncDirection::kRequest, greeting.SerializeAsString()));
   ASSERT_TRUE(link->Write(greeting));
   v1::SyncResponse answer;
   ASSERT_TRUE(link->Read(&answer)) << link->Finish().error_message();

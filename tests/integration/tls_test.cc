@@ -107,7 +107,7 @@ class Tls : public ::testing::Test {
     greeting.mutable_clock()->set_node_id(sender);
     greeting.mutable_clock()->set_counter(1);
     greeting.set_cluster("lamppost");
-    greeting.set_checksum(kv::ChecksumOf(greeting));
+    greeting.set_checksum(kv::SyncChecksum(kv::SyncDirection::kRequest, greeting.SerializeAsString()));
     stream->Write(greeting);
     v1::SyncResponse answer;
     if (stream->Read(&answer)) context.TryCancel();

@@ -477,5 +477,36 @@ TEST_F(Watch, RejectsInvalidRequests) {
   EXPECT_EQ(refusal(ahead, absl::StatusCode::kUnavailable), "SESSION_AHEAD");
 }
 
+TEST_F(Watch, ResumesFromAShortSessionAfterANodeHasLostSeveralDisks) {
+  Start();
+  ASSERT_OK(client("A")->Put("from A", "old").status());
+  ASSERT_OK(client("B")->Put("from B", "old").status());
+  for (int disk = 0; disk < 4; ++disk) {
+    // A session only names incarnations that have written.
+    ASSERT_OK(client("C")->Put(absl::StrCat("from disk ", disk), "old").status());
+    ASSERT_OK(cluster_->WaitConverged());
+    cluster_->node("C")->Kill();
+    cluster_->node("C")->WipeDisk();
+    ASSERT_OK(cluster_->node("C")->Start());
+    ASSERT_OK(cluster_->WaitConverged());
+  }
+  ASSERT_OK(client("C")->Put("from the last disk", "old").status());
+  ASSERT_OK(cluster_->WaitConverged());
+
+  // Seven incarnations have written. The floor record follows within a heartbeat.
+  client::WatchOptions options;
+  ASSERT_OK(WaitFor("a session with at most five entries", kPatience, [&] {
+    const auto got = client("A")->Get("from disk 0");
+    if (got.ok()) options.session = got->session();
+    return got.ok() && got->found() && got->session().version_vector_size() <= 5;
+  }));
+  ASSERT_OK(client("C")->Put("later", "new").status());
+  for (const std::string& id : cluster_->ids()) {
+    const std::unique_ptr<WatchLog> log = Follow({id}, options);
+    ASSERT_OK(WaitFor("the later write", kPatience, [&] { return log->VersionsOf("later") > 0; }));
+    EXPECT_THAT(log->View(), UnorderedElementsAre(Pair("later", "new"))) << id;
+  }
+}
+
 }  // namespace
 }  // namespace lamppost::testing

@@ -9,6 +9,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/record_codec.h"
 
 namespace lamppost::merging {
 namespace {
@@ -252,7 +253,7 @@ Reading Player::Read(NodeIndex node, size_t history) const {
   const std::optional<std::string> bytes =
       cluster_.disk(node).Get(kv::Space::kData, absl::StrCat(history)).value();
   if (!bytes) return {};
-  const kv::Version version = kv::DecodeVersion(*bytes).value();
+  const kv::Version version = kv::VersionReader(&cluster_.disk(node)).Decode(*bytes).value();
   if (!version.IsVisible(WallMs(node))) return {};
   return {version.value->bytes, version.expires_unix_ms == 0 ? kNever : version.expires_unix_ms};
 }
@@ -260,9 +261,10 @@ Reading Player::Read(NodeIndex node, size_t history) const {
 std::map<size_t, std::vector<kv::Conflict>> Player::Ledger(NodeIndex node) const {
   std::map<size_t, std::vector<kv::Conflict>> ledger;
   const std::string start(kv::kConflictKeyPrefix);
+  kv::VersionReader versions(&cluster_.disk(node));
   for (auto cursor = cluster_.disk(node).Scan(kv::Space::kData, start, start + "\x7f"); cursor->Valid();
        cursor->Next()) {
-    const kv::Version entry = kv::DecodeVersion(cursor->value()).value();
+    const kv::Version entry = versions.Decode(cursor->value()).value();
     if (!entry.IsVisible(WallMs(node))) continue;
     kv::Conflict conflict = kv::ReadConflict(cursor->key(), entry).value();
     ledger[std::stoul(conflict.key)].push_back(std::move(conflict));

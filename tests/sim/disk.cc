@@ -1,6 +1,7 @@
 #include "tests/sim/disk.h"
 
 #include <algorithm>
+#include <map>
 #include <vector>
 
 #include "services/common/check.h"
@@ -95,14 +96,13 @@ std::unique_ptr<kv::StoreReader> Disk::Snapshot() const {
   return std::make_unique<View>(this, content_.Snapshot());
 }
 
+// Reverts each operation, the last one first.
 kv::WriteBatch Disk::UndoOf(const kv::WriteBatch& batch) const {
   std::vector<kv::WriteBatch::Operation> before;
-  for (const kv::WriteBatch::Operation& operation : batch.operations()) {
-    const bool again = std::any_of(before.begin(), before.end(), [&](const auto& earlier) {
-      return earlier.space == operation.space && earlier.key == operation.key;
-    });
-    if (again) continue;
-    before.push_back({operation.space, operation.key, *content_.Get(operation.space, operation.key)});
+  std::map<Record, const std::optional<std::string>*> written;
+  for (const auto& [space, key, value] : batch.operations()) {
+    const auto* const earlier = std::exchange(written[{static_cast<char>(space), key}], &value);
+    before.push_back({space, key, earlier != nullptr ? *earlier : *content_.Get(space, key)});
   }
   kv::WriteBatch undo;
   for (auto it = before.rbegin(); it != before.rend(); ++it) {
@@ -183,7 +183,7 @@ bool Disk::DamageOne(kv::Space space, Random* random) {
 
 std::unique_ptr<Disk> Disk::Copy() const {
   kv::WriteBatch batch;
-  for (const kv::Space space : {kv::Space::kMeta, kv::Space::kData, kv::Space::kIndex, kv::Space::kRequests,
+  for (const kv::Space space : {kv::Space::kMeta, kv::Space::kData, kv::Space::kLog, kv::Space::kRequests,
                                 kv::Space::kTombstones, kv::Space::kExpiries}) {
     for (auto cursor = content_.Scan(space, "", ""); cursor->Valid(); cursor->Next()) {
       batch.Put(space, std::string(cursor->key()), std::string(cursor->value()));

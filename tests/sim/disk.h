@@ -66,6 +66,7 @@ class Disk : public kv::Storage {
 
   // Reads all records, including damaged ones. For observers; replicas use Scan.
   std::unique_ptr<kv::Cursor> ScanUndamaged(kv::Space space) const { return content_.Scan(space, "", ""); }
+  const kv::StoreReader& undamaged() const { return content_; }
   // Copies the present contents, or only their durable part, to a new disk.
   std::unique_ptr<Disk> Copy() const;
   std::unique_ptr<Disk> DurableCopy() const;

@@ -53,7 +53,7 @@ bool SlowDisk(World* world, const Strike& strike) {
 }
 
 bool Damage(World* world, const Strike& strike) {
-  const kv::Space spaces[] = {kv::Space::kData, kv::Space::kData, kv::Space::kIndex, kv::Space::kMeta};
+  const kv::Space spaces[] = {kv::Space::kData, kv::Space::kData, kv::Space::kLog, kv::Space::kMeta};
   if (!world->node(strike.node)->disk()->DamageOne(spaces[strike.amount % 4], world->random())) return false;
   world->Note(absl::StrCat("a record on the disk of ", NodeId(strike.node), " is damaged"));
   world->Struck(strike.fault);

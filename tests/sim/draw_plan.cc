@@ -153,6 +153,15 @@ void DrawClocks(Plan* plan, Random random) {
   plan->wall_skew_ms = random.Pick({0, 0, 0, 20, 400, 3000});
 }
 
+// Draws limits that make catch-ups scan the records, in several steps and passes.
+void DrawLimits(Plan* plan, Random random) {
+  plan->log_bytes_max = random.Pick({0, 2000, 20000, 32 << 20});
+  plan->search_visits_max = random.Pick({10, 10000});
+  plan->search_bytes_max = random.Pick({300, 32 << 20});
+  plan->floor_entries_min = random.Pick({1, 1, 3});
+  plan->full_sync_keys_min = random.Pick({1, 10000});
+}
+
 void DrawStrikes(Plan* plan, Random* random) {
   const uint64_t intensity = random->Pick({0, 50, 100, 100, 200});  // Scales each fault's own percentage.
   for (const Fault& fault : Faults()) {
@@ -196,6 +205,7 @@ Plan DrawPlan(uint64_t seed) {
   plan.commit_marks = random.Fork('m').Below(2);
   DrawCounters(&plan, random.Fork('c'));
   DrawClocks(&plan, random.Fork('h'));
+  DrawLimits(&plan, random.Fork('s'));
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);
   std::stable_sort(plan.strikes.begin(), plan.strikes.end(), earlier);

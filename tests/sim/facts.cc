@@ -5,6 +5,7 @@
 #include "services/common/error.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 
 namespace lamppost::sim {
 
@@ -109,13 +110,14 @@ void Facts::OnCommitted(NodeIndex node, const kv::Output& output) {
   View& view = views_[node];
   stored_.clear();
   removed_.clear();
+  kv::RecordDecoder decoder(&this->node(node).replica().data_state().dictionary);
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
     if (operation.space != kv::Space::kData) continue;
     if (!operation.value) {
       Remove(node, operation.key);
       continue;
     }
-    absl::StatusOr<kv::Version> version = kv::DecodeVersion(*operation.value);
+    absl::StatusOr<kv::Version> version = decoder.Decode(*operation.value);
     if (!version.ok()) continue;  // The damage is found when it is read.
     Stored stored{operation.key, *std::move(version), std::nullopt};
     const auto [it, is_new] = view.current.insert({operation.key, stored.version.timestamp});
@@ -206,9 +208,10 @@ void Facts::Rebuild(NodeIndex node) {
   View& view = views_[node];
   const Disk& disk = this->node(node).disk();
   Holding found;
+  kv::VersionReader versions(&disk.undamaged());
   const auto cursor = disk.ScanUndamaged(kv::Space::kData);
   for (; cursor->Valid(); cursor->Next()) {
-    absl::StatusOr<kv::Version> version = kv::DecodeVersion(cursor->value());
+    absl::StatusOr<kv::Version> version = versions.Decode(cursor->value());
     if (!version.ok()) continue;
     found[cursor->key()] = version->timestamp;
   }

@@ -37,7 +37,7 @@ void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
   Proposed proposed{proposal, version_vector, {}};
   // The writer also knows what its client's session covers, but only for nodes that the coordinator knows.
   const kv::Replica& replica = this->node(node).replica();
-  for (const auto& [origin, counter] : proposal.session) {
+  for (const auto& [origin, counter] : replica.floors().Expand(proposal.session)) {
     if (version_vector.At(origin) >= counter) continue;
     proposed.unapplied_session.Raise(origin, counter);
     const std::string& id = origin.node_id;

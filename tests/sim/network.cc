@@ -5,7 +5,6 @@
 #include <string>
 #include <utility>
 
-#include "lamppost/kv/v1/replication_service.pb.h"
 #include "services/kv/server/sync_codec.h"
 
 namespace lamppost::sim {
@@ -15,19 +14,15 @@ constexpr size_t kLateMax = 2000;
 constexpr uint64_t kFirstHit = 15;  // The latest message for the first effect of a rate.
 constexpr uint64_t kFaultsSalt = 'f';
 
-// Encodes and decodes a message, as between two processes. For Rate::kFlip, flips one of its bits.
-template <typename Proto, typename Body>
-bool ThroughBytes(Body* body, Rate rate, Random* random) {
-  Proto message;
-  kv::ToProto(*body, &message);
-  std::string bytes = message.SerializeAsString();
+// Replaces a message by its decoded bytes, as between two processes. For Rate::kFlip, flips one of its bits.
+template <typename Body>
+bool ThroughBytes(std::string bytes, absl::StatusOr<Body> (*decode)(absl::string_view), Rate rate,
+                  Random* random, Body* body) {
   if (rate == Rate::kFlip && !bytes.empty()) {
     const uint64_t bit = random->Below(bytes.size() * 8);
     bytes[bit / 8] = static_cast<char>(bytes[bit / 8] ^ (1 << (bit % 8)));
   }
-  Proto received;
-  if (!received.ParseFromString(bytes)) return false;
-  absl::StatusOr<Body> decoded = kv::FromProto(received);
+  absl::StatusOr<Body> decoded = decode(bytes);
   if (!decoded.ok()) return false;
   *body = *std::move(decoded);
   return true;
@@ -135,10 +130,12 @@ void Network::Arrive(Packet packet) {
 }
 
 bool Network::Recode(Packet* packet, Rate rate) {
-  if (packet->IsAnswer()) {
-    return ThroughBytes<kv::v1::SyncResponse>(&std::get<kv::SyncAnswer>(packet->body), rate, &random_);
-  }
-  return ThroughBytes<kv::v1::SyncRequest>(&std::get<kv::SyncMessage>(packet->body), rate, &random_);
+  if (auto* answer = std::get_if<kv::SyncAnswer>(&packet->body))
+    return ThroughBytes(kv::EncodeAnswer(*answer), kv::DecodeAnswer, rate, &random_, answer);
+  auto* const message = &std::get<kv::SyncMessage>(packet->body);
+  const std::string entries = kv::EncodeEntries(kv::EntriesOf(*message));
+  return ThroughBytes(entries + kv::EncodeEnvelope(*message, entries), kv::DecodeSync, rate, &random_,
+                      message);
 }
 
 void Network::Break(kv::LinkId link) {

@@ -9,6 +9,7 @@
 #include "services/kv/core/membership.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/core/version.h"
 
 namespace lamppost::sim {
@@ -67,7 +68,7 @@ NodeIndex Node::NodeOf(kv::PeerIndex peer) const {
 bool RecordsMember(const Disk& disk, NodeIndex member) {
   const auto bytes = disk.Get(kv::Space::kData, kv::MemberKey(NodeId(member)));
   if (!bytes.ok() || !*bytes) return false;
-  const auto version = kv::DecodeVersion(**bytes);
+  const auto version = kv::VersionReader(&disk.undamaged()).Decode(**bytes);
   if (!version.ok() || !version->value) return false;
   const auto record = kv::DecodeMemberRecord(version->value->bytes);
   return record.ok() && record->state == kv::MemberState::kMember;
@@ -104,6 +105,11 @@ absl::Status Node::Start() {
   options.ledger.entries_max = plan_.ledger_entries_max;
   options.tombstone_retention_ms = plan_.tombstone_retention_ms;
   options.tombstones_max = plan_.tombstones_max;
+  options.log_bytes_max = plan_.log_bytes_max;
+  options.search_visits_max = plan_.search_visits_max;
+  options.search_bytes_max = plan_.search_bytes_max;
+  options.full_sync_keys_min = plan_.full_sync_keys_min;
+  options.floor_entries_min = plan_.floor_entries_min;
   if (disk_->IsLatest() && plan_.commit_marks != 0) options.continuity = kv::Continuity::kProven;
   options.stability =
       plan_.durability == kv::Durability::kSync ? kv::Stability::kAtEachCommit : kv::Stability::kAtFlushes;
@@ -220,9 +226,9 @@ void Node::Observe(Observation observation, uint64_t counter, std::function<void
     case LamportClock::Observed::kBeyondMax:
       return on_refused();
     case LamportClock::Observed::kNeedsReservation:
-      Enqueue([=](kv::Replica* replica) {
+      Enqueue([=, this](kv::Replica* replica) {
         replica->ReserveClock(counter);
-        after_commit_.push_back([=] { Observe(observation, counter, on_done, on_refused); });
+        after_commit_.push_back([=, this] { Observe(observation, counter, on_done, on_refused); });
       });
   }
 }
@@ -329,8 +335,9 @@ void Node::Read(const Request& request) {
   reply.status = kv::CheckReady(readiness_);
   if (!reply.status.ok()) return Answer(request, std::move(reply));
   reply.session = committed_version_vector();
+  kv::RecordDecoder decoder(&replica_->data_state().dictionary);
   const auto add = [&](std::string key, absl::string_view bytes) {
-    absl::StatusOr<kv::Version> version = kv::DecodeVersion(bytes);
+    absl::StatusOr<kv::Version> version = decoder.Decode(bytes);
     if (!version.ok()) {
       reply.status = version.status();
     } else if (version->IsVisible(WallMs())) {
@@ -363,6 +370,7 @@ void Node::Read(const Request& request) {
 }
 
 void Node::Answer(const Request& request, Reply reply) {
+  reply.session = replica_->floors().Shorten(reply.session);
   reply.client = request.client;
   reply.attempt = request.attempt;
   reply.clock = replica_->clock()->Stamp();

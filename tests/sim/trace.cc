@@ -4,6 +4,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
+#include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/testing/trace.h"
 
 namespace lamppost::sim {
@@ -93,9 +95,11 @@ void TraceText::OnCommitted(NodeIndex node, const kv::Output& output) {
   const std::string name = NodeId(node);
   for (const std::string& note : output.notes) Line(absl::StrCat(name, " notes: ", note));
   for (const std::string& text : output.warnings) Line(absl::StrCat(name, " warns: ", text));
+  const kv::Dictionary dictionary = kv::testing::DictionaryOf(output.batch);
+  kv::RecordDecoder decoder(&dictionary);
   for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
     if (operation.space != kv::Space::kData || !operation.value) continue;
-    const absl::StatusOr<kv::Version> version = kv::DecodeVersion(*operation.value);
+    const absl::StatusOr<kv::Version> version = decoder.Decode(*operation.value);
     Line(absl::StrCat(name, " stores ",
                       version.ok() ? Describe(operation.key, *version) : "an unreadable version"));
   }

@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/kv/core/content_hash.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 
 namespace lamppost::kv {
 namespace {
@@ -82,7 +83,7 @@ TEST_F(CounterTest, ConcurrentFoldsOfDifferentPartsCountEachIncrementOnce) {
 TEST_F(CounterTest, StoresAndHashesTheParts) {
   const Version one = Incremented(nullptr, {1, a1_}, -3);
   const Version version = Incremented(&one, {2, b1_}, 5, a1_);
-  EXPECT_EQ(*DecodeVersion(EncodeStored(version)), version);
+  EXPECT_EQ(*DecodeVersion(EncodeVersion(version)), version);
   Version other = version;
   other.amendments = Incremented(nullptr, {2, b1_}, 2).amendments;
   EXPECT_NE(ContentHash::PartOf("x", other), ContentHash::PartOf("x", version));

@@ -1,14 +1,11 @@
 #include "services/kv/core/catch_up.h"
 
 #include <algorithm>
+#include <string>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "services/common/check.h"
-#include "services/common/error.h"
-#include "services/common/reasons.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/version_vector.h"
+#include "services/kv/core/messages.h"
 
 namespace lamppost::kv {
 
@@ -20,136 +17,89 @@ VersionVector Reached(const VersionVector& to, uint64_t progress) {
 
 CatchUp::CatchUp(std::unique_ptr<StoreReader> snapshot, VersionVector from, VersionVector to,
                  CatchUpOptions options)
-    : snapshot_(std::move(snapshot)),
-      from_(std::move(from)),
-      to_(std::move(to)),
-      options_(std::move(options)) {}
-
-absl::Status CatchUp::OpenLanes() {
-  opened_ = true;
-  if (options_.only) return OpenLane(*options_.only);
-  // Scans all origins in the index, not only those in `to`. An entry from an unfinished Sync may already have
-  // replaced one that `to` covers.
-  std::string position;
-  while (true) {
-    const std::unique_ptr<Cursor> cursor = snapshot_->Scan(Space::kIndex, position, "");
-    if (!cursor->Valid()) return cursor->status();
-    absl::StatusOr<IndexKey> first = DecodeIndexKey(cursor->key());
-    if (!first.ok()) return first.status();
-    if (absl::Status status = OpenLane(first->timestamp.origin); !status.ok()) return status;
-    position = IndexEnd(first->timestamp.origin);
-  }
+    : entries_max_(options.entries_max),
+      visits_max_(options.visits_max),
+      search_bytes_max_(options.search_bytes_max),
+      from_(from),
+      search_(std::move(from), std::move(to), std::move(options)) {
+  ReplaceSnapshot(std::move(snapshot));
 }
 
-absl::Status CatchUp::OpenLane(const Origin& origin) {
-  const bool within_to = options_.uncovered == CatchUpOptions::Uncovered::kLeftOut;
-  const std::string end = within_to ? IndexStart(origin, to_.At(origin) + 1) : IndexEnd(origin);
-  const std::string start = IndexStart(origin, from_.At(origin) + 1);
-  if (start >= end) return absl::OkStatus();
-  Lane lane;
-  lane.cursor = snapshot_->Scan(Space::kIndex, start, end);
-  if (!lane.cursor->Valid()) return lane.cursor->status();
-  absl::StatusOr<IndexKey> head = DecodeIndexKey(lane.cursor->key());
-  if (!head.ok()) return head.status();
-  lane.head = *std::move(head);
-  lanes_.push_back(std::move(lane));
-  return absl::OkStatus();
+void CatchUp::ReplaceSnapshot(std::unique_ptr<StoreReader> snapshot) {
+  snapshot_ = std::move(snapshot);
+  versions_.emplace(snapshot_.get());
+  prefetched_.clear();
+  replaced_.clear();
 }
 
-absl::Status CatchUp::Advance(size_t index) {
-  Lane& lane = lanes_[index];
-  lane.cursor->Next();
-  if (!lane.cursor->Valid()) {
-    absl::Status status = lane.cursor->status();
-    lanes_.erase(lanes_.begin() + static_cast<std::ptrdiff_t>(index));
-    return status;
-  }
-  absl::StatusOr<IndexKey> head = DecodeIndexKey(lane.cursor->key());
-  if (!head.ok()) return head.status();
-  lane.head = *std::move(head);
-  return absl::OkStatus();
+bool CatchUp::IsKnownReplaced(const ChangeSearch::Change& change) const {
+  const auto it = replaced_.find(change.key);
+  return it != replaced_.end() && it->second != change.counter;
 }
 
-size_t CatchUp::Lowest() const {
-  LAMPPOST_CHECK(!lanes_.empty(), "a lane is left");
-  size_t lowest = 0;
-  for (size_t i = 1; i < lanes_.size(); ++i) {
-    // Lanes are ordered by origin, and the entries of a lane by counter and key.
-    if (lanes_[i].head.timestamp.counter < lanes_[lowest].head.timestamp.counter) lowest = i;
+void CatchUp::Prefetch(uint64_t bytes_max) {
+  constexpr size_t kKeysMax = 512;
+  prefetched_.resize(std::min({kKeysMax, entries_max_, search_.changes()}));
+  std::vector<absl::string_view> keys;
+  std::vector<size_t> positions;
+  for (size_t i = 0; i < prefetched_.size(); ++i) {
+    const ChangeSearch::Change change = search_.Peek(i);
+    if (IsKnownReplaced(change)) continue;
+    keys.push_back(change.key);
+    positions.push_back(i);
   }
-  return lowest;
+  snapshot_->GetMany(Space::kData, keys, bytes_max, [&](size_t index, std::optional<std::string> record) {
+    prefetched_[positions[index]].emplace(std::move(record));
+  });
 }
 
-bool CatchUp::Wants(const IndexKey& index) const {
-  return !options_.wants || options_.wants(index.key);
-}
-
-// Reads the versions in the order of their keys. This is faster than in the order of the index, because
-// neighbouring keys share the store's filters and indexes.
-void CatchUp::LookAhead(size_t count, uint64_t bytes_max) {
-  std::vector<Entry*> by_key;
-  while (ahead_.size() < count && !lanes_.empty() && index_status_.ok()) {
-    const size_t lane = Lowest();
-    const bool is_wanted = Wants(lanes_[lane].head);
-    ahead_.push_back({std::move(lanes_[lane].head), is_wanted, std::nullopt});
-    if (is_wanted) by_key.push_back(&ahead_.back());
-    index_status_ = Advance(lane);
+absl::Status CatchUp::Take(const ChangeSearch::Change& change, Chunk* chunk, uint64_t* skipped_bytes) {
+  constexpr size_t kReplacedMax = 1024;
+  std::optional<std::optional<std::string>> prefetched = std::move(prefetched_.front());
+  prefetched_.pop_front();
+  if (IsKnownReplaced(change)) return absl::OkStatus();
+  const absl::StatusOr<std::optional<std::string>> record =
+      prefetched ? *std::move(prefetched) : snapshot_->Get(Space::kData, change.key);
+  if (!record.ok() || !*record) return record.status();
+  const absl::StatusOr<RecordView> view = ParseRecord(**record);
+  if (!view.ok()) return view.status();
+  if (view->counter != change.counter) {
+    if (replaced_.size() == kReplacedMax) replaced_.clear();
+    replaced_.emplace(change.key, view->counter);
+    *skipped_bytes += (*record)->size();
+    return absl::OkStatus();
   }
-  std::sort(by_key.begin(), by_key.end(),
-            [](const Entry* a, const Entry* b) { return a->index.key < b->index.key; });
-  uint64_t bytes = 0;
-  for (Entry* entry : by_key) {
-    if (bytes >= bytes_max) return;
-    const auto& record = entry->record.emplace(snapshot_->Get(Space::kData, entry->index.key));
-    if (record.ok() && *record) bytes += (*record)->size();
-  }
-}
-
-absl::Status CatchUp::Take(Entry* entry, Chunk* chunk) {
-  IndexKey& index = entry->index;
-  if (!entry->record) entry->record = snapshot_->Get(Space::kData, index.key);
-  const absl::StatusOr<std::optional<std::string>>& bytes = *entry->record;
-  if (!bytes.ok()) return bytes.status();
-  if (!*bytes) {
-    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                     absl::StrCat("the index refers to a missing version at ", ToString(index.timestamp),
-                                  ": the data is damaged"));
-  }
-  absl::StatusOr<Version> version = DecodeVersion(**bytes);
-  if (!version.ok()) return version.status();
-  chunk->bytes += index.key.size() + (*bytes)->size();
-  chunk->entries.push_back({std::move(index.key), *std::move(version)});
+  absl::StatusOr<Version> version = versions_->Decode(**record);
+  if (!version.ok() || version->timestamp.origin != change.origin) return version.status();
+  chunk->entries.push_back({std::string(change.key), *std::move(version)});
+  chunk->bytes += ApproximateBytes(chunk->entries.back());
   return absl::OkStatus();
 }
 
 absl::StatusOr<CatchUp::Chunk> CatchUp::Next(uint64_t bytes_max) {
-  if (!opened_) {
-    if (absl::Status status = OpenLanes(); !status.ok()) return status;
+  LAMPPOST_CHECK(HasSnapshot(), "a catch-up reads from a snapshot");
+  if (!search_.HasChange()) {
+    const absl::Status status = search_.Step(*snapshot_, visits_max_, search_bytes_max_);
+    if (!status.ok()) return status;
   }
   Chunk chunk;
   chunk.from = from_;
-  size_t visits = 0;
-  while (!ahead_.empty() || !lanes_.empty()) {
-    const IndexKey& next = ahead_.empty() ? lanes_[Lowest()].head : ahead_.front().index;
-    const uint64_t counter = next.timestamp.counter;
-    const bool may_break = counter != chunk.progress;
-    const bool full = chunk.bytes >= bytes_max || chunk.entries.size() >= options_.entries_max ||
-                      visits >= options_.visits_max;
-    if (may_break && full) break;
-    chunk.progress = counter;
-    ++visits;
-    chunk.visited.Raise(next.timestamp.origin, counter);
-    const size_t taken = chunk.entries.size();
-    if (ahead_.empty()) LookAhead(std::max(expected_, taken + 1) - taken, bytes_max);
-    absl::Status status = ahead_.front().is_wanted ? Take(&ahead_.front(), &chunk) : absl::OkStatus();
-    ahead_.pop_front();
-    if (status.ok() && ahead_.empty()) status = index_status_;
-    if (!status.ok()) return status;
+  constexpr uint64_t kSkippedBytesMax = uint64_t{1} << 20;
+  uint64_t skipped_bytes = 0;
+  for (size_t visits = 0; search_.HasChange(); search_.Pop(), ++visits) {
+    const ChangeSearch::Change change = search_.Peek();
+    const bool may_break = change.counter != chunk.progress;
+    const bool is_full = chunk.bytes >= bytes_max || chunk.entries.size() >= entries_max_ ||
+                         visits >= visits_max_ || skipped_bytes >= kSkippedBytesMax;
+    if (may_break && is_full) break;
+    chunk.progress = change.counter;
+    chunk.visited.Raise(change.origin, change.counter);
+    if (prefetched_.empty()) Prefetch(bytes_max);
+    if (absl::Status status = Take(change, &chunk, &skipped_bytes); !status.ok()) return status;
   }
-  expected_ = chunk.entries.size();
-  chunk.last = ahead_.empty() && lanes_.empty();
-  if (chunk.last) chunk.progress = std::max(chunk.progress, to_.Max());
-  from_.RaiseAll(Reached(to_, chunk.progress));
+  chunk.last = search_.IsDone();
+  if (chunk.last) chunk.progress = std::max(chunk.progress, to().Max());
+  if (!chunk.entries.empty()) from_.RaiseAll(Reached(to(), chunk.progress));
   return chunk;
 }
 

@@ -10,9 +10,10 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/record.h"
-#include "services/kv/core/table.h"
 #include "services/kv/core/testing/samples.h"
-#include "services/storage/testing/memory_storage.h"
+#include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/testing/table_store.h"
+#include "services/kv/core/write_log.h"
 
 namespace lamppost::kv {
 namespace {
@@ -27,15 +28,12 @@ class CatchUpTest : public ::testing::Test {
     Version version;
     version.timestamp = {counter, origin};
     version.value = Value{Value::Kind::kText, text};
-    ASSERT_TRUE(table_.Apply(key, version).ok());
-    WriteBatch batch;
-    table_.WriteTo(&batch);
-    ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
-    table_.Committed();
+    store_.Stage(key, version);
+    store_.Commit();
   }
 
   CatchUp Open(const VersionVector& from, const VersionVector& to) const {
-    return CatchUp(storage_.Snapshot(), from, to);
+    return CatchUp(store_.storage.Snapshot(), from, to);
   }
 
   static CatchUp::Chunk Next(CatchUp* catch_up, uint64_t bytes_max) {
@@ -54,9 +52,7 @@ class CatchUpTest : public ::testing::Test {
     return text;
   }
 
-  MemoryStorage storage_;
-  State state_;
-  Table table_{&storage_, &state_};
+  testing::TableStore store_;
 };
 
 TEST_F(CatchUpTest, ReturnsASingleEmptyChunkForAnEmptyStore) {
@@ -66,6 +62,32 @@ TEST_F(CatchUpTest, ReturnsASingleEmptyChunkForAnEmptyStore) {
   EXPECT_TRUE(chunk.entries.empty());
   EXPECT_EQ(chunk.progress, 7u);
   EXPECT_EQ(chunk.from, VersionVector());
+}
+
+// Counts the reads of records.
+class GetCounter : public testing::CountingReader {
+ public:
+  GetCounter(const StoreReader* store, size_t* gets)
+      : CountingReader(store, Space::kData, gets), gets_(gets) {}
+
+  absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override {
+    if (space == Space::kData) ++*gets_;
+    return CountingReader::Get(space, key);
+  }
+
+ private:
+  size_t* const gets_;
+};
+
+TEST_F(CatchUpTest, DoesNotReadALargeValueForEachOfItsWrites) {
+  for (uint64_t counter = 1; counter < 1000; ++counter) Write("hot", counter, kA);
+  Write("hot", 1000, kA, std::string(kAll, 'v'));
+  size_t gets = 0;
+  CatchUp catch_up(std::make_unique<GetCounter>(&store_.storage, &gets), {}, {{kA, 1000}});
+  CatchUp::Chunk chunk;
+  while (!chunk.last) chunk = Next(&catch_up, kAll);
+  EXPECT_EQ(FormatEntries(chunk), "hot1000A");
+  EXPECT_LT(gets, 10u);
 }
 
 TEST_F(CatchUpTest, OrdersVersionsByCounterAcrossOrigins) {
@@ -147,7 +169,7 @@ TEST_F(CatchUpTest, CanSkipVersionsThatTheTargetDoesNotCover) {
   Write("c", 3, kA);
   CatchUpOptions options;
   options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
-  CatchUp catch_up(storage_.Snapshot(), {}, {{kA, 2}, {kB, 8}}, options);
+  CatchUp catch_up(store_.storage.Snapshot(), {}, {{kA, 2}, {kB, 8}}, options);
   const CatchUp::Chunk chunk = Next(&catch_up, kAll);
   EXPECT_EQ(FormatEntries(chunk), "b2A");
   EXPECT_TRUE(chunk.last);
@@ -160,15 +182,19 @@ TEST_F(CatchUpTest, SendsOnlySelectedKeysAndLimitsVisitsPerChunk) {
   options.wants = [](absl::string_view key) { return key[0] == 'w'; };
   options.visits_max = 4;
   options.entries_max = 2;
-  CatchUp catch_up(storage_.Snapshot(), {}, {{kA, 9}}, options);
+  CatchUp catch_up(store_.storage.Snapshot(), {}, {{kA, 9}}, options);
+  for (int step = 0; step < 2; ++step) {
+    const CatchUp::Chunk searching = Next(&catch_up, kAll);
+    EXPECT_EQ(FormatEntries(searching), "");
+    EXPECT_EQ(searching.progress, 0u);
+    EXPECT_FALSE(searching.last);
+  }
   const CatchUp::Chunk first = Next(&catch_up, kAll);
-  EXPECT_EQ(FormatEntries(first), "wanted33A");
-  EXPECT_EQ(first.progress, 4u);
-  const CatchUp::Chunk second = Next(&catch_up, kAll);
-  EXPECT_EQ(FormatEntries(second), "wanted66A");
-  EXPECT_EQ(second.progress, 8u);
-  EXPECT_EQ(second.from, (VersionVector{{kA, 4}}));
+  EXPECT_EQ(FormatEntries(first), "wanted33A wanted66A");
+  EXPECT_EQ(first.progress, 6u);
+  EXPECT_EQ(first.from, VersionVector());
   const CatchUp::Chunk last = Next(&catch_up, kAll);
+  EXPECT_EQ(last.from, (VersionVector{{kA, 6}}));
   EXPECT_EQ(FormatEntries(last), "wanted99A");
   EXPECT_TRUE(last.last);
 }
@@ -178,71 +204,38 @@ TEST_F(CatchUpTest, ReachedCapsEachTargetCounterAtTheProgress) {
   EXPECT_EQ(Reached({}, 3), VersionVector());
 }
 
-TEST_F(CatchUpTest, ReturnsDataLossForAnIndexEntryWithoutAVersion) {
-  WriteBatch batch;
-  batch.Put(Space::kIndex, EncodeIndexKey({1, kA}, "gone"), "");
-  ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
-  CatchUp catch_up = Open({}, {{kA, 1}});
-  EXPECT_EQ(catch_up.Next(kAll).status().code(), absl::StatusCode::kDataLoss);
+TEST_F(CatchUpTest, SkipsAKeyOfTheLogWhoseVersionHasBeenDropped) {
+  Write("gone", 1, kA);
+  ASSERT_TRUE(store_.table.Drop("gone").ok());
+  Write("b", 2, kA);
+  CatchUp catch_up = Open({}, {{kA, 2}});
+  EXPECT_EQ(FormatEntries(Next(&catch_up, kAll)), "b2A");
 }
 
-// Appends all keys that are read to a string.
-class RecordingSnapshot : public StoreReader {
- public:
-  RecordingSnapshot(std::unique_ptr<StoreReader> snapshot, std::string* reads)
-      : snapshot_(std::move(snapshot)), reads_(reads) {}
+TEST_F(CatchUpTest, ReturnsDataLossForADamagedLog) {
+  Write("a", 1, kA);
+  store_.Tamper(Space::kLog, EncodeSegmentKey({0, 1, 99}), "\1\5cut");
+  EXPECT_EQ(Open({}, {{kA, 1}}).Next(kAll).status().code(), absl::StatusCode::kDataLoss);
+}
 
-  absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override {
-    absl::StrAppend(reads_, key);
-    return snapshot_->Get(space, key);
+TEST_F(CatchUpTest, ReturnsDataLossForADamagedStateOrDictionary) {
+  Write("a", 1, kA);
+  for (const absl::string_view key : {kStateKey, kDictionaryKey}) {
+    store_.Commit();  // Restores the state.
+    store_.Tamper(Space::kMeta, std::string(key), "damaged");
+    EXPECT_EQ(Open({}, {{kA, 1}}).Next(kAll).status().code(), absl::StatusCode::kDataLoss) << key;
   }
-  std::unique_ptr<Cursor> Scan(Space space, absl::string_view start, absl::string_view end) const override {
-    return snapshot_->Scan(space, start, end);
-  }
-  std::unique_ptr<Cursor> ScanReverse(Space space, absl::string_view start,
-                                      absl::string_view end) const override {
-    return snapshot_->ScanReverse(space, start, end);
-  }
-
- private:
-  const std::unique_ptr<StoreReader> snapshot_;
-  std::string* const reads_;
-};
-
-TEST_F(CatchUpTest, ReadsLaterChunksInKeyOrderAndLimitsTheirMemory) {
-  uint64_t counter = 0;
-  for (const char* key : {"i", "h", "g", "f", "e", "d"}) Write(key, ++counter, kA, std::string(100, 'v'));
-  for (const char* key : {"c", "b", "a"}) Write(key, ++counter, kA, std::string(1000, 'v'));
-  std::string reads;
-  CatchUp catch_up(std::make_unique<RecordingSnapshot>(storage_.Snapshot(), &reads), {}, {{kA, counter}});
-  EXPECT_EQ(FormatEntries(Next(&catch_up, 300)), "i1A h2A g3A");
-  EXPECT_EQ(std::exchange(reads, ""), "ihg");
-  EXPECT_EQ(FormatEntries(Next(&catch_up, 300)), "f4A e5A d6A");
-  EXPECT_EQ(std::exchange(reads, ""), "def");
-  EXPECT_EQ(FormatEntries(Next(&catch_up, 300)), "c7A");
-  EXPECT_EQ(std::exchange(reads, ""), "ac") << "one large value is enough";
-  EXPECT_EQ(FormatEntries(Next(&catch_up, 300)), "b8A");
-  EXPECT_EQ(FormatEntries(Next(&catch_up, 300)), "a9A");
-  EXPECT_EQ(reads, "b");
 }
 
 TEST_F(CatchUpTest, ReportsDamageOnlyOnTheTurnOfTheRecord) {
   for (uint64_t i = 1; i <= 6; ++i) {
     Write(absl::StrCat("k", 7 - i), i, kA, std::string(i < 4 ? 100 : 200, 'v'));
   }
-  std::string incomplete = IndexStart(kA, 256);
-  incomplete.pop_back();
-  WriteBatch damaged_index;
-  damaged_index.Put(Space::kIndex, incomplete, "");
-  WriteBatch missing_version;
-  missing_version.Remove(Space::kData, "k1");
-  for (const WriteBatch& damage : {damaged_index, missing_version}) {
-    ASSERT_TRUE(storage_.Commit(damage, Durability::kSync).ok());
-    CatchUp catch_up = Open({}, {{kA, 6}});
-    EXPECT_EQ(FormatEntries(Next(&catch_up, 300)), "k61A k52A k43A");
-    EXPECT_EQ(FormatEntries(Next(&catch_up, 300)), "k34A k25A") << "the damage has been read, too";
-    EXPECT_EQ(catch_up.Next(300).status().code(), absl::StatusCode::kDataLoss);
-  }
+  store_.Tamper(Space::kData, "k1", "no version");
+  CatchUp catch_up = Open({}, {{kA, 6}});
+  EXPECT_EQ(FormatEntries(Next(&catch_up, 400)), "k61A k52A k43A");
+  EXPECT_EQ(FormatEntries(Next(&catch_up, 400)), "k34A k25A");
+  EXPECT_EQ(catch_up.Next(400).status().code(), absl::StatusCode::kDataLoss);
 }
 
 // Interrupts catch-ups at random places and continues them on later snapshots, while more is written. At the
@@ -262,7 +255,7 @@ TEST_F(CatchUpTest, SendsEveryKeyWhenResumedOnLaterSnapshots) {
       }
       CatchUp catch_up = Open(reached, to);
       for (uint64_t chunks = 1 + random() % 4; chunks > 0 && !done; --chunks) {
-        const CatchUp::Chunk chunk = Next(&catch_up, 1 + random() % 40);
+        const CatchUp::Chunk chunk = Next(&catch_up, 1 + random() % 200);
         ASSERT_TRUE(chunk.from.IsCoveredBy(reached));
         for (const KeyedVersion& entry : chunk.entries) {
           Timestamp& have = received[entry.key];
@@ -272,9 +265,8 @@ TEST_F(CatchUpTest, SendsEveryKeyWhenResumedOnLaterSnapshots) {
         done = chunk.last;
       }
     }
-    for (auto cursor = storage_.Scan(Space::kData, "", ""); cursor->Valid(); cursor->Next()) {
-      const Version version = *DecodeVersion(cursor->value());
-      ASSERT_EQ(received[std::string(cursor->key())], version.timestamp) << "round " << round;
+    for (const auto& [key, version] : testing::Dump(store_.storage, testing::Tombstones::kIncluded)) {
+      ASSERT_EQ(received[key], version.timestamp) << "round " << round;
     }
   }
 }

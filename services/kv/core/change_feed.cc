@@ -21,6 +21,11 @@ bool WatchScope::Includes(absl::string_view candidate) const {
   return !IsSystemKey(candidate) && absl::StartsWith(candidate, prefix);
 }
 
+KeyRange WatchScope::Keys() const {
+  if (subject == Subject::kConflicts) return KeysWithPrefix(kConflictKeyPrefix);
+  return key ? KeyRange{*key, *key + '\0'} : KeysWithPrefix(prefix);
+}
+
 ChangeFeed::ChangeFeed(WatchScope scope, VersionVector from, const VersionVector& version_vector,
                        const VersionVector& gc_watermark, ChangeFeedOptions options)
     : scope_(std::move(scope)), options_(options), reached_(std::move(from)) {
@@ -49,7 +54,12 @@ absl::Status ChangeFeed::CheckGcWatermark(const VersionVector& gc_watermark) con
 absl::Status ChangeFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
                                const VersionVector& gc_watermark) {
   if (absl::Status status = CheckGcWatermark(gc_watermark); !status.ok()) return status;
+  if (scan_ != nullptr) {
+    scan_->ReplaceSnapshot(std::move(snapshot));
+    return absl::OkStatus();
+  }
   CatchUpOptions options;
+  options.keys = scope_.Keys();
   options.wants = [this](absl::string_view key) { return scope_.Includes(key); };
   options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
   options.entries_max = options_.events_max;
@@ -58,8 +68,13 @@ absl::Status ChangeFeed::Begin(std::unique_ptr<StoreReader> snapshot, const Vers
   return absl::OkStatus();
 }
 
+void ChangeFeed::Suspend() {
+  if (scan_ != nullptr) scan_->ReplaceSnapshot(nullptr);
+}
+
 absl::StatusOr<std::vector<KeyedVersion>> ChangeFeed::Next() {
   LAMPPOST_CHECK(IsInRound(), "a feed reads only during a round");
+  scan_->set_search_bytes_max(options_.search_bytes_max);
   absl::StatusOr<CatchUp::Chunk> chunk = scan_->Next(options_.bytes_max);
   if (!chunk.ok()) {
     scan_ = nullptr;

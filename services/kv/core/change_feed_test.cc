@@ -7,14 +7,15 @@
 #include <set>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
 #include "services/kv/core/record.h"
-#include "services/kv/core/table.h"
 #include "services/kv/core/testing/samples.h"
-#include "services/storage/testing/memory_storage.h"
+#include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/testing/table_store.h"
 
 namespace lamppost::kv {
 namespace {
@@ -33,23 +34,23 @@ KeyedVersion Write(const std::string& key, uint64_t counter, const Origin& origi
 // not cover yet.
 class WatchedReplica {
  public:
+  explicit WatchedReplica(uint64_t log_bytes_max = testing::kLargeLogBytes) : store_(log_bytes_max) {}
+
   void Apply(const KeyedVersion& write) {
-    ASSERT_TRUE(table_.Apply(write.key, write.version).ok());
-    WriteBatch batch;
-    table_.WriteTo(&batch);
-    ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
-    table_.Committed();
+    store_.Stage(write.key, write.version);
+    store_.Commit();
   }
   void ApplyAndCover(const KeyedVersion& write) {
     Apply(write);
     version_vector.Raise(write.version.timestamp.origin, write.version.timestamp.counter);
   }
 
-  std::unique_ptr<StoreReader> Snapshot() const { return storage_.Snapshot(); }
+  std::unique_ptr<StoreReader> Snapshot() const { return store_.storage.Snapshot(); }
+  const VersionVector& log_start() const { return store_.state.log_start; }
   std::map<std::string, Timestamp> Everything() const {
     std::map<std::string, Timestamp> all;
-    for (auto cursor = storage_.Scan(Space::kData, "", ""); cursor->Valid(); cursor->Next()) {
-      all[std::string(cursor->key())] = DecodeVersion(cursor->value())->timestamp;
+    for (const auto& [key, version] : testing::Dump(store_.storage, testing::Tombstones::kIncluded)) {
+      all[key] = version.timestamp;
     }
     return all;
   }
@@ -58,9 +59,7 @@ class WatchedReplica {
   VersionVector gc_watermark;
 
  private:
-  MemoryStorage storage_;
-  State state_;
-  Table table_{&storage_, &state_};
+  testing::TableStore store_;
 };
 
 // Runs a whole round. Returns the events as "a1A b2A-", with a minus for each deletion.
@@ -125,7 +124,7 @@ TEST(ChangeFeed, ReportsAVersionOnceTheVersionVectorCoversIt) {
   EXPECT_EQ(Round(&feed, replica), "b7B");
 }
 
-TEST(ChangeFeed, ResumesAfterAnAbandonedRound) {
+TEST(ChangeFeed, ContinuesASuspendedRound) {
   WatchedReplica replica;
   for (uint64_t i = 1; i <= 6; ++i) replica.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
   ChangeFeedOptions options;
@@ -134,10 +133,36 @@ TEST(ChangeFeed, ResumesAfterAnAbandonedRound) {
   ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
   ASSERT_EQ(feed.Next()->size(), 2u);
   EXPECT_EQ(feed.reached(), (VersionVector{{kA, 2}}));
-  feed.Abandon();
+  feed.Suspend();
   EXPECT_FALSE(feed.IsInRound());
   replica.ApplyAndCover(Write("k4", 7, kA));
-  EXPECT_EQ(Round(&feed, replica), "k33A k55A k66A k47A");
+  EXPECT_EQ(Round(&feed, replica), "k33A k55A k66A");
+  EXPECT_EQ(Round(&feed, replica), "k47A");
+}
+
+// The round is suspended before, during and after its search of the log.
+TEST(ChangeFeed, SuspendedRoundSurvivesTheTrimmingOfTheLog) {
+  for (int steps = 0; steps <= 5; ++steps) {
+    WatchedReplica replica(/*log_bytes_max=*/4000);
+    for (uint64_t i = 1; i <= 9; ++i) replica.ApplyAndCover(Write(absl::StrCat("k", 10 - i), i, kA));
+    ASSERT_TRUE(replica.log_start().empty());
+    ChangeFeedOptions options;
+    options.visits_max = 3;
+    options.events_max = 2;
+    ChangeFeed feed({"k", std::nullopt}, {}, {}, {}, options);
+    ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+    std::string events;
+    for (int step = 0; step < steps; ++step) {
+      const std::vector<KeyedVersion> chunk = feed.Next().value();
+      for (const auto& [key, version] : chunk) absl::StrAppend(&events, key, version.timestamp.counter, "A ");
+    }
+    feed.Suspend();
+    replica.ApplyAndCover(Write("k2", 10, kB));
+    for (uint64_t i = 11; i <= 50; ++i) replica.ApplyAndCover(Write("other", i, kB));
+    ASSERT_EQ(replica.log_start().At(kA), 9u);
+    EXPECT_EQ(events + Round(&feed, replica), "k91A k82A k73A k64A k55A k46A k37A k19A") << steps;
+    EXPECT_EQ(Round(&feed, replica), "k210B") << steps;
+  }
 }
 
 // Only one node may know a counter at which nothing was written. Another node might never reach a session
@@ -180,7 +205,7 @@ TEST(ChangeFeed, NewWatchFailsOnlyForTombstonesCollectedLater) {
   ChangeFeed feed({}, {}, replica.version_vector, replica.gc_watermark, options);
   ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, replica.gc_watermark).ok());
   ASSERT_TRUE(feed.Next().ok());
-  feed.Abandon();
+  feed.Suspend();
   EXPECT_TRUE(feed.CheckGcWatermark(replica.gc_watermark).ok());
   replica.gc_watermark.Raise(kA, 5);
   EXPECT_EQ(ErrorReason(feed.CheckGcWatermark(replica.gc_watermark)), "WATCH_TOO_OLD");
@@ -199,12 +224,12 @@ TEST(ChangeFeed, RejectsANewWatchWhileTheNodeIsRefilling) {
 }
 
 TEST(ChangeFeed, EndsTheRoundOnDataLoss) {
-  MemoryStorage storage;
-  WriteBatch batch;
-  batch.Put(Space::kIndex, EncodeIndexKey({1, kA}, "gone"), "");
-  ASSERT_TRUE(storage.Commit(batch, Durability::kSync).ok());
+  testing::TableStore store;
+  store.Stage("x", Write("x", 1, kA).version);
+  store.Commit();
+  store.Tamper(Space::kData, "x", "no version");
   ChangeFeed feed({}, {}, {}, {});
-  ASSERT_TRUE(feed.Begin(storage.Snapshot(), {{kA, 1}}, {}).ok());
+  ASSERT_TRUE(feed.Begin(store.storage.Snapshot(), {{kA, 1}}, {}).ok());
   EXPECT_EQ(feed.Next().status().code(), absl::StatusCode::kDataLoss);
   EXPECT_FALSE(feed.IsInRound());
 }
@@ -233,7 +258,7 @@ class MovingWatcher {
           MoveIfPossible(random_() % kReplicas);
           break;
         case 6:
-          if (random_() % 4 == 0) feed_->Abandon();
+          if (random_() % 4 == 0) feed_->Suspend();
           break;
         default:
           ReadEvents();
@@ -252,6 +277,7 @@ class MovingWatcher {
     ChangeFeedOptions options;
     options.events_max = 1 + random_() % 4;
     options.visits_max = 1 + random_() % 8;
+    options.search_bytes_max = random_() % 400;
     feed_ = std::make_unique<ChangeFeed>(WatchScope{}, from, VersionVector(), VersionVector(), options);
   }
 
@@ -313,7 +339,8 @@ class MovingWatcher {
   }
 
   std::mt19937_64 random_;
-  WatchedReplica replicas_[kReplicas];
+  WatchedReplica replicas_[kReplicas] = {WatchedReplica(), WatchedReplica(/*log_bytes_max=*/3000),
+                                         WatchedReplica(/*log_bytes_max=*/0)};
   std::vector<KeyedVersion> pending_[kReplicas];
   std::map<std::string, uint64_t> counters_;
   size_t at_ = 0;

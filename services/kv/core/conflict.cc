@@ -10,6 +10,7 @@
 #include "services/kv/core/amendments.h"
 #include "services/kv/core/content_hash.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {

@@ -2,6 +2,8 @@
 
 #include <xxhash.h>
 
+#include <bit>
+
 #include "absl/strings/str_format.h"
 
 namespace lamppost::kv {
@@ -10,20 +12,34 @@ int ContentHash::BucketOf(absl::string_view key) {
   return static_cast<int>(XXH3_64bits(key.data(), key.size()) % kBuckets);
 }
 
-// The timestamp identifies the write, so different pairs of key and version never hash the same bytes.
 std::optional<Hash128> ContentHash::PartOf(absl::string_view key, const Version& version) {
   if (version.IsTombstone()) return std::nullopt;
-  std::string bytes;
-  bytes.reserve(key.size() + version.value->bytes.size() + version.amendments.size() + 48);
-  PutString(key, &bytes);
-  PutVarint(version.timestamp.counter, &bytes);
-  PutOrigin(version.timestamp.origin, &bytes);
-  bytes.push_back(static_cast<char>(version.value->kind));
-  if (version.expires_unix_ms != 0) PutBigEndian64(version.expires_unix_ms, &bytes);
-  bytes.append(version.value->bytes);
-  bytes.append(version.amendments);
-  const XXH128_hash_t hash = XXH3_128bits(bytes.data(), bytes.size());
-  return Hash128{hash.high64, hash.low64};
+  return PartOf({key, version.timestamp.counter, version.timestamp.origin, version.value->kind,
+                 version.expires_unix_ms, version.value->bytes, version.amendments});
+}
+
+// Hashes each text where it is, and then the list of all hashes and numbers.
+Hash128 ContentHash::PartOf(const Fields& fields) {
+  const auto hash_of = [](absl::string_view text) { return XXH3_128bits(text.data(), text.size()); };
+  const XXH128_hash_t key = hash_of(fields.key);
+  const XXH128_hash_t node_id = hash_of(fields.origin.node_id);
+  const XXH128_hash_t value = hash_of(fields.value);
+  const XXH128_hash_t amendments = hash_of(fields.amendments);
+  const uint64_t words[] = {key.high64,
+                            key.low64,
+                            fields.counter,
+                            node_id.high64,
+                            node_id.low64,
+                            fields.origin.incarnation,
+                            static_cast<uint64_t>(fields.kind),
+                            fields.expires_unix_ms,
+                            value.high64,
+                            value.low64,
+                            amendments.high64,
+                            amendments.low64};
+  static_assert(std::endian::native == std::endian::little, "all nodes must hash the same bytes");
+  const XXH128_hash_t hash = XXH3_128bits(words, sizeof(words));
+  return {hash.high64, hash.low64};
 }
 
 Hash128 Add(const Hash128& a, const Hash128& b) {

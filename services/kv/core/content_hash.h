@@ -42,6 +42,17 @@ class ContentHash {
   static int BucketOf(absl::string_view key);
   // The contribution of a key with this version; nothing for a tombstone.
   static std::optional<Hash128> PartOf(absl::string_view key, const Version& version);
+  // The same for the fields of a version with a value.
+  struct Fields {
+    absl::string_view key;
+    uint64_t counter;
+    const Origin& origin;
+    Value::Kind kind;
+    uint64_t expires_unix_ms;
+    absl::string_view value;
+    absl::string_view amendments;
+  };
+  static Hash128 PartOf(const Fields& fields);
 
   void Add(absl::string_view key, const Hash128& part);
   void Remove(absl::string_view key, const Hash128& part);

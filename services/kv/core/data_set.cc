@@ -8,8 +8,8 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/catch_up.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/record_codec.h"
 
 namespace lamppost::kv {
 namespace {
@@ -43,7 +43,7 @@ DataSet::DataSet(const ReplicaOptions& options, const Store* store, LocalNode* n
       store_(store),
       node_(node),
       group_(group),
-      table_(store, &state_),
+      table_(store, &state_, options.log_bytes_max),
       requests_(options.node_id, options.requests_max),
       tombstones_(options, group) {}
 
@@ -54,16 +54,8 @@ void DataSet::SetState(const DataState& state) {
 }
 
 absl::Status DataSet::Load() {
-  // Finds the partially synced versions of earlier processes.
-  CatchUpOptions options;
-  options.wants = [this](absl::string_view) {
-    ++partial_merged_;
-    return false;
-  };
-  CatchUp partial(store_->Snapshot(), state_.version_vector, state_.version_vector, std::move(options));
-  absl::StatusOr<CatchUp::Chunk> all = partial.Next(UINT64_MAX);
-  if (!all.ok()) return all.status();
-  merged_ = std::move(all->visited);
+  partial_merged_ = HasPartialSync() ? 1 : 0;
+  if (absl::Status status = table_.Load(); !status.ok()) return status;
   return requests_.Load(*store_);
 }
 
@@ -81,9 +73,10 @@ void DataSet::LoadTombstoneAges() {
 // | Expire without a value, or with a kept expiry        | nothing                             |
 // | Expire with a time that has passed                   | a new base: a tombstone             |
 // | other Expire, increment, removal of an expired value | an amendment of the present version |
-absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(const Operation& operation,
+absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned,
                                                               const VersionVector& session) {
-  Step step{&operation, std::nullopt, std::nullopt};
+  const Operation& operation = *planned;
+  Step step{planned, std::nullopt, std::nullopt};
   const absl::StatusOr<const Version*> beyond = table_.FindBeyondVersionVector(operation.key);
   if (!beyond.ok()) return beyond.status();
   if (*beyond != nullptr) step.known = RaisedBy(**beyond, state_.version_vector);
@@ -137,13 +130,18 @@ absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* res
   return absl::OkStatus();
 }
 
-absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, RequestTag tag,
-                                                uint64_t least_counter, NodePredicate is_node,
-                                                CounterState::IsFinished may_fold) {
+absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
+                                                NodePredicate is_node, CounterState::IsFinished may_fold) {
   LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
   LAMPPOST_CHECK(!proposal.operations.empty(), "a write has an operation");
   if (absl::Status status = CheckSession(proposal, state_.version_vector); !status.ok()) return status;
   // Reads everything first, so that an error stops the batch before it has any effect.
+  if (proposal.operations.size() > 1) {
+    std::vector<absl::string_view> keys;
+    keys.reserve(proposal.operations.size());
+    for (const Operation& operation : proposal.operations) keys.push_back(operation.key);
+    table_.Prefetch(keys);
+  }
   Written written;
   WriteResult& result = written.result;
   const Operation& first = proposal.operations.front();
@@ -153,8 +151,8 @@ absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, Reques
   if (absl::Status status = ReadForResult(first, &result); !status.ok()) return status;
   std::vector<Step> steps;
   steps.reserve(proposal.operations.size());
-  for (const Operation& operation : proposal.operations) {
-    absl::StatusOr<std::optional<Step>> step = Prepare(operation, proposal.session);
+  for (Operation& operation : proposal.operations) {
+    absl::StatusOr<std::optional<Step>> step = Prepare(&operation, proposal.session);
     if (!step.ok()) return step.status();
     if (*step) steps.push_back(**std::move(step));
   }
@@ -171,29 +169,31 @@ absl::StatusOr<DataSet::Written> DataSet::Write(const Proposal& proposal, Reques
   result.version = {node_->Tick(least_counter), node_->me()};
   const auto& [counter, self] = result.version;
   const CausalContext causal_context(state_.version_vector, counter);
+  const Arrival arrival{Arrival::Way::kWritten, "", group_->unix_ms};
   written.entries.reserve(steps.size());
   for (Step& step : steps) {
-    const Operation& operation = *step.operation;
-    Version version{result.version,
-                    operation.value,
-                    step.known ? CausalContext(*step.known, counter) : causal_context,
-                    tag,
-                    operation.value || step.amendments ? ExpiryOf(operation, group_->unix_ms) : 0,
-                    operation.replaces_expired,
-                    {Arrival::Way::kWritten, "", group_->unix_ms},
-                    operation.amendments};
+    Operation& operation = *step.operation;
+    auto& [key, version] = written.entries.emplace_back();
+    key = std::move(operation.key);
+    version.timestamp = result.version;
+    version.causal_context = step.known ? CausalContext(*step.known, counter) : causal_context;
+    version.request = tag;
+    if (operation.value || step.amendments) version.expires_unix_ms = ExpiryOf(operation, group_->unix_ms);
+    version.value = std::move(operation.value);
+    version.replaces_expired = operation.replaces_expired;
+    version.amendments = std::move(operation.amendments);
     if (step.amendments) {
-      const Version* const current = *table_.Find(operation.key);  // Prepare has read it.
+      const Version* const current = *table_.Find(key);  // Prepare has read it.
       Amend(operation, current, *std::move(step.amendments), may_fold, &version);
     }
     if (&operation == &first && first.delta) result.sum = IntegerOf(*version.value);
     if (&operation == &first && first.is_expire) result.expires_unix_ms = version.expires_unix_ms;
-    written.entries.push_back({operation.key, version});
-    const absl::StatusOr<MergeResult> merge = table_.Apply(operation.key, std::move(version));
+    const absl::StatusOr<MergeResult> merge = table_.Apply(key, version, arrival);
     LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
   }
   state_.version_vector.Raise(self, counter);
   written_.Raise(self, counter);
+  if (!first.replaces_expired) pace_.NoteWrites(steps.size(), group_->now_ms);
   group_->changes_state = true;
   if (!tag.id.empty()) requests_.Record({tag, result.version, result.sum}, &group_->output.batch);
   return written;
@@ -240,12 +240,25 @@ Refusal DataSet::Merge(const SyncMessage& message, Condition others_may_know_mor
   if (MayRestoreDeletedKeys(message, others_may_know_more)) return Refusal::kBusy;
   if (message.full) return MergeFull(message, on_loss);
   if (message.repair_buckets != 0) return MergeRepair(message, on_loss);
+  pace_.NoteWrites(EntriesOf(message).size(), group_->now_ms);
+  PrefetchUncovered(message);
+  const Arrival arrival = ArrivalOf(message, group_->unix_ms);
   for (const KeyedVersion& entry : EntriesOf(message)) {
     // The version is already here, or was replaced or deleted, and its tombstone collected.
     if (state_.version_vector.Covers(entry.version.timestamp)) continue;
-    if (Refusal refusal = MergeEntry(entry, message, on_loss); refusal != Refusal::kNone) return refusal;
+    if (Refusal refusal = MergeEntry(entry, message, arrival, on_loss); refusal != Refusal::kNone)
+      return refusal;
   }
   return Refusal::kNone;
+}
+
+void DataSet::PrefetchUncovered(const SyncMessage& message) {
+  std::vector<absl::string_view> keys;
+  keys.reserve(EntriesOf(message).size());
+  for (const KeyedVersion& entry : EntriesOf(message)) {
+    if (!state_.version_vector.Covers(entry.version.timestamp)) keys.push_back(entry.key);
+  }
+  table_.Prefetch(keys);
 }
 
 // Entries beyond the message's `to` belong to an unfinished Sync. If the sender does not know all tombstones
@@ -295,41 +308,46 @@ bool DataSet::AddSibling(const KeyedVersion& entry, const Version* rival) {
 
 // Merges one entry. It counts as partially synced unless the version vector covers it now or at the end of
 // this message.
-Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& message, OnLoss on_loss) {
+Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& message, const Arrival& arrival,
+                            OnLoss on_loss) {
   const Version& version = entry.version;
   const std::optional<Version> record = RecordAt(entry.key);
   if (state_.refilling) {
     const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(entry.key);
     if (held.ok() && *held && **held < version.timestamp) NoteReplaced(**held);
   }
-  Version incoming = version;
-  incoming.arrival = ArrivalOf(message, group_->unix_ms);
   std::optional<Version> rival;
   if (!message.full && MayAmendCollectedKey(entry))
     rival = CollectedTombstone(node_->me(), state_.version_vector);
-  const absl::StatusOr<MergeResult> merge = table_.Apply(entry.key, std::move(incoming), &rival);
+  const absl::StatusOr<MergeResult> merge = table_.Apply(entry.key, version, arrival, &rival);
   if (!merge.ok()) {
     group_->Note(absl::StrCat("cannot merge key ", entry.key, ": ", merge.status().message()));
     return Refusal::kStorage;
   }
   const bool wins = *merge == MergeResult::kReplaces || *merge == MergeResult::kReplacesConcurrent;
-  merged_.Raise(version.timestamp.origin, version.timestamp.counter);
-  const bool is_covered = state_.version_vector.Covers(version.timestamp) ||
-                          (message.last && message.to.Covers(version.timestamp));
+  const bool is_covered = (message.last && message.to.Covers(version.timestamp)) ||
+                          state_.version_vector.Covers(version.timestamp);
   if (wins && !is_covered) ++partial_merged_;
-  written_.Raise(version.timestamp.origin, version.timestamp.counter);
+  NoteMerged(version);
   if (version.IsTombstone()) tombstones_.Stored(version.timestamp.counter);
   const std::optional<Version>& other = IsSystemKey(entry.key) ? record : rival;
   const bool is_sibling = !IsSystemKey(entry.key) && AddSibling(entry, rival ? &*rival : nullptr);
   if (other && !is_sibling) on_loss(entry.key, wins ? version : *other, wins ? *other : version);
-  if (!version.request.id.empty()) {
-    const bool is_increment = !version.amendments.empty() && version.value;
-    requests_.Record(
-        {version.request, version.timestamp, is_increment ? IntegerOf(*version.value) : std::nullopt},
-        &group_->output.batch);
-  }
   group_->changes_state = true;
   return Refusal::kNone;
+}
+
+// All versions of an event have the same timestamp and request id.
+void DataSet::NoteMerged(const Version& version) {
+  if (version.timestamp == last_merged_) return;
+  last_merged_ = version.timestamp;
+  state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+  written_.Raise(version.timestamp.origin, version.timestamp.counter);
+  if (version.request.id.empty()) return;
+  const bool is_increment = !version.amendments.empty() && version.value;
+  requests_.Record(
+      {version.request, version.timestamp, is_increment ? IntegerOf(*version.value) : std::nullopt},
+      &group_->output.batch);
 }
 
 void DataSet::RaiseVersionVector(const VersionVector& to) {
@@ -352,13 +370,12 @@ Refusal DataSet::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
   uint64_t changed = 0;
   for (const KeyedVersion& entry : EntriesOf(message)) {
     const Version& version = entry.version;
-    Version incoming = version;
-    incoming.arrival = ArrivalOf(message, group_->unix_ms);
     const std::optional<Version> record = RecordAt(entry.key);
     if (const auto held = table_.Find(entry.key); held.ok() && !IsSystemKey(entry.key)) {
       if (AreConcurrent(MergeVersions(version, *held))) AddSibling(entry, *held);
     }
-    const absl::StatusOr<bool> repaired = table_.Repair(entry.key, std::move(incoming));
+    const absl::StatusOr<bool> repaired =
+        table_.Repair(entry.key, version, ArrivalOf(message, group_->unix_ms));
     if (!repaired.ok()) {
       group_->Note(absl::StrCat("cannot repair key ", entry.key, ": ", repaired.status().message()));
       return Refusal::kStorage;
@@ -366,7 +383,7 @@ Refusal DataSet::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
     if (record) on_loss(entry.key, *repaired ? version : *record, *repaired ? *record : version);
     if (!*repaired) continue;
     ++changed;
-    merged_.Raise(version.timestamp.origin, version.timestamp.counter);
+    state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
     if (!state_.version_vector.Covers(version.timestamp)) ++partial_merged_;
     if (version.IsTombstone()) tombstones_.Stored(version.timestamp.counter);
     group_->changes_state = true;
@@ -391,12 +408,14 @@ Refusal DataSet::MergeFull(const SyncMessage& message, OnLoss on_loss) {
   const absl::StatusOr<size_t> dropped = DropUnsent(message);
   if (!dropped.ok()) return failed(dropped.status());
   if (*dropped > kDropsMax) return Refusal::kBusy;
+  const Arrival arrival = ArrivalOf(message, group_->unix_ms);
   for (const KeyedVersion& entry : EntriesOf(message)) {
     const absl::StatusOr<bool> replaced = ReplaceUnsent(entry, message.to);
     if (!replaced.ok()) return failed(replaced.status());
     const bool is_covered = state_.version_vector.Covers(entry.version.timestamp);
     if (is_covered && !*replaced) continue;
-    if (Refusal refusal = MergeEntry(entry, message, on_loss); refusal != Refusal::kNone) return refusal;
+    if (Refusal refusal = MergeEntry(entry, message, arrival, on_loss); refusal != Refusal::kNone)
+      return refusal;
   }
   if (message.last && state_.refilling) {
     state_.refilling = false;
@@ -419,6 +438,8 @@ void DataSet::ConsiderUnsentAmendment(const std::string& key, const SyncMessage&
 // sender has collected their tombstones. Returns their number, which is above kDropsMax if the message must
 // be repeated.
 absl::StatusOr<size_t> DataSet::DropUnsent(const SyncMessage& message) {
+  if (table_.IsBeyondAllKeys(message.full->start)) return 0;
+  PrefetchUncovered(message);
   const std::vector<KeyedVersion>& entries = EntriesOf(message);
   const auto is_sent = [&](absl::string_view key) {
     const auto at =
@@ -441,10 +462,11 @@ absl::StatusOr<size_t> DataSet::DropUnsent(const SyncMessage& message) {
     if (is_sent(key)) continue;
     if (absl::Status status = consider(key); !status.ok()) return status;
   }
+  RecordDecoder decoder(&state_.dictionary);
   const auto cursor = store_->Scan(Space::kData, message.full->start, message.full->end);
   for (; cursor->Valid() && dropped <= kDropsMax; cursor->Next()) {
     if (is_sent(cursor->key())) continue;
-    const absl::StatusOr<Version> version = DecodeVersion(cursor->value());
+    const absl::StatusOr<Version> version = decoder.Decode(cursor->value());
     if (!version.ok()) return version.status();
     if (!message.to.Covers(version->timestamp)) {
       if (!version->amendments.empty()) ConsiderUnsentAmendment(std::string(cursor->key()), message);
@@ -483,7 +505,7 @@ void DataSet::NoteReplaced(const Timestamp& held) {
 // A removed node does not hear of new members, so it cannot know what is stable.
 void DataSet::CollectTombstones(TombstoneCollector::Stable stable) {
   if (!node_->IsDecided() || node_->state().removed || !node_->CanStore() || state_.refilling) return;
-  tombstones_.Sweep(*store_, table_, stable,
+  tombstones_.Sweep(*store_, &table_, pace_, stable,
                     [this](const TombstoneKey& tombstone) { return CollectTombstone(tombstone); });
 }
 
@@ -500,54 +522,28 @@ bool DataSet::CollectTombstone(const TombstoneKey& tombstone) {
   return true;
 }
 
-// The index is ordered by writer and expiry. Each group handles a bounded number of entries and the next
-// group continues behind them, so a million values that expire at once delay nothing, and an unreadable value
-// does not delay others. While nothing can have expired, the index is not read, because RocksDB first sorts
-// all recent writes for each scan.
+// Each group handles a bounded number of values and the next group continues behind them, so a million values
+// that expire at once delay nothing, and an unreadable value does not delay others.
 std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_horizon,
                                               NodePredicate expires_for) {
   std::vector<std::string> keys;
   if (group_->now_ms < expiry_due_ms_) return keys;
-  std::string position = std::exchange(expiry_position_, "");
-  const bool is_first_part = position.empty();
   const Horizon horizon = get_horizon();
-  if (is_first_part && horizon.unix_ms < table_.first_expiry_unix_ms()) {
-    expiry_due_ms_ = group_->now_ms + options_.expiry_ms;
-    return keys;
-  }
-  uint64_t first_expiry_unix_ms = UINT64_MAX;
-  for (size_t room = options_.expiries_max; room > 0;) {
-    const std::unique_ptr<Cursor> first = store_->Scan(Space::kExpiries, position, "");
-    if (!first->Valid()) {
-      expiry_due_ms_ = group_->now_ms + options_.expiry_ms;
-      if (is_first_part) table_.SetFirstExpiry(first_expiry_unix_ms);
-      return keys;
-    }
-    position = std::string(first->key());
-    const absl::StatusOr<ExpiryKey> writer = DecodeExpiryKey(position);
-    if (!writer.ok()) {
-      position.push_back('\0');  // The next possible key.
-      --room;
-      continue;
-    }
-    first_expiry_unix_ms = std::min(first_expiry_unix_ms, writer->expires_unix_ms);
-    if (!expires_for(writer->node_id)) {
-      position = ExpiryEnd(writer->node_id);
-      continue;
-    }
-    const std::unique_ptr<Cursor> due =
-        store_->Scan(Space::kExpiries, position, EncodeExpiryKey(writer->node_id, horizon.unix_ms + 1, ""));
-    for (; due->Valid() && room > 0; due->Next(), --room) {
-      absl::StatusOr<ExpiryKey> expiry = DecodeExpiryKey(due->key());
-      if (!expiry.ok()) continue;
-      // This group may have changed the key.
-      const absl::StatusOr<const Version*> version = table_.Find(expiry->key);
-      if (!version.ok() || *version == nullptr || !(*version)->IsExpired(horizon.unix_ms)) continue;
-      if ((*version)->timestamp.counter <= horizon.stable) keys.push_back(std::move(expiry->key));
-    }
-    position = due->Valid() ? std::string(due->key()) : ExpiryEnd(writer->node_id);
-  }
-  expiry_position_ = std::move(position);
+  ExpirySearch* const search = table_.expiries();
+  search->Sweep(*store_, horizon.unix_ms, pace_.VisitsMax(options_.expiries_max), expires_for,
+                [&](ExpiryKey entry) {
+                  const absl::StatusOr<const Version*> version = table_.Find(entry.key);
+                  if (!version.ok()) return true;
+                  // This group may have changed the key.
+                  if (*version == nullptr || (*version)->expires_unix_ms != entry.expires_unix_ms)
+                    return false;
+                  if ((*version)->timestamp.counter <= horizon.stable) keys.push_back(std::move(entry.key));
+                  return true;
+                });
+  if (!search->IsSweeping()) expiry_due_ms_ = group_->now_ms + options_.expiry_ms;
+  // A damaged index can list a key under two writers.
+  std::sort(keys.begin(), keys.end());
+  keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
   return keys;
 }
 
@@ -595,7 +591,7 @@ void DataSet::SetFilling(bool filling) {
 
 VersionVector DataSet::PartiallySyncedOf(const std::string& node_id) const {
   VersionVector partial;
-  for (const auto& [origin, counter] : merged_) {
+  for (const auto& [origin, counter] : state_.merged) {
     if (origin.node_id == node_id && counter > state_.version_vector.At(origin))
       partial.Raise(origin, counter);
   }

@@ -30,6 +30,7 @@
 #include "services/kv/core/record.h"
 #include "services/kv/core/replica_options.h"
 #include "services/kv/core/request_table.h"
+#include "services/kv/core/sweep_pace.h"
 #include "services/kv/core/table.h"
 #include "services/kv/core/tombstones.h"
 #include "services/kv/core/version.h"
@@ -53,16 +54,17 @@ class DataSet {
   // Restores the ages of the tombstones. Call it in the first group with a known time.
   void LoadTombstoneAges();
 
-  // Applies a write as one event, with a counter of at least `least_counter`. is_node: whether a node may
-  // exist; the causal context ignores all others that the client's session contains. may_fold: see
-  // CounterState::Add. Nothing has changed after an error. DATA_LOSS: a version is unreadable. Also the
-  // errors of CheckSession, CheckCondition and CheckIncrement, and INVALID_ARGUMENT (BATCH_TOO_LARGE).
-  // REQUIRES: the incarnation is decided, and the proposal has operations.
+  // Applies a write as one event, and moves its keys and values into the result. The event gets a counter of
+  // at least `least_counter`. is_node: whether a node may exist; the causal context ignores all others that
+  // the client's session contains. may_fold: see CounterState::Add. Nothing has changed after an error.
+  // DATA_LOSS: a version is unreadable. Also the errors of CheckSession, CheckCondition and CheckIncrement,
+  // and INVALID_ARGUMENT (BATCH_TOO_LARGE). REQUIRES: the incarnation is decided, and the proposal has
+  // operations.
   struct Written {
     WriteResult result;
     std::vector<KeyedVersion> entries;  // Empty if no operation had an effect.
   };
-  absl::StatusOr<Written> Write(const Proposal& proposal, RequestTag tag, uint64_t least_counter,
+  absl::StatusOr<Written> Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
                                 NodePredicate is_node, CounterState::IsFinished may_fold);
   // If the operation changes an expiry, puts the present expiry and value of its key into the result.
   // DATA_LOSS: the version is unreadable.
@@ -87,20 +89,26 @@ class DataSet {
   std::map<std::string, Siblings> TakeSiblings() { return std::exchange(siblings_, {}); }
   // Call it after the last message that leads to `to`.
   void RaiseVersionVector(const VersionVector& to);
+  // See RecordEncoder::ExtendFloor.
+  void ExtendFloor(const VersionVector& finished) { table_.ExtendFloor(finished); }
   // Makes a new incarnation of this or another node known.
   void AddIncarnation(const Origin& incarnation);
 
   // Removes tombstones for good that have been stable for long enough. `stable`: as for TombstoneCollector.
   void CollectTombstones(TombstoneCollector::Stable stable);
-  // No version expires earlier; 0: unknown.
-  uint64_t first_expiry_unix_ms() const { return table_.first_expiry_unix_ms(); }
+  // No version of this node expires earlier.
+  uint64_t first_expiry_unix_ms() const { return table_.expiries().FirstExpiryUnixMs(options_.node_id); }
   // Returns the keys of some values that have expired within the horizon. expires_for: whether this node
   // removes the values of a writer.
   std::vector<std::string> FindExpired(absl::FunctionRef<Horizon()> get_horizon, NodePredicate expires_for);
-  // Whether the next group should continue one of these two searches.
-  bool IsSearching() const { return tombstones_.IsSweeping() || !expiry_position_.empty(); }
+  // Call it at the start of each group, before these two searches.
+  void BeginGroup() { pace_.BeginGroup(group_->now_ms); }
+  // How long the next group may wait before it continues one of them.
+  uint64_t NextTimeoutMs() const {
+    return tombstones_.IsSweeping() || table_.expiries().IsSweeping() ? pace_.PauseMs() : UINT64_MAX;
+  }
 
-  void WriteTo(WriteBatch* batch) const { table_.WriteTo(batch); }
+  void WriteTo(WriteBatch* batch) { table_.WriteTo(batch); }
   void Committed() { table_.Committed(); }
   // Everything that this version vector covers is on stable storage.
   void Flushed(const VersionVector& version_vector) { durable_.RaiseAll(version_vector); }
@@ -118,10 +126,10 @@ class DataSet {
   // watermark. The capped watermark excludes them.
   bool IsBehindGcWatermark() const { return !state_.gc_watermark.IsCoveredBy(state_.version_vector); }
   VersionVector CappedGcWatermark() const;
-  // Partially synced versions: their number since the start, whether there are any now, and the writes of a
-  // node among them.
+  // Partially synced versions: a number that rises with each one, whether there are any now, and the writes
+  // of a node among them.
   uint64_t partial_merged() const { return partial_merged_; }
-  bool HasPartialSync() const { return !merged_.IsCoveredBy(state_.version_vector); }
+  bool HasPartialSync() const { return !state_.merged.IsCoveredBy(state_.version_vector); }
   VersionVector PartiallySyncedOf(const std::string& node_id) const;
   // Whether a catch-up has brought the writes of any other node.
   bool HasCountersOfOthers() const;
@@ -134,22 +142,25 @@ class DataSet {
  private:
   // An operation that will have an effect.
   struct Step {
-    const Operation* operation;
+    Operation* operation;
     std::optional<VersionVector> known;    // Its causal context, where that exceeds the version vector.
     std::optional<Amendments> amendments;  // Unset: it writes a base, or the result of a merge.
   };
 
-  absl::StatusOr<std::optional<Step>> Prepare(const Operation& operation, const VersionVector& session);
+  absl::StatusOr<std::optional<Step>> Prepare(Operation* operation, const VersionVector& session);
   absl::Status CheckRenewedBytes(const std::vector<Step>& steps);
   VersionVector RaisedBySession(const VersionVector& session, VersionVector version_vector,
                                 NodePredicate is_node);
   bool HasRoomFor(const Origin& incarnation);
   bool MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const;
+  void PrefetchUncovered(const SyncMessage& message);
   bool MayAmendCollectedKey(const KeyedVersion& entry);
   void ConsiderUnsentAmendment(const std::string& key, const SyncMessage& message);
   bool AddSibling(const KeyedVersion& entry, const Version* rival);
   std::optional<Version> RecordAt(const std::string& key);
-  Refusal MergeEntry(const KeyedVersion& entry, const SyncMessage& message, OnLoss on_loss);
+  Refusal MergeEntry(const KeyedVersion& entry, const SyncMessage& message, const Arrival& arrival,
+                     OnLoss on_loss);
+  void NoteMerged(const Version& version);
   Refusal MergeFull(const SyncMessage& message, OnLoss on_loss);
   Refusal MergeRepair(const SyncMessage& message, OnLoss on_loss);
   absl::StatusOr<size_t> DropUnsent(const SyncMessage& message);
@@ -165,17 +176,17 @@ class DataSet {
   Table table_;
   RequestTable requests_;
   TombstoneCollector tombstones_;
+  SweepPace pace_;
   VersionVector durable_;
   // The latest known write of each origin; for writes before this process, the stored version vector.
   VersionVector written_;
-  VersionVector merged_;  // The latest write of each origin that was merged here, also if partially synced.
   std::map<std::string, Siblings> siblings_;
+  Timestamp last_merged_;  // The latest argument of NoteMerged.
   uint64_t partial_merged_ = 0;
   uint64_t replaced_incarnation_ = 0;  // See HasReplacedOwn.
   std::set<Origin> session_origins_;   // Known only from sessions, and used in causal contexts.
   uint64_t idle_advance_due_ms_ = 0;
   uint64_t expiry_due_ms_ = 0;
-  std::string expiry_position_;  // Where the next group continues; empty: from the beginning.
 };
 
 }  // namespace lamppost::kv

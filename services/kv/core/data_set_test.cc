@@ -123,9 +123,26 @@ TEST_F(FindExpiredTest, WorksInBoundedSteps) {
   Commit();
   EXPECT_EQ(FindAt(0, 0), Keys{});
   EXPECT_EQ(FindAt(1000, 1000), (Keys{"a", "b"}));
-  EXPECT_TRUE(data_.IsSearching());
+  EXPECT_EQ(data_.NextTimeoutMs(), 0u);
   EXPECT_EQ(FindAt(1000, 1000), Keys{"c"});
-  EXPECT_FALSE(data_.IsSearching());
+  EXPECT_EQ(data_.NextTimeoutMs(), UINT64_MAX);
+}
+
+TEST_F(FindExpiredTest, FollowsThePaceOfWritesWhileThereAreSome) {
+  for (int i = 0; i < 500; ++i) Write(std::to_string(i), "1", /*ttl_ms=*/10);
+  Commit();
+  data_.BeginGroup();
+  const auto find_after_writes = [this](int writes) {
+    for (int i = 0; i < writes; ++i) Write("other", "1");
+    data_.BeginGroup();
+    return FindAt(group_.now_ms, 1000).size();
+  };
+  const size_t after_one = find_after_writes(1);
+  EXPECT_LT(after_one, 20u) << "a single write does not wait for a long sweep";
+  EXPECT_GT(data_.NextTimeoutMs(), 0u);
+  EXPECT_GT(find_after_writes(100), 100u) << "the sweep keeps up with many writes";
+  group_.now_ms += 1000;
+  EXPECT_EQ(find_after_writes(0), options_.expiries_max);
 }
 
 TEST_F(FindExpiredTest, SearchesAtIntervals) {

@@ -6,12 +6,14 @@
 #include "absl/strings/str_join.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/record.h"
 
 namespace lamppost::kv {
 
 FullSync::FullSync(std::unique_ptr<StoreReader> snapshot, std::string start, uint64_t buckets)
-    : snapshot_(std::move(snapshot)), buckets_(buckets), position_(std::move(start)) {}
+    : snapshot_(std::move(snapshot)),
+      versions_(snapshot_.get()),
+      buckets_(buckets),
+      position_(std::move(start)) {}
 
 absl::StatusOr<FullSync::Chunk> FullSync::Next(uint64_t bytes_max) {
   if (cursor_ == nullptr) cursor_ = snapshot_->Scan(Space::kData, position_, "");
@@ -24,12 +26,12 @@ absl::StatusOr<FullSync::Chunk> FullSync::Next(uint64_t bytes_max) {
       chunk.range.end = position_;
       return chunk;
     }
-    if ((buckets_ >> ContentHash::BucketOf(key) & 1) == 0) continue;
-    absl::StatusOr<Version> version = DecodeVersion(cursor_->value());
+    if (buckets_ != kAllBuckets && (buckets_ >> ContentHash::BucketOf(key) & 1) == 0) continue;
+    absl::StatusOr<Version> version = versions_.Decode(cursor_->value());
     if (!version.ok()) return version.status();
     if (const auto part = ContentHash::PartOf(key, *version)) found_.Add(key, *part);
-    chunk.bytes += key.size() + cursor_->value().size();
     chunk.entries.push_back({std::string(key), *std::move(version)});
+    chunk.bytes += ApproximateBytes(chunk.entries.back());
   }
   if (!cursor_->status().ok()) return cursor_->status();
   chunk.last = true;

@@ -19,6 +19,7 @@
 #include "absl/status/statusor.h"
 #include "services/kv/core/content_hash.h"
 #include "services/kv/core/messages.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/core/version.h"
 #include "services/storage/storage.h"
 
@@ -33,7 +34,7 @@ class FullSync {
   struct Chunk {
     KeyRange range;
     std::vector<KeyedVersion> entries;  // Of the requested buckets, tombstones included.
-    uint64_t bytes = 0;                 // Keys and values.
+    uint64_t bytes = 0;                 // The sum of ApproximateBytes over the entries.
     bool last = false;
   };
 
@@ -49,6 +50,7 @@ class FullSync {
 
  private:
   const std::unique_ptr<StoreReader> snapshot_;
+  VersionReader versions_;
   const uint64_t buckets_;
   std::string position_;
   std::unique_ptr<Cursor> cursor_;  // Destroyed before the snapshot.

@@ -10,8 +10,7 @@
 #include "gtest/gtest.h"
 #include "services/common/error.h"
 #include "services/kv/core/record.h"
-#include "services/kv/core/table.h"
-#include "services/storage/testing/memory_storage.h"
+#include "services/kv/core/testing/table_store.h"
 
 namespace lamppost::kv {
 namespace {
@@ -26,9 +25,8 @@ Version At(uint64_t counter, std::optional<std::string> text) {
 class FullSyncTest : public ::testing::Test {
  protected:
   void Put(const std::string& key, const Version& version) {
-    WriteBatch batch;
-    batch.Put(Space::kData, key, EncodeVersion(version));
-    ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
+    store_.Stage(key, version);
+    store_.Commit();
   }
 
   // Returns all chunks. Checks that each one begins where the previous one ended.
@@ -50,11 +48,11 @@ class FullSyncTest : public ::testing::Test {
     return chunks;
   }
 
-  MemoryStorage storage_;
+  testing::TableStore store_;
 };
 
 TEST_F(FullSyncTest, ReturnsASingleEmptyChunkForAnEmptyStore) {
-  FullSync walk(storage_.Snapshot(), "", FullSync::kAllBuckets);
+  FullSync walk(store_.storage.Snapshot(), "", FullSync::kAllBuckets);
   const auto chunks = All(&walk, 1);
   ASSERT_EQ(chunks.size(), 1u);
   EXPECT_TRUE(chunks[0].entries.empty());
@@ -64,7 +62,7 @@ TEST_F(FullSyncTest, SendsAllVersionsAndTombstonesInKeyOrder) {
   Put("b", At(2, "two"));
   Put("a", At(9, "nine"));
   Put("c", At(1, std::nullopt));
-  FullSync walk(storage_.Snapshot(), "", FullSync::kAllBuckets);
+  FullSync walk(store_.storage.Snapshot(), "", FullSync::kAllBuckets);
   Put("later", At(10, "ten"));
   const auto chunks = All(&walk, 1);
   ASSERT_EQ(chunks.size(), 3u);
@@ -77,7 +75,7 @@ TEST_F(FullSyncTest, StartsAtTheGivenKey) {
   Put("a", At(1, "one"));
   Put("b", At(2, "two"));
   Put("c", At(3, "three"));
-  FullSync walk(storage_.Snapshot(), "b", FullSync::kAllBuckets);
+  FullSync walk(store_.storage.Snapshot(), "b", FullSync::kAllBuckets);
   const auto chunks = All(&walk, 1000, "b");
   ASSERT_EQ(chunks.size(), 1u);
   EXPECT_EQ(chunks[0].entries.size(), 2u);
@@ -91,7 +89,7 @@ TEST_F(FullSyncTest, SendsOnlyTheRequestedBucketsAndComputesTheirHash) {
     hash.Add(key, *ContentHash::PartOf(key, At(i + 1, "v")));
   }
   const uint64_t buckets = uint64_t{1} << 3 | uint64_t{1} << 63;
-  FullSync walk(storage_.Snapshot(), "", buckets);
+  FullSync walk(store_.storage.Snapshot(), "", buckets);
   std::set<int> sent_buckets;
   for (const FullSync::Chunk& chunk : All(&walk, 20)) {
     for (const KeyedVersion& entry : chunk.entries) sent_buckets.insert(ContentHash::BucketOf(entry.key));
@@ -102,57 +100,51 @@ TEST_F(FullSyncTest, SendsOnlyTheRequestedBucketsAndComputesTheirHash) {
 
 // A group must stay short, even if a repair has to skip many keys of other buckets.
 TEST_F(FullSyncTest, LimitsTheNumberOfKeysVisitedPerChunk) {
-  WriteBatch batch;
-  for (size_t i = 0; i < FullSync::kKeysMax + 10; ++i) {
-    batch.Put(Space::kData, absl::StrCat("k", 1000000 + i), EncodeVersion(At(i + 1, "v")));
-  }
-  ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
-  FullSync walk(storage_.Snapshot(), "", 0);
+  for (size_t i = 0; i < FullSync::kKeysMax + 10; ++i)
+    store_.Stage(absl::StrCat("k", 1000000 + i), At(i + 1, "v"));
+  store_.Commit();
+  FullSync walk(store_.storage.Snapshot(), "", 0);
   EXPECT_EQ(All(&walk, 1u << 30).size(), 2u);
 }
 
 TEST_F(FullSyncTest, ReturnsDataLossForADamagedVersion) {
   WriteBatch batch;
   batch.Put(Space::kData, "x", "no version");
-  ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
-  FullSync walk(storage_.Snapshot(), "", FullSync::kAllBuckets);
+  ASSERT_TRUE(store_.storage.Commit(batch, Durability::kSync).ok());
+  FullSync walk(store_.storage.Snapshot(), "", FullSync::kAllBuckets);
   EXPECT_EQ(walk.Next(1).status().code(), absl::StatusCode::kDataLoss);
 }
 
 class FullSyncVerifyTest : public ::testing::Test {
  protected:
   FullSyncVerifyTest() {
-    Table table(&storage_, &state_);
-    WriteBatch batch;
     for (int i = 0; i < 100; ++i) {
       Version version;
       version.timestamp = {static_cast<uint64_t>(i + 1), {"A", 1}};
       if (i % 10 != 0) version.value = Value{Value::Kind::kText, "value"};
-      EXPECT_TRUE(table.Apply(absl::StrCat("key", i), version).ok());
+      store_.Stage(absl::StrCat("key", i), version);
     }
-    table.WriteTo(&batch);
-    Commit(batch);
+    store_.Commit();
   }
-  void Commit(const WriteBatch& batch) { ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok()); }
+  void Commit(const WriteBatch& batch) { ASSERT_TRUE(store_.storage.Commit(batch, Durability::kSync).ok()); }
   void Replace(const std::string& key, const std::string& record) {
     WriteBatch batch;
     batch.Put(Space::kData, key, record);
     Commit(batch);
   }
   absl::Status Check() {
-    FullSync all(storage_.Snapshot(), "", FullSync::kAllBuckets);
+    FullSync all(store_.storage.Snapshot(), "", FullSync::kAllBuckets);
     while (true) {
       const absl::StatusOr<FullSync::Chunk> chunk = all.Next(100);
       if (!chunk.ok()) return chunk.status();
-      if (chunk->last) return all.Verify(state_.hash);
+      if (chunk->last) return all.Verify(store_.state.hash);
     }
   }
   static std::string DamageOf(const std::string& key) {
     return absl::StrCat("in bucket ", ContentHash::BucketOf(key), " of the content hash");
   }
 
-  MemoryStorage storage_;
-  State state_;
+  testing::TableStore store_;
 };
 
 TEST_F(FullSyncVerifyTest, FindsNoErrorInIntactData) {
@@ -163,7 +155,7 @@ TEST_F(FullSyncVerifyTest, ReportsTheBucketOfAChangedValue) {
   Version version;
   version.timestamp = {2, {"A", 1}};
   version.value = Value{Value::Kind::kText, "valuf"};
-  Replace("key1", EncodeVersion(version));
+  Replace("key1", RecordEncoder(&store_.state.dictionary).Encode(version, Arrival()));
   EXPECT_TRUE(absl::EndsWith(Check().message(), DamageOf("key1")));
 }
 

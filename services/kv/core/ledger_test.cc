@@ -36,7 +36,7 @@ class LedgerTest : public ::testing::Test {
         Version record;
         record.timestamp = {counter_, {"A", 1}};
         record.value = operation.value;
-        EXPECT_TRUE(table_.Apply(operation.key, record).ok());
+        EXPECT_TRUE(table_.Apply(operation.key, record, Arrival()).ok());
         keys.push_back(operation.key);
       }
       return absl::OkStatus();
@@ -62,7 +62,7 @@ class LedgerTest : public ::testing::Test {
   ReplicaOptions options_;
   MemoryStorage storage_;
   DataState state_;
-  Table table_{&storage_, &state_};
+  Table table_{&storage_, &state_, /*log_bytes_max=*/0};
   Group group_;
   Ledger ledger_{options_, &table_, &group_};
   uint64_t counter_ = 2000;

@@ -136,6 +136,11 @@ const MemberRecord* Membership::RecordOf(const std::string& node_id) const {
   return it == records_.end() ? nullptr : &it->second.record;
 }
 
+bool Membership::IsRemoved(const std::string& node_id) const {
+  const MemberRecord* record = RecordOf(node_id);
+  return record != nullptr && record->state == MemberState::kRemoved;
+}
+
 // Whether the membership records exclude the node.
 bool Membership::IsRefused(const std::string& node_id, uint64_t birth) const {
   const MemberRecord* record = RecordOf(node_id);
@@ -299,6 +304,17 @@ bool Membership::HasDataOfAllNodes() const {
       has_all_nodes &= counter == 0 || origin.node_id == options_.node_id || own.HasCounterOf(origin.node_id);
   }
   return has_all_writes || has_all_nodes;
+}
+
+bool Membership::CanCompletePartialSync() const {
+  for (const auto& [origin, counter] : data_->state().merged) {
+    if (counter <= data_->version_vector().At(origin)) continue;
+    for (const Peer& peer : peers_) {
+      if (peer.is_retired() || !peer.has_answered()) continue;
+      if (peer.origin() == origin || peer.report().version_vector.At(origin) >= counter) return true;
+    }
+  }
+  return false;
 }
 
 // Identifies the answering node. Returns false if this node must not communicate with it.

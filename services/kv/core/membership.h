@@ -98,6 +98,8 @@ class Membership {
   bool ShowsMissingData(const Peer& peer, bool is_first_answer) const;
   // Whether filling is over: this node has been sent the data of every node that a peer has reported.
   bool HasDataOfAllNodes() const;
+  // Whether a member can still complete a Sync of which this node has merged only a part.
+  bool CanCompletePartialSync() const;
   // Whether a peer denies that this node is a member, and no peer that knows that one accepts it. Two new
   // nodes that list each other accept each other, but that makes neither a member.
   bool IsOutsider() const;
@@ -113,7 +115,8 @@ class Membership {
     Timestamp timestamp;  // Of the record's version.
   };
   const std::map<std::string, RecordedMember>& records() const { return records_; }
-  const MemberRecord* RecordOf(const std::string& node_id) const;  // Or null.
+  const MemberRecord* RecordOf(const std::string& node_id) const;
+  bool IsRemoved(const std::string& node_id) const;  // Or null.
   // Adds or retires the peer that a new or changed record describes.
   void Apply(const NamedRecord& named, const Timestamp& timestamp);
 

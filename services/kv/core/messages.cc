@@ -2,6 +2,20 @@
 
 namespace lamppost::kv {
 
+uint64_t ApproximateBytes(const KeyedVersion& entry) {
+  constexpr uint64_t kEntryOverheadBytes = 64;
+  const Version& version = entry.version;
+  return kEntryOverheadBytes + kCausalContextEntryBytes * version.causal_context.lags().size() +
+         entry.key.size() + version.amendments.size() + (version.value ? version.value->bytes.size() : 0);
+}
+
+KeyRange KeysWithPrefix(absl::string_view prefix) {
+  KeyRange range{std::string(prefix), std::string(prefix)};
+  while (!range.end.empty() && range.end.back() == '\xff') range.end.pop_back();
+  if (!range.end.empty()) range.end.back() = static_cast<char>(static_cast<uint8_t>(range.end.back()) + 1);
+  return range;
+}
+
 const std::vector<KeyedVersion>& EntriesOf(const SyncMessage& message) {
   static const std::vector<KeyedVersion> kNothing;
   return message.entries ? *message.entries : kNothing;

@@ -13,6 +13,7 @@
 #include <tuple>
 #include <vector>
 
+#include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/content_hash.h"
 #include "services/kv/core/version.h"
@@ -27,6 +28,11 @@ using LinkId = uint64_t;
 
 // Versions to send, shared by the messages to all peers.
 using Entries = std::shared_ptr<const std::vector<KeyedVersion>>;
+
+// The size of an entry for the limits of messages. Also limits the number of small entries, and the entries
+// of their causal contexts.
+uint64_t ApproximateBytes(const KeyedVersion& entry);
+inline constexpr uint64_t kCausalContextEntryBytes = 4;
 
 // One process of a node. A restarted node is a new process.
 struct ProcessId {
@@ -49,6 +55,7 @@ struct KeyRange {
   std::string start;  // Inclusive.
   std::string end;    // Exclusive. Empty: no bound.
 };
+KeyRange KeysWithPrefix(absl::string_view prefix);
 
 // A message of the replication protocol. If the receiver's version vector covers `from`, it covers `to` once
 // all entries up to the `last` message are durable. A message with receiver_incarnation 0 is a greeting,

@@ -44,9 +44,14 @@ void OutgoingLink::ResetConnection() {
   window_ = SendWindow();
   first_current_sequence_ = 0;
   duplicate_since_ms_ = 0;
-  covered_ = VersionVector();
+  ForgetCovered();
   partial_sent_ = 0;
   CancelTransfers();
+}
+
+void OutgoingLink::ForgetCovered() {
+  covered_ = VersionVector();
+  has_completed_round_ = false;
 }
 
 void OutgoingLink::CancelTransfers() {
@@ -92,6 +97,7 @@ void OutgoingLink::CloseRound() {
   catch_up_.scan.reset();
   catch_up_.is_full_sync = false;
   catch_up_.is_first_round = false;
+  has_completed_round_ = true;
   partial_sent_ = round_partial_;
 }
 

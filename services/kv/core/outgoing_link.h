@@ -128,12 +128,14 @@ class OutgoingLink {
   uint64_t own_sent() const { return own_sent_; }
   // A full Sync on this connection has sent everything up to this vector. Empty: there was none.
   const VersionVector& covered() const { return covered_; }
-  void ForgetCovered() { covered_ = VersionVector(); }
+  void ForgetCovered();
   // DataSet::partial_merged as of the latest completed round on this connection.
   uint64_t partial_sent() const { return partial_sent_; }
 
   // The rounds of a catch-up.
   bool HasOpenRound() const { return catch_up_.scan || full_sync_.IsOpen(); }
+  // Whether a round has been sent completely since the connection opened or ForgetCovered was called.
+  bool HasCompletedRound() const { return has_completed_round_; }
   bool IsFullSync() const { return catch_up_.is_full_sync; }
   // Whether the next round directly follows one that has included this many partially synced versions.
   bool HasJustSentPartial(uint64_t partial_merged) const;
@@ -195,6 +197,7 @@ class OutgoingLink {
   uint64_t first_current_sequence_ = 0;  // At most window_.last_sequence() + 1.
   uint64_t duplicate_since_ms_ = 0;
   VersionVector covered_;
+  bool has_completed_round_ = false;
   uint64_t partial_sent_ = 0;
 
   // Valid from the opening of a round until the link leaves kCatchingUp and kLive.

@@ -8,6 +8,7 @@
 #include "services/kv/core/ledger.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/membership.h"
+#include "services/kv/core/session_floors.h"
 
 namespace lamppost::kv {
 namespace {
@@ -23,6 +24,8 @@ constexpr uint64_t kLongCatchUpParts = 8;
 // Whether a peer may send this system record.
 bool IsValidRecord(const KeyedVersion& entry, const VersionVector& known) {
   if (IsLedgerKey(entry.key)) return IsValidLedgerRecord(entry, known);
+  if (absl::StartsWith(entry.key, kFloorKeyPrefix))
+    return ReadFloorRecord(entry.key, entry.version).has_value();
   // Records of later software versions are stored and passed on unchanged.
   if (!absl::StartsWith(entry.key, kMemberKeyPrefix)) return true;
   const std::optional<NamedRecord> named = ReadMemberRecord(entry.key, entry.version);
@@ -57,14 +60,30 @@ Refusal CheckContent(const SyncMessage& message, const VersionVector& known) {
   if (message.full) {
     if (Refusal refusal = CheckFull(message, known); refusal != Refusal::kNone) return refusal;
   }
+  const Origin* plausible = nullptr;
   for (const KeyedVersion& entry : EntriesOf(message)) {
     const Timestamp& timestamp = entry.version.timestamp;
     if (timestamp.counter == 0 || timestamp.counter > message.clock.counter) return Refusal::kInvalid;
-    if (!IsPlausible(timestamp.origin, known) || timestamp.origin.incarnation == 0) return Refusal::kInvalid;
+    if (plausible == nullptr || timestamp.origin != *plausible) {
+      if (!IsPlausible(timestamp.origin, known) || timestamp.origin.incarnation == 0)
+        return Refusal::kInvalid;
+      plausible = &timestamp.origin;
+    }
     if (!CheckStoredKey(entry.key).ok() || !HasValidAmendments(entry.version)) return Refusal::kInvalid;
     if (IsSystemKey(entry.key) && !IsValidRecord(entry, known)) return Refusal::kInvalid;
   }
   return Refusal::kNone;
+}
+
+bool CompletesFloors(const SyncMessage& message, const VersionVector& known) {
+  for (const KeyedVersion& entry : EntriesOf(message)) {
+    if (!IsSystemKey(entry.key) || !message.to.Covers(entry.version.timestamp)) continue;
+    for (const auto& [origin, counter] :
+         ReadFloorRecord(entry.key, entry.version).value_or(VersionVector())) {
+      if (counter > std::max(known.At(origin), message.to.At(origin))) return false;
+    }
+  }
+  return true;
 }
 
 Refusal Receiver::CheckLink(LinkId link, const std::string& node_id, uint64_t boot_id) {

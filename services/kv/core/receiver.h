@@ -32,6 +32,9 @@ struct IncomingFull {
 // Checks that no counter exceeds the message's own and that all entries respect the store's limits. `known`:
 // this node's version vector.
 Refusal CheckContent(const SyncMessage& message, const VersionVector& known);
+// Whether a node that covers a floor record of the message afterwards also covers that record's list; see
+// session_floors.h. REQUIRES: the message has passed CheckContent.
+bool CompletesFloors(const SyncMessage& message, const VersionVector& known);
 
 class Receiver {
  public:
@@ -74,6 +77,7 @@ class Receiver {
   VersionVector PendingExcept(const std::string& node_id) const;
   // Whether any catch-up is in progress.
   bool IsReceiving() const;
+  bool IsReceivingFull() const { return full_ && full_->is_linked; }
 
   // Prepares an answer. One answer acknowledges all messages of a link in this group; rejections are sent
   // separately. partially_synced: writes of the sender that no version vector covers here. A sender that has

@@ -1,44 +1,22 @@
 #include "services/kv/core/record.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/amendments.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
 namespace {
 
-// First byte of a version: the kind of value, and which fields follow.
-constexpr uint8_t kKindMask = 0x03;
-constexpr uint8_t kTombstone = 0;
-constexpr uint8_t kText = 1;
-constexpr uint8_t kData = 2;
-constexpr uint8_t kHasAmendments = 0x08;
-constexpr uint8_t kHasRequest = 0x10;
-constexpr uint8_t kExpires = 0x20;
-constexpr uint8_t kHasArrival = 0x40;
-constexpr uint8_t kReplacesExpired = 0x80;
-constexpr uint8_t kKnownFlags =
-    kKindMask | kHasAmendments | kHasRequest | kExpires | kHasArrival | kReplacesExpired;
 // Flags of a state.
 constexpr uint8_t kRemoved = 0x01;
 constexpr uint8_t kRefilling = 0x02;
 constexpr uint8_t kJoined = 0x04;
 constexpr uint8_t kFilling = 0x08;
 constexpr uint8_t kKnownStateFlags = kRemoved | kRefilling | kJoined | kFilling;
-
-uint8_t FlagsOf(const Version& version) {
-  uint8_t flags = kTombstone;
-  if (version.value) flags = version.value->kind == Value::Kind::kText ? kText : kData;
-  if (!version.request.id.empty()) flags |= kHasRequest;
-  if (version.expires_unix_ms != 0) flags |= kExpires;
-  if (version.replaces_expired) flags |= kReplacesExpired;
-  if (!version.amendments.empty()) flags |= kHasAmendments;
-  return flags;
-}
 
 void PutTimestamp(const Timestamp& timestamp, std::string* out) {
   PutVarint(timestamp.counter, out);
@@ -52,7 +30,9 @@ Timestamp GetTimestamp(Decoder* decoder) {
   return timestamp;
 }
 
-void PutTag(const RequestTag& tag, std::string* out) {
+}  // namespace
+
+void PutRequestTag(const RequestTag& tag, std::string* out) {
   PutString(tag.id, out);
   PutBigEndian64(tag.fingerprint, out);
   out->push_back(static_cast<char>(tag.before));
@@ -75,22 +55,7 @@ VersionVector GetVersionVector(Decoder* decoder) {
   return version_vector;
 }
 
-void PutArrival(const Arrival& arrival, std::string* out) {
-  out->push_back(static_cast<char>(arrival.way));
-  PutString(arrival.from, out);
-  PutVarint(arrival.unix_ms, out);
-}
-
-// Returns false if the encoder cannot have written the field.
-bool GetArrival(Decoder* decoder, Arrival* arrival) {
-  const uint8_t way = decoder->Byte();
-  arrival->from = decoder->String();
-  arrival->unix_ms = decoder->Varint();
-  arrival->way = static_cast<Arrival::Way>(way);
-  return way != 0 && way <= static_cast<uint8_t>(Arrival::Way::kRestored);
-}
-
-RequestTag GetTag(Decoder* decoder) {
+RequestTag GetRequestTag(Decoder* decoder) {
   RequestTag tag;
   tag.id = decoder->String();
   tag.fingerprint = decoder->BigEndian64();
@@ -98,77 +63,39 @@ RequestTag GetTag(Decoder* decoder) {
   return tag;
 }
 
-std::string Encode(const Version& version, uint8_t flags) {
-  std::string out;
-  out.reserve(64 + version.amendments.size() + (version.value ? version.value->bytes.size() : 0) +
-              version.causal_context.lags().size() * 14);
-  out.push_back(static_cast<char>(flags));
-  PutTimestamp(version.timestamp, &out);
-  PutVarint(version.causal_context.lags().size(), &out);
-  for (const auto& [origin, lag] : version.causal_context.lags()) {
-    PutOrigin(origin, &out);
-    PutVarint(lag, &out);
-  }
-  if (flags & kHasRequest) PutTag(version.request, &out);
-  if (flags & kExpires) PutVarint(version.expires_unix_ms, &out);
-  if (flags & kHasArrival) PutArrival(version.arrival, &out);
-  if (flags & kHasAmendments) PutString(version.amendments, &out);
-  if (version.value) out.append(version.value->bytes);  // The rest of the record.
-  return out;
-}
-
-}  // namespace
-
 absl::Status DamagedRecord(absl::string_view kind) {
   return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
                    absl::StrCat("a stored ", kind, " record cannot be read: the data is damaged"));
 }
 
-std::string EncodeVersion(const Version& version) {
-  return Encode(version, FlagsOf(version));
+std::string EncodeDictionary(const Dictionary& dictionary) {
+  std::string out;
+  PutVarint(dictionary.origins.size(), &out);
+  for (const Origin& origin : dictionary.origins) PutOrigin(origin, &out);
+  PutVarint(dictionary.floor.size(), &out);
+  for (const Dictionary::FloorEntry& entry : dictionary.floor) {
+    PutVarint(entry.origin, &out);
+    PutVarint(entry.counter, &out);
+  }
+  return out;
 }
 
-std::string EncodeStored(const Version& version) {
-  const bool has_arrival = version.arrival.way != Arrival::Way::kUnknown;
-  return Encode(version, FlagsOf(version) | (has_arrival ? kHasArrival : 0));
-}
-
-absl::StatusOr<Version> DecodeVersion(absl::string_view bytes) {
+absl::StatusOr<Dictionary> DecodeDictionary(absl::string_view bytes) {
   Decoder decoder(bytes);
-  Version version;
-  const uint8_t flags = decoder.Byte();
-  version.timestamp = GetTimestamp(&decoder);
-  std::vector<CausalContext::Entry> lags(decoder.Count());
-  for (size_t i = 0; i < lags.size(); ++i) {
-    lags[i].first = decoder.GetOrigin();
-    lags[i].second = decoder.Varint();
-    // The encoder writes each origin once, in this order, and peers rely on it.
-    if (i > 0 && !(lags[i - 1].first < lags[i].first)) return DamagedRecord("version");
+  Dictionary dictionary;
+  dictionary.origins.resize(decoder.Count());
+  for (Origin& origin : dictionary.origins) origin = decoder.GetOrigin();
+  dictionary.floor.resize(decoder.Count());
+  for (Dictionary::FloorEntry& entry : dictionary.floor) {
+    const uint64_t origin = decoder.Varint();
+    if (origin >= dictionary.origins.size()) return DamagedRecord("dictionary");
+    entry = {static_cast<OriginNumber>(origin), decoder.Varint()};
   }
-  version.causal_context = CausalContext(std::move(lags));
-  if (flags & kHasRequest) {
-    version.request = GetTag(&decoder);
-    if (version.request.id.empty()) return DamagedRecord("version");  // The encoder would have omitted it.
-  }
-  if (flags & kExpires) {
-    version.expires_unix_ms = decoder.Varint();
-    if (version.expires_unix_ms == 0) return DamagedRecord("version");  // The encoder would have omitted it.
-  }
-  if ((flags & kHasArrival) && !GetArrival(&decoder, &version.arrival)) return DamagedRecord("version");
-  if (flags & kHasAmendments) {
-    version.amendments = decoder.String();
-    if (version.amendments.empty() || !HasValidAmendments(version)) return DamagedRecord("version");
-  }
-  version.replaces_expired = (flags & kReplacesExpired) != 0;
-  const uint8_t kind = flags & kKindMask;
-  if (!decoder.ok() || (flags & ~kKnownFlags) != 0 || kind > kData) return DamagedRecord("version");
-  if (kind == kTombstone) {
-    if (!decoder.Done() || version.expires_unix_ms != 0) return DamagedRecord("version");
-    return version;
-  }
-  if (version.replaces_expired) return DamagedRecord("version");
-  version.value = Value{kind == kText ? Value::Kind::kText : Value::Kind::kData, std::string(decoder.rest())};
-  return version;
+  std::vector<Origin> sorted = dictionary.origins;
+  std::sort(sorted.begin(), sorted.end());
+  if (!decoder.Done() || std::adjacent_find(sorted.begin(), sorted.end()) != sorted.end())
+    return DamagedRecord("dictionary");
+  return dictionary;
 }
 
 std::string EncodeIdentity(const Identity& identity) {
@@ -200,6 +127,13 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   PutVarint(data.max_write, &out);
   PutVersionVector(data.version_vector, &out);
   PutVersionVector(data.gc_watermark, &out);
+  VersionVector partial;
+  for (const auto& [origin, counter] : data.merged) {
+    if (counter > data.version_vector.At(origin)) partial.Raise(origin, counter);
+  }
+  PutVersionVector(partial, &out);
+  PutVersionVector(data.log_start, &out);
+  PutString(EncodeDictionary(data.dictionary), &out);
   PutBigEndian64(node.birth, &out);
   out.push_back(static_cast<char>((node.removed ? kRemoved : 0) | (data.refilling ? kRefilling : 0) |
                                   (node.joined ? kJoined : 0) | (data.filling ? kFilling : 0)));
@@ -217,6 +151,11 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.max_write = decoder.Varint();
   state.version_vector = GetVersionVector(&decoder);
   state.gc_watermark = GetVersionVector(&decoder);
+  state.merged = GetVersionVector(&decoder);
+  state.log_start = GetVersionVector(&decoder);
+  absl::StatusOr<Dictionary> dictionary = DecodeDictionary(decoder.StringView());
+  if (!dictionary.ok()) return DamagedRecord("state");
+  state.dictionary = *std::move(dictionary);
   state.birth = decoder.BigEndian64();
   const uint8_t flags = decoder.Byte();
   state.removed = (flags & kRemoved) != 0;
@@ -226,6 +165,12 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.hash.DecodeFrom(&decoder);
   if (!decoder.Done() || (flags & ~kKnownStateFlags) != 0) return DamagedRecord("state");
   return state;
+}
+
+absl::StatusOr<State> ReadState(const StoreReader& store) {
+  const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kStateKey);
+  if (!bytes.ok()) return bytes.status();
+  return DecodeState(*bytes ? absl::string_view(**bytes) : "");
 }
 
 std::string EncodeMembers(const std::vector<Member>& members) {
@@ -274,7 +219,7 @@ std::string MemberKey(absl::string_view node_id) {
 
 std::string EncodeRequest(const RequestRecord& request) {
   std::string out;
-  PutTag(request.tag, &out);
+  PutRequestTag(request.tag, &out);
   PutTimestamp(request.version, &out);
   if (request.sum) PutBigEndian64(static_cast<uint64_t>(*request.sum), &out);
   return out;
@@ -283,46 +228,11 @@ std::string EncodeRequest(const RequestRecord& request) {
 absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes) {
   Decoder decoder(bytes);
   RequestRecord request;
-  request.tag = GetTag(&decoder);
+  request.tag = GetRequestTag(&decoder);
   request.version = GetTimestamp(&decoder);
   if (!decoder.rest().empty()) request.sum = static_cast<int64_t>(decoder.BigEndian64());
   if (!decoder.Done()) return DamagedRecord("request");
   return request;
-}
-
-std::string EncodeIndexKey(const Timestamp& timestamp, absl::string_view key) {
-  const Origin& origin = timestamp.origin;
-  std::string out;
-  out.reserve(origin.node_id.size() + 1 + 2 * sizeof(uint64_t) + key.size());
-  out.append(origin.node_id);
-  // A NUL terminates the node id, which cannot contain one, so that "A" sorts before "AB".
-  out.push_back('\0');
-  PutBigEndian64(origin.incarnation, &out);
-  PutBigEndian64(timestamp.counter, &out);
-  out.append(key.data(), key.size());
-  return out;
-}
-
-std::string IndexStart(const Origin& origin, uint64_t counter) {
-  return EncodeIndexKey({counter, origin}, "");
-}
-
-std::string IndexEnd(const Origin& origin) {
-  if (origin.incarnation == UINT64_MAX) return origin.node_id + '\x01';
-  return IndexStart({origin.node_id, origin.incarnation + 1}, 0);
-}
-
-absl::StatusOr<IndexKey> DecodeIndexKey(absl::string_view bytes) {
-  const size_t end_of_id = bytes.find('\0');
-  if (end_of_id == absl::string_view::npos) return DamagedRecord("index");
-  IndexKey index;
-  index.timestamp.origin.node_id = std::string(bytes.substr(0, end_of_id));
-  Decoder decoder(bytes.substr(end_of_id + 1));
-  index.timestamp.origin.incarnation = decoder.BigEndian64();
-  index.timestamp.counter = decoder.BigEndian64();
-  if (!decoder.ok()) return DamagedRecord("index");
-  index.key = std::string(decoder.rest());
-  return index;
 }
 
 std::string EncodeTombstoneKey(uint64_t counter, absl::string_view key) {
@@ -360,10 +270,6 @@ absl::StatusOr<ExpiryKey> DecodeExpiryKey(absl::string_view bytes) {
   if (!decoder.ok()) return DamagedRecord("expiry");
   expiry.key = std::string(decoder.rest());
   return expiry;
-}
-
-std::string ExpiryEnd(absl::string_view node_id) {
-  return absl::StrCat(node_id, "\x01");
 }
 
 }  // namespace lamppost::kv

@@ -1,5 +1,5 @@
-// Encodes the replica's records. docs/on-disk-format.md specifies them. Any change here requires a new
-// kFormatVersion.
+// Encodes the replica's records, except for versions (record_codec.h) and the log (write_log.h).
+// docs/on-disk-format.md specifies them. Any change of the bytes requires a new kFormatVersion.
 //
 // Decoding never trusts its input: anything that does not parse to the last byte is DATA_LOSS.
 #ifndef LAMPPOST_SERVICES_KV_CORE_RECORD_H_
@@ -16,15 +16,18 @@
 #include "services/kv/core/content_hash.h"
 #include "services/kv/core/version.h"
 #include "services/kv/core/version_vector.h"
+#include "services/storage/coding.h"
+#include "services/storage/storage.h"
 
 namespace lamppost::kv {
 
-constexpr uint32_t kFormatVersion = 5;
+constexpr uint32_t kFormatVersion = 6;
 
 // Keys in Space::kMeta.
 constexpr absl::string_view kFormatKey = "format";
 constexpr absl::string_view kIdentityKey = "identity";
 constexpr absl::string_view kStateKey = "state";
+constexpr absl::string_view kDictionaryKey = "dictionary";  // A copy of DataState::dictionary for readers.
 constexpr absl::string_view kMembersKey = "members";
 constexpr absl::string_view kStableHistoryKey = "stable";  // See tombstones.h.
 constexpr absl::string_view kSalvageKey = "salvage";       // Present during a salvage; see salvage.h.
@@ -45,6 +48,21 @@ struct LocalState {
   bool joined = false;       // A peer has accepted this node as a member.
 };
 
+// The position of an origin in a store's dictionary. Each store numbers the origins in its own order.
+using OriginNumber = uint32_t;
+
+// The two lists to which stored versions refer by number (record_codec.h). Both only grow at their ends.
+struct Dictionary {
+  struct FloorEntry {
+    OriginNumber origin = 0;
+    uint64_t counter = 0;
+  };
+
+  std::vector<Origin> origins;  // Distinct.
+  // The final counters of finished incarnations. A later entry of an origin replaces an earlier one.
+  std::vector<FloorEntry> floor;
+};
+
 // The part that describes the stored versions. Only DataSet and its Table change it.
 struct DataState {
   VersionVector version_vector;
@@ -55,6 +73,11 @@ struct DataState {
   // The GC watermark: for each origin, the greatest counter of a collected tombstone. A peer whose version
   // vector is below it may still hold deleted keys and gets a full Sync. Never falls.
   VersionVector gc_watermark;
+  // The latest write of each origin that was merged here. Entries that the version vector covers may be
+  // missing. The others belong to partially synced versions.
+  VersionVector merged;
+  VersionVector log_start;  // The log names all stored versions that this vector does not cover.
+  Dictionary dictionary;
   bool refilling = false;  // Part of the data is lost, and no full Sync has replaced it yet.
   bool filling = false;    // The node is new or has lost its disk, and has not received its peers' data yet.
 };
@@ -92,11 +115,14 @@ struct RequestRecord {
 // Returns DATA_LOSS (DATA_CORRUPT) for an invalid record of this kind, such as "state" or "member".
 absl::Status DamagedRecord(absl::string_view kind);
 
-// Encodes the replicated part of a version, or the stored form, which includes the arrival. DecodeVersion
-// reads both.
-std::string EncodeVersion(const Version& version);
-std::string EncodeStored(const Version& version);
-absl::StatusOr<Version> DecodeVersion(absl::string_view bytes);
+// Parts of records.
+void PutVersionVector(const VersionVector& version_vector, std::string* out);
+VersionVector GetVersionVector(Decoder* decoder);
+void PutRequestTag(const RequestTag& tag, std::string* out);
+RequestTag GetRequestTag(Decoder* decoder);
+
+std::string EncodeDictionary(const Dictionary& dictionary);
+absl::StatusOr<Dictionary> DecodeDictionary(absl::string_view bytes);
 
 std::string EncodeIdentity(const Identity& identity);
 absl::StatusOr<Identity> DecodeIdentity(absl::string_view bytes);
@@ -105,6 +131,8 @@ std::string EncodeState(const State& state);
 // The same for two parts that are stored separately.
 std::string EncodeStateOf(const LocalState& node, const DataState& data);
 absl::StatusOr<State> DecodeState(absl::string_view bytes);
+// Also returns the store's errors.
+absl::StatusOr<State> ReadState(const StoreReader& store);
 
 std::string EncodeMembers(const std::vector<Member>& members);
 absl::StatusOr<std::vector<Member>> DecodeMembers(absl::string_view bytes);
@@ -117,18 +145,6 @@ std::string MemberKey(absl::string_view node_id);
 
 std::string EncodeRequest(const RequestRecord& request);
 absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes);
-
-// Keys of Space::kIndex, ordered by origin, counter and key.
-struct IndexKey {
-  Timestamp timestamp;
-  std::string key;
-};
-std::string EncodeIndexKey(const Timestamp& timestamp, absl::string_view key);
-absl::StatusOr<IndexKey> DecodeIndexKey(absl::string_view bytes);
-// The start of the entries of `origin` with at least this counter.
-std::string IndexStart(const Origin& origin, uint64_t counter);
-// Above all entries of `origin`.
-std::string IndexEnd(const Origin& origin);
 
 // Keys of Space::kTombstones, ordered by counter and key.
 struct TombstoneKey {
@@ -146,8 +162,6 @@ struct ExpiryKey {
 };
 std::string EncodeExpiryKey(absl::string_view node_id, uint64_t expires_unix_ms, absl::string_view key);
 absl::StatusOr<ExpiryKey> DecodeExpiryKey(absl::string_view bytes);
-// Above all entries of the node id.
-std::string ExpiryEnd(absl::string_view node_id);
 
 }  // namespace lamppost::kv
 

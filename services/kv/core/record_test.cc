@@ -1,6 +1,5 @@
 #include "services/kv/core/record.h"
 
-#include <algorithm>
 #include <cstddef>
 #include <functional>
 #include <random>
@@ -10,6 +9,7 @@
 
 #include "gtest/gtest.h"
 #include "services/common/error.h"
+#include "services/kv/core/record_codec.h"
 
 namespace lamppost::kv {
 namespace {
@@ -32,7 +32,7 @@ std::vector<Version> SomeVersions() {
   Version largest;
   largest.timestamp = {UINT64_MAX, kOriginB};
   largest.value = Value{Value::Kind::kData, std::string("\0\xFF\x80 bytes", 9)};
-  largest.causal_context = CausalContext(std::vector<CausalContext::Entry>{{kOriginA, UINT64_MAX}});
+  largest.causal_context = CausalContext(std::vector<CausalContext::Entry>{{kOriginA, UINT64_MAX - 1}});
   return {plain,
           largest,
           FullVersion(std::nullopt),
@@ -46,6 +46,9 @@ State SomeState() {
   state.clock_limit = 1 << 20;
   state.incarnation = kOriginA.incarnation;
   state.version_vector = {{kOriginA, 300}, {kOriginB, 0}};
+  state.merged = {{kOriginB, 7}};
+  state.log_start = {{kOriginA, 100}};
+  state.dictionary = {{kOriginB, kOriginA}, {{1, 200}}};
   state.keys = 2;
   state.tombstones = 1;
   state.max_write = 299;
@@ -74,8 +77,8 @@ std::vector<Kind> Kinds() {
        [](absl::string_view bytes) { return DecodeMembers(bytes).status(); }, false},
       {"request", EncodeRequest({{"id", 5, RequestTag::Before::kAbsent}, {7, kOriginA}}),
        [](absl::string_view bytes) { return DecodeRequest(bytes).status(); }, false},
-      {"index", EncodeIndexKey({7, kOriginA}, "key"),
-       [](absl::string_view bytes) { return DecodeIndexKey(bytes).status(); }, true},
+      {"dictionary", EncodeDictionary(SomeState().dictionary),
+       [](absl::string_view bytes) { return DecodeDictionary(bytes).status(); }, false},
   };
 }
 
@@ -98,6 +101,9 @@ TEST(RecordTest, RoundTripsIdentityStateMembersAndRequests) {
   EXPECT_EQ(decoded->clock_limit, state.clock_limit);
   EXPECT_EQ(decoded->incarnation, state.incarnation);
   EXPECT_EQ(decoded->version_vector, state.version_vector);
+  EXPECT_EQ(decoded->merged, state.merged);
+  EXPECT_EQ(decoded->log_start, state.log_start);
+  EXPECT_EQ(EncodeDictionary(decoded->dictionary), EncodeDictionary(state.dictionary));
   EXPECT_EQ(decoded->keys, state.keys);
   EXPECT_EQ(decoded->tombstones, state.tombstones);
   EXPECT_EQ(decoded->max_write, state.max_write);
@@ -155,19 +161,9 @@ TEST(RecordTest, DecodesOrRejectsDamagedBytesWithoutCrashing) {
 }
 
 TEST(RecordTest, RejectsAnImpossibleEntryCountWithoutAllocating) {
-  std::string bytes(1, '\0');  // A tombstone.
-  PutVarint(1, &bytes);
-  PutOrigin(kOriginA, &bytes);
-  PutVarint(UINT64_MAX, &bytes);  // The number of entries in the causal context.
-  EXPECT_EQ(DecodeVersion(bytes).status().code(), absl::StatusCode::kDataLoss);
-}
-
-TEST(RecordTest, ReturnsDataLossForUnknownFlagsAndKinds) {
-  for (const int flags : {0x03, 0x04, 0x08, 0x20, 0x40}) {
-    std::string bytes = EncodeVersion(SomeVersions()[0]);
-    bytes[0] = static_cast<char>(flags);
-    EXPECT_EQ(DecodeVersion(bytes).status().code(), absl::StatusCode::kDataLoss) << flags;
-  }
+  std::string bytes;
+  PutVarint(UINT64_MAX, &bytes);  // The number of origins.
+  EXPECT_EQ(DecodeDictionary(bytes).status().code(), absl::StatusCode::kDataLoss);
 }
 
 TEST(RecordTest, AcceptsTheLapsedFlagOnlyOnTombstones) {
@@ -177,31 +173,6 @@ TEST(RecordTest, AcceptsTheLapsedFlagOnlyOnTombstones) {
   EXPECT_EQ(*DecodeVersion(EncodeVersion(version)), version);
   version.value = Value{Value::Kind::kText, "x"};
   EXPECT_EQ(DecodeVersion(EncodeVersion(version)).status().code(), absl::StatusCode::kDataLoss);
-}
-
-// Encoded again, the record would lack the fingerprint and differ from the original.
-TEST(RecordTest, ReturnsDataLossForAnEmptyRequestId) {
-  Version version = FullVersion(std::nullopt);
-  version.request = {};
-  std::string bytes = EncodeVersion(version);
-  ASSERT_TRUE(DecodeVersion(bytes).ok());
-  bytes[0] = static_cast<char>(bytes[0] | 0x10);  // Flag: a request follows.
-  bytes.append(
-      "\0"
-      "fingerpr"
-      "\1",
-      10);  // The request id is empty.
-  EXPECT_EQ(DecodeVersion(bytes).status().code(), absl::StatusCode::kDataLoss);
-}
-
-// Peers receive the origins in order and only once, so they would get a different version.
-TEST(RecordTest, ReturnsDataLossForUnsortedOrRepeatedOrigins) {
-  for (const auto& lags :
-       {std::vector<CausalContext::Entry>{{kOriginB, 1}, {kOriginA, 1}}, {{kOriginA, 1}, {kOriginA, 2}}}) {
-    Version version = FullVersion(std::nullopt);
-    version.causal_context = CausalContext(lags);
-    EXPECT_EQ(DecodeVersion(EncodeVersion(version)).status().code(), absl::StatusCode::kDataLoss);
-  }
 }
 
 TEST(RecordTest, RejectsVarintsOver64Bits) {
@@ -215,52 +186,6 @@ TEST(RecordTest, RejectsVarintsOver64Bits) {
   Decoder other(endless);
   other.Varint();
   EXPECT_FALSE(other.ok());
-}
-
-std::vector<IndexKey> SomeIndexKeys() {
-  std::vector<IndexKey> all;
-  for (const char* node_id : {"A", "A.", "AB", "B", "a"}) {
-    for (const uint64_t incarnation : {uint64_t{1}, uint64_t{255}, uint64_t{256}, UINT64_MAX}) {
-      for (const uint64_t counter : {uint64_t{1}, uint64_t{255}, uint64_t{256}, UINT64_MAX}) {
-        for (const char* key : {"a", "ab", "b", "\xC3\xA9"})
-          all.push_back({{counter, {node_id, incarnation}}, key});
-      }
-    }
-  }
-  return all;
-}
-
-TEST(IndexKeyTest, SortsByOriginThenCounterThenKey) {
-  std::vector<IndexKey> all = SomeIndexKeys();
-  const auto order = [](const IndexKey& key) {
-    return std::tie(key.timestamp.origin.node_id, key.timestamp.origin.incarnation, key.timestamp.counter,
-                    key.key);
-  };
-  std::sort(all.begin(), all.end(),
-            [&](const IndexKey& a, const IndexKey& b) { return order(a) < order(b); });
-  for (size_t i = 1; i < all.size(); ++i) {
-    EXPECT_LT(EncodeIndexKey(all[i - 1].timestamp, all[i - 1].key),
-              EncodeIndexKey(all[i].timestamp, all[i].key));
-  }
-}
-
-TEST(IndexKeyTest, RoundTripsAndLiesOnlyInTheRangeOfItsOrigin) {
-  for (const IndexKey& index : SomeIndexKeys()) {
-    const std::string bytes = EncodeIndexKey(index.timestamp, index.key);
-    const absl::StatusOr<IndexKey> decoded = DecodeIndexKey(bytes);
-    ASSERT_TRUE(decoded.ok());
-    EXPECT_EQ(decoded->timestamp, index.timestamp);
-    EXPECT_EQ(decoded->key, index.key);
-    const Origin& origin = index.timestamp.origin;
-    EXPECT_LE(IndexStart(origin, index.timestamp.counter), bytes);
-    EXPECT_LT(bytes, IndexEnd(origin));
-    for (const IndexKey& other : SomeIndexKeys()) {
-      if (other.timestamp.origin == origin) continue;
-      const bool inside =
-          IndexStart(other.timestamp.origin, 0) <= bytes && bytes < IndexEnd(other.timestamp.origin);
-      ASSERT_FALSE(inside) << ToString(index.timestamp) << " " << ToString(other.timestamp);
-    }
-  }
 }
 
 TEST(RecordTest, SortsTombstoneKeysByCounterThenKey) {
@@ -295,8 +220,7 @@ TEST(RecordTest, SortsExpiryKeysByNodeThenExpiry) {
   EXPECT_EQ(decoded->expires_unix_ms, 300u);
   EXPECT_EQ(decoded->key, std::string("k\0ey", 4));
   EXPECT_LT(EncodeExpiryKey("A", 255, "z"), EncodeExpiryKey("A", 256, "a"));
-  EXPECT_LT(EncodeExpiryKey("A", UINT64_MAX, "z"), ExpiryEnd("A"));
-  EXPECT_LT(ExpiryEnd("A"), EncodeExpiryKey("AB", 0, ""));
+  EXPECT_LT(EncodeExpiryKey("A", UINT64_MAX, "z"), EncodeExpiryKey("AB", 0, ""));
   EXPECT_FALSE(DecodeExpiryKey("A").ok());
   EXPECT_FALSE(DecodeExpiryKey(std::string("A\0shrt", 6)).ok());
 }

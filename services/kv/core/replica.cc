@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/record_codec.h"
 
 namespace lamppost::kv {
 namespace {
@@ -20,7 +21,8 @@ absl::Status Precondition(absl::string_view reason, absl::string_view message) {
 // Whether a replica can have written this state. Counters are only issued or observed below a limit that is
 // already durable, so no counter in the state can exceed it.
 bool IsPossible(const State& state) {
-  const uint64_t greatest = std::max({state.version_vector.Max(), state.gc_watermark.Max(), state.max_write});
+  const uint64_t greatest =
+      std::max({state.version_vector.Max(), state.gc_watermark.Max(), state.merged.Max(), state.max_write});
   return greatest <= state.clock_limit && state.clock_limit <= LamportClock::kLimitMax &&
          state.incarnation >> 32 <= Origin::kGenerationMax &&
          std::all_of(state.version_vector.begin(), state.version_vector.end(),
@@ -98,9 +100,7 @@ absl::Status Replica::Load() {
                         "an earlier salvage of this data was interrupted and must run again");
   absl::StatusOr<std::optional<std::string>> duplicate = store_->Get(Space::kMeta, kDuplicateKey);
   if (!duplicate.ok()) return duplicate.status();
-  absl::StatusOr<std::optional<std::string>> state_bytes = store_->Get(Space::kMeta, kStateKey);
-  if (!state_bytes.ok()) return state_bytes.status();
-  absl::StatusOr<State> state = DecodeState(state_bytes->value_or(""));
+  absl::StatusOr<State> state = ReadState(*store_);
   if (!state.ok()) return state.status();
   if (!IsPossible(*state)) {
     return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
@@ -115,12 +115,16 @@ absl::Status Replica::Load() {
 
 absl::Status Replica::LoadRecords() {
   const std::unique_ptr<Cursor> cursor = store_->Scan(Space::kData, absl::string_view("\0", 1), "\1");
+  RecordDecoder decoder(&data_.state().dictionary);
   for (; cursor->Valid(); cursor->Next()) {
     const std::string key(cursor->key());
-    if (!IsLedgerKey(key) && !absl::StartsWith(key, kMemberKeyPrefix)) continue;
-    const absl::StatusOr<Version> version = DecodeVersion(cursor->value());
+    const bool is_known =
+        IsLedgerKey(key) || absl::StartsWith(key, kMemberKeyPrefix) || absl::StartsWith(key, kFloorKeyPrefix);
+    if (!is_known) continue;
+    const absl::StatusOr<Version> version = decoder.Decode(cursor->value());
     if (!version.ok()) return version.status();
     if (const auto named = ReadMemberRecord(key, *version)) ApplyRecord(*named, version->timestamp);
+    floors_.OnRecord(key, *version);
     if (!IsLedgerKey(key)) continue;
     if (version->IsTombstone()) data_.table()->CountStoredSystemTombstone();
     ledger_.OnRecordChanged(key, &*version);
@@ -147,6 +151,7 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
     data_.LoadTombstoneAges();
   }
   if (!node_.IsDecided()) DecideIncarnation();
+  data_.BeginGroup();
   data_.AdvanceIdleVersionVector();
   sender_.Continue(IsReceiving());
   // After the functions that combine snapshots with the present state, because the store still has the
@@ -154,12 +159,12 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
   data_.CollectTombstones([this] { return AdvanceHorizon().stable; });
   // After the catch-ups, because their snapshots must contain every write that the version vector covers.
   while (node_.IsDecided() && !waiting_.empty()) {
-    const Proposal proposal = std::move(waiting_.front());
+    Write(std::move(waiting_.front()));
     waiting_.pop_front();
-    Write(proposal);
   }
   if (data_.state().filling && member_count() == 1) data_.SetFilling(false);
   RecordPeers();
+  RaiseFloors();
   ExpireDue();
 }
 
@@ -209,7 +214,7 @@ void Replica::CompareOwnWrites(uint64_t known_to_peer) {
 }
 
 void Replica::Propose(Proposal proposal) {
-  if (node_.IsDecided()) return Write(proposal);
+  if (node_.IsDecided()) return Write(std::move(proposal));
   if (waiting_.size() < options_.waiting_proposals_max) {
     waiting_.push_back(std::move(proposal));
     return;
@@ -219,17 +224,21 @@ void Replica::Propose(Proposal proposal) {
                                        "the node is starting, and too many writes are waiting", 500)});
 }
 
-void Replica::Write(const Proposal& proposal) {
-  const absl::Status status = held_replies_.Check(proposal, member_count());
-  absl::StatusOr<WriteResult> result = status.ok() ? WriteNow(proposal) : status;
+void Replica::Write(Proposal proposal) {
+  Proposal request;  // The fields that the reply needs.
+  request.id = proposal.id;
+  request.replicas = proposal.replicas;
+  request.replicas_until_ms = proposal.replicas_until_ms;
+  const absl::Status status = held_replies_.Check(request, member_count());
+  absl::StatusOr<WriteResult> result = status.ok() ? WriteNow(std::move(proposal)) : status;
   const bool has_written = result.ok() && result->version.counter != 0;
-  const bool waits = has_written && proposal.replicas > 1;
-  if (waits) return held_replies_.Add(proposal, *std::move(result));
+  const bool waits = has_written && request.replicas > 1;
+  if (waits) return held_replies_.Add(request, *std::move(result));
   if (result.ok()) result->replicas = has_written ? members_.CountHolders(result->version) : 0;
-  group_.output.replies.push_back({proposal.id, std::move(result)});
+  group_.output.replies.push_back({request.id, std::move(result)});
 }
 
-absl::StatusOr<WriteResult> Replica::WriteNow(const Proposal& proposal) {
+absl::StatusOr<WriteResult> Replica::WriteNow(Proposal proposal) {
   RequestTag tag = RequestTable::TagOf(proposal);
   if (auto replayed = data_.requests().Replay(tag)) {
     if (!replayed->ok() || proposal.operations.empty()) return *std::move(replayed);
@@ -241,7 +250,7 @@ absl::StatusOr<WriteResult> Replica::WriteNow(const Proposal& proposal) {
   }
   if (const auto refusal = WriteRefusal()) return *refusal;
   if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
-  return WriteUnchecked(proposal, std::move(tag));
+  return WriteUnchecked(std::move(proposal), std::move(tag));
 }
 
 absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, RequestTag tag) {
@@ -255,10 +264,12 @@ absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, R
   return result;
 }
 
-absl::StatusOr<WriteResult> Replica::WriteUnchecked(const Proposal& proposal, RequestTag tag) {
+absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal proposal, RequestTag tag) {
   const uint64_t least_counter = options_.clock == ClockKind::kHybrid ? members_.PlausibleUnixUs() : 0;
+  if (floors_.size() > 0 && !proposal.session.IsCoveredBy(data_.version_vector()))
+    proposal.session = floors_.Expand(std::move(proposal.session));
   absl::StatusOr<DataSet::Written> written = data_.Write(
-      proposal, std::move(tag), least_counter,
+      std::move(proposal), std::move(tag), least_counter,
       [this](const std::string& node_id) { return members_.IsKnown(node_id); },
       [this](const Timestamp& last) { return members_.MayFold(last); });
   if (!written.ok()) return written.status();
@@ -295,6 +306,7 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) const {
     return refusal;
   // The version vector does not show which data is lost here, so only a full Sync helps.
   if (data_.state().refilling && !message.full) return Refusal::kGap;
+  if (!CompletesFloors(message, data_.version_vector())) return Refusal::kGap;
   const bool fits =
       receiver_.IsCopy(link, message) || receiver_.Reaches(link, data_.version_vector(), message);
   return fits ? Refusal::kNone : Refusal::kGap;
@@ -305,6 +317,7 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
     OnLoss(key, winner, loser);
   };
   const auto others_may_know_more = [this] { return members_.OthersMayKnowMore(); };
+  if (message.IsCatchUp()) data_.ExtendFloor(Finished(message.to));
   const Refusal refusal = data_.Merge(message, others_may_know_more, on_loss);
   if (refusal != Refusal::kNone) return refusal;
   if (message.last && (message.full || message.repair_buckets == 0)) {
@@ -312,12 +325,15 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
     data_.RaiseVersionVector(message.to);
   }
   receiver_.Merged(link, message, group_.now_ms);
+  if (message.full && !message.last) data_.SetFilling(true);
   if (message.last) EndFillingIfComplete();
   return refusal;
 }
 
+// A full Sync splits atomic batches. If it was resumed, it has also brought parts of later ones.
 void Replica::EndFillingIfComplete() {
-  if (data_.state().filling && !node_.IsNonmember() && members_.HasDataOfAllNodes()) data_.SetFilling(false);
+  if (!data_.state().filling || node_.IsNonmember() || !members_.HasDataOfAllNodes()) return;
+  if (!receiver_.IsReceivingFull() && !members_.CanCompletePartialSync()) data_.SetFilling(false);
 }
 
 void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
@@ -341,7 +357,7 @@ void Replica::MergeSiblings() {
     Proposal proposal;
     proposal.operations.push_back(std::move(merged));
     proposal.session = RaisedBy(held, RaisedBy(received, {}));
-    const absl::Status status = WriteUnchecked(proposal, RequestTag()).status();
+    const absl::Status status = WriteUnchecked(std::move(proposal), RequestTag()).status();
     LAMPPOST_CHECK(status.ok(), "a key that has just been merged is in the table");
     ++merges_;
   }
@@ -414,6 +430,7 @@ void Replica::ProcessChangedRecords() {
     if (!version.ok()) continue;
     if (IsLedgerKey(key)) ledger_.OnRecordChanged(key, *version);
     if (*version == nullptr) continue;
+    floors_.OnRecord(key, **version);
     const std::optional<NamedRecord> named = ReadMemberRecord(key, **version);
     if (!named) continue;
     if (auto extended = members_.ExtendRemoval(*named)) corrections_.push_back(*std::move(extended));
@@ -475,24 +492,47 @@ void Replica::RecordPeers() {
   }
 }
 
+VersionVector Replica::Finished(const VersionVector& version_vector) const {
+  return FinishedEntries(version_vector,
+                         [this](const std::string& node_id) { return members_.IsRemoved(node_id); });
+}
+
+// Lets stored contexts and sessions omit finished incarnations. A floor record lists only writes that all
+// members have, because the causal context of a write contains the session as the client has sent it.
+void Replica::RaiseFloors() {
+  if (group_.now_ms < floors_due_ms_) return;
+  floors_due_ms_ = group_.now_ms + options_.heartbeat_ms;
+  const VersionVector finished = Finished(data_.version_vector());
+  data_.ExtendFloor(finished);
+  VersionVector unrecorded;
+  for (const auto& [origin, counter] : finished) {
+    const bool is_new = counter > floors_.recorded().At(origin);
+    if (is_new && members_.CountHolders({counter, origin}) == member_count())
+      unrecorded.Raise(origin, counter);
+  }
+  if (unrecorded.size() < options_.floor_entries_min || !node_.IsDecided() || IsFilling()) return;
+  if (!members_.IsFirstResponding() || WriteRefusal()) return;
+  Proposal proposal;
+  proposal.operations.push_back(floors_.NewRecord(me(), unrecorded));
+  (void)WriteNow(std::move(proposal));  // After an error, sessions stay long until the next attempt.
+}
+
 Horizon Replica::AdvanceHorizon() {
   return horizon_.Advance({Stable(), group_.unix_ms}, data_.version_vector(), peers());
 }
 
-// Removes the expired values of this node, and those of removed nodes, which no other node would remove. Each
-// removal is a write of its own.
+// Removes the expired values of this node, and those of removed nodes, which no other node would remove. The
+// removals of a group are one event.
 void Replica::ExpireDue() {
   if (!node_.IsDecided() || WriteRefusal()) return;
   const auto expires_for = [this](const std::string& node_id) {
-    if (node_id == options_.node_id) return true;
-    const MemberRecord* record = members_.RecordOf(node_id);
-    return record != nullptr && record->state == MemberState::kRemoved && members_.IsFirstResponding();
+    return node_id == options_.node_id || (members_.IsRemoved(node_id) && members_.IsFirstResponding());
   };
-  for (std::string& key : data_.FindExpired([this] { return AdvanceHorizon(); }, expires_for)) {
-    Proposal proposal;
+  Proposal proposal;
+  for (std::string& key : data_.FindExpired([this] { return AdvanceHorizon(); }, expires_for))
     proposal.operations.push_back({std::move(key), std::nullopt, 0, true});
-    (void)WriteNow(proposal);  // An unreadable value stays, and reads of it report the damage.
-  }
+  // After an error the values stay, and the next sweep finds them again.
+  if (!proposal.operations.empty()) (void)WriteNow(std::move(proposal));
 }
 
 // Writes the system records that this group requires.
@@ -500,7 +540,7 @@ void Replica::WriteRecords() {
   const auto write = [this](std::vector<Operation> operations) {
     Proposal proposal;
     proposal.operations = std::move(operations);
-    return WriteUnchecked(proposal, RequestTag()).status();
+    return WriteUnchecked(std::move(proposal), RequestTag()).status();
   };
   ledger_.RecordLosses(write);
   CorrectRecords();
@@ -562,7 +602,8 @@ absl::Status Replica::Commit(const Output& output, Storage* storage, Durability 
 
 // While writes are rejected, the searches pause or can wait.
 uint64_t Replica::NextTimeoutMs() const {
-  return data_.IsSearching() && !WriteRefusal() ? 0 : sender_.NextTimeoutMs();
+  const uint64_t send_ms = sender_.NextTimeoutMs();
+  return data_.NextTimeoutMs() < send_ms && !WriteRefusal() ? data_.NextTimeoutMs() : send_ms;
 }
 
 bool Replica::IsFilling() const {

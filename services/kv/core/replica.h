@@ -44,6 +44,7 @@
 #include "services/kv/core/record.h"
 #include "services/kv/core/replica_options.h"
 #include "services/kv/core/sender.h"
+#include "services/kv/core/session_floors.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -147,7 +148,9 @@ class Replica {
   std::optional<VersionVector> ClusterWriteBound() const;
   uint64_t Stable() const { return members_.Stable(); }
   bool Converged() const;
-  // No value expires earlier; 0: unknown.
+  // For the sessions in answers, and those of watches.
+  const SessionFloors& floors() const { return floors_; }
+  // No value that this node wrote expires earlier.
   uint64_t first_expiry_unix_ms() const { return data_.first_expiry_unix_ms(); }
 
  private:
@@ -162,13 +165,15 @@ class Replica {
   void OnReportedRemoved(uint64_t newest);
   void BecomeRemoved();
 
-  void Write(const Proposal& proposal);
-  absl::StatusOr<WriteResult> WriteNow(const Proposal& proposal);
+  void Write(Proposal proposal);
+  absl::StatusOr<WriteResult> WriteNow(Proposal proposal);
   absl::StatusOr<WriteResult> ResolveConflicts(const Proposal& request, RequestTag tag);
   // Writes even while client writes are rejected.
-  absl::StatusOr<WriteResult> WriteUnchecked(const Proposal& proposal, RequestTag tag);
+  absl::StatusOr<WriteResult> WriteUnchecked(Proposal proposal, RequestTag tag);
   Horizon AdvanceHorizon();
   void ExpireDue();
+  VersionVector Finished(const VersionVector& version_vector) const;
+  void RaiseFloors();
 
   bool IsReceiving() const { return receiver_.IsReceiving(); }
   Refusal Admit(LinkId link, const SyncMessage& message) const;
@@ -178,7 +183,7 @@ class Replica {
   void EndFillingIfComplete();
   void CompleteAnswers();
 
-  // System records: memberships and the conflict ledger.
+  // System records: memberships, session floors and the conflict ledger.
   void ProcessChangedRecords();
   void ApplyRecord(const NamedRecord& named, const Timestamp& timestamp);
   void ConsiderRecord(const std::string& key, const Version& winner, const Version& loser);
@@ -198,6 +203,7 @@ class Replica {
   Receiver receiver_;
   HeldReplies held_replies_;
   HorizonTracker horizon_;
+  SessionFloors floors_;
 
   bool is_first_group_ = true;
   std::optional<uint64_t> started_ms_;
@@ -205,6 +211,7 @@ class Replica {
   // Records that this group must correct, because a writer did not know an earlier one.
   std::vector<Operation> corrections_;
   uint64_t merges_ = 0;
+  uint64_t floors_due_ms_ = 0;
 };
 
 }  // namespace lamppost::kv

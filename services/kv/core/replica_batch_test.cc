@@ -4,6 +4,7 @@
 #include <string>
 
 #include "services/common/error.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/core/testing/replica_fixture.h"
 
 namespace lamppost::kv {
@@ -33,7 +34,7 @@ TEST_F(ReplicaTest, KeepingTheLosersOfAPrefixSparesNewerValues) {
     });
   };
   const auto value_of = [&](const char* key) {
-    return DecodeVersion(**cluster_.disk(0).Get(Space::kData, key))->value.value_or(Value()).bytes;
+    return VersionReader(&cluster_.disk(0)).Get(key).value().value().value.value_or(Value()).bytes;
   };
   for (const char* key : {"changed", "plain"}) put(0, key, "loser");
   put(0, "expired", "loser", /*ttl_ms=*/60000);

@@ -56,12 +56,20 @@ struct ReplicaOptions {
   uint64_t repair_after_ms = 2000;    // If contents differ for this long, repair them.
   uint64_t window_bytes = 4u << 20;   // Approximate limit of unanswered data for each peer.
   uint64_t chunk_bytes = 128u << 10;  // Approximate size of a catch-up chunk.
+  // The size of the log of recent keys. A peer or watch that needs older writes has to scan all records.
+  uint64_t log_bytes_max = 32u << 20;
+  // As in CatchUpOptions, for each peer that catches up.
+  size_t search_visits_max = 10000;
+  size_t search_bytes_max = 32u << 20;
+  // With this many keys, a node sends an empty peer a full Sync, which is faster than a catch-up.
+  uint64_t full_sync_keys_min = 10000;
+  size_t floor_entries_min = 3;  // Sessions omit finished incarnations once there are this many new ones.
   // While a peer still has to answer, new writes are collected for this long or up to this size, so that they
   // share a message and an fsync at the peer.
   uint64_t live_gather_ms = 5;
   uint64_t live_gather_bytes = 128u << 10;
   uint64_t expiry_ms = 250;              // How often to search for expired values.
-  size_t expiries_max = 200;             // Values that one group expires.
+  size_t expiries_max = 200;             // Values that a group without writes expires.
   size_t waiting_proposals_max = 10000;  // Writes that wait until the incarnation is decided.
   size_t requests_max = 200000;          // The number of stored request ids.
   Stability stability = Stability::kAtFlushes;

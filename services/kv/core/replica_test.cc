@@ -1,5 +1,6 @@
 // Tests of writes that wait for other members, and of writes with a session.
 #include "services/kv/core/replica.h"
+#include "services/kv/core/record_codec.h"
 
 #include <algorithm>
 #include <map>
@@ -277,10 +278,8 @@ TEST_F(ReplicaAcksTest, LimitsTheCausalContextFromALargeSession) {
     proposal.session.Raise({"B", (incarnation + 7) << 32}, 1);
   }
   Propose(0, proposal);
-  const auto bytes = cluster_.disk(0).Get(Space::kData, "x");
-  ASSERT_TRUE(bytes.ok() && *bytes);
-  const absl::StatusOr<Version> version = DecodeVersion(**bytes);
-  ASSERT_TRUE(version.ok());
+  const std::optional<Version> version = VersionReader(&cluster_.disk(0)).Get("x").value();
+  ASSERT_TRUE(version.has_value());
   EXPECT_LE(version->causal_context.lags().size(), 64u + 3u);
   for (const auto& [origin, lag] : version->causal_context.lags()) EXPECT_NE(origin.node_id, "stranger");
 }
@@ -587,8 +586,8 @@ TEST_F(ReplicaTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
   ASSERT_TRUE(cluster_.mutable_disk(0)->Commit(damage, Durability::kSync).ok());
   ASSERT_TRUE(cluster_.Start(0).ok());
   Settle();
-  const auto sound = DecodeVersion(cluster_.disk(0).Get(Space::kData, "sound")->value_or(""));
-  EXPECT_FALSE(sound.ok() && sound->value) << "the expired value must be a tombstone or gone";
+  const auto sound = VersionReader(&cluster_.disk(0)).Get("sound").value();
+  EXPECT_FALSE(sound && sound->value) << "the expired value must be a tombstone or gone";
   EXPECT_GT(cluster_.replica(0).NextTimeoutMs(), 0u) << "no work must be left";
 }
 

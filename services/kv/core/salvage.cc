@@ -40,6 +40,8 @@ absl::StatusOr<bool> Salvage::Next(WriteBatch* batch) {
         status = Rebuild(batch);
         break;
       case Step::kEnd:
+        state_.log_start = state_.merged;
+        batch->Put(Space::kMeta, std::string(kDictionaryKey), EncodeDictionary(state_.dictionary));
         batch->Put(Space::kMeta, std::string(kStateKey), EncodeState(state_));
         batch->Remove(Space::kMeta, std::string(kSalvageKey));
         NextStep();
@@ -60,11 +62,15 @@ absl::Status Salvage::Begin(WriteBatch* batch) {
   const absl::StatusOr<Identity> identity = DecodeIdentity(identity_bytes->value_or(""));
   if (!identity.ok()) return identity.status();
   node_id_ = identity->node_id;
-  const absl::StatusOr<std::optional<std::string>> state_bytes = store_->Get(Space::kMeta, kStateKey);
-  if (state_bytes.ok() && *state_bytes) {
-    if (absl::StatusOr<State> state = DecodeState(**state_bytes); state.ok()) state_ = *std::move(state);
+  if (absl::StatusOr<State> state = ReadState(*store_); state.ok()) state_ = *std::move(state);
+  // Either copy of the dictionary may be lost or outdated. The longer one includes the other.
+  if (const auto bytes = store_->Get(Space::kMeta, kDictionaryKey); bytes.ok() && *bytes) {
+    absl::StatusOr<Dictionary> copy = DecodeDictionary(**bytes);
+    if (copy.ok() && (*bytes)->size() > EncodeDictionary(state_.dictionary).size())
+      state_.dictionary = *std::move(copy);
   }
   state_.version_vector = VersionVector();
+  state_.merged = VersionVector();
   state_.keys = 0;
   state_.tombstones = 0;
   state_.hash = ContentHash();
@@ -78,7 +84,7 @@ absl::Status Salvage::Begin(WriteBatch* batch) {
 // Starts over until nothing is left, because removing an entry can uncover another one whose deletion was in
 // a lost file. The results of requests may be missing, too, so their retries have to write again.
 absl::Status Salvage::Clear(WriteBatch* batch) {
-  for (const Space space : {Space::kIndex, Space::kTombstones, Space::kExpiries, Space::kRequests}) {
+  for (const Space space : {Space::kLog, Space::kTombstones, Space::kExpiries, Space::kRequests}) {
     const std::unique_ptr<Cursor> cursor = store_->Scan(space, "", "");
     for (; cursor->Valid() && !IsFull(*batch); cursor->Next())
       batch->Remove(space, std::string(cursor->key()));
@@ -93,7 +99,7 @@ absl::Status Salvage::Rebuild(WriteBatch* batch) {
   for (; cursor->Valid() && !IsFull(*batch); cursor->Next()) {
     const std::string key(cursor->key());
     position_ = key + '\0';
-    const absl::StatusOr<Version> version = DecodeVersion(cursor->value());
+    const absl::StatusOr<Version> version = decoder_.Decode(cursor->value());
     if (version.ok() && CheckStoredKey(key).ok()) {
       Count(key, *version, batch);
     } else {
@@ -107,7 +113,7 @@ absl::Status Salvage::Rebuild(WriteBatch* batch) {
 
 void Salvage::Count(const std::string& key, const Version& version, WriteBatch* batch) {
   const Timestamp& timestamp = version.timestamp;
-  batch->Put(Space::kIndex, EncodeIndexKey(timestamp, key), "");
+  state_.merged.Raise(timestamp.origin, timestamp.counter);
   if (version.IsTombstone()) batch->Put(Space::kTombstones, EncodeTombstoneKey(timestamp.counter, key), "");
   if (version.expires_unix_ms != 0) {
     batch->Put(Space::kExpiries, EncodeExpiryKey(timestamp.origin.node_id, version.expires_unix_ms, key), "");

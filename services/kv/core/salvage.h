@@ -1,10 +1,10 @@
 // Repairs a damaged store so that a replica can open it.
 //
 // Some files are gone, so any version may be missing or have been replaced by an older one, and no version
-// vector is valid any more. The salvage deletes what cannot be decoded, rebuilds all indexes, counts and the
-// content hash from the remaining versions, and leaves a state with an empty version vector and `refilling`
-// set. The replica then starts a new incarnation and announces nothing until a peer has sent it everything.
-// Without peers that never happens, so a salvage is useless then.
+// vector is valid any more. The salvage deletes what cannot be decoded, empties the log, rebuilds the
+// indexes, counts and the content hash from the remaining versions, and leaves a state with an empty version
+// vector and `refilling` set. The replica then starts a new incarnation and announces nothing until a peer
+// has sent it everything. Without peers that never happens, so a salvage is useless then.
 //
 //   Salvage salvage(&store);
 //   for (;;) {
@@ -26,6 +26,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -56,6 +57,7 @@ class Salvage {
   Step step_ = Step::kBegin;
   std::string position_;  // In the space of the present step.
   State state_;
+  RecordDecoder decoder_{&state_.dictionary};
   std::string node_id_;
   size_t removed_ = 0;
 };

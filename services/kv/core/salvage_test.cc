@@ -1,12 +1,14 @@
 #include "services/kv/core/salvage.h"
 
+#include <map>
+#include <optional>
 #include <string>
 
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/core/replica.h"
-#include "services/kv/core/table.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/storage/testing/memory_storage.h"
 
@@ -44,6 +46,24 @@ class SalvageTest : public ::testing::Test {
     batch.Put(Space::kData, key, std::move(bytes));
     Write(batch);
   }
+  // Stores the version's record and both copies of the dictionary.
+  void PutVersion(const std::string& key, const Version& version) {
+    WriteBatch batch;
+    batch.Put(Space::kData, key, encoder_.Encode(version, Arrival()));
+    batch.Put(Space::kMeta, std::string(kDictionaryKey), EncodeDictionary(state_.dictionary));
+    batch.Put(Space::kMeta, std::string(kStateKey), EncodeState(state_));
+    Write(batch);
+  }
+  // Sets a record of Space::kMeta, or removes it.
+  void SetMeta(absl::string_view key, const std::optional<std::string>& bytes) {
+    WriteBatch batch;
+    if (bytes) {
+      batch.Put(Space::kMeta, std::string(key), *bytes);
+    } else {
+      batch.Remove(Space::kMeta, std::string(key));
+    }
+    Write(batch);
+  }
 
   // Salvages the store with at most this many batches. Returns their number.
   int Run(int batches_max = INT32_MAX) {
@@ -72,17 +92,18 @@ class SalvageTest : public ::testing::Test {
 
   MemoryStorage storage_;
   State state_;
+  RecordEncoder encoder_{&state_.dictionary};
   size_t removed_ = 0;
 };
 
 TEST_F(SalvageTest, RebuildsTheIndexesAndClearsTheVersionVector) {
-  PutData("x", EncodeVersion(At(90, "x", {"A", kIncarnation})));
-  PutData("y", EncodeVersion(At(80, std::nullopt, {"B", 5})));
+  PutVersion("x", At(90, "x", {"A", kIncarnation}));
+  PutVersion("y", At(80, std::nullopt, {"B", 5}));
   Version expiring = At(70, "z", {"B", 5});
   expiring.expires_unix_ms = 5000;
-  PutData("z", EncodeVersion(expiring));
+  PutVersion("z", expiring);
   WriteBatch wrong;
-  wrong.Put(Space::kIndex, "an entry without a version", "");
+  wrong.Put(Space::kLog, "no segment", "");
   wrong.Put(Space::kTombstones, EncodeTombstoneKey(3, "gone"), "");
   wrong.Put(Space::kExpiries, EncodeExpiryKey("B", 1, "gone"), "");
   Write(wrong);
@@ -106,7 +127,7 @@ TEST_F(SalvageTest, RebuildsTheIndexesAndClearsTheVersionVector) {
 
 TEST_F(SalvageTest, RemovesUndecodableRecords) {
   PutData("x", "no version");
-  PutData("y", EncodeVersion(At(80, "y", {"B", 5})));
+  PutVersion("y", At(80, "y", {"B", 5}));
   WriteBatch batch;
   batch.Put(Space::kRequests, "12345678", "no request");
   Write(batch);
@@ -118,8 +139,9 @@ TEST_F(SalvageTest, RemovesUndecodableRecords) {
   EXPECT_TRUE(Open().ok());
 }
 
+// Each tombstone needs an index entry, so the salvage takes several batches.
 TEST_F(SalvageTest, MustRunAgainAfterAnInterruption) {
-  for (int i = 0; i < 5000; ++i) PutData(absl::StrCat("k", i), EncodeVersion(At(i + 1, "v", {"B", 5})));
+  for (int i = 0; i < 5000; ++i) PutVersion(absl::StrCat("k", i), At(i + 1, std::nullopt, {"B", 5}));
   Run(3);
   EXPECT_EQ(ErrorReason(Open()), "SALVAGE_UNFINISHED");
   EXPECT_GT(Run(), 3);
@@ -128,7 +150,7 @@ TEST_F(SalvageTest, MustRunAgainAfterAnInterruption) {
 }
 
 TEST_F(SalvageTest, RebuildsALostStateFromTheVersions) {
-  PutData("x", EncodeVersion(At(5000, "x", {"A", kIncarnation})));
+  PutVersion("x", At(5000, "x", {"A", kIncarnation}));
   WriteBatch batch;
   batch.Put(Space::kMeta, std::string(kStateKey), "no state");
   Write(batch);
@@ -136,6 +158,43 @@ TEST_F(SalvageTest, RebuildsALostStateFromTheVersions) {
   EXPECT_GE(Stored().clock_limit, 5000u);
   EXPECT_EQ(Stored().incarnation, kIncarnation);
   EXPECT_EQ(Stored().birth, kIncarnation);
+  EXPECT_TRUE(Open().ok());
+}
+
+// The loss of a table can also uncover an older copy.
+TEST_F(SalvageTest, KeepsAllVersionsIfEitherCopyOfTheDictionaryIsLostDamagedOrOutdated) {
+  const Version first = At(10, "x", {"B", 5});
+  Version second = At(90, "y", {"A", kIncarnation});
+  second.causal_context = CausalContext({{{"B", 5}, 10}}, 90);
+  PutVersion("x", first);
+  const std::map<absl::string_view, std::string> outdated = {
+      {kStateKey, EncodeState(state_)}, {kDictionaryKey, EncodeDictionary(state_.dictionary)}};
+  encoder_.ExtendFloor({{{"B", 5}, 10}});
+  for (const auto& [key, older] : outdated) {
+    for (const std::optional<std::string>& bytes : {std::optional<std::string>(), {"damaged"}, {older}}) {
+      SCOPED_TRACE(key);
+      PutVersion("y", second);
+      SetMeta(key, bytes);
+      Run();
+      EXPECT_EQ(removed_, 0u);
+      EXPECT_EQ(testing::Dump(storage_, testing::Tombstones::kIncluded),
+                (std::map<std::string, Version>{{"x", first}, {"y", second}}));
+      EXPECT_EQ(EncodeDictionary(Stored().dictionary), EncodeDictionary(state_.dictionary));
+      EXPECT_EQ(testing::Audit(storage_), "");
+      EXPECT_TRUE(Open().ok());
+    }
+  }
+}
+
+// Later writes give the numbers of the lost origins to other origins.
+TEST_F(SalvageTest, RemovesAllVersionsIfBothCopiesOfTheDictionaryAreLost) {
+  PutVersion("x", At(10, "x", {"B", 5}));
+  SetMeta(kStateKey, std::nullopt);
+  SetMeta(kDictionaryKey, std::nullopt);
+  Run();
+  EXPECT_EQ(removed_, 1u);
+  EXPECT_EQ(testing::Audit(storage_), "");
+  EXPECT_TRUE(Stored().refilling);
   EXPECT_TRUE(Open().ok());
 }
 

@@ -1,6 +1,7 @@
 #include "services/kv/core/sender.h"
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -11,11 +12,11 @@ namespace {
 
 // A push ends after the write that reaches this size.
 constexpr uint64_t kPushBytesMax = uint64_t{1} << 20;
+// The size of a message of a full Sync, as a multiple of `chunk_bytes`. Its receiver serves no reads, so
+// fewer fsyncs matter more than short commits.
+constexpr uint64_t kFullSyncChunks = 4;
 // The limit for the backlog, as a multiple of `window_bytes`.
 constexpr uint64_t kBacklogWindows = 4;
-// The approximate overhead of an entry besides its key and value, so that the window also limits small ones.
-constexpr uint64_t kEntryOverheadBytes = 64;
-constexpr uint64_t kCausalContextEntryBytes = 4;  // For each origin in the causal context.
 
 // Moves the entries of a chunk into a message for the peer.
 template <typename Chunk>
@@ -93,12 +94,11 @@ void Sender::Heartbeat(Peer* peer) {
 
 void Sender::Add(std::vector<KeyedVersion> writes) {
   LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
-  for (KeyedVersion& write : writes) {
-    const Version& version = write.version;
-    own_bytes_ += kEntryOverheadBytes + kCausalContextEntryBytes * version.causal_context.lags().size() +
-                  write.key.size() + version.amendments.size() +
-                  (version.value ? version.value->bytes.size() : 0);
-    own_writes_.push_back(std::move(write));
+  for (const KeyedVersion& write : writes) own_bytes_ += ApproximateBytes(write);
+  if (own_writes_.empty()) {
+    own_writes_ = std::move(writes);
+  } else {
+    std::move(writes.begin(), writes.end(), std::back_inserter(own_writes_));
   }
   if (own_bytes_ >= kPushBytesMax) CompletePush();
 }
@@ -173,7 +173,8 @@ void Sender::TrimBacklog() {
 uint64_t Sender::NextTimeoutMs() const {
   const bool can_send = std::any_of(peers().begin(), peers().end(), [&](const Peer& peer) {
     const OutgoingLink& link = peer.link();
-    const bool has_chunks = link.state() == LinkState::kCatchingUp || link.repair().IsRunning();
+    const bool has_chunks =
+        link.state() == LinkState::kCatchingUp || (link.IsLive() && link.repair().IsRunning());
     return has_chunks && !link.IsReading() && HasRoom(peer) && node_->IsDecided();
   });
   if (can_send) return 0;
@@ -263,8 +264,8 @@ void Sender::RestartCatchUps() {
 
 // Lets the driver read the next chunk while it processes other groups.
 template <typename Scan>
-void Sender::ReadInBackground(ReadAhead<Scan>* scan) {
-  group_->output.reads.push_back(scan->ReadNext(options_.chunk_bytes));
+void Sender::ReadInBackground(ReadAhead<Scan>* scan, uint64_t bytes_max) {
+  group_->output.reads.push_back(scan->ReadNext(bytes_max));
 }
 
 // Sends the next chunk to a peer that catches up, if its window has room.
@@ -291,14 +292,15 @@ void Sender::ContinueCatchUp(Peer* peer) {
   ReadAhead<CatchUp>* const round = link.round_scan();
   absl::StatusOr<CatchUp::Chunk> chunk = round->Next(options_.chunk_bytes);
   if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
-  SyncMessage message = MessageWith(&*chunk, *peer);
-  message.from = std::move(chunk->from);
-  message.to = round->scan().to();
-  message.progress = chunk->progress;
-  const VersionVector to = message.to;
-  SendChunk(peer, std::move(message), chunk->bytes);
-  if (chunk->last) return FinishRound(&link, to);
-  if (link.TakeBackgroundRead()) ReadInBackground(round);
+  if (!chunk->entries.empty() || chunk->last) {
+    SyncMessage message = MessageWith(&*chunk, *peer);
+    message.from = std::move(chunk->from);
+    message.to = round->scan().to();
+    message.progress = chunk->progress;
+    SendChunk(peer, std::move(message), chunk->bytes);
+  }
+  if (chunk->last) return FinishRound(&link, VersionVector(round->scan().to()));
+  if (link.TakeBackgroundRead()) ReadInBackground(round, options_.chunk_bytes);
 }
 
 // At the start of a group, the store contains exactly what is committed. Only this node's idle counter may
@@ -306,6 +308,8 @@ void Sender::ContinueCatchUp(Peer* peer) {
 std::unique_ptr<CatchUp> Sender::ScanFrom(VersionVector from, bool sends_partial) const {
   VersionVector to = data_->version_vector();
   CatchUpOptions options;
+  options.visits_max = options_.search_visits_max;
+  options.search_bytes_max = options_.search_bytes_max;
   if (data_->state().refilling) {
     const Origin self = node_->me();
     from = {{self, from.At(self)}};
@@ -351,11 +355,24 @@ void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
     const bool is_receiving_them = is_catching_up || known > previous.peer.At(origin);
     lacks |= std::max(known, link.covered().At(origin)) < counter && !is_receiving_them;
   }
-  // Versions that no version vector covers are invisible in the comparison above.
-  lacks |= data_->HasPartialSync() && link.partial_sent() < data_->partial_merged() && !is_receiving;
+  // Versions that no version vector covers are invisible in the comparison above. While this node is
+  // filling, they may be parts of atomic batches.
+  const bool has_partial = data_->HasPartialSync() && !data_->state().filling;
+  lacks |= has_partial && link.partial_sent() < data_->partial_merged() && !is_receiving;
   peer->mutable_link()->RecordRelayCheck(
       {data_->version_vector(), peer->report().version_vector, group_->now_ms + options_.relay_ms});
   if (lacks) BeginCatchUp(peer, StartFor(*peer));
+}
+
+// A full Sync splits atomic batches. That is harmless only at a peer without writes of other nodes, which
+// rejects reads until it has all data (Replica::IsFilling).
+bool Sender::IsLargeFirstCopy(const Peer& peer) const {
+  if (data_->state().keys < options_.full_sync_keys_min || !peer.report().progress.empty()) return false;
+  const VersionVector& known = peer.report().version_vector;
+  return !peer.link().HasCompletedRound() &&
+         std::all_of(known.begin(), known.end(), [&](const VersionVector::Entry& entry) {
+           return entry.second == 0 || entry.first.node_id == peer.node_id();
+         });
 }
 
 // The first row that applies decides:
@@ -364,13 +381,14 @@ void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
 // | this node is refilling                                | no        | it can send only its own writes    |
 // | a full Sync on this link covers the GC watermark      | no        | the peer has just been sent all    |
 // | no full Sync yet, and the peer's vector is empty      | yes       | the peer's contents are unreliable |
+// | no full Sync yet, and a large copy to an empty peer   | yes       | it is faster; see IsLargeFirstCopy |
 // | the peer's vector and `covered` miss the GC watermark | yes       | the peer may hold deleted keys     |
 // | otherwise                                             | no        | tombstones carry all deletions     |
 bool Sender::NeedsFull(const Peer& peer) const {
   if (data_->state().refilling) return false;
   const VersionVector& covered = peer.link().covered();
   if (!covered.empty() && data_->CappedGcWatermark().IsCoveredBy(covered)) return false;
-  if (peer.report().version_vector.empty() && covered.empty()) return true;
+  if (covered.empty() && (peer.report().version_vector.empty() || IsLargeFirstCopy(peer))) return true;
   VersionVector known = peer.report().version_vector;
   known.RaiseAll(covered);
   return !data_->state().gc_watermark.IsCoveredBy(known);
@@ -409,7 +427,7 @@ void Sender::ContinueFull(Peer* peer) {
   SendChunk(peer, std::move(message), chunk->bytes);
   full.RecordChunk(link.last_chunk_sequence(), *chunk);
   if (chunk->last) return FinishRound(&link, full.to());
-  if (link.TakeBackgroundRead()) ReadInBackground(full.scan());
+  if (link.TakeBackgroundRead()) ReadInBackground(full.scan(), kFullSyncChunks * options_.chunk_bytes);
 }
 
 // Repair of different contents. Nodes with the same version vector must hold the same data. If they do not,
@@ -468,7 +486,7 @@ void Sender::ContinueRepair(Peer* peer) {
     group_->Note(absl::StrCat("cannot read the data to be repaired: ", chunk.status().message()));
     return repair.Interrupt();
   }
-  if (!chunk->last) ReadInBackground(repair.scan());
+  if (!chunk->last) ReadInBackground(repair.scan(), options_.chunk_bytes);
   if (!repair.is_verified()) {
     if (!chunk->last) return;
     const absl::Status damage = repair.Verify();

@@ -76,13 +76,14 @@ class Sender {
   VersionVector StartFor(const Peer& peer) const;
   void BeginCatchUp(Peer* peer, VersionVector start);
   template <typename Scan>
-  void ReadInBackground(ReadAhead<Scan>* scan);
+  void ReadInBackground(ReadAhead<Scan>* scan, uint64_t bytes_max);
   void ContinueCatchUp(Peer* peer);
   std::unique_ptr<CatchUp> ScanFrom(VersionVector from, bool sends_partial) const;
   void FinishRound(OutgoingLink* link, const VersionVector& to) const;
   void GiveUpReading(Peer* peer, const absl::Status& why);
   void ConsiderRelay(Peer* peer, bool is_receiving);
 
+  bool IsLargeFirstCopy(const Peer& peer) const;
   bool NeedsFull(const Peer& peer) const;
   bool CanSendFull(const Peer& peer) const;
   void ContinueFull(Peer* peer);

@@ -235,7 +235,7 @@ TEST_F(SenderTest, GivesUpACatchUpIfABackgroundReadFails) {
   options_.chunk_bytes = 1;
   Run({"a", "b", "c"});
   WriteBatch damage;
-  damage.Remove(Space::kData, "b");
+  damage.Put(Space::kData, "b", "no version");
   ASSERT_TRUE(storage_.Commit(damage, Durability::kSync).ok());
   Answer({{kB, 1}});
   EXPECT_EQ(RunForKey(), "a");

@@ -1,9 +1,10 @@
 // The versions of all keys: the committed ones in the store, and the staged changes of the present group (the
 // inputs that share a commit).
 //
-// WriteTo puts the changes into a batch, and Committed discards them once the batch is in the store. A batch
-// writes each key at most once. A cache of recent versions avoids most reads of the store. The table also
-// maintains the index of live versions, the index of tombstones, the counts and the content hash.
+// The table encodes a version once, when it is staged. WriteTo moves these records into a batch, and
+// Committed ends the group once the batch is in the store. A batch writes each key at most once. An overwrite
+// needs only a summary of the old version, which is often cached. The table also maintains the log, the
+// dictionary, the indexes of tombstones and expiries, the counts and the content hash.
 //
 // Nothing else may change the store's versions while a table is in use.
 //
@@ -14,6 +15,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -22,27 +24,40 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "absl/types/span.h"
 #include "services/clock/clock.h"
-#include "services/kv/core/content_hash.h"
+#include "services/kv/core/expiry_search.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/core/version.h"
 #include "services/kv/core/version_cache.h"
+#include "services/kv/core/write_log.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
 
 class Table {
  public:
-  // `store` must outlive the table. The table updates the counts and the hash in `state`.
-  Table(const StoreReader* store, DataState* state) : store_(store), state_(state) {}
+  // `store` and `state` must outlive the table, which updates the state's counts, hash, dictionary and
+  // log_start.
+  Table(const StoreReader* store, DataState* state, uint64_t log_bytes_max);
+  Table(const Table&) = delete;
+  Table& operator=(const Table&) = delete;
+
+  // Call it before any change if the store is not empty. DATA_LOSS if the log is damaged.
+  absl::Status Load();
 
   // For tests: reports each version before Apply or Repair merges it. held: the key's version until then.
   using MergeObserver = std::function<void(const std::string& key, const std::optional<Timestamp>& held,
                                            const Version& version)>;
   void ObserveMerges(MergeObserver observer) { merge_observer_ = std::move(observer); }
 
-  // Returns the key's present version, or null. Valid until the next non-const call. DATA_LOSS if the stored
-  // version is damaged.
+  // Reads the keys together, which makes the following calls for them faster.
+  void Prefetch(absl::Span<const absl::string_view> keys);
+
+  // Returns the key's present version, or null. Valid until the key changes or the group ends. DATA_LOSS if
+  // the stored version is damaged.
   absl::StatusOr<const Version*> Find(const std::string& key);
 
   // Whether the key has a value that has not expired. Does not read the store for a cached key. DATA_LOSS as
@@ -52,6 +67,9 @@ class Table {
   // Returns the timestamp of the key's present version, if there is one. DATA_LOSS as for HasValue.
   absl::StatusOr<std::optional<Timestamp>> TimestampOf(const std::string& key);
 
+  // Whether neither the store nor this group has a version of this key or a greater one. May be false
+  // although they have none.
+  bool IsBeyondAllKeys(absl::string_view key);
   // Returns the keys in [start, end) that this group has changed, in no particular order. An empty end is no
   // bound.
   std::vector<std::string> ChangedKeys(absl::string_view start, absl::string_view end) const;
@@ -60,21 +78,25 @@ class Table {
   // otherwise null. Validity and DATA_LOSS as for Find.
   absl::StatusOr<const Version*> FindBeyondVersionVector(const std::string& key);
 
-  // Merges a version into the key (see MergeVersions). If the two were concurrent and `rival` is not null,
-  // stores the previous version there. No effect after an error.
-  absl::StatusOr<MergeResult> Apply(const std::string& key, Version version,
+  // Merges a version into the key (see MergeVersions), and stores it with `arrival`. If the two were
+  // concurrent and `rival` is not null, stores the previous version there. No effect after an error.
+  absl::StatusOr<MergeResult> Apply(const std::string& key, const Version& version, const Arrival& arrival,
                                     std::optional<Version>* rival = nullptr);
 
   // Merges a version from a repair. If two versions have the same timestamp but differ, one of them is
   // damaged, and both nodes keep the one with the greater bytes. Returns whether the key has changed. No
   // effect after an error.
-  absl::StatusOr<bool> Repair(const std::string& key, Version version);
+  absl::StatusOr<bool> Repair(const std::string& key, const Version& version, const Arrival& arrival);
 
   // Removes the key's version. No effect after an error. DATA_LOSS as for Find.
   absl::Status Drop(const std::string& key);
 
-  // Puts all staged changes into the batch, in the order in which their keys were first used.
-  void WriteTo(WriteBatch* batch) const;
+  // See RecordEncoder::ExtendFloor.
+  void ExtendFloor(const VersionVector& finished) { encoder_.ExtendFloor(finished); }
+
+  // Moves all staged changes into the batch. If there are any, the batch must also store the state. Until
+  // Committed, do not read or change any key.
+  void WriteTo(WriteBatch* batch);
   // Call it when the batch is in the store.
   void Committed();
 
@@ -83,50 +105,62 @@ class Table {
   // Call it for each stored tombstone of a system key before using the table.
   void CountStoredSystemTombstone() { ++system_tombstones_; }
 
-  // No version expires earlier, stored or staged; 0: unknown.
-  uint64_t first_expiry_unix_ms() const { return first_expiry_unix_ms_; }
-  // Call it with the first expiry in the store.
-  void SetFirstExpiry(uint64_t unix_ms);
+  // Knows the expiries of all committed versions.
+  ExpirySearch* expiries() { return &expiries_; }
+  const ExpirySearch& expiries() const { return expiries_; }
 
   // Returns the system keys that have changed since the last call.
   std::vector<std::string> TakeChangedSystemKeys() { return std::exchange(changed_system_keys_, {}); }
 
  private:
-  // A key that this group has read or written. Its present version is `now`, if set. Otherwise it is the
-  // stored version, of which only the fields below are known. HasVersion is false if the key has neither.
+  // A key that this group has read or written.
   struct Slot {
     std::string key;
-    std::optional<Timestamp> stored;  // Timestamp of the stored version.
-    bool stored_is_tombstone = false;
-    uint64_t stored_expires = 0;  // Expiry of the stored version; 0: never.
-    std::optional<Version> now;   // As read from the store, or as changed by this group.
-    std::optional<Hash128> part;  // Hash of the present version; nothing for a tombstone.
-    uint64_t expires = 0;         // Expiry of the present version; 0: never.
-    bool is_covered = true;       // Of the stored version, if `now` is missing.
+    std::optional<VersionSummary> stored;  // In the store.
+    std::optional<VersionSummary> now;     // The present version.
+    // These three belong to the present version.
+    std::string record;                // Empty if the summary came from the cache.
+    std::unique_ptr<Version> decoded;  // Null until it is needed.
+    CausalContext context;             // Only if `changed`.
     bool changed = false;
-    bool dropped = false;
-
-    bool HasVersion() const { return now.has_value() || (stored.has_value() && !dropped); }
+    bool is_copied = false;  // By a full Sync or a restore, so that neither the log nor the cache gains.
   };
 
-  absl::StatusOr<Slot*> Load(const std::string& key);
-  absl::Status ReadWhole(Slot* slot) const;
+  absl::StatusOr<Slot*> SlotOf(const std::string& key);
+  // Gives the key a slot if that needs no read. Returns null otherwise.
+  Slot* SlotWithoutRead(absl::string_view key);
+  // record: as the store has returned it.
+  absl::StatusOr<Slot*> AddRead(absl::string_view key, std::optional<std::string> record);
+  Slot* AddSlot(absl::string_view key, const std::optional<VersionSummary>& stored);
+  // Returns the slot's present version, or null.
+  absl::StatusOr<const Version*> Decoded(Slot* slot);
+  std::optional<Timestamp> TimestampIn(const Slot& slot) const;
+  void Report(const Slot& slot, Version version, const Arrival& arrival) const;
+  const Origin& OriginOf(const VersionSummary& summary) const {
+    return state_->dictionary.origins[summary.origin];
+  }
   // Returns the count that includes the slot's present version, or null. REQUIRES: it has a version.
   uint64_t* CountOf(const Slot& slot);
-  // Removes the slot's present version from the counts and the hash.
-  void Discount(const Slot& slot);
-  // Makes `after` the present version, and updates the counts and the hash.
-  void Replace(Slot* slot, Version after);
-  static bool IsTombstone(const Slot& slot) { return slot.now ? slot.now->IsTombstone() : !slot.part; }
+  // Removes the slot's present version, also from the counts and the hash.
+  void Clear(Slot* slot);
+  // Makes `version` the present version, and updates the counts and the hash.
+  void Replace(Slot* slot, const Version& version, const Arrival& arrival);
+  void WriteSlot(Slot* slot, WriteBatch* batch);
 
-  const StoreReader* store_;
-  DataState* state_;
-  MergeObserver merge_observer_;
+  const StoreReader* const store_;
+  DataState* const state_;
+  RecordEncoder encoder_;
+  RecordDecoder decoder_;
+  WriteLog log_;
+  ExpirySearch expiries_;
   VersionCache cache_;
-  absl::flat_hash_map<std::string, size_t> slot_of_;  // Only for lookups; the order is never used.
-  std::vector<Slot> slots_;                           // In the order of first use.
+  MergeObserver merge_observer_;
+  std::vector<std::unique_ptr<Slot>> slots_;               // Of this group.
+  std::vector<std::unique_ptr<Slot>> spare_slots_;         // Of earlier groups, for their memory.
+  absl::flat_hash_map<absl::string_view, Slot*> slot_of_;  // Only for lookups; the order is never used.
+  std::optional<std::string> greatest_key_;  // No key with a version is greater; unset: unknown.
+  size_t stored_dictionary_size_ = 0;
   uint64_t system_tombstones_ = 0;
-  uint64_t first_expiry_unix_ms_ = 0;
   std::vector<std::string> changed_system_keys_;
 };
 

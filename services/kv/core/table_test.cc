@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/testing/table_store.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
@@ -23,8 +24,9 @@ class TableTest : public ::testing::Test {
     return version;
   }
 
-  MergeResult Apply(const std::string& key, Version version) {
-    const absl::StatusOr<MergeResult> merge = table_.Apply(key, std::move(version));
+  MergeResult Apply(const std::string& key, const Version& version) {
+    state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+    const absl::StatusOr<MergeResult> merge = table_.Apply(key, version, Arrival());
     EXPECT_TRUE(merge.ok()) << merge.status();
     return merge.value_or(MergeResult::kSame);
   }
@@ -51,7 +53,7 @@ class TableTest : public ::testing::Test {
 
   MemoryStorage storage_;
   State state_;
-  Table table_{&storage_, &state_};
+  Table table_{&storage_, &state_, testing::kLargeLogBytes};
 };
 
 TEST_F(TableTest, FindsStagedAndCommittedVersions) {
@@ -92,10 +94,10 @@ TEST_F(TableTest, WritesEachKeyOncePerGroup) {
   Apply("x", At(1, "1"));
   Apply("x", At(2, std::nullopt));
   Apply("x", At(3, "3"));
-  EXPECT_EQ(Commit(), 2u) << "its version and its index entry";
+  EXPECT_EQ(Commit(), 3u) << "its version, a segment of the log and the dictionary";
   Apply("x", At(4, "4"));
   Apply("x", At(5, "5"));
-  EXPECT_EQ(Commit(), 3u) << "and the removal of the previous index entry";
+  EXPECT_EQ(Commit(), 2u) << "the dictionary has not changed";
   EXPECT_EQ(state_.keys, 1u);
   EXPECT_EQ(state_.max_write, 5u);
 }
@@ -130,7 +132,7 @@ TEST_F(TableTest, FindsAVersionWithAnUncoveredCausalContext) {
   EXPECT_EQ(beyond(&table_), 9u) << "its writer knew more writes of A";
   Commit();
   EXPECT_EQ(beyond(&table_), 9u);
-  Table fresh(&storage_, &state_);
+  Table fresh(&storage_, &state_, testing::kLargeLogBytes);
   EXPECT_EQ(beyond(&fresh), 9u);
   state_.version_vector.Raise(a, 5);
   EXPECT_EQ(beyond(&table_), 0u);
@@ -142,7 +144,7 @@ TEST_F(TableTest, ReturnsDataLossForADamagedVersionAndChangesNothing) {
   batch.Put(Space::kData, "x", "garbage");
   ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
   EXPECT_EQ(table_.Find("x").status().code(), absl::StatusCode::kDataLoss);
-  EXPECT_EQ(table_.Apply("x", At(1, "v")).status().code(), absl::StatusCode::kDataLoss);
+  EXPECT_EQ(table_.Apply("x", At(1, "v"), Arrival()).status().code(), absl::StatusCode::kDataLoss);
   EXPECT_TRUE(table_.ChangedKeys("", "").empty());
   EXPECT_EQ(state_.keys, 0u);
 }
@@ -205,7 +207,8 @@ TEST_F(TableTest, DoesNotCountSystemKeys) {
 
 TEST_F(TableTest, RepairKeepsTheHigherVersionAndBreaksTiesDeterministically) {
   const auto repair = [this](const std::string& key, const Version& version) {
-    const absl::StatusOr<bool> changed = table_.Repair(key, version);
+    state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+    const absl::StatusOr<bool> changed = table_.Repair(key, version, Arrival());
     EXPECT_TRUE(changed.ok());
     return changed.value_or(false);
   };
@@ -216,9 +219,10 @@ TEST_F(TableTest, RepairKeepsTheHigherVersionAndBreaksTiesDeterministically) {
   const bool takes_other = repair("x", At(5, "FIVE"));
   MemoryStorage other_storage;
   State other_state;
-  Table other(&other_storage, &other_state);
-  ASSERT_TRUE(other.Apply("x", At(5, "FIVE")).ok());
-  EXPECT_NE(takes_other, *other.Repair("x", At(5, "five"))) << "both nodes must keep the same version";
+  Table other(&other_storage, &other_state, testing::kLargeLogBytes);
+  ASSERT_TRUE(other.Apply("x", At(5, "FIVE"), Arrival()).ok());
+  EXPECT_NE(takes_other, *other.Repair("x", At(5, "five"), Arrival()))
+      << "both nodes must keep the same version";
   EXPECT_EQ(state_.hash, other_state.hash);
   Commit();
   EXPECT_TRUE(repair("x", At(6, std::nullopt)));
@@ -251,19 +255,20 @@ TEST_F(TableTest, KeepsTheExpiryIndexConsistent) {
 }
 
 TEST_F(TableTest, KnowsTheFirstExpiry) {
-  EXPECT_EQ(table_.first_expiry_unix_ms(), 0u);
-  Version version = At(1, "v");
-  version.expires_unix_ms = 500;
-  Apply("x", version);
-  table_.SetFirstExpiry(600);
-  EXPECT_EQ(table_.first_expiry_unix_ms(), 500u) << "the store does not have the staged version yet";
-  Commit();
-  table_.SetFirstExpiry(600);
-  version = At(2, "v");
-  version.expires_unix_ms = 550;
-  Apply("x", version);
-  EXPECT_EQ(table_.first_expiry_unix_ms(), 550u);
-  Commit();
+  uint64_t counter = 0;
+  const auto first_after = [&](const std::string& key, uint64_t expires_unix_ms) {
+    Version version = At(++counter, "v");
+    version.expires_unix_ms = expires_unix_ms;
+    Apply(key, version);
+    Commit();
+    return table_.expiries()->FirstExpiryUnixMs("A");
+  };
+  EXPECT_EQ(first_after("x", 600), 600u);
+  EXPECT_EQ(first_after("y", 700), 600u);
+  EXPECT_EQ(first_after("z", 550), 550u);
+  Table reloaded(&storage_, &state_, testing::kLargeLogBytes);
+  ASSERT_TRUE(reloaded.Load().ok());
+  EXPECT_LE(reloaded.expiries()->FirstExpiryUnixMs("A"), 550u);
 }
 
 TEST_F(TableTest, ReportsChangedSystemKeys) {

@@ -8,8 +8,8 @@ namespace lamppost::kv {
 namespace {
 
 constexpr uint64_t kMarksPerRetention = 32;
-// The number of tombstones that one group visits.
-constexpr size_t kVisitedMax = 1000;
+// The number of tombstones that a group without writes visits.
+constexpr size_t kVisitedMax = 200;
 
 }  // namespace
 
@@ -72,14 +72,33 @@ void TombstoneCollector::Stored(uint64_t counter) {
   remaining_ = std::min(remaining_, counter);
 }
 
-void TombstoneCollector::Sweep(const Store& store, const Table& table, Stable stable, Collect collect) {
+std::vector<TombstoneKey> TombstoneCollector::ReadNext(const Store& store, size_t count_max, uint64_t aged,
+                                                       uint64_t excess) {
+  std::vector<TombstoneKey> tombstones;
+  const auto cursor = store.Scan(Space::kTombstones, position_, EncodeTombstoneKey(until_ + 1, ""));
+  position_.clear();
+  for (; cursor->Valid(); cursor->Next()) {
+    const bool last_stays = tombstones.size() > excess && tombstones.back().counter > aged;
+    if (tombstones.size() == count_max || last_stays) {
+      position_ = std::string(cursor->key());
+      break;
+    }
+    absl::StatusOr<TombstoneKey> tombstone = DecodeTombstoneKey(cursor->key());
+    if (!tombstone.ok()) break;
+    tombstones.push_back(*std::move(tombstone));
+  }
+  return tombstones;
+}
+
+void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace& pace, Stable stable,
+                               Collect collect) {
   const uint64_t now_ms = group_->now_ms;
-  const auto has_too_many = [&] { return table.tombstones() > options_.tombstones_max; };
+  const auto has_too_many = [&] { return table->tombstones() > options_.tombstones_max; };
   if (position_.empty()) {
     if (now_ms < due_ms_) return;
     due_ms_ = now_ms + options_.heartbeat_ms;
     const uint64_t stable_counter = stable();
-    if (stable_history_.Note(stable_counter, now_ms) && table.tombstones() > 0)
+    if (stable_history_.Note(stable_counter, now_ms) && table->tombstones() > 0)
       group_->output.batch.Put(Space::kMeta, std::string(kStableHistoryKey),
                                stable_history_.Encode(now_ms, group_->unix_ms));
     // A new member may lack tombstones that had aged before it joined, so age alone is not enough.
@@ -89,20 +108,19 @@ void TombstoneCollector::Sweep(const Store& store, const Table& table, Stable st
     remaining_ = until_ + 1;
   }
   const uint64_t aged = stable_history_.AgedUpTo(now_ms);
-  const auto cursor = store.Scan(Space::kTombstones, position_, EncodeTombstoneKey(until_ + 1, ""));
-  for (size_t visited = 0; cursor->Valid(); cursor->Next(), ++visited) {
-    if (visited == kVisitedMax) {
-      position_ = std::string(cursor->key());
-      return;
-    }
-    const absl::StatusOr<TombstoneKey> tombstone = DecodeTombstoneKey(cursor->key());
-    if (!tombstone.ok()) break;
-    const bool may_go = tombstone->counter <= aged || has_too_many();
-    if (!may_go || !collect(*tombstone)) remaining_ = std::min(remaining_, tombstone->counter);
-    if (!may_go) break;
+  const uint64_t excess = has_too_many() ? table->tombstones() - options_.tombstones_max : 0;
+  const std::vector<TombstoneKey> tombstones = ReadNext(store, pace.VisitsMax(kVisitedMax), aged, excess);
+  std::vector<absl::string_view> keys;
+  for (const TombstoneKey& tombstone : tombstones) keys.push_back(tombstone.key);
+  table->Prefetch(keys);
+  for (const TombstoneKey& tombstone : tombstones) {
+    const bool may_go = tombstone.counter <= aged || has_too_many();
+    if (!may_go || !collect(tombstone)) remaining_ = std::min(remaining_, tombstone.counter);
+    if (may_go) continue;
+    position_.clear();
+    break;
   }
-  position_.clear();
-  from_ = remaining_;
+  if (position_.empty()) from_ = remaining_;
 }
 
 }  // namespace lamppost::kv

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <deque>
 #include <string>
+#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
@@ -15,6 +16,7 @@
 #include "services/kv/core/group.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/replica_options.h"
+#include "services/kv/core/sweep_pace.h"
 #include "services/kv/core/table.h"
 #include "services/storage/storage.h"
 
@@ -75,10 +77,14 @@ class TombstoneCollector {
   void Stored(uint64_t counter);
   // Whether a sweep is in progress, so that the next group should not wait for inputs.
   bool IsSweeping() const { return !position_.empty(); }
-  // Continues the sweep, or starts one if it is due. Visits a bounded number of tombstones.
-  void Sweep(const Store& store, const Table& table, Stable stable, Collect collect);
+  // Continues the sweep, or starts one if it is due.
+  void Sweep(const Store& store, Table* table, const SweepPace& pace, Stable stable, Collect collect);
 
  private:
+  // Reads the next entries of the index, and moves position_ behind them. Stops at the first one that will
+  // probably stay: it is above `aged`, and `excess` others precede it.
+  std::vector<TombstoneKey> ReadNext(const Store& store, size_t count_max, uint64_t aged, uint64_t excess);
+
   const ReplicaOptions& options_;
   Group* const group_;
   StableHistory stable_history_;

@@ -94,7 +94,7 @@ class TombstoneCollectorTest : public ::testing::Test {
   void Delete(const std::string& key, uint64_t counter) {
     Version tombstone;
     tombstone.timestamp = {counter, {"A", 1}};
-    ASSERT_TRUE(table_.Apply(key, tombstone).ok());
+    ASSERT_TRUE(table_.Apply(key, tombstone, Arrival()).ok());
     collector_.Stored(counter);
     Commit();
   }
@@ -105,7 +105,7 @@ class TombstoneCollectorTest : public ::testing::Test {
     group_.now_ms = now_ms;
     group_.unix_ms = kUnixMs + now_ms;
     collector_.Sweep(
-        storage_, table_, [stable] { return stable; },
+        storage_, &table_, SweepPace(), [stable] { return stable; },
         [&](const TombstoneKey& tombstone) {
           collected.push_back(tombstone.key);
           return table_.Drop(tombstone.key).ok();
@@ -131,7 +131,7 @@ class TombstoneCollectorTest : public ::testing::Test {
   }();
   MemoryStorage storage_;
   State state_;
-  Table table_{&storage_, &state_};
+  Table table_{&storage_, &state_, /*log_bytes_max=*/0};
   Group group_;
   TombstoneCollector collector_{options_, &group_};
 };

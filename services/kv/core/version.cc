@@ -5,24 +5,31 @@
 namespace lamppost::kv {
 
 CausalContext::CausalContext(const VersionVector& version_vector, uint64_t counter) {
-  lags_.reserve(version_vector.size());
+  std::vector<Entry> lags;
+  lags.reserve(version_vector.size());
   for (const auto& [origin, known] : version_vector) {
     if (known == 0 || known > counter) continue;
-    lags_.emplace_back(origin, counter - known);
+    lags.emplace_back(origin, counter - known);
   }
+  lags_ = std::make_shared<const std::vector<Entry>>(std::move(lags));
+}
+
+const std::vector<CausalContext::Entry>& CausalContext::lags() const {
+  static const std::vector<Entry> kNone;
+  return lags_ ? *lags_ : kNone;
 }
 
 bool CausalContext::Includes(uint64_t own_counter, const Timestamp& other) const {
-  for (const auto& [origin, lag] : lags_) {
+  for (const auto& [origin, lag] : lags()) {
     if (origin == other.origin) return lag <= own_counter && own_counter - lag >= other.counter;
   }
   return false;
 }
 
-bool IsWithin(const VersionVector& version_vector, const Version& version) {
-  if (!version_vector.Covers(version.timestamp)) return false;
-  const uint64_t counter = version.timestamp.counter;
-  for (const auto& [origin, lag] : version.causal_context.lags()) {
+bool IsWithin(const VersionVector& version_vector, const Timestamp& timestamp, const CausalContext& context) {
+  if (!version_vector.Covers(timestamp)) return false;
+  const uint64_t counter = timestamp.counter;
+  for (const auto& [origin, lag] : context.lags()) {
     if (lag < counter && version_vector.At(origin) < counter - lag) return false;
   }
   return true;

@@ -3,6 +3,7 @@
 #define LAMPPOST_SERVICES_KV_CORE_VERSION_H_
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -26,12 +27,13 @@ struct Value {
   friend bool operator==(const Value& a, const Value& b) { return a.kind == b.kind && a.bytes == b.bytes; }
 };
 
-// The causal context of a version: the writes that its writer knew, as a version vector. Each entry is stored
-// as its distance below the version's own counter. Distances are small numbers, so a context takes a few
-// bytes on disk and on the wire.
+// The causal context of a version: the writes that its writer knew, as a version vector. Each entry is held
+// as its distance below the version's own counter.
 //
 // It combines the writer's version vector, the client's session and the context of the replaced version. That
 // version may have arrived before the writes that it depends on.
+//
+// Immutable. Copies share their entries, so all versions of an event have one context in memory.
 class CausalContext {
  public:
   using Entry = std::pair<Origin, uint64_t>;  // Origin and distance.
@@ -39,16 +41,20 @@ class CausalContext {
   CausalContext() = default;
   // The context of a write with `counter` on a node with this version vector.
   CausalContext(const VersionVector& version_vector, uint64_t counter);
-  explicit CausalContext(std::vector<Entry> lags) : lags_(std::move(lags)) {}
+  // REQUIRES: ordered by origin, without repetitions.
+  explicit CausalContext(std::vector<Entry> lags)
+      : lags_(std::make_shared<const std::vector<Entry>>(std::move(lags))) {}
 
   // Whether the writer of a version with counter `own_counter` knew `other`, a write of the same key.
   bool Includes(uint64_t own_counter, const Timestamp& other) const;
 
-  const std::vector<Entry>& lags() const { return lags_; }
-  friend bool operator==(const CausalContext& a, const CausalContext& b) { return a.lags_ == b.lags_; }
+  const std::vector<Entry>& lags() const;
+  friend bool operator==(const CausalContext& a, const CausalContext& b) {
+    return a.lags_ == b.lags_ || a.lags() == b.lags();
+  }
 
  private:
-  std::vector<Entry> lags_;
+  std::shared_ptr<const std::vector<Entry>> lags_;  // Null: no entries.
 };
 
 // The client's id for a write, which identifies retries.
@@ -110,7 +116,10 @@ struct Version {
 };
 
 // Whether the version vector covers the version and its causal context.
-bool IsWithin(const VersionVector& version_vector, const Version& version);
+bool IsWithin(const VersionVector& version_vector, const Timestamp& timestamp, const CausalContext& context);
+inline bool IsWithin(const VersionVector& version_vector, const Version& version) {
+  return IsWithin(version_vector, version.timestamp, version.causal_context);
+}
 // Returns the vector raised to cover the version and its causal context.
 VersionVector RaisedBy(const Version& version, VersionVector version_vector);
 
@@ -136,7 +145,8 @@ inline bool AreConcurrent(MergeResult merge) {
 
 // Merges two versions: the one with the higher timestamp wins. Commutative, associative and idempotent. All
 // writes, local and replicated, are merged by this function. If concurrent versions have amendments, a new
-// version with the result of MergeAmendments follows.
+// version with the result of MergeAmendments follows. current: null if there is none, and optionally if
+// `incoming` is higher and knew it.
 MergeResult MergeVersions(const Version& incoming, const Version* current);
 
 }  // namespace lamppost::kv

@@ -7,13 +7,13 @@
 namespace lamppost::kv {
 namespace {
 
-size_t BytesOf(const std::string& key) {
-  return sizeof(std::string) + sizeof(CachedVersion) + key.size();
+size_t BytesOf(absl::string_view key) {
+  return sizeof(VersionSummary) + key.size();
 }
 
 }  // namespace
 
-const CachedVersion* VersionCache::Find(const std::string& key) const {
+const VersionSummary* VersionCache::Find(absl::string_view key) const {
   for (const Generation* generation : {&young_, &old_}) {
     const auto it = generation->find(key);
     if (it != generation->end()) return &it->second;
@@ -21,11 +21,11 @@ const CachedVersion* VersionCache::Find(const std::string& key) const {
   return nullptr;
 }
 
-void VersionCache::Put(std::string key, CachedVersion version) {
-  const auto [it, is_new] = young_.insert_or_assign(std::move(key), std::move(version));
+void VersionCache::Put(absl::string_view key, const VersionSummary& version) {
+  const bool is_new = young_.insert_or_assign(key, version).second;
   if (!is_new) return;
-  old_.erase(it->first);
-  young_bytes_ += BytesOf(it->first);
+  old_.erase(key);
+  young_bytes_ += BytesOf(key);
   if (young_bytes_ < bytes_max_ && young_.size() < kEntriesMax) return;
   old_ = std::move(young_);
   young_ = Generation();
@@ -33,7 +33,7 @@ void VersionCache::Put(std::string key, CachedVersion version) {
   young_bytes_ = 0;
 }
 
-void VersionCache::Erase(const std::string& key) {
+void VersionCache::Erase(absl::string_view key) {
   old_.erase(key);
   const size_t erased_bytes = young_.erase(key) * BytesOf(key);
   LAMPPOST_CHECK(erased_bytes <= young_bytes_, "young_bytes_ counts every key of the young generation");

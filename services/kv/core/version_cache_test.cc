@@ -10,17 +10,17 @@
 namespace lamppost::kv {
 namespace {
 
-CachedVersion Cached(uint64_t counter, std::optional<Hash128> part = Hash128{1, 2}) {
-  return {{counter, {"A", 1}}, part};
+VersionSummary Cached(uint64_t counter, std::optional<Hash128> part = Hash128{1, 2}) {
+  return {.counter = counter, .part = part.value_or(Hash128()), .is_tombstone = !part};
 }
 
 uint64_t CounterOf(const VersionCache& cache, const std::string& key) {
-  const CachedVersion* found = cache.Find(key);
-  return found == nullptr ? 0 : found->timestamp.counter;
+  const VersionSummary* found = cache.Find(key);
+  return found == nullptr ? 0 : found->counter;
 }
 
 // The size of an entry whose key has one letter.
-constexpr size_t kEntryBytes = sizeof(std::string) + sizeof(CachedVersion) + 1;
+constexpr size_t kEntryBytes = sizeof(VersionSummary) + 1;
 
 TEST(VersionCacheTest, HoldsTheLatestVersionOfAKey) {
   VersionCache cache;
@@ -28,10 +28,10 @@ TEST(VersionCacheTest, HoldsTheLatestVersionOfAKey) {
   cache.Put("x", Cached(1));
   cache.Put("x", Cached(2, Hash128{3, 4}));
   ASSERT_NE(cache.Find("x"), nullptr);
-  EXPECT_EQ(cache.Find("x")->timestamp.counter, 2u);
+  EXPECT_EQ(cache.Find("x")->counter, 2u);
   EXPECT_EQ(cache.Find("x")->part, (Hash128{3, 4}));
   cache.Put("x", Cached(3, std::nullopt));
-  EXPECT_FALSE(cache.Find("x")->part.has_value());
+  EXPECT_TRUE(cache.Find("x")->is_tombstone);
   EXPECT_EQ(cache.size(), 1u);
 }
 

@@ -208,9 +208,10 @@ void BulkStream::Answer(uint64_t sequence, const WriteResult& result) {
   response.set_replicas(static_cast<uint32_t>(result.replicas));
   // After a retry, the version can come from an earlier attempt at another node, and the version vector may
   // not cover it yet.
-  VersionVector session = *node_context_->driver()->published()->Now().written;
+  const PublishedVersionVectors::View view = node_context_->driver()->published()->Now();
+  VersionVector session = *view.written;
   session.Raise(result.version.origin, result.version.counter);
-  ToProto(session, response.mutable_session());
+  ToProto(session, *view.floors, response.mutable_session());
   node_context_->Stamp(response.mutable_clock());
   out_ = node_context_->ResponseBytes(*context_, response);
   StartWrite(&out_);

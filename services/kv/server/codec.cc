@@ -17,6 +17,7 @@
 #include "services/kv/core/messages.h"
 #include "services/kv/core/proposal.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 
 namespace lamppost::kv {
 
@@ -44,11 +45,12 @@ absl::StatusOr<Value> FromProto(const v1::Value& message) {
 }
 
 void ToProto(const Value& value, v1::Value* message) {
-  if (value.kind == Value::Kind::kText) {
-    message->set_text(value.bytes);
-  } else {
-    message->set_data(value.bytes);
-  }
+  ToProto(value.kind, value.bytes, message);
+}
+
+void ToProto(Value::Kind kind, absl::string_view bytes, v1::Value* message) {
+  std::string* const field = kind == Value::Kind::kText ? message->mutable_text() : message->mutable_data();
+  field->assign(bytes.data(), bytes.size());
 }
 
 VersionVector FromProto(const VersionVectorField& field) {
@@ -94,6 +96,11 @@ void ToProto(const VersionVector& version_vector, v1::Session* message) {
     ToProto(origin, entry->mutable_origin());
     entry->set_counter(counter);
   }
+}
+
+void ToProto(const VersionVector& version_vector, const SessionFloors& floors, v1::Session* message) {
+  if (floors.size() == 0) return ToProto(version_vector, message);
+  ToProto(floors.Shorten(version_vector), message);
 }
 
 absl::StatusOr<uint64_t> TtlMs(const google::protobuf::Duration& ttl) {
@@ -438,9 +445,10 @@ absl::Status ReadDropped(const Store& store, v1::ListConflictsResponse* response
   std::string end(kLedgerDroppedPrefix);
   ++end.back();
   uint64_t sum = 0;
+  VersionReader versions(&store);
   const std::unique_ptr<Cursor> cursor = store.Scan(Space::kData, kLedgerDroppedPrefix, end);
   for (; cursor->Valid(); cursor->Next()) {
-    const absl::StatusOr<Version> version = DecodeVersion(cursor->value());
+    const absl::StatusOr<Version> version = versions.Decode(cursor->value());
     if (!version.ok()) return version.status();
     if (!version->value) continue;
     const absl::StatusOr<uint64_t> dropped = DecodeLedgerDropped(version->value->bytes);
@@ -498,6 +506,7 @@ absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& re
   const std::string key_end = request.key().empty() ? "" : ConflictKeyEnd(request.key());
   uint64_t bytes = 0;  // Including skipped entries, such as those of other keys.
   std::string last;
+  VersionReader versions(&store);
   for (; cursor->Valid(); cursor->Next()) {
     if (response->conflicts_size() >= static_cast<int>(Bound(request.page_size())) ||
         bytes >= kConflictBytesMax) {
@@ -508,7 +517,7 @@ absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& re
     bytes += last.size();
     if (!absl::EndsWith(last, key_end)) continue;
     bytes += cursor->value().size();
-    const absl::StatusOr<Version> version = DecodeVersion(cursor->value());
+    const absl::StatusOr<Version> version = versions.Decode(cursor->value());
     if (!version.ok()) return version.status();
     if (!version->IsVisible(now_unix_ms)) continue;
     const absl::StatusOr<Conflict> conflict = ReadConflict(last, *version);

@@ -18,6 +18,7 @@
 #include "services/kv/core/conflict.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/proposal.h"
+#include "services/kv/core/session_floors.h"
 #include "services/kv/core/tracer.h"
 #include "services/kv/core/version.h"
 #include "services/kv/core/version_vector.h"
@@ -28,6 +29,7 @@ namespace lamppost::kv {
 // INVALID_ARGUMENT (VALUE_MISSING) if the message has neither text nor data.
 absl::StatusOr<Value> FromProto(const v1::Value& message);
 void ToProto(const Value& value, v1::Value* message);
+void ToProto(Value::Kind kind, absl::string_view bytes, v1::Value* message);
 
 using VersionVectorField = google::protobuf::RepeatedPtrField<clock::v1::VersionVectorEntry>;
 VersionVector FromProto(const VersionVectorField& field);
@@ -37,6 +39,8 @@ void ToProto(const VersionVector& version_vector, VersionVectorField* field);
 // origin, or a counter of 0.
 absl::StatusOr<VersionVector> FromProto(const v1::Session& message);
 void ToProto(const VersionVector& version_vector, v1::Session* message);
+// Omits the entries that the floors imply.
+void ToProto(const VersionVector& version_vector, const SessionFloors& floors, v1::Session* message);
 
 // Returns the time to live in milliseconds. INVALID_ARGUMENT (TTL_INVALID) unless it is between 1 ms and 10
 // years.

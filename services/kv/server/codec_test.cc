@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "lamppost/kv/v1/replication_service.pb.h"
 #include "services/common/error.h"
 #include "services/kv/server/sync_codec.h"
 
@@ -270,36 +271,32 @@ TEST(TraceCodecTest, EncodesTheVectorClockInMessagesAndAnswers) {
   SyncMessage message;
   message.clock = {5, {"A", 1}};
   v1::SyncRequest request;
-  ToProto(message, &request);
+  ASSERT_TRUE(request.ParseFromString(EncodeEnvelope(message, "")));
   EXPECT_EQ(request.trace_size(), 0) << "a node that is not traced must not send a vector clock";
-  EXPECT_EQ(FromProto(request)->trace, nullptr);
+  EXPECT_EQ(DecodeSync(EncodeEnvelope(message, "")).value().trace, nullptr);
   message.trace = std::make_shared<const VectorClock>(SomeVector());
-  request.Clear();
-  ToProto(message, &request);
-  ASSERT_TRUE(FromProto(request).ok());
-  ASSERT_NE(FromProto(request)->trace, nullptr);
-  EXPECT_EQ(*FromProto(request)->trace, SomeVector());
+  const Trace of_message = DecodeSync(EncodeEnvelope(message, "")).value().trace;
+  ASSERT_NE(of_message, nullptr);
+  EXPECT_EQ(*of_message, SomeVector());
   SyncAnswer answer;
   answer.clock = {5, {"A", 1}};
   answer.trace = message.trace;
-  v1::SyncResponse response;
-  ToProto(answer, &response);
-  ASSERT_TRUE(FromProto(response).ok());
-  ASSERT_NE(FromProto(response)->trace, nullptr);
-  EXPECT_EQ(*FromProto(response)->trace, SomeVector());
+  const Trace of_answer = DecodeAnswer(EncodeAnswer(answer)).value().trace;
+  ASSERT_NE(of_answer, nullptr);
+  EXPECT_EQ(*of_answer, SomeVector());
 }
 
 // Only traces need the vector clock, so a message with an invalid one is accepted without it.
 TEST(TraceCodecTest, IgnoresAnInvalidVectorClockInAMessage) {
   SyncMessage message;
   message.clock = {5, {"A", 1}};
-  message.trace = std::make_shared<const VectorClock>(SomeVector());
-  v1::SyncRequest request;
-  ToProto(message, &request);
-  request.mutable_trace(0)->set_node_id("");
-  ASSERT_TRUE(FromProto(request).ok()) << FromProto(request).status();
-  EXPECT_EQ(FromProto(request)->trace, nullptr);
-  EXPECT_EQ(FromProto(request)->clock, message.clock);
+  VectorClock invalid = SomeVector();
+  invalid[{"", 1}] = 1;
+  message.trace = std::make_shared<const VectorClock>(invalid);
+  const absl::StatusOr<SyncMessage> got = DecodeSync(EncodeEnvelope(message, ""));
+  ASSERT_TRUE(got.ok()) << got.status();
+  EXPECT_EQ(got->trace, nullptr);
+  EXPECT_EQ(got->clock, message.clock);
 }
 
 }  // namespace

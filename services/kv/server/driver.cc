@@ -336,6 +336,7 @@ absl::Status Driver::Commit(const Output& output) {
     meter_.committed_bytes.fetch_add(output.batch.bytes(), std::memory_order_relaxed);
   }
   readiness_.store(replica_->readiness(), std::memory_order_release);
+  published_.SetLists(replica_->floors(), replica_->data_state().dictionary.origins);
   published_.SetWritten(written);
   published_.Publish(replica_->version_vector());
   if (options_.durability == Durability::kSync) return absl::OkStatus();

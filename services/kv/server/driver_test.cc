@@ -64,7 +64,7 @@ class GatedSnapshot : public StoreReader {
       : snapshot_(std::move(snapshot)), gate_(gate) {}
 
   absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override {
-    gate_->Pass();
+    if (space == Space::kData) gate_->Pass();
     return snapshot_->Get(space, key);
   }
   std::unique_ptr<Cursor> Scan(Space space, absl::string_view start, absl::string_view end) const override {
@@ -80,7 +80,7 @@ class GatedSnapshot : public StoreReader {
   ReadGate* const gate_;
 };
 
-// Blocks or fails commits on request, and counts them. Its snapshots have a gate for reads of single keys.
+// Blocks or fails commits on request, and counts them. Its snapshots have a gate for reads of single records.
 class GatedStorage : public MemoryStorage {
  public:
   std::unique_ptr<StoreReader> Snapshot() const override {

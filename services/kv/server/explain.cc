@@ -8,7 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
 #include "services/kv/core/limits.h"
-#include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
 
@@ -36,10 +36,9 @@ v1::ArrivalWay WayToProto(Arrival::Way way) {
 }
 
 absl::Status ExplainCurrent(const Store& store, const std::string& key, v1::ExplainResponse* response) {
-  const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kData, key);
-  if (!bytes.ok() || !*bytes) return bytes.status();
-  const absl::StatusOr<Version> version = DecodeVersion(**bytes);
-  if (!version.ok()) return version.status();
+  const absl::StatusOr<std::optional<Version>> found = VersionReader(&store).Get(key);
+  if (!found.ok() || !*found) return found.status();
+  const std::optional<Version>& version = *found;
   ToProto(*version, response->mutable_current());
   response->set_expired(!version->IsTombstone() && !version->IsVisible(UnixMs()));
   v1::Arrival* const arrival = response->mutable_arrival();
@@ -56,6 +55,7 @@ absl::Status ExplainRivals(const Store& store, const std::string& key, v1::Expla
   const std::unique_ptr<Cursor> cursor = store.ScanReverse(Space::kData, kConflictKeyPrefix, end);
   const std::string key_end = ConflictKeyEnd(key);
   uint64_t bytes = 0;
+  VersionReader versions(&store);
   for (; cursor->Valid(); cursor->Next()) {
     if (response->rivals_size() >= kRivalsMax || bytes >= kConflictBytesMax) {
       response->set_has_more_rivals(true);  // The remaining entries may belong to other keys.
@@ -63,7 +63,7 @@ absl::Status ExplainRivals(const Store& store, const std::string& key, v1::Expla
     }
     bytes += cursor->key().size();
     if (!absl::EndsWith(cursor->key(), key_end)) continue;
-    const absl::StatusOr<Version> version = DecodeVersion(cursor->value());
+    const absl::StatusOr<Version> version = versions.Decode(cursor->value());
     if (!version.ok()) return version.status();
     if (!version->IsVisible(UnixMs())) continue;
     const absl::StatusOr<Conflict> conflict = ReadConflict(cursor->key(), *version);

@@ -9,7 +9,7 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
 #include "services/kv/server/node_context.h"
@@ -72,15 +72,16 @@ absl::Status KvServiceImpl::ReadKey(const v1::GetRequest& request, v1::GetRespon
     session.Fill(response->mutable_session());
     return absl::OkStatus();
   }
-  absl::StatusOr<Version> version = DecodeVersion(**bytes);
+  const absl::StatusOr<RecordView> record = ParseRecord(**bytes);
+  if (!record.ok()) return record.status();
+  const absl::StatusOr<Timestamp> version = session.AddRead(*record, *store_);
   if (!version.ok()) return version.status();
-  if (absl::Status status = session.AddRead(version->timestamp, *store_); !status.ok()) return status;
   session.Fill(response->mutable_session());
-  lamppost::ToProto(version->timestamp, response->mutable_version());
-  if (!version->IsVisible(UnixMs())) return absl::OkStatus();
+  lamppost::ToProto(*version, response->mutable_version());
+  if (!record->IsVisible(UnixMs())) return absl::OkStatus();
   response->set_found(true);
-  ToProto(*version->value, response->mutable_value());
-  if (version->expires_unix_ms != 0) ToProto(version->expires_unix_ms, response->mutable_expires_at());
+  ToProto(*record->kind, record->value, response->mutable_value());
+  if (record->expires_unix_ms != 0) ToProto(record->expires_unix_ms, response->mutable_expires_at());
   return absl::OkStatus();
 }
 
@@ -102,29 +103,17 @@ namespace {
 // Above the store's own keys, which begin with NUL, and not above any client key.
 constexpr absl::string_view kFirstKey("\x01", 1);
 
-struct Range {
-  std::string start;
-  std::string end;  // Exclusive. Empty: no bound.
-};
-
 absl::Status Invalid(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
 }
 
-// Returns the first key above all keys with the prefix.
-std::string PrefixEnd(std::string prefix) {
-  while (!prefix.empty() && static_cast<unsigned char>(prefix.back()) == 0xFF) prefix.pop_back();
-  if (!prefix.empty()) prefix.back() = static_cast<char>(static_cast<unsigned char>(prefix.back()) + 1);
-  return prefix;
-}
-
-absl::StatusOr<Range> RangeOf(const v1::ScanRequest& request) {
+absl::StatusOr<KeyRange> RangeOf(const v1::ScanRequest& request) {
   const bool bounded = !request.start_key().empty() || !request.end_key().empty();
   if (bounded && !request.prefix().empty()) {
     return Invalid(reasons::kScanRangeInvalid, "set either prefix or start_key and end_key, not both");
   }
-  Range range{request.start_key(), request.end_key()};
-  if (!request.prefix().empty()) range = {request.prefix(), PrefixEnd(request.prefix())};
+  KeyRange range{request.start_key(), request.end_key()};
+  if (!request.prefix().empty()) range = KeysWithPrefix(request.prefix());
   if (!range.end.empty() && range.end < range.start) {
     return Invalid(reasons::kScanRangeInvalid, "end_key must not be below start_key");
   }
@@ -159,32 +148,29 @@ class Page {
         size_max_(Bound(request.page_size(), kPageSizeDefault, kPageSizeMax)),
         bytes_max_(Bound(request.page_bytes_max(), kPageBytesDefault, kPageBytesMax)) {}
 
-  // Returns false if the page is full, so that the key belongs to the next page.
-  bool Take(absl::string_view key, const Version& version) {
+  // Whether the key belongs to this page, and not to the next one.
+  bool HasRoomFor(absl::string_view key, const RecordView& record) const {
     if (visits_ == kPageVisitsMax) return false;
-    if (version.IsVisible(now_unix_ms_) && !(request_.count_only() ? Count() : List(key, version)))
-      return false;
+    const int taken = response_->entries_size();
+    if (!record.IsVisible(now_unix_ms_) || taken == 0) return true;
+    return taken < static_cast<int>(size_max_) && bytes_ + SizeOf(key, record) <= bytes_max_;
+  }
+
+  void Add(absl::string_view key, const RecordView& record, const Timestamp& version) {
     ++visits_;
-    return true;
+    if (!record.IsVisible(now_unix_ms_)) return;
+    if (request_.count_only()) return response_->set_count(response_->count() + 1);
+    bytes_ += SizeOf(key, record);
+    v1::KeyValue* entry = response_->add_entries();
+    entry->set_key(std::string(key));
+    lamppost::ToProto(version, entry->mutable_version());
+    if (!request_.keys_only()) ToProto(*record.kind, record.value, entry->mutable_value());
+    if (record.expires_unix_ms != 0) ToProto(record.expires_unix_ms, entry->mutable_expires_at());
   }
 
  private:
-  bool Count() {
-    response_->set_count(response_->count() + 1);
-    return true;
-  }
-
-  bool List(absl::string_view key, const Version& version) {
-    const uint64_t size = key.size() + (request_.keys_only() ? 0 : version.value->bytes.size());
-    const int taken = response_->entries_size();
-    if (taken >= static_cast<int>(size_max_) || (taken > 0 && bytes_ + size > bytes_max_)) return false;
-    bytes_ += size;
-    v1::KeyValue* entry = response_->add_entries();
-    entry->set_key(std::string(key));
-    lamppost::ToProto(version.timestamp, entry->mutable_version());
-    if (!request_.keys_only()) ToProto(*version.value, entry->mutable_value());
-    if (version.expires_unix_ms != 0) ToProto(version.expires_unix_ms, entry->mutable_expires_at());
-    return true;
+  uint64_t SizeOf(absl::string_view key, const RecordView& record) const {
+    return key.size() + (request_.keys_only() ? 0 : record.value.size());
   }
 
   const v1::ScanRequest& request_;
@@ -200,7 +186,7 @@ class Page {
 
 absl::Status ScanPage(const Store& store, const v1::ScanRequest& request, ReadSession* session,
                       v1::ScanResponse* response) {
-  absl::StatusOr<Range> range = RangeOf(request);
+  absl::StatusOr<KeyRange> range = RangeOf(request);
   if (!range.ok()) return range.status();
   const std::unique_ptr<StoreReader> snapshot = store.Snapshot();
   const std::unique_ptr<Cursor> cursor = request.reverse()
@@ -209,13 +195,15 @@ absl::Status ScanPage(const Store& store, const v1::ScanRequest& request, ReadSe
   Page page(request, response);
   std::string last;
   for (; cursor->Valid(); cursor->Next()) {
-    absl::StatusOr<Version> version = DecodeVersion(cursor->value());
-    if (!version.ok()) return version.status();
-    if (!page.Take(cursor->key(), *version)) {
+    const absl::StatusOr<RecordView> record = ParseRecord(cursor->value());
+    if (!record.ok()) return record.status();
+    if (!page.HasRoomFor(cursor->key(), *record)) {
       response->set_next_page_token(absl::WebSafeBase64Escape(last));
       break;
     }
-    if (absl::Status status = session->AddRead(version->timestamp, *snapshot); !status.ok()) return status;
+    const absl::StatusOr<Timestamp> version = session->AddRead(*record, *snapshot);
+    if (!version.ok()) return version.status();
+    page.Add(cursor->key(), *record, *version);
     last = std::string(cursor->key());
   }
   if (cursor->status().ok()) session->Fill(response->mutable_session());

@@ -195,11 +195,12 @@ class WriteCall : public WriteWaiter {
   // After a retry, the version can come from an earlier attempt at another node and belong to an unfinished
   // Sync. The session includes it anyway, so that the client reads its own write.
   void FillSession(const Timestamp& version) {
-    const std::shared_ptr<const VersionVector> committed = version_vector_->Now().written;
-    if (committed->Covers(version)) return ToProto(*committed, call_->response()->mutable_session());
-    VersionVector raised = *committed;
+    const PublishedVersionVectors::View view = version_vector_->Now();
+    v1::Session* const session = call_->response()->mutable_session();
+    if (view.written->Covers(version)) return ToProto(*view.written, *view.floors, session);
+    VersionVector raised = *view.written;
     raised.Raise(version.origin, version.counter);
-    ToProto(raised, call_->response()->mutable_session());
+    ToProto(raised, *view.floors, session);
   }
 
   std::unique_ptr<Call> call_;

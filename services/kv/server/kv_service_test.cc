@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
@@ -45,7 +46,8 @@ class ScanTest : public ::testing::Test {
     version.timestamp = {1, {"A", 1}};
     if (text) version.value = Value{Value::Kind::kText, *std::move(text)};
     WriteBatch batch;
-    batch.Put(Space::kData, key, EncodeVersion(version));
+    batch.Put(Space::kData, key, RecordEncoder(&dictionary_).Encode(version, Arrival()));
+    batch.Put(Space::kMeta, std::string(kDictionaryKey), EncodeDictionary(dictionary_));
     ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
   }
 
@@ -83,6 +85,7 @@ class ScanTest : public ::testing::Test {
   }
 
   InterruptedStorage storage_;
+  Dictionary dictionary_;
   PublishedVersionVectors published_;
 };
 
@@ -225,6 +228,20 @@ TEST_F(ScanTest, SessionCoversReadVersionsUnlessPartiallySynced) {
   ASSERT_TRUE(Page(v1::ScanRequest(), &response).ok());
   ASSERT_EQ(response.session().version_vector_size(), 1);
   EXPECT_EQ(response.session().version_vector(0).counter(), 2u);
+}
+
+// A read can find a commit whose origins are not published yet.
+TEST_F(ScanTest, ReturnsTimestampsOfPublishedAndOfNewOrigins) {
+  dictionary_.origins = {{"B", 1}};
+  published_.SetLists({}, dictionary_.origins);
+  Put("k", "v");  // Version 1@A.
+  for (const bool is_published : {false, true}) {
+    if (is_published) published_.SetLists({}, dictionary_.origins);
+    v1::ScanResponse response;
+    ASSERT_TRUE(Page(v1::ScanRequest(), &response).ok());
+    ASSERT_EQ(response.entries_size(), 1);
+    EXPECT_EQ(response.entries(0).version().node_id(), "A") << is_published;
+  }
 }
 
 TEST_F(ScanTest, RejectsInvalidRangesAndPageTokens) {

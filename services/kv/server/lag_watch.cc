@@ -1,26 +1,34 @@
 #include "services/kv/server/lag_watch.h"
 
+#include <algorithm>
 #include <memory>
 #include <optional>
+#include <string>
 
-#include "services/kv/core/record.h"
+#include "absl/container/flat_hash_set.h"
+#include "services/kv/core/change_search.h"
 #include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
 
-absl::StatusOr<size_t> CountMissing(const StoreReader& store, const VersionVector& from,
-                                    const VersionVector& to, size_t writes_max) {
-  size_t writes = 0;
-  // Seeks only to missing writes: the older part of the index is full of deletions that RocksDB has to skip.
-  for (const auto& [origin, counter] : to) {
-    const uint64_t known = from.At(origin);
-    if (known >= counter) continue;
-    const std::unique_ptr<Cursor> missing =
-        store.Scan(Space::kIndex, IndexStart(origin, known + 1), IndexStart(origin, counter + 1));
-    for (; missing->Valid() && writes < writes_max; missing->Next()) ++writes;
-    if (!missing->Valid() && !missing->status().ok()) return missing->status();
+absl::StatusOr<size_t> CountMissing(const Store& store, const VersionVector& from, const VersionVector& to,
+                                    size_t writes_max) {
+  constexpr size_t kStepsMax = 10;
+  if (to.IsCoveredBy(from)) return 0;
+  ChangeFilter filter;
+  filter.uncovered = ChangeFilter::Uncovered::kLeftOut;
+  absl::flat_hash_set<std::string> keys;
+  filter.wants = [&](absl::string_view key) {
+    keys.emplace(key);
+    return false;
+  };
+  ChangeSearch search(from, to, std::move(filter));
+  const std::unique_ptr<StoreReader> snapshot = store.Snapshot();
+  for (size_t step = 0; step < kStepsMax && keys.size() < writes_max; ++step) {
+    if (absl::Status status = search.Step(*snapshot, LagWatch::kWritesMax, 0); !status.ok()) return status;
+    if (search.IsDone()) return std::min(keys.size(), writes_max);
   }
-  return writes;
+  return writes_max;
 }
 
 void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
@@ -42,7 +50,7 @@ void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
                  [stable](uint64_t counter) { return counter <= stable; });
 }
 
-std::vector<PeerLag> LagWatch::PeerLags(const StoreReader& store) const {
+std::vector<PeerLag> LagWatch::PeerLags(const Store& store) const {
   VersionVector written;
   std::vector<std::optional<VersionVector>> version_vector;
   std::vector<PeerLag> lags;

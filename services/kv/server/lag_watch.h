@@ -55,10 +55,10 @@ class LagClock {
   uint64_t now_ms_ = 0;
 };
 
-// Counts the keys that a catch-up would send: `to` covers their latest write, and `from` does not. Reads that
-// part of the index, and stops at writes_max. Errors are the store's.
-absl::StatusOr<size_t> CountMissing(const StoreReader& store, const VersionVector& from,
-                                    const VersionVector& to, size_t writes_max);
+// Counts the keys with a write that `to` covers and `from` does not. Returns writes_max if there are more, or
+// if the answer would need a long scan. Errors are the store's. REQUIRES: the store has what `to` covers.
+absl::StatusOr<size_t> CountMissing(const Store& store, const VersionVector& from, const VersionVector& to,
+                                    size_t writes_max);
 
 struct PeerLag {
   std::optional<size_t> writes;  // At most LagWatch::kWritesMax. Unset: the peer has never answered.
@@ -76,7 +76,7 @@ class LagWatch {
 
   // Returns the lags of replica.peers() in order, as of the latest Update. Reads the store, so do not call it
   // on the driver's thread.
-  std::vector<PeerLag> PeerLags(const StoreReader& store) const;
+  std::vector<PeerLag> PeerLags(const Store& store) const;
   // Returns how long some member has lacked a write of this node on stable storage.
   uint64_t StableLagMs() const;
 

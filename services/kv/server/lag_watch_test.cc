@@ -3,10 +3,11 @@
 #include <algorithm>
 #include <string>
 
+#include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/testing/samples.h"
-#include "services/storage/testing/memory_storage.h"
+#include "services/kv/server/testing/written_store.h"
 
 namespace lamppost::kv {
 namespace {
@@ -57,44 +58,60 @@ using testing::kB;
 
 constexpr size_t kMany = 1000;
 
-class CountMissingTest : public ::testing::Test {
+constexpr uint64_t kWholeLog = 1 << 20;
+constexpr uint64_t kNoLog = 0;
+
+// The parameter is the size of the log. Without a log, CountMissing scans the records.
+class CountMissingTest : public ::testing::TestWithParam<uint64_t> {
  protected:
   void SetUp() override {
-    WriteBatch batch;
     for (uint64_t counter = 1; counter <= 10; ++counter) {
-      batch.Put(Space::kIndex, EncodeIndexKey({counter, kA}, "a"), "");
-      batch.Put(Space::kIndex, EncodeIndexKey({counter, kA}, "b"), "");
-      batch.Put(Space::kIndex, EncodeIndexKey({counter, kB}, "c"), "");
+      store_.Write({counter, kA}, absl::StrCat("a", counter));
+      store_.Write({counter, kA}, absl::StrCat("b", counter));
+      store_.Write({counter, kB}, absl::StrCat("c", counter));
     }
-    ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
   }
 
   size_t Count(const VersionVector& from, const VersionVector& to, size_t entries_max = kMany) {
-    return CountMissing(storage_, from, to, entries_max).value();
+    return CountMissing(*store_.storage(), from, to, entries_max).value();
   }
 
-  MemoryStorage storage_;
+  testing::WrittenStore store_{GetParam()};
 };
 
-TEST_F(CountMissingTest, ReturnsZeroWhenCaughtUp) {
+INSTANTIATE_TEST_SUITE_P(Sources, CountMissingTest, ::testing::Values(kWholeLog, kNoLog),
+                         [](const auto& test) { return test.param == kNoLog ? "Scan" : "Log"; });
+
+TEST_P(CountMissingTest, ReturnsZeroWhenCaughtUp) {
   EXPECT_EQ(Count({{kA, 10}, {kB, 10}}, {{kA, 10}, {kB, 10}}), 0u);
   EXPECT_EQ(Count({{kA, 11}, {kB, 10}}, {{kA, 10}}), 0u);
 }
 
-TEST_F(CountMissingTest, CountsEachKeyBetweenTheVersionVectors) {
+TEST_P(CountMissingTest, CountsEachKeyBetweenTheVersionVectors) {
   EXPECT_EQ(Count({{kA, 7}, {kB, 10}}, {{kA, 10}, {kB, 10}}), 6u);
   EXPECT_EQ(Count({{kA, 10}}, {{kA, 10}, {kB, 4}}), 4u);
   EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}), 30u);
 }
 
-TEST_F(CountMissingTest, DoesNotReadTheOlderPartOfTheIndex) {
-  WriteBatch unreadable;
-  unreadable.Put(Space::kIndex, std::string(1, '\0'), "");
-  ASSERT_TRUE(storage_.Commit(unreadable, Durability::kSync).ok());
-  EXPECT_EQ(Count({{kA, 9}}, {{kA, 10}}), 2u);
+TEST_P(CountMissingTest, CountsAnOverwrittenKeyOnce) {
+  store_.Write({11, kA}, "a1");
+  store_.Write({12, kB}, "a1");
+  EXPECT_EQ(Count({{kA, 10}, {kB, 10}}, {{kA, 11}, {kB, 12}}), 1u);
 }
 
-TEST_F(CountMissingTest, StopsAtTheGivenLimit) {
+TEST_P(CountMissingTest, ReadsTheRecordsOnlyWithoutALog) {
+  WriteBatch unreadable;
+  unreadable.Put(Space::kData, "a1", "");
+  ASSERT_TRUE(store_.storage()->Commit(unreadable, Durability::kSync).ok());
+  const absl::StatusOr<size_t> count = CountMissing(*store_.storage(), {{kA, 9}}, {{kA, 10}}, kMany);
+  if (GetParam() == kNoLog) {
+    EXPECT_EQ(count.status().code(), absl::StatusCode::kDataLoss);
+  } else {
+    EXPECT_EQ(count.value(), 2u);
+  }
+}
+
+TEST_P(CountMissingTest, StopsAtTheGivenLimit) {
   EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}, 25), 25u);
   EXPECT_EQ(Count({}, {{kA, 10}, {kB, 10}}, 5), 5u);
 }

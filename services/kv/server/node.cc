@@ -152,6 +152,7 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, uint64_t boot_id, Co
       settings.durability == Durability::kSync ? Stability::kAtEachCommit : Stability::kAtFlushes;
   options.tombstone_retention_ms = settings.tombstone_retention_ms;
   // The node keeps several windows of new writes for slow peers.
+  options.search_bytes_max = std::min<size_t>(options.search_bytes_max, settings.queued_bytes_max);
   options.window_bytes = std::min(options.window_bytes, settings.queued_bytes_max / 4);
   return options;
 }

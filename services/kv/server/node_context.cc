@@ -1,7 +1,5 @@
 #include "services/kv/server/node_context.h"
 
-#include <optional>
-#include <string>
 #include <utility>
 
 #include "absl/status/statusor.h"
@@ -11,17 +9,25 @@
 namespace lamppost::kv {
 
 absl::Status ReadSession::AddRead(const Timestamp& version, const StoreReader& store) {
-  if (committed_->Covers(version)) return absl::OkStatus();
+  if (view_.written->Covers(version)) return absl::OkStatus();
   if (!raised_) {
-    const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kStateKey);
-    if (!bytes.ok()) return bytes.status();
-    absl::StatusOr<State> state = DecodeState(bytes->value_or(""));
+    absl::StatusOr<State> state = ReadState(store);
     if (!state.ok()) return state.status();
     stored_ = std::move(state->version_vector);
-    raised_ = *committed_;
+    raised_ = *view_.written;
   }
   RaiseByRead(version, stored_, &*raised_);
   return absl::OkStatus();
+}
+
+absl::StatusOr<Timestamp> ReadSession::AddRead(const RecordView& record, const StoreReader& store) {
+  const std::vector<Origin>& origins = *view_.origins;
+  absl::StatusOr<Timestamp> version = record.origin < origins.size()
+                                          ? Timestamp{record.counter, origins[record.origin]}
+                                          : VersionReader(&store).TimestampOf(record);
+  if (!version.ok()) return version;
+  if (absl::Status status = AddRead(*version, store); !status.ok()) return status;
+  return version;
 }
 
 }  // namespace lamppost::kv

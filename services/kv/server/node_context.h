@@ -12,6 +12,7 @@
 #include "absl/status/status.h"
 #include "lamppost/kv/v1/types.pb.h"
 #include "services/clock/clock.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/core/version_vector.h"
 #include "services/kv/server/codec.h"
 #include "services/kv/server/driver.h"
@@ -87,18 +88,22 @@ void PostCall(Driver* driver, const std::shared_ptr<PendingCall<Call>>& pending,
 // Not thread-safe.
 class ReadSession {
  public:
-  explicit ReadSession(const PublishedVersionVectors* version_vector)
-      : committed_(version_vector->Now().written) {}
+  explicit ReadSession(const PublishedVersionVectors* version_vector) : view_(version_vector->Now()) {}
 
   // Adds a version that was read from `store`. An answer with several keys needs a snapshot: without one, it
   // could lack writes that its session covers, and a watch that starts from the session would never report
   // them. Returns the store's errors.
   absl::Status AddRead(const Timestamp& version, const StoreReader& store);
 
-  void Fill(v1::Session* session) const { ToProto(raised_ ? *raised_ : *committed_, session); }
+  // As AddRead, for a record. Returns its timestamp.
+  absl::StatusOr<Timestamp> AddRead(const RecordView& record, const StoreReader& store);
+
+  void Fill(v1::Session* session) const {
+    ToProto(raised_ ? *raised_ : *view_.written, *view_.floors, session);
+  }
 
  private:
-  const std::shared_ptr<const VersionVector> committed_;
+  const PublishedVersionVectors::View view_;
   VersionVector stored_;                 // The version vector in the store. Set together with raised_.
   std::optional<VersionVector> raised_;  // Unset: the committed vector covers everything that was read.
 };

@@ -10,6 +10,7 @@
 #include "services/common/address.h"
 #include "services/common/grpc_status.h"
 #include "services/common/log.h"
+#include "services/kv/server/slices.h"
 #include "services/kv/server/sync_codec.h"
 #include "services/security/tls.h"
 #include "third_party/compat/grpc.h"
@@ -19,6 +20,7 @@ namespace {
 
 // An answer is small, but its version vector grows with the incarnations of the members.
 constexpr int kAnswerBytesMax = 4 << 20;
+constexpr char kSyncMethod[] = "/lamppost.kv.v1.ReplicationService/Sync";
 
 std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std::string& authority,
                                            const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
@@ -50,7 +52,7 @@ std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std:
 // gRPC frees a call once it has ended, no operation is in progress and no hold is left. Between two reads
 // there may be no operation in progress, because an answer may wait for the clock, and writes start whenever
 // the driver has something to send. So the hold lasts until a read has failed and no write is in progress.
-class OutboundStream : public grpc::ClientBidiReactor<v1::SyncRequest, v1::SyncResponse> {
+class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
  public:
   OutboundStream(PeerIndex peer, const std::string& address, PeerCheck check, NodeContext* node_context,
                  StreamCount* streams)
@@ -64,20 +66,20 @@ class OutboundStream : public grpc::ClientBidiReactor<v1::SyncRequest, v1::SyncR
     context_.AddMetadata(kReachedAtKey, address);
   }
 
-  void Begin(v1::ReplicationService::Stub* stub, std::shared_ptr<OutboundStream> self) {
+  void Begin(grpc::GenericStub* stub, std::shared_ptr<OutboundStream> self) {
     self_ = std::move(self);
     streams_->Add();
-    stub->async()->Sync(&context_, this);
+    stub->PrepareBidiStreamingCall(&context_, kSyncMethod, grpc::StubOptions(), this);
     AddHold();
     StartRead(&response_);
     StartCall();
   }
 
-  void Send(SyncMessage message) {
+  void Send(grpc::ByteBuffer request) {
     {
       absl::MutexLock lock(&mutex_);
       if (closing_) return;
-      queue_.push_back(std::move(message));
+      queue_.emplace_back().Swap(&request);
       if (writing_) return;
       writing_ = true;
     }
@@ -100,7 +102,7 @@ class OutboundStream : public grpc::ClientBidiReactor<v1::SyncRequest, v1::SyncR
 
   void OnReadDone(bool ok) override {
     if (!ok) return EndReads();
-    absl::StatusOr<SyncAnswer> answer = FromProto(response_);
+    absl::StatusOr<SyncAnswer> answer = DecodeAnswer(ViewOf(Flatten(response_)));
     if (!answer.ok()) return Abort(answer.status());
     if (absl::Status status = CheckPeer(*answer); !status.ok()) return Abort(status);
     node_context_->Follow(
@@ -186,14 +188,12 @@ class OutboundStream : public grpc::ClientBidiReactor<v1::SyncRequest, v1::SyncR
   }
 
   void WriteNext() {
-    const SyncMessage* next = nullptr;
+    const grpc::ByteBuffer* next = nullptr;
     {
       absl::MutexLock lock(&mutex_);
       next = &queue_.front();  // Stays in place while others are added behind it.
     }
-    request_.Clear();
-    ToProto(*next, &request_);
-    StartWrite(&request_);
+    StartWrite(next);
   }
 
   const PeerIndex peer_;
@@ -206,13 +206,12 @@ class OutboundStream : public grpc::ClientBidiReactor<v1::SyncRequest, v1::SyncR
   std::optional<security::Identity> certified_;  // The identity in the peer's certificate, once it was read.
   absl::Status abort_reason_;                    // OK unless this node has cancelled the call.
   std::shared_ptr<OutboundStream> self_;
-  v1::SyncRequest request_;    // The message of the write in progress.
-  v1::SyncResponse response_;  // The message of the read in progress.
+  grpc::ByteBuffer response_;  // The message of the read in progress.
   bool connected_ = false;     // Driver thread only.
   bool ended_ = false;         // Driver thread only.
 
   absl::Mutex mutex_;
-  std::deque<SyncMessage> queue_ ABSL_GUARDED_BY(mutex_);
+  std::deque<grpc::ByteBuffer> queue_ ABSL_GUARDED_BY(mutex_);
   bool writing_ ABSL_GUARDED_BY(mutex_) = false;
   bool closing_ ABSL_GUARDED_BY(mutex_) = false;  // No further write is started.
   bool reads_ended_ ABSL_GUARDED_BY(mutex_) = false;
@@ -262,7 +261,7 @@ void PeerLink::FollowName() {
 void PeerLink::UseTarget(const std::string& target) {
   if (target == target_) return;
   target_ = target;
-  stub_ = v1::ReplicationService::NewStub(MakeChannel(target, authority_, credentials_));
+  stub_ = std::make_unique<grpc::GenericStub>(MakeChannel(target, authority_, credentials_));
 }
 
 // Tries all addresses of a name without a pause. If none connects, waits twice as long as before.
@@ -300,13 +299,13 @@ void PeerLink::Poll(uint64_t now_ms) {
   new_stream->Begin(stub_.get(), new_stream);
 }
 
-void PeerLink::Send(SyncMessage message) {
+void PeerLink::Send(grpc::ByteBuffer request) {
   std::shared_ptr<OutboundStream> stream;
   {
     absl::MutexLock lock(&mutex_);
     stream = stream_;
   }
-  if (stream && stream->connected() && !stream->ended()) stream->Send(std::move(message));
+  if (stream && stream->connected() && !stream->ended()) stream->Send(std::move(request));
 }
 
 void PeerLink::Shutdown() {
@@ -322,6 +321,25 @@ void PeerLink::Shutdown() {
 bool PeerLink::IsOver() {
   absl::MutexLock lock(&mutex_);
   return shutdown_ && (stream_ == nullptr || stream_->ended());
+}
+
+// Peers are usually sent the latest entries, so the search begins there.
+grpc::Slice RequestEncoder::BytesOf(const Entries& entries) {
+  if (entries == nullptr) return grpc::Slice();
+  const auto is_same = [&](const Encoded& encoded) { return encoded.entries.lock() == entries; };
+  const auto found = std::find_if(encoded_.rbegin(), encoded_.rend(), is_same);
+  if (found != encoded_.rend()) return found->bytes;
+  encoded_.push_back({entries, SliceOf(EncodeEntries(*entries))});
+  return encoded_.back().bytes;
+}
+
+grpc::ByteBuffer RequestEncoder::Encode(const SyncMessage& message) {
+  constexpr size_t kEncodedMax = 64;
+  std::erase_if(encoded_, [](const Encoded& encoded) { return encoded.entries.expired(); });
+  if (encoded_.size() == kEncodedMax) encoded_.pop_front();
+  const grpc::Slice entries = BytesOf(message.entries);
+  const grpc::Slice parts[] = {entries, SliceOf(EncodeEnvelope(message, ViewOf(entries)))};
+  return entries.size() == 0 ? grpc::ByteBuffer(&parts[1], 1) : grpc::ByteBuffer(parts, 2);
 }
 
 // If a removed member is added again, it gets a new link once the replica has processed the end of the old
@@ -350,9 +368,10 @@ void PeerLinks::Poll(const std::vector<Peer>& peers, uint64_t now_ms) {
   }
 }
 
-void PeerLinks::Send(PeerIndex peer, SyncMessage message) {
+void PeerLinks::Send(PeerIndex peer, const SyncMessage& message) {
+  grpc::ByteBuffer request = encoder_.Encode(message);
   absl::MutexLock lock(&mutex_);
-  if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->Send(std::move(message));
+  if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->Send(std::move(request));
 }
 
 void PeerLinks::Shutdown() {

@@ -4,14 +4,15 @@
 #define LAMPPOST_SERVICES_KV_SERVER_PEER_LINK_H_
 
 #include <cstdint>
+#include <deque>
 #include <memory>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
+#include "grpcpp/generic/generic_stub.h"
 #include "grpcpp/grpcpp.h"
-#include "lamppost/kv/v1/replication_service.grpc.pb.h"
 #include "services/common/address.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/peer.h"
@@ -77,7 +78,7 @@ class PeerLink {
   // Opens a stream if there is none and the back-off has passed.
   void Poll(uint64_t now_ms);
   // Sends the message on the present stream. Drops it if there is none, as the replica expects.
-  void Send(SyncMessage message);
+  void Send(grpc::ByteBuffer request);
   // Ends the stream and opens no more. Thread-safe.
   void Shutdown();
   // True after a Shutdown once the replica has processed the end of the stream. A new link to the peer may
@@ -100,7 +101,7 @@ class PeerLink {
   NameResolver resolver_;
   bool has_warned_ = false;  // That the name cannot be resolved.
   std::string target_;       // The one of resolver_.targets() that stub_ calls. Empty: none is chosen.
-  std::unique_ptr<v1::ReplicationService::Stub> stub_;
+  std::unique_ptr<grpc::GenericStub> stub_;
 
   absl::Mutex mutex_;
   bool shutdown_ ABSL_GUARDED_BY(mutex_) = false;
@@ -109,6 +110,23 @@ class PeerLink {
   uint64_t next_attempt_ms_ = 0;
   uint64_t backoff_ms_ = kBackoffMinMs;
   uint64_t jitter_ = 0;
+};
+
+// Encodes requests. The messages to different peers share the bytes of their entries. Not thread-safe.
+class RequestEncoder {
+ public:
+  grpc::ByteBuffer Encode(const SyncMessage& message);
+
+ private:
+  struct Encoded {
+    std::weak_ptr<const std::vector<KeyedVersion>> entries;
+    grpc::Slice bytes;
+  };
+
+  grpc::Slice BytesOf(const Entries& entries);
+
+  // For entries that still exist, so the backlog of the replica limits the memory. The oldest first.
+  std::deque<Encoded> encoded_;
 };
 
 // The links to all peers. Opens a link when a node becomes a member, and ends it when the node is removed.
@@ -127,7 +145,7 @@ class PeerLinks {
   // Opens links to new peers and ends those to retired ones. The order of the peers never changes.
   void Poll(const std::vector<Peer>& peers, uint64_t now_ms);
   // Drops the message if there is no link to the peer, as the replica expects.
-  void Send(PeerIndex peer, SyncMessage message);
+  void Send(PeerIndex peer, const SyncMessage& message);
   // Ends all links and opens no more. Thread-safe.
   void Shutdown();
   // Blocks until gRPC has finished all links. Call it after Shutdown.
@@ -138,6 +156,7 @@ class PeerLinks {
 
   NodeContext* const node_context_;
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
+  RequestEncoder encoder_;
   StreamCount streams_;  // Destroyed after the links.
   absl::Mutex mutex_;
   bool shutdown_ ABSL_GUARDED_BY(mutex_) = false;

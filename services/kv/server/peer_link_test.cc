@@ -12,6 +12,9 @@
 #include "absl/synchronization/notification.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
+#include "lamppost/kv/v1/replication_service.grpc.pb.h"
+#include "services/kv/core/testing/samples.h"
+#include "services/kv/server/slices.h"
 #include "services/kv/server/sync_codec.h"
 #include "services/storage/testing/memory_storage.h"
 
@@ -38,7 +41,7 @@ class FarAheadPeer final : public v1::ReplicationService::Service {
     answer.cluster = "test";
     answer.boot_id = 2;
     v1::SyncResponse response;
-    ToProto(answer, &response);
+    EXPECT_TRUE(response.ParseFromString(EncodeAnswer(answer)));
     stream->Write(response);
     return grpc::Status(grpc::StatusCode::UNAVAILABLE, "the peer has gone");
   }
@@ -52,10 +55,11 @@ class FarAheadPeer final : public v1::ReplicationService::Service {
 
 class SingleLinkOutbox : public Outbox {
  public:
-  void Send(PeerIndex, SyncMessage message) override { link->Send(std::move(message)); }
+  void Send(PeerIndex, SyncMessage message) override { link->Send(encoder.Encode(message)); }
   void SendAnswer(const OutgoingAnswer&) override {}
   void Poll(uint64_t now_ms) override { link->Poll(now_ms); }
 
+  RequestEncoder encoder;
   std::unique_ptr<PeerLink> link;
 };
 
@@ -102,7 +106,7 @@ TEST(PeerLink, KeepsTheCallWhileAnAnswerAwaitsAClockReservation) {
   // The peer has ended the stream, so writes fail now. Without the link's hold, gRPC would free the call, and
   // the next read would use freed memory.
   for (int i = 0; i < 50 && !streams_ended.HasBeenNotified(); ++i) {
-    outbox.link->Send({});
+    outbox.link->Send(RequestEncoder().Encode({}));
     streams_ended.WaitForNotificationWithTimeout(absl::Milliseconds(10));
   }
   EXPECT_FALSE(streams_ended.HasBeenNotified());
@@ -112,6 +116,53 @@ TEST(PeerLink, KeepsTheCallWhileAnAnswerAwaitsAClockReservation) {
   EXPECT_TRUE(streams_ended.WaitForNotificationWithTimeout(kWaitTimeout));
   observer.join();
   driver.Stop();
+}
+
+SyncMessage PushOf(const std::string& key) {
+  SyncMessage message;
+  message.entries =
+      std::make_shared<std::vector<KeyedVersion>>(1, testing::TextEntry(key, std::string(100, 'v')));
+  return message;
+}
+
+SyncMessage Received(const grpc::ByteBuffer& request) {
+  return DecodeSync(ViewOf(Flatten(request))).value();
+}
+
+TEST(RequestEncoderTest, GivesAllPeersTheSameEntryBytes) {
+  RequestEncoder encoder;
+  SyncMessage message = PushOf("k");
+  message.sequence = 1;
+  const grpc::ByteBuffer to_one = encoder.Encode(message);
+  const SyncMessage later = PushOf("later");
+  encoder.Encode(later);
+  message.sequence = 2;
+  const grpc::ByteBuffer to_other = encoder.Encode(message);
+
+  std::vector<grpc::Slice> one;
+  std::vector<grpc::Slice> other;
+  ASSERT_TRUE(to_one.Dump(&one).ok() && to_other.Dump(&other).ok());
+  EXPECT_EQ(ViewOf(one.at(0)), EncodeEntries(*message.entries));
+  EXPECT_TRUE(one.at(0).begin() == other.at(0).begin())
+      << "the requests must share the memory of the entries";
+  EXPECT_EQ(Received(to_one).sequence, 1u);
+  EXPECT_EQ(Received(to_other).sequence, 2u);
+  EXPECT_EQ(EntriesOf(Received(to_other)).at(0).key, "k");
+}
+
+// New entries can have the address of freed ones, and a slow peer can need entries that the encoder forgot.
+TEST(RequestEncoderTest, NeverSendsTheBytesOfOtherEntries) {
+  RequestEncoder encoder;
+  std::vector<SyncMessage> kept;
+  for (int i = 0; i < 400; ++i) {
+    const SyncMessage message = PushOf(absl::StrCat(i));
+    EXPECT_EQ(EntriesOf(Received(encoder.Encode(message))).at(0).key, absl::StrCat(i));
+    if (i % 2 == 0) kept.push_back(message);
+  }
+  for (const SyncMessage& message : kept) {
+    EXPECT_EQ(EntriesOf(Received(encoder.Encode(message))).at(0).key, message.entries->at(0).key);
+  }
+  EXPECT_EQ(Received(encoder.Encode({})).entries, nullptr);
 }
 
 }  // namespace

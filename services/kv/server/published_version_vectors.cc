@@ -15,6 +15,14 @@ void PublishedVersionVectors::SetGcWatermark(const VersionVector& gc_watermark) 
     now_.gc_watermark = std::make_shared<const VersionVector>(gc_watermark);
 }
 
+// Both only grow.
+void PublishedVersionVectors::SetLists(const SessionFloors& floors, const std::vector<Origin>& origins) {
+  absl::MutexLock lock(&mutex_);
+  if (now_.floors->size() != floors.size()) now_.floors = std::make_shared<const SessionFloors>(floors);
+  if (now_.origins->size() != origins.size())
+    now_.origins = std::make_shared<const std::vector<Origin>>(origins);
+}
+
 void PublishedVersionVectors::SetWritten(const VersionVector& written) {
   absl::MutexLock lock(&mutex_);
   if (*now_.written != written) now_.written = std::make_shared<const VersionVector>(written);

@@ -12,9 +12,11 @@
 #include <memory>
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "services/kv/core/session_floors.h"
 #include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
@@ -27,6 +29,10 @@ class PublishedVersionVectors {
     uint64_t number = 0;  // Counts the published committed vectors.
     // Replica::WrittenVersionVector as committed. Sessions use this vector.
     std::shared_ptr<const VersionVector> written = std::make_shared<const VersionVector>();
+    // Replica::floors. Includes all floor records that `written` covers.
+    std::shared_ptr<const SessionFloors> floors = std::make_shared<const SessionFloors>();
+    // Dictionary::origins. The store may already have newer ones.
+    std::shared_ptr<const std::vector<Origin>> origins = std::make_shared<const std::vector<Origin>>();
     // State::gc_watermark after the commit in progress. Tombstones up to it may be missing in the store.
     std::shared_ptr<const VersionVector> gc_watermark = std::make_shared<const VersionVector>();
     // A recent result of Replica::ClusterWriteBound; null if unknown.
@@ -36,6 +42,7 @@ class PublishedVersionVectors {
   // Call it before a commit.
   void SetGcWatermark(const VersionVector& gc_watermark);
   // Call these after the commit, in this order.
+  void SetLists(const SessionFloors& floors, const std::vector<Origin>& origins);
   void SetWritten(const VersionVector& written);
   void Publish(const VersionVector& version_vector);
   // Call it at any time.

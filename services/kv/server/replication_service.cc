@@ -11,12 +11,13 @@
 #include "services/common/grpc_status.h"
 #include "services/common/reasons.h"
 #include "services/kv/server/peer_link.h"
+#include "services/kv/server/slices.h"
 #include "services/kv/server/sync_codec.h"
 #include "services/server/stream.h"
 
 namespace lamppost::kv {
 
-using SyncReactor = grpc::ServerBidiReactor<v1::SyncRequest, v1::SyncResponse>;
+using SyncReactor = grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
 
 // One stream from a peer.
 class InboundStream : public SyncReactor {
@@ -106,7 +107,7 @@ class InboundStream : public SyncReactor {
 
   void Receive() {
     // Decodes first, because a damaged message must not move the clock.
-    absl::StatusOr<SyncMessage> message = FromProto(request_);
+    absl::StatusOr<SyncMessage> message = DecodeSync(ViewOf(Flatten(request_)));
     if (!message.ok()) return Close(message.status());
     if (absl::Status denied = authorizer_.Check(absl::Now()); !denied.ok()) return Close(denied);
     if (absl::Status status = CheckSender(*message); !status.ok()) return Close(status);
@@ -142,8 +143,8 @@ class InboundStream : public SyncReactor {
       absl::MutexLock lock(&mutex_);
       next = &queue_.front();  // Stays in place while others are added behind it.
     }
-    response_.Clear();
-    ToProto(*next, &response_);
+    const grpc::Slice bytes = SliceOf(EncodeAnswer(*next));
+    response_ = grpc::ByteBuffer(&bytes, 1);
     StartWrite(&response_);
   }
 
@@ -155,9 +156,9 @@ class InboundStream : public SyncReactor {
   std::string reached_at_;                 // The address at which the peer has reached this node.
   security::StreamAuthorizer authorizer_;  // Used by the read in progress.
   std::shared_ptr<InboundStream> self_;
-  v1::SyncRequest request_;    // The message of the read in progress.
+  grpc::ByteBuffer request_;   // The message of the read in progress.
   SyncMessage message_;        // The latest message that was read.
-  v1::SyncResponse response_;  // The message of the write in progress.
+  grpc::ByteBuffer response_;  // The message of the write in progress.
   StreamLifecycle lifecycle_;
 
   absl::Mutex mutex_;

@@ -19,7 +19,8 @@ namespace lamppost::kv {
 class InboundStream;
 
 // Implements ReplicationService. Thread-safe.
-class ReplicationServiceImpl : public v1::ReplicationService::CallbackService {
+class ReplicationServiceImpl
+    : public v1::ReplicationService::WithRawCallbackMethod_Sync<v1::ReplicationService::Service> {
  public:
   static constexpr size_t kStreamsMax = 256;
   // The number of unread answers at which the node disconnects a peer. Each message has at most one answer.
@@ -28,7 +29,7 @@ class ReplicationServiceImpl : public v1::ReplicationService::CallbackService {
   // node_context must outlive the service.
   explicit ReplicationServiceImpl(NodeContext* node_context) : node_context_(node_context) {}
 
-  grpc::ServerBidiReactor<v1::SyncRequest, v1::SyncResponse>* Sync(
+  grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Sync(
       grpc::CallbackServerContext* context) override;
 
   // Sends an answer on a link, if it still exists.

@@ -89,6 +89,7 @@ bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVecto
   options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
   options.entries_max = options_.events_max;
   options.visits_max = options_.visits_max;
+  options.search_bytes_max = options_.search_bytes_max;
   scan_ = std::make_unique<CatchUp>(std::move(snapshot), reached_, to, std::move(options));
   return true;
 }

@@ -96,7 +96,7 @@ class KeyCount : public SnapshotSink {
     return whole ? count.keys_ : 0;
   }
   absl::Status Begin(const SnapshotHeader&) override { return absl::OkStatus(); }
-  absl::Status Add(const std::string&, Version) override {
+  absl::Status Add(const std::string&, const Version&) override {
     ++keys_;
     return absl::OkStatus();
   }
@@ -112,6 +112,7 @@ class SnapshotCallTest : public ::testing::Test {
     replica_options.node_id = "A";
     replica_options.cluster = "test";
     replica_options.boot_id = 1;
+    replica_options.log_bytes_max = 0;  // KeepsOldValues counts all values in the store.
     absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(replica_options, &storage_);
     ASSERT_TRUE(replica.ok());
     replica_ = *std::move(replica);

@@ -3,21 +3,19 @@
 #include <xxhash.h>
 
 #include <algorithm>
-#include <array>
-#include <cstring>
 #include <memory>
 #include <numeric>
 #include <optional>
-#include <string>
 #include <utility>
-#include <vector>
 
 #include "absl/container/flat_hash_map.h"
-#include "absl/container/inlined_vector.h"
+#include "google/protobuf/arena.h"
+#include "lamppost/kv/v1/replication_service.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
+#include "services/kv/core/limits.h"
 #include "services/kv/server/codec.h"
 #include "services/storage/coding.h"
 
@@ -32,16 +30,45 @@ absl::Status Invalid(absl::string_view message) {
   return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMessageInvalid, message);
 }
 
-// A missing checksum counts as wrong.
+// The arena owns the message.
 template <typename Message>
-absl::Status CheckUndamaged(const Message& message) {
-  if (message.checksum() == ChecksumOf(message)) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMessageDamaged,
-                   "the checksum of a message is wrong: it was damaged in transit");
+Message* NewMessage(google::protobuf::Arena* arena) {
+  return Message::default_instance().New(arena);
+}
+
+// The bytes of the checksum field, with its tag.
+template <typename Message>
+std::string ChecksumField(uint64_t checksum) {
+  Message message;
+  message.set_checksum(checksum);
+  return message.SerializeAsString();
+}
+
+// Serialized messages can be concatenated, and are then parsed as one.
+template <typename Message>
+std::string WithChecksum(const Message& message, SyncDirection direction, absl::string_view before) {
+  std::string bytes = message.SerializeAsString();
+  bytes += ChecksumField<Message>(SyncChecksum(direction, before, bytes));
+  return bytes;
+}
+
+template <typename Message>
+absl::Status CheckAndParse(absl::string_view bytes, SyncDirection direction, Message* message) {
+  constexpr size_t kChecksumFieldBytes = 10;
+  const absl::string_view checked =
+      bytes.substr(0, bytes.size() - std::min(bytes.size(), kChecksumFieldBytes));
+  if (bytes.substr(checked.size()) != ChecksumField<Message>(SyncChecksum(direction, checked))) {
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMessageDamaged,
+                     "the checksum of a message is wrong: it was damaged in transit");
+  }
+  const bool is_parsed = message->ParseFromArray(checked.data(), static_cast<int>(checked.size()));
+  return is_parsed ? absl::OkStatus() : Invalid("a message cannot be parsed");
 }
 
 // More incarnations than any real cluster has.
 constexpr int kOriginsMax = 10000;
+// Limits the memory of a decoded message, in the units of ApproximateBytes. Senders stay far below it.
+constexpr uint64_t kDecodedBytesMax = uint64_t{64} << 20;
 
 absl::Status TooManyOrigins() {
   return Invalid("a message contains too many origins");
@@ -52,162 +79,205 @@ bool HasTooMany(std::initializer_list<const VersionVectorField*> fields) {
                      [](const VersionVectorField* field) { return field->size() > kOriginsMax; });
 }
 
-// The list of origins in a message. Assigns an index to each origin of the message's entries.
-class OriginTable {
- public:
-  int IndexOf(const Origin& origin) {
-    // Most versions name the same origins in the same order as the previous one.
-    ++last_;
-    if (last_ >= origins_.size()) last_ = 0;
-    if (last_ < origins_.size() && *origins_[last_] == origin) return static_cast<int>(last_);
-    const auto [it, is_new] = indexes_.try_emplace(origin, origins_.size());
-    if (is_new) origins_.push_back(&origin);
-    last_ = it->second;
-    return static_cast<int>(last_);
-  }
-
-  // The origins passed to IndexOf must still exist at the same addresses.
-  void ToProto(google::protobuf::RepeatedPtrField<clock::v1::Origin>* field) const {
-    for (const Origin* origin : origins_) lamppost::ToProto(*origin, field->Add());
-  }
-
- private:
-  std::vector<const Origin*> origins_;
-  absl::flat_hash_map<Origin, size_t> indexes_;  // Only for lookups; the order is never used.
-  size_t last_ = 0;
-};
-
 v1::VersionKind KindOf(const Version& version) {
   if (version.IsTombstone()) return v1::VERSION_KIND_TOMBSTONE;
   return version.value->kind == Value::Kind::kText ? v1::VERSION_KIND_TEXT : v1::VERSION_KIND_DATA;
 }
 
-void CausalContextToProto(const CausalContext& causal_context, OriginTable* table, v1::Version* message) {
-  for (const auto& [origin, lag] : causal_context.lags()) {
-    const int index = table->IndexOf(origin);
-    while (message->causal_context_size() <= index) message->add_causal_context(0);
-    message->set_causal_context(index, lag + 1);
+// Adds entries to a request. Consecutive entries share an event where they can.
+class EventWriter {
+ public:
+  explicit EventWriter(v1::SyncRequest* message) : message_(message) {}
+
+  // The entry must outlive the writer.
+  void Add(const KeyedVersion& entry) {
+    const Version& version = entry.version;
+    const bool continues = previous_ != nullptr && previous_->timestamp == version.timestamp &&
+                           previous_->causal_context == version.causal_context &&
+                           previous_->request == version.request;
+    if (!continues) BeginEvent(version);
+    v1::Change* const change = event_->add_changes();
+    change->set_key(entry.key);
+    change->set_kind(KindOf(version));
+    if (version.value) change->set_value(version.value->bytes);
+    change->set_expires_unix_ms(version.expires_unix_ms);
+    change->set_replaces_expired(version.replaces_expired);
+    if (!version.amendments.empty()) change->set_amendments(version.amendments);
   }
-}
 
-void EntryToProto(const KeyedVersion& entry, OriginTable* table, v1::Version* message) {
-  const Version& version = entry.version;
-  CausalContextToProto(version.causal_context, table, message);
-  message->set_counter(version.timestamp.counter);
-  message->set_origin(table->IndexOf(version.timestamp.origin));
-  message->set_key(entry.key);
-  message->set_kind(KindOf(version));
-  if (version.value) message->set_value(version.value->bytes);
-  if (version.expires_unix_ms != 0) message->set_expires_unix_ms(version.expires_unix_ms);
-  message->set_replaces_expired(version.replaces_expired);
-  if (!version.amendments.empty()) message->set_amendments(version.amendments);
-  if (version.request.id.empty()) return;
-  message->set_request_id(version.request.id);
-  message->set_request_fingerprint(version.request.fingerprint);
-  message->set_replaced_value(version.request.before == RequestTag::Before::kPresent);
-}
+ private:
+  void BeginEvent(const Version& version) {
+    event_ = message_->add_events();
+    event_->set_counter(version.timestamp.counter);
+    event_->set_origin(IndexOf(version.timestamp.origin));
+    AddContext(version);
+    previous_ = &version;
+    if (version.request.id.empty()) return;
+    event_->set_request_id(version.request.id);
+    event_->set_request_fingerprint(version.request.fingerprint);
+    event_->set_replaced_value(version.request.before == RequestTag::Before::kPresent);
+  }
 
-absl::StatusOr<std::optional<Value>> ValueFromProto(const v1::Version& message) {
-  switch (message.kind()) {
+  void AddContext(const Version& version) {
+    const uint64_t counter = version.timestamp.counter;
+    known_.assign(known_before_.size(), 0);
+    for (const auto& [origin, lag] : version.causal_context.lags()) {
+      const size_t index = IndexOf(origin);
+      known_.resize(known_before_.size());
+      known_[index] = counter - std::min(counter, lag);
+    }
+    for (size_t index = 0; index < known_.size(); ++index) {
+      if (known_[index] == known_before_[index]) continue;
+      event_->add_context_origins(static_cast<uint32_t>(index));
+      event_->add_context_lags(counter - known_[index]);
+    }
+    known_before_.swap(known_);
+  }
+
+  size_t IndexOf(const Origin& origin) {
+    // Most versions name the same origins in the same order as the previous one.
+    last_index_ = last_index_ + 1 < origins_.size() ? last_index_ + 1 : 0;
+    if (!origins_.empty() && *origins_[last_index_] == origin) return last_index_;
+    const auto [it, is_new] = indexes_.try_emplace(origin, origins_.size());
+    if (is_new) {
+      origins_.push_back(&origin);
+      known_before_.push_back(0);
+      ToProto(origin, message_->add_origins());
+    }
+    last_index_ = it->second;
+    return last_index_;
+  }
+
+  v1::SyncRequest* const message_;
+  v1::Event* event_ = nullptr;
+  const Version* previous_ = nullptr;  // The first version of event_.
+  std::vector<const Origin*> origins_;
+  absl::flat_hash_map<Origin, size_t> indexes_;  // Only for lookups; the order is never used.
+  size_t last_index_ = 0;
+  // The causal contexts of the previous and the present event: counters by index.
+  std::vector<uint64_t> known_before_;
+  std::vector<uint64_t> known_;
+};
+
+// Moves the key and the value out of the change.
+absl::Status TakeChange(v1::Change* change, KeyedVersion* entry) {
+  Version& version = entry->version;
+  switch (change->kind()) {
     case v1::VERSION_KIND_TOMBSTONE:
-      return std::optional<Value>();
+      if (change->expires_unix_ms() != 0) return Invalid("a tombstone has an expiry time");
+      break;
     case v1::VERSION_KIND_TEXT:
       // The value would be returned to clients as text, and gRPC does not send invalid UTF-8.
-      if (!IsUtf8(message.value())) return Invalid("a text is not UTF-8");
-      return std::optional<Value>(Value{Value::Kind::kText, message.value()});
+      if (!IsUtf8(change->value())) return Invalid("a text is not UTF-8");
+      version.value = Value{Value::Kind::kText, std::move(*change->mutable_value())};
+      break;
     case v1::VERSION_KIND_DATA:
-      return std::optional<Value>(Value{Value::Kind::kData, message.value()});
+      version.value = Value{Value::Kind::kData, std::move(*change->mutable_value())};
+      break;
     default:
       return Invalid("a version has an unknown kind");
   }
+  if (version.value && change->replaces_expired())
+    return Invalid("a version with a value is marked as expired");
+  entry->key = std::move(*change->mutable_key());
+  version.expires_unix_ms = change->expires_unix_ms();
+  version.replaces_expired = change->replaces_expired();
+  if (!change->amendments().empty()) version.amendments = std::move(*change->mutable_amendments());
+  return absl::OkStatus();
 }
 
-// The origins that a message lists. Its versions refer to them by index.
-struct ListedOrigins {
-  explicit ListedOrigins(const google::protobuf::RepeatedPtrField<clock::v1::Origin>& field) {
-    by_index.reserve(field.size());
-    for (const clock::v1::Origin& origin : field) by_index.push_back(FromProto(origin));
-    sorted.resize(by_index.size());
-    std::iota(sorted.begin(), sorted.end(), 0);
-    std::sort(sorted.begin(), sorted.end(), [this](int a, int b) { return by_index[a] < by_index[b]; });
-    ranks.resize(sorted.size());
-    for (size_t rank = 0; rank < sorted.size(); ++rank) ranks[sorted[rank]] = static_cast<int>(rank);
+// Turns the events of a request into entries.
+class EventReader {
+ public:
+  explicit EventReader(const google::protobuf::RepeatedPtrField<clock::v1::Origin>& listed)
+      : sorted_(listed.size()), known_(listed.size()) {
+    for (const clock::v1::Origin& origin : listed) origins_.push_back(FromProto(origin));
+    std::iota(sorted_.begin(), sorted_.end(), 0);
+    std::sort(sorted_.begin(), sorted_.end(),
+              [this](size_t a, size_t b) { return origins_[a] < origins_[b]; });
   }
 
-  bool HasRepetitions() const {
-    return std::adjacent_find(sorted.begin(), sorted.end(),
-                              [this](int a, int b) { return by_index[a] == by_index[b]; }) != sorted.end();
+  bool HasRepeatedOrigins() const {
+    const auto is_same = [this](size_t a, size_t b) { return origins_[a] == origins_[b]; };
+    return std::adjacent_find(sorted_.begin(), sorted_.end(), is_same) != sorted_.end();
   }
 
-  std::vector<Origin> by_index;
-  std::vector<int> sorted;  // The indexes by ascending origin.
-  std::vector<int> ranks;   // For each index, its position in `sorted`.
+  // Moves the keys and values out of the event.
+  absl::Status Take(v1::Event* event, std::vector<KeyedVersion>* entries) {
+    if (event->origin() >= origins_.size()) return UnlistedOrigin();
+    const absl::StatusOr<CausalContext> context = NextContext(*event);
+    if (!context.ok()) return context.status();
+    for (v1::Change& change : *event->mutable_changes()) {
+      Version& version = entries->emplace_back().version;
+      version.timestamp.counter = event->counter();
+      version.timestamp.origin = origins_[event->origin()];
+      version.causal_context = *context;
+      // The other fields of the tag are meaningless without an id.
+      if (!event->request_id().empty()) {
+        version.request = {
+            event->request_id(), event->request_fingerprint(),
+            event->replaced_value() ? RequestTag::Before::kPresent : RequestTag::Before::kAbsent};
+      }
+      if (absl::Status status = TakeChange(&change, &entries->back()); !status.ok()) return status;
+    }
+    return absl::OkStatus();
+  }
+
+ private:
+  static absl::Status UnlistedOrigin() {
+    return Invalid("an event names an origin that the message does not list");
+  }
+  static absl::Status ImpossibleContext() { return Invalid("an event has an impossible causal context"); }
+
+  absl::StatusOr<CausalContext> NextContext(const v1::Event& event) {
+    if (event.context_origins_size() != event.context_lags_size()) return ImpossibleContext();
+    for (int i = 0; i < event.context_origins_size(); ++i) {
+      if (event.context_origins(i) >= origins_.size()) return UnlistedOrigin();
+      if (event.context_lags(i) > event.counter()) return ImpossibleContext();
+      known_[event.context_origins(i)] = event.counter() - event.context_lags(i);
+    }
+    std::vector<CausalContext::Entry> lags;
+    const size_t size = known_.size() - std::count(known_.begin(), known_.end(), 0);
+    context_bytes_ += size * sizeof(CausalContext::Entry);
+    if (context_bytes_ > kDecodedBytesMax) return Invalid("the causal contexts of a message are too large");
+    lags.reserve(size);
+    for (const size_t index : sorted_) {
+      if (known_[index] > event.counter()) return ImpossibleContext();
+      if (known_[index] != 0) lags.emplace_back(origins_[index], event.counter() - known_[index]);
+    }
+    return CausalContext(std::move(lags));
+  }
+
+  std::vector<Origin> origins_;  // By index.
+  std::vector<size_t> sorted_;   // The indexes by ascending origin.
+  std::vector<uint64_t> known_;  // The causal context of the previous event: counters by index.
+  uint64_t context_bytes_ = 0;   // Of all contexts so far.
 };
 
-// Takes time in proportion to the version's causal context, not to the message's list of origins: a message
-// may have many versions and many origins.
-CausalContext CausalContextFromProto(const ListedOrigins& origins, const v1::Version& message) {
-  absl::InlinedVector<int, 16> ranks;
-  for (int index = 0; index < message.causal_context_size(); ++index) {
-    if (message.causal_context(index) != 0) ranks.push_back(origins.ranks[index]);
+absl::StatusOr<Entries> TakeEntries(v1::SyncRequest* message) {
+  if (message->events_size() == 0) return Entries();
+  if (message->origins_size() > kOriginsMax) return TooManyOrigins();
+  // Each version gets its own copy of these ids, so long ones would multiply the size of the message.
+  for (const clock::v1::Origin& origin : message->origins()) {
+    if (origin.node_id().size() > kNodeIdBytesMax) return Invalid("a node id is too long");
   }
-  std::sort(ranks.begin(), ranks.end());
-  std::vector<CausalContext::Entry> lags;
-  lags.reserve(ranks.size());
-  for (const int rank : ranks) {
-    const int index = origins.sorted[rank];
-    lags.emplace_back(origins.by_index[index], message.causal_context(index) - 1);
+  uint64_t count = 0;
+  for (const v1::Event& event : message->events()) {
+    if (event.request_id().size() > kRequestIdBytesMax) return Invalid("a request id is too long");
+    count += event.changes_size();
   }
-  return CausalContext(std::move(lags));
-}
-
-absl::StatusOr<KeyedVersion> EntryFromProto(const ListedOrigins& origins, const v1::Version& message) {
-  const size_t listed = origins.by_index.size();
-  if (message.origin() >= listed || static_cast<size_t>(message.causal_context_size()) > listed)
-    return Invalid("a version names an origin that the message does not list");
-  KeyedVersion entry;
-  entry.key = message.key();
-  entry.version.timestamp = {message.counter(), origins.by_index[message.origin()]};
-  absl::StatusOr<std::optional<Value>> value = ValueFromProto(message);
-  if (!value.ok()) return value.status();
-  entry.version.value = *std::move(value);
-  entry.version.causal_context = CausalContextFromProto(origins, message);
-  entry.version.expires_unix_ms = message.expires_unix_ms();
-  entry.version.replaces_expired = message.replaces_expired();
-  entry.version.amendments = message.amendments();
-  if (!entry.version.IsTombstone() && message.replaces_expired())
-    return Invalid("a version with a value is marked as expired");
-  if (entry.version.IsTombstone() && message.expires_unix_ms() != 0)
-    return Invalid("a tombstone has an expiry time");
-  // The remaining request fields are meaningless without an id.
-  if (message.request_id().empty()) return entry;
-  entry.version.request.id = message.request_id();
-  entry.version.request.fingerprint = message.request_fingerprint();
-  entry.version.request.before =
-      message.replaced_value() ? RequestTag::Before::kPresent : RequestTag::Before::kAbsent;
-  return entry;
-}
-
-absl::StatusOr<Entries> EntriesFromProto(const v1::SyncRequest& message) {
-  if (message.entries_size() == 0) return Entries();
-  if (message.origins_size() > kOriginsMax) return TooManyOrigins();
-  const ListedOrigins origins(message.origins());
-  if (origins.HasRepetitions()) return Invalid("a message lists an origin twice");
+  // Each event takes time, and possibly memory, for each listed origin.
+  const uint64_t context_entries = uint64_t{1} * message->events_size() * message->origins_size();
+  if (count * ApproximateBytes({}) + context_entries * kCausalContextEntryBytes > kDecodedBytesMax)
+    return Invalid("a message contains too many versions");
+  EventReader reader(message->origins());
+  if (reader.HasRepeatedOrigins()) return Invalid("a message lists an origin twice");
   auto entries = std::make_shared<std::vector<KeyedVersion>>();
-  entries->reserve(message.entries_size());
-  for (const v1::Version& version : message.entries()) {
-    absl::StatusOr<KeyedVersion> entry = EntryFromProto(origins, version);
-    if (!entry.ok()) return entry.status();
-    entries->push_back(*std::move(entry));
+  entries->reserve(count);
+  for (v1::Event& event : *message->mutable_events()) {
+    if (absl::Status status = reader.Take(&event, entries.get()); !status.ok()) return status;
   }
   return Entries(std::move(entries));
-}
-
-void EntriesToProto(const std::vector<KeyedVersion>& entries, v1::SyncRequest* message) {
-  OriginTable table;
-  message->mutable_entries()->Reserve(static_cast<int>(entries.size()));
-  for (const KeyedVersion& entry : entries) EntryToProto(entry, &table, message->add_entries());
-  table.ToProto(message->mutable_origins());
 }
 
 // The enumerators of core and protocol have the same numbers.
@@ -233,9 +303,21 @@ Refusal RefusalFromProto(v1::SyncRefusal refusal) {
 
 }  // namespace
 
-absl::StatusOr<SyncMessage> FromProto(const v1::SyncRequest& message) {
+uint64_t SyncChecksum(SyncDirection direction, absl::string_view first, absl::string_view rest) {
+  XXH3_state_t state;
+  XXH3_INITSTATE(&state);
+  XXH3_64bits_reset_withSeed(&state, static_cast<uint64_t>(direction));
+  XXH3_64bits_update(&state, first.data(), first.size());
+  XXH3_64bits_update(&state, rest.data(), rest.size());
+  return XXH3_64bits_digest(&state);
+}
+
+absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes) {
+  google::protobuf::Arena arena;
+  v1::SyncRequest& message = *NewMessage<v1::SyncRequest>(&arena);
+  if (absl::Status status = CheckAndParse(bytes, SyncDirection::kRequest, &message); !status.ok())
+    return status;
   if (HasTooMany({&message.from(), &message.to(), &message.gc_watermark()})) return TooManyOrigins();
-  if (absl::Status status = CheckUndamaged(message); !status.ok()) return status;
   SyncMessage sync;
   sync.clock = FromProto(message.clock());
   sync.cluster = message.cluster();
@@ -243,7 +325,7 @@ absl::StatusOr<SyncMessage> FromProto(const v1::SyncRequest& message) {
   sync.receiver_incarnation = message.receiver_incarnation();
   sync.from = FromProto(message.from());
   sync.to = FromProto(message.to());
-  absl::StatusOr<Entries> entries = EntriesFromProto(message);
+  absl::StatusOr<Entries> entries = TakeEntries(&message);
   if (!entries.ok()) return entries.status();
   sync.entries = *std::move(entries);
   sync.last = message.last();
@@ -259,36 +341,46 @@ absl::StatusOr<SyncMessage> FromProto(const v1::SyncRequest& message) {
   return sync;
 }
 
-void ToProto(const SyncMessage& sync, v1::SyncRequest* message) {
-  ToProto(sync.clock, message->mutable_clock());
-  message->set_cluster(sync.cluster);
-  message->set_boot_id(sync.boot_id);
-  message->set_receiver_incarnation(sync.receiver_incarnation);
-  ToProto(sync.from, message->mutable_from());
-  ToProto(sync.to, message->mutable_to());
-  if (sync.entries) EntriesToProto(*sync.entries, message);
-  message->set_last(sync.last);
-  message->set_progress(sync.progress);
-  message->set_after(sync.after);
-  message->set_sequence(sync.sequence);
-  message->set_birth(sync.birth);
-  if (sync.full) {
-    message->mutable_full()->set_start(sync.full->start);
-    message->mutable_full()->set_end(sync.full->end);
-  }
-  ToProto(sync.gc_watermark, message->mutable_gc_watermark());
-  message->set_repair_buckets(sync.repair_buckets);
-  message->set_wants_buckets(sync.wants_buckets);
-  if (sync.trace) ToProto(*sync.trace, message->mutable_trace());
-  message->set_checksum(ChecksumOf(*message));
+std::string EncodeEntries(const std::vector<KeyedVersion>& entries) {
+  google::protobuf::Arena arena;
+  v1::SyncRequest* const message = NewMessage<v1::SyncRequest>(&arena);
+  EventWriter writer(message);
+  for (const KeyedVersion& entry : entries) writer.Add(entry);
+  return message->SerializeAsString();
 }
 
-absl::StatusOr<SyncAnswer> FromProto(const v1::SyncResponse& message) {
+std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_bytes) {
+  v1::SyncRequest message;
+  ToProto(sync.clock, message.mutable_clock());
+  message.set_cluster(sync.cluster);
+  message.set_boot_id(sync.boot_id);
+  message.set_receiver_incarnation(sync.receiver_incarnation);
+  ToProto(sync.from, message.mutable_from());
+  ToProto(sync.to, message.mutable_to());
+  message.set_last(sync.last);
+  message.set_progress(sync.progress);
+  message.set_after(sync.after);
+  message.set_sequence(sync.sequence);
+  message.set_birth(sync.birth);
+  if (sync.full) {
+    message.mutable_full()->set_start(sync.full->start);
+    message.mutable_full()->set_end(sync.full->end);
+  }
+  ToProto(sync.gc_watermark, message.mutable_gc_watermark());
+  message.set_repair_buckets(sync.repair_buckets);
+  message.set_wants_buckets(sync.wants_buckets);
+  if (sync.trace) ToProto(*sync.trace, message.mutable_trace());
+  return WithChecksum(message, SyncDirection::kRequest, entry_bytes);
+}
+
+absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
+  v1::SyncResponse message;
+  if (absl::Status status = CheckAndParse(bytes, SyncDirection::kResponse, &message); !status.ok())
+    return status;
   if (HasTooMany({&message.version_vector(), &message.durable_version_vector(), &message.pending(),
                   &message.progress()})) {
     return TooManyOrigins();
   }
-  if (absl::Status status = CheckUndamaged(message); !status.ok()) return status;
   SyncAnswer answer;
   answer.clock = FromProto(message.clock());
   answer.refusal = RefusalFromProto(message.refusal());
@@ -314,156 +406,29 @@ absl::StatusOr<SyncAnswer> FromProto(const v1::SyncResponse& message) {
   return answer;
 }
 
-void ToProto(const SyncAnswer& answer, v1::SyncResponse* message) {
-  ToProto(answer.clock, message->mutable_clock());
-  message->set_refusal(static_cast<v1::SyncRefusal>(answer.refusal));
-  message->set_cluster(answer.cluster);
-  message->set_boot_id(answer.boot_id);
-  ToProto(answer.version_vector, message->mutable_version_vector());
-  ToProto(answer.durable_version_vector, message->mutable_durable_version_vector());
-  ToProto(answer.pending, message->mutable_pending());
-  ToProto(answer.progress, message->mutable_progress());
-  message->set_sequence(answer.sequence);
-  PutBigEndian64(answer.content_hash.high, message->mutable_content_hash());
-  PutBigEndian64(answer.content_hash.low, message->mutable_content_hash());
-  message->set_birth(answer.birth);
-  message->set_unix_ms(answer.unix_ms);
-  if (answer.trace) ToProto(*answer.trace, message->mutable_trace());
+std::string EncodeAnswer(const SyncAnswer& answer) {
+  v1::SyncResponse message;
+  ToProto(answer.clock, message.mutable_clock());
+  message.set_refusal(static_cast<v1::SyncRefusal>(answer.refusal));
+  message.set_cluster(answer.cluster);
+  message.set_boot_id(answer.boot_id);
+  ToProto(answer.version_vector, message.mutable_version_vector());
+  ToProto(answer.durable_version_vector, message.mutable_durable_version_vector());
+  ToProto(answer.pending, message.mutable_pending());
+  ToProto(answer.progress, message.mutable_progress());
+  message.set_sequence(answer.sequence);
+  PutBigEndian64(answer.content_hash.high, message.mutable_content_hash());
+  PutBigEndian64(answer.content_hash.low, message.mutable_content_hash());
+  message.set_birth(answer.birth);
+  message.set_unix_ms(answer.unix_ms);
+  if (answer.trace) ToProto(*answer.trace, message.mutable_trace());
   if (answer.buckets) {
     for (const Hash128& bucket : *answer.buckets) {
-      PutBigEndian64(bucket.high, message->mutable_buckets());
-      PutBigEndian64(bucket.low, message->mutable_buckets());
+      PutBigEndian64(bucket.high, message.mutable_buckets());
+      PutBigEndian64(bucket.low, message.mutable_buckets());
     }
   }
-  message->set_checksum(ChecksumOf(*message));
-}
-
-namespace {
-
-// Hashed first, so that the checksum of a request is never valid for a response.
-enum class Kind : uint64_t { kRequest = 1, kResponse = 2 };
-
-// Hashes the fields of a message. Collects small fields, so that the hash receives few large pieces.
-class Digest {
- public:
-  explicit Digest(Kind kind) {
-    XXH3_64bits_reset(&state_);
-    Number(static_cast<uint64_t>(kind));
-  }
-
-  void Number(uint64_t number) {
-    if (used_ + 8 > buffer_.size()) Feed();
-    for (int i = 0; i < 8; ++i) buffer_[used_ + i] = static_cast<char>(number >> (8 * i));
-    used_ += 8;
-  }
-
-  void Text(const std::string& text) {
-    Number(text.size());
-    if (text.empty()) return;
-    if (used_ + text.size() > buffer_.size()) Feed();
-    if (text.size() > buffer_.size()) {
-      XXH3_64bits_update(&state_, text.data(), text.size());
-      return;
-    }
-    std::memcpy(buffer_.data() + used_, text.data(), text.size());
-    used_ += text.size();
-  }
-
-  uint64_t Finish() {
-    Feed();
-    return XXH3_64bits_digest(&state_);
-  }
-
- private:
-  void Feed() {
-    XXH3_64bits_update(&state_, buffer_.data(), used_);
-    used_ = 0;
-  }
-
-  XXH3_state_t state_;
-  std::array<char, 4096> buffer_;
-  size_t used_ = 0;
-};
-
-void Add(const clock::v1::Timestamp& timestamp, Digest* digest) {
-  digest->Number(timestamp.counter());
-  digest->Text(timestamp.node_id());
-  digest->Number(timestamp.incarnation());
-}
-
-void Add(const clock::v1::Origin& origin, Digest* digest) {
-  digest->Text(origin.node_id());
-  digest->Number(origin.incarnation());
-}
-
-void Add(const VersionVectorField& version_vector, Digest* digest) {
-  digest->Number(version_vector.size());
-  for (const clock::v1::VersionVectorEntry& entry : version_vector) {
-    Add(entry.origin(), digest);
-    digest->Number(entry.counter());
-  }
-}
-
-void Add(const v1::Version& version, Digest* digest) {
-  digest->Number(version.counter());
-  digest->Number(version.origin());
-  digest->Text(version.key());
-  digest->Number(static_cast<uint64_t>(version.kind()));
-  digest->Text(version.value());
-  digest->Number(version.causal_context_size());
-  for (const uint64_t lag : version.causal_context()) digest->Number(lag);
-  digest->Text(version.request_id());
-  digest->Number(version.request_fingerprint());
-  digest->Number(version.replaced_value() ? 1 : 0);
-  digest->Number(version.expires_unix_ms());
-  if (version.replaces_expired()) digest->Number(1);
-  if (!version.amendments().empty()) digest->Text(version.amendments());
-}
-
-}  // namespace
-
-uint64_t ChecksumOf(const v1::SyncRequest& message) {
-  Digest digest(Kind::kRequest);
-  Add(message.clock(), &digest);
-  digest.Text(message.cluster());
-  digest.Number(message.boot_id());
-  digest.Number(message.receiver_incarnation());
-  Add(message.from(), &digest);
-  Add(message.to(), &digest);
-  digest.Number(message.entries_size());
-  for (const v1::Version& version : message.entries()) Add(version, &digest);
-  digest.Number(message.last() ? 1 : 0);
-  digest.Number(message.progress());
-  digest.Number(message.sequence());
-  digest.Number(message.origins_size());
-  for (const clock::v1::Origin& origin : message.origins()) Add(origin, &digest);
-  digest.Number(message.after());
-  digest.Number(message.birth());
-  digest.Number(message.has_full() ? 1 : 0);
-  digest.Text(message.full().start());
-  digest.Text(message.full().end());
-  Add(message.gc_watermark(), &digest);
-  digest.Number(message.repair_buckets());
-  digest.Number(message.wants_buckets() ? 1 : 0);
-  return digest.Finish();
-}
-
-uint64_t ChecksumOf(const v1::SyncResponse& message) {
-  Digest digest(Kind::kResponse);
-  Add(message.clock(), &digest);
-  digest.Number(static_cast<uint64_t>(message.refusal()));
-  Add(message.version_vector(), &digest);
-  Add(message.durable_version_vector(), &digest);
-  Add(message.pending(), &digest);
-  Add(message.progress(), &digest);
-  digest.Number(message.sequence());
-  digest.Text(message.content_hash());
-  digest.Number(message.boot_id());
-  digest.Text(message.cluster());
-  digest.Number(message.birth());
-  digest.Text(message.buckets());
-  digest.Number(message.unix_ms());
-  return digest.Finish();
+  return WithChecksum(message, SyncDirection::kResponse, "");
 }
 
 }  // namespace lamppost::kv

@@ -169,6 +169,8 @@ namespace {
 
 // The maximum time between two checks of a watch whose caller does not read.
 constexpr uint64_t kCheckIntervalMaxMs = 250;
+// After this time, such a watch leaves the memory of its search to the others.
+constexpr uint64_t kUnreadSearchMaxMs = 5000;
 
 }  // namespace
 
@@ -221,8 +223,9 @@ void WatchPump::AddNewWatches() {
     ++last_id_;
     Watch& watch = watches_[last_id_];
     watch.id = last_id_;
-    watch.feed = std::make_unique<ChangeFeed>(spec.scope, spec.from ? *spec.from : *view.written,
-                                              *view.committed, *view.gc_watermark, options_.feed);
+    watch.feed =
+        std::make_unique<ChangeFeed>(spec.scope, spec.from ? view.floors->Expand(*spec.from) : *view.written,
+                                     *view.committed, *view.gc_watermark, options_.feed);
     watch.spec = std::move(spec);
     watch.stream = std::move(stream);
     if (absl::Status status = watch.feed->CheckGcWatermark(*view.gc_watermark); !status.ok()) {
@@ -236,7 +239,6 @@ void WatchPump::Unfollow(Watch* watch, VersionVector reached) {
   // Without a GC watermark, the feed counts every collected tombstone beyond `reached` as missed.
   watch->feed = std::make_unique<ChangeFeed>(watch->spec.scope, std::move(reached), VersionVector(),
                                              VersionVector(), options_.feed);
-  watch->version_vector_number = 0;
 }
 
 void WatchPump::ResetSharedFeed(const View& view) {
@@ -277,7 +279,7 @@ WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
     if (watch->stream->IsReady()) {
       std::vector<KeyedVersion> versions;
       for (const KeyedVersion* version : of_watch.versions) versions.push_back(*version);
-      Send(watch, versions, now_ms);
+      Send(watch, versions, view, now_ms);
     } else {
       Unfollow(watch, std::move(of_watch.before));
     }
@@ -285,22 +287,23 @@ WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
   return Visit::kWorked;
 }
 
-void WatchPump::Send(Watch* watch, const std::vector<KeyedVersion>& versions, uint64_t now_ms) {
+void WatchPump::Send(Watch* watch, const std::vector<KeyedVersion>& versions, const View& view,
+                     uint64_t now_ms) {
   const VersionVector reached = watch->feed ? watch->feed->reached() : shared_feed_.ReachedBy(watch->id);
-  watch->stream->Send(WatchAnswer(versions, reached, watch->spec.content));
+  watch->stream->Send(WatchAnswer(versions, view.floors->Shorten(reached), watch->spec.content));
+  watch->message_sent_ms = now_ms;
   watch->message_due_ms = now_ms + watch->spec.progress_interval_ms;
 }
 
 // A watch that the shared feed admits waits for the next shared round.
 bool WatchPump::IsBehind(const Watch& watch, const View& view) const {
-  return watch.feed != nullptr && watch.version_vector_number != view.number &&
-         watch.feed->IsBehind(*view.written) && !shared_feed_.Admits(watch.feed->reached());
+  return watch.feed != nullptr && watch.feed->IsBehind(*view.written) &&
+         !shared_feed_.Admits(watch.feed->reached());
 }
 
 absl::Status WatchPump::BeginRound(Watch* watch, const View& view, uint64_t now_ms) {
   std::unique_ptr<StoreReader> snapshot = store_->Snapshot();
   watch->round_began_ms = now_ms;
-  watch->version_vector_number = view.number;
   // Loaded after the snapshot, so that the GC watermark covers every tombstone that the snapshot lacks.
   const View later = version_vector_->Now();
   return watch->feed->Begin(std::move(snapshot), *view.written, *later.gc_watermark);
@@ -311,20 +314,31 @@ WatchPump::Visit WatchPump::ServeUnready(Watch* watch, uint64_t now_ms) {
   if (watch->stream->IsFinished()) return Visit::kOver;
   if (watch->feed && watch->feed->IsInRound() &&
       now_ms >= watch->round_began_ms + options_.snapshot_age_max_ms) {
-    watch->feed->Abandon();
-    watch->version_vector_number = 0;
+    watch->feed->Suspend();
   }
+  if (watch->feed && now_ms >= watch->message_sent_ms + kUnreadSearchMaxMs) watch->feed->Abandon();
   if (!watch->stream->IsOver()) return Visit::kIdle;
   if (watch->cancel_due_ms == 0) watch->cancel_due_ms = now_ms + options_.end_grace_ms;
   if (now_ms >= watch->cancel_due_ms) watch->stream->Cancel();
   return Visit::kIdle;
 }
 
+// The watches share the memory for their searches. Each may take half of the rest, and always a little.
+absl::StatusOr<std::vector<KeyedVersion>> WatchPump::NextOf(ChangeFeed* feed) {
+  constexpr size_t kSearchBytesMin = size_t{64} << 10;
+  const size_t total_max = 2 * options_.feed.search_bytes_max;
+  const size_t of_others = search_bytes_ - feed->search_bytes();
+  feed->set_search_bytes_max(std::max(kSearchBytesMin, (total_max - std::min(total_max, of_others)) / 2));
+  absl::StatusOr<std::vector<KeyedVersion>> versions = feed->Next();
+  search_bytes_ = of_others + feed->search_bytes();
+  return versions;
+}
+
 WatchPump::Visit WatchPump::Serve(Watch* watch, const View& view, uint64_t now_ms) {
   if (is_draining_) watch->stream->End(ShuttingDown());
   if (!watch->stream->IsReady()) return ServeUnready(watch, now_ms);
   if (watch->feed == nullptr) {
-    if (now_ms >= watch->message_due_ms) Send(watch, {}, now_ms);
+    if (now_ms >= watch->message_due_ms) Send(watch, {}, view, now_ms);
     return Visit::kIdle;
   }
   ChangeFeed& feed = *watch->feed;
@@ -335,7 +349,7 @@ WatchPump::Visit WatchPump::Serve(Watch* watch, const View& view, uint64_t now_m
   Visit visit = Visit::kIdle;
   if (feed.IsInRound()) {
     visit = Visit::kWorked;
-    versions = feed.Next();
+    versions = NextOf(&feed);
     if (!feed.IsInRound()) watch->round_due_ms = now_ms + options_.round_gap_ms;
   }
   if (!versions.ok()) {
@@ -343,7 +357,7 @@ WatchPump::Visit WatchPump::Serve(Watch* watch, const View& view, uint64_t now_m
     return ServeUnready(watch, now_ms);
   }
   if (versions->empty() && now_ms < watch->message_due_ms) return visit;
-  Send(watch, *versions, now_ms);
+  Send(watch, *versions, view, now_ms);
   return Visit::kWorked;
 }
 
@@ -360,6 +374,8 @@ WatchPump::Visit WatchPump::ServeAll() {
   due_ms_ =
       shared_feed_.IsBehind(*view.written) ? shared_round_due_ms_ : std::numeric_limits<uint64_t>::max();
   if (shared_feed_.IsInRound()) due_ms_ = now_ms;
+  search_bytes_ = 0;
+  for (const auto& [id, watch] : watches_) search_bytes_ += watch.feed ? watch.feed->search_bytes() : 0;
   for (auto it = watches_.begin(); it != watches_.end();) {
     Watch& watch = it->second;
     const Visit visit = Serve(&watch, view, now_ms);

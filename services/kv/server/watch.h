@@ -161,10 +161,10 @@ class WatchPump {
     SharedFeed::FollowerId id = 0;
     WatchSpec spec;
     std::shared_ptr<WatchStream> stream;
-    std::unique_ptr<ChangeFeed> feed;    // Null while the watch follows the shared feed.
-    uint64_t version_vector_number = 0;  // View::number at the start of the latest round.
+    std::unique_ptr<ChangeFeed> feed;  // Null while the watch follows the shared feed.
     uint64_t round_began_ms = 0;
     uint64_t round_due_ms = 0;
+    uint64_t message_sent_ms = 0;
     uint64_t message_due_ms = 0;
     uint64_t cancel_due_ms = 0;  // When to cancel an ended call whose caller does not read.
   };
@@ -187,7 +187,8 @@ class WatchPump {
   Visit Serve(Watch* watch, const View& view, uint64_t now_ms);
   Visit ServeUnready(Watch* watch, uint64_t now_ms);
   absl::Status BeginRound(Watch* watch, const View& view, uint64_t now_ms);
-  void Send(Watch* watch, const std::vector<KeyedVersion>& versions, uint64_t now_ms);
+  absl::StatusOr<std::vector<KeyedVersion>> NextOf(ChangeFeed* feed);
+  void Send(Watch* watch, const std::vector<KeyedVersion>& versions, const View& view, uint64_t now_ms);
   // Whether the watch needs a new round of its own.
   bool IsBehind(const Watch& watch, const View& view) const;
   // Returns when to visit the watch next unless the pump is woken earlier.
@@ -204,6 +205,7 @@ class WatchPump {
   SharedFeed::FollowerId last_id_ = 0;
   SharedFeed shared_feed_;
   uint64_t shared_round_due_ms_ = 0;
+  size_t search_bytes_ = 0;  // The sum of ChangeFeed::search_bytes over the watches.
   uint64_t due_ms_ = 0;
   bool is_draining_ = false;
 

@@ -1,7 +1,20 @@
 #include "services/kv/server/watch.h"
 
+#include <grpcpp/grpcpp.h>
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/synchronization/notification.h"
+#include "absl/time/clock.h"
 #include "gtest/gtest.h"
+#include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/error.h"
+#include "services/kv/core/testing/parts_fixture.h"
+#include "services/kv/server/codec.h"
+#include "services/kv/server/testing/written_store.h"
 
 namespace lamppost::kv {
 namespace {
@@ -96,6 +109,87 @@ TEST(WatchResponse, ContainsValuesDeletionsAndExpiryTimes) {
   const v1::WatchResponse keys = WatchAnswer(versions, {}, WatchSpec::Content::kKeysOnly);
   EXPECT_FALSE(keys.events(0).has_value());
   EXPECT_FALSE(keys.events(0).deleted());
+}
+
+// Passes a single Watch call to a pump.
+class PumpService : public v1::KvService::WithRawCallbackMethod_Watch<v1::KvService::Service> {
+ public:
+  PumpService(LamportClock* clock, WatchPump* pump) : call_context_("A", clock, nullptr), pump_(pump) {}
+
+  grpc::ServerWriteReactor<grpc::ByteBuffer>* Watch(grpc::CallbackServerContext* context,
+                                                    const grpc::ByteBuffer* in) override {
+    const std::shared_ptr<WatchStream> stream = WatchStream::Make(
+        &call_context_, context, [this] { pump_->Wake(); }, [this] { done.Notify(); });
+    v1::WatchRequest request;
+    EXPECT_TRUE(ParseMessage(*in, &request).ok());
+    EXPECT_TRUE(stream->Authorize(security::Right::kRead).ok());
+    pump_->Add(ReadWatch(request).value(), stream);
+    return stream.get();
+  }
+
+  absl::Notification done;
+
+ private:
+  CallContext call_context_;
+  WatchPump* const pump_;
+};
+
+// A finished incarnation of B has written "old". A has written "before", the floor record at 3, and "after".
+class WatchFloorTest : public testing::PartsTest {
+ protected:
+  WatchFloorTest() {
+    store_.Write({1, testing::kB}, "old");
+    store_.Write({2, testing::kA}, "before");
+    store_.Write({4, testing::kA}, "after");
+    SessionFloors floors;
+    const Operation record = floors.NewRecord(testing::kA, {{testing::kB, 1}});
+    floors.OnRecord(record.key, {{3, testing::kA}, record.value, {}, {}});
+    published_.SetLists(floors, store_.state().dictionary.origins);
+    published_.SetWritten(store_.state().version_vector);
+    published_.Publish(store_.state().version_vector);
+  }
+
+  // Returns the keys that a watch from the session reports, up to "after". Sets reached_.
+  std::vector<std::string> KeysAfter(const VersionVector& session) {
+    WatchPump pump(store_.storage(), &published_);
+    PumpService service(node_.clock(), &pump);
+    const std::unique_ptr<grpc::Server> server =
+        grpc::ServerBuilder().RegisterService(&service).BuildAndStart();
+    const auto stub = v1::KvService::NewStub(server->InProcessChannel({}));
+    grpc::ClientContext context;
+    context.set_deadline(absl::ToChronoTime(absl::Now() + absl::Seconds(20)));
+    v1::WatchRequest request;
+    ToProto(session, request.mutable_session());
+    const auto reader = stub->Watch(&context, request);
+    std::vector<std::string> keys;
+    for (v1::WatchResponse response; reader->Read(&response);) {
+      for (const v1::WatchEvent& event : response.events()) keys.push_back(event.key());
+      reached_ = FromProto(response.session()).value();
+      if (!keys.empty() && keys.back() == "after") pump.Drain();
+    }
+    EXPECT_EQ(reader->Finish().error_code(), grpc::StatusCode::UNAVAILABLE);
+    service.done.WaitForNotification();
+    return keys;
+  }
+
+  testing::WrittenStore store_{/*log_bytes_max=*/1 << 20};
+  PublishedVersionVectors published_;
+  VersionVector reached_;
+};
+
+TEST_F(WatchFloorTest, SkipsTheWritesThatAShortSessionImplies) {
+  EXPECT_EQ(KeysAfter({{testing::kA, 3}}), std::vector<std::string>{"after"});
+  EXPECT_EQ(reached_, (VersionVector{{testing::kA, 4}})) << "the watch must return a short session, too";
+}
+
+TEST_F(WatchFloorTest, ReportsThoseWritesIfTheSessionIsOlderThanTheFloorRecord) {
+  EXPECT_EQ(KeysAfter({{testing::kA, 2}}), (std::vector<std::string>{"old", "after"}));
+}
+
+// Otherwise, every watch would fail once a tombstone of a finished incarnation has been collected.
+TEST_F(WatchFloorTest, AShortSessionCoversTheCollectedTombstonesOfItsFloor) {
+  published_.SetGcWatermark({{testing::kB, 1}});
+  EXPECT_EQ(KeysAfter({{testing::kA, 3}}), std::vector<std::string>{"after"});
 }
 
 }  // namespace

@@ -98,8 +98,8 @@ class Builder : public SnapshotSink {
     restoration_ = std::make_unique<Restoration>(identity_, header.state);
     return storage_->Commit(restoration_->TakeBatch(), Durability::kSync);
   }
-  absl::Status Add(const std::string& key, Version version) override {
-    if (absl::Status status = restoration_->Add(key, std::move(version)); !status.ok()) return status;
+  absl::Status Add(const std::string& key, const Version& version) override {
+    if (absl::Status status = restoration_->Add(key, version); !status.ok()) return status;
     if (restoration_->pending_bytes() < kBatchBytes) return absl::OkStatus();
     return storage_->Commit(restoration_->TakeBatch(), Durability::kInterval);
   }
@@ -250,9 +250,10 @@ Restoration::Restoration(Identity identity, State snapshot)
     : identity_(std::move(identity)),
       snapshot_(std::move(snapshot)),
       empty_reader_(std::make_unique<EmptyReader>()),
-      table_(empty_reader_.get(), &state_) {
+      table_(empty_reader_.get(), &state_, /*log_bytes_max=*/0) {
   state_.version_vector = snapshot_.version_vector;
   state_.gc_watermark = snapshot_.gc_watermark;
+  state_.dictionary = snapshot_.dictionary;
   // Does not continue from the snapshot's clock_limit, which was reserved far ahead. That is safe, because
   // the node starts a new incarnation.
   state_.clock_limit = std::max(
@@ -262,7 +263,7 @@ Restoration::Restoration(Identity identity, State snapshot)
   state_.birth = snapshot_.version_vector.NewestIncarnation(identity_.node_id);
 }
 
-absl::Status Restoration::Add(const std::string& key, Version version) {
+absl::Status Restoration::Add(const std::string& key, const Version& version) {
   if (key.empty() || key <= last_key_) return DamagedSnapshot("its keys are not in order");
   if (version.timestamp.counter > snapshot_.max_write) {
     return DamagedSnapshot(absl::StrCat("it contains a version at ", ToString(version.timestamp),
@@ -270,8 +271,8 @@ absl::Status Restoration::Add(const std::string& key, Version version) {
   }
   last_key_ = key;
   pending_bytes_ += key.size() + (version.value ? version.value->bytes.size() : 0) + sizeof(Version);
-  version.arrival = {Arrival::Way::kRestored, "", 0};
-  return table_.Apply(key, std::move(version)).status();
+  state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+  return table_.Apply(key, version, {Arrival::Way::kRestored, "", 0}).status();
 }
 
 WriteBatch Restoration::TakeBatch() {
@@ -314,14 +315,14 @@ absl::Status SnapshotCheck::Begin(const SnapshotHeader& header) {
   return absl::OkStatus();
 }
 
-absl::Status SnapshotCheck::Add(const std::string& key, Version version) {
+absl::Status SnapshotCheck::Add(const std::string& key, const Version& version) {
   if (absl::StartsWith(key, kMemberKeyPrefix) && version.value) {
     const std::string node_id = key.substr(kMemberKeyPrefix.size());
     const absl::StatusOr<MemberRecord> record = DecodeMemberRecord(version.value->bytes);
     if (record.ok() && record->state == MemberState::kMember) members_.insert(node_id);
     if (record.ok() && record->state == MemberState::kRemoved) members_.erase(node_id);
   }
-  if (absl::Status status = restoration_->Add(key, std::move(version)); !status.ok()) return status;
+  if (absl::Status status = restoration_->Add(key, version); !status.ok()) return status;
   if (restoration_->pending_bytes() >= kPendingBytesMax) restoration_->TakeBatch();
   return absl::OkStatus();
 }

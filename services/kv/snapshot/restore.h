@@ -66,7 +66,7 @@ class Restoration {
   Restoration(Identity identity, State snapshot);
 
   // DATA_LOSS (SNAPSHOT_DAMAGED) if the keys do not ascend or the version contradicts the state.
-  absl::Status Add(const std::string& key, Version version);
+  absl::Status Add(const std::string& key, const Version& version);
   // Approximate size of the keys and values since the last batch.
   size_t pending_bytes() const { return pending_bytes_; }
   // Returns a batch with everything that was added since the last batch.
@@ -110,7 +110,7 @@ class SnapshotCheck : private SnapshotSink {
 
  private:
   absl::Status Begin(const SnapshotHeader& header) override;
-  absl::Status Add(const std::string& key, Version version) override;
+  absl::Status Add(const std::string& key, const Version& version) override;
 
   SnapshotReader reader_;
   std::unique_ptr<SnapshotHeader> header_;

@@ -22,7 +22,7 @@ const Origin kB{"B", uint64_t{3} << 32 | 9};
 // A store with values of each kind, a deletion, an expiry and a request id.
 class Source {
  public:
-  Source() : table_(&storage_, &state_) {
+  Source() : table_(&storage_, &state_, /*log_bytes_max=*/0) {
     state_.version_vector = {{kA, 40}, {kB, 30}};
     state_.gc_watermark = {{kA, 12}};
     state_.clock_limit = 1 << 20;
@@ -50,8 +50,8 @@ class Source {
   }
 
  private:
-  void Put(const std::string& key, Version version) {
-    EXPECT_TRUE(table_.Apply(key, std::move(version)).ok());
+  void Put(const std::string& key, const Version& version) {
+    EXPECT_TRUE(table_.Apply(key, version, Arrival()).ok());
   }
 
   MemoryStorage storage_;
@@ -87,7 +87,7 @@ TEST(RestorationTest, RestoresAllVersionsAndIndexes) {
   EXPECT_EQ(testing::Audit(storage), "");
   EXPECT_EQ(testing::Dump(storage, testing::Tombstones::kIncluded),
             testing::Dump(source.storage(), testing::Tombstones::kIncluded));
-  for (const Space space : {Space::kIndex, Space::kTombstones, Space::kExpiries}) {
+  for (const Space space : {Space::kTombstones, Space::kExpiries}) {
     const auto restored = storage.Scan(space, "", "");
     const auto original = source.storage().Scan(space, "", "");
     for (; original->Valid(); original->Next(), restored->Next()) {

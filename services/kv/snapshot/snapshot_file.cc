@@ -133,24 +133,26 @@ absl::Status SnapshotReader::TakeHeader(absl::string_view payload) {
   if (!header.ok()) return header.status();
   part_ = Part::kRecords;
   hash_ = header->state.hash.Total();
+  dictionary_ = header->state.dictionary;
   return sink_->Begin(*header);
 }
 
 absl::Status SnapshotReader::TakeBlock(absl::string_view payload) {
   Decoder decoder(payload);
-  while (decoder.ok() && !decoder.rest().empty()) {
+  while (!decoder.rest().empty()) {
     const std::string key = decoder.String();
-    absl::StatusOr<Version> version = DecodeVersion(decoder.String());
-    if (!decoder.ok() || !version.ok()) break;
+    absl::StatusOr<Version> version = decoder_.Decode(decoder.StringView());
+    if (!decoder.ok() || !version.ok()) {
+      return DamagedSnapshot(absl::StrCat("a record cannot be read, in the block at byte ", offset_));
+    }
     if (key.empty() || key.size() > kKeyBytesMax || key <= last_key_) {
       return DamagedSnapshot(absl::StrCat("its keys are not in order, in the block at byte ", offset_));
     }
-    if (absl::Status status = sink_->Add(key, *std::move(version)); !status.ok()) return status;
+    if (absl::Status status = sink_->Add(key, *version); !status.ok()) return status;
     last_key_ = key;
     ++records_;
   }
-  if (decoder.Done()) return absl::OkStatus();
-  return DamagedSnapshot(absl::StrCat("a record cannot be read, in the block at byte ", offset_));
+  return absl::OkStatus();
 }
 
 absl::Status SnapshotReader::TakeFooter(absl::string_view payload) {
@@ -198,8 +200,10 @@ void SnapshotWriter::AppendBeginning() {
 absl::Status SnapshotWriter::AppendBlock() {
   std::string block;
   for (; cursor_->Valid() && block.size() < kSnapshotBlockBytes; cursor_->Next()) {
+    const absl::StatusOr<RecordView> record = ParseRecord(cursor_->value());
+    if (!record.ok()) return record.status();
     PutString(cursor_->key(), &block);
-    PutString(cursor_->value(), &block);
+    PutString(WithoutRequestAndArrival(*record), &block);
     ++records_;
   }
   if (absl::Status status = cursor_->status(); !status.ok()) return status;

@@ -12,6 +12,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/core/version.h"
 #include "services/storage/storage.h"
 
@@ -59,7 +60,7 @@ class SnapshotSink {
   virtual ~SnapshotSink() = default;
   virtual absl::Status Begin(const SnapshotHeader& header) = 0;
   // Called in ascending order of the keys.
-  virtual absl::Status Add(const std::string& key, Version version) = 0;
+  virtual absl::Status Add(const std::string& key, const Version& version) = 0;
 };
 
 // Reads and verifies a snapshot file piece by piece. Holds one block of records in memory. Pure. Not
@@ -97,7 +98,9 @@ class SnapshotReader {
   uint64_t checksum_ = 0;
   uint64_t records_ = 0;
   std::string last_key_;
-  Hash128 hash_;  // The content hash in the header.
+  Hash128 hash_;           // The content hash in the header.
+  Dictionary dictionary_;  // From the header.
+  RecordDecoder decoder_{&dictionary_};
 };
 
 // Encodes a snapshot of a store as a file, piece by piece. Holds one block of records in memory. Not
@@ -108,8 +111,8 @@ class SnapshotWriter {
   // replica.
   SnapshotWriter(SnapshotHeader header, std::unique_ptr<StoreReader> snapshot);
 
-  // Returns the next bytes of the file, at most bytes_max, or an empty string at the end. Errors are the
-  // store's.
+  // Returns the next bytes of the file, at most bytes_max, or an empty string at the end. DATA_LOSS if
+  // the store is damaged.
   absl::StatusOr<std::string> Next(size_t bytes_max);
 
  private:

@@ -182,13 +182,15 @@ absl::Status MemoryStorage::CheckWritable() {
   return next_failure_;
 }
 
-// Enforces the rule of WriteBatch for index keys, which RocksDbStorage relies on but cannot afford to check.
-// Assumes that a batch contains each index key at most once.
+// Enforces the rule of IsPutOnce, which RocksDbStorage relies on but cannot afford to check.
 absl::Status MemoryStorage::CheckIndexKeys(const WriteBatch& batch) const {
+  std::map<SpaceAndKey, bool> exists;
   for (const WriteBatch::Operation& operation : batch.operations()) {
-    if (operation.space != Space::kIndex) continue;
-    const bool exists = GetAt(sequence_, operation.space, operation.key).has_value();
-    if (exists != operation.value.has_value()) continue;
+    if (!IsPutOnce(operation.space)) continue;
+    const auto [it, is_new] = exists.try_emplace({static_cast<char>(operation.space), operation.key});
+    if (is_new) it->second = GetAt(sequence_, operation.space, operation.key).has_value();
+    const bool is_put = operation.value.has_value();
+    if (std::exchange(it->second, is_put) != is_put) continue;
     return MakeError(absl::StatusCode::kInternal, "INDEX_KEY_MISUSED",
                      "the batch puts an index key that exists, or removes one that does not");
   }

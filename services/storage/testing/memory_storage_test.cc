@@ -26,17 +26,30 @@ absl::Status Remove(MemoryStorage& storage, const std::string& key) {
 
 // RocksDbStorage relies on this rule but does not check it.
 TEST(MemoryStorageTest, RejectsPuttingAnIndexKeyTwiceOrRemovingAMissingKey) {
+  for (const Space space : {Space::kLog, Space::kTombstones, Space::kExpiries}) {
+    MemoryStorage storage;
+    WriteBatch put;
+    put.Put(space, "x", "");
+    WriteBatch removal;
+    removal.Put(Space::kData, "beside", "1");
+    removal.Remove(space, "x");
+    EXPECT_EQ(ErrorReason(storage.Commit(removal, Durability::kSync)), "INDEX_KEY_MISUSED");
+    EXPECT_EQ(*storage.Get(Space::kData, "beside"), std::nullopt) << "a rejected batch must change nothing";
+    EXPECT_TRUE(storage.Commit(put, Durability::kSync).ok());
+    EXPECT_EQ(ErrorReason(storage.Commit(put, Durability::kSync)), "INDEX_KEY_MISUSED");
+    EXPECT_TRUE(storage.Commit(removal, Durability::kSync).ok());
+  }
+}
+
+TEST(MemoryStorageTest, ChecksTheIndexKeysOfABatchInOrder) {
   MemoryStorage storage;
-  WriteBatch put;
-  put.Put(Space::kIndex, "x", "");
-  WriteBatch removal;
-  removal.Put(Space::kData, "beside", "1");
-  removal.Remove(Space::kIndex, "x");
-  EXPECT_EQ(ErrorReason(storage.Commit(removal, Durability::kSync)), "INDEX_KEY_MISUSED");
-  EXPECT_EQ(*storage.Get(Space::kData, "beside"), std::nullopt) << "a rejected batch must change nothing";
-  EXPECT_TRUE(storage.Commit(put, Durability::kSync).ok());
-  EXPECT_EQ(ErrorReason(storage.Commit(put, Durability::kSync)), "INDEX_KEY_MISUSED");
-  EXPECT_TRUE(storage.Commit(removal, Durability::kSync).ok());
+  WriteBatch batch;
+  batch.Put(Space::kLog, "x", "1");
+  batch.Remove(Space::kLog, "x");
+  EXPECT_TRUE(storage.Commit(batch, Durability::kSync).ok());
+  batch.Put(Space::kLog, "x", "2");
+  batch.Put(Space::kLog, "x", "3");
+  EXPECT_EQ(ErrorReason(storage.Commit(batch, Durability::kSync)), "INDEX_KEY_MISUSED");
 }
 
 TEST(MemoryStorageTest, AFailedCommitChangesNothingAndStopsWrites) {

@@ -8,6 +8,7 @@
 #include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
 
 namespace lamppost::sim {
 namespace {
@@ -15,10 +16,11 @@ namespace {
 // Returns the entries in the node's store, without unreadable ones.
 std::map<std::string, kv::Conflict> EntriesOf(const Node& node) {
   std::map<std::string, kv::Conflict> entries;
+  kv::VersionReader versions(&node.disk().undamaged());
   const auto cursor = node.disk().ScanUndamaged(kv::Space::kData);
   for (; cursor->Valid(); cursor->Next()) {
     if (!kv::IsConflictKey(cursor->key())) continue;
-    const absl::StatusOr<kv::Version> version = kv::DecodeVersion(cursor->value());
+    const absl::StatusOr<kv::Version> version = versions.Decode(cursor->value());
     if (!version.ok()) continue;
     absl::StatusOr<kv::Conflict> conflict = kv::ReadConflict(cursor->key(), *version);
     if (conflict.ok()) entries[std::string(cursor->key())] = *std::move(conflict);

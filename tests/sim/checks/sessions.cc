@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
+#include "services/kv/core/record_codec.h"
 
 namespace lamppost::sim {
 namespace {
@@ -55,8 +56,31 @@ void ReadsCoverTheirSession::CheckRead(NodeIndex node, const Request& request, c
   }
 }
 
-void ReadsCoverTheirSession::OnReply(NodeIndex node, const Request& request, const Reply& reply) {
-  if (!reply.status.ok()) return;
+// A commit may have reached the disk although its process has not survived it.
+void ReadsCoverTheirSession::OnStarted(NodeIndex node) {
+  const kv::StoreReader& disk = facts().node(node).disk().undamaged();
+  const kv::KeyRange keys = kv::KeysWithPrefix(kv::kFloorKeyPrefix);
+  kv::VersionReader versions(&disk);
+  for (const auto cursor = disk.Scan(kv::Space::kData, keys.start, keys.end); cursor->Valid();
+       cursor->Next()) {
+    const absl::StatusOr<kv::Version> version = versions.Decode(cursor->value());
+    if (version.ok()) floors_.OnRecord(cursor->key(), *version);
+  }
+}
+
+void ReadsCoverTheirSession::OnCommitted(NodeIndex node, const kv::Output&) {
+  for (const Facts::Stored& stored : facts().stored()) floors_.OnRecord(stored.key, stored.version);
+  if (floors_.size() == 0) return;
+  Compared();
+  const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
+  if (floors_.Expand(version_vector).IsCoveredBy(version_vector)) return;
+  Violated(absl::StrCat("node ", NodeId(node), " covers a floor record, but not the writes that it lists"));
+}
+
+void ReadsCoverTheirSession::OnReply(NodeIndex node, const Request& request, const Reply& shortened) {
+  if (!shortened.status.ok()) return;
+  Reply reply = shortened;
+  reply.session = floors_.Expand(shortened.session);
   Compared();
   if (request.IsWrite()) {
     if (reply.session.Covers(reply.written.version)) return;

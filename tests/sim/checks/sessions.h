@@ -4,6 +4,7 @@
 
 #include <string>
 
+#include "services/kv/core/session_floors.h"
 #include "tests/sim/check.h"
 
 namespace lamppost::sim {
@@ -15,11 +16,15 @@ class ReadsCoverTheirSession : public Check {
  public:
   ReadsCoverTheirSession(const Facts* facts, Findings* findings) : Check("I8", facts, findings) {}
   void OnReply(NodeIndex node, const Request& request, const Reply& reply) override;
+  void OnStarted(NodeIndex node) override;
+  void OnCommitted(NodeIndex node, const kv::Output& output) override;
 
  private:
   void CheckRead(NodeIndex node, const Request& request, const Reply& reply);
   // Whether the answer contains this write of the key, or a later one.
   bool Contains(NodeIndex node, const Reply& reply, const Write& write, const Write::Change& change) const;
+
+  kv::SessionFloors floors_;  // Of all nodes. The check takes a session with everything that it implies.
 };
 
 // A write is on stable storage on at least as many nodes as its client requested and as the answer reports.

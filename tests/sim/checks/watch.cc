@@ -15,7 +15,8 @@ namespace {
 kv::ChangeFeedOptions SmallChunks() {
   kv::ChangeFeedOptions options;
   options.events_max = 1;
-  options.visits_max = 3;
+  options.visits_max = 10;
+  options.search_bytes_max = 200;
   return options;
 }
 
@@ -25,6 +26,7 @@ void WatchIsComplete::Restart() {
   at_.reset();
   feed_ = std::make_unique<kv::ChangeFeed>(kv::WatchScope(), kv::VersionVector(), kv::VersionVector(),
                                            kv::VersionVector(), SmallChunks());
+  session_ = kv::VersionVector();
   view_.clear();
   with_value_.clear();
   reported_.clear();
@@ -34,7 +36,7 @@ void WatchIsComplete::Restart() {
 void WatchIsComplete::OnStopped(NodeIndex node, Loss, size_t lost) {
   if (lost > 0) return Restart();
   if (at_ != node) return;
-  feed_->Abandon();
+  feed_->Suspend();
   at_.reset();
 }
 
@@ -43,12 +45,12 @@ void WatchIsComplete::OnDiskExchanged(NodeIndex) {
 }
 
 bool WatchIsComplete::MayMoveTo(NodeIndex node) const {
-  return feed_->reached().IsCoveredBy(facts().node(node).replica().version_vector());
+  return session_.IsCoveredBy(facts().node(node).replica().version_vector());
 }
 
 void WatchIsComplete::MoveTo(NodeIndex node) {
   at_ = node;
-  const kv::VersionVector session = feed_->reached();
+  const kv::VersionVector session = facts().node(node).replica().floors().Expand(session_);
   const kv::State& state = facts().node(node).replica().state();
   feed_ = std::make_unique<kv::ChangeFeed>(kv::WatchScope(), session, state.version_vector,
                                            state.gc_watermark, SmallChunks());
@@ -84,6 +86,8 @@ bool WatchIsComplete::Follow(NodeIndex node) {
   const auto versions = feed_->Next();
   if (!versions.ok()) return false;
   for (const kv::KeyedVersion& version : *versions) CheckEvent(version);
+  session_ = replica.floors().Shorten(feed_->reached());
+  if (commits_ % 2 == 0) feed_->Suspend();
   return true;
 }
 

@@ -26,7 +26,7 @@ class WatchIsComplete : public Check {
   void OnDiskExchanged(NodeIndex node) override;
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnEnd() override;
-  void OnNotSettled(const std::string&) override { feed_->Abandon(); }
+  void OnNotSettled(const std::string&) override { feed_->Suspend(); }
 
  private:
   // Starts a new watch of all keys, without a session.
@@ -42,6 +42,7 @@ class WatchIsComplete : public Check {
   void CheckEvent(const kv::KeyedVersion& version);
 
   std::optional<NodeIndex> at_;  // The node that serves the watch.
+  kv::VersionVector session_;    // As in the latest message to the caller.
   std::unique_ptr<kv::ChangeFeed> feed_;
   std::map<std::string, Timestamp> view_;                 // The latest reported version of each key.
   std::set<std::string> with_value_;                      // Those of them that are not deleted.

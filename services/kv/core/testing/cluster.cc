@@ -57,6 +57,7 @@ absl::Status Cluster::Start(NodeIndex index) {
   options.relay_ms = tuning_.relay_ms;
   options.repair_after_ms = tuning_.repair_after_ms;
   options.window_bytes = tuning_.window_bytes;
+  options.full_sync_keys_min = tuning_.full_sync_keys_min;
   options.chunk_bytes = tuning_.chunk_bytes;
   options.live_gather_ms = tuning_.live_gather_ms;
   options.live_gather_bytes = tuning_.live_gather_bytes;
@@ -96,7 +97,7 @@ void Cluster::Stop(NodeIndex index) {
 std::unique_ptr<MemoryStorage> Cluster::CopyDisk(NodeIndex index) const {
   WriteBatch batch;
   for (const Space space :
-       {Space::kMeta, Space::kData, Space::kIndex, Space::kRequests, Space::kTombstones, Space::kExpiries}) {
+       {Space::kMeta, Space::kData, Space::kLog, Space::kRequests, Space::kTombstones, Space::kExpiries}) {
     const std::unique_ptr<Cursor> cursor = nodes_[index].disk->Scan(space, "", "");
     for (; cursor->Valid(); cursor->Next()) {
       batch.Put(space, std::string(cursor->key()), std::string(cursor->value()));

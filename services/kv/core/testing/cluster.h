@@ -45,6 +45,7 @@ struct Tuning {
   uint64_t relay_ms = 1000;
   uint64_t repair_after_ms = 2000;
   uint64_t window_bytes = 4u << 20;
+  uint64_t full_sync_keys_min = ReplicaOptions().full_sync_keys_min;
   uint64_t chunk_bytes = 128u << 10;
   uint64_t live_gather_ms = 0;
   uint64_t live_gather_bytes = 128u << 10;

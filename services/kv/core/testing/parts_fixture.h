@@ -34,6 +34,8 @@ class PartsTest : public ::testing::Test {
   // Ends the group, as Replica does. Returns its output.
   Output Commit() {
     data_.WriteTo(&group_.output.batch);
+    group_.output.batch.Put(Space::kMeta, std::string(kStateKey),
+                            EncodeStateOf(node_.state(), data_.state()));
     EXPECT_TRUE(storage_.Commit(group_.output.batch, Durability::kSync).ok());
     data_.Committed();
     data_.Flushed(data_.version_vector());

@@ -14,6 +14,7 @@
 #include "services/kv/core/conflict.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/membership.h"
+#include "services/kv/core/record_codec.h"
 #include "services/kv/core/testing/lose_version.h"
 #include "services/kv/core/testing/store_audit.h"
 
@@ -305,6 +306,7 @@ void Script::SetTuning(const Words& words) {
     if (option.key == "tombstone_retention_ms") tuning_.tombstone_retention_ms = number;
     if (option.key == "chunk_bytes") tuning_.chunk_bytes = number;
     if (option.key == "window_bytes") tuning_.window_bytes = number;
+    if (option.key == "full_sync_keys_min") tuning_.full_sync_keys_min = number;
     if (option.key == "wall_ms") tuning_.wall_ms = std::min(number, kUnixMsMax);
     if (option.key == "seed") tuning_.seed = number;
     if (option.key == "relay_ms") tuning_.relay_ms = number;
@@ -376,7 +378,8 @@ void Script::Tamper(NodeIndex node, const std::string& key, const std::string& t
   Version version = it->second;
   version.value = TextOf(text);
   WriteBatch batch;
-  batch.Put(Space::kData, key, EncodeVersion(version));
+  Dictionary dictionary = ReadState(cluster().disk(node)).value().dictionary;
+  batch.Put(Space::kData, key, RecordEncoder(&dictionary).Encode(version, Arrival()));
   cluster().Tamper(node, batch);
 }
 

@@ -8,19 +8,30 @@
 #include "services/common/check.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/record.h"
+#include "services/kv/core/record_codec.h"
+#include "services/kv/core/write_log.h"
 
 namespace lamppost::kv::testing {
 
 std::map<std::string, Version> Dump(const StoreReader& store, Tombstones tombstones) {
   std::map<std::string, Version> dump;
+  VersionReader versions(&store);
   const std::unique_ptr<Cursor> cursor = store.Scan(Space::kData, "", "");
   for (; cursor->Valid(); cursor->Next()) {
-    absl::StatusOr<Version> version = DecodeVersion(cursor->value());
+    absl::StatusOr<Version> version = versions.Decode(cursor->value());
     LAMPPOST_CHECK(version.ok(), "a stored version cannot be read");
     if (version->IsTombstone() && tombstones == Tombstones::kLeftOut) continue;
     dump.emplace(std::string(cursor->key()), *std::move(version));
   }
   return dump;
+}
+
+Dictionary DictionaryOf(const WriteBatch& batch) {
+  for (const WriteBatch::Operation& operation : batch.operations()) {
+    if (operation.space == Space::kMeta && operation.key == kStateKey)
+      return DecodeState(operation.value.value_or("")).value_or(State()).dictionary;
+  }
+  return {};
 }
 
 namespace {
@@ -35,6 +46,21 @@ std::string Compare(const StoreReader& store, Space space, std::set<std::string>
   return expected.empty() ? "" : absl::StrCat("the ", name, " lacks a version");
 }
 
+// Checks that the log names these versions. Returns the difference, or an empty string.
+std::string CompareLog(const StoreReader& store, const Dictionary& dictionary,
+                       std::set<std::pair<Timestamp, std::string>> expected) {
+  for (const auto cursor = store.Scan(Space::kLog, "", ""); cursor->Valid(); cursor->Next()) {
+    const absl::StatusOr<SegmentKey> segment = DecodeSegmentKey(cursor->key());
+    if (!segment.ok() || segment->origin >= dictionary.origins.size()) return "the log has an invalid key";
+    const absl::Status status = ReadSegment(cursor->value(), [&](uint64_t counter, absl::string_view key) {
+      if (counter > segment->last_counter) return;
+      expected.erase({{counter, dictionary.origins[segment->origin]}, std::string(key)});
+    });
+    if (!status.ok()) return "a segment of the log cannot be read";
+  }
+  return expected.empty() ? "" : "the log lacks a version";
+}
+
 }  // namespace
 
 std::string Audit(const StoreReader& store) {
@@ -44,7 +70,7 @@ std::string Audit(const StoreReader& store) {
   if (!state.ok()) return "the state record cannot be read";
 
   State counted;
-  std::set<std::string> index;
+  std::set<std::pair<Timestamp, std::string>> unlogged;
   std::set<std::string> tombstones;
   std::set<std::string> expiries;
   for (const auto& [key, version] : Dump(store, Tombstones::kIncluded)) {
@@ -54,10 +80,12 @@ std::string Audit(const StoreReader& store) {
     }
     counted.max_write = std::max(counted.max_write, version.timestamp.counter);
     if (const auto part = ContentHash::PartOf(key, version)) counted.hash.Add(key, *part);
-    index.insert(EncodeIndexKey(version.timestamp, key));
+    if (!state->log_start.Covers(version.timestamp)) unlogged.emplace(version.timestamp, key);
+    if (!state->version_vector.Covers(version.timestamp) && !state->merged.Covers(version.timestamp))
+      return "the state does not account for a partially synced version";
     if (version.IsTombstone()) tombstones.insert(EncodeTombstoneKey(version.timestamp.counter, key));
   }
-  std::string wrong = Compare(store, Space::kIndex, std::move(index), "index");
+  std::string wrong = CompareLog(store, state->dictionary, std::move(unlogged));
   if (wrong.empty()) wrong = Compare(store, Space::kTombstones, std::move(tombstones), "tombstone index");
   if (wrong.empty()) wrong = Compare(store, Space::kExpiries, std::move(expiries), "expiry index");
   if (!wrong.empty()) return wrong;

@@ -5,6 +5,7 @@
 #include <map>
 #include <string>
 
+#include "services/kv/core/record.h"
 #include "services/kv/core/version.h"
 #include "services/storage/storage.h"
 
@@ -19,6 +20,9 @@ std::map<std::string, Version> Dump(const StoreReader& store, Tombstones tombsto
 // Recomputes the indexes, the counts and the content hash from the versions and compares them with the stored
 // ones. Returns the first difference, or an empty string.
 std::string Audit(const StoreReader& store);
+
+// Returns the dictionary for the records in a batch of a replica, from the state in that batch.
+Dictionary DictionaryOf(const WriteBatch& batch);
 
 }  // namespace lamppost::kv::testing
 

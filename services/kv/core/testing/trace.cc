@@ -7,6 +7,8 @@
 #include "services/common/error.h"
 #include "services/kv/core/amendments.h"
 #include "services/kv/core/conflict.h"
+#include "services/kv/core/record_codec.h"
+#include "services/kv/core/session_floors.h"
 
 namespace lamppost::kv::testing {
 namespace {
@@ -85,6 +87,8 @@ std::string Describe(const std::string& key, const Version& version) {
     what = DescribeMember(key, version);
   } else if (IsLedgerKey(key)) {
     what = DescribeLedgerRecord(key, version);
+  } else if (const auto list = ReadFloorRecord(key, version)) {
+    what = absl::StrCat("floor ", Braced(*list));
   } else if (!version.IsTombstone()) {
     what = absl::StrCat(key, "=", version.value->bytes);
   }
@@ -148,6 +152,7 @@ std::vector<std::string> DescribeGroup(const Cluster& cluster, NodeIndex node, c
     lines.push_back(absl::StrCat(spec.address, " warns: ", text));
   if (!output.damage.ok())
     lines.push_back(absl::StrCat(spec.address, " is damaged: ", output.damage.message()));
+  RecordDecoder decoder(&cluster.replica(node).data_state().dictionary);
   std::map<std::string, std::string> changes;  // By key.
   for (const WriteBatch::Operation& operation : output.batch.operations()) {
     if (operation.space != Space::kData) continue;
@@ -156,7 +161,7 @@ std::vector<std::string> DescribeGroup(const Cluster& cluster, NodeIndex node, c
       change = absl::StrCat(spec.address, " drops ", operation.key);
       continue;
     }
-    const absl::StatusOr<Version> version = DecodeVersion(*operation.value);
+    const absl::StatusOr<Version> version = decoder.Decode(*operation.value);
     change =
         absl::StrCat(spec.address, " stores ", version.ok() ? Describe(operation.key, *version) : "garbage");
   }

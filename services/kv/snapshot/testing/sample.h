@@ -15,7 +15,7 @@ namespace lamppost::kv {
 
 class SampleStore {
  public:
-  SampleStore() : table_(&storage_, &state_) {
+  SampleStore() : table_(&storage_, &state_, /*log_bytes_max=*/0) {
     state_.clock_limit = 1 << 20;
     state_.incarnation = origin_.incarnation;
     state_.birth = origin_.incarnation;
@@ -27,7 +27,7 @@ class SampleStore {
     version.timestamp = {++counter_, origin_};
     if (text) version.value = Value{Value::Kind::kText, *std::move(text)};
     state_.version_vector.Raise(origin_, counter_);
-    table_.Apply(key, std::move(version)).status().IgnoreError();
+    table_.Apply(key, version, Arrival()).status().IgnoreError();
     WriteBatch batch;
     table_.WriteTo(&batch);
     batch.Put(Space::kMeta, std::string(kStateKey), EncodeState(state_));

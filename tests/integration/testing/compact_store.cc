@@ -1,0 +1,24 @@
+#include "tests/integration/testing/compact_store.h"
+
+#include <memory>
+
+#include "rocksdb/db.h"
+#include "rocksdb/options.h"
+#include "third_party/compat/rocksdb.h"
+
+namespace lamppost::testing {
+
+absl::Status CompactStore(const std::string& directory) {
+  rocksdb::Options options;
+  options.compression = rocksdb::kNoCompression;
+  options.level_compaction_dynamic_level_bytes = true;  // As in the node.
+  std::unique_ptr<rocksdb::DB> db;
+  rocksdb::Status status = OpenRocksDb(options, directory, &db);
+  rocksdb::CompactRangeOptions all;
+  all.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForce;
+  if (status.ok()) status = db->CompactRange(all, nullptr, nullptr);
+  if (status.ok()) status = db->Close();
+  return status.ok() ? absl::OkStatus() : absl::InternalError(status.ToString());
+}
+
+}  // namespace lamppost::testing
