@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <filesystem>
 #include <functional>
 #include <memory>
 
@@ -34,6 +35,16 @@ double BytesPerKey(uint64_t full, uint64_t empty, uint64_t keys) {
   return (static_cast<double>(full) - static_cast<double>(empty)) / static_cast<double>(keys);
 }
 
+// Replaces `to` by a copy of `from`, or only removes it if `from` is empty.
+absl::Status CopyDirectory(const std::string& from, const std::string& to) {
+  std::error_code error;
+  std::filesystem::remove_all(to, error);
+  if (!error && !from.empty())
+    std::filesystem::copy(from, to, std::filesystem::copy_options::recursive, error);
+  return error ? absl::InternalError(absl::StrCat("cannot replace ", to, ": ", error.message()))
+               : absl::OkStatus();
+}
+
 // The catch-up of one node of a new cluster.
 class CatchUp {
  public:
@@ -44,14 +55,22 @@ class CatchUp {
 
   absl::Status Measure() {
     absl::Status status = FillWhileStopped();
+    for (const int sender : {0, 1}) cluster_.process(sender).ResetPeakMemory();
+    if (status.ok()) status = CopyDirectory(Directory(), OldDirectory());
+    if (status.ok()) status = MeasureFromStart(&result_.keys_per_second);
+    if (status.ok()) status = CopyDirectory("", Directory());
+    if (status.ok()) status = MeasureFromStart(&result_.copy_keys_per_second);
+    if (status.ok()) status = CopyDirectory(OldDirectory(), Directory());
     if (status.ok()) status = MeasureLivePuts();
-    if (status.ok()) status = FinishWithoutPuts();
     return status;
   }
 
  private:
   absl::Status FillWhileStopped() {
     absl::Status status = MeasureSizes(&result_.resident_empty, &result_.disk_empty);
+    // With a key of its peers, the node is behind later, and not empty.
+    if (status.ok()) status = Fill(cluster_, {0}, 1, options_.value_bytes).status();
+    if (status.ok()) status = cluster_.WaitConverged(kSettleMs);
     if (status.ok()) status = cluster_.StopNode(kStopped);
     if (!status.ok()) return status;
     const absl::StatusOr<double> rate = Fill(cluster_, {0, 1}, options_.catch_up_keys, options_.value_bytes);
@@ -82,7 +101,7 @@ class CatchUp {
   // Alternates between Puts while the restarted node is suspended and Puts while it catches up.
   absl::Status MeasureLivePuts() {
     if (absl::Status status = cluster_.StartNode(kStopped); !status.ok()) return status;
-    const auto receives = [](const kv::v1::StatusResponse& status) { return status.keys() > 0; };
+    const auto receives = [](const kv::v1::StatusResponse& status) { return status.keys() > 1; };
     absl::Status status = cluster_.WaitFor(kStopped, "receiving keys", receives, kSettleMs);
     if (!status.ok()) return status;
     const pid_t node = cluster_.process(kStopped).pid();
@@ -125,16 +144,19 @@ class CatchUp {
         "the node had all keys before the live Puts were measured: increase --catch-up-keys");
   }
 
-  absl::Status FinishWithoutPuts() {
-    for (const int sender : {0, 1}) cluster_.process(sender).ResetPeakMemory();
-    const absl::StatusOr<kv::v1::StatusResponse> before = cluster_.Status(kStopped);
-    if (!before.ok()) return before.status();
+  std::string Directory() const { return cluster_.DataDirectory(kStopped); }
+  std::string OldDirectory() const { return Directory() + "-old"; }
+
+  // Starts the node, and stops it again when it has all keys.
+  absl::Status MeasureFromStart(double* keys_per_second) {
     const Clock::time_point start = Clock::now();
-    absl::Status status = WaitAllKeys(kStopped, kDeadlineMs);
-    result_.keys_per_second = static_cast<double>(result_.keys - before->keys()) / SecondsSince(start);
+    absl::Status status = cluster_.StartNode(kStopped);
+    if (status.ok()) status = WaitAllKeys(kStopped, kDeadlineMs);
+    *keys_per_second = static_cast<double>(result_.keys) / SecondsSince(start);
     if (status.ok()) status = cluster_.WaitConverged(kDeadlineMs);
+    if (!status.ok()) return status;
     ReadPeaks();
-    return status;
+    return cluster_.StopNode(kStopped);
   }
 
   void ReadPeaks() {

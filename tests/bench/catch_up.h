@@ -1,4 +1,4 @@
-// Measures how long a node needs to catch up after it has missed many writes.
+// Measures how long a node needs to get many keys: after it has missed them, and with an empty disk.
 #ifndef LAMPPOST_TESTS_BENCH_CATCH_UP_H_
 #define LAMPPOST_TESTS_BENCH_CATCH_UP_H_
 
@@ -26,7 +26,9 @@ struct CatchUpResult {
   // Puts to one of the other two nodes, while the third node is suspended and during its catch-up.
   Ratio live_puts;
   double live_keys_per_second = 0;  // That the node received during these Puts.
-  double keys_per_second = 0;       // Without other load, for the rest of the keys.
+  // Without other load, from the start of the node: with its old data, and with an empty disk.
+  double keys_per_second = 0;
+  double copy_keys_per_second = 0;
   // Of the first node, empty and with all keys. Measured before the catch-up.
   uint64_t resident_empty = 0;
   uint64_t resident_full = 0;

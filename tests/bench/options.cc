@@ -11,7 +11,8 @@ struct QuickLimits {
   int pairs = 2;
   int64_t round_ms = 1200;
   int64_t warm_up_ms = 500;
-  uint64_t catch_up_keys = 200'000;
+  uint64_t catch_up_keys = 400'000;
+  int64_t churn_ms = 8000;
 };
 
 const std::map<std::string, bool Parts::*>& PartNames() {
@@ -23,6 +24,7 @@ const std::map<std::string, bool Parts::*>& PartNames() {
                                                {"put-alone", &Parts::put_alone},
                                                {"increment", &Parts::increment},
                                                {"catch-up", &Parts::catch_up},
+                                               {"churn", &Parts::churn},
                                                {"etcd", &Parts::etcd},
                                                {"redis", &Parts::redis},
                                                {"bulk-write", &Parts::bulk_write}};
@@ -43,6 +45,7 @@ void UseQuick(const CLI::App& app, Options* options) {
   if (app.count("--round-ms") == 0) options->round_ms = quick.round_ms;
   if (app.count("--warm-up-ms") == 0) options->warm_up_ms = quick.warm_up_ms;
   if (app.count("--catch-up-keys") == 0) options->catch_up_keys = quick.catch_up_keys;
+  options->churn_ms = quick.churn_ms;
 }
 
 }  // namespace

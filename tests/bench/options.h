@@ -18,6 +18,7 @@ struct Parts {
   bool put_alone = true;
   bool increment = true;
   bool catch_up = true;
+  bool churn = true;
   bool etcd = true;
   bool redis = true;
   bool bulk_write = true;
@@ -38,6 +39,7 @@ struct Options {
   int64_t round_ms = 3000;
   int64_t warm_up_ms = 2000;
   uint64_t catch_up_keys = 1'000'000;
+  int64_t churn_ms = 40'000;
 };
 
 // The hidden subcommand that runs the echo server.

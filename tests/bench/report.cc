@@ -18,10 +18,23 @@ std::string RatioLines(const Report& report) {
     absl::StrAppendFormat(&text, "%-34s %-40s %6.2f  %.2f-%.2f\n", ratio.subject.name, ratio.base.name,
                           ratio.median, ratio.min, ratio.max);
   }
+  const auto add = [&text](const char* of, const char* to, double ratio) {
+    absl::StrAppendFormat(&text, "%-34s %-40s %6.2f\n", of, to, ratio);
+  };
   if (report.catch_up && report.catch_up->redis) {
-    absl::StrAppendFormat(&text, "%-34s %-40s %6.2f\n", "catch-up without live Puts",
-                          "Redis, full copy to a new replica",
-                          report.catch_up->keys_per_second / report.catch_up->redis->keys_per_second);
+    const CatchUpResult& c = *report.catch_up;
+    add("catch-up of missed keys", "Redis, full copy to a new replica",
+        c.keys_per_second / c.redis->keys_per_second);
+    add("copy to an empty node", "Redis, full copy to a new replica",
+        c.copy_keys_per_second / c.redis->keys_per_second);
+    add("memory per key", "Redis", c.resident_bytes_per_key / c.redis->resident_bytes_per_key);
+  }
+  if (report.churn) {
+    const auto& [without, with] = *report.churn;
+    add("processor time of an expiring key", "a key without an expiry",
+        with.cpu_us_per_key / without.cpu_us_per_key);
+    add("p99 of Puts beside expiring keys", "beside keys without an expiry",
+        with.put_p99_ms / without.put_p99_ms);
   }
   return text;
 }
@@ -52,6 +65,8 @@ std::string CatchUpLines(const CatchUpResult& c) {
                         c.live_keys_per_second);
   absl::StrAppendFormat(&text, "  without live Puts                          %.0f keys/s\n",
                         c.keys_per_second);
+  absl::StrAppendFormat(&text, "  the same keys to an empty node             %.0f keys/s\n",
+                        c.copy_keys_per_second);
   if (c.redis) {
     absl::StrAppendFormat(&text, "  Redis, full copy to a new replica          %.1f s = %.0f keys/s\n",
                           c.redis->seconds, c.redis->keys_per_second);
@@ -76,6 +91,17 @@ std::string CatchUpLines(const CatchUpResult& c) {
   return text;
 }
 
+std::string ChurnLine(const char* name, const ChurnCost& cost) {
+  return absl::StrFormat("  %-20s %.0f keys/s, %.1f us per key, p99 of other Puts %.1f ms\n", name,
+                         cost.keys_per_second, cost.cpu_us_per_key, cost.put_p99_ms);
+}
+
+ordered_json Json(const ChurnCost& cost) {
+  return {{"keys_per_second", cost.keys_per_second},
+          {"cpu_us_per_key", cost.cpu_us_per_key},
+          {"put_p99_ms", cost.put_p99_ms}};
+}
+
 ordered_json Json(const Throughput& side) {
   return {
       {"name", side.name},     {"calls_per_second", side.per_second}, {"p50_us", side.p50_us},
@@ -96,6 +122,7 @@ ordered_json Json(const CatchUpResult& c) {
                        {"fill_keys_per_second", c.fill_keys_per_second},
                        {"live_keys_per_second", c.live_keys_per_second},
                        {"keys_per_second", c.keys_per_second},
+                       {"empty_node_keys_per_second", c.copy_keys_per_second},
                        {"resident_bytes_empty", c.resident_empty},
                        {"resident_bytes_full", c.resident_full},
                        {"resident_bytes_per_key", c.resident_bytes_per_key},
@@ -107,7 +134,8 @@ ordered_json Json(const CatchUpResult& c) {
   if (c.redis) {
     json["redis"] = {{"copy_seconds", c.redis->seconds},
                      {"copy_keys_per_second", c.redis->keys_per_second},
-                     {"copy_ratio", c.keys_per_second / c.redis->keys_per_second},
+                     {"catch_up_ratio", c.keys_per_second / c.redis->keys_per_second},
+                     {"copy_ratio", c.copy_keys_per_second / c.redis->keys_per_second},
                      {"resident_bytes_per_key", c.redis->resident_bytes_per_key}};
   }
   return json;
@@ -128,6 +156,11 @@ std::string ToTable(const Report& report) {
     absl::StrAppendFormat(&text, "\nIDLE NODE: %.2f %% of a processor\n", *report.idle_cpu_percent);
   }
   if (report.catch_up) absl::StrAppend(&text, "\n", CatchUpLines(*report.catch_up));
+  if (report.churn) {
+    absl::StrAppend(&text, "\nNEW KEYS at one node\n",
+                    ChurnLine("without an expiry", report.churn->without_expiry),
+                    ChurnLine("expiring after 1 s", report.churn->with_expiry));
+  }
   for (const std::string& note : report.notes) absl::StrAppend(&text, "\n", note, "\n");
   absl::StrAppendFormat(&text, "\n%.0f s in total\n", report.seconds);
   return text;
@@ -148,6 +181,10 @@ std::string ToJson(const Report& report) {
   for (const Ratio& ratio : report.ratios) json["ratios"].push_back(Json(ratio));
   if (report.idle_cpu_percent) json["idle_cpu_percent"] = *report.idle_cpu_percent;
   if (report.catch_up) json["catch_up"] = Json(*report.catch_up);
+  if (report.churn) {
+    json["churn"] = {{"without_expiry", Json(report.churn->without_expiry)},
+                     {"with_expiry", Json(report.churn->with_expiry)}};
+  }
   json["notes"] = report.notes;
   json["seconds"] = report.seconds;
   return json.dump(2) + "\n";

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "tests/bench/catch_up.h"
+#include "tests/bench/churn.h"
 #include "tests/bench/options.h"
 #include "tests/bench/pairs.h"
 
@@ -21,6 +22,7 @@ struct Report {
   // The mean processor time of three idle nodes, as a percentage of one processor.
   std::optional<double> idle_cpu_percent;
   std::optional<CatchUpResult> catch_up;
+  std::optional<ChurnResult> churn;
   std::vector<std::string> notes;  // The skipped parts, with the reason.
   double seconds = 0;              // Of the whole run.
 };

@@ -20,6 +20,7 @@
 #include "clients/cpp/client.h"
 #include "services/common/address.h"
 #include "tests/bench/catch_up.h"
+#include "tests/bench/churn.h"
 #include "tests/bench/cluster.h"
 #include "tests/bench/etcd.h"
 #include "tests/bench/files.h"
@@ -123,7 +124,8 @@ class Runner {
     if (status.ok()) status = MeasureSingleNode();
     if (!status.ok()) return status;
     if (status = echo_->Stop(kEchoStopLimit).status(); !status.ok()) return status;
-    return CatchUp();
+    if (status = CatchUp(); !status.ok()) return status;
+    return ChurnOfKeys();
   }
 
  private:
@@ -338,6 +340,14 @@ class Runner {
     report_->ratios.push_back(result->live_puts);
     report_->catch_up = *std::move(result);
     return absl::OkStatus();
+  }
+
+  absl::Status ChurnOfKeys() {
+    if (!options_.parts.churn) return absl::OkStatus();
+    PrintProgress("new keys, without and with an expiry");
+    const absl::StatusOr<ChurnResult> result = MeasureChurn(options_, Path("churn"));
+    if (result.ok()) report_->churn = *result;
+    return result.status();
   }
 
   std::function<double()> EchoCpu() {
