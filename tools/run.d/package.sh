@@ -20,7 +20,7 @@ need_packages package
 command -v python3 >/dev/null || die "cannot bundle the libraries without python3: install it"
 say "building the programs"
 labels=(//clients/cli:lamppost //services/kv/server:lamppost-kv //services/rpc/server:lamppost-rpc)
-run_bazel build --config=opt "${labels[@]}"
+run_bazel build --config=release "${labels[@]}"
 bin=$(bazel_bin)
 
 say "packing"
