@@ -181,7 +181,10 @@ TEST_F(Snapshot, VerifyDescribesAndRestoreRecoversTheContents) {
   EXPECT_EQ(facts.at("bytes").get<uint64_t>(), fs::file_size(file_));
   EXPECT_THAT(RunLamppost({"snapshot", "verify", file_}).out, HasSubstr(status->content_hash()));
 
-  // Restores the whole cluster by restoring the snapshot at each node.
+  // Restores the whole cluster by restoring the snapshot at each node. The content hash then changes within
+  // moments, because it includes the record that the nodes write about their finished incarnations.
+  const auto last = cluster_.client("A")->Get("key002999");
+  ASSERT_OK(last.status());
   for (const std::string& id : cluster_.ids()) {
     ASSERT_OK(cluster_.client(id)->Put("key000001", "after the snapshot").status());
     ASSERT_EQ(cluster_.node(id)->Stop().value(), 0);
@@ -195,8 +198,11 @@ TEST_F(Snapshot, VerifyDescribesAndRestoreRecoversTheContents) {
     EXPECT_EQ(cluster_.client(id)->Text("key000001"), "value") << id;
     EXPECT_FALSE(cluster_.client(id)->Text("key000007")) << id;
     EXPECT_EQ(cluster_.client(id)->Status()->keys(), 2999u) << id;
-    EXPECT_EQ(cluster_.client(id)->Status()->content_hash(), status->content_hash()) << id;
+    const auto restored = cluster_.client(id)->Get("key002999");
+    ASSERT_OK(restored.status());
+    EXPECT_EQ(restored->version().SerializeAsString(), last->version().SerializeAsString()) << id;
   }
+  ASSERT_OK(cluster_.WaitConverged());
 }
 
 TEST_F(Snapshot, RestoringAnOldBackupRevivesNoDeletedKeys) {
