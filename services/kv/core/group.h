@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "services/kv/core/key_events.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/proposal.h"
 #include "services/kv/core/tracer.h"
@@ -36,6 +37,7 @@ struct Output {
   std::vector<std::string> notes;     // For the log.
   std::vector<std::string> warnings;  // For the log, with higher severity.
   Tracer::Points trace;               // While the replica is traced.
+  std::vector<KeyEvent> key_events;   // See Replica::ReportKeyEvents.
   // Not OK: the store returns readable data that differs from what was written (DATA_LOSS, CONTENT_DAMAGED).
   // The replica continues, but its contents should be restored from peers (salvage.h).
   absl::Status damage;

@@ -39,6 +39,8 @@ absl::Status CheckRequestId(absl::string_view id) {
                                                           " printable ASCII characters without spaces"));
 }
 
+}  // namespace
+
 absl::Status CheckValue(const Value& value, size_t bytes_max) {
   if (value.bytes.size() > bytes_max) {
     return Invalid(reasons::kValueTooLarge, absl::StrCat("the value has ", value.bytes.size(),
@@ -49,8 +51,6 @@ absl::Status CheckValue(const Value& value, size_t bytes_max) {
   }
   return absl::OkStatus();
 }
-
-}  // namespace
 
 absl::Status CheckKey(absl::string_view key) {
   if (key.empty()) return Invalid(reasons::kKeyEmpty, "the key is empty");

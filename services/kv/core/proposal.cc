@@ -11,8 +11,8 @@
 namespace lamppost::kv {
 
 bool Proposal::ReadsKeys() const {
-  return std::any_of(operations.begin(), operations.end(),
-                     [](const Operation& operation) { return operation.ReadsKey(); });
+  return transact || std::any_of(operations.begin(), operations.end(),
+                                 [](const Operation& operation) { return operation.ReadsKey(); });
 }
 
 absl::Status CheckReady(Readiness readiness) {

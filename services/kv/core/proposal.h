@@ -5,6 +5,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
@@ -17,6 +18,8 @@
 #include "services/kv/core/version_vector.h"
 
 namespace lamppost::kv {
+
+class Transaction;
 
 // Assigned by the driver, to match a reply with its proposal.
 using ProposalId = uint64_t;
@@ -40,7 +43,7 @@ struct Operation {
   std::optional<int64_t> delta = {};
   std::string amendments = {};  // See Version. Only the replica sets it.
   // Changes only the expiry, and `value` is unset; without a ttl, the key no longer expires. Has no effect on
-  // a key without a value. An expiry that has passed deletes the key.
+  // a key without a value. An expiry that has passed deletes the key. With `delta`, both apply.
   bool is_expire = false;
   bool if_no_expiry = false;   // With `delta` or `is_expire`: an existing expiry stays.
   bool returns_value = false;  // With `is_expire`: see WriteResult::value.
@@ -58,6 +61,9 @@ struct Proposal {
   VersionVector session;                    // The client's session. The write is ordered after it.
   // If set, `operations` is ignored. The replica derives the operations from the conflict ledger.
   std::optional<ResolutionRequest> resolution_request = {};
+  // If set, `operations` and `request_id` are empty. The replica calls it at most once, when it is this
+  // proposal's turn, and writes the result of Transaction::TakeOperations. No other write comes in between.
+  std::function<absl::StatusOr<std::vector<Operation>>(Transaction*)> transact = {};
 
   bool ReadsKeys() const;
 };

@@ -10,6 +10,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/record_codec.h"
+#include "services/kv/core/transaction.h"
 
 namespace lamppost::kv {
 namespace {
@@ -247,6 +248,13 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal proposal) {
   }
   if (proposal.ReadsKeys() || proposal.resolution_request) {
     if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
+  }
+  if (proposal.transact) {
+    Transaction transaction(store_, data_.table(), group_.unix_ms);
+    absl::StatusOr<std::vector<Operation>> operations = proposal.transact(&transaction);
+    if (!operations.ok()) return operations.status();
+    if (operations->empty()) return WriteResult();
+    proposal.operations = *std::move(operations);
   }
   if (const auto refusal = WriteRefusal()) return *refusal;
   if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
@@ -565,6 +573,7 @@ Output Replica::TakeOutput() {
                             EncodeStateOf(node_.state(), data_.state()));
     group_.changes_state = false;
   }
+  group_.output.key_events = data_.table()->TakeKeyEvents();
   if (node_.tracer()->IsOn()) group_.output.trace = node_.tracer()->Take();
   return std::exchange(group_.output, Output());
 }

@@ -100,6 +100,8 @@ class Replica {
   // several could otherwise share one.
   void StartTrace() { node_.tracer()->Start(); }
   void StopTrace() { node_.tracer()->Stop(); }
+  // Switches Output::key_events on or off.
+  void ReportKeyEvents(bool is_on) { data_.table()->ReportKeyEvents(is_on); }
   // Lets the simulator see the versions that a group writes or receives, even if it replaces them again.
   void ObserveMerges(Table::MergeObserver observer) { data_.table()->ObserveMerges(std::move(observer)); }
 

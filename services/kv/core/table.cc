@@ -191,8 +191,10 @@ absl::StatusOr<bool> Table::Repair(const std::string& key, const Version& versio
 
 absl::Status Table::Drop(const std::string& key) {
   const absl::StatusOr<Slot*> slot = SlotOf(key);
-  if (slot.ok() && (*slot)->now) Clear(*slot);
-  return slot.status();
+  if (!slot.ok() || !(*slot)->now) return slot.status();
+  if (reports_key_events_) AppendKeyEvents(key, (*slot)->now, nullptr, /*now_unix_ms=*/0, &key_events_);
+  Clear(*slot);
+  return absl::OkStatus();
 }
 
 uint64_t* Table::CountOf(const Slot& slot) {
@@ -217,6 +219,7 @@ void Table::Clear(Slot* slot) {
 
 void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) {
   LAMPPOST_CHECK(&version != slot->decoded.get(), "a version does not replace itself");
+  if (reports_key_events_) AppendKeyEvents(slot->key, slot->now, &version, arrival.unix_ms, &key_events_);
   Clear(slot);
   slot->record = encoder_.Encode(version, arrival);
   slot->context = version.causal_context;

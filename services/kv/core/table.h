@@ -28,6 +28,7 @@
 #include "absl/types/span.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/expiry_search.h"
+#include "services/kv/core/key_events.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/record_codec.h"
 #include "services/kv/core/version.h"
@@ -112,6 +113,10 @@ class Table {
   // Returns the system keys that have changed since the last call.
   std::vector<std::string> TakeChangedSystemKeys() { return std::exchange(changed_system_keys_, {}); }
 
+  // While it is on, the table collects the events of all changes. TakeKeyEvents returns the new ones.
+  void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
+  std::vector<KeyEvent> TakeKeyEvents() { return std::exchange(key_events_, {}); }
+
  private:
   // A key that this group has read or written.
   struct Slot {
@@ -162,6 +167,8 @@ class Table {
   size_t stored_dictionary_size_ = 0;
   uint64_t system_tombstones_ = 0;
   std::vector<std::string> changed_system_keys_;
+  bool reports_key_events_ = false;
+  std::vector<KeyEvent> key_events_;
 };
 
 }  // namespace lamppost::kv
