@@ -201,7 +201,7 @@ const AccessList::User* AccessList::FindByToken(absl::string_view token) const {
 
 absl::StatusOr<Caller> Policy::Identify(const Credentials& credentials, absl::Time now) const {
   if (credentials.token) return ByToken(*credentials.token);
-  if (credentials.certificates.empty()) {
+  if (credentials.certificates.empty() || !authorities_) {
     return MakeError(absl::StatusCode::kUnauthenticated, reasons::kCredentialsMissing,
                      "the call needs a certificate or a token");
   }
@@ -227,7 +227,7 @@ absl::StatusOr<Identity> Policy::ByCertificate(const std::string& certificates, 
     const auto it = verified_.find(certificates);
     if (it != verified_.end() && now < it->second.not_after) return it->second.identity;
   }
-  absl::StatusOr<Authorities::Verified> verified = authorities_.Verify(certificates, now);
+  absl::StatusOr<Authorities::Verified> verified = authorities_->Verify(certificates, now);
   if (!verified.ok()) return verified.status();
   absl::MutexLock lock(&mutex_);
   if (verified_.size() >= kVerifiedMax) verified_.clear();

@@ -119,7 +119,8 @@ struct Caller {
 class Policy {
  public:
   // Without a list of users, every valid user certificate gives full access, and there are no tokens.
-  Policy(Authorities authorities, std::optional<AccessList> access)
+  // Without authorities, there are only tokens.
+  Policy(std::optional<Authorities> authorities, std::optional<AccessList> access)
       : authorities_(std::move(authorities)), access_(std::move(access)) {}
 
   // UNAUTHENTICATED: CREDENTIALS_MISSING, TOKEN_UNKNOWN or an error of Authorities::Verify. PERMISSION_DENIED
@@ -133,7 +134,7 @@ class Policy {
 
   static constexpr size_t kVerifiedMax = 1024;
 
-  const Authorities authorities_;
+  const std::optional<Authorities> authorities_;
   const std::optional<AccessList> access_;
   mutable absl::Mutex mutex_;
   // Caches valid certificates, so that not every call has to verify them.

@@ -150,6 +150,12 @@ absl::StatusOr<Caller> Gate::Identify(const Context& context) {
   return policy()->Identify(credentials, absl::Now());
 }
 
+absl::StatusOr<Caller> Gate::Identify(const Credentials& credentials, absl::string_view peer) {
+  absl::StatusOr<Caller> caller = policy()->Identify(credentials, absl::Now());
+  if (!caller.ok()) log_.Add(peer, caller.status(), absl::Now());
+  return caller;
+}
+
 absl::Status Gate::Refuse(const Context& context, const absl::Status& refusal) {
   log_.Add(PeerOf(context), refusal, absl::Now());
   return refusal;

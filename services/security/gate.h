@@ -61,6 +61,8 @@ class Gate {
 
   absl::Status Authorize(const Context& context, Right right);
   absl::Status AuthorizeFunction(const Context& context, absl::string_view method);
+  // Identifies the client of another protocol. peer: its address as gRPC writes it.
+  absl::StatusOr<Caller> Identify(const Credentials& credentials, absl::string_view peer);
   // Whether an HTTP client has valid credentials. If not, Authorize rejects its call for every right.
   // `authorization`: the header of that name; empty if it is missing. Does not log.
   bool Recognizes(absl::string_view authorization, const std::string& certificates) const;

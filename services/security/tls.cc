@@ -345,6 +345,33 @@ void ServerTls::WarnOfExpiry() {
       {{"file", files_.certificate}, {"not_after", absl::FormatTime(not_after(), absl::UTCTimeZone())}});
 }
 
+absl::StatusOr<std::unique_ptr<TokenGate>> TokenGate::Open(const std::string& access_file) {
+  std::vector<FileWatch::FileState> known = FileWatch::ReadStates({access_file});
+  absl::StatusOr<std::optional<AccessList>> access = ReadAccess(access_file);
+  if (!access.ok()) return access.status();
+  return std::unique_ptr<TokenGate>(new TokenGate(access_file, std::move(known), *std::move(access)));
+}
+
+TokenGate::TokenGate(std::string path, std::vector<FileWatch::FileState> known,
+                     std::optional<AccessList> access)
+    : path_(std::move(path)), gate_(std::make_shared<Policy>(std::nullopt, std::move(access))) {
+  watch_.emplace(std::vector<std::string>{path_}, std::move(known),
+                 FileWatch::Hooks{[this] { return Reload(); }, [] {}});
+}
+
+bool TokenGate::Reload() {
+  absl::StatusOr<std::optional<AccessList>> access = ReadAccess(path_);
+  const bool is_logged = access.status() == std::exchange(load_error_, access.status());
+  if (access.ok()) {
+    gate_.Replace(std::make_shared<Policy>(std::nullopt, *std::move(access)));
+    Log(LogLevel::kInfo, "reloaded users");
+  } else if (!is_logged) {
+    Log(LogLevel::kError, "cannot load changed users; the previous ones stay in use",
+        {{"reason", ErrorReason(load_error_)}, {"error", std::string(load_error_.message())}});
+  }
+  return load_error_.ok();
+}
+
 absl::StatusOr<Identity> PeerIdentity(const grpc::AuthContext& context) {
   const absl::StatusOr<std::vector<CertificatePtr>> certificates = ParseCertificates(CertificatesOf(context));
   if (!certificates.ok()) {

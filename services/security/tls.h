@@ -153,6 +153,24 @@ class ServerTls {
   std::optional<FileWatch> watch_;            // Last, so that it is destroyed first.
 };
 
+// The gate of a port without TLS, which accepts only tokens. Follows changes of the access file. Thread-safe.
+class TokenGate {
+ public:
+  // Errors as for ReadServerFiles.
+  static absl::StatusOr<std::unique_ptr<TokenGate>> Open(const std::string& access_file);
+
+  Gate* gate() { return &gate_; }
+
+ private:
+  TokenGate(std::string path, std::vector<FileWatch::FileState> known, std::optional<AccessList> access);
+  bool Reload();  // False if the file is unusable.
+
+  const std::string path_;
+  Gate gate_;
+  absl::Status load_error_;         // The last one, which has been logged. Watch thread only.
+  std::optional<FileWatch> watch_;  // Last, so that it is destroyed first.
+};
+
 // Returns the identity of the other end of a call or connection, whose chain gRPC has verified.
 // UNAUTHENTICATED (CERTIFICATE_WITHOUT_IDENTITY) if it has none.
 absl::StatusOr<Identity> PeerIdentity(const grpc::AuthContext& context);

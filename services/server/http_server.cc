@@ -1,7 +1,5 @@
 #include "services/server/http_server.h"
 
-#include <netinet/tcp.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -10,7 +8,6 @@
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/post.hpp>
-#include <boost/asio/ssl/stream.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/strand.hpp>
 #include <boost/asio/write.hpp>
@@ -36,7 +33,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/synchronization/notification.h"
 #include "absl/time/time.h"
-#include "services/security/certificate.h"
+#include "services/server/byte_stream.h"
 
 namespace lamppost {
 
@@ -51,43 +48,6 @@ constexpr size_t kWriteBytes = 64 << 10;  // HttpLimits::write_ms applies to eac
 constexpr int64_t kLingerMs = 2000;
 constexpr size_t kLargeBodyBytes = 4 << 10;
 constexpr int64_t kAcceptRetryMs = 200;  // While the process has no free descriptor.
-
-// A connection with or without TLS. Meets Beast's requirements for an AsyncReadStream.
-class ByteStream {
- public:
-  using executor_type = asio::ip::tcp::socket::executor_type;
-
-  // context: null for plain text.
-  ByteStream(asio::ip::tcp::socket socket, SSL_CTX* context) : socket_(std::move(socket)) {
-    if (context == nullptr) return;
-    SSL_CTX_up_ref(context);  // Asio's object frees the reference.
-    tls_.emplace(socket_, context_.emplace(context));
-  }
-
-  executor_type get_executor() { return socket_.get_executor(); }
-  asio::ip::tcp::socket& socket() { return socket_; }
-  bool is_encrypted() const { return tls_.has_value(); }
-  std::string Certificates() { return tls_ ? security::CertificatesOf(tls_->native_handle()) : ""; }
-
-  void Handshake(std::function<void(error_code)> done) {
-    if (!tls_) return done({});
-    tls_->async_handshake(asio::ssl::stream_base::server, std::move(done));
-  }
-  template <typename Buffers, typename Done>
-  void async_read_some(const Buffers& into, Done&& done) {
-    if (!tls_) return socket_.async_read_some(into, std::forward<Done>(done));
-    tls_->async_read_some(into, std::forward<Done>(done));
-  }
-  void WriteAll(asio::const_buffer bytes, std::function<void(error_code, size_t)> done) {
-    if (!tls_) return asio::async_write(socket_, bytes, std::move(done));
-    asio::async_write(*tls_, bytes, std::move(done));
-  }
-
- private:
-  asio::ip::tcp::socket socket_;
-  std::optional<asio::ssl::context> context_;
-  std::optional<asio::ssl::stream<asio::ip::tcp::socket&>> tls_;
-};
 
 // The bytes that a client has sent and Beast has not parsed yet.
 //
@@ -115,19 +75,6 @@ class InputBuffer : public boost::beast::flat_buffer {
   const size_t bytes_max_;
   std::string parsed_;
 };
-
-// Lets the kernel notice clients whose machine or network is gone, like gRPC's keepalive. The last option is
-// for data that the client does not acknowledge.
-void SetKeepalive(int fd) {
-  const auto set = [fd](int level, int name, int value) {
-    setsockopt(fd, level, name, &value, sizeof(value));
-  };
-  set(SOL_SOCKET, SO_KEEPALIVE, 1);
-  set(IPPROTO_TCP, TCP_KEEPIDLE, 10);
-  set(IPPROTO_TCP, TCP_KEEPINTVL, 5);
-  set(IPPROTO_TCP, TCP_KEEPCNT, 2);
-  set(IPPROTO_TCP, TCP_USER_TIMEOUT, 30'000);
-}
 
 // Without a length, the body consists of chunks or, for HTTP/1.0, ends with the connection.
 std::string HeadOf(const HttpAnswer& answer, std::optional<size_t> length, bool keeps_alive, bool is_http10) {

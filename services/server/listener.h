@@ -50,6 +50,8 @@ class Listener {
     Acceptor plain_text;
     // Takes over a connection with HTTP/1.1.
     std::function<void(int fd, Protocol protocol)> http;
+    // If set, takes over every connection at once, and the others are not used.
+    std::function<void(int fd)> all;
   };
 
   // A connection whose protocol is still unknown after this time is closed.

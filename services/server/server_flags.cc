@@ -28,13 +28,6 @@ namespace {
 // An idle server uses less than this.
 constexpr uint64_t kMemoryBytesMin = uint64_t{128} << 20;
 
-absl::StatusOr<Address> ListenAddressOf(absl::string_view option, std::string host, int port) {
-  if (host.find(':') != std::string::npos && host[0] != '[') host = absl::StrCat("[", host, "]");
-  absl::StatusOr<Address> address = ParseListenAddress(absl::StrCat(host, ":", port));
-  if (!address.ok()) return UsageError(absl::StrCat(option, ": ", address.status().message()));
-  return address;
-}
-
 // Serving metrics beyond this machine requires an explicit option, because there is no access control.
 absl::Status CheckMetricsFlags(const ServerFlags& flags, ServerSettings* settings) {
   if (flags.metrics_port < 0) {
@@ -162,6 +155,13 @@ std::vector<std::string> SkippedVariables(const CLI::App& app) {
 
 }  // namespace
 
+absl::StatusOr<Address> ListenAddressOf(absl::string_view option, std::string host, int port) {
+  if (host.find(':') != std::string::npos && host[0] != '[') host = absl::StrCat("[", host, "]");
+  absl::StatusOr<Address> address = ParseListenAddress(absl::StrCat(host, ":", port));
+  if (!address.ok()) return UsageError(absl::StrCat(option, ": ", address.status().message()));
+  return address;
+}
+
 void DeclarePort(CLI::App* app, int image_port, ServerFlags* flags) {
   flags->port = image_port;
   app->add_option("--port", flags->port, "Serve on this port; 0 selects a free port")
@@ -182,10 +182,10 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
   app->add_option("--tls-ca", flags->tls.authorities,
                   "The certificate authorities that verify clients and other servers (PEM)")
       ->type_name("FILE");
-  app->add_option(
-         "--access-file", flags->tls.access,
-         "With TLS: the roles and tokens of all users; if not given, every user with a valid certificate "
-         "has full access")
+  app->add_option("--access-file", flags->tls.access,
+                  "With TLS, or for the Redis port of a node: the roles and tokens of all users; if not "
+                  "given, every user with a valid certificate "
+                  "has full access")
       ->type_name("FILE");
   app->add_option(
          "--allow-origins", flags->allowed_origins,

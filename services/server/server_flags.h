@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/common/address.h"
 #include "services/common/log.h"
@@ -76,6 +77,9 @@ std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int 
 // UsageErrors.
 absl::Status CheckServerFlags(const ServerFlags& flags, PlainText plain_text, absl::string_view callers_can,
                               ServerSettings* settings);
+
+// Returns the address for the value of an option such as --listen. Errors are UsageErrors.
+absl::StatusOr<Address> ListenAddressOf(absl::string_view option, std::string host, int port);
 
 absl::Status UsageError(absl::string_view message);
 ExitNow WrongUsage(absl::string_view program, const absl::Status& error);

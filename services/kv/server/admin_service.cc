@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "grpcpp/grpcpp.h"
+#include "services/kv/driver/driver.h"
 #include "services/kv/server/codec.h"
-#include "services/kv/server/driver.h"
 #include "services/kv/server/explain.h"
 #include "services/kv/server/fault_admin.h"
 #include "services/kv/server/kv_service.h"

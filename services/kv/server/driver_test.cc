@@ -1,4 +1,4 @@
-#include "services/kv/server/driver.h"
+#include "services/kv/driver/driver.h"
 
 #include <gtest/gtest.h>
 #include <sys/stat.h>
@@ -19,7 +19,7 @@
 #include "absl/time/time.h"
 #include "services/common/error.h"
 #include "services/kv/core/testing/samples.h"
-#include "services/kv/server/published_version_vectors.h"
+#include "services/kv/driver/published_version_vectors.h"
 #include "services/kv/server/testing/driver_parts.h"
 #include "services/storage/testing/memory_storage.h"
 

@@ -9,8 +9,8 @@
 #include "services/common/clock_proto.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/record_codec.h"
+#include "services/kv/driver/driver.h"
 #include "services/kv/server/codec.h"
-#include "services/kv/server/driver.h"
 
 namespace lamppost::kv {
 namespace {

@@ -9,7 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
-#include "services/kv/server/driver.h"
+#include "services/kv/driver/driver.h"
 #include "services/kv/server/node_context.h"
 
 namespace lamppost::kv {

@@ -17,7 +17,7 @@
 
 #include "services/kv/core/link_faults.h"
 #include "services/kv/core/replica.h"
-#include "services/kv/server/driver.h"
+#include "services/kv/driver/driver.h"
 
 namespace lamppost::kv {
 

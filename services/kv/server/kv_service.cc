@@ -10,8 +10,8 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/record_codec.h"
+#include "services/kv/driver/driver.h"
 #include "services/kv/server/codec.h"
-#include "services/kv/server/driver.h"
 #include "services/kv/server/node_context.h"
 #include "services/server/call_context.h"
 

@@ -17,8 +17,8 @@
 #include "services/kv/core/membership.h"
 #include "services/kv/core/proposal.h"
 #include "services/kv/core/record.h"
+#include "services/kv/driver/driver.h"
 #include "services/kv/server/codec.h"
-#include "services/kv/server/driver.h"
 #include "services/kv/server/node_context.h"
 #include "services/security/tls.h"
 

@@ -10,8 +10,8 @@
 #include "services/common/log.h"
 #include "services/common/version.h"
 #include "services/kv/core/salvage.h"
+#include "services/kv/driver/driver.h"
 #include "services/kv/server/codec.h"
-#include "services/kv/server/driver.h"
 #include "services/server/metrics.h"
 #include "services/server/process_metrics.h"
 #include "services/storage/lost_tables.h"
@@ -173,8 +173,9 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const Settings& settings, Node
   for (const Address& address : settings.listen) {
     if (absl::Status status = ProbePort(address); !status.ok()) return status;
   }
-  if (settings.metrics) {
-    if (absl::Status status = ProbePort(*settings.metrics); !status.ok()) return status;
+  for (const std::optional<Address>& address : {settings.metrics, settings.redis}) {
+    if (!address) continue;
+    if (absl::Status status = ProbePort(*address); !status.ok()) return status;
   }
   std::unique_ptr<Node> node(new Node(settings, std::move(environment)));
   if (absl::Status status = node->OpenTls(); !status.ok()) return status;
@@ -188,6 +189,12 @@ Node::~Node() {
 }
 
 absl::Status Node::OpenTls() {
+  if (!settings_.redis_access_file.empty()) {
+    absl::StatusOr<std::unique_ptr<security::TokenGate>> gate =
+        security::TokenGate::Open(settings_.redis_access_file);
+    if (!gate.ok()) return gate.status();
+    token_gate_ = *std::move(gate);
+  }
   if (settings_.tls.empty()) return absl::OkStatus();
   absl::StatusOr<std::unique_ptr<security::ServerTls>> tls =
       security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kNode, settings_.node_id});
@@ -229,6 +236,11 @@ absl::Status Node::Open() {
   driver_options.on_trace = [this](const Tracer::Points& points) { traces_->Publish(points); };
   // The driver's thread starts after the server has been created.
   driver_options.send_replies = [this](size_t replies, auto send) { server_->SendTogether(replies, send); };
+  if (settings_.redis) {
+    driver_options.on_group = [this](const Replica& replica, std::vector<KeyEvent> events) {
+      redis_server_->OnGroup(replica, std::move(events));
+    };
+  }
   Outbox* outbox = this;
   if (settings_.faults == FaultMode::kEnabled) {
     faults_ = std::make_unique<FaultyOutbox>(RandomNumber(), replica_.get(), outbox, [this](TracePoint mark) {
@@ -308,9 +320,13 @@ absl::Status Node::Serve() {
   server_ = std::make_unique<Server>(std::move(options));
   node_context_->set_unread_answers(server_->unread_answers());
   node_context_->set_guard(server_->guard());
+  if (settings_.redis) CreateRedisServer();
   // The driver starts before the server, because the first call may need it.
   if (absl::Status status = driver_->Start(); !status.ok()) return status;
   if (absl::Status status = server_->Start(); !status.ok()) return status;
+  if (redis_server_ != nullptr) {
+    if (absl::Status status = redis_server_->Start(*settings_.redis); !status.ok()) return status;
+  }
   if (absl::Status status = ServeMetrics(); !status.ok()) return status;
   if (settings_.scrub_interval_ms == 0) return absl::OkStatus();
   ScrubberOptions scrub;
@@ -318,6 +334,18 @@ absl::Status Node::Serve() {
   scrub.on_damage = environment_.on_damage;
   scrubber_ = std::make_unique<Scrubber>(std::move(scrub), storage_.get(), driver_.get());
   return absl::OkStatus();
+}
+
+void Node::CreateRedisServer() {
+  redis::Options options;
+  options.node_id = settings_.node_id;
+  options.driver = driver_.get();
+  options.store = storage_.get();
+  options.value_bytes_max = settings_.value_bytes_max;
+  options.buffer_bytes_max = settings_.memory_bytes_max / 4;
+  if (token_gate_ != nullptr) options.gate = token_gate_->gate();
+  if (tls_ != nullptr) options.gate = tls_->gate();
+  redis_server_ = std::make_shared<redis::Server>(std::move(options), tls_.get(), server_->guard());
 }
 
 absl::Status Node::ServeMetrics() {
@@ -341,8 +369,11 @@ absl::Status Node::ServeMetrics() {
   std::function<absl::Time()> not_after;
   if (tls_ != nullptr) not_after = [this] { return tls_->not_after(); };
   auto certificate = std::make_shared<CertificateMetrics>(std::move(not_after));
-  absl::StatusOr<std::unique_ptr<MetricsServer>> server = MetricsServer::Start(
-      *settings_.metrics, {std::move(process), std::move(certificate), request_metrics_, node_metrics_});
+  std::vector<std::shared_ptr<prometheus::Collectable>> sources = {std::move(process), std::move(certificate),
+                                                                   request_metrics_, node_metrics_};
+  if (redis_server_ != nullptr) sources.push_back(redis_server_);
+  absl::StatusOr<std::unique_ptr<MetricsServer>> server =
+      MetricsServer::Start(*settings_.metrics, std::move(sources));
   if (!server.ok()) return server.status();
   metrics_server_ = *std::move(server);
   return absl::OkStatus();
@@ -354,6 +385,7 @@ void Node::Drain() {
   metrics_server_.reset();
   scrubber_.reset();
   // The driver stops last, because calls in progress need it.
+  if (redis_server_) redis_server_->Drain(static_cast<int64_t>(settings_.drain_ms));
   if (server_) server_->Drain(static_cast<int64_t>(settings_.drain_ms));
   // Links may be open even if the server never started.
   if (links_) {

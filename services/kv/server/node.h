@@ -17,8 +17,9 @@
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/replica.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/redis/server.h"
 #include "services/kv/server/admin_service.h"
-#include "services/kv/server/driver.h"
 #include "services/kv/server/faulty_outbox.h"
 #include "services/kv/server/kv_service.h"
 #include "services/kv/server/lag_watch.h"
@@ -90,6 +91,8 @@ class Node : private Outbox {
   const std::vector<int>& ports() const { return server_->ports(); }
   // The port of the metrics server; 0 if there is none.
   int metrics_port() const { return metrics_server_ == nullptr ? 0 : metrics_server_->port(); }
+  // The Redis port; 0 if there is none.
+  int redis_port() const { return redis_server_ == nullptr ? 0 : redis_server_->port(); }
   // The canonical path of the data directory.
   const std::string& data_directory() const { return storage_->directory(); }
   // Whether there are other members. Thread-safe.
@@ -104,6 +107,7 @@ class Node : private Outbox {
   absl::Status OpenTls();
   absl::Status OpenStorage();
   absl::Status Serve();
+  void CreateRedisServer();
   absl::Status ServeMetrics();
   NodeState State() const;
   void UpdateHealth(NodeState state);
@@ -118,7 +122,8 @@ class Node : private Outbox {
 
   const Settings settings_;
   const NodeEnvironment environment_;
-  std::unique_ptr<security::ServerTls> tls_;  // Null: plain text.
+  std::unique_ptr<security::ServerTls> tls_;         // Null: plain text.
+  std::unique_ptr<security::TokenGate> token_gate_;  // Null unless the Redis port has users without TLS.
   NodeFacts facts_;
   uint64_t boot_id_ = 0;
   std::unique_ptr<RocksDbStorage> storage_;
@@ -136,6 +141,7 @@ class Node : private Outbox {
   std::shared_ptr<RequestMetrics> request_metrics_;
   std::shared_ptr<NodeMetrics> node_metrics_;
   std::unique_ptr<Server> server_;
+  std::shared_ptr<redis::Server> redis_server_;  // Null without a Redis port.
   std::unique_ptr<Scrubber> scrubber_;
   std::unique_ptr<MetricsServer> metrics_server_;
   // Driver thread only.

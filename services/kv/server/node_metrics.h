@@ -13,7 +13,7 @@
 #include "absl/time/time.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "services/kv/core/replica.h"
-#include "services/kv/server/driver.h"
+#include "services/kv/driver/driver.h"
 #include "services/kv/server/lag_watch.h"
 #include "services/server/coalesced_request.h"
 #include "services/server/metrics.h"

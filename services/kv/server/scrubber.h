@@ -8,7 +8,7 @@
 
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
-#include "services/kv/server/driver.h"
+#include "services/kv/driver/driver.h"
 #include "services/storage/rocksdb_storage.h"
 #include "services/storage/table_check.h"
 

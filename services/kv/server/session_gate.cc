@@ -10,8 +10,8 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/version_vector.h"
-#include "services/kv/server/driver.h"
-#include "services/kv/server/published_version_vectors.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/driver/published_version_vectors.h"
 
 namespace lamppost::kv {
 namespace {

@@ -19,7 +19,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "services/kv/core/version_vector.h"
-#include "services/kv/server/published_version_vectors.h"
+#include "services/kv/driver/published_version_vectors.h"
 
 namespace lamppost::kv {
 

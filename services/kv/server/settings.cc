@@ -4,8 +4,10 @@
 #include <algorithm>
 #include <map>
 #include <set>
+#include <utility>
 
 #include "absl/status/status.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "services/kv/core/limits.h"
@@ -27,7 +29,8 @@ struct Flags {
   std::string data_dir;
   std::string cluster = "lamppost";
   Durability durability = Durability::kSync;
-  std::string clock = "logical";
+  int redis_port = -1;  // -1: not given.
+  std::string clock;    // Empty: not given.
   uint64_t value_bytes_max = uint64_t{1} << 20;
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;
   uint64_t block_cache_bytes = 0;  // 0: not given.
@@ -45,6 +48,11 @@ void Declare(CLI::App* app, Flags* flags) {
       "--peers", flags->peers,
       "The cluster's nodes, as http://HOST:PORT,http://HOST:PORT, or with https:// for TLS; the same "
       "list works on every host, since a node skips its own address");
+  app->add_option(
+         "--redis-port", flags->redis_port,
+         "Also serve Redis clients on this port, such as 6379; only on loopback unless there is TLS, "
+         "--access-file or --insecure")
+      ->check(CLI::Range(0, 65535));
   app->add_option("--data-dir", flags->data_dir,
                   "The data directory; if not given, $STATE_DIRECTORY or else ./ID.lamppost");
   app->add_option("--cluster", flags->cluster, "The cluster's name, which must be the same for all its nodes")
@@ -57,9 +65,9 @@ void Declare(CLI::App* app, Flags* flags) {
   app->add_option(
          "--clock", flags->clock,
          "Choose how concurrent writes are ordered. logical: by counting events, 1, 2, 3; hybrid: by "
-         "the wall clock, so that the later write wins, as applications expect")
-      ->check(CLI::IsMember({"logical", "hybrid"}))
-      ->capture_default_str();
+         "the wall clock, so that the later write wins, as applications expect; if not given, logical, or "
+         "hybrid with --redis-port")
+      ->check(CLI::IsMember({"logical", "hybrid"}));
   app->add_option("--value-bytes-max", flags->value_bytes_max, "The maximum size of a value in bytes")
       ->capture_default_str()
       ->check(CLI::Range(uint64_t{1}, kValueBytesMaxMax));
@@ -153,8 +161,36 @@ absl::Status DivideMemory(const Flags& flags, Settings* settings) {
                                  " MiB for clients: reduce them, or raise --memory-bytes-max"));
 }
 
-absl::StatusOr<Settings> Check(const Flags& flags) {
+// Peers on other hosts open the gRPC port, but not this one: scanners look for Redis without a password.
+absl::Status TakeRedisPort(const Flags& flags, Settings* settings) {
+  if (flags.redis_port < 0) return absl::OkStatus();
+  const ServerFlags& server = flags.server;
+  if (flags.redis_port != 0 && (flags.redis_port == server.port || flags.redis_port == server.metrics_port))
+    return UsageError(absl::StrCat("--redis-port: another option already uses port ", flags.redis_port));
+  const bool has_credentials = !settings->tls.empty() || !settings->redis_access_file.empty();
+  std::string host = server.listen.empty() ? "0.0.0.0" : server.listen;
+  if (!has_credentials && !server.insecure && !IsLoopback(host)) host = "127.0.0.1";
+  absl::StatusOr<Address> address = ListenAddressOf("--listen", host, flags.redis_port);
+  if (!address.ok()) return address.status();
+  if (absl::EqualsIgnoreCase(address->host, "localhost")) address->host = "127.0.0.1";
+  if (!has_credentials && !IsLoopback(address->host)) {
+    settings->warnings.push_back(
+        absl::StrCat("serves Redis clients without a password on ", address->HostPort(),
+                     ": everyone who can reach this port can read and write everything"));
+  }
+  if (!settings->redis_access_file.empty()) {
+    settings->warnings.push_back(
+        "without TLS, --access-file protects only the Redis port; keep clients away from --port");
+  }
+  settings->redis = *std::move(address);
+  return absl::OkStatus();
+}
+
+absl::StatusOr<Settings> Check(Flags flags) {
   Settings settings;
+  security::TlsFiles& files = flags.server.tls;
+  if (flags.redis_port >= 0 && files.certificate.empty() && files.key.empty() && files.authorities.empty())
+    settings.redis_access_file = std::exchange(files.access, "");
   if (absl::Status status = CheckNodeId(flags.id); !status.ok())
     return UsageError(absl::StrCat("--id: ", status.message()));
   if (absl::Status status = CheckCluster(flags.cluster); !status.ok()) {
@@ -165,12 +201,14 @@ absl::StatusOr<Settings> Check(const Flags& flags) {
                                                "read and write everything", &settings);
   if (!status.ok()) return status;
   if (absl::Status schemes = CheckSchemes(settings); !schemes.ok()) return schemes;
+  if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
   settings.node_id = flags.id;
   settings.cluster = flags.cluster;
   settings.data_directory =
       flags.data_dir.empty() ? DefaultDataDirectory(absl::StrCat(flags.id, ".lamppost")) : flags.data_dir;
   settings.durability = flags.durability;
-  settings.clock = flags.clock == "hybrid" ? ClockKind::kHybrid : ClockKind::kLogical;
+  const bool is_hybrid = flags.clock.empty() ? settings.redis.has_value() : flags.clock == "hybrid";
+  settings.clock = is_hybrid ? ClockKind::kHybrid : ClockKind::kLogical;
   settings.value_bytes_max = flags.value_bytes_max;
   settings.disk_reserve_bytes = flags.disk_reserve_bytes;
   if (absl::Status memory = DivideMemory(flags, &settings); !memory.ok()) return memory;

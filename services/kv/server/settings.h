@@ -3,6 +3,7 @@
 #define LAMPPOST_SERVICES_KV_SERVER_SETTINGS_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <variant>
 #include <vector>
@@ -32,6 +33,8 @@ struct Settings : ServerSettings {
   uint64_t scrub_interval_ms = 0;  // 0: never.
   uint64_t tombstone_retention_ms = 0;
   FaultMode faults = FaultMode::kDisabled;
+  std::optional<Address> redis;   // Of the Redis port; port 0 selects any free port.
+  std::string redis_access_file;  // Without TLS: the users of that port. Empty: none.
 };
 
 std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* argv);

@@ -123,12 +123,16 @@ int Supervisor::Run() {
       if (absl::IsDataLoss(node.status()) && RepairClosedDirectory()) continue;
       return 1;
     }
-    Log(LogLevel::kInfo, "serving",
-        {{"node", settings_.node_id},
-         {"address", settings_.listen[0].host},
-         {"port", (*node)->port()},
-         {"data_dir", settings_.data_directory},
-         {"version", kVersion}});
+    std::vector<LogField> fields = {{"node", settings_.node_id},
+                                    {"address", settings_.listen[0].host},
+                                    {"port", (*node)->port()},
+                                    {"data_dir", settings_.data_directory},
+                                    {"version", kVersion}};
+    if (settings_.redis) {
+      fields.emplace_back("redis_address", settings_.redis->host);
+      fields.emplace_back("redis_port", (*node)->redis_port());
+    }
+    Log(LogLevel::kInfo, "serving", fields);
     const End end = Serve(node->get());
     if (end == End::kBySignal) Log(LogLevel::kInfo, "draining");
     if (end == End::kByDamage) {
@@ -176,6 +180,7 @@ absl::StatusOr<std::unique_ptr<Node>> Supervisor::Start() {
   // The node keeps its ports after a repair, even if the system has chosen them.
   for (size_t i = 0; i < settings_.listen.size(); ++i) settings_.listen[i].port = (*node)->ports()[i];
   if (settings_.metrics) settings_.metrics->port = (*node)->metrics_port();
+  if (settings_.redis) settings_.redis->port = (*node)->redis_port();
   return node;
 }
 

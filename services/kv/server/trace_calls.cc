@@ -7,8 +7,8 @@
 #include "absl/time/clock.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/driver/driver.h"
 #include "services/kv/server/codec.h"
-#include "services/kv/server/driver.h"
 #include "services/server/call_context.h"
 #include "services/server/stream.h"
 

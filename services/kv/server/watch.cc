@@ -13,9 +13,9 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/driver/published_version_vectors.h"
 #include "services/kv/server/codec.h"
-#include "services/kv/server/driver.h"
-#include "services/kv/server/published_version_vectors.h"
 #include "services/server/call_context.h"
 
 namespace lamppost::kv {

@@ -9,7 +9,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "gtest/gtest.h"
-#include "services/kv/server/driver.h"
+#include "services/kv/driver/driver.h"
 
 namespace lamppost::kv::testing {
 

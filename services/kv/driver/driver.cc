@@ -1,8 +1,9 @@
-#include "services/kv/server/driver.h"
+#include "services/kv/driver/driver.h"
 
 #include <algorithm>
 #include <chrono>
 #include <ctime>
+#include <iterator>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -103,17 +104,31 @@ void Driver::Propose(Proposal proposal, uint64_t bytes, WriteWaiter* waiter) {
   if (absl::Status refusal = Offer(&proposal, bytes, waiter); !refusal.ok()) waiter->Done(refusal);
 }
 
-absl::Status Driver::Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter) {
-  absl::MutexLock lock(&mutex_);
+absl::Status Driver::Admit(size_t writes, uint64_t bytes) {
   if (stopping_) return ShuttingDown();
   const bool is_too_large = queued_writes_ > 0 && queued_bytes_ + bytes > options_.queued_bytes_max;
-  if (queued_writes_ >= options_.queued_writes_max || is_too_large) {
+  if (queued_writes_ + writes > options_.queued_writes_max || is_too_large) {
     meter_.overloaded.fetch_add(1, std::memory_order_relaxed);
     return Overloaded();
   }
-  ++queued_writes_;
+  queued_writes_ += writes;
   queued_bytes_ += bytes;
+  return absl::OkStatus();
+}
+
+absl::Status Driver::Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter) {
+  absl::MutexLock lock(&mutex_);
+  if (absl::Status refusal = Admit(1, bytes); !refusal.ok()) return refusal;
   queue_.push_back(QueuedWrite{std::move(*proposal), bytes, waiter});
+  return absl::OkStatus();
+}
+
+absl::Status Driver::OfferAll(absl::Span<QueuedWrite> writes) {
+  uint64_t bytes = 0;
+  for (const QueuedWrite& write : writes) bytes += write.bytes;
+  absl::MutexLock lock(&mutex_);
+  if (absl::Status refusal = Admit(writes.size(), bytes); !refusal.ok()) return refusal;
+  queue_.insert(queue_.end(), std::make_move_iterator(writes.begin()), std::make_move_iterator(writes.end()));
   return absl::OkStatus();
 }
 
@@ -356,20 +371,21 @@ void Driver::Dispatch(Output output) {
   if (options_.on_trace && !output.trace.points.empty()) options_.on_trace(output.trace);
   for (OutgoingMessage& outgoing : output.messages) outbox_->Send(outgoing.peer, std::move(outgoing.message));
   for (const OutgoingAnswer& outgoing : output.answers) outbox_->SendAnswer(outgoing);
+  std::vector<WriteWaiter*> waiters;
+  waiters.reserve(output.replies.size());
+  for (const Reply& reply : output.replies) waiters.push_back(waiters_.extract(reply.id).mapped());
+  const size_t answers = std::count_if(waiters.begin(), waiters.end(),
+                                       [](WriteWaiter* waiter) { return waiter->SendsAnswer(); });
   const auto reply_to_all = [&] {
-    for (const Reply& reply : output.replies) {
-      const auto it = waiters_.find(reply.id);
-      WriteWaiter* waiter = it->second;
-      waiters_.erase(it);
-      waiter->Done(reply.result);
-    }
+    for (size_t i = 0; i < waiters.size(); ++i) waiters[i]->Done(output.replies[i].result);
   };
-  if (options_.send_replies && !output.replies.empty()) {
-    options_.send_replies(output.replies.size(), reply_to_all);
+  if (options_.send_replies && answers > 0) {
+    options_.send_replies(answers, reply_to_all);
   } else {
     reply_to_all();
   }
   for (const auto& reservation : std::exchange(reserving_, {})) reservation->End(absl::OkStatus());
+  if (options_.on_group) options_.on_group(*replica_, std::move(output.key_events));
 }
 
 // After a failed commit, it is unknown whether the disk has the group, so the node must not continue. Every

@@ -3,8 +3,8 @@
 // second thread reads the data for peers that catch up.
 //
 // All public members are thread-safe. Only the driver's own thread blocks on commits.
-#ifndef LAMPPOST_SERVICES_KV_SERVER_DRIVER_H_
-#define LAMPPOST_SERVICES_KV_SERVER_DRIVER_H_
+#ifndef LAMPPOST_SERVICES_KV_DRIVER_DRIVER_H_
+#define LAMPPOST_SERVICES_KV_DRIVER_DRIVER_H_
 
 #include <prometheus/histogram.h>
 
@@ -25,13 +25,14 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
+#include "absl/types/span.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/proposal.h"
 #include "services/kv/core/replica.h"
 #include "services/kv/core/version_vector.h"
-#include "services/kv/server/published_version_vectors.h"
+#include "services/kv/driver/published_version_vectors.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -41,6 +42,8 @@ class WriteWaiter {
  public:
   virtual ~WriteWaiter() = default;
   virtual void Done(const absl::StatusOr<WriteResult>& result) = 0;
+  // Whether Done sends an answer to a client itself; see DriverOptions::send_replies.
+  virtual bool SendsAnswer() const { return true; }
 };
 
 // Sends the replica's messages. Called on the driver's thread. Must not block.
@@ -73,8 +76,10 @@ struct DriverOptions {
   std::function<void(const absl::Status&)> on_fatal_error;  // Called after a failed commit: end the process.
   std::function<void(const absl::Status&)> on_damage;       // See Output::damage. Must not block.
   std::function<void(const Tracer::Points&)> on_trace;      // See Output::trace. Must not block.
-  // Must call `send`, which calls this many waiters. Lets the server combine their answers. May be empty.
+  // Must call `send`, which sends this many answers. Lets the server combine them. May be empty.
   std::function<void(size_t replies, absl::FunctionRef<void()> send)> send_replies;
+  // Called after each group, when its waiters have their results. Must not block. May be empty.
+  std::function<void(const Replica&, std::vector<KeyEvent>)> on_group;
 };
 
 // Measurements of the driver. Thread-safe.
@@ -94,6 +99,12 @@ struct DriverMeter {
 class Driver {
  public:
   using Task = std::function<void(Replica*)>;
+  // The arguments of Propose.
+  struct QueuedWrite {
+    Proposal proposal;
+    uint64_t bytes;
+    WriteWaiter* waiter;
+  };
 
   // All must outlive the driver.
   Driver(DriverOptions options, Replica* replica, Storage* storage, Outbox* outbox);
@@ -114,6 +125,8 @@ class Driver {
   // As Propose, but returns RESOURCE_EXHAUSTED (OVERLOADED) and UNAVAILABLE (SHUTTING_DOWN) directly. The
   // proposal is then unchanged, and the waiter is not called.
   absl::Status Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter);
+  // As Offer, for all of these writes or none. They are queued in this order, without others in between.
+  absl::Status OfferAll(absl::Span<QueuedWrite> writes);
   // Runs the task on the driver's thread, within a group. Drops it after Stop. Has no limit, so use it only
   // for the node itself and its links, which post a bounded number of tasks.
   void Post(Task task);
@@ -148,13 +161,9 @@ class Driver {
 
  private:
   class Reservation;
-  struct QueuedWrite {
-    Proposal proposal;
-    uint64_t bytes;
-    WriteWaiter* waiter;
-  };
   using Input = std::variant<QueuedWrite, Task>;
 
+  absl::Status Admit(size_t writes, uint64_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Run();
   void RunFlusher();
   void RunReader();
@@ -242,4 +251,4 @@ class Ingress {
 
 }  // namespace lamppost::kv
 
-#endif  // LAMPPOST_SERVICES_KV_SERVER_DRIVER_H_
+#endif  // LAMPPOST_SERVICES_KV_DRIVER_DRIVER_H_

@@ -1,4 +1,4 @@
-#include "services/kv/server/published_version_vectors.h"
+#include "services/kv/driver/published_version_vectors.h"
 
 #include <ctime>
 #include <utility>

@@ -1,0 +1,86 @@
+// The pipelined jobs of one connection that run on another thread, and their replies in order.
+//
+// Each job is a transaction of its own, so the effect of a pipeline does not depend on how TCP has split it.
+// The jobs reach the driver together, so they share a commit. A batch pauses when its replies become large or
+// a command needs another step; the remaining jobs then run after the next Start.
+//
+// Belongs to the server's thread. While it is running, call only IsRunning and bytes.
+#ifndef LAMPPOST_SERVICES_KV_REDIS_BATCH_H_
+#define LAMPPOST_SERVICES_KV_REDIS_BATCH_H_
+
+#include <cstddef>
+#include <functional>
+#include <list>
+#include <string>
+#include <utility>
+
+#include "services/clock/clock.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/redis/hub.h"
+#include "services/kv/redis/job.h"
+
+namespace lamppost::kv::redis {
+
+class Batch {
+ public:
+  // The hub must outlive the batch.
+  explicit Batch(Hub* hub) : hub_(hub) {}
+
+  bool empty() const { return entries_.empty(); }
+  bool IsRunning() const { return on_done_ != nullptr; }
+  // Whether the next command may join. Not after an EXEC that may select another database.
+  bool IsOpen() const;
+  size_t bytes() const { return bytes_; }
+
+  // REQUIRES: empty or IsOpen.
+  void Add(Job job, Resp version);
+  // Appends the reply of a command that was answered at once. It follows that of the last job.
+  void AddReply(const std::string& reply);
+
+  // Runs the jobs on the driver's thread, or on the thread for scans if none of them writes. Then calls
+  // on_done on the server's thread, which must keep the batch alive until then. REQUIRES: not empty.
+  void Start(std::function<void()> on_done);
+
+  // Removes the finished jobs at the front, and appends their replies. Updates *database after a SELECT, and
+  // *last_write after a write.
+  void TakeReplies(std::string* out, int* database, Timestamp* last_write);
+
+ private:
+  class Entry : public WriteWaiter {
+   public:
+    Entry(Batch* batch, Job job, Resp version) : job(std::move(job)), batch_(batch), version_(version) {}
+
+    absl::StatusOr<std::vector<Operation>> Transact(Transaction* transaction);
+    void Done(const absl::StatusOr<WriteResult>& result) override;
+    bool SendsAnswer() const override { return false; }
+
+    Job job;
+    const int first_database = job.database;
+    bool is_finished = false;
+    std::string reply;
+    std::string later_replies;
+    Timestamp written;  // Its counter is 0 if the job has not written.
+
+   private:
+    Batch* const batch_;
+    const Resp version_;
+  };
+
+  void RunScans();
+  void Finish();
+
+  Hub* const hub_;
+  std::list<Entry> entries_;
+  size_t bytes_ = 0;  // Of the jobs and later_replies.
+  bool is_closed_ = false;
+  std::function<void()> on_done_;
+
+  // While the batch is running, these belong to the other thread.
+  size_t unanswered_ = 0;
+  size_t reply_bytes_ = 0;
+  bool is_paused_ = false;
+};
+
+}  // namespace lamppost::kv::redis
+
+#endif  // LAMPPOST_SERVICES_KV_REDIS_BATCH_H_

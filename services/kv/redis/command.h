@@ -1,0 +1,101 @@
+// The commands that need nothing but a transaction: those on keys, and a few others that MULTI can queue.
+// Their options, replies and error texts are those of Redis 7.0.
+//
+// They run on any thread, and know neither the connection nor the node.
+#ifndef LAMPPOST_SERVICES_KV_REDIS_COMMAND_H_
+#define LAMPPOST_SERVICES_KV_REDIS_COMMAND_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "absl/strings/string_view.h"
+#include "absl/types/span.h"
+#include "services/kv/core/transaction.h"
+#include "services/kv/redis/databases.h"
+#include "services/kv/redis/reply.h"
+#include "services/kv/redis/request_parser.h"
+#include "services/kv/redis/scan_cursors.h"
+
+namespace lamppost::kv::redis {
+
+// One execution of a command, which appends one value to the reply.
+struct Call {
+  Request& request;  // Has the arity of the command. The command may move from the arguments.
+  Transaction& transaction;
+  Reply& reply;
+  int& database;
+  ScanCursors& cursors;
+  size_t value_bytes_max;
+  // Null within MULTI. Otherwise a command may work in steps: it stores where to continue and does not reply,
+  // and is called again in a new transaction. Empty at the first call and after the last one.
+  std::string* continue_at;
+
+  // Returns the stored key for an argument.
+  std::string Key(size_t index) const { return StoredKey(database, request[index]); }
+  // Returns an argument as an integer. Otherwise replies with an error.
+  std::optional<int64_t> Integer(size_t index) const;
+  // Whether an argument is this word, in any case.
+  bool Is(size_t index, absl::string_view word) const;
+};
+
+struct Command {
+  // The first three also name the roles that the client needs.
+  enum Flags : uint8_t {
+    kReads = 1,
+    kWrites = 2,
+    kAdministers = 4,
+    kScans = 8,     // Can take long.
+    kAnyUser = 16,  // Needs no authentication.
+  };
+  // The arguments that are keys, for COMMAND. A negative `last` counts from the end.
+  struct Keys {
+    int first = 0;
+    int last = 0;
+    int step = 0;
+  };
+
+  absl::string_view name;  // In lower case.
+  int arity = 0;           // The number of words including the name; -N: at least N.
+  int flags = 0;
+  Keys keys = {};
+  void (*run)(const Call&) = nullptr;  // Null for the commands of a Session.
+
+  bool Accepts(const Request& request) const;
+  // Returns `flags`, and kReads if an option makes a write return a value.
+  int FlagsFor(const Request& request) const;
+};
+
+inline constexpr Command::Keys kOneKey = {1, 1, 1};
+inline constexpr Command::Keys kAllKeys = {1, -1, 1};
+
+absl::Span<const Command> StringCommands();
+absl::Span<const Command> KeyCommands();
+
+// Counts the keys of a database that have a value.
+size_t CountKeys(int database, Transaction* transaction);
+
+inline constexpr absl::string_view kSyntaxError = "ERR syntax error";
+inline constexpr absl::string_view kNotAnInteger = "ERR value is not an integer or out of range";
+std::string WrongArity(absl::string_view name);
+
+// How an argument gives an expiry.
+struct ExpiryForm {
+  int64_t unit_ms = 1;
+  bool is_relative = false;
+
+  friend bool operator==(const ExpiryForm&, const ExpiryForm&) = default;
+};
+inline constexpr ExpiryForm kInSeconds = {1000, true};
+inline constexpr ExpiryForm kInMs = {1, true};
+inline constexpr ExpiryForm kAtSeconds = {1000, false};
+inline constexpr ExpiryForm kAtMs = {1, false};
+
+// Returns an argument as an expiry from 1, which has passed, to kUnixMsMax. Replies with an error if the
+// number is below `least`, or if the expiry does not fit into 64 bits.
+std::optional<uint64_t> ParseExpiry(const Call& call, size_t index, ExpiryForm form, int64_t least);
+
+}  // namespace lamppost::kv::redis
+
+#endif  // LAMPPOST_SERVICES_KV_REDIS_COMMAND_H_

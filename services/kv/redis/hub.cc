@@ -1,0 +1,134 @@
+#include "services/kv/redis/hub.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "services/kv/redis/session.h"
+
+namespace lamppost::kv::redis {
+namespace {
+
+// One offer to the driver stays far below the limits of its queue.
+constexpr size_t kOfferWritesMax = 2048;
+constexpr uint64_t kOfferBytesMax = uint64_t{1} << 20;
+constexpr uint64_t kOfferRetryMs = 2;
+constexpr size_t kUnpublishedBytesMax = size_t{16} << 20;
+
+}  // namespace
+
+Hub::Hub(Options options, Post post) : options_(std::move(options)), post_(std::move(post)) {
+  for (const absl::Span<const Command> group : {StringCommands(), KeyCommands()}) {
+    for (const Command& command : group) commands_[command.name].command = command;
+  }
+  for (const SessionCommand& each : Session::Commands())
+    static_cast<SessionCommand&>(commands_[each.command.name]) = each;
+}
+
+const Hub::Entry* Hub::Find(absl::string_view name) const {
+  constexpr size_t kNameBytesMax = 32;
+  const auto it = commands_.find(absl::AsciiStrToLower(name.substr(0, kNameBytesMax)));
+  return it == commands_.end() ? nullptr : &it->second;
+}
+
+uint64_t Hub::Add(Session* session) {
+  sessions_[++last_id_] = session;
+  statistics_.connections = sessions_.size();
+  return last_id_;
+}
+
+void Hub::Remove(uint64_t id) {
+  sessions_.erase(id);
+  statistics_.connections = sessions_.size();
+}
+
+void Hub::EnforceBufferLimit() {
+  while (statistics_.buffer_bytes > options_.buffer_bytes_max) {
+    const auto largest = std::max_element(
+        sessions_.begin(), sessions_.end(),
+        [](const auto& a, const auto& b) { return a.second->counted_bytes() < b.second->counted_bytes(); });
+    largest->second->Abort("the buffers of all connections are full, and this one has the largest");
+  }
+}
+
+void Hub::Propose(Driver::QueuedWrite write) {
+  if (writes_.empty()) post_(0, [this] { OfferWrites(); });
+  writes_.push_back(std::move(write));
+}
+
+// The driver stops only after all sessions have ended, so every refusal is temporary.
+void Hub::OfferWrites() {
+  size_t offered = 0;
+  while (offered < writes_.size()) {
+    size_t count = 0;
+    for (uint64_t bytes = 0;
+         offered + count < writes_.size() && count < kOfferWritesMax && bytes < kOfferBytesMax; ++count)
+      bytes += writes_[offered + count].bytes;
+    if (!options_.driver->OfferAll(absl::MakeSpan(writes_).subspan(offered, count)).ok()) break;
+    offered += count;
+  }
+  writes_.erase(writes_.begin(), writes_.begin() + static_cast<ptrdiff_t>(offered));
+  if (!writes_.empty()) post_(kOfferRetryMs, [this] { OfferWrites(); });
+}
+
+absl::Status Hub::BeginWait(std::shared_ptr<ReplicaWait> wait) {
+  return options_.driver->PostCall([this, wait = std::move(wait)](Replica*) { waits_.push_back(wait); });
+}
+
+// A write that follows the client's subscription is queued behind this task, so it has events.
+void Hub::SubscriptionsChanged() {
+  if (notifications_.HasSubscribers() == wants_events_) return;
+  wants_events_ = !wants_events_;
+  options_.driver->Post([is_on = wants_events_](Replica* replica) { replica->ReportKeyEvents(is_on); });
+}
+
+void Hub::OnGroup(const Replica& replica, std::vector<KeyEvent> events) {
+  CountHolders(replica);
+  if (events.empty()) return;
+  // Subscribers lose their connections rather than events, so that they notice.
+  if (unpublished_bytes_ > kUnpublishedBytesMax) return post_(0, [this] { CloseSubscribers(); });
+  size_t bytes = 0;
+  for (const KeyEvent& event : events) bytes += sizeof(event) + event.key.size();
+  unpublished_bytes_ += bytes;
+  post_(0, [this, bytes, events = std::move(events)] {
+    Publish(events);
+    unpublished_bytes_ -= bytes;
+  });
+}
+
+void Hub::CountHolders(const Replica& replica) {
+  const auto count_peers = [&](auto has) {
+    return std::count_if(replica.peers().begin(), replica.peers().end(),
+                         [&](const Peer& peer) { return !peer.is_retired() && has(peer); });
+  };
+  const int64_t answering =
+      count_peers([&](const Peer& peer) { return replica.members().IsAnswering(peer); });
+  statistics_.members.store(replica.member_count(), std::memory_order_relaxed);
+  statistics_.answering_peers.store(static_cast<size_t>(answering), std::memory_order_relaxed);
+  std::erase_if(waits_, [](const auto& wait) { return wait->is_over.load(); });
+  for (const std::shared_ptr<ReplicaWait>& wait : waits_) {
+    const int64_t holders = wait->write.counter == 0 ? answering : count_peers([&](const Peer& peer) {
+      return peer.report().durable_version_vector.Covers(wait->write);
+    });
+    if (wait->holders.exchange(holders) == holders) continue;
+    post_(0, [this, client = wait->client] {
+      if (const auto it = sessions_.find(client); it != sessions_.end()) it->second->Wake();
+    });
+  }
+}
+
+void Hub::Publish(const std::vector<KeyEvent>& events) {
+  for (const KeyEvent& event : events) {
+    notifications_.Publish(event, [this](uint64_t client, const Notifications::Message& message) {
+      sessions_.at(client)->Deliver(message);
+    });
+  }
+}
+
+void Hub::CloseSubscribers() {
+  for (const auto& [id, session] : sessions_) {
+    if (session->subscriptions() > 0) session->Abort("keys change faster than notifications can be sent");
+  }
+}
+
+}  // namespace lamppost::kv::redis

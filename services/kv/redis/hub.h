@@ -1,0 +1,136 @@
+// What the sessions of a Redis port share: the way to the driver, the subscriptions, and the statistics.
+//
+// Belongs to the server's thread, except where noted.
+#ifndef LAMPPOST_SERVICES_KV_REDIS_HUB_H_
+#define LAMPPOST_SERVICES_KV_REDIS_HUB_H_
+
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/container/node_hash_map.h"
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/key_events.h"
+#include "services/kv/core/replica.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/redis/command.h"
+#include "services/kv/redis/notifications.h"
+#include "services/kv/redis/options.h"
+#include "services/kv/redis/scan_cursors.h"
+#include "services/server/worker_thread.h"
+
+namespace lamppost::kv::redis {
+
+class Session;
+
+// A command with the function that runs it outside of MULTI, if that needs the session.
+struct SessionCommand {
+  Command command;
+  void (Session::*run)(const Request&, Reply*) = nullptr;
+};
+
+// The wait of a client for other members. Shared with the driver's thread.
+struct ReplicaWait {
+  uint64_t client = 0;
+  Timestamp write;  // Its counter is 0 if the client has not written: then all answering members count.
+  int64_t wanted = 0;
+  std::atomic<int64_t> holders{-1};  // The other members that have the write; -1: not counted yet.
+  std::atomic<bool> is_over{false};
+};
+
+class Hub {
+ public:
+  // Runs a function on the server's thread after a delay. Thread-safe if the delay is 0.
+  using Post = std::function<void(uint64_t delay_ms, std::function<void()>)>;
+
+  // Any thread may read these. All count from the start.
+  struct Statistics {
+    std::atomic<size_t> connections{0};
+    std::atomic<size_t> buffer_bytes{0};
+    std::atomic<uint64_t> errors{0};
+    std::atomic<uint64_t> closed{0};  // Connections that have exceeded a limit.
+    std::atomic<size_t> members{1};
+    std::atomic<size_t> answering_peers{0};
+  };
+  struct Entry : SessionCommand {
+    mutable std::atomic<uint64_t> calls{0};
+  };
+  using Commands = absl::node_hash_map<absl::string_view, Entry>;
+
+  Hub(Options options, Post post);
+
+  // Thread-safe.
+  const Options& options() const { return options_; }
+  const Commands& commands() const { return commands_; }
+  Statistics& statistics() { return statistics_; }
+  const Statistics& statistics() const { return statistics_; }
+  ScanCursors* cursors() { return &cursors_; }
+  // The replies that other threads have made and that their sessions have not taken yet.
+  std::atomic<size_t>& untaken_reply_bytes() { return untaken_reply_bytes_; }
+  uint64_t started_ms() const { return started_ms_; }
+  void RunOnServerThread(std::function<void()> work) const { post_(0, std::move(work)); }
+
+  // Returns null for an unsupported command. The name may have any case.
+  const Entry* Find(absl::string_view name) const;
+  int port() const { return port_; }
+  void set_port(int port) { port_ = port; }
+
+  // Returns the session's id. Remove it before it is destroyed.
+  uint64_t Add(Session* session);
+  void Remove(uint64_t id);
+  const std::map<uint64_t, Session*>& sessions() const { return sessions_; }
+  // Closes the largest sessions while all buffers together exceed their limit.
+  void EnforceBufferLimit();
+
+  // Passes the write to the driver, together with those of all sessions that are ready now, and after all
+  // earlier ones. While the driver is overloaded, the writes wait here.
+  void Propose(Driver::QueuedWrite write);
+  // Runs the work on the thread for scans, so that it delays neither other clients nor the driver.
+  void RunScan(std::function<void()> work) { scanner_.Post(std::move(work)); }
+  // Keeps `holders` up to date until the wait is over. Wakes the session at the first count, and when there
+  // are enough. Errors as for Driver::PostCall.
+  absl::Status BeginWait(std::shared_ptr<ReplicaWait> wait);
+
+  Notifications* notifications() { return &notifications_; }
+  // Call it after a change of the subscriptions, before the client learns of it.
+  void SubscriptionsChanged();
+
+  // As DriverOptions::on_group. Driver's thread only.
+  void OnGroup(const Replica& replica, std::vector<KeyEvent> events);
+
+ private:
+  void OfferWrites();
+  void CountHolders(const Replica& replica);
+  void Publish(const std::vector<KeyEvent>& events);
+  void CloseSubscribers();
+
+  const Options options_;
+  const Post post_;
+  const uint64_t started_ms_ = MonotonicMs();
+  Commands commands_;
+  Statistics statistics_;
+  ScanCursors cursors_;
+  std::atomic<size_t> untaken_reply_bytes_{0};
+  std::atomic<size_t> unpublished_bytes_{0};  // Of the events on their way to the server's thread.
+
+  int port_ = 0;
+  uint64_t last_id_ = 0;
+  std::map<uint64_t, Session*> sessions_;
+  std::vector<Driver::QueuedWrite> writes_;  // Bounded, because each session has at most one batch.
+  Notifications notifications_;
+  bool wants_events_ = false;
+
+  std::vector<std::shared_ptr<ReplicaWait>> waits_;  // Driver's thread only.
+  WorkerThread scanner_;                             // Last, so that it ends first.
+};
+
+}  // namespace lamppost::kv::redis
+
+#endif  // LAMPPOST_SERVICES_KV_REDIS_HUB_H_

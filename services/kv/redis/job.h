@@ -1,0 +1,50 @@
+// The work of one transaction: a single command, or the commands between MULTI and EXEC. A plain value.
+#ifndef LAMPPOST_SERVICES_KV_REDIS_JOB_H_
+#define LAMPPOST_SERVICES_KV_REDIS_JOB_H_
+
+#include <cstddef>
+#include <string>
+#include <vector>
+
+#include "absl/container/inlined_vector.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/proposal.h"
+#include "services/kv/core/transaction.h"
+#include "services/kv/redis/command.h"
+
+namespace lamppost::kv::redis {
+
+struct Job {
+  struct Invocation {
+    const Command* command;
+    Request request;
+  };
+  struct WatchedKey {
+    std::string key;
+    Timestamp version;  // Transaction::VersionOf at the time of WATCH.
+  };
+
+  absl::InlinedVector<Invocation, 1> invocations;
+  bool is_exec = false;  // The reply is an array, or null if a watched key has changed.
+  std::vector<WatchedKey> watched;
+  int flags = 0;            // Of all commands.
+  size_t bytes = 0;         // Of all requests.
+  int database = 0;         // SELECT changes it.
+  std::string continue_at;  // See Call. While it is not empty, there is no reply, and Run must be repeated.
+
+  void Add(const Command* command, Request request);
+  bool UsesKeys() const { return (flags & (Command::kReads | Command::kWrites)) != 0 || !watched.empty(); }
+
+  // Runs the commands, and returns their writes. After an error, the caller must replace the reply.
+  absl::StatusOr<std::vector<Operation>> Run(Transaction* transaction, ScanCursors* cursors,
+                                             size_t value_bytes_max, Reply* reply);
+};
+
+// Returns the text of the Redis error for an error of the node.
+std::string ErrorText(const absl::Status& status);
+
+}  // namespace lamppost::kv::redis
+
+#endif  // LAMPPOST_SERVICES_KV_REDIS_JOB_H_

@@ -1,0 +1,308 @@
+// The commands on keys, their expiries and whole databases, and those without any data.
+
+#include <algorithm>
+#include <limits>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "services/kv/core/limits.h"
+#include "services/kv/redis/command.h"
+#include "services/kv/redis/glob.h"
+
+namespace lamppost::kv::redis {
+namespace {
+
+// Above the store's own keys, which begin with NUL.
+constexpr absl::string_view kFirstClientKey = "\x01";
+// A step of SCAN or FLUSHDB skips at most this many deleted and expired keys.
+constexpr size_t kSkipsMax = 10'000;
+
+void Del(const Call& call) {
+  int64_t deleted = 0;
+  for (size_t i = 1; i < call.request.size(); ++i) {
+    const std::string key = call.Key(i);
+    if (call.transaction.Exists(key)) ++deleted;
+    call.transaction.Delete(key);
+  }
+  call.reply.Integer(deleted);
+}
+
+// Also TOUCH, since nothing is evicted.
+void Exists(const Call& call) {
+  int64_t found = 0;
+  for (size_t i = 1; i < call.request.size(); ++i) found += call.transaction.Exists(call.Key(i)) ? 1 : 0;
+  call.reply.Integer(found);
+}
+
+void Type(const Call& call) {
+  call.reply.Simple(call.transaction.Exists(call.Key(1)) ? "string" : "none");
+}
+
+template <bool kOnlyIfAbsent>
+void Rename(const Call& call) {
+  const std::string from = call.Key(1);
+  const std::string to = call.Key(2);
+  const Transaction::Item* const item = call.transaction.Find(from);
+  if (item == nullptr) return call.reply.Error("ERR no such key");
+  if (kOnlyIfAbsent && call.transaction.Exists(to)) return call.reply.Integer(0);
+  if (from != to) {
+    call.transaction.Put(to, *item);
+    call.transaction.Delete(from);
+  }
+  if (kOnlyIfAbsent) return call.reply.Integer(1);
+  call.reply.Ok();
+}
+
+template <ExpiryForm kForm>
+void Expire(const Call& call) {
+  bool if_none = false;
+  bool if_some = false;
+  bool if_later = false;
+  bool if_earlier = false;
+  for (size_t i = 3; i < call.request.size(); ++i) {
+    if (call.Is(i, "nx")) {
+      if_none = true;
+    } else if (call.Is(i, "xx")) {
+      if_some = true;
+    } else if (call.Is(i, "gt")) {
+      if_later = true;
+    } else if (call.Is(i, "lt")) {
+      if_earlier = true;
+    } else {
+      return call.reply.Error(absl::StrCat("ERR Unsupported option ", call.request[i].c_str()));
+    }
+  }
+  if (if_none && (if_some || if_later || if_earlier))
+    return call.reply.Error("ERR NX and XX, GT or LT options at the same time are not compatible");
+  if (if_later && if_earlier)
+    return call.reply.Error("ERR GT and LT options at the same time are not compatible");
+  const std::optional<uint64_t> wanted = ParseExpiry(call, 2, kForm, std::numeric_limits<int64_t>::min());
+  if (!wanted) return;
+  const std::string key = call.Key(1);
+  const Transaction::Item* const item = call.transaction.Find(key);
+  if (item == nullptr) return call.reply.Integer(0);
+  const bool has_expiry = item->expires_unix_ms != 0;
+  const uint64_t present = has_expiry ? item->expires_unix_ms : UINT64_MAX;
+  const bool is_rejected = (if_none && has_expiry) || (if_some && !has_expiry) ||
+                           (if_later && *wanted <= present) || (if_earlier && *wanted >= present);
+  if (!is_rejected) call.transaction.SetExpiry(key, *wanted);
+  call.reply.Integer(is_rejected ? 0 : 1);
+}
+
+template <ExpiryForm kForm>
+void Ttl(const Call& call) {
+  const Transaction::Item* const item = call.transaction.Find(call.Key(1));
+  if (item == nullptr) return call.reply.Integer(-2);
+  if (item->expires_unix_ms == 0) return call.reply.Integer(-1);
+  const auto ms =
+      static_cast<int64_t>(item->expires_unix_ms - (kForm.is_relative ? call.transaction.now_unix_ms() : 0));
+  call.reply.Integer((ms + kForm.unit_ms / 2) / kForm.unit_ms);
+}
+
+void Persist(const Call& call) {
+  const std::string key = call.Key(1);
+  const Transaction::Item* const item = call.transaction.Find(key);
+  call.reply.Integer(item != nullptr && item->expires_unix_ms != 0 ? 1 : 0);
+  call.transaction.SetExpiry(key, 0);
+}
+
+// As Transaction::Scan, for the keys of a database from the stored key `start` on. `visit` gets their names.
+// The keys of the other databases lie between those of database 0, whose scan jumps over them.
+std::optional<std::string> ScanDatabase(Transaction* transaction, int database, const std::string& start,
+                                        size_t visits_max, absl::FunctionRef<bool(std::string name)> visit) {
+  KeyRange range =
+      database == 0 ? KeyRange{std::string(kFirstClientKey), ""} : KeysWithPrefix(DatabasePrefix(database));
+  if (range.end.empty() || start < range.end) range.start = std::max(range.start, start);
+  while (true) {
+    std::optional<int> other;
+    std::optional<std::string> next = transaction->Scan(range, visits_max, [&](absl::string_view stored) {
+      std::optional<DatabaseKey> key = ParseStoredKey(stored);
+      if (!key) return true;
+      if (key->database == database) return visit(std::move(key->name));
+      other = key->database;
+      return false;
+    });
+    if (!other) return next;
+    range.start = KeysWithPrefix(DatabasePrefix(*other)).end;
+  }
+}
+
+// Collects the names that match a pattern, as long as they fit into the reply.
+class Matches {
+ public:
+  Matches(const Call& call, absl::string_view pattern) : call_(call), pattern_(pattern) {}
+
+  bool IsFull() const { return bytes_ > call_.reply.bytes_max(); }
+  void Add(std::string name) {
+    if (!MatchesGlob(pattern_, name)) return;
+    bytes_ += name.size() + kLeastBytesForAName;
+    names_.push_back(std::move(name));
+  }
+  void Send() const {
+    call_.reply.Array(names_.size());
+    for (const std::string& name : names_) call_.reply.Bulk(name);
+  }
+
+ private:
+  static constexpr size_t kLeastBytesForAName = 6;  // In a reply, so that a full list makes it too large.
+
+  const Call& call_;
+  const absl::string_view pattern_;
+  std::vector<std::string> names_;
+  size_t bytes_ = 0;
+};
+
+// Replies with an error if the pattern is too long.
+bool CheckPattern(const Call& call, absl::string_view pattern) {
+  if (pattern.size() <= kPatternBytesMax) return true;
+  call.reply.Error(absl::StrCat("ERR the pattern has more than the allowed ", kPatternBytesMax, " bytes"));
+  return false;
+}
+
+void Keys(const Call& call) {
+  if (!CheckPattern(call, call.request[1])) return;
+  Matches matches(call, call.request[1]);
+  ScanDatabase(&call.transaction, call.database, "", SIZE_MAX, [&](std::string name) {
+    matches.Add(std::move(name));
+    return !matches.IsFull();
+  });
+  if (matches.IsFull()) return call.reply.Error("ERR too many keys match for one reply; use SCAN");
+  matches.Send();
+}
+
+void Scan(const Call& call) {
+  constexpr int64_t kCountMax = 10'000;
+  uint64_t cursor = 0;
+  if (!absl::SimpleAtoi(call.request[1], &cursor)) return call.reply.Error("ERR invalid cursor");
+  absl::string_view pattern = "*";
+  int64_t count = 10;
+  bool wants_strings = true;
+  for (size_t i = 2; i < call.request.size(); i += 2) {
+    if (i + 1 == call.request.size()) return call.reply.Error(kSyntaxError);
+    if (call.Is(i, "count")) {
+      const std::optional<int64_t> number = call.Integer(i + 1);
+      if (!number) return;
+      if (*number < 1) return call.reply.Error(kSyntaxError);
+      count = std::min(*number, kCountMax);
+    } else if (call.Is(i, "match")) {
+      pattern = call.request[i + 1];
+    } else if (call.Is(i, "type")) {
+      wants_strings = call.Is(i + 1, "string");
+    } else {
+      return call.reply.Error(kSyntaxError);
+    }
+  }
+  if (!CheckPattern(call, pattern)) return;
+  Matches matches(call, pattern);
+  std::optional<std::string> next =
+      ScanDatabase(&call.transaction, call.database, call.cursors.Find(cursor),
+                   static_cast<size_t>(count) + kSkipsMax, [&](std::string name) {
+                     if (count-- == 0) return false;
+                     if (wants_strings) matches.Add(std::move(name));
+                     return true;
+                   });
+  call.reply.Array(2);
+  call.reply.Bulk(absl::StrCat(next ? call.cursors.Remember(*std::move(next)) : 0));
+  matches.Send();
+}
+
+void DbSize(const Call& call) {
+  call.reply.Integer(static_cast<int64_t>(CountKeys(call.database, &call.transaction)));
+}
+
+// Deletes the keys that this node has. Outside of MULTI, each step is an event of its own.
+template <bool kAllDatabases>
+void Flush(const Call& call) {
+  const bool has_mode = call.request.size() == 2 && (call.Is(1, "sync") || call.Is(1, "async"));
+  if (call.request.size() > 1 && !has_mode) return call.reply.Error(kSyntaxError);
+  const bool has_steps = call.continue_at != nullptr;
+  const std::string start = std::max(has_steps ? *call.continue_at : "", std::string(kFirstClientKey));
+  const size_t visits_max = has_steps ? kSkipsMax : SIZE_MAX;
+  std::vector<std::string> keys;
+  const auto add = [&](absl::string_view key) {
+    if (has_steps && keys.size() == kOperationsMax) return false;
+    keys.emplace_back(key);
+    return true;
+  };
+  const std::optional<std::string> next =
+      kAllDatabases ? call.transaction.Scan({start, ""}, visits_max, add)
+                    : ScanDatabase(&call.transaction, call.database, start, visits_max,
+                                   [&](std::string name) { return add(StoredKey(call.database, name)); });
+  for (const std::string& key : keys) call.transaction.Delete(key);
+  if (has_steps) *call.continue_at = next.value_or("");
+  if (!next) call.reply.Ok();
+}
+
+void Select(const Call& call) {
+  using Range = std::numeric_limits<int32_t>;
+  const std::optional<int64_t> number = call.Integer(1);
+  if (!number) return;
+  if (*number < Range::min() || *number > Range::max()) {
+    return call.reply.Error(
+        absl::StrCat("ERR value is out of range, value must between ", Range::min(), " and ", Range::max()));
+  }
+  if (*number < 0 || *number >= kDatabases) return call.reply.Error("ERR DB index is out of range");
+  call.database = static_cast<int>(*number);
+  call.reply.Ok();
+}
+
+void Ping(const Call& call) {
+  if (call.request.size() > 2) return call.reply.Error(WrongArity("ping"));
+  if (call.request.size() == 2) return call.reply.Bulk(call.request[1]);
+  call.reply.Simple("PONG");
+}
+
+void Time(const Call& call) {
+  const uint64_t unix_ms = call.transaction.now_unix_ms();
+  call.reply.Array(2);
+  call.reply.Bulk(absl::StrCat(unix_ms / 1000));
+  call.reply.Bulk(absl::StrCat(unix_ms % 1000 * 1000));
+}
+
+}  // namespace
+
+size_t CountKeys(int database, Transaction* transaction) {
+  size_t keys = 0;
+  ScanDatabase(transaction, database, "", SIZE_MAX, [&](const std::string&) {
+    ++keys;
+    return true;
+  });
+  return keys;
+}
+
+absl::Span<const Command> KeyCommands() {
+  using enum Command::Flags;
+  constexpr Command::Keys kTwoKeys = {1, 2, 1};
+  static constexpr Command kCommands[] = {
+      {"del", -2, kWrites, kAllKeys, Del},
+      {"unlink", -2, kWrites, kAllKeys, Del},
+      {"exists", -2, kReads, kAllKeys, Exists},
+      {"touch", -2, kReads, kAllKeys, Exists},
+      {"type", 2, kReads, kOneKey, Type},
+      {"rename", 3, kReads | kWrites, kTwoKeys, Rename<false>},
+      {"renamenx", 3, kReads | kWrites, kTwoKeys, Rename<true>},
+      {"expire", -3, kWrites, kOneKey, Expire<kInSeconds>},
+      {"pexpire", -3, kWrites, kOneKey, Expire<kInMs>},
+      {"expireat", -3, kWrites, kOneKey, Expire<kAtSeconds>},
+      {"pexpireat", -3, kWrites, kOneKey, Expire<kAtMs>},
+      {"ttl", 2, kReads, kOneKey, Ttl<kInSeconds>},
+      {"pttl", 2, kReads, kOneKey, Ttl<kInMs>},
+      {"expiretime", 2, kReads, kOneKey, Ttl<kAtSeconds>},
+      {"pexpiretime", 2, kReads, kOneKey, Ttl<kAtMs>},
+      {"persist", 2, kWrites, kOneKey, Persist},
+      {"keys", 2, kReads | kScans, {}, Keys},
+      {"scan", -2, kReads | kScans, {}, Scan},
+      {"dbsize", 1, kReads | kScans, {}, DbSize},
+      {"flushdb", -1, kWrites, {}, Flush<false>},
+      {"flushall", -1, kWrites, {}, Flush<true>},
+      {"select", 2, 0, {}, Select},
+      {"ping", -1, 0, {}, Ping},
+      {"echo", 2, 0, {}, [](const Call& call) { call.reply.Bulk(call.request[1]); }},
+      {"time", 1, 0, {}, Time},
+  };
+  return kCommands;
+}
+
+}  // namespace lamppost::kv::redis

@@ -1,0 +1,55 @@
+#include "services/kv/redis/reply.h"
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+
+#include "absl/strings/str_cat.h"
+
+namespace lamppost::kv::redis {
+
+void Reply::Header(char type, int64_t number) {
+  std::array<char, 24> line = {type};
+  char* end = std::to_chars(line.data() + 1, line.data() + line.size() - 2, number).ptr;
+  *end++ = '\r';
+  *end++ = '\n';
+  out_->append(line.data(), end);
+}
+
+void Reply::Simple(absl::string_view text) {
+  absl::StrAppend(out_, "+", text, "\r\n");
+}
+
+void Reply::Error(absl::string_view text) {
+  ++errors_;
+  out_->push_back('-');
+  for (const char c : text) out_->push_back(c == '\r' || c == '\n' ? ' ' : c);
+  out_->append("\r\n");
+}
+
+void Reply::Bulk(absl::string_view bytes) {
+  is_too_large_ |= out_->size() - start_ + bytes.size() > bytes_max_;
+  if (is_too_large_) return;
+  Header('$', static_cast<int64_t>(bytes.size()));
+  absl::StrAppend(out_, bytes, "\r\n");
+}
+
+void Reply::Verbatim(absl::string_view text) {
+  if (version_ == Resp::k2) return Bulk(text);
+  constexpr absl::string_view kFormat = "txt:";
+  Header('=', static_cast<int64_t>(kFormat.size() + text.size()));
+  absl::StrAppend(out_, kFormat, text, "\r\n");
+}
+
+void Reply::Map(size_t pairs) {
+  if (version_ == Resp::k2) return Array(2 * pairs);
+  Header('%', static_cast<int64_t>(pairs));
+}
+
+void Reply::Clear() {
+  out_->resize(start_);
+  is_too_large_ = false;
+  errors_ = 0;
+}
+
+}  // namespace lamppost::kv::redis

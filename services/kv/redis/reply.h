@@ -1,0 +1,61 @@
+// Encodes replies in RESP2 or RESP3. Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_REDIS_REPLY_H_
+#define LAMPPOST_SERVICES_KV_REDIS_REPLY_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+
+#include "absl/strings/string_view.h"
+
+namespace lamppost::kv::redis {
+
+enum class Resp { k2 = 2, k3 = 3 };
+
+// Appends values to a string. After the header of an aggregate, append its elements. In RESP2, maps, sets and
+// pushes are arrays.
+class Reply {
+ public:
+  // `out` must outlive this object. Bulk strings that would make the reply exceed bytes_max are left out.
+  Reply(std::string* out, Resp version, size_t bytes_max = SIZE_MAX)
+      : out_(out), start_(out->size()), version_(version), bytes_max_(bytes_max) {}
+
+  void Ok() { Simple("OK"); }
+  // REQUIRES: the text has no line breaks.
+  void Simple(absl::string_view text);
+  // The text begins with a code such as ERR. Line breaks become spaces.
+  void Error(absl::string_view text);
+  void Integer(int64_t number) { Header(':', number); }
+  void Bulk(absl::string_view bytes);
+  // Text for people, which redis-cli shows without quotes.
+  void Verbatim(absl::string_view text);
+  void Null() { out_->append(version_ == Resp::k3 ? "_\r\n" : "$-1\r\n"); }
+  void NullArray() { out_->append(version_ == Resp::k3 ? "_\r\n" : "*-1\r\n"); }
+
+  void Array(size_t size) { Header('*', static_cast<int64_t>(size)); }
+  void Set(size_t size) { Header(version_ == Resp::k3 ? '~' : '*', static_cast<int64_t>(size)); }
+  void Push(size_t size) { Header(version_ == Resp::k3 ? '>' : '*', static_cast<int64_t>(size)); }
+  void Map(size_t pairs);
+
+  void set_version(Resp version) { version_ = version; }
+  size_t bytes_max() const { return bytes_max_; }
+  // Whether something was left out. Then call Clear.
+  bool IsTooLarge() const { return is_too_large_; }
+  size_t errors() const { return errors_; }
+  // Removes everything that this object has appended.
+  void Clear();
+
+ private:
+  void Header(char type, int64_t number);
+
+  std::string* const out_;
+  const size_t start_;
+  Resp version_;
+  const size_t bytes_max_;
+  bool is_too_large_ = false;
+  size_t errors_ = 0;
+};
+
+}  // namespace lamppost::kv::redis
+
+#endif  // LAMPPOST_SERVICES_KV_REDIS_REPLY_H_

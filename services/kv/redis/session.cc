@@ -1,0 +1,341 @@
+#include "services/kv/redis/session.h"
+
+#include <algorithm>
+#include <bit>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "absl/time/clock.h"
+#include "services/common/log.h"
+#include "services/security/gate.h"
+
+namespace lamppost::kv::redis {
+namespace {
+
+constexpr size_t kTurnCommandsMax = 1024;  // Then other clients have their turn.
+// While this much is unsent, no further command runs.
+constexpr size_t kOutputBytesMax = size_t{1} << 20;
+constexpr size_t kSubscriberBytesMax = size_t{8} << 20;
+// While the session is busy, it reads this far ahead.
+constexpr size_t kReadAheadBytes = size_t{256} << 10;
+constexpr size_t kKeptBufferBytesMax = size_t{16} << 10;  // Larger buffers are freed when they are empty.
+// The limits of Redis for clients that have not authenticated.
+constexpr RequestLimits kStrangerLimits = {.arguments_max = 10, .bytes_max = size_t{16} << 10};
+
+void ClearBuffer(std::string* buffer) {
+  buffer->clear();
+  if (buffer->capacity() > kKeptBufferBytesMax) std::string().swap(*buffer);
+}
+
+// A web page can make a browser send a request to a local port, with commands in its body.
+bool IsHttp(const Request& request, bool is_first_inline) {
+  if (absl::EqualsIgnoreCase(request[0], "post") || absl::EqualsIgnoreCase(request[0], "host:")) return true;
+  return is_first_inline && request.size() == 3 && absl::StartsWith(request[2], "HTTP/");
+}
+
+std::string UnknownCommand(const Request& request) {
+  constexpr size_t kShownBytesMax = 128;
+  const auto shown = [](const std::string& word, size_t bytes) {
+    return absl::string_view(word.c_str()).substr(0, bytes);
+  };
+  std::string arguments;
+  for (size_t i = 1; i < request.size() && arguments.size() < kShownBytesMax; ++i)
+    absl::StrAppend(&arguments, "'", shown(request[i], kShownBytesMax - arguments.size()), "' ");
+  return absl::StrCat("ERR unknown command '", shown(request[0], kShownBytesMax),
+                      "', with args beginning with: ", arguments,
+                      "(not supported by Lamppost; docs/redis.md lists the supported commands)");
+}
+
+bool IsOneOf(absl::string_view name, std::initializer_list<absl::string_view> names) {
+  return std::find(names.begin(), names.end(), name) != names.end();
+}
+
+// Whether a command runs at once even within MULTI.
+bool ControlsTransaction(absl::string_view name) {
+  return IsOneOf(name, {"multi", "exec", "discard", "watch", "quit", "reset"});
+}
+
+}  // namespace
+
+Session::Session(Hub* hub, Transport* transport, std::string peer)
+    : hub_(hub), transport_(transport), peer_(std::move(peer)), id_(hub->Add(this)), batch_(hub) {
+  if (hub->options().gate == nullptr)
+    caller_ = {{security::Identity::Kind::kUser, "default"}, security::Roles::All()};
+}
+
+void Session::SetCertificates(std::string certificates) {
+  credentials_.certificates = std::move(certificates);
+  policy_number_ = 0;
+}
+
+// As for streams of gRPC: after each change of the users, and regularly, because certificates expire.
+void Session::RefreshCaller() {
+  security::Gate* const gate = hub_->options().gate;
+  if (gate == nullptr) return;
+  const absl::Time now = absl::Now();
+  const uint64_t policy_number = gate->policy_number();
+  if (policy_number == policy_number_ && now < caller_until_) return;
+  policy_number_ = policy_number;
+  caller_until_ = now + security::StreamAuthorizer::kCheckInterval;
+  caller_.reset();
+  if (!credentials_.token && credentials_.certificates.empty()) return;
+  absl::StatusOr<security::Caller> caller = gate->Identify(credentials_, peer_);
+  if (caller.ok()) caller_ = *std::move(caller);
+}
+
+void Session::Receive(absl::string_view bytes) {
+  if (is_ending_ || bytes.empty()) return;
+  if (!first_byte_) first_byte_ = bytes.front();
+  if (*first_byte_ == kTlsHandshake) return Abort("it uses TLS, but the node has no certificate");
+  if (parsed_bytes_ > input_.size() / 2) input_.erase(0, std::exchange(parsed_bytes_, 0));
+  input_.append(bytes.data(), bytes.size());
+  const size_t bytes_max = caller_ ? hub_->options().ReplyBytesMax() : 2 * kReadAheadBytes;
+  if (input_.size() - parsed_bytes_ > bytes_max) Abort("it sends requests without reading the replies");
+}
+
+bool Session::IsOutputFull() const {
+  return output_.size() + writing_.size() >= kOutputBytesMax;
+}
+
+// Many clients send a whole pipeline before they read, so a full output must not stop the input.
+bool Session::WantsInput() const {
+  return !has_input_ended_ && !is_ending_ &&
+         (input_.size() - parsed_bytes_ < kReadAheadBytes || IsOutputFull() || wait_ != nullptr);
+}
+
+bool Session::IsOver() const {
+  return is_aborted_ ||
+         (is_ending_ && !batch_.IsRunning() && batch_.empty() && output_.empty() && writing_.empty());
+}
+
+absl::string_view Session::BeginWrite() {
+  if (!writing_.empty()) return {};
+  writing_.swap(output_);
+  return writing_;
+}
+
+void Session::EndWrite() {
+  ClearBuffer(&writing_);
+}
+
+size_t Session::Advance() {
+  if (is_aborted_) return 0;
+  RefreshCaller();
+  if (wait_ != nullptr) FinishWait();
+  size_t commands = 0;
+  std::string later_reply;
+  while (!batch_.IsRunning() && (batch_.empty() || batch_.IsOpen()) && wait_ == nullptr && !IsOutputFull() &&
+         !is_ending_ && ParseNext()) {
+    const Hub::Entry* const entry = hub_->Find(next_->front());
+    if (MustAwaitBatch(entry)) break;
+    const bool is_later = !batch_.empty();
+    Reply reply(is_later ? &later_reply : &output_, version_, hub_->options().ReplyBytesMax());
+    Execute(entry, *std::exchange(next_, std::nullopt), &reply);
+    if (reply.errors() > 0) hub_->statistics().errors += reply.errors();
+    if (!later_reply.empty()) batch_.AddReply(std::exchange(later_reply, {}));
+    if (++commands < kTurnCommandsMax) continue;
+    Wake();
+    break;
+  }
+  if (!is_aborted_ && !batch_.IsRunning() && !batch_.empty() && !IsOutputFull()) StartBatch();
+  CountBytes();
+  hub_->EnforceBufferLimit();
+  return caller_ ? commands : 0;
+}
+
+// Returns whether next_ is set.
+bool Session::ParseNext() {
+  if (next_) return true;
+  absl::string_view rest = absl::string_view(input_).substr(parsed_bytes_);
+  const RequestLimits limits =
+      caller_ ? RequestLimits{.bytes_max = hub_->options().RequestBytesMax()} : kStrangerLimits;
+  absl::StatusOr<std::optional<Request>> parsed = parser_.Parse(&rest, limits);
+  parsed_bytes_ = rest.empty() ? 0 : input_.size() - rest.size();
+  if (rest.empty()) ClearBuffer(&input_);
+  if (!parsed.ok()) {
+    std::string error;
+    Reply(&error, version_).Error(ErrorText(parsed.status()));
+    if (batch_.empty()) {
+      output_ += error;
+    } else {
+      batch_.AddReply(error);
+    }
+    ++hub_->statistics().errors;
+    ++hub_->statistics().closed;
+  }
+  is_ending_ = !parsed.ok() || (!*parsed && has_input_ended_);
+  if (is_ending_ || !*parsed) return false;
+  const bool is_first = !std::exchange(has_requests_, true);
+  if (IsHttp(**parsed, is_first && *first_byte_ != '*')) {
+    Abort("it speaks HTTP");
+    return false;
+  }
+  next_ = *std::move(parsed);
+  return true;
+}
+
+bool Session::MustAwaitBatch(const Hub::Entry* entry) const {
+  if (entry == nullptr || batch_.empty()) return false;
+  const Command& command = entry->command;
+  if (command.name == "exec" && queue_) return (queue_->job.flags & Command::kScans) != 0;
+  if (queue_ && !ControlsTransaction(command.name)) return false;
+  if (entry->run != nullptr) return !IsOneOf(command.name, {"multi", "exec", "discard", "unwatch"});
+  return (command.flags & Command::kScans) != 0;
+}
+
+std::optional<std::string> Session::MissingRight(absl::string_view name, int flags) const {
+  using security::Right;
+  if ((flags & Command::kAnyUser) != 0) return std::nullopt;
+  if (!caller_) return "NOAUTH Authentication required.";
+  const auto lacks = [&](int flag, Right right) { return (flags & flag) != 0 && !caller_->roles.May(right); };
+  if (lacks(Command::kReads, Right::kRead) || lacks(Command::kWrites, Right::kWrite) ||
+      lacks(Command::kAdministers, Right::kAdmin))
+    return absl::StrCat("NOPERM this user has no permissions to run the '", name, "' command");
+  return std::nullopt;
+}
+
+std::optional<std::string> Session::Rejection(const Hub::Entry* entry, const Request& request) const {
+  if (entry == nullptr) return UnknownCommand(request);
+  const Command& command = entry->command;
+  if (!command.Accepts(request)) return WrongArity(command.name);
+  if (auto missing = MissingRight(command.name, command.FlagsFor(request))) return missing;
+  if (IsSubscriber() && !absl::EndsWith(command.name, "subscribe") &&
+      !IsOneOf(command.name, {"ping", "quit", "reset"})) {
+    return absl::StrCat(
+        "ERR Can't execute '", command.name,
+        "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context");
+  }
+  if (queue_ && command.run == nullptr && !ControlsTransaction(command.name))
+    return "ERR Command not allowed inside a transaction";
+  return std::nullopt;
+}
+
+void Session::Execute(const Hub::Entry* entry, Request request, Reply* reply) {
+  if (const std::optional<std::string> rejection = Rejection(entry, request)) {
+    if (queue_) queue_->has_error = true;
+    if (entry == nullptr || entry->command.name != "exec") return reply->Error(*rejection);
+    EndTransaction();
+    return reply->Error(
+        absl::StrCat("EXECABORT Transaction discarded because of: ", absl::StripPrefix(*rejection, "ERR ")));
+  }
+  const Command& command = entry->command;
+  entry->calls.fetch_add(1, std::memory_order_relaxed);
+  if (queue_ && !ControlsTransaction(command.name)) return Enqueue(&command, std::move(request), reply);
+  if (entry->run != nullptr) return (this->*entry->run)(request, reply);
+  if (IsSubscriber() && request.size() <= 2) {  // PING, whose reply must look like a message.
+    reply->Array(2);
+    reply->Bulk("pong");
+    return reply->Bulk(request.size() == 2 ? request[1] : "");
+  }
+  Job job;
+  job.Add(&command, std::move(request));
+  Run(std::move(job), reply);
+}
+
+// After an error, the commands are no longer kept, because EXEC will not run them.
+void Session::Enqueue(const Command* command, Request request, Reply* reply) {
+  if (!queue_->has_error) queue_->job.Add(command, std::move(request));
+  const size_t bytes_max = hub_->options().RequestBytesMax();
+  if (queue_->job.bytes <= bytes_max) return reply->Simple("QUEUED");
+  queue_->job.invocations.clear();
+  queue_->has_error = true;
+  reply->Error(absl::StrCat("ERR the transaction has more than the allowed ", bytes_max, " bytes; split it"));
+}
+
+void Session::Run(Job job, Reply* reply) {
+  job.database = database_;
+  const bool is_slow = (job.flags & (Command::kWrites | Command::kScans)) != 0;
+  if (is_slow || (job.UsesKeys() && !batch_.empty())) {
+    const bool only_scans = (job.flags & (Command::kWrites | Command::kScans)) == Command::kScans;
+    batch_.Add(std::move(job), version_);
+    if (only_scans) StartBatch();  // Before a write can join, which would move the scan to the driver.
+    return;
+  }
+  const Options& options = hub_->options();
+  absl::Status status = job.UsesKeys() ? CheckReady(options.driver->readiness()) : absl::OkStatus();
+  if (status.ok()) {
+    const bool reads_several = job.UsesKeys() && (job.is_exec || job.invocations[0].request.size() > 2);
+    const std::unique_ptr<StoreReader> snapshot = reads_several ? options.store->Snapshot() : nullptr;
+    Transaction transaction(reads_several ? snapshot.get() : options.store, /*table=*/nullptr, UnixMs());
+    status = job.Run(&transaction, hub_->cursors(), options.value_bytes_max, reply).status();
+  }
+  if (status.ok()) {
+    database_ = job.database;
+    return;
+  }
+  reply->Clear();
+  reply->Error(ErrorText(status));
+}
+
+void Session::StartBatch() {
+  batch_.Start([this, owner = transport_->KeepAlive()] {
+    batch_.TakeReplies(&output_, &database_, &last_write_);
+    CountBytes();
+    hub_->EnforceBufferLimit();
+    Wake();
+  });
+}
+
+// Without further input, the client may be gone, so WAIT ends as well.
+void Session::FinishWait() {
+  const int64_t holders = wait_->holders;
+  const bool is_due = is_ending_ || has_input_ended_ || MonotonicMs() >= wait_until_ms_;
+  if (holders < 0 ? !is_ending_ : holders < wait_->wanted && !is_due) return;
+  std::exchange(wait_, nullptr)->is_over = true;
+  Reply(&output_, version_).Integer(std::max<int64_t>(holders, 0));
+}
+
+void Session::Deliver(const Notifications::Message& message) {
+  if (is_ending_) return;
+  RefreshCaller();
+  if (MissingRight("subscribe", Command::kReads)) return Abort("its user may no longer read");
+  Reply reply(&output_, version_);
+  reply.Push(message.pattern == nullptr ? 3 : 4);
+  reply.Bulk(message.pattern == nullptr ? "message" : "pmessage");
+  if (message.pattern != nullptr) reply.Bulk(*message.pattern);
+  reply.Bulk(message.channel);
+  reply.Bulk(message.payload);
+  if (output_.size() > kSubscriberBytesMax) return Abort("it does not read its notifications");
+  CountBytes();
+  hub_->EnforceBufferLimit();
+  Wake();
+}
+
+// An aborted session counts as empty, because its connection is about to close.
+void Session::CountBytes() {
+  size_t bytes = 0;
+  if (!is_aborted_) {
+    bytes = input_.capacity() + parser_.bytes() + batch_.bytes() + output_.capacity() + writing_.capacity() +
+            watched_bytes_ + topic_bytes_;
+    if (next_) bytes += BytesOf(*next_);
+    if (queue_ && !queue_->job.invocations.empty()) bytes += queue_->job.bytes;
+  }
+  if (bytes != counted_bytes_)
+    hub_->statistics().buffer_bytes += bytes - std::exchange(counted_bytes_, bytes);
+}
+
+void Session::Abort(absl::string_view why) {
+  if (is_aborted_) return;
+  // The first time and then ever more rarely, so that a hostile client cannot fill the log.
+  const uint64_t closed = ++hub_->statistics().closed;
+  if (std::has_single_bit(closed) || closed < 16)
+    Log(LogLevel::kWarn, "closing a Redis connection", {{"peer", peer_}, {"why", why}, {"closed", closed}});
+  is_ending_ = true;
+  is_aborted_ = true;
+  std::string().swap(output_);
+  CountBytes();
+  Wake();
+}
+
+void Session::Close() {
+  is_ending_ = true;
+  is_aborted_ = true;
+  if (wait_ != nullptr) wait_->is_over = true;
+  RemoveAllSubscriptions();
+  CountBytes();
+  hub_->Remove(id_);
+}
+
+}  // namespace lamppost::kv::redis

@@ -1,0 +1,180 @@
+// One Redis client, from the bytes of its requests to the bytes of its replies. It knows no socket.
+//
+// Commands take effect in order, and their replies keep that order. A command runs
+//
+// | if it                                   | where                                                     |
+// | writes, or reads behind an earlier job  | in the session's Batch, on the driver's thread            |
+// | scans                                   | on the thread for scans, once the batch is done           |
+// | only reads                              | at once, on the committed data                            |
+// | concerns only the connection            | at once; if it depends on earlier writes, after the batch |
+//
+// Belongs to the server's thread.
+#ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_H_
+#define LAMPPOST_SERVICES_KV_REDIS_SESSION_H_
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+#include "absl/types/span.h"
+#include "services/kv/redis/batch.h"
+#include "services/kv/redis/hub.h"
+#include "services/kv/redis/job.h"
+#include "services/kv/redis/notifications.h"
+#include "services/kv/redis/request_parser.h"
+#include "services/security/access.h"
+
+namespace lamppost::kv::redis {
+
+// The first byte of a TLS connection (RFC 8446, section 5.1).
+inline constexpr char kTlsHandshake = 22;
+
+class Session {
+ public:
+  // The connection of a session.
+  class Transport {
+   public:
+    virtual ~Transport() = default;
+    // Must lead to a later call of Advance.
+    virtual void Wake() = 0;
+    // The same at this time of MonotonicMs. Replaces an earlier time.
+    virtual void WakeAt(uint64_t ms) = 0;
+    // Returns an owner of the session.
+    virtual std::shared_ptr<void> KeepAlive() = 0;
+  };
+
+  // peer: the client's address as gRPC writes it. Both pointers must outlive the session.
+  Session(Hub* hub, Transport* transport, std::string peer);
+  Session(const Session&) = delete;
+  Session& operator=(const Session&) = delete;
+
+  static absl::Span<const SessionCommand> Commands();
+
+  // For the transport. Call Advance after each of these events.
+  void SetCertificates(std::string certificates);
+  void Receive(absl::string_view bytes);
+  // No more input follows. The complete requests are still answered.
+  void EndInput() { has_input_ended_ = true; }
+  // Takes no further requests, but answers those that have begun.
+  void Drain() { is_ending_ = true; }
+  // Returns the bytes to send, which stay valid until EndWrite. Empty if there are none or a write is
+  // running.
+  absl::string_view BeginWrite();
+  void EndWrite();
+  // Runs some commands. Returns how many of them came from an authenticated client.
+  size_t Advance();
+  bool WantsInput() const;
+  // Whether the transport should disconnect now.
+  bool IsOver() const;
+  // Call it once, when the client is disconnected.
+  void Close();
+
+  // For the hub.
+  void Wake() { transport_->Wake(); }
+  void Deliver(const Notifications::Message& message);
+  // Disconnects the client without further replies, because it has exceeded a limit.
+  void Abort(absl::string_view why);
+  size_t counted_bytes() const { return counted_bytes_; }  // Its part of Statistics::buffer_bytes.
+  size_t subscriptions() const { return topics_[0].size() + topics_[1].size(); }
+
+ private:
+  // The commands since MULTI.
+  struct Queue {
+    Job job;
+    bool has_error = false;
+  };
+
+  bool IsOutputFull() const;
+  bool ParseNext();
+  bool MustAwaitBatch(const Hub::Entry* entry) const;
+  void Execute(const Hub::Entry* entry, Request request, Reply* reply);
+  // Returns the error with which a command is rejected before it runs or is queued.
+  std::optional<std::string> Rejection(const Hub::Entry* entry, const Request& request) const;
+  std::optional<std::string> MissingRight(absl::string_view name, int flags) const;
+  void Enqueue(const Command* command, Request request, Reply* reply);
+  void Run(Job job, Reply* reply);
+  void StartBatch();
+  void FinishWait();
+  void RefreshCaller();
+  bool IsSubscriber() const { return version_ == Resp::k2 && subscriptions() > 0; }
+  void CountBytes();
+
+  // The commands, in session_commands.cc.
+  void Multi(const Request& request, Reply* reply);
+  void Exec(const Request& request, Reply* reply);
+  void Discard(const Request& request, Reply* reply);
+  void Watch(const Request& request, Reply* reply);
+  void Unwatch(const Request& request, Reply* reply);
+  void Wait(const Request& request, Reply* reply);
+  template <Topic kTopic>
+  void Subscribe(const Request& request, Reply* reply);
+  template <Topic kTopic>
+  void Unsubscribe(const Request& request, Reply* reply);
+  void Hello(const Request& request, Reply* reply);
+  void Auth(const Request& request, Reply* reply);
+  void Quit(const Request& request, Reply* reply);
+  void Reset(const Request& request, Reply* reply);
+  void Client(const Request& request, Reply* reply);
+  void Info(const Request& request, Reply* reply);
+  void Config(const Request& request, Reply* reply);
+  void ListCommands(const Request& request, Reply* reply);
+
+  // These two reply with an error if they return false.
+  bool Authenticate(absl::string_view user, const std::string& token, Reply* reply);
+  static bool CheckClientAttribute(absl::string_view what, absl::string_view value, Reply* reply);
+  std::string Describe() const;
+  void EndTransaction();
+  void RemoveSubscription(Topic topic, const std::string& name);
+  void RemoveAllSubscriptions();
+
+  Hub* const hub_;
+  Transport* const transport_;
+  const std::string peer_;
+  const uint64_t id_;
+  const uint64_t started_ms_ = MonotonicMs();
+
+  std::string input_;
+  size_t parsed_bytes_ = 0;  // Of input_.
+  std::optional<char> first_byte_;
+  bool has_requests_ = false;
+  RequestParser parser_;
+  std::optional<Request> next_;  // Parsed, but waiting for the batch.
+  Batch batch_;
+  std::shared_ptr<ReplicaWait> wait_;  // Set while WAIT blocks.
+  uint64_t wait_until_ms_ = 0;
+  std::string output_;
+  std::string writing_;
+  size_t counted_bytes_ = 0;
+  bool has_input_ended_ = false;
+  bool is_ending_ = false;   // No further request runs.
+  bool is_aborted_ = false;  // No further reply is sent, either.
+
+  security::Credentials credentials_;
+  std::optional<security::Caller> caller_;  // Unset: not authenticated.
+  uint64_t policy_number_ = 0;              // For which caller_ was determined; 0: it was not.
+  absl::Time caller_until_;
+
+  Resp version_ = Resp::k2;
+  int database_ = 0;
+  std::string name_;
+  std::string library_name_;
+  std::string library_version_;
+  std::optional<Queue> queue_;
+  std::vector<Job::WatchedKey> watched_;
+  size_t watched_bytes_ = 0;
+  Timestamp last_write_;
+  std::array<std::set<std::string>, 2> topics_;  // By Topic.
+  size_t topic_bytes_ = 0;
+};
+
+}  // namespace lamppost::kv::redis
+
+#endif  // LAMPPOST_SERVICES_KV_REDIS_SESSION_H_
