@@ -561,7 +561,7 @@ void Replica::WriteRecords() {
 Output Replica::TakeOutput() {
   ProcessChangedRecords();
   if (!node_.IsClockReleased()) WriteRecords();
-  sender_.PushWrites();
+  sender_.PushWrites(/*is_awaited=*/!held_replies_.replies().empty());
   held_replies_.Release(
       group_.now_ms, [this](const Timestamp& version) { return members_.CountHolders(version); },
       &group_.output.replies);

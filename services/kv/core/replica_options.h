@@ -64,8 +64,8 @@ struct ReplicaOptions {
   // With this many keys, a node sends an empty peer a full Sync, which is faster than a catch-up.
   uint64_t full_sync_keys_min = 10000;
   size_t floor_entries_min = 3;  // Sessions omit finished incarnations once there are this many new ones.
-  // While a peer still has to answer, new writes are collected for this long or up to this size, so that they
-  // share a message and an fsync at the peer.
+  // While a peer still has to answer, or under load, new writes are collected for this long or up to this
+  // size, so that they share a message and an fsync at the peer.
   uint64_t live_gather_ms = 5;
   uint64_t live_gather_bytes = 128u << 10;
   uint64_t expiry_ms = 250;              // How often to search for expired values.

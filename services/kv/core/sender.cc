@@ -12,6 +12,9 @@ namespace {
 
 // A push ends after the write that reaches this size.
 constexpr uint64_t kPushBytesMax = uint64_t{1} << 20;
+// After a push with this many writes, the node counts as busy. It then gathers writes even for peers that
+// have answered, because a message costs as much as tens of writes.
+constexpr size_t kBusyPushWrites = 8;
 // The size of a message of a full Sync, as a multiple of `chunk_bytes`. Its receiver serves no reads, so
 // fewer fsyncs matter more than short commits.
 constexpr uint64_t kFullSyncChunks = 4;
@@ -126,16 +129,18 @@ bool Sender::HasRoom(const Peer& peer) const {
   return peer.link().window().bytes() < options_.window_bytes;
 }
 
-bool Sender::IsPushDue() const {
+bool Sender::IsPushDue(bool is_awaited) const {
   if (own_writes_.empty()) return false;
   if (own_bytes_ >= options_.live_gather_bytes) return true;
   if (group_->now_ms - last_push_ms_ >= options_.live_gather_ms) return true;
+  if (last_push_writes_ >= kBusyPushWrites && !is_awaited) return false;
   return std::none_of(peers().begin(), peers().end(),
                       [](const Peer& peer) { return peer.link().IsLive() && !peer.link().window().empty(); });
 }
 
-void Sender::PushWrites() {
-  if (IsPushDue()) {
+void Sender::PushWrites(bool is_awaited) {
+  if (IsPushDue(is_awaited)) {
+    last_push_writes_ = own_writes_.size();
     last_push_ms_ = group_->now_ms;
     CompletePush();
   }

@@ -47,10 +47,10 @@ class Sender {
   void RestartCatchUps();
   void StartIncarnation();
 
-  // Collects new writes of this node. PushWrites sends them to the peers once they are due.
-  // REQUIRES: the incarnation is decided.
+  // Collects new writes of this node. PushWrites sends them to the peers once they are due. is_awaited: a
+  // reply waits for other members. REQUIRES: the incarnation is decided.
   void Add(std::vector<KeyedVersion> writes);
-  void PushWrites();
+  void PushWrites(bool is_awaited);
 
   // Returns how long the next group may wait for inputs; see Replica::NextTimeoutMs.
   uint64_t NextTimeoutMs() const;
@@ -69,7 +69,7 @@ class Sender {
   void SendChunk(Peer* peer, SyncMessage message, uint64_t bytes);
   void Heartbeat(Peer* peer);
   bool HasRoom(const Peer& peer) const;
-  bool IsPushDue() const;
+  bool IsPushDue(bool is_awaited) const;
   void CompletePush();
   void TrimBacklog();
 
@@ -104,6 +104,7 @@ class Sender {
   uint64_t backlog_bytes_ = 0;            // The sum over backlog_.
   uint64_t backlog_start_ = 0;  // The backlog and own_writes_ contain all writes above this counter.
   uint64_t last_push_ms_ = 0;
+  size_t last_push_writes_ = 0;
 };
 
 }  // namespace lamppost::kv

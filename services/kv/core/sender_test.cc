@@ -33,7 +33,7 @@ class SenderTest : public testing::PartsTest {
     group_.output.messages.clear();
     sender_.Continue(/*is_receiving=*/false);
     for (const std::string& key : writes) sender_.Add({Write(key, "1")});
-    sender_.PushWrites();
+    sender_.PushWrites(/*is_awaited=*/false);
     const Output output = Commit();
     reads_.insert(reads_.end(), output.reads.begin(), output.reads.end());
     std::vector<SyncMessage> messages;
@@ -169,6 +169,23 @@ TEST_F(SenderTest, KeepsSomeNewWritesForASlowPeer) {
   EXPECT_EQ(peer().link().state(), LinkState::kCatchingUp) << "the backlog is full";
   Answer({{kB, 1}});
   EXPECT_EQ(EntriesOf(Run().at(0)).size(), 4u);
+}
+
+TEST_F(SenderTest, GathersWritesUnderLoadUnlessAReplyWaits) {
+  options_.live_gather_ms = 5;
+  Answer({{kB, 1}});
+  Run();
+  group_.now_ms += 5;
+  const std::vector<std::string> many = {"a", "b", "c", "d", "e", "f", "g", "h"};
+  ASSERT_EQ(Run(many).size(), 1u);
+  Answer({{kB, 1}});
+  EXPECT_TRUE(Run(many).empty());
+  group_.now_ms += 5;
+  ASSERT_EQ(Run().size(), 1u);
+  Answer({{kB, 1}});
+  EXPECT_TRUE(Run({"i"}).empty());
+  sender_.PushWrites(/*is_awaited=*/true);
+  EXPECT_EQ(group_.output.messages.size(), 1u);
 }
 
 TEST_F(SenderTest, LimitsTheSizeOfAPush) {
