@@ -10,6 +10,7 @@
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/record_codec.h"
+#include "services/kv/core/transaction.h"
 #include "services/kv/core/version.h"
 
 namespace lamppost::sim {
@@ -25,6 +26,38 @@ constexpr uint64_t kReplicasWaitMs = 600;
 int64_t SkewOf(NodeIndex node, const Plan& plan) {
   const uint64_t shifted_ms = Random(plan.seed + node).Below(2 * plan.wall_skew_ms + 1);
   return static_cast<int64_t>(shifted_ms) - static_cast<int64_t>(plan.wall_skew_ms);
+}
+
+// Returns a proposal that reaches the same effect in several steps of a transaction, as Redis clients do. The
+// checks still expect the effect of the original. Leaves proposals as they are that have no such form.
+kv::Proposal AsTransaction(kv::Proposal proposal) {
+  const std::vector<kv::Operation>& operations = proposal.operations;
+  const bool has_form = std::all_of(operations.begin(), operations.end(), [](const kv::Operation& operation) {
+    const bool is_persist = operation.is_expire && operation.ttl_ms == 0;
+    return operation.condition.kind == kv::WriteCondition::Kind::kNone && !operation.if_no_expiry &&
+           operation.expires_unix_ms == 0 && !is_persist && !operation.returns_value;
+  });
+  const bool is_sorted = std::is_sorted(operations.begin(), operations.end(),
+                                        [](const auto& a, const auto& b) { return a.key < b.key; });
+  if (operations.empty() || !has_form || !is_sorted || operations.front().is_expire) return proposal;
+  proposal.transact = [operations](kv::Transaction* transaction) {
+    for (const kv::Operation& operation : operations) {
+      if (operation.value) {
+        transaction->Delete(operation.key);
+        transaction->Put(operation.key, {*operation.value});
+      } else if (operation.delta) {
+        transaction->Fail(transaction->Increment(operation.key, 1).status());
+        transaction->Fail(transaction->Increment(operation.key, *operation.delta - 1).status());
+      } else if (!operation.is_expire) {
+        transaction->Put(operation.key, {{kv::Value::Kind::kText, "never visible"}});
+        transaction->Delete(operation.key);
+      }
+      if (operation.ttl_ms != 0)
+        transaction->SetExpiry(operation.key, transaction->now_unix_ms() + operation.ttl_ms);
+    }
+    return transaction->TakeOperations(kv::Limits().value_bytes_max);
+  };
+  return proposal;
 }
 
 }  // namespace
@@ -304,7 +337,9 @@ void Node::Propose(Request request) {
   waiting_[id] = request;
   Enqueue([this, proposal = std::move(request.proposal)](kv::Replica* replica) {
     env_.observer->OnProposed(index_, proposal, replica->version_vector());
-    replica->Propose(proposal);
+    const bool may_read = replica->readiness() == kv::Readiness::kReady && replica->IsIncarnationDecided() &&
+                          proposal.session.IsCoveredBy(replica->version_vector());
+    replica->Propose(may_read && proposal.id % 2 == 0 ? AsTransaction(proposal) : proposal);
   });
 }
 

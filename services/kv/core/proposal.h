@@ -61,8 +61,8 @@ struct Proposal {
   VersionVector session;                    // The client's session. The write is ordered after it.
   // If set, `operations` is ignored. The replica derives the operations from the conflict ledger.
   std::optional<ResolutionRequest> resolution_request = {};
-  // If set, `operations` and `request_id` are empty. The replica calls it at most once, when it is this
-  // proposal's turn, and writes the result of Transaction::TakeOperations. No other write comes in between.
+  // If set, the replica calls it at most once, when it is this proposal's turn, and replaces `operations` by
+  // the result of Transaction::TakeOperations. No other write comes in between.
   std::function<absl::StatusOr<std::vector<Operation>>(Transaction*)> transact = {};
 
   bool ReadsKeys() const;

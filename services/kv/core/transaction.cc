@@ -1,6 +1,8 @@
 #include "services/kv/core/transaction.h"
 
+#include <algorithm>
 #include <limits>
+#include <memory>
 #include <set>
 #include <utility>
 
@@ -83,8 +85,7 @@ Timestamp Transaction::VersionOf(const std::string& key) {
 }
 
 // Merges the keys of the store with those that this transaction or the table has changed.
-std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visits_max,
-                                             absl::FunctionRef<bool(absl::string_view key)> visit) {
+std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visits_max, Visit visit) {
   std::set<std::string> changed;
   if (table_ != nullptr) {
     for (std::string& key : table_->ChangedKeys(range.start, range.end)) changed.insert(std::move(key));
@@ -101,15 +102,15 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
     const absl::string_view key = is_changed ? absl::string_view(*next) : stored->key();
     if (visits == visits_max) return std::string(key);
     if (table_ != nullptr && ++visits_ > kVisitsMax) Fail(TransactionTooLarge("scans", kVisitsMax, "keys"));
-    bool has_value = false;
+    std::optional<uint64_t> expires_unix_ms;  // Unset: the key has no value.
     if (is_changed) {
-      has_value = Exists(*next);
-    } else {
+      if (const Item* const item = Find(*next)) expires_unix_ms = item->expires_unix_ms;
+    } else if (!IsSystemKey(key)) {
       const absl::StatusOr<RecordView> record = ParseRecord(stored->value());
       Fail(record.status());
-      has_value = record.ok() && record->IsVisible(now_unix_ms_) && !IsSystemKey(key);
+      if (record.ok() && record->IsVisible(now_unix_ms_)) expires_unix_ms = record->expires_unix_ms;
     }
-    if (has_value && !visit(key)) return std::string(key);
+    if (expires_unix_ms && !visit(key, *expires_unix_ms)) return std::string(key);
     if (stored->Valid() && stored->key() == key) stored->Next();
     if (is_changed) ++next;
   }

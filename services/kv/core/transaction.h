@@ -69,11 +69,11 @@ class Transaction {
   bool Exists(const std::string& key);
   // Returns the timestamp of the key's value before this transaction; its counter is 0 if there is no value.
   Timestamp VersionOf(const std::string& key);
+  using Visit = absl::FunctionRef<bool(absl::string_view key, uint64_t expires_unix_ms)>;
   // Calls `visit` for the keys with a value in ascending order, until it returns false or until visits_max
   // keys, including those without a value, have been visited. Returns the key at which to continue, which is
   // the rejected one, or nothing at the end of the range. `visit` must not use the transaction.
-  std::optional<std::string> Scan(const KeyRange& range, size_t visits_max,
-                                  absl::FunctionRef<bool(absl::string_view key)> visit);
+  std::optional<std::string> Scan(const KeyRange& range, size_t visits_max, Visit visit);
 
   // An expiry that has passed deletes the key. REQUIRES: it is at most kUnixMsMax.
   void Put(const std::string& key, Item item);

@@ -73,8 +73,13 @@ inline constexpr Command::Keys kAllKeys = {1, -1, 1};
 absl::Span<const Command> StringCommands();
 absl::Span<const Command> KeyCommands();
 
-// Counts the keys of a database that have a value.
-size_t CountKeys(int database, Transaction* transaction);
+// The keys of a database that have a value.
+struct KeyCounts {
+  size_t keys = 0;
+  size_t expiring = 0;
+  double ttl_sum_ms = 0;
+};
+KeyCounts CountKeys(int database, Transaction* transaction);
 
 inline constexpr absl::string_view kSyntaxError = "ERR syntax error";
 inline constexpr absl::string_view kNotAnInteger = "ERR value is not an integer or out of range";

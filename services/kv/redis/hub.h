@@ -85,6 +85,7 @@ class Hub {
   // Returns the session's id. Remove it before it is destroyed.
   uint64_t Add(Session* session);
   void Remove(uint64_t id);
+  uint64_t last_id() const { return last_id_; }
   const std::map<uint64_t, Session*>& sessions() const { return sessions_; }
   // Closes the largest sessions while all buffers together exceed their limit.
   void EnforceBufferLimit();
@@ -94,8 +95,8 @@ class Hub {
   void Propose(Driver::QueuedWrite write);
   // Runs the work on the thread for scans, so that it delays neither other clients nor the driver.
   void RunScan(std::function<void()> work) { scanner_.Post(std::move(work)); }
-  // Keeps `holders` up to date until the wait is over. Wakes the session at the first count, and when there
-  // are enough. Errors as for Driver::PostCall.
+  // Keeps `holders` up to date until the wait is over. Wakes the session when it changes. Errors as for
+  // Driver::PostCall.
   absl::Status BeginWait(std::shared_ptr<ReplicaWait> wait);
 
   Notifications* notifications() { return &notifications_; }

@@ -5,11 +5,13 @@
 #include <utility>
 #include <vector>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/redis/command.h"
 #include "services/kv/redis/glob.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv::redis {
 namespace {
@@ -19,10 +21,25 @@ constexpr absl::string_view kFirstClientKey = "\x01";
 // A step of SCAN or FLUSHDB skips at most this many deleted and expired keys.
 constexpr size_t kSkipsMax = 10'000;
 
+// Applications delete any number of keys at once. So outside of MULTI, keys that do not fit into one event
+// are deleted in further ones. The position is the next argument and the count so far.
 void Del(const Call& call) {
+  size_t index = 1;
   int64_t deleted = 0;
-  for (size_t i = 1; i < call.request.size(); ++i) {
-    const std::string key = call.Key(i);
+  const bool has_steps = call.continue_at != nullptr;
+  if (has_steps && !call.continue_at->empty()) {
+    Decoder position(*call.continue_at);
+    index = position.Varint();
+    deleted = static_cast<int64_t>(position.Varint());
+    call.continue_at->clear();
+  }
+  for (size_t bytes = 0; index < call.request.size(); ++index) {
+    const std::string key = call.Key(index);
+    bytes += Transaction::kBytesForAKey + std::min(key.size(), kKeyBytesMax);
+    if (has_steps && bytes > Limits().batch_bytes_max) {
+      PutVarint(index, call.continue_at);
+      return PutVarint(static_cast<uint64_t>(deleted), call.continue_at);
+    }
     if (call.transaction.Exists(key)) ++deleted;
     call.transaction.Delete(key);
   }
@@ -111,19 +128,20 @@ void Persist(const Call& call) {
 // As Transaction::Scan, for the keys of a database from the stored key `start` on. `visit` gets their names.
 // The keys of the other databases lie between those of database 0, whose scan jumps over them.
 std::optional<std::string> ScanDatabase(Transaction* transaction, int database, const std::string& start,
-                                        size_t visits_max, absl::FunctionRef<bool(std::string name)> visit) {
+                                        size_t visits_max, Transaction::Visit visit) {
   KeyRange range =
       database == 0 ? KeyRange{std::string(kFirstClientKey), ""} : KeysWithPrefix(DatabasePrefix(database));
   if (range.end.empty() || start < range.end) range.start = std::max(range.start, start);
   while (true) {
     std::optional<int> other;
-    std::optional<std::string> next = transaction->Scan(range, visits_max, [&](absl::string_view stored) {
-      std::optional<DatabaseKey> key = ParseStoredKey(stored);
-      if (!key) return true;
-      if (key->database == database) return visit(std::move(key->name));
-      other = key->database;
-      return false;
-    });
+    std::optional<std::string> next =
+        transaction->Scan(range, visits_max, [&](absl::string_view stored, uint64_t expires_unix_ms) {
+          std::optional<DatabaseKey> key = ParseStoredKey(stored);
+          if (!key) return true;
+          if (key->database == database) return visit(key->name, expires_unix_ms);
+          other = key->database;
+          return false;
+        });
     if (!other) return next;
     range.start = KeysWithPrefix(DatabasePrefix(*other)).end;
   }
@@ -135,10 +153,11 @@ class Matches {
   Matches(const Call& call, absl::string_view pattern) : call_(call), pattern_(pattern) {}
 
   bool IsFull() const { return bytes_ > call_.reply.bytes_max(); }
-  void Add(std::string name) {
-    if (!MatchesGlob(pattern_, name)) return;
+  void Add(absl::string_view name) {
+    // In Redis, the empty name does not match "**".
+    if (!MatchesGlob(pattern_, name) || (name.empty() && pattern_.size() > 1)) return;
     bytes_ += name.size() + kLeastBytesForAName;
-    names_.push_back(std::move(name));
+    names_.emplace_back(name);
   }
   void Send() const {
     call_.reply.Array(names_.size());
@@ -164,8 +183,8 @@ bool CheckPattern(const Call& call, absl::string_view pattern) {
 void Keys(const Call& call) {
   if (!CheckPattern(call, call.request[1])) return;
   Matches matches(call, call.request[1]);
-  ScanDatabase(&call.transaction, call.database, "", SIZE_MAX, [&](std::string name) {
-    matches.Add(std::move(name));
+  ScanDatabase(&call.transaction, call.database, "", SIZE_MAX, [&](absl::string_view name, uint64_t) {
+    matches.Add(name);
     return !matches.IsFull();
   });
   if (matches.IsFull()) return call.reply.Error("ERR too many keys match for one reply; use SCAN");
@@ -175,7 +194,9 @@ void Keys(const Call& call) {
 void Scan(const Call& call) {
   constexpr int64_t kCountMax = 10'000;
   uint64_t cursor = 0;
-  if (!absl::SimpleAtoi(call.request[1], &cursor)) return call.reply.Error("ERR invalid cursor");
+  const std::string& digits = call.request[1];
+  if (absl::StripAsciiWhitespace(digits) != digits || !absl::SimpleAtoi(digits, &cursor))
+    return call.reply.Error("ERR invalid cursor");
   absl::string_view pattern = "*";
   int64_t count = 10;
   bool wants_strings = true;
@@ -198,9 +219,9 @@ void Scan(const Call& call) {
   Matches matches(call, pattern);
   std::optional<std::string> next =
       ScanDatabase(&call.transaction, call.database, call.cursors.Find(cursor),
-                   static_cast<size_t>(count) + kSkipsMax, [&](std::string name) {
+                   static_cast<size_t>(count) + kSkipsMax, [&](absl::string_view name, uint64_t) {
                      if (count-- == 0) return false;
-                     if (wants_strings) matches.Add(std::move(name));
+                     if (wants_strings) matches.Add(name);
                      return true;
                    });
   call.reply.Array(2);
@@ -209,7 +230,7 @@ void Scan(const Call& call) {
 }
 
 void DbSize(const Call& call) {
-  call.reply.Integer(static_cast<int64_t>(CountKeys(call.database, &call.transaction)));
+  call.reply.Integer(static_cast<int64_t>(CountKeys(call.database, &call.transaction).keys));
 }
 
 // Deletes the keys that this node has. Outside of MULTI, each step is an event of its own.
@@ -221,7 +242,7 @@ void Flush(const Call& call) {
   const std::string start = std::max(has_steps ? *call.continue_at : "", std::string(kFirstClientKey));
   const size_t visits_max = has_steps ? kSkipsMax : SIZE_MAX;
   std::vector<std::string> keys;
-  const auto add = [&](absl::string_view key) {
+  const auto add = [&](absl::string_view key, uint64_t) {
     if (has_steps && keys.size() == kOperationsMax) return false;
     keys.emplace_back(key);
     return true;
@@ -229,7 +250,9 @@ void Flush(const Call& call) {
   const std::optional<std::string> next =
       kAllDatabases ? call.transaction.Scan({start, ""}, visits_max, add)
                     : ScanDatabase(&call.transaction, call.database, start, visits_max,
-                                   [&](std::string name) { return add(StoredKey(call.database, name)); });
+                                   [&](absl::string_view name, uint64_t) {
+                                     return add(StoredKey(call.database, name), 0);
+                                   });
   for (const std::string& key : keys) call.transaction.Delete(key);
   if (has_steps) *call.continue_at = next.value_or("");
   if (!next) call.reply.Ok();
@@ -263,13 +286,16 @@ void Time(const Call& call) {
 
 }  // namespace
 
-size_t CountKeys(int database, Transaction* transaction) {
-  size_t keys = 0;
-  ScanDatabase(transaction, database, "", SIZE_MAX, [&](const std::string&) {
-    ++keys;
+KeyCounts CountKeys(int database, Transaction* transaction) {
+  KeyCounts counts;
+  ScanDatabase(transaction, database, "", SIZE_MAX, [&](absl::string_view, uint64_t expires_unix_ms) {
+    ++counts.keys;
+    if (expires_unix_ms == 0) return true;
+    ++counts.expiring;
+    counts.ttl_sum_ms += static_cast<double>(expires_unix_ms - transaction->now_unix_ms());
     return true;
   });
-  return keys;
+  return counts;
 }
 
 absl::Span<const Command> KeyCommands() {

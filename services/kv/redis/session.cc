@@ -163,7 +163,7 @@ bool Session::ParseNext() {
       batch_.AddReply(error);
     }
     ++hub_->statistics().errors;
-    ++hub_->statistics().closed;
+    LogClosing(parsed.status().message());
   }
   is_ending_ = !parsed.ok() || (!*parsed && has_input_ended_);
   if (is_ending_ || !*parsed) return false;
@@ -254,7 +254,9 @@ void Session::Run(Job job, Reply* reply) {
     return;
   }
   const Options& options = hub_->options();
-  absl::Status status = job.UsesKeys() ? CheckReady(options.driver->readiness()) : absl::OkStatus();
+  // Health checks use PING.
+  const bool needs_data = job.UsesKeys() || (!job.is_exec && job.invocations[0].command->name == "ping");
+  absl::Status status = needs_data ? CheckReady(options.driver->readiness()) : absl::OkStatus();
   if (status.ok()) {
     const bool reads_several = job.UsesKeys() && (job.is_exec || job.invocations[0].request.size() > 2);
     const std::unique_ptr<StoreReader> snapshot = reads_several ? options.store->Snapshot() : nullptr;
@@ -316,12 +318,16 @@ void Session::CountBytes() {
     hub_->statistics().buffer_bytes += bytes - std::exchange(counted_bytes_, bytes);
 }
 
-void Session::Abort(absl::string_view why) {
-  if (is_aborted_) return;
-  // The first time and then ever more rarely, so that a hostile client cannot fill the log.
+void Session::LogClosing(absl::string_view why) {
+  // The first times and then ever more rarely, so that a hostile client cannot fill the log.
   const uint64_t closed = ++hub_->statistics().closed;
   if (std::has_single_bit(closed) || closed < 16)
     Log(LogLevel::kWarn, "closing a Redis connection", {{"peer", peer_}, {"why", why}, {"closed", closed}});
+}
+
+void Session::Abort(absl::string_view why) {
+  if (is_aborted_) return;
+  LogClosing(why);
   is_ending_ = true;
   is_aborted_ = true;
   std::string().swap(output_);

@@ -83,6 +83,7 @@ class Session {
   // Disconnects the client without further replies, because it has exceeded a limit.
   void Abort(absl::string_view why);
   size_t counted_bytes() const { return counted_bytes_; }  // Its part of Statistics::buffer_bytes.
+  bool IsWaiting() const { return wait_ != nullptr; }
   size_t subscriptions() const { return topics_[0].size() + topics_[1].size(); }
 
  private:
@@ -106,6 +107,7 @@ class Session {
   void RefreshCaller();
   bool IsSubscriber() const { return version_ == Resp::k2 && subscriptions() > 0; }
   void CountBytes();
+  void LogClosing(absl::string_view why);
 
   // The commands, in session_commands.cc.
   void Multi(const Request& request, Reply* reply);

@@ -82,8 +82,11 @@ void InfoWithKeyspace(const Call& call) {
   std::string& text = call.request[1];
   absl::StrAppend(&text, text.empty() ? "" : "\r\n", "# Keyspace\r\n");
   for (int database = 0; database < kDatabases; ++database) {
-    const size_t keys = CountKeys(database, &call.transaction);
-    if (keys > 0) absl::StrAppend(&text, "db", database, ":keys=", keys, "\r\n");
+    const KeyCounts counts = CountKeys(database, &call.transaction);
+    if (counts.keys == 0) continue;
+    const double average_ms = counts.ttl_sum_ms / static_cast<double>(std::max<size_t>(counts.expiring, 1));
+    absl::StrAppend(&text, "db", database, ":keys=", counts.keys, ",expires=", counts.expiring,
+                    ",avg_ttl=", static_cast<uint64_t>(average_ms), "\r\n");
   }
   call.reply.Verbatim(text);
 }
@@ -93,21 +96,23 @@ std::vector<std::pair<absl::string_view, std::string>> InfoSections(const Hub& h
   const Hub::Statistics& statistics = hub.statistics();
   uint64_t calls = 0;
   for (const auto& [name, entry] : hub.commands()) calls += entry.calls;
+  const auto blocked = std::count_if(hub.sessions().begin(), hub.sessions().end(),
+                                     [](const auto& each) { return each.second->IsWaiting(); });
   const bool is_loading = hub.options().driver->readiness() != Readiness::kReady;
   return {
       {"Server", absl::StrCat("redis_version:", kRedisVersion,
                               "\nredis_mode:standalone\nprocess_id:", getpid(), "\ntcp_port:", hub.port(),
                               "\nuptime_in_seconds:", (MonotonicMs() - hub.started_ms()) / 1000)},
-      {"Clients", absl::StrCat("connected_clients:", statistics.connections.load())},
+      {"Clients",
+       absl::StrCat("connected_clients:", statistics.connections.load(), "\nblocked_clients:", blocked)},
       {"Memory", absl::StrCat("used_memory:", ResidentBytes(), "\nmaxmemory:0\nmaxmemory_policy:noeviction")},
       {"Persistence", absl::StrCat("loading:", is_loading ? 1 : 0, "\naof_enabled:1")},
-      {"Stats",
-       absl::StrCat("total_commands_processed:", calls, "\ntotal_error_replies:", statistics.errors.load())},
-      {"Replication", "role:master\nconnected_slaves:0"},
+      {"Stats", absl::StrCat("total_connections_received:", hub.last_id(), "\ntotal_commands_processed:",
+                             calls, "\ntotal_error_replies:", statistics.errors.load())},
+      {"Replication", absl::StrCat("role:master\nconnected_slaves:", statistics.answering_peers.load())},
       {"Cluster", "cluster_enabled:0"},
       {"Lamppost", absl::StrCat("lamppost_version:", kVersion, "\nnode_id:", hub.options().node_id,
-                                "\nmembers:", statistics.members.load(),
-                                "\nanswering_peers:", statistics.answering_peers.load())},
+                                "\nmembers:", statistics.members.load())},
   };
 }
 

@@ -126,5 +126,25 @@ TEST(SettingsTest, HelpAndVersionExitWithZero) {
   EXPECT_EQ(std::get<ExitNow>(version).code, 0);
 }
 
+TEST(RedisPort, SelectsTheHybridClockUnlessAClockIsGiven) {
+  EXPECT_EQ(ParseValid({"--id", "A", "--port", "1"}).clock, ClockKind::kLogical);
+  EXPECT_EQ(ParseValid({"--id", "A", "--port", "1", "--redis-port", "2"}).clock, ClockKind::kHybrid);
+  EXPECT_EQ(ParseValid({"--id", "A", "--port", "1", "--redis-port", "2", "--clock", "logical"}).clock,
+            ClockKind::kLogical);
+}
+
+TEST(RedisPort, StaysOnLoopbackWithoutCredentials) {
+  const auto host_with = [](std::vector<const char*> more) {
+    more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2"});
+    return ParseValid(more).redis.value_or(Address()).host;
+  };
+  EXPECT_EQ(host_with({}), "127.0.0.1");
+  EXPECT_EQ(host_with({"--peers", "http://10.0.0.2:1"}), "127.0.0.1");
+  EXPECT_EQ(host_with({"--listen", "10.0.0.1"}), "127.0.0.1");
+  EXPECT_EQ(host_with({"--insecure"}), "0.0.0.0");
+  EXPECT_EQ(host_with({"--access-file", "users", "--listen", "10.0.0.1"}), "10.0.0.1");
+  EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", "--access-file", "users"}), "");
+}
+
 }  // namespace
 }  // namespace lamppost::kv
