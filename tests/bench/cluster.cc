@@ -42,11 +42,17 @@ Cluster::Cluster(std::string program, std::string durability, std::string direct
 
 absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Start(const std::string& program,
                                                         const std::string& durability,
-                                                        const std::string& directory, int nodes) {
+                                                        const std::string& directory, int nodes,
+                                                        RedisPorts redis) {
   std::filesystem::create_directories(directory);
   absl::StatusOr<std::vector<int>> ports = testing::ReservePorts(nodes);
   if (!ports.ok()) return ports.status();
   std::unique_ptr<Cluster> cluster(new Cluster(program, durability, directory, *std::move(ports)));
+  if (redis == RedisPorts::kWith) {
+    ports = testing::ReservePorts(nodes);
+    if (!ports.ok()) return ports.status();
+    cluster->redis_ports_ = *std::move(ports);
+  }
   for (int node = 0; node < nodes; ++node) {
     if (absl::Status status = cluster->StartNode(node); !status.ok()) return status;
   }
@@ -71,6 +77,8 @@ absl::Status Cluster::StartNode(int node) {
                                       "--log-level",
                                       "warn"};
   if (!peers.empty()) command.insert(command.end(), {"--peers", peers});
+  if (!redis_ports_.empty())
+    command.insert(command.end(), {"--redis-port", absl::StrCat(redis_ports_[node])});
   auto process =
       testing::Process::Start({.command = command, .output_path = absl::StrCat(DataDirectory(node), ".log")});
   if (!process.ok()) return process.status();

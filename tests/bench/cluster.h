@@ -18,13 +18,16 @@
 
 namespace lamppost::bench {
 
+enum class RedisPorts { kWithout, kWith };
+
 // Not thread-safe.
 class Cluster {
  public:
   // `durability` is the value of the node's flag --durability. Returns when all nodes have converged.
   static absl::StatusOr<std::unique_ptr<Cluster>> Start(const std::string& program,
                                                         const std::string& durability,
-                                                        const std::string& directory, int nodes);
+                                                        const std::string& directory, int nodes,
+                                                        RedisPorts redis = RedisPorts::kWithout);
 
   absl::Status StartNode(int node);
   // Sends SIGTERM, so that the node shuts down in order.
@@ -34,6 +37,8 @@ class Cluster {
   int size() const { return static_cast<int>(ports_.size()); }
   // host:port
   std::string Target(int node) const;
+  // REQUIRES: RedisPorts::kWith.
+  int redis_port(int node) const { return redis_ports_.at(node); }
   std::string DataDirectory(int node) const;
   const testing::Process& process(int node) const { return *processes_[node]; }
   // Of all running nodes.
@@ -53,6 +58,7 @@ class Cluster {
   const std::string durability_;
   const std::string directory_;
   const std::vector<int> ports_;
+  std::vector<int> redis_ports_;  // Empty with RedisPorts::kWithout.
   std::vector<std::unique_ptr<kv::v1::KvService::Stub>> stubs_;
   std::vector<std::unique_ptr<testing::Process>> processes_;
 };

@@ -27,6 +27,7 @@ const std::map<std::string, bool Parts::*>& PartNames() {
                                                {"churn", &Parts::churn},
                                                {"etcd", &Parts::etcd},
                                                {"redis", &Parts::redis},
+                                               {"redis-protocol", &Parts::redis_protocol},
                                                {"bulk-write", &Parts::bulk_write}};
   return *names;
 }

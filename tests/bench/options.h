@@ -22,6 +22,7 @@ struct Parts {
   bool etcd = true;
   bool redis = true;
   bool bulk_write = true;
+  bool redis_protocol = true;
 };
 
 struct Options {

@@ -11,6 +11,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
@@ -58,12 +59,12 @@ struct CsvFigures {
 
 // Parses the output of redis-benchmark --csv: a header line with "test","rps",…,"p50_latency_ms",… and one
 // line per test.
-absl::StatusOr<CsvFigures> ParseCsv(const std::string& text) {
+absl::StatusOr<CsvFigures> ParseCsv(const std::string& text, const std::string& command) {
   std::vector<std::string> names;
   for (absl::string_view line : absl::StrSplit(text, '\n', absl::SkipEmpty())) {
     std::vector<std::string> cells = absl::StrSplit(absl::StrReplaceAll(line, {{"\"", ""}, {"\r", ""}}), ',');
     if (cells[0] == "test") names = cells;
-    if (cells[0] != "SET" || names.size() != cells.size()) continue;
+    if (cells[0] != command || names.size() != cells.size()) continue;
     CsvFigures figures;
     for (size_t i = 0; i < cells.size(); ++i) {
       double* const into = names[i] == "rps"              ? &figures.per_second
@@ -74,17 +75,80 @@ absl::StatusOr<CsvFigures> ParseCsv(const std::string& text) {
     }
     if (figures.per_second > 0) return figures;
   }
-  return absl::InternalError(absl::StrCat("redis-benchmark printed no results for SET:\n", text));
+  return absl::InternalError(absl::StrCat("redis-benchmark printed no results for ", command, ":\n", text));
+}
+
+absl::StatusOr<LoadResult> RunRedisBenchmark(const std::string& program, int port, const RedisLoad& load,
+                                             uint64_t calls, const std::string& output_path) {
+  std::filesystem::remove(output_path);
+  const auto start = std::chrono::steady_clock::now();
+  auto process = testing::Process::Start(
+      {.command = {program, "-p", absl::StrCat(port), "-t", load.command, "-n", absl::StrCat(calls), "-c",
+                   absl::StrCat(load.connections), "-P", absl::StrCat(load.pipeline), "-d",
+                   absl::StrCat(load.space.value_bytes), "-r", absl::StrCat(load.space.keys), "-q", "--csv"},
+       .output_path = output_path});
+  if (!process.ok()) return process.status();
+  if ((*process)->Wait(absl::InfiniteDuration()).value() != 0) return (*process)->CheckRunning();
+  const absl::StatusOr<CsvFigures> figures = ParseCsv(testing::ReadFile(output_path), load.command);
+  if (!figures.ok()) return figures.status();
+  LoadResult result;
+  result.calls = calls;
+  result.seconds = std::chrono::duration<double>(std::chrono::steady_clock::now() - start).count();
+  result.calls_per_second = figures->per_second;
+  result.p50_us = figures->p50_ms * 1000;
+  result.p99_us = figures->p99_ms * 1000;
+  return result;
 }
 
 }  // namespace
 
+Contender RedisBenchmarkOf(std::string name, const RedisPrograms& programs, int port, const RedisLoad& load,
+                           const std::string& directory) {
+  Contender contender;
+  contender.name = std::move(name);
+  // redis-benchmark takes a number of calls instead of a duration, so each round uses the previous rate.
+  contender.run = [=, per_second = 50'000.0](int64_t duration_ms) mutable {
+    const double calls = std::max(1000.0, per_second * static_cast<double>(duration_ms) / 1000);
+    absl::StatusOr<LoadResult> result = RunRedisBenchmark(
+        programs.benchmark, port, load, static_cast<uint64_t>(calls), directory + "/redis-benchmark.csv");
+    if (result.ok()) per_second = result->calls_per_second;
+    return result;
+  };
+  return contender;
+}
+
+absl::Status FillWithMset(int port, const KeySpace& space,
+                          const std::function<std::string(uint64_t)>& key_at) {
+  // A node limits the size of a command.
+  const uint64_t keys_per_command = std::min<uint64_t>(1000, (1 << 20) / space.value_bytes);
+  Random random(1);
+  for (uint64_t begin = 0; begin < space.keys; begin += keys_per_command) {
+    const uint64_t end = std::min(begin + keys_per_command, space.keys);
+    // Inline commands cannot contain arbitrary bytes, so this one is an array of strings with their lengths.
+    std::string command = absl::StrCat("*", 1 + 2 * (end - begin), "\r\n$4\r\nMSET");
+    for (uint64_t i = begin; i < end; ++i) {
+      for (const std::string& argument : {key_at(i), RandomValue(space.value_bytes, &random)}) {
+        absl::StrAppend(&command, "\r\n$", argument.size(), "\r\n", argument);
+      }
+    }
+    const std::string answer = SendCommand(port, command);
+    if (answer != "+OK\r\n")
+      return absl::InternalError(absl::StrCat("the server rejected an MSET: ", answer));
+  }
+  return absl::OkStatus();
+}
+
+std::string RedisBenchmarkKeyAt(uint64_t index) {
+  return absl::StrFormat("key:%012d", index);
+}
+
 absl::StatusOr<std::unique_ptr<RedisServers>> RedisServers::Start(const RedisPrograms& programs,
-                                                                  const std::string& directory,
-                                                                  int replicas) {
+                                                                  const std::string& directory, int replicas,
+                                                                  const std::string& appendfsync) {
   absl::StatusOr<std::vector<int>> ports = testing::ReservePorts(1 + kReplicasMax);
   if (!ports.ok()) return ports.status();
-  std::unique_ptr<RedisServers> servers(new RedisServers(programs, directory, *std::move(ports)));
+  std::unique_ptr<RedisServers> servers(
+      new RedisServers(programs, directory, appendfsync, *std::move(ports)));
   for (int i = 0; i <= replicas; ++i) {
     if (absl::Status status = servers->StartServer(); !status.ok()) return status;
   }
@@ -106,7 +170,7 @@ absl::Status RedisServers::StartServer() {
                                    "--appendonly",
                                    "yes",
                                    "--appendfsync",
-                                   "everysec",
+                                   appendfsync_,
                                    "--repl-diskless-sync-delay",
                                    "0",
                                    "--save",
@@ -147,48 +211,9 @@ bool RedisServers::HaveConverged() const {
 }
 
 absl::Status RedisServers::Fill(const KeySpace& space) {
-  constexpr uint64_t kKeysPerCommand = 1000;
   // A rewrite of the append-only file would delay the copy to a new replica.
   SendCommand(ports_[0], "CONFIG SET auto-aof-rewrite-percentage 0");
-  Random random(1);
-  for (uint64_t begin = 0; begin < space.keys; begin += kKeysPerCommand) {
-    const uint64_t end = std::min(begin + kKeysPerCommand, space.keys);
-    // Inline commands cannot contain arbitrary bytes, so this one is an array of strings with their lengths.
-    std::string command = absl::StrCat("*", 1 + 2 * (end - begin), "\r\n$4\r\nMSET");
-    for (uint64_t i = begin; i < end; ++i) {
-      for (const std::string& argument : {KeyAt(i), RandomValue(space.value_bytes, &random)}) {
-        absl::StrAppend(&command, "\r\n$", argument.size(), "\r\n", argument);
-      }
-    }
-    const std::string answer = SendCommand(ports_[0], command);
-    if (answer != "+OK\r\n") return absl::InternalError(absl::StrCat("Redis rejected an MSET: ", answer));
-  }
-  return absl::OkStatus();
-}
-
-absl::StatusOr<LoadResult> RedisServers::Set(int concurrency, int pipeline, const KeySpace& space,
-                                             int64_t duration_ms) {
-  const auto calls =
-      static_cast<uint64_t>(std::max(1000.0, expected_per_second_ * static_cast<double>(duration_ms) / 1000));
-  const std::string output = absl::StrCat(directory_, "/set", rounds_++, ".csv");
-  const auto start = std::chrono::steady_clock::now();
-  auto process = testing::Process::Start(
-      {.command = {programs_.benchmark, "-p", absl::StrCat(ports_[0]), "-t", "set", "-n", absl::StrCat(calls),
-                   "-c", absl::StrCat(concurrency), "-P", absl::StrCat(pipeline), "-d",
-                   absl::StrCat(space.value_bytes), "-r", absl::StrCat(space.keys), "-q", "--csv"},
-       .output_path = output});
-  if (!process.ok()) return process.status();
-  if ((*process)->Wait(absl::InfiniteDuration()).value() != 0) return (*process)->CheckRunning();
-  const absl::StatusOr<CsvFigures> figures = ParseCsv(testing::ReadFile(output));
-  if (!figures.ok()) return figures.status();
-  expected_per_second_ = figures->per_second;
-  LoadResult result;
-  result.calls = calls;
-  result.seconds = std::chrono::duration<double>(std::chrono::steady_clock::now() - start).count();
-  result.calls_per_second = figures->per_second;
-  result.p50_us = figures->p50_ms * 1000;
-  result.p99_us = figures->p99_ms * 1000;
-  return result;
+  return FillWithMset(ports_[0], space, KeyAt);
 }
 
 double RedisServers::CpuSeconds() const {

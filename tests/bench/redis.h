@@ -1,8 +1,9 @@
-// A Redis master and its replicas on loopback, for comparison.
+// A Redis master and its replicas on loopback, for comparison, and redis-benchmark as a client.
 #ifndef LAMPPOST_TESTS_BENCH_REDIS_H_
 #define LAMPPOST_TESTS_BENCH_REDIS_H_
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <utility>
@@ -11,7 +12,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "tests/bench/kv_lanes.h"
-#include "tests/bench/load.h"
+#include "tests/bench/pairs.h"
 #include "tests/integration/testing/process.h"
 
 namespace lamppost::bench {
@@ -21,40 +22,61 @@ struct RedisPrograms {
   std::string benchmark;
 };
 
-// All servers use append-only files that are synced every second. The destructor kills them. Not thread-safe.
+struct RedisLoad {
+  std::string command;  // SET, GET or INCR.
+  int connections = 0;
+  int pipeline = 1;  // The calls in flight on each connection.
+  KeySpace space;
+};
+
+// Returns a contender that runs redis-benchmark with random keys against a port on loopback. A round lasts
+// about the requested time, and an error reply fails it. The program's output goes into `directory`.
+Contender RedisBenchmarkOf(std::string name, const RedisPrograms& programs, int port, const RedisLoad& load,
+                           const std::string& directory);
+
+// Writes all keys of a key space with MSET to a port on loopback. `key_at` names the keys.
+absl::Status FillWithMset(int port, const KeySpace& space,
+                          const std::function<std::string(uint64_t)>& key_at);
+
+// The index-th key that redis-benchmark uses for SET and GET.
+std::string RedisBenchmarkKeyAt(uint64_t index);
+
+// All servers use append-only files. The destructor kills them. Not thread-safe.
 class RedisServers {
  public:
   static constexpr int kReplicasMax = 2;
 
-  // Starts a master with this number of replicas. Returns when all replicas have its data.
+  // Starts a master with this number of replicas. Returns when all replicas have its data. `appendfsync` is
+  // the value of Redis's setting.
   static absl::StatusOr<std::unique_ptr<RedisServers>> Start(const RedisPrograms& programs,
-                                                             const std::string& directory, int replicas);
+                                                             const std::string& directory, int replicas,
+                                                             const std::string& appendfsync = "everysec");
   // Starts another replica. Returns when it has all data of the master.
   absl::Status AddReplica();
   // Waits until all replicas have applied all writes of the master.
   absl::Status WaitConverged();
   double CpuSeconds() const;
   const testing::Process& master() const { return *processes_[0]; }
+  int master_port() const { return ports_[0]; }
 
   // Writes all keys of a key space to the master.
   absl::Status Fill(const KeySpace& space);
-  // Measures SETs of random keys with redis-benchmark for about this time. Each of the `concurrency`
-  // connections has `pipeline` calls in flight.
-  absl::StatusOr<LoadResult> Set(int concurrency, int pipeline, const KeySpace& space, int64_t duration_ms);
 
  private:
-  RedisServers(RedisPrograms programs, std::string directory, std::vector<int> ports)
-      : programs_(std::move(programs)), directory_(std::move(directory)), ports_(std::move(ports)) {}
+  RedisServers(RedisPrograms programs, std::string directory, std::string appendfsync, std::vector<int> ports)
+      : programs_(std::move(programs)),
+        directory_(std::move(directory)),
+        appendfsync_(std::move(appendfsync)),
+        ports_(std::move(ports)) {}
   // The first server is the master, the others are its replicas.
   absl::Status StartServer();
   bool HaveConverged() const;
 
   const RedisPrograms programs_;
   const std::string directory_;
+  const std::string appendfsync_;
   const std::vector<int> ports_;
   std::vector<std::unique_ptr<testing::Process>> processes_;
-  double expected_per_second_ = 50'000;  // The rate of the latest round, to choose the number of calls.
-  int rounds_ = 0;
 };
 
 }  // namespace lamppost::bench

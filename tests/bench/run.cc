@@ -122,6 +122,8 @@ class Runner {
     if (status.ok()) status = MeasureSyncNodes();
     if (status.ok()) status = MeasureIntervalNodes();
     if (status.ok()) status = MeasureSingleNode();
+    if (status.ok()) status = MeasureRedisPort("sync", "always");
+    if (status.ok()) status = MeasureRedisPort("interval", "everysec");
     if (!status.ok()) return status;
     if (status = echo_->Stop(kEchoStopLimit).status(); !status.ok()) return status;
     if (status = CatchUp(); !status.ok()) return status;
@@ -287,11 +289,11 @@ class Runner {
   // Returns empty paths if Redis is not installed, or if no selected part needs it.
   RedisPrograms FindRedis() {
     const Parts& parts = options_.parts;
-    if (!parts.redis && !parts.bulk_write && !parts.catch_up) return {};
+    if (!parts.redis && !parts.bulk_write && !parts.catch_up && !parts.redis_protocol) return {};
     RedisPrograms programs = {FindProgram("redis-server"), FindProgram("redis-benchmark")};
     if (!programs.server.empty() && !programs.benchmark.empty()) return programs;
     report_->notes.push_back(
-        "Redis and BulkWrite: skipped, because redis-server or redis-benchmark is not installed");
+        "Comparisons with Redis: skipped, because redis-server or redis-benchmark is not installed");
     return {};
   }
 
@@ -301,24 +303,61 @@ class Runner {
     if (!redis.ok()) return redis.status();
     absl::Status status;
     if (options_.parts.redis) {
-      status = Compare(RedisSets("Redis SET, everysec, by redis-benchmark", **redis, 1),
+      status = Compare(RedisCalls("Redis SET, everysec, by redis-benchmark", **redis, RedisLoadOf("SET", 1)),
                        NodePuts("Put, interval", *nodes_, RequestIds::kWithout));
     }
     if (status.ok() && options_.parts.bulk_write) {
-      status = Compare(RedisSets("Redis SET, redis-benchmark -P 16", **redis, 16), BulkWrites());
+      status = Compare(RedisCalls("Redis SET, redis-benchmark -P 16", **redis, RedisLoadOf("SET", 16)),
+                       BulkWrites());
     }
     return status;
   }
 
-  Contender RedisSets(std::string name, RedisServers& redis, int pipeline) {
-    Contender sets;
-    sets.name = std::move(name);
-    sets.run = [this, &redis, pipeline](int64_t duration_ms) {
-      return redis.Set(options_.concurrency, pipeline, space_, duration_ms);
-    };
-    sets.server_cpu_seconds = [&redis] { return redis.CpuSeconds(); };
-    sets.settle = [&redis] { return redis.WaitConverged(); };
-    return sets;
+  // Runs redis-benchmark against the first of two nodes, and against a Redis master with one replica.
+  absl::Status MeasureRedisPort(const std::string& durability, const std::string& appendfsync) {
+    if (!options_.parts.redis_protocol || redis_programs_.server.empty()) return absl::OkStatus();
+    PrintProgress(absl::StrCat("two nodes, --durability ", durability, "; Redis, appendfsync ", appendfsync));
+    const std::string directory = Path("redis-protocol-" + durability);
+    auto nodes = Cluster::Start(options_.node_program, durability, directory, 2, RedisPorts::kWith);
+    if (!nodes.ok()) return nodes.status();
+    auto redis = RedisServers::Start(redis_programs_, directory, 1, appendfsync);
+    if (!redis.ok()) return redis.status();
+    absl::Status status = FillWithMset((*nodes)->redis_port(0), space_, RedisBenchmarkKeyAt);
+    if (status.ok()) status = FillWithMset((*redis)->master_port(), space_, RedisBenchmarkKeyAt);
+    if (status.ok()) status = (*nodes)->WaitConverged(kConvergeMs);
+    if (status.ok()) status = (*redis)->WaitConverged();
+    std::vector<RedisLoad> loads = {RedisLoadOf("SET", 1), RedisLoadOf("INCR", 1), RedisLoadOf("SET", 16)};
+    // Reads do not depend on the durability, so they are measured only once.
+    if (durability == "sync") loads.push_back(RedisLoadOf("GET", 1));
+    for (const RedisLoad& load : loads) {
+      if (!status.ok()) return status;
+      const std::string what =
+          load.pipeline == 1 ? load.command : absl::StrCat(load.command, " -P ", load.pipeline);
+      status = Compare(RedisCalls(absl::StrCat("Redis ", what, ", ", appendfsync), **redis, load),
+                       RedisCalls(absl::StrCat("Redis port, ", what, ", ", durability), **nodes, load));
+    }
+    status.Update((*nodes)->Stop());
+    return status;
+  }
+
+  RedisLoad RedisLoadOf(std::string command, int pipeline) const {
+    return {std::move(command), options_.concurrency, pipeline, space_};
+  }
+
+  Contender RedisCalls(std::string name, RedisServers& redis, const RedisLoad& load) {
+    Contender calls =
+        RedisBenchmarkOf(std::move(name), redis_programs_, redis.master_port(), load, directory_->path());
+    calls.server_cpu_seconds = [&redis] { return redis.CpuSeconds(); };
+    calls.settle = [&redis] { return redis.WaitConverged(); };
+    return calls;
+  }
+
+  Contender RedisCalls(std::string name, Cluster& nodes, const RedisLoad& load) {
+    Contender calls =
+        RedisBenchmarkOf(std::move(name), redis_programs_, nodes.redis_port(0), load, directory_->path());
+    calls.server_cpu_seconds = CpuOf(nodes);
+    calls.settle = [&nodes] { return nodes.WaitConverged(kConvergeMs); };
+    return calls;
   }
 
   Contender BulkWrites() {
