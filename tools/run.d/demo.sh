@@ -3,12 +3,14 @@
 #
 # usage: ./run demo [--keep]
 # Installs missing packages, builds, starts nodes A, B and C on loopback (ports 8000 to 8002, or the next free
-# ones), runs six scenarios and one with a function server, checks every result, and stops all processes. With
-# --keep it leaves three empty nodes running, and shows how to use them, first in a browser. Logs, data and drawings are in demo-out/. Exit status
-# 0: every result was as promised.
+# ones), runs six scenarios, one with a function server and one with redis-cli, checks every result, and stops all
+# processes. With --keep it leaves three empty nodes running, and shows how to use them, first in a browser. Logs, data
+# and drawings are in demo-out/. Exit status 0: every result was as promised.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/demo_cluster.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/demo_functions.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/demo_redis.sh"
 
 keep=no
 case "${1:-}" in
@@ -148,8 +150,8 @@ scenario_member() {
 
 # Starts the console, and shows the address of its page.
 start_console() {
-  local port=8080
-  until port_is_free "$port"; do ((++port)); done
+  local port
+  port=$(free_port_from 8080)
   "$CLI" --nodes "$(url A),$(url B),$(url C)" --server "$(rpc_url)" console --listen "127.0.0.1:$port" \
     --metrics "$(metrics_of A),$(metrics_of B),$(metrics_of C)" >"$OUT/console.log" 2>&1 &
   CONSOLE_PID=$!
@@ -176,6 +178,7 @@ show_usage_of_nodes() {
 }
 
 [ -x dist/lamppost ] || say "the first run installs packages and compiles: 5 to 10 minutes on 2 cores"
+need_packages demo
 bash "$LAMPPOST_TOP/tools/run.d/build.sh" >/dev/null
 rm -rf "$OUT"
 mkdir -p "$OUT/data"
@@ -188,6 +191,7 @@ scenario_crash
 scenario_session
 scenario_member
 scenario_functions
+scenario_redis
 if [ "$keep" = yes ]; then
   show_usage_of_nodes
   PID=() RPC_PID=''

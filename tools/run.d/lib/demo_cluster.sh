@@ -9,6 +9,13 @@ declare -A PORT PID
 
 port_is_free() { ! (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
+# free_port_from PORT: prints the first free port.
+free_port_from() {
+  local port=$1
+  until port_is_free "$port"; do ((++port)); done
+  echo "$port"
+}
+
 # Chooses the ports 8000 to 8003, or the next four free ones. Node D, which joins later, has the last one.
 choose_ports() {
   local base
@@ -30,10 +37,10 @@ peers_of() {
   echo "$list"
 }
 
-# start NODE: starts the process without waiting until it serves.
+# start NODE [OPTION…]: starts the process without waiting until it serves.
 start() {
   "$KV" --id "$1" --port "${PORT[$1]}" --peers "$(peers_of "$1")" --data-dir "$OUT/data/$1" --enable-faults \
-    --tombstone-retention 0 --metrics-port 0 >>"$OUT/$1.log" 2>&1 &
+    --tombstone-retention 0 --metrics-port 0 "${@:2}" >>"$OUT/$1.log" 2>&1 &
   PID[$1]=$!
   disown
 }
