@@ -8,20 +8,21 @@
 #   3. ./run demo
 # --extended adds the other steps that CI runs (about 15 minutes more on 2 cores):
 #   4. the Bazel tests tagged extended, such as TLS, snapshots, watches and rarer faults of real processes; the
-#      tests and examples that use grpcurl; and those of the Python client and of docs/clients.md
+#      tests and examples that use grpcurl; those of the Python client and of docs/clients.md; and those with
+#      Redis clients and frameworks for Python and Node.js
 #   5. the unit tests of the pure folders, and 200 seeds of each simulator, with AddressSanitizer and
 #      UndefinedBehaviorSanitizer
 # --all also adds, for releases and large changes (about two hours more on 2 cores; needs Debian's libraries):
-#   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, diagrams in a browser, and replays
-#      of the fuzzing corpus; ./run soak with 1,000 further seeds
+#   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, diagrams in a browser, go-redis,
+#      and replays of the fuzzing corpus; ./run soak with 1,000 further seeds
 #   7. all Bazel tests with the current libraries, and clusters with nodes of both builds
 #   8. ./run playground, tested in Chromium and Firefox; ./run package, twice, with identical results
 #   9. a build that compiles each file by itself
 #  10. all unit tests and the main tests with real processes, with the sanitizers in all files
 #  11. every fuzz target for 30 seconds or 20,000 inputs
 # With LAMPPOST_LIBRARIES=current, the tests use the current libraries instead of Debian's (third_party/README.md).
-# Tests that use buf, grpcurl or grpcio are skipped if it is missing. Only --extended and --all install the last two. The
-# logs of failed tests are printed and stay in bazel-testlogs/, or .cache/bazel-current/testlogs/.
+# Tests that use buf, grpcurl, grpcio or a Redis client are skipped if it is missing. Without an option, only buf is
+# installed. The logs of failed tests are printed and stay in bazel-testlogs/, or .cache/bazel-current/testlogs/.
 # The last line is "N passed, N failed[, N skipped]".
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
@@ -145,12 +146,16 @@ wait
 need_tool buf
 [ -z "$scope" ] || need_tool grpc_python
 [ -z "$scope" ] || need_tool oldest_grpc_python
+[ -z "$scope" ] || need_tool redis_python
+[ -z "$scope" ] || need_tool redis_node
+[ "$scope" != --all ] || need_tool redis_go
 # Installing grpcurl can take minutes, so the main tests use it only if it is already there.
 if [ -n "$scope" ] || command -v grpcurl >/dev/null || compgen -G "$LAMPPOST_CACHE/*/grpcurl-*" >/dev/null; then
   need_tool grpcurl
 fi
 tools=("--test_env=BUF=$BUF" "--test_env=GRPCURL=$GRPCURL" "--test_env=GRPC_PYTHON=$GRPC_PYTHON"
-  "--test_env=OLDEST_GRPC_PYTHON=$OLDEST_GRPC_PYTHON")
+  "--test_env=OLDEST_GRPC_PYTHON=$OLDEST_GRPC_PYTHON" "--test_env=REDIS_PYTHON=$REDIS_PYTHON"
+  "--test_env=REDIS_NODE=$REDIS_NODE" "--test_env=REDIS_GO=$REDIS_GO")
 run_bazel_tests "tests" run_bazel "$(all_targets)" "${skipped_tags[*]}" --config=opt "${tools[@]}"
 if [ -n "$scope" ]; then
   step "Python example" client_example Python '[ -n "$GRPC_PYTHON" ]'

@@ -1,6 +1,7 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
-# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge; also a Python with grpcio. The user's
-# configuration determines the registries. Sourced after common.sh and packages.sh.
+# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge; also a Python with grpcio, and the
+# Redis clients and frameworks of tests/redis/apps. The user's configuration determines the registries. Sourced after
+# common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
 # tool is available, 77 if the tests that need it should be skipped, and 1 if its absence is a failure.
@@ -18,9 +19,16 @@ GRPC_PYTHON_VERSION=1.86.0
 export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON='' OLDEST_GRPC_PYTHON=''
 export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' WHY_NO_CLANG_FORMAT='' WHY_NO_GRPC_PYTHON=''
 export WHY_NO_OLDEST_GRPC_PYTHON=''
+export REDIS_PYTHON='' REDIS_NODE='' REDIS_GO='' WHY_NO_REDIS_PYTHON='' WHY_NO_REDIS_NODE='' WHY_NO_REDIS_GO=''
 
 _probe_seconds=60
 _install_seconds=600
+_redis_apps=$LAMPPOST_TOP/tests/redis/apps
+
+# _go WORK SECONDS ARG…: runs go in the directory WORK, which also takes all modules and objects.
+_go() (
+  cd "$1" && timeout "$2" env GOPATH="$1/path" GOCACHE="$1/objects" GOBIN="$1/bin" GOTOOLCHAIN=local go "${@:3}"
+)
 
 # _go_tool MODULE PACKAGE VERSION: prints the path of the package's command, or the reason why it is not available.
 _go_tool() {
@@ -37,14 +45,12 @@ _go_tool() {
   mkdir -p "${path%/*}"
   # A temporary directory for modules and objects, which only this build needs.
   work=$(mktemp -d "$LAMPPOST_CACHE/go.XXXXXX")
-  # _go SECONDS ARG…
-  _go() { (cd "$work" && timeout "$1" env GOPATH="$work" GOCACHE="$work/objects" GOBIN="$work/bin" GOTOOLCHAIN=local go "${@:2}"); }
-  if ! _go "$_probe_seconds" list -m "$module@$version" >/dev/null 2>&1; then
+  if ! _go "$work" "$_probe_seconds" list -m "$module@$version" >/dev/null 2>&1; then
     echo "Go's module proxy cannot be reached"
     status=77
   else
     say "building $name $version from Go's module proxy into .cache/"
-    if ! _go "$_install_seconds" install -modcacherw "$module/$package@$version" >"$work/log" 2>&1; then
+    if ! _go "$work" "$_install_seconds" install -modcacherw "$module/$package@$version" >"$work/log" 2>&1; then
       tail -n 5 "$work/log" >&2
       echo "Go's module proxy answers, but $name $version could not be built"
       status=1
@@ -61,7 +67,8 @@ _go_tool() {
 # or the reason why it is not available.
 _pypi_tool() {
   local package=$1 version=$2 command=${3:-$1} dir=$LAMPPOST_CACHE/pypi/$1-$2
-  if [ -e "$dir/installed" ] && "$dir/bin/$command" --version >/dev/null 2>&1; then
+  if [ -e "$dir/installed" ] && [ "$(<"$dir/installed")" = "${*:4}" ] &&
+    "$dir/bin/$command" --version >/dev/null 2>&1; then
     echo "$dir/bin/$command"
     return 0
   fi
@@ -82,7 +89,7 @@ _pypi_tool() {
     echo "PyPI answers, but $package $version could not be installed"
     return 1
   fi
-  touch "$dir/installed"
+  echo "${*:4}" >"$dir/installed"
   echo "$dir/bin/$command"
 }
 
@@ -99,6 +106,66 @@ _grpcurl() {
   else
     _go_tool github.com/fullstorydev/grpcurl cmd/grpcurl "$GRPCURL_VERSION"
   fi
+}
+
+# Prints the path of a link to Node.js that has the packages of tests/redis/apps/package.json in node_modules beside it,
+# or the reason why they are not available.
+_redis_node() {
+  local dir
+  dir=$LAMPPOST_CACHE/npm/redis-apps-$(cksum <"$_redis_apps/package.json" | cut -d ' ' -f 1)
+  if ! command -v npm >/dev/null || ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then
+    echo "Node.js 20 or later with npm is not installed"
+    return 77
+  fi
+  if [ ! -x "$dir/node" ]; then
+    if ! timeout "$_probe_seconds" npm view --fetch-retries=1 --prefer-online connect-redis version >/dev/null 2>&1; then
+      echo "the npm registry cannot be reached"
+      return 77
+    fi
+    say "installing Express and the Redis clients from the npm registry into .cache/"
+    rm -rf "$dir"
+    mkdir -p "$dir"
+    cp "$_redis_apps/package.json" "$dir"
+    if ! (cd "$dir" && timeout "$_install_seconds" npm install --ignore-scripts --no-audit --loglevel=error >&2); then
+      echo "the npm registry answers, but tests/redis/apps/package.json could not be installed"
+      return 1
+    fi
+  fi
+  ln -sf "$(node -p process.execPath)" "$dir/node"
+  echo "$dir/node"
+}
+
+# Prints the path of the compiled tests of go-redis, or the reason why they are not available. Bazel cannot compile
+# them, because its actions have no network.
+_redis_go() {
+  local path work needed found status=0
+  path=$LAMPPOST_CACHE/go/redis-apps-$(cat "$_redis_apps"/go/* | cksum | cut -d ' ' -f 1)
+  if [ -x "$path" ]; then
+    echo "$path"
+    return 0
+  fi
+  mkdir -p "${path%/*}"
+  work=$(mktemp -d "$LAMPPOST_CACHE/go.XXXXXX")
+  cp "$_redis_apps"/go/* "$work"
+  needed=$(sed -n 's/^go /go/p' "$work/go.mod")
+  found=$(_go "$work" "$_probe_seconds" env GOVERSION 2>/dev/null) || true
+  if ! printf '%s\n' "$needed" "$found" | sort --version-sort --check=quiet; then
+    echo "Go ${needed#go} or later is not installed"
+    status=77
+  elif ! _go "$work" "$_install_seconds" mod download >/dev/null 2>&1; then
+    echo "Go's module proxy cannot be reached"
+    status=77
+  else
+    say "building the tests of go-redis into .cache/"
+    if _go "$work" "$_install_seconds" test -c -vet=off -o "$path" . >&2; then
+      echo "$path"
+    else
+      echo "Go's module proxy answers, but tests/redis/apps/go could not be built"
+      status=1
+    fi
+  fi
+  chmod -R u+w "$work" && rm -rf "$work"
+  return "$status"
 }
 
 # _find TOOL COMMAND ARG…: stores the command's output in $TOOL or $WHY_NO_TOOL. In CI, a tool that cannot be installed
@@ -136,3 +203,10 @@ find_grpcurl() {
   GRPCURL=${GRPCURL:-$(command -v grpcurl || true)}
   _find GRPCURL _grpcurl
 }
+find_redis_python() {
+  local pins
+  mapfile -t pins <"$_redis_apps/requirements.txt"
+  _find REDIS_PYTHON _pypi_tool redis "$(sed -n 's/^redis==//p' "$_redis_apps/requirements.txt")" python "${pins[@]}"
+}
+find_redis_node() { _find REDIS_NODE _redis_node; }
+find_redis_go() { _find REDIS_GO _redis_go; }

@@ -1,0 +1,67 @@
+"""Tests Flask-Session with one application at each node."""
+
+import datetime
+import unittest
+
+import flask
+import flask_session
+import redis
+
+from cluster import TIMEOUT_S, url, wait_until
+
+
+def make_app(store):
+    app = flask.Flask(__name__)
+    app.config.update(SESSION_TYPE="redis", SESSION_REDIS=store)
+    flask_session.Session(app)
+
+    @app.post("/login/<user>")
+    def login(user):
+        flask.session["user"] = user
+        app.session_interface.regenerate(flask.session)
+        return ""
+
+    @app.get("/me")
+    def me():
+        return flask.session.get("user", "anonymous")
+
+    @app.post("/logout")
+    def logout():
+        flask.session.clear()
+        return ""
+
+    return app
+
+
+class FlaskSessionTest(unittest.TestCase):
+    def setUp(self):
+        self.stores = {node: redis.Redis.from_url(url(node)) for node in "AB"}
+        self.apps = {node: make_app(store) for node, store in self.stores.items()}
+        for store in self.stores.values():
+            self.addCleanup(store.close)
+
+    def browser(self, node, session_id):
+        browser = self.apps[node].test_client()
+        browser.set_cookie("session", session_id)
+        return browser
+
+    def log_in(self, node, user):
+        browser = self.apps[node].test_client()
+        browser.post(f"/login/{user}")
+        return browser.get_cookie("session").value
+
+    def test_a_user_logs_in_at_one_node_and_out_at_the_other(self):
+        session_id = self.log_in("A", "ada")
+        wait_until(lambda: self.browser("B", session_id).get("/me").text == "ada", "B has the session")
+        self.browser("B", session_id).post("/logout")
+        # Flask-Session renews with SET, so a page view at A before the logout arrives would undo it.
+        wait_until(lambda: not self.stores["A"].exists(f"session:{session_id}"), "A has the logout")
+        for node in "AB":
+            self.assertEqual(self.browser(node, session_id).get("/me").text, "anonymous")
+
+    def test_a_page_view_renews_the_session(self):
+        session_id = self.log_in("A", "ada")
+        self.assertTrue(self.stores["A"].expire(f"session:{session_id}", datetime.timedelta(hours=1)))
+        self.assertEqual(self.browser("A", session_id).get("/me").text, "ada")
+        lifetime_s = self.apps["A"].permanent_session_lifetime.total_seconds()
+        self.assertAlmostEqual(self.stores["A"].ttl(f"session:{session_id}"), lifetime_s, delta=TIMEOUT_S)
