@@ -1,4 +1,4 @@
-"""Runs the commands of docs/coming-from.md on three hosts."""
+"""Runs the commands of docs/coming-from.md and docs/redis.md on hosts."""
 
 import unittest
 
@@ -35,6 +35,17 @@ class QuickStartTest(unittest.TestCase):
             results.append(self.host(node).run(command.replace("call", "-o raw call")))
         self.assertNotIn("replayed", results[0])
         self.assertTrue(results[1].startswith(results[0] + "replayed"), results)
+
+    def test_two_hosts_serve_redis_clients(self):
+        (install,) = blocks_of("redis", "A node beside each application")
+        perform(self, install)
+
+        def redis(node, command):
+            script = f'exec 3<>/dev/tcp/127.0.0.1/6379 && printf "{command}\\r\\nQUIT\\r\\n" >&3 && cat <&3'
+            return self.host(node).ask(f"bash -c '{script}'").split()
+
+        hosts.wait_for("A to accept a write", lambda: redis("A", "SET x 10") == ["+OK", "+OK"])
+        hosts.wait_for("B to have the write", lambda: redis("B", "GET x") == ["$2", "10", "+OK"])
 
 
 if __name__ == "__main__":

@@ -30,7 +30,7 @@ class MetricsTest : public ::testing::Test {
     ClusterOptions options;
     options.ids = ids;
     options.links = links;
-    options.flags = {"--metrics-port", "0"};
+    options.flags = flags_;
     cluster_ = std::make_unique<Cluster>(options);
     ASSERT_OK(cluster_->StartAll());
     ASSERT_OK(cluster_->WaitConverged());
@@ -50,10 +50,12 @@ class MetricsTest : public ::testing::Test {
                         "\",code=\"", code, "\"}");
   }
 
+  std::vector<std::string> flags_ = {"--metrics-port", "0"};
   std::unique_ptr<Cluster> cluster_;
 };
 
 TEST_F(MetricsTest, ServesExactlyTheDocumentedMetrics) {
+  flags_.insert(flags_.end(), {"--redis-port", "0"});
   Start({"A", "B"});
   ExpectDocumentedMetrics(Of("A"), "lamppost-kv");
 }

@@ -34,7 +34,7 @@ source "$LAMPPOST_TOP/tools/run.d/lib/bazel_tests.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/fuzz_targets.sh"
 
 scope=${1:-}
-packages=(lint test)
+packages=(lint test demo)
 case $scope in
   '')
     tests="lint, tests and demo: about 15 minutes"
