@@ -7,12 +7,10 @@
 #define LAMPPOST_SERVICES_KV_CORE_KEY_EVENTS_H_
 
 #include <cstdint>
-#include <optional>
 #include <string>
 #include <vector>
 
 #include "services/kv/core/version.h"
-#include "services/kv/core/version_cache.h"
 
 namespace lamppost::kv {
 
@@ -25,10 +23,10 @@ struct KeyEvent {
   friend bool operator==(const KeyEvent&, const KeyEvent&) = default;
 };
 
-// Appends the events of replacing the version `before` by `after`. Either may be missing. Deleting a key
+// Appends the events of replacing the version `before` by `after`. Either may be null. Deleting a key
 // without a value is no event, and neither is a change of a system key.
-void AppendKeyEvents(const std::string& key, const std::optional<VersionSummary>& before,
-                     const Version* after, uint64_t now_unix_ms, std::vector<KeyEvent>* events);
+void AppendKeyEvents(const std::string& key, const Version* before, const Version* after,
+                     uint64_t now_unix_ms, std::vector<KeyEvent>* events);
 
 }  // namespace lamppost::kv
 

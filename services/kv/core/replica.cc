@@ -299,8 +299,10 @@ void Replica::Receive(LinkId link, const SyncMessage& message) {
   if (refusal == Refusal::kNone && !is_greeting) refusal = Admit(link, message);
   node_.Received(message, !EntriesOf(message).empty(), refusal);
   if (refusal == Refusal::kNone && !is_greeting && !receiver_.IsCopy(link, message)) {
+    const std::vector<KeyEvent>* const events = data_.table()->key_events();
+    const size_t first_key_event = events == nullptr ? 0 : events->size();
     refusal = Merge(link, message);
-    MergeSiblings();
+    MergeSiblings(first_key_event);
   }
   receiver_.Answer(link, message, refusal, data_.PartiallySyncedOf(sender));
 }
@@ -352,8 +354,9 @@ void Replica::OnLoss(const std::string& key, const Version& winner, const Versio
 
 // Writes even while client writes are rejected, because the amendments may exist nowhere else. A peer that
 // never receives one of the siblings gets the result in the catch-up that covers that sibling.
-void Replica::MergeSiblings() {
-  for (const auto& entry : data_.TakeSiblings()) {
+void Replica::MergeSiblings(size_t first_key_event) {
+  const std::map<std::string, DataSet::Siblings> siblings = data_.TakeSiblings();
+  for (const auto& entry : siblings) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
     Operation merged = MergeAmendments(key, held, received, [&](const Version& winner, const Version& loser) {
@@ -369,6 +372,18 @@ void Replica::MergeSiblings() {
     LAMPPOST_CHECK(status.ok(), "a key that has just been merged is in the table");
     ++merges_;
   }
+  CorrectKeyEvents(first_key_event, siblings);
+}
+
+// Until its merge, a key holds the sibling with the higher timestamp, which no reader ever sees.
+void Replica::CorrectKeyEvents(size_t first, const std::map<std::string, DataSet::Siblings>& siblings) {
+  std::vector<KeyEvent>* const events = data_.table()->key_events();
+  if (events == nullptr || siblings.empty()) return;
+  const auto is_sibling = [&](const KeyEvent& event) { return siblings.contains(event.key); };
+  events->erase(std::remove_if(events->begin() + static_cast<ptrdiff_t>(first), events->end(), is_sibling),
+                events->end());
+  for (const auto& [key, versions] : siblings)
+    AppendKeyEvents(key, &versions.held, data_.table()->Find(key).value_or(nullptr), group_.unix_ms, events);
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {

@@ -21,6 +21,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -181,7 +182,8 @@ class Replica {
   Refusal Admit(LinkId link, const SyncMessage& message) const;
   Refusal Merge(LinkId link, const SyncMessage& message);
   void OnLoss(const std::string& key, const Version& winner, const Version& loser);
-  void MergeSiblings();
+  void MergeSiblings(size_t first_key_event);
+  void CorrectKeyEvents(size_t first, const std::map<std::string, DataSet::Siblings>& siblings);
   void EndFillingIfComplete();
   void CompleteAnswers();
 

@@ -69,7 +69,9 @@ absl::StatusOr<Table::Slot*> Table::AddRead(absl::string_view key, std::optional
                                   .part = HashPartOf(key, *view, origins[view->origin]).value_or(Hash128()),
                                   .origin = view->origin,
                                   .is_tombstone = !view->kind});
-  slot->record = *std::move(record);
+  // Most writes need only the summary, and a group may overwrite thousands of large values.
+  constexpr size_t kKeptBytesMax = 4096;
+  if (record->size() <= kKeptBytesMax) slot->record = *std::move(record);
   return slot;
 }
 
@@ -192,9 +194,15 @@ absl::StatusOr<bool> Table::Repair(const std::string& key, const Version& versio
 absl::Status Table::Drop(const std::string& key) {
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   if (!slot.ok() || !(*slot)->now) return slot.status();
-  if (reports_key_events_) AppendKeyEvents(key, (*slot)->now, nullptr, /*now_unix_ms=*/0, &key_events_);
+  AddKeyEvents(*slot, nullptr, /*now_unix_ms=*/0);
   Clear(*slot);
   return absl::OkStatus();
+}
+
+// An unreadable version counts as none.
+void Table::AddKeyEvents(Slot* slot, const Version* after, uint64_t now_unix_ms) {
+  if (!reports_key_events_) return;
+  AppendKeyEvents(slot->key, Decoded(slot).value_or(nullptr), after, now_unix_ms, &key_events_);
 }
 
 uint64_t* Table::CountOf(const Slot& slot) {
@@ -211,7 +219,7 @@ void Table::Clear(Slot* slot) {
     if (count != nullptr && *count > 0) --*count;
   }
   slot->now.reset();
-  slot->record.clear();
+  std::string().swap(slot->record);
   slot->decoded.reset();
   slot->changed = true;
   if (IsSystemKey(slot->key)) changed_system_keys_.push_back(slot->key);
@@ -219,7 +227,7 @@ void Table::Clear(Slot* slot) {
 
 void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) {
   LAMPPOST_CHECK(&version != slot->decoded.get(), "a version does not replace itself");
-  if (reports_key_events_) AppendKeyEvents(slot->key, slot->now, &version, arrival.unix_ms, &key_events_);
+  AddKeyEvents(slot, &version, arrival.unix_ms);
   Clear(slot);
   slot->record = encoder_.Encode(version, arrival);
   slot->context = version.causal_context;

@@ -116,6 +116,8 @@ class Table {
   // While it is on, the table collects the events of all changes. TakeKeyEvents returns the new ones.
   void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
   std::vector<KeyEvent> TakeKeyEvents() { return std::exchange(key_events_, {}); }
+  // The events so far; null while reporting is off. The caller may correct them.
+  std::vector<KeyEvent>* key_events() { return reports_key_events_ ? &key_events_ : nullptr; }
 
  private:
   // A key that this group has read or written.
@@ -124,7 +126,7 @@ class Table {
     std::optional<VersionSummary> stored;  // In the store.
     std::optional<VersionSummary> now;     // The present version.
     // These three belong to the present version.
-    std::string record;                // Empty if the summary came from the cache.
+    std::string record;                // May be empty unless `changed`.
     std::unique_ptr<Version> decoded;  // Null until it is needed.
     CausalContext context;             // Only if `changed`.
     bool changed = false;
@@ -139,6 +141,7 @@ class Table {
   Slot* AddSlot(absl::string_view key, const std::optional<VersionSummary>& stored);
   // Returns the slot's present version, or null.
   absl::StatusOr<const Version*> Decoded(Slot* slot);
+  void AddKeyEvents(Slot* slot, const Version* after, uint64_t now_unix_ms);
   std::optional<Timestamp> TimestampIn(const Slot& slot) const;
   void Report(const Slot& slot, Version version, const Arrival& arrival) const;
   const Origin& OriginOf(const VersionSummary& summary) const {

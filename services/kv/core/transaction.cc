@@ -1,6 +1,5 @@
 #include "services/kv/core/transaction.h"
 
-#include <algorithm>
 #include <limits>
 #include <memory>
 #include <set>
@@ -28,17 +27,26 @@ bool FitsInto64Bits(absl::int128 number) {
 
 }  // namespace
 
+void Transaction::AddWork(size_t bytes) {
+  work_bytes_ += bytes;
+  if (work_bytes_ > kWorkBytesMax && status_.ok())
+    Fail(TransactionTooLarge("handles", kWorkBytesMax, "bytes"));
+}
+
 std::optional<Transaction::Item> Transaction::Read(const std::string& key) {
   if (!status_.ok() || !CheckKey(key).ok()) return std::nullopt;
   if (table_ != nullptr) {
     const absl::StatusOr<const Version*> version = table_->Find(key);
     Fail(version.status());
-    if (!version.ok() || *version == nullptr || !(*version)->IsVisible(now_unix_ms_)) return std::nullopt;
+    if (!version.ok() || *version == nullptr || (*version)->IsTombstone()) return std::nullopt;
+    AddWork((*version)->value->bytes.size());
+    if ((*version)->IsExpired(now_unix_ms_)) return std::nullopt;
     return Item{*(*version)->value, (*version)->expires_unix_ms};
   }
   const absl::StatusOr<std::optional<std::string>> bytes = store_->Get(Space::kData, key);
   Fail(bytes.status());
   if (!bytes.ok() || !*bytes) return std::nullopt;
+  AddWork((*bytes)->size());
   const absl::StatusOr<RecordView> record = ParseRecord(**bytes);
   Fail(record.status());
   if (!record.ok() || !record->IsVisible(now_unix_ms_)) return std::nullopt;
@@ -50,10 +58,7 @@ Transaction::Key* Transaction::Load(const std::string& key) {
   Key& loaded = it->second;
   if (!is_new) return &loaded;
   loaded.item = Read(key);
-  if (!loaded.item) return &loaded;
-  loaded.had_expiry = loaded.item->expires_unix_ms != 0;
-  held_bytes_ += loaded.item->value.bytes.size();
-  if (held_bytes_ > kReadBytesMax) Fail(TransactionTooLarge("reads", kReadBytesMax, "bytes"));
+  loaded.had_expiry = loaded.item && loaded.item->expires_unix_ms != 0;
   return &loaded;
 }
 
@@ -80,8 +85,9 @@ Timestamp Transaction::VersionOf(const std::string& key) {
   }
   const absl::StatusOr<std::optional<Version>> version = VersionReader(store_).Get(key);
   Fail(version.status());
-  return version.ok() && *version && (*version)->IsVisible(now_unix_ms_) ? (*version)->timestamp
-                                                                         : Timestamp();
+  if (!version.ok() || !*version || (*version)->IsTombstone()) return {};
+  AddWork((*version)->value->bytes.size());
+  return (*version)->IsExpired(now_unix_ms_) ? Timestamp() : (*version)->timestamp;
 }
 
 // Merges the keys of the store with those that this transaction or the table has changed.
@@ -94,7 +100,8 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
     if (!range.end.empty() && it->first >= range.end) break;
     if (it->second.IsWritten()) changed.insert(it->first);
   }
-  visits_ += 1 + changed.size();
+  constexpr size_t kBytesForASeek = 4096;
+  AddWork(kBytesForASeek + kBytesForAKey * changed.size());
   const std::unique_ptr<Cursor> stored = store_->Scan(Space::kData, range.start, range.end);
   auto next = changed.begin();
   for (size_t visits = 0; status_.ok() && (stored->Valid() || next != changed.end()); ++visits) {
@@ -121,11 +128,9 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
 void Transaction::Put(const std::string& key, Item item) {
   Fail(CheckKey(key));
   if (item.expires_unix_ms != 0 && item.expires_unix_ms <= now_unix_ms_) return Delete(key);
+  AddWork(item.value.bytes.size());
   if (!status_.ok()) return;
   Key& written = keys_[key];
-  if (written.item) held_bytes_ -= std::min(held_bytes_, written.item->value.bytes.size());
-  held_bytes_ += item.value.bytes.size();
-  if (held_bytes_ > kReadBytesMax) Fail(TransactionTooLarge("holds", kReadBytesMax, "bytes"));
   written.item = std::move(item);
   written.is_base = true;
 }

@@ -38,8 +38,9 @@ namespace lamppost::kv {
 
 class Transaction {
  public:
-  // The values that one transaction may read. Beyond it: INVALID_ARGUMENT (BATCH_TOO_LARGE).
-  static constexpr size_t kReadBytesMax = size_t{64} << 20;
+  // The limit of work_bytes, which bounds both the memory and the time of a transaction. Beyond it:
+  // INVALID_ARGUMENT (BATCH_TOO_LARGE).
+  static constexpr size_t kWorkBytesMax = size_t{64} << 20;
   // The keys that a transaction of the replica may visit in scans, while all other writes wait.
   static constexpr size_t kVisitsMax = 100'000;
   // Each written key counts with this many further bytes towards Limits::batch_bytes_max.
@@ -60,6 +61,9 @@ class Transaction {
   const absl::Status& status() const { return status_; }
   // Keeps the error unless there already is one.
   void Fail(const absl::Status& error) { status_.Update(error); }
+  // The size of all values that were read or put, and of the work that the caller has added.
+  size_t work_bytes() const { return work_bytes_; }
+  void AddWork(size_t bytes);
 
   // A key that fails CheckKey is absent, and writing a value to it is an error.
 
@@ -72,7 +76,7 @@ class Transaction {
   using Visit = absl::FunctionRef<bool(absl::string_view key, uint64_t expires_unix_ms)>;
   // Calls `visit` for the keys with a value in ascending order, until it returns false or until visits_max
   // keys, including those without a value, have been visited. Returns the key at which to continue, which is
-  // the rejected one, or nothing at the end of the range. `visit` must not use the transaction.
+  // the rejected one, or nothing at the end of the range. `visit` must not read or write keys.
   std::optional<std::string> Scan(const KeyRange& range, size_t visits_max, Visit visit);
 
   // An expiry that has passed deletes the key. REQUIRES: it is at most kUnixMsMax.
@@ -109,7 +113,7 @@ class Transaction {
   Table* const table_;
   const uint64_t now_unix_ms_;
   std::map<std::string, Key> keys_;
-  size_t held_bytes_ = 0;
+  size_t work_bytes_ = 0;
   size_t visits_ = 0;
   absl::Status status_;
 };

@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/kv/core/key_events.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/testing/replica_fixture.h"
 
@@ -73,6 +74,29 @@ TEST_F(TransactionTest, ARenewalDoesNotUndoAConcurrentDelete) {
   EXPECT_EQ(Shown(1, "session"), "absent");
 }
 
+TEST_F(TransactionTest, AMergeReportsOnlyWhatReadersSeeChange) {
+  Transact(0, {[](Transaction* t) {
+             for (const char* key : {"count", "deleted", "renewed"}) t->Put(key, Text("1", kHourMs));
+           }});
+  Settle();
+  Transact(0, {[](Transaction* t) {
+             ASSERT_TRUE(t->Increment("count", 1).ok());
+             t->Delete("deleted");
+             t->SetExpiry("renewed", 2 * kHourMs);
+           }});
+  Transact(1, std::vector<Steps>(5, [](Transaction* t) { t->Put("other", Text("raises the clock")); }));
+  Transact(1, {[](Transaction* t) {
+             ASSERT_TRUE(t->Increment("count", 1).ok());
+             for (const char* key : {"deleted", "renewed"}) t->SetExpiry(key, 3 * kHourMs);
+           }});
+  cluster_.Run(0, [](Replica* replica) { replica->ReportKeyEvents(true); });
+  Settle();
+  std::erase_if(recorder_.key_events, [](const KeyEvent& event) { return event.key == "other"; });
+  const std::vector<KeyEvent> expected = {{"count", KeyEvent::Kind::kIncremented},
+                                          {"renewed", KeyEvent::Kind::kExpirySet}};
+  EXPECT_EQ(recorder_.key_events, expected);
+}
+
 TEST_F(TransactionTest, ScansStoredStagedAndOwnKeysInOrder) {
   Transact(0, {[](Transaction* t) {
              for (const char* key : {"a", "c", "e", "g"}) t->Put(key, Text("stored"));
@@ -110,6 +134,10 @@ TEST_F(TransactionTest, HasNoEffectBeyondALimit) {
   EXPECT_EQ(reason_of([&](Transaction* t) { t->Put("a", Text(megabyte + "v")); }), "VALUE_TOO_LARGE");
   EXPECT_EQ(reason_of([&](Transaction* t) {
               for (const char* key : {"a", "b"}) t->Put(key, Text(megabyte));
+            }),
+            "BATCH_TOO_LARGE");
+  EXPECT_EQ(reason_of([&](Transaction* t) {
+              for (int i = 0; i < 65; ++i) t->Put("a", Text(megabyte));
             }),
             "BATCH_TOO_LARGE");
 }

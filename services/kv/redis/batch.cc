@@ -9,7 +9,8 @@ namespace lamppost::kv::redis {
 namespace {
 
 constexpr size_t kBatchJobsMax = 1024;
-constexpr size_t kBatchBytesMax = size_t{1} << 20;  // Of the requests, and of the replies.
+constexpr size_t kBatchBytesMax = size_t{1} << 20;  // Of the requests.
+constexpr size_t kBatchWorkBytesMax = size_t{4} << 20;
 
 }  // namespace
 
@@ -55,7 +56,8 @@ void Batch::RunScans() {
     if (!entry.is_finished) unfinished.push_back(&entry);
   }
   for (Entry* const entry : unfinished) {
-    absl::Status status = CheckReady(hub_->options().driver->readiness());
+    absl::Status status =
+        is_cancelled_ ? absl::CancelledError() : CheckReady(hub_->options().driver->readiness());
     if (status.ok()) {
       const std::unique_ptr<StoreReader> snapshot = hub_->options().store->Snapshot();
       Transaction transaction(snapshot.get(), /*table=*/nullptr, UnixMs());
@@ -69,14 +71,15 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
   Hub* const hub = batch_->hub_;
   const Options& options = hub->options();
   batch_->is_paused_ |=
-      batch_->reply_bytes_ >= kBatchBytesMax || hub->untaken_reply_bytes() >= options.ReplyBytesMax();
+      batch_->work_bytes_ >= kBatchWorkBytesMax || hub->batch_work_bytes() >= options.RequestBytesMax();
   if (batch_->is_paused_) return std::vector<Operation>();
   Reply writer(&reply, version_, options.ReplyBytesMax());
   absl::StatusOr<std::vector<Operation>> operations =
       job.Run(transaction, hub->cursors(), options.value_bytes_max, &writer);
   if (writer.errors() > 0) hub->statistics().errors += writer.errors();
-  batch_->reply_bytes_ += reply.size();
-  hub->untaken_reply_bytes() += reply.size();
+  const size_t work_bytes = reply.size() + transaction->work_bytes();
+  batch_->work_bytes_ += work_bytes;
+  hub->batch_work_bytes() += work_bytes;
   is_finished = job.continue_at.empty();
   batch_->is_paused_ = !is_finished;
   return operations;
@@ -95,7 +98,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
 }
 
 void Batch::Finish() {
-  hub_->untaken_reply_bytes() -= std::exchange(reply_bytes_, 0);
+  hub_->batch_work_bytes() -= std::exchange(work_bytes_, 0);
   std::exchange(on_done_, nullptr)();
 }
 

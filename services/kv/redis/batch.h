@@ -1,13 +1,14 @@
 // The pipelined jobs of one connection that run on another thread, and their replies in order.
 //
 // Each job is a transaction of its own, so the effect of a pipeline does not depend on how TCP has split it.
-// The jobs reach the driver together, so they share a commit. A batch pauses when its replies become large or
+// The jobs reach the driver together, so they share a commit. A batch pauses when its values become large or
 // a command needs another step; the remaining jobs then run after the next Start.
 //
-// Belongs to the server's thread. While it is running, call only IsRunning and bytes.
+// Belongs to the server's thread. While it is running, call only IsRunning, bytes and Cancel.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_BATCH_H_
 #define LAMPPOST_SERVICES_KV_REDIS_BATCH_H_
 
+#include <atomic>
 #include <cstddef>
 #include <functional>
 #include <list>
@@ -41,6 +42,9 @@ class Batch {
   // on_done on the server's thread, which must keep the batch alive until then. REQUIRES: not empty.
   void Start(std::function<void()> on_done);
 
+  // Skips the scans that have not begun, because the client is gone.
+  void Cancel() { is_cancelled_ = true; }
+
   // Removes the finished jobs at the front, and appends their replies. Updates *database after a SELECT, and
   // *last_write after a write.
   void TakeReplies(std::string* out, int* database, Timestamp* last_write);
@@ -73,11 +77,12 @@ class Batch {
   std::list<Entry> entries_;
   size_t bytes_ = 0;  // Of the jobs and later_replies.
   bool is_closed_ = false;
+  std::atomic<bool> is_cancelled_{false};
   std::function<void()> on_done_;
 
   // While the batch is running, these belong to the other thread.
   size_t unanswered_ = 0;
-  size_t reply_bytes_ = 0;
+  size_t work_bytes_ = 0;
   bool is_paused_ = false;
 };
 

@@ -14,6 +14,11 @@ constexpr size_t kOfferWritesMax = 2048;
 constexpr uint64_t kOfferBytesMax = uint64_t{1} << 20;
 constexpr uint64_t kOfferRetryMs = 2;
 constexpr size_t kUnpublishedBytesMax = size_t{16} << 20;
+constexpr size_t kEventsInATurn = 500;
+
+size_t BytesOfEvent(const KeyEvent& event) {
+  return sizeof(event) + event.key.size();
+}
 
 }  // namespace
 
@@ -46,7 +51,7 @@ void Hub::EnforceBufferLimit() {
   while (statistics_.buffer_bytes > options_.buffer_bytes_max) {
     const auto largest = std::max_element(
         sessions_.begin(), sessions_.end(),
-        [](const auto& a, const auto& b) { return a.second->counted_bytes() < b.second->counted_bytes(); });
+        [](const auto& a, const auto& b) { return a.second->ClosingRank() < b.second->ClosingRank(); });
     largest->second->Abort("the buffers of all connections are full, and this one has the largest");
   }
 }
@@ -77,9 +82,12 @@ absl::Status Hub::BeginWait(std::shared_ptr<ReplicaWait> wait) {
 
 // A write that follows the client's subscription is queued behind this task, so it has events.
 void Hub::SubscriptionsChanged() {
-  if (notifications_.HasSubscribers() == wants_events_) return;
-  wants_events_ = !wants_events_;
-  options_.driver->Post([is_on = wants_events_](Replica* replica) { replica->ReportKeyEvents(is_on); });
+  const bool is_on = notifications_.HasSubscribers();
+  if (wants_events_.exchange(is_on) == is_on || is_telling_driver_.exchange(true)) return;
+  options_.driver->Post([this](Replica* replica) {
+    is_telling_driver_ = false;
+    replica->ReportKeyEvents(wants_events_);
+  });
 }
 
 void Hub::OnGroup(const Replica& replica, std::vector<KeyEvent> events) {
@@ -88,11 +96,12 @@ void Hub::OnGroup(const Replica& replica, std::vector<KeyEvent> events) {
   // Subscribers lose their connections rather than events, so that they notice.
   if (unpublished_bytes_ > kUnpublishedBytesMax) return post_(0, [this] { CloseSubscribers(); });
   size_t bytes = 0;
-  for (const KeyEvent& event : events) bytes += sizeof(event) + event.key.size();
+  for (const KeyEvent& event : events) bytes += BytesOfEvent(event);
   unpublished_bytes_ += bytes;
-  post_(0, [this, bytes, events = std::move(events)] {
-    Publish(events);
-    unpublished_bytes_ -= bytes;
+  post_(0, [this, events = std::move(events)] {
+    const bool is_publishing = !events_.empty();
+    events_.insert(events_.end(), events.begin(), events.end());
+    if (!is_publishing) PublishSome();
   });
 }
 
@@ -117,12 +126,16 @@ void Hub::CountHolders(const Replica& replica) {
   }
 }
 
-void Hub::Publish(const std::vector<KeyEvent>& events) {
-  for (const KeyEvent& event : events) {
-    notifications_.Publish(event, [this](uint64_t client, const Notifications::Message& message) {
+// Between two turns, the subscribers' connections send, and other clients are served.
+void Hub::PublishSome() {
+  for (size_t i = 0; i < kEventsInATurn && !events_.empty(); ++i) {
+    notifications_.Publish(events_.front(), [this](uint64_t client, const Notifications::Message& message) {
       sessions_.at(client)->Deliver(message);
     });
+    unpublished_bytes_ -= BytesOfEvent(events_.front());
+    events_.pop_front();
   }
+  if (!events_.empty()) post_(0, [this] { PublishSome(); });
 }
 
 void Hub::CloseSubscribers() {

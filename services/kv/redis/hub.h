@@ -7,6 +7,7 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -72,8 +73,8 @@ class Hub {
   Statistics& statistics() { return statistics_; }
   const Statistics& statistics() const { return statistics_; }
   ScanCursors* cursors() { return &cursors_; }
-  // The replies that other threads have made and that their sessions have not taken yet.
-  std::atomic<size_t>& untaken_reply_bytes() { return untaken_reply_bytes_; }
+  // The replies and Transaction::work_bytes of all batches that are running.
+  std::atomic<size_t>& batch_work_bytes() { return batch_work_bytes_; }
   uint64_t started_ms() const { return started_ms_; }
   void RunOnServerThread(std::function<void()> work) const { post_(0, std::move(work)); }
 
@@ -109,7 +110,7 @@ class Hub {
  private:
   void OfferWrites();
   void CountHolders(const Replica& replica);
-  void Publish(const std::vector<KeyEvent>& events);
+  void PublishSome();
   void CloseSubscribers();
 
   const Options options_;
@@ -118,15 +119,17 @@ class Hub {
   Commands commands_;
   Statistics statistics_;
   ScanCursors cursors_;
-  std::atomic<size_t> untaken_reply_bytes_{0};
-  std::atomic<size_t> unpublished_bytes_{0};  // Of the events on their way to the server's thread.
+  std::atomic<size_t> batch_work_bytes_{0};
+  std::atomic<size_t> unpublished_bytes_{0};  // Of the events on their way to subscribers.
+  std::atomic<bool> wants_events_{false};
+  std::atomic<bool> is_telling_driver_{false};  // A task that reads wants_events_ is queued.
 
   int port_ = 0;
   uint64_t last_id_ = 0;
   std::map<uint64_t, Session*> sessions_;
   std::vector<Driver::QueuedWrite> writes_;  // Bounded, because each session has at most one batch.
   Notifications notifications_;
-  bool wants_events_ = false;
+  std::deque<KeyEvent> events_;  // Not published yet.
 
   std::vector<std::shared_ptr<ReplicaWait>> waits_;  // Driver's thread only.
   WorkerThread scanner_;                             // Last, so that it ends first.

@@ -28,6 +28,7 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, ScanCu
   for (auto& [command, request] : invocations) {
     command->run({request, *transaction, *reply, database, *cursors, value_bytes_max,
                   is_exec ? nullptr : &continue_at});
+    if (!transaction->status().ok()) break;
     if (!reply->IsTooLarge()) continue;
     return absl::InvalidArgumentError(
         absl::StrCat("the reply would have more than the allowed ", reply->bytes_max(),

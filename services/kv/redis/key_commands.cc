@@ -19,7 +19,7 @@ namespace {
 // Above the store's own keys, which begin with NUL.
 constexpr absl::string_view kFirstClientKey = "\x01";
 // A step of SCAN or FLUSHDB skips at most this many deleted and expired keys.
-constexpr size_t kSkipsMax = 10'000;
+constexpr size_t kSkipsMax = 4000;
 
 // Applications delete any number of keys at once. So outside of MULTI, keys that do not fit into one event
 // are deleted in further ones. The position is the next argument and the count so far.
@@ -154,6 +154,8 @@ class Matches {
 
   bool IsFull() const { return bytes_ > call_.reply.bytes_max(); }
   void Add(absl::string_view name) {
+    // Within MULTI, all writes of the node may be waiting.
+    if (call_.continue_at == nullptr) call_.transaction.AddWork(pattern_.size() * name.size() / 4);
     // In Redis, the empty name does not match "**".
     if (!MatchesGlob(pattern_, name) || (name.empty() && pattern_.size() > 1)) return;
     bytes_ += name.size() + kLeastBytesForAName;

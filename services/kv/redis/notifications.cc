@@ -49,6 +49,7 @@ std::string Notifications::configuration() const {
 }
 
 void Notifications::Subscribe(ClientId client, Topic topic, const std::string& name) {
+  if (topic == Topic::kPattern && !HasPattern(name)) pattern_bytes_ += name.size();
   subscribers_[static_cast<size_t>(topic)][name].insert(client);
 }
 
@@ -56,7 +57,9 @@ void Notifications::Unsubscribe(ClientId client, Topic topic, const std::string&
   auto& by_name = subscribers_[static_cast<size_t>(topic)];
   const auto it = by_name.find(name);
   it->second.erase(client);
-  if (it->second.empty()) by_name.erase(it);
+  if (!it->second.empty()) return;
+  if (topic == Topic::kPattern) pattern_bytes_ -= name.size();
+  by_name.erase(it);
 }
 
 void Notifications::Publish(const KeyEvent& event, Deliver deliver) const {

@@ -1,4 +1,4 @@
-// Keyspace notifications: who has subscribed to which channels, and which messages an event causes
+// Keyspace notifications: the subscriptions of all clients, and the messages that an event causes
 // (https://redis.io/docs/latest/develop/pubsub/keyspace-notifications/).
 //
 // Pure; not thread-safe.
@@ -38,6 +38,9 @@ class Notifications {
   void Subscribe(ClientId client, Topic topic, const std::string& name);
   // REQUIRES: the client has subscribed to it.
   void Unsubscribe(ClientId client, Topic topic, const std::string& name);
+  // The size of all distinct patterns, with which each event is compared.
+  size_t pattern_bytes() const { return pattern_bytes_; }
+  bool HasPattern(const std::string& pattern) const { return subscribers_[1].contains(pattern); }
   bool HasSubscribers() const { return !subscribers_[0].empty() || !subscribers_[1].empty(); }
 
   // `deliver` must not change the subscriptions.
@@ -51,6 +54,7 @@ class Notifications {
 
   std::string letters_ = std::string(kAllClasses) + "KE";                 // Without A.
   std::array<std::map<std::string, std::set<ClientId>>, 2> subscribers_;  // By Topic and name.
+  size_t pattern_bytes_ = 0;
 };
 
 }  // namespace lamppost::kv::redis

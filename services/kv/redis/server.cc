@@ -63,6 +63,7 @@ class Server::Connection : public Session::Transport, public std::enable_shared_
   }
 
   ~Connection() override {
+    Close();
     server_->connections.erase(this);
     server_->StopIfDrained();
   }
@@ -135,16 +136,17 @@ class Server::Connection : public Session::Transport, public std::enable_shared_
 
   void Read() {
     is_reading_ = true;
-    stream_.async_read_some(asio::buffer(buffer_),
-                            [self = shared_from_this()](error_code error, size_t bytes) {
-                              self->is_reading_ = false;
-                              if (self->is_closed_) return;
-                              if (error) self->session_.EndInput();
-                              self->session_.Receive({self->buffer_.data(), bytes});
-                              if (bytes == self->buffer_.size())
-                                self->buffer_.resize(std::min(4 * bytes, kReadBytesMax));
-                              self->Pump();
-                            });
+    stream_.async_read_some(
+        asio::buffer(buffer_), [self = shared_from_this()](error_code error, size_t bytes) {
+          self->is_reading_ = false;
+          if (self->is_closed_) return;
+          const bool has_ended = error == asio::error::eof || error == asio::ssl::error::stream_truncated;
+          if (error && !has_ended) return self->Close();
+          if (has_ended) self->session_.EndInput();
+          self->session_.Receive({self->buffer_.data(), bytes});
+          if (bytes == self->buffer_.size()) self->buffer_.resize(std::min(4 * bytes, kReadBytesMax));
+          self->Pump();
+        });
   }
 
   void Write(absl::string_view bytes) {

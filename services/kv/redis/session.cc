@@ -20,6 +20,7 @@ constexpr size_t kOutputBytesMax = size_t{1} << 20;
 constexpr size_t kSubscriberBytesMax = size_t{8} << 20;
 // While the session is busy, it reads this far ahead.
 constexpr size_t kReadAheadBytes = size_t{256} << 10;
+constexpr uint64_t kFirstCountPollMs = 100;
 constexpr size_t kKeptBufferBytesMax = size_t{16} << 10;  // Larger buffers are freed when they are empty.
 // The limits of Redis for clients that have not authenticated.
 constexpr RequestLimits kStrangerLimits = {.arguments_max = 10, .bytes_max = size_t{16} << 10};
@@ -91,12 +92,12 @@ void Session::Receive(absl::string_view bytes) {
   if (*first_byte_ == kTlsHandshake) return Abort("it uses TLS, but the node has no certificate");
   if (parsed_bytes_ > input_.size() / 2) input_.erase(0, std::exchange(parsed_bytes_, 0));
   input_.append(bytes.data(), bytes.size());
-  const size_t bytes_max = caller_ ? hub_->options().ReplyBytesMax() : 2 * kReadAheadBytes;
+  const size_t bytes_max = caller_ ? hub_->options().ReplyBytesMax() : 2 * kLineBytesMax;
   if (input_.size() - parsed_bytes_ > bytes_max) Abort("it sends requests without reading the replies");
 }
 
 bool Session::IsOutputFull() const {
-  return output_.size() + writing_.size() >= kOutputBytesMax;
+  return output_.size() + writing_.size() >= (caller_ ? kOutputBytesMax : kStrangerLimits.bytes_max);
 }
 
 // Many clients send a whole pipeline before they read, so a full output must not stop the input.
@@ -133,6 +134,7 @@ size_t Session::Advance() {
     const bool is_later = !batch_.empty();
     Reply reply(is_later ? &later_reply : &output_, version_, hub_->options().ReplyBytesMax());
     Execute(entry, *std::exchange(next_, std::nullopt), &reply);
+    if (reply.IsTooLarge()) Abort("a reply is too large");
     if (reply.errors() > 0) hub_->statistics().errors += reply.errors();
     if (!later_reply.empty()) batch_.AddReply(std::exchange(later_reply, {}));
     if (++commands < kTurnCommandsMax) continue;
@@ -280,11 +282,13 @@ void Session::StartBatch() {
   });
 }
 
-// Without further input, the client may be gone, so WAIT ends as well.
+// Without further input, the client may be gone, so WAIT ends as well. Until then, the timer
+// keeps the connection alive.
 void Session::FinishWait() {
   const int64_t holders = wait_->holders;
   const bool is_due = is_ending_ || has_input_ended_ || MonotonicMs() >= wait_until_ms_;
-  if (holders < 0 ? !is_ending_ : holders < wait_->wanted && !is_due) return;
+  if (holders < 0 && !is_ending_) return transport_->WakeAt(MonotonicMs() + kFirstCountPollMs);
+  if (holders < wait_->wanted && !is_due) return transport_->WakeAt(wait_until_ms_);
   std::exchange(wait_, nullptr)->is_over = true;
   Reply(&output_, version_).Integer(std::max<int64_t>(holders, 0));
 }
@@ -339,6 +343,7 @@ void Session::Close() {
   is_ending_ = true;
   is_aborted_ = true;
   if (wait_ != nullptr) wait_->is_over = true;
+  batch_.Cancel();
   RemoveAllSubscriptions();
   CountBytes();
   hub_->Remove(id_);

@@ -20,6 +20,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/strings/string_view.h"
@@ -82,7 +83,9 @@ class Session {
   void Deliver(const Notifications::Message& message);
   // Disconnects the client without further replies, because it has exceeded a limit.
   void Abort(absl::string_view why);
-  size_t counted_bytes() const { return counted_bytes_; }  // Its part of Statistics::buffer_bytes.
+  // While the buffers are full, the session with the highest rank is closed: the one with the largest
+  // buffers, but first those that fill them without having authenticated.
+  std::pair<bool, size_t> ClosingRank() const { return {!caller_ && counted_bytes_ > 1024, counted_bytes_}; }
   bool IsWaiting() const { return wait_ != nullptr; }
   size_t subscriptions() const { return topics_[0].size() + topics_[1].size(); }
 
@@ -154,7 +157,7 @@ class Session {
   uint64_t wait_until_ms_ = 0;
   std::string output_;
   std::string writing_;
-  size_t counted_bytes_ = 0;
+  size_t counted_bytes_ = 0;  // Its part of Statistics::buffer_bytes.
   bool has_input_ended_ = false;
   bool is_ending_ = false;   // No further request runs.
   bool is_aborted_ = false;  // No further reply is sent, either.

@@ -21,7 +21,8 @@ namespace {
 constexpr absl::string_view kRedisVersion = "7.0.15";
 constexpr size_t kAttributeBytesMax = 256;
 // Each event is compared with all patterns.
-constexpr size_t kPatternsMax = 256;
+constexpr size_t kAllPatternsBytesMax = size_t{32} << 10;
+constexpr size_t kSettingPatternsMax = 64;
 constexpr size_t kBytesForATopic = 256;  // The memory of a subscription beyond its name.
 
 bool IsWord(const Request& request, size_t index, absl::string_view word) {
@@ -130,6 +131,7 @@ std::vector<std::pair<absl::string_view, std::string>> Settings(Hub* hub) {
 }
 
 void GetSettings(Hub* hub, const Request& request, Reply* reply) {
+  if (request.size() > 2 + kSettingPatternsMax) return reply->Error(WrongArity("config|get"));
   auto settings = Settings(hub);
   std::erase_if(settings, [&](const auto& setting) {
     return std::none_of(request.begin() + 2, request.end(), [&](const std::string& pattern) {
@@ -230,6 +232,7 @@ void Session::Wait(const Request& request, Reply* reply) {
 template <Topic kTopic>
 void Session::Subscribe(const Request& request, Reply* reply) {
   std::set<std::string>& names = topics_[static_cast<size_t>(kTopic)];
+  size_t pattern_bytes = hub_->notifications()->pattern_bytes();
   for (size_t i = 1; i < request.size(); ++i) {
     const std::string& name = request[i];
     const size_t literal_bytes = kTopic == Topic::kPattern ? name.find_first_of("*?[\\") : std::string::npos;
@@ -242,10 +245,12 @@ void Session::Subscribe(const Request& request, Reply* reply) {
     if (name.size() > kPatternBytesMax)
       return reply->Error(
           absl::StrCat("ERR the name has more than the allowed ", kPatternBytesMax, " bytes"));
+    if (kTopic == Topic::kPattern && !hub_->notifications()->HasPattern(name)) pattern_bytes += name.size();
   }
-  if (kTopic == Topic::kPattern && names.size() + request.size() - 1 > kPatternsMax)
-    return reply->Error(
-        absl::StrCat("ERR a connection may subscribe to at most ", kPatternsMax, " patterns"));
+  if (pattern_bytes > kAllPatternsBytesMax) {
+    return reply->Error(absl::StrCat("ERR the patterns of all clients would exceed ", kAllPatternsBytesMax,
+                                     " bytes; subscribe to channels instead"));
+  }
   for (size_t i = 1; i < request.size(); ++i) {
     if (names.insert(request[i]).second) topic_bytes_ += kBytesForATopic + 2 * request[i].size();
     hub_->notifications()->Subscribe(id_, kTopic, request[i]);

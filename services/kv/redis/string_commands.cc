@@ -124,9 +124,13 @@ void GetEx(const Call& call) {
   if (options->form || options->has_keyword) call.transaction.SetExpiry(key, *expires_unix_ms);
 }
 
+// Unlike DEL, it leaves an absent key alone. A client that polls would otherwise delete a value that is still
+// on its way from another node.
 void GetDel(const Call& call) {
-  Get(call);
-  call.transaction.Delete(call.Key(1));
+  const std::string key = call.Key(1);
+  const Item* const item = call.transaction.Find(key);
+  ReplyValue(call, item);
+  if (item != nullptr) call.transaction.Delete(key);
 }
 
 void GetSet(const Call& call) {

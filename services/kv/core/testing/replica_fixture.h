@@ -25,10 +25,12 @@ class Recorder : public Observer {
     outputs.push_back({output.urgency, StateIn(output.batch)});
     for (const OutgoingAnswer& answer : output.answers) last_answer = answer.answer;
     for (const Reply& reply : output.replies) last_reply = reply.result;
+    key_events.insert(key_events.end(), output.key_events.begin(), output.key_events.end());
   }
   void OnReceived(NodeIndex, const Packet&) override {}
 
   std::vector<Commit> outputs;
+  std::vector<KeyEvent> key_events;
   SyncAnswer last_answer;
   absl::StatusOr<WriteResult> last_reply;
 
