@@ -303,6 +303,16 @@ void AddHttpSeeds(std::vector<Seed>* seeds) {
                     store + "Write\n{\"operations\":" + repeated("[") + repeated("]") + "}"});
 }
 
+void AddRedisSeeds(std::vector<Seed>* seeds) {
+  seeds->push_back({"redis_requests", "arrays",
+                    "0*3\r\n$3\r\nSET\r\n$0\r\n\r\n$4\r\na\r\nb\r\n*0\r\n*-1\r\n*1\r\n$4\r\nPING\r\n"});
+  seeds->push_back(
+      {"redis_requests", "inline", "2PING\r\n\r\n SET \"a\\x00\\n\\\"\" 'b \\'c'\t\"\"\nGET \"a\"b\r\n"});
+  seeds->push_back({"redis_requests", "huge_lengths", "6*1048576\r\n$16000000\r\nv"});
+  seeds->push_back({"redis_requests", "beyond_limits", "1*4\r\n$3\r\nGET\r\n$200\r\n"});
+  seeds->push_back({"redis_requests", "overflow", "4*1\r\n$9223372036854775807\r\n"});
+}
+
 }  // namespace
 
 std::vector<Seed> NodeSeeds() {
@@ -314,6 +324,7 @@ std::vector<Seed> NodeSeeds() {
   AddFileSeeds(&seeds);
   AddSnapshotSeeds(&seeds);
   AddHttpSeeds(&seeds);
+  AddRedisSeeds(&seeds);
   return seeds;
 }
 
