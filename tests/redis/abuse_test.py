@@ -1,0 +1,171 @@
+"""Abuses the Redis port. The abuser gets an error or is closed, other clients are served, and memory stays bounded."""
+
+import contextlib
+import itertools
+import pathlib
+import re
+import resource
+import select
+import socket
+import threading
+
+from tests.redis.resp import TIMEOUT_S, Error, encode
+from tests.redis.servers import ServerTest, wait_for
+
+MIB = 1 << 20
+MEMORY_BYTES_MAX = 256 * MIB
+CONNECTIONS_MAX = 1024  # With this much memory.
+LARGE = b"v" * MIB
+
+
+def flood(client, chunks, reads_replies):
+    """Sends chunks until the node answers with an error or closes the connection. Fails if it takes too many bytes."""
+    sent_bytes, tail = 0, b"\n"
+    with contextlib.suppress(ConnectionError):
+        for chunk in chunks:
+            rest = memoryview(chunk)
+            while rest:
+                readable, writable, _ = select.select([client.socket] * reads_replies, [client.socket], [], TIMEOUT_S)
+                assert readable or writable, "the node neither reads nor closes the connection"
+                if readable:
+                    tail = tail[-1:] + client.socket.recv(MIB)
+                    if len(tail) == 1 or b"\n-" in tail:
+                        return
+                else:
+                    rest = rest[client.socket.send(rest):]
+            sent_bytes += len(chunk)
+            assert sent_bytes < MEMORY_BYTES_MAX, "the node takes everything"
+
+
+class AbuseTest(ServerTest):
+    def setUp(self):
+        self.node = self.start_node("--memory-bytes-max", MEMORY_BYTES_MAX, "--durability", "interval")
+        self.bystander = self.connect(self.node)
+        self.assertEqual(self.bystander.call("SET", "large", LARGE), "OK")
+
+    def tearDown(self):
+        self.assert_others_are_served()
+        status = pathlib.Path(f"/proc/{self.node.process.pid}/status").read_text()
+        self.assertLess(int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) * 1024, MEMORY_BYTES_MAX)
+
+    def assert_others_are_served(self):
+        self.assertEqual(self.bystander.pipeline("SET mine 1", "INCR mine"), ["OK", 2])
+        self.assertEqual(self.node.call("GET", "mine"), b"2")
+
+    def wait_for_closed(self, count):
+        wait_for("connections to be closed", lambda: self.node.metric("lamppost_kv_redis_closed_total") >= count)
+
+    def test_huge_lengths_are_rejected(self):
+        for data in [b"*2000000\r\n", b"*9223372036854775807\r\n", b"*1\r\n$17000000\r\n",
+                     b"*1\r\n$" + b"9" * 30 + b"\r\n"]:
+            client = self.connect(self.node)
+            client.send(data)
+            self.assert_error(client.read_until_closed()[0], "ERR Protocol error")
+
+    def test_announced_lengths_take_no_memory(self):
+        for _ in range(200):
+            client = self.connect(self.node)
+            client.send(b"PING\r\n*1000000\r\n$8000000\r\nv")
+            self.assertEqual(client.read(), "PONG")
+
+    def test_requests_without_an_end_are_rejected(self):
+        for start, chunk in [(b"", b"a" * MIB), (b"*", b"1" * MIB), (b"*1\r\n$", b"1" * MIB),
+                             (b"*1000000\r\n", b"$1000\r\n%b\r\n" % (b"v" * 1000) * 1000)]:
+            flood(self.connect(self.node), itertools.chain([start], itertools.repeat(chunk)), reads_replies=True)
+
+    def test_many_unfinished_requests_share_one_limit(self):
+        for _ in range(40):
+            with contextlib.suppress(ConnectionError):
+                self.connect(self.node).send(b"*2\r\n$4\r\nECHO\r\n$15000000\r\n" + LARGE * 10)
+        self.wait_for_closed(30)
+
+    def test_an_endless_pipeline_does_not_starve_others(self):
+        client = self.connect(self.node)
+
+        def repeat(action):
+            with contextlib.suppress(OSError):
+                while action() != b"":
+                    pass
+
+        chunk = encode("INCR", "hits") * 1000
+        threads = [threading.Thread(target=repeat, args=[action])
+                   for action in (lambda: client.send(chunk), lambda: client.socket.recv(MIB))]
+        for thread in threads:
+            thread.start()
+        try:
+            wait_for("the pipeline to run", lambda: self.bystander.call("EXISTS", "hits"))
+            for _ in range(20):
+                self.assert_others_are_served()
+        finally:
+            with contextlib.suppress(OSError):
+                client.socket.shutdown(socket.SHUT_RDWR)
+            for thread in threads:
+                thread.join()
+
+    def test_an_endless_pipeline_with_unread_replies_is_closed(self):
+        flood(self.connect(self.node), itertools.repeat(encode("GET", "large") * 10_000), reads_replies=False)
+        self.wait_for_closed(1)
+
+    def test_unread_replies_wait_for_their_client(self):
+        client = self.connect(self.node)
+        client.send(encode("GET", "large") * 300 + encode("INCR", "after"))
+        for _ in range(20):
+            self.assert_others_are_served()
+        self.assertIsNone(self.bystander.call("GET", "after"))
+        for _ in range(300):
+            self.assertTrue(client.read() == LARGE)
+        self.assertEqual(client.read(), 1)
+
+    def test_a_huge_reply_is_refused(self):
+        for commands in [("MGET", *["large"] * 1000)], ["MULTI", *["GET large"] * 1000, "EXEC"]:
+            with contextlib.suppress(ConnectionError):
+                self.assertIs(type(self.connect(self.node).pipeline(*commands)[-1]), Error)
+
+    def test_a_transaction_without_an_end_is_refused(self):
+        for words in ("SET", "queued", "v" * 1000), ("PING",):
+            client = self.connect(self.node)
+            client.call("MULTI")
+            flood(client, itertools.repeat(encode(*words) * 1000), reads_replies=True)
+        self.assertIsNone(self.bystander.call("GET", "queued"))
+
+    def test_endless_watches_and_subscriptions_are_refused(self):
+        for name in "WATCH", "SUBSCRIBE", "PSUBSCRIBE":
+            with self.subTest(name):
+                chunks = (encode(name, *[b"__keyspace@0__:%0900d" % (i + j) for j in range(100)])
+                          for i in itertools.count(step=100))
+                flood(self.connect(self.node), chunks, reads_replies=True)
+
+    def test_a_subscriber_that_does_not_read_is_closed(self):
+        subscriber = self.connect(self.node)
+        subscriber.pipeline(*[("PSUBSCRIBE", "__key" + "*" * count) for count in range(1, 51)])
+        # Each write causes 100 messages of a kilobyte.
+        for i in range(400):
+            self.assertEqual(self.bystander.call("SET", b"%01000d" % i, 1), "OK")
+        self.wait_for_closed(1)
+        subscriber.read_until_closed()
+
+    def test_a_pattern_with_many_stars_ends(self):
+        self.bystander.call("SET", "a" * 1000, 1)
+        self.assertEqual(self.node.call("KEYS", "a*" * 100 + "b"), [])
+
+    def test_idle_connections_make_room_for_new_ones(self):
+        _, descriptors_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors_max, descriptors_max))
+        idle, poller = {}, select.poll()
+
+        def are_few_open():
+            for descriptor, _ in poller.poll(0):
+                poller.unregister(descriptor)
+                idle.pop(descriptor).close()
+            return len(idle) <= CONNECTIONS_MAX
+
+        self.addCleanup(lambda: [connection.close() for connection in idle.values()])
+        for i in range(1, 10_001):
+            # From another address than that of the bystander.
+            with contextlib.suppress(ConnectionResetError):
+                connection = socket.create_connection(("127.0.0.1", self.node.redis_port), TIMEOUT_S, ("127.0.0.2", 0))
+                idle[connection.fileno()] = connection
+                poller.register(connection, select.POLLIN)
+            if i % 1000 == 0:
+                wait_for("the node to close idle connections", are_few_open)
+                self.assert_others_are_served()

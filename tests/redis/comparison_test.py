@@ -1,0 +1,181 @@
+"""Sends the same random commands to Redis and to a node, and compares every reply.
+
+is_equivalent lists the differences that are allowed. LAMPPOST_FIRST_SEED selects other commands.
+"""
+
+import contextlib
+import os
+import shutil
+import subprocess
+import time
+import unittest
+
+from tests.redis.random_commands import DATABASES, FUTURE_MS, Generator, command
+from tests.redis.resp import Connection, Error, Other, encode
+from tests.redis.servers import Redis, ServerTest
+
+FIRST_SEED = int(os.environ.get("LAMPPOST_FIRST_SEED", 1))
+SEEDS = 50  # For each version of the protocol.
+COMMANDS_PER_SEED = 1000
+FAILURES_MAX = 3
+END_OF_9999_MS = 253_402_300_800_000
+
+
+def shape(reply):
+    """Returns the reply without its strings and numbers."""
+    if isinstance(reply, list):
+        return [shape(item) for item in reply]
+    if isinstance(reply, Other):
+        return reply.kind
+    return reply if isinstance(reply, Error) else type(reply)
+
+
+def without_identity(hello):
+    pairs = hello.items() if isinstance(hello, dict) else zip(hello[::2], hello[1::2])
+    return [(name, shape(value) if name in (b"server", b"version", b"id") else value) for name, value in pairs]
+
+
+def is_same_expiry(name, expected, actual, tolerance_ms):
+    unit_ms = 1 if name.startswith("P") else 1000
+    is_absolute = name.endswith("TIME")
+    if min(expected, actual) < 0 or (is_absolute and any(abs(expected * unit_ms - at) < 1000 for at in FUTURE_MS)):
+        return expected == actual
+    latest_ms = END_OF_9999_MS - (0 if is_absolute else time.time() * 1000)
+    if expected * unit_ms > latest_ms:
+        return abs(actual * unit_ms - latest_ms) <= tolerance_ms + 2000
+    return abs(expected - actual) <= tolerance_ms // unit_ms + 1
+
+
+def is_equivalent(request, expected, actual, tolerance_ms):
+    """Returns whether the node's reply equals that of Redis, apart from the differences below."""
+    name = request.name
+    if expected == actual or type(expected) is not type(actual):
+        return expected == actual
+    # The error for an unknown command also says where the supported commands are listed.
+    if isinstance(expected, Error):
+        return expected.text.startswith("ERR unknown command") and actual.text.startswith(expected.text.rstrip())
+    # Keys come in another order.
+    if name == "KEYS":
+        return sorted(expected) == sorted(actual)
+    if name == "SCAN":
+        return expected[0] == actual[0] and sorted(expected[1]) == sorted(actual[1])
+    # The servers run a command at different moments, and a node's expiries end with the year 9999.
+    if name in ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"):
+        return is_same_expiry(name, expected, actual, tolerance_ms)
+    # Each server describes itself.
+    if name == "HELLO":
+        return without_identity(expected) == without_identity(actual)
+    if name in ("TIME", "INFO", "ROLE") or request.words[1:] in ([b"ID"], [b"INFO"], [b"LIST"], [b"COUNT"]):
+        return shape(expected) == shape(actual)
+    return False
+
+
+class Comparison:
+    """Runs the commands of one seed on two connections to each server. A difference raises AssertionError."""
+
+    def __init__(self, servers, generator, exit_stack):
+        self.generator = generator
+        self.connections = [[exit_stack.enter_context(Connection(server.redis_port)) for server in servers]
+                            for _ in range(2)]
+        self.queued = [[], []]  # The commands of each connection's transaction.
+        self.history = []
+        self.longest_step_ms = 0
+
+    def run(self):
+        hello = [command("HELLO", 3)] if self.generator.protocol == 3 else []
+        self.step(0, hello + [command("FLUSHALL")])
+        self.step(1, hello)
+        while len(self.history) < COMMANDS_PER_SEED:
+            for index, commands in self.generator.steps():
+                self.step(index, commands)
+            if self.generator.chance(0.05):
+                self.compare_scans(["COUNT", self.generator.pick(1, 2, 10), *self.generator.scan_options()])
+        for database in sorted(set(DATABASES)):
+            self.step(0, [command("SELECT", database), command("KEYS", "*"), command("MGET", *self.generator.keys)])
+        self.step(0, [command("QUIT")])
+        assert [connection.read_until_closed() for connection in self.connections[0]] == [[], []]
+
+    def step(self, index, commands):
+        data = b"".join(self.generator.encode(request.words) for request in commands)
+        start = time.time()
+        for connection in self.connections[index]:
+            connection.send(data)
+        redis, node = self.connections[index]
+        for request in commands:
+            for _ in range(request.reply_count):
+                expected, actual = redis.read(), node.read()
+                self.longest_step_ms = max(self.longest_step_ms, int((time.time() - start) * 1000) + 1)
+                self.compare(index, request, expected, actual)
+            self.history.append((index, request.words, expected))
+
+    def compare(self, index, request, expected, actual):
+        if request.name == "MULTI" and expected == "OK":
+            self.queued[index] = []
+        if expected == "QUEUED":
+            self.queued[index].append(request)
+        parts = [(request, expected, actual)]
+        if request.name == "EXEC" and type(expected) is type(actual) is list and len(expected) == len(actual):
+            parts = zip(self.queued[index], expected, actual)
+        for part in parts:
+            # One step has set an expiry, and another one reads it.
+            if not is_equivalent(*part, tolerance_ms=2 * self.longest_step_ms):
+                self.fail(index, part[0].words, *part[1:])
+
+    def compare_scans(self, options):
+        """Cursors and pages differ, but complete scans return the same keys."""
+        results = []
+        for connection in self.connections[0]:
+            cursor, keys = connection.call("SCAN", 0, *options)
+            while cursor != b"0":
+                cursor, page = connection.call("SCAN", int(cursor), *options)
+                keys += page
+            results.append(sorted(set(keys)))
+        if results[0] != results[1]:
+            self.fail(0, ["SCAN", *options], *results)
+
+    def fail(self, index, words, expected, actual):
+        history = "".join("  %d: %.200r -> %.100r\n" % entry for entry in self.history[-30:])
+        raise AssertionError("connection %d: %.300r\n  Redis: %.500r\n  node:  %.500r\nafter:\n%s" %
+                             (index, words, expected, actual, history))
+
+
+def has_redis_7():
+    return shutil.which("redis-server") and b" v=7." in subprocess.check_output(["redis-server", "--version"])
+
+
+@unittest.skipUnless(has_redis_7(), "redis-server 7 is not installed")
+class ComparisonTest(ServerTest):
+    def setUp(self):
+        self.servers = [self.launch(Redis(self.folder())), self.start_node("--durability", "interval")]
+        self.servers[0].wait_until_ready()
+
+    def compare_random_commands(self, protocol):
+        failures = []
+        for seed in range(FIRST_SEED, FIRST_SEED + SEEDS):
+            with contextlib.ExitStack() as exit_stack:
+                try:
+                    Comparison(self.servers, Generator(f"{seed}/{protocol}", protocol), exit_stack).run()
+                except AssertionError as failure:
+                    failures.append(f"seed {seed}, {failure}")
+            if len(failures) == FAILURES_MAX:
+                break
+        if failures:
+            self.fail("\n".join(failures))
+
+    def test_random_commands_with_resp2(self):
+        self.compare_random_commands(2)
+
+    def test_random_commands_with_resp3(self):
+        self.compare_random_commands(3)
+
+    def test_malformed_requests_get_the_same_error_and_end_the_connection(self):
+        for data in [b"*abc\r\n", b"*\r\n", b"*01\r\n", b"*99999999999\r\n", b"*1\r\n:1\r\n", b"*1\r\n$-1\r\n",
+                     b"*1\r\n$abc\r\n", b"*1\r\n$99999999999\r\n", b"*1\r\n*1\r\n", b'GET "a\r\n', b"GET 'a\r\n",
+                     b'GET "a"b\r\n']:
+            with self.subTest(data):
+                replies = []
+                for server in self.servers:
+                    connection = self.connect(server)
+                    connection.send(encode("SET", "a", 1) + data + encode("PING"))
+                    replies.append(connection.read_until_closed())
+                self.assertEqual(*replies)

@@ -1,0 +1,377 @@
+"""Tests the Redis port of real nodes: its keys, replication, notifications, access control and operation."""
+
+import json
+import re
+import socket
+import ssl
+import time
+
+from tests.redis.resp import NULL_ARRAY, TIMEOUT_S, Other, encode
+from tests.redis.servers import Node, ServerTest, lamppost, wait_for
+
+HOUR_S = 3600
+WAIT_MS = TIMEOUT_S * 1000 // 2
+MIB = 1 << 20
+
+
+class OneNodeTest(ServerTest):
+    def test_both_ports_serve_the_same_keys(self):
+        node = self.start_node()
+        client = self.connect(node)
+        client.pipeline("SET text é", ("SET", "data", b"\0\xff"), "INCRBY hits 5", f"SET lease v EX {HOUR_S}")
+        self.assertEqual(node.json("get", "text")["value"], "é")
+        self.assertEqual(node.json("get", "data")["data"], "AP8=")
+        self.assertAlmostEqual(node.json("ttl", "lease")["ttl_seconds"], HOUR_S, delta=TIMEOUT_S)
+        self.assertEqual(node.json("incr", "hits", 2)["value"], "7")
+
+        node.cli("put", "other", "port", "--ttl", "1h")
+        node.cli("del", "text")
+        self.assertEqual(client.pipeline("GET other", "GET text", "INCR hits"), [b"port", None, 8])
+        self.assertAlmostEqual(client.call("TTL", "other"), HOUR_S, delta=TIMEOUT_S)
+
+    def test_other_databases_and_binary_keys_have_a_prefix_on_the_other_port(self):
+        node = self.start_node()
+        client = self.connect(node)
+        client.pipeline(("SET", "", 1), ("SET", b"%\0\xff", 2), "SET @db3/k 3", "SET 100% 4", "SELECT 3", "SET k 5")
+        stored = {entry["key"]: entry["value"] for entry in node.json("scan")["entries"]}
+        self.assertEqual(stored, {"@db0/": "1", "@db0/%25%00%FF": "2", "@db0/@db3/k": "3", "100%": "4", "@db3/k": "5"})
+        node.cli("put", "@db3/new", "6")
+        self.assertEqual(client.call("GET", "new"), b"6")
+
+    def test_the_clock_is_hybrid_unless_another_is_chosen(self):
+        self.assertEqual(self.start_node().json("status")["clock_kind"], "hybrid")
+        self.assertEqual(self.start_node("--clock", "logical").json("status")["clock_kind"], "logical")
+
+    def test_acknowledged_writes_survive_a_crash(self):
+        node = self.start_node()
+        self.assertEqual(self.connect(node).pipeline(*["INCR hits"] * 1000), list(range(1, 1001)))
+        node.kill()
+        node.start()
+        node.wait_until_ready()
+        self.assertEqual(node.call("GET", "hits"), b"1000")
+
+    def test_concurrent_transactions_are_isolated(self):
+        node = self.start_node()
+        clients = [self.connect(node) for _ in range(4)]
+        transaction = b"MULTI\r\nGET a\r\nAPPEND a x\r\nINCR b\r\nEXEC\r\n"
+        for _ in range(50):
+            for client in clients:
+                client.send(transaction)
+        results = [[client.read() for _ in range(5)][-1] for client in clients for _ in range(50)]
+        self.assertCountEqual(results, [[b"x" * i or None, i + 1, i + 1] for i in range(200)])
+
+    def test_writes_beyond_the_limits_have_no_effect(self):
+        client = self.connect(self.start_node())
+        largest = b"v" * MIB
+        self.assertEqual(client.pipeline(("SET", "k" * 1024, 1), ("SET", "full", largest)), ["OK", "OK"])
+        for words in [("SET", "k" * 1025, 1), ("MSET", "a", 1, "k" * 1025, 1), ("SET", "a", largest + b"v"),
+                      ("APPEND", "full", "v"), ("SETRANGE", "a", MIB, "v"), ("RENAME", "full", "k" * 1025),
+                      ("MSET", "a", largest, "b", largest, "c", largest)]:
+            self.assert_error(client.call(*words), "ERR")
+        self.assert_error(client.transaction("DEL full", *[("SET", key, largest) for key in "abc"]), "ERR|EXECABORT")
+        self.assertEqual(client.pipeline("DBSIZE", "STRLEN full", ("GET", "k" * 1025)), [2, MIB, None])
+
+    def test_a_scan_returns_every_lasting_key_and_flushdb_empties_one_database(self):
+        client = self.connect(self.start_node())
+        lasting = {b"key:%d" % i for i in range(5000)}
+        client.pipeline("SELECT 1", "SET kept 1", "SELECT 0", ("MSET", *[word for key in lasting for word in (key, 1)]))
+        cursor, seen = b"0", set()
+        for page in range(len(lasting)):
+            cursor, keys = client.call("SCAN", cursor, "COUNT", 100)
+            self.assertLess(int(cursor), 2**53)  # JavaScript clients convert it to a number.
+            seen.update(keys)
+            client.pipeline(f"SET key:{page}:new 1", f"DEL key:{page - 1}:new")
+            if cursor == b"0":
+                break
+        self.assertEqual({key for key in seen if not key.endswith(b":new")}, lasting)
+        self.assertEqual(client.pipeline("FLUSHDB", "DBSIZE", "SELECT 1", "KEYS *"), ["OK", 0, "OK", [b"kept"]])
+
+    def test_an_expired_key_is_gone_and_is_announced(self):
+        node = self.start_node()
+        client, subscriber = self.connect(node), self.connect(node)
+        subscriber.call("SUBSCRIBE", "__keyevent@0__:expired")
+        client.call("SET", "brief", 1, "PX", 50)
+        self.assertEqual(subscriber.read(), [b"message", b"__keyevent@0__:expired", b"brief"])
+        self.assertEqual(client.pipeline("GET brief", "TTL brief", "DBSIZE", "INCR brief"), [None, -2, 0, 1])
+
+    def test_unsupported_commands_fail_and_name_the_documentation(self):
+        client = self.connect(self.start_node())
+        for reply in client.pipeline("EVAL return 0", "LPUSH list a", "PUBLISH news a", "REPLICAOF no one"):
+            self.assert_error(reply, r"ERR unknown command .*docs/redis\.md")
+        for reply in client.pipeline("SUBSCRIBE news", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
+            self.assert_error(reply, "ERR")
+
+    def test_a_node_that_is_not_ready_answers_loading(self):
+        member = self.start_node()
+        member.call("SET", "stock", 1000)
+        new = self.launch_node("--peers", member.address, node_id="B")
+        wait_for("B to learn that it is no member", lambda: new.json("status")["state"] == "not_a_member")
+        client = self.connect(new)
+        for reply in client.pipeline("GET stock", "DECR stock", "SET stock 0 NX", "SCAN 0", "DBSIZE"):
+            self.assert_error(reply, "LOADING ")
+        self.assertIn(b"loading:1\r\n", client.call("INFO"))
+
+        member.cli("member", "add", new.address)
+        new.wait_until_ready()
+        self.assertEqual(client.call("GET", "stock"), b"1000")
+        self.assertIn(b"loading:0\r\n", client.call("INFO"))
+
+    def test_metrics_count_connections_commands_and_errors(self):
+        node = self.start_node()
+        errors = node.metric("lamppost_kv_redis_errors_total")
+        clients = [self.connect(node) for _ in range(3)]
+        for client in clients:
+            client.pipeline("SET a text", "get a", "GET b", "INCR a", "NOSUCH")
+        self.assertEqual(node.metric('lamppost_kv_redis_commands_total{command="get"}'), 6)
+        self.assertEqual(node.metric('lamppost_kv_redis_commands_total{command="nosuch"}'), 0)
+        self.assertEqual(node.metric("lamppost_kv_redis_errors_total"), errors + 6)
+        wait_for("three connections", lambda: node.metric("lamppost_kv_redis_connections") == 3)
+        clients[0].close()
+        wait_for("two connections", lambda: node.metric("lamppost_kv_redis_connections") == 2)
+
+    def test_sigterm_ends_the_node_despite_open_connections(self):
+        node = self.start_node("--drain-ms", 500)
+        idle, subscriber, queuing, waiting, halfway, deaf = clients = [self.connect(node) for _ in range(6)]
+        idle.call("SET", "large", b"v" * MIB)
+        subscriber.call("SUBSCRIBE", "__keyevent@0__:del")
+        queuing.pipeline("MULTI", "SET queued 1")
+        waiting.call("SET", "kept", 1)
+        waiting.send(encode("WAIT", 1, 0))
+        halfway.send(encode("SET", "half", "value")[:-4])
+        deaf.send(encode("GET", "large") * 50)
+        idle.call("PING")
+        node.process.terminate()
+        self.assertEqual(node.process.wait(TIMEOUT_S), 0, node.log())
+        for client in clients:
+            client.read_until_closed()
+
+        node.start()
+        node.wait_until_ready()
+        self.assertEqual(node.call("MGET", "kept", "queued", "half"), [b"1", None, None])
+
+
+class TwoNodesTest(ServerTest):
+    def setUp(self):
+        self.nodes = self.start_pair()
+        self.a, self.b = map(self.connect, self.nodes)
+
+    def cut(self):
+        self.nodes[0].cli("fault", "cut", "A", "B")
+
+    def heal(self):
+        self.nodes[0].cli("fault", "clear")
+        self.wait_until_converged(self.nodes)
+
+    def replicate(self, *commands):
+        """Runs the commands at A, and waits until B has their writes."""
+        self.assertEqual(self.a.pipeline(*commands, ("WAIT", 1, WAIT_MS))[-1], 1)
+
+    def test_wait_counts_the_peers_that_have_the_last_write(self):
+        self.replicate("SET k 1")
+        self.assertEqual(self.b.call("GET", "k"), b"1")
+        self.assertEqual(self.a.call("WAIT", 2, 50), 1)
+
+        self.cut()
+        start = time.monotonic()
+        self.assertEqual(self.a.pipeline("SET k 2", "WAIT 1 100"), ["OK", 0])
+        self.assertGreaterEqual(time.monotonic() - start, 0.09)
+        self.a.send(encode("WAIT", 1, 0) + encode("PING"))
+        self.assertEqual(self.nodes[0].call("GET", "k"), b"2")
+        self.heal()
+        self.assertEqual([self.a.read(), self.a.read(), self.b.call("GET", "k")], [1, "PONG", b"2"])
+
+    def test_subscribers_hear_of_writes_at_the_other_node(self):
+        self.b.call("HELLO", 3)
+        self.b.call("PSUBSCRIBE", "__keyspace@2__:s*")
+        by_event = self.connect(self.nodes[1])
+        by_event.call("SUBSCRIBE", "__keyevent@2__:del")
+        self.replicate("SET s 1", "SELECT 2", "SET other 1")
+        for words, event in [("SET s 1", b"set"), (f"EXPIRE s {HOUR_S}", b"expire"), ("PERSIST s", b"persist"),
+                             ("INCR s", b"incrby"), ("DEL s", b"del")]:
+            self.replicate(words)
+            message = [b"pmessage", b"__keyspace@2__:s*", b"__keyspace@2__:s", event]
+            self.assertEqual(self.b.read(), Other(b">", message))
+        self.assertEqual(by_event.read(), [b"message", b"__keyevent@2__:del", b"s"])
+
+    def test_a_transaction_is_one_event_at_the_peer(self):
+        self.replicate("MSET debit 0 credit 0 copy 0")
+        for i in range(1, 201):
+            self.a.send(b"MULTI\r\nDECR debit\r\nSET copy %d\r\nINCR credit\r\nEXEC\r\n" % i)
+            debit, credit, copy = map(int, self.b.call("MGET", "debit", "credit", "copy"))
+            self.assertEqual((-debit, copy), (credit, credit))
+        wait_for("the last transaction", lambda: self.b.call("GET", "credit") == b"200")
+        versions = {json.dumps(entry["version"]) for entry in self.nodes[1].json("scan")["entries"]}
+        self.assertEqual(len(versions), 1, versions)
+
+    def test_a_write_at_the_other_node_aborts_a_watching_transaction(self):
+        self.replicate("SET k 1")
+        self.b.call("WATCH", "k")
+        self.replicate("SET k 2")
+        self.assertEqual(self.b.transaction("SET k 3"), NULL_ARRAY)
+
+    def test_both_sides_of_a_cut_merge(self):
+        self.replicate("SET stock 100", f"SET session alice EX {HOUR_S}", f"SET renewed bob EX {HOUR_S}")
+        self.cut()
+        for client, count in (self.a, 3), (self.b, 4):
+            for i in range(count):
+                self.assertEqual(client.transaction("INCR hits", f"EXPIRE hits {HOUR_S}"), [i + 1, 1])
+            client.transaction("DECR stock", "DECRBY stock 9")
+        self.a.pipeline("DEL session", *["SET color red"] * 20)
+        self.b.pipeline(f"EXPIRE session {2 * HOUR_S}", f"GETEX renewed EX {2 * HOUR_S}", "SET color blue")
+        self.heal()
+        for client in self.a, self.b:
+            self.assertEqual(client.call("MGET", "hits", "stock", "session", "color"), [b"7", b"80", None, b"blue"])
+            self.assertAlmostEqual(client.call("TTL", "hits"), HOUR_S, delta=HOUR_S / 4)
+            self.assertAlmostEqual(client.call("TTL", "renewed"), 2 * HOUR_S, delta=HOUR_S / 4)
+
+
+def accepts_other_addresses(port):
+    """A socket that listens on 127.0.0.1 refuses 127.0.0.2, and one that listens on every interface does not."""
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.2", port)) == 0
+
+
+class AccessTest(ServerTest):
+    def setUp(self):
+        self.tls = self.folder() / "tls"
+        lamppost("tls", "init", self.tls, "node/A=127.0.0.1", "user/ops=admin", "user/app=read,write",
+                 "user/reader=read", "user/writer=write")
+
+    def start_protected(self, *options):
+        node = self.launch_node("--access-file", self.tls / "access", *options)
+        wait_for("the node to be ready", lambda: self.log_in(node, "ops").call("EXISTS", "ready") == 0)
+        return node
+
+    def start_with_tls(self):
+        return self.start_protected("--tls-cert", self.tls / "node-A.crt", "--tls-key", self.tls / "node-A.key",
+                                    "--tls-ca", self.tls / "ca.crt")
+
+    def token(self, user):
+        return (self.tls / f"user-{user}.token").read_text().strip()
+
+    def log_in(self, node, user, tls=None):
+        client = self.connect(node, tls)
+        self.assertEqual(client.call("AUTH", self.token(user)), "OK")
+        return client
+
+    def tls_context(self, certificate=None):
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(self.tls / "ca.crt")
+        if certificate:
+            context.load_cert_chain(f"{certificate}.crt", f"{certificate}.key")
+        return context
+
+    def edit_access(self, pattern, replacement):
+        (self.tls / "new").write_text(re.sub(pattern, replacement, (self.tls / "access").read_text()))
+        (self.tls / "new").replace(self.tls / "access")
+
+    def assert_denied(self, client):
+        """The client gets an error, or the node closes its connection."""
+        try:
+            self.assert_error(client.call("GET", "k"), "NOAUTH|NOPERM")
+        except (ConnectionError, ssl.SSLError):
+            pass
+
+    def test_without_credentials_only_loopback_is_served(self):
+        node = self.start_node("--listen", "0.0.0.0")
+        self.assertTrue(accepts_other_addresses(node.port))
+        self.assertFalse(accepts_other_addresses(node.redis_port))
+        self.assertTrue(accepts_other_addresses(self.start_node("--insecure").redis_port))
+        self.assertTrue(accepts_other_addresses(self.start_protected().redis_port))
+        self.assertFalse(accepts_other_addresses(self.start_protected("--listen", "127.0.0.1").redis_port))
+
+    def test_the_log_names_a_port_that_the_system_has_chosen(self):
+        node = Node(self.folder(), "A", [])
+        node.command[-1] = "0"
+        self.launch(node)
+        node.redis_port = int(wait_for("the port", lambda: re.search(r"redis_port=(\d+)\s", node.log()))[1])
+        self.assertEqual(node.call("PING"), "PONG")
+
+    def test_a_web_page_cannot_send_commands(self):
+        node = self.start_node()
+        for head in [b"POST / HTTP/1.1\r\n", b"GET / HTTP/1.1\r\n", b"PUT /a HTTP/1.0\r\n", b"host: localhost\r\n"]:
+            client = self.connect(node)
+            client.send(head + b"\r\nSET attacked 1\r\n")
+            client.read_until_closed()
+            self.assertEqual(node.call("EXISTS", "attacked"), 0, head)
+
+    def test_commands_need_a_token(self):
+        node = self.start_protected()
+        token = self.token("app")
+        client = self.connect(node)
+        for reply in client.pipeline("GET k", "SET k 1", "PING", "INFO", "HELLO 3", "MULTI", "CLIENT LIST", "KEYS *",
+                                     "PSUBSCRIBE __key*", "CONFIG GET save", "FLUSHALL"):
+            self.assert_error(reply, "NOAUTH ")
+        for reply in client.pipeline("AUTH wrong", ("AUTH", ""), ("AUTH", "ops", token), "HELLO 3 AUTH default wrong"):
+            self.assert_error(reply, "WRONGPASS ")
+        self.assert_error(client.call("GET", "k"), "NOAUTH ")
+        for words in [("AUTH", token), ("AUTH", "default", token), ("AUTH", "app", token),
+                      ("HELLO", 3, "AUTH", "app", token)]:
+            replies = self.connect(node).pipeline(words, "SET k 1", "RESET", "GET k")
+            self.assertEqual(replies[1:3], ["OK", "RESET"], words)
+            self.assert_error(replies[3], "NOAUTH ")
+        self.assertNotIn(token, node.log())
+
+    def test_a_stranger_cannot_send_large_requests(self):
+        node = self.start_protected()
+        for data in b"*11\r\n", b"*2\r\n$4\r\nAUTH\r\n$20000\r\n":
+            client = self.connect(node)
+            client.send(data)
+            self.assert_error(client.read_until_closed()[0], "ERR Protocol error")
+        replies = self.connect(node).pipeline(("AUTH", self.token("app")), ("SET", "k", "v" * 20000))
+        self.assertEqual(replies, ["OK", "OK"])
+
+    def test_roles_limit_commands(self):
+        node = self.start_protected()
+        ops, app, reader, writer = (self.log_in(node, user) for user in ("ops", "app", "reader", "writer"))
+        self.assertEqual([writer.call("SET", "k", 1), reader.call("GET", "k")], ["OK", b"1"])
+        both = ["GETDEL k", "GETSET k 2", "GETEX k PERSIST", "SET k 2 GET", "RENAME k other", "RENAMENX k other"]
+        writes = ["SET k 2", "MSET k 2", "SETNX new 2", "SETEX k 9 2", "APPEND k 2", "SETRANGE k 0 2", "INCR k",
+                  "DEL k", "UNLINK k", "EXPIRE k 0", "PERSIST k", "FLUSHDB", "FLUSHALL"]
+        reads = ["GET k", "MGET k", "GETRANGE k 0 1", "STRLEN k", "EXISTS k", "TTL k", "KEYS *", "SCAN 0",
+                 "PSUBSCRIBE __key*", "SUBSCRIBE __keyevent@0__:set"]
+        configure = "CONFIG SET notify-keyspace-events Ex"
+        for client, commands in (reader, writes + both), (writer, reads + both), (app, [configure]):
+            for words in commands:
+                with self.subTest(words):
+                    self.assert_error(client.pipeline(words)[0], "NOPERM ")
+        self.assert_error(reader.transaction("GET k", "SET k 2"), "EXECABORT ")
+        self.assert_error(writer.transaction("SET k 2 GET"), "EXECABORT ")
+        self.assertEqual(ops.pipeline(configure, "KEYS *", "GET k"), ["OK", [b"k"], b"1"])
+
+    def test_a_changed_access_file_applies_to_open_connections(self):
+        node = self.start_protected()
+        app, queuing, reader, subscriber = (self.log_in(node, user) for user in ("app", "app", "reader", "reader"))
+        queuing.pipeline("MULTI", "SET queued 1")
+        subscriber.call("SUBSCRIBE", "__keyevent@0__:set")
+        self.edit_access(r"(?m)^reader .*\n", "")
+        self.edit_access("read,write", "read")
+        wait_for("app to lose the role write", lambda: app.call("DEL", "k") != 0)
+        self.assert_error(app.call("SET", "k", 1), "NOPERM ")
+        self.assert_error(queuing.call("EXEC"), "NOPERM |EXECABORT ")
+        self.assertIsNone(app.call("GET", "queued"))
+        self.assert_denied(reader)
+        self.assert_error(node.call("AUTH", self.token("reader")), "WRONGPASS ")
+        self.assertEqual(self.log_in(node, "ops").call("SET", "secret", 1), "OK")
+        self.assertNotIn("secret", repr(subscriber.read_until_closed()))
+
+    def test_tls_clients_need_a_token_or_a_certificate(self):
+        node = self.start_with_tls()
+        self.assert_error(self.connect(node, self.tls_context()).call("GET", "k"), "NOAUTH ")
+        self.assert_error(node.call("GET", "k"), "NOAUTH ")
+        value = bytes(range(256)) * 4096
+        self.assertEqual(self.log_in(node, "app", self.tls_context()).call("SET", "k", value), "OK")
+        reader = self.connect(node, self.tls_context(self.tls / "user-reader"))
+        self.assertTrue(reader.pipeline(*["GET k"] * 8) == [value] * 8)
+        self.assert_error(reader.call("DEL", "k"), "NOPERM ")
+
+        self.edit_access(r"(?m)^reader .*\n", "")
+        wait_for("the node to read the file", lambda: node.call("AUTH", self.token("reader")) != "OK")
+        self.assert_denied(reader)
+
+    def test_a_certificate_of_another_authority_gives_no_access(self):
+        node = self.start_with_tls()
+        foreign = self.folder() / "tls"
+        lamppost("tls", "init", foreign, "user/ops=admin")
+        self.assert_denied(self.connect(node, self.tls_context(foreign / "user-ops")))
+        self.assertEqual(self.connect(node, self.tls_context(self.tls / "user-ops")).call("SET", "k", 1), "OK")

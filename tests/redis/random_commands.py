@@ -1,0 +1,268 @@
+"""Generates random commands, valid and invalid, whose replies do not depend on the speed of the server.
+
+An expiry has either passed or is hours away. Relative expiries are hours apart, so GT and LT compare them in the same
+way at every server. The commands stay clear of these differences from Redis:
+
+- Keys, values and transactions are within the limits of a node.
+- A transaction contains only data commands, SELECT, PING, ECHO, TIME and UNWATCH.
+- A watched key is not both created and deleted before EXEC.
+- All expiries after the year 9999 are equal.
+- Channels begin with __key.
+"""
+
+import dataclasses
+import random
+
+from tests.redis.resp import encode, to_bytes
+
+INT_MAX, INT_MIN = 2**63 - 1, -2**63
+NO_INTEGERS = ["", "abc", "1.5", " 1", "1 ", "+1", "01", "-0", "-", "0x10", "1e3", b"1\0", INT_MAX + 1, INT_MIN - 1]
+INTEGERS = [0, 1, -1, 2, 7, -5, 100, 2**31, -2**31 - 1, 2**53 + 1, INT_MAX, INT_MAX - 1, INT_MIN, INT_MIN + 1]
+# Some keys look like the stored form of other keys.
+KEYS = [b"a", b"b", b"ab", b"abc", b"A", b"user:1", b"user:2", b"", b" ", b"a b", b"a\r\nb", b"\0", b"a\0b", b"\xff",
+        b"\xc3", "é".encode(), b"%", b"%00", b"%FF", b"@", b"@db0/", b"@db0/a", b"@db1/a", b"@db1/%00", b"@db10/a",
+        b"@db16/a", b"@dc", b"*", b"a*", b"[a]", b"?", b"\\", b"-", b"^", b"]", b"\"'", b"k" * 300]
+VALUES = [b"", b"v", b"hello world", b"\0", b"\xff\xfe", b"\xc3", b"\xa9", "é".encode(), b"\r\n", b"$-1\r\n",
+          b"x" * 200]
+PATTERN_PARTS = [b"*", b"*", b"*", b"?", b"a", b"b", b"user:", b"@", b"@db1/", b"%", b"\0", b"\xff", b"\xc3", b"[ab]",
+                 b"[^a]", b"[a-c]", b"[c-a]", b"[]", b"[^]", b"[\\]]", b"[a-]", b"[", b"]", b"\\", b"\\*", b"\\a"]
+DATABASES = [0, 0, 0, 1, 1, 10, 15]
+CHANNELS = [b"__keyspace@0__:unused", b"__keyspace@1__:unused\xff", b"__keyevent@9__:del"]
+
+FUTURE_MS = [7_258_118_400_000, 7_258_118_400_001, 7_258_118_400_499, 7_258_118_400_500, 100_000_000_000_000]
+AFTER_9999_MS = 2**62
+PAST = [1, 1_000_000]
+
+
+@dataclasses.dataclass
+class Command:
+    words: list
+    reply_count: int = 1
+
+    def __post_init__(self):
+        self.words = [to_bytes(word) for word in self.words]
+        self.name = self.words[0].upper().decode("latin-1")
+
+
+def command(*words):
+    return Command(list(words))
+
+
+class Generator:
+    """Equal seeds give equal commands."""
+
+    def __init__(self, seed, protocol):
+        self.random = random.Random(seed)
+        self.protocol = protocol
+        # With few keys, commands often meet the results of earlier ones.
+        self.keys = self.random.sample(KEYS, self.random.choice([2, 4, 8, len(KEYS)]))
+
+    def pick(self, *choices):
+        return self.random.choice(choices)
+
+    def chance(self, probability):
+        return self.random.random() < probability
+
+    def some(self, make, count_min, count_max):
+        """Joins the lists that several calls of `make` return."""
+        return [item for _ in range(self.random.randint(count_min, count_max)) for item in make()]
+
+    def any_case(self, word):
+        return self.pick(word, word, word.lower(), word.title())
+
+    def key(self):
+        return self.random.choice(self.keys)
+
+    def integer(self):
+        return self.random.choice(NO_INTEGERS if self.chance(0.1) else INTEGERS)
+
+    def index(self):
+        return self.random.randint(-15, 15) if self.chance(0.8) else self.integer()
+
+    def value(self):
+        if self.chance(0.5):
+            return self.integer()
+        if self.chance(0.2):
+            return self.random.randbytes(20_000 if self.chance(0.02) else self.random.randrange(20))
+        return self.random.choice(VALUES)
+
+    def pattern(self):
+        return self.key() if self.chance(0.1) else b"".join(self.some(lambda: [self.pick(*PATTERN_PARTS)], 0, 3))
+
+    def expiry(self, unit):
+        """Returns an argument for the option EX, PX, EXAT or PXAT."""
+        unit_ms = 1 if unit.startswith("P") else 1000
+        if self.chance(0.08):
+            too_large = {"EX": [INT_MAX, INT_MAX // 1000], "EXAT": [INT_MAX, INT_MAX // 1000 + 1], "PX": [INT_MAX],
+                         "PXAT": [AFTER_9999_MS]}[unit]
+            return self.pick(self.pick(*NO_INTEGERS), self.pick(*too_large), INT_MIN, INT_MIN // 1000)
+        if self.chance(0.08):
+            return self.pick(0, -1, -1000)
+        if unit.endswith("AT"):
+            return self.pick(*PAST) if self.chance(0.15) else self.pick(*FUTURE_MS) // unit_ms
+        return self.random.randrange(10, 20_000_000) * 3_600_000 // unit_ms
+
+    def option(self, *names):
+        name = "BOGUS" if self.chance(0.02) else self.pick(*names)
+        if name in ("EX", "PX", "EXAT", "PXAT"):
+            return [self.any_case(name), self.expiry(name)]
+        return [self.any_case(name)]
+
+    def string_words(self):
+        key, expiries = self.key(), ("EX", "PX", "EXAT", "PXAT")
+        name = self.pick("GET", "GET", "GET", "SET", "SET", "SET", "SET", "SETEX", "PSETEX", "SETNX", "GETEX", "GETDEL",
+                         "GETSET", "MGET", "MSET", "MSETNX", "APPEND", "STRLEN", "GETRANGE", "SETRANGE", "INCR",
+                         "INCRBY", "DECR", "DECRBY")
+        if name == "SET":
+            options = self.some(lambda: self.option("NX", "XX", "GET", "GET", "KEEPTTL", *expiries), 0, 3)
+            return [name, key, self.value(), *options]
+        if name in ("SETEX", "PSETEX"):
+            return [name, key, self.expiry("EX" if name == "SETEX" else "PX"), self.value()]
+        if name in ("SETNX", "GETSET", "APPEND"):
+            return [name, key, self.value()]
+        if name == "GETEX":
+            return [name, key, *self.some(lambda: self.option("PERSIST", *expiries), 0, self.pick(1, 1, 2))]
+        if name == "MGET":
+            return [name, *self.some(lambda: [self.key()], 1, 5)]
+        if name in ("MSET", "MSETNX"):
+            return [name, *self.some(lambda: [self.key(), self.value()], 1, 3)]
+        if name == "GETRANGE":
+            return [name, key, self.index(), self.index()]
+        if name == "SETRANGE":
+            return [name, key, self.index(), self.value()]
+        return [name, key, self.integer()] if name.endswith("BY") else [name, key]
+
+    def key_words(self):
+        units = {"EXPIRE": "EX", "PEXPIRE": "PX", "EXPIREAT": "EXAT", "PEXPIREAT": "PXAT"}
+        name = self.pick("DEL", "UNLINK", "EXISTS", "TOUCH", "TYPE", "RENAME", "RENAMENX", "PERSIST", "TTL", "PTTL",
+                         "EXPIRETIME", "PEXPIRETIME", *units)
+        if name in units:
+            options = self.some(lambda: self.option("NX", "XX", "GT", "LT"), 0, 2)
+            return [name, self.key(), self.expiry(units[name]), *options]
+        if name in ("DEL", "UNLINK", "EXISTS", "TOUCH"):
+            return [name, *self.some(lambda: [self.key()], 1, 3)]
+        return [name, self.key(), self.key()] if name.startswith("RENAME") else [name, self.key()]
+
+    def database_words(self):
+        if self.chance(0.05):
+            return [self.pick("FLUSHDB", "FLUSHALL"), *self.some(lambda: self.option("SYNC", "ASYNC"), 0, 1)]
+        database = self.pick(*DATABASES) if self.chance(0.8) else self.pick(16, self.integer())
+        return self.pick(["KEYS", self.pattern()], ["KEYS", self.pattern()], ["DBSIZE"], ["SELECT", database], ["PING"],
+                         ["PING", self.value()], ["ECHO", self.value()], ["TIME"], ["UNWATCH"])
+
+    def scan_options(self):
+        types = ("string", "STRING", "hash")
+        return self.some(lambda: self.pick([self.any_case("MATCH"), self.pattern()], ["TYPE", self.pick(*types)]), 0, 2)
+
+    def scan_words(self):
+        """The scan is invalid, or returns all keys at once."""
+        words = ["SCAN", 0, "COUNT", 10_000, *self.scan_options()]
+        if self.chance(0.7):
+            return words
+        return self.pick(["SCAN"], ["SCAN", self.pick("abc", "1.5", " 1", 2**64)], words + ["MATCH"],
+                         words + ["BOGUS", 1], words + ["COUNT", self.pick(0, -1, "abc")])
+
+    def data_commands(self):
+        """Returns one command that a transaction may contain, and perhaps a read that must follow it."""
+        if self.chance(0.015):
+            return [Command(self.scan_words())]
+        if self.chance(0.002):
+            return [command("NOSUCH", *self.some(lambda: [self.pick("a", "b c", "")], 0, 2))]
+        words = self.random.choices([self.string_words, self.key_words, self.database_words], [11, 7, 2])[0]()
+        words[0] = self.any_case(words[0])
+        if self.chance(0.02):
+            words = words[:self.random.randint(1, len(words))] if self.chance(0.6) else words + ["extra"]
+        result = Command(words)
+        # Redis stores a key whose expiry has passed, and counts it until a command reads it.
+        if result.name == "SET" and any(word in PAST for word in words[3:]):
+            return [result, command("EXISTS", words[1])]
+        return [result]
+
+    def connection_commands(self):
+        name = self.pick("app", "", "a b", "a\n", b"\xff")
+        hello = command("HELLO", self.protocol)
+        return self.pick(
+            [hello], [command("HELLO")], [command("HELLO", self.pick(1, 4, "abc"))], [command("HELLO", 3, "BOGUS")],
+            [command("HELLO", self.pick(2, 3), "SETNAME", name), hello], [command("HELLO", 3, "AUTH", "default")],
+            [command("RESET"), command("CLIENT", "GETNAME"), command("GET", self.key()), hello],
+            [command("AUTH", *self.pick([], ["x"], ["default", "x"], ["other", "x"], ["a", "b", "c"]))],
+            [command("CLIENT", "SETNAME", name)], [command("CLIENT", self.pick("GETNAME", "ID", "INFO", "LIST"))],
+            [command("CLIENT", *self.pick([], ["SETNAME"], ["GETNAME", "extra"]))],
+            [command("CONFIG", "GET", *self.pick([], ["databases"], ["maxmemory-policy"], ["timeout"], ["nosuch"]))],
+            [command("COMMAND", "COUNT")], [command("COMMAND", "INFO", "nosuch")], [command("INFO", "server")],
+            [command("ROLE")], [command("WAIT", *self.pick([0, 0], [1, 1], [0, -1], ["abc", 0], [0, "abc"], [0]))],
+            [command(self.pick("EXEC", "DISCARD", "WATCH"))])
+
+    def subscription_commands(self):
+        """The connection subscribes to channels without events, and ends as it began."""
+        commands, active = [], {"": set(), "P": set()}
+        for _ in range(self.random.randint(1, 8)):
+            kind, channels = self.pick("", "P"), self.some(lambda: [self.pick(*CHANNELS)], 1, 3)
+            if self.chance(0.5):
+                commands.append(Command([kind + "SUBSCRIBE", *channels], len(channels)))
+                active[kind].update(channels)
+            elif self.chance(0.5) and len(active[kind]) <= 1:  # The order of several replies would be arbitrary.
+                commands.append(command(kind + "UNSUBSCRIBE"))
+                active[kind].clear()
+            else:
+                commands.append(Command([kind + "UNSUBSCRIBE", *channels], len(channels)))
+                active[kind].difference_update(channels)
+            commands.append(command(*self.pick(["PING"], ["PING", "x"], ["GET", self.key()], ["SUBSCRIBE"])))
+        return commands + [command("RESET"), command("HELLO", self.protocol)]
+
+    def pipeline(self):
+        def commands():
+            return self.connection_commands() if self.chance(0.03) else self.data_commands()
+
+        return self.some(commands, 1, self.pick(1, 5, 20, 100))
+
+    def transaction(self):
+        """Returns the commands from MULTI to the end of the transaction."""
+        commands = self.some(self.data_commands, 0, self.pick(3, 12))
+        if self.chance(0.05):
+            commands.append(self.pick(command("MULTI"), command("WATCH", self.key())))
+        end = [command("EXEC")]
+        if self.chance(0.1):
+            end = self.pick([command("DISCARD")], [command("EXEC", "extra")],
+                            [command("RESET"), command("HELLO", self.protocol)])
+        return [command("MULTI"), *commands, *end]
+
+    def watched_transaction(self):
+        """Returns steps in which either connection may change the keys that connection 0 watches."""
+        select = command("SELECT", self.pick(*DATABASES))
+        keys = self.some(lambda: [self.key()], 1, 2)
+        if self.chance(0.7):
+            preparation = [command("SETNX", key, self.value()) for key in keys]
+            changes = self.some(self.data_commands, 0, 3)
+        else:
+            preparation = [command("DEL", *keys)]
+            changes = self.data_commands()
+            if len(changes) > 1:  # It would create a key and delete it.
+                changes = []
+        transaction = self.transaction()
+        other, split = self.pick(0, 1, 1, 1), self.random.randint(0, 1)
+        return [(1, [select]), (0, [select, *preparation, command("WATCH", *keys), *transaction[:split * other]]),
+                (other, changes), (0, transaction[split * other:])]
+
+    def steps(self):
+        """Returns pairs of a connection, 0 or 1, and the commands that it sends at once."""
+        if self.chance(0.25):
+            return self.watched_transaction()
+        make = self.random.choices([self.pipeline, self.transaction, self.subscription_commands], [30, 20, 1])[0]
+        return [(self.pick(0, 1), make() + self.some(self.data_commands, 0, 2))]
+
+    def encode(self, words):
+        """Encodes some commands inline."""
+        if self.chance(0.9) or sum(map(len, words)) > 1000:
+            return encode(*words)
+        line = self.pick(b" ", b"  ", b"\t").join(map(self.inline_word, words))
+        return self.pick(b"", b"", b" ", b"\r\n", b"*0\r\n") + line + self.pick(b"\r\n", b"\n")
+
+    def inline_word(self, word):
+        if word.isalnum() and self.chance(0.8):
+            return word
+        if all(32 <= byte < 127 for byte in word) and b"\\" not in word and self.chance(0.5):
+            return b"'%b'" % word.replace(b"'", b"\\'")
+        escapes = {ord("\n"): b"\\n", ord("\r"): b"\\r", ord('"'): b'\\"', ord("\\"): b"\\\\"}
+        return b'"%b"' % b"".join(escapes.get(byte, b"%c" % byte if 32 <= byte < 127 else b"\\x%02x" % byte)
+                                  for byte in word)
