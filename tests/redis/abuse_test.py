@@ -116,6 +116,24 @@ class AbuseTest(ServerTest):
             self.assertTrue(client.read() == LARGE)
         self.assertEqual(client.read(), 1)
 
+    def test_small_requests_that_write_large_values_wait_for_each_other(self):
+        replies = self.connect(self.node).pipeline(*[f"SETRANGE padded:{i} 999999 x" for i in range(150)])
+        self.assertEqual(replies, [1_000_000] * 150)
+
+    def test_a_command_cannot_work_without_an_end(self):
+        for commands in ([("EXISTS", *["large"] * 1000)], [("WATCH", *["large"] * 1000)],
+                         ["MULTI", *["SETRANGE large 0 x"] * 1000, "EXEC"]):
+            self.assert_error(self.connect(self.node).pipeline(*commands)[-1], "ERR the transaction handles more")
+        patterns = ["*[%s]%d" % ("~" * 2000, i) for i in range(100)]
+        self.assert_error(self.connect(self.node).call("PSUBSCRIBE", *patterns), "ERR the patterns")
+
+    def test_clients_may_leave_while_wait_counts(self):
+        for _ in range(30):
+            self.bystander.send(encode("MSET", *[f"busy:{i}" for i in range(10_000)]))
+            with self.connect(self.node) as client:
+                client.send(encode("WAIT", 1, 1))
+            self.assertEqual(self.bystander.read(), "OK")
+
     def test_a_huge_reply_is_refused(self):
         for commands in [("MGET", *["large"] * 1000)], ["MULTI", *["GET large"] * 1000, "EXEC"]:
             with contextlib.suppress(ConnectionError):

@@ -86,6 +86,12 @@ class OneNodeTest(ServerTest):
         self.assertEqual({key for key in seen if not key.endswith(b":new")}, lasting)
         self.assertEqual(client.pipeline("FLUSHDB", "DBSIZE", "SELECT 1", "KEYS *"), ["OK", 0, "OK", [b"kept"]])
 
+    def test_one_del_takes_more_keys_than_fit_into_an_event(self):
+        client = self.connect(self.start_node())
+        keys = [f"session:{i:0100}" for i in range(30_000)]
+        client.pipeline(*[("SET", key, "v") for key in keys[::100]])
+        self.assertEqual(client.pipeline(("DEL", *keys), "DBSIZE"), [300, 0])
+
     def test_an_expired_key_is_gone_and_is_announced(self):
         node = self.start_node()
         client, subscriber = self.connect(node), self.connect(node)
@@ -208,6 +214,13 @@ class TwoNodesTest(ServerTest):
         self.b.call("WATCH", "k")
         self.replicate("SET k 2")
         self.assertEqual(self.b.transaction("SET k 3"), NULL_ARRAY)
+
+    def test_polling_with_getdel_does_not_delete_a_value_on_its_way(self):
+        self.cut()
+        self.a.call("SET", "result", "done")
+        self.assertIsNone(self.b.call("GETDEL", "result"))
+        self.heal()
+        self.assertEqual(self.b.call("GETDEL", "result"), b"done")
 
     def test_both_sides_of_a_cut_merge(self):
         self.replicate("SET stock 100", f"SET session alice EX {HOUR_S}", f"SET renewed bob EX {HOUR_S}")

@@ -37,10 +37,9 @@ void Batch::Start(std::function<void()> on_done) {
   is_paused_ = false;
   unanswered_ =
       std::count_if(entries_.begin(), entries_.end(), [](const Entry& entry) { return !entry.is_finished; });
-  const bool writes = std::any_of(entries_.begin(), entries_.end(), [](const Entry& entry) {
-    return (entry.job.flags & Command::kWrites) != 0;
-  });
-  if (!writes) return hub_->RunScan([this] { RunScans(); });
+  writes_ = std::any_of(entries_.begin(), entries_.end(),
+                        [](const Entry& entry) { return (entry.job.flags & Command::kWrites) != 0; });
+  if (!writes_) return hub_->RunScan([this] { RunScans(); });
   for (Entry& entry : entries_) {
     if (entry.is_finished) continue;
     Proposal proposal;

@@ -4,7 +4,7 @@
 // The jobs reach the driver together, so they share a commit. A batch pauses when its values become large or
 // a command needs another step; the remaining jobs then run after the next Start.
 //
-// Belongs to the server's thread. While it is running, call only IsRunning, bytes and Cancel.
+// Belongs to the server's thread. While it is running, call only IsRunning, IsCommitting, bytes and Cancel.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_BATCH_H_
 #define LAMPPOST_SERVICES_KV_REDIS_BATCH_H_
 
@@ -29,6 +29,7 @@ class Batch {
 
   bool empty() const { return entries_.empty(); }
   bool IsRunning() const { return on_done_ != nullptr; }
+  bool IsCommitting() const { return IsRunning() && writes_; }
   // Whether the next command may join. Not after an EXEC that may select another database.
   bool IsOpen() const;
   size_t bytes() const { return bytes_; }
@@ -77,6 +78,7 @@ class Batch {
   std::list<Entry> entries_;
   size_t bytes_ = 0;  // Of the jobs and later_replies.
   bool is_closed_ = false;
+  bool writes_ = false;
   std::atomic<bool> is_cancelled_{false};
   std::function<void()> on_done_;
 

@@ -130,7 +130,11 @@ class Server::Connection : public Session::Transport, public std::enable_shared_
     if (const size_t commands = session_.Advance())
       server_->guard->CountAnswers(commands, [this] { return peer_; });
     if (session_.IsOver()) return Close();
-    if (const absl::string_view bytes = session_.BeginWrite(); !bytes.empty()) Write(bytes);
+    if (const absl::string_view bytes = session_.BeginWrite(); !bytes.empty()) {
+      Write(bytes);
+      // A read begins with a system call, which can only succeed once the client has had time to react.
+      return Wake();
+    }
     if (!is_reading_ && session_.WantsInput()) Read();
   }
 

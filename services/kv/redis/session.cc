@@ -100,8 +100,10 @@ bool Session::IsOutputFull() const {
   return output_.size() + writing_.size() >= (caller_ ? kOutputBytesMax : kStrangerLimits.bytes_max);
 }
 
-// Many clients send a whole pipeline before they read, so a full output must not stop the input.
+// Many clients send a whole pipeline before they read, so a full output must not stop the input. Most clients
+// send nothing while they wait for a commit, so a read would be in vain. During a scan, it notices a reset.
 bool Session::WantsInput() const {
+  if (batch_.IsCommitting()) return false;
   return !has_input_ended_ && !is_ending_ &&
          (input_.size() - parsed_bytes_ < kReadAheadBytes || IsOutputFull() || wait_ != nullptr);
 }
