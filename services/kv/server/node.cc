@@ -237,8 +237,8 @@ absl::Status Node::Open() {
   // The driver's thread starts after the server has been created.
   driver_options.send_replies = [this](size_t replies, auto send) { server_->SendTogether(replies, send); };
   if (settings_.redis) {
-    driver_options.on_group = [this](const Replica& replica, std::vector<KeyEvent> events) {
-      redis_server_->OnGroup(replica, std::move(events));
+    driver_options.on_group = [this](const Replica& committed, std::vector<KeyEvent> events) {
+      redis_server_->OnGroup(committed, std::move(events));
     };
   }
   Outbox* outbox = this;
