@@ -284,8 +284,8 @@ void Session::StartBatch() {
   });
 }
 
-// Without further input, the client may be gone, so WAIT ends as well. Until then, the timer
-// keeps the connection alive.
+// Without further input, the client may be gone, so WAIT ends as well. Until then, the timer keeps the
+// connection alive.
 void Session::FinishWait() {
   const int64_t holders = wait_->holders;
   const bool is_due = is_ending_ || has_input_ended_ || MonotonicMs() >= wait_until_ms_;

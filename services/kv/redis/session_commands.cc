@@ -37,7 +37,7 @@ void ReplyUnknownSubcommand(const Request& request, Reply* reply) {
 // Whether the request is this subcommand with an arity as in Command. Sets *is_wrong for another arity.
 bool IsSubcommand(const Request& request, absl::string_view name, int arity, bool* is_wrong) {
   if (!IsWord(request, 1, name)) return false;
-  *is_wrong = !Command{.arity = arity}.Accepts(request);
+  *is_wrong = !Command{name, arity}.Accepts(request);
   return !*is_wrong;
 }
 
