@@ -60,6 +60,8 @@ inline constexpr char kFaultsDisabled[] = "FAULTS_DISABLED";
 inline constexpr char kFaultsPresent[] = "FAULTS_PRESENT";
 inline constexpr char kFaultInjected[] = "FAULT_INJECTED";
 inline constexpr char kFaultInvalid[] = "FAULT_INVALID";
+inline constexpr char kFieldInvalid[] = "FIELD_INVALID";
+inline constexpr char kFieldsMissing[] = "FIELDS_MISSING";
 inline constexpr char kFileNotWritten[] = "FILE_NOT_WRITTEN";
 inline constexpr char kFileUnreadable[] = "FILE_UNREADABLE";
 inline constexpr char kFormatUnknown[] = "FORMAT_UNKNOWN";
@@ -88,6 +90,7 @@ inline constexpr char kLinkToSelf[] = "LINK_TO_SELF";
 inline constexpr char kListenFailed[] = "LISTEN_FAILED";
 inline constexpr char kManifestInvalid[] = "MANIFEST_INVALID";
 inline constexpr char kManifestUnreadable[] = "MANIFEST_UNREADABLE";
+inline constexpr char kMapTooLarge[] = "MAP_TOO_LARGE";
 inline constexpr char kMemberExists[] = "MEMBER_EXISTS";
 inline constexpr char kMemberIsLive[] = "MEMBER_IS_LIVE";
 inline constexpr char kMemberIsSelf[] = "MEMBER_IS_SELF";
@@ -197,6 +200,7 @@ inline constexpr char kWatchesExhausted[] = "WATCHES_EXHAUSTED";
 inline constexpr char kWatchScopeInvalid[] = "WATCH_SCOPE_INVALID";
 inline constexpr char kWatchTooOld[] = "WATCH_TOO_OLD";
 inline constexpr char kWorkerFailed[] = "WORKER_FAILED";
+inline constexpr char kWrongType[] = "WRONG_TYPE";
 
 }  // namespace lamppost::reasons
 

@@ -5,6 +5,7 @@
 #include <tuple>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/kv/core/limits.h"
@@ -12,20 +13,6 @@
 
 namespace lamppost::kv {
 namespace {
-
-// Zigzag encoding keeps small negative numbers short.
-void PutSum(absl::int128 sum, std::string* out) {
-  const absl::uint128 doubled = absl::uint128(sum) << 1;
-  const absl::uint128 zigzag = sum < 0 ? ~doubled : doubled;
-  PutVarint(absl::Uint128Low64(zigzag), out);
-  PutVarint(absl::Uint128High64(zigzag), out);
-}
-
-absl::int128 GetSum(Decoder* decoder) {
-  const uint64_t low = decoder->Varint();
-  const absl::uint128 half = absl::MakeUint128(decoder->Varint(), low) >> 1;
-  return absl::int128(low % 2 == 0 ? half : ~half);
-}
 
 void PutTimestampOrNone(const Timestamp& timestamp, std::string* out) {
   PutVarint(timestamp.counter, out);
@@ -69,12 +56,21 @@ std::optional<Amendments> DecodeAmendments(const Version& version) {
     is_valid &= CheckNodeId(node_id).ok();
     counter.folded[node_id] = GetSum(&decoder);
   }
+  if (!decoder.rest().empty()) {
+    for (uint64_t left = decoder.Count(); left > 0; --left)
+      is_valid &= amendments.field_changes.insert(get_timestamp()).first->counter != 0;
+    amendments.fields = decoder.String();
+  }
   if (!is_valid || has_start > 1 || !decoder.Done()) return std::nullopt;
   return amendments;
 }
 
 Value SumOf(const CounterState& counter) {
-  return {Value::Kind::kText, absl::StrCat(counter.ClampedSum())};
+  return {Value::Kind::kText, absl::StrCat(ClampTo64Bits(counter.Sum()))};
+}
+
+uint64_t ExpiryOf(const Value& value, const Amendments& amendments) {
+  return HasFields(value.kind) && value.bytes.empty() ? kEmptyMapExpiresUnixMs : amendments.ExpiresUnixMs();
 }
 
 // One of two concurrent versions.
@@ -85,6 +81,12 @@ struct Sibling {
     return std::tie(state.base, state.generation);
   }
   bool HasBase() const { return state.base.counter != 0; }
+  // Whether the other version knew a write of the present fields, or did not know one.
+  bool HasFieldWrite(const Sibling& other, bool is_known) const {
+    return absl::c_any_of(MapStateOf(version, state).writes(), [&](const FieldWrite& write) {
+      return other.version.Knew(write.timestamp) == is_known;
+    });
+  }
 
   const Version& version;
   Amendments state;
@@ -106,7 +108,7 @@ void RecoverBase(const Sibling& other, Sibling* sibling) {
 bool WasDeleted(const Sibling& higher, const Sibling& lower) {
   if (lower.HasBase()) return false;
   const auto& parts = higher.state.counter.parts;
-  return lower.version.Knew(higher.state.base) ||
+  return lower.version.Knew(higher.state.base) || higher.HasFieldWrite(lower, /*is_known=*/true) ||
          std::any_of(parts.begin(), parts.end(), [&](const auto& part) {
            return lower.version.Knew({part.second.first, part.first});
          });
@@ -117,6 +119,8 @@ bool WasDeleted(const Sibling& higher, const Sibling& lower) {
 // | unknown write of the loser | winner has another base | winner is a later generation of the same base |
 // | its base                   | lost                    | lost                                          |
 // | an increment               | lost                    | lost                                          |
+// | a write of a field         | lost                    | lost                                          |
+// | a deletion of a field      | lost to a value         | lost to a value                               |
 // | a change of the expiry     | replaced with its base  | lost: it would have prevented that generation |
 bool LosesWrites(const Sibling& winner, const Sibling& loser) {
   const Amendments& state = loser.state;
@@ -125,6 +129,8 @@ bool LosesWrites(const Sibling& winner, const Sibling& loser) {
   };
   bool loses = is_unknown(state.base);
   for (const auto& [origin, part] : state.counter.parts) loses |= is_unknown({part.last, origin});
+  loses |= loser.HasFieldWrite(winner, /*is_known=*/false);
+  if (winner.version.value) loses |= absl::c_any_of(state.field_changes, is_unknown);
   if (state.base != winner.state.base) return loses;
   for (const auto& [change, expires_unix_ms] : state.expiries) loses |= is_unknown(change);
   return loses;
@@ -139,6 +145,10 @@ Amendments Join(const Sibling& a, const Sibling& b, LossCallback on_loss) {
     for (const auto& [change, expires_unix_ms] : one.state.expiries) {
       const bool is_replaced = other.state.expiries.count(change) == 0 && other.version.Knew(change);
       if (!is_replaced) joined.expiries.emplace(change, expires_unix_ms);
+    }
+    for (const Timestamp& change : one.state.field_changes) {
+      if (other.state.field_changes.contains(change) || !other.version.Knew(change))
+        joined.field_changes.insert(change);
     }
   }
   joined.counter = JoinCounters({a.version, a.state.counter}, {b.version, b.state.counter}, on_loss);
@@ -157,6 +167,54 @@ std::optional<Value> JoinedValue(const Sibling& a, const Sibling& b, const Count
   if (joined.HasIncrements() || joined.start) return SumOf(joined);
   const Sibling& holder = a.version.value ? a : b;
   return holder.state.counter.HasIncrements() ? std::nullopt : holder.version.value;
+}
+
+// Whether `side` has shown a set or a counter with writes that `other` did not know, and the joined value of
+// another type hides them.
+bool LosesType(const Sibling& side, const Sibling& other, const Value& joined) {
+  if (!side.version.value || side.version.value->kind == joined.kind) return false;
+  const auto is_unknown = [&](const auto& part) {
+    return !other.version.Knew({part.second.last, part.first});
+  };
+  return HasFields(side.version.value->kind) ? side.HasFieldWrite(other, /*is_known=*/false)
+                                             : absl::c_any_of(side.state.counter.parts, is_unknown);
+}
+
+// As JoinedValue, for a key whose fields have been changed. Sets joined->fields.
+//
+// | case                              | value                                 |
+// | both versions are tombstones      | none                                  |
+// | the joined state has fields       | a map or set, which hides the counter |
+// | the joined counter has increments | its sum                               |
+// | otherwise                         | an empty map                          |
+std::optional<Value> JoinedFields(const Sibling& a, const Sibling& b, Amendments* joined,
+                                  LossCallback on_loss, FieldLossCallback on_field_loss) {
+  if (a.version.IsTombstone() && b.version.IsTombstone()) return std::nullopt;
+  const auto with_expiry = [&](absl::string_view field, Version winner, Version loser) {
+    winner.expires_unix_ms = joined->ExpiresUnixMs();
+    loser.expires_unix_ms = winner.expires_unix_ms;
+    on_field_loss(field, winner, loser);
+  };
+  const MapState state = MapState::Join({a.version, MapStateOf(a.version, a.state)},
+                                        {b.version, MapStateOf(b.version, b.state)}, with_expiry);
+  if (state.writes().empty() && joined->counter.HasIncrements()) return SumOf(joined->counter);
+  Value value = state.Encode(&joined->fields);
+  if (LosesType(a, b, value)) on_loss(b.version, a.version);
+  if (LosesType(b, a, value)) on_loss(a.version, b.version);
+  return value;
+}
+
+// A change of fields has seen the counter that they hide, and removes it.
+Value ChangeFields(const MapChange& change, const Version* current, const Timestamp& timestamp,
+                   Amendments* amendments) {
+  MapState state = current == nullptr ? MapState() : MapStateOf(*current, *amendments);
+  state.Apply(change, timestamp);
+  std::string fields;
+  Value value = state.Encode(&fields);
+  amendments->fields = std::move(fields);
+  amendments->field_changes = {timestamp};
+  amendments->counter = {};
+  return value;
 }
 
 }  // namespace
@@ -196,11 +254,18 @@ std::string EncodeAmendments(const Amendments& amendments) {
     PutString(node_id, &out);
     PutSum(sum, &out);
   }
+  if (!amendments.HasChangedFields()) return out;
+  PutVarint(amendments.field_changes.size(), &out);
+  for (const Timestamp& change : amendments.field_changes) PutTimestampOrNone(change, &out);
+  PutString(amendments.fields, &out);
   return out;
 }
 
 bool HasValidAmendments(const Version& version) {
-  return version.amendments.empty() || DecodeAmendments(version).has_value();
+  if (version.IsEmptyMap() && version.expires_unix_ms != kEmptyMapExpiresUnixMs) return false;
+  if (version.amendments.empty()) return true;
+  const std::optional<Amendments> amendments = DecodeAmendments(version);
+  return amendments && MapState::Decode(version, amendments->base, amendments->fields);
 }
 
 Amendments AmendmentsOf(const Version& version) {
@@ -217,6 +282,18 @@ Amendments AmendmentsOf(const Version& version) {
   return amendments;
 }
 
+MapState MapStateOf(const Version& version, const Amendments& amendments) {
+  std::optional<MapState> state = MapState::Decode(version, amendments.base, amendments.fields);
+  LAMPPOST_CHECK(state.has_value(), "amendments are checked when they are read or received");
+  return *std::move(state);
+}
+
+bool IsEmptied(const Version& version) {
+  if (!version.replaces_expired || version.amendments.empty()) return version.IsEmptyMap();
+  const Amendments amendments = AmendmentsOf(version);
+  return amendments.generation_after_tombstone == amendments.generation;
+}
+
 bool IsMerge(const Version& version) {
   if (version.amendments.empty()) return false;
   const Amendments amendments = AmendmentsOf(version);
@@ -224,7 +301,7 @@ bool IsMerge(const Version& version) {
   const bool is_increment =
       own != amendments.counter.parts.end() && own->second.last == version.timestamp.counter;
   return !is_increment && amendments.expiries.count(version.timestamp) == 0 &&
-         amendments.tombstone != version.timestamp;
+         !amendments.field_changes.contains(version.timestamp) && amendments.tombstone != version.timestamp;
 }
 
 Version LatestContent(Version version) {
@@ -232,6 +309,7 @@ Version LatestContent(Version version) {
   Amendments amendments = AmendmentsOf(version);
   Timestamp latest = std::max(amendments.base, amendments.counter.folded_at);
   for (const auto& [origin, part] : amendments.counter.parts) latest = std::max(latest, {part.last, origin});
+  if (!amendments.field_changes.empty()) latest = std::max(latest, *amendments.field_changes.rbegin());
   if (latest.counter == 0 || latest == version.timestamp) return version;
   version.timestamp = latest;
   version.causal_context = {};
@@ -242,21 +320,27 @@ Version LatestContent(Version version) {
   return version;
 }
 
-// | the key's version         | an increment starts from      | other operations start from |
-// | none                      | nothing                       | nothing                     |
-// | expired, or its tombstone | an empty next generation      | the version's amendments    |
-// | any other                 | the amendments, after a check | the version's amendments    |
+// | the key's version              | a write of content starts from | other operations start from |
+// | none                           | nothing                        | nothing                     |
+// | expired, or its tombstone      | an empty next generation       | the version's amendments    |
+// | an empty map, or its tombstone | its generation, without expiry | the version's amendments    |
+// | any other                      | the amendments, after a check  | the version's amendments    |
 absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Version* current,
                                             uint64_t now_unix_ms) {
   if (current == nullptr) return Amendments();
   Amendments amendments = AmendmentsOf(*current);
-  if (!operation.delta) return amendments;
+  if (!operation.AmendsContent()) return amendments;
   if (current->replaces_expired || current->IsExpired(now_unix_ms)) {
-    ++amendments.generation;
+    if (!IsEmptied(*current)) {
+      ++amendments.generation;
+      amendments.field_changes.clear();
+    }
     amendments.expiries.clear();
     amendments.counter = {};
+    amendments.fields.clear();
     return amendments;
   }
+  if (!operation.delta) return amendments;
   const Value* const value = current->value ? &*current->value : nullptr;
   const absl::Status status = CheckIncrement(operation.key, value, amendments.counter, *operation.delta);
   if (!status.ok()) return status;
@@ -267,7 +351,8 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
            CounterState::IsFinished may_fold, Version* version) {
   if (operation.replaces_expired) {
     amendments.tombstone = version->timestamp;
-    amendments.generation_after_tombstone = amendments.generation + 1;
+    amendments.generation_after_tombstone = amendments.generation + (current->IsEmptyMap() ? 0 : 1);
+    amendments.fields.clear();
     version->amendments = EncodeAmendments(amendments);
     return;
   }
@@ -275,9 +360,13 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
   const bool keeps_expiry = operation.if_no_expiry && amendments.ExpiresUnixMs() != 0;
   if (has_change && !keeps_expiry) amendments.expiries = {{version->timestamp, version->expires_unix_ms}};
   if (operation.delta) amendments.counter.Add(version->timestamp, *operation.delta, may_fold);
-  LAMPPOST_CHECK(operation.delta || current != nullptr, "only an increment can amend a missing key");
-  version->value = operation.delta ? SumOf(amendments.counter) : current->value;
-  version->expires_unix_ms = amendments.ExpiresUnixMs();
+  LAMPPOST_CHECK(operation.AmendsContent() || current != nullptr, "only content can amend a missing key");
+  if (operation.map) {
+    version->value = ChangeFields(*operation.map, current, version->timestamp, &amendments);
+  } else {
+    version->value = operation.delta ? SumOf(amendments.counter) : current->value;
+  }
+  version->expires_unix_ms = ExpiryOf(*version->value, amendments);
   version->amendments = EncodeAmendments(amendments);
 }
 
@@ -293,7 +382,8 @@ Version CollectedTombstone(const Origin& node, const VersionVector& version_vect
 // | equal                                   | their amendments, joined                            |
 // | different                               | the higher version                                  |
 // | different, and the higher one is stale  | the lower version, which began after their deletion |
-Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, LossCallback on_loss) {
+Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, LossCallback on_loss,
+                          FieldLossCallback on_field_loss) {
   Sibling first(a);
   Sibling second(b);
   RecoverBase(first, &second);
@@ -306,7 +396,9 @@ Operation MergeAmendments(const std::string& key, const Version& a, const Versio
   Amendments amendments;
   if (first.Rank() == second.Rank()) {
     amendments = Join(first, second, on_loss);
-    merged.value = JoinedValue(first, second, amendments.counter);
+    merged.value = first.state.HasChangedFields() || second.state.HasChangedFields()
+                       ? JoinedFields(first, second, &amendments, on_loss, on_field_loss)
+                       : JoinedValue(first, second, amendments.counter);
     merged.replaces_expired = !merged.value && (a.replaces_expired || b.replaces_expired);
   } else {
     if (WasDeleted(*winner, *loser)) std::swap(winner, loser);
@@ -320,7 +412,7 @@ Operation MergeAmendments(const std::string& key, const Version& a, const Versio
   const Amendments& latest = has_later_tombstone ? loser->state : winner->state;
   amendments.tombstone = latest.tombstone;
   amendments.generation_after_tombstone = latest.generation_after_tombstone;
-  if (merged.value) merged.expires_unix_ms = amendments.ExpiresUnixMs();
+  if (merged.value) merged.expires_unix_ms = ExpiryOf(*merged.value, amendments);
   merged.amendments = EncodeAmendments(amendments);
   return merged;
 }

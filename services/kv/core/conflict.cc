@@ -26,11 +26,18 @@ DecidedBy RuleOf(const Conflict& conflict) {
   if (HasAmendments(conflict)) {
     const Amendments won = AmendmentsOf(conflict.winner);
     const Amendments lost = AmendmentsOf(conflict.loser);
-    const bool is_same_base = won.base == lost.base && won.generation != lost.generation;
-    return is_same_base ? DecidedBy::kGeneration : DecidedBy::kBase;
+    const bool both_amend = !conflict.winner.amendments.empty() && !conflict.loser.amendments.empty();
+    const bool is_same_generation = won.base == lost.base && won.generation == lost.generation;
+    // A node that has collected the key's tombstone names no base.
+    const bool may_be_same = is_same_generation || won.base.counter == 0 || lost.base.counter == 0;
+    const std::optional<Value>& winner = conflict.winner.value;
+    const std::optional<Value>& loser = conflict.loser.value;
+    if (both_amend && may_be_same && winner && loser && winner->kind != loser->kind) return DecidedBy::kType;
+    return won.base == lost.base && !is_same_generation ? DecidedBy::kGeneration : DecidedBy::kBase;
   }
   const Timestamp& winner = conflict.winner.timestamp;
   const Timestamp& loser = conflict.loser.timestamp;
+  if (winner < loser) return DecidedBy::kBase;  // Increments of a field have lost to its new value.
   if (winner.counter != loser.counter) return DecidedBy::kCounter;
   return winner.origin.node_id != loser.origin.node_id ? DecidedBy::kNodeId : DecidedBy::kIncarnation;
 }
@@ -44,11 +51,16 @@ bool IsLedgerKey(absl::string_view key) {
 }
 
 // Contains a hash of the client's key, because several keys of a batch can lose with the same timestamp. The
-// key itself may be too long for a system key and contain characters that a system key cannot.
-std::string ConflictKey(const Timestamp& loser, absl::string_view key) {
+// key itself may be too long for a system key and contain characters that a system key cannot. The same holds
+// for fields.
+std::string ConflictKey(const Timestamp& loser, absl::string_view key,
+                        const std::optional<std::string>& field) {
+  return absl::StrCat(ConflictKeyStart(loser), field ? ConflictKeyEnd(*field) : "", ConflictKeyEnd(key));
+}
+
+std::string ConflictKeyStart(const Timestamp& loser) {
   return absl::StrCat(kConflictKeyPrefix, absl::Hex(loser.counter, absl::kZeroPad16), "/",
-                      loser.origin.node_id, "/", absl::Hex(loser.origin.incarnation, absl::kZeroPad16),
-                      ConflictKeyEnd(key));
+                      loser.origin.node_id, "/", absl::Hex(loser.origin.incarnation, absl::kZeroPad16));
 }
 
 std::string ConflictKeyEnd(absl::string_view key) {
@@ -63,6 +75,7 @@ std::string EncodeConflict(const Conflict& conflict) {
   PutString(conflict.key, &out);
   PutString(EncodeVersion(conflict.loser), &out);
   PutString(EncodeVersion(conflict.winner), &out);
+  if (conflict.field) PutString(*conflict.field, &out);
   return out;
 }
 
@@ -74,6 +87,7 @@ absl::StatusOr<Conflict> DecodeConflict(absl::string_view bytes) {
   conflict.key = decoder.String();
   const std::string loser_bytes = decoder.String();
   const std::string winner_bytes = decoder.String();
+  if (!decoder.rest().empty()) conflict.field = decoder.String();
   if (!decoder.Done() || resolution > static_cast<uint8_t>(Resolution::kOtherValue)) {
     return DamagedRecord("conflict");
   }
@@ -83,7 +97,7 @@ absl::StatusOr<Conflict> DecodeConflict(absl::string_view bytes) {
   conflict.resolution = static_cast<Resolution>(resolution);
   conflict.loser = *std::move(loser);
   conflict.winner = *std::move(winner);
-  if (!HasAmendments(conflict) && !(conflict.loser.timestamp < conflict.winner.timestamp))
+  if (!conflict.field && !HasAmendments(conflict) && !(conflict.loser.timestamp < conflict.winner.timestamp))
     return DamagedRecord("conflict");
   return conflict;
 }
@@ -92,7 +106,8 @@ absl::StatusOr<Conflict> ReadConflict(absl::string_view stored_key, const Versio
   if (!stored.value) return DamagedRecord("conflict");
   absl::StatusOr<Conflict> conflict = DecodeConflict(stored.value->bytes);
   if (!conflict.ok()) return conflict.status();
-  if (ConflictKey(conflict->loser.timestamp, conflict->key) != stored_key) return DamagedRecord("conflict");
+  if (ConflictKey(conflict->loser.timestamp, conflict->key, conflict->field) != stored_key)
+    return DamagedRecord("conflict");
   return conflict;
 }
 
@@ -122,6 +137,7 @@ std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request)
             &out);
   out.push_back(resolution_request.value ? static_cast<char>(resolution_request.value->kind) : '-');
   PutString(resolution_request.value ? resolution_request.value->bytes : "", &out);
+  if (resolution_request.field) PutString(*resolution_request.field, &out);
   return out;
 }
 

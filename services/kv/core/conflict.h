@@ -28,34 +28,40 @@ struct Conflict {
   Version winner;
   uint64_t found_unix_ms = 0;  // By the wall clock of the node that found it. Not used for ordering.
   Resolution resolution = Resolution::kOpen;
+  // If set, the two versions are values of this field, with the expiry of the key and without a context.
+  std::optional<std::string> field = {};
 
   friend bool operator==(const Conflict& a, const Conflict& b) {
     return a.key == b.key && a.loser == b.loser && a.winner == b.winner &&
-           a.found_unix_ms == b.found_unix_ms && a.resolution == b.resolution;
+           a.found_unix_ms == b.found_unix_ms && a.resolution == b.resolution && a.field == b.field;
   }
 };
 
 // A write that resolves conflicts: it gives the key its final value and marks the entries as resolved.
 struct ResolutionRequest {
   std::string key;
-  std::optional<Timestamp> loser;  // Only the entry with this loser. Unset: all open entries of the key.
+  std::optional<Timestamp> loser;  // Only the entries with this loser. Unset: all open entries of the key.
   Resolution keep = Resolution::kWinnerKept;  // Not kOpen.
   std::optional<Value> value = {};            // For kOtherValue. Unset: delete the key.
-  bool is_prefix = false;  // Concerns all keys that begin with `key`; `loser` and `value` are unset.
+  bool is_prefix = false;  // Concerns all keys that begin with `key`; `loser`, `value` and `field` are unset.
+  std::optional<std::string> field = {};  // Only the entries of this field.
 };
 
 // Distinct for distinct requests.
 std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request);
 
-// The first part in which the two timestamps differ. It decides which version wins. kBase, kGeneration: the
-// key has been incremented, so these decide (amendments.h), and the loser may have the higher timestamp.
-enum class DecidedBy { kCounter, kNodeId, kIncarnation, kBase, kGeneration };
+// The first part in which the two timestamps differ. It decides which version wins. kBase, kGeneration,
+// kType: the key has amendments, so these decide (amendments.h), and the loser may have the higher timestamp.
+enum class DecidedBy { kCounter, kNodeId, kIncarnation, kBase, kGeneration, kType };
 DecidedBy RuleOf(const Conflict& conflict);
 
 // Common prefix of the keys of all entries. They are ordered by the loser's timestamp.
 inline constexpr absl::string_view kConflictKeyPrefix("\0conflict/", 10);
 bool IsConflictKey(absl::string_view key);
-std::string ConflictKey(const Timestamp& loser, absl::string_view key);
+std::string ConflictKey(const Timestamp& loser, absl::string_view key,
+                        const std::optional<std::string>& field = {});
+// Common prefix of the keys of all entries with this loser.
+std::string ConflictKeyStart(const Timestamp& loser);
 // Common suffix of the keys of all entries for the client's key. Another key shares it with a probability of
 // 2^-128.
 std::string ConflictKeyEnd(absl::string_view key);

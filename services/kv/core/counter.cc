@@ -10,18 +10,13 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
+#include "services/kv/core/map_value.h"
 
 namespace lamppost::kv {
 namespace {
 
 constexpr int64_t kIntegerMin = std::numeric_limits<int64_t>::min();
 constexpr int64_t kIntegerMax = std::numeric_limits<int64_t>::max();
-
-// Wraps around, so that a forged part cannot cause undefined behaviour. Real parts would need 2^64
-// increments.
-absl::int128 Plus(absl::int128 a, absl::int128 b) {
-  return absl::int128(absl::uint128(a) + absl::uint128(b));
-}
 
 // Whether the counter has replaced or folded a part of another one: it knew the first increment of the part,
 // but has no part of that origin, or only one that began later.
@@ -43,10 +38,6 @@ absl::int128 CounterState::Sum() const {
   for (const auto& [origin, part] : parts) sum = Plus(sum, part.sum);
   for (const auto& [node_id, folded_sum] : folded) sum = Plus(sum, folded_sum);
   return sum;
-}
-
-int64_t CounterState::ClampedSum() const {
-  return static_cast<int64_t>(std::clamp<absl::int128>(Sum(), kIntegerMin, kIntegerMax));
 }
 
 void CounterState::Add(const Timestamp& timestamp, int64_t delta, IsFinished is_finished) {
@@ -78,24 +69,47 @@ std::string ToDecimal(absl::int128 number) {
   return absl::StrFormat("%d", number);
 }
 
-absl::Status CheckIncrement(const std::string& key, const Value* value, const CounterState& state,
+absl::int128 Plus(absl::int128 a, absl::int128 b) {
+  return absl::int128(absl::uint128(a) + absl::uint128(b));
+}
+
+int64_t ClampTo64Bits(absl::int128 number) {
+  return static_cast<int64_t>(std::clamp<absl::int128>(number, kIntegerMin, kIntegerMax));
+}
+
+// Zigzag encoding keeps small negative numbers short.
+void PutSum(absl::int128 sum, std::string* out) {
+  const absl::uint128 doubled = absl::uint128(sum) << 1;
+  const absl::uint128 zigzag = sum < 0 ? ~doubled : doubled;
+  PutVarint(absl::Uint128Low64(zigzag), out);
+  PutVarint(absl::Uint128High64(zigzag), out);
+}
+
+absl::int128 GetSum(Decoder* decoder) {
+  const uint64_t low = decoder->Varint();
+  const absl::uint128 half = absl::MakeUint128(decoder->Varint(), low) >> 1;
+  return absl::int128(low % 2 == 0 ? half : ~half);
+}
+
+absl::Status CheckIncrement(const std::string& place, const Value* value, const CounterState& state,
                             int64_t delta) {
+  if (value != nullptr && HasFields(value->kind)) return WrongType(place, value->kind, "an integer");
   if (value != nullptr && !state.start && !state.HasIncrements()) {
     // Shows only what looks like a number, because the caller may lack the right to read.
     const std::string& bytes = value->bytes;
     const bool is_shown = bytes.size() <= 24 && bytes.find_first_not_of("+-0123456789. \r\n") == bytes.npos;
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kValueNotInteger,
-        absl::StrCat(
-            "cannot increment ", key, ": its value ", is_shown ? "'" + Printable(bytes) + "' " : "",
-            "is not the text of a 64-bit integer, such as 10 or -3; put an integer, or delete the key"));
+        absl::StrCat("cannot increment ", place, ": its value ",
+                     is_shown ? "'" + Printable(bytes) + "' " : "",
+                     "is not the text of a 64-bit integer, such as 10 or -3; put an integer, or delete it"));
   }
   const absl::int128 sum = Plus(state.Sum(), delta);
   // Concurrent increments can leave the sum outside the range. A delta towards the range is then allowed.
   const bool overflows = (delta > 0 && sum > kIntegerMax) || (delta < 0 && sum < kIntegerMin);
   if (!overflows) return absl::OkStatus();
   return MakeError(absl::StatusCode::kOutOfRange, reasons::kCounterOverflow,
-                   absl::StrCat("cannot add ", delta, " to ", key, ": the result ", ToDecimal(sum), " is ",
+                   absl::StrCat("cannot add ", delta, " to ", place, ": the result ", ToDecimal(sum), " is ",
                                 delta > 0 ? "above " : "below ", delta > 0 ? kIntegerMax : kIntegerMin,
                                 "; put a new value to start again"));
 }

@@ -16,6 +16,7 @@
 #include "absl/numeric/int128.h"
 #include "absl/status/status.h"
 #include "services/kv/core/version.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 
@@ -36,8 +37,6 @@ struct CounterState {
 
   bool HasIncrements() const { return !parts.empty() || !folded.empty(); }
   absl::int128 Sum() const;
-  // Returns the sum, or the nearest 64-bit integer.
-  int64_t ClampedSum() const;
 
   // Adds the increment with this timestamp, and folds the parts of finished incarnations.
   void Add(const Timestamp& timestamp, int64_t delta, IsFinished is_finished);
@@ -46,10 +45,17 @@ struct CounterState {
 // Returns the integer of a text in its shortest decimal form, such as "-12"; otherwise nothing.
 std::optional<int64_t> IntegerOf(const Value& value);
 std::string ToDecimal(absl::int128 number);
+// Wraps around, so that a forged sum cannot cause undefined behaviour. Real sums would need 2^64 increments.
+absl::int128 Plus(absl::int128 a, absl::int128 b);
+// Returns the nearest 64-bit integer.
+int64_t ClampTo64Bits(absl::int128 number);
+// Parts of records.
+void PutSum(absl::int128 sum, std::string* out);
+absl::int128 GetSum(Decoder* decoder);
 
-// Checks that `delta` may be added to the state. value: the key's value, or null. FAILED_PRECONDITION
-// (VALUE_NOT_INTEGER), OUT_OF_RANGE (COUNTER_OVERFLOW).
-absl::Status CheckIncrement(const std::string& key, const Value* value, const CounterState& state,
+// Checks that `delta` may be added to the state. place: the key or field, for errors. value: its value, or
+// null. FAILED_PRECONDITION (VALUE_NOT_INTEGER, WRONG_TYPE), OUT_OF_RANGE (COUNTER_OVERFLOW).
+absl::Status CheckIncrement(const std::string& place, const Value* value, const CounterState& state,
                             int64_t delta);
 
 // A counter and the version that holds it. The version accounts for every increment that it knew: it contains

@@ -26,6 +26,30 @@ uint64_t ExpiryOf(const Operation& operation, uint64_t unix_ms) {
   return operation.ttl_ms != 0 ? unix_ms + operation.ttl_ms : 0;
 }
 
+// Returns the integer of the key or field that the version may have incremented.
+std::optional<int64_t> SumAfter(const Version& version) {
+  if (version.amendments.empty() || !version.value) return std::nullopt;
+  if (version.value->kind != Value::Kind::kMap) return IntegerOf(*version.value);
+  const Amendments amendments = AmendmentsOf(version);
+  const MapState state = MapStateOf(version, amendments);
+  for (const FieldWrite& write : state.writes()) {
+    if (write.kind != FieldWrite::Kind::kIncrements || write.timestamp != version.timestamp) continue;
+    const std::vector<Field> fields = FieldsOf(version.value->bytes);
+    const Field* const field = FindField(fields, write.field);
+    if (field != nullptr) return IntegerOf(field->ToValue());
+  }
+  return std::nullopt;
+}
+
+// Adds what the first operation of a write has led to.
+void CompleteResult(const Operation& first, const MapEffect& effect, const Version& version,
+                    WriteResult* result) {
+  if (first.delta || (first.map && first.map->fields.front().delta)) result->sum = SumAfter(version);
+  if (first.is_expire) result->expires_unix_ms = version.expires_unix_ms;
+  result->added = effect.added;
+  result->removed = effect.removed;
+}
+
 Arrival::Way WayOf(const SyncMessage& message) {
   if (message.full) return Arrival::Way::kFull;
   if (message.repair_buckets != 0) return Arrival::Way::kRepair;
@@ -71,8 +95,9 @@ void DataSet::LoadTombstoneAges() {
 // | the result of a merge                                | a version with the given amendments |
 // | Put, Delete, or removal of an expired system record  | a new base                          |
 // | Expire without a value, or with a kept expiry        | nothing                             |
+// | deletions of absent fields, without a new expiry     | nothing                             |
 // | Expire with a time that has passed                   | a new base: a tombstone             |
-// | other Expire, increment, removal of an expired value | an amendment of the present version |
+// | any other                                            | an amendment of the present version |
 absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned,
                                                               const VersionVector& session) {
   const Operation& operation = *planned;
@@ -94,29 +119,40 @@ absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned
   const uint64_t unix_ms = group_->unix_ms;
   const Version* const visible = *current != nullptr && (*current)->IsVisible(unix_ms) ? *current : nullptr;
   if (absl::Status status = CheckCondition(operation, visible); !status.ok()) return status;
-  if (operation.is_expire) {
-    if (visible == nullptr || (operation.if_no_expiry && visible->expires_unix_ms != 0)) return std::nullopt;
+  if (!operation.is_expire && !operation.AmendsContent() && !removes_expired) return step;
+  step.has_value = visible != nullptr;
+  const bool changes_expiry = visible != nullptr &&
+                              (operation.is_expire || ExpiryOf(operation, unix_ms) != 0) &&
+                              !(operation.if_no_expiry && visible->expires_unix_ms != 0);
+  if (operation.map) {
+    const absl::StatusOr<MapEffect> effect =
+        CheckMapChange(operation.key, visible == nullptr ? nullptr : &*visible->value, *operation.map);
+    if (!effect.ok()) return effect.status();
+    if (!effect->changes_fields && !changes_expiry) return std::nullopt;
+    step.map = *effect;
+  } else if (operation.is_expire) {
+    if (!changes_expiry) return std::nullopt;
     const bool is_deletion = operation.expires_unix_ms != 0 && operation.expires_unix_ms <= unix_ms;
     if (is_deletion) return step;
   }
-  if (!operation.is_expire && !operation.delta && !removes_expired) return step;
   absl::StatusOr<Amendments> amendments = PrepareAmendment(operation, *current, unix_ms);
   if (!amendments.ok()) return amendments.status();
   step.amendments = *std::move(amendments);
   return step;
 }
 
-// A change of the expiry replicates with the whole value, and no message splits an event.
-absl::Status DataSet::CheckRenewedBytes(const std::vector<Step>& steps) {
+// An amendment replicates with the whole value, and no message splits an event.
+absl::Status DataSet::CheckAmendedBytes(const std::vector<Step>& steps) {
   constexpr size_t kBytesMax = Limits().batch_bytes_max;
   size_t bytes = 0;
   for (const Step& step : steps) {
-    if (!step.operation->is_expire || !step.amendments) continue;
+    bytes += step.map.bytes;
+    if (!step.operation->is_expire || step.operation->map || !step.amendments) continue;
     bytes += (*table_.Find(step.operation->key))->value->bytes.size();  // Prepare has read it.
   }
   if (steps.size() == 1 || bytes <= kBytesMax) return absl::OkStatus();
   return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBatchTooLarge,
-                   absl::StrCat("the batch changes the expiry of values with ", bytes,
+                   absl::StrCat("the batch changes fields or expiries of values with ", bytes,
                                 " bytes, more than the allowed ", kBytesMax, "; split it"));
 }
 
@@ -156,7 +192,7 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
     if (!step.ok()) return step.status();
     if (*step) steps.push_back(**std::move(step));
   }
-  if (absl::Status status = CheckRenewedBytes(steps); !status.ok()) return status;
+  if (absl::Status status = CheckAmendedBytes(steps); !status.ok()) return status;
   if (steps.empty()) return written;
   const bool is_session_ahead = !proposal.session.IsCoveredBy(state_.version_vector);
   if (is_session_ahead) {
@@ -183,11 +219,11 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
     version.replaces_expired = operation.replaces_expired;
     version.amendments = std::move(operation.amendments);
     if (step.amendments) {
-      const Version* const current = *table_.Find(key);  // Prepare has read it.
+      const bool starts_empty = operation.map && !step.has_value;
+      const Version* const current = starts_empty ? nullptr : *table_.Find(key);  // Prepare has read it.
       Amend(operation, current, *std::move(step.amendments), may_fold, &version);
     }
-    if (&operation == &first && first.delta) result.sum = IntegerOf(*version.value);
-    if (&operation == &first && first.is_expire) result.expires_unix_ms = version.expires_unix_ms;
+    if (&operation == &first) CompleteResult(operation, step.map, version, &result);
     const absl::StatusOr<MergeResult> merge = table_.Apply(key, version, arrival);
     LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
   }
@@ -195,7 +231,8 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
   written_.Raise(self, counter);
   if (!first.replaces_expired) pace_.NoteWrites(steps.size(), group_->now_ms);
   group_->changes_state = true;
-  if (!tag.id.empty()) requests_.Record({tag, result.version, result.sum}, &group_->output.batch);
+  if (!tag.id.empty())
+    requests_.Record({tag, result.version, result.sum, result.added, result.removed}, &group_->output.batch);
   return written;
 }
 
@@ -344,10 +381,7 @@ void DataSet::NoteMerged(const Version& version) {
   state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
   written_.Raise(version.timestamp.origin, version.timestamp.counter);
   if (version.request.id.empty()) return;
-  const bool is_increment = !version.amendments.empty() && version.value;
-  requests_.Record(
-      {version.request, version.timestamp, is_increment ? IntegerOf(*version.value) : std::nullopt},
-      &group_->output.batch);
+  requests_.Record({version.request, version.timestamp, SumAfter(version)}, &group_->output.batch);
 }
 
 void DataSet::RaiseVersionVector(const VersionVector& to) {

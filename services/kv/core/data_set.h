@@ -57,9 +57,9 @@ class DataSet {
   // Applies a write as one event, and moves its keys and values into the result. The event gets a counter of
   // at least `least_counter`. is_node: whether a node may exist; the causal context ignores all others that
   // the client's session contains. may_fold: see CounterState::Add. Nothing has changed after an error.
-  // DATA_LOSS: a version is unreadable. Also the errors of CheckSession, CheckCondition and CheckIncrement,
-  // and INVALID_ARGUMENT (BATCH_TOO_LARGE). REQUIRES: the incarnation is decided, and the proposal has
-  // operations.
+  // DATA_LOSS: a version is unreadable. Also the errors of CheckSession, CheckCondition, CheckIncrement and
+  // CheckMapChange, and INVALID_ARGUMENT (BATCH_TOO_LARGE). REQUIRES: the incarnation is decided, and the
+  // proposal has operations.
   struct Written {
     WriteResult result;
     std::vector<KeyedVersion> entries;  // Empty if no operation had an effect.
@@ -145,10 +145,12 @@ class DataSet {
     Operation* operation;
     std::optional<VersionVector> known;    // Its causal context, where that exceeds the version vector.
     std::optional<Amendments> amendments;  // Unset: it writes a base, or the result of a merge.
+    bool has_value = false;                // For an amendment: the key had a value before.
+    MapEffect map = {};
   };
 
   absl::StatusOr<std::optional<Step>> Prepare(Operation* operation, const VersionVector& session);
-  absl::Status CheckRenewedBytes(const std::vector<Step>& steps);
+  absl::Status CheckAmendedBytes(const std::vector<Step>& steps);
   VersionVector RaisedBySession(const VersionVector& session, VersionVector version_vector,
                                 NodePredicate is_node);
   bool HasRoomFor(const Origin& incarnation);

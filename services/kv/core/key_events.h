@@ -15,7 +15,18 @@
 namespace lamppost::kv {
 
 struct KeyEvent {
-  enum class Kind : uint8_t { kPut, kIncremented, kExpirySet, kExpiryRemoved, kDeleted, kExpired };
+  enum class Kind : uint8_t {
+    kPut,
+    kIncremented,
+    kExpirySet,
+    kExpiryRemoved,
+    kDeleted,
+    kExpired,
+    kFieldsSet,
+    kFieldsDeleted,
+    kMembersAdded,
+    kMembersDeleted
+  };
 
   std::string key;
   Kind kind = Kind::kPut;
@@ -24,7 +35,8 @@ struct KeyEvent {
 };
 
 // Appends the events of replacing the version `before` by `after`. Either may be null. Deleting a key
-// without a value is no event, and neither is a change of a system key.
+// without a value is no event, and neither is a change of a system key. The events of a map or set come from
+// comparing its fields, also after a Put.
 void AppendKeyEvents(const std::string& key, const Version* before, const Version* after,
                      uint64_t now_unix_ms, std::vector<KeyEvent>* events);
 

@@ -29,7 +29,48 @@ constexpr uint64_t kOthersBoundAfterMs = 5000;
 
 size_t BytesOf(const Conflict& conflict) {
   const auto of = [](const Version& version) { return version.value ? version.value->bytes.size() : 0; };
-  return sizeof(Conflict) + conflict.key.size() + of(conflict.loser) + of(conflict.winner);
+  return sizeof(Conflict) + conflict.key.size() + (conflict.field ? conflict.field->size() : 0) +
+         of(conflict.loser) + of(conflict.winner);
+}
+
+std::optional<Value> ValueOfField(const Value& map, absl::string_view name) {
+  const std::vector<Field> fields = FieldsOf(map.bytes);
+  const Field* const field = FindField(fields, name);
+  return field == nullptr ? std::nullopt : std::make_optional(field->ToValue());
+}
+
+// An expired loser has nothing to give back, and a field needs a map. A request for many keys also spares
+// those that have changed since their conflict, because the ledger does not show the client these values.
+// present: the key's version if it has a value.
+bool MayRestoreLoser(const ResolutionRequest& request, const Conflict& conflict, const Version* present,
+                     uint64_t unix_ms) {
+  if (conflict.loser.IsExpired(unix_ms)) return false;
+  if (conflict.field && present != nullptr && present->value->kind != Value::Kind::kMap) return false;
+  if (!request.is_prefix) return true;
+  if (present == nullptr) return !conflict.winner.IsVisible(unix_ms);
+  return (conflict.field ? ValueOfField(*present->value, *conflict.field) : present->value) ==
+         conflict.winner.value;
+}
+
+// Adds the write that gives the key or field of a conflict a value. The fields of a key share one operation.
+void AddResolvingWrite(const Conflict& conflict, const std::optional<Value>& value, uint64_t expires_unix_ms,
+                       std::map<std::string, Operation>* writes) {
+  Operation& write = writes->try_emplace(conflict.key, Operation{conflict.key}).first->second;
+  write.expires_unix_ms = expires_unix_ms;
+  if (!conflict.field) {
+    write.value = value;
+    return;
+  }
+  if (!write.map) write.map.emplace();
+  std::vector<FieldChange>& fields = write.map->fields;
+  const auto is_before = [&](const FieldChange& field) { return field.name < *conflict.field; };
+  fields.insert(std::partition_point(fields.begin(), fields.end(), is_before), {*conflict.field, value});
+}
+
+absl::Status Ambiguous(const std::string& key) {
+  return MakeError(
+      absl::StatusCode::kFailedPrecondition, reasons::kConflictAmbiguous,
+      absl::StrCat("key ", key, " has more than one open conflict: specify the loser or the field"));
 }
 
 }  // namespace
@@ -50,8 +91,9 @@ bool IsValidLedgerRecord(const KeyedVersion& entry, const VersionVector& known) 
   if (!conflict.ok() || !CheckKey(conflict->key).ok() || conflict->found_unix_ms > kUnixMsMax) return false;
   const uint64_t counter = entry.version.timestamp.counter;
   const auto is_valid = [&](const Version& version) {
-    const bool is_readable =
-        !version.value || version.value->kind != Value::Kind::kText || IsUtf8(version.value->bytes);
+    if (conflict->field && (!version.value || HasFields(version.value->kind) || !IsUtf8(*conflict->field)))
+      return false;
+    const bool is_readable = !version.value || IsWellFormed(*version.value);
     return is_readable && version.expires_unix_ms <= kUnixMsMax && version.timestamp.counter <= counter &&
            IsPlausible(version.timestamp.origin, known);
   };
@@ -70,7 +112,7 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
     const absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, *version);
     if (!conflict.ok()) return;
     entry = {version->timestamp.counter, stored_key.size() + version->value->bytes.size(),
-             conflict->resolution == Resolution::kOpen, conflict->key};
+             conflict->resolution == Resolution::kOpen, conflict->key, conflict->field};
   }
   if (const auto it = entries_.find(stored_key); it != entries_.end()) {
     LAMPPOST_CHECK(it->second.bytes <= bytes_ && (!it->second.is_open || open_ > 0),
@@ -88,13 +130,15 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
   LAMPPOST_CHECK(entries_.size() == by_counter_.size(), "both indexes have every entry");
 }
 
-void Ledger::AddLoss(const std::string& key, const Version& winner, const Version& loser) {
+void Ledger::AddLoss(const std::string& key, const Version& winner, const Version& loser,
+                     std::optional<std::string> field) {
   ++conflicts_;
   const uint64_t unix_ms = group_->unix_ms;
   if (loser.replaces_expired || loser.IsExpired(unix_ms) || loser.value == winner.value) return;
   if (loser.IsTombstone() && !winner.IsVisible(unix_ms)) return;
-  Conflict conflict{key, LatestContent(loser), LatestContent(winner), unix_ms, Resolution::kOpen};
-  const std::string entry_key = ConflictKey(conflict.loser.timestamp, key);
+  Conflict conflict{key,     LatestContent(loser), LatestContent(winner),
+                    unix_ms, Resolution::kOpen,    std::move(field)};
+  const std::string entry_key = ConflictKey(conflict.loser.timestamp, key, conflict.field);
   if (IsRecorded(entry_key)) return;  // Another node, or another path, was faster.
   if (losses_keys_.contains(entry_key)) return;
   losses_keys_.insert(entry_key);
@@ -108,7 +152,7 @@ void Ledger::AddLoss(const std::string& key, const Version& winner, const Versio
 }
 
 Operation Ledger::EntryOf(const Conflict& conflict) const {
-  Operation entry{ConflictKey(conflict.loser.timestamp, conflict.key),
+  Operation entry{ConflictKey(conflict.loser.timestamp, conflict.key, conflict.field),
                   Value{Value::Kind::kData, EncodeConflict(conflict)}};
   const auto end_of = [](const Version& version) {
     return version.value && version.expires_unix_ms == 0 ? UINT64_MAX : version.expires_unix_ms;
@@ -180,61 +224,68 @@ size_t Ledger::DropSurplus(Write write) const {
   return dropped;
 }
 
-// Returns the oldest open entries, up to the limit of one event.
-absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& request,
-                                                       bool* has_more) const {
+absl::StatusOr<const Version*> Ledger::FindVisible(const std::string& key) const {
+  const absl::StatusOr<const Version*> version = table_->Find(key);
+  if (!version.ok() || *version == nullptr) return version;
+  return (*version)->IsVisible(group_->unix_ms) ? *version : nullptr;
+}
+
+// Returns the stored keys of the open entries that the request selects, the oldest first. Two entries of one
+// key are ambiguous:
+//
+// | the request keeps | ambiguous                                    |
+// | the winner        | never                                        |
+// | the loser         | unless they concern two different fields     |
+// | another value     | unless they concern the same field, or none  |
+absl::StatusOr<std::vector<std::string>> Ledger::SelectOpen(const ResolutionRequest& request) const {
+  const std::string start = request.loser ? ConflictKeyStart(*request.loser) : "";
   std::vector<std::string> stored_keys;
-  if (request.loser) {
-    stored_keys.push_back(ConflictKey(*request.loser, request.key));
-  } else {
-    for (const auto& [counter, stored_key] : by_counter_) {
-      const Entry& entry = entries_.at(stored_key);
-      const bool matches =
-          request.is_prefix ? absl::StartsWith(entry.key, request.key) : entry.key == request.key;
-      if (matches && entry.is_open) stored_keys.push_back(stored_key);
-    }
-  }
-  std::vector<Conflict> open;
-  std::set<std::string> keys;
-  size_t bytes = 0;
-  for (const std::string& stored_key : stored_keys) {
+  std::map<absl::string_view, std::set<std::optional<std::string>>> fields_by_key;
+  for (const auto& [counter, stored_key] : by_counter_) {
+    if (!absl::StartsWith(stored_key, start)) continue;
+    const Entry& entry = entries_.at(stored_key);
+    const bool matches =
+        request.is_prefix ? absl::StartsWith(entry.key, request.key) : entry.key == request.key;
+    if (!matches || !entry.is_open || (request.field && entry.field != request.field)) continue;
     const absl::StatusOr<bool> exists = table_->HasValue(stored_key, group_->unix_ms);
     if (!exists.ok()) return exists.status();
-    const auto entry = entries_.find(stored_key);
-    if (!*exists || entry == entries_.end()) continue;
-    const bool is_first_of_key = keys.insert(entry->second.key).second;
-    if (request.keep == Resolution::kLoserKept && !is_first_of_key) {
-      return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kConflictAmbiguous,
-                       absl::StrCat("key ", entry->second.key,
-                                    " has more than one open conflict: specify which loser to keep"));
-    }
-    if (open.size() >= kResolvedMax || bytes >= kResolvedBytesMax) {
-      *has_more = true;
-      if (request.keep == Resolution::kLoserKept) continue;  // A later entry may be ambiguous.
-      break;
-    }
+    if (!*exists) continue;
+    auto& fields = fields_by_key[entry.key];
+    const bool is_new = fields.insert(entry.field).second;
+    const bool overlaps = !is_new || (fields.size() > 1 && fields.contains(std::nullopt));
+    if (request.keep == Resolution::kLoserKept && overlaps) return Ambiguous(entry.key);
+    if (request.keep == Resolution::kOtherValue && fields.size() > 1) return Ambiguous(entry.key);
+    stored_keys.push_back(stored_key);
+  }
+  return stored_keys;
+}
+
+// Returns the oldest open entries, up to the limit of one event. Writing a field rewrites its map, so the map
+// counts, too.
+absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& request,
+                                                       bool* has_more) const {
+  const absl::StatusOr<std::vector<std::string>> stored_keys = SelectOpen(request);
+  if (!stored_keys.ok()) return stored_keys.status();
+  std::vector<Conflict> open;
+  std::set<std::string> maps;
+  size_t bytes = 0;
+  for (const std::string& stored_key : *stored_keys) {
     const absl::StatusOr<const Version*> version = table_->Find(stored_key);
     if (!version.ok()) return version.status();
     absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, **version);
     if (!conflict.ok()) return conflict.status();
     if (conflict->resolution != Resolution::kOpen) continue;
     bytes += (*version)->value->bytes.size();
+    if (conflict->field && request.keep != Resolution::kWinnerKept && maps.insert(conflict->key).second) {
+      const absl::StatusOr<const Version*> map = FindVisible(conflict->key);
+      if (!map.ok()) return map.status();
+      if (*map != nullptr) bytes += SizeOfMap((*map)->value->bytes);
+    }
+    *has_more = !open.empty() && (open.size() == kResolvedMax || bytes > kResolvedBytesMax);
+    if (*has_more) break;
     open.push_back(*std::move(conflict));
   }
   return open;
-}
-
-// An expired loser has nothing to give back. A request for many keys also spares those that have changed
-// since their conflict, because the ledger does not show the client these values.
-absl::StatusOr<bool> Ledger::MayRestoreLoser(const ResolutionRequest& request,
-                                             const Conflict& conflict) const {
-  const uint64_t unix_ms = group_->unix_ms;
-  if (conflict.loser.IsExpired(unix_ms)) return false;
-  if (!request.is_prefix) return true;
-  const absl::StatusOr<const Version*> present = table_->Find(conflict.key);
-  if (!present.ok()) return present.status();
-  if (*present == nullptr || !(*present)->IsVisible(unix_ms)) return !conflict.winner.IsVisible(unix_ms);
-  return (*present)->value == conflict.winner.value;
 }
 
 absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal& request,
@@ -258,21 +309,28 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
   plan.conflicts = conflicts.size();
   plan.proposal.session = request.session;
   // The winner is not written again: as a new base, it would replace concurrent writes, such as a logout.
+  std::map<std::string, Operation> writes;
   if (resolution.keep == Resolution::kOtherValue)
-    plan.proposal.operations.push_back({resolution.key, resolution.value});
+    AddResolvingWrite(conflicts.front(), resolution.value, /*expires_unix_ms=*/0, &writes);
   for (Conflict& conflict : conflicts) {
     conflict.resolution = resolution.keep;
-    if (resolution.keep == Resolution::kLoserKept) {
-      const absl::StatusOr<bool> restores = MayRestoreLoser(resolution, conflict);
-      if (!restores.ok()) return restores.status();
-      Operation put{conflict.key, conflict.loser.value};
-      put.expires_unix_ms = conflict.loser.expires_unix_ms;
-      if (*restores) {
-        plan.proposal.operations.push_back(std::move(put));
-      } else {
-        conflict.resolution = Resolution::kWinnerKept;
-      }
+    if (resolution.keep != Resolution::kLoserKept) continue;
+    const absl::StatusOr<const Version*> present = FindVisible(conflict.key);
+    if (!present.ok()) return present.status();
+    const bool keeps_expiry = conflict.field && *present != nullptr;
+    if (MayRestoreLoser(resolution, conflict, *present, group_->unix_ms)) {
+      AddResolvingWrite(conflict, conflict.loser.value, keeps_expiry ? 0 : conflict.loser.expires_unix_ms,
+                        &writes);
+    } else {
+      conflict.resolution = Resolution::kWinnerKept;
     }
+  }
+  for (auto& [key, write] : writes) {
+    if (absl::Status status = write.map ? CheckContentOf(write, SIZE_MAX) : absl::OkStatus(); !status.ok())
+      return status;
+    plan.proposal.operations.push_back(std::move(write));
+  }
+  for (const Conflict& conflict : conflicts) {
     plan.proposal.session =
         RaisedBy(conflict.winner, RaisedBy(conflict.loser, std::move(plan.proposal.session)));
     plan.proposal.operations.push_back(EntryOf(conflict));

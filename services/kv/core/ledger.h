@@ -52,8 +52,9 @@ class Ledger {
 
   // Queues an entry for a write that lost to a concurrent one. Nothing is lost if the values are equal or the
   // loser has expired. If more writes lose in one group than the ledger can hold, the first ones are dropped,
-  // as they would be a moment later.
-  void AddLoss(const std::string& key, const Version& winner, const Version& loser);
+  // as they would be a moment later. field: as in Conflict.
+  void AddLoss(const std::string& key, const Version& winner, const Version& loser,
+               std::optional<std::string> field = {});
   // Writes the queued entries that have not been recorded in the meantime. Call it in the group that drops
   // the losers, even if client writes are rejected, because the losers may exist nowhere else.
   void RecordLosses(Write write);
@@ -70,7 +71,8 @@ class Ledger {
   // Plans the write for a request with a ResolutionRequest. Its causal context includes both versions of each
   // conflict, even if they have not arrived here. NOT_FOUND (CONFLICT_UNKNOWN): there is no such open entry.
   // UNAVAILABLE (SESSION_AHEAD): this node is behind the client's session, so the entry may still arrive.
-  // FAILED_PRECONDITION (CONFLICT_AMBIGUOUS): a key has several losers, and the request does not select one.
+  // FAILED_PRECONDITION (CONFLICT_AMBIGUOUS): a key or field has several losers, and the request does not
+  // select one.
   absl::StatusOr<PlannedResolution> PlanResolution(const Proposal& request,
                                                    const VersionVector& version_vector) const;
 
@@ -88,12 +90,14 @@ class Ledger {
     uint64_t bytes = 0;
     bool is_open = true;
     std::string key;  // The client's.
+    std::optional<std::string> field;
   };
 
   bool IsOver() const { return entries_.size() > limits().entries_max || bytes_ > limits().bytes_max; }
   bool IsRecorded(const std::string& entry_key) const;
   Operation EntryOf(const Conflict& conflict) const;
-  absl::StatusOr<bool> MayRestoreLoser(const ResolutionRequest& request, const Conflict& conflict) const;
+  absl::StatusOr<const Version*> FindVisible(const std::string& key) const;
+  absl::StatusOr<std::vector<std::string>> SelectOpen(const ResolutionRequest& request) const;
   size_t DropSurplus(Write write) const;
   absl::StatusOr<std::vector<Conflict>> FindOpen(const ResolutionRequest& request, bool* has_more) const;
 

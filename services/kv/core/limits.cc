@@ -39,17 +39,62 @@ absl::Status CheckRequestId(absl::string_view id) {
                                                           " printable ASCII characters without spaces"));
 }
 
+absl::Status CheckBytes(Value::Kind kind, absl::string_view bytes, size_t bytes_max) {
+  if (bytes.size() > bytes_max) {
+    return Invalid(reasons::kValueTooLarge,
+                   absl::StrCat("the value has ", bytes.size(), " bytes, more than the allowed ", bytes_max));
+  }
+  if (kind == Value::Kind::kText && !IsUtf8(bytes))
+    return Invalid(reasons::kValueNotUtf8, "a text value is not UTF-8; send it as data");
+  return absl::OkStatus();
+}
+
+absl::Status FieldsMissing() {
+  return Invalid(reasons::kFieldsMissing,
+                 "no field or member is given; name at least one, or delete the key");
+}
+
+absl::Status CheckFieldChanges(const MapChange& change, size_t value_bytes_max) {
+  if (change.fields.empty()) return FieldsMissing();
+  const std::string* previous = nullptr;
+  for (const FieldChange& field : change.fields) {
+    if (previous != nullptr && *previous >= field.name)
+      return Invalid(reasons::kFieldInvalid, "a write can change each field or member only once");
+    previous = &field.name;
+    if (!IsUtf8(field.name)) return Invalid(reasons::kFieldInvalid, "the name of a field is not UTF-8");
+    if (!field.value) continue;
+    if (HasFields(field.value->kind))
+      return Invalid(reasons::kFieldInvalid, "a field holds text or data; maps cannot be nested");
+    if (absl::Status status = CheckValue(*field.value, value_bytes_max); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+size_t ContentBytesOf(const Operation& operation) {
+  if (!operation.map) return operation.value ? operation.value->bytes.size() : 0;
+  size_t bytes = 0;
+  for (const FieldChange& field : operation.map->fields)
+    bytes += field.name.size() + (field.value ? field.value->bytes.size() : 0);
+  return bytes;
+}
+
 }  // namespace
 
 absl::Status CheckValue(const Value& value, size_t bytes_max) {
-  if (value.bytes.size() > bytes_max) {
-    return Invalid(reasons::kValueTooLarge, absl::StrCat("the value has ", value.bytes.size(),
-                                                         " bytes, more than the allowed ", bytes_max));
+  if (!HasFields(value.kind)) return CheckBytes(value.kind, value.bytes, bytes_max);
+  if (value.bytes.empty()) return FieldsMissing();
+  size_t bytes = 0;
+  for (const Field& field : FieldsOf(value.bytes)) {
+    if (absl::Status status = CheckBytes(field.kind, field.bytes, bytes_max); !status.ok()) return status;
+    bytes += field.Size();
   }
-  if (value.kind == Value::Kind::kText && !IsUtf8(value.bytes)) {
-    return Invalid(reasons::kValueNotUtf8, "a text value is not UTF-8; send it as data");
-  }
-  return absl::OkStatus();
+  if (!IsWellFormed(value)) return Invalid(reasons::kFieldInvalid, "the name of a field is not UTF-8");
+  return CheckMapBytes(bytes);
+}
+
+absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max) {
+  if (operation.map) return CheckFieldChanges(*operation.map, value_bytes_max);
+  return operation.value ? CheckValue(*operation.value, value_bytes_max) : absl::OkStatus();
 }
 
 absl::Status CheckKey(absl::string_view key) {
@@ -102,11 +147,8 @@ absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
     if (!keys.insert(operation.key).second) {
       return Invalid(reasons::kKeyRepeated, "a batch can write a key only once");
     }
-    bytes += operation.key.size();
-    if (!operation.value) continue;
-    if (absl::Status status = CheckValue(*operation.value, limits.value_bytes_max); !status.ok())
-      return status;
-    bytes += operation.value->bytes.size();
+    if (absl::Status status = CheckContentOf(operation, limits.value_bytes_max); !status.ok()) return status;
+    bytes += operation.key.size() + ContentBytesOf(operation);
   }
   if (count > 1 && bytes > limits.batch_bytes_max) {
     return Invalid(

@@ -34,10 +34,13 @@ bool IsSystemKey(absl::string_view key);
 // For entries from peers: a client key, or a system key of a NUL and 1 to kKeyBytesMax - 1 printable ASCII
 // characters. KEY_INVALID, or errors as for CheckKey.
 absl::Status CheckStoredKey(absl::string_view key);
-// INVALID_ARGUMENT: VALUE_TOO_LARGE, VALUE_NOT_UTF8.
+// INVALID_ARGUMENT: VALUE_TOO_LARGE, VALUE_NOT_UTF8; for a map or set also FIELDS_MISSING, FIELD_INVALID and
+// MAP_TOO_LARGE. bytes_max then applies to each field.
 absl::Status CheckValue(const Value& value, size_t bytes_max);
-// Checks the keys, the values, the number of operations (BATCH_EMPTY,
-// BATCH_TOO_LARGE), that keys are distinct (KEY_REPEATED), and the request id (REQUEST_ID_INVALID).
+// Checks the value or the fields of an operation. Errors as for CheckValue.
+absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max);
+// Checks the keys, the contents, the number of operations (BATCH_EMPTY, BATCH_TOO_LARGE), that keys are
+// distinct (KEY_REPEATED), and the request id (REQUEST_ID_INVALID).
 absl::Status CheckProposal(const Proposal& proposal, const Limits& limits);
 // 1 to 32 characters of A-Z a-z 0-9 . _ - (NODE_ID_INVALID).
 absl::Status CheckNodeId(absl::string_view node_id);

@@ -14,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/conflict.h"
+#include "services/kv/core/map_value.h"
 #include "services/kv/core/version.h"
 #include "services/kv/core/version_vector.h"
 
@@ -43,14 +44,19 @@ struct Operation {
   std::optional<int64_t> delta = {};
   std::string amendments = {};  // See Version. Only the replica sets it.
   // Changes only the expiry, and `value` is unset; without a ttl, the key no longer expires. Has no effect on
-  // a key without a value. An expiry that has passed deletes the key. With `delta`, both apply.
+  // a key without a value. An expiry that has passed deletes the key. With `delta` or `map`, both apply.
   bool is_expire = false;
-  bool if_no_expiry = false;   // With `delta` or `is_expire`: an existing expiry stays.
+  bool if_no_expiry = false;   // With `delta`, `map` or `is_expire`: an existing expiry stays.
   bool returns_value = false;  // With `is_expire`: see WriteResult::value.
   WriteCondition condition = {};
+  // If set, changes fields, and `value` and `delta` are unset. Without a ttl, the expiry stays.
+  std::optional<MapChange> map = {};
 
+  bool AmendsContent() const { return delta || map; }
   // Whether the effect depends on the key's present version.
-  bool ReadsKey() const { return delta || is_expire || condition.kind != WriteCondition::Kind::kNone; }
+  bool ReadsKey() const {
+    return AmendsContent() || is_expire || condition.kind != WriteCondition::Kind::kNone;
+  }
 };
 struct Proposal {
   ProposalId id = 0;
@@ -71,11 +77,14 @@ struct Proposal {
 struct WriteResult {
   Timestamp version;  // Its counter is 0 if no operation had an effect, so that nothing was written.
   bool replayed = false;
-  bool found = false;               // The key of the first operation had a value before.
-  size_t replicas = 1;              // Members known to have the write on stable storage.
-  size_t resolved = 0;              // Conflicts that the write has resolved.
-  bool has_more = false;            // More open conflicts than one event can resolve.
-  std::optional<int64_t> sum = {};  // The new value, if the first operation is an increment.
+  bool found = false;     // The key of the first operation had a value before.
+  size_t replicas = 1;    // Members known to have the write on stable storage.
+  size_t resolved = 0;    // Conflicts that the write has resolved.
+  bool has_more = false;  // More open conflicts than one event can resolve.
+  // The new value, if the first operation increments its key or its first field.
+  std::optional<int64_t> sum = {};
+  size_t added = 0;  // Fields that the first operation has added and removed.
+  size_t removed = 0;
   // If the first operation changes an expiry: the key's expiry afterwards, and its value if it was requested.
   uint64_t expires_unix_ms = 0;
   std::optional<Value> value = {};

@@ -221,6 +221,8 @@ std::string EncodeRequest(const RequestRecord& request) {
   std::string out;
   PutRequestTag(request.tag, &out);
   PutTimestamp(request.version, &out);
+  PutVarint(request.added, &out);
+  PutVarint(request.removed, &out);
   if (request.sum) PutBigEndian64(static_cast<uint64_t>(*request.sum), &out);
   return out;
 }
@@ -230,6 +232,8 @@ absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes) {
   RequestRecord request;
   request.tag = GetRequestTag(&decoder);
   request.version = GetTimestamp(&decoder);
+  request.added = decoder.Varint();
+  request.removed = decoder.Varint();
   if (!decoder.rest().empty()) request.sum = static_cast<int64_t>(decoder.BigEndian64());
   if (!decoder.Done()) return DamagedRecord("request");
   return request;

@@ -21,7 +21,7 @@
 
 namespace lamppost::kv {
 
-constexpr uint32_t kFormatVersion = 6;
+constexpr uint32_t kFormatVersion = 7;
 
 // Keys in Space::kMeta.
 constexpr absl::string_view kFormatKey = "format";
@@ -109,7 +109,9 @@ struct MemberRecord {
 struct RequestRecord {
   RequestTag tag;
   Timestamp version;
-  std::optional<int64_t> sum = {};  // As in WriteResult.
+  std::optional<int64_t> sum = {};  // This and the rest as in WriteResult.
+  size_t added = 0;
+  size_t removed = 0;
 };
 
 // Returns DATA_LOSS (DATA_CORRUPT) for an invalid record of this kind, such as "state" or "member".

@@ -12,9 +12,7 @@ namespace {
 
 // The first byte of a record: the kind of value, and which fields follow.
 constexpr uint8_t kKindMask = 0x07;
-constexpr uint8_t kTombstone = 0;
-constexpr uint8_t kText = 1;
-constexpr uint8_t kData = 2;
+constexpr uint8_t kTombstone = 0;  // Otherwise 1 above Value::Kind.
 constexpr uint8_t kHasAmendments = 0x08;
 constexpr uint8_t kHasRequest = 0x10;
 constexpr uint8_t kExpires = 0x20;
@@ -35,7 +33,7 @@ absl::Status DamagedVersion() {
 
 uint8_t FlagsOf(const RecordView& view) {
   uint8_t flags = kTombstone;
-  if (view.kind) flags = *view.kind == Value::Kind::kText ? kText : kData;
+  if (view.kind) flags = static_cast<uint8_t>(*view.kind) + 1;
   if (!view.amendments.empty()) flags |= kHasAmendments;
   if (!view.request.empty()) flags |= kHasRequest;
   if (view.expires_unix_ms != 0) flags |= kExpires;
@@ -108,7 +106,7 @@ absl::StatusOr<RecordView> ParseRecord(absl::string_view record) {
   if (flags & kHasAmendments) view.amendments = decoder.StringView();
   view.replaces_expired = (flags & kReplacesExpired) != 0;
   const uint8_t kind = flags & kKindMask;
-  if (kind != kTombstone) view.kind = kind == kText ? Value::Kind::kText : Value::Kind::kData;
+  if (kind != kTombstone) view.kind = std::min(static_cast<Value::Kind>(kind - 1), Value::Kind::kSet);
   view.value = decoder.rest();
   const bool is_possible =
       view.kind ? !view.replaces_expired : view.value.empty() && view.expires_unix_ms == 0;

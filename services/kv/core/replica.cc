@@ -346,10 +346,11 @@ void Replica::EndFillingIfComplete() {
   if (!receiver_.IsReceivingFull() && !members_.CanCompletePartialSync()) data_.SetFilling(false);
 }
 
-void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
+void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser,
+                     std::optional<std::string> field) {
   if (IsSystemKey(key)) return ConsiderRecord(key, winner, loser);
   if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(key, winner, loser);
-  ledger_.AddLoss(key, winner, loser);
+  ledger_.AddLoss(key, winner, loser, std::move(field));
 }
 
 // Writes even while client writes are rejected, because the amendments may exist nowhere else. A peer that
@@ -359,9 +360,11 @@ void Replica::MergeSiblings(size_t first_key_event) {
   for (const auto& entry : siblings) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
-    Operation merged = MergeAmendments(key, held, received, [&](const Version& winner, const Version& loser) {
-      OnLoss(key, winner, loser);
-    });
+    Operation merged = MergeAmendments(
+        key, held, received, [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); },
+        [&](absl::string_view field, const Version& winner, const Version& loser) {
+          OnLoss(key, winner, loser, std::string(field));
+        });
     const absl::StatusOr<const Version*> kept = data_.table()->Find(key);
     LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
     if (merged.amendments == EncodeAmendments(AmendmentsOf(**kept))) continue;

@@ -20,6 +20,20 @@ std::string NumberKey(uint64_t number) {
   return key;
 }
 
+void PutEffect(const std::optional<Value>& value, std::optional<int64_t> delta, std::string* effect) {
+  if (delta) absl::StrAppend(effect, "+", *delta, ";");
+  effect->push_back(value ? static_cast<char>(value->kind) : '-');
+  PutString(value ? absl::string_view(value->bytes) : "", effect);
+}
+
+void PutEffect(const MapChange& change, std::string* effect) {
+  absl::StrAppend(effect, NameOf(change.kind), change.fields.size(), ";");
+  for (const FieldChange& field : change.fields) {
+    PutString(field.name, effect);
+    PutEffect(field.value, field.delta, effect);
+  }
+}
+
 }  // namespace
 
 absl::Status RequestTable::Load(const StoreReader& store) {
@@ -40,13 +54,12 @@ RequestTag RequestTable::TagOf(const Proposal& proposal) {
   std::string effect;
   for (const Operation& operation : proposal.operations) {
     PutString(operation.key, &effect);
-    if (operation.delta) absl::StrAppend(&effect, "+", *operation.delta, ";");
+    if (operation.map) PutEffect(*operation.map, &effect);
     if (operation.is_expire) effect.push_back('e');
     if (operation.if_no_expiry) effect.push_back('n');
     if (const auto& [kind, version] = operation.condition; kind != WriteCondition::Kind::kNone)
       absl::StrAppend(&effect, "?", static_cast<int>(kind), ToString(version), ";");
-    effect.push_back(operation.value ? static_cast<char>(operation.value->kind) : '-');
-    PutString(operation.value ? operation.value->bytes : "", &effect);
+    PutEffect(operation.value, operation.delta, &effect);
     // Hashes the requested expiry, because a retry comes later and would get another expiry time from the
     // same ttl. The complement of an expiry time never equals a ttl.
     PutVarint(operation.expires_unix_ms != 0 ? ~operation.expires_unix_ms : operation.ttl_ms, &effect);
@@ -67,6 +80,8 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag
   result.version = record.version;
   result.replayed = true;
   result.sum = record.sum;
+  result.added = record.added;
+  result.removed = record.removed;
   result.found = record.tag.before == RequestTag::Before::kPresent;
   return result;
 }

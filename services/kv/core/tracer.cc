@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
+#include "services/common/text.h"
 #include "services/kv/core/counter.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"
@@ -22,8 +23,11 @@ std::string Shortened(const std::string& text) {
 }
 
 std::string ShownOf(const Version& version) {
+  if (IsEmptied(version)) return " has no fields";
   if (!version.value) return version.replaces_expired ? " expired" : " deleted";
   if (version.value->kind == Value::Kind::kText) return absl::StrCat(" = ", Shortened(version.value->bytes));
+  if (HasFields(version.value->kind))
+    return absl::StrCat(" = ", Shortened(Printable(ToString(*version.value))));
   return absl::StrCat(" = ", version.value->bytes.size(), " bytes");
 }
 

@@ -7,7 +7,9 @@
 // | include a Put or Delete                | a Put of the final value and expiry, or a Delete  |
 // | are increments                         | one increment                                     |
 // | are changes of the expiry              | the last of them                                  |
-// | are both                               | one increment that also changes the expiry        |
+// | are changes of fields                  | one change, with the net effect on each field     |
+// | are several of these                   | one operation that also changes the expiry        |
+// | empty a map, and then change its type  | a Put                                             |
 //
 // The first error is kept in status(). After it, reads find nothing, and no write takes effect.
 //
@@ -17,7 +19,9 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -69,11 +73,15 @@ class Transaction {
 
   // Returns null if the key has no value. Valid until the key is written.
   const Item* Find(const std::string& key);
+  // As Find, but only the kind. Unlike Find, it is fast after each of many changes of fields.
+  std::optional<Value::Kind> KindOf(const std::string& key);
+  // Returns a field of the key's map or set, if it has one. Valid until the key is written or found.
+  std::optional<Field> FindField(const std::string& key, absl::string_view name);
   // As Find, without keeping the value.
   bool Exists(const std::string& key);
   // Returns the timestamp of the key's value before this transaction; its counter is 0 if there is no value.
   Timestamp VersionOf(const std::string& key);
-  using Visit = absl::FunctionRef<bool(absl::string_view key, uint64_t expires_unix_ms)>;
+  using Visit = absl::FunctionRef<bool(absl::string_view key, Value::Kind kind, uint64_t expires_unix_ms)>;
   // Calls `visit` for the keys with a value in ascending order, until it returns false or until visits_max
   // keys, including those without a value, have been visited. Returns the key at which to continue, which is
   // the rejected one, or nothing at the end of the range. `visit` must not read or write keys.
@@ -83,9 +91,16 @@ class Transaction {
   void Put(const std::string& key, Item item);
   // Also writes a tombstone if the key has no value here, because another node may have one.
   void Delete(const std::string& key);
-  // Returns the new value, or without any effect FAILED_PRECONDITION (VALUE_NOT_INTEGER) or OUT_OF_RANGE
-  // (COUNTER_OVERFLOW). These two do not fail the transaction.
+  // Returns the new value, or without any effect FAILED_PRECONDITION (VALUE_NOT_INTEGER, WRONG_TYPE) or
+  // OUT_OF_RANGE (COUNTER_OVERFLOW). These do not fail the transaction.
   absl::StatusOr<int64_t> Increment(const std::string& key, int64_t delta);
+  // These three REQUIRE that the key has no value, or one of the kind: a map for IncrementField.
+  // Returns whether the field is new. The value of a set's member is the empty text.
+  bool PutField(const std::string& key, Value::Kind kind, const std::string& name, Value value);
+  // Returns whether the field existed. Deleting the last field removes the key and its expiry.
+  bool DeleteField(const std::string& key, const std::string& name);
+  // Returns as Increment does.
+  absl::StatusOr<int64_t> IncrementField(const std::string& key, const std::string& name, int64_t delta);
   // No effect if the key has no value. Otherwise as for Put.
   void SetExpiry(const std::string& key, uint64_t expires_unix_ms);
 
@@ -94,17 +109,36 @@ class Transaction {
   absl::StatusOr<std::vector<Operation>> TakeOperations(size_t value_bytes_max);
 
  private:
+  struct ChangedField {
+    std::optional<Value> value;         // Unset: deleted.
+    std::optional<absl::int128> delta;  // Set if the field has only been incremented.
+  };
+  // The fields of a key, once they are accessed one by one.
+  struct Fields {
+    Value::Kind kind = Value::Kind::kMap;
+    std::string bytes;         // The map before the changes.
+    std::vector<Field> index;  // Points into `bytes`.
+    std::map<std::string, ChangedField, std::less<>> changed;
+    size_t size = 0;         // The number of fields after the changes.
+    bool is_in_item = true;  // Whether Key::item has all changes.
+  };
   // A key that the transaction has read or written.
   struct Key {
     std::optional<Item> item;
+    std::unique_ptr<Fields> fields;
     bool had_expiry = false;  // Before the transaction.
     bool is_base = false;     // Put or deleted, which makes the next two irrelevant.
     std::optional<absl::int128> delta;
     bool changes_expiry = false;
 
-    bool IsWritten() const { return is_base || delta || changes_expiry; }
+    bool HasChangedFields() const { return fields != nullptr && !fields->changed.empty(); }
+    bool IsWritten() const { return is_base || delta || changes_expiry || HasChangedFields(); }
   };
 
+  // Returns the fields of a key that has a map, a set or no value. kind: of a key without a value.
+  Fields* OpenFields(Key* key, Value::Kind kind);
+  void ChangeField(Key* key, const std::string& name, ChangedField change, bool existed);
+  void UpdateItem(Key* key);
   Key* Load(const std::string& key);
   std::optional<Item> Read(const std::string& key);
   static Operation OperationOf(std::string name, Key key);

@@ -109,7 +109,7 @@ TEST_F(TransactionTest, ScansStoredStagedAndOwnKeysInOrder) {
   const Steps scan = [&](Transaction* t) {
     t->Put("b", Text("own"));
     t->Delete("e");
-    const auto add = [&](absl::string_view key, uint64_t) {
+    const auto add = [&](absl::string_view key, Value::Kind, uint64_t) {
       absl::StrAppend(&keys, key);
       return true;
     };

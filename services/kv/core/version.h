@@ -17,15 +17,22 @@ namespace lamppost::kv {
 
 // The latest valid time: the end of the year 9999, in milliseconds since 1970.
 inline constexpr uint64_t kUnixMsMax = 253'402'300'799'999;
+// The expiry of a map without fields. It has always passed, so such a map reads as absent, and is removed
+// once no concurrent field can arrive.
+inline constexpr uint64_t kEmptyMapExpiresUnixMs = 1;
 
-// A client's value. Text and bytes are distinct.
+// A client's value. Text and bytes are distinct. map_value.h reads the bytes of a map or a set.
 struct Value {
-  enum class Kind : uint8_t { kText = 0, kData = 1 };
+  enum class Kind : uint8_t { kText = 0, kData = 1, kMap = 2, kSet = 3 };
   Kind kind = Kind::kText;
   std::string bytes;
 
   friend bool operator==(const Value& a, const Value& b) { return a.kind == b.kind && a.bytes == b.bytes; }
 };
+
+inline bool HasFields(Value::Kind kind) {
+  return kind == Value::Kind::kMap || kind == Value::Kind::kSet;
+}
 
 // The causal context of a version: the writes that its writer knew, as a version vector. Each entry is held
 // as its distance below the version's own counter.
@@ -94,13 +101,14 @@ struct Version {
   RequestTag request;
   // Expiry by wall clocks; 0: never. An expired version reads as absent.
   uint64_t expires_unix_ms = 0;
-  bool replaces_expired =
-      false;             // True if this tombstone replaced an expired value; no client deleted the key.
+  // True if this tombstone replaced an expired value or an empty map; no client deleted the key.
+  bool replaces_expired = false;
   Arrival arrival = {};  // Ignored in comparisons.
   // Empty for a Put or Delete. Otherwise encoded Amendments (amendments.h).
   std::string amendments = {};
 
   bool IsTombstone() const { return !value.has_value(); }
+  bool IsEmptyMap() const { return value && HasFields(value->kind) && value->bytes.empty(); }
   bool IsExpired(uint64_t now_unix_ms) const {
     return expires_unix_ms != 0 && expires_unix_ms <= now_unix_ms;
   }

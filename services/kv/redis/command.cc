@@ -6,7 +6,10 @@
 #include "absl/numeric/int128.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/text.h"
+#include "services/kv/redis/glob.h"
 
 namespace lamppost::kv::redis {
 
@@ -18,6 +21,13 @@ std::optional<int64_t> Call::Integer(size_t index) const {
 
 bool Call::Is(size_t index, absl::string_view word) const {
   return absl::EqualsIgnoreCase(request[index], word);
+}
+
+bool Call::HasType(const std::string& key, absl::string_view type) const {
+  const std::optional<Value::Kind> kind = transaction.KindOf(key);
+  if (!kind || TypeOf(*kind) == type) return true;
+  reply.Error("WRONGTYPE Operation against a key holding the wrong kind of value");
+  return false;
 }
 
 bool Command::Accepts(const Request& request) const {
@@ -49,6 +59,64 @@ std::optional<uint64_t> ParseExpiry(const Call& call, size_t index, ExpiryForm f
     return std::nullopt;
   }
   return static_cast<uint64_t>(std::clamp<absl::int128>(unix_ms, 1, kUnixMsMax));
+}
+
+absl::string_view TypeOf(Value::Kind kind) {
+  if (!HasFields(kind)) return "string";
+  return kind == Value::Kind::kMap ? "hash" : "set";
+}
+
+Value ValueOf(std::string bytes) {
+  const Value::Kind kind = IsUtf8(bytes) ? Value::Kind::kText : Value::Kind::kData;
+  return {kind, std::move(bytes)};
+}
+
+std::optional<uint64_t> ParseCursor(const Call& call, size_t index) {
+  uint64_t cursor = 0;
+  const std::string& digits = call.request[index];
+  if (absl::StripAsciiWhitespace(digits) == digits && absl::SimpleAtoi(digits, &cursor)) return cursor;
+  call.reply.Error("ERR invalid cursor");
+  return std::nullopt;
+}
+
+std::optional<ScanOptions> ParseScanOptions(const Call& call, size_t cursor_index) {
+  constexpr int64_t kCountMax = 10'000;
+  const auto syntax_error = [&] {
+    call.reply.Error(kSyntaxError);
+    return std::nullopt;
+  };
+  ScanOptions options;
+  for (size_t i = cursor_index + 1; i < call.request.size(); i += 2) {
+    if (i + 1 == call.request.size()) return syntax_error();
+    if (call.Is(i, "count")) {
+      const std::optional<int64_t> number = call.Integer(i + 1);
+      if (!number) return std::nullopt;
+      if (*number < 1) return syntax_error();
+      options.count = static_cast<size_t>(std::min(*number, kCountMax));
+    } else if (call.Is(i, "match")) {
+      options.pattern = call.request[i + 1];
+    } else if (call.Is(i, "type") && call.Is(0, "scan")) {
+      options.type = call.request[i + 1];
+    } else {
+      return syntax_error();
+    }
+  }
+  return CheckPattern(call, options.pattern) ? std::make_optional(options) : std::nullopt;
+}
+
+bool CheckPattern(const Call& call, absl::string_view pattern) {
+  if (pattern.size() <= kPatternBytesMax) return true;
+  call.reply.Error(absl::StrCat("ERR the pattern has more than the allowed ", kPatternBytesMax, " bytes"));
+  return false;
+}
+
+bool Matches(const Call& call, absl::string_view pattern, absl::string_view name) {
+  const bool is_key = call.Is(0, "scan") || call.Is(0, "keys");
+  // A field can be far longer than a key.
+  if (call.continue_at == nullptr || !is_key) call.transaction.AddWork(pattern.size() * name.size() / 4);
+  // In Redis, the empty name does not match "**".
+  return call.transaction.status().ok() && MatchesGlob(pattern, name) &&
+         !(name.empty() && pattern.size() > 1);
 }
 
 }  // namespace lamppost::kv::redis

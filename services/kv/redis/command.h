@@ -38,6 +38,8 @@ struct Call {
   std::optional<int64_t> Integer(size_t index) const;
   // Whether an argument is this word, in any case.
   bool Is(size_t index, absl::string_view word) const;
+  // Whether the key has no value, or one of the type that TYPE calls so. Otherwise replies with WRONGTYPE.
+  bool HasType(const std::string& key, absl::string_view type) const;
 };
 
 struct Command {
@@ -71,7 +73,26 @@ inline constexpr Command::Keys kOneKey = {1, 1, 1};
 inline constexpr Command::Keys kAllKeys = {1, -1, 1};
 
 absl::Span<const Command> StringCommands();
+absl::Span<const Command> MapCommands();  // Hashes and sets.
 absl::Span<const Command> KeyCommands();
+
+// Returns "string", "hash" or "set".
+absl::string_view TypeOf(Value::Kind kind);
+// UTF-8 is stored as text, so that other clients can read it as such and increments accept it.
+Value ValueOf(std::string bytes);
+
+// The options of SCAN, HSCAN and SSCAN. They point into the request.
+struct ScanOptions {
+  absl::string_view pattern = "*";
+  size_t count = 10;
+  std::optional<absl::string_view> type;  // Only for SCAN.
+};
+// Reply with an error if the arguments are invalid. ParseScanOptions reads those after the cursor.
+std::optional<uint64_t> ParseCursor(const Call& call, size_t index);
+std::optional<ScanOptions> ParseScanOptions(const Call& call, size_t cursor_index);
+bool CheckPattern(const Call& call, absl::string_view pattern);
+// Whether a key or field matches. Counts as work of the transaction if other writes may be waiting.
+bool Matches(const Call& call, absl::string_view pattern, absl::string_view name);
 
 // The keys of a database that have a value.
 struct KeyCounts {
@@ -83,6 +104,7 @@ KeyCounts CountKeys(int database, Transaction* transaction);
 
 inline constexpr absl::string_view kSyntaxError = "ERR syntax error";
 inline constexpr absl::string_view kNotAnInteger = "ERR value is not an integer or out of range";
+inline constexpr absl::string_view kOverflow = "ERR increment or decrement would overflow";
 std::string WrongArity(absl::string_view name);
 
 // How an argument gives an expiry.

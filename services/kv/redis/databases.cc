@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/strip.h"
@@ -10,6 +11,38 @@
 #include "services/kv/redis/request_parser.h"
 
 namespace lamppost::kv::redis {
+namespace {
+
+constexpr absl::string_view kFieldPrefix = "@bytes/";
+
+std::string Escaped(absl::string_view prefix, absl::string_view name) {
+  std::string stored(prefix);
+  while (!name.empty()) {
+    const size_t bytes = FirstUtf8Character(name).bytes;
+    if (bytes == 0 || name[0] == '\0' || name[0] == '%') {
+      absl::StrAppendFormat(&stored, "%%%02X", static_cast<unsigned char>(name[0]));
+    } else {
+      absl::StrAppend(&stored, name.substr(0, bytes));
+    }
+    name.remove_prefix(std::max<size_t>(bytes, 1));
+  }
+  return stored;
+}
+
+// Returns the name after the prefix, which ends with the first slash.
+std::string Unescaped(absl::string_view stored) {
+  std::string name;
+  for (absl::string_view rest = stored.substr(stored.find('/') + 1); !rest.empty();) {
+    const bool is_escape = rest[0] == '%' && rest.size() >= 3;
+    unsigned byte = static_cast<unsigned char>(rest[0]);
+    if (is_escape) std::from_chars(rest.data() + 1, rest.data() + 3, byte, 16);
+    name.push_back(static_cast<char>(byte));
+    rest.remove_prefix(is_escape ? 3 : 1);
+  }
+  return name;
+}
+
+}  // namespace
 
 std::string DatabasePrefix(int database) {
   return absl::StrCat("@db", database, "/");
@@ -28,32 +61,26 @@ std::string StoredKey(int database, absl::string_view name) {
   const bool is_ordinary = database == 0 && !name.empty() && name.find('\0') == absl::string_view::npos &&
                            IsUtf8(name) && !PrefixedDatabase(name);
   if (is_ordinary) return std::string(name);
-  std::string stored = DatabasePrefix(database);
-  while (!name.empty()) {
-    const size_t bytes = FirstUtf8Character(name).bytes;
-    if (bytes == 0 || name[0] == '\0' || name[0] == '%') {
-      absl::StrAppendFormat(&stored, "%%%02X", static_cast<unsigned char>(name[0]));
-    } else {
-      absl::StrAppend(&stored, name.substr(0, bytes));
-    }
-    name.remove_prefix(std::max<size_t>(bytes, 1));
-  }
-  return stored;
+  return Escaped(DatabasePrefix(database), name);
 }
 
 std::optional<DatabaseKey> ParseStoredKey(absl::string_view stored_key) {
   const std::optional<int> database = PrefixedDatabase(stored_key);
   if (!database) return DatabaseKey{0, std::string(stored_key)};
-  DatabaseKey key{*database, ""};
-  for (absl::string_view rest = stored_key.substr(stored_key.find('/') + 1); !rest.empty();) {
-    const bool is_escape = rest[0] == '%' && rest.size() >= 3;
-    unsigned byte = static_cast<unsigned char>(rest[0]);
-    if (is_escape) std::from_chars(rest.data() + 1, rest.data() + 3, byte, 16);
-    key.name.push_back(static_cast<char>(byte));
-    rest.remove_prefix(is_escape ? 3 : 1);
-  }
+  DatabaseKey key{*database, Unescaped(stored_key)};
   if (StoredKey(key.database, key.name) != stored_key) return std::nullopt;
   return key;
+}
+
+std::string StoredField(absl::string_view name) {
+  const bool is_ordinary = IsUtf8(name) && !absl::StartsWith(name, kFieldPrefix);
+  return is_ordinary ? std::string(name) : Escaped(kFieldPrefix, name);
+}
+
+std::string ParseStoredField(absl::string_view stored_field) {
+  if (!absl::StartsWith(stored_field, kFieldPrefix)) return std::string(stored_field);
+  std::string name = Unescaped(stored_field);
+  return StoredField(name) == stored_field ? name : std::string(stored_field);
 }
 
 }  // namespace lamppost::kv::redis

@@ -32,6 +32,12 @@ std::string StoredKey(int database, absl::string_view name);
 // The inverse of StoredKey. Returns nothing for a key with a prefix that StoredKey would spell differently.
 std::optional<DatabaseKey> ParseStoredKey(absl::string_view stored_key);
 
+// Names of fields and members are text, too. A name that is not UTF-8, or that begins with "@bytes/", is
+// stored as "@bytes/" and the name with the same escapes.
+std::string StoredField(absl::string_view name);
+// The inverse of StoredField. Returns a name that StoredField would spell differently as it is.
+std::string ParseStoredField(absl::string_view stored_field);
+
 }  // namespace lamppost::kv::redis
 
 #endif  // LAMPPOST_SERVICES_KV_REDIS_DATABASES_H_

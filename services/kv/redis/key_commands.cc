@@ -5,12 +5,10 @@
 #include <utility>
 #include <vector>
 
-#include "absl/strings/ascii.h"
-#include "absl/strings/numbers.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/redis/command.h"
-#include "services/kv/redis/glob.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv::redis {
@@ -54,7 +52,8 @@ void Exists(const Call& call) {
 }
 
 void Type(const Call& call) {
-  call.reply.Simple(call.transaction.Exists(call.Key(1)) ? "string" : "none");
+  const std::optional<Value::Kind> kind = call.transaction.KindOf(call.Key(1));
+  call.reply.Simple(kind ? TypeOf(*kind) : "none");
 }
 
 template <bool kOnlyIfAbsent>
@@ -134,11 +133,11 @@ std::optional<std::string> ScanDatabase(Transaction* transaction, int database, 
   if (range.end.empty() || start < range.end) range.start = std::max(range.start, start);
   while (true) {
     std::optional<int> other;
-    std::optional<std::string> next =
-        transaction->Scan(range, visits_max, [&](absl::string_view stored, uint64_t expires_unix_ms) {
+    std::optional<std::string> next = transaction->Scan(
+        range, visits_max, [&](absl::string_view stored, Value::Kind kind, uint64_t expires_unix_ms) {
           std::optional<DatabaseKey> key = ParseStoredKey(stored);
           if (!key) return true;
-          if (key->database == database) return visit(key->name, expires_unix_ms);
+          if (key->database == database) return visit(key->name, kind, expires_unix_ms);
           other = key->database;
           return false;
         });
@@ -148,16 +147,13 @@ std::optional<std::string> ScanDatabase(Transaction* transaction, int database, 
 }
 
 // Collects the names that match a pattern, as long as they fit into the reply.
-class Matches {
+class MatchingKeys {
  public:
-  Matches(const Call& call, absl::string_view pattern) : call_(call), pattern_(pattern) {}
+  MatchingKeys(const Call& call, absl::string_view pattern) : call_(call), pattern_(pattern) {}
 
   bool IsFull() const { return bytes_ > call_.reply.bytes_max(); }
   void Add(absl::string_view name) {
-    // Within MULTI, all writes of the node may be waiting.
-    if (call_.continue_at == nullptr) call_.transaction.AddWork(pattern_.size() * name.size() / 4);
-    // In Redis, the empty name does not match "**".
-    if (!MatchesGlob(pattern_, name) || (name.empty() && pattern_.size() > 1)) return;
+    if (!Matches(call_, pattern_, name)) return;
     bytes_ += name.size() + kLeastBytesForAName;
     names_.emplace_back(name);
   }
@@ -175,57 +171,32 @@ class Matches {
   size_t bytes_ = 0;
 };
 
-// Replies with an error if the pattern is too long.
-bool CheckPattern(const Call& call, absl::string_view pattern) {
-  if (pattern.size() <= kPatternBytesMax) return true;
-  call.reply.Error(absl::StrCat("ERR the pattern has more than the allowed ", kPatternBytesMax, " bytes"));
-  return false;
-}
-
 void Keys(const Call& call) {
   if (!CheckPattern(call, call.request[1])) return;
-  Matches matches(call, call.request[1]);
-  ScanDatabase(&call.transaction, call.database, "", SIZE_MAX, [&](absl::string_view name, uint64_t) {
-    matches.Add(name);
-    return !matches.IsFull();
-  });
+  MatchingKeys matches(call, call.request[1]);
+  ScanDatabase(&call.transaction, call.database, "", SIZE_MAX,
+               [&](absl::string_view name, Value::Kind, uint64_t) {
+                 matches.Add(name);
+                 return !matches.IsFull();
+               });
   if (matches.IsFull()) return call.reply.Error("ERR too many keys match for one reply; use SCAN");
   matches.Send();
 }
 
 void Scan(const Call& call) {
-  constexpr int64_t kCountMax = 10'000;
-  uint64_t cursor = 0;
-  const std::string& digits = call.request[1];
-  if (absl::StripAsciiWhitespace(digits) != digits || !absl::SimpleAtoi(digits, &cursor))
-    return call.reply.Error("ERR invalid cursor");
-  absl::string_view pattern = "*";
-  int64_t count = 10;
-  bool wants_strings = true;
-  for (size_t i = 2; i < call.request.size(); i += 2) {
-    if (i + 1 == call.request.size()) return call.reply.Error(kSyntaxError);
-    if (call.Is(i, "count")) {
-      const std::optional<int64_t> number = call.Integer(i + 1);
-      if (!number) return;
-      if (*number < 1) return call.reply.Error(kSyntaxError);
-      count = std::min(*number, kCountMax);
-    } else if (call.Is(i, "match")) {
-      pattern = call.request[i + 1];
-    } else if (call.Is(i, "type")) {
-      wants_strings = call.Is(i + 1, "string");
-    } else {
-      return call.reply.Error(kSyntaxError);
-    }
-  }
-  if (!CheckPattern(call, pattern)) return;
-  Matches matches(call, pattern);
-  std::optional<std::string> next =
-      ScanDatabase(&call.transaction, call.database, call.cursors.Find(cursor),
-                   static_cast<size_t>(count) + kSkipsMax, [&](absl::string_view name, uint64_t) {
-                     if (count-- == 0) return false;
-                     if (wants_strings) matches.Add(name);
-                     return true;
-                   });
+  const std::optional<uint64_t> cursor = ParseCursor(call, 1);
+  if (!cursor) return;
+  const std::optional<ScanOptions> options = ParseScanOptions(call, 1);
+  if (!options) return;
+  MatchingKeys matches(call, options->pattern);
+  size_t left = options->count;
+  const auto visit = [&](absl::string_view name, Value::Kind kind, uint64_t) {
+    if (left-- == 0) return false;
+    if (!options->type || absl::EqualsIgnoreCase(*options->type, TypeOf(kind))) matches.Add(name);
+    return true;
+  };
+  std::optional<std::string> next = ScanDatabase(&call.transaction, call.database, call.cursors.Find(*cursor),
+                                                 options->count + kSkipsMax, visit);
   call.reply.Array(2);
   call.reply.Bulk(absl::StrCat(next ? call.cursors.Remember(*std::move(next)) : 0));
   matches.Send();
@@ -244,7 +215,7 @@ void Flush(const Call& call) {
   const std::string start = std::max(has_steps ? *call.continue_at : "", std::string(kFirstClientKey));
   const size_t visits_max = has_steps ? kSkipsMax : SIZE_MAX;
   std::vector<std::string> keys;
-  const auto add = [&](absl::string_view key, uint64_t) {
+  const auto add = [&](absl::string_view key, Value::Kind, uint64_t) {
     if (has_steps && keys.size() == kOperationsMax) return false;
     keys.emplace_back(key);
     return true;
@@ -252,8 +223,8 @@ void Flush(const Call& call) {
   const std::optional<std::string> next =
       kAllDatabases ? call.transaction.Scan({start, ""}, visits_max, add)
                     : ScanDatabase(&call.transaction, call.database, start, visits_max,
-                                   [&](absl::string_view name, uint64_t) {
-                                     return add(StoredKey(call.database, name), 0);
+                                   [&](absl::string_view name, Value::Kind kind, uint64_t) {
+                                     return add(StoredKey(call.database, name), kind, 0);
                                    });
   for (const std::string& key : keys) call.transaction.Delete(key);
   if (has_steps) *call.continue_at = next.value_or("");
@@ -290,13 +261,14 @@ void Time(const Call& call) {
 
 KeyCounts CountKeys(int database, Transaction* transaction) {
   KeyCounts counts;
-  ScanDatabase(transaction, database, "", SIZE_MAX, [&](absl::string_view, uint64_t expires_unix_ms) {
-    ++counts.keys;
-    if (expires_unix_ms == 0) return true;
-    ++counts.expiring;
-    counts.ttl_sum_ms += static_cast<double>(expires_unix_ms - transaction->now_unix_ms());
-    return true;
-  });
+  ScanDatabase(transaction, database, "", SIZE_MAX,
+               [&](absl::string_view, Value::Kind, uint64_t expires_unix_ms) {
+                 ++counts.keys;
+                 if (expires_unix_ms == 0) return true;
+                 ++counts.expiring;
+                 counts.ttl_sum_ms += static_cast<double>(expires_unix_ms - transaction->now_unix_ms());
+                 return true;
+               });
   return counts;
 }
 

@@ -24,6 +24,14 @@ std::pair<absl::string_view, char> NameOf(KeyEvent::Kind kind) {
       return {"persist", 'g'};
     case KeyEvent::Kind::kDeleted:
       return {"del", 'g'};
+    case KeyEvent::Kind::kFieldsSet:
+      return {"hset", 'h'};
+    case KeyEvent::Kind::kFieldsDeleted:
+      return {"hdel", 'h'};
+    case KeyEvent::Kind::kMembersAdded:
+      return {"sadd", 's'};
+    case KeyEvent::Kind::kMembersDeleted:
+      return {"srem", 's'};
     case KeyEvent::Kind::kExpired:
       break;
   }

@@ -3,6 +3,8 @@
 // A scan goes through the keys in order, and a key does not fit into an integer. So the cursor is a hash of
 // the next key, and the node remembers the keys of recent cursors. All nodes compute the same cursors.
 //
+// HSCAN and SSCAN use the names of fields in the same way.
+//
 // Thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SCAN_CURSORS_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SCAN_CURSORS_H_

@@ -4,7 +4,6 @@
 #include <limits>
 #include <utility>
 
-#include "services/common/text.h"
 #include "services/kv/redis/command.h"
 
 namespace lamppost::kv::redis {
@@ -12,10 +11,9 @@ namespace {
 
 using Item = Transaction::Item;
 
-// Text is stored as text, so that other clients can read it as such and increments accept it.
-Value ValueOf(std::string bytes) {
-  const Value::Kind kind = IsUtf8(bytes) ? Value::Kind::kText : Value::Kind::kData;
-  return {kind, std::move(bytes)};
+// Whether the key has a string or no value. Otherwise replies with an error.
+bool IsString(const Call& call, const std::string& key) {
+  return call.HasType(key, "string");
 }
 
 void PutArgument(const Call& call, const std::string& key, size_t index, uint64_t expires_unix_ms) {
@@ -23,7 +21,7 @@ void PutArgument(const Call& call, const std::string& key, size_t index, uint64_
 }
 
 void ReplyValue(const Call& call, const Item* item) {
-  if (item == nullptr) return call.reply.Null();
+  if (item == nullptr || HasFields(item->value.kind)) return call.reply.Null();
   call.reply.Bulk(item->value.bytes);
 }
 
@@ -79,7 +77,8 @@ std::optional<WriteOptions> ParseWriteOptions(const Call& call, bool is_set) {
 }
 
 void Get(const Call& call) {
-  ReplyValue(call, call.transaction.Find(call.Key(1)));
+  const std::string key = call.Key(1);
+  if (IsString(call, key)) ReplyValue(call, call.transaction.Find(key));
 }
 
 void Set(const Call& call) {
@@ -89,6 +88,7 @@ void Set(const Call& call) {
   std::optional<uint64_t> expires_unix_ms = options->Expiry(call);
   if (!expires_unix_ms) return;
   const std::string key = call.Key(1);
+  if (options->returns_value && !IsString(call, key)) return;
   const Item* const old =
       options->returns_value || options->has_keyword ? call.transaction.Find(key) : nullptr;
   if (options->has_keyword && old != nullptr) expires_unix_ms = old->expires_unix_ms;
@@ -116,6 +116,7 @@ void GetEx(const Call& call) {
   const std::optional<WriteOptions> options = ParseWriteOptions(call, /*is_set=*/false);
   if (!options) return;
   const std::string key = call.Key(1);
+  if (!IsString(call, key)) return;
   const Item* const item = call.transaction.Find(key);
   if (item == nullptr) return call.reply.Null();
   const std::optional<uint64_t> expires_unix_ms = options->Expiry(call);
@@ -128,14 +129,17 @@ void GetEx(const Call& call) {
 // on its way from another node.
 void GetDel(const Call& call) {
   const std::string key = call.Key(1);
+  if (!IsString(call, key)) return;
   const Item* const item = call.transaction.Find(key);
   ReplyValue(call, item);
   if (item != nullptr) call.transaction.Delete(key);
 }
 
 void GetSet(const Call& call) {
-  Get(call);
-  PutArgument(call, call.Key(1), 2, 0);
+  const std::string key = call.Key(1);
+  if (!IsString(call, key)) return;
+  ReplyValue(call, call.transaction.Find(key));
+  PutArgument(call, key, 2, 0);
 }
 
 void MGet(const Call& call) {
@@ -182,11 +186,12 @@ void WriteAt(const Call& call, const std::string& key, uint64_t offset, const st
 
 void Append(const Call& call) {
   const std::string key = call.Key(1);
-  WriteAt(call, key, SizeOf(call.transaction.Find(key)), call.request[2]);
+  if (IsString(call, key)) WriteAt(call, key, SizeOf(call.transaction.Find(key)), call.request[2]);
 }
 
 void StrLen(const Call& call) {
-  call.reply.Integer(static_cast<int64_t>(SizeOf(call.transaction.Find(call.Key(1)))));
+  const std::string key = call.Key(1);
+  if (IsString(call, key)) call.reply.Integer(static_cast<int64_t>(SizeOf(call.transaction.Find(key))));
 }
 
 void SetRange(const Call& call) {
@@ -194,7 +199,8 @@ void SetRange(const Call& call) {
   if (!offset) return;
   if (*offset < 0) return call.reply.Error("ERR offset is out of range");
   if (call.request[3].empty()) return StrLen(call);
-  WriteAt(call, call.Key(1), static_cast<uint64_t>(*offset), call.request[3]);
+  const std::string key = call.Key(1);
+  if (IsString(call, key)) WriteAt(call, key, static_cast<uint64_t>(*offset), call.request[3]);
 }
 
 // Both ends are included. Negative ones count from the end of the value.
@@ -203,7 +209,9 @@ void GetRange(const Call& call) {
   if (!start) return;
   const std::optional<int64_t> end = call.Integer(3);
   if (!end) return;
-  const Item* const item = call.transaction.Find(call.Key(1));
+  const std::string key = call.Key(1);
+  if (!IsString(call, key)) return;
+  const Item* const item = call.transaction.Find(key);
   const auto size = static_cast<int64_t>(SizeOf(item));
   const auto position = [size](int64_t index) {
     return index < 0 ? std::max<int64_t>(size + index, 0) : index;
@@ -215,10 +223,11 @@ void GetRange(const Call& call) {
 }
 
 void Add(const Call& call, int64_t delta) {
-  const absl::StatusOr<int64_t> sum = call.transaction.Increment(call.Key(1), delta);
+  const std::string key = call.Key(1);
+  if (!IsString(call, key)) return;
+  const absl::StatusOr<int64_t> sum = call.transaction.Increment(key, delta);
   if (sum.ok()) return call.reply.Integer(*sum);
-  call.reply.Error(absl::IsOutOfRange(sum.status()) ? "ERR increment or decrement would overflow"
-                                                    : kNotAnInteger);
+  call.reply.Error(absl::IsOutOfRange(sum.status()) ? kOverflow : kNotAnInteger);
 }
 
 void IncrBy(const Call& call) {

@@ -30,6 +30,34 @@ absl::Status Invalid(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
 }
 
+absl::Status ValueMissing() {
+  return Invalid(reasons::kValueMissing, "a value needs one of text, data, map and set");
+}
+
+// The result points into the arguments.
+absl::StatusOr<Field> FieldOf(const std::string& name, const v1::Value& value) {
+  if (value.has_text()) return Field{name, value.text(), Value::Kind::kText};
+  if (value.has_data()) return Field{name, value.data(), Value::Kind::kData};
+  if (value.kind_case() == v1::Value::KIND_NOT_SET) return ValueMissing();
+  return Invalid(reasons::kFieldInvalid, "a field holds text or data; maps cannot be nested");
+}
+
+absl::StatusOr<Value> MapFromProto(const v1::Map& message) {
+  std::vector<Field> fields;
+  for (const auto& entry : message.fields()) {
+    const absl::StatusOr<Field> field = FieldOf(entry.first, entry.second);
+    if (!field.ok()) return field.status();
+    fields.push_back(*field);
+  }
+  return MapOf(Value::Kind::kMap, std::move(fields));
+}
+
+Value SetFromProto(const v1::Set& message) {
+  std::vector<Field> members;
+  for (const std::string& member : message.members()) members.push_back({member});
+  return MapOf(Value::Kind::kSet, std::move(members));
+}
+
 }  // namespace
 
 absl::StatusOr<Value> FromProto(const v1::Value& message) {
@@ -38,10 +66,14 @@ absl::StatusOr<Value> FromProto(const v1::Value& message) {
       return Value{Value::Kind::kText, message.text()};
     case v1::Value::kData:
       return Value{Value::Kind::kData, message.data()};
+    case v1::Value::kMap:
+      return MapFromProto(message.map());
+    case v1::Value::kSet:
+      return SetFromProto(message.set());
     case v1::Value::KIND_NOT_SET:
       break;
   }
-  return Invalid(reasons::kValueMissing, "a value needs either text or data");
+  return ValueMissing();
 }
 
 void ToProto(const Value& value, v1::Value* message) {
@@ -49,8 +81,19 @@ void ToProto(const Value& value, v1::Value* message) {
 }
 
 void ToProto(Value::Kind kind, absl::string_view bytes, v1::Value* message) {
+  if (HasFields(kind)) return FieldsToProto(kind, FieldsOf(bytes), message);
   std::string* const field = kind == Value::Kind::kText ? message->mutable_text() : message->mutable_data();
   field->assign(bytes.data(), bytes.size());
+}
+
+void FieldsToProto(Value::Kind kind, absl::Span<const Field> fields, v1::Value* message) {
+  if (kind == Value::Kind::kSet) {
+    v1::Set* const set = message->mutable_set();
+    for (const Field& field : fields) set->add_members(std::string(field.name));
+    return;
+  }
+  auto& by_name = *message->mutable_map()->mutable_fields();
+  for (const Field& field : fields) ToProto(field.kind, field.bytes, &by_name[std::string(field.name)]);
 }
 
 VersionVector FromProto(const VersionVectorField& field) {
@@ -196,9 +239,50 @@ absl::StatusOr<Operation> PutOf(const Put& put) {
 template <typename Increment>
 absl::StatusOr<Operation> IncrementOf(const Increment& increment) {
   Operation operation{increment.key()};
-  operation.delta = increment.has_delta() ? increment.delta() : 1;
+  const int64_t delta = increment.has_delta() ? increment.delta() : 1;
+  if (increment.has_field()) {
+    operation.map = MapChange{Value::Kind::kMap, {{increment.field(), std::nullopt, delta}}};
+  } else {
+    operation.delta = delta;
+  }
   operation.if_no_expiry = increment.if_no_expiry();
   return WithExpiryAndCondition(std::move(operation), increment);
+}
+
+// Completes the change of a map or set with what both have in common. Repeating a member has no effect.
+template <typename Update>
+absl::StatusOr<Operation> UpdateOf(MapChange change, const Update& update) {
+  std::vector<FieldChange>& fields = change.fields;
+  for (const std::string& name : update.remove()) fields.push_back({name});
+  std::sort(fields.begin(), fields.end(),
+            [](const FieldChange& a, const FieldChange& b) { return a.name < b.name; });
+  fields.erase(std::unique(fields.begin(), fields.end()), fields.end());
+  Operation operation{update.key()};
+  operation.map = std::move(change);
+  operation.if_no_expiry = update.if_no_expiry();
+  return WithExpiryAndCondition(std::move(operation), update);
+}
+
+// Converts an UpdateMapRequest or an UpdateMapOperation.
+template <typename Update>
+absl::StatusOr<Operation> MapUpdateOf(const Update& update) {
+  MapChange change;
+  for (const auto& entry : update.put()) {
+    const absl::StatusOr<Field> field = FieldOf(entry.first, entry.second);
+    if (!field.ok()) return field.status();
+    change.fields.push_back({entry.first, field->ToValue()});
+  }
+  for (const auto& entry : update.increment())
+    change.fields.push_back({entry.first, std::nullopt, entry.second});
+  return UpdateOf(std::move(change), update);
+}
+
+// Converts an UpdateSetRequest or an UpdateSetOperation.
+template <typename Update>
+absl::StatusOr<Operation> SetUpdateOf(const Update& update) {
+  MapChange change{Value::Kind::kSet, {}};
+  for (const std::string& member : update.add()) change.fields.push_back({member, Value()});
+  return UpdateOf(std::move(change), update);
 }
 
 // Converts an ExpireRequest or an ExpireOperation.
@@ -221,7 +305,10 @@ absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
   if (operation.has_increment()) return IncrementOf(operation.increment());
   if (operation.has_delete_()) return WithCondition({operation.delete_().key()}, operation.delete_());
   if (operation.has_expire()) return ExpireOf(operation.expire());
-  return Invalid(reasons::kOperationMissing, "each operation needs put, delete, increment or expire");
+  if (operation.has_update_map()) return MapUpdateOf(operation.update_map());
+  if (operation.has_update_set()) return SetUpdateOf(operation.update_set());
+  return Invalid(reasons::kOperationMissing,
+                 "each operation needs put, delete, increment, expire, update_map or update_set");
 }
 
 template <typename Request>
@@ -252,6 +339,14 @@ absl::StatusOr<Proposal> ToProposal(const v1::ExpireRequest& request) {
   return SingleWrite(std::move(operation), request);
 }
 
+absl::StatusOr<Proposal> ToProposal(const v1::UpdateMapRequest& request) {
+  return SingleWrite(MapUpdateOf(request), request);
+}
+
+absl::StatusOr<Proposal> ToProposal(const v1::UpdateSetRequest& request) {
+  return SingleWrite(SetUpdateOf(request), request);
+}
+
 absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request) {
   Proposal proposal;
   proposal.operations.reserve(request.operations_size());
@@ -265,11 +360,14 @@ absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request) {
 
 absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request) {
   ResolutionRequest resolution_request;
-  if (request.has_prefix() && (!request.key().empty() || request.has_loser() || request.has_value()))
-    return Invalid(reasons::kConflictScopeInvalid, "prefix cannot be combined with key, loser or value");
+  if (request.has_prefix() &&
+      (!request.key().empty() || request.has_loser() || request.has_field() || request.has_value()))
+    return Invalid(reasons::kConflictScopeInvalid,
+                   "prefix cannot be combined with key, loser, field or value");
   resolution_request.is_prefix = request.has_prefix();
   resolution_request.key = request.has_prefix() ? request.prefix() : request.key();
   if (request.has_loser()) resolution_request.loser = FromProto(request.loser());
+  if (request.has_field()) resolution_request.field = request.field();
   if (request.has_value()) {
     absl::StatusOr<Value> value = FromProto(request.value());
     if (!value.ok()) return value.status();
@@ -380,6 +478,8 @@ v1::ConflictRule RuleToProto(DecidedBy rule) {
       return v1::CONFLICT_RULE_BASE;
     case DecidedBy::kGeneration:
       return v1::CONFLICT_RULE_GENERATION;
+    case DecidedBy::kType:
+      return v1::CONFLICT_RULE_TYPE;
   }
   return v1::CONFLICT_RULE_UNSPECIFIED;
 }
@@ -420,7 +520,7 @@ void AmendmentsToProto(const Amendments& amendments, v1::DetailedVersion* messag
     lamppost::ToProto(timestamp, change->mutable_version());
     if (expires_unix_ms != 0) kv::ToProto(expires_unix_ms, change->mutable_expires_at());
   }
-  if (message->deleted() || !amendments.counter.HasIncrements()) return;
+  if (message->deleted() || !amendments.fields.empty() || !amendments.counter.HasIncrements()) return;
   CounterToProto(amendments.counter, message->mutable_counter());
   if (message->has_base()) *message->mutable_counter()->mutable_base() = message->base();
 }
@@ -469,11 +569,12 @@ bool IsWanted(const v1::ListConflictsRequest& request, const Conflict& conflict)
 
 void ToProto(const Version& version, v1::DetailedVersion* message) {
   lamppost::ToProto(version.timestamp, message->mutable_version());
-  message->set_deleted(version.IsTombstone());
-  message->set_replaces_expired(version.replaces_expired);
+  message->set_deleted(version.IsTombstone() || version.IsEmptyMap());
+  message->set_replaces_expired(version.replaces_expired && !IsEmptied(version));
   message->set_merged(IsMerge(version));
-  if (version.value) ToProto(*version.value, message->mutable_value());
-  if (version.expires_unix_ms != 0) ToProto(version.expires_unix_ms, message->mutable_expires_at());
+  if (!message->deleted()) ToProto(*version.value, message->mutable_value());
+  if (!message->deleted() && version.expires_unix_ms != 0)
+    ToProto(version.expires_unix_ms, message->mutable_expires_at());
   VersionVector causal_context;
   for (const auto& [origin, lag] : version.causal_context.lags()) {
     if (lag < version.timestamp.counter) causal_context.Raise(origin, version.timestamp.counter - lag);
@@ -484,6 +585,7 @@ void ToProto(const Version& version, v1::DetailedVersion* message) {
 
 void ToProto(const Conflict& conflict, v1::Conflict* message) {
   message->set_key(conflict.key);
+  if (conflict.field) message->set_field(*conflict.field);
   ToProto(conflict.loser, message->mutable_loser());
   ToProto(conflict.winner, message->mutable_winner());
   message->set_decided_by(RuleToProto(RuleOf(conflict)));

@@ -16,6 +16,7 @@
 #include "lamppost/kv/v1/trace.pb.h"
 #include "lamppost/kv/v1/types.pb.h"
 #include "services/kv/core/conflict.h"
+#include "services/kv/core/map_value.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/proposal.h"
 #include "services/kv/core/session_floors.h"
@@ -26,10 +27,13 @@
 
 namespace lamppost::kv {
 
-// INVALID_ARGUMENT (VALUE_MISSING) if the message has neither text nor data.
+// INVALID_ARGUMENT (VALUE_MISSING) if the message or one of its fields has no kind; FIELD_INVALID for a
+// nested map.
 absl::StatusOr<Value> FromProto(const v1::Value& message);
 void ToProto(const Value& value, v1::Value* message);
 void ToProto(Value::Kind kind, absl::string_view bytes, v1::Value* message);
+// kind: a map or a set.
+void FieldsToProto(Value::Kind kind, absl::Span<const Field> fields, v1::Value* message);
 
 using VersionVectorField = google::protobuf::RepeatedPtrField<clock::v1::VersionVectorEntry>;
 VersionVector FromProto(const VersionVectorField& field);
@@ -56,6 +60,8 @@ absl::StatusOr<Proposal> ToProposal(const v1::PutRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::DeleteRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::IncrementRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::ExpireRequest& request);
+absl::StatusOr<Proposal> ToProposal(const v1::UpdateMapRequest& request);
+absl::StatusOr<Proposal> ToProposal(const v1::UpdateSetRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request);
 

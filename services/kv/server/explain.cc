@@ -7,6 +7,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/record_codec.h"
 #include "services/kv/driver/driver.h"
@@ -35,12 +36,33 @@ v1::ArrivalWay WayToProto(Arrival::Way way) {
   return v1::ARRIVAL_WAY_UNSPECIFIED;
 }
 
-absl::Status ExplainCurrent(const Store& store, const std::string& key, v1::ExplainResponse* response) {
-  const absl::StatusOr<std::optional<Version>> found = VersionReader(&store).Get(key);
+void ExplainFields(const Version& version, const v1::ExplainRequest& request, v1::ExplainResponse* response) {
+  constexpr int kWritesMax = 1000;
+  constexpr size_t kBytesMax = size_t{256} << 10;
+  const Amendments amendments = AmendmentsOf(version);
+  size_t bytes = 0;
+  MapStateOf(version, amendments).ForEachWrite([&](const FieldWrite& write, bool is_hidden) {
+    if (request.has_field() && write.field != request.field()) return;
+    if (response->field_writes_size() == kWritesMax || bytes >= kBytesMax)
+      return response->set_has_more_field_writes(true);
+    bytes += write.field.size() + write.bytes.size();
+    v1::FieldWrite* const message = response->add_field_writes();
+    message->set_field(std::string(write.field));
+    lamppost::ToProto(write.timestamp, message->mutable_version());
+    message->set_hidden(is_hidden);
+    if (write.IsValue()) ToProto(static_cast<Value::Kind>(write.kind), write.bytes, message->mutable_value());
+    if (write.kind == FieldWrite::Kind::kIncrements) message->set_increments(ToDecimal(write.sum));
+  });
+}
+
+absl::Status ExplainCurrent(const Store& store, const v1::ExplainRequest& request,
+                            v1::ExplainResponse* response) {
+  const absl::StatusOr<std::optional<Version>> found = VersionReader(&store).Get(request.key());
   if (!found.ok() || !*found) return found.status();
   const std::optional<Version>& version = *found;
   ToProto(*version, response->mutable_current());
-  response->set_expired(!version->IsTombstone() && !version->IsVisible(UnixMs()));
+  response->set_expired(!response->current().deleted() && version->IsExpired(UnixMs()));
+  ExplainFields(*version, request, response);
   v1::Arrival* const arrival = response->mutable_arrival();
   arrival->set_way(WayToProto(version->arrival.way));
   arrival->set_from(version->arrival.from);
@@ -88,7 +110,7 @@ absl::Status ExplainStored(const Store& store, const v1::ExplainRequest& request
                            v1::ExplainResponse* response) {
   if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
   response->set_key(request.key());
-  if (absl::Status status = ExplainCurrent(store, request.key(), response); !status.ok()) return status;
+  if (absl::Status status = ExplainCurrent(store, request, response); !status.ok()) return status;
   return ExplainRivals(store, request.key(), response);
 }
 

@@ -4,7 +4,9 @@
 #include <memory>
 #include <string>
 #include <utility>
+#include <vector>
 
+#include "absl/container/flat_hash_set.h"
 #include "absl/strings/escaping.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
@@ -20,6 +22,16 @@ namespace {
 
 using grpc::ServerUnaryReactor;
 using security::Right;
+
+absl::Status SelectFields(const v1::GetRequest& request, const RecordView& record, v1::Value* value) {
+  const Value::Kind kind = *record.kind;
+  if (!HasFields(kind)) return WrongType(request.key(), kind, "a map or a set");
+  std::vector<Field> fields = FieldsOf(record.value);
+  const absl::flat_hash_set<absl::string_view> wanted(request.fields().begin(), request.fields().end());
+  std::erase_if(fields, [&](const Field& field) { return !wanted.contains(field.name); });
+  FieldsToProto(kind, fields, value);
+  return absl::OkStatus();
+}
 
 }  // namespace
 
@@ -41,6 +53,16 @@ ServerUnaryReactor* KvServiceImpl::Increment(Context* context, const Bytes* in, 
 ServerUnaryReactor* KvServiceImpl::Expire(Context* context, const Bytes* in, Bytes* out) {
   return HandleWrite<v1::ExpireRequest, v1::ExpireResponse>(limits_, node_context_, context, in, out,
                                                             Right::kWrite);
+}
+
+ServerUnaryReactor* KvServiceImpl::UpdateMap(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::UpdateMapRequest, v1::UpdateMapResponse>(limits_, node_context_, context, in, out,
+                                                                  Right::kWrite);
+}
+
+ServerUnaryReactor* KvServiceImpl::UpdateSet(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::UpdateSetRequest, v1::UpdateSetResponse>(limits_, node_context_, context, in, out,
+                                                                  Right::kWrite);
 }
 
 ServerUnaryReactor* KvServiceImpl::Write(Context* context, const Bytes* in, Bytes* out) {
@@ -80,8 +102,9 @@ absl::Status KvServiceImpl::ReadKey(const v1::GetRequest& request, v1::GetRespon
   lamppost::ToProto(*version, response->mutable_version());
   if (!record->IsVisible(UnixMs())) return absl::OkStatus();
   response->set_found(true);
-  ToProto(*record->kind, record->value, response->mutable_value());
   if (record->expires_unix_ms != 0) ToProto(record->expires_unix_ms, response->mutable_expires_at());
+  if (!request.fields().empty()) return SelectFields(request, *record, response->mutable_value());
+  ToProto(*record->kind, record->value, response->mutable_value());
   return absl::OkStatus();
 }
 
@@ -170,7 +193,8 @@ class Page {
 
  private:
   uint64_t SizeOf(absl::string_view key, const RecordView& record) const {
-    return key.size() + (request_.keys_only() ? 0 : record.value.size());
+    if (request_.keys_only()) return key.size();
+    return key.size() + (HasFields(*record.kind) ? SizeOfMap(record.value) : record.value.size());
   }
 
   const v1::ScanRequest& request_;

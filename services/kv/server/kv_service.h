@@ -29,12 +29,13 @@
 namespace lamppost::kv {
 
 // All methods use raw bytes; see services/server/call_context.h.
-using RawKvService = v1::KvService::WithRawCallbackMethod_Put<
-    v1::KvService::WithRawCallbackMethod_Get<v1::KvService::WithRawCallbackMethod_Delete<
-        v1::KvService::WithRawCallbackMethod_Scan<v1::KvService::WithRawCallbackMethod_Write<
-            v1::KvService::WithRawCallbackMethod_Status<v1::KvService::WithRawCallbackMethod_BulkWrite<
-                v1::KvService::WithRawCallbackMethod_Watch<v1::KvService::WithRawCallbackMethod_Increment<
-                    v1::KvService::WithRawCallbackMethod_Expire<v1::KvService::Service>>>>>>>>>>;
+using RawKvService = v1::KvService::WithRawCallbackMethod_Put<v1::KvService::WithRawCallbackMethod_Get<
+    v1::KvService::WithRawCallbackMethod_Delete<v1::KvService::WithRawCallbackMethod_Scan<
+        v1::KvService::WithRawCallbackMethod_Write<v1::KvService::WithRawCallbackMethod_Status<
+            v1::KvService::WithRawCallbackMethod_BulkWrite<v1::KvService::WithRawCallbackMethod_Watch<
+                v1::KvService::WithRawCallbackMethod_Increment<v1::KvService::WithRawCallbackMethod_Expire<
+                    v1::KvService::WithRawCallbackMethod_UpdateMap<
+                        v1::KvService::WithRawCallbackMethod_UpdateSet<v1::KvService::Service>>>>>>>>>>>>;
 
 class KvServiceImpl : public RawKvService {
  public:
@@ -59,6 +60,8 @@ class KvServiceImpl : public RawKvService {
   grpc::ServerUnaryReactor* Delete(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Increment(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Expire(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* UpdateMap(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* UpdateSet(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Scan(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Write(Context* context, const Bytes* in, Bytes* out) override;
   grpc::ServerUnaryReactor* Status(Context* context, const Bytes* in, Bytes* out) override;
@@ -166,6 +169,14 @@ inline void FillExtraFields(const WriteResult& result, v1::ExpireResponse* respo
   response->set_found(result.found);
   if (result.expires_unix_ms != 0) ToProto(result.expires_unix_ms, response->mutable_expires_at());
   if (result.value) ToProto(*result.value, response->mutable_value());
+}
+inline void FillExtraFields(const WriteResult& result, v1::UpdateMapResponse* response) {
+  response->set_added(static_cast<uint32_t>(result.added));
+  response->set_removed(static_cast<uint32_t>(result.removed));
+}
+inline void FillExtraFields(const WriteResult& result, v1::UpdateSetResponse* response) {
+  response->set_added(static_cast<uint32_t>(result.added));
+  response->set_removed(static_cast<uint32_t>(result.removed));
 }
 inline void FillExtraFields(const WriteResult& result, v1::ResolveConflictResponse* response) {
   response->set_resolved(static_cast<uint32_t>(result.resolved));

@@ -14,8 +14,8 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/common/text.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/map_value.h"
 #include "services/kv/server/codec.h"
 #include "services/storage/coding.h"
 
@@ -79,9 +79,12 @@ bool HasTooMany(std::initializer_list<const VersionVectorField*> fields) {
                      [](const VersionVectorField* field) { return field->size() > kOriginsMax; });
 }
 
+// The kinds of values have the same order in core and protocol.
+static_assert(v1::VERSION_KIND_TEXT + static_cast<int>(Value::Kind::kSet) == v1::VERSION_KIND_SET);
+
 v1::VersionKind KindOf(const Version& version) {
   if (version.IsTombstone()) return v1::VERSION_KIND_TOMBSTONE;
-  return version.value->kind == Value::Kind::kText ? v1::VERSION_KIND_TEXT : v1::VERSION_KIND_DATA;
+  return static_cast<v1::VersionKind>(v1::VERSION_KIND_TEXT + static_cast<int>(version.value->kind));
 }
 
 // Adds entries to a request. Consecutive entries share an event where they can.
@@ -167,12 +170,13 @@ absl::Status TakeChange(v1::Change* change, KeyedVersion* entry) {
       if (change->expires_unix_ms() != 0) return Invalid("a tombstone has an expiry time");
       break;
     case v1::VERSION_KIND_TEXT:
-      // The value would be returned to clients as text, and gRPC does not send invalid UTF-8.
-      if (!IsUtf8(change->value())) return Invalid("a text is not UTF-8");
-      version.value = Value{Value::Kind::kText, std::move(*change->mutable_value())};
-      break;
     case v1::VERSION_KIND_DATA:
-      version.value = Value{Value::Kind::kData, std::move(*change->mutable_value())};
+    case v1::VERSION_KIND_MAP:
+    case v1::VERSION_KIND_SET:
+      version.value = Value{static_cast<Value::Kind>(change->kind() - v1::VERSION_KIND_TEXT),
+                            std::move(*change->mutable_value())};
+      // The value would be returned to clients, and gRPC does not send invalid UTF-8.
+      if (!IsWellFormed(*version.value)) return Invalid("a text is not UTF-8, or a map is malformed");
       break;
     default:
       return Invalid("a version has an unknown kind");

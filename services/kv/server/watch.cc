@@ -153,7 +153,7 @@ v1::WatchResponse WatchAnswer(const std::vector<KeyedVersion>& versions, const V
     v1::WatchEvent* event = response.add_events();
     event->set_key(key);
     lamppost::ToProto(version.timestamp, event->mutable_version());
-    if (version.IsTombstone()) {
+    if (version.IsTombstone() || version.IsEmptyMap()) {
       event->set_deleted(true);
       continue;
     }
