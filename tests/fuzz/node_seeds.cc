@@ -5,6 +5,7 @@
 #include "lamppost/kv/v1/kv_service.pb.h"
 #include "lamppost/kv/v1/replication_service.pb.h"
 #include "services/common/clock_proto.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/record_codec.h"
 #include "services/kv/core/session_floors.h"
@@ -99,6 +100,18 @@ kv::SyncMessage Push(uint64_t counter, const kv::VersionVector& from, uint64_t t
   return message;
 }
 
+// A push from A of a map that has the key of the local writes.
+kv::SyncMessage PushOfAMap() {
+  kv::Operation operation{"k"};
+  operation.map = kv::MapChange{kv::Value::Kind::kMap, {{"a", Text("v")}, {"n", std::nullopt, 3}}};
+  kv::Version map{{12, kA}, std::nullopt, {}, {}};
+  kv::Amend(
+      operation, nullptr, {}, [](const Timestamp&) { return false; }, &map);
+  kv::SyncMessage message = Push(20, {}, 12);
+  message.entries = std::make_shared<std::vector<kv::KeyedVersion>>(1, kv::KeyedVersion{"k", map});
+  return message;
+}
+
 // A catch-up chunk with a write of another origin. It is not the last chunk.
 kv::SyncMessage Chunk() {
   kv::SyncMessage message = Push(40, {}, 20);
@@ -124,6 +137,8 @@ void AddSyncSeeds(std::vector<Seed>* seeds) {
                            StepOf(Step::kTime, 0, Bytes({0, 2})) + MessageStep(0, Push(30, {{kA, 12}}, 25)) +
                            AnswerStep(0, AnswerOf(kA, 31));
   seeds->push_back({"replica_sync", "live", live});
+  seeds->push_back(
+      {"replica_sync", "map", Meet() + StepOf(Step::kWrite, 0, FrameOf("k")) + MessageStep(0, PushOfAMap())});
   kv::SyncMessage end = Push(60, {{kA, 9}}, 30);
   end.progress = 30;
   kv::SyncAnswer gap = AnswerOf(kC, 50);
@@ -231,6 +246,16 @@ void AddRequestSeeds(std::vector<Seed>* seeds) {
   write.set_request_id("id-1");
   ToProto(Timestamp{3, kA}, write.mutable_clock());
   seeds->push_back({"requests", "write", Bytes({2}) + write.SerializeAsString()});
+  v1::UpdateMapOperation* const map = write.add_operations()->mutable_update_map();
+  map->set_key("map");
+  (*map->mutable_put())["a"].set_text("1");
+  (*map->mutable_increment())["n"] = -3;
+  map->add_remove("b");
+  v1::UpdateSetOperation* const set = write.add_operations()->mutable_update_set();
+  set->set_key("set");
+  set->add_add("x");
+  write.mutable_operations(0)->mutable_put()->mutable_value()->mutable_set()->add_members("y");
+  seeds->push_back({"requests", "maps", Bytes({2}) + write.SerializeAsString()});
   v1::ScanRequest scan;
   scan.set_start_key("a");
   scan.set_end_key("c");

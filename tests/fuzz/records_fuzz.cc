@@ -49,7 +49,8 @@ bool Same(const std::vector<Member>& a, const std::vector<Member>& b) {
 }
 
 bool Same(const RequestRecord& a, const RequestRecord& b) {
-  return a.tag == b.tag && a.version == b.version;
+  return a.tag == b.tag && a.version == b.version && a.sum == b.sum && a.added == b.added &&
+         a.removed == b.removed;
 }
 
 bool Same(const Version& a, const Version& b) {

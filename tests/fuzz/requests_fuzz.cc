@@ -29,21 +29,35 @@ bool Parse(absl::string_view bytes, Request* request) {
   return grpc::SerializationTraits<Request>::Deserialize(&buffer, request).ok();
 }
 
+// Returns the value that the operation gives an absent key.
+std::optional<kv::Value> ValueAfter(const kv::Operation& operation) {
+  if (operation.delta) return kv::Value{kv::Value::Kind::kText, std::to_string(*operation.delta)};
+  if (!operation.map) return operation.value;
+  kv::Value map{operation.map->kind, ""};
+  for (const kv::FieldChange& field : operation.map->fields) {
+    if (field.value) kv::AppendField({field.name, field.value->bytes, field.value->kind}, &map.bytes);
+    if (field.delta) kv::AppendField({field.name, std::to_string(*field.delta)}, &map.bytes);
+  }
+  return map.bytes.empty() ? std::nullopt : std::make_optional(map);
+}
+
 void CheckWritten(ReplicaDriver* driver, const kv::Proposal& proposal) {
   const kv::Output output = driver->Group([&](kv::Replica* replica) { replica->Propose(proposal); });
   FUZZ_CHECK(output.replies.size() == 1 && output.replies[0].result.ok(), "rejected a valid write");
   const std::map<std::string, kv::Version> dump = Dump(*driver->store(), Tombstones::kIncluded);
+  size_t written = 0;
   for (const kv::Operation& operation : proposal.operations) {
+    const std::optional<kv::Value> value = ValueAfter(operation);
+    if (!value && (operation.map || operation.is_expire)) continue;  // It has no effect on an absent key.
+    ++written;
     const auto it = dump.find(operation.key);
-    const auto value = operation.delta ? kv::Value{kv::Value::Kind::kText, std::to_string(*operation.delta)}
-                                       : operation.value;
     FUZZ_CHECK(it != dump.end() && it->second.value == value, "a stored value differs from the request");
   }
-  FUZZ_CHECK(dump.size() == proposal.operations.size(), "more keys were written than requested");
+  FUZZ_CHECK(dump.size() == written, "more keys were written than requested");
   FUZZ_CHECK(kv::testing::Audit(*driver->store()).empty(), "the records in the store are inconsistent");
   const kv::Output again = driver->Group([&](kv::Replica* replica) { replica->Propose(proposal); });
   const bool replayed = again.replies.at(0).result.ok() && again.replies[0].result->replayed;
-  FUZZ_CHECK(replayed == !proposal.request_id.empty(),
+  FUZZ_CHECK(replayed == (written > 0 && !proposal.request_id.empty()),
              "a retry was not replayed, or a write without a request id was");
 }
 

@@ -66,8 +66,8 @@ TEST_F(Grpcurl, ListsAndDescribesEveryService) {
     EXPECT_EQ(described.exit_code, 0) << service << ": " << described.err;
     EXPECT_THAT(described.out, HasSubstr("is a service"));
   }
-  for (const char* method :
-       {"Put", "Get", "Delete", "Increment", "Scan", "Write", "BulkWrite", "Watch", "Status"}) {
+  for (const char* method : {"Put", "Get", "Delete", "Increment", "UpdateMap", "UpdateSet", "Scan", "Write",
+                             "BulkWrite", "Watch", "Status"}) {
     EXPECT_EQ(Run({}, {"describe", std::string(kKvService) + "." + method}).exit_code, 0) << method;
   }
   for (const char* method : {"Snapshot", "ListMembers", "AddMember", "RemoveMember"}) {

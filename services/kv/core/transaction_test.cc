@@ -42,7 +42,7 @@ class TransactionTest : public testing::ReplicaTest {
     Transaction reader(&cluster_.disk(node), /*table=*/nullptr, cluster_.WallMs(node));
     const Transaction::Item* const item = reader.Find(key);
     if (item == nullptr) return "absent";
-    return absl::StrCat(item->value.bytes, item->expires_unix_ms != 0 ? " expiring" : "");
+    return absl::StrCat(ToString(item->value), item->expires_unix_ms != 0 ? " expiring" : "");
   }
 };
 
@@ -62,6 +62,38 @@ TEST_F(TransactionTest, IncrementsWithChangesOfTheExpiryStillAddUp) {
     EXPECT_EQ(Shown(node, "kept"), "12");
     EXPECT_EQ(cluster_.replica(node).ledger().size(), 0u);
   }
+}
+
+TEST_F(TransactionTest, ReplacingTheOnlyMemberKeepsAConcurrentOneAndEndsTheExpiry) {
+  const auto add = [](Transaction* t, const char* member) {
+    t->PutField("s", Value::Kind::kSet, member, {});
+  };
+  Transact(0, {[&](Transaction* t) {
+             add(t, "old");
+             t->SetExpiry("s", kHourMs);
+           }});
+  Settle();
+  EXPECT_EQ(Shown(1, "s"), "{old} expiring");
+  Transact(0, {[&](Transaction* t) {
+             EXPECT_TRUE(t->DeleteField("s", "old"));
+             EXPECT_FALSE(t->Exists("s"));
+             add(t, "new");
+           }});
+  Transact(1, {[&](Transaction* t) { add(t, "other"); }});
+  Settle();
+  for (const testing::NodeIndex node : {0, 1}) EXPECT_EQ(Shown(node, "s"), "{new,other}");
+}
+
+TEST_F(TransactionTest, IncrementsOfAFieldAddUpUnlessTheTransactionHasSetIt) {
+  for (const testing::NodeIndex node : {0, 1}) {
+    Transact(node, {[](Transaction* t) {
+               t->PutField("m", Value::Kind::kMap, "set", Text("10").value);
+               for (const char* field : {"n", "n", "set"}) ASSERT_TRUE(t->IncrementField("m", field, 1).ok());
+               EXPECT_EQ(ToString(t->Find("m")->value), "{n=2,set=11}");
+             }});
+  }
+  Settle();
+  EXPECT_EQ(Shown(0, "m"), "{n=4,set=11}");
 }
 
 TEST_F(TransactionTest, ARenewalDoesNotUndoAConcurrentDelete) {
