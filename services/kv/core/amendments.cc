@@ -204,6 +204,13 @@ std::optional<Value> JoinedFields(const Sibling& a, const Sibling& b, Amendments
   return value;
 }
 
+// Whether an expiry that `side` did not know ends its new fields before `other` could ever show them.
+bool LosesToExpiry(const Sibling& side, const Sibling& other, const Amendments& joined,
+                   uint64_t now_unix_ms) {
+  const bool has_expired = joined.ExpiresUnixMs() != 0 && joined.ExpiresUnixMs() <= now_unix_ms;
+  return has_expired && side.version.IsVisible(now_unix_ms) && side.HasFieldWrite(other, /*is_known=*/false);
+}
+
 // A change of fields has seen the counter that they hide, and removes it.
 Value ChangeFields(const MapChange& change, const Version* current, const Timestamp& timestamp,
                    Amendments* amendments) {
@@ -288,6 +295,13 @@ MapState MapStateOf(const Version& version, const Amendments& amendments) {
   return *std::move(state);
 }
 
+size_t AmendedBytes(const Version& version) {
+  if (!version.value) return 0;
+  const std::string& bytes = version.value->bytes;
+  if (!HasFields(version.value->kind)) return bytes.size();
+  return std::max(SizeOfMap(bytes), bytes.size() + version.amendments.size());
+}
+
 bool IsEmptied(const Version& version) {
   if (!version.replaces_expired || version.amendments.empty()) return version.IsEmptyMap();
   const Amendments amendments = AmendmentsOf(version);
@@ -307,6 +321,12 @@ bool IsMerge(const Version& version) {
 Version LatestContent(Version version) {
   if (version.amendments.empty()) return version;
   Amendments amendments = AmendmentsOf(version);
+  if (version.IsEmptyMap()) {
+    version.value.reset();
+    version.expires_unix_ms = 0;
+    amendments.fields.clear();
+    version.amendments = EncodeAmendments(amendments);
+  }
   Timestamp latest = std::max(amendments.base, amendments.counter.folded_at);
   for (const auto& [origin, part] : amendments.counter.parts) latest = std::max(latest, {part.last, origin});
   if (!amendments.field_changes.empty()) latest = std::max(latest, *amendments.field_changes.rbegin());
@@ -382,8 +402,8 @@ Version CollectedTombstone(const Origin& node, const VersionVector& version_vect
 // | equal                                   | their amendments, joined                            |
 // | different                               | the higher version                                  |
 // | different, and the higher one is stale  | the lower version, which began after their deletion |
-Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, LossCallback on_loss,
-                          FieldLossCallback on_field_loss) {
+Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, uint64_t now_unix_ms,
+                          LossCallback on_loss, FieldLossCallback on_field_loss) {
   Sibling first(a);
   Sibling second(b);
   RecoverBase(first, &second);
@@ -400,6 +420,8 @@ Operation MergeAmendments(const std::string& key, const Version& a, const Versio
                        ? JoinedFields(first, second, &amendments, on_loss, on_field_loss)
                        : JoinedValue(first, second, amendments.counter);
     merged.replaces_expired = !merged.value && (a.replaces_expired || b.replaces_expired);
+    if (LosesToExpiry(first, second, amendments, now_unix_ms)) on_loss(b, a);
+    if (LosesToExpiry(second, first, amendments, now_unix_ms)) on_loss(a, b);
   } else {
     if (WasDeleted(*winner, *loser)) std::swap(winner, loser);
     if (LosesWrites(*winner, *loser)) on_loss(winner->version, loser->version);

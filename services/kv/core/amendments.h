@@ -52,13 +52,16 @@ bool HasValidAmendments(const Version& version);
 Amendments AmendmentsOf(const Version& version);
 // amendments: those of the version, which must outlive the result, too. REQUIRES: HasValidAmendments.
 MapState MapStateOf(const Version& version, const Amendments& amendments);
+// Returns about the size that an amendment of the version has in a message, without what it adds.
+size_t AmendedBytes(const Version& version);
 // Whether the valid version is a map without fields, or the tombstone that has replaced one.
 bool IsEmptied(const Version& version);
 
 // Whether a node has written the valid version by itself, as the result of MergeAmendments.
 bool IsMerge(const Version& version);
 // Returns the valid version as the latest Put, Delete, increment or change of fields in it, with the present
-// expiry. The result has the same timestamp however often the version was merged or its expiry changed.
+// expiry. The result has the same timestamp however often the version was merged or its expiry changed. An
+// empty map becomes a tombstone.
 Version LatestContent(Version version);
 
 // Returns what an amendment starts from. current: the key's version; null only for an increment or a change
@@ -78,8 +81,8 @@ Version CollectedTombstone(const Origin& node, const VersionVector& version_vect
 // Merges two concurrent versions of a key. Commutative. Returns the write that stores the result; its
 // causal context must cover both versions. Calls on_loss if a version loses writes that the other did not
 // know, and on_field_loss if only a field does. REQUIRES: HasValidAmendments for both.
-Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, LossCallback on_loss,
-                          FieldLossCallback on_field_loss);
+Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, uint64_t now_unix_ms,
+                          LossCallback on_loss, FieldLossCallback on_field_loss);
 
 }  // namespace lamppost::kv
 

@@ -39,8 +39,8 @@ class CounterTest : public ::testing::Test {
   static Version Merged(const Version& a, const Version& b, const Timestamp& timestamp) {
     const auto no_loss = [](const Version&, const Version&) { ADD_FAILURE() << "a loss was reported"; };
     const auto no_field_loss = [](absl::string_view, const Version&, const Version&) { ADD_FAILURE(); };
-    const Operation merged = MergeAmendments("x", a, b, no_loss, no_field_loss);
-    EXPECT_EQ(MergeAmendments("x", b, a, no_loss, no_field_loss).amendments, merged.amendments);
+    const Operation merged = MergeAmendments("x", a, b, 0, no_loss, no_field_loss);
+    EXPECT_EQ(MergeAmendments("x", b, a, 0, no_loss, no_field_loss).amendments, merged.amendments);
     Version version{timestamp, merged.value, {RaisedBy(a, RaisedBy(b, {})), timestamp.counter}, {}};
     version.amendments = merged.amendments;
     return version;

@@ -32,6 +32,8 @@ DecidedBy RuleOf(const Conflict& conflict) {
     const bool may_be_same = is_same_generation || won.base.counter == 0 || lost.base.counter == 0;
     const std::optional<Value>& winner = conflict.winner.value;
     const std::optional<Value>& loser = conflict.loser.value;
+    const bool has_expired = conflict.winner.IsExpired(conflict.found_unix_ms);
+    if (is_same_generation && has_expired) return DecidedBy::kGeneration;
     if (both_amend && may_be_same && winner && loser && winner->kind != loser->kind) return DecidedBy::kType;
     return won.base == lost.base && !is_same_generation ? DecidedBy::kGeneration : DecidedBy::kBase;
   }

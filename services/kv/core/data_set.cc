@@ -144,13 +144,15 @@ absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned
 // An amendment replicates with the whole value, and no message splits an event.
 absl::Status DataSet::CheckAmendedBytes(const std::vector<Step>& steps) {
   constexpr size_t kBytesMax = Limits().batch_bytes_max;
+  if (steps.size() == 1) return absl::OkStatus();
   size_t bytes = 0;
+  size_t values = 0;
   for (const Step& step : steps) {
-    bytes += step.map.bytes;
-    if (!step.operation->is_expire || step.operation->map || !step.amendments) continue;
-    bytes += (*table_.Find(step.operation->key))->value->bytes.size();  // Prepare has read it.
+    if (!step.has_value || step.operation->replaces_expired) continue;
+    ++values;
+    bytes += AmendedBytes(**table_.Find(step.operation->key));  // Prepare has read it.
   }
-  if (steps.size() == 1 || bytes <= kBytesMax) return absl::OkStatus();
+  if (values <= 1 || bytes <= kBytesMax) return absl::OkStatus();
   return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBatchTooLarge,
                    absl::StrCat("the batch changes fields or expiries of values with ", bytes,
                                 " bytes, more than the allowed ", kBytesMax, "; split it"));

@@ -134,8 +134,9 @@ void Ledger::AddLoss(const std::string& key, const Version& winner, const Versio
                      std::optional<std::string> field) {
   ++conflicts_;
   const uint64_t unix_ms = group_->unix_ms;
-  if (loser.replaces_expired || loser.IsExpired(unix_ms) || loser.value == winner.value) return;
-  if (loser.IsTombstone() && !winner.IsVisible(unix_ms)) return;
+  const bool is_deletion = loser.IsTombstone() || loser.IsEmptyMap();
+  if (loser.replaces_expired || loser.value == winner.value) return;
+  if (is_deletion ? !winner.IsVisible(unix_ms) : loser.IsExpired(unix_ms)) return;
   Conflict conflict{key,     LatestContent(loser), LatestContent(winner),
                     unix_ms, Resolution::kOpen,    std::move(field)};
   const std::string entry_key = ConflictKey(conflict.loser.timestamp, key, conflict.field);
@@ -279,7 +280,7 @@ absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& 
     if (conflict->field && request.keep != Resolution::kWinnerKept && maps.insert(conflict->key).second) {
       const absl::StatusOr<const Version*> map = FindVisible(conflict->key);
       if (!map.ok()) return map.status();
-      if (*map != nullptr) bytes += SizeOfMap((*map)->value->bytes);
+      if (*map != nullptr) bytes += AmendedBytes(**map);
     }
     *has_more = !open.empty() && (open.size() == kResolvedMax || bytes > kResolvedBytesMax);
     if (*has_more) break;

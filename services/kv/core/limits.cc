@@ -74,7 +74,7 @@ size_t ContentBytesOf(const Operation& operation) {
   if (!operation.map) return operation.value ? operation.value->bytes.size() : 0;
   size_t bytes = 0;
   for (const FieldChange& field : operation.map->fields)
-    bytes += field.name.size() + (field.value ? field.value->bytes.size() : 0);
+    bytes += Field::kOverheadBytes + field.name.size() + (field.value ? field.value->bytes.size() : 0);
   return bytes;
 }
 

@@ -271,6 +271,19 @@ void MapState::Apply(const MapChange& change, const Timestamp& timestamp) {
   }
   changed.insert(changed.end(), rest.begin(), rest.end());
   writes_ = std::move(changed);
+  MakeRoom();
+}
+
+// Hidden values would otherwise let the version grow without a limit. The ledger has them.
+void MapState::MakeRoom() {
+  size_t bytes = 0;
+  for (const FieldWrite& write : writes_) bytes += Field{write.field, write.bytes}.Size();
+  if (bytes <= kMapBytesMax) return;
+  std::vector<FieldWrite> shown;
+  ForEachWrite([&](const FieldWrite& write, bool is_hidden) {
+    if (!is_hidden) shown.push_back(write);
+  });
+  writes_ = std::move(shown);
 }
 
 // A write stays if both versions hold it, or if the version without it did not know it.

@@ -58,7 +58,8 @@ class MapState {
   // `encoded`, which refers to that value and is not empty.
   Value Encode(std::string* encoded) const;
 
-  // Applies the change as the write with this timestamp. Also removes the members that a map hides.
+  // Applies the change as the write with this timestamp. Also removes the members that a map hides, and all
+  // hidden writes if the writes together exceed kMapBytesMax.
   // REQUIRES: CheckMapChange has passed.
   void Apply(const MapChange& change, const Timestamp& timestamp);
 
@@ -78,6 +79,8 @@ class MapState {
   Value::Kind kind() const;
 
  private:
+  void MakeRoom();
+
   std::vector<FieldWrite> writes_;
 };
 

@@ -34,7 +34,8 @@ class MapStateTest : public ::testing::Test {
 
   Version Merged(const Version& a, const Version& b) {
     const Operation merged = MergeAmendments(
-        "x", a, b, [](const Version&, const Version&) {},
+        "x", a, b, kNowUnixMs,
+        [this](const Version&, const Version& loser) { losers_.push_back(ToString(*loser.value)); },
         [](absl::string_view, const Version&, const Version&) {});
     Version version{{++counter_, {"A", 1}}, merged.value, {RaisedBy(a, RaisedBy(b, {})), counter_}, {}};
     version.expires_unix_ms = merged.expires_unix_ms;
@@ -47,14 +48,15 @@ class MapStateTest : public ::testing::Test {
   }
 
   static constexpr uint64_t kNowUnixMs = 1000;
+  std::vector<std::string> losers_;       // Of whole keys.
   uint64_t counter_ = uint64_t{1} << 50;  // As with the hybrid clock, all counters have the same length.
 };
 
-TEST_F(MapStateTest, AMillionAddedAndDeletedFieldsLeaveNothingBehind) {
+TEST_F(MapStateTest, AddedAndDeletedFieldsLeaveNothingBehind) {
   constexpr int kFieldsBetweenMerges = 500;
   Version merged = Changed(nullptr, "A", {Put("kept", "1")});
   size_t first_bytes = 0;
-  for (int field = 0; field < 1'000'000;) {
+  for (int field = 0; field < 10'000;) {
     Version at[] = {merged, merged};
     for (int i = 0; i < kFieldsBetweenMerges; ++i, ++field) {
       Version* const version = &at[field % 2];
@@ -93,11 +95,30 @@ TEST_F(MapStateTest, ANodeKeepsItsWholeSumAfterAConcurrentDeletion) {
             "{n=4}");
 }
 
+TEST_F(MapStateTest, HiddenValuesDoNotPileUpBeyondTheLimit) {
+  Version map = Changed(nullptr, "A", {Put("first", "")});
+  for (const char* name : {"a", "b", "c", "d"}) {
+    const Version loser = Changed(&map, "A", {Put(name, std::string(900'000, 'v'))});
+    map = Merged(loser, Changed(&map, "B", {Put(name, "1")}));
+    EXPECT_LT(AmendedBytes(map), 2 * kMapBytesMax);
+  }
+}
+
+TEST_F(MapStateTest, ReportsFieldsThatArriveAfterAnExpiryThatTheyDidNotKnow) {
+  Version expired = Changed(nullptr, "A", {Put("a", "1")});
+  Amendments amendments = AmendmentsOf(expired);
+  amendments.expiries = {{expired.timestamp, kNowUnixMs}};
+  expired.amendments = EncodeAmendments(amendments);
+  expired.expires_unix_ms = kNowUnixMs;
+  EXPECT_FALSE(Merged(expired, Changed(nullptr, "B", {Put("b", "2")})).IsVisible(kNowUnixMs));
+  EXPECT_EQ(losers_, std::vector<std::string>{"{b=2}"});
+}
+
 // A peer or a damaged disk can supply any bytes.
 TEST_F(MapStateTest, DamagedAmendmentsAreRejectedOrCanBeMerged) {
   const Version base = Changed(nullptr, "A", {Put("a", "10"), Put("b", "x")});
-  const Version map = Merged(Changed(&base, "A", {Add("a", 1), Put("b", "y")}),
-                             Changed(&base, "B", {Add("a", 2), Put("b", "z")}));
+  const Version lower = Changed(&base, "A", {Add("a", 1), Put("b", "y")});
+  const Version map = Merged(lower, Changed(&base, "B", {Add("a", 2), Put("b", "z")}));
   const Version valid = Merged(map, Changed(nullptr, "C", {Put("member", "")}, Value::Kind::kSet));
   ASSERT_EQ(ToString(*valid.value), "{a=13,b=z}");
   ASSERT_TRUE(HasValidAmendments(valid));

@@ -1,6 +1,7 @@
 #include "services/kv/core/map_value.h"
 
 #include <algorithm>
+#include <functional>
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
@@ -112,13 +113,12 @@ absl::StatusOr<MapEffect> CheckMapChange(const std::string& key, const Value* vi
   if (visible != nullptr && visible->kind != change.kind)
     return WrongType(key, visible->kind, absl::StrCat("a ", NameOf(change.kind)));
   const std::vector<Field> fields = FieldsOf(visible == nullptr ? absl::string_view() : visible->bytes);
-  size_t bytes_before = 0;
-  for (const Field& field : fields) bytes_before += field.Size();
   MapEffect effect;
-  effect.bytes = bytes_before;
+  size_t bytes = 0;
+  for (const Field& field : fields) bytes += field.Size();
   for (const FieldChange& field : change.fields) {
     const Field* const old = FindField(fields, field.name);
-    if (old != nullptr) effect.bytes -= old->Size();
+    if (old != nullptr) bytes -= old->Size();
     effect.changes_fields |= old != nullptr || !field.IsDeletion();
     if (field.IsDeletion()) {
       effect.removed += old != nullptr ? 1 : 0;
@@ -126,11 +126,13 @@ absl::StatusOr<MapEffect> CheckMapChange(const std::string& key, const Value* vi
     }
     const absl::StatusOr<size_t> size = SizeAfter(key, old, field);
     if (!size.ok()) return size.status();
-    effect.bytes += *size;
+    bytes += *size;
     effect.added += old == nullptr ? 1 : 0;
   }
-  if (effect.bytes <= bytes_before) return effect;
-  if (absl::Status status = CheckMapBytes(effect.bytes); !status.ok()) return status;
+  // Even a write that keeps the size could double it, together with a concurrent one.
+  if (std::all_of(change.fields.begin(), change.fields.end(), std::mem_fn(&FieldChange::IsDeletion)))
+    return effect;
+  if (absl::Status status = CheckMapBytes(bytes); !status.ok()) return status;
   return effect;
 }
 

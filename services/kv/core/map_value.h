@@ -76,11 +76,10 @@ struct MapChange {
 struct MapEffect {
   size_t added = 0;
   size_t removed = 0;
-  size_t bytes = 0;  // The sum of Field::Size afterwards.
   bool changes_fields = false;
 };
 // visible: the key's value, or null. FAILED_PRECONDITION (WRONG_TYPE), INVALID_ARGUMENT (MAP_TOO_LARGE) if
-// the map grows beyond its limit, and the errors of CheckIncrement.
+// the map ends above its limit and the change does not only delete, and the errors of CheckIncrement.
 absl::StatusOr<MapEffect> CheckMapChange(const std::string& key, const Value* visible,
                                          const MapChange& change);
 // INVALID_ARGUMENT (MAP_TOO_LARGE) if a sum of Field::Size exceeds kMapBytesMax.

@@ -157,7 +157,7 @@ TEST_F(RecordCodecTest, RejectsNumbersThatTheDictionaryLacks) {
 
 TEST_F(RecordCodecTest, RejectsFlagsAndFieldsThatTheEncoderNeverWrites) {
   dictionary_.origins = {kA};
-  for (const char flags : {0x03, 0x04, 0x08, 0x10, 0x20, 0x40}) {
+  for (const char flags : {0x05, 0x07, 0x08, 0x10, 0x20, 0x40}) {
     EXPECT_TRUE(IsRejected(Forged(flags, {0}))) << +flags;
     EXPECT_TRUE(IsRejected(Forged(flags, {0}, std::string(1, '\0')))) << +flags << " with an empty field";
   }

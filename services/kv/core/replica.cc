@@ -361,7 +361,8 @@ void Replica::MergeSiblings(size_t first_key_event) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
     Operation merged = MergeAmendments(
-        key, held, received, [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); },
+        key, held, received, group_.unix_ms,
+        [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); },
         [&](absl::string_view field, const Version& winner, const Version& loser) {
           OnLoss(key, winner, loser, std::string(field));
         });

@@ -97,7 +97,10 @@ void Sender::Heartbeat(Peer* peer) {
 
 void Sender::Add(std::vector<KeyedVersion> writes) {
   LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
-  for (const KeyedVersion& write : writes) own_bytes_ += ApproximateBytes(write);
+  uint64_t bytes = 0;
+  for (const KeyedVersion& write : writes) bytes += ApproximateBytes(write);
+  own_bytes_ += bytes;
+  added_bytes_ += bytes;
   if (own_writes_.empty()) {
     own_writes_ = std::move(writes);
   } else {

@@ -50,6 +50,8 @@ class Sender {
   // Collects new writes of this node. PushWrites sends them to the peers once they are due. is_awaited: a
   // reply waits for other members. REQUIRES: the incarnation is decided.
   void Add(std::vector<KeyedVersion> writes);
+  // The approximate size of all writes that were ever added.
+  uint64_t added_bytes() const { return added_bytes_; }
   void PushWrites(bool is_awaited);
 
   // Returns how long the next group may wait for inputs; see Replica::NextTimeoutMs.
@@ -100,8 +102,9 @@ class Sender {
   Group* const group_;
   std::vector<KeyedVersion> own_writes_;  // Collected for the next push, in this group and earlier ones.
   uint64_t own_bytes_ = 0;                // The approximate size of own_writes_.
-  std::deque<Push> backlog_;              // Pushes that some peers have not been sent yet, the oldest first.
-  uint64_t backlog_bytes_ = 0;            // The sum over backlog_.
+  uint64_t added_bytes_ = 0;
+  std::deque<Push> backlog_;    // Pushes that some peers have not been sent yet, the oldest first.
+  uint64_t backlog_bytes_ = 0;  // The sum over backlog_.
   uint64_t backlog_start_ = 0;  // The backlog and own_writes_ contain all writes above this counter.
   uint64_t last_push_ms_ = 0;
   size_t last_push_writes_ = 0;

@@ -260,9 +260,11 @@ std::vector<Driver::Input> Driver::NextInputs() {
 void Driver::Run() {
   while (true) {
     std::vector<Input> inputs = NextInputs();
-    const bool idle = inputs.empty();
-    RunGroup(std::move(inputs));
-    if (!idle) continue;
+    absl::Span<Input> rest(inputs);
+    do {
+      RunGroup(&rest);
+    } while (!rest.empty());
+    if (!inputs.empty()) continue;
     absl::MutexLock lock(&mutex_);
     if (stopping_ && queue_.empty()) break;
   }
@@ -293,7 +295,7 @@ void Driver::Finish() {
   if (!status.ok()) Fail(status);
 }
 
-void Driver::RunGroup(std::vector<Input> inputs) {
+void Driver::RunGroup(absl::Span<Input>* inputs) {
   RunBetweenGroups();
   const uint64_t now_ms = MonotonicMs();
   if (now_ms >= next_disk_check_ms_) {
@@ -305,10 +307,12 @@ void Driver::RunGroup(std::vector<Input> inputs) {
   // inputs, too.
   bool has_polled = std::exchange(is_quiet_, false);
   if (has_polled) Poll(now_ms);
-  const auto writes = std::count_if(inputs.begin(), inputs.end(), [](const Input& input) {
-    return std::holds_alternative<QueuedWrite>(input);
-  });
-  for (Input& input : inputs) Apply(std::move(input));
+  size_t writes = 0;
+  const uint64_t full_at_bytes = replica_->written_bytes() + options_.group_bytes_max;
+  for (; !inputs->empty() && replica_->written_bytes() <= full_at_bytes; inputs->remove_prefix(1)) {
+    if (std::holds_alternative<QueuedWrite>(inputs->front())) ++writes;
+    Apply(std::move(inputs->front()));
+  }
   ReserveCounters();
   if (failed_) return;
   if (now_ms >= next_poll_ms_ || outbox_->NextTimeoutMs() == 0) {

@@ -68,9 +68,9 @@ struct DriverOptions {
   uint64_t tick_ms = 50;              // The maximum time between two groups, unless the outbox is quiet.
   size_t queued_writes_max = 20000;   // Beyond it: RESOURCE_EXHAUSTED.
   size_t queued_tasks_max = 10000;    // Beyond it: RESOURCE_EXHAUSTED.
-  uint64_t queued_bytes_max = uint64_t{64} << 20;  // A single write may be larger.
-  size_t group_inputs_max = 4096;                  // The maximum number of inputs in one commit.
-  uint64_t group_bytes_max = uint64_t{4} << 20;
+  uint64_t queued_bytes_max = uint64_t{64} << 20;           // A single write may be larger.
+  size_t group_inputs_max = 4096;                           // The maximum number of inputs in one commit.
+  uint64_t group_bytes_max = uint64_t{4} << 20;             // Of its requests, and of its versions.
   std::string data_directory;                               // Monitored for free space. Empty: not monitored.
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;         // Writes are rejected while less is free.
   std::function<void(const absl::Status&)> on_fatal_error;  // Called after a failed commit: end the process.
@@ -172,7 +172,8 @@ class Driver {
   void AwaitInputs() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // The maximum time between two groups while the outbox is quiet.
   uint64_t QuietTickMs() const;
-  void RunGroup(std::vector<Input> inputs);
+  // Removes the inputs that fit into the group: at least one, if there are any.
+  void RunGroup(absl::Span<Input>* inputs);
   void Poll(uint64_t now_ms);
   void RunBetweenGroups() ABSL_LOCKS_EXCLUDED(mutex_);
   void ReserveCounters() ABSL_LOCKS_EXCLUDED(mutex_);

@@ -249,6 +249,25 @@ absl::StatusOr<Operation> IncrementOf(const Increment& increment) {
   return WithExpiryAndCondition(std::move(operation), increment);
 }
 
+template <typename Update>
+size_t NamesInMap(const Update& update) {
+  return update.put().size() + update.increment().size() + update.remove_size();
+}
+
+template <typename Update>
+size_t NamesInSet(const Update& update) {
+  return static_cast<size_t>(update.add_size()) + update.remove_size();
+}
+
+// Runs before the conversion, in which a name takes many times its size in the request.
+absl::Status CheckNames(size_t names) {
+  constexpr size_t kNamesMax = Limits().batch_bytes_max / Field::kOverheadBytes;
+  if (names <= kNamesMax) return absl::OkStatus();
+  return Invalid(
+      reasons::kBatchTooLarge,
+      absl::StrCat("the write names ", names, " fields, more than the allowed ", kNamesMax, "; split it"));
+}
+
 // Completes the change of a map or set with what both have in common. Repeating a member has no effect.
 template <typename Update>
 absl::StatusOr<Operation> UpdateOf(MapChange change, const Update& update) {
@@ -340,17 +359,22 @@ absl::StatusOr<Proposal> ToProposal(const v1::ExpireRequest& request) {
 }
 
 absl::StatusOr<Proposal> ToProposal(const v1::UpdateMapRequest& request) {
+  if (absl::Status status = CheckNames(NamesInMap(request)); !status.ok()) return status;
   return SingleWrite(MapUpdateOf(request), request);
 }
 
 absl::StatusOr<Proposal> ToProposal(const v1::UpdateSetRequest& request) {
+  if (absl::Status status = CheckNames(NamesInSet(request)); !status.ok()) return status;
   return SingleWrite(SetUpdateOf(request), request);
 }
 
 absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request) {
   Proposal proposal;
   proposal.operations.reserve(request.operations_size());
+  size_t names = 0;
   for (const v1::WriteOperation& operation : request.operations()) {
+    names += NamesInMap(operation.update_map()) + NamesInSet(operation.update_set());
+    if (absl::Status status = CheckNames(names); !status.ok()) return status;
     absl::StatusOr<Operation> converted = OperationOf(operation);
     if (!converted.ok()) return converted.status();
     proposal.operations.push_back(*std::move(converted));

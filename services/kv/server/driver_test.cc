@@ -281,6 +281,28 @@ TEST_F(DriverTest, WakesUpRarelyWhileTheOutboxIsQuiet) {
 }
 
 // Between groups, the replica's state must not include writes that have not been committed.
+TEST_F(DriverTest, SmallAmendmentsOfALargeValueDoNotAllShareAGroup) {
+  DriverOptions options;
+  options.group_bytes_max = 1000;
+  Start(options);
+  Proposal large = Put("k");
+  large.operations[0].value->bytes.resize(options.group_bytes_max, 'v');
+  Waiter put;
+  driver_->Propose(large, 1, &put);
+  ASSERT_TRUE(put.Await().ok());
+  Waiter blocker;
+  Block(&blocker);
+  const int commits = storage_.commits();
+  Proposal renewal;
+  renewal.operations.push_back({"k"});
+  renewal.operations[0].is_expire = true;
+  std::vector<Waiter> waiters(10);
+  for (Waiter& waiter : waiters) driver_->Propose(renewal, 1, &waiter);
+  storage_.SetOpen(true);
+  for (Waiter& waiter : waiters) EXPECT_TRUE(waiter.Await().ok());
+  EXPECT_GT(storage_.commits(), commits + 10);
+}
+
 TEST_F(DriverTest, StoreMatchesTheReplicaStateBetweenCommitGroups) {
   Start();
   Waiter blocker;

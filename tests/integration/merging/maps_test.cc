@@ -88,11 +88,24 @@ TEST_F(Maps, ExceedTheirLimitOnlyTogetherAndLoseNothing) {
   PutField("B", "map", "b", large);
   Heal();
   EXPECT_TRUE(Read("A", "map") == absl::StrCat("a=", large, ",b=", large));
-  EXPECT_EQ(ErrorOf("A", &Kv::UpdateMap, "key: 'map'", Entry("put", "c", "")),
-            "INVALID_ARGUMENT MAP_TOO_LARGE");
-  PutField("A", "map", "a", large.substr(1));
+  for (const std::string& change : {Entry("put", "c", ""), Entry("put", "c", large) + "remove: 'a'"})
+    EXPECT_EQ(ErrorOf("A", &Kv::UpdateMap, "key: 'map'", change), "INVALID_ARGUMENT MAP_TOO_LARGE");
   Call("A", &Kv::UpdateMap, "key: 'map' remove: 'a'");
   PutField("A", "map", "c", "");
+}
+
+// An event that exceeds a message would stop the replication.
+TEST_F(Maps, CountTheirHiddenValuesTowardsTheSizeOfABatch) {
+  std::string batch;
+  Isolate("A");
+  for (const char* key : {"x", "y", "z"}) {
+    PutField("A", key, "f", std::string(900'000, 'v'));
+    absl::SleepFor(absl::Milliseconds(50));
+    PutField("B", key, "f", "small");
+    absl::StrAppend(&batch, "operations {increment {key: '", key, "' field: 'n'}} ");
+  }
+  Heal();
+  EXPECT_EQ(ErrorOf("A", &Kv::Write, batch), "INVALID_ARGUMENT BATCH_TOO_LARGE");
 }
 
 TEST_F(Maps, KeepTheLoserOfAFieldAndResolveOnlyThatField) {
