@@ -45,12 +45,14 @@ absl::Status Check(const v1::ListLinkFaultsRequest&) {
   return absl::OkStatus();
 }
 absl::Status Check(const v1::ExplainRequest& request) {
-  return CheckKey(request.key());
+  const absl::Status status = CheckKey(request.key());
+  return status.ok() ? CheckField(request.field()) : status;
 }
 absl::Status Check(const v1::ResolveConflictRequest& request) {
   absl::Status status = CheckRequestId(request.request_id());
   if (status.ok()) status = CheckKey(request.key());
   if (status.ok()) status = CheckText("the prefix", request.prefix(), reasons::kConflictScopeInvalid);
+  if (status.ok()) status = CheckField(request.field());
   return status.ok() ? CheckValue(request.value()) : status;
 }
 
@@ -123,9 +125,7 @@ Result<v1::ListConflictsResponse> AdminClient::ListConflicts(v1::ListConflictsRe
   return Run("ListConflicts", CallKind::kRead, &AdminStub::ListConflicts, std::move(request), call);
 }
 
-Result<v1::ExplainResponse> AdminClient::Explain(absl::string_view key, const CallOptions& call) {
-  v1::ExplainRequest request;
-  request.set_key(std::string(key));
+Result<v1::ExplainResponse> AdminClient::Explain(v1::ExplainRequest request, const CallOptions& call) {
   return Run("Explain", CallKind::kRead, &AdminStub::Explain, std::move(request), call);
 }
 

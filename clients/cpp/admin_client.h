@@ -47,8 +47,8 @@ class AdminClient {
   // Returns one page. Overwrites the request's clock.
   Result<v1::ListConflictsResponse> ListConflicts(v1::ListConflictsRequest request,
                                                   const CallOptions& call = {});
-  // Returns everything that the answering node knows about the key.
-  Result<v1::ExplainResponse> Explain(absl::string_view key, const CallOptions& call = {});
+  // Returns everything that the answering node knows about the request's key.
+  Result<v1::ExplainResponse> Explain(v1::ExplainRequest request, const CallOptions& call = {});
   // Overwrites the request's clock, request id and replicas. Generates a request id unless `call` has one.
   // While the response has has_more, call it again with a new request id.
   Result<v1::ResolveConflictResponse> ResolveConflict(v1::ResolveConflictRequest request,

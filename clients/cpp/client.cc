@@ -47,17 +47,70 @@ absl::Status CheckKeyValue(const std::string& key, const v1::Value& value) {
   return status.ok() ? CheckValue(value) : status;
 }
 
+absl::Status CheckFields(const google::protobuf::RepeatedPtrField<std::string>& names) {
+  absl::Status status;
+  for (const std::string& name : names) status.Update(CheckField(name));
+  return status;
+}
+
+absl::Status CheckFields(const google::protobuf::Map<std::string, v1::Value>& fields) {
+  absl::Status status;
+  for (const auto& [name, value] : fields) {
+    status.Update(CheckField(name));
+    status.Update(CheckValue(value));
+  }
+  return status;
+}
+
+// These three accept a request or an operation of a batch.
+template <typename Message>
+absl::Status CheckIncrement(const Message& increment) {
+  const absl::Status status = CheckKey(increment.key());
+  return status.ok() ? CheckField(increment.field()) : status;
+}
+
+template <typename Message>
+absl::Status CheckMapUpdate(const Message& update) {
+  absl::Status status = CheckKey(update.key());
+  status.Update(CheckFields(update.put()));
+  status.Update(CheckFields(update.remove()));
+  for (const auto& [name, delta] : update.increment()) status.Update(CheckField(name));
+  return status;
+}
+
+template <typename Message>
+absl::Status CheckSetUpdate(const Message& update) {
+  absl::Status status = CheckKey(update.key());
+  status.Update(CheckFields(update.add()));
+  status.Update(CheckFields(update.remove()));
+  return status;
+}
+
+absl::Status CheckOperation(const v1::WriteOperation& operation) {
+  if (operation.has_increment()) return CheckIncrement(operation.increment());
+  if (operation.has_update_map()) return CheckMapUpdate(operation.update_map());
+  if (operation.has_update_set()) return CheckSetUpdate(operation.update_set());
+  return CheckKeyValue(KeyOf(operation), operation.put().value());
+}
+
 absl::Status Check(const v1::PutRequest& request) {
   return CheckKeyValue(request.key(), request.value());
 }
 absl::Status Check(const v1::GetRequest& request) {
-  return CheckKey(request.key());
+  const absl::Status status = CheckKey(request.key());
+  return status.ok() ? CheckFields(request.fields()) : status;
 }
 absl::Status Check(const v1::DeleteRequest& request) {
   return CheckKey(request.key());
 }
 absl::Status Check(const v1::IncrementRequest& request) {
-  return CheckKey(request.key());
+  return CheckIncrement(request);
+}
+absl::Status Check(const v1::UpdateMapRequest& request) {
+  return CheckMapUpdate(request);
+}
+absl::Status Check(const v1::UpdateSetRequest& request) {
+  return CheckSetUpdate(request);
 }
 absl::Status Check(const v1::ExpireRequest& request) {
   return CheckKey(request.key());
@@ -77,7 +130,7 @@ absl::Status Check(const v1::ScanRequest& request) {
 
 absl::Status Check(const v1::WriteRequest& request) {
   for (const v1::WriteOperation& operation : request.operations()) {
-    const absl::Status status = CheckKeyValue(KeyOf(operation), operation.put().value());
+    const absl::Status status = CheckOperation(operation);
     if (!status.ok()) return status;
   }
   return absl::OkStatus();
@@ -87,9 +140,21 @@ template <typename Request>
 bool RequestStaysWithItsNode(const Request& request) {
   if constexpr (std::is_same_v<Request, v1::WriteRequest>) {
     return StaysWithItsNode(request.operations());
+  } else if constexpr (std::is_same_v<Request, v1::UpdateMapRequest>) {
+    return !request.increment().empty() || request.has_condition();
   } else {
     return std::is_same_v<Request, v1::IncrementRequest> || request.has_condition();
   }
+}
+
+// Starts a request that amends the key, and so keeps its expiry unless the call sets one.
+template <typename Request>
+Request AmendmentOf(absl::string_view key, const CallOptions& call) {
+  Request request;
+  request.set_key(std::string(key));
+  if (call.ttl_ms) SetTtl(*call.ttl_ms, request.mutable_ttl());
+  request.set_if_no_expiry(call.if_no_expiry);
+  return request;
 }
 
 // Reads have no request id.
@@ -142,17 +207,21 @@ void MergeSession(const Response& response, ClientSession* session) {
 const std::string& KeyOf(const v1::WriteOperation& operation) {
   if (operation.has_increment()) return operation.increment().key();
   if (operation.has_expire()) return operation.expire().key();
+  if (operation.has_update_map()) return operation.update_map().key();
+  if (operation.has_update_set()) return operation.update_set().key();
   return operation.has_put() ? operation.put().key() : operation.delete_().key();
 }
 
 bool HasCondition(const v1::WriteOperation& operation) {
   return operation.put().has_condition() || operation.delete_().has_condition() ||
-         operation.increment().has_condition() || operation.expire().has_condition();
+         operation.increment().has_condition() || operation.expire().has_condition() ||
+         operation.update_map().has_condition() || operation.update_set().has_condition();
 }
 
 bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations) {
   return std::any_of(operations.begin(), operations.end(), [](const v1::WriteOperation& operation) {
-    return operation.has_increment() || HasCondition(operation);
+    return operation.has_increment() || !operation.update_map().increment().empty() ||
+           HasCondition(operation);
   });
 }
 
@@ -179,6 +248,24 @@ v1::Value DataValue(absl::string_view data) {
   v1::Value value;
   value.set_data(std::string(data));
   return value;
+}
+
+v1::Value MapValue(const std::map<std::string, v1::Value>& fields) {
+  v1::Value value;
+  value.mutable_map()->mutable_fields()->insert(fields.begin(), fields.end());
+  return value;
+}
+
+v1::Value SetValue(const std::vector<std::string>& members) {
+  v1::Value value;
+  value.mutable_set()->mutable_members()->Add(members.begin(), members.end());
+  return value;
+}
+
+std::map<absl::string_view, const v1::Value*> SortedFields(const v1::Map& map) {
+  std::map<absl::string_view, const v1::Value*> fields;
+  for (const auto& [name, value] : map.fields()) fields.emplace(name, &value);
+  return fields;
 }
 
 v1::Condition IfAbsent() {
@@ -297,8 +384,14 @@ Result<v1::PutResponse> Client::Put(absl::string_view key, v1::Value value, cons
 }
 
 Result<v1::GetResponse> Client::Get(absl::string_view key, const CallOptions& call) {
+  return GetFields(key, {}, call);
+}
+
+Result<v1::GetResponse> Client::GetFields(absl::string_view key, const std::vector<std::string>& fields,
+                                          const CallOptions& call) {
   v1::GetRequest request;
   request.set_key(std::string(key));
+  request.mutable_fields()->Add(fields.begin(), fields.end());
   return Read("Get", &NodeStub::Get, std::move(request), call);
 }
 
@@ -310,12 +403,34 @@ Result<v1::DeleteResponse> Client::Delete(absl::string_view key, const CallOptio
 
 Result<v1::IncrementResponse> Client::Increment(absl::string_view key, int64_t delta,
                                                 const CallOptions& call) {
-  v1::IncrementRequest request;
-  request.set_key(std::string(key));
+  auto request = AmendmentOf<v1::IncrementRequest>(key, call);
   request.set_delta(delta);
-  if (call.ttl_ms) SetTtl(*call.ttl_ms, request.mutable_ttl());
-  request.set_if_no_expiry(call.if_no_expiry);
   return Change("Increment", &NodeStub::Increment, std::move(request), call);
+}
+
+Result<v1::IncrementResponse> Client::IncrementField(absl::string_view key, absl::string_view field,
+                                                     int64_t delta, const CallOptions& call) {
+  auto request = AmendmentOf<v1::IncrementRequest>(key, call);
+  request.set_field(std::string(field));
+  request.set_delta(delta);
+  return Change("Increment", &NodeStub::Increment, std::move(request), call);
+}
+
+Result<v1::UpdateMapResponse> Client::UpdateMap(absl::string_view key, const MapUpdate& update,
+                                                const CallOptions& call) {
+  auto request = AmendmentOf<v1::UpdateMapRequest>(key, call);
+  request.mutable_put()->insert(update.put.begin(), update.put.end());
+  request.mutable_remove()->Add(update.remove.begin(), update.remove.end());
+  request.mutable_increment()->insert(update.increment.begin(), update.increment.end());
+  return Change("UpdateMap", &NodeStub::UpdateMap, std::move(request), call);
+}
+
+Result<v1::UpdateSetResponse> Client::UpdateSet(absl::string_view key, const SetUpdate& update,
+                                                const CallOptions& call) {
+  auto request = AmendmentOf<v1::UpdateSetRequest>(key, call);
+  request.mutable_add()->Add(update.add.begin(), update.add.end());
+  request.mutable_remove()->Add(update.remove.begin(), update.remove.end());
+  return Change("UpdateSet", &NodeStub::UpdateSet, std::move(request), call);
 }
 
 Result<v1::ExpireResponse> Client::ChangeExpiry(absl::string_view key, v1::ExpireRequest request,
@@ -416,7 +531,13 @@ absl::Status CheckKey(const std::string& key) {
   return CheckText("the key", key, reasons::kKeyNotUtf8);
 }
 
+absl::Status CheckField(absl::string_view name) {
+  return CheckText("the name of a field or member", name, reasons::kFieldInvalid);
+}
+
 absl::Status CheckValue(const kv::v1::Value& value) {
+  if (value.has_map()) return CheckFields(value.map().fields());
+  if (value.has_set()) return CheckFields(value.set().members());
   return value.has_text() ? CheckText("the text value", value.text(), reasons::kValueNotUtf8)
                           : absl::OkStatus();
 }

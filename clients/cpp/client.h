@@ -93,7 +93,8 @@ struct CallOptions {
   std::optional<int64_t> timeout_ms;
   // For writes: 1 to 64 printable ASCII characters without spaces. Empty: the client generates one.
   std::string request_id = {};
-  // For Put and Increment: the time to live. Unset: a Put does not expire, and an increment keeps the expiry.
+  // For Put, increments and updates of maps and sets: the time to live of the key. Unset: a Put does not
+  // expire, and the others keep the expiry.
   std::optional<int64_t> ttl_ms = {};
   // For writes: the number of members that must have the write on stable storage. 0 means 1. If fewer have it
   // by the deadline, the outcome is kPending.
@@ -106,8 +107,21 @@ struct CallOptions {
   // answering node. A condition is no lock: the same write can succeed at two nodes. If Result::outcome is
   // kUnknown, an earlier attempt may have written the key in spite of this error.
   std::optional<v1::Condition> condition = {};
-  // For Increment and changes of the expiry: keeps the expiry of a key that has one.
+  // For increments, updates and changes of the expiry: keeps the expiry of a key that has one.
   bool if_no_expiry = false;
+};
+
+// Changes of a map. Name at least one field, and each field only once.
+struct MapUpdate {
+  std::map<std::string, v1::Value> put = {};  // Text or data.
+  std::vector<std::string> remove = {};
+  std::map<std::string, int64_t> increment = {};
+};
+
+// Changes of a set. Name at least one member, and none in both lists.
+struct SetUpdate {
+  std::vector<std::string> add = {};
+  std::vector<std::string> remove = {};
 };
 
 // The result of a call. `response` is only valid if ok().
@@ -130,6 +144,11 @@ struct Result {
 
 v1::Value TextValue(absl::string_view text);
 v1::Value DataValue(absl::string_view data);
+// For a Put, which replaces the whole key. Only UpdateMap and UpdateSet merge with concurrent changes.
+v1::Value MapValue(const std::map<std::string, v1::Value>& fields);
+v1::Value SetValue(const std::vector<std::string>& members);
+// Returns the fields in bytewise order; a protobuf map has no order. The result points into `map`.
+std::map<absl::string_view, const v1::Value*> SortedFields(const v1::Map& map);
 // Conditions for CallOptions and for the operations of a batch.
 v1::Condition IfAbsent();
 v1::Condition IfPresent();
@@ -140,6 +159,7 @@ void SetTtl(int64_t ttl_ms, google::protobuf::Duration* ttl);
 
 // Increments and conditional writes stay with a node once an attempt may have had an effect there. Another
 // node may not know the request id: it would count again, or fail the condition because of this very write.
+// An UpdateMap that increments a field counts as an increment.
 class Client {
  public:
   // `options.nodes` must not be empty. Connects at the first call.
@@ -152,6 +172,19 @@ class Client {
   Result<v1::GetResponse> Get(absl::string_view key, const CallOptions& call = {});
   Result<v1::DeleteResponse> Delete(absl::string_view key, const CallOptions& call = {});
   Result<v1::IncrementResponse> Increment(absl::string_view key, int64_t delta, const CallOptions& call = {});
+  // Change fields of a map or members of a set atomically, and create the key if it has no value.
+  // FAILED_PRECONDITION (WRONG_TYPE) if it has a value of another type.
+  Result<v1::UpdateMapResponse> UpdateMap(absl::string_view key, const MapUpdate& update,
+                                          const CallOptions& call = {});
+  Result<v1::UpdateSetResponse> UpdateSet(absl::string_view key, const SetUpdate& update,
+                                          const CallOptions& call = {});
+  // As UpdateMap with one increment, and also returns the new value of the field.
+  Result<v1::IncrementResponse> IncrementField(absl::string_view key, absl::string_view field, int64_t delta,
+                                               const CallOptions& call = {});
+  // As Get, but returns only these fields of a map or members of a set, as far as they exist. Without
+  // `fields`, it returns the whole value.
+  Result<v1::GetResponse> GetFields(absl::string_view key, const std::vector<std::string>& fields,
+                                    const CallOptions& call = {});
   // Change the expiry of a key and keep its value. An expiry that has passed deletes the key. A missing key
   // is not an error, and is not created: response.found() is false.
   Result<v1::ExpireResponse> Expire(absl::string_view key, int64_t ttl_ms, const CallOptions& call = {});
@@ -253,6 +286,7 @@ ConnectionOptions ConnectionOptionsOf(const ClientOptions& options, const Client
 // server checks all other rules.
 absl::Status CheckText(absl::string_view what, absl::string_view text, absl::string_view reason);
 absl::Status CheckKey(const std::string& key);
+absl::Status CheckField(absl::string_view name);
 absl::Status CheckValue(const kv::v1::Value& value);
 absl::Status CheckRequestId(absl::string_view id);
 

@@ -428,6 +428,48 @@ TEST_F(ClientTest, AConditionalWriteStaysWhereItMayHaveArrived) {
   EXPECT_EQ(ErrorReason(client_.Write(batch, call).status), "CONDITION_INVALID");
 }
 
+TEST_F(ClientTest, AChangeOfFieldsStaysOnlyIfItHasAnIncrementOrACondition) {
+  const auto last_port = [this](const std::function<void(Client*)>& write) {
+    Client client(OptionsFor({1, 2}), network_.Environment());
+    network_.Add(kLost);
+    network_.Add(kRefused, Reach::kNotSent);
+    write(&client);
+    return network_.seen.back().port;
+  };
+  CallOptions conditional;
+  conditional.condition = IfPresent();
+  std::vector<v1::WriteOperation> batch(1);
+  batch[0].mutable_update_map()->add_remove("a");
+  EXPECT_EQ(last_port([](Client* client) { client->UpdateMap("x", {.remove = {"a"}}); }), 2);
+  EXPECT_EQ(last_port([](Client* client) { client->UpdateSet("x", {.add = {"a"}}); }), 2);
+  EXPECT_EQ(last_port([&](Client* client) { client->Write(batch); }), 2);
+  EXPECT_EQ(last_port([](Client* client) { client->UpdateMap("x", {.increment = {{"n", 1}}}); }), 1);
+  EXPECT_EQ(last_port([](Client* client) { client->IncrementField("x", "n", 1); }), 1);
+  EXPECT_EQ(last_port([&](Client* client) { client->UpdateMap("x", {.remove = {"a"}}, conditional); }), 1);
+  EXPECT_EQ(last_port([&](Client* client) { client->UpdateSet("x", {.add = {"a"}}, conditional); }), 1);
+  (*batch[0].mutable_update_map()->mutable_increment())["n"] = 1;
+  EXPECT_EQ(last_port([&](Client* client) { client->Write(batch); }), 1);
+  *batch[0].mutable_update_set()->mutable_condition() = IfPresent();
+  EXPECT_EQ(last_port([&](Client* client) { client->Write(batch); }), 1);
+}
+
+TEST_F(ClientTest, SendsNoFieldThatIsNotUtf8) {
+  const std::string bad = "\xff";
+  std::vector<v1::WriteOperation> batch(1);
+  batch[0].mutable_update_set()->add_remove(bad);
+  for (const absl::Status& status :
+       {client_.UpdateMap("x", {.put = {{bad, TextValue("1")}}}).status,
+        client_.UpdateMap("x", {.remove = {bad}}).status,
+        client_.UpdateMap("x", {.increment = {{bad, 1}}}).status,
+        client_.UpdateSet("x", {.add = {bad}}).status, client_.IncrementField("x", bad, 1).status,
+        client_.GetFields("x", {bad}).status, client_.Put("x", SetValue({bad})).status,
+        client_.Write(batch).status}) {
+    EXPECT_EQ(ErrorReason(status), "FIELD_INVALID");
+  }
+  EXPECT_EQ(ErrorReason(client_.Put("x", MapValue({{"a", TextValue(bad)}})).status), "VALUE_NOT_UTF8");
+  EXPECT_TRUE(network_.seen.empty());
+}
+
 TEST_F(ClientTest, AFailedConditionIsFinalOnlyIfNoAttemptWasLost) {
   const absl::Status failed = MakeError(absl::StatusCode::kFailedPrecondition, "CONDITION_FAILED", "no");
   CallOptions call;

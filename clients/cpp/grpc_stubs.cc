@@ -45,6 +45,16 @@ class GrpcNodeStub final : public NodeStub {
     return AttemptOver(&link_, &v1::KvService::Stub::Expire, request, timeout_ms, response,
                        AfterTimeout::kKeepConnection);
   }
+  AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, int64_t timeout_ms,
+                       v1::UpdateMapResponse* response) override {
+    return AttemptOver(&link_, &v1::KvService::Stub::UpdateMap, request, timeout_ms, response,
+                       AfterTimeout::kKeepConnection);
+  }
+  AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, int64_t timeout_ms,
+                       v1::UpdateSetResponse* response) override {
+    return AttemptOver(&link_, &v1::KvService::Stub::UpdateSet, request, timeout_ms, response,
+                       AfterTimeout::kKeepConnection);
+  }
   AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
     return AttemptOver(&link_, &v1::KvService::Stub::Scan, request, timeout_ms, response);
   }

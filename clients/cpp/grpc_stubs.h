@@ -51,6 +51,10 @@ class NodeStub {
                                v1::IncrementResponse* response) = 0;
   virtual AttemptEnd Expire(const v1::ExpireRequest& request, int64_t timeout_ms,
                             v1::ExpireResponse* response) = 0;
+  virtual AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, int64_t timeout_ms,
+                               v1::UpdateMapResponse* response) = 0;
+  virtual AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, int64_t timeout_ms,
+                               v1::UpdateSetResponse* response) = 0;
   virtual AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) = 0;
   virtual AttemptEnd Write(const v1::WriteRequest& request, int64_t timeout_ms,
                            v1::WriteResponse* response) = 0;

@@ -103,6 +103,16 @@ class FakeStub final : public NodeStub {
     return network_->Attempt({port_, "Expire", request.request_id(), request.clock().counter(), timeout_ms,
                               request.session(), request.replicas()});
   }
+  AttemptEnd UpdateMap(const v1::UpdateMapRequest& request, int64_t timeout_ms,
+                       v1::UpdateMapResponse*) override {
+    return network_->Attempt({port_, "UpdateMap", request.request_id(), request.clock().counter(), timeout_ms,
+                              request.session(), request.replicas()});
+  }
+  AttemptEnd UpdateSet(const v1::UpdateSetRequest& request, int64_t timeout_ms,
+                       v1::UpdateSetResponse*) override {
+    return network_->Attempt({port_, "UpdateSet", request.request_id(), request.clock().counter(), timeout_ms,
+                              request.session(), request.replicas()});
+  }
   AttemptEnd Scan(const v1::ScanRequest& request, int64_t timeout_ms, v1::ScanResponse* response) override {
     if (!network_->pages.empty()) {
       *response = network_->pages.front();
