@@ -133,6 +133,10 @@ constexpr char kWriteFooter[] =
     "increments one: {\"key\":\"x\",\"delta\":5}; deletes one: {\"event\":\"delete\",\"key\":\"x\"};\n"
     "or changes its expiry: {\"event\":\"expire\",\"key\":\"x\",\"ttl\":\"60s\"}, "
     "{\"event\":\"persist\",\"key\":\"x\"}.\n"
+    "A line can also set a whole map or set, as in load, or change one:\n"
+    "{\"event\":\"update_map\",\"key\":\"x\",\"put\":{\"a\":\"1\"},\"remove\":[\"b\"],"
+    "\"increment\":{\"n\":5}},\n"
+    "{\"event\":\"update_set\",\"key\":\"x\",\"add\":[\"a\"],\"remove\":[\"b\"]}.\n"
     "A line can have a condition: \"if_absent\":true, \"if_present\":true or \"if_version\":\"17@A.1\".\n"
     "A condition is no lock across nodes.\n"
     "1 to 1000 lines with distinct keys; use load for more.";
@@ -156,6 +160,13 @@ const std::vector<CommandSynonyms>& Synonyms() {
       {"del", {"delete", "rm", "remove", "unset", "unlink", "erase"}},
       {"incr", {"increment", "incrby", "inc"}},
       {"incr KEY -1", {"decr", "decrby", "decrement"}},
+      {"map put", {"hset", "hmset"}},
+      {"map get", {"hget", "hmget", "hgetall"}},
+      {"map del", {"hdel"}},
+      {"map incr", {"hincrby"}},
+      {"set add", {"sadd"}},
+      {"set get", {"smembers", "sismember"}},
+      {"set del", {"srem"}},
       {"write", {"txn", "mset", "multi", "batch", "apply"}},
       {"scan", {"ls", "list", "keys", "range", "get-prefix", "getall", "find"}},
       {"scan --count", {"count", "dbsize"}},
@@ -290,6 +301,15 @@ CLI::App* AddKeyVerb(CLI::App* app, const char* name, const char* description, R
   return verb;
 }
 
+// For incr and map incr.
+void AddIncrementOptions(CLI::App* verb, RawArguments* raw) {
+  verb->add_option("N", raw->delta, "The integer to add, such as 5 or -1 [1]");
+  AddTtlOption(verb, "--ttl", "Expire the key after DURATION, such as 90s, unless it has an expiry", raw);
+  verb->add_flag("--renew", raw->renew, "Apply --ttl even if the key has an expiry")->needs("--ttl");
+  AddConditionOptions(verb, Conditions::kPresent, raw);
+  AddWriteOptions(verb, raw);
+}
+
 void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   Arguments* arguments = &raw->arguments;
   CLI::App* put = AddKeyVerb(app, "put", "Set a key", raw);
@@ -307,11 +327,7 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   AddConditionOptions(del, Conditions::kPresent, raw);
   AddWriteOptions(del, raw);
   CLI::App* incr = AddKeyVerb(app, "incr", "Add to a counter, and print its new value at this node", raw);
-  incr->add_option("N", raw->delta, "The integer to add, such as 5 or -1 [1]");
-  AddTtlOption(incr, "--ttl", "Expire the key after DURATION, such as 90s, unless it has an expiry", raw);
-  incr->add_flag("--renew", raw->renew, "Apply --ttl even if the key has an expiry")->needs("--ttl");
-  AddConditionOptions(incr, Conditions::kPresent, raw);
-  AddWriteOptions(incr, raw);
+  AddIncrementOptions(incr, raw);
   incr->footer(
       "Concurrent increments at several nodes all count. A key without a value counts from 0.\n"
       "With --request-id, the command uses only the first node.");
@@ -335,6 +351,24 @@ void AddExpiryVerbs(CLI::App* app, RawArguments* raw) {
   CLI::App* ttl = AddKeyVerb(app, "ttl", "Print the seconds until a key expires", raw);
   AddSessionOption(ttl, raw);
   ttl->footer("Prints -1 if the key has no expiry. Prints -2 and exits with 1 if the key has no value.");
+}
+
+void AddMapOptions(CLI::App* map, CLI::App* set, RawArguments* raw) {
+  const auto add_update_options = [raw](CLI::App* verb, Conditions offered) {
+    AddTtlOption(verb, "--ttl", "Expire the whole key after DURATION, such as 2h [keep its expiry]", raw);
+    verb->add_flag("--if-no-expiry", raw->arguments.if_no_expiry, "Apply --ttl only if the key has no expiry")
+        ->needs("--ttl");
+    AddConditionOptions(verb, offered, raw);
+    AddWriteOptions(verb, raw);
+  };
+  map->get_subcommand("put")->add_flag("--bytes", raw->bytes, "Store bytes instead of text");
+  add_update_options(map->get_subcommand("put"), Conditions::kAbsent);
+  add_update_options(set->get_subcommand("add"), Conditions::kAbsent);
+  AddIncrementOptions(map->get_subcommand("incr"), raw);
+  for (CLI::App* parent : {map, set}) {
+    add_update_options(parent->get_subcommand("del"), Conditions::kPresent);
+    AddSessionOption(parent->get_subcommand("get"), raw);
+  }
 }
 
 void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
@@ -380,10 +414,18 @@ void AddWatchVerb(CLI::App* app, RawArguments* raw) {
 }
 
 void AddConflictsVerb(CLI::App* app, RawArguments* raw) {
+  const auto add_field = [raw](CLI::App* verb, const char* description) {
+    return verb
+        ->add_option_function<std::string>(
+            "--field", [raw](const std::string& field) { raw->arguments.field = field; }, description)
+        ->type_name("FIELD");
+  };
   CLI::App* explain =
       app->add_subcommand("explain", "Explain a key's value: its origin, its replicas and its conflicts");
   explain->add_option("KEY", raw->arguments.key)->required();
+  add_field(explain, "Show only the writes of this field or member");
   CLI::App* resolve = AddConflictVerbs(app, &raw->arguments.conflicts);
+  add_field(resolve, "Resolve only the conflicts of this field of a map")->excludes("--prefix");
   resolve->add_flag("--bytes", raw->bytes, "Store bytes instead of text");
   AddRequestIdOption(resolve, raw);
   AddReplicasOption(resolve, raw);
@@ -414,6 +456,8 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);
   AddExpiryVerbs(app.get(), raw);
+  AddMapVerbs(app.get(), &raw->arguments.key, &raw->arguments.map);
+  AddMapOptions(app->get_subcommand("map"), app->get_subcommand("set"), raw);
   AddOtherVerbs(app.get(), raw);
   AddMemberVerbs(app.get(), &raw->arguments.member);
   AddWatchVerb(app.get(), raw);
@@ -562,7 +606,8 @@ absl::Status CheckKeyArguments(const RawArguments& raw, Arguments* arguments) {
     if (!ttl_ms.ok())
       return absl::InvalidArgumentError(absl::StrCat(is_expire ? "" : "--ttl: ", ttl_ms.status().message()));
     arguments->ttl_ms = *ttl_ms;
-    if (arguments->verb == Verb::kIncrement) arguments->if_no_expiry = !raw.renew;
+    if (arguments->verb == Verb::kIncrement || arguments->verb == Verb::kMapIncrement)
+      arguments->if_no_expiry = !raw.renew;
   }
   if (raw.if_version) {
     const auto version = ParseVersion(*raw.if_version);
@@ -570,7 +615,7 @@ absl::Status CheckKeyArguments(const RawArguments& raw, Arguments* arguments) {
       return absl::InvalidArgumentError(absl::StrCat("--if-version: ", version.status().message()));
     arguments->condition = client::IfVersion(*version);
   }
-  return absl::OkStatus();
+  return arguments->verb == Verb::kMapPut ? CheckMapPutArguments(arguments->map) : absl::OkStatus();
 }
 
 ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb, bool limited) {
@@ -582,6 +627,13 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
       {"expire", {Verb::kExpire, RunExpire}},
       {"persist", {Verb::kPersist, RunPersist}},
       {"ttl", {Verb::kTtl, RunTtl}},
+      {"map put", {Verb::kMapPut, RunMapPut}},
+      {"map get", {Verb::kMapGet, RunMapGet}},
+      {"map del", {Verb::kMapDelete, RunMapDelete}},
+      {"map incr", {Verb::kMapIncrement, RunMapIncrement}},
+      {"set add", {Verb::kSetAdd, RunSetAdd}},
+      {"set get", {Verb::kSetGet, RunSetGet}},
+      {"set del", {Verb::kSetDelete, RunSetDelete}},
       {"write", {Verb::kWrite, RunWrite}},
       {"scan", {Verb::kScan, RunScan}},
       {"status", {Verb::kStatus, RunStatus}},
@@ -603,8 +655,10 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
       {"console", {Verb::kConsole, RunConsole}},
       {"tls", {Verb::kTls, RunTls}}};
   Arguments arguments = std::move(raw.arguments);
-  const bool is_rpc_fault = app.get_subcommand("fault")->got_subcommand("rpc");
-  std::tie(arguments.verb, arguments.run) = kCommands->at(is_rpc_fault ? "fault rpc" : verb);
+  const std::vector<std::string> verbs = ParsedVerbs(app);
+  const std::string subcommand = verbs.size() > 1 ? absl::StrCat(verb, " ", verbs[1]) : verb;
+  std::tie(arguments.verb, arguments.run) =
+      kCommands->at(kCommands->contains(subcommand) ? subcommand : verb);
   if (const absl::Status status = CheckDestination(app, arguments.verb); !status.ok()) {
     return UsageError(status.message());
   }
@@ -682,6 +736,8 @@ ParsedArguments ParseArguments(int argc, const char* const* argv) {
     parsed.output = absl::StrCat(version.what(), "\n");
     return parsed;
   } catch (const CLI::ParseError& error) {
+    if (ParsedVerbs(*app) == std::vector<std::string>{"set"})  // As users of Redis type it.
+      return UsageError("set needs add, get or del, for the members of a set (did you mean put?)");
     return UsageError(WithoutMarks(DescribeUsageError(*app, error, Synonyms())));
   }
   const CLI::App* verb = app->get_subcommands()[0];

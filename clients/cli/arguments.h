@@ -11,6 +11,7 @@
 #include "absl/status/statusor.h"
 #include "clients/cli/conflict_arguments.h"
 #include "clients/cli/function_arguments.h"
+#include "clients/cli/map_arguments.h"
 #include "clients/cli/security_arguments.h"
 #include "clients/cli/trace_arguments.h"
 #include "clients/cpp/admin_client.h"
@@ -87,6 +88,13 @@ enum class Verb {
   kExpire,
   kPersist,
   kTtl,
+  kMapPut,
+  kMapGet,
+  kMapDelete,
+  kMapIncrement,
+  kSetAdd,
+  kSetGet,
+  kSetDelete,
   kWrite,
   kScan,
   kStatus,
@@ -142,11 +150,11 @@ struct Arguments {
 
   std::string key;                             // For commands about a single key.
   std::string value;                           // For put; may name a file.
-  int64_t delta = 1;                           // For incr.
-  ValueKind value_kind = ValueKind::kText;     // For put and conflicts resolve.
+  int64_t delta = 1;                           // For incr and map incr.
+  ValueKind value_kind = ValueKind::kText;     // For put, map put and conflicts resolve.
   std::string request_id;                      // For commands that write, except load. Empty: generated.
-  std::optional<int64_t> ttl_ms;               // For put, get, incr and expire.
-  bool if_no_expiry = false;                   // For incr and expire.
+  std::optional<int64_t> ttl_ms;               // For put, get, incr, expire, map and set.
+  bool if_no_expiry = false;                   // For incr, expire, map and set.
   std::optional<kv::v1::Condition> condition;  // For commands that write a single key.
   uint32_t replicas = 0;                       // For commands that write. 0: one.
   std::string session_file;                    // For commands that read or write keys. Empty: no session.
@@ -159,6 +167,9 @@ struct Arguments {
 
   std::string file = "-";  // For write, load and dump. "-": stdin or stdout.
   int in_flight = 8;       // For load: concurrent batches.
+
+  MapArguments map;                  // For map and set.
+  std::optional<std::string> field;  // For explain and conflicts resolve. Unset: all fields.
 
   MemberArguments member;  // For member.
   // For watch: the meaning of `prefix`. With kConflicts it is a key.

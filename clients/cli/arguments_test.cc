@@ -161,6 +161,19 @@ TEST_F(ArgumentsTest, SuggestsTheRightOptionPositionAndCommandName) {
   EXPECT_THAT(Bad({"fault", "rm"}), HasSubstr("did you mean clear?"));
 }
 
+TEST_F(ArgumentsTest, TakesFieldsAndMembersAsTheyAreTyped) {
+  EXPECT_THAT(Good({"map", "put", "get", "del", "[1,2]", "", "{}", "set", "-1", "--ttl", "1s"}).map.words,
+              ::testing::ElementsAre("del", "[1,2]", "", "{}", "set", "-1"));
+  EXPECT_THAT(Good({"set", "add", "--", "k", "-a"}).map.words, ::testing::ElementsAre("-a"));
+  EXPECT_THAT(Good({"set", "get", "k", ""}).map.words, ::testing::ElementsAre(""));
+  EXPECT_EQ(Good({"map", "incr", "k", "n", "-2"}).delta, -2);
+  EXPECT_THAT(Bad({"map", "put", "k", "a", "1", "b"}), HasSubstr("the field 'b' has no value"));
+  EXPECT_THAT(Bad({"map", "put", "k", "a", "-", "b", "-"}), HasSubstr("stdin"));
+  EXPECT_THAT(Bad({"hset", "k", "a", "1"}), HasSubstr("did you mean map put?"));
+  Bad({"map", "del", "k"});
+  Bad({"conflicts", "resolve", "--prefix", "k", "--field", "a", "--keep", "winner"});
+}
+
 TEST_F(ArgumentsTest, RejectsInvalidUsageWithExitCodeTwo) {
   EXPECT_THAT(Bad({}), HasSubstr("subcommand"));
   Bad({"frobnicate"});

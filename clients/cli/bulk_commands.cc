@@ -21,6 +21,7 @@
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
 #include "services/common/signal_waiter.h"
+#include "services/kv/core/map_value.h"
 
 namespace lamppost::cli {
 namespace {
@@ -218,8 +219,9 @@ namespace {
 constexpr auto kPollInterval = std::chrono::milliseconds(100);
 
 size_t StoredBytes(const kv::v1::WriteOperation& operation) {
-  const kv::v1::Value& value = operation.put().value();
-  return client::KeyOf(operation).size() + value.text().size() + value.data().size();
+  // A node counts a changed map as a whole, and its size is not known here. So the change fills a batch.
+  if (operation.has_update_map() || operation.has_update_set()) return kBatchBytesMax;
+  return client::KeyOf(operation).size() + ValueBytes(operation.put().value());
 }
 
 // Gives `later` the effect of both operations, which have the same key. Returns false, and changes nothing,
@@ -253,6 +255,13 @@ client::BulkOptions BulkOptionsOf(const client::Client& client, const LoaderOpti
 }
 
 }  // namespace
+
+size_t ValueBytes(const kv::v1::Value& value) {
+  size_t bytes = value.text().size() + value.data().size();
+  for (const auto& [name, field] : value.map().fields()) bytes += kv::Field{name}.Size() + ValueBytes(field);
+  for (const std::string& member : value.set().members()) bytes += kv::Field{member}.Size();
+  return bytes;
+}
 
 Loader::Loader(client::Client* client, LoaderOptions options)
     : writer_(client, BulkOptionsOf(*client, options, [this] { OnAnswer(); })) {}

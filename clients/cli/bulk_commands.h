@@ -24,6 +24,9 @@ inline constexpr size_t kBatchOperationsMax = 500;
 // Of keys and values. With its encoding, a batch stays below client::kShortStreamBytesMax.
 inline constexpr size_t kBatchBytesMax = 900 << 10;
 
+// Returns the size of a value. For a map or set, it is the size that counts towards kv::kMapBytesMax.
+size_t ValueBytes(const kv::v1::Value& value);
+
 struct LoaderOptions {
   int in_flight = 8;                  // Maximum number of unanswered batches.
   std::optional<int64_t> timeout_ms;  // For the whole load.

@@ -87,6 +87,7 @@ absl::StatusOr<kv::v1::ResolveConflictRequest> RequestOf(Context* context) {
   kv::v1::ResolveConflictRequest request;
   request.set_key(arguments.key);
   if (arguments.prefix) request.set_prefix(*arguments.prefix);
+  if (context->arguments().field) request.set_field(*context->arguments().field);
   if (arguments.keep == "loser") {
     request.set_keep_loser(true);
   } else if (arguments.keep == "winner") {
@@ -170,15 +171,18 @@ std::string ResolutionName(const Conflict& conflict) {
       absl::StripPrefix(kv::v1::ConflictResolution_Name(conflict.resolution()), "CONFLICT_RESOLUTION_"));
 }
 
-std::string ValueText(const DetailedVersion& version) {
+// Describes one side of a conflict. The value of a field follows the field's name, as in a=1.
+std::string ValueText(const Conflict& conflict, const DetailedVersion& version) {
   if (version.replaces_expired()) return "(expired)";
-  return version.deleted() ? "(deleted)" : Printable(BytesOf(version.value()));
+  const std::string value = version.deleted() ? "(deleted)" : ShownValue(version.value());
+  return Printable(conflict.has_field() ? absl::StrCat(conflict.field(), "=", value) : value);
 }
 
 // Describes up to which counter the writer of `version` knew the writes of the other version's node. This
 // shows why the two versions are concurrent.
-std::string KnownWritesText(const DetailedVersion& version, const DetailedVersion& other) {
-  const bool is_amended = version.merged() || version.expiry_changes_size() > 0;
+std::string KnownWritesText(const Conflict& conflict, const DetailedVersion& version,
+                            const DetailedVersion& other) {
+  const bool is_amended = conflict.has_field() || version.merged() || version.expiry_changes_size() > 0;
   if (is_amended && version.causal_context().empty()) return "";  // The ledger has not kept the context.
   const Origin author = FromProto(other.version()).origin;
   for (const clock::v1::VersionVectorEntry& entry : version.causal_context()) {
@@ -232,9 +236,15 @@ std::string RuleText(const Conflict& conflict) {
     case kv::v1::CONFLICT_RULE_INCARNATION:
       return "the counters are equal, so the node's later incarnation won";
     case kv::v1::CONFLICT_RULE_BASE:
+      if (conflict.has_field())
+        return "a new value of a field replaces concurrent increments of its old value";
+      if (conflict.loser().value().has_map() || conflict.loser().value().has_set())
+        return "a put or delete replaces concurrent changes of fields, even those with a higher version";
       return "a put or delete replaces concurrent increments, even those with a higher version";
     case kv::v1::CONFLICT_RULE_GENERATION:
-      return "the winner's node saw the value expire, and an increment there started the key again from 0";
+      return "the winner's node saw the value expire, and then started the key again";
+    case kv::v1::CONFLICT_RULE_TYPE:
+      return "both nodes created the key; a map wins over a set, and both win over a counter";
     default:
       return "the greater timestamp won";
   }
@@ -266,24 +276,28 @@ Json DetailedVersionJson(const DetailedVersion& version) {
 }
 
 Json ConflictJson(const Conflict& conflict) {
-  return {{"key", conflict.key()},
-          {"loser", DetailedVersionJson(conflict.loser())},
-          {"winner", DetailedVersionJson(conflict.winner())},
-          {"decided_by", RuleName(conflict)},
-          {"found_at", TimeText(conflict.found_at())},
-          {"resolution", ResolutionName(conflict)}};
+  Json object = {{"key", conflict.key()},
+                 {"loser", DetailedVersionJson(conflict.loser())},
+                 {"winner", DetailedVersionJson(conflict.winner())},
+                 {"decided_by", RuleName(conflict)},
+                 {"found_at", TimeText(conflict.found_at())},
+                 {"resolution", ResolutionName(conflict)}};
+  if (conflict.has_field()) object["field"] = conflict.field();
+  return object;
 }
 
 std::string FormatConflict(const Conflict& conflict, OutputFormat format, Colour colour) {
   if (format == OutputFormat::kJson) return absl::StrCat(Line(ConflictJson(conflict)), "\n");
   if (format == OutputFormat::kRaw) {
     return absl::StrCat(conflict.key(), "\t", VersionText(conflict.loser().version()), "\t",
-                        VersionText(conflict.winner().version()), "\t", ResolutionName(conflict), "\n");
+                        VersionText(conflict.winner().version()), "\t", ResolutionName(conflict),
+                        conflict.has_field() ? "\t" : "", conflict.field(), "\n");
   }
   const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
   return absl::StrCat(Printable(conflict.key()), "  ", ReadableVersion(conflict.loser().version()), " ",
-                      ValueText(conflict.loser()), "  lost to  ",
-                      ReadableVersion(conflict.winner().version()), " ", ValueText(conflict.winner()), "  ",
+                      ValueText(conflict, conflict.loser()), "  lost to  ",
+                      ReadableVersion(conflict.winner().version()), " ",
+                      ValueText(conflict, conflict.winner()), "  ",
                       Styled(ResolutionName(conflict), is_open ? Style::kBusy : Style::kGood, colour), "\n");
 }
 
@@ -306,8 +320,8 @@ std::string FormatConflicts(const std::vector<Conflict>& conflicts, uint64_t dro
   for (const Conflict& conflict : conflicts) {
     const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
     table.Add({Printable(conflict.key()), ReadableVersion(conflict.loser().version()),
-               ValueText(conflict.loser()), ReadableVersion(conflict.winner().version()),
-               ValueText(conflict.winner()), RuleName(conflict),
+               ValueText(conflict, conflict.loser()), ReadableVersion(conflict.winner().version()),
+               ValueText(conflict, conflict.winner()), RuleName(conflict),
                Cell(ResolutionName(conflict), is_open ? Style::kBusy : Style::kPlain)});
   }
   return absl::StrCat(table.Render(colour), DroppedText(dropped));
@@ -318,10 +332,10 @@ std::string DescribeConflicts(const std::vector<Conflict>& conflicts, uint64_t d
   for (const Conflict& conflict : conflicts) {
     const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
     TextTable sides;
-    sides.Add({"  lost", ReadableVersion(conflict.loser().version()), ValueText(conflict.loser()),
-               KnownWritesText(conflict.loser(), conflict.winner())});
-    sides.Add({"  won", ReadableVersion(conflict.winner().version()), ValueText(conflict.winner()),
-               KnownWritesText(conflict.winner(), conflict.loser())});
+    sides.Add({"  lost", ReadableVersion(conflict.loser().version()), ValueText(conflict, conflict.loser()),
+               KnownWritesText(conflict, conflict.loser(), conflict.winner())});
+    sides.Add({"  won", ReadableVersion(conflict.winner().version()), ValueText(conflict, conflict.winner()),
+               KnownWritesText(conflict, conflict.winner(), conflict.loser())});
     absl::StrAppend(&text, text.empty() ? "" : "\n", Styled(Printable(conflict.key()), Style::kBold, colour),
                     "  found ", TimeText(conflict.found_at()), ", ",
                     Styled(is_open ? "open" : absl::StrCat("resolved: ", ResolutionName(conflict)),
@@ -359,11 +373,17 @@ std::string FormatResolved(const ConflictArguments& arguments, uint64_t resolved
 // The explain command.
 int RunExplain(Context* context) {
   const Arguments& arguments = context->arguments();
-  auto result = context->MakeAdminClient()->Explain(arguments.key, {context->RemainingMs()});
+  kv::v1::ExplainRequest request;
+  request.set_key(arguments.key);
+  if (arguments.field) request.set_field(*arguments.field);
+  auto result = context->MakeAdminClient()->Explain(std::move(request), {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
   if (AbridgesValues(context->io(), arguments.format)) {
     if (result.response.has_current()) Abridge(result.response.mutable_current());
     for (kv::v1::Conflict& rival : *result.response.mutable_rivals()) Abridge(&rival);
+    for (kv::v1::FieldWrite& write : *result.response.mutable_field_writes()) {
+      if (write.has_value()) Abridge(write.mutable_value());
+    }
   }
   *context->io().out << FormatExplanation(result, arguments.format, context->io().out_colour) << std::flush;
   const kv::v1::ExplainResponse& response = result.response;
@@ -390,6 +410,14 @@ Json BlockerJson(const kv::v1::StabilityBlocker& blocker) {
   return {{"node_id", blocker.node_id()}, {"address", blocker.address()}, {"detail", blocker.detail()}};
 }
 
+Json FieldWriteJson(const kv::v1::FieldWrite& write) {
+  Json object = {{"field", write.field()}, {"version", TimestampJson(write.version())}};
+  AddValue(write.value(), &object);
+  if (write.has_increments()) object["increments"] = write.increments();
+  object["hidden"] = write.hidden();
+  return object;
+}
+
 Json ExplanationJson(const client::Result<ExplainResponse>& result) {
   const ExplainResponse& response = result.response;
   Json object = {{"key", response.key()}, {"current", nullptr}};
@@ -403,6 +431,9 @@ Json ExplanationJson(const client::Result<ExplainResponse>& result) {
       object["blocked_by"].push_back(BlockerJson(blocker));
     }
   }
+  for (const kv::v1::FieldWrite& write : response.field_writes())
+    object["field_writes"].push_back(FieldWriteJson(write));
+  if (!response.field_writes().empty()) object["has_more_field_writes"] = response.has_more_field_writes();
   object["rivals"] = Json::array();
   for (const kv::v1::Conflict& rival : response.rivals()) object["rivals"].push_back(ConflictJson(rival));
   object["has_more_rivals"] = response.has_more_rivals();
@@ -416,7 +447,7 @@ std::string Headline(const ExplainResponse& response) {
   if (!response.has_current()) return absl::StrCat(key, " has no value");
   if (response.current().replaces_expired()) return absl::StrCat(key, " expired and was deleted");
   if (response.current().deleted()) return absl::StrCat(key, " is deleted");
-  const std::string value = Printable(BytesOf(response.current().value()));
+  const std::string value = Printable(ShownValue(response.current().value()));
   return absl::StrCat(key, response.expired() ? " has expired; it was " : " = ", value);
 }
 
@@ -487,6 +518,19 @@ void AddExpiry(const kv::v1::DetailedVersion& version, TextTable* table) {
   }
 }
 
+// Adds a row for each write of a field or member. The version names the node that has written it.
+void AddFieldWrites(const ExplainResponse& response, TextTable* table) {
+  for (const kv::v1::FieldWrite& write : response.field_writes()) {
+    std::string text(write.field());
+    if (write.has_value()) absl::StrAppend(&text, " = ", ShownValue(write.value()));
+    if (write.has_increments()) absl::StrAppend(&text, " += ", write.increments());
+    table->Add({write.has_value() || write.has_increments() ? "  field" : "  member",
+                absl::StrCat(Printable(text), "  by ", ReadableVersion(write.version()),
+                             write.hidden() ? ", hidden by a concurrent write" : "")});
+  }
+  if (response.has_more_field_writes()) table->Add({"  field", "… and more: select one with --field"});
+}
+
 void AddCurrent(const ExplainResponse& response, TextTable* table) {
   const kv::v1::DetailedVersion& current = response.current();
   std::string version = VersionText(current.version());
@@ -498,10 +542,12 @@ void AddCurrent(const ExplainResponse& response, TextTable* table) {
     table->Add({"  base", absl::StrCat(ReadableVersion(current.base()), ", the last put or delete")});
   }
   AddCounter(current, table);
+  AddFieldWrites(response, table);
   table->Add({"  arrived", ArrivalText(response.arrival())});
   AddExpiry(current, table);
   // If the key has been amended, the winner in the ledger is an earlier version.
-  const bool is_amended = current.has_base() || current.has_counter() || current.merged();
+  const bool is_amended =
+      current.has_base() || current.has_counter() || current.merged() || !response.field_writes().empty();
   if (!is_amended) table->Add({"  won", WonText(response)});
   table->Add({"  context", CausalContextText(current)});
   table->Add({"  stable", StableText(response)});

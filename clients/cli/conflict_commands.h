@@ -14,10 +14,10 @@
 
 namespace lamppost::cli {
 
-// {"version", "deleted", "value" or "data", "expires_at" if the value expires, "causal_context"}, and
+// {"version", "deleted", the value, "expires_at" if the value expires, "causal_context"}, and
 // the base and amendments if the version has them.
 Json DetailedVersionJson(const kv::v1::DetailedVersion& version);
-// {"key", "loser", "winner", "decided_by", "found_at", "resolution"}
+// {"key", "loser", "winner", "decided_by", "found_at", "resolution"}, and "field" if it concerns one.
 Json ConflictJson(const kv::v1::Conflict& conflict);
 
 // `dropped`: the number of entries that the ledger has dropped.

@@ -41,6 +41,22 @@ TEST(ConflictFormatTest, FormatsConflictsAsATable) {
             "(2 older ones have been dropped, because the ledger was full)\n");
 }
 
+TEST(ConflictFormatTest, NamesTheFieldInEveryFormat) {
+  kv::v1::Conflict conflict = ExampleConflict();
+  conflict.set_field("a");
+  conflict.mutable_loser()->clear_causal_context();
+  conflict.mutable_winner()->set_deleted(false);
+  conflict.mutable_winner()->mutable_value()->set_text("0");
+  conflict.set_decided_by(kv::v1::CONFLICT_RULE_BASE);
+  EXPECT_EQ(DescribeConflicts({conflict}, 0, Colour::kOff),
+            "x  found 2027-01-15T08:00:00Z, open\n"
+            "  lost  25@B.1  a=from\\nB\n"
+            "  won   26@A.1  a=0\n"
+            "  a new value of a field replaces concurrent increments of its old value\n");
+  EXPECT_EQ(FormatConflict(conflict, OutputFormat::kRaw, Colour::kOff), "x\t25@B.1\t26@A.1\topen\ta\n");
+  EXPECT_EQ(ConflictJson(conflict)["field"], "a");
+}
+
 TEST(ConflictFormatTest, DescribesWhyAWriteLost) {
   kv::v1::Conflict resolved = ExampleConflict();
   resolved.set_resolution(kv::v1::CONFLICT_RESOLUTION_LOSER);

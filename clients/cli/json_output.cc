@@ -117,9 +117,23 @@ Json VersionVectorJson(
   return list;
 }
 
+Json FieldsJson(const kv::v1::Value& value) {
+  if (value.has_set()) return Json::array_t(value.set().members().begin(), value.set().members().end());
+  Json::object_t fields;
+  for (const auto& [name, field] : client::SortedFields(value.map())) {
+    // Appends, because operator[] would first compare the name with all earlier ones.
+    fields.emplace_back(std::string(name), field->has_data()
+                                               ? Json{{"data", absl::Base64Escape(field->data())}}
+                                               : Json(field->text()));
+  }
+  return fields;
+}
+
 void AddValue(const kv::v1::Value& value, Json* object) {
   if (value.has_text()) (*object)["value"] = value.text();
   if (value.has_data()) (*object)["data"] = absl::Base64Escape(value.data());
+  if (value.has_map()) (*object)["map"] = FieldsJson(value);
+  if (value.has_set()) (*object)["set"] = FieldsJson(value);
 }
 
 Json ErrorJson(const absl::Status& status) {
@@ -245,7 +259,8 @@ absl::Status ParseExpiry(const std::string& expires_at, google::protobuf::Timest
 
 absl::Status CheckMembers(const Json& object) {
   static const auto* const kNames =
-      new std::vector<std::string>{"key",   "value", "data",         "delta",     "ttl",        "expires_at",
+      new std::vector<std::string>{"key",   "value", "data",         "map",       "set",        "delta",
+                                   "put",   "add",   "remove",       "increment", "ttl",        "expires_at",
                                    "event", "renew", "if_no_expiry", "if_absent", "if_present", "if_version"};
   static const auto* const kFlags =
       new std::vector<std::string>{"renew", "if_no_expiry", "if_absent", "if_present"};
@@ -286,7 +301,8 @@ absl::StatusOr<Json> ParseObject(absl::string_view line) {
 // Rejects members that belong to other kinds of lines. `kind` names the line, such as "a deletion".
 absl::Status CheckKind(const Json& object, absl::string_view kind,
                        std::initializer_list<absl::string_view> allowed) {
-  for (const char* name : {"value", "data", "delta", "ttl", "expires_at", "renew", "if_no_expiry"}) {
+  for (const char* name : {"value", "data", "map", "set", "delta", "put", "add", "remove", "increment", "ttl",
+                           "expires_at", "renew", "if_no_expiry"}) {
     if (object.contains(name) && std::find(allowed.begin(), allowed.end(), name) == allowed.end())
       return Wrong(absl::StrCat(kind, " has no \"", name, "\""));
   }
@@ -340,29 +356,114 @@ bool HasExpiry(const Json& object) {
   return object.contains("ttl") || object.contains("expires_at");
 }
 
+std::optional<int64_t> DeltaOf(const Json& json) {
+  int64_t number = 0;
+  if (!json.is_number_integer() || !absl::SimpleAtoi(json.dump(), &number)) return std::nullopt;
+  return number;
+}
+
 absl::Status ParseIncrement(const Json& object, kv::v1::IncrementOperation* increment) {
   const absl::Status status =
       CheckKind(object, "a line with \"delta\"", {"delta", "ttl", "expires_at", "renew"});
   if (!status.ok()) return status;
-  const Json& delta = object.at("delta");
-  int64_t number = 0;
-  if (!delta.is_number_integer() || !absl::SimpleAtoi(delta.dump(), &number))
-    return Wrong("\"delta\" is not a 64-bit integer such as 5 or -1");
+  const std::optional<int64_t> delta = DeltaOf(object.at("delta"));
+  if (!delta) return Wrong("\"delta\" is not a 64-bit integer such as 5 or -1");
   if (Flag(object, "renew") && !HasExpiry(object)) return Wrong("\"renew\" needs \"ttl\" or \"expires_at\"");
-  increment->set_delta(number);
+  increment->set_delta(*delta);
   increment->set_if_no_expiry(HasExpiry(object) && !Flag(object, "renew"));
   return ParseExpiring(object, increment);
 }
 
+// Parses the member with this name, if the object has it, as an array of fields or members.
+absl::Status ParseNames(const Json& object, const char* name,
+                        google::protobuf::RepeatedPtrField<std::string>* names) {
+  const auto list = object.find(name);
+  if (list == object.end()) return absl::OkStatus();
+  if (!list->is_array() ||
+      !std::all_of(list->begin(), list->end(), [](const Json& each) { return each.is_string(); }))
+    return Wrong(absl::StrCat("\"", name, "\" is not an array of strings"));
+  for (const Json& each : *list) names->Add(each.get<std::string>());
+  return absl::OkStatus();
+}
+
+bool ParseFieldValue(const Json& json, kv::v1::Value* value) {
+  if (json.is_string()) {
+    value->set_text(json.get<std::string>());
+    return true;
+  }
+  const auto data = json.find("data");
+  return data != json.end() && json.size() == 1 && data->is_string() &&
+         absl::Base64Unescape(data->get<std::string>(), value->mutable_data());
+}
+
+// Parses the member with this name, if the object has it, as FieldsJson prints a map.
+absl::Status ParseFields(const Json& object, const char* name,
+                         google::protobuf::Map<std::string, kv::v1::Value>* fields) {
+  const auto map = object.find(name);
+  if (map == object.end()) return absl::OkStatus();
+  if (!map->is_object()) return Wrong(absl::StrCat("\"", name, "\" is not an object"));
+  for (const auto& [field, value] : map->items()) {
+    if (!ParseFieldValue(value, &(*fields)[field]))
+      return Wrong(absl::StrCat("the field \"", field, "\" is neither a string nor {\"data\":BASE64}"));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status ParseDeltas(const Json& object, google::protobuf::Map<std::string, int64_t>* deltas) {
+  const auto map = object.find("increment");
+  if (map == object.end()) return absl::OkStatus();
+  if (!map->is_object()) return Wrong("\"increment\" is not an object");
+  for (const auto& [field, value] : map->items()) {
+    const std::optional<int64_t> delta = DeltaOf(value);
+    if (!delta) return Wrong(absl::StrCat("the increment of \"", field, "\" is not a 64-bit integer"));
+    (*deltas)[field] = *delta;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status ParseUpdateMap(const Json& object, kv::v1::UpdateMapOperation* update) {
+  absl::Status status = CheckKind(object, "the event \"update_map\"",
+                                  {"put", "remove", "increment", "ttl", "expires_at", "if_no_expiry"});
+  status.Update(ParseExpiring(object, update));
+  status.Update(ParseFields(object, "put", update->mutable_put()));
+  status.Update(ParseNames(object, "remove", update->mutable_remove()));
+  status.Update(ParseDeltas(object, update->mutable_increment()));
+  if (update->put().empty() && update->remove().empty() && update->increment().empty())
+    status.Update(Wrong("the event \"update_map\" needs a field in \"put\", \"remove\" or \"increment\""));
+  update->set_if_no_expiry(Flag(object, "if_no_expiry"));
+  return status;
+}
+
+absl::Status ParseUpdateSet(const Json& object, kv::v1::UpdateSetOperation* update) {
+  absl::Status status =
+      CheckKind(object, "the event \"update_set\"", {"add", "remove", "ttl", "expires_at", "if_no_expiry"});
+  status.Update(ParseExpiring(object, update));
+  status.Update(ParseNames(object, "add", update->mutable_add()));
+  status.Update(ParseNames(object, "remove", update->mutable_remove()));
+  if (update->add().empty() && update->remove().empty())
+    status.Update(Wrong("the event \"update_set\" needs a member in \"add\" or \"remove\""));
+  update->set_if_no_expiry(Flag(object, "if_no_expiry"));
+  return status;
+}
+
+absl::Status ParseMapOrSet(const Json& object, kv::v1::Value* value) {
+  const absl::Status status = object.contains("map")
+                                  ? ParseFields(object, "map", value->mutable_map()->mutable_fields())
+                                  : ParseNames(object, "set", value->mutable_set()->mutable_members());
+  if (!status.ok() || !value->map().fields().empty() || !value->set().members().empty()) return status;
+  return Wrong("a map or set cannot be empty; delete the key instead");
+}
+
 absl::Status ParsePut(const Json& object, kv::v1::PutOperation* put) {
-  absl::Status status = CheckKind(object, "a put", {"value", "data", "ttl", "expires_at"});
+  absl::Status status = CheckKind(object, "a put", {"value", "data", "map", "set", "ttl", "expires_at"});
   if (status.ok()) status = ParseExpiring(object, put);
   if (!status.ok()) return status;
   const auto text = StringMember(object, "value");
   const auto data = StringMember(object, "data");
   if (!text.ok() || !data.ok()) return text.ok() ? data.status() : text.status();
-  if ((*text == nullptr) == (*data == nullptr))
-    return Wrong("exactly one of \"value\" and \"data\" is needed");
+  if (object.count("value") + object.count("data") + object.count("map") + object.count("set") != 1)
+    return Wrong("exactly one of \"value\", \"data\", \"map\" and \"set\" is needed");
+  if (*text == nullptr && *data == nullptr) return ParseMapOrSet(object, put->mutable_value());
   if (*text != nullptr) {
     put->mutable_value()->set_text(**text);
   } else if (!absl::Base64Unescape(**data, put->mutable_value()->mutable_data())) {
@@ -394,7 +495,9 @@ absl::Status ParseOperation(const Json& object, absl::string_view event, kv::v1:
   if (event == "delete") return ParseDelete(object, operation->mutable_delete_());
   if (event == "expire") return ParseExpire(object, operation->mutable_expire());
   if (event == "persist") return ParsePersist(object, operation->mutable_expire());
-  if (event != "put") return Wrong("\"event\" is not \"put\", \"delete\", \"expire\" or \"persist\"");
+  if (event == "update_map") return ParseUpdateMap(object, operation->mutable_update_map());
+  if (event == "update_set") return ParseUpdateSet(object, operation->mutable_update_set());
+  if (event != "put") return Wrong("\"event\" is not put, delete, expire, persist, update_map or update_set");
   if (object.contains("delta")) return ParseIncrement(object, operation->mutable_increment());
   return ParsePut(object, operation->mutable_put());
 }

@@ -33,19 +33,23 @@ absl::Time TimeOf(const google::protobuf::Timestamp& time);
 Json TimestampJson(const clock::v1::Timestamp& timestamp);
 Json VersionVectorJson(
     const google::protobuf::RepeatedPtrField<clock::v1::VersionVectorEntry>& version_vector);
-// Adds "value" with a text or "data" with base64. Adds nothing for an unset value.
+// Returns a set as an array of its members, and a map as an object, both in bytewise order. The value of a
+// field is a text, or {"data": base64}.
+Json FieldsJson(const kv::v1::Value& value);
+// Adds "value" with a text, "data" with base64, or "map" or "set" with FieldsJson. Adds nothing for an unset
+// value.
 void AddValue(const kv::v1::Value& value, Json* object);
 
 // {"code", "reason", "message"}
 Json ErrorJson(const absl::Status& status);
-// {"key", "value" or "data", "version", and "expires_at" if the key expires}
+// {"key", the value as for AddValue, "version", and "expires_at" if the key expires}
 Json EntryJson(const kv::v1::KeyValue& entry);
 Json StatusJson(const kv::v1::StatusResponse& status, absl::string_view address);
 // "live", "catching_up", …
 std::string PeerStateName(kv::v1::PeerState state);
 
-// Parses a line of `write`, as described in docs/cli.md: a put, an increment, a deletion or a change of the
-// expiry, with an optional condition.
+// Parses a line of `write`, as described in docs/cli.md: a put, an increment, a deletion, or a change of the
+// expiry, of a map or of a set, with an optional condition.
 //
 // INVALID_ARGUMENT describes the error. Rejects unknown members, which may be misspelt, but ignores the
 // additional members that `get`, `scan` and `watch` print.

@@ -148,6 +148,35 @@ TEST(JsonLinesTest, ExplainsInvalidOperations) {
   EXPECT_FALSE(ParseEntryLine(R"({"event":"delete","key":"x"})").ok());
 }
 
+TEST(JsonLinesTest, PrintsMapsAndSetsInBytewiseOrderAndParsesThemAgain) {
+  for (const std::string line :
+       {R"({"key":"x","map":{"":"","B":{"data":"AP8="},"a":"1","data":"2","z":{"data":""},"ä":"3"}})",
+        R"({"key":"x","map":{"data":"AP8="}})", R"({"key":"x","set":["a","b"]})"}) {
+    const auto operation = ParseEntryLine(line);
+    ASSERT_TRUE(operation.ok()) << operation.status();
+    EXPECT_EQ(EntryLine("x", operation->put().value()), line + "\n");
+  }
+}
+
+TEST(JsonLinesTest, ExplainsInvalidMapsAndSets) {
+  for (const auto& [members, message] : std::vector<std::pair<std::string, std::string>>{
+           {R"("map":{})", "cannot be empty"},
+           {R"("set":[])", "cannot be empty"},
+           {R"("map":["a"])", "\"map\" is not an object"},
+           {R"("map":{"a":1})", "the field \"a\" is neither"},
+           {R"("map":{"a":{"data":"*"}})", "the field \"a\" is neither"},
+           {R"("set":["a",1])", "not an array of strings"},
+           {R"("set":["a"],"value":"1")", "exactly one"},
+           {R"("value":"1","remove":["a"])", "a put has no \"remove\""},
+           {R"("event":"update_map")", "needs a field"},
+           {R"("event":"update_map","add":["a"])", "has no \"add\""},
+           {R"("event":"update_map","increment":{"a":1.5})", "not a 64-bit integer"},
+           {R"("event":"update_set","add":[])", "needs a member"}}) {
+    const absl::Status status = ParseOperationLine(R"({"key":"x",)" + members + "}").status();
+    EXPECT_THAT(std::string(status.message()), HasSubstr(message)) << members;
+  }
+}
+
 TEST(JsonLinesTest, PreservesTheAbsoluteExpiryTime) {
   kv::v1::KeyValue entry;
   entry.set_key("x");
@@ -180,9 +209,10 @@ TEST(JsonLinesTest, RejectsDuplicateAndUnknownMembers) {
             "unknown member \"tll\" (did you mean \"ttl\"?)");
   EXPECT_EQ(error(R"({"key":"x","value":"1","TTL":"60s"})"),
             "unknown member \"TTL\" (did you mean \"ttl\"?)");
-  EXPECT_EQ(error(R"({"key":"x","value":"1","lifetime":"60s"})"),
-            "unknown member \"lifetime\"; allowed members: key, value, data, delta, ttl, expires_at, event, "
-            "renew, if_no_expiry, if_absent, if_present, if_version");
+  EXPECT_EQ(
+      error(R"({"key":"x","value":"1","lifetime":"60s"})"),
+      "unknown member \"lifetime\"; allowed members: key, value, data, map, set, delta, put, add, "
+      "remove, increment, ttl, expires_at, event, renew, if_no_expiry, if_absent, if_present, if_version");
   for (const char* printed :
        {R"({"key":"x","found":true,"value":"1","version":{"counter":1},"clock":2,"node":"h:1"})",
         R"({"event":"put","key":"x","value":"1","version":{"counter":1}})"}) {

@@ -1,9 +1,10 @@
-// The commands put, del, incr, expire, persist, write, ttl, get and scan.
+// The commands put, del, incr, expire, persist, write, ttl, get, scan, map and set.
 #include "clients/cli/key_commands.h"
 
 #include <algorithm>
 #include <fstream>
 #include <istream>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -11,6 +12,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
 #include "clients/cli/context.h"
 #include "clients/cli/files.h"
@@ -20,6 +22,7 @@
 #include "clients/cli/version_text.h"
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/text.h"
 
 namespace lamppost::cli {
@@ -50,6 +53,15 @@ int ReportExpire(Context* context, const client::Result<kv::v1::ExpireResponse>&
   *context->io().out << FormatExpire(context->arguments().key, result, context->arguments().format)
                      << std::flush;
   return ReportIfMissing(context, result.response);
+}
+
+int ReportIncrement(Context* context, const client::Result<kv::v1::IncrementResponse>& result) {
+  const Arguments& arguments = context->arguments();
+  if (!result.ok()) return context->Report(FailureOf(result));
+  if (result.response.replayed() && arguments.format == OutputFormat::kTable)
+    *context->io().err << "already counted; this is the value after the first attempt\n";
+  *context->io().out << FormatIncrement(arguments.key, result, arguments.format) << std::flush;
+  return kExitDone;
 }
 
 // Reads and renews the key in one call. Returns the result as that of a Get.
@@ -123,12 +135,8 @@ int RunDelete(Context* context) {
 
 int RunIncrement(Context* context) {
   const Arguments& arguments = context->arguments();
-  const auto result = context->MakeClient()->Increment(arguments.key, arguments.delta, WriteOptions(context));
-  if (!result.ok()) return context->Report(FailureOf(result));
-  if (result.response.replayed() && arguments.format == OutputFormat::kTable)
-    *context->io().err << "already counted; this is the value after the first attempt\n";
-  *context->io().out << FormatIncrement(arguments.key, result, arguments.format) << std::flush;
-  return kExitDone;
+  return ReportIncrement(
+      context, context->MakeClient()->Increment(arguments.key, arguments.delta, WriteOptions(context)));
 }
 
 int RunExpire(Context* context) {
@@ -251,8 +259,18 @@ std::string Written(const Response& response, OutputFormat format) {
 
 }  // namespace
 
-const std::string& BytesOf(const kv::v1::Value& value) {
-  return value.has_data() ? value.data() : value.text();
+std::string ShownValue(const kv::v1::Value& value) {
+  if (value.has_set()) return absl::StrCat("{", absl::StrJoin(value.set().members(), ","), "}");
+  if (!value.has_map()) return RawValue(value);
+  std::vector<std::string> fields;
+  for (const auto& [name, field] : client::SortedFields(value.map()))
+    fields.push_back(absl::StrCat(name, "=", RawValue(*field)));
+  return absl::StrCat("{", absl::StrJoin(fields, ","), "}");
+}
+
+std::string RawValue(const kv::v1::Value& value) {
+  if (value.has_map() || value.has_set()) return Line(FieldsJson(value));
+  return std::string(value.has_data() ? value.data() : value.text());
 }
 
 bool AbridgesValues(const Io& io, OutputFormat format) {
@@ -261,12 +279,13 @@ bool AbridgesValues(const Io& io, OutputFormat format) {
 
 void Abridge(kv::v1::Value* value) {
   constexpr size_t kShownBytes = 100;
-  if (BytesOf(*value).size() <= kAbridgedBytesMax) return;
-  std::string* const bytes = value->has_data() ? value->mutable_data() : value->mutable_text();
+  const std::string whole = ShownValue(*value);
+  if (whole.size() <= kAbridgedBytesMax) return;
   size_t shown = kShownBytes;
-  while (shown > 0 && (static_cast<unsigned char>((*bytes)[shown]) & 0xc0) == 0x80)
+  while (shown > 0 && (static_cast<unsigned char>(whole[shown]) & 0xc0) == 0x80)
     --shown;  // Does not split a character.
-  *bytes = absl::StrCat(bytes->substr(0, shown), "… (", bytes->size(), " bytes)");
+  std::string* const bytes = value->has_data() ? value->mutable_data() : value->mutable_text();
+  *bytes = absl::StrCat(whole.substr(0, shown), "… (", whole.size(), " bytes)");
 }
 
 void Abridge(kv::v1::DetailedVersion* version) {
@@ -349,7 +368,7 @@ std::string FormatGet(const std::string& key, const client::Result<kv::v1::GetRe
     return absl::StrCat(Line(object), "\n");
   }
   if (!response.found()) return "";
-  return absl::StrCat(BytesOf(response.value()), format == OutputFormat::kTable ? "\n" : "");
+  return format == OutputFormat::kRaw ? RawValue(response.value()) : ShownValue(response.value()) + "\n";
 }
 
 void ScanPrinter::Add(const kv::v1::KeyValue& entry) {
@@ -365,7 +384,7 @@ void ScanPrinter::Add(const kv::v1::KeyValue& entry) {
       return;
     case OutputFormat::kRaw:
       *io_.out << entry.key();
-      if (content_ == ScanContent::kKeysAndValues) *io_.out << '\t' << BytesOf(entry.value());
+      if (content_ == ScanContent::kKeysAndValues) *io_.out << '\t' << RawValue(entry.value());
       *io_.out << '\n';
       return;
   }
@@ -384,7 +403,7 @@ void ScanPrinter::Flush() {
   }
   for (const kv::v1::KeyValue& entry : buffered_) {
     std::vector<Cell> row = {Printable(entry.key())};
-    if (values) row.push_back(Printable(BytesOf(entry.value())));
+    if (values) row.push_back(Printable(ShownValue(entry.value())));
     row.push_back(VersionText(entry.version()));
     table.Add(std::move(row));
   }
@@ -421,6 +440,141 @@ absl::StatusOr<kv::v1::Value> ReadValueArgument(const std::string& argument, Val
   }
   value.set_text(*std::move(bytes));
   return value;
+}
+
+// The commands map and set.
+namespace {
+
+template <typename Response>
+int ReportUpdate(Context* context, const client::Result<Response>& result) {
+  if (!result.ok()) return context->Report(FailureOf(result));
+  const Arguments& arguments = context->arguments();
+  const Response& response = result.response;
+  const Json counts = {{"key", arguments.key}, {"added", response.added()}, {"removed", response.removed()}};
+  *context->io().out << (arguments.format == OutputFormat::kJson ? Line(WriteJson(counts, result)) + "\n"
+                                                                 : Written(response, arguments.format))
+                     << std::flush;
+  return kExitDone;
+}
+
+int UpdateMap(Context* context, const client::MapUpdate& update) {
+  return ReportUpdate(
+      context, context->MakeClient()->UpdateMap(context->arguments().key, update, WriteOptions(context)));
+}
+
+int UpdateSet(Context* context, const client::SetUpdate& update) {
+  return ReportUpdate(
+      context, context->MakeClient()->UpdateSet(context->arguments().key, update, WriteOptions(context)));
+}
+
+// Returns the fields or members of the command line without repetitions, which a node would reject.
+std::vector<std::string> DistinctNames(const Context& context) {
+  const std::vector<std::string>& words = context.arguments().map.words;
+  const std::set<std::string> names(words.begin(), words.end());
+  return {names.begin(), names.end()};
+}
+
+// Formats a map or a set as a table or raw, with one line for each field or member.
+std::string FieldLines(const kv::v1::Value& value, const Io& io, OutputFormat format) {
+  const bool is_raw = format == OutputFormat::kRaw;
+  std::string lines;
+  for (const std::string& member : value.set().members())
+    absl::StrAppend(&lines, is_raw ? member : Printable(member), "\n");
+  TextTable table;
+  for (const auto& [name, field] : client::SortedFields(value.map())) {
+    if (is_raw) {
+      absl::StrAppend(&lines, name, "\t", RawValue(*field), "\n");
+      continue;
+    }
+    kv::v1::Value shown = *field;
+    if (AbridgesValues(io, format)) Abridge(&shown);
+    table.Add({Printable(name), Printable(ShownValue(shown))});
+  }
+  return lines + table.Render(io.out_colour);
+}
+
+// Returns the exit code of a command that needs these fields or members, and reports the missing ones.
+int ReportIfFieldsMissing(Context* context, const kv::v1::Value& value,
+                          const std::vector<std::string>& names) {
+  const auto& members = value.set().members();
+  int exit_code = kExitDone;
+  for (const std::string& name : names) {
+    if (value.map().fields().contains(name) || std::binary_search(members.begin(), members.end(), name))
+      continue;
+    exit_code = kExitKeyNotFound;
+    if (context->arguments().format != OutputFormat::kJson)
+      *context->io().err << (value.has_map() ? "field" : "member") << " not found: " << Printable(name)
+                         << "\n";
+  }
+  return exit_code;
+}
+
+// `kind`: a map or a set.
+int GetFields(Context* context, kv::v1::Value::KindCase kind) {
+  const Arguments& arguments = context->arguments();
+  const std::vector<std::string> names = DistinctNames(*context);
+  const auto result = context->MakeClient()->GetFields(arguments.key, names, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  const kv::v1::Value& value = result.response.value();
+  if (result.response.found() && value.kind_case() != kind) {
+    return context->Report(
+        MakeError(absl::StatusCode::kFailedPrecondition, reasons::kWrongType,
+                  absl::StrCat("the value of ", arguments.key, " is not a ",
+                               kind == kv::v1::Value::kMap ? "map" : "set", "; read it with get")));
+  }
+  std::ostream& out = *context->io().out;
+  if (arguments.format == OutputFormat::kJson) {
+    out << FormatGet(arguments.key, result, arguments.format);
+  } else if (arguments.map.words.size() == 1 && value.map().fields().contains(names[0])) {
+    out << RawValue(value.map().fields().at(names[0]))
+        << (arguments.format == OutputFormat::kRaw ? "" : "\n");
+  } else {
+    out << FieldLines(value, context->io(), arguments.format);
+  }
+  out << std::flush;
+  if (!result.response.found()) return ReportIfMissing(context, result.response);
+  return ReportIfFieldsMissing(context, value, names);
+}
+
+}  // namespace
+
+int RunMapPut(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const std::vector<std::string>& words = arguments.map.words;
+  client::MapUpdate update;
+  for (size_t i = 0; i + 1 < words.size(); i += 2) {
+    auto value = ReadValueArgument(words[i + 1], arguments.value_kind, context->io().in);
+    if (!value.ok()) return context->ReportUsage(value.status().message());
+    update.put[words[i]] = *std::move(value);
+  }
+  return UpdateMap(context, update);
+}
+
+int RunMapGet(Context* context) {
+  return GetFields(context, kv::v1::Value::kMap);
+}
+
+int RunMapDelete(Context* context) {
+  return UpdateMap(context, {.remove = DistinctNames(*context)});
+}
+
+int RunMapIncrement(Context* context) {
+  const Arguments& arguments = context->arguments();
+  return ReportIncrement(
+      context, context->MakeClient()->IncrementField(arguments.key, arguments.map.field, arguments.delta,
+                                                     WriteOptions(context)));
+}
+
+int RunSetAdd(Context* context) {
+  return UpdateSet(context, {.add = DistinctNames(*context)});
+}
+
+int RunSetGet(Context* context) {
+  return GetFields(context, kv::v1::Value::kSet);
+}
+
+int RunSetDelete(Context* context) {
+  return UpdateSet(context, {.remove = DistinctNames(*context)});
 }
 
 }  // namespace lamppost::cli

@@ -39,12 +39,14 @@ std::string FormatWrite(size_t operations, const client::Result<kv::v1::WriteRes
 std::string FormatGet(const std::string& key, const client::Result<kv::v1::GetResponse>& result,
                       OutputFormat format);
 
-// Returns the bytes of a text or binary value.
-const std::string& BytesOf(const kv::v1::Value& value);
+// Returns a value for people: text and data as they are, a map as {a=1,b=2}, and a set as {a,b}.
+std::string ShownValue(const kv::v1::Value& value);
+// Returns a value for programs: text and data as they are, and a map or set as JSON.
+std::string RawValue(const kv::v1::Value& value);
 
 // Returns whether long values are abridged: only in a table on a terminal. All other output is complete.
 bool AbridgesValues(const Io& io, OutputFormat format);
-// Truncates a value of more than kAbridgedBytesMax bytes and adds its size.
+// Truncates a value of more than kAbridgedBytesMax bytes and adds its size. A long map or set becomes text.
 inline constexpr size_t kAbridgedBytesMax = 256;
 void Abridge(kv::v1::Value* value);
 void Abridge(kv::v1::DetailedVersion* version);

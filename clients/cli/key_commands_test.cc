@@ -275,10 +275,10 @@ TEST_F(WriteCommandTest, ReportsAnInvalidLineAndWritesNothing) {
   const CommandResult result = Run({"write"}, input);
   EXPECT_EQ(result.exit_code, 3);
   EXPECT_EQ(result.out, "");
-  EXPECT_EQ(
-      result.err,
-      "lamppost: failed: INVALID_ARGUMENT/BAD_LINE: line 3: exactly one of \"value\" and \"data\" is needed; "
-      "nothing was written\n");
+  EXPECT_EQ(result.err,
+            "lamppost: failed: INVALID_ARGUMENT/BAD_LINE: line 3: exactly one of \"value\", \"data\", "
+            "\"map\" and \"set\" is needed; "
+            "nothing was written\n");
   const json error = json::parse(Run({"write", "-o", "json"}, input).err)["error"];
   EXPECT_EQ(error["reason"], "BAD_LINE");
   EXPECT_EQ(error["outcome"], "failed");

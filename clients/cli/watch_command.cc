@@ -237,7 +237,7 @@ std::string FormatEvent(const kv::v1::WatchEvent& event, OutputFormat format, Co
   if (event.has_conflict()) return FormatConflict(event.conflict(), format, colour);
   if (format == OutputFormat::kJson) return EventLine(event);
   const bool raw = format == OutputFormat::kRaw;
-  const std::string value = event.has_value() ? BytesOf(event.value()) : "";
+  const std::string value = raw ? RawValue(event.value()) : ShownValue(event.value());
   if (raw) {
     return event.has_value() ? absl::StrCat(EventName(event), "\t", event.key(), "\t", value, "\n")
                              : absl::StrCat(EventName(event), "\t", event.key(), "\n");
@@ -331,7 +331,7 @@ int Spawn(const std::string& command, const kv::v1::WatchEvent& event, int input
 
 absl::Status RunEventCommand(const std::string& command, const kv::v1::WatchEvent& event) {
   InputFile input;
-  if (!input.Fill(BytesOf(event.value()))) {
+  if (!input.Fill(RawValue(event.value()))) {
     return CommandError(absl::StrCat("cannot store the input of the command: ", strerror(errno)));
   }
   pid_t child = 0;

@@ -5,6 +5,7 @@
 #include "absl/strings/strip.h"
 #include "clients/cli/files.h"
 #include "clients/cli/json_output.h"
+#include "google/protobuf/util/message_differencer.h"
 #include "services/common/text.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -31,7 +32,7 @@ void CheckEntry(absl::string_view line) {
   for (const std::string& written : {dumped, Line(EntryJson(entry))}) {
     const absl::StatusOr<kv::v1::WriteOperation> again = ParseEntryLine(absl::StripSuffix(written, "\n"));
     FUZZ_CHECK(again.ok(), "a written line cannot be parsed");
-    FUZZ_CHECK(again->put().SerializeAsString() == lasting.SerializeAsString(),
+    FUZZ_CHECK(google::protobuf::util::MessageDifferencer::Equals(again->put(), lasting),
                "an entry changed after writing and parsing");
   }
 }
