@@ -17,6 +17,7 @@ dependencies:
   - gperftools=2.18.1
   - prometheus-cpp=1.3.0
   - libboost-headers=1.91.0
+  - libhiredis=1.3.0
   # Needed by those, and shipped too.
   - bzip2=1.0.8
   - c-ares=1.34.8

@@ -172,7 +172,7 @@ const std::vector<CommandSynonyms>& Synonyms() {
       {"scan --count", {"count", "dbsize"}},
       {"watch", {"subscribe", "psubscribe", "monitor", "follow", "tail"}},
       {"status", {"info", "ping", "health", "endpoint", "cluster-info", "nodes"}},
-      {"load", {"import"}},
+      {"import", {"migrate"}},
       {"dump", {"export"}},
       {"snapshot save", {"backup", "save", "bgsave"}},
       {"snapshot restore", {"restore"}},
@@ -228,8 +228,8 @@ void AddCommonOptions(CLI::App* app, RawArguments* raw) {
       ->type_name("FORMAT")
       ->capture_default_str();
   app->add_option("--timeout", raw->timeout,
-                  "Limit the duration of the whole command [10s; call: 30s; load, dump, watch, snapshot, "
-                  "trace, scenario and console: none]")
+                  "Limit the duration of the whole command [10s; call: 30s; load, dump, import, watch, "
+                  "snapshot, trace, scenario and console: none]")
       ->type_name("DURATION");
   app->add_option("--attempt-timeout", raw->attempt_timeout,
                   "Limit the duration of each attempt [2s; functions: 5s]")
@@ -399,6 +399,22 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
   AddSessionOption(dump, raw);
 }
 
+void AddImportVerb(CLI::App* app, RawArguments* raw) {
+  ImportArguments* arguments = &raw->arguments.redis;
+  CLI::App* verb = app->add_subcommand("import", "Copy the strings, hashes and sets of a running Redis");
+  verb->add_option("URL", arguments->url, "redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]")->required();
+  verb->add_option("--value-bytes-max", arguments->value_bytes_max,
+                   "Leave out values larger than N bytes; use the setting of the nodes")
+      ->check(CLI::PositiveNumber)
+      ->type_name("N")
+      ->capture_default_str();
+  AddReplicasOption(verb, raw);
+  AddSessionOption(verb, raw);
+  verb->footer(
+      "Copies all databases unless the URL names one, and replaces keys that exist. Does not change Redis.\n"
+      "REDISCLI_AUTH can hold the password. Lists the keys that it leaves out, and then exits with 7.");
+}
+
 void AddWatchVerb(CLI::App* app, RawArguments* raw) {
   Arguments* arguments = &raw->arguments;
   CLI::App* watch = app->add_subcommand("watch", "Print changes as they happen");
@@ -452,13 +468,14 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   app->fallthrough(purpose == Purpose::kParse);
   app->footer(
       "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
-      "5 the function failed, 6 the condition does not hold.");
+      "5 the function failed, 6 the condition does not hold, 7 import has left out keys.");
   AddCommonOptions(app.get(), raw);
   AddKeyVerbs(app.get(), raw);
   AddExpiryVerbs(app.get(), raw);
   AddMapVerbs(app.get(), &raw->arguments.key, &raw->arguments.map);
   AddMapOptions(app->get_subcommand("map"), app->get_subcommand("set"), raw);
   AddOtherVerbs(app.get(), raw);
+  AddImportVerb(app.get(), raw);
   AddMemberVerbs(app.get(), &raw->arguments.member);
   AddWatchVerb(app.get(), raw);
   AddSnapshotVerbs(app.get(), &raw->arguments.snapshot);
@@ -568,7 +585,7 @@ absl::Status CheckTimes(const RawArguments& raw, Arguments* arguments) {
   const bool bulk = watches || arguments->verb == Verb::kLoad || arguments->verb == Verb::kDump ||
                     arguments->verb == Verb::kWatch || arguments->verb == Verb::kSnapshot ||
                     arguments->verb == Verb::kTrace || arguments->verb == Verb::kScenario ||
-                    arguments->verb == Verb::kConsole;
+                    arguments->verb == Verb::kConsole || arguments->verb == Verb::kImport;
   if (!raw.timeout.empty()) {
     const auto timeout_ms = ParseDurationMs(raw.timeout);
     if (!timeout_ms.ok()) {
@@ -639,6 +656,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
       {"status", {Verb::kStatus, RunStatus}},
       {"load", {Verb::kLoad, RunLoad}},
       {"dump", {Verb::kDump, RunDump}},
+      {"import", {Verb::kImport, RunImport}},
       {"watch", {Verb::kWatch, RunWatch}},
       {"member", {Verb::kMember, RunMember}},
       {"call", {Verb::kCall, RunCall}},

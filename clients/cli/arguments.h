@@ -2,6 +2,7 @@
 #ifndef LAMPPOST_CLIENTS_CLI_ARGUMENTS_H_
 #define LAMPPOST_CLIENTS_CLI_ARGUMENTS_H_
 
+#include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -80,6 +81,12 @@ struct SnapshotArguments {
 // Adds the commands. `arguments` must outlive the app.
 void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments);
 
+// Arguments of the import command.
+struct ImportArguments {
+  std::string url;  // As typed.
+  size_t value_bytes_max = size_t{1} << 20;
+};
+
 enum class Verb {
   kPut,
   kGet,
@@ -100,6 +107,7 @@ enum class Verb {
   kStatus,
   kLoad,
   kDump,
+  kImport,
   kMember,
   kWatch,
   kCall,
@@ -178,6 +186,7 @@ struct Arguments {
   std::string exec;                           // For watch. Empty: print the events.
   std::string watch_file;                     // For watch: the progress file. Empty: none.
 
+  ImportArguments redis;          // For import.
   SnapshotArguments snapshot;     // For snapshot.
   ConflictArguments conflicts;    // For conflicts.
   LinkFaultArguments link_fault;  // For fault, except fault rpc.

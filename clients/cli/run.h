@@ -18,6 +18,7 @@ enum ExitCode : int {
   kExitUnknown = 4,          // A write or call may have taken effect, or has fewer replicas than requested.
   kExitFunctionFailed = 5,   // The function has failed.
   kExitConditionFailed = 6,  // The condition of a write does not hold, so the write had no effect.
+  kExitKeysLeftOut = 7,      // An import has copied all keys except those that it has listed.
 };
 
 // Parses the arguments, runs the command and returns its exit code. Reads the environment variables of
@@ -45,6 +46,7 @@ int RunScan(Context* context);
 int RunStatus(Context* context);
 int RunLoad(Context* context);
 int RunDump(Context* context);
+int RunImport(Context* context);
 int RunMember(Context* context);
 int RunWatch(Context* context);
 int RunCall(Context* context);
