@@ -18,7 +18,7 @@ package=clients/python/lamppost
 fresh=$(mktemp -d)
 trap 'rm -r "$fresh"' EXIT
 protoc -Iproto --python_out="$fresh" proto/lamppost/clock/v1/clock.proto proto/lamppost/rpc/v1/function_service.proto \
-  proto/lamppost/kv/v1/{admin_service,conflicts,faults,kv_service,trace,types}.proto
+  proto/lamppost/kv/v1/{admin_service,conflicts,faults,kv_service,status,trace,types}.proto
 for folder in clock kv rpc; do
   if [ "${1:-}" != --check ]; then
     rm -rf "${package:?}/$folder"

@@ -16,7 +16,7 @@ from google.protobuf.descriptor import MethodDescriptor
 from lamppost.failure import NO_ANSWER, Code, Failure, Interruption, Silence
 from lamppost.fork import GUARD
 from lamppost.kv.v1 import kv_service_pb2 as kv
-from lamppost.kv.v1 import types_pb2
+from lamppost.kv.v1 import status_pb2, types_pb2
 
 _LOOKUP_INTERVAL_S = 2.0
 _LOOKUP_WAIT_S = 0.2  # A slower lookup continues in the background.
@@ -145,7 +145,7 @@ class Link:
     def identify(self, timeout_s: float) -> None:
         """Updates node_id. REQUIRES: the address is that of a node."""
         try:
-            self.call(_KV_METHODS["Status"], kv.StatusRequest(), timeout_s)
+            self.call(_KV_METHODS["Status"], status_pb2.StatusRequest(), timeout_s)
         except Failure as failure:
             if failure.server_clock is None:  # A caller without the role read learns the id from the rejection.
                 raise
