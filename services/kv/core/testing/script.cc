@@ -13,6 +13,7 @@
 #include "services/common/error.h"
 #include "services/kv/core/conflict.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/map_value.h"
 #include "services/kv/core/membership.h"
 #include "services/kv/core/record_codec.h"
 #include "services/kv/core/testing/lose_version.h"
@@ -51,10 +52,14 @@ constexpr absl::string_view kUsages[] = {"cluster NEW_NODE …",
                                          "expire RUNNING_NODE KEY ttl=NUMBER|persist [NAME=VALUE] …",
                                          "del RUNNING_NODE KEY [NAME=VALUE] …",
                                          "write RUNNING_NODE OPERATION …",
+                                         "map put RUNNING_NODE KEY FIELD VALUE [NAME=VALUE] …",
+                                         "map incr RUNNING_NODE KEY FIELD DELTA [NAME=VALUE] …",
+                                         "map del RUNNING_NODE KEY FIELD [NAME=VALUE] …",
+                                         "set add|del RUNNING_NODE KEY MEMBER [NAME=VALUE] …",
                                          "get NODE KEY",
                                          "seen NODE KEY",
                                          "ledger NODE",
-                                         "resolve RUNNING_NODE KEY VALUE [VERSION]",
+                                         "resolve RUNNING_NODE KEY VALUE [VERSION] [field=NAME]",
                                          "session on|off",
                                          "member add|remove RUNNING_NODE NODE [force]",
                                          "status [NODE]",
@@ -193,8 +198,9 @@ absl::Status Script::Command(const std::string& line) {
   if (is_quiet_) words.erase(words.begin());
   CrashPoint crash = CrashPoint::kNone;
   if (!words.empty() && words[0] == "dying") {
-    if (words.size() < 6 || !Fits("commit:|send:", words[3]) || !Fits("put|del|write", words[4]) ||
-        words[1] != words[5]) {
+    const size_t node_at = words.size() > 6 && Fits("map|set", words[4]) ? 6 : 5;
+    if (words.size() < 6 || !Fits("commit:|send:", words[3]) ||
+        !Fits("put|incr|expire|del|write|map|set", words[4]) || words[1] != words[node_at]) {
       return absl::InvalidArgumentError(
           absl::StrCat("cannot run '", line, "': the form is dying A before commit:|send: put A …"));
     }
@@ -209,8 +215,8 @@ absl::Status Script::Command(const std::string& line) {
   if (!status.ok()) return WithMessage(status, absl::StrCat("cannot run '", line, "': ", status.message()));
   if (SetUp(words)) return absl::OkStatus();
   const bool is_known = Process(words) || Clocks(words) || Disk(words) || Client(words, crash) ||
-                        Members(words) || LedgerOf(words) || Faults(words) || Network(words) || Wire(words) ||
-                        Inspect(words);
+                        Fields(words, crash) || Members(words) || LedgerOf(words) || Faults(words) ||
+                        Network(words) || Wire(words) || Inspect(words);
   LAMPPOST_CHECK(is_known, "a command of kUsages is not implemented");
   OnCommand(words);
   return absl::OkStatus();
@@ -268,6 +274,7 @@ bool Script::Fits(absl::string_view pattern, const std::string& word) const {
   if (absl::ConsumePrefix(&pattern, "NAME="))
     return word[0] != '-' && absl::StrContains(word, '=') && Fits(pattern, word.substr(word.find('=') + 1));
   if (pattern == "ttl=NUMBER") return absl::StartsWith(word, "ttl=") && Fits("NAME=NUMBER", word);
+  if (pattern == "field=NAME") return absl::StartsWith(word, "field=");
   if (absl::ConsumePrefix(&pattern, "NUMBER")) return NumberOf(word, pattern).has_value();
   return std::isupper(pattern[0]) != 0 || pattern == word;
 }
@@ -404,12 +411,30 @@ bool Script::Client(const Words& words, CrashPoint crash) {
     return false;
   }
   for (; parsed < words.size(); ++parsed) ApplyOption(words[parsed], &proposal);
-  if (const absl::Status status = CheckProposal(proposal, {}); !status.ok()) {
-    Print(absl::StrCat(words[1], " replies ", ErrorReason(status)));
-    return true;
-  }
-  Propose(Node(words[1]), std::move(proposal), crash);
+  Submit(Node(words[1]), std::move(proposal), crash);
   return true;
+}
+
+bool Script::Fields(const Words& words, CrashPoint crash) {
+  if (words[0] != "map" && words[0] != "set") return false;
+  FieldChange field{Unescaped(words[4])};
+  size_t parsed = 5;
+  if (words[1] == "put") field.value = TextOf(words[parsed++]);
+  if (words[1] == "incr") field.delta = IntegerOf(TextOf(words[parsed++]));
+  if (words[1] == "add") field.value = Value();
+  Proposal proposal;
+  Operation& operation = proposal.operations.emplace_back(Operation{Unescaped(words[3])});
+  operation.map = MapChange{words[0] == "map" ? Value::Kind::kMap : Value::Kind::kSet, {std::move(field)}};
+  for (; parsed < words.size(); ++parsed) ApplyOption(words[parsed], &proposal);
+  Submit(Node(words[2]), std::move(proposal), crash);
+  return true;
+}
+
+// Checks a client's write as the server does, and proposes it.
+void Script::Submit(NodeIndex node, Proposal proposal, CrashPoint crash) {
+  if (const absl::Status status = CheckProposal(proposal, {}); !status.ok())
+    return Print(absl::StrCat(cluster().spec(node).address, " replies ", ErrorReason(status)));
+  Propose(node, std::move(proposal), crash);
 }
 
 void Script::Propose(NodeIndex node, Proposal proposal, CrashPoint crash) {
@@ -451,7 +476,9 @@ bool Script::LedgerOf(const Words& words) {
   if (words[0] != "resolve") return false;
   ResolutionRequest resolution_request;
   resolution_request.key = Unescaped(words[2]);
-  if (words.size() > 4) {  // The loser, as COUNTER@NODE.INCARNATION.
+  absl::string_view field = words.back();
+  if (words.size() > 4 && absl::ConsumePrefix(&field, "field=")) resolution_request.field = Unescaped(field);
+  if (words.size() > (resolution_request.field ? 5 : 4)) {  // The loser, as COUNTER@NODE.INCARNATION.
     const size_t at = words[4].find('@');
     const size_t dot = words[4].rfind('.');
     resolution_request.loser = {

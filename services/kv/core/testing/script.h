@@ -59,6 +59,8 @@ class Script : public Observer {
   bool Disk(const Words& words);
   void Tamper(NodeIndex node, const std::string& key, const std::string& text);
   bool Client(const Words& words, CrashPoint crash);
+  bool Fields(const Words& words, CrashPoint crash);
+  void Submit(NodeIndex node, Proposal proposal, CrashPoint crash);
   bool Members(const Words& words);
   bool LedgerOf(const Words& words);
   bool Network(const Words& words);

@@ -7,6 +7,7 @@
 #include "services/common/error.h"
 #include "services/kv/core/amendments.h"
 #include "services/kv/core/conflict.h"
+#include "services/kv/core/map_value.h"
 #include "services/kv/core/record_codec.h"
 #include "services/kv/core/session_floors.h"
 
@@ -56,7 +57,9 @@ std::string DescribeLedgerRecord(const std::string& key, const Version& version)
   const auto conflict = ReadConflict(key, version);
   if (!conflict.ok()) return "a damaged conflict";
   static constexpr const char* kResolutions[] = {"open", "loser kept", "winner kept", "written anew"};
-  return absl::StrCat("conflict: ", Describe(conflict->key, conflict->loser), " lost to ",
+  const std::string name =
+      conflict->field ? absl::StrCat(conflict->key, "[", *conflict->field, "]") : conflict->key;
+  return absl::StrCat("conflict: ", Describe(name, conflict->loser), " lost to ",
                       ToString(conflict->winner.timestamp), ", ",
                       kResolutions[static_cast<size_t>(conflict->resolution)]);
 }
@@ -90,7 +93,7 @@ std::string Describe(const std::string& key, const Version& version) {
   } else if (const auto list = ReadFloorRecord(key, version)) {
     what = absl::StrCat("floor ", Braced(*list));
   } else if (!version.IsTombstone()) {
-    what = absl::StrCat(key, "=", version.value->bytes);
+    what = absl::StrCat(key, "=", ToString(*version.value));
   }
   if (!version.amendments.empty())
     absl::StrAppend(&what, " (", DescribeAmendments(AmendmentsOf(version)), ")");
