@@ -8,11 +8,12 @@
     client.call("add", {"a": 1, "b": 2})     # 3
 """
 
-from lamppost.client import Client, Conflict, Entry, If, Version
+from lamppost.client import Changed, Client, Conflict, Entry, If, MapUpdate, SetUpdate, Version
 from lamppost.errors import ConditionFailed, Error, FunctionFailed, NotDone, OutcomeUnknown, ReplicasPending
 from lamppost.session import Session
 
 __all__ = [
+    "Changed",
     "Client",
     "ConditionFailed",
     "Conflict",
@@ -20,9 +21,11 @@ __all__ = [
     "Error",
     "FunctionFailed",
     "If",
+    "MapUpdate",
     "NotDone",
     "OutcomeUnknown",
     "ReplicasPending",
     "Session",
+    "SetUpdate",
     "Version",
 ]

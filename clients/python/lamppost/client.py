@@ -4,20 +4,22 @@ import enum
 import itertools
 import math
 import time
-from typing import Any, Dict, Iterator, List, Mapping, NamedTuple, Optional, Union
+from typing import AbstractSet, Any, Dict, Iterable, Iterator, List, Mapping, NamedTuple, Optional, Union
 
 import grpc
 from google.protobuf import duration_pb2, json_format
 
 from lamppost.connection import Addresses, Connection, Kind
 from lamppost.errors import FunctionFailed, NotDone, OutcomeUnknown
-from lamppost.kv.v1 import admin_service_pb2, conflicts_pb2
+from lamppost.kv.v1 import admin_service_pb2, conflicts_pb2, types_pb2
 from lamppost.kv.v1 import kv_service_pb2 as kv
 from lamppost.rpc.v1 import function_service_pb2 as rpc
 from lamppost.session import Session
 from lamppost.watch import Watch
 
-Value = Union[str, bytes]
+FieldValue = Union[str, bytes]
+# Reads return a map as a dict, and a set as a set.
+Value = Union[str, bytes, Mapping[str, FieldValue], AbstractSet[str]]
 
 _FOREVER_S = 1e9
 
@@ -45,11 +47,38 @@ class Entry(NamedTuple):
 
 
 class Conflict(NamedTuple):
-    """Two concurrent writes of a key. The key may have changed since."""
+    """Two concurrent writes of a key. The key may have changed since.
+
+    field: if it is not None, both writes concern this field of a map, and both entries have values of that field.
+    """
 
     key: str
     winner: Entry
     loser: Entry
+    field: Optional[str] = None
+
+
+class MapUpdate(NamedTuple):
+    """Changes fields in Client.write; see Client.update_map."""
+
+    put: Optional[Mapping[str, FieldValue]] = None
+    remove: Iterable[str] = ()
+    increment: Optional[Mapping[str, int]] = None
+
+
+class SetUpdate(NamedTuple):
+    """Changes members in Client.write; see Client.update_set."""
+
+    add: Iterable[str] = ()
+    remove: Iterable[str] = ()
+
+
+class Changed(NamedTuple):
+    """How many fields or members a write has added and removed at the answering node. Both are 0 if another node has
+    applied an earlier attempt."""
+
+    added: int
+    removed: int
 
 
 class If(enum.Enum):
@@ -105,7 +134,11 @@ class Client:
         session: Optional[Session] = None,
     ) -> Version:
         """Sets a key. ttl_s: the key expires after this time. replicas: how many nodes must store the write before the
-        call returns. condition: is checked only at the answering node, so it is no lock."""
+        call returns. condition: is checked only at the answering node, so it is no lock.
+
+        A dict or a set must not be empty, and replaces the whole key. To keep concurrent changes, use update_map or
+        update_set.
+        """
         request = kv.PutRequest(replicas=replicas, **_put_fields(key, value, ttl_s, condition))
         return _version(self._write("Put", request, session, request_id).version)
 
@@ -132,16 +165,62 @@ class Client:
         renew: bool = False,
         condition: Condition = None,
         session: Optional[Session] = None,
+        field: Optional[str] = None,
     ) -> int:
-        """Adds to a counter, and returns its new value at the answering node.
+        """Adds to a counter, or to this field of a map, and returns the new value at the answering node.
 
         ttl_s: sets the expiry if the counter has none, as a rate limit needs it; with renew, at every call.
         request_id: an increment counts once only if every call with its id reaches the same node. The id of an exception
         names that node. With an id of your own, the call goes only to the address `node`, by default the first one.
         condition: as for put; it is no lock.
         """
-        request = kv.IncrementRequest(replicas=replicas, **_increment_fields(key, delta, ttl_s, renew, condition))
+        fields = _amendment_fields(key, ttl_s, renew, condition)
+        request = kv.IncrementRequest(replicas=replicas, delta=delta, field=field, **fields)
         return int(self._write("Increment", request, session, request_id, Kind.INCREMENT, node).value)
+
+    def update_map(
+        self,
+        key: str,
+        put: Optional[Mapping[str, FieldValue]] = None,
+        remove: Iterable[str] = (),
+        increment: Optional[Mapping[str, int]] = None,
+        ttl_s: Optional[float] = None,
+        replicas: int = 1,
+        request_id: str = "",
+        node: str = "",
+        renew: bool = False,
+        condition: Condition = None,
+        session: Optional[Session] = None,
+    ) -> Changed:
+        """Sets, removes and increments fields of a map, all at once. Concurrent changes of other fields stay.
+
+        Creates the map if the key has no value; removing the last field removes the key. Fails with the reason
+        WRONG_TYPE if the value is no map. ttl_s and renew are as for Client.increment, and concern the whole key. With
+        increments, request_id and node are as there, too.
+        """
+        fields = _amendment_fields(key, ttl_s, renew, condition)
+        request = kv.UpdateMapRequest(replicas=replicas, **_map_fields(MapUpdate(put, remove, increment)), **fields)
+        kind = Kind.INCREMENT if increment else Kind.WRITE
+        response = self._write("UpdateMap", request, session, request_id, kind, node)
+        return Changed(response.added, response.removed)
+
+    def update_set(
+        self,
+        key: str,
+        add: Iterable[str] = (),
+        remove: Iterable[str] = (),
+        ttl_s: Optional[float] = None,
+        replicas: int = 1,
+        request_id: str = "",
+        renew: bool = False,
+        condition: Condition = None,
+        session: Optional[Session] = None,
+    ) -> Changed:
+        """Adds and removes members of a set, as update_map does for fields. Adding wins over a concurrent removal."""
+        fields = _amendment_fields(key, ttl_s, renew, condition)
+        request = kv.UpdateSetRequest(replicas=replicas, **_set_fields(SetUpdate(add, remove)), **fields)
+        response = self._write("UpdateSet", request, session, request_id)
+        return Changed(response.added, response.removed)
 
     def expire(
         self,
@@ -176,7 +255,7 @@ class Client:
 
     def write(
         self,
-        changes: Mapping[str, Optional[Value]],
+        changes: Mapping[str, Union[Value, MapUpdate, SetUpdate, None]],
         replicas: int = 1,
         request_id: str = "",
         increments: Optional[Mapping[str, int]] = None,
@@ -187,11 +266,11 @@ class Client:
         session: Optional[Session] = None,
     ) -> Optional[Version]:
         """Sets several keys, deletes those whose value is None, and adds the increments, all at once or not at all.
-        Returns None if nothing has changed.
+        A MapUpdate or SetUpdate in place of a value changes only fields or members. Returns None if nothing has changed.
 
-        ttls_s: the time to live by key, as for put and increment. For any other key, the batch changes only the expiry,
-        as expire does; math.inf removes it. With increments, request_id, node and renew are as for increment.
-        conditions: by key. If one fails, nothing is written. They are no lock; see lamppost.If.
+        ttls_s: the time to live by key, as for put, increment and update_map. For any other key, the batch changes only
+        the expiry, as expire does; math.inf removes it. With increments, request_id, node and renew are as for
+        increment. conditions: by key. If one fails, nothing is written. They are no lock; see lamppost.If.
         """
         ttls_s, conditions = dict(ttls_s or {}), dict(conditions or {})
         request = kv.WriteRequest(replicas=replicas)
@@ -200,15 +279,21 @@ class Client:
             condition = conditions.pop(key, None)
             if value is None:
                 add(delete={"key": key, "condition": _condition(condition)})
+            elif isinstance(value, MapUpdate):
+                add(update_map={**_map_fields(value), **_amendment_fields(key, ttls_s.pop(key, None), renew, condition)})
+            elif isinstance(value, SetUpdate):
+                add(update_set={**_set_fields(value), **_amendment_fields(key, ttls_s.pop(key, None), renew, condition)})
             else:
                 add(put=_put_fields(key, value, ttls_s.pop(key, None), condition))
         for key, delta in (increments or {}).items():
-            add(increment=_increment_fields(key, delta, ttls_s.pop(key, None), renew, conditions.pop(key, None)))
+            fields = _amendment_fields(key, ttls_s.pop(key, None), renew, conditions.pop(key, None))
+            add(increment={"delta": delta, **fields})
         for key, ttl_s in ttls_s.items():
             add(expire=_expire_fields(key, ttl_s, conditions.pop(key, None)))
         if conditions:
             raise ValueError(f"a condition needs an operation on its key, but the batch has none for {list(conditions)}")
-        response = self._write("Write", request, session, request_id, Kind.INCREMENT if increments else Kind.WRITE, node)
+        counts = any(each.HasField("increment") or each.update_map.increment for each in request.operations)
+        response = self._write("Write", request, session, request_id, Kind.INCREMENT if counts else Kind.WRITE, node)
         return _version(response.version) if response.HasField("version") else None
 
     def get(self, key: str, ttl_s: Optional[float] = None, session: Optional[Session] = None) -> Optional[Value]:
@@ -218,6 +303,14 @@ class Client:
             return _value(self._call("Get", kv.GetRequest(key=key), session))
         request = kv.ExpireRequest(return_value=True, **_expire_fields(key, ttl_s, None))
         return _value(self._write("Expire", request, session))
+
+    def get_fields(self, key: str, names: Iterable[str], session: Optional[Session] = None) -> Optional[Value]:
+        """Like get, but returns only the named fields of a map or members of a set, as far as they exist. Fails with
+        the reason WRONG_TYPE for other values."""
+        request = kv.GetRequest(key=key, fields=_names(names))
+        if not request.fields:
+            raise ValueError("get_fields needs at least one name; to read all fields, use get")
+        return _value(self._call("Get", request, session))
 
     def entry(self, key: str, session: Optional[Session] = None) -> Optional[Entry]:
         """Like get, but also returns the version, which can be the condition of a write."""
@@ -245,16 +338,22 @@ class Client:
         request = conflicts_pb2.ListConflictsRequest(prefix=prefix, open_only=True)
         for page in self._pages("ListConflicts", request, session):
             for each in page.conflicts:
-                yield Conflict(each.key, _entry(each.key, each.winner), _entry(each.key, each.loser))
+                field = each.field if each.HasField("field") else None
+                yield Conflict(each.key, _entry(each.key, each.winner), _entry(each.key, each.loser), field)
 
     def resolve(
-        self, key: str = "", prefix: Optional[str] = None, keep: str = "winner", session: Optional[Session] = None
+        self,
+        key: str = "",
+        prefix: Optional[str] = None,
+        keep: str = "winner",
+        session: Optional[Session] = None,
+        field: Optional[str] = None,
     ) -> int:
         """Resolves the open conflicts of a key, or of all keys with a prefix, and returns their number. keep: "winner"
-        leaves the present values, and "loser" writes the losers again."""
+        leaves the present values, and "loser" writes the losers again. field: selects one field of the key's map."""
         if keep not in ("winner", "loser"):
             raise ValueError(f'keep must be "winner" or "loser", not {keep!r}')
-        request = conflicts_pb2.ResolveConflictRequest(key=key, prefix=prefix, **{f"keep_{keep}": True})
+        request = conflicts_pb2.ResolveConflictRequest(key=key, prefix=prefix, field=field, **{f"keep_{keep}": True})
         resolved = 0
         while True:
             try:
@@ -349,14 +448,22 @@ class Client:
 
 # A request and the same operation in a batch have these fields in common.
 def _put_fields(key: str, value: Value, ttl_s: Optional[float], condition: Condition) -> Dict[str, Any]:
-    kind = "text" if isinstance(value, str) else "data"
-    return {"key": key, "value": {kind: value}, "ttl": _duration(ttl_s), "condition": _condition(condition)}
+    return {"key": key, "value": _to_message(value), "ttl": _duration(ttl_s), "condition": _condition(condition)}
 
 
-def _increment_fields(key: str, delta: int, ttl_s: Optional[float], renew: bool, condition: Condition) -> Dict[str, Any]:
+def _amendment_fields(key: str, ttl_s: Optional[float], renew: bool, condition: Condition) -> Dict[str, Any]:
     ttl = _duration(ttl_s)
     if_no_expiry = ttl is not None and not renew
-    return {"key": key, "delta": delta, "ttl": ttl, "if_no_expiry": if_no_expiry, "condition": _condition(condition)}
+    return {"key": key, "ttl": ttl, "if_no_expiry": if_no_expiry, "condition": _condition(condition)}
+
+
+def _map_fields(update: MapUpdate) -> Dict[str, Any]:
+    put = {name: _to_message(value) for name, value in (update.put or {}).items()}
+    return {"put": put, "remove": _names(update.remove), "increment": dict(update.increment or {})}
+
+
+def _set_fields(update: SetUpdate) -> Dict[str, Any]:
+    return {"add": _names(update.add), "remove": _names(update.remove)}
 
 
 def _expire_fields(key: str, ttl_s: float, condition: Condition) -> Dict[str, Any]:
@@ -380,10 +487,32 @@ def _condition(condition: Condition) -> Optional[kv.Condition]:
     return kv.Condition(version=condition._asdict())
 
 
+def _names(names: Iterable[str]) -> List[str]:
+    if isinstance(names, str):  # It would count as the list of its characters.
+        raise TypeError(f"fields and members need a list of names; pass [{names!r}] instead of {names!r}")
+    return list(names)
+
+
+def _to_message(value: Value) -> types_pb2.Value:
+    if isinstance(value, str):
+        return types_pb2.Value(text=value)
+    if isinstance(value, Mapping):
+        return types_pb2.Value(map=types_pb2.Map(fields={name: _to_message(each) for name, each in value.items()}))
+    if isinstance(value, AbstractSet):
+        return types_pb2.Value(set=types_pb2.Set(members=list(value)))
+    return types_pb2.Value(data=value)
+
+
+def _from_message(value: types_pb2.Value) -> Any:
+    if value.HasField("map"):
+        return {name: _from_message(value.map.fields[name]) for name in sorted(value.map.fields)}
+    if value.HasField("set"):
+        return set(value.set.members)
+    return value.text if value.HasField("text") else value.data
+
+
 def _value(message: Any) -> Optional[Value]:
-    if not message.HasField("value"):
-        return None
-    return message.value.text if message.value.HasField("text") else message.value.data
+    return _from_message(message.value) if message.HasField("value") else None
 
 
 def _entry(key: str, message: Any) -> Entry:

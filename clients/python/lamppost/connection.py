@@ -223,7 +223,7 @@ class _Operation:
         is_pinned_node = self._counts_at and failure.was_sent
         if self._has_effect and (failure.may_have_had_effect or is_pinned_node):
             self._may_be_done_at.add(server)
-        if failure.reason == CONDITION_FAILED:  # This proves only that this node has not applied the write.
+        if failure.depends_on_data:
             self._may_be_done_at -= set(self._servers) if self._kind == Kind.INCREMENT else {server}
         is_only_slow = self._kind == Kind.FUNCTION and failure.was_sent and not self._remaining_s()
         if not is_only_slow:

@@ -31,8 +31,8 @@ class OutcomeUnknown(Error):
     function then starts at most once. A node that already has the write does not apply it again, but another may. An
     increment counts once, because its retry goes only to the node that may have it.
 
-    With the reason CONDITION_FAILED, one node may have applied the write, and another node has then rejected the
-    retry. Read the key to find out."""
+    With a reason such as CONDITION_FAILED or WRONG_TYPE, one node may have applied the write, and another node has then
+    rejected the retry. Read the key to find out."""
 
 
 class ReplicasPending(Error):

@@ -37,6 +37,8 @@ _REJECTED = (
 _REASONS_WITH_EFFECT = ("", "STORAGE_FAILED", "RUN_INTERRUPTED")
 # A node gives these reasons only for a request id that it does not know.
 _NOT_COUNTED = ("VALUE_NOT_INTEGER", "COUNTER_OVERFLOW")
+# These reasons depend on the data of the answering node. Another node may have accepted the same write.
+_REJECTED_BY_DATA = (CONDITION_FAILED, "WRONG_TYPE", "MAP_TOO_LARGE", "BATCH_TOO_LARGE")
 
 
 class Failure(Exception):
@@ -100,9 +102,15 @@ class Failure(Exception):
         return self.was_sent and self.code not in _REJECTED and not is_refused
 
     @property
+    def depends_on_data(self) -> bool:
+        """This node has not applied the write, but another node may have."""
+        return self.reason in _REJECTED_BY_DATA
+
+    @property
     def excludes_earlier_effect(self) -> bool:
         """No attempt with the same request can have had an effect."""
-        return (self.code == Code.INVALID_ARGUMENT and bool(self.reason)) or self.reason in _NOT_COUNTED
+        is_invalid = self.code == Code.INVALID_ARGUMENT and bool(self.reason) and not self.depends_on_data
+        return is_invalid or self.reason in _NOT_COUNTED
 
 
 class Interruption(Failure):

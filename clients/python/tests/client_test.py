@@ -184,6 +184,84 @@ class StoreTest(ServerTest):
         self.assertEqual(client.get("flag"), conflict.loser.value)
         self.assertEqual(client.resolve(prefix=""), 0)
 
+    def test_maps_are_dicts_and_sets_are_sets(self):
+        client = self.connect(self.nodes[0])
+        changes = client.watch("my/")
+        values = {"my/cart": {"tea": "2", "": b"\xff", "milk": "1"}, "my/tags": {"new"}}
+        client.write({**values, "my/tags": frozenset({"new"})})
+        self.assertEqual({entry.key: entry.value for entry in next(changes)}, values)
+        self.assertEqual({entry.key: entry.value for entry in client.scan("my/")}, values)
+        self.assertEqual(list(client.get("my/cart")), ["", "milk", "tea"])
+
+        self.assertEqual(client.update_map("my/cart", {"egg": "6", "jam": ""}, ["", "?"], {"tea": 3}, HOUR_S), (2, 1))
+        self.assertEqual(client.increment("my/cart", -2, field="egg"), 4)
+        self.assertEqual(client.get_fields("my/cart", ["egg", "tea", ""]), {"egg": "4", "tea": "5"})
+        self.assertEqual(client.update_set("my/tags", add={"a", "b"}, remove=["new"]), (2, 1))
+        self.assertEqual(client.get_fields("my/tags", ["a", "new"]), {"a"})
+        self.assertEqual([client.get_fields(key, ["?"]) for key in [*values, "unknown"]], [{}, set(), None])
+
+        cart, tags = lamppost.MapUpdate({"n": "1"}, ["egg", "jam", "milk"], {"tea": 1}), lamppost.SetUpdate(["c"], ["a"])
+        client.write({"my/cart": cart, "my/tags": tags}, ttls_s=dict.fromkeys(values, 2 * HOUR_S))
+        self.assertEqual([client.get(key) for key in values], [{"n": "1", "tea": "6"}, {"b", "c"}])
+        self.assert_hours_left(client, **{"my/cart": 1, "my/tags": 2})
+        client.update_set("my/tags", remove=["b", "c"])
+        self.assertIsNone(client.get("my/tags"))
+
+        for reason, call in [
+            ("WRONG_TYPE", lambda: client.update_set("my/cart", add=["a"])),
+            ("WRONG_TYPE", lambda: client.increment("ready", field="n", request_id="order-17")),
+            ("WRONG_TYPE", lambda: client.get_fields("ready", ["a"])),
+            ("FIELDS_MISSING", lambda: client.put("x", {})),
+            ("FIELD_INVALID", lambda: client.put("x", {"a": {"b": "c"}})),
+            ("MAP_TOO_LARGE", lambda: client.update_map("my/cart", dict.fromkeys("ab", "x" * 2**19))),
+            ("CONDITION_FAILED", lambda: client.update_map("x", {"a": ""}, condition=lamppost.If.PRESENT)),
+        ]:
+            with self.assertRaises(lamppost.NotDone) as caught:
+                call()
+            self.assertEqual(caught.exception.reason, reason)
+        self.assertRaises(TypeError, client.update_map, "my/cart", remove="tea")
+        self.assertRaises(ValueError, client.get_fields, "my/cart", [])
+
+    def test_lists_and_resolves_conflicts_of_fields(self):
+        client, other = (self.connect(node) for node in self.nodes[:2])
+        self.fault(self.nodes, "pause", "A")
+        client.update_map("cart", {"milk": "a", "tea": "a", "egg": "a"})
+        other.update_map("cart", {"milk": "b", "tea": "b", "jam": "b"})
+        self.fault(self.nodes, "clear")
+        self.wait_until(lambda: len(list(client.conflicts())) == 2 and len(client.get("cart")) == 4)
+        milk, tea = sorted(client.conflicts(), key=lambda conflict: conflict.field)
+        self.assertEqual((milk.field, {milk.winner.value, milk.loser.value}), ("milk", {"a", "b"}))
+        self.assertEqual(client.resolve("cart", field="tea", keep="loser"), 1)
+        self.assertEqual(client.get("cart"), {"egg": "a", "jam": "b", "milk": milk.winner.value, "tea": tea.loser.value})
+
+    def test_only_changes_of_fields_without_increments_move_on_to_another_node(self):
+        first, second, _ = self.nodes
+        self.fault(self.nodes, "pause", "A")
+        self.connect(second).put("tags", "no set")
+
+        def fails_after_a_lost_response(write, **options):
+            first.loses_responses, first.loses_responses_after = False, b"lost answer"
+            with self.assertRaises(lamppost.OutcomeUnknown) as caught:
+                write(self.connect(first, second, **options))
+            return caught.exception
+
+        def cut_while_responses_are_lost():
+            while not is_over.wait(0.05):
+                if first.loses_responses:
+                    first.cut()
+
+        is_over = threading.Event()
+        self.addCleanup(is_over.set)
+        threading.Thread(target=cut_while_responses_are_lost, daemon=True).start()
+        error = fails_after_a_lost_response(lambda client: client.update_set("tags", add=["lost answer"]))
+        self.assertEqual((error.reason, error.node), ("WRONG_TYPE", second.address))
+        for write in (
+            lambda client: client.update_map("cart", increment={"lost answer": 1}),
+            lambda client: client.write({"cart": lamppost.MapUpdate(increment={"lost answer": 1})}),
+        ):
+            self.assertEqual(fails_after_a_lost_response(write, timeout_s=2).node, first.address)
+        self.assertIsNone(self.connect(second).get("cart"))
+
     def test_scan_returns_all_pages(self):
         keys = [f"page/{i:04}" for i in range(2500)]
         for begin in range(0, len(keys), 500):
