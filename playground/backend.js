@@ -1,4 +1,5 @@
 // Connects the console's page to a simulated cluster. clients/console/backend.js describes run, read, draw and prepare.
+import { identityOf, isWrite, withWholeVerb } from '../clients/console/state.js';
 import { Core, Recording, Timeline } from './core.js';
 
 const KEYS_MAX = 20;
@@ -57,17 +58,17 @@ export class Backend {
   }
 
   async run(words) {
-    const [verb, id, key] = words;
+    const [verb, id, key] = withWholeVerb(words);
     if (verb === 'explain') return this.#explain(id, key);
     if (verb === 'get') return this.#get(words);
     if (verb === 'resolve-all') return this.#resolveAll(id, key);
     if (this.timeline.isReadOnly) throw new Error('A recording takes no commands. Choose "New cluster" to experiment.');
-    const isWrite = ['put', 'incr', 'expire', 'del'].includes(verb);
-    if (isWrite && !this.#node(id)?.status) throw new Error(`${id} is down. Click it in the picture to start it.`);
+    if (isWrite(verb) && !this.#node(id)?.status)
+      throw new Error(`${id} is down. Click it in the picture to start it.`);
     let line = words.map(escaped).join(' ');
-    if (isWrite && this.traps.has(id))
+    if (isWrite(verb) && this.traps.has(id))
       line = `dying ${id} before ${this.traps.get(id)}: ${line} id=r${Number(this.latestLine('dying')?.match(/ id=r(\d+)$/)?.[1] ?? 0) + 1}`;
-    if (isWrite) this.traps.delete(id);
+    if (isWrite(verb)) this.traps.delete(id);
     const reason = this.timeline.push(line).match(/^\S+ replies ([A-Z_]+)$/m)?.[1];
     if (reason) throw new Error(`The node has rejected the write: ${reason}. docs/api.md explains this reason.`);
     return undefined;
@@ -85,7 +86,7 @@ export class Backend {
       node.error = node.status ? '' : 'The node is down.';
       node.entries = new Map([...keys.map((key) => [key, {}]), ...(node.entries ?? [])]);
       for (const conflict of node.conflicts ?? []) {
-        const name = JSON.stringify([conflict.key, conflict.loser.version]);
+        const name = identityOf(conflict);
         if (!conflicts.has(name) || !conflict.isOpen) conflicts.set(name, { ...conflict, node: node.id });
       }
     }
@@ -154,6 +155,7 @@ export class Backend {
     const current = new Map(entries).get(key);
     return {
       current,
+      fieldWrites: current?.fieldWrites,
       stable: status.stable >= current?.version.counter,
       rivals: conflicts.filter((conflict) => conflict.key === key).slice(-CONFLICTS_MAX),
     };

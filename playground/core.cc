@@ -184,7 +184,7 @@ class ObservedScript : public kv::testing::Script {
     }
     const bool has_value = version != nullptr && version->IsVisible(cluster().WallMs(node));
     Note(node, absl::StrCat(is_stale ? "stale " : "", "read of ", key, ": ",
-                            has_value ? version->value->bytes : "no value"));
+                            has_value ? ToString(*version->value) : "no value"));
   }
 
   void OnCommand(const Words& words) override {

@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "nlohmann/json.hpp"
 #include "services/common/error.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/record_codec.h"
 #include "services/kv/core/testing/store_audit.h"
@@ -41,29 +42,72 @@ Json OriginJson(const Origin& origin) {
   return {{"nodeId", origin.node_id}, {"incarnation", absl::StrCat(origin.incarnation)}};
 }
 
-Json EntryJson(const kv::Version& version) {
-  Json entry = {{"version", OriginJson(version.timestamp.origin)}};
-  entry["version"]["counter"] = absl::StrCat(version.timestamp.counter);
-  if (version.value) entry["value"]["text"] = version.value->bytes;
-  if (version.value && version.expires_unix_ms != 0) entry["expiresAt"] = version.expires_unix_ms;
-  if (version.amendments.empty()) return entry;
-  const kv::CounterState state = kv::AmendmentsOf(version).counter;
-  if (!state.HasIncrements()) return entry;
-  Json& counter = entry["counter"] = {{"start", absl::StrCat(state.start.value_or(0))}};
+Json TimestampJson(const Timestamp& timestamp) {
+  Json json = OriginJson(timestamp.origin);
+  json["counter"] = absl::StrCat(timestamp.counter);
+  return json;
+}
+
+Json ValueJson(const kv::Value& value) {
+  if (!HasFields(value.kind)) return {{"text", value.bytes}};
+  Json json;
+  for (const kv::Field& field : kv::FieldsOf(value.bytes)) {
+    if (value.kind == kv::Value::Kind::kSet) {
+      json["set"]["members"].push_back(std::string(field.name));
+    } else {
+      json["map"]["fields"][std::string(field.name)]["text"] = std::string(field.bytes);
+    }
+  }
+  return json;
+}
+
+// As ExplainResponse.field_writes.
+Json FieldWritesJson(const kv::MapState& state) {
+  Json writes = Json::array();
+  state.ForEachWrite([&writes](const kv::FieldWrite& write, bool is_hidden) {
+    Json json = {{"field", std::string(write.field)}, {"version", TimestampJson(write.timestamp)}};
+    if (write.IsValue()) json["value"]["text"] = std::string(write.bytes);
+    if (write.kind == kv::FieldWrite::Kind::kIncrements) json["increments"] = kv::ToDecimal(write.sum);
+    if (is_hidden) json["hidden"] = true;
+    writes.push_back(std::move(json));
+  });
+  return writes;
+}
+
+Json CounterJson(const kv::CounterState& state) {
+  Json counter = {{"start", absl::StrCat(state.start.value_or(0))}};
   for (const auto& [node_id, sum] : state.folded)
     counter["parts"].push_back({{"nodeId", node_id}, {"sum", kv::ToDecimal(sum)}});
   for (const auto& [origin, part] : state.parts)
     counter["parts"].push_back({{"nodeId", origin.node_id}, {"sum", kv::ToDecimal(part.sum)}});
+  return counter;
+}
+
+// Leaves out the value if it has expired by `unix_ms`. With 0, no value has expired.
+Json EntryJson(const kv::Version& version, uint64_t unix_ms = 0) {
+  Json entry = {{"version", TimestampJson(version.timestamp)}};
+  if (version.IsTombstone() || version.IsEmptyMap() || version.IsExpired(unix_ms)) return entry;
+  entry["value"] = ValueJson(*version.value);
+  if (version.expires_unix_ms != 0) entry["expiresAt"] = version.expires_unix_ms;
+  if (IsMerge(version)) entry["merged"] = true;
+  const kv::Amendments amendments = kv::AmendmentsOf(version);
+  if (HasFields(version.value->kind)) {
+    entry["fieldWrites"] = FieldWritesJson(kv::MapStateOf(version, amendments));
+  } else if (amendments.counter.HasIncrements()) {
+    entry["counter"] = CounterJson(amendments.counter);
+  }
   return entry;
 }
 
 Json ConflictJson(const kv::Conflict& conflict) {
-  constexpr const char* kRules[] = {"COUNTER", "NODE_ID", "INCARNATION", "BASE", "GENERATION"};
-  return {{"key", conflict.key},
-          {"winner", EntryJson(conflict.winner)},
-          {"loser", EntryJson(conflict.loser)},
-          {"decidedBy", absl::StrCat("CONFLICT_RULE_", kRules[static_cast<int>(RuleOf(conflict))])},
-          {"isOpen", conflict.resolution == kv::Resolution::kOpen}};
+  constexpr const char* kRules[] = {"COUNTER", "NODE_ID", "INCARNATION", "BASE", "GENERATION", "TYPE"};
+  Json json = {{"key", conflict.key},
+               {"winner", EntryJson(conflict.winner)},
+               {"loser", EntryJson(conflict.loser)},
+               {"decidedBy", absl::StrCat("CONFLICT_RULE_", kRules[static_cast<int>(RuleOf(conflict))])},
+               {"isOpen", conflict.resolution == kv::Resolution::kOpen}};
+  if (conflict.field) json["field"] = *conflict.field;
+  return json;
 }
 
 Json PeerJson(const kv::Peer& peer, const std::vector<kv::Version>& versions, uint64_t unix_ms) {
@@ -133,8 +177,7 @@ std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* d
     absl::StatusOr<kv::Version> version = decoder.Decode(data->value());
     if (!version.ok()) continue;
     if (!kv::IsSystemKey(key)) {
-      if (!version->IsVisible(unix_ms)) version->value.reset();
-      node["entries"].push_back(Json::array({key, EntryJson(*version)}));
+      node["entries"].push_back(Json::array({key, EntryJson(*version, unix_ms)}));
       versions.push_back(*std::move(version));
     } else if (kv::IsConflictKey(key) && version->value) {
       if (const auto conflict = kv::ReadConflict(key, *version); conflict.ok())

@@ -3,7 +3,7 @@
 // The page knows a cluster only through four functions: `run` takes commands, `read` returns the state, `draw` returns the
 // diagram, and `prepare` begins a lesson. The other public functions serve the tabs that only a real cluster has.
 import { remembered } from './elements.js';
-import { answering, describeFault, isStale, listOf, shortened, textOf } from './state.js';
+import { answering, describeFault, identityOf, isStale, listOf, shortened, textOf, withWholeVerb } from './state.js';
 
 const KEYS_MAX = 20;
 const CONFLICTS_MAX = 20;
@@ -36,7 +36,7 @@ const OPTIONS = {
   'if=present': { condition: { exists: true } },
   'if=no-expiry': { ifNoExpiry: true },
 };
-const fieldsOf = (options) =>
+const requestOf = (options) =>
   Object.assign({}, ...options.map((word) => OPTIONS[word] ?? { ttl: `${word.replace('ttl=', '') / 1000}s` }));
 
 export class Backend {
@@ -61,7 +61,8 @@ export class Backend {
   // Runs a command, such as ['put', 'A', 'x', '1']; docs/teaching.md lists them. * stands for all other nodes.
   // ['resolve-all', 'A', 'user/'] keeps the present values of all keys with a prefix.
   // `get` returns an entry, and `explain` an ExplainResponse. Errors have a `reason`.
-  async run([verb, node, ...words]) {
+  async run(command) {
+    const [verb, node, ...words] = withWholeVerb(command);
     const [key, text] = words;
     const write = (method, request) =>
       this.#callInSession(node, method, { key, ...request, requestId: newRequestId() });
@@ -69,20 +70,31 @@ export class Backend {
       this.#changeLinks(node, words[0], 'SetLinkFault', (to) => ({ fault: { to, ...fault } }));
     switch (verb) {
       case 'put':
-        return write('KvService/Put', { value: { text }, ...fieldsOf(words.slice(2)) });
+        return write('KvService/Put', { value: { text }, ...requestOf(words.slice(2)) });
       case 'incr':
-        return write('KvService/Increment', { delta: text, ...fieldsOf(words.slice(2)) });
+        return write('KvService/Increment', { delta: text, ...requestOf(words.slice(2)) });
       case 'expire':
-        return write('KvService/Expire', fieldsOf(words.slice(1)));
+        return write('KvService/Expire', requestOf(words.slice(1)));
       case 'del':
         return write('KvService/Delete');
+      case 'map put':
+        return write('KvService/UpdateMap', { put: { [text]: { text: words[2] } }, ...requestOf(words.slice(3)) });
+      case 'map incr':
+        return write('KvService/Increment', { field: text, delta: words[2], ...requestOf(words.slice(3)) });
+      case 'map del':
+        return write('KvService/UpdateMap', { remove: [text] });
+      case 'set add':
+        return write('KvService/UpdateSet', { add: [text], ...requestOf(words.slice(2)) });
+      case 'set del':
+        return write('KvService/UpdateSet', { remove: [text] });
       case 'resolve':
         return write('AdminService/ResolveConflict', {
           [text === 'loser' ? 'keepLoser' : 'keepWinner']: true,
           loser: words[2]?.match(/^(?<counter>\d+)@(?<nodeId>.+)\.(?<incarnation>\d+)$/).groups,
+          field: words[3]?.slice('field='.length),
         });
       case 'resolve-all':
-        for (let hasMore = true; hasMore; )
+        for (let hasMore = true; hasMore;)
           ({ hasMore } = await write('AdminService/ResolveConflict', { key: '', prefix: key, keepWinner: true }));
         return undefined;
       case 'get':
@@ -237,7 +249,7 @@ export class Backend {
         page = await ask(ledger, 'AdminService/ListConflicts', { ...request, pageToken: page?.nextPageToken });
       } while (page?.nextPageToken && !page.conflicts);
       for (const conflict of page?.conflicts ?? [])
-        conflicts.set(JSON.stringify([conflict.key, conflict.loser.version]), { ...conflict, node: ledger.id });
+        conflicts.set(identityOf(conflict), { ...conflict, node: ledger.id });
     }
     nodes.forEach((node, i) => {
       node.entries = new Map(entries[i]);

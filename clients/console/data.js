@@ -5,6 +5,8 @@ import {
   counterOf,
   describeConflict,
   describeRead,
+  fieldOf,
+  hasFields,
   isStale,
   isTime,
   listOf,
@@ -16,6 +18,8 @@ import {
   versionOf,
 } from './state.js';
 
+const FIELD_WRITES_MAX = 50;
+
 // "10 at the start, +3 at A and -1 at B"
 function describeParts({ start = 0, parts }) {
   const sums = new Map();
@@ -23,15 +27,26 @@ function describeParts({ start = 0, parts }) {
   return listOf([`${start} at the start`, ...[...sums].map(([id, sum]) => `${sum < 0 ? '' : '+'}${sum} at ${id}`)]);
 }
 
-function describeKey(node, { current, stable, blockedBy = [], rivals = [] }, unixMs) {
+// "milk: A wrote 1 (25@A)."
+function describeFieldWrite({ field, version, value, increments, hidden }, unixMs) {
+  const deed = value ? `wrote ${textOf(value, 80)}` : increments ? `counted ${increments} in total` : 'added it';
+  const fate = hidden ? ' This lost to a concurrent write, so reads do not show it.' : '';
+  return `${shortened(field, 80)}: ${version.nodeId} ${deed} (${versionOf(version, unixMs)}).${fate}`;
+}
+
+function describeKey(node, explanation, unixMs) {
+  const { current, stable, blockedBy = [], rivals = [], fieldWrites = [], hasMoreFieldWrites } = explanation;
   if (!current) return [`${node} has neither a value nor a tombstone of this key.`];
   const { value, version, counter, merged, expiresAt } = current;
   const blockers = listOf(blockedBy.map(({ nodeId, address }) => nodeId || address));
+  const kind = value?.map ? 'map' : value?.set ? 'set' : 'value';
   return [
-    `${node} has ${value ? `the value ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${counterOf(version.counter)}${isTime(version.counter) ? ' UTC' : ''}.`,
+    `${node} has ${value ? `the ${kind} ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${counterOf(version.counter)}${isTime(version.counter) ? ' UTC' : ''}.`,
     expiresAt && `Its expiry is ${new Date(expiresAt).toISOString().replace('T', ' ').slice(0, 19)} UTC.`,
     merged && `${version.nodeId} wrote this version by itself, to merge concurrent ones.`,
     counter && `The value is the sum of ${describeParts(counter)}.`,
+    ...fieldWrites.slice(0, FIELD_WRITES_MAX).map((write) => describeFieldWrite(write, unixMs)),
+    (hasMoreFieldWrites || fieldWrites.length > FIELD_WRITES_MAX) && 'There are more fields; see lamppost explain.',
     stable
       ? 'Every node has this version on disk.'
       : blockers && `${node} waits for ${blockers} to confirm that it is on disk.`,
@@ -40,14 +55,21 @@ function describeKey(node, { current, stable, blockedBy = [], rivals = [] }, uni
 }
 
 // form: "none" keeps Enter in this field from writing a value.
-const durationInput = (id, placeholder, form) =>
+const shortInput = (id, placeholder, form) =>
   make('input', { id, form, size: 6, placeholder, autocomplete: 'off', autocapitalize: 'none' });
+
+// Returns the command for a button of the form. An empty field stands for the whole key.
+function commandOf(buttonId, node, key, field, text) {
+  if (buttonId === 'add-member') return ['set', 'add', node, key, text];
+  const [verb, value] = buttonId === 'add-now' ? ['incr', String(BigInt(text))] : ['put', text];
+  return field === '' ? [verb, node, key, value] : ['map', verb, node, key, field, value];
+}
 
 export class DataTab {
   name = 'Data';
   #page;
   #explained; // {key, lines}
-  #condition = ''; // An option of the commands put and incr.
+  #condition = ''; // An option of the commands that the form runs.
 
   constructor(page) {
     this.#page = page;
@@ -86,7 +108,7 @@ export class DataTab {
       hint(
         state.hasMoreKeys && 'There are more keys; enter a prefix to find them. ',
         'The version 25@A means that A wrote the value when its Lamport clock showed 25; a hybrid clock shows a time in UTC. ',
-        'A copy is stale if another node has a higher version. Click a value to read it, or a key to explain it, delete it or change its expiry.',
+        'A copy is stale if another node has a higher version. Click a value to read it, or a key to explain it, delete it or its fields, or change its expiry.',
       ),
     ];
   }
@@ -107,6 +129,8 @@ export class DataTab {
         ),
       !page.state.isReadOnly &&
         make('button', { id: 'add-now', title: 'Adds each number at its node; keeps an existing expiry' }, 'Increment'),
+      !page.state.isReadOnly &&
+        make('button', { id: 'add-member', title: "Adds each value at its node to the key's set" }, 'Add to set'),
       make(
         'label',
         {},
@@ -137,7 +161,13 @@ export class DataTab {
       ['if=present', 'if the key is present'],
     ];
     return row(
-      make('label', {}, 'Time to live ', durationInput('ttl', 'none')),
+      make(
+        'label',
+        { title: 'Write and Increment change only this field of a map' },
+        'Field ',
+        shortInput('new-field', 'none'),
+      ),
+      make('label', {}, 'Time to live ', shortInput('ttl', 'none')),
       make(
         'select',
         { id: 'condition', 'aria-label': 'Condition of the write', onchange },
@@ -170,9 +200,13 @@ export class DataTab {
     const targets = page.state.nodes
       .map(({ id }) => ({ id, input: byId(`value-${id}`) }))
       .filter(({ input }) => input.value !== '');
-    const verb = event.submitter?.id === 'add-now' ? 'incr' : 'put';
+    const field = byId('new-field').value;
+    const buttonId = event.submitter?.id;
+    const isIncrement = buttonId === 'add-now';
     if (key === '' || targets.length === 0) return this.#reject('Enter a key, and a value under at least one node.');
-    if (verb === 'incr' && targets.some(({ input }) => !/^[+-]?\d+$/.test(input.value)))
+    if (buttonId === 'add-member' && field !== '')
+      return this.#reject('A set has no fields. Empty the box Field, and enter each member under its node.');
+    if (isIncrement && targets.some(({ input }) => !/^[+-]?\d+$/.test(input.value)))
       return this.#reject('Increment needs integers. Enter a number such as 5 or -1.');
     const options = this.#condition ? [this.#condition] : [];
     try {
@@ -180,11 +214,11 @@ export class DataTab {
     } catch (error) {
       return this.#reject(error.message);
     }
-    if (verb === 'incr' && byId('ttl').value) options.push('if=no-expiry');
+    if (isIncrement && byId('ttl').value) options.push('if=no-expiry');
     for (const { id, input } of targets) {
       const text = input.value;
       input.value = '';
-      page.run([verb, id, key, verb === 'incr' ? String(BigInt(text)) : text, ...options]).then((isWritten) => {
+      page.run([...commandOf(buttonId, id, key, field, text), ...options]).then((isWritten) => {
         input.value ||= isWritten ? '' : text;
       });
     }
@@ -223,7 +257,7 @@ export class DataTab {
             make(
               'div',
               {},
-              !page.state.isReadOnly && [row(deletions()), this.#expiryControls(key)],
+              !page.state.isReadOnly && [row(deletions()), this.#changeControls(key)],
               this.#explained.lines.map((line) => make('p', {}, line)),
             ),
           ),
@@ -231,9 +265,9 @@ export class DataTab {
     ];
   }
 
-  #expiryControls(key) {
+  #changeControls(key) {
     const page = this.#page;
-    const change = (option) => page.run(['expire', byId('expiry-node').value, key, option]);
+    const change = (option) => page.run(['expire', byId('changing-node').value, key, option]);
     const expire = () => {
       try {
         change(`ttl=${parseDuration(byId('new-ttl').value)}`);
@@ -244,13 +278,32 @@ export class DataTab {
     return row(
       make(
         'select',
-        { id: 'expiry-node', 'aria-label': 'Node that changes the expiry' },
+        { id: 'changing-node', 'aria-label': 'Node that makes the change' },
         answering(page.state).map(({ id }) => make('option', { value: id }, `At ${id}`)),
       ),
-      make('label', {}, 'Time to live ', durationInput('new-ttl', '90s', 'none')),
+      make('label', {}, 'Time to live ', shortInput('new-ttl', '90s', 'none')),
       button('expire', 'Set the expiry', expire),
       button('persist', 'Remove the expiry', () => change('persist')),
+      this.#fieldControls(key),
     );
+  }
+
+  #fieldControls(key) {
+    const page = this.#page;
+    const value = answering(page.state)
+      .map((node) => node.entries.get(key)?.value)
+      .find(hasFields);
+    if (!value) return false;
+    const [kind, label, text] = value.map
+      ? ['map', 'Field', 'Delete the field']
+      : ['set', 'Member', 'Remove the member'];
+    const remove = () => {
+      const name = byId('old-field').value;
+      if (name === '') this.#reject(`Enter the name of the ${label.toLowerCase()}.`);
+      else page.run([kind, 'del', byId('changing-node').value, key, name]);
+    };
+    const input = make('label', {}, `${label} `, shortInput('old-field', 'name', 'none'));
+    return make('span', {}, input, ' ', button('delete-field', text, remove));
   }
 
   #reject(message) {
@@ -264,7 +317,9 @@ export class DataTab {
     const isOld = isStale(state, key, entry);
     const timeLeft = timeLeftOf(entry, state.unixMs);
     const content = [
-      entry.value ? textOf(entry.value) : make('i', {}, entry.version ? 'tombstone' : 'no value'),
+      entry.value
+        ? textOf(entry.value, hasFields(entry.value) ? 60 : 24)
+        : make('i', {}, entry.version ? 'tombstone' : 'no value'),
       ' ',
       make('small', {}, entry.version && `(${versionOf(entry.version, state.unixMs)})`),
       timeLeft && make('small', {}, ` ${timeLeft}`),
@@ -309,19 +364,22 @@ export class DataTab {
 
   #conflict(conflict) {
     const { state } = this.#page;
-    const { node, key, loser } = conflict;
+    const { node, key, field, loser } = conflict;
     const version = `${loser.version.counter}@${loser.version.nodeId}.${loser.version.incarnation}`;
+    const selection = field === undefined ? [version] : [version, `field=${field}`];
+    const id = [key, ...selection].join('-');
     const keep = (side, text) => [
       ' ',
-      button(`keep-${side}-${key}-${version}`, text, () => this.#page.run(['resolve', node, key, side, version])),
+      button(`keep-${side}-${id}`, text, () => this.#page.run(['resolve', node, key, side, ...selection])),
     ];
     const present = newestOf(state, key);
+    const value = field === undefined ? present?.value : fieldOf(present?.value, field);
     return make(
       'li',
-      { id: `conflict-${key}-${version}` },
+      { id: `conflict-${id}` },
       describeConflict(conflict, state.unixMs),
       !state.isReadOnly && [
-        keep('winner', `Keep ${present ? textOf(present.value) : 'the present value'}`),
+        keep('winner', `Keep ${present ? textOf(value) : 'the present value'}`),
         keep('loser', loser.value ? `Restore ${textOf(loser.value)}` : 'Delete'),
       ],
     );

@@ -7,6 +7,7 @@ import {
   describeAgreement,
   describeConflict,
   describeRead,
+  fieldOf,
   hasFaults,
   isHeld,
   isPaused,
@@ -31,6 +32,7 @@ export const CONDITIONS = {
   held: ['the messages of {$1} are held', (page, node) => isHeld(page.state, nodeOf(page, node))],
   has: ['{$1} has $2', (page, node, key) => entryOf(page, node, key).value],
   value: ['{$1} has $2 = $3', (page, node, key, text) => entryOf(page, node, key).value?.text === text],
+  field: ['$2 has the field $3 at {$1}', (page, node, key, name) => fieldOf(entryOf(page, node, key).value, name)],
   wrote: [
     'you write $2 at {$1}',
     (page, node, key) =>
@@ -47,7 +49,7 @@ export const CONDITIONS = {
 // The words in braces, which stand for facts about the cluster.
 const FACTS = {
   agreement: (page) => describeAgreement(page.state),
-  value: (page, node, key) => textOf(entryOf(page, node, key).value),
+  value: (page, node, key) => textOf(entryOf(page, node, key).value, 80),
   clock: (page, node) => counterOf(nodeOf(page, node).status?.clock.counter, page.state.unixMs),
   version: (page, node, key) =>
     entryOf(page, node, key).version ? versionOf(entryOf(page, node, key).version, page.state.unixMs) : 'none',
@@ -140,7 +142,7 @@ export class Lessons {
   // Starts a lesson on a cluster without faults. An empty title leaves the present lesson.
   async start(title) {
     if (title && !(await this.#page.attempt(() => this.#page.backend.prepare(this.#all.get(title))))) return;
-    if (title && byId('new-key')) byId('new-key').value = '';
+    for (const id of ['new-key', 'new-field']) if (title && byId(id)) byId(id).value = '';
     Object.assign(this.place, { title, prediction: undefined, checkpoint: this.#page.checkpoint() });
     this.#page.read = undefined;
     this.#page.saved.call = undefined;

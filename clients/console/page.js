@@ -4,7 +4,7 @@ import { DataTab } from './data.js';
 import { DiagramView } from './diagram.js';
 import { button, byId, remembered, show } from './elements.js';
 import { Lessons } from './lessons.js';
-import { agree, describeAgreement, isStale } from './state.js';
+import { agree, describeAgreement, isStale, isWrite, withWholeVerb } from './state.js';
 
 const PINNED_MAX = 10;
 
@@ -114,10 +114,10 @@ export class Page {
   }
 
   async #run(command) {
-    const [verb, node, key] = command;
+    const [verb, node, key] = withWholeVerb(command);
     if (verb !== 'get') {
       await this.backend.run(command);
-      if (['put', 'incr', 'expire', 'del'].includes(verb)) this.pin(key);
+      if (isWrite(verb)) this.pin(key);
       return;
     }
     const read = { node, key };

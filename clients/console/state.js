@@ -5,6 +5,12 @@
 // no value.
 // A node without an error has a status. Status, faults, values, versions and conflicts have the JSON form of docs/api.md.
 
+// Returns a command with its verb as one element: ['map', 'put', 'A', …] becomes ['map put', 'A', …].
+export const withWholeVerb = (words) =>
+  ['map', 'set'].includes(words[0]) ? [`${words[0]} ${words[1]}`, ...words.slice(2)] : words;
+// Whether a whole verb changes its key.
+export const isWrite = (verb) => /^(put|incr|expire|del|map .*|set .*)$/.test(verb);
+
 // The longest delay that a node accepts. The page calls such messages "held".
 export const HOLD_MS = 3_600_000;
 
@@ -72,8 +78,22 @@ export function timeLeftOf({ expiresAt }, unixMs) {
 export const clockOffsetMsOf = (status) =>
   Math.max(0, ...(status.peers ?? []).map(({ clockOffsetMs = 0 }) => Math.abs(clockOffsetMs)));
 
+export const hasFields = (value) => Boolean(value?.map || value?.set);
+
+// Returns the value of a field, or undefined if the value is no map or lacks the field.
+export function fieldOf(value, name) {
+  const fields = value?.map?.fields ?? {};
+  return Object.hasOwn(fields, name) ? fields[name] : undefined;
+}
+
+// Shows a map as "{a=1, b=2}", and a set as "{a, b}".
 export function textOf(value, length = 24) {
   if (!value) return 'no value';
+  if (hasFields(value)) {
+    const names = (value.set?.members ?? Object.keys(value.map?.fields ?? {}).sort()).slice(0, length);
+    const parts = names.map((name) => (value.set ? name : `${name}=${textOf(fieldOf(value, name), length)}`));
+    return shortened(`{${parts.join(', ')}}`, length);
+  }
   return shortened(value.text ?? `bytes ${value.data ?? ''}`, length) || '""';
 }
 
@@ -145,7 +165,10 @@ export function describeAgreement(state) {
   return `${start} differ${parts.length > 0 ? ': ' : ''}${parts.slice(0, 3).join('; ')}${parts.length > 3 ? '; …' : '.'}`;
 }
 
-export function describeConflict({ key, winner, loser, decidedBy }, unixMs) {
+// Distinguishes the entries of the conflict ledger. Several fields can lose with the same version.
+export const identityOf = ({ key, field, loser }) => JSON.stringify([key, field, loser.version]);
+
+export function describeConflict({ key, field, winner, loser, decidedBy }, unixMs) {
   const side = ({ value, version, replacesExpired }) =>
     `${value ? textOf(value, 80) : replacesExpired ? 'the expiry' : 'the deletion'} (${versionOf(version, unixMs)})`;
   const [high, low] = [winner.version.counter, loser.version.counter];
@@ -155,10 +178,12 @@ export function describeConflict({ key, winner, loser, decidedBy }, unixMs) {
       : `its counter ${high} is higher than ${low}`,
     CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} comes after ${loser.version.nodeId}`,
     CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
-    CONFLICT_RULE_BASE: 'a write or deletion replaces concurrent increments, even those with a higher version',
-    CONFLICT_RULE_GENERATION: 'its node saw the value expire, and an increment there started the key again from 0',
+    CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${hasFields(loser.value) ? 'changes of fields' : 'increments'}, even those with a higher version`,
+    CONFLICT_RULE_GENERATION: 'its node saw the value expire, and has then started the key again',
+    CONFLICT_RULE_TYPE: 'a map wins over a set, and both win over a counter',
   }[decidedBy];
-  return `${shortened(key, 80)}: ${side(winner)} won over ${side(loser)}, because ${reason}.`;
+  const place = field === undefined ? '' : `, field ${shortened(field, 80)}`;
+  return `${shortened(key, 80)}${place}: ${side(winner)} won over ${side(loser)}, because ${reason}.`;
 }
 
 // read: {node, key, entry, isStale}, without an entry until the node has answered.

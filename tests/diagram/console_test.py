@@ -66,6 +66,9 @@ class ConsoleTest(unittest.TestCase):
         reader.sees("#explanation", r"0 at the start, \+2 at A and -7 at B")
         reader.sees("#drawings", r"n = -5 \(merged\)")
 
+    def test_maps_and_sets(self):
+        self.open().use_maps_and_sets()
+
     def test_expiry(self):
         reader = self.open()
         reader.enter("#ttl", "soon")
@@ -133,9 +136,10 @@ class ConsoleTest(unittest.TestCase):
 
         lessons = read_lessons("clients/console/lessons.txt")
         lessons["A lost reply"] = [count, lambda: reader.click("#lose-reply"), 0, lambda: reader.click("#again")]
-        self.assertEqual(len(lessons), 6)
+        self.assertEqual(len(lessons), 7)
         for title, steps in [*lessons.items()][:2] + [*lessons.items()]:  # A lesson also works for a second time.
             reader.play(title, steps)
+        reader.click("#tab-Functions")
         reader.sees("#calls tbody tr", r"counterdone2\d+ ms.*2")
 
     def test_diagram(self):

@@ -113,6 +113,17 @@ class Chromium(InEveryBrowser, InChromium):
             self.player.click("#run")
         self.player.sees("#cell-C-n", "^-5 ")
 
+    def test_maps_and_sets(self):
+        player = self.player
+        player.enter("#speed", "4×")
+        player.click("#run")
+        player.use_maps_and_sets()
+        player.click("#node-A")
+        player.enter("#trap", "send")
+        player.write("cart", "#add-now", "n", A="1")
+        player.perform("start", "A")
+        player.sees("#cell-B-cart", "{n=-4}")
+
     def test_expiry_and_conditions(self):
         player = self.player
         player.enter("#ttl", "90s")

@@ -101,14 +101,19 @@ class Reader:
           for (const kind of ['input', 'change']) field.dispatchEvent(new Event(kind));
         }})(document.querySelector({json.dumps(selector)}))""")
 
-    def write(self, key, button="#write-now", **values):
+    def write(self, key, button="#write-now", field="", **values):
         self.enter("#new-key", key)
+        self.enter("#new-field", field)
         for node, text in values.items():
             self.enter(f"#value-{node}", text)
         self.click(button)
 
-    def perform(self, verb, node="", key="", text=""):
+    def perform(self, verb, *words):
         """Does by hand what a command of a lesson does."""
+        if verb == "map" and words[0] == "put":
+            node, key, field, text = words[1:]
+            return self.write(key, field=field, **{node: text})
+        node, key, text = (*words, "", "", "")[:3]
         if verb == "put":
             return self.write(key, **{node: text})
         for selector in {
@@ -147,9 +152,44 @@ class Reader:
             self.sees("#lesson-next")
             text = self.sees("#lesson")
             print(text, flush=True)
-            assert not re.search(r"undefined|You said|\{[a-zA-Z]", text), text
+            assert not re.search(r"undefined|You said|\{[a-zA-Z]+[ }]", text), text
             self.click("#lesson-next")
         self.sees("#lesson", "You have finished")
+
+    def use_maps_and_sets(self):
+        """Uses every control for fields and members. Needs the nodes A, B and C, and a running time."""
+        self.perform("pause", "A")
+        self.sees("#node-A", "paused")
+        for field, button, a, b in [("n", "#add-now", "2", "-7"), ("my tea", "#write-now", "red", "blue")]:
+            self.write("cart", button, field, A=a, B=b)
+            self.sees("#row-cart", f"{field}={a}.*{field}={b}")
+        self.write("tags", "#add-member", A="x", B="y")
+        self.sees("#row-tags", "{x}.*{y}")
+        self.perform("mend")
+        conflict = self.sees("#conflicts", "won over")
+        winner, loser = re.search(r"cart, field my tea: (\w+) .* won over (\w+)", conflict).groups()
+        self.sees("#row-cart", f"({{my tea={winner}, n=-5}}.*){{3}}")
+        self.sees("#conflicts", f"Keep {winner} Restore {loser}")
+        self.click("#key-cart")
+        self.sees("#explanation", f"wrote {loser} [^:]*lost to a concurrent write")
+        for line in ("my tea: A wrote red", "my tea: B wrote blue", "n: A counted 2 ", "n: B counted -7 "):
+            self.sees("#explanation", line)
+        self.sees("#explanation", "to merge concurrent ones")
+        self.look("map")
+        self.perform("resolve", "A", "cart", "loser")
+        self.sees("#row-cart", f"({{my tea={loser}, n=-5}}.*){{3}}")
+        self.enter("#old-field", "my tea")
+        self.click("#delete-field")
+        self.sees("#cell-C-cart", "{n=-5}")
+
+        self.sees("#cell-A-tags", "{x, y}")
+        self.click("#key-tags")
+        self.sees("#explanation", "has the set .*x: A added it.*y: B added it")
+        self.enter("#old-field", "y")
+        self.click("#delete-field")
+        self.sees("#cell-B-tags", "{x}")
+        self.write("tags", field="n", A="1")
+        self.sees("#message", "WRONG_TYPE|holds a set")
 
     def resize(self, width, height):
         self.page.call(
