@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "absl/types/span.h"
 #include "services/common/text.h"
@@ -53,7 +54,11 @@ class ShownField {
     }
   }
 
+  FieldWrites writes() const { return writes_; }
   const FieldWrite* top() const { return top_; }  // The highest value, or null.
+  bool Holds(const FieldWrite& write) const {
+    return absl::c_any_of(writes_, [&](const FieldWrite& own) { return own.timestamp == write.timestamp; });
+  }
   bool Includes(const FieldWrite& write) const {
     if (write.kind != WriteKind::kIncrements) return top_ != nullptr && write.timestamp == top_->timestamp;
     return top_ == nullptr || write.counts_from == top_->timestamp;
@@ -104,11 +109,12 @@ void AppendIncremented(FieldWrites old, FieldWrite own, std::vector<FieldWrite>*
   out->push_back(std::move(own));
 }
 
-// Whether the joined field hides a write that `side` has shown and that the other version did not know.
-bool HidesWriteOf(FieldWrites side, const Version& other, const ShownField& joined) {
-  const ShownField shown(side);
-  return std::any_of(side.begin(), side.end(), [&](const FieldWrite& write) {
-    return shown.Includes(write) && !other.Knew(write.timestamp) && !joined.Includes(write);
+// Whether the joined field hides a write that `side` has shown. A write that `other` has hidden has lost
+// before. The other side may also have shown it, until a deletion uncovered a value that hides it.
+bool HidesWriteOf(const ShownField& side, const ShownField& other, const ShownField& joined) {
+  return absl::c_any_of(joined.writes(), [&](const FieldWrite& write) {
+    return !joined.Includes(write) && side.Holds(write) && side.Includes(write) &&
+           (!other.Holds(write) || other.Includes(write));
   });
 }
 
@@ -303,13 +309,15 @@ MapState MapState::Join(Versioned a, Versioned b, FieldLossCallback on_loss) {
   }
   for (const auto& [one, other] : {std::tie(a, b), std::tie(b, a)}) {
     FieldWrites of_one = one.state.writes_;
+    FieldWrites of_other = other.state.writes_;
     for (FieldWrites rest = joined.writes_; !rest.empty();) {
       const FieldWrites writes = TakeField(&rest);
       if (writes.size() == 1) continue;
-      const FieldWrites side = SkipToField(writes.front().field, &of_one);
+      const absl::string_view field = writes.front().field;
+      const ShownField side(SkipToField(field, &of_one));
       const ShownField shown(writes);
-      if (HidesWriteOf(side, other.version, shown))
-        on_loss(writes.front().field, shown.ToVersion(), ShownField(side).ToVersion());
+      if (HidesWriteOf(side, ShownField(SkipToField(field, &of_other)), shown))
+        on_loss(field, shown.ToVersion(), side.ToVersion());
     }
   }
   return joined;

@@ -69,7 +69,7 @@ class MapState {
     const MapState& state;
   };
   // Joins the states of two concurrent versions. Commutative. Calls on_loss for each field of which one
-  // version has shown a write that the other did not know, and that the result hides.
+  // version has shown a write that the result hides, unless the other version has already hidden it.
   static MapState Join(Versioned a, Versioned b, FieldLossCallback on_loss);
 
   // Ordered by field and timestamp.
