@@ -33,6 +33,16 @@ size_t BytesOf(const Conflict& conflict) {
          of(conflict.loser) + of(conflict.winner);
 }
 
+// The loser's timestamp names its entry. Different merges of concurrent changes of fields can have the same
+// latest change, so such a merge keeps its own timestamp.
+Version LostContent(const Version& loser) {
+  Version content = LatestContent(loser);
+  const std::set<Timestamp> changes = AmendmentsOf(loser).field_changes;
+  const bool has_seen_all = changes.empty() || changes == std::set{content.timestamp};
+  if (!has_seen_all) content.timestamp = loser.timestamp;
+  return content;
+}
+
 std::optional<Value> ValueOfField(const Value& map, absl::string_view name) {
   const std::vector<Field> fields = FieldsOf(map.bytes);
   const Field* const field = FindField(fields, name);
@@ -137,8 +147,8 @@ void Ledger::AddLoss(const std::string& key, const Version& winner, const Versio
   const bool is_deletion = loser.IsTombstone() || loser.IsEmptyMap();
   if (loser.replaces_expired || loser.value == winner.value) return;
   if (is_deletion ? !winner.IsVisible(unix_ms) : loser.IsExpired(unix_ms)) return;
-  Conflict conflict{key,     LatestContent(loser), LatestContent(winner),
-                    unix_ms, Resolution::kOpen,    std::move(field)};
+  Conflict conflict{key,     LostContent(loser), LatestContent(winner),
+                    unix_ms, Resolution::kOpen,  std::move(field)};
   const std::string entry_key = ConflictKey(conflict.loser.timestamp, key, conflict.field);
   if (IsRecorded(entry_key)) return;  // Another node, or another path, was faster.
   if (losses_keys_.contains(entry_key)) return;

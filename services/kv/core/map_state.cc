@@ -118,6 +118,15 @@ bool HidesWriteOf(const ShownField& side, const ShownField& other, const ShownFi
   });
 }
 
+// The loser's timestamp names its entry in the ledger. Different sums of several nodes can have the same
+// latest increment, so they take the timestamp of the version that holds them.
+Version LoserOf(const ShownField& side, const Version& holder) {
+  Version loser = side.ToVersion();
+  const auto is_added = [&](const FieldWrite& write) { return !write.IsValue() && side.Includes(write); };
+  if (absl::c_count_if(side.writes(), is_added) > 1) loser.timestamp = holder.timestamp;
+  return loser;
+}
+
 // Writes timestamps as a counter and the position of their origin in a list.
 class TimestampWriter {
  public:
@@ -317,7 +326,7 @@ MapState MapState::Join(Versioned a, Versioned b, FieldLossCallback on_loss) {
       const ShownField side(SkipToField(field, &of_one));
       const ShownField shown(writes);
       if (HidesWriteOf(side, ShownField(SkipToField(field, &of_other)), shown))
-        on_loss(field, shown.ToVersion(), side.ToVersion());
+        on_loss(field, shown.ToVersion(), LoserOf(side, one.version));
     }
   }
   return joined;
