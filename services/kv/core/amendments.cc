@@ -151,7 +151,11 @@ Amendments Join(const Sibling& a, const Sibling& b, LossCallback on_loss) {
         joined.field_changes.insert(change);
     }
   }
-  joined.counter = JoinCounters({a.version, a.state.counter}, {b.version, b.state.counter}, on_loss);
+  // A counter that fields hide has lost before.
+  const auto on_shown_loss = [&](const Version& winner, const Version& loser) {
+    if (!loser.value || !HasFields(loser.value->kind)) on_loss(winner, loser);
+  };
+  joined.counter = JoinCounters({a.version, a.state.counter}, {b.version, b.state.counter}, on_shown_loss);
   return joined;
 }
 
