@@ -184,6 +184,15 @@ bool LosesType(const Sibling& side, const Sibling& other, const Value& joined) {
                                              : absl::c_any_of(side.state.counter.parts, is_unknown);
 }
 
+// Returns the fields that `side` brings to a merge. The tombstone of an expired map has none. They are not
+// deleted if the other version has all their changes, because that version may have extended the expiry.
+MapState FieldsToJoin(const Sibling& side, const Sibling& other) {
+  const auto is_known = [&](const Timestamp& change) { return other.version.Knew(change); };
+  const bool defers = side.version.replaces_expired && absl::c_all_of(side.state.field_changes, is_known);
+  const Sibling& holder = defers ? other : side;
+  return MapStateOf(holder.version, holder.state);
+}
+
 // As JoinedValue, for a key whose fields have been changed. Sets joined->fields.
 //
 // | case                              | value                                 |
@@ -199,8 +208,8 @@ std::optional<Value> JoinedFields(const Sibling& a, const Sibling& b, Amendments
     loser.expires_unix_ms = winner.expires_unix_ms;
     on_field_loss(field, winner, loser);
   };
-  const MapState state = MapState::Join({a.version, MapStateOf(a.version, a.state)},
-                                        {b.version, MapStateOf(b.version, b.state)}, with_expiry);
+  const MapState state =
+      MapState::Join({a.version, FieldsToJoin(a, b)}, {b.version, FieldsToJoin(b, a)}, with_expiry);
   if (state.writes().empty() && joined->counter.HasIncrements()) return SumOf(joined->counter);
   Value value = state.Encode(&joined->fields);
   if (LosesType(a, b, value)) on_loss(b.version, a.version);
