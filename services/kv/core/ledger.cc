@@ -142,7 +142,6 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
 
 void Ledger::AddLoss(const std::string& key, const Version& winner, const Version& loser,
                      std::optional<std::string> field) {
-  ++conflicts_;
   const uint64_t unix_ms = group_->unix_ms;
   const bool is_deletion = loser.IsTombstone() || loser.IsEmptyMap();
   if (loser.replaces_expired || loser.value == winner.value) return;

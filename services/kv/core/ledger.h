@@ -55,6 +55,8 @@ class Ledger {
   // as they would be a moment later. field: as in Conflict.
   void AddLoss(const std::string& key, const Version& winner, const Version& loser,
                std::optional<std::string> field = {});
+  // Notes that two concurrent versions have met with a loss, however many of their fields lose.
+  void CountConflict() { ++conflicts_; }
   // Writes the queued entries that have not been recorded in the meantime. Call it in the group that drops
   // the losers, even if client writes are rejected, because the losers may exist nowhere else.
   void RecordLosses(Write write);

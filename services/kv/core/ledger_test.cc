@@ -75,7 +75,6 @@ TEST_F(LedgerTest, RecordsEachLosingWriteOnce) {
   Lose(1);
   EXPECT_EQ(Record(), Keys());
   EXPECT_EQ(ledger_.open(), 1u);
-  EXPECT_EQ(ledger_.conflicts(), 3u);
 }
 
 TEST_F(LedgerTest, IgnoresARetryOfTheSameRequest) {

@@ -346,9 +346,14 @@ void Replica::EndFillingIfComplete() {
   if (!receiver_.IsReceivingFull() && !members_.CanCompletePartialSync()) data_.SetFilling(false);
 }
 
-void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser,
-                     std::optional<std::string> field) {
+void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
   if (IsSystemKey(key)) return ConsiderRecord(key, winner, loser);
+  ledger_.CountConflict();
+  AddLoss(key, winner, loser);
+}
+
+void Replica::AddLoss(const std::string& key, const Version& winner, const Version& loser,
+                      std::optional<std::string> field) {
   if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(key, winner, loser);
   ledger_.AddLoss(key, winner, loser, std::move(field));
 }
@@ -360,12 +365,18 @@ void Replica::MergeSiblings(size_t first_key_event) {
   for (const auto& entry : siblings) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
+    bool has_loss = false;
     Operation merged = MergeAmendments(
         key, held, received, group_.unix_ms,
-        [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); },
+        [&](const Version& winner, const Version& loser) {
+          has_loss = true;
+          AddLoss(key, winner, loser);
+        },
         [&](absl::string_view field, const Version& winner, const Version& loser) {
-          OnLoss(key, winner, loser, std::string(field));
+          has_loss = true;
+          AddLoss(key, winner, loser, std::string(field));
         });
+    if (has_loss) ledger_.CountConflict();
     const absl::StatusOr<const Version*> kept = data_.table()->Find(key);
     LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
     if (merged.amendments == EncodeAmendments(AmendmentsOf(**kept))) continue;

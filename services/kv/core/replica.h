@@ -184,8 +184,9 @@ class Replica {
   bool IsReceiving() const { return receiver_.IsReceiving(); }
   Refusal Admit(LinkId link, const SyncMessage& message) const;
   Refusal Merge(LinkId link, const SyncMessage& message);
-  void OnLoss(const std::string& key, const Version& winner, const Version& loser,
-              std::optional<std::string> field = {});
+  void OnLoss(const std::string& key, const Version& winner, const Version& loser);
+  void AddLoss(const std::string& key, const Version& winner, const Version& loser,
+               std::optional<std::string> field = {});
   void MergeSiblings(size_t first_key_event);
   void CorrectKeyEvents(size_t first, const std::map<std::string, DataSet::Siblings>& siblings);
   void EndFillingIfComplete();
