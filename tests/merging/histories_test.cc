@@ -1,7 +1,9 @@
 // Small histories of one key end with the value and the expiry that docs/merging.md predicts.
 //
-// All pairs of concurrent commands run from every start state, with every delivery. Histories of three and
-// four commands are too many, so a fixed sample of them runs.
+// All pairs of concurrent commands run from every start state, with every way of delivery. Histories of three
+// and four commands are too many, so a fixed sample of them runs.
+#include <array>
+#include <deque>
 #include <string>
 #include <vector>
 
@@ -14,47 +16,77 @@
 namespace lamppost::merging {
 namespace {
 
-// VALUE and DELTA differ for each command of a history, so that a result shows which commands have counted.
-constexpr const char* kCommandForms[] = {"put VALUE",
-                                         "put VALUE --ttl 60s",
-                                         "put --if-absent VALUE",
-                                         "delete",
-                                         "incr DELTA",
-                                         "incr DELTA --ttl 60s",
-                                         "incr DELTA --ttl 1h --if-no-expiry",
-                                         "expire 60s",
-                                         "expire 1h",
-                                         "expire 0s",
-                                         "persist"};
-constexpr size_t kKinds = std::size(kCommandForms);
 constexpr size_t kCommandsMax = 4;
 constexpr uint64_t kPastShortExpiryMs = 100'000;
 
-const Command* CommandAt(size_t position, size_t kind) {
-  static const std::vector<Command> commands = [] {
-    std::vector<Command> all;
+// The commands of which a family of histories consists.
+class Repertoire {
+ public:
+  // Each start state is the result of two commands at A; "" stands for none. In the forms, VALUE and DELTA
+  // differ for each command of a history, so that a result shows which commands have counted.
+  Repertoire(const std::vector<std::array<std::string, 2>>& start_states,
+             const std::vector<std::string>& forms) {
+    for (const auto& texts : start_states) start_states_.push_back({Add(texts[0]), Add(texts[1])});
     for (size_t i = 0; i < kCommandsMax; ++i) {
-      for (const char* form : kCommandForms) {
-        all.push_back(ParseCommand(absl::StrReplaceAll(
+      for (const std::string& form : forms) {
+        by_position_[i].push_back(Add(absl::StrReplaceAll(
             form, {{"VALUE", absl::StrCat(1000 * (i + 1))}, {"DELTA", absl::StrCat(1 << i)}})));
       }
     }
-    return all;
-  }();
-  return &commands[position * kKinds + kind];
+  }
+
+  using StartState = std::array<const Command*, 2>;
+  const std::vector<StartState>& start_states() const { return start_states_; }
+  const Player::Commands& At(size_t position) const { return by_position_[position]; }
+
+ private:
+  const Command* Add(const std::string& text) {
+    return text.empty() ? nullptr : &commands_.emplace_back(ParseCommand(text));
+  }
+
+  std::deque<Command> commands_;
+  std::vector<StartState> start_states_;
+  std::array<Player::Commands, kCommandsMax> by_position_;
+};
+
+// The last three start states leave a tombstone.
+const Repertoire& TextsAndCounters() {
+  static const Repertoire repertoire(
+      {{""},
+       {"put old"},
+       {"put 100"},
+       {"put 100 --ttl 90s"},
+       {"delete"},
+       {"put 100 --ttl 1s"},
+       {"incr 100 --ttl 1s"}},
+      {"put VALUE", "put VALUE --ttl 60s", "put --if-absent VALUE", "delete", "incr DELTA",
+       "incr DELTA --ttl 60s", "incr DELTA --ttl 1h --if-no-expiry", "expire 60s", "expire 1h", "expire 0s",
+       "persist"});
+  return repertoire;
 }
 
-// Each start state is the result of one command at A. The last three leave a tombstone.
-const std::vector<const Command*>& StartStates() {
-  static const Command commands[] = {ParseCommand("put old"),           ParseCommand("put 100"),
-                                     ParseCommand("put 100 --ttl 90s"), ParseCommand("delete"),
-                                     ParseCommand("put 100 --ttl 1s"),  ParseCommand("incr 100 --ttl 1s")};
-  static const std::vector<const Command*> states = [] {
-    std::vector<const Command*> all = {nullptr};  // Never written.
-    for (const Command& command : commands) all.push_back(&command);
-    return all;
-  }();
-  return states;
+// The last three start states leave a tombstone.
+const Repertoire& MixedTypes() {
+  static const Repertoire repertoire(
+      {{""},
+       {"put {a=100,b=200}"},
+       {"map incr a 100 --ttl 90s"},
+       {"set add a"},
+       {"delete"},
+       {"map put a 100 --ttl 1s"},
+       {"put {a=100} --ttl 90s", "map del a"}},
+      {"map put a VALUE", "map put b VALUE --ttl 60s", "map del a", "map del a b", "map incr a DELTA",
+       "set add a", "set add b --ttl 60s", "set del a", "incr DELTA", "put {a=VALUE}", "delete", "expire 60s",
+       "persist"});
+  return repertoire;
+}
+
+// Few commands, so that long histories often meet in one field.
+const Repertoire& Fields() {
+  static const Repertoire repertoire(
+      {{""}, {"put {a=100}"}, {"map put b 200", "map incr a 100"}, {"map put a 100", "map del a"}},
+      {"map put a VALUE", "map put b VALUE", "map del a", "map incr a DELTA", "delete"});
+  return repertoire;
 }
 
 // The nodes that still have the tombstone of the start state.
@@ -67,11 +99,15 @@ Setting SettingFor(Keepers keepers) {
   return setting;
 }
 
-void Begin(Player* player, const Player::Commands& start_states, Keepers keepers) {
+void Begin(Player* player, const std::vector<Repertoire::StartState>& start_states, Keepers keepers) {
   std::vector<NodeIndex> uninformed;
   if (keepers == Keepers::kB) uninformed = {1};
   if (keepers == Keepers::kBAndC) uninformed = {1, 2};
-  player->Run(0, start_states);
+  for (const size_t step : {0, 1}) {
+    Player::Commands commands;
+    for (const Repertoire::StartState& start_state : start_states) commands.push_back(start_state[step]);
+    player->Run(0, commands);
+  }
   player->Wait(2000);
   player->Settle(uninformed);
   ASSERT_EQ(player->Tombstones(0) > 0, keepers == Keepers::kAll);
@@ -90,16 +126,20 @@ void FinishAndCheck(Player* player, const Delivery& delivery) {
 
 // A runs one command and B another, at once or after the short expiry. Only B has the start state's
 // tombstone. The busy node's write has the higher timestamp.
-void PlayAllPairs(uint64_t pause_ms, NodeIndex busy) {
-  Player::Commands start_states, at_a, at_b;
-  for (const Command* start_state : StartStates()) {
-    for (size_t pair = 0; pair < kKinds * kKinds; ++pair) {
-      start_states.push_back(start_state);
-      at_a.push_back(CommandAt(0, pair / kKinds));
-      at_b.push_back(CommandAt(1, pair % kKinds));
+void PlayAllPairs(const Repertoire& repertoire, const std::vector<Delivery>& deliveries, uint64_t pause_ms,
+                  NodeIndex busy) {
+  std::vector<Repertoire::StartState> start_states;
+  Player::Commands at_a, at_b;
+  for (const Repertoire::StartState& start_state : repertoire.start_states()) {
+    for (const Command* first : repertoire.At(0)) {
+      for (const Command* second : repertoire.At(1)) {
+        start_states.push_back(start_state);
+        at_a.push_back(first);
+        at_b.push_back(second);
+      }
     }
   }
-  for (const Delivery& delivery : AllDeliveries()) {
+  for (const Delivery& delivery : deliveries) {
     Player player(SettingFor(Keepers::kB), start_states.size());
     Begin(&player, start_states, Keepers::kB);
     player.MakeBusy(busy);
@@ -112,20 +152,39 @@ void PlayAllPairs(uint64_t pause_ms, NodeIndex busy) {
 }
 
 TEST(AllPairs, AtTheSameTime) {
-  PlayAllPairs(0, /*busy=*/1);
+  PlayAllPairs(TextsAndCounters(), AllDeliveries(), 0, /*busy=*/1);
 }
 
 TEST(AllPairs, AroundAnExpiry) {
-  PlayAllPairs(kPastShortExpiryMs, /*busy=*/1);
+  PlayAllPairs(TextsAndCounters(), AllDeliveries(), kPastShortExpiryMs, /*busy=*/1);
 }
 
 TEST(AllPairs, AroundAnExpiryWithTheHigherTimestampFirst) {
-  PlayAllPairs(kPastShortExpiryMs, /*busy=*/0);
+  PlayAllPairs(TextsAndCounters(), AllDeliveries(), kPastShortExpiryMs, /*busy=*/0);
+}
+
+// The three tests share the deliveries, to save time. Each gets every grouping in two orders.
+std::vector<Delivery> ThirdOfDeliveries(size_t third) {
+  const std::vector<Delivery> all = AllDeliveries();
+  std::vector<Delivery> deliveries;
+  for (size_t i = third; i < all.size(); i += 3) deliveries.push_back(all[i]);
+  return deliveries;
+}
+
+TEST(AllPairsWithMaps, AtTheSameTime) {
+  PlayAllPairs(MixedTypes(), ThirdOfDeliveries(0), 0, /*busy=*/1);
+}
+
+TEST(AllPairsWithMaps, AroundAnExpiry) {
+  PlayAllPairs(MixedTypes(), ThirdOfDeliveries(1), kPastShortExpiryMs, /*busy=*/1);
+}
+
+TEST(AllPairsWithMaps, AroundAnExpiryWithTheHigherTimestampFirst) {
+  PlayAllPairs(MixedTypes(), ThirdOfDeliveries(2), kPastShortExpiryMs, /*busy=*/0);
 }
 
 class Sample : public ::testing::TestWithParam<int> {
  protected:
-  static constexpr size_t kSchedules = 90;
   static constexpr size_t kHistoriesPerSchedule = 140;
 
   size_t Draw(size_t bound) { return kv::SplitMix64(&random_) % bound; }
@@ -150,32 +209,48 @@ class Sample : public ::testing::TestWithParam<int> {
     }
   }
 
-  void PlaySchedule(const Delivery& delivery) {
+  void PlaySchedule(const Repertoire& repertoire, const Delivery& delivery) {
     const auto keepers = static_cast<Keepers>(Draw(kKeepersCount));
     Setting setting = SettingFor(keepers);
     if (Draw(2) == 0) setting.clock = kv::ClockKind::kHybrid;
     // This node sees a short expiry as soon as another node has set it.
     if (Draw(4) == 0) setting.wall_offsets_ms[1 + Draw(2)] = 70'000;
     Player player(setting, kHistoriesPerSchedule);
+    std::vector<Repertoire::StartState> start_states;
+    for (size_t i = 0; i < kHistoriesPerSchedule; ++i)
+      start_states.push_back(repertoire.start_states()[i % repertoire.start_states().size()]);
+    Begin(&player, start_states, keepers);
     Player::Commands commands(kHistoriesPerSchedule);
-    for (size_t i = 0; i < commands.size(); ++i) commands[i] = StartStates()[i % StartStates().size()];
-    Begin(&player, commands, keepers);
     const size_t length = Draw(4) == 0 ? kCommandsMax - 1 : kCommandsMax;
     for (size_t position = 0; position < length; ++position) {
       if (position > 0) PlayInterlude(&player);
-      for (const Command*& command : commands) command = CommandAt(position, Draw(kKinds));
+      const Player::Commands& choices = repertoire.At(position);
+      for (const Command*& command : commands) command = choices[Draw(choices.size())];
       player.Run(Draw(kNodes), commands);
     }
     if (Draw(2) == 0) PlayInterlude(&player);
     FinishAndCheck(&player, delivery);
   }
 
+  void PlaySchedules(const Repertoire& repertoire, size_t count) {
+    const std::vector<Delivery> deliveries = AllDeliveries();
+    for (size_t i = 0; i < count && !HasFailure(); ++i)
+      PlaySchedule(repertoire, deliveries[i % deliveries.size()]);
+  }
+
   uint64_t random_ = GetParam();
 };
 
 TEST_P(Sample, OfThreeAndFourCommands) {
-  const std::vector<Delivery> deliveries = AllDeliveries();
-  for (size_t i = 0; i < kSchedules && !HasFailure(); ++i) PlaySchedule(deliveries[i % deliveries.size()]);
+  PlaySchedules(TextsAndCounters(), 90);
+}
+
+TEST_P(Sample, OfMixedTypes) {
+  PlaySchedules(MixedTypes(), 30);
+}
+
+TEST_P(Sample, OfFields) {
+  PlaySchedules(Fields(), 30);
 }
 
 INSTANTIATE_TEST_SUITE_P(Seeds, Sample, ::testing::Range(0, 4));

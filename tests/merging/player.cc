@@ -3,12 +3,15 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
 #include "gtest/gtest.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/map_value.h"
 #include "services/kv/core/record_codec.h"
 
 namespace lamppost::merging {
@@ -29,11 +32,32 @@ kv::testing::Tuning TuningOf(const Setting& setting) {
   return tuning;
 }
 
+kv::Value::Kind KindOf(Type type) {
+  return type == Type::kMap ? kv::Value::Kind::kMap : kv::Value::Kind::kSet;
+}
+
+kv::Value ValueToPut(const Command& command) {
+  if (command.type == Type::kText) return {kv::Value::Kind::kText, command.value};
+  std::vector<kv::Field> fields;
+  for (const auto& [name, field] : command.fields) fields.push_back({name, *field.value});
+  return kv::MapOf(KindOf(command.type), std::move(fields));
+}
+
+kv::MapChange MapChangeOf(const Command& command) {
+  kv::MapChange change{KindOf(command.type), {}};
+  for (const auto& [name, field] : command.fields) {
+    change.fields.push_back({name, std::nullopt, field.delta});
+    if (field.value) change.fields.back().value = kv::Value{kv::Value::Kind::kText, *field.value};
+  }
+  return change;
+}
+
 kv::Operation OperationOf(size_t history, const Command& command) {
   using Kind = kv::WriteCondition::Kind;
   kv::Operation operation;
   operation.key = absl::StrCat(history);
-  if (command.verb == Command::Verb::kPut) operation.value = kv::Value{kv::Value::Kind::kText, command.value};
+  if (command.verb == Command::Verb::kPut) operation.value = ValueToPut(command);
+  if (command.verb == Command::Verb::kChangeFields) operation.map = MapChangeOf(command);
   if (command.verb == Command::Verb::kIncrement) operation.delta = command.delta;
   operation.is_expire = command.verb == Command::Verb::kExpire || command.verb == Command::Verb::kPersist;
   operation.ttl_ms = command.ttl_ms.value_or(0);
@@ -50,11 +74,18 @@ std::string OutcomeOf(const absl::StatusOr<kv::WriteResult>& result) {
   return result->version.counter == 0 ? "unchanged" : "written";
 }
 
-std::string ValueOf(const kv::Version& version) {
-  return version.value ? version.value->bytes : "no value";
+bool Keeps(const kv::Conflict& conflict, const Model::Loser& loser) {
+  if (loser.field.empty()) return LoserOf(conflict) == loser.value;
+  const std::vector<std::string> fields = absl::StrSplit(LoserOf(conflict), absl::ByAnyChar("{,}"));
+  return absl::c_linear_search(fields, loser.field + "=" + loser.value);
 }
 
 }  // namespace
+
+std::string LoserOf(const kv::Conflict& conflict) {
+  if (!conflict.loser.value) return "no value";
+  return absl::StrCat(conflict.field ? *conflict.field + "=" : "", kv::ToString(*conflict.loser.value));
+}
 
 std::vector<Delivery> AllDeliveries() {
   std::vector<Delivery> deliveries;
@@ -255,7 +286,7 @@ Reading Player::Read(NodeIndex node, size_t history) const {
   if (!bytes) return {};
   const kv::Version version = kv::VersionReader(&cluster_.disk(node)).Decode(*bytes).value();
   if (!version.IsVisible(WallMs(node))) return {};
-  return {version.value->bytes, version.expires_unix_ms == 0 ? kNever : version.expires_unix_ms};
+  return {kv::ToString(*version.value), version.expires_unix_ms == 0 ? kNever : version.expires_unix_ms};
 }
 
 std::map<size_t, std::vector<kv::Conflict>> Player::Ledger(NodeIndex node) const {
@@ -291,18 +322,25 @@ void Player::Check() {
 void Player::CheckLedger(NodeIndex node) {
   std::map<size_t, std::vector<kv::Conflict>> ledger = Ledger(node);
   for (size_t history = 0; history < models_.size(); ++history) {
-    std::vector<std::string> kept;
-    for (const kv::Conflict& conflict : ledger[history]) {
-      kept.push_back(ValueOf(conflict.loser));
+    const Model& model = models_[history];
+    const std::vector<kv::Conflict>& entries = ledger[history];
+    for (const kv::Conflict& conflict : entries) {
+      const std::string kept = "the ledger keeps " + LoserOf(conflict);
       if (conflict.loser.value == conflict.winner.value)
-        Fail(history, absl::StrCat("the ledger says that ", kept.back(), " lost to an equal value"));
-      if (conflict.loser.IsExpired(conflict.found_unix_ms))
-        Fail(history, absl::StrCat("the ledger keeps ", kept.back(), ", which had expired"));
+        Fail(history, kept + ", which lost to an equal value");
+      if (conflict.loser.IsExpired(conflict.found_unix_ms)) Fail(history, kept + ", which had expired");
+      if (model.IsSequential()) Fail(history, kept + ", but no writes were concurrent");
     }
-    if (!kept.empty() && models_[history].IsSequential())
-      Fail(history, absl::StrCat("the ledger keeps ", kept[0], ", but no writes were concurrent"));
-    for (const std::string& loser : models_[history].UnseenLosers()) {
-      if (std::count(kept.begin(), kept.end(), loser) == 0) Fail(history, "the ledger lacks " + loser);
+    for (const Model::Loser& loser : model.UnseenLosers()) {
+      if (absl::c_none_of(entries, [&](const kv::Conflict& conflict) { return Keeps(conflict, loser); }))
+        Fail(history, "the ledger lacks " + loser.value);
+    }
+    for (const std::string& field : model.HiddenFields()) {
+      const auto concerns_field = [&](const kv::Conflict& conflict) {
+        return conflict.field.value_or("") == field;
+      };
+      if (absl::c_none_of(entries, concerns_field))
+        Fail(history, "the ledger lacks the hidden loser of " + (field.empty() ? "the key" : field));
     }
   }
 }

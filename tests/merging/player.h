@@ -41,6 +41,9 @@ struct Delivery {
 // Returns every grouping in every order.
 std::vector<Delivery> AllDeliveries();
 
+// Returns the loser as the table of docs/merging.md writes it, such as "on", "{a=1}" or "a=1" for a field.
+std::string LoserOf(const kv::Conflict& conflict);
+
 struct Setting {
   kv::ClockKind clock = kv::ClockKind::kLogical;
   uint64_t tombstone_retention_ms = 0;

@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -63,9 +64,14 @@ void ExpectResult(const Player& player, NodeIndex node, const Row& row) {
   }
   std::vector<std::string> losers;
   auto ledger = player.Ledger(node);
-  for (const kv::Conflict& conflict : ledger[0])
-    losers.push_back(conflict.loser.value ? conflict.loser.value->bytes : "no value");
-  EXPECT_EQ(losers, CodeIn(row.ledger));
+  for (const kv::Conflict& conflict : ledger[0]) losers.push_back(LoserOf(conflict));
+  const std::vector<std::string> listed = CodeIn(row.ledger);
+  if (absl::StrContains(row.ledger, "have met")) {
+    EXPECT_LE(losers.size(), 1u);
+    for (const std::string& loser : losers) EXPECT_TRUE(absl::c_linear_search(listed, loser)) << loser;
+  } else {
+    EXPECT_EQ(losers, listed);
+  }
 }
 
 // The writes of the node `higher` get the higher timestamps.
@@ -99,7 +105,7 @@ void PlayRow(const Row& row, kv::ClockKind clock, NodeIndex higher, const Delive
 
 TEST(Table, EachRowHoldsWithBothClocksAndEveryDelivery) {
   const std::vector<Row> rows = ReadTable();
-  ASSERT_GE(rows.size(), 20u);
+  ASSERT_GE(rows.size(), 38u);
   for (const Row& row : rows) {
     SCOPED_TRACE(row.text);
     for (const Delivery& delivery : AllDeliveries()) {
