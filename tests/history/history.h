@@ -22,6 +22,7 @@ enum class Amendment {
   kNone,  // It is a Put or Delete.
   kIncrement,
   kExpiry,  // It changes the expiry. It may also delete the key, or have no effect.
+  kFields,  // It changes fields, or restores a loser. The key may then have any value, or none.
 };
 
 // A key and its value. Without a value, the key was deleted or absent.

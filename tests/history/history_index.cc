@@ -33,7 +33,7 @@ void HistoryIndex::AddWrite(const Operation& operation) {
     } else {
       attempts_.push_back({&operation.node, &item, operation.start_us});
     }
-    if (item.value && !item.expires) continue;
+    if (item.value && !item.expires && item.amendment != Amendment::kFields) continue;
     Deletes& deletes = deletes_[item.key];
     if (acknowledged && !item.value) {
       deletes.acknowledged.emplace_back(operation.start_us, operation.version);
@@ -54,6 +54,7 @@ void HistoryIndex::AddAmendedKeys() {
     writes.amendment_us = std::min(writes.amendment_us, start_us);
     if (item.amendment == Amendment::kIncrement)
       writes.increment_us = std::min(writes.increment_us, start_us);
+    if (item.amendment == Amendment::kFields) writes.fields_us = std::min(writes.fields_us, start_us);
   });
   for_each_write([this](const Item& item, uint64_t start_us) {
     const auto writes = amended_.find(item.key);
@@ -112,6 +113,7 @@ bool HistoryIndex::MayBeAmended(const Item& item, uint64_t by_us) const {
   if (!item.value) return MayHaveBeenDeleted(item.key, item.version, by_us);
   int64_t sum = 0;
   const Writes& writes = it->second;
+  if (writes.fields_us != UINT64_MAX && writes.fields_us <= by_us) return true;
   if (writes.increment_us != UINT64_MAX && writes.increment_us <= by_us &&
       absl::SimpleAtoi(*item.value, &sum))
     return true;

@@ -20,7 +20,7 @@ inline bool IsSet(const Timestamp& version) {
 
 // Whether the item of an acknowledged write is certain to have the version of that write.
 inline bool IsCertain(const Item& item) {
-  return item.amendment != Amendment::kExpiry;
+  return item.amendment != Amendment::kExpiry && item.amendment != Amendment::kFields;
 }
 
 // The effect of an acknowledged write on one key.
@@ -76,6 +76,7 @@ class HistoryIndex {
   // The writes of a key that may have taken effect, with the earliest start of each kind.
   struct Writes {
     uint64_t increment_us = UINT64_MAX;
+    uint64_t fields_us = UINT64_MAX;
     uint64_t amendment_us = UINT64_MAX;
     std::map<std::string, uint64_t> put_us;  // By value.
   };

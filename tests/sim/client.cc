@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/kv/core/map_value.h"
 
 namespace lamppost::sim {
 namespace {
@@ -13,6 +14,56 @@ constexpr uint64_t kBackoffMs = 50;
 
 std::string KeyName(size_t key) {
   return absl::StrCat("k", key);
+}
+
+// Most values are integers, so that increments can follow. name: makes the others unique.
+kv::Value FieldValueOf(const ClientOperation& planned, const std::string& name) {
+  if (planned.is_set) return {};
+  if (planned.is_common) return {kv::Value::Kind::kText, "7"};
+  if (planned.at_ms % 8 == 7) return {kv::Value::Kind::kData, name};
+  return {kv::Value::Kind::kText, absl::StrCat(planned.at_ms)};
+}
+
+int64_t DeltaOf(const ClientOperation& planned) {
+  return static_cast<int64_t>(planned.at_ms % 1000) - 200;
+}
+
+kv::MapChange MapChangeOf(const ClientOperation& planned, const std::string& name) {
+  constexpr Act kMixture[] = {Act::kPutFields, Act::kDeleteFields, Act::kIncrementFields};
+  kv::MapChange change{planned.is_set ? kv::Value::Kind::kSet : kv::Value::Kind::kMap, {}};
+  for (const char letter : planned.fields) {
+    const Act act = planned.act == Act::kChangeFields ? kMixture[(planned.at_ms + letter) % 3] : planned.act;
+    kv::FieldChange& field = change.fields.emplace_back(kv::FieldChange{{letter}});
+    if (act == Act::kIncrementFields) {
+      field.delta = DeltaOf(planned);
+    } else if (act != Act::kDeleteFields) {
+      field.value = FieldValueOf(planned, name);
+    }
+  }
+  return change;
+}
+
+kv::Value WholeMapOf(const kv::MapChange& puts) {
+  std::vector<kv::Field> fields;
+  for (const kv::FieldChange& put : puts.fields)
+    fields.push_back({put.name, put.value->bytes, put.value->kind});
+  return kv::MapOf(puts.kind, std::move(fields));
+}
+
+// For a resolution, the operation describes its effect on the key, unless that depends on the ledger.
+kv::ResolutionRequest ResolutionOf(const ClientOperation& planned, kv::Operation* operation) {
+  operation->ttl_ms = 0;
+  kv::ResolutionRequest request{operation->key, std::nullopt, kv::Resolution::kOtherValue, operation->value};
+  if (operation->map) {
+    operation->map->fields.resize(1);
+    request.field = operation->map->fields.front().name;
+    request.value = operation->map->fields.front().value;
+  }
+  if (planned.act == Act::kKeepLoser) {
+    request.keep = kv::Resolution::kLoserKept;
+    request.value.reset();
+  }
+  return request;
 }
 
 // Whether the write was applied, but is not yet on the requested number of nodes.
@@ -64,9 +115,13 @@ kv::Operation Client::OperationOf(const ClientOperation& planned, size_t key, co
   if (planned.until_ms != 0) operation.expires_unix_ms = kStartUnixMs + planned.until_ms;
   operation.if_no_expiry = planned.if_no_expiry;
   if (planned.act == Act::kIncrement) {
-    operation.delta = static_cast<int64_t>(planned.at_ms % 1000) - 200;
+    operation.delta = DeltaOf(planned);
   } else if (planned.act == Act::kExpire) {
     operation.is_expire = true;
+  } else if (planned.act == Act::kPut && !planned.fields.empty()) {
+    operation.value = WholeMapOf(MapChangeOf(planned, name));
+  } else if (!planned.fields.empty()) {
+    operation.map = MapChangeOf(planned, name);
   } else if (planned.is_common) {
     operation.value = kv::Value{kv::Value::Kind::kText, "7"};
   } else {
@@ -89,12 +144,8 @@ Client::Job Client::Prepare(const ClientOperation& client_operation) {
       job.proposal.operations.push_back(OperationOf(client_operation, key, name));
     }
   }
-  if (client_operation.act == Act::kResolve) {
-    kv::Operation& put = job.proposal.operations.front();
-    put.ttl_ms = 0;
-    job.proposal.resolution_request =
-        kv::ResolutionRequest{put.key, std::nullopt, kv::Resolution::kOtherValue, put.value};
-  }
+  if (client_operation.act == Act::kResolve || client_operation.act == Act::kKeepLoser)
+    job.proposal.resolution_request = ResolutionOf(client_operation, &job.proposal.operations.front());
   if (client_operation.named) job.proposal.request_id = name;
   job.proposal.replicas = client_operation.replicas;
   if (client_operation.act == Act::kReuse && !last_id_.empty()) {
@@ -135,13 +186,18 @@ void Client::Record(history::Outcome outcome, const Reply* reply) {
   for (const kv::Operation& change : job_->proposal.operations) {
     history::Item item;
     item.key = change.key;
-    if (change.value) item.value = change.value->bytes;
+    if (change.value) item.value = kv::ToString(*change.value);
     if (change.delta) item.value = absl::StrCat("(add ", *change.delta, ")");
     if (change.is_expire) item.value = "(expire)";
     item.expires = change.ttl_ms > 0 || change.expires_unix_ms > 0;
     item.amendment = change.delta       ? history::Amendment::kIncrement
                      : change.is_expire ? history::Amendment::kExpiry
                                         : history::Amendment::kNone;
+    if (change.map || job_->client_operation.act == Act::kKeepLoser) {
+      item.value =
+          absl::StrCat("(", NameOf(job_->client_operation.act), " ", job_->client_operation.fields, ")");
+      item.amendment = history::Amendment::kFields;
+    }
     operation.items.push_back(std::move(item));
   }
   if (reply != nullptr) {

@@ -88,18 +88,21 @@ void DrawClientOperations(Plan* plan, Random* random) {
 
 void DrawExpiry(ClientOperation* operation, Random* random) {
   const Act act = operation->act;
-  if (act != Act::kPut && act != Act::kWrite && act != Act::kIncrement && act != Act::kExpire) return;
+  const bool is_amendment = act == Act::kIncrement || act == Act::kExpire || ChangesFields(act);
+  if (act != Act::kPut && act != Act::kWrite && !is_amendment) return;
   if (random->Percent(10)) {
     operation->until_ms = 1 + random->Below(operation->at_ms + 2000);
   } else {
     operation->ttl_ms = random->Pick({1, 100, 100, 700, 700, 3000, 20000, 86400000});
   }
-  operation->if_no_expiry = (act == Act::kIncrement || act == Act::kExpire) && random->Percent(30);
+  operation->if_no_expiry = is_amendment && random->Percent(30);
 }
 
 void DrawGuard(ClientOperation* operation, Random* random) {
   const Act act = operation->act;
-  if (act == Act::kGet || act == Act::kScan || act == Act::kResolve || act == Act::kReuse) return;
+  if (act == Act::kGet || act == Act::kScan || act == Act::kResolve || act == Act::kReuse ||
+      act == Act::kKeepLoser)
+    return;
   operation->guard = random->Pick({Guard::kAbsent, Guard::kPresent, Guard::kVersion});
 }
 
@@ -127,6 +130,58 @@ void DrawCounters(Plan* plan, Random random) {
       operation.keys.push_back(kFirstCounterKey);
     if (counter >= 2 && random.Percent(10)) DrawGuard(&operation, &random);
     if (random.Percent(5)) operation.replicas = 2;
+    plan->client_operations.push_back(std::move(operation));
+  }
+}
+
+// Draws what an operation on one of the maps of DrawMaps does. bases: the percentage of Puts and Deletes.
+void DrawMapAct(size_t map, uint64_t bases, ClientOperation* operation, Random* random) {
+  const bool is_mixed = map == 3;
+  operation->is_set = map == 1 || (is_mixed && random->Percent(35));
+  operation->act =
+      operation->is_set
+          ? random->Pick({Act::kPutFields, Act::kDeleteFields})
+          : random->Pick({Act::kPutFields, Act::kPutFields, Act::kDeleteFields, Act::kDeleteFields,
+                          Act::kIncrementFields, Act::kIncrementFields, Act::kChangeFields});
+  operation->fields = random->Pick({"a", "a", "a", "b", "ab", "abc"});
+  if (!operation->is_set && random->Percent(10))
+    operation->act = random->Pick({Act::kResolve, Act::kKeepLoser});
+  if (map == 0) return;
+  if (random->Percent(bases)) operation->act = random->Pick({Act::kPut, Act::kDelete});
+  if (random->Percent(5)) operation->act = Act::kGet;
+  if (random->Percent(is_mixed ? 25 : 5)) {
+    operation->act = is_mixed
+                         ? random->Pick({Act::kIncrement, Act::kIncrement, Act::kDelete, Act::kKeepLoser})
+                         : Act::kKeepLoser;
+    operation->fields.clear();
+  }
+}
+
+// Adds operations on four keys: a map of which only fields change, a set and a map that are also put and
+// deleted and that expire, and a key that gets all of this with every type.
+void DrawMaps(Plan* plan, Random random) {
+  const uint64_t named = random.Pick({0, 50, 100});
+  const uint64_t bases = random.Pick({0, 5, 25});
+  const uint64_t expiries = random.Pick({0, 10, 50});
+  const size_t favourite = random.Below(4);
+  for (size_t left = random.Pick({0, 30, 30, 150}); left > 0; --left) {
+    ClientOperation operation;
+    operation.at_ms = random.Below(plan->faults_end_ms);
+    operation.client = random.Below(plan->clients);
+    operation.node = random.Below(plan->nodes);
+    operation.named = random.Percent(named);
+    const size_t map = random.Percent(50) ? favourite : random.Below(4);
+    operation.keys = {kFirstMapKey + map};
+    DrawMapAct(map, bases, &operation, &random);
+    if (map == 2 && ChangesFields(operation.act) && random.Percent(20))
+      operation.keys.insert(operation.keys.begin(), kFirstMapKey);
+    if (map > 0 && operation.keys.size() == 1 && random.Percent(expiries)) {
+      if (random.Percent(30)) operation.act = Act::kExpire;
+      if (random.Percent(85)) DrawExpiry(&operation, &random);
+    }
+    if (random.Percent(5)) DrawGuard(&operation, &random);
+    if (random.Percent(5)) operation.replicas = 2;
+    operation.is_common = random.Percent(10);
     plan->client_operations.push_back(std::move(operation));
   }
 }
@@ -206,6 +261,7 @@ Plan DrawPlan(uint64_t seed) {
   DrawCounters(&plan, random.Fork('c'));
   DrawClocks(&plan, random.Fork('h'));
   DrawLimits(&plan, random.Fork('s'));
+  DrawMaps(&plan, random.Fork('f'));
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);
   std::stable_sort(plan.strikes.begin(), plan.strikes.end(), earlier);

@@ -39,6 +39,10 @@ struct Write {
     const Edit* edit = nullptr;              // The effect of the client's operation; null for system keys.
     KeyState::Ptr state;                     // What the version should stand for; null for system keys.
 
+    // Returns the value, unless it is a map without fields.
+    std::optional<kv::Value> Content() const {
+      return value && kv::HasFields(value->kind) && value->bytes.empty() ? std::nullopt : value;
+    }
     bool IsVisible(uint64_t unix_ms) const {
       return value && (expires_unix_ms == 0 || unix_ms < expires_unix_ms);
     }
@@ -221,8 +225,10 @@ class Facts : public TimedObserver {
   Write* Add(NodeIndex node, const Timestamp& timestamp);
   Write* AddInternal(NodeIndex node, const Timestamp& timestamp);
   Write* AddClientWrite(NodeIndex node, const Proposed& proposed, const Timestamp& timestamp);
-  void AddChange(const Merge& merge, const kv::Proposal* proposal, Write* write);
-  const Edit* AddEdit(const kv::Operation& operation, const Write& write, uint64_t expires_before_unix_ms);
+  void AddChange(const Merge& merge, std::optional<kv::Operation> operation, Write* write);
+  Edit* AddEdit(const kv::Operation& operation, const Write& write, uint64_t expires_before_unix_ms);
+  // Returns the operation that restores the losers of the entries that are written together with `merge`.
+  kv::Operation RestorationOf(NodeIndex node, const Merge& merge, const std::vector<Merge>& group) const;
   void AddReceived(NodeIndex node, const Merge& merge);
   // Returns the state of the key at the node before the merge.
   KeyState::Ptr StateBefore(NodeIndex node, const Merge& merge) const;

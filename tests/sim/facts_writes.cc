@@ -1,11 +1,14 @@
 // The part of Facts that records the writes of a group, and what each version stands for.
 #include <algorithm>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
+#include "services/kv/core/conflict.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/map_value.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
 #include "tests/sim/facts.h"
@@ -28,6 +31,61 @@ std::optional<Timestamp> DoneBy(const kv::Reply& reply) {
 
 void MarkEnded(const KeyState& state) {
   for (const Edit* edit : state.edits()) edit->has_ended = true;
+}
+
+// Marks the increments and fields that a client's amendment has removed.
+void MarkReplaced(const KeyState& before, const Edit& edit, const KeyState& after) {
+  if (edit.kind != Edit::Kind::kFields) return;
+  for (const Edit* earlier : before.edits()) earlier->has_ended |= earlier->kind == Edit::Kind::kIncrement;
+  for (const FieldEdit* field : before.fields())
+    field->has_ended |= !absl::c_linear_search(after.fields(), field);
+}
+
+// Marks the edits of `side` that a merge within their generation hides, if they have expired or lose to an
+// equal value.
+void MarkHarmlessLosses(const KeyState& side, const KeyState& joined, uint64_t unix_ms) {
+  if (!joined.HasChangedFields()) return;
+  const bool is_expired = joined.IsExpired(unix_ms);
+  const bool is_harmless = side.IsExpired(unix_ms) || side.Value() == joined.Value();
+  for (const Edit* edit : side.edits())
+    edit->has_ended |= is_harmless && side.Shows(edit) && !joined.Shows(edit);
+  for (const FieldEdit* field : side.fields()) {
+    if (!side.Shows(field) || joined.Shows(field)) continue;
+    field->has_ended |= field->edit->is_set
+                            ? is_harmless
+                            : is_expired || side.ValueOf(field->field) == joined.ValueOf(field->field);
+  }
+}
+
+// For a state that loses to an absent value, which leaves its fields deleted.
+void MarkDeletionsEnded(const KeyState& lower) {
+  if (!lower.Value() && lower.HasChangedFields()) MarkEnded(lower);
+  for (const Edit* edit : lower.edits()) {
+    for (const FieldEdit& field : edit->fields) field.has_ended |= field.IsDeletion();
+  }
+}
+
+std::optional<kv::Operation> OperationOn(const std::string& key, const kv::Proposal& proposal) {
+  for (const kv::Operation& operation : proposal.operations) {
+    if (operation.key == key) return operation;
+  }
+  return std::nullopt;
+}
+
+bool KeepsLoser(const kv::Proposal& proposal) {
+  return proposal.resolution_request && proposal.resolution_request->keep == kv::Resolution::kLoserKept;
+}
+
+void AddFieldEdits(const kv::Operation& operation, Edit* edit) {
+  if (operation.map) {
+    edit->is_set = operation.map->kind == kv::Value::Kind::kSet;
+    for (const kv::FieldChange& field : operation.map->fields)
+      edit->fields.push_back({field.name, field.value, field.delta});
+  } else if (operation.value && kv::HasFields(operation.value->kind)) {
+    edit->is_set = operation.value->kind == kv::Value::Kind::kSet;
+    for (const kv::Field& field : kv::FieldsOf(operation.value->bytes))
+      edit->fields.push_back({std::string(field.name), field.ToValue()});
+  }
 }
 
 }  // namespace
@@ -161,16 +219,16 @@ Write* Facts::AddClientWrite(NodeIndex node, const Proposed& proposed, const Tim
   return write;
 }
 
-const Edit* Facts::AddEdit(const kv::Operation& operation, const Write& write,
-                           uint64_t expires_before_unix_ms) {
+Edit* Facts::AddEdit(const kv::Operation& operation, const Write& write, uint64_t expires_before_unix_ms) {
   Edit edit;
   edit.timestamp = write.timestamp;
   edit.number = edits_.size();
   edit.value = operation.value;
   edit.delta = operation.delta.value_or(0);
   edit.expires_unix_ms = operation.ttl_ms != 0 ? write.unix_ms + operation.ttl_ms : operation.expires_unix_ms;
-  if (operation.delta) {
-    edit.kind = Edit::Kind::kIncrement;
+  AddFieldEdits(operation, &edit);
+  if (operation.delta || operation.map) {
+    edit.kind = operation.map ? Edit::Kind::kFields : Edit::Kind::kIncrement;
     edit.sets_expiry = edit.expires_unix_ms != 0 && (!operation.if_no_expiry || expires_before_unix_ms == 0);
   } else if (operation.is_expire && (edit.expires_unix_ms == 0 || edit.expires_unix_ms > write.unix_ms)) {
     edit.kind = Edit::Kind::kExpire;
@@ -182,36 +240,57 @@ const Edit* Facts::AddEdit(const kv::Operation& operation, const Write& write,
   return &edits_.emplace_back(std::move(edit));
 }
 
-// proposal: null for a write that no client requested.
-void Facts::AddChange(const Merge& merge, const kv::Proposal* proposal, Write* write) {
+kv::Operation Facts::RestorationOf(NodeIndex node, const Merge& merge,
+                                   const std::vector<Merge>& group) const {
+  const Write::Change* const held = merge.held ? FindChange(*merge.held, merge.key) : nullptr;
+  const KeyState::Ptr state = StateBefore(node, merge);
+  const bool has_value =
+      held != nullptr && held->value && state->Value() && !state->IsExpired(this->node(node).group_unix_ms());
+  kv::Operation operation{merge.key};
+  for (const Merge& entry : group) {
+    if (entry.timestamp != merge.timestamp || !kv::IsConflictKey(entry.key)) continue;
+    const kv::Conflict conflict = kv::DecodeConflict(entry.written->value->bytes).value();
+    if (conflict.resolution != kv::Resolution::kLoserKept) continue;
+    operation.expires_unix_ms = conflict.field && has_value ? 0 : conflict.loser.expires_unix_ms;
+    if (conflict.field) {
+      if (!operation.map) operation.map.emplace();
+      operation.map->fields.push_back({*conflict.field, conflict.loser.value});
+    } else {
+      operation.value = conflict.loser.value;
+    }
+  }
+  return operation;
+}
+
+// operation: unset if no client has requested the change.
+void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation, Write* write) {
   Write::Change change;
   change.key = merge.key;
   change.value = merge.written->value;
   change.replaced = merge.held;
   change.causal_context = merge.written->causal_context;
   change.expires_unix_ms = merge.written->expires_unix_ms;
-  for (size_t i = 0; proposal != nullptr && i < proposal->operations.size(); ++i) {
-    const kv::Operation& operation = proposal->operations[i];
-    if (operation.key != merge.key) continue;
-    change.operation = operation;
-    if (!operation.delta && !operation.is_expire) change.value = operation.value;
-  }
+  change.operation = operation;
+  if (operation && !operation->delta && !operation->map && !operation->is_expire)
+    change.value = operation->value;
   if (!kv::IsSystemKey(merge.key)) {
     KeyState::Ptr state = StateBefore(write->coordinator, merge);
     const Write::Change* const held = merge.held ? FindChange(*merge.held, merge.key) : nullptr;
     const bool is_over = held == nullptr || !held->value || state->IsExpired(write->unix_ms);
     if (change.operation) {
-      if (change.operation->delta && is_over && state->Value()) {
+      if ((operation->delta || operation->map) && is_over && state->Value()) {
         MarkEnded(*state);
         state = state->NextGeneration();
       }
-      change.edit = AddEdit(*change.operation, *write, state->ExpiresUnixMs());
-      if (change.edit->IsBase()) MarkEnded(*state);
-      state = state->After(change.edit);
-    } else if (!change.value && state->Value()) {
+      Edit* const edit = AddEdit(*operation, *write, state->ExpiresUnixMs());
+      if (edit->IsBase()) MarkEnded(*state);
+      const KeyState::Ptr before = std::exchange(state, state->After(edit));
+      MarkReplaced(*before, *edit, *state);
+      change.edit = edit;
+    } else if (!change.value && (state->Value() || state->HasChangedFields())) {
       MarkEnded(*state);
       // A full Sync may have shown that the key was deleted.
-      state = KeyState::Join(state, StateOf(merge.collected, merge.key));
+      state = KeyState::Join(state->Removed(), StateOf(merge.collected, merge.key));
     }
     change.state = state;
     views_[write->coordinator].merged[merge.key] = std::move(state);
@@ -227,7 +306,15 @@ void Facts::AddReceived(NodeIndex node, const Merge& merge) {
   const KeyState& lower = held->IsBelow(*received) ? *held : *received;
   // A Delete loses nothing to a value that has expired.
   const KeyState& decisive = lower.Value() ? lower : *joined;
-  if (lower.IsBelow(*joined) && decisive.IsExpired(this->node(node).group_unix_ms())) MarkEnded(lower);
+  const uint64_t unix_ms = this->node(node).group_unix_ms();
+  if (lower.IsBelow(*joined)) {
+    if (decisive.IsExpired(unix_ms)) MarkEnded(lower);
+    const bool leaves_deleted = !joined->Value() || joined->IsExpired(unix_ms);
+    if (leaves_deleted) MarkDeletionsEnded(lower);
+  } else {
+    MarkHarmlessLosses(*held, *joined, unix_ms);
+    MarkHarmlessLosses(*received, *joined, unix_ms);
+  }
   views_[node].merged[merge.key] = joined;
 }
 
@@ -248,7 +335,8 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
   for (const auto& held : this->node(node).replica().held_replies()) note(held.result.version, held.id);
 
   Write* write = nullptr;
-  for (const Merge& merge : std::exchange(view.merges, {})) {
+  const std::vector<Merge> merges = std::exchange(view.merges, {});
+  for (const Merge& merge : merges) {
     if (!merge.written) {
       AddReceived(node, merge);
       continue;
@@ -260,7 +348,10 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
                                   : AddClientWrite(node, *proposed, merge.timestamp);
       write->version_vector.RaiseAll(merge.version_vector);
     }
-    AddChange(merge, proposed == nullptr ? nullptr : &proposed->proposal, write);
+    std::optional<kv::Operation> operation;
+    if (proposed != nullptr) operation = OperationOn(merge.key, proposed->proposal);
+    if (operation && KeepsLoser(proposed->proposal)) operation = RestorationOf(node, merge, merges);
+    AddChange(merge, std::move(operation), write);
   }
   for (auto& [id, proposed] : view.proposed) proposed.waits = true;
 }

@@ -1,11 +1,14 @@
 #include "tests/sim/node.h"
 
 #include <algorithm>
+#include <functional>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/map_value.h"
 #include "services/kv/core/membership.h"
 #include "services/kv/core/messages.h"
 #include "services/kv/core/record.h"
@@ -28,23 +31,53 @@ int64_t SkewOf(NodeIndex node, const Plan& plan) {
   return static_cast<int64_t>(shifted_ms) - static_cast<int64_t>(plan.wall_skew_ms);
 }
 
+// Deletes last, because a map that is empty in between loses its expiry.
+void ChangeFieldsInSteps(const std::string& key, const kv::MapChange& change, kv::Transaction* transaction) {
+  const kv::Value::Kind kind = transaction->KindOf(key).value_or(change.kind);
+  if (kind != change.kind) return transaction->Fail(kv::WrongType(key, kind, kv::NameOf(change.kind)));
+  for (const kv::FieldChange& field : change.fields) {
+    if (field.value) transaction->PutField(key, kind, field.name, *field.value);
+    if (!field.delta) continue;
+    transaction->Fail(transaction->IncrementField(key, field.name, 1).status());
+    transaction->Fail(transaction->IncrementField(key, field.name, *field.delta - 1).status());
+  }
+  for (const kv::FieldChange& field : change.fields) {
+    if (field.IsDeletion()) transaction->DeleteField(key, field.name);
+  }
+}
+
+void PutInSteps(const std::string& key, const kv::Value& value, kv::Transaction* transaction) {
+  transaction->Delete(key);
+  if (!kv::HasFields(value.kind)) return transaction->Put(key, {value});
+  for (const kv::Field& field : kv::FieldsOf(value.bytes))
+    transaction->PutField(key, value.kind, std::string(field.name), field.ToValue());
+}
+
+// Whether steps of a transaction can have exactly the effect of the operation.
+bool HasSteps(const kv::Operation& operation) {
+  const bool is_persist = operation.is_expire && operation.ttl_ms == 0;
+  // A transaction sets no expiry on a map that it empties.
+  const bool may_empty =
+      operation.map && absl::c_all_of(operation.map->fields, std::mem_fn(&kv::FieldChange::IsDeletion));
+  return operation.condition.kind == kv::WriteCondition::Kind::kNone && !operation.if_no_expiry &&
+         operation.expires_unix_ms == 0 && !is_persist && !operation.returns_value &&
+         !(may_empty && operation.ttl_ms != 0);
+}
+
 // Returns a proposal that reaches the same effect in several steps of a transaction, as Redis clients do. The
 // checks still expect the effect of the original. Leaves proposals as they are that have no such form.
 kv::Proposal AsTransaction(kv::Proposal proposal) {
   const std::vector<kv::Operation>& operations = proposal.operations;
-  const bool has_form = std::all_of(operations.begin(), operations.end(), [](const kv::Operation& operation) {
-    const bool is_persist = operation.is_expire && operation.ttl_ms == 0;
-    return operation.condition.kind == kv::WriteCondition::Kind::kNone && !operation.if_no_expiry &&
-           operation.expires_unix_ms == 0 && !is_persist && !operation.returns_value;
-  });
+  const bool has_form = !proposal.resolution_request && absl::c_all_of(operations, HasSteps);
   const bool is_sorted = std::is_sorted(operations.begin(), operations.end(),
                                         [](const auto& a, const auto& b) { return a.key < b.key; });
   if (operations.empty() || !has_form || !is_sorted || operations.front().is_expire) return proposal;
   proposal.transact = [operations](kv::Transaction* transaction) {
     for (const kv::Operation& operation : operations) {
       if (operation.value) {
-        transaction->Delete(operation.key);
-        transaction->Put(operation.key, {*operation.value});
+        PutInSteps(operation.key, *operation.value, transaction);
+      } else if (operation.map) {
+        ChangeFieldsInSteps(operation.key, *operation.map, transaction);
       } else if (operation.delta) {
         transaction->Fail(transaction->Increment(operation.key, 1).status());
         transaction->Fail(transaction->Increment(operation.key, *operation.delta - 1).status());
@@ -378,7 +411,7 @@ void Node::Read(const Request& request) {
     } else if (version->IsVisible(WallMs())) {
       history::Item item;
       item.key = std::move(key);
-      item.value = version->value->bytes;
+      item.value = kv::ToString(*version->value);
       item.version = version->timestamp;
       reply.items.push_back(std::move(item));
       kv::RaiseByRead(version->timestamp, committed_version_vector(), &reply.session);

@@ -57,9 +57,17 @@ enum class Act {
   kResolve,    // A put that resolves the conflicts of the key. Fails if there are none.
   kIncrement,  // Increments one key, or several at once.
   kExpire,     // Changes the expiry of one key or several. Without a time, it removes the expiry.
+  kPutFields,  // This and the next three change the same fields of one key or several.
+  kDeleteFields,
+  kIncrementFields,
+  kChangeFields,  // Puts, deletes and increments several fields at once.
+  kKeepLoser,     // Resolves the conflicts of the key or of its field by restoring the losers.
 };
-constexpr size_t kActs = 9;
+constexpr size_t kActs = 14;
 const char* NameOf(Act act);
+inline bool ChangesFields(Act act) {
+  return act >= Act::kPutFields && act <= Act::kChangeFields;
+}
 
 // The condition of a write.
 enum class Guard {
@@ -73,6 +81,8 @@ const char* NameOf(Guard guard);
 
 // Most Puts of the keys from this number on write integers.
 constexpr size_t kFirstCounterKey = 1000;
+// In drawn plans, only the keys from this number on get maps and sets.
+constexpr size_t kFirstMapKey = 2000;
 
 // An operation of a client. A client performs one operation at a time, so it may begin later than planned.
 struct ClientOperation {
@@ -85,9 +95,13 @@ struct ClientOperation {
   size_t replicas = 1;        // The number of nodes that must store a write before it is acknowledged.
   uint64_t ttl_ms = 0;        // The lifetime of the written values; 0: unlimited.
   uint64_t until_ms = 0;      // Instead of ttl_ms: the expiry in virtual time, which may have passed.
-  bool if_no_expiry = false;  // An increment or Expire sets the expiry only if the key has none.
+  bool if_no_expiry = false;  // An amendment sets the expiry only if the key has none.
   Guard guard = Guard::kNone;
   bool is_common = false;  // A Put writes a value that other Puts write, too.
+  // Each letter is the name of a field. With fields, a Put writes a whole map, and a resolution concerns only
+  // the first field.
+  std::string fields;
+  bool is_set = false;  // The fields are members of a set.
 };
 
 // How links transport messages.

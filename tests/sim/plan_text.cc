@@ -59,6 +59,8 @@ std::string ToText(const ClientOperation& client_operation) {
   std::string text = absl::StrCat("do ", client_operation.at_ms, " client=", client_operation.client,
                                   " node=", NodeId(client_operation.node), " ", NameOf(client_operation.act));
   for (const size_t key : client_operation.keys) absl::StrAppend(&text, " k", key);
+  if (!client_operation.fields.empty())
+    absl::StrAppend(&text, client_operation.is_set ? " members=" : " fields=", client_operation.fields);
   if (client_operation.replicas != 1) absl::StrAppend(&text, " replicas=", client_operation.replicas);
   if (client_operation.ttl_ms > 0) absl::StrAppend(&text, " ttl=", client_operation.ttl_ms);
   if (client_operation.until_ms > 0) absl::StrAppend(&text, " until=", client_operation.until_ms);
@@ -103,6 +105,10 @@ bool ReadClientOperation(const Words& words, Plan* plan) {
       is_valid = ReadNode(parts.second, &client_operation.node) && client_operation.node < plan->machines();
     } else if (parts.first == "replicas") {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.replicas) && client_operation.replicas >= 1;
+    } else if (parts.first == "fields" || parts.first == "members") {
+      client_operation.fields = parts.second;
+      client_operation.is_set = parts.first == "members";
+      is_valid = !parts.second.empty();
     } else if (parts.first == "ttl") {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.ttl_ms);
     } else if (parts.first == "until") {

@@ -53,9 +53,9 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   const auto idle = summary.tally.other.find("planned faults without effect");
   EXPECT_TRUE(idle == summary.tally.other.end() || idle->second <= kSeeds / 50);
   for (const char* invariant :
-       {"I1",    "I2",     "I3",      "I4",       "I5",    "I6",         "I7",     "I8",       "I10",
-        "I11",   "I12",    "I13",     "I14",      "I15",   "I16",        "I17",    "fences",   "replicas",
-        "watch", "expiry", "members", "counters", "model", "conditions", "hybrid", "readiness"}) {
+       {"I1",    "I2",     "I3",      "I4",       "I5",    "I6",         "I7",     "I8",        "I10",
+        "I11",   "I12",    "I13",     "I14",      "I15",   "I16",        "I17",    "fences",    "replicas",
+        "watch", "expiry", "members", "counters", "model", "conditions", "hybrid", "readiness", "maps"}) {
     // These are checked only when a commit fails, or when a request meets a node that is not ready.
     const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness");
     const uint64_t at_least = is_rare ? kSeeds / 10 : kSeeds;

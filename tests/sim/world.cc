@@ -424,7 +424,7 @@ history::History World::TakeHistory() {
       if (kv::IsSystemKey(key) || is_left_out(key)) continue;
       history::Item& item = contents[key];
       item.key = key;
-      item.value = version.value->bytes;
+      item.value = kv::ToString(*version.value);
       item.version = version.timestamp;
     }
   }

@@ -4,6 +4,7 @@
 #include "tests/sim/checks/counters.h"
 #include "tests/sim/checks/fences.h"
 #include "tests/sim/checks/ledger.h"
+#include "tests/sim/checks/maps.h"
 #include "tests/sim/checks/members.h"
 #include "tests/sim/checks/model.h"
 #include "tests/sim/checks/order.h"
@@ -54,6 +55,7 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    LaterBasesWin,                  // hybrid
                    UnreadyNodesDoNotRead,          // readiness
                    IncrementsAddUp,                // counters
+                   DeletedFieldsStayDeleted,       // maps
                    ReplicasHoldTheWrite,           // replicas
                    OtherIncarnationsAreFenced,     // fences
                    WatchIsComplete,                // watch

@@ -39,6 +39,7 @@ void IncrementsAddUp::CheckRetries(const std::vector<const Write*>& increments) 
 
 void IncrementsAddUp::CheckSum(const std::string& key, const std::vector<const Write*>& increments) {
   const KeyState::Ptr last = facts().StateAt(0, key);
+  if (last->HasChangedFields()) return;  // They hide or remove increments; ValuesFollowTheModel checks that.
   int64_t least = last->Start();
   int64_t greatest = least;
   bool is_counter = false;

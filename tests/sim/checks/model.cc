@@ -2,8 +2,10 @@
 
 #include <algorithm>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/limits.h"
+#include "services/kv/core/map_value.h"
 #include "services/kv/core/messages.h"
 
 namespace lamppost::sim {
@@ -24,9 +26,17 @@ bool IsMet(const kv::WriteCondition& condition, const std::optional<Timestamp>& 
   return false;
 }
 
-// Whether the operation, if it is an Expire, changes a key that has this value.
-bool HasEffect(const kv::Operation& operation, bool is_visible, uint64_t expires_unix_ms) {
-  return !operation.is_expire || (is_visible && (!operation.if_no_expiry || expires_unix_ms == 0));
+// Whether the operation changes a key. visible: the version that a read returns, or null.
+bool HasEffect(const kv::Operation& operation, const Write::Change* visible) {
+  const bool may_change_expiry =
+      visible != nullptr && (!operation.if_no_expiry || visible->expires_unix_ms == 0);
+  if (!operation.map) return !operation.is_expire || may_change_expiry;
+  if (may_change_expiry && (operation.ttl_ms != 0 || operation.expires_unix_ms != 0)) return true;
+  const std::vector<kv::Field> fields =
+      kv::FieldsOf(visible == nullptr ? absl::string_view() : visible->value->bytes);
+  return absl::c_any_of(operation.map->fields, [&](const kv::FieldChange& field) {
+    return !field.IsDeletion() || kv::FindField(fields, field.name) != nullptr;
+  });
 }
 
 }  // namespace
@@ -39,8 +49,8 @@ uint64_t ValuesFollowTheModel::ExpiredUntilMs(NodeIndex node) const {
 void ValuesFollowTheModel::CheckKey(NodeIndex node, const std::string& key, const KeyState& expected) {
   Compared();
   const Write::Change* const held = facts().HeldChange(node, key);
-  const std::optional<kv::Value> value = expected.Value();
-  if (held != nullptr && held->value) {
+  const std::optional<kv::Value>& value = expected.Value();
+  if (held != nullptr && held->Content()) {
     if (held->value == value && held->expires_unix_ms == expected.ExpiresUnixMs()) return;
   } else if (!value || expected.IsExpired(ExpiredUntilMs(node))) {
     return;
@@ -100,13 +110,14 @@ void ExpiredValuesAreAbsent::OnReply(NodeIndex node, const Request&, const Reply
 
 void ConditionsHold::CheckApplied(const Write& write, const Write::Change& change) {
   const kv::Operation& operation = *change.operation;
-  if (operation.condition.kind == kv::WriteCondition::Kind::kNone && !operation.is_expire) return;
+  if (operation.condition.kind == kv::WriteCondition::Kind::kNone && !operation.is_expire && !operation.map)
+    return;
   Compared();
   const Write::Change* const before =
       change.replaced ? facts().FindChange(*change.replaced, change.key) : nullptr;
   const bool is_visible = before != nullptr && before->IsVisible(write.unix_ms);
   if (IsMet(operation.condition, is_visible ? change.replaced : std::nullopt) &&
-      HasEffect(operation, is_visible, is_visible ? before->expires_unix_ms : 0))
+      HasEffect(operation, is_visible ? before : nullptr))
     return;
   Violated(
       absl::StrCat(ToString(write.timestamp), " changes ", change.key, ", although its condition fails"));
@@ -122,7 +133,7 @@ void ConditionsHold::CheckDeclined(NodeIndex node, const Facts::Declined& declin
     const bool is_visible = held != nullptr && held->IsVisible(facts().node(node).group_unix_ms());
     are_met &= IsMet(operation.condition,
                      is_visible ? std::make_optional(facts().HeldBy(node).at(operation.key)) : std::nullopt);
-    has_effect |= HasEffect(operation, is_visible, is_visible ? held->expires_unix_ms : 0);
+    has_effect |= HasEffect(operation, is_visible ? held : nullptr);
   }
   Compared();
   if (declined.has_failed ? !are_met : are_met && !has_effect) return;

@@ -42,7 +42,7 @@ class ExpiredValuesAreAbsent : public Check {
 };
 
 // A conditional write takes effect exactly if its conditions hold at the answering node. An Expire takes
-// effect exactly if the key has a value there.
+// effect exactly if the key has a value there, and a deletion of fields if it finds one.
 class ConditionsHold : public Check {
  public:
   ConditionsHold(const Facts* facts, Findings* findings) : Check("conditions", facts, findings) {}

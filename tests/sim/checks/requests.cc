@@ -10,7 +10,8 @@ namespace {
 bool Same(const std::vector<kv::Operation>& a, const std::vector<kv::Operation>& b) {
   return std::equal(a.begin(), a.end(), b.begin(), b.end(), [](const auto& one, const auto& other) {
     return one.key == other.key && one.value == other.value && one.delta == other.delta &&
-           one.is_expire == other.is_expire;
+           one.is_expire == other.is_expire && one.map.has_value() == other.map.has_value() &&
+           (!one.map || one.map->fields == other.map->fields);
   });
 }
 

@@ -159,7 +159,7 @@ void ReadValuesWereWritten::OnReply(NodeIndex node, const Request&, const Reply&
     const Write* write = facts().Find(item.version);
     const Write::Change* change = write == nullptr ? nullptr : write->Find(item.key);
     const bool same = change != nullptr && item.value.has_value() == change->value.has_value() &&
-                      (!item.value || *item.value == change->value->bytes);
+                      (!item.value || *item.value == kv::ToString(*change->value));
     if (same) continue;
     Violated(absl::StrCat("a read of ", item.key, " at node ", NodeId(node), " returns ",
                           item.value.value_or("nothing"), " as ", ToString(item.version),
