@@ -33,10 +33,10 @@ MutationTable StoreMutations(const std::string& plans) {
     if (!plan.ok()) return plan.status();
     return FailedChecks(Play(*plan));
   };
-  table.checks = {"I1",      "I2",       "I3",    "I4",         "I5",       "I6",       "I7",
-                  "I8",      "I9",       "I10",   "I11",        "I12",      "I13",      "I14",
-                  "I15",     "I16",      "I17",   "fences",     "replicas", "watch",    "expiry",
-                  "members", "counters", "model", "conditions", "hybrid",   "readiness"};
+  table.checks = {"I1",      "I2",       "I3",    "I4",         "I5",       "I6",        "I7",
+                  "I8",      "I9",       "I10",   "I11",        "I12",      "I13",       "I14",
+                  "I15",     "I16",      "I17",   "fences",     "replicas", "watch",     "expiry",
+                  "members", "counters", "model", "conditions", "hybrid",   "readiness", "maps"};
   table.expectations = {
       {"no-tie-break", {"I3", "I4"}},
       {"last-arrival-wins", {"I3"}},
@@ -123,6 +123,15 @@ MutationTable StoreMutations(const std::string& plans) {
       {"later-passes-skipped", {"I5", "watch"}},
       {"floor-too-low", {"I17"}},
       {"shortened-too-early", {"watch"}},
+      {"deleted-field-kept", {"maps", "model"}},
+      {"concurrent-field-dropped", {"model"}},
+      {"field-sum-restarts", {"model"}},
+      {"field-loser-not-recorded", {"I17"}},
+      {"uncovered-loss-not-recorded", {"I17"}, 1, "deletion_uncovers_a_value.plan"},
+      {"losers-share-an-entry", {"I17"}, 1, "two_maps_lose_to_a_put.plan"},
+      {"emptied-map-not-recorded", {"I17"}, 1, "emptied_map_loses_to_a_put.plan"},
+      {"hidden-counter-loses-again", {"I17"}, 1, "hidden_counter_is_removed.plan"},
+      {"expiry-deletes-fields", {"model"}, 1, "map_extended_while_it_is_removed.plan"},
   };
   return table;
 }
