@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <chrono>
 #include <string>
 #include <utility>
 
@@ -16,6 +17,7 @@ namespace {
 using Stub = kv::v1::KvService::Stub;
 using PutLane = UnaryLane<Stub, kv::v1::PutRequest, kv::v1::PutResponse>;
 using IncrementLane = UnaryLane<Stub, kv::v1::IncrementRequest, kv::v1::IncrementResponse>;
+using UpdateMapLane = UnaryLane<Stub, kv::v1::UpdateMapRequest, kv::v1::UpdateMapResponse>;
 using GetLane = UnaryLane<Stub, kv::v1::GetRequest, kv::v1::GetResponse>;
 using WriteLane = UnaryLane<Stub, kv::v1::WriteRequest, kv::v1::WriteResponse>;
 
@@ -32,6 +34,16 @@ std::unique_ptr<Stub> StubOf(const Channels& channels, int lane) {
 template <typename Response, typename Request>
 void PassClockOn(const Response& last, Request* request) {
   request->mutable_clock()->set_counter(last.clock().counter() + 1);
+}
+
+std::string MapKeyAt(uint64_t index, const MapSpace& space) {
+  return absl::StrCat(KeyAt(index), "/", space.fields);
+}
+
+// A field has a name of 8 bytes and a value of 16 bytes.
+template <typename Update>
+void PutRandomValue(uint64_t field, Random* random, Update* update) {
+  (*update->mutable_put())[KeyAt(field).substr(0, 8)].set_data(RandomValue(16, random));
 }
 
 }  // namespace
@@ -84,6 +96,41 @@ Lanes GetLanes(const Channels& channels, int lanes, const KeySpace& space) {
     made.emplace_back(new GetLane(StubOf(channels, i), &Stub::async::Get, std::move(next)));
   }
   return made;
+}
+
+Lanes UpdateMapLanes(const Channels& channels, int lanes, const MapSpace& space) {
+  Lanes made;
+  for (int i = 0; i < lanes; ++i) {
+    auto next = [space, random = Random(NextSeed())](const kv::v1::UpdateMapResponse& last,
+                                                     kv::v1::UpdateMapRequest* request) mutable {
+      PassClockOn(last, request);
+      request->set_key(MapKeyAt(random.Below(space.maps), space));
+      request->clear_put();
+      PutRandomValue(random.Below(space.fields), &random, request);
+    };
+    made.emplace_back(new UpdateMapLane(StubOf(channels, i), &Stub::async::UpdateMap, std::move(next)));
+  }
+  return made;
+}
+
+absl::Status FillMaps(const std::shared_ptr<grpc::Channel>& channel, const MapSpace& space) {
+  constexpr uint64_t kFieldsPerBatch = 5000;
+  const std::unique_ptr<Stub> stub = kv::v1::KvService::NewStub(channel);
+  Random random(NextSeed());
+  for (uint64_t map = 0; map < space.maps;) {
+    kv::v1::WriteRequest request;
+    for (uint64_t fields = 0; fields < kFieldsPerBatch && map < space.maps; fields += space.fields) {
+      kv::v1::UpdateMapOperation* const update = request.add_operations()->mutable_update_map();
+      update->set_key(MapKeyAt(map++, space));
+      for (uint64_t field = 0; field < space.fields; ++field) PutRandomValue(field, &random, update);
+    }
+    grpc::ClientContext context;
+    context.set_deadline(std::chrono::system_clock::now() + std::chrono::minutes(1));
+    kv::v1::WriteResponse response;
+    if (const grpc::Status status = stub->Write(&context, request, &response); !status.ok())
+      return absl::InternalError(absl::StrCat("cannot create the maps: ", status.error_message()));
+  }
+  return absl::OkStatus();
 }
 
 struct BatchWriter::Shared {

@@ -7,6 +7,7 @@
 #include <memory>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "tests/bench/load.h"
 
 namespace lamppost::bench {
@@ -20,11 +21,21 @@ struct KeySpace {
   size_t value_bytes = 0;
 };
 
+struct MapSpace {
+  uint64_t maps = 0;
+  uint64_t fields = 0;  // Of each map.
+};
+
 // The lanes share the channels evenly. Every request carries a clock, like those of real clients.
 Lanes PutLanes(const Channels& channels, int lanes, const KeySpace& space, RequestIds ids);
 // Uses other keys than the Puts, because their values are not integers.
 Lanes IncrementLanes(const Channels& channels, int lanes, const KeySpace& space);
 Lanes GetLanes(const Channels& channels, int lanes, const KeySpace& space);
+// Each call gives a random field of a random map a new value.
+Lanes UpdateMapLanes(const Channels& channels, int lanes, const MapSpace& space);
+
+// Creates the maps with all their fields. Maps of each size have keys of their own.
+absl::Status FillMaps(const std::shared_ptr<grpc::Channel>& channel, const MapSpace& space);
 
 // Writes each key of the space once, in atomic batches. Run all lanes in one RunLoad whose `enough` calls
 // Ended, which returns true once the last batch has been started.

@@ -23,6 +23,7 @@ const std::map<std::string, bool Parts::*>& PartNames() {
                                                {"put-interval", &Parts::put_interval},
                                                {"put-alone", &Parts::put_alone},
                                                {"increment", &Parts::increment},
+                                               {"maps", &Parts::maps},
                                                {"catch-up", &Parts::catch_up},
                                                {"churn", &Parts::churn},
                                                {"etcd", &Parts::etcd},

@@ -17,6 +17,7 @@ struct Parts {
   bool put_interval = true;
   bool put_alone = true;
   bool increment = true;
+  bool maps = true;
   bool catch_up = true;
   bool churn = true;
   bool etcd = true;

@@ -120,6 +120,7 @@ class Runner {
     absl::Status status = MeasureIdle();
     if (status.ok()) status = StartEcho(own_program);
     if (status.ok()) status = MeasureSyncNodes();
+    if (status.ok()) status = MeasureMaps();
     if (status.ok()) status = MeasureIntervalNodes();
     if (status.ok()) status = MeasureSingleNode();
     if (status.ok()) status = MeasureRedisPort("sync", "always");
@@ -271,6 +272,28 @@ class Runner {
     if (status.ok())
       status = Compare(PutsOnAllNodes(), increments(AllNodes(), "Increment, one key at all nodes", {1}));
     return status;
+  }
+
+  // Uses nodes of its own, because their work on the large maps would slow down later parts.
+  absl::Status MeasureMaps() {
+    if (!options_.parts.maps) return absl::OkStatus();
+    absl::Status status = StartNodes("sync", options_.nodes);
+    // Both sizes have the same number of fields in all.
+    if (status.ok()) status = MeasureChangesOfAField({space_.keys, 20});
+    if (status.ok()) status = MeasureChangesOfAField({space_.keys / 50, 1000});
+    if (status.ok()) status = nodes_->Stop();
+    nodes_.reset();
+    return status;
+  }
+
+  absl::Status MeasureChangesOfAField(const MapSpace& space) {
+    PrintProgress(absl::StrCat(space.maps, " maps of ", space.fields, " fields"));
+    const Channels channels = Connect(nodes_->Target(0), options_.channels);
+    if (absl::Status status = FillMaps(channels[0], space); !status.ok()) return status;
+    if (absl::Status status = nodes_->WaitConverged(kConvergeMs); !status.ok()) return status;
+    return Compare(NodePuts("Put, sync", *nodes_, RequestIds::kWithout),
+                   WritesOf(absl::StrCat("UpdateMap, 1 field of ", space.fields, ", sync"),
+                            UpdateMapLanes(channels, options_.concurrency, space), *nodes_));
   }
 
   absl::Status CompareWithEtcd(const std::string& program) {
