@@ -2,10 +2,12 @@
 
 import contextlib
 import itertools
+import os
 import pathlib
 import re
 import resource
 import select
+import signal
 import socket
 import threading
 
@@ -16,6 +18,7 @@ MIB = 1 << 20
 MEMORY_BYTES_MAX = 256 * MIB
 CONNECTIONS_MAX = 1024  # With this much memory.
 LARGE = b"v" * MIB
+TOO_MUCH_WORK = "ERR the transaction handles more"
 
 
 def flood(client, chunks, reads_replies):
@@ -102,6 +105,18 @@ class AbuseTest(ServerTest):
             for thread in threads:
                 thread.join()
 
+    def test_a_pipeline_of_slow_reads_lets_others_have_their_turn(self):
+        client = self.connect(self.node)
+        client.call("SADD", "many", *range(40_000))
+        # The node finds the requests of both clients at once.
+        self.node.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.node.process.pid, os.WUNTRACED)
+        client.send(encode("SCARD", "many") * 100 + encode("CLIENT", "LIST"))
+        self.bystander.send(encode("CLIENT", "SETNAME", "served"))
+        self.node.process.send_signal(signal.SIGCONT)
+        self.assertEqual(self.bystander.read(), "OK")
+        self.assertIn(b"name=served", [client.read() for _ in range(101)][-1])
+
     def test_an_endless_pipeline_with_unread_replies_is_closed(self):
         flood(self.connect(self.node), itertools.repeat(encode("GET", "large") * 10_000), reads_replies=False)
         self.wait_for_closed(1)
@@ -123,9 +138,31 @@ class AbuseTest(ServerTest):
     def test_a_command_cannot_work_without_an_end(self):
         for commands in ([("EXISTS", *["large"] * 1000)], [("WATCH", *["large"] * 1000)],
                          ["MULTI", *["SETRANGE large 0 x"] * 1000, "EXEC"]):
-            self.assert_error(self.connect(self.node).pipeline(*commands)[-1], "ERR the transaction handles more")
+            self.assert_error(self.connect(self.node).pipeline(*commands)[-1], TOO_MUCH_WORK)
         patterns = ["*[%s]%d" % ("~" * 2000, i) for i in range(100)]
         self.assert_error(self.connect(self.node).call("PSUBSCRIBE", *patterns), "ERR the patterns")
+
+    def test_a_command_on_a_hash_or_set_cannot_work_without_an_end(self):
+        self.bystander.pipeline(("SADD", "many", *range(40_000)), ("HSET", "wide", "f", LARGE[:-100]),
+                                ("SADD", "long", LARGE[:-100]))
+        for commands in (["SCARD many"], ["SSCAN many 0"], ["SADD many new", "TTL many"], ["HINCRBY wide f 1"],
+                         [("SSCAN", "long", 0, "MATCH", "*" + "v" * 2000 + "x")]):
+            with self.subTest(repr(commands)[:40]):
+                self.assert_error(self.connect(self.node).transaction(*commands * 1000), TOO_MUCH_WORK)
+
+    def test_a_transaction_reads_a_large_set_only_once_for_many_changes(self):
+        self.bystander.call("SADD", "many", *range(40_000))
+        changes = [words for i in range(3000) for words in (f"SREM many {i}", f"SISMEMBER many {i}")]
+        self.assertEqual(self.connect(self.node).transaction(*changes), [1, 0] * 3000)
+
+    def test_small_requests_that_change_a_large_hash_wait_for_each_other(self):
+        self.bystander.call("HSET", "wide", "f", LARGE[:-100])
+        self.assertEqual(self.connect(self.node).pipeline(*["HINCRBY wide n 1"] * 150), list(range(1, 151)))
+
+    def test_a_huge_set_is_refused(self):
+        for members in range(430_000), [b"\xff" * 15_000_000]:
+            self.assert_error(self.connect(self.node).call("SADD", "huge", *members), TOO_MUCH_WORK)
+        self.assertEqual(self.bystander.call("EXISTS", "huge"), 0)
 
     def test_clients_may_leave_while_wait_counts(self):
         for _ in range(30):
@@ -135,7 +172,9 @@ class AbuseTest(ServerTest):
             self.assertEqual(self.bystander.read(), "OK")
 
     def test_a_huge_reply_is_refused(self):
-        for commands in [("MGET", *["large"] * 1000)], ["MULTI", *["GET large"] * 1000, "EXEC"]:
+        self.bystander.call("HSET", "wide", "f", LARGE[:-100])
+        for commands in ([("MGET", *["large"] * 1000)], ["MULTI", *["GET large"] * 1000, "EXEC"],
+                         [("HMGET", "wide", *["f"] * 1000)], ["MULTI", *["HGETALL wide"] * 1000, "EXEC"]):
             with contextlib.suppress(ConnectionError):
                 self.assertIs(type(self.connect(self.node).pipeline(*commands)[-1]), Error)
 

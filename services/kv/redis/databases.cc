@@ -5,7 +5,6 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_format.h"
 #include "absl/strings/strip.h"
 #include "services/common/text.h"
 #include "services/kv/redis/request_parser.h"
@@ -16,11 +15,13 @@ namespace {
 constexpr absl::string_view kFieldPrefix = "@bytes/";
 
 std::string Escaped(absl::string_view prefix, absl::string_view name) {
+  constexpr absl::string_view kDigits = "0123456789ABCDEF";
   std::string stored(prefix);
   while (!name.empty()) {
     const size_t bytes = FirstUtf8Character(name).bytes;
     if (bytes == 0 || name[0] == '\0' || name[0] == '%') {
-      absl::StrAppendFormat(&stored, "%%%02X", static_cast<unsigned char>(name[0]));
+      const auto byte = static_cast<unsigned char>(name[0]);
+      stored += {'%', kDigits[byte / 16], kDigits[byte % 16]};
     } else {
       absl::StrAppend(&stored, name.substr(0, bytes));
     }

@@ -33,10 +33,16 @@ class Collection {
   // These take the position of the argument that names the field.
   std::optional<Field> Find(size_t index) const { return call_.transaction.FindField(key_, Name(index)); }
   bool Put(size_t index, Value value) const {
-    return call_.transaction.PutField(key_, kind_, Name(index), std::move(value));
+    // Until the write is checked against the size limit, a field needs this much memory besides its bytes.
+    constexpr size_t kBytesForAChange = 384;
+    const std::string name = Name(index);
+    call_.transaction.AddWork(kBytesForAChange + 2 * name.size());
+    return call_.transaction.PutField(key_, kind_, name, std::move(value));
   }
   bool Delete(size_t index) const { return call_.transaction.DeleteField(key_, Name(index)); }
   absl::StatusOr<int64_t> Increment(size_t index, int64_t delta) const {
+    // The transaction copies the value, also if it is no integer.
+    call_.transaction.AddWork(Find(index).value_or(Field()).bytes.size());
     return call_.transaction.IncrementField(key_, Name(index), delta);
   }
 

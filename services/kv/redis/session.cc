@@ -14,7 +14,9 @@
 namespace lamppost::kv::redis {
 namespace {
 
-constexpr size_t kTurnCommandsMax = 1024;  // Then other clients have their turn.
+// After this many commands, or reads of this size, other clients have their turn.
+constexpr size_t kTurnCommandsMax = 1024;
+constexpr size_t kTurnWorkBytesMax = size_t{4} << 20;
 // While this much is unsent, no further command runs.
 constexpr size_t kOutputBytesMax = size_t{1} << 20;
 constexpr size_t kSubscriberBytesMax = size_t{8} << 20;
@@ -128,6 +130,7 @@ size_t Session::Advance() {
   RefreshCaller();
   if (wait_ != nullptr) FinishWait();
   size_t commands = 0;
+  turn_work_bytes_ = 0;
   std::string later_reply;
   while (!batch_.IsRunning() && (batch_.empty() || batch_.IsOpen()) && wait_ == nullptr && !IsOutputFull() &&
          !is_ending_ && ParseNext()) {
@@ -139,7 +142,7 @@ size_t Session::Advance() {
     if (reply.IsTooLarge()) Abort("a reply is too large");
     if (reply.errors() > 0) hub_->statistics().errors += reply.errors();
     if (!later_reply.empty()) batch_.AddReply(std::exchange(later_reply, {}));
-    if (++commands < kTurnCommandsMax) continue;
+    if (++commands < kTurnCommandsMax && turn_work_bytes_ < kTurnWorkBytesMax) continue;
     Wake();
     break;
   }
@@ -266,6 +269,7 @@ void Session::Run(Job job, Reply* reply) {
     const std::unique_ptr<StoreReader> snapshot = reads_several ? options.store->Snapshot() : nullptr;
     Transaction transaction(reads_several ? snapshot.get() : options.store, /*table=*/nullptr, UnixMs());
     status = job.Run(&transaction, hub_->cursors(), options.value_bytes_max, reply).status();
+    turn_work_bytes_ += transaction.work_bytes();
   }
   if (status.ok()) {
     database_ = job.database;

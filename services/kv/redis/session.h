@@ -147,7 +147,8 @@ class Session {
   const uint64_t started_ms_ = MonotonicMs();
 
   std::string input_;
-  size_t parsed_bytes_ = 0;  // Of input_.
+  size_t parsed_bytes_ = 0;     // Of input_.
+  size_t turn_work_bytes_ = 0;  // Of the reads since Advance began.
   std::optional<char> first_byte_;
   bool has_requests_ = false;
   RequestParser parser_;
