@@ -10,7 +10,7 @@ import subprocess
 import time
 import unittest
 
-from tests.redis.random_commands import DATABASES, FUTURE_MS, Generator, command
+from tests.redis.random_commands import DATABASES, FUTURE_MS, Generator, command, reads_of
 from tests.redis.resp import Connection, Error, Other, encode
 from tests.redis.servers import Redis, ServerTest
 
@@ -30,9 +30,23 @@ def shape(reply):
     return reply if isinstance(reply, Error) else type(reply)
 
 
+def pairs_of(reply):
+    return list(reply.items() if isinstance(reply, dict) else zip(reply[::2], reply[1::2], strict=True))
+
+
 def without_identity(hello):
-    pairs = hello.items() if isinstance(hello, dict) else zip(hello[::2], hello[1::2])
-    return [(name, shape(value) if name in (b"server", b"version", b"id") else value) for name, value in pairs]
+    identity = (b"server", b"version", b"id")
+    return [(name, shape(value) if name in identity else value) for name, value in pairs_of(hello)]
+
+
+def in_order(name, reply):
+    """Sorts the keys, fields or members in the reply to a command."""
+    if name.endswith("SCAN"):
+        cursor, items = reply
+        return cursor, sorted(pairs_of(items) if name == "HSCAN" else items)
+    if isinstance(reply, Other):
+        return reply.kind, sorted(reply.value)
+    return sorted(pairs_of(reply) if name == "HGETALL" else reply)
 
 
 def is_same_expiry(name, expected, actual, tolerance_ms):
@@ -54,11 +68,9 @@ def is_equivalent(request, expected, actual, tolerance_ms):
     # The error for an unknown command also says where the supported commands are listed.
     if isinstance(expected, Error):
         return expected.text.startswith("ERR unknown command") and actual.text.startswith(expected.text.rstrip())
-    # Keys come in another order.
-    if name == "KEYS":
-        return sorted(expected) == sorted(actual)
-    if name == "SCAN":
-        return expected[0] == actual[0] and sorted(expected[1]) == sorted(actual[1])
+    # Keys, fields and members come in another order.
+    if name in ("KEYS", "SCAN", "HGETALL", "HKEYS", "HVALS", "HSCAN", "SMEMBERS", "SSCAN"):
+        return in_order(name, expected) == in_order(name, actual)
     # The servers run a command at different moments, and a node's expiries end with the year 9999.
     if name in ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"):
         return is_same_expiry(name, expected, actual, tolerance_ms)
@@ -91,7 +103,9 @@ class Comparison:
             if self.generator.chance(0.05):
                 self.compare_scans(["COUNT", self.generator.pick(1, 2, 10), *self.generator.scan_options()])
         for database in sorted(set(DATABASES)):
-            self.step(0, [command("SELECT", database), command("KEYS", "*"), command("MGET", *self.generator.keys)])
+            self.step(0, [command("SELECT", database), command("KEYS", "*")])
+            _, _, keys = self.history[-1]
+            self.step(0, [read for key in keys for read in reads_of(key)])
         self.step(0, [command("QUIT")])
         assert [connection.read_until_closed() for connection in self.connections[0]] == [[], []]
 

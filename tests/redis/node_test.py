@@ -12,6 +12,13 @@ from tests.redis.servers import Node, ServerTest, lamppost, wait_for
 HOUR_S = 3600
 WAIT_MS = TIMEOUT_S * 1000 // 2
 MIB = 1 << 20
+FIELD_OVERHEAD_BYTES = 16
+TOO_LARGE = "ERR the map or set would have"
+
+
+def fields_of(client, key):
+    words = client.call("HGETALL", key)
+    return dict(zip(words[::2], words[1::2]))
 
 
 class OneNodeTest(ServerTest):
@@ -37,6 +44,15 @@ class OneNodeTest(ServerTest):
         self.assertEqual(stored, {"@db0/": "1", "@db0/%25%00%FF": "2", "@db0/@db3/k": "3", "100%": "4", "@db3/k": "5"})
         node.cli("put", "@db3/new", "6")
         self.assertEqual(client.call("GET", "new"), b"6")
+
+    def test_hashes_and_sets_are_maps_and_sets_on_the_other_port(self):
+        node = self.start_node()
+        client = self.connect(node)
+        client.pipeline(("HSET", "cart", "é", 1, b"%\xff", 2), "SADD tags new")
+        node.cli("map", "incr", "cart", "é", 2)
+        node.cli("map", "del", "cart", "@bytes/%25%FF")
+        node.cli("set", "add", "tags", "sale")
+        self.assertEqual(client.pipeline("HGETALL cart", "SMEMBERS tags"), [["é".encode(), b"3"], [b"new", b"sale"]])
 
     def test_the_clock_is_hybrid_unless_another_is_chosen(self):
         self.assertEqual(self.start_node().json("status")["clock_kind"], "hybrid")
@@ -70,6 +86,38 @@ class OneNodeTest(ServerTest):
             self.assert_error(client.call(*words), "ERR")
         self.assert_error(client.transaction("DEL full", *[("SET", key, largest) for key in "abc"]), "ERR|EXECABORT")
         self.assertEqual(client.pipeline("DBSIZE", "STRLEN full", ("GET", "k" * 1025)), [2, MIB, None])
+
+    def test_a_full_hash_or_set_rejects_only_writes_that_make_it_larger(self):
+        client = self.connect(self.start_node())
+        rest = b"v" * (MIB - 2 * FIELD_OVERHEAD_BYTES - len("n9f"))
+        members = [b"%016d" % i for i in range(MIB // (16 + FIELD_OVERHEAD_BYTES))]
+        self.assertEqual(client.pipeline(("HSET", "hash", "n", 9, "f", rest), ("SADD", "set", *members)),
+                         [2, len(members)])
+        for reply in client.pipeline("HSET hash n 10", "HINCRBY hash n 1", "HSETNX hash new 1", "SADD set new",
+                                     ("SADD", "other", *members, "")):
+            self.assert_error(reply, TOO_LARGE)
+        self.assert_error(client.transaction("SET other 1", "HDEL hash n", "HSET hash longer 1"), TOO_LARGE)
+        self.assertEqual(client.pipeline("HMGET hash n new", "SCARD set", "EXISTS other"),
+                         [[b"9", None], len(members), 0])
+        self.assertEqual(client.pipeline("HINCRBY hash n -1", ("SADD", "set", members[0])), [8, 0])
+        self.assertEqual(client.transaction("SADD set new", ("SREM", "set", members[0])), [1, 1])
+
+    def test_hscan_and_sscan_return_every_lasting_field_while_others_change(self):
+        client = self.connect(self.start_node("--durability", "interval"))
+        # Cursors must also work for names that are stored in another form, or are longer than a key.
+        names = [b"%d%b" % (i, [b"", b"\xff", b"x" * 1100][i % 3]) for i in range(600)]
+        for scan, add, remove, value in ("HSCAN", "HSET", "HDEL", [b"v"]), ("SSCAN", "SADD", "SREM", []):
+            client.pipeline("DEL k", (add, "k", *[word for name in names for word in (name, *value)]))
+            cursor, seen = b"0", []
+            for page in range(len(names)):
+                cursor, words = client.call(scan, "k", cursor, "COUNT", 20)
+                found = words[::1 + len(value)]
+                self.assertLess(len(found), 100)
+                seen += found
+                client.pipeline((remove, "k", *found[::2], "absent"), (add, "k", f"{page}:new", *value))
+                if cursor == b"0":
+                    break
+            self.assertCountEqual([name for name in seen if not name.endswith(b":new")], names)
 
     def test_a_scan_returns_every_lasting_key_and_flushdb_empties_one_database(self):
         client = self.connect(self.start_node())
@@ -199,6 +247,16 @@ class TwoNodesTest(ServerTest):
             self.assertEqual(self.b.read(), Other(b">", message))
         self.assertEqual(by_event.read(), [b"message", b"__keyevent@2__:del", b"s"])
 
+    def test_subscribers_hear_of_changes_of_hashes_and_sets(self):
+        self.b.call("SUBSCRIBE", "__keyspace@0__:k")
+        for words, events in [("HSET k a 1 b 2", "hset"), ("HSET k a 1", ""), ("HINCRBY k a 1", "hset"),
+                              (f"EXPIRE k {HOUR_S}", "expire"), ("HDEL k a", "hdel"), ("HDEL k a", ""),
+                              ("HDEL k b", "hdel del"), ("SADD k x y", "sadd"), ("SADD k x", ""), ("SREM k x", "srem"),
+                              ("SREM k y", "srem del"), ("SADD k x", "sadd"), ("DEL k", "del")]:
+            self.replicate(words)
+            for event in events.split():
+                self.assertEqual(self.b.read(), [b"message", b"__keyspace@0__:k", event.encode()], words)
+
     def test_a_transaction_is_one_event_at_the_peer(self):
         self.replicate("MSET debit 0 credit 0 copy 0")
         for i in range(1, 201):
@@ -236,6 +294,37 @@ class TwoNodesTest(ServerTest):
             self.assertEqual(client.call("MGET", "hits", "stock", "session", "color"), [b"7", b"80", None, b"blue"])
             self.assertAlmostEqual(client.call("TTL", "hits"), HOUR_S, delta=HOUR_S / 4)
             self.assertAlmostEqual(client.call("TTL", "renewed"), 2 * HOUR_S, delta=HOUR_S / 4)
+
+    def test_hashes_and_sets_keep_the_changes_of_both_sides_of_a_cut(self):
+        self.replicate("HSET cart apples 1 milk 1 tea 1 note none", "SADD tags old kept", "HSET emptied a 1",
+                       "HSET ordered a 1")
+        self.cut()
+        self.a.transaction("HINCRBY cart apples 2", "HSET cart bread 1 note ring", "HDEL cart milk tea",
+                           f"EXPIRE cart {HOUR_S}")
+        self.a.pipeline("SREM tags old kept", "SADD tags a", "HSET new a 1", "HDEL emptied a", "DEL ordered",
+                        "SADD mixed a")
+        self.b.pipeline("HINCRBY cart apples 4", "HSET cart eggs 6 tea 2 note knock", "SADD tags kept b",
+                        "HSET new b 2", "HSET emptied b 2", "HSET ordered b 2", "HSET mixed b 2")
+        self.heal()
+        cart = {b"apples": b"7", b"bread": b"1", b"eggs": b"6", b"tea": b"2", b"note": b"knock"}
+        for client in self.a, self.b:
+            self.assertEqual([fields_of(client, key) for key in ("cart", "new", "emptied", "ordered", "mixed")],
+                             [cart, {b"a": b"1", b"b": b"2"}, {b"b": b"2"}, {}, {b"b": b"2"}])
+            self.assertAlmostEqual(client.call("TTL", "cart"), HOUR_S, delta=HOUR_S / 4)
+            self.assertCountEqual(client.call("SMEMBERS", "tags"), [b"a", b"b", b"kept"])
+
+    def test_a_hash_that_exceeds_its_limit_only_after_a_cut_loses_nothing_and_can_shrink(self):
+        third = b"v" * (MIB // 3)
+        self.cut()
+        self.assertEqual([self.a.call("HSET", "k", "a1", third, "a2", third),
+                          self.b.call("HSET", "k", "b1", third, "b2", third)], [2, 2])
+        self.heal()
+        for client in self.a, self.b:
+            self.assertTrue(fields_of(client, "k") == dict.fromkeys([b"a1", b"a2", b"b1", b"b2"], third))
+            self.assert_error(client.call("HSET", "k", "new", 1), TOO_LARGE)
+        self.assertEqual(self.a.pipeline(f"EXPIRE k {HOUR_S}", "HDEL k b1"), [1, 1])
+        self.replicate("HDEL k b2", "HSET k new 1")
+        self.assertCountEqual(self.b.call("HKEYS", "k"), [b"a1", b"a2", b"new"])
 
 
 def accepts_other_addresses(port):
@@ -340,9 +429,12 @@ class AccessTest(ServerTest):
         self.assertEqual([writer.call("SET", "k", 1), reader.call("GET", "k")], ["OK", b"1"])
         both = ["GETDEL k", "GETSET k 2", "GETEX k PERSIST", "SET k 2 GET", "RENAME k other", "RENAMENX k other"]
         writes = ["SET k 2", "MSET k 2", "SETNX new 2", "SETEX k 9 2", "APPEND k 2", "SETRANGE k 0 2", "INCR k",
-                  "DEL k", "UNLINK k", "EXPIRE k 0", "PERSIST k", "FLUSHDB", "FLUSHALL"]
+                  "DEL k", "UNLINK k", "EXPIRE k 0", "PERSIST k", "FLUSHDB", "FLUSHALL", "HSET h f 2",
+                  "HMSET h f 2", "HSETNX h f 2", "HINCRBY h f 2", "HDEL h f", "SADD s m", "SREM s m"]
         reads = ["GET k", "MGET k", "GETRANGE k 0 1", "STRLEN k", "EXISTS k", "TTL k", "KEYS *", "SCAN 0",
-                 "PSUBSCRIBE __key*", "SUBSCRIBE __keyevent@0__:set"]
+                 "PSUBSCRIBE __key*", "SUBSCRIBE __keyevent@0__:set", "HGET h f", "HMGET h f", "HGETALL h", "HKEYS h",
+                 "HVALS h", "HEXISTS h f", "HLEN h", "HSTRLEN h f", "HSCAN h 0", "SMEMBERS s", "SISMEMBER s m",
+                 "SMISMEMBER s m", "SCARD s", "SSCAN s 0"]
         configure = "CONFIG SET notify-keyspace-events Ex"
         for client, commands in (reader, writes + both), (writer, reads + both), (app, [configure]):
             for words in commands:

@@ -6,10 +6,12 @@ way at every server. The commands stay clear of these differences from Redis:
 - Keys, values and transactions are within the limits of a node.
 - A transaction contains only data commands, SELECT, PING, ECHO, TIME and UNWATCH.
 - A watched key is not both created and deleted before EXEC.
+- SADD adds a new member to a watched set.
 - All expiries after the year 9999 are equal.
 - Channels begin with __key.
 """
 
+import copy
 import dataclasses
 import random
 
@@ -22,6 +24,9 @@ INTEGERS = [0, 1, -1, 2, 7, -5, 100, 2**31, -2**31 - 1, 2**53 + 1, INT_MAX, INT_
 KEYS = [b"a", b"b", b"ab", b"abc", b"A", b"user:1", b"user:2", b"", b" ", b"a b", b"a\r\nb", b"\0", b"a\0b", b"\xff",
         b"\xc3", "é".encode(), b"%", b"%00", b"%FF", b"@", b"@db0/", b"@db0/a", b"@db1/a", b"@db1/%00", b"@db10/a",
         b"@db16/a", b"@dc", b"*", b"a*", b"[a]", b"?", b"\\", b"-", b"^", b"]", b"\"'", b"k" * 300]
+# The names of fields and members. Some look like the stored form of others, and Redis treats integers specially.
+FIELDS = [b"a", b"b", b"ab", b"A", b"user:1", b"", b" ", b"\0", b"a\0b", b"\r\n", b"\xff", b"\xc3", "é".encode(), b"%",
+          b"%FF", b"@bytes/", b"@bytes/%FF", b"@bytes/a", b"*", b"0", b"1", b"-1", b"01", b"f" * 2000]
 VALUES = [b"", b"v", b"hello world", b"\0", b"\xff\xfe", b"\xc3", b"\xa9", "é".encode(), b"\r\n", b"$-1\r\n",
           b"x" * 200]
 PATTERN_PARTS = [b"*", b"*", b"*", b"?", b"a", b"b", b"user:", b"@", b"@db1/", b"%", b"\0", b"\xff", b"\xc3", b"[ab]",
@@ -48,6 +53,11 @@ def command(*words):
     return Command(list(words))
 
 
+def reads_of(key):
+    """Returns commands that show the value and the expiry of a key of any type."""
+    return [command(name, key) for name in ("GET", "HGETALL", "SMEMBERS", "PEXPIRETIME")]
+
+
 class Generator:
     """Equal seeds give equal commands."""
 
@@ -56,6 +66,9 @@ class Generator:
         self.protocol = protocol
         # With few keys, commands often meet the results of earlier ones.
         self.keys = self.random.sample(KEYS, self.random.choice([2, 4, 8, len(KEYS)]))
+        self.fields = self.random.sample(FIELDS, self.random.choice([2, 3, 6, len(FIELDS)]))
+        # How often commands on strings, hashes and sets occur. With equal shares, most would fail with WRONGTYPE.
+        self.type_weights = self.pick([12, 0, 0], [10, 1, 1], [10, 1, 1], [1, 10, 1], [0, 12, 0], [1, 1, 10], [6, 3, 3])
 
     def pick(self, *choices):
         return self.random.choice(choices)
@@ -73,6 +86,9 @@ class Generator:
     def key(self):
         return self.random.choice(self.keys)
 
+    def field(self):
+        return self.random.choice(self.fields)
+
     def integer(self):
         return self.random.choice(NO_INTEGERS if self.chance(0.1) else INTEGERS)
 
@@ -87,7 +103,9 @@ class Generator:
         return self.random.choice(VALUES)
 
     def pattern(self):
-        return self.key() if self.chance(0.1) else b"".join(self.some(lambda: [self.pick(*PATTERN_PARTS)], 0, 3))
+        if self.chance(0.15):
+            return self.pick(self.key(), self.field())
+        return b"".join(self.some(lambda: [self.pick(*PATTERN_PARTS)], 0, 3))
 
     def expiry(self, unit):
         """Returns an argument for the option EX, PX, EXAT or PXAT."""
@@ -132,6 +150,30 @@ class Generator:
             return [name, key, self.index(), self.value()]
         return [name, key, self.integer()] if name.endswith("BY") else [name, key]
 
+    def hash_words(self):
+        key = self.key()
+        name = self.pick("HSET", "HSET", "HMSET", "HSETNX", "HINCRBY", "HINCRBY", "HDEL", "HDEL", "HDEL", "HGET",
+                         "HMGET", "HEXISTS", "HSTRLEN", "HLEN", "HGETALL", "HKEYS", "HVALS", "HSCAN")
+        if name in ("HSET", "HMSET"):
+            return [name, key, *self.some(lambda: [self.field(), self.value()], 1, self.pick(1, 4))]
+        if name in ("HSETNX", "HINCRBY"):
+            return [name, key, self.field(), self.value() if name == "HSETNX" else self.integer()]
+        if name in ("HDEL", "HMGET"):
+            return [name, key, *self.some(lambda: [self.field()], 1, 4)]
+        if name == "HSCAN":
+            return self.scan_words(name, key)
+        return [name, key, self.field()] if name in ("HGET", "HEXISTS", "HSTRLEN") else [name, key]
+
+    def set_words(self):
+        key = self.key()
+        name = self.pick("SADD", "SADD", "SADD", "SREM", "SREM", "SISMEMBER", "SMISMEMBER", "SCARD", "SMEMBERS",
+                         "SSCAN")
+        if name in ("SADD", "SREM", "SMISMEMBER"):
+            return [name, key, *self.some(lambda: [self.field()], 1, 4)]
+        if name == "SSCAN":
+            return self.scan_words(name, key)
+        return [name, key, self.field()] if name == "SISMEMBER" else [name, key]
+
     def key_words(self):
         units = {"EXPIRE": "EX", "PEXPIRE": "PX", "EXPIREAT": "EXAT", "PEXPIREAT": "PXAT"}
         name = self.pick("DEL", "UNLINK", "EXISTS", "TOUCH", "TYPE", "RENAME", "RENAMENX", "PERSIST", "TTL", "PTTL",
@@ -150,25 +192,30 @@ class Generator:
         return self.pick(["KEYS", self.pattern()], ["KEYS", self.pattern()], ["DBSIZE"], ["SELECT", database], ["PING"],
                          ["PING", self.value()], ["ECHO", self.value()], ["TIME"], ["UNWATCH"])
 
-    def scan_options(self):
-        types = ("string", "STRING", "hash")
-        return self.some(lambda: self.pick([self.any_case("MATCH"), self.pattern()], ["TYPE", self.pick(*types)]), 0, 2)
+    def scan_options(self, type_chance=0.5):
+        def option():
+            if self.chance(type_chance):
+                return ["TYPE", self.any_case(self.pick("STRING", "HASH", "SET", "LIST"))]
+            return [self.any_case("MATCH"), self.pattern()]
 
-    def scan_words(self):
-        """The scan is invalid, or returns all keys at once."""
-        words = ["SCAN", 0, "COUNT", 10_000, *self.scan_options()]
+        return self.some(option, 0, 2)
+
+    def scan_words(self, *start):
+        """The scan is invalid, or returns everything at once. Only SCAN has the option TYPE."""
+        words = [*start, 0, "COUNT", 10_000, *self.scan_options(0.5 if start == ("SCAN",) else 0.05)]
         if self.chance(0.7):
             return words
-        return self.pick(["SCAN"], ["SCAN", self.pick("abc", "1.5", " 1", 2**64)], words + ["MATCH"],
+        return self.pick([*start], [*start, self.pick("abc", "1.5", " 1", 2**64)], words + ["MATCH"],
                          words + ["BOGUS", 1], words + ["COUNT", self.pick(0, -1, "abc")])
 
     def data_commands(self):
         """Returns one command that a transaction may contain, and perhaps a read that must follow it."""
         if self.chance(0.015):
-            return [Command(self.scan_words())]
+            return [Command(self.scan_words("SCAN"))]
         if self.chance(0.002):
             return [command("NOSUCH", *self.some(lambda: [self.pick("a", "b c", "")], 0, 2))]
-        words = self.random.choices([self.string_words, self.key_words, self.database_words], [11, 7, 2])[0]()
+        makers = [self.string_words, self.hash_words, self.set_words, self.key_words, self.database_words]
+        words = self.random.choices(makers, [*self.type_weights, 6, 2])[0]()
         words[0] = self.any_case(words[0])
         if self.chance(0.02):
             words = words[:self.random.randint(1, len(words))] if self.chance(0.6) else words + ["extra"]
@@ -227,6 +274,13 @@ class Generator:
                             [command("RESET"), command("HELLO", self.protocol)])
         return [command("MULTI"), *commands, *end]
 
+    def transaction_on_one_key(self):
+        """A node combines these commands into one write. With two fields, they often empty and recreate the key."""
+        narrow = copy.copy(self)
+        narrow.keys, narrow.fields = [self.key()], self.fields[:2]
+        commands = self.some(narrow.data_commands, 2, self.pick(6, 30))
+        return [command("MULTI"), *commands, command("EXEC"), *reads_of(narrow.key())]
+
     def watched_transaction(self):
         """Returns steps in which either connection may change the keys that connection 0 watches."""
         select = command("SELECT", self.pick(*DATABASES))
@@ -234,6 +288,9 @@ class Generator:
         if self.chance(0.7):
             preparation = [command("SETNX", key, self.value()) for key in keys]
             changes = self.some(self.data_commands, 0, 3)
+            for change in changes:
+                if change.name == "SADD":
+                    change.words.append(self.random.randbytes(8))
         else:
             preparation = [command("DEL", *keys)]
             changes = self.data_commands()
@@ -248,7 +305,8 @@ class Generator:
         """Returns pairs of a connection, 0 or 1, and the commands that it sends at once."""
         if self.chance(0.25):
             return self.watched_transaction()
-        make = self.random.choices([self.pipeline, self.transaction, self.subscription_commands], [30, 20, 1])[0]
+        makers = [self.pipeline, self.transaction, self.transaction_on_one_key, self.subscription_commands]
+        make = self.random.choices(makers, [30, 15, 15, 1])[0]
         return [(self.pick(0, 1), make() + self.some(self.data_commands, 0, 2))]
 
     def encode(self, words):

@@ -26,6 +26,15 @@ describe("ioredis", limits, () => {
     assert.equal(await b.quit(), "OK");
   });
 
+  test("a hash is read as an object, and as a stream", async (t) => {
+    const client = connect(t, "A");
+    const profile = Object.fromEntries(range(200).map((i) => [`setting${i}`, `${i}`]));
+    assert.equal(await client.hset("profile", profile), 200);
+    assert.deepEqual(await client.hgetall("profile"), profile);
+    const words = (await client.hscanStream("profile").toArray()).flat();
+    assert.deepEqual(new Set(words), new Set(Object.entries(profile).flat()));
+  });
+
   test("a pipeline reads its own writes", async (t) => {
     const pipeline = connect(t, "A").pipeline();
     for (const i of range(500)) pipeline.set("k", i).get("k");
@@ -77,6 +86,13 @@ describe("node-redis", limits, () => {
   test("concurrent commands of one client are answered in order", async (t) => {
     const client = await connect(t, "A");
     assert.deepEqual(await Promise.all(range(500).map(() => client.incr("hits"))), range(500).map((i) => i + 1));
+  });
+
+  test("a transaction fills a cart and a set", async (t) => {
+    const client = await connect(t, "A");
+    await client.multi().hSet("cart", { milk: 1 }).hIncrBy("cart", "apples", 2).sAdd("tags", ["a", "b"]).exec();
+    assert.deepEqual({ ...(await client.hGetAll("cart")) }, { apples: "2", milk: "1" });
+    assert.deepEqual(new Set(await client.sMembers("tags")), new Set(["a", "b"]));
   });
 
   test("a pool loses no optimistic update", async (t) => {

@@ -42,7 +42,11 @@ class RedisCliTest(unittest.TestCase):
         self.assertEqual(redis_cli("--scan"), b"in-0\n")
         self.assertEqual(redis_cli("-3", "-n", "3", "--scan"), b"in-3\n")
 
-    def test_bigkeys_finds_the_longest_value(self):
+    def test_bigkeys_finds_the_largest_key_of_each_type(self):
         redis_cli("SET", "small", "x")
         redis_cli("-x", "SET", "large", stdin=b"x" * 100000)
-        self.assertRegex(redis_cli("--bigkeys"), rb"Biggest string found .*large.* has 100000 bytes")
+        redis_cli(stdin=b"HSET cart apples 1 milk 1\nSADD tags a b c\n")
+        output = redis_cli("--bigkeys")
+        self.assertRegex(output, rb"Biggest string found .*large.* has 100000 bytes")
+        self.assertRegex(output, rb"Biggest +hash found .*cart.* has 2 fields")
+        self.assertRegex(output, rb"Biggest +set found .*tags.* has 3 members")

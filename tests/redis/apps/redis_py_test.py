@@ -44,6 +44,15 @@ class RedisPyTest(unittest.TestCase):
         self.assertIs(self.a.expire("absent", 10), False)
         self.assertEqual(self.a.getdel("k"), b"new")
 
+    def test_a_cart_and_its_tags_arrive_at_the_other_node(self):
+        self.assertEqual(self.a.hset("cart", mapping={"apples": 1, "milk": 1, b"\xff": b"\0"}), 3)
+        self.a.pipeline().hincrby("cart", "apples", 2).hdel("cart", "milk").sadd("tags", *range(300)).execute()
+        self.replicate()
+        self.assertEqual(self.b.hgetall("cart"), {b"apples": b"3", b"\xff": b"\0"})
+        self.assertEqual(self.b.smembers("tags"), {b"%d" % i for i in range(300)})
+        self.assertCountEqual(self.b.sscan_iter("tags"), self.b.smembers("tags"))
+        self.assertRaisesRegex(redis.ResponseError, "WRONGTYPE", self.b.get, "cart")
+
     def test_a_health_page_can_describe_the_server(self):
         client = self.connect("A", 2, client_name="health", decode_responses=True)
         client.set("k", "v", ex=3600)

@@ -46,6 +46,21 @@ func TestAnyBytesArriveAtTheOtherNode(t *testing.T) {
 	expect(t, b.Persist(ctx, bytes), true)
 }
 
+func TestAStructIsStoredAsAHash(t *testing.T) {
+	type profile struct {
+		Name   string `redis:"name"`
+		Visits int    `redis:"visits"`
+	}
+	ctx, client := t.Context(), connect(t, "A", 0)
+	expect(t, client.HSet(ctx, "profile", profile{"Ada", 1}), 2)
+	expect(t, client.HIncrBy(ctx, "profile", "visits", 2), 3)
+	var got profile
+	check(t, client.HGetAll(ctx, "profile").Scan(&got))
+	if want := (profile{"Ada", 3}); got != want {
+		t.Fatalf("got %v, want %v", got, want)
+	}
+}
+
 func TestPipelinesReadTheirOwnWrites(t *testing.T) {
 	ctx, client := t.Context(), connect(t, "A", 0)
 	for _, pipeline := range []redis.Pipeliner{client.Pipeline(), client.TxPipeline()} {
