@@ -176,12 +176,14 @@ std::optional<Value> JoinedValue(const Sibling& a, const Sibling& b, const Count
 // Whether `side` has shown a set or a counter with writes that `other` did not know, and the joined value of
 // another type hides them.
 bool LosesType(const Sibling& side, const Sibling& other, const Value& joined) {
-  if (!side.version.value || side.version.value->kind == joined.kind) return false;
+  const std::optional<Value>& shown = side.version.value;
+  // A map only gives way to another type when its fields are deleted.
+  if (!shown || shown->kind == joined.kind || shown->kind == Value::Kind::kMap) return false;
   const auto is_unknown = [&](const auto& part) {
     return !other.version.Knew({part.second.last, part.first});
   };
-  return HasFields(side.version.value->kind) ? side.HasFieldWrite(other, /*is_known=*/false)
-                                             : absl::c_any_of(side.state.counter.parts, is_unknown);
+  return HasFields(shown->kind) ? side.HasFieldWrite(other, /*is_known=*/false)
+                                : absl::c_any_of(side.state.counter.parts, is_unknown);
 }
 
 // Returns the fields that `side` brings to a merge. The tombstone of an expired map has none. They are not
