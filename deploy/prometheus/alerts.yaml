@@ -31,15 +31,15 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} rejects all writes: {{ $labels.reason }}"
-      - alert: LamppostPeerAway
-        expr: lamppost_kv_peer_state{state=~"down|refused|silent"} == 1
+      - alert: LamppostPeerUnreachable
+        expr: lamppost_kv_peer_health{health="unreachable"} == 1
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has no link to {{ $labels.peer }}"
-      - alert: LamppostReplicationLag
-        expr: lamppost_kv_peer_lag_seconds > 60
+          summary: "{{ $labels.peer }} is unreachable from {{ $labels.instance }}"
+      - alert: LamppostPeerBehind
+        expr: lamppost_kv_peer_lag_seconds > 60 and ignoring (health) lamppost_kv_peer_health{health="behind"} == 1
         for: 5m
         labels:
           severity: warning
@@ -59,13 +59,13 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} keeps {{ $labels.instance }} from collecting tombstones"
-      - alert: LamppostContentsDiffer
+      - alert: LamppostPeersDiverged
         expr: lamppost_kv_divergent_buckets > 0
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} and {{ $labels.peer }} have the same writes but different data"
+          summary: "{{ $labels.instance }} and {{ $labels.peer }} have diverged: the same writes, but different data"
       - alert: LamppostConflictsRising
         expr: increase(lamppost_kv_conflicts_total[1h]) > 100
         labels:

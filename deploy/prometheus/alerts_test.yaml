@@ -69,39 +69,41 @@ tests:
       - {series: 'lamppost_kv_writes_refused{job="lamppost-kv", instance="a:1", reason="DISK_FULL"}', values: "0x10"}
     alert_rule_test:
       - {eval_time: 3m, alertname: LamppostWritesRefused, exp_alerts: []}
-  - name: LamppostPeerAway fires
+  - name: LamppostPeerUnreachable fires
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_peer_state{job="lamppost-kv", instance="a:1", peer="C", state="down"}', values: "1x10"}
+      - {series: 'lamppost_kv_peer_health{job="lamppost-kv", instance="a:1", peer="C", health="unreachable"}', values: "1x10"}
     alert_rule_test:
       - eval_time: 4m
-        alertname: LamppostPeerAway
+        alertname: LamppostPeerUnreachable
         exp_alerts:
-          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C, state: down}
-            exp_annotations: {summary: "a:1 has no link to C"}
-  - name: LamppostPeerAway stays quiet
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C, health: unreachable}
+            exp_annotations: {summary: "C is unreachable from a:1"}
+  - name: LamppostPeerUnreachable stays quiet
     interval: 1m
     input_series:
-      - {series: 'lamppost_kv_peer_state{job="lamppost-kv", instance="a:1", peer="C", state="live"}', values: "1x10"}
-      - {series: 'lamppost_kv_peer_state{job="lamppost-kv", instance="a:1", peer="C", state="down"}', values: "1 0x10"}
+      - {series: 'lamppost_kv_peer_health{job="lamppost-kv", instance="a:1", peer="C", health="in_sync"}', values: "1x10"}
+      - {series: 'lamppost_kv_peer_health{job="lamppost-kv", instance="a:1", peer="C", health="unreachable"}', values: "1 0x10"}
     alert_rule_test:
-      - {eval_time: 4m, alertname: LamppostPeerAway, exp_alerts: []}
-  - name: LamppostReplicationLag fires
+      - {eval_time: 4m, alertname: LamppostPeerUnreachable, exp_alerts: []}
+  - name: LamppostPeerBehind fires
     interval: 1m
     input_series:
       - {series: 'lamppost_kv_peer_lag_seconds{job="lamppost-kv", instance="a:1", peer="C"}', values: "300x20"}
+      - {series: 'lamppost_kv_peer_health{job="lamppost-kv", instance="a:1", peer="C", health="behind"}', values: "1x20"}
     alert_rule_test:
       - eval_time: 10m
-        alertname: LamppostReplicationLag
+        alertname: LamppostPeerBehind
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C}
             exp_annotations: {summary: "C is 5m 0s behind a:1"}
-  - name: LamppostReplicationLag stays quiet
+  - name: LamppostPeerBehind stays quiet
     interval: 1m
     input_series:
       - {series: 'lamppost_kv_peer_lag_seconds{job="lamppost-kv", instance="a:1", peer="C"}', values: "59x20"}
+      - {series: 'lamppost_kv_peer_health{job="lamppost-kv", instance="a:1", peer="C", health="behind"}', values: "1x20"}
     alert_rule_test:
-      - {eval_time: 10m, alertname: LamppostReplicationLag, exp_alerts: []}
+      - {eval_time: 10m, alertname: LamppostPeerBehind, exp_alerts: []}
   - name: LamppostClocksDiffer fires
     interval: 1m
     input_series:
@@ -136,22 +138,22 @@ tests:
       - {series: 'lamppost_kv_stable_blocked_by{job="lamppost-kv", instance="a:1", node="C"}', values: "50x30"}
     alert_rule_test:
       - {eval_time: 20m, alertname: LamppostStabilityBlocked, exp_alerts: []}
-  - name: LamppostContentsDiffer fires
+  - name: LamppostPeersDiverged fires
     interval: 1m
     input_series:
       - {series: 'lamppost_kv_divergent_buckets{job="lamppost-kv", instance="a:1", peer="C"}', values: "2x20"}
     alert_rule_test:
       - eval_time: 15m
-        alertname: LamppostContentsDiffer
+        alertname: LamppostPeersDiverged
         exp_alerts:
           - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", peer: C}
-            exp_annotations: {summary: "a:1 and C have the same writes but different data"}
-  - name: LamppostContentsDiffer stays quiet
+            exp_annotations: {summary: "a:1 and C have diverged: the same writes, but different data"}
+  - name: LamppostPeersDiverged stays quiet
     interval: 1m
     input_series:
       - {series: 'lamppost_kv_divergent_buckets{job="lamppost-kv", instance="a:1", peer="C"}', values: "2x5 0x20"}
     alert_rule_test:
-      - {eval_time: 15m, alertname: LamppostContentsDiffer, exp_alerts: []}
+      - {eval_time: 15m, alertname: LamppostPeersDiverged, exp_alerts: []}
   - name: LamppostConflictsRising fires
     interval: 1m
     input_series:

@@ -176,7 +176,7 @@ class ConsoleTest(unittest.TestCase):
         reader.sees("#agreement", "No answer from C. The others agree")
         reader.write("x", A="1")
         reader.click("#tab-Operations")
-        reader.sees("#numbers", "LamppostPeerAway.*stable_blocked_byCC")
+        reader.sees("#numbers", "LamppostPeerUnreachable.*stable_blocked_byCC")
         reader.sees("#tab", "No metrics of C")
         self.cluster.start_node("C")
         reader.sees("#drawings", "(?s)C crashes.*C starts")

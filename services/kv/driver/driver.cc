@@ -340,7 +340,7 @@ void Driver::Apply(Input input) {
   auto& write = std::get<QueuedWrite>(input);
   if (failed_) return write.waiter->Done(ShuttingDown());
   write.proposal.id = next_proposal_++;
-  waiters_.emplace(write.proposal.id, write.waiter);
+  waiters_.emplace(write.proposal.id, AppliedWrite{write.waiter, write.began});
   replica_->Propose(std::move(write.proposal));
 }
 
@@ -377,7 +377,12 @@ void Driver::Dispatch(Output output) {
   for (const OutgoingAnswer& outgoing : output.answers) outbox_->SendAnswer(outgoing);
   std::vector<WriteWaiter*> waiters;
   waiters.reserve(output.replies.size());
-  for (const Reply& reply : output.replies) waiters.push_back(waiters_.extract(reply.id).mapped());
+  const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
+  for (const Reply& reply : output.replies) {
+    const AppliedWrite write = waiters_.extract(reply.id).mapped();
+    requests_.Record(now - write.began);
+    waiters.push_back(write.waiter);
+  }
   const size_t answers = std::count_if(waiters.begin(), waiters.end(),
                                        [](WriteWaiter* waiter) { return waiter->SendsAnswer(); });
   const auto reply_to_all = [&] {
@@ -406,7 +411,7 @@ void Driver::Fail(const absl::Status& status) {
 }
 
 void Driver::FailWaiters(const absl::Status& why) {
-  for (const auto& [id, waiter] : waiters_) waiter->Done(why);
+  for (const auto& [id, write] : waiters_) write.waiter->Done(why);
   waiters_.clear();
 }
 

@@ -33,6 +33,7 @@
 #include "services/kv/core/replica.h"
 #include "services/kv/core/version_vector.h"
 #include "services/kv/driver/published_version_vectors.h"
+#include "services/kv/driver/request_meter.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -104,6 +105,7 @@ class Driver {
     Proposal proposal;
     uint64_t bytes;
     WriteWaiter* waiter;
+    RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
   };
 
   // All must outlive the driver.
@@ -145,6 +147,8 @@ class Driver {
   Readiness readiness() const { return readiness_.load(std::memory_order_acquire); }
   const DriverOptions& options() const { return options_; }
   const DriverMeter& meter() const { return meter_; }
+  // Has all writes. Readers add their own requests.
+  RequestMeter* requests() { return &requests_; }
   // The length of the queue. Does not wait for the driver's thread.
   struct Queued {
     size_t writes = 0;
@@ -161,6 +165,10 @@ class Driver {
 
  private:
   class Reservation;
+  struct AppliedWrite {
+    WriteWaiter* waiter;
+    RequestMeter::Clock::time_point began;
+  };
   using Input = std::variant<QueuedWrite, Task>;
 
   absl::Status Admit(size_t writes, uint64_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -192,6 +200,7 @@ class Driver {
   PublishedVersionVectors published_;
   std::atomic<Readiness> readiness_{Readiness::kStarting};
   DriverMeter meter_;
+  RequestMeter requests_;
 
   mutable absl::Mutex mutex_;
   std::vector<Input> queue_ ABSL_GUARDED_BY(mutex_);
@@ -210,7 +219,7 @@ class Driver {
   bool reader_stopping_ ABSL_GUARDED_BY(reads_mutex_) = false;
 
   // Driver thread only.
-  absl::flat_hash_map<ProposalId, WriteWaiter*> waiters_;
+  absl::flat_hash_map<ProposalId, AppliedWrite> waiters_;
   ProposalId next_proposal_ = 1;
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.
   uint64_t next_poll_ms_ = 0;

@@ -58,9 +58,11 @@ void Batch::RunScans() {
     absl::Status status =
         is_cancelled_ ? absl::CancelledError() : CheckReady(hub_->options().driver->readiness());
     if (status.ok()) {
+      const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
       const std::unique_ptr<StoreReader> snapshot = hub_->options().store->Snapshot();
       Transaction transaction(snapshot.get(), /*table=*/nullptr, UnixMs());
       status = entry->Transact(&transaction).status();
+      hub_->options().driver->requests()->RecordSince(began);
     }
     entry->Done(status.ok() ? absl::StatusOr<WriteResult>(WriteResult()) : status);
   }

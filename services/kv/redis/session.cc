@@ -265,11 +265,13 @@ void Session::Run(Job job, Reply* reply) {
   const bool needs_data = job.UsesKeys() || (!job.is_exec && job.invocations[0].command->name == "ping");
   absl::Status status = needs_data ? CheckReady(options.driver->readiness()) : absl::OkStatus();
   if (status.ok()) {
+    const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
     const bool reads_several = job.UsesKeys() && (job.is_exec || job.invocations[0].request.size() > 2);
     const std::unique_ptr<StoreReader> snapshot = reads_several ? options.store->Snapshot() : nullptr;
     Transaction transaction(reads_several ? snapshot.get() : options.store, /*table=*/nullptr, UnixMs());
     status = job.Run(&transaction, hub_->cursors(), options.value_bytes_max, reply).status();
     turn_work_bytes_ += transaction.work_bytes();
+    if (job.UsesKeys()) options.driver->requests()->RecordSince(began);
   }
   if (status.ok()) {
     database_ = job.database;

@@ -7,7 +7,9 @@
 #include <vector>
 
 #include "absl/container/flat_hash_set.h"
+#include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -112,10 +114,11 @@ ServerUnaryReactor* KvServiceImpl::Status(Context* context, const Bytes* in, Byt
   using Call = RawCall<v1::StatusRequest, v1::StatusResponse>;
   const auto query = [this](std::unique_ptr<Call> call) {
     auto pending = std::make_shared<PendingCall<Call>>(std::move(call));
-    PostCall(node_context_->driver(), pending, [pending, fill_status = status_()](Replica* replica) {
-      fill_status(*replica, pending->call->response());
-      Call::Answer(std::move(pending->call));
-    });
+    PostCall(node_context_->driver(), pending,
+             [pending, fill_status = status_(pending->call->request())](Replica* replica) {
+               fill_status(*replica, pending->call->response());
+               Call::Answer(std::move(pending->call));
+             });
   };
   return BeginCall<v1::StatusRequest, v1::StatusResponse>(node_context_, context, in, out, Right::kRead,
                                                           query);
@@ -125,6 +128,7 @@ namespace {
 
 // Above the store's own keys, which begin with NUL, and not above any client key.
 constexpr absl::string_view kFirstKey("\x01", 1);
+constexpr size_t kDelimitersMax = 128;
 
 absl::Status Invalid(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
@@ -134,6 +138,13 @@ absl::StatusOr<KeyRange> RangeOf(const v1::ScanRequest& request) {
   const bool bounded = !request.start_key().empty() || !request.end_key().empty();
   if (bounded && !request.prefix().empty()) {
     return Invalid(reasons::kScanRangeInvalid, "set either prefix or start_key and end_key, not both");
+  }
+  const std::string& delimiters = request.delimiters();
+  if (!delimiters.empty() && (request.count_only() || delimiters.size() > kDelimitersMax ||
+                              !std::all_of(delimiters.begin(), delimiters.end(), absl::ascii_isascii))) {
+    return Invalid(reasons::kScanRangeInvalid,
+                   absl::StrCat("delimiters are at most ", kDelimitersMax,
+                                " ASCII characters, and cannot be combined with count_only"));
   }
   KeyRange range{request.start_key(), request.end_key()};
   if (!request.prefix().empty()) range = KeysWithPrefix(request.prefix());
@@ -174,24 +185,50 @@ class Page {
   // Whether the key belongs to this page, and not to the next one.
   bool HasRoomFor(absl::string_view key, const RecordView& record) const {
     if (visits_ == kPageVisitsMax) return false;
-    const int taken = response_->entries_size();
-    if (!record.IsVisible(now_unix_ms_) || taken == 0) return true;
+    const int taken = response_->entries_size() + response_->groups_size();
+    if (!record.IsVisible(now_unix_ms_) || taken == 0 || ContinuesGroup(key)) return true;
     return taken < static_cast<int>(size_max_) && bytes_ + SizeOf(key, record) <= bytes_max_;
   }
 
-  void Add(absl::string_view key, const RecordView& record, const Timestamp& version) {
+  // stored_bytes: of the key and the record.
+  void Add(absl::string_view key, const RecordView& record, size_t stored_bytes, const Timestamp& version) {
     ++visits_;
-    if (!record.IsVisible(now_unix_ms_)) return;
+    if (!record.IsVisible(now_unix_ms_))
+      return response_->set_absent_bytes(response_->absent_bytes() + stored_bytes);
     if (request_.count_only()) return response_->set_count(response_->count() + 1);
+    if (!GroupOf(key).empty()) return AddToGroup(key, stored_bytes);
     bytes_ += SizeOf(key, record);
     v1::KeyValue* entry = response_->add_entries();
     entry->set_key(std::string(key));
     lamppost::ToProto(version, entry->mutable_version());
-    if (!request_.keys_only()) ToProto(*record.kind, record.value, entry->mutable_value());
+    entry->set_stored_bytes(stored_bytes);
+    if (request_.keys_only()) {
+      entry->set_type(std::string(NameOf(*record.kind)));
+    } else {
+      ToProto(*record.kind, record.value, entry->mutable_value());
+    }
     if (record.expires_unix_ms != 0) ToProto(record.expires_unix_ms, entry->mutable_expires_at());
   }
 
  private:
+  // Returns the prefix of the key's group; empty if it has none.
+  absl::string_view GroupOf(absl::string_view key) const {
+    const size_t delimiter = key.find_first_of(request_.delimiters(), request_.prefix().size());
+    return delimiter == absl::string_view::npos ? "" : key.substr(0, delimiter + 1);
+  }
+  bool ContinuesGroup(absl::string_view key) const {
+    return !response_->groups().empty() && response_->groups().rbegin()->prefix() == GroupOf(key);
+  }
+  void AddToGroup(absl::string_view key, size_t stored_bytes) {
+    if (!ContinuesGroup(key)) {
+      response_->add_groups()->set_prefix(std::string(GroupOf(key)));
+      bytes_ += GroupOf(key).size();
+    }
+    v1::KeyGroup& group = *response_->mutable_groups()->rbegin();
+    group.set_keys(group.keys() + 1);
+    group.set_stored_bytes(group.stored_bytes() + stored_bytes);
+  }
+
   uint64_t SizeOf(absl::string_view key, const RecordView& record) const {
     if (request_.keys_only()) return key.size();
     return key.size() + (HasFields(*record.kind) ? SizeOfMap(record.value) : record.value.size());
@@ -227,7 +264,7 @@ absl::Status ScanPage(const Store& store, const v1::ScanRequest& request, ReadSe
     }
     const absl::StatusOr<Timestamp> version = session->AddRead(*record, *snapshot);
     if (!version.ok()) return version.status();
-    page.Add(cursor->key(), *record, *version);
+    page.Add(cursor->key(), *record, cursor->key().size() + cursor->value().size(), *version);
     last = std::string(cursor->key());
   }
   if (cursor->status().ok()) session->Fill(response->mutable_session());

@@ -41,7 +41,8 @@ class KvServiceImpl : public RawKvService {
  public:
   // Prepares the answer to a Status call on the call's thread, where it may read the store. The returned
   // function fills in the answer on the driver's thread, within a group.
-  using StatusFn = std::function<std::function<void(const Replica&, v1::StatusResponse*)>()>;
+  using StatusFn =
+      std::function<std::function<void(const Replica&, v1::StatusResponse*)>(const v1::StatusRequest&)>;
   using Context = grpc::CallbackServerContext;
   using Bytes = grpc::ByteBuffer;
 
@@ -148,8 +149,10 @@ grpc::ServerUnaryReactor* HandleRead(NodeContext* node_context, grpc::CallbackSe
                                      const grpc::ByteBuffer* in, grpc::ByteBuffer* out, security::Right right,
                                      Read read) {
   using Call = RawCall<Request, Response>;
-  const auto answer = [read](std::unique_ptr<Call> call) {
+  const auto answer = [node_context, read](std::unique_ptr<Call> call) {
+    const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
     const absl::Status status = read(call->request(), call->response());
+    node_context->driver()->requests()->RecordSince(began);
     if (!status.ok()) return Call::Fail(std::move(call), status);
     Call::Answer(std::move(call));
   };

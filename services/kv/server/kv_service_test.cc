@@ -91,6 +91,36 @@ class ScanTest : public ::testing::Test {
 
 using KeyList = std::vector<std::string>;
 
+TEST_F(ScanTest, GroupsKeysByTheirNextDelimiter) {
+  for (const char* key : {"app/a", "app/b/1", "app/b/2", "app/b/x/3", "app/c:1", "other/1"}) Put(key, "v");
+  Put("app/b/gone", std::nullopt);
+  v1::ScanRequest request;
+  request.set_prefix("app/");
+  request.set_delimiters("/:");
+  request.set_keys_only(true);
+  request.set_page_size(2);
+  const auto next_page = [&] {
+    const PublishedVersionVectors published;
+    ReadSession session(&published);
+    v1::ScanResponse page;
+    EXPECT_TRUE(ScanPage(storage_, request, &session, &page).ok());
+    request.set_page_token(page.next_page_token());
+    return page;
+  };
+  const v1::ScanResponse first = next_page();
+  ASSERT_EQ(first.entries_size(), 1);
+  EXPECT_EQ(first.entries(0).type(), "text");
+  ASSERT_EQ(first.groups_size(), 1);
+  EXPECT_EQ(first.groups(0).prefix(), "app/b/");
+  EXPECT_EQ(first.groups(0).keys(), 3u);
+  EXPECT_GT(first.groups(0).stored_bytes(), 3 * first.entries(0).stored_bytes());
+  EXPECT_GT(first.absent_bytes(), 0u);
+  const v1::ScanResponse second = next_page();
+  ASSERT_EQ(second.groups_size(), 1);
+  EXPECT_EQ(second.groups(0).prefix(), "app/c:");
+  EXPECT_EQ(second.next_page_token(), "");
+}
+
 TEST_F(ScanTest, FiltersByPrefixAndRangeAndSkipsTombstones) {
   for (const char* key : {"a", "b", "b1", "b2", "c"}) Put(key, "v");
   Put("b1", std::nullopt);

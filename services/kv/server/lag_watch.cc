@@ -35,11 +35,17 @@ void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
   absl::MutexLock lock(&mutex_);
   written_ = replica.WrittenVersionVector();
   const std::vector<Peer>& peers = replica.peers();
+  const Hash128 hash = replica.data_state().hash.Total();
   peers_.resize(peers.size());
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     const Peer& peer = peers[i];
     peers_[i].clock.Update(now_ms, written_, [&peer](const VersionVector& version_vector) {
       return version_vector.IsCoveredBy(peer.report().version_vector);
+    });
+    // The peer's version vector also rises without writes, and equal contents lack nothing.
+    const bool has_same_data = peer.report().content_hash == hash;
+    peers_[i].lead.Update(now_ms, peer.report().version_vector, [&](const VersionVector& version_vector) {
+      return has_same_data || version_vector.IsCoveredBy(replica.version_vector());
     });
     peers_[i].version_vector = peer.has_answered() && !peer.is_retired()
                                    ? std::make_optional(peer.report().version_vector)
@@ -53,20 +59,24 @@ void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
 std::vector<PeerLag> LagWatch::PeerLags(const Store& store) const {
   VersionVector written;
   std::vector<std::optional<VersionVector>> version_vector;
-  std::vector<PeerLag> lags;
+  std::vector<PeerLag> lags = PeerLagTimes();
   {
     absl::MutexLock lock(&mutex_);
     written = written_;
-    for (const PeerMark& peer : peers_) {
-      version_vector.push_back(peer.version_vector);
-      lags.push_back({std::nullopt, peer.clock.lag_ms()});
-    }
+    for (const PeerMark& peer : peers_) version_vector.push_back(peer.version_vector);
   }
   for (size_t i = 0; i < lags.size(); ++i) {
     if (!version_vector[i]) continue;
     const absl::StatusOr<size_t> writes = CountMissing(store, *version_vector[i], written, kWritesMax);
     if (writes.ok()) lags[i].writes = *writes;
   }
+  return lags;
+}
+
+std::vector<PeerLag> LagWatch::PeerLagTimes() const {
+  absl::MutexLock lock(&mutex_);
+  std::vector<PeerLag> lags;
+  for (const PeerMark& peer : peers_) lags.push_back({std::nullopt, peer.clock.lag_ms(), peer.lead.lag_ms()});
   return lags;
 }
 

@@ -63,6 +63,7 @@ absl::StatusOr<size_t> CountMissing(const Store& store, const VersionVector& fro
 struct PeerLag {
   std::optional<size_t> writes;  // At most LagWatch::kWritesMax. Unset: the peer has never answered.
   uint64_t ms = 0;               // Since the peer last had all writes of this node.
+  uint64_t lead_ms = 0;          // Since this node last had all writes of the peer.
 };
 
 // Measures how far the peers are behind this node, in writes and in time, and how long stability has been
@@ -77,12 +78,15 @@ class LagWatch {
   // Returns the lags of replica.peers() in order, as of the latest Update. Reads the store, so do not call it
   // on the driver's thread.
   std::vector<PeerLag> PeerLags(const Store& store) const;
+  // As PeerLags, without `writes` and without reading the store.
+  std::vector<PeerLag> PeerLagTimes() const;
   // Returns how long some member has lacked a write of this node on stable storage.
   uint64_t StableLagMs() const;
 
  private:
   struct PeerMark {
     LagClock<VersionVector> clock;
+    LagClock<VersionVector> lead;
     // Unset: the peer has never answered or is no longer a member.
     std::optional<VersionVector> version_vector;
   };

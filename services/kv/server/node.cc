@@ -52,6 +52,11 @@ const char* NameOf(NodeState state) {
   return "";
 }
 
+// The table files include replaced versions, and the estimate includes the latest writes.
+uint64_t StoreBytes(const RocksDbStorage& storage) {
+  return std::max(storage.Facts().table_file_bytes, storage.EstimatedDataBytes());
+}
+
 // Returns how far the peer is behind this node, in counters.
 uint64_t LagOf(const Peer& peer, const Replica& replica) {
   uint64_t lag = 0;
@@ -103,6 +108,7 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
     if (i >= lags.size()) continue;
     if (lags[i].writes) status->set_lag_writes(*lags[i].writes);
     status->set_lag_ms(lags[i].ms);
+    status->set_lead_ms(lags[i].lead_ms);
   }
   response->set_converged(replica.Converged());
   response->set_conflicts(replica.ledger().conflicts());
@@ -249,6 +255,7 @@ absl::Status Node::Open() {
     outbox = faults_.get();
   }
   driver_ = std::make_unique<Driver>(driver_options, replica_.get(), storage_.get(), outbox);
+  activity_.emplace(driver_->requests(), [](LogLevel level, const std::string& text) { Log(level, text); });
   node_context_ = std::make_unique<NodeContext>(settings_.node_id, replica_->clock(), driver_.get());
   node_context_->set_ingress(faults_.get());
   if (tls_ != nullptr) node_context_->set_gate(tls_->gate());
@@ -263,8 +270,9 @@ absl::Status Node::Serve() {
   bulk_limits.all_bytes_max = settings_.queued_bytes_max;
   // Each stream may hold a batch beyond that, which has about 1 MiB, and several copies of it.
   bulk_limits.streams_max = std::clamp<size_t>(settings_.memory_bytes_max >> 24, 4, bulk_limits.streams_max);
-  kv_service_ = std::make_unique<KvServiceImpl>(limits, bulk_limits, node_context_.get(), storage_.get(),
-                                                [this] { return PrepareStatus(); });
+  kv_service_ = std::make_unique<KvServiceImpl>(
+      limits, bulk_limits, node_context_.get(), storage_.get(),
+      [this](const v1::StatusRequest& request) { return PrepareStatus(request); });
   driver_->SetVersionVectorListener([this] { kv_service_->VersionVectorChanged(); });
   replication_service_ = std::make_unique<ReplicationServiceImpl>(node_context_.get());
   SnapshotCallsOptions snapshots;
@@ -353,7 +361,7 @@ absl::Status Node::ServeMetrics() {
   NodeMetricsParts parts;
   parts.driver = driver_.get();
   parts.lag = &lag_watch_;
-  parts.status = [this] { return PrepareStatus(); };
+  parts.status = [this] { return PrepareStatus({}); };
   parts.rocksdb = [this] { return storage_->Facts(); };
   parts.services = [this](ServerFacts* facts) {
     const BulkBudget& bulks = kv_service_->bulk_budget();
@@ -380,8 +388,7 @@ absl::Status Node::ServeMetrics() {
 }
 
 void Node::Drain() {
-  if (drained_) return;
-  drained_ = true;
+  if (is_draining_.exchange(true)) return;
   metrics_server_.reset();
   scrubber_.reset();
   // The driver stops last, because calls in progress need it.
@@ -413,6 +420,7 @@ void Node::Poll(uint64_t now_ms) {
   node_context_->set_incarnation(replica_->me().incarnation);
   has_peers_.store(replica_->member_count() > 1, std::memory_order_relaxed);
   lag_watch_.Update(*replica_, now_ms);
+  ObserveActivity(now_ms);
   const uint64_t counter = replica_->clock()->now();
   had_events_ = counter != std::exchange(polled_counter_, counter);
   const NodeState state = State();
@@ -436,12 +444,32 @@ bool Node::IsQuiet(uint64_t ms) const {
   return UnixMs() + ms < replica_->first_expiry_unix_ms();
 }
 
-std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus() const {
-  return [this, lags = lag_watch_.PeerLags(*storage_)](const Replica& replica, v1::StatusResponse* response) {
-    FillStatus(facts_, MonotonicMs(), replica, lags, response);
-    response->set_state(NameOf(State()));
-    if (faults_) response->set_link_faults(faults_->count());
+std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
+    const v1::StatusRequest& request) const {
+  return [this, lags = lag_watch_.PeerLags(*storage_), store_bytes = StoreBytes(*storage_),
+          with_activity = request.with_activity()](const Replica&, v1::StatusResponse* response) {
+    FillWholeStatus(lags, response);
+    response->set_store_bytes(store_bytes);
+    if (with_activity) activity_->Fill(response->mutable_activity());
   };
+}
+
+void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const {
+  FillStatus(facts_, MonotonicMs(), *replica_, lags, response);
+  response->set_state(NameOf(State()));
+  if (faults_) response->set_link_faults(faults_->count());
+  response->set_disk_free_bytes(driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));
+  response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);
+  JudgeHealth(response);
+}
+
+void Node::ObserveActivity(uint64_t now_ms) {
+  constexpr uint64_t kIntervalMs = 250;
+  if (now_ms < next_observation_ms_ || is_draining_.load(std::memory_order_relaxed)) return;
+  next_observation_ms_ = now_ms + kIntervalMs;
+  v1::StatusResponse status;
+  FillWholeStatus(lag_watch_.PeerLagTimes(), &status);
+  activity_->Observe(status, UnixMs());
 }
 
 NodeState Node::State() const {

@@ -19,6 +19,7 @@
 #include "services/kv/core/replica.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/server.h"
+#include "services/kv/server/activity.h"
 #include "services/kv/server/admin_service.h"
 #include "services/kv/server/faulty_outbox.h"
 #include "services/kv/server/kv_service.h"
@@ -47,7 +48,7 @@ struct NodeFacts {
   uint64_t started_ms = 0;
 };
 
-// Fills in the answer to KvService.Status, except for the clock and the state. `lags`: the lags of
+// Fills in the answer to KvService.Status, as far as the replica knows it. `lags`: the lags of
 // replica.peers() in order; the last ones may be missing.
 void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response);
@@ -113,7 +114,11 @@ class Node : private Outbox {
   void UpdateHealth(NodeState state);
   void SetHealth(absl::string_view service, bool serves);
   // See KvServiceImpl::StatusFn.
-  std::function<void(const Replica&, v1::StatusResponse*)> PrepareStatus() const;
+  std::function<void(const Replica&, v1::StatusResponse*)> PrepareStatus(
+      const v1::StatusRequest& request) const;
+  // Driver thread only.
+  void FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const;
+  void ObserveActivity(uint64_t now_ms);
 
   void Send(PeerIndex peer, SyncMessage message) override;
   void SendAnswer(const OutgoingAnswer& outgoing) override;
@@ -146,11 +151,14 @@ class Node : private Outbox {
   std::unique_ptr<MetricsServer> metrics_server_;
   // Driver thread only.
   LagWatch lag_watch_;
+  std::optional<ActivityLog> activity_;  // Set before the driver starts.
+  uint64_t next_observation_ms_ = 0;
   std::map<std::string, bool> serving_;  // By service.
   uint64_t polled_counter_ = 0;          // Of the clock, at the latest poll.
   bool had_events_ = false;              // Between the latest two polls.
   uint64_t last_refusal_ms_ = 0;         // When this node last rejected a message of another node.
-  bool drained_ = false;
+  // These two for any thread.
+  std::atomic<bool> is_draining_{false};
   std::atomic<bool> has_peers_{false};
 };
 

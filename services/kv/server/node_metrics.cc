@@ -6,6 +6,8 @@
 #include <string>
 #include <utility>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/strip.h"
 #include "services/common/reasons.h"
 
 namespace lamppost::kv {
@@ -85,6 +87,15 @@ void AddPeers(const ReplicaFacts& replica, MetricFamilies* families) {
                     "state", {{"peer", NameOf(peer)}});
   }
   states.MoveTo(families);
+  MetricFamilyBuilder health(MetricType::Gauge, "lamppost_kv_peer_health",
+                             "1 for the current health of the node and the peer.");
+  for (const v1::PeerStatus& peer : replica.status.peers()) {
+    const std::string name =
+        absl::AsciiStrToLower(absl::StripPrefix(v1::Health_Name(peer.health()), "HEALTH_"));
+    health.AddOneOf(name, {"in_sync", "behind", "diverged", "unreachable"}, "health",
+                    {{"peer", NameOf(peer)}});
+  }
+  health.MoveTo(families);
   AddOfPeers(
       replica, MetricType::Gauge, "lamppost_kv_peer_last_answer_seconds",
       "Time since the last answer of the peer; missing if it has never answered.",

@@ -15,7 +15,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from lamppost.clock.v1 import clock_pb2 as lamppost_dot_clock_dot_v1_dot_clock__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1alamppost/kv/v1/types.proto\x12\x0elamppost.kv.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\"w\n\x05Value\x12\x0e\n\x04text\x18\x01 \x01(\tH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\"\n\x03map\x18\x03 \x01(\x0b\x32\x13.lamppost.kv.v1.MapH\x00\x12\"\n\x03set\x18\x04 \x01(\x0b\x32\x13.lamppost.kv.v1.SetH\x00\x42\x06\n\x04kind\"|\n\x03Map\x12/\n\x06\x66ields\x18\x01 \x03(\x0b\x32\x1f.lamppost.kv.v1.Map.FieldsEntry\x1a\x44\n\x0b\x46ieldsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.lamppost.kv.v1.Value:\x02\x38\x01\"\x16\n\x03Set\x12\x0f\n\x07members\x18\x01 \x03(\t\"\x9c\x01\n\x08KeyValue\x12\x0b\n\x03key\x18\x01 \x01(\t\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.lamppost.kv.v1.Value\x12-\n\x07version\x18\x03 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12.\n\nexpires_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"H\n\x07Session\x12=\n\x0eversion_vector\x18\x01 \x03(\x0b\x32%.lamppost.clock.v1.VersionVectorEntry\"D\n\x10StabilityBlocker\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x03 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1alamppost/kv/v1/types.proto\x12\x0elamppost.kv.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dlamppost/clock/v1/clock.proto\"w\n\x05Value\x12\x0e\n\x04text\x18\x01 \x01(\tH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\"\n\x03map\x18\x03 \x01(\x0b\x32\x13.lamppost.kv.v1.MapH\x00\x12\"\n\x03set\x18\x04 \x01(\x0b\x32\x13.lamppost.kv.v1.SetH\x00\x42\x06\n\x04kind\"|\n\x03Map\x12/\n\x06\x66ields\x18\x01 \x03(\x0b\x32\x1f.lamppost.kv.v1.Map.FieldsEntry\x1a\x44\n\x0b\x46ieldsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.lamppost.kv.v1.Value:\x02\x38\x01\"\x16\n\x03Set\x12\x0f\n\x07members\x18\x01 \x03(\t\"\xc0\x01\n\x08KeyValue\x12\x0b\n\x03key\x18\x01 \x01(\t\x12$\n\x05value\x18\x02 \x01(\x0b\x32\x15.lamppost.kv.v1.Value\x12-\n\x07version\x18\x03 \x01(\x0b\x32\x1c.lamppost.clock.v1.Timestamp\x12.\n\nexpires_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04type\x18\x05 \x01(\t\x12\x14\n\x0cstored_bytes\x18\x06 \x01(\x04\"H\n\x07Session\x12=\n\x0eversion_vector\x18\x01 \x03(\x0b\x32%.lamppost.clock.v1.VersionVectorEntry\"D\n\x10StabilityBlocker\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x03 \x01(\tb\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'lamppost.kv.v1.types_pb2', globals())
@@ -33,9 +33,9 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _SET._serialized_start=357
   _SET._serialized_end=379
   _KEYVALUE._serialized_start=382
-  _KEYVALUE._serialized_end=538
-  _SESSION._serialized_start=540
-  _SESSION._serialized_end=612
-  _STABILITYBLOCKER._serialized_start=614
-  _STABILITYBLOCKER._serialized_end=682
+  _KEYVALUE._serialized_end=574
+  _SESSION._serialized_start=576
+  _SESSION._serialized_end=648
+  _STABILITYBLOCKER._serialized_start=650
+  _STABILITYBLOCKER._serialized_end=718
 # @@protoc_insertion_point(module_scope)
