@@ -117,6 +117,25 @@ PlainText PlainTextFor(const Flags& flags, const std::vector<Address>& peers) {
   return has_remote && flags.server.tls.empty() ? PlainText::kRequested : PlainText::kNotRequested;
 }
 
+// Lets nodes on one machine stand for hosts at 127.0.0.1, 127.0.0.2 and so on. A node cannot tell which of
+// these addresses the others use for it, so it listens on the first nine. Nodes that share a port need
+// --listen instead.
+void AddLoopbackAddresses(const Flags& flags, Settings* settings) {
+  const Address first = settings->listen[0];
+  if (!flags.server.listen.empty() || !IsLoopback(first.host) || first.port == 0) return;
+  std::set<std::string> hosts;
+  for (int number = 2; number <= 9; ++number) hosts.insert(absl::StrCat("127.0.0.", number));
+  bool is_needed = false;
+  size_t same_port = 0;
+  for (const Address& peer : settings->peers) {
+    if (hosts.contains(peer.host)) is_needed = true;
+    if (peer.port == first.port) ++same_port;
+  }
+  const size_t own_entries_max = settings->peers.size() > 1 ? 1 : 0;  // The list may name this node, too.
+  if (!is_needed || same_port > own_entries_max) return;
+  for (const std::string& host : hosts) settings->listen.push_back({first.scheme, host, first.port});
+}
+
 absl::Status CheckSchemes(const Settings& settings) {
   for (const Address& peer : settings.peers) {
     if (settings.tls.empty() && peer.scheme == AddressScheme::kHttps) {
@@ -200,6 +219,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   const absl::Status status = CheckServerFlags(flags.server, PlainTextFor(flags, settings.peers),
                                                "read and write everything", &settings);
   if (!status.ok()) return status;
+  AddLoopbackAddresses(flags, &settings);
   if (absl::Status schemes = CheckSchemes(settings); !schemes.ok()) return schemes;
   if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
   settings.node_id = flags.id;

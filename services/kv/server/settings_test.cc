@@ -73,6 +73,24 @@ TEST(SettingsTest, DerivesTheListenAddressFromPeersAndOptions) {
   EXPECT_EQ(host({"--listen", "::1"}), "::1");
 }
 
+TEST(SettingsTest, ListensOnFurtherLoopbackAddressesIfAPeerHasOne) {
+  const auto hosts = [](const char* peers, std::vector<const char*> arguments = {}) {
+    arguments.insert(arguments.end(), {"--id", "B", "--port", "8001", "--peers", peers});
+    std::string joined;
+    for (const Address& address : ParseValid(arguments).listen) joined += address.host + " ";
+    return joined;
+  };
+  const std::string nine =
+      "127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.4 127.0.0.5 127.0.0.6 127.0.0.7 127.0.0.8 127.0.0.9 ";
+  EXPECT_EQ(hosts("127.0.0.1:8000,127.0.0.3:8002"), nine);
+  EXPECT_EQ(hosts("127.0.0.1:8000,127.0.0.2:8001,127.0.0.3:8002"), nine);
+  EXPECT_EQ(hosts("127.0.0.1:8000,127.0.0.1:8002"), "127.0.0.1 ");
+  EXPECT_EQ(hosts("127.0.0.2:8001"), "127.0.0.1 ");
+  EXPECT_EQ(hosts("127.0.0.2:8001,127.0.0.3:8001"), "127.0.0.1 ");
+  EXPECT_EQ(hosts("127.0.0.3:8002,10.0.0.1:8000"), "0.0.0.0 ");
+  EXPECT_EQ(hosts("127.0.0.3:8002", {"--listen", "127.0.0.2"}), "127.0.0.2 ");
+}
+
 TEST(SettingsTest, KeepsItsOwnAddressAndRemovesDuplicatePeers) {
   const char* const peers = "http://127.0.0.1:8000,http://127.0.0.1:8001,127.0.0.1:8001";
   EXPECT_EQ(ParseValid({"--id", "A", "--port", "8000", "--peers", peers}).peers.size(), 2u);
