@@ -2,22 +2,56 @@
 
 #include <algorithm>
 
+#include "services/rpc/core/json.h"
 #include "services/rpc/core/record.h"
 
 namespace lamppost::rpc {
 
-CallLog::Number CallLog::Attempted(const RequestId& id, const std::string& id_text,
-                                   const std::string& fingerprint, const std::string& method,
+CallLog::Number CallLog::Attempted(CallerId caller, const CallInput& input, const std::string& fingerprint,
                                    const std::string& params) {
-  const auto [entry, is_new] = numbers_.try_emplace({id, fingerprint}, next_number_);
+  const bool is_counted = Release(caller) != calls_.end();
+  const Number number = Open(input, fingerprint, params);
+  LoggedCall& call = calls_.at(number);
+  if (!is_counted) ++call.attempts;
+  call.is_in_engine = !call.HasEnded();
+  return number;
+}
+
+void CallLog::Held(CallerId caller, const CallInput& input) {
+  const std::string params = CanonicalText(input.params);
+  const Number number = Open(input, Fingerprint(input.method, params), params);
+  LoggedCall& call = calls_.at(number);
+  ++call.attempts;
+  ++call.attempts_held;
+  held_[caller] = number;
+}
+
+void CallLog::TurnedAway(CallerId caller, const absl::Status& reason) {
+  const auto entry = Release(caller);
+  if (entry == calls_.end()) return;
+  const auto& [number, call] = *entry;
+  if (call.attempts_held == 0 && !call.is_in_engine) Aborted(number, reason);
+}
+
+CallLog::Calls::iterator CallLog::Release(CallerId caller) {
+  const auto held = held_.extract(caller);
+  if (held.empty()) return calls_.end();
+  const auto entry = calls_.find(held.mapped());  // Another attempt may have ended the call long ago.
+  if (entry != calls_.end()) --entry->second.attempts_held;
+  return entry;
+}
+
+CallLog::Number CallLog::Open(const CallInput& input, const std::string& fingerprint,
+                              const std::string& params) {
+  const auto [entry, is_new] = numbers_.try_emplace({input.id, fingerprint}, next_number_);
   const Number number = entry->second;
   LoggedCall& call = calls_[number];
   if (is_new) {
     ++next_number_;
-    call.id = id;
-    call.id_text = id_text;
+    call.id = input.id;
+    call.id_text = input.id_text;
     call.fingerprint = fingerprint;
-    call.method = method;
+    call.method = input.method;
     if (params.size() <= kJsonBytesMax) call.params = params;
     call.received_unix_ms = unix_ms_;
   }
@@ -25,7 +59,6 @@ CallLog::Number CallLog::Attempted(const RequestId& id, const std::string& id_te
     call.state = LoggedCall::State::kQueued;
     ended_.erase(std::find(ended_.begin(), ended_.end(), number));
   }
-  ++call.attempts;
   return number;
 }
 
@@ -55,6 +88,7 @@ LoggedCall* CallLog::End(Number number, LoggedCall::State state) {
   LoggedCall* const call = FindInProgress(number);
   if (call == nullptr) return nullptr;
   call->state = state;
+  call->is_in_engine = false;
   call->ended_unix_ms = unix_ms_;
   ended_.push_back(number);
   if (ended_.size() > kEndedMax) {

@@ -14,6 +14,7 @@
 
 #include "absl/status/status.h"
 #include "services/rpc/core/function.h"
+#include "services/rpc/core/messages.h"
 #include "services/rpc/core/record.h"
 
 namespace lamppost::rpc {
@@ -29,6 +30,8 @@ struct LoggedCall {
   std::string params;  // JSON; empty if it exceeds CallLog::kJsonBytesMax.
   State state = State::kQueued;
   uint64_t attempts = 0;
+  uint64_t attempts_held = 0;  // Of them, those that an injected fault keeps from the engine at present.
+  bool is_in_engine = false;   // If set, the engine is going to end the call.
   uint64_t received_unix_ms = 0;
   uint64_t ended_unix_ms = 0;  // For kDone and kAborted.
   std::optional<Progress> progress;
@@ -38,7 +41,7 @@ struct LoggedCall {
   bool HasEnded() const { return state == State::kDone || state == State::kAborted; }
 };
 
-// Keeps all calls in progress, which the engine limits, and the latest kEndedMax that have ended.
+// Keeps all calls in progress, which the server limits, and the latest kEndedMax that have ended.
 class CallLog {
  public:
   using Number = uint64_t;  // Counts the calls in the order of their first attempts, from 1.
@@ -50,9 +53,14 @@ class CallLog {
   // Sets the time of the following events.
   void SetTime(uint64_t unix_ms) { unix_ms_ = unix_ms; }
 
-  // Counts an attempt. An aborted call is in progress again afterwards.
-  Number Attempted(const RequestId& id, const std::string& id_text, const std::string& fingerprint,
-                   const std::string& method, const std::string& params);
+  // Counts an attempt that has reached the engine, unless Held has counted it. An aborted call is in progress
+  // again afterwards. params: their canonical text.
+  Number Attempted(CallerId caller, const CallInput& input, const std::string& fingerprint,
+                   const std::string& params);
+  // Counts an attempt that an injected fault keeps from the engine. Attempted or TurnedAway must follow.
+  void Held(CallerId caller, const CallInput& input);
+  // Ends a held attempt, and aborts its call unless another attempt is in progress. Ignores other callers.
+  void TurnedAway(CallerId caller, const absl::Status& reason);
   // These functions ignore calls that have ended.
   void Started(Number number);
   void Progressed(Number number, const Progress& progress);
@@ -63,12 +71,16 @@ class CallLog {
   const Calls& calls() const { return calls_; }
 
  private:
+  Number Open(const CallInput& input, const std::string& fingerprint, const std::string& params);
+  // Returns the call of a held attempt, or calls_.end().
+  Calls::iterator Release(CallerId caller);
   LoggedCall* FindInProgress(Number number);
   LoggedCall* End(Number number, LoggedCall::State state);
 
   Calls calls_;
   std::map<std::pair<RequestId, std::string>, Number> numbers_;  // By request id and fingerprint.
   std::deque<Number> ended_;                                     // In the order of their ends.
+  std::map<CallerId, Number> held_;
   Number next_number_ = 1;
   uint64_t unix_ms_ = 0;
 };

@@ -44,6 +44,29 @@ TEST_F(CallLogTest, CountsAttemptsDuringAndAfterTheRun) {
   EXPECT_EQ(call.ended_unix_ms - call.received_unix_ms, 300u);
 }
 
+TEST(HeldAttemptsTest, ACallIsAbortedOnlyWithItsLastAttempt) {
+  const CallInput input = {testing::IdAt(testing::kWallMs, 1), "once", Json::object(), "id"};
+  CallLog log;
+  log.SetTime(1000);
+  log.Held(1, input);
+  log.Held(2, input);
+  const LoggedCall& call = log.calls().at(1);
+  log.TurnedAway(1, absl::CancelledError());
+  EXPECT_EQ(call.state, LoggedCall::State::kQueued);
+  log.TurnedAway(2, absl::CancelledError());
+  EXPECT_EQ(call.state, LoggedCall::State::kAborted);
+
+  log.Held(3, input);
+  log.Held(4, input);
+  log.SetTime(3000);
+  const CallLog::Number number = log.Attempted(3, input, call.fingerprint, "{}");
+  log.TurnedAway(4, absl::CancelledError());
+  EXPECT_EQ(call.state, LoggedCall::State::kQueued);
+  log.Finished(number, Outcome());
+  EXPECT_EQ(call.attempts, 4u);
+  EXPECT_EQ(call.ended_unix_ms - call.received_unix_ms, 2000u);
+}
+
 TEST_F(CallLogTest, ListsAReusedIdSeparately) {
   Call(1, "once");
   Call(1, "once", {{"n", 2}});

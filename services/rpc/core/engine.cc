@@ -44,8 +44,7 @@ void Engine::Call(CallerId caller, CallInput input, const Times& now) {
   const std::string params = CanonicalText(input.params);
   std::string fingerprint = Fingerprint(input.method, params);
   call_log_.SetTime(now.wall_ms);
-  const CallLog::Number log_number =
-      call_log_.Attempted(input.id, input.id_text, fingerprint, input.method, params);
+  const CallLog::Number log_number = call_log_.Attempted(caller, input, fingerprint, params);
   const auto reject = [&](const absl::Status& status) {
     call_log_.Aborted(log_number, status);
     ReplyTo(caller, status);
@@ -203,6 +202,16 @@ uint64_t Engine::NextTickMs() const {
   if (store_fails_ && !reserving_ && !killing_) next_ms = std::min(next_ms, store_probe_at_ms_);
   if (!timers_.empty()) next_ms = std::min(next_ms, timers_.begin()->first);
   return next_ms;
+}
+
+void Engine::LogHeld(CallerId caller, const CallInput& input, uint64_t wall_ms) {
+  call_log_.SetTime(wall_ms);
+  call_log_.Held(caller, input);
+}
+
+void Engine::LogTurnedAway(CallerId caller, const absl::Status& reason, uint64_t wall_ms) {
+  call_log_.SetTime(wall_ms);
+  call_log_.TurnedAway(caller, reason);
 }
 
 void Engine::KillAll(const Times& now) {

@@ -82,6 +82,9 @@ class Engine {
   void Look(CallerId caller, const RequestId& id, const Times& now);
   // The caller has disconnected and gets no reply.
   void Leave(CallerId caller, const Times& now);
+  // Report attempts that an injected fault delays or rejects before Call. Both change only the call log.
+  void LogHeld(CallerId caller, const CallInput& input, uint64_t wall_ms);
+  void LogTurnedAway(CallerId caller, const absl::Status& reason, uint64_t wall_ms);
 
   void StoreAnswered(StoreAnswer answer, const Times& now);
   void Progressed(RunId run, Progress progress, const Times& now);

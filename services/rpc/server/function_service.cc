@@ -51,8 +51,26 @@ void CallFlow::Admitted() {
   if (absl::Status status = CheckDeadline(); !status.ok()) return Fail(status);
   id_ = input_->id;
   faults_ = parts_.faults->Draw(input_->method);
+  if (faults_.delay_ms > 0 || faults_.fails_before) LogHeld();
   if (faults_.delay_ms > 0) return Hold(faults_.delay_ms);
   Submit();
+}
+
+// The engine sees this attempt late or never, but ListCalls must show it from its arrival.
+void CallFlow::LogHeld() {
+  const absl::Status posted = parts_.driver->PostBounded([caller = caller_, input = *input_](Engine* engine) {
+    if (engine != nullptr) engine->LogHeld(caller, input, absl::ToUnixMillis(absl::Now()));
+  });
+  is_logged_as_held_ = posted.ok();
+}
+
+void CallFlow::TurnAway(const absl::Status& status) {
+  if (is_logged_as_held_) {
+    parts_.driver->Post([caller = caller_, status](Engine* engine) {
+      if (engine != nullptr) engine->LogTurnedAway(caller, status, absl::ToUnixMillis(absl::Now()));
+    });
+  }
+  Fail(status);
 }
 
 void CallFlow::Hold(uint64_t delay_ms) {
@@ -72,13 +90,13 @@ void CallFlow::Hold(uint64_t delay_ms) {
 }
 
 void CallFlow::Submit() {
-  if (absl::Status status = HandOver(); !status.ok()) Fail(status);
+  if (absl::Status status = HandOver(); !status.ok()) TurnAway(status);
 }
 
 // Runs with the mutex held, so that a cancellation comes either before or after the driver has the call.
 absl::Status CallFlow::HandOver() {
   absl::MutexLock lock(&mutex_);
-  if (cancelled_) return absl::CancelledError("the caller has disconnected");
+  if (cancelled_) return AllCallersLeft();
   if (absl::Status status = CheckDeadline(); !status.ok()) return status;
   if (faults_.fails_before) return FaultInjected();
   if (faults_.crash_after_ms) parts_.faults->ArmCrash(id_, *faults_.crash_after_ms);
@@ -99,7 +117,7 @@ absl::Status CallFlow::CheckDeadline() const {
 
 void CallFlow::Done(const absl::StatusOr<CallReply>& reply) {
   if (faults_.crash_after_ms) parts_.faults->DisarmCrash(id_);
-  if (!reply.ok()) return Fail(reply.status());
+  if (!reply.ok()) return TurnAway(reply.status());
   if (faults_.loses_reply) return Break();
   Answer(*reply);
 }

@@ -66,7 +66,9 @@ class CallFlow : public CallWaiter, public std::enable_shared_from_this<CallFlow
   enum class Stage { kBefore, kHeld, kSubmitted };
 
   void Admitted();
+  void LogHeld();
   void Hold(uint64_t delay_ms);
+  void TurnAway(const absl::Status& status);
   void Submit();
   absl::Status HandOver();
   absl::Status CheckDeadline() const;
@@ -79,6 +81,7 @@ class CallFlow : public CallWaiter, public std::enable_shared_from_this<CallFlow
   RequestId id_;
   size_t bytes_ = 0;
   CallFaults faults_;
+  bool is_logged_as_held_ = false;
 
   absl::Mutex mutex_;
   std::unique_ptr<grpc::Alarm> alarm_ ABSL_GUARDED_BY(mutex_);  // While the call is delayed.
