@@ -11,6 +11,7 @@
 #include <chrono>
 #include <cstdint>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <utility>
 
 #include "absl/algorithm/container.h"
@@ -31,6 +32,20 @@
 #include "services/server/json_request.h"
 
 namespace lamppost {
+
+// A method of a gRPC server, called with the Connect protocol.
+struct ConnectMethod {
+  const google::protobuf::MethodDescriptor* method = nullptr;
+  google::protobuf::util::TypeResolver* types = nullptr;
+  std::string content_type;
+  RequestBody body = RequestBody::kForward;
+  std::unique_ptr<ShortCall> short_call;  // Null unless the request has a short form.
+
+  std::string Path() const { return absl::StrCat("/", method->service()->full_name(), "/", method->name()); }
+  bool IsStream() const { return method->server_streaming(); }
+  bool UsesJson() const { return absl::EndsWith(content_type, "json"); }
+};
+
 namespace {
 
 using google::protobuf::MethodDescriptor;
@@ -74,18 +89,6 @@ const CodeName& CodeOf(const grpc::Status& status) {
   const size_t code = static_cast<size_t>(status.error_code());
   return kCodeNames[code < kCodeNames.size() ? code : size_t{grpc::StatusCode::UNKNOWN}];
 }
-
-// A method of a gRPC server, called with the Connect protocol.
-struct ConnectMethod {
-  const MethodDescriptor* method = nullptr;
-  TypeResolver* types = nullptr;
-  std::string content_type;
-  RequestBody body = RequestBody::kForward;
-
-  std::string Path() const { return absl::StrCat("/", method->service()->full_name(), "/", method->name()); }
-  bool IsStream() const { return method->server_streaming(); }
-  bool UsesJson() const { return absl::EndsWith(content_type, "json"); }
-};
 
 std::string TypeUrl(absl::string_view type) {
   return absl::StrCat(kTypeUrlPrefix, "/", type);
@@ -134,6 +137,12 @@ absl::StatusOr<std::string> ReadRequest(const ConnectMethod& connect, const Http
     body.remove_prefix(kEnvelopeBytes);
   }
   if (!connect.UsesJson()) return std::string(body);
+  absl::StatusOr<std::string> expanded;
+  if (connect.short_call != nullptr) {
+    expanded = connect.short_call->Expand(body);
+    if (!expanded.ok()) return expanded;
+    body = *expanded;
+  }
   const google::protobuf::Descriptor* const type = connect.method->input_type();
   google::protobuf::util::JsonParseOptions options;
   // Generated clients can be newer than this server. In other requests, an unknown field is a mistake.
@@ -267,7 +276,11 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
   // After an error, the call has not started.
   absl::Status Send(const HttpRequest& request, grpc::GenericStub* stub) {
     if (*is_canceled_) return absl::CancelledError();
-    const absl::StatusOr<std::string> message = ReadRequest(connect_, request);
+    absl::StatusOr<std::string> message = ReadRequest(connect_, request);
+    if (!message.ok() && connect_.short_call != nullptr) {
+      mistake_ = message.status();
+      message = kInvalidMessage;
+    }
     if (!message.ok()) return message.status();
     const grpc::Slice slice(*message);
     request_ = grpc::ByteBuffer(&slice, 1);
@@ -311,12 +324,24 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
     absl::StatusOr<std::string> body =
         status.ok() && !*is_canceled_ ? WriteResponse(connect_, response_) : "";
     if (!body.ok()) status = ToGrpcStatus(body.status());
+    if (connect_.short_call != nullptr) return exchange_.Send(ShortAnswer(status, std::move(body)), next);
     HttpAnswer answer = {200, connect_.content_type, std::move(body).value_or(""), {}};
     if (connect_.UsesJson()) answer.body += '\n';
     if (!status.ok()) answer = ErrorAnswer(CodeOf(status).http_status, connect_.types, status);
     for (const auto& [name, value] : TrailersOf(*context_))
       answer.headers.emplace(absl::StrCat("trailer-", name), value);
     exchange_.Send(std::move(answer), next);
+  }
+
+  HttpAnswer ShortAnswer(grpc::Status status, absl::StatusOr<std::string> response) const {
+    if (*is_canceled_) return {};  // The client has left, and the response has not been translated.
+    if (!mistake_.ok() && ErrorReason(FromGrpcStatus(status)) == reasons::kRequestUnreadable)
+      status = ToGrpcStatus(mistake_);
+    if (!status.ok()) response = FromGrpcStatus(status);
+    std::optional<uint64_t> error_clock;
+    if (const std::optional<Timestamp> clock = ClockFromTrailers(*context_)) error_clock = clock->counter;
+    const std::string body = connect_.short_call->Shorten(response, error_clock);
+    return {CodeOf(status).http_status, connect_.content_type, body, {}};
   }
 
   std::string LastMessage(const grpc::Status& status) const {
@@ -336,6 +361,7 @@ class ConnectCall final : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc:
   grpc::ByteBuffer request_;
   grpc::ByteBuffer response_;
   absl::Status failure_;
+  absl::Status mistake_;  // In a request in the short form.
 };
 
 }  // namespace
@@ -398,6 +424,22 @@ std::function<void()> ConnectCaller::Call(HttpRequest request, const HttpExchang
                                         : "",
                      "add the header content-type: ", prefix, "json (or ", prefix, "proto)"));
   }
+  return Start(std::move(connect), std::move(request), exchange, std::move(stub), std::move(context));
+}
+
+std::function<void()> ConnectCaller::CallShort(const ShortForm& form, HttpRequest request,
+                                               const HttpExchange& exchange,
+                                               std::shared_ptr<grpc::GenericStub> stub,
+                                               std::shared_ptr<grpc::ClientContext> context,
+                                               RequestBody body) {
+  ConnectMethod connect = {FindMethod(form.path), types_.get(), "application/json", body, form.new_call()};
+  return Start(std::move(connect), std::move(request), exchange, std::move(stub), std::move(context));
+}
+
+std::function<void()> ConnectCaller::Start(ConnectMethod connect, HttpRequest request,
+                                           const HttpExchange& exchange,
+                                           std::shared_ptr<grpc::GenericStub> stub,
+                                           std::shared_ptr<grpc::ClientContext> context) {
   {
     absl::MutexLock lock(&mutex_);
     ++calls_;

@@ -18,6 +18,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "services/server/http_server.h"
+#include "services/server/short_form.h"
 #include "services/server/worker_thread.h"
 
 namespace google::protobuf {
@@ -37,6 +38,8 @@ enum class RequestBody {
   kWithhold,
 };
 
+struct ConnectMethod;
+
 // Thread-safe.
 class ConnectCaller {
  public:
@@ -52,6 +55,11 @@ class ConnectCaller {
                              std::shared_ptr<grpc::GenericStub> stub,
                              std::shared_ptr<grpc::ClientContext> context,
                              RequestBody body = RequestBody::kForward);
+  // As Call, for a request in this form, whatever its path and content type. If the request has a mistake,
+  // the server still receives an invalid message. So it checks the caller's role and counts the call first.
+  std::function<void()> CallShort(const ShortForm& form, HttpRequest request, const HttpExchange& exchange,
+                                  std::shared_ptr<grpc::GenericStub> stub,
+                                  std::shared_ptr<grpc::ClientContext> context, RequestBody body);
 
   // Starts no more gRPC calls once it has returned; their requests fail with SHUTTING_DOWN. Use it before a
   // server in this process shuts down, because gRPC crashes at a later call to that server.
@@ -60,6 +68,10 @@ class ConnectCaller {
   void AwaitEnd();
 
  private:
+  std::function<void()> Start(ConnectMethod connect, HttpRequest request, const HttpExchange& exchange,
+                              std::shared_ptr<grpc::GenericStub> stub,
+                              std::shared_ptr<grpc::ClientContext> context);
+
   const std::vector<std::string> services_;
   const std::unique_ptr<google::protobuf::util::TypeResolver> types_;
   absl::Mutex mutex_;

@@ -8,6 +8,8 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/server/request_origin.h"
 
 namespace lamppost {
@@ -18,6 +20,7 @@ HttpLimits LimitsFor(const HttpGatewayOptions& options) {
   limits.body_bytes_max = kConnectBodyBytesMax;
   limits.large_bodies_bytes_max = std::clamp<uint64_t>(options.process_bytes_max / 16, limits.body_bytes_max,
                                                        limits.large_bodies_bytes_max);
+  limits.accepts_bare_json = options.page.short_form.has_value();
   return limits;
 }
 
@@ -47,8 +50,10 @@ std::function<void()> HttpGateway::Handle(HttpRequest request, HttpExchange exch
   };
   if (request.path == "/healthz")
     return options_.is_serving() ? answer(200, "serving\n") : answer(503, "not serving\n");
-  if (!request.is_encrypted && options_.plain_http == PlainHttp::kReject)
-    return answer(400, "This port uses TLS: write https://\n");
+  if (!request.is_encrypted && options_.plain_http == PlainHttp::kReject) {
+    exchange.Send(RefusePlainText(request));
+    return nullptr;
+  }
   const std::string& origin = request.Header("origin");
   const bool is_allowed = absl::c_linear_search(options_.allowed_origins, origin);
   if (is_allowed) {  // See https://fetch.spec.whatwg.org/#http-cors-protocol.
@@ -68,7 +73,7 @@ std::function<void()> HttpGateway::Handle(HttpRequest request, HttpExchange exch
                   "--allow-origins of this "
                   "server, or open the server by its IP address, as localhost, or with https://.\n");
   }
-  if (request.path != "/") return Call(std::move(request), exchange);
+  if (request.path != "/" || IsShort(request)) return Call(std::move(request), exchange);
   exchange.Send(Page(request));
   return nullptr;
 }
@@ -84,8 +89,21 @@ std::function<void()> HttpGateway::Call(HttpRequest request, const HttpExchange&
                            options_.gate->Recognizes(request.Header("authorization"), request.certificates);
   auto context = std::make_shared<grpc::ClientContext>();
   security::AttachOrigin(request.peer, request.certificates, context.get());
-  return caller_.Call(std::move(request), exchange, stub_, std::move(context),
-                      is_admitted ? RequestBody::kForward : RequestBody::kWithhold);
+  const RequestBody body = is_admitted ? RequestBody::kForward : RequestBody::kWithhold;
+  if (!IsShort(request)) return caller_.Call(std::move(request), exchange, stub_, std::move(context), body);
+  return caller_.CallShort(*options_.page.short_form, std::move(request), exchange, stub_, std::move(context),
+                           body);
+}
+
+bool HttpGateway::IsShort(const HttpRequest& request) const {
+  return options_.page.short_form && request.method == "POST" && request.path == "/";
+}
+
+HttpAnswer HttpGateway::RefusePlainText(const HttpRequest& request) const {
+  if (!IsShort(request)) return TextAnswer(400, "This port uses TLS: write https://\n");
+  const absl::Status error = MakeError(absl::StatusCode::kUnauthenticated, reasons::kPlainText,
+                                       "this port uses TLS: send the message with POST to https://");
+  return {400, "application/json", options_.page.short_form->new_call()->Shorten(error, std::nullopt), {}};
 }
 
 HttpAnswer HttpGateway::Page(const HttpRequest& request) const {

@@ -8,6 +8,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -24,6 +25,8 @@ struct HttpPage {
   std::function<std::string()> about = [] { return "Lamppost"; };
   // Requests to try: a method such as "lamppost.kv.v1.KvService/Get", and its request in JSON.
   std::vector<std::pair<std::string, std::string>> examples;
+  // If set, answers each POST to the page, and bare JSON (http_server.h).
+  std::optional<ShortForm> short_form;
 };
 
 // How to treat requests without TLS. The page /healthz is always served, since some load balancers do not use
@@ -58,6 +61,8 @@ class HttpGateway {
  private:
   std::function<void()> Handle(HttpRequest request, HttpExchange exchange);
   std::function<void()> Call(HttpRequest request, const HttpExchange& exchange);
+  bool IsShort(const HttpRequest& request) const;
+  HttpAnswer RefusePlainText(const HttpRequest& request) const;
   HttpAnswer Page(const HttpRequest& request) const;
 
   const HttpGatewayOptions options_;

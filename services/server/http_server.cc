@@ -66,14 +66,51 @@ class InputBuffer : public boost::beast::flat_buffer {
   }
 
   std::string TakeParsed() { return std::exchange(parsed_, {}); }
-  // Some clients send an empty line after a body (RFC 9112, section 2.2).
-  void SkipEmptyLines() { basic_flat_buffer::consume(std::min(size(), Text().find_first_not_of("\r\n"))); }
-
- private:
+  // Removes bytes without counting them as parsed.
+  void Skip(size_t bytes) { basic_flat_buffer::consume(std::min(size(), bytes)); }
   absl::string_view Text() const { return {static_cast<const char*>(data().data()), size()}; }
 
+ private:
   const size_t bytes_max_;
   std::string parsed_;
+};
+
+// Finds the end of a JSON object that arrives in pieces. Leaves the syntax to the parser.
+class ObjectScanner {
+ public:
+  enum class State { kOpen, kClosed, kInvalid };
+
+  // Returns how many of these bytes belong to the object.
+  size_t Scan(absl::string_view bytes) {
+    size_t count = 0;
+    while (count < bytes.size() && state_ == State::kOpen) Take(bytes[count++]);
+    return count;
+  }
+  State state() const { return state_; }
+
+ private:
+  void Take(char c) {
+    if (std::exchange(is_escaped_, false)) return;
+    if (is_in_string_) {
+      is_escaped_ = c == '\\';
+      is_in_string_ = c != '"';
+      if (c == '\n') state_ = State::kInvalid;  // A quote is missing, so the end would never be found.
+    } else if (c == '{') {
+      ++depth_;
+    } else if (depth_ == 0) {
+      state_ = State::kInvalid;
+    } else if (c == '"') {
+      is_in_string_ = true;
+    } else if (c == '}') {
+      --depth_;
+      if (depth_ == 0) state_ = State::kClosed;
+    }
+  }
+
+  State state_ = State::kOpen;
+  size_t depth_ = 0;
+  bool is_in_string_ = false;
+  bool is_escaped_ = false;
 };
 
 // Without a length, the body consists of chunks or, for HTTP/1.0, ends with the connection.
@@ -170,6 +207,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
         peer_(std::move(peer)),
         common_(common),
         on_close_(std::move(on_close)),
+        framing_(common->limits.accepts_bare_json ? Framing::kUndecided : Framing::kHttp),
         input_(common->limits.header_bytes_max) {}
 
   void Start() {
@@ -212,6 +250,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
   void Send(uint64_t exchange, HttpAnswer answer, Next next) {
     Post(exchange, std::move(next), [this, answer = std::move(answer)](Next next) {
+      if (framing_ == Framing::kBareJson) return WriteLast(answer.body, std::move(next));
       const bool has_body = method_ != "HEAD";
       WriteLast(TakeHead(answer, answer.body.size()) + (has_body ? answer.body : ""), std::move(next));
     });
@@ -238,6 +277,8 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
  private:
   enum class State { kReading, kAnswering, kLingering, kClosed };
+  // The first request decides for the whole connection.
+  enum class Framing { kUndecided, kHttp, kBareJson };
   // How much of the current answer has been passed to Write.
   enum class Progress { kNothing, kFirstByte, kHead };
 
@@ -294,10 +335,11 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   void ReadAhead() {
     if (is_reading_ahead_ || state_ == State::kClosed) return;
     if (state_ == State::kLingering) input_.clear();
-    input_.SkipEmptyLines();
+    // Some HTTP clients send an empty line after a body (RFC 9112, section 2.2).
+    input_.Skip(input_.Text().find_first_not_of(framing_ == Framing::kHttp ? "\r\n" : "\r\n\t "));
     if (input_.size() > 0 || has_input_ended_) {
       if (state_ == State::kAnswering) return ProbeLater();
-      return has_input_ended_ ? Close() : ReadHead();
+      return has_input_ended_ ? Close() : ReadRequest();
     }
     is_reading_ahead_ = true;
     stream_.async_read_some(
@@ -307,10 +349,15 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
   void OnReadAhead(error_code error, size_t bytes) {
     is_reading_ahead_ = false;
+    if (TakeInput(error, bytes)) ReadAhead();
+  }
+
+  // Takes the result of a read operation. Returns whether the connection is still open.
+  bool TakeInput(error_code error, size_t bytes) {
     has_input_ended_ = error == asio::error::eof || error == asio::ssl::error::stream_truncated;
-    if (error && !has_input_ended_) return Close();
+    if (error && !has_input_ended_) Close();
     input_.commit(bytes);
-    ReadAhead();
+    return state_ != State::kClosed;
   }
 
   void ProbeLater() {
@@ -332,7 +379,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     if (!unsent_.empty()) return;
     if (progress_ == Progress::kNothing) {
       progress_ = Progress::kFirstByte;
-      Write("H", [] {});  // Of "HTTP/1.1".
+      Write(framing_ == Framing::kBareJson ? " " : "H", [] {});  // "H" begins "HTTP/1.1".
     } else if (progress_ == Progress::kHead && !is_http10_) {
       Write("0", [] {});  // A leading zero in the size of the next chunk.
     }
@@ -352,10 +399,36 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     };
   }
 
-  void ReadHead() {
+  // REQUIRES: the first byte of the request has arrived.
+  void ReadRequest() {
     has_begun_ = true;
     Limit(common_->limits.request_ms);
     body_bytes_ = std::make_shared<BodyBytes>(common_->body_bytes);
+    if (framing_ == Framing::kUndecided)
+      framing_ = input_.Text().front() == '{' ? Framing::kBareJson : Framing::kHttp;
+    if (framing_ == Framing::kHttp) return ReadHead();
+    request_.method = "POST";
+    request_.path = "/";
+    ReadBareJson(ObjectScanner());
+  }
+
+  void ReadBareJson(ObjectScanner scanner) {
+    const size_t bytes = scanner.Scan(input_.Text());
+    request_.body.append(input_.Text().data(), bytes);
+    input_.Skip(bytes);
+    if (!CountBody(request_.body.size())) return;
+    const bool is_too_large = request_.body.size() > common_->limits.body_bytes_max;
+    if (scanner.state() != ObjectScanner::State::kOpen || is_too_large || has_input_ended_) {
+      keeps_alive_ = scanner.state() == ObjectScanner::State::kClosed && !is_too_large;
+      return Handle();
+    }
+    stream_.async_read_some(input_.prepare(kReadBytes),
+                            [self = shared_from_this(), scanner](error_code error, size_t bytes) {
+                              if (self->TakeInput(error, bytes)) self->ReadBareJson(scanner);
+                            });
+  }
+
+  void ReadHead() {
     parser_.emplace();
     parser_->header_limit(static_cast<uint32_t>(common_->limits.header_bytes_max));
     parser_->body_limit(common_->limits.body_bytes_max);
@@ -393,22 +466,25 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
   // Reads piece by piece, because the bodies of all clients share a limit.
   void ReadBody() {
-    if (parser_->is_done()) return Handle();
-    http::async_read_some(stream_, input_, *parser_, AfterParsing(&HttpConnection::OnBodyPiece));
+    if (!parser_->is_done())
+      return http::async_read_some(stream_, input_, *parser_, AfterParsing(&HttpConnection::OnBodyPiece));
+    request_.body = std::move(parser_->get().body());
+    Handle();
   }
 
   void OnBodyPiece(absl::string_view) {
-    if (body_bytes_->Set(parser_->get().body().size()) > common_->limits.large_bodies_bytes_max) {
-      common_->close_largest();
-      if (!IsReading()) return;  // It was this one.
-    }
-    ReadBody();
+    if (CountBody(parser_->get().body().size())) ReadBody();
+  }
+
+  // Returns false if this connection has been closed to make room.
+  bool CountBody(size_t bytes) {
+    if (body_bytes_->Set(bytes) > common_->limits.large_bodies_bytes_max) common_->close_largest();
+    return IsReading();
   }
 
   void Handle() {
     state_ = State::kAnswering;
     RemoveLimit();  // The handler decides how long the answer may take.
-    request_.body = std::move(parser_->get().body());
     request_.body_bytes = std::move(body_bytes_);
     request_.peer = peer_;
     request_.certificates = certificates_;
@@ -490,9 +566,10 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   const std::function<void()> on_close_;
   std::string certificates_;
   State state_ = State::kReading;
+  Framing framing_;
   InputBuffer input_;
   std::optional<http::request_parser<http::string_body>> parser_;
-  HttpRequest request_;                    // The head of the request that is arriving.
+  HttpRequest request_;                    // The request that is arriving.
   std::shared_ptr<BodyBytes> body_bytes_;  // Of the request that is arriving.
   Progress progress_ = Progress::kNothing;
   bool is_reading_ahead_ = false;

@@ -3,6 +3,11 @@
 // One thread serves all connections. No client can delay the others: requests have limits of size and time,
 // and each answer is sent only as fast as its client reads it. The requests of a connection are handled one
 // after the other. A client can send any number of them ahead, and can then close its sending side.
+//
+// A server can also accept "bare JSON": a connection that begins with "{" carries JSON objects without HTTP
+// around them. Each object is a POST to "/", and only the body of its answer is sent. A message that is no
+// object, ends early or exceeds body_bytes_max is passed on as far as it has arrived, and ends the
+// connection.
 #ifndef LAMPPOST_SERVICES_SERVER_HTTP_SERVER_H_
 #define LAMPPOST_SERVICES_SERVER_HTTP_SERVER_H_
 
@@ -87,7 +92,8 @@ struct HttpLimits {
   // If a client has stopped sending and waits this long for an answer, the server checks that it is still
   // there.
   int64_t probe_ms = 1000;
-  size_t clients_max = 32;  // Of Listen.
+  size_t clients_max = 32;         // Of Listen.
+  bool accepts_bare_json = false;  // If set, the handler must answer each POST to "/" with Send.
 };
 
 // Thread-safe. Has a thread of its own.

@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <cerrno>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -120,6 +121,36 @@ class HttpServerTest : public ::testing::Test {
   int port_ = 0;
   std::optional<HttpServer> server_;
 };
+
+TEST_F(HttpServerTest, ReadsBareJsonOnlyIfAskedToAndOnlyFromTheStartOfAConnection) {
+  Start();
+  EXPECT_THAT(Ask("{}\r\n\r\n"), StartsWith("HTTP/1.1 400"));
+  server_.reset();
+  limits_.accepts_bare_json = true;
+  Start();
+  EXPECT_THAT(Ask(absl::StrCat(kGet, "{}\r\n\r\n")), HasSubstr("GET /a HTTP/1.1 400"));
+  EXPECT_EQ(Ask(absl::StrCat(R"( {"a":{"b":"\"}\\"}}{})", "\r\n", kGet)),
+            R"(POST / {"a":{"b":"\"}\\"}}POST / {}POST / G)");
+}
+
+TEST_F(HttpServerTest, ClosesAConnectionWhoseBareJsonTakesTooLong) {
+  limits_.accepts_bare_json = true;
+  limits_.request_ms = 50;
+  Start();
+  const int fd = Connect();
+  Send(fd, R"({"a":)");
+  char byte = 0;
+  const ssize_t got = recv(fd, &byte, 1, 0);
+  EXPECT_TRUE(got == 0 || (got < 0 && errno == ECONNRESET));
+  close(fd);
+}
+
+TEST_F(HttpServerTest, CountsBareJsonInTheSumOfLargeBodies) {
+  limits_.accepts_bare_json = true;
+  limits_.large_bodies_bytes_max = 10'000;
+  Start();
+  EXPECT_EQ(Ask(absl::StrCat("{", std::string(30'000, ' '), "}x")), "");
+}
 
 TEST_F(HttpServerTest, AnswersSeveralRequestsOnOneConnectionInOrder) {
   Start();

@@ -52,18 +52,6 @@ absl::Status CheckShape(absl::string_view text) {
   return absl::InvalidArgumentError(absl::StrCat("it has more than ", kRequestJsonValuesMax, " values"));
 }
 
-absl::StatusOr<SortedJson> ParseObject(absl::string_view text) {
-  if (absl::Status status = CheckShape(text); !status.ok()) return status;
-  try {
-    SortedJson json = SortedJson::parse(text.begin(), text.end());
-    if (json.is_object()) return json;
-    return absl::InvalidArgumentError("it must be an object");
-  } catch (const SortedJson::exception& error) {
-    const absl::string_view message = error.what();  // "[json.exception.parse_error.101] parse error at …"
-    return absl::InvalidArgumentError(message.substr(message.find(' ') + 1));
-  }
-}
-
 void FillValue(const SortedJson& json, google::protobuf::Value* value);
 
 void FillStruct(const SortedJson& object, google::protobuf::Struct* message) {
@@ -111,10 +99,22 @@ absl::StatusOr<std::string> TakeStructs(const google::protobuf::Descriptor& type
 
 }  // namespace
 
+absl::StatusOr<SortedJson> ParseRequestObject(absl::string_view text) {
+  if (absl::Status status = CheckShape(text); !status.ok()) return status;
+  try {
+    SortedJson json = SortedJson::parse(text.begin(), text.end());
+    if (json.is_object()) return json;
+    return absl::InvalidArgumentError("it must be an object");
+  } catch (const SortedJson::exception& error) {
+    const absl::string_view message = error.what();  // "[json.exception.parse_error.101] parse error at …"
+    return absl::InvalidArgumentError(message.substr(message.find(' ') + 1));
+  }
+}
+
 absl::StatusOr<std::string> RequestFromJson(absl::string_view text, const google::protobuf::Descriptor& type,
                                             google::protobuf::util::TypeResolver* types,
                                             const google::protobuf::util::JsonParseOptions& options) {
-  absl::StatusOr<SortedJson> request = ParseObject(text);
+  absl::StatusOr<SortedJson> request = ParseRequestObject(text);
   if (!request.ok()) return request.status();
   const absl::StatusOr<std::string> structs = TakeStructs(type, &*request);
   if (!structs.ok()) return structs.status();

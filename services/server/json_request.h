@@ -10,6 +10,7 @@
 #include <google/protobuf/util/type_resolver.h>
 
 #include <cstddef>
+#include <nlohmann/json_fwd.hpp>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -24,9 +25,11 @@ inline constexpr size_t kRequestJsonValuesMax = 500'000;
 // The beginning of the URLs of types, for a TypeResolver.
 inline constexpr char kTypeUrlPrefix[] = "type.googleapis.com";
 
-// Returns the bytes of a message of this type. The text must be a JSON object as in RFC 8259. If an object
-// repeats a name, the last member counts. INVALID_ARGUMENT without a reason: the message describes the
-// mistake, and can quote any amount of the text.
+// The text must be a JSON object as in RFC 8259. If an object repeats a name, the last member counts.
+// INVALID_ARGUMENT without a reason: the message describes the mistake, and can quote any amount of the text.
+absl::StatusOr<nlohmann::json> ParseRequestObject(absl::string_view text);
+
+// Returns the bytes of a message of this type. The text and the errors are as for ParseRequestObject.
 absl::StatusOr<std::string> RequestFromJson(absl::string_view text, const google::protobuf::Descriptor& type,
                                             google::protobuf::util::TypeResolver* types,
                                             const google::protobuf::util::JsonParseOptions& options);

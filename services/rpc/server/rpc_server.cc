@@ -31,6 +31,7 @@
 #include "services/rpc/server/function_service.h"
 #include "services/rpc/server/rpc_metrics.h"
 #include "services/rpc/server/settings.h"
+#include "services/rpc/server/short_call.h"
 #include "services/rpc/server/store_watch.h"
 #include "services/security/tls.h"
 #include "services/server/call_context.h"
@@ -188,6 +189,7 @@ absl::Status RpcServer::Serve() {
   };
   options.page.examples = {{"lamppost.rpc.v1.FunctionService/Call",
                             R"({"request_id":"first-call","method":"add","params":{"a":1,"b":2}})"}};
+  options.page.short_form = ShortFormOfCall([this] { return host_->registry(); }, driver_->clock());
   options.initial_state = ServingState::kNotServing;
   options.process_bytes_max = settings_.memory_bytes_max;
   // A client that balances over several servers watches the health of each.

@@ -1,0 +1,140 @@
+#include "services/rpc/server/short_call.h"
+
+#include <cmath>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/rpc/core/json.h"
+#include "services/server/connect_caller.h"
+#include "services/server/json_request.h"
+
+namespace lamppost::rpc {
+namespace {
+
+constexpr size_t kEchoedIdBytesMax = 64;  // Longer ids are invalid.
+
+absl::Status UnreadableMessage(absl::string_view why) {
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestUnreadable, why);
+}
+
+absl::StatusOr<Json> ParseShortMessage(absl::string_view text) {
+  if (text.size() > kConnectBodyBytesMax)
+    return UnreadableMessage(absl::StrCat("the message exceeds ", kConnectBodyBytesMax >> 20, " MiB"));
+  absl::StatusOr<Json> message = ParseRequestObject(text);
+  if (message.ok()) return message;
+  return UnreadableMessage(absl::StrCat("the message is not a JSON object: ", message.status().message()));
+}
+
+// Replaces a number with its digits.
+absl::Status ExpandRequestId(Json* id) {
+  // The parser has rounded such a number, so two requests could get the same id.
+  if (id->is_number_float() && std::abs(id->get<double>()) >= 0x1p53) {
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdInvalid,
+                     "request_id is too large for a number; send it as a string");
+  }
+  if (id->is_number()) *id = id->dump();
+  return absl::OkStatus();
+}
+
+// Replaces an array with an object. The values belong to the names in the schema's list "required".
+absl::Status NameParams(const Registry& registry, const std::string& method, Json* params) {
+  const Registry::FunctionPtr function = registry.Find(method);
+  if (function == nullptr) return registry.UnknownError(method);
+  const Json& schema = function->params->text();
+  std::vector<std::string> names;
+  if (schema.contains("required")) schema["required"].get_to(names);
+  if (params->size() > names.size()) {
+    const std::string order =
+        names.empty() ? "no params" : absl::StrCat("only [", absl::StrJoin(names, ", "), "]");
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kParamsInvalid,
+                     absl::StrCat("params: ", method, " takes ", order,
+                                  " by position; send an object with the names of the params"));
+  }
+  Json named = Json::object();
+  for (size_t i = 0; i < params->size(); ++i) named[names[i]] = std::move((*params)[i]);
+  *params = std::move(named);
+  return absl::OkStatus();
+}
+
+Json ErrorOfCall(const absl::Status& status) {
+  return {{"code", absl::StatusCodeToString(status.code())},
+          {"reason", ErrorReason(status)},
+          {"message", std::string(status.message())}};
+}
+
+// Returns the member "result" or "error" of an answer.
+std::string OutcomeMember(const Json& outcome) {
+  if (outcome.contains("result"))
+    return absl::StrCat(R"("result":)", CanonicalText(Normalised(outcome["result"])));
+  const Json& error = outcome.contains("error") ? outcome["error"] : outcome["unknown"];
+  const Json shortened = {{"reason", error.value("reason", "")}, {"message", error.value("message", "")}};
+  return absl::StrCat(R"("error":)", CanonicalText(shortened));
+}
+
+class ShortFunctionCall : public ShortCall {
+ public:
+  ShortFunctionCall(std::shared_ptr<const Registry> registry, const LamportClock* clock)
+      : registry_(std::move(registry)), clock_(clock) {}
+
+  // Leaves missing members and wrong types to the checks that all calls pass.
+  absl::StatusOr<std::string> Expand(absl::string_view text) override {
+    absl::StatusOr<Json> message = ParseShortMessage(text);
+    if (!message.ok()) return message.status();
+    Json& id = (*message)["request_id"];
+    if (id.is_number() || (id.is_string() && id.get_ref<std::string&>().size() <= kEchoedIdBytesMax))
+      request_id_ = id.dump();
+    if (absl::Status status = ExpandRequestId(&id); !status.ok()) return status;
+
+    const Json& method = (*message)["method"];
+    Json& params = (*message)["params"];
+    if (!method.is_string()) params = nullptr;  // So that the error names the method.
+    if (params.is_array()) {
+      if (absl::Status status = NameParams(*registry_, method, &params); !status.ok()) return status;
+    }
+    Json& clock = (*message)["clock"];
+    if (clock.is_number()) clock = Json{{"counter", clock}};
+    return message->dump();
+  }
+
+  std::string Shorten(const absl::StatusOr<std::string>& response,
+                      std::optional<uint64_t> error_clock) override {
+    if (!response.ok()) {
+      return Answer(absl::StrCat(R"("error":)", CanonicalText(ErrorOfCall(response.status()))),
+                    absl::StrCat(error_clock.value_or(clock_->now())));
+    }
+    const Json full = Json::parse(*response);
+    std::string members = OutcomeMember(full["outcome"]);
+    if (full.contains("replayed")) members += R"(,"replayed":true)";
+    return Answer(members, full["clock"].value("counter", "0"));
+  }
+
+ private:
+  // Joins text, because Json would sort the members.
+  std::string Answer(absl::string_view members, absl::string_view counter) const {
+    return absl::StrCat(R"({"request_id":)", request_id_, ",", members, R"(,"clock":)", counter, "}\n");
+  }
+
+  const std::shared_ptr<const Registry> registry_;
+  const LamportClock* const clock_;
+  std::string request_id_ = "null";  // In JSON, as the client has sent it.
+};
+
+}  // namespace
+
+ShortForm ShortFormOfCall(std::function<std::shared_ptr<const Registry>()> registry,
+                          const LamportClock* clock) {
+  return {"/lamppost.rpc.v1.FunctionService/Call", [registry = std::move(registry), clock] {
+            return std::make_unique<ShortFunctionCall>(registry(), clock);
+          }};
+}
+
+}  // namespace lamppost::rpc
