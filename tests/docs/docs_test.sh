@@ -75,6 +75,7 @@ commands_of() {
 # A free port can begin with the digits of an example port, so each pattern ends at a word boundary.
 to_local() {
   sed -e "s|127.0.0.1:8000\b|127.0.0.1:$port_a|g; s|127.0.0.1:8001\b|127.0.0.1:$port_b|g; s|127.0.0.1:8002\b|127.0.0.1:$port_c|g" \
+    -e "s|127.0.0.2:8001\b|127.0.0.2:$port_b|; s|127.0.0.3:8002\b|127.0.0.3:$port_c|; s|\", 5000)|\", $port_rpc)|" \
     -e "s|127.0.0.1:8003\b|127.0.0.1:$port_tls|g; s|--port 8003\b|--port $port_tls|; s|127.0.0.1:8080\b|127.0.0.1:$port_console|" \
     -e "s|127.0.0.1:5003\b|127.0.0.1:$port_tls_rpc|g; s|--port 5003\b|--port $port_tls_rpc|" \
     -e "s|127.0.0.1:5000\b|127.0.0.1:$port_rpc|g; s|--port 5000\b|--port $port_rpc|" \
