@@ -110,12 +110,18 @@ int ReportFailures(Context* context, const std::vector<Way>& ways,
   return exit_code;
 }
 
-int List(Context* context, const Directory& directory) {
-  const std::vector<Way> ways = AllOf(directory);
-  const auto answers = CallEachNode<kv::v1::ListLinkFaultsResponse>(
+using FaultList = NodeAnswer<kv::v1::ListLinkFaultsResponse>;
+
+std::vector<FaultList> FetchFaults(Context* context, const std::vector<Way>& ways) {
+  return CallEachNode<kv::v1::ListLinkFaultsResponse>(
       context, ways, [](client::AdminClient* client, const Way&, const client::CallOptions& call) {
         return client->ListLinkFaults(call);
       });
+}
+
+int List(Context* context, const Directory& directory) {
+  const std::vector<Way> ways = AllOf(directory);
+  const std::vector<FaultList> answers = FetchFaults(context, ways);
   *context->io().out << FormatLinkFaults(answers, context->arguments().format, context->io().out_colour)
                      << std::flush;
   return ReportFailures(context, ways, answers);
@@ -218,7 +224,55 @@ int Set(Context* context, std::vector<Way> ways) {
   return kExitDone;
 }
 
+// Whether the fault holds writes back for so long that a relay can overtake them.
+bool IsSlowerThanRelay(const LinkFault& fault) {
+  constexpr uint64_t kRelayMsMin = 1000;
+  return fault.cut() || fault.pause() || fault.delay_ms() + fault.jitter_ms() > kRelayMsMin;
+}
+
+// Whether both nodes run, and no fault holds back the writes from one to the other.
+bool IsWayOpen(const FaultList& from, const FaultList& to) {
+  if (!from.result.ok() || !to.result.ok()) return false;
+  if (FindFault(from.result.response, "") || FindFault(to.result.response, "")) return false;  // A pause.
+  return !IsSlowerThanRelay(FindFault(from.result.response, to.node_id).value_or(LinkFault()));
+}
+
+// Returns the nodes that receive the writes of `from` over open ways, and have an open way to `to`.
+std::vector<std::string> RelaysBetween(const FaultList& from, const FaultList& to,
+                                       const std::vector<FaultList>& nodes) {
+  std::vector<std::string> relays;
+  std::vector<const FaultList*> reached = {&from};
+  for (size_t i = 0; i < reached.size(); ++i) {
+    for (const FaultList& node : nodes) {
+      const bool is_new = std::find(reached.begin(), reached.end(), &node) == reached.end();
+      if (!is_new || &node == &to || !IsWayOpen(*reached[i], node)) continue;
+      reached.push_back(&node);
+      if (IsWayOpen(node, to)) relays.push_back(Printable(node.node_id));
+    }
+  }
+  return relays;
+}
+
 }  // namespace
+
+std::string RelayNote(const LinkFaultArguments& requested, const std::vector<FaultList>& answers) {
+  const auto find = [&answers](const std::string& node_id) {
+    return std::find_if(answers.begin(), answers.end(),
+                        [&node_id](const FaultList& each) { return each.node_id == node_id; });
+  };
+  const auto from = find(requested.from);
+  const auto to = find(requested.to);
+  if (from == answers.end() || to == answers.end()) return "";
+  const std::vector<std::string> relays = RelaysBetween(*from, *to, answers);
+  if (relays.empty()) return "";
+  const std::string names = absl::StrJoin(relays, " and ");
+  return absl::StrCat("Note: ", Printable(to->node_id), " still receives the writes of ",
+                      Printable(from->node_id), " after a second or two, relayed by ", names, ".\nTo ",
+                      requested.effect == LinkEffect::kCut ? "cut" : "delay", " all ways to ",
+                      Printable(to->node_id), ", repeat the command with ",
+                      relays.size() > 1 ? "each of " : "", names, " instead of ", Printable(from->node_id),
+                      ".\n");
+}
 
 int RunFaultLink(Context* context) {
   const LinkFaultArguments& arguments = context->arguments().link_fault;
@@ -228,7 +282,12 @@ int RunFaultLink(Context* context) {
   if (arguments.from.empty()) return Clear(context, AllOf(*directory));
   absl::StatusOr<std::vector<Way>> ways = WaysOf(arguments, *directory);
   if (!ways.ok()) return context->Report(ways.status());
-  return arguments.action == LinkFaultAction::kClear ? Clear(context, *ways) : Set(context, *std::move(ways));
+  if (arguments.action == LinkFaultAction::kClear) return Clear(context, *ways);
+  const int exit_code = Set(context, *std::move(ways));
+  const bool is_for_people = context->arguments().format == OutputFormat::kTable;
+  if (exit_code == kExitDone && is_for_people && !arguments.to.empty() && IsSlowerThanRelay(arguments.fault))
+    *context->io().err << RelayNote(arguments, FetchFaults(context, AllOf(*directory))) << std::flush;
+  return exit_code;
 }
 
 namespace {

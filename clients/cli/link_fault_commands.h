@@ -40,6 +40,11 @@ std::string FormatLinkFaults(const std::vector<NodeAnswer<kv::v1::ListLinkFaults
 std::string FormatClearedFaults(const std::vector<NodeAnswer<kv::v1::ClearLinkFaultsResponse>>& answers,
                                 OutputFormat format);
 
+// Returns a note that names the nodes that still relay writes around the requested delay or cut, or an empty
+// text if no node does. `answers`: the faults of all nodes.
+std::string RelayNote(const LinkFaultArguments& requested,
+                      const std::vector<NodeAnswer<kv::v1::ListLinkFaultsResponse>>& answers);
+
 }  // namespace lamppost::cli
 
 #endif  // LAMPPOST_CLIENTS_CLI_LINK_FAULT_COMMANDS_H_

@@ -132,6 +132,26 @@ TEST(LinkFaultFormatTest, FormatsNewFaults) {
       "\n");
 }
 
+TEST(LinkFaultFormatTest, NamesTheNodesThatStillRelay) {
+  LinkFaultArguments requested;
+  requested.effect = LinkEffect::kDelay;
+  requested.from = "A";
+  requested.to = "C";
+  std::vector<ListAnswer> nodes = {{"A", "", {}}, {"B", "", {}}, {"C", "", {}}, {"D", "", {}}};
+  const auto add = [&nodes](int node, const LinkFault& fault) {
+    *nodes[node].result.response.add_faults() = fault;
+  };
+  add(0, Delay("C"));
+  EXPECT_EQ(RelayNote(requested, nodes),
+            "Note: C still receives the writes of A after a second or two, relayed by B and D.\n"
+            "To delay all ways to C, repeat the command with each of B and D instead of A.\n");
+  add(1, Delay("C"));
+  add(0, Delay("D"));
+  EXPECT_NE(RelayNote(requested, nodes).find("with D instead of A"), std::string::npos) << "via B and then D";
+  add(1, Pause());
+  EXPECT_EQ(RelayNote(requested, nodes), "");
+}
+
 TEST(LinkFaultFormatTest, FormatsClearedFaults) {
   std::vector<ClearAnswer> answers = {{"A", "h:1", {}}, {"B", "h:2", {}}};
   answers[0].result.response.set_cleared(2);

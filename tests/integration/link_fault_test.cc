@@ -154,6 +154,12 @@ TEST_F(LinkFault, NodesConvergeAfterACutIsCleared) {
   EXPECT_EQ(Fault({"list"}).out, "no faults\n");
 }
 
+TEST_F(LinkFault, MentionsTheRelayUntilAllWaysAreDelayed) {
+  Start({"A", "B", "C"});
+  EXPECT_THAT(Fault({"delay", "A", "C", "10s"}).err, HasSubstr("repeat the command with B instead of A"));
+  EXPECT_EQ(Fault({"delay", "B", "C", "10s"}).err, "");
+}
+
 TEST_F(LinkFault, NodesConvergeDespiteDroppedMessages) {
   Start({"A", "C"});
   Must({"drop", "A", "C", "40%"});
