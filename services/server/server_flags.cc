@@ -14,13 +14,14 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "services/common/byte_size.h"
 #include "services/common/error.h"
+#include "services/common/help_text.h"
 #include "services/common/library_versions.h"
 #include "services/common/reasons.h"
 #include "services/common/resources.h"
 #include "services/common/usage_error.h"
 #include "services/common/version.h"
-#include "third_party/compat/cli11.h"
 
 namespace lamppost {
 namespace {
@@ -166,13 +167,31 @@ void DeclarePort(CLI::App* app, int image_port, ServerFlags* flags) {
   flags->port = image_port;
   app->add_option("--port", flags->port, "Serve on this port; 0 selects a free port")
       ->required()
-      ->check(CLI::Range(0, 65535));
+      ->check(CLI::Range(0, 65535))
+      ->type_name("PORT")
+      ->group("Network");
 }
 
 void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerFlags* flags) {
-  app->set_version_flag("--version", kVersion);
+  app->option_defaults()->group("Options");
+  app->set_version_flag("--version", kVersion, "Show the version");
+
+  app->option_defaults()->group("Network");
   app->add_option("--listen", flags->listen,
-                  absl::StrCat("Serve on this IP address; if not given, ", listen_default));
+                  absl::StrCat("Serve on this IP address; if not given, ", listen_default))
+      ->type_name("IP");
+  app->add_option("--drain-ms", flags->drain_ms,
+                  "Give calls in progress N milliseconds to finish after SIGTERM")
+      ->capture_default_str()
+      ->check(CLI::Range(uint64_t{0}, uint64_t{600000}))
+      ->type_name("N");
+
+  app->option_defaults()->group("Limits");
+  AddSizeOption(app, "--memory-bytes-max", &flags->memory_bytes_max, {kMemoryBytesMin, uint64_t{1} << 50},
+                "Close the connections that send the most data while the process uses more memory than "
+                "this; if not given, half of the memory available to it");
+
+  app->option_defaults()->group("Security");
   app->add_flag("--insecure", flags->insecure, "Serve plain text on every interface");
   app->add_option(
          "--tls-cert", flags->tls.certificate,
@@ -184,8 +203,7 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
       ->type_name("FILE");
   app->add_option("--access-file", flags->tls.access,
                   "With TLS, or for the Redis port of a node: the roles and tokens of all users; if not "
-                  "given, every user with a valid certificate "
-                  "has full access")
+                  "given, every user with a valid certificate has full access")
       ->type_name("FILE");
   app->add_option(
          "--allow-origins", flags->allowed_origins,
@@ -193,33 +211,30 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
          "only the server's own pages can")
       ->delimiter(',')
       ->type_name("URL,...");
-  app->add_option("--drain-ms", flags->drain_ms,
-                  "Give calls in progress this many milliseconds to finish after SIGTERM")
-      ->capture_default_str()
-      ->check(CLI::Range(uint64_t{0}, uint64_t{600000}));
-  app->add_option(
-         "--memory-bytes-max", flags->memory_bytes_max,
-         "Close the connections that send the most data while the process uses more memory than this; if not "
-         "given, half of the memory available to it")
-      ->check(CLI::Range(kMemoryBytesMin, uint64_t{1} << 50));
+
+  app->option_defaults()->group("Metrics and log");
   app->add_option(
          "--metrics-port", flags->metrics_port,
          "Serve Prometheus metrics on this port, over plain HTTP; 0 selects a free port; if not given, "
          "metrics are off")
-      ->check(CLI::Range(0, 65535));
+      ->check(CLI::Range(0, 65535))
+      ->type_name("PORT");
   app->add_option("--metrics-listen", flags->metrics_listen,
-                  "Serve metrics on this IP address; if not given, only on loopback");
-  app->add_option("--log-level", flags->log_level,
-                  "Log events of at least this level: debug, info, warn or error")
-      ->capture_default_str();
-  app->add_option("--log-format", flags->log_format, "The format of the log: logfmt or json")
-      ->capture_default_str();
+                  "Serve metrics on this IP address; if not given, only on loopback")
+      ->type_name("IP");
+  app->add_option("--log-level", flags->log_level, "Log events of at least this level")
+      ->capture_default_str()
+      ->type_name("debug|info|warn|error");
+  app->add_option("--log-format", flags->log_format, "Select the format of the log")
+      ->capture_default_str()
+      ->type_name("logfmt|json");
 }
 
 std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int argc, const char* const* argv,
                                   ServerFlags* flags) {
   app->name(std::string(program));  // Otherwise the help shows the path in argv[0].
-  KeepHelpLayout(app);
+  app->footer(
+      absl::StrCat(kHelpLegend, " A SIZE is a number of bytes, or has a unit such as KiB, MiB or GiB."));
   flags->warnings = BindVariables(app, program);
   std::vector<const char*> arguments(argv, argv + argc);
   const auto parse = [&]() -> std::optional<ExitNow> {
@@ -228,7 +243,7 @@ std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int 
     } catch (const CLI::CallForVersion&) {
       return ExitNow{0, VersionWithLibraries(program) + "\n"};
     } catch (const CLI::Success&) {
-      return ExitNow{0, app->help()};
+      return ExitNow{0, HelpText(*app, HelpColumns())};
     } catch (const CLI::ParseError& error) {
       const std::string what = DescribeUsageError(*app, error);
       return ExitNow{2, absl::StrCat(program, ": ", what, Source(*app, what, argc, argv), "\n(", program,

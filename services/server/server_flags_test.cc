@@ -49,6 +49,11 @@ TEST(ServerFlagsTest, ReadsMissingFlagsFromTheEnvironment) {
   EXPECT_EQ(settings.log.level, LogLevel::kInfo);
 }
 
+TEST(ServerFlagsTest, ReadsASizeFromTheEnvironment) {
+  const Variable memory("LAMPPOST_TEST_MEMORY_BYTES_MAX", "2GiB");
+  EXPECT_EQ(std::get<ServerSettings>(Parse({"--port", "1"})).memory_bytes_max, uint64_t{2} << 30);
+}
+
 TEST(ServerFlagsTest, AcceptsFalseForAFlagInTheEnvironment) {
   const Variable insecure("LAMPPOST_TEST_INSECURE", "false");
   EXPECT_EQ(std::get<ServerSettings>(Parse({"--port", "1"})).listen[0].host, "127.0.0.1");
@@ -77,7 +82,7 @@ TEST(ServerFlagsTest, HelpNamesTheProgramAndTheEnvironmentVariables) {
   const auto help = std::get<ExitNow>(Parse({"--help"}));
   EXPECT_EQ(help.code, 0);
   EXPECT_NE(help.text.find("Usage: lamppost-test"), std::string::npos) << help.text;
-  EXPECT_NE(help.text.find("(Env:LAMPPOST_TEST_PORT)"), std::string::npos) << help.text;
+  EXPECT_NE(help.text.find("($LAMPPOST_TEST_PORT)"), std::string::npos) << help.text;
 }
 
 TEST(ServerFlagsTest, WarnsAboutUnknownEnvironmentVariables) {

@@ -123,7 +123,7 @@ class ArchiveContentsTest(unittest.TestCase):
             self.assertTrue(names)
             known = output_of(self.tree / "bin" / program, "--help")
             for name in names:
-                self.assertIn(f"(Env:{name})", known)
+                self.assertIn(f"(${name})", known)
 
 
 class ArchiveRunsTest(unittest.TestCase):

@@ -2,7 +2,6 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
-#include <map>
 #include <set>
 #include <utility>
 
@@ -10,12 +9,19 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
+#include "services/common/byte_size.h"
 #include "services/kv/core/limits.h"
 
 namespace lamppost::kv {
 namespace {
 
 constexpr char kProgram[] = "lamppost-kv";
+constexpr char kDescription[] =
+    R"(lamppost-kv: a node of a replicated key-value store that takes writes at any time.
+
+Example, a cluster of two nodes on this machine:
+  lamppost-kv --id A --port 8000 --peers http://127.0.0.1:8001 &
+  lamppost-kv --id B --port 8001 --peers http://127.0.0.1:8000 &)";
 
 constexpr absl::Duration kDurationMax = absl::Hours(24 * 365);
 // The highest --value-bytes-max: such a value fits into a message within gRPC's default limit of 4 MiB.
@@ -28,7 +34,7 @@ struct Flags {
   std::string peers;
   std::string data_dir;
   std::string cluster = "lamppost";
-  Durability durability = Durability::kSync;
+  std::string durability = "sync";
   int redis_port = -1;  // -1: not given.
   std::string clock;    // Empty: not given.
   uint64_t value_bytes_max = uint64_t{1} << 20;
@@ -40,55 +46,75 @@ struct Flags {
   bool enable_faults = false;
 };
 
-void Declare(CLI::App* app, Flags* flags) {
-  app->description("lamppost-kv: a node of a replicated key-value store that takes writes at any time.");
-  app->add_option("--id", flags->id, "This node's name: 1 to 32 characters of A-Z a-z 0-9 . _ -")->required();
-  DeclarePort(app, /*image_port=*/8000, &flags->server);
-  app->add_option(
-      "--peers", flags->peers,
-      "The cluster's nodes, as http://HOST:PORT,http://HOST:PORT, or with https:// for TLS; the same "
-      "list works on every host, since a node skips its own address");
-  app->add_option(
-         "--redis-port", flags->redis_port,
-         "Also serve Redis clients on this port, such as 6379; only on loopback unless there is TLS, "
-         "--access-file or --insecure")
-      ->check(CLI::Range(0, 65535));
+void DeclareStorage(CLI::App* app, Flags* flags) {
+  app->option_defaults()->group("Storage");
   app->add_option("--data-dir", flags->data_dir,
-                  "The data directory; if not given, $STATE_DIRECTORY or else ./ID.lamppost");
-  app->add_option("--cluster", flags->cluster, "The cluster's name, which must be the same for all its nodes")
+                  "The data directory; if not given, $STATE_DIRECTORY or else ./ID.lamppost")
+      ->type_name("DIR");
+  app->add_option(
+         "--durability", flags->durability,
+         "Choose when a write is on disk. sync: before it is acknowledged; interval: within a second")
+      ->check(CLI::IsMember({"sync", "interval"}))
       ->capture_default_str();
-  app->add_option("--durability", flags->durability,
-                  "When a write is on disk. sync: before it is acknowledged; interval: within a second")
-      ->transform(CLI::CheckedTransformer(std::map<std::string, Durability>{
-          {"sync", Durability::kSync}, {"interval", Durability::kInterval}}))
-      ->default_str("sync");
+  app->add_option("--scrub-interval", flags->scrub_interval,
+                  "Check all stored data for damage at this interval, such as 12h; 0: never")
+      ->capture_default_str()
+      ->type_name("DURATION");
+  app->add_option("--tombstone-retention", flags->tombstone_retention,
+                  "Keep a deletion for this long after every member has it, such as 30m, so that interrupted "
+                  "watches can resume")
+      ->capture_default_str()
+      ->type_name("DURATION");
+}
+
+void DeclareLimits(CLI::App* app, Flags* flags) {
+  app->option_defaults()->group("Limits");
+  AddSizeOption(app, "--value-bytes-max", &flags->value_bytes_max, {1, kValueBytesMaxMax},
+                "Reject values that are larger than this; at most " + ExactByteSize(kValueBytesMaxMax));
+  AddSizeOption(app, "--disk-reserve-bytes", &flags->disk_reserve_bytes, {},
+                "Reject writes while the disk has less free space than this");
+  AddSizeOption(
+      app, "--block-cache-bytes", &flags->block_cache_bytes, {uint64_t{1} << 20, uint64_t{1} << 40},
+      "Cache this much data from disk; if not given, an eighth of --memory-bytes-max, at most 64MiB");
+  AddSizeOption(app, "--memtable-bytes", &flags->memtable_bytes, {uint64_t{1} << 20, uint64_t{1} << 33},
+                "Use this much memory for each of the two write buffers; if not given, a sixteenth of "
+                "--memory-bytes-max, at most 64MiB");
+}
+
+void Declare(CLI::App* app, Flags* flags) {
+  app->description(kDescription);
+  app->option_defaults()->group("Cluster");
+  app->add_option("--id", flags->id, "This node's name: 1 to 32 characters of A-Z a-z 0-9 . _ -")
+      ->required()
+      ->type_name("ID");
+  app->add_option(
+         "--peers", flags->peers,
+         "The cluster's nodes, as http://HOST:PORT,http://HOST:PORT, or with https:// for TLS; the same "
+         "list works on every host, since a node skips its own address")
+      ->type_name("URL,...");
+  app->add_option("--cluster", flags->cluster, "The cluster's name, which must be the same for all its nodes")
+      ->capture_default_str()
+      ->type_name("NAME");
   app->add_option(
          "--clock", flags->clock,
          "Choose how concurrent writes are ordered. logical: by counting events, 1, 2, 3; hybrid: by "
          "the wall clock, so that the later write wins, as applications expect; if not given, logical, or "
          "hybrid with --redis-port")
       ->check(CLI::IsMember({"logical", "hybrid"}));
-  app->add_option("--value-bytes-max", flags->value_bytes_max, "The maximum size of a value in bytes")
-      ->capture_default_str()
-      ->check(CLI::Range(uint64_t{1}, kValueBytesMaxMax));
-  app->add_option("--disk-reserve-bytes", flags->disk_reserve_bytes,
-                  "Reject writes while the disk has less free space than this")
-      ->capture_default_str();
-  app->add_option("--block-cache-bytes", flags->block_cache_bytes,
-                  "The memory for caching data from disk; if not given, an eighth of --memory-bytes-max, at "
-                  "most 64 MiB")
-      ->check(CLI::Range(uint64_t{1} << 20, uint64_t{1} << 40));
-  app->add_option("--memtable-bytes", flags->memtable_bytes,
-                  "The memory for each of the two write buffers; if not given, a sixteenth of "
-                  "--memory-bytes-max, at most 64 MiB")
-      ->check(CLI::Range(uint64_t{1} << 20, uint64_t{1} << 33));
-  app->add_option("--scrub-interval", flags->scrub_interval,
-                  "Check all stored data for damage at this interval, such as 12h; 0: never")
-      ->capture_default_str();
-  app->add_option("--tombstone-retention", flags->tombstone_retention,
-                  "Keep a deletion for this long after every member has it, such as 30m, so that interrupted "
-                  "watches can resume")
-      ->capture_default_str();
+
+  app->option_defaults()->group("Network");
+  DeclarePort(app, /*image_port=*/8000, &flags->server);
+  app->add_option(
+         "--redis-port", flags->redis_port,
+         "Also serve Redis clients on this port, such as 6379; only on loopback unless there is TLS, "
+         "--access-file or --insecure")
+      ->check(CLI::Range(0, 65535))
+      ->type_name("PORT");
+
+  DeclareStorage(app, flags);
+  DeclareLimits(app, flags);
+
+  app->option_defaults()->group("Experiments");
   app->add_flag("--enable-faults", flags->enable_faults,
                 "Allow clients to inject faults into the links between nodes");
   DeclareServerFlags(app, "every interface with TLS or with a peer on another host, otherwise only loopback",
@@ -226,7 +252,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   settings.cluster = flags.cluster;
   settings.data_directory =
       flags.data_dir.empty() ? DefaultDataDirectory(absl::StrCat(flags.id, ".lamppost")) : flags.data_dir;
-  settings.durability = flags.durability;
+  settings.durability = flags.durability == "sync" ? Durability::kSync : Durability::kInterval;
   const bool is_hybrid = flags.clock.empty() ? settings.redis.has_value() : flags.clock == "hybrid";
   settings.clock = is_hybrid ? ClockKind::kHybrid : ClockKind::kLogical;
   settings.value_bytes_max = flags.value_bytes_max;

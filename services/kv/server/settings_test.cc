@@ -34,7 +34,7 @@ std::string UsageErrorText(std::vector<const char*> arguments) {
 }
 
 TEST(SettingsTest, SizesTheCachesByTheMemoryLimit) {
-  const Settings small = ParseValid({"--id", "A", "--port", "1", "--memory-bytes-max", "134217728"});
+  const Settings small = ParseValid({"--id", "A", "--port", "1", "--memory-bytes-max", "128MiB"});
   EXPECT_EQ(small.block_cache_bytes + 2 * small.memtable_bytes, uint64_t{32} << 20);
   const Settings large = ParseValid({"--id", "A", "--port", "1", "--memory-bytes-max", "100000000000"});
   EXPECT_EQ(large.memtable_bytes, uint64_t{64} << 20);
@@ -127,6 +127,9 @@ TEST(SettingsTest, ErrorNamesTheInvalidOrMissingOption) {
       {{"--id", "A", "--port", "1", "--listen", "example.com"}, "--listen"},
       {{"--id", "A", "--port", "1", "--log-level", "loud"}, "--log-level"},
       {{"--id", "A", "--port", "1", "--value-bytes-max", "0"}, "--value-bytes-max"},
+      {{"--id", "A", "--port", "1", "--value-bytes-max", "4MiB"},
+       "--value-bytes-max: 4MiB is more than 3MiB"},
+      {{"--id", "A", "--port", "1", "--memtable-bytes", "64M"}, "--memtable-bytes: '64M' is not a size"},
       {{"--id", "A", "--port", "1", "--tombstone-retention", "60"},
        "--tombstone-retention: '60' is not a duration"},
   };
@@ -139,7 +142,10 @@ TEST(SettingsTest, ErrorNamesTheInvalidOrMissingOption) {
 TEST(SettingsTest, HelpAndVersionExitWithZero) {
   const auto help = Parse({"--help"});
   EXPECT_EQ(std::get<ExitNow>(help).code, 0);
-  EXPECT_NE(std::get<ExitNow>(help).text.find("--peers"), std::string::npos);
+  for (const char* part : {"Example", "--peers", "--durability sync|interval", "[64MiB]"})
+    EXPECT_NE(std::get<ExitNow>(help).text.find(part), std::string::npos) << part;
+  for (const char* type : {" TEXT", " INT", " UINT"})
+    EXPECT_EQ(std::get<ExitNow>(help).text.find(type), std::string::npos) << "an option lacks a type_name";
   const auto version = Parse({"--version"});
   EXPECT_EQ(std::get<ExitNow>(version).code, 0);
 }

@@ -20,6 +20,11 @@ namespace lamppost::rpc {
 namespace {
 
 constexpr char kProgram[] = "lamppost-rpc";
+constexpr char kDescription[] = R"(lamppost-rpc: runs functions by name, at most once for each request id.
+
+Example, a server and a call of a built-in function:
+  lamppost-rpc --port 5000 &
+  lamppost call add a=5 b=7)";
 constexpr size_t kNodeIdBytesMax = 32;
 constexpr absl::Duration kRetentionMax = absl::Hours(24 * 366);
 
@@ -39,37 +44,51 @@ struct Flags {
 };
 
 void Declare(CLI::App* app, Flags* flags) {
-  app->description("lamppost-rpc: runs functions by name, at most once for each request id.");
-  DeclarePort(app, /*image_port=*/5000, &flags->server);
+  app->description(kDescription);
+  app->option_defaults()->group("Functions");
   app->add_option("--functions-dir", flags->functions_dir,
-                  "The directory with a manifest for each function; if not given, built-in functions only");
+                  "The directory with a manifest for each function; if not given, built-in functions only")
+      ->type_name("DIR");
+  app->add_option(
+         "--counter-dir", flags->counter_dir,
+         "The directory for the function \"counter\"; if not given, \"counters\" in the data directory")
+      ->type_name("DIR");
+
+  app->option_defaults()->group("Network");
+  DeclarePort(app, /*image_port=*/5000, &flags->server);
+  app->add_option("--id", flags->id,
+                  "This server's name in timestamps: 1 to 32 characters of A-Z a-z 0-9 . _ -; if not given, "
+                  "the host's name and the port")
+      ->type_name("ID");
+
+  app->option_defaults()->group("Storage");
   app->add_option("--data-dir", flags->data_dir,
-                  "The data directory; if not given, $STATE_DIRECTORY or else ./lamppost-rpc.data");
+                  "The data directory; if not given, $STATE_DIRECTORY or else ./lamppost-rpc.data")
+      ->type_name("DIR");
   app->add_option("--request-store", flags->request_store,
                   "Where request ids and outcomes are stored: rocksdb (in the data directory), memory (lost "
                   "when the process ends) or etcd://HOST:PORT,HOST:PORT[/FLEET] (shared by all servers of "
                   "the fleet)")
-      ->capture_default_str();
-  app->add_option("--id", flags->id,
-                  "This server's name in timestamps: 1 to 32 characters of A-Z a-z 0-9 . _ -; if not given, "
-                  "the host's name and the port");
+      ->capture_default_str()
+      ->type_name("STORE");
   app->add_option("--retention", flags->retention,
-                  "How long request ids and outcomes are kept, such as 1h30m")
-      ->capture_default_str();
-  app->add_option("--requests-max", flags->requests_max, "The maximum number of concurrent requests")
+                  "Keep request ids and outcomes for this long, such as 1h30m")
       ->capture_default_str()
-      ->check(CLI::Range(size_t{1}, size_t{1'000'000}));
-  app->add_option("--records-max", flags->records_max,
-                  "The maximum number of stored requests; beyond it, new requests are rejected")
-      ->capture_default_str()
-      ->check(CLI::Range(size_t{1}, size_t{1'000'000'000}));
-  app->add_option(
-      "--counter-dir", flags->counter_dir,
-      "The directory for the function \"counter\"; if not given, \"counters\" in the data directory");
-  app->add_option("--builtin-threads", flags->builtin_threads,
-                  "The maximum number of concurrent runs of built-in functions")
-      ->capture_default_str()
-      ->check(CLI::Range(size_t{1}, size_t{256}));
+      ->type_name("DURATION");
+
+  app->option_defaults()->group("Limits");
+  const auto add_limit = [app](const char* name, size_t* limit, size_t limit_max, const char* description) {
+    app->add_option(name, *limit, description)
+        ->capture_default_str()
+        ->check(CLI::Range(size_t{1}, limit_max))
+        ->type_name("N");
+  };
+  add_limit("--requests-max", &flags->requests_max, 1'000'000, "Accept at most N concurrent requests");
+  add_limit("--records-max", &flags->records_max, 1'000'000'000,
+            "Store at most N requests; beyond it, new requests are rejected");
+  add_limit("--builtin-threads", &flags->builtin_threads, 256, "Run at most N built-in functions at a time");
+
+  app->option_defaults()->group("Experiments");
   app->add_flag("--enable-faults", flags->enable_faults, "Allow clients to inject faults into calls");
   DeclareServerFlags(app, "loopback alone, or every interface with TLS", &flags->server);
 }
