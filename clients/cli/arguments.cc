@@ -11,12 +11,14 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "clients/cli/completion.h"
+#include "clients/cli/help_pages.h"
 #include "clients/cli/run.h"
 #include "clients/cli/text_output.h"
 #include "clients/cli/version_text.h"
+#include "services/common/byte_size.h"
+#include "services/common/help_text.h"
 #include "services/common/library_versions.h"
 #include "services/common/usage_error.h"
-#include "third_party/compat/cli11.h"
 
 namespace lamppost::cli {
 
@@ -71,7 +73,7 @@ void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments) {
 void AddConsoleVerb(CLI::App* app, ConsoleArguments* arguments) {
   CLI::App* console = app->add_subcommand("console", "Show the cluster in a browser, and change it there");
   console->add_option("--listen", arguments->listen, "Serve the page at this address")
-      ->type_name("HOST:PORT")
+      ->type_name("ADDRESS")
       ->capture_default_str();
   console->add_flag_callback(
       "--read-only", [arguments] { arguments->access = ConsoleAccess::kReadOnly; },
@@ -129,64 +131,25 @@ namespace {
 
 constexpr char kDefaultNode[] = "127.0.0.1:8000";
 constexpr char kWriteFooter[] =
-    "A line sets a key, as in load: {\"key\":\"x\",\"value\":\"10\"}, optionally with \"ttl\":\"60s\";\n"
-    "increments one: {\"key\":\"x\",\"delta\":5}; deletes one: {\"event\":\"delete\",\"key\":\"x\"};\n"
-    "or changes its expiry: {\"event\":\"expire\",\"key\":\"x\",\"ttl\":\"60s\"}, "
-    "{\"event\":\"persist\",\"key\":\"x\"}.\n"
-    "A line can also set a whole map or set, as in load, or change one:\n"
-    "{\"event\":\"update_map\",\"key\":\"x\",\"put\":{\"a\":\"1\"},\"remove\":[\"b\"],"
-    "\"increment\":{\"n\":5}},\n"
-    "{\"event\":\"update_set\",\"key\":\"x\",\"add\":[\"a\"],\"remove\":[\"b\"]}.\n"
-    "A line can have a condition: \"if_absent\":true, \"if_present\":true or \"if_version\":\"17@A.1\".\n"
-    "A condition is no lock across nodes.\n"
-    "1 to 1000 lines with distinct keys; use load for more.";
+    R"(A line sets, increments or deletes a key, or changes its expiry:
+  {"key":"x","value":"10","ttl":"60s"}
+  {"key":"x","delta":5}
+  {"event":"delete","key":"x"}
+  {"event":"expire","key":"x","ttl":"60s"}
+  {"event":"persist","key":"x"}
+A line can also set a whole map or set, as in load, or change one:
+  {"event":"update_map","key":"x","put":{"a":"1"},"remove":["b"]}
+  {"event":"update_map","key":"x","increment":{"n":5}}
+  {"event":"update_set","key":"x","add":["a"],"remove":["b"]}
+A line can have a condition, which is no lock across nodes:
+  "if_absent":true, "if_present":true or "if_version":"17@A.1"
+A batch has 1 to 1000 lines with distinct keys; use load for more.)";
 
 constexpr char kCompletionFooter[] =
     "The Debian package installs completions. To enable them elsewhere:\n"
     "  source <(lamppost completion bash)\n"
     "  source <(lamppost completion zsh)\n"
     "  lamppost completion fish | source";
-
-// Command names that users know from etcdctl, redis-cli and kubectl.
-const std::vector<CommandSynonyms>& Synonyms() {
-  static const auto* const kSynonyms = new std::vector<CommandSynonyms>{
-      {"put", {"set", "create", "replace", "update"}},
-      {"put --ttl", {"setex", "psetex", "lease"}},
-      {"put --if-absent", {"setnx"}},
-      {"put --if-version", {"cas"}},
-      {"get --ttl", {"getex"}},
-      {"expire", {"pexpire", "expireat", "touch"}},
-      {"get", {"read", "cat", "exists", "mget"}},
-      {"del", {"delete", "rm", "remove", "unset", "unlink", "erase"}},
-      {"incr", {"increment", "incrby", "inc"}},
-      {"incr KEY -1", {"decr", "decrby", "decrement"}},
-      {"map put", {"hset", "hmset"}},
-      {"map get", {"hget", "hmget", "hgetall"}},
-      {"map del", {"hdel"}},
-      {"map incr", {"hincrby"}},
-      {"set add", {"sadd"}},
-      {"set get", {"smembers", "sismember"}},
-      {"set del", {"srem"}},
-      {"write", {"txn", "mset", "multi", "batch", "apply"}},
-      {"scan", {"ls", "list", "keys", "range", "get-prefix", "getall", "find"}},
-      {"scan --count", {"count", "dbsize"}},
-      {"watch", {"subscribe", "psubscribe", "monitor", "follow", "tail"}},
-      {"status", {"info", "ping", "health", "endpoint", "cluster-info", "nodes"}},
-      {"import", {"migrate"}},
-      {"dump", {"export"}},
-      {"snapshot save", {"backup", "save", "bgsave"}},
-      {"snapshot restore", {"restore"}},
-      {"member list", {"members", "peers"}},
-      {"explain", {"describe", "why"}},
-      {"call", {"run", "exec", "invoke", "rpc"}},
-      {"--version", {"version"}},
-      // For subcommands.
-      {"remove", {"rm", "delete", "del"}},
-      {"clear", {"rm", "delete", "del", "remove", "reset"}},
-      {"list", {"ls", "show", "get"}},
-      {"save", {"create", "take", "backup"}}};
-  return *kSynonyms;
-}
 
 // The values that CLI11 fills in, before they are checked.
 struct RawArguments {
@@ -223,19 +186,19 @@ void AddCommonOptions(CLI::App* app, RawArguments* raw) {
       ->capture_default_str();
   AddServerOption(app, &raw->functions);
   AddSecurityOptions(app, &raw->arguments.security);
-  app->add_option("-o,--output", raw->format, "Select the output format: table, json or raw")
+  app->add_option("-o,--output", raw->format, "Select the output format")
       ->check(CLI::IsMember({"table", "json", "raw"}))
       ->type_name("FORMAT")
       ->capture_default_str();
   app->add_option("--timeout", raw->timeout,
-                  "Limit the duration of the whole command [10s; call: 30s; load, dump, import, watch, "
-                  "snapshot, trace, scenario and console: none]")
+                  "Limit the duration of the whole command [10s; call: 30s; del --prefix, du, load, dump, "
+                  "import, watch, snapshot, trace, scenario and console: none]")
       ->type_name("DURATION");
   app->add_option("--attempt-timeout", raw->attempt_timeout,
                   "Limit the duration of each attempt [2s; functions: 5s]")
       ->type_name("DURATION");
   app->add_flag("-v,--verbose", raw->verbose, "Log each attempt on stderr");
-  app->set_version_flag("--version", VersionWithLibraries("lamppost"));
+  app->set_version_flag("--version", VersionWithLibraries("lamppost"), "Show the version");
 }
 
 // For commands that read or write keys, except watch.
@@ -310,6 +273,20 @@ void AddIncrementOptions(CLI::App* verb, RawArguments* raw) {
   AddWriteOptions(verb, raw);
 }
 
+void AddDeleteVerb(CLI::App* app, RawArguments* raw) {
+  CLI::App* del = app->add_subcommand("del", "Delete a key, or all keys with a prefix");
+  del->add_option("KEY", raw->arguments.key);
+  CLI::Option* prefix =
+      del->add_option("--prefix", raw->arguments.prefix, "Count the keys with PREFIX, ask, and delete them");
+  del->add_flag_callback(
+         "--yes", [raw] { raw->arguments.confirmation = Confirmation::kGiven; },
+         "Skip the confirmation of --prefix")
+      ->needs(prefix);
+  AddConditionOptions(del, Conditions::kPresent, raw);
+  AddWriteOptions(del, raw);
+  prefix->type_name("PREFIX")->excludes("KEY", "--if-version", "--if-present", "--request-id");
+}
+
 void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   Arguments* arguments = &raw->arguments;
   CLI::App* put = AddKeyVerb(app, "put", "Set a key", raw);
@@ -323,9 +300,7 @@ void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
   CLI::App* get = AddKeyVerb(app, "get", "Print a key's value", raw);
   AddTtlOption(get, "--ttl", "Also renew the key: expire it after DURATION, such as 30m", raw);
   AddSessionOption(get, raw);
-  CLI::App* del = AddKeyVerb(app, "del", "Delete a key", raw);
-  AddConditionOptions(del, Conditions::kPresent, raw);
-  AddWriteOptions(del, raw);
+  AddDeleteVerb(app, raw);
   CLI::App* incr = AddKeyVerb(app, "incr", "Add to a counter, and print its new value at this node", raw);
   AddIncrementOptions(incr, raw);
   incr->footer(
@@ -384,6 +359,14 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
       ->excludes("--limit");
   scan->add_flag("--reverse", raw->reverse, "Print the keys in descending order");
   AddSessionOption(scan, raw);
+  CLI::App* du = app->add_subcommand("du", "Show which prefixes and keys take the most space");
+  du->add_option("PREFIX", arguments->prefix, "Look only at keys with this prefix [all keys]");
+  du->add_option("--limit", raw->limit, "List the N largest")
+      ->check(CLI::Range(1, 100'000))
+      ->type_name("N")
+      ->default_str(absl::StrCat(kDefaultUsageRows));
+  AddSessionOption(du, raw);
+  du->footer("Groups the keys up to the next / or : after PREFIX. The sizes are those before compression.");
   CLI::App* status = app->add_subcommand("status", "Show the state of the nodes");
   status->add_flag("--all", raw->every_node, "With -o json: show every node of --node, as {\"nodes\":[...]}");
   CLI::App* load = app->add_subcommand("load", "Import keys from a file of JSON lines");
@@ -394,8 +377,9 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
       ->capture_default_str();
   AddReplicasOption(load, raw);
   AddSessionOption(load, raw);
-  CLI::App* dump = app->add_subcommand("dump", "Export all keys to a file of JSON lines");
+  CLI::App* dump = app->add_subcommand("dump", "Export keys to a file of JSON lines");
   dump->add_option("FILE", arguments->file, "The file to create or replace; - writes to stdout")->required();
+  dump->add_option("--prefix", arguments->prefix, "Export only keys with PREFIX")->type_name("PREFIX");
   AddSessionOption(dump, raw);
 }
 
@@ -403,11 +387,8 @@ void AddImportVerb(CLI::App* app, RawArguments* raw) {
   ImportArguments* arguments = &raw->arguments.redis;
   CLI::App* verb = app->add_subcommand("import", "Copy the strings, hashes and sets of a running Redis");
   verb->add_option("URL", arguments->url, "redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]")->required();
-  verb->add_option("--value-bytes-max", arguments->value_bytes_max,
-                   "Leave out values larger than N bytes; use the setting of the nodes")
-      ->check(CLI::PositiveNumber)
-      ->type_name("N")
-      ->capture_default_str();
+  AddSizeOption(verb, "--value-bytes-max", &arguments->value_bytes_max, {.bytes_min = 1},
+                "Leave out values larger than SIZE; use the setting of the nodes");
   AddReplicasOption(verb, raw);
   AddSessionOption(verb, raw);
   verb->footer(
@@ -449,9 +430,7 @@ void AddConflictsVerb(CLI::App* app, RawArguments* raw) {
 
 void AddHelpVerbs(CLI::App* app, RawArguments* raw) {
   CLI::App* completion = app->add_subcommand("completion", "Print a completion script for a shell");
-  completion->add_option("SHELL", raw->shell, "bash, zsh or fish")
-      ->check(CLI::IsMember({"bash", "zsh", "fish"}))
-      ->required();
+  completion->add_option("SHELL", raw->shell)->check(CLI::IsMember({"bash", "zsh", "fish"}))->required();
   completion->footer(kCompletionFooter);
   CLI::App* help = app->add_subcommand("help", "Show this help, or that of a command");
   help->add_option("COMMAND", raw->help_topic);
@@ -463,7 +442,6 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   auto app =
       std::make_unique<CLI::App>("Reads and writes a Lamppost cluster, and calls functions.", "lamppost");
   app->require_subcommand(1);
-  KeepHelpLayout(app.get());
   // Allows common options after the command. Current versions of CLI11 would list them for every command.
   app->fallthrough(purpose == Purpose::kParse);
   app->footer(
@@ -524,13 +502,11 @@ ParsedArguments UsageError(absl::string_view message) {
 // `topic`: the command and its subcommands.
 ParsedArguments Help(const std::vector<std::string>& topic) {
   RawArguments raw;
-  // A new app, because CLI11 shows only the help of the parsed command once an app has parsed one.
   const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kDescribe);
+  AddTopicsAndExamples(app.get());
   ParsedArguments parsed;
   const CLI::App* verb = app.get();
-  std::string path;
   for (const std::string& word : topic) {
-    path = path.empty() ? verb->get_name() : absl::StrCat(path, " ", verb->get_name());
     const auto verbs =
         verb->get_subcommands([&word](const CLI::App* each) { return each->get_name() == word; });
     if (verbs.empty()) {
@@ -538,7 +514,7 @@ ParsedArguments Help(const std::vector<std::string>& topic) {
     }
     verb = verbs[0];
   }
-  parsed.output = verb->help(path);
+  parsed.output = HelpText(*verb, HelpColumns());
   if (!topic.empty())
     absl::StrAppend(&parsed.output, "\n'lamppost help' shows the options of all commands.\n");
   return parsed;
@@ -585,7 +561,8 @@ absl::Status CheckTimes(const RawArguments& raw, Arguments* arguments) {
   const bool bulk = watches || arguments->verb == Verb::kLoad || arguments->verb == Verb::kDump ||
                     arguments->verb == Verb::kWatch || arguments->verb == Verb::kSnapshot ||
                     arguments->verb == Verb::kTrace || arguments->verb == Verb::kScenario ||
-                    arguments->verb == Verb::kConsole || arguments->verb == Verb::kImport;
+                    arguments->verb == Verb::kConsole || arguments->verb == Verb::kImport ||
+                    arguments->verb == Verb::kDiskUsage || arguments->verb == Verb::kDeletePrefix;
   if (!raw.timeout.empty()) {
     const auto timeout_ms = ParseDurationMs(raw.timeout);
     if (!timeout_ms.ok()) {
@@ -635,6 +612,18 @@ absl::Status CheckKeyArguments(const RawArguments& raw, Arguments* arguments) {
   return arguments->verb == Verb::kMapPut ? CheckMapPutArguments(arguments->map) : absl::OkStatus();
 }
 
+// Selects between the two forms of del.
+absl::Status CheckDeleteArguments(const CLI::App& del, Arguments* arguments) {
+  if (del.count("KEY") > 0) return absl::OkStatus();
+  if (del.count("--prefix") == 0) return absl::InvalidArgumentError("del needs a KEY or --prefix");
+  // An empty value usually comes from an unset shell variable.
+  if (arguments->prefix.empty())
+    return absl::InvalidArgumentError("--prefix is empty, which would delete all keys; name a prefix");
+  arguments->verb = Verb::kDeletePrefix;
+  arguments->run = RunDeletePrefix;
+  return absl::OkStatus();
+}
+
 ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb, bool limited) {
   static const auto* const kCommands = new std::map<std::string, std::pair<Verb, int (*)(Context*)>>{
       {"put", {Verb::kPut, RunPut}},
@@ -653,6 +642,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
       {"set del", {Verb::kSetDelete, RunSetDelete}},
       {"write", {Verb::kWrite, RunWrite}},
       {"scan", {Verb::kScan, RunScan}},
+      {"du", {Verb::kDiskUsage, RunDiskUsage}},
       {"status", {Verb::kStatus, RunStatus}},
       {"load", {Verb::kLoad, RunLoad}},
       {"dump", {Verb::kDump, RunDump}},
@@ -677,6 +667,10 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   const std::string subcommand = verbs.size() > 1 ? absl::StrCat(verb, " ", verbs[1]) : verb;
   std::tie(arguments.verb, arguments.run) =
       kCommands->at(kCommands->contains(subcommand) ? subcommand : verb);
+  if (arguments.verb == Verb::kDelete) {
+    const absl::Status status = CheckDeleteArguments(*app.get_subcommands()[0], &arguments);
+    if (!status.ok()) return UsageError(status.message());
+  }
   if (const absl::Status status = CheckDestination(app, arguments.verb); !status.ok()) {
     return UsageError(status.message());
   }
@@ -761,7 +755,8 @@ ParsedArguments ParseArguments(int argc, const char* const* argv) {
   const CLI::App* verb = app->get_subcommands()[0];
   if (verb->get_name() == "help") return Help(raw.help_topic);
   if (verb->get_name() == "completion") return Completion(raw.shell);
-  const bool has_limit = verb->get_name() == "scan" || verb->get_name() == "watch";
+  const bool has_limit =
+      verb->get_name() == "scan" || verb->get_name() == "watch" || verb->get_name() == "du";
   const bool limited = has_limit && verb->count("--limit") > 0;
   const std::string name = verb->get_name();
   return Check(*app, std::move(raw), name, limited);

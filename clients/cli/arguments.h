@@ -84,13 +84,14 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments);
 // Arguments of the import command.
 struct ImportArguments {
   std::string url;  // As typed.
-  size_t value_bytes_max = size_t{1} << 20;
+  uint64_t value_bytes_max = uint64_t{1} << 20;
 };
 
 enum class Verb {
   kPut,
   kGet,
   kDelete,
+  kDeletePrefix,
   kIncrement,
   kExpire,
   kPersist,
@@ -104,6 +105,7 @@ enum class Verb {
   kSetDelete,
   kWrite,
   kScan,
+  kDiskUsage,
   kStatus,
   kLoad,
   kDump,
@@ -144,6 +146,7 @@ inline constexpr int64_t kDefaultTimeoutMs = 10'000;
 inline constexpr int64_t kDefaultAttemptTimeoutMs = 2'000;
 inline constexpr int64_t kRefusalTimeoutMs = 500;
 inline constexpr int kInFlightMax = 64;
+inline constexpr uint64_t kDefaultUsageRows = 20;
 
 struct Arguments {
   Verb verb = Verb::kStatus;
@@ -167,8 +170,10 @@ struct Arguments {
   uint32_t replicas = 0;                       // For commands that write. 0: one.
   std::string session_file;                    // For commands that read or write keys. Empty: no session.
 
-  std::string prefix, start_key, end_key;                  // For scan.
-  std::optional<uint64_t> limit;                           // For scan and watch.
+  std::string prefix;                                      // For scan, du, dump, watch and del --prefix.
+  Confirmation confirmation = Confirmation::kNeeded;       // For del --prefix.
+  std::string start_key, end_key;                          // For scan.
+  std::optional<uint64_t> limit;                           // For scan, du and watch.
   ScanContent scan_content = ScanContent::kKeysAndValues;  // For scan and watch.
   ScanOrder scan_order = ScanOrder::kAscending;            // For scan.
   StatusScope status_scope = StatusScope::kCluster;        // For status.

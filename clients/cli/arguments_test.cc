@@ -207,6 +207,23 @@ TEST_F(ArgumentsTest, PrintsHelpAndVersion) {
   EXPECT_EQ(Parse({"--version"}).exit_code, kExitDone);
 }
 
+TEST_F(ArgumentsTest, DeletesEitherAKeyOrANonEmptyPrefix) {
+  EXPECT_EQ(Good({"del", "tmp/"}).verb, Verb::kDelete);
+  const Arguments by_prefix = Good({"del", "--prefix", "tmp/"});
+  EXPECT_EQ(by_prefix.verb, Verb::kDeletePrefix);
+  EXPECT_FALSE(by_prefix.timeout_ms.has_value());
+  EXPECT_THAT(Bad({"del"}), HasSubstr("needs a KEY or --prefix"));
+  EXPECT_THAT(Bad({"del", "--prefix", "", "--yes"}), HasSubstr("would delete all keys"));
+  Bad({"del", "x", "--prefix", "tmp/"});
+  Bad({"del", "x", "--yes"});
+  Bad({"del", "--prefix", "tmp/", "--if-present"});
+  Bad({"del", "--prefix", "tmp/", "--request-id", "1"});
+}
+
+TEST_F(ArgumentsTest, AcceptsASizeWithAUnit) {
+  EXPECT_EQ(Good({"import", "redis://h", "--value-bytes-max", "2MiB"}).redis.value_bytes_max, 2u << 20);
+}
+
 TEST_F(ArgumentsTest, ParsesChangesOfTheExpiry) {
   EXPECT_EQ(Good({"expire", "x", "2m"}).ttl_ms, 120'000);
   for (const char* past : {"0", "0s", "-5s"}) EXPECT_EQ(Good({"expire", "x", past}).ttl_ms, 0) << past;
@@ -229,7 +246,7 @@ TEST_F(ArgumentsTest, ParsesConditions) {
   Bad({"put", "x", "1", "--if-absent", "--if-present"});
   Bad({"put", "x", "1", "--if-present", "--if-version", "17@A.1"});
   for (const char* verb : {"put", "del", "incr", "expire", "persist", "write"})
-    EXPECT_THAT(Parse({"help", verb}).output, HasSubstr("no lock across nodes")) << verb;
+    EXPECT_THAT(Unwrapped({"help", verb}), HasSubstr("no lock across nodes")) << verb;
 }
 
 TEST_F(ArgumentsTest, ResolvesAllConflictsOnlyWithAnExplicitPrefix) {
@@ -418,7 +435,7 @@ TEST_F(SnapshotArgumentsTest, RejectsIncompleteAndUnknownCommands) {
 }
 
 TEST_F(SnapshotArgumentsTest, HelpExplainsThatRestoreStartsANewIncarnation) {
-  EXPECT_THAT(Parse({"help", "snapshot", "restore"}).output, HasSubstr("starts a new incarnation"));
+  EXPECT_THAT(Unwrapped({"help", "snapshot", "restore"}), HasSubstr("starts a new incarnation"));
 }
 
 }  // namespace

@@ -139,9 +139,11 @@ namespace {
 
 constexpr uint32_t kPageKeys = 10'000;
 
-// Returns the total for the progress bar. Returns nullopt if the bar is off or the node does not answer.
+// Returns the total for the progress bar. Returns nullopt if the bar is off, the dump has a prefix, or the
+// node does not answer.
 std::optional<uint64_t> CountKeys(Context* context, client::Client* client) {
-  if (context->io().progress == ProgressBar::kOff) return std::nullopt;
+  if (context->io().progress == ProgressBar::kOff || !context->arguments().prefix.empty())
+    return std::nullopt;
   client::CallOptions call;
   call.timeout_ms = std::min(context->RemainingMs().value_or(kDefaultTimeoutMs), kDefaultTimeoutMs);
   const auto status = client->Status(call);
@@ -160,6 +162,7 @@ DumpEnd Dump(Context* context, Write write) {
   const auto client = context->MakeClient();
   Progress progress(context->io(), &context->time(), ProgressUnit::kKeys, CountKeys(context, client.get()));
   kv::v1::ScanRequest request;
+  request.set_prefix(context->arguments().prefix);
   request.set_page_size(kPageKeys);
   client::ScanIterator scan(client.get(), request, context->RemainingMs());
   DumpEnd end;

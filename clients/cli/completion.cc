@@ -11,6 +11,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
+#include "services/common/help_text.h"
 #include "services/common/text.h"
 
 namespace lamppost::cli {
@@ -18,14 +19,6 @@ namespace {
 
 using Option = CompletionCommand::Option;
 using Subcommand = CompletionCommand::Subcommand;
-
-// CLI11 shows the allowed values of an option as "FORMAT:{table,json,raw}".
-std::vector<std::string> ChoicesOf(const std::string& type_name) {
-  const size_t begin = type_name.find('{');
-  const size_t end = type_name.find('}');
-  if (begin == std::string::npos || end == std::string::npos || end < begin) return {};
-  return absl::StrSplit(type_name.substr(begin + 1, end - begin - 1), ',', absl::SkipEmpty());
-}
 
 // Returns the first sentence on one line.
 std::string Brief(const std::string& description) {
@@ -41,7 +34,7 @@ std::vector<Option> OptionsOf(const CLI::App& app) {
     if (option.names.empty()) continue;  // Positional.
     option.description = Brief(each->get_description());
     option.takes_value = each->get_items_expected_max() != 0;
-    option.choices = ChoicesOf(each->get_type_name());
+    option.choices = ChoicesOf(*each);
     options.push_back(std::move(option));
   }
   return options;
@@ -56,8 +49,7 @@ void Describe(const CLI::App& app, const std::string& path, std::vector<Completi
     command.subcommands.push_back({each->get_name(), Brief(each->get_description())});
   for (const CLI::Option* each : app.get_options()) {
     if (!each->get_positional()) continue;
-    for (std::string& choice : ChoicesOf(each->get_type_name()))
-      command.subcommands.push_back({std::move(choice), ""});
+    for (std::string& choice : ChoicesOf(*each)) command.subcommands.push_back({std::move(choice), ""});
   }
   commands->push_back(std::move(command));
   for (const CLI::App* each : subcommands)

@@ -65,6 +65,7 @@ expect "save" lamppost snapshot s
 expect "--for" lamppost fault delay --fo
 expect "--jitter" lamppost fault delay --ji
 expect "--attempt-timeout" lamppost fault delay --att
+expect "--prefix" lamppost del --pr
 expect "json" lamppost -o js
 expect "json" lamppost get x --output js
 expect "bash" lamppost completion ba

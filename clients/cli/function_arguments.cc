@@ -22,19 +22,15 @@ constexpr char kCallFooter[] =
   '{"a":1,"b":2}'   a JSON object
   @FILE             a file that contains a JSON object
   -                 standard input that contains a JSON object
-  a=1 b=two c=@FILE members by name: a value that is valid JSON is used as such, any other as text;
-                    @FILE is the text of a file, @@x the text @x
+  a=1 b=two c=@FILE members by name: a value that is valid JSON is
+                    used as such, any other as text; @FILE is the text
+                    of a file, @@x the text @x
 Without PARAMS, the function receives an empty object. Whole numbers above 2^53 are rejected, because they
 would be rounded.
 
 The command retries until there is an outcome or --timeout has passed. All attempts have the same
 request id, so the function runs at most once. Exit codes: 0 success, 2 wrong usage, 3 failed without
-effect, 4 outcome unknown (the message shows how to retry safely), 5 the function failed.
-
-Examples:
-  lamppost call add a=1 b=2
-  lamppost call hash text=@README.md -o raw
-  lamppost --server 10.0.0.1:5000,10.0.0.2:5000 call report '{"year":2024}' --stream --timeout 10m)";
+effect, 4 outcome unknown (the message shows how to retry safely), 5 the function failed.)";
 
 constexpr char kOutcomeFooter[] =
     "Exit codes: 0 the function succeeded, 3 the request id is unknown or no server is reachable, "
@@ -177,13 +173,7 @@ namespace {
 constexpr char kLinkFaultFooter[] =
     R"(Link faults affect the messages between nodes, which must have been started with --enable-faults. A
 fault applies to both directions unless --one-way is given, and lasts until it is cleared or --for has
-passed. Different faults on a link add up.
-
-Examples:
-  lamppost fault delay A C 5s --jitter 1s
-  lamppost fault drop A C 30% --for 1m
-  lamppost fault cut A C --one-way
-  lamppost fault clear)";
+passed. Different faults on a link add up.)";
 
 enum class Presence { kRequired, kOptional };
 
@@ -377,7 +367,8 @@ constexpr char kInitFooter[] =
     "key for each SUBJECT:\n"
     "  node/A=10.0.0.1,a.example    node A of the store with its addresses\n"
     "  server/rpc=10.0.0.4          a function server\n"
-    "  user/alice=read,write        a user with roles: read, write, admin, call:METHOD, call:*\n"
+    "  user/alice=read,write        a user with roles: read, write, admin,\n"
+    "                               call:METHOD, call:*\n"
     "Users also get a token and a line in the file 'access'. Every certificate includes localhost.\n"
     "Existing files are kept; run the command again to add subjects. Do not store ca.key on a server.";
 

@@ -14,6 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
+#include "clients/cli/completion.h"
 #include "clients/cli/context.h"
 #include "clients/cli/files.h"
 #include "clients/cli/json_output.h"
@@ -113,6 +114,14 @@ absl::StatusOr<std::vector<kv::v1::WriteOperation>> ReadOperationsOf(const std::
   return ReadOperations(&file);
 }
 
+// For a missing key with a *, which the user has probably meant as a pattern.
+std::string PatternHint(const std::string& key) {
+  const std::string stem = key.substr(0, key.find('*'));
+  const bool is_prefix = !stem.empty() && stem.size() + 1 == key.size();
+  return absl::StrCat("* is no wildcard. To delete all keys with a prefix: lamppost del --prefix ",
+                      is_prefix ? ShellQuote(stem) : "PREFIX", "\n");
+}
+
 }  // namespace
 
 int RunPut(Context* context) {
@@ -130,6 +139,8 @@ int RunDelete(Context* context) {
   const auto result = context->MakeClient()->Delete(arguments.key, WriteOptions(context));
   if (!result.ok()) return context->Report(FailureOf(result));
   *context->io().out << FormatDelete(arguments.key, result, arguments.format) << std::flush;
+  const bool is_pattern = !result.response.found() && absl::StrContains(arguments.key, '*');
+  if (is_pattern && arguments.format != OutputFormat::kJson) *context->io().err << PatternHint(arguments.key);
   return kExitDone;
 }
 
@@ -246,6 +257,12 @@ Json WriteJson(Json written, const client::Result<Response>& result) {
       {"clock", result.response.clock().counter()},
       {"node", result.node}});
   return written;
+}
+
+// Returns "in 59m58s" or "never".
+std::string ExpiryCell(const kv::v1::KeyValue& entry, absl::Time now) {
+  if (!entry.has_expires_at()) return "never";
+  return "in " + FormatDurationMs(absl::ToInt64Milliseconds(TimeOf(entry.expires_at()) - now));
 }
 
 // Formats the result of a write as a table or raw.
@@ -398,6 +415,7 @@ void ScanPrinter::Flush() {
     std::vector<Cell> header = {Title("KEY")};
     if (values) header.push_back(Title("VALUE"));
     header.push_back(Title("VERSION"));
+    header.push_back(Title("EXPIRES"));
     table.Add(std::move(header));
     header_printed_ = true;
   }
@@ -405,6 +423,7 @@ void ScanPrinter::Flush() {
     std::vector<Cell> row = {Printable(entry.key())};
     if (values) row.push_back(Printable(ShownValue(entry.value())));
     row.push_back(VersionText(entry.version()));
+    row.push_back(ExpiryCell(entry, now_));
     table.Add(std::move(row));
   }
   *io_.out << table.Render(io_.out_colour);

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "clients/cli/arguments.h"
 #include "clients/cli/files.h"
@@ -58,8 +59,9 @@ class ScanPrinter {
  public:
   static constexpr size_t kAlignedRows = 1000;
 
-  ScanPrinter(const Io& io, OutputFormat format, ScanContent content)
-      : io_(io), format_(format), content_(content) {}
+  // A table shows the time from `now` until each expiry.
+  ScanPrinter(const Io& io, OutputFormat format, ScanContent content, absl::Time now = absl::Now())
+      : io_(io), format_(format), content_(content), now_(now) {}
 
   void Add(const kv::v1::KeyValue& entry);
   // Completes the output. Call Flush instead after an interrupted scan, so that the incomplete JSON object
@@ -72,6 +74,7 @@ class ScanPrinter {
   const Io io_;
   const OutputFormat format_;
   const ScanContent content_;
+  const absl::Time now_;
   uint64_t count_ = 0;
   std::vector<kv::v1::KeyValue> buffered_;
   bool header_printed_ = false;

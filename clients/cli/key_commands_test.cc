@@ -176,11 +176,23 @@ class ScanPrinterTest : public ::testing::Test {
 
 TEST_F(ScanPrinterTest, PrintsATable) {
   EXPECT_EQ(Print(OutputFormat::kTable, ScanContent::kKeysAndValues, 2),
-            "KEY  VALUE  VERSION\nk0   v\\n0   0@A.2\nk1   v\\n1   1@A.2\n");
-  EXPECT_EQ(Print(OutputFormat::kTable, ScanContent::kKeysOnly, 1), "KEY  VERSION\nk0   0@A.2\n");
+            "KEY  VALUE  VERSION  EXPIRES\nk0   v\\n0   0@A.2    never\nk1   v\\n1   1@A.2    never\n");
+  EXPECT_EQ(Print(OutputFormat::kTable, ScanContent::kKeysOnly, 1),
+            "KEY  VERSION  EXPIRES\nk0   0@A.2    never\n");
   EXPECT_EQ(Print(OutputFormat::kTable, ScanContent::kKeysOnly, 0), "");
   const std::string many = Print(OutputFormat::kTable, ScanContent::kKeysOnly, 2500);
   EXPECT_EQ(std::count(many.begin(), many.end(), '\n'), 2501);
+}
+
+TEST_F(ScanPrinterTest, ShowsTheTimeUntilTheExpiry) {
+  std::ostringstream out;
+  ScanPrinter printer({nullptr, &out, nullptr}, OutputFormat::kTable, ScanContent::kKeysOnly,
+                      absl::FromUnixSeconds(1000));
+  kv::v1::KeyValue entry;
+  entry.mutable_expires_at()->set_seconds(1090);
+  printer.Add(entry);
+  printer.Finish();
+  EXPECT_TRUE(out.str().ends_with("  in 1m30s\n")) << out.str();
 }
 
 TEST_F(ScanPrinterTest, PrintsRawLines) {

@@ -29,6 +29,7 @@ int Run(int argc, const char* const* argv, const Io& io);
 
 int RunPut(Context* context);
 int RunDelete(Context* context);
+int RunDeletePrefix(Context* context);
 int RunIncrement(Context* context);
 int RunExpire(Context* context);
 int RunPersist(Context* context);
@@ -43,6 +44,7 @@ int RunSetDelete(Context* context);
 int RunWrite(Context* context);
 int RunGet(Context* context);
 int RunScan(Context* context);
+int RunDiskUsage(Context* context);
 int RunStatus(Context* context);
 int RunLoad(Context* context);
 int RunDump(Context* context);

@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <cstdlib>
+#include <sstream>
 #include <string>
 #include <utility>
 #include <vector>
@@ -26,6 +27,13 @@ class ArgumentsFixture : public ::testing::Test {
     argv.insert(argv.end(), words.begin(), words.end());
     return ParseArguments(static_cast<int>(argv.size()), argv.data());
   }
+  // Returns the output on one line, so that a test does not depend on its line breaks.
+  std::string Unwrapped(const std::vector<const char*>& words) const {
+    std::istringstream output(Parse(words).output);
+    std::string line;
+    for (std::string word; output >> word;) line += word + " ";
+    return line;
+  }
   // Expects valid usage.
   Arguments Good(const std::vector<const char*>& words) const {
     const ParsedArguments parsed = Parse(words);
@@ -45,6 +53,7 @@ class ArgumentsFixture : public ::testing::Test {
 
  private:
   static void ClearEnvironment() {
+    unsetenv("COLUMNS");
     unsetenv("LAMPPOST_NODE");
     unsetenv("LAMPPOST_SERVER");
   }

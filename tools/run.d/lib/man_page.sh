@@ -7,6 +7,7 @@ set -euo pipefail
 
 program=$1 section=$2 date=$3 summary=$4
 name=${program##*/}
+export COLUMNS=71 # man indents the text by 7 of its 78 columns.
 
 # Prints standard input as verbatim lines of a manual page.
 literal() {
@@ -15,9 +16,9 @@ literal() {
   printf '.fi\n'
 }
 
-# Prints the names under "Subcommands:", which newer versions of CLI11 write in capitals.
+# Prints the names under the titles "Commands:" and "Commands for …:".
 commands_of() {
-  "$program" help "$@" | sed -n '/^Subcommands:/I,/^$/s/^  \([a-z][a-z-]*\) .*/\1/p'
+  "$program" help "$@" | sed -n '/^Commands.*:$/,/^$/s/^  \([a-z][a-z-]*\) .*/\1/p'
 }
 
 command_pages() {
@@ -34,7 +35,7 @@ printf '.TH %s %s "%s" "%s"\n' "${name^^}" "$section" "$date" "$("$program" --ve
 printf '.SH NAME\n%s \\- %s\n' "${name//-/\\-}" "$summary"
 printf '.SH DESCRIPTION\n'
 "$program" --help | literal
-if "$program" --help | grep -qi '^Subcommands:'; then
+if [[ $("$program" --help) == *$'\nCommands'* ]]; then
   printf '.SH COMMANDS\n'
   command_pages
 fi
