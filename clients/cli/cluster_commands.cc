@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <cstdlib>
 #include <istream>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
@@ -11,6 +12,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "clients/cli/context.h"
@@ -18,6 +20,7 @@
 #include "clients/cli/run.h"
 #include "clients/cli/text_output.h"
 #include "services/clock/clock.h"
+#include "services/common/byte_size.h"
 
 namespace lamppost::cli {
 namespace {
@@ -127,8 +130,38 @@ Style StyleOf(kv::v1::PeerState state) {
   }
 }
 
-Cell Converged(bool converged) {
-  return converged ? Cell("yes", Style::kGood) : Cell("no", Style::kBusy);
+Style StyleOf(kv::v1::Health health) {
+  if (health == kv::v1::HEALTH_IN_SYNC) return Style::kGood;
+  return health == kv::v1::HEALTH_BEHIND ? Style::kBusy : Style::kBad;
+}
+
+// "in sync", "behind", "diverged" or "unreachable".
+Cell HealthWord(kv::v1::Health health) {
+  return Cell(absl::StrReplaceAll(HealthName(health), {{"_", " "}}), StyleOf(health));
+}
+
+// "in sync", or the peers that are not: "B is behind, C is unreachable".
+Cell HealthSummary(const kv::v1::StatusResponse& status) {
+  std::vector<std::string> findings;
+  for (const kv::v1::PeerStatus& peer : status.peers()) {
+    const std::string name = Printable(peer.node_id().empty() ? peer.address() : peer.node_id());
+    if (peer.health() == kv::v1::HEALTH_UNREACHABLE) findings.push_back(name + " is unreachable");
+    if (peer.health() == kv::v1::HEALTH_DIVERGED) findings.push_back(name + " has diverged");
+    if (peer.health() != kv::v1::HEALTH_BEHIND) continue;
+    findings.push_back(peer.lead_ms() > peer.lag_ms()
+                           ? absl::StrCat(Printable(status.node_id()), " is behind ", name)
+                           : name + " is behind");
+  }
+  if (findings.empty()) return HealthWord(status.health());
+  return Cell(absl::StrJoin(findings, ", "), StyleOf(status.health()));
+}
+
+Cell DiskSpace(const kv::v1::StatusResponse& status) {
+  const std::string free = RoundedByteSize(status.disk_free_bytes()) + " free";
+  if (!status.disk_nearly_full()) return free;
+  return Cell(absl::StrCat("nearly full: ", free, ", and writes need ",
+                           RoundedByteSize(status.disk_reserve_bytes()), "; enlarge the volume"),
+              Style::kBad);
 }
 
 // "C: has not answered since this node started".
@@ -181,10 +214,10 @@ absl::string_view WhyUnready(absl::string_view state) {
 
 std::string Peers(const kv::v1::StatusResponse& status, Colour colour) {
   TextTable table;
-  table.Add({Title("PEER"), Title("STATE"), Title("LAG"), Title("ANSWERED"), Title("CLOCK OFFSET"),
-             Title("HASH"), Title("ADDRESS"), Title("DETAIL")});
+  table.Add({Title("PEER"), Title("HEALTH"), Title("STATE"), Title("LAG"), Title("ANSWERED"),
+             Title("CLOCK OFFSET"), Title("HASH"), Title("ADDRESS"), Title("DETAIL")});
   for (const kv::v1::PeerStatus& peer : status.peers()) {
-    table.Add({peer.node_id().empty() ? "?" : Printable(peer.node_id()),
+    table.Add({peer.node_id().empty() ? "?" : Printable(peer.node_id()), HealthWord(peer.health()),
                Cell(PeerStateName(peer.state()), StyleOf(peer.state())), Lag(peer),
                peer.has_last_answer_ms()
                    ? absl::StrCat(FormatDurationMs(static_cast<int64_t>(peer.last_answer_ms())), " ago")
@@ -201,11 +234,14 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   TextTable table;
   table.Add({Title("node"), absl::StrCat(Printable(status.node_id()), " at ", address)});
   table.Add({Title("state"), NodeState(status)});
+  table.Add({Title("health"), HealthSummary(status)});
   table.Add({Title("incarnation"), Incarnation(Printable(status.node_id()), status.incarnation())});
   table.Add({Title("clock"), ClockText(status)});
   table.Add({Title("version vector"), Printable(VersionVector(status.version_vector()))});
   table.Add({Title("keys"), absl::StrCat(status.keys())});
   table.Add({Title("tombstones"), absl::StrCat(status.tombstones())});
+  table.Add({Title("size"), RoundedByteSize(status.store_bytes())});
+  table.Add({Title("disk"), DiskSpace(status)});
   table.Add({Title("hash"), Printable(status.content_hash())});
   table.Add({Title("stable"), absl::StrCat(status.stable())});
   for (const kv::v1::StabilityBlocker& blocker : status.blocked_by()) {
@@ -214,7 +250,6 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   table.Add({Title("gc watermark"), absl::StrCat(status.gc_watermark())});
   table.Add({Title("conflicts"), Conflicts(status)});
   if (status.link_faults() > 0) table.Add({Title("faults"), Faults(status)});
-  table.Add({Title("converged"), Converged(status.converged())});
   table.Add({Title("durability"), Printable(status.durability())});
   table.Add({Title("cluster"), Printable(status.cluster())});
   table.Add({Title("version"), Printable(status.version())});
@@ -231,36 +266,47 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
 std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) {
   constexpr size_t kHashDigits = 8;  // Enough to compare the nodes by eye.
   TextTable table;
-  table.Add({Title("NODE"), Title("STATE"), Title("INCARNATION"), Title("CLOCK"), Title("KEYS"),
-             Title("TOMBSTONES"), Title("HASH"), Title("STABLE"), Title("LIVE PEERS"), Title("CONVERGED"),
+  table.Add({Title("NODE"), Title("STATE"), Title("HEALTH"), Title("INCARNATION"), Title("CLOCK"),
+             Title("KEYS"), Title("TOMBSTONES"), Title("SIZE"), Title("HASH"), Title("STABLE"),
              Title("ADDRESS")});
-  std::string errors;
+  std::string notes;
   for (const NodeStatus& node : nodes) {
     if (!node.result.ok()) {
-      table.Add({"?", Cell("no answer", Style::kBad), "-", "-", "-", "-", "-", "-", "-", "-", node.address});
-      absl::StrAppend(&errors, node.address, ": ", Printable(node.result.status.message()), "\n");
+      table.Add({"?", Cell("no answer", Style::kBad), HealthWord(kv::v1::HEALTH_UNREACHABLE), "-", "-", "-",
+                 "-", "-", "-", "-", node.address});
+      absl::StrAppend(&notes, node.address, ": ", Printable(node.result.status.message()), "\n");
       continue;
     }
     const kv::v1::StatusResponse& status = node.result.response;
-    int live = 0;
-    for (const kv::v1::PeerStatus& peer : status.peers()) live += peer.state() == kv::v1::PEER_STATE_LIVE;
-    table.Add({Printable(status.node_id()), NodeState(status),
+    if (status.disk_nearly_full())
+      absl::StrAppend(&notes, node.address, ": the disk is ", DiskSpace(status).text, "\n");
+    table.Add({Printable(status.node_id()), NodeState(status), HealthSummary(status),
                absl::StrCat(Origin{"", status.incarnation()}.generation()), ClockText(status),
                absl::StrCat(status.keys()), absl::StrCat(status.tombstones()),
-               Printable(status.content_hash().substr(0, kHashDigits)), absl::StrCat(status.stable()),
-               absl::StrCat(live, " of ", status.peers_size()), Converged(status.converged()), node.address});
+               RoundedByteSize(status.store_bytes()), Printable(status.content_hash().substr(0, kHashDigits)),
+               absl::StrCat(status.stable()), node.address});
   }
-  return absl::StrCat(table.Render(colour), errors);
+  return absl::StrCat(table.Render(colour), notes);
 }
 
 // The member commands.
 namespace {
 
+// Returns the status of the node that has listed the members. Empty if the node does not answer again.
+kv::v1::StatusResponse StatusAt(Context* context, const std::string& host_port) {
+  for (const Address& node : context->arguments().nodes) {
+    if (node.HostPort() != host_port) continue;
+    const StatusResult result = context->MakeClientOf(node, 1)->Status({context->RemainingMs()});
+    if (result.ok()) return result.response;
+  }
+  return {};
+}
+
 int List(Context* context, client::AdminClient* client) {
   const auto result = client->ListMembers({context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatMembers(result, absl::Now(), context->arguments().format,
-                                      context->io().out_colour)
+  *context->io().out << FormatMembers(result, StatusAt(context, result.node), absl::Now(),
+                                      context->arguments().format, context->io().out_colour)
                      << std::flush;
   return kExitDone;
 }
@@ -322,12 +368,21 @@ std::string StateName(kv::v1::MemberState state) {
   return absl::AsciiStrToLower(absl::StripPrefix(name, "MEMBER_STATE_"));
 }
 
-Json MemberJson(const kv::v1::Member& member) {
-  Json object = {{"node_id", member.node_id()},
-                 {"address", member.address()},
-                 {"state", StateName(member.state())},
-                 {"self", member.self()},
-                 {"last_answer", nullptr}};
+// Returns nullopt for the node itself, and for other members that are not among its peers.
+std::optional<kv::v1::Health> HealthOf(const kv::v1::Member& member, const kv::v1::StatusResponse& status) {
+  if (member.self() || member.state() == kv::v1::MEMBER_STATE_REMOVED) return std::nullopt;
+  for (const kv::v1::PeerStatus& peer : status.peers()) {
+    if (member.node_id().empty() ? peer.address() == member.address() : peer.node_id() == member.node_id())
+      return peer.health();
+  }
+  return std::nullopt;
+}
+
+Json MemberJson(const kv::v1::Member& member, std::optional<kv::v1::Health> health) {
+  Json object = {
+      {"node_id", member.node_id()}, {"address", member.address()}, {"state", StateName(member.state())},
+      {"self", member.self()},       {"last_answer", nullptr},      {"health", nullptr}};
+  if (health) object["health"] = HealthName(*health);
   if (member.has_last_answer()) object["last_answer"] = TimeText(member.last_answer());
   return object;
 }
@@ -341,12 +396,13 @@ std::string Answered(const kv::v1::Member& member, absl::Time now) {
 
 }  // namespace
 
-std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& result, absl::Time now,
-                          OutputFormat format, Colour colour) {
+std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& result,
+                          const kv::v1::StatusResponse& status, absl::Time now, OutputFormat format,
+                          Colour colour) {
   const auto& members = result.response.members();
   if (format == OutputFormat::kJson) {
     Json list = Json::array();
-    for (const kv::v1::Member& member : members) list.push_back(MemberJson(member));
+    for (const kv::v1::Member& member : members) list.push_back(MemberJson(member, HealthOf(member, status)));
     return absl::StrCat(Line({{"members", std::move(list)},
                               {"clock", result.response.clock().counter()},
                               {"node", result.node}}),
@@ -361,12 +417,13 @@ std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& res
     return text;
   }
   TextTable table;
-  table.Add({Title("NODE"), Title("STATE"), Title("ANSWERED"), Title("ADDRESS")});
+  table.Add({Title("NODE"), Title("STATE"), Title("HEALTH"), Title("ANSWERED"), Title("ADDRESS")});
   for (const kv::v1::Member& member : members) {
     const bool removed = member.state() == kv::v1::MEMBER_STATE_REMOVED;
+    const std::optional<kv::v1::Health> health = HealthOf(member, status);
     table.Add({member.node_id().empty() ? "?" : Printable(member.node_id()),
-               Cell(StateName(member.state()), removed ? Style::kBad : Style::kPlain), Answered(member, now),
-               Printable(member.address())});
+               Cell(StateName(member.state()), removed ? Style::kBad : Style::kPlain),
+               health ? HealthWord(*health) : Cell("-"), Answered(member, now), Printable(member.address())});
   }
   return table.Render(colour);
 }

@@ -26,9 +26,11 @@ struct NodeStatus {
 // Shows one row for each node, including nodes that did not answer.
 std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour);
 
-// `now`: to compute the time since each member's last answer.
-std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& result, absl::Time now,
-                          OutputFormat format, Colour colour);
+// `status`: of the same node, for the health of its peers. `now`: to compute the time since each member's
+// last answer.
+std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& result,
+                          const kv::v1::StatusResponse& status, absl::Time now, OutputFormat format,
+                          Colour colour);
 std::string FormatAdded(const client::Result<kv::v1::AddMemberResponse>& result, OutputFormat format);
 std::string FormatRemoved(const std::string& node_id,
                           const client::Result<kv::v1::RemoveMemberResponse>& result, OutputFormat format);

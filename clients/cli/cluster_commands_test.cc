@@ -48,21 +48,27 @@ client::Result<kv::v1::ListMembersResponse> ExampleMembers() {
 }
 
 std::string FormatExampleMembers(OutputFormat format) {
-  return FormatMembers(ExampleMembers(), absl::FromUnixSeconds(kNowSeconds), format, Colour::kOff);
+  kv::v1::StatusResponse status;
+  kv::v1::PeerStatus* peer = status.add_peers();
+  peer->set_node_id("B\x1b");
+  peer->set_health(kv::v1::HEALTH_IN_SYNC);
+  return FormatMembers(ExampleMembers(), status, absl::FromUnixSeconds(kNowSeconds), format, Colour::kOff);
 }
 
 TEST(MemberFormatTest, ListsMembersInEachFormat) {
   EXPECT_EQ(FormatExampleMembers(OutputFormat::kTable),
-            "NODE   STATE    ANSWERED   ADDRESS\n"
-            "A      seed     this node\n"
-            "B\\x1b  member   3s ago     http://h:2\n"
-            "C      removed  -          http://h:3\n");
+            "NODE   STATE    HEALTH   ANSWERED   ADDRESS\n"
+            "A      seed     -        this node\n"
+            "B\\x1b  member   in sync  3s ago     http://h:2\n"
+            "C      removed  -        -          http://h:3\n");
   EXPECT_EQ(FormatExampleMembers(OutputFormat::kRaw), "A\nB\\x1b\n");
   EXPECT_EQ(FormatExampleMembers(OutputFormat::kJson),
-            R"({"members":[{"node_id":"A","address":"","state":"seed","self":true,"last_answer":null},)"
+            R"({"members":[{"node_id":"A","address":"","state":"seed","self":true,"last_answer":null,)"
+            R"("health":null},)"
             R"({"node_id":"B\u001b","address":"http://h:2","state":"member","self":false,)"
-            R"("last_answer":"2027-01-15T07:59:57Z"},)"
-            R"({"node_id":"C","address":"http://h:3","state":"removed","self":false,"last_answer":null}],)"
+            R"("last_answer":"2027-01-15T07:59:57Z","health":"in_sync"},)"
+            R"({"node_id":"C","address":"http://h:3","state":"removed","self":false,"last_answer":null,)"
+            R"("health":null}],)"
             R"("clock":19,"node":"h:1"})"
             "\n");
 }
@@ -282,6 +288,10 @@ kv::v1::StatusResponse ExampleStatus() {
   entry->set_counter(119);
   status.set_clock_kind("logical");
   status.set_state("serving");
+  status.set_health(kv::v1::HEALTH_UNREACHABLE);
+  status.set_store_bytes(1536);
+  status.set_disk_free_bytes(1 << 30);
+  status.set_disk_reserve_bytes(64 << 20);
   status.set_keys(3);
   status.set_tombstones(1);
   status.set_content_hash("0123456789abcdef0123456789abcdef");
@@ -302,6 +312,7 @@ kv::v1::StatusResponse ExampleStatus() {
   peer->set_address("http://h:2");
   peer->set_state(kv::v1::PEER_STATE_CATCHING_UP);
   peer->set_clock_offset_ms(-250);
+  peer->set_health(kv::v1::HEALTH_BEHIND);
   peer->set_lag(19);
   peer->set_lag_writes(2);
   peer->set_lag_ms(15'300);
@@ -309,33 +320,38 @@ kv::v1::StatusResponse ExampleStatus() {
   peer = status.add_peers();
   peer->set_address("http://h:3");
   peer->set_state(kv::v1::PEER_STATE_DOWN);
+  peer->set_health(kv::v1::HEALTH_UNREACHABLE);
   peer->set_detail("refused\n");
   return status;
 }
 
 TEST(StatusFormatTest, FormatsTheStatusOfASingleNode) {
-  EXPECT_EQ(FormatStatus(ExampleStatus(), "h:1", Colour::kOff),
-            "node            A at h:1\n"
-            "state           serving\n"
-            "incarnation     A.2\n"
-            "clock           120 (logical)\n"
-            "version vector  A.2=119\n"
-            "keys            3\n"
-            "tombstones      1\n"
-            "hash            0123456789abcdef0123456789abcdef\n"
-            "stable          100\n"
-            "blocked by      B: has A.2 up to 100 only\n"
-            "gc watermark    90\n"
-            "conflicts       3, 2 open, 5 older ones dropped\n"
-            "converged       no\n"
-            "durability      sync\n"
-            "cluster         lamppost\n"
-            "version         0.1.0\n"
-            "up              1m1s\n"
-            "\n"
-            "PEER  STATE        LAG            ANSWERED  CLOCK OFFSET  HASH  ADDRESS     DETAIL\n"
-            "B     catching_up  2 writes, 15s  40ms ago  -250ms        ?     http://h:2\n"
-            "?     down         ?              never     ?             ?     http://h:3  refused\\n\n");
+  EXPECT_EQ(
+      FormatStatus(ExampleStatus(), "h:1", Colour::kOff),
+      "node            A at h:1\n"
+      "state           serving\n"
+      "health          B is behind, http://h:3 is unreachable\n"
+      "incarnation     A.2\n"
+      "clock           120 (logical)\n"
+      "version vector  A.2=119\n"
+      "keys            3\n"
+      "tombstones      1\n"
+      "size            1.5 KiB\n"
+      "disk            1.0 GiB free\n"
+      "hash            0123456789abcdef0123456789abcdef\n"
+      "stable          100\n"
+      "blocked by      B: has A.2 up to 100 only\n"
+      "gc watermark    90\n"
+      "conflicts       3, 2 open, 5 older ones dropped\n"
+      "durability      sync\n"
+      "cluster         lamppost\n"
+      "version         0.1.0\n"
+      "up              1m1s\n"
+      "\n"
+      "PEER  HEALTH       STATE        LAG            ANSWERED  CLOCK OFFSET  HASH  ADDRESS     DETAIL\n"
+      "B     behind       catching_up  2 writes, 15s  40ms ago  -250ms        ?     http://h:2\n"
+      "?     unreachable  down         ?              never     ?             ?     http://h:3  "
+      "refused\\n\n");
 }
 
 TEST(StatusFormatTest, ShowsPeerLagInWritesAndTime) {
@@ -349,6 +365,20 @@ TEST(StatusFormatTest, ShowsPeerLagInWritesAndTime) {
   EXPECT_NE(lag(1, 250).find("1 write, 250ms"), std::string::npos);
   EXPECT_NE(lag(10'000, 61'000).find("10000+ writes, 1m1s"), std::string::npos)
       << "the node counts at most 10000 writes";
+}
+
+TEST(StatusFormatTest, SaysWhichNodeIsNotInSync) {
+  const auto shown = [](kv::v1::Health health, uint64_t lead_ms) {
+    kv::v1::StatusResponse status = ExampleStatus();
+    status.mutable_peers()->RemoveLast();
+    status.set_health(health);
+    status.mutable_peers(0)->set_health(health);
+    status.mutable_peers(0)->set_lead_ms(lead_ms);
+    return FormatStatus(status, "h:1", Colour::kOff);
+  };
+  EXPECT_THAT(shown(kv::v1::HEALTH_IN_SYNC, 0), HasSubstr("health          in sync\n"));
+  EXPECT_THAT(shown(kv::v1::HEALTH_BEHIND, 60'000), HasSubstr("health          A is behind B\n"));
+  EXPECT_THAT(shown(kv::v1::HEALTH_DIVERGED, 0), HasSubstr("health          B has diverged\n"));
 }
 
 TEST(StatusFormatTest, ShowsWhyANodeRejectsWrites) {
@@ -371,7 +401,7 @@ TEST(StatusFormatTest, ShowsActiveLinkFaults) {
   kv::v1::StatusResponse status = ExampleStatus();
   status.set_link_faults(1);
   EXPECT_NE(FormatStatus(status, "h:1", Colour::kOff)
-                .find("faults          in force on 1 link: see lamppost fault list\nconverged       no\n"),
+                .find("faults          in force on 1 link: see lamppost fault list\n"),
             std::string::npos);
   status.set_link_faults(2);
   EXPECT_NE(FormatStatus(status, "h:1", Colour::kOff).find("in force on 2 links:"), std::string::npos);
@@ -382,15 +412,18 @@ TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
   std::vector<NodeStatus> nodes(2);
   nodes[0].address = "h:1";
   nodes[0].result.response = ExampleStatus();
+  nodes[0].result.response.mutable_peers()->RemoveLast();
+  nodes[0].result.response.set_disk_nearly_full(true);
   nodes[1].address = "h:2";
   nodes[1].result.status = absl::UnavailableError("h:2 cannot be reached");
   EXPECT_EQ(FormatStatuses(nodes, Colour::kOff),
-            "NODE  STATE      INCARNATION  CLOCK          KEYS  TOMBSTONES  HASH      STABLE  LIVE PEERS  "
-            "CONVERGED  ADDRESS\n"
-            "A     serving    2            120 (logical)  3     1           01234567  100     0 of 2      "
-            "no         h:1\n"
-            "?     no answer  -            -              -     -           -         -       -           "
-            "-          h:2\n"
+            "NODE  STATE      HEALTH       INCARNATION  CLOCK          KEYS  TOMBSTONES  SIZE     HASH      "
+            "STABLE  ADDRESS\n"
+            "A     serving    B is behind  2            120 (logical)  3     1           1.5 KiB  01234567  "
+            "100     h:1\n"
+            "?     no answer  unreachable  -            -              -     -           -        -         "
+            "-       h:2\n"
+            "h:1: the disk is nearly full: 1.0 GiB free, and writes need 64.0 MiB; enlarge the volume\n"
             "h:2: h:2 cannot be reached\n");
 }
 
@@ -401,13 +434,15 @@ TEST(StatusFormatTest, FormatsTheStatusAsJson) {
       R"("version_vector":[{"node_id":"A","incarnation":"8589934593","counter":119}],"keys":3,"tombstones":1,)"
       R"("content_hash":"0123456789abcdef0123456789abcdef","stable":100,"peers":[)"
       R"({"node_id":"B","address":"http://h:2","state":"catching_up","version_vector":[],"lag":19,"detail":"",)"
-      R"("incarnation":"0","content_hash":"","last_answer_ms":40,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":2,"lag_ms":15300,"clock_offset_ms":-250},)"
+      R"("incarnation":"0","content_hash":"","last_answer_ms":40,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":2,"lag_ms":15300,"clock_offset_ms":-250,"health":"behind","lead_ms":0},)"
       R"({"node_id":"","address":"http://h:3","state":"down","version_vector":[],"lag":0,"detail":"refused\n",)"
-      R"("incarnation":"0","content_hash":"","last_answer_ms":null,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":null,"lag_ms":0,"clock_offset_ms":null}],"converged":false,"conflicts":2,"ledger_entries":3,"ledger_open":2,"ledger_dropped":5,)"
+      R"("incarnation":"0","content_hash":"","last_answer_ms":null,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":null,"lag_ms":0,"clock_offset_ms":null,"health":"unreachable","lead_ms":0}],"converged":false,"conflicts":2,"ledger_entries":3,"ledger_open":2,"ledger_dropped":5,)"
       R"("cluster":"lamppost","version":"0.1.0","durability":"sync","uptime_ms":61000,"write_refusal":"",)"
       R"("removed":false,"gc_watermark":90,"blocked_by":[)"
       R"({"node_id":"B","address":"http://h:2","detail":"has A.2 up to 100 only"}],"refilling":false,"link_faults":0,)"
-      R"("clock_kind":"logical","state":"serving","address":"h:1"})");
+      R"("clock_kind":"logical","state":"serving","health":"unreachable","store_bytes":1536,)"
+      R"("disk_free_bytes":1073741824,"disk_reserve_bytes":67108864,"disk_nearly_full":false,)"
+      R"("address":"h:1"})");
 }
 
 TEST(StatusFormatTest, NamesEachPeerState) {

@@ -156,6 +156,11 @@ std::string PeerStateName(kv::v1::PeerState state) {
   return absl::AsciiStrToLower(absl::StripPrefix(name, "PEER_STATE_"));
 }
 
+std::string HealthName(kv::v1::Health health) {
+  if (health == kv::v1::HEALTH_UNSPECIFIED || !kv::v1::Health_IsValid(health)) return "unknown";
+  return absl::AsciiStrToLower(absl::StripPrefix(kv::v1::Health_Name(health), "HEALTH_"));
+}
+
 namespace {
 
 Json PeerJson(const kv::v1::PeerStatus& peer) {
@@ -174,7 +179,9 @@ Json PeerJson(const kv::v1::PeerStatus& peer) {
                  {"repaired_buckets", peer.repaired_buckets()},
                  {"lag_writes", nullptr},
                  {"lag_ms", peer.lag_ms()},
-                 {"clock_offset_ms", nullptr}};
+                 {"clock_offset_ms", nullptr},
+                 {"health", HealthName(peer.health())},
+                 {"lead_ms", peer.lead_ms()}};
   if (peer.has_clock_offset_ms()) object["clock_offset_ms"] = peer.clock_offset_ms();
   if (peer.has_last_answer_ms()) object["last_answer_ms"] = peer.last_answer_ms();
   if (peer.has_lag_writes()) object["lag_writes"] = peer.lag_writes();
@@ -217,6 +224,11 @@ Json StatusJson(const kv::v1::StatusResponse& status, absl::string_view address)
           {"link_faults", status.link_faults()},
           {"clock_kind", status.clock_kind()},
           {"state", status.state()},
+          {"health", HealthName(status.health())},
+          {"store_bytes", status.store_bytes()},
+          {"disk_free_bytes", status.disk_free_bytes()},
+          {"disk_reserve_bytes", status.disk_reserve_bytes()},
+          {"disk_nearly_full", status.disk_nearly_full()},
           {"address", std::string(address)}};
 }
 

@@ -47,6 +47,8 @@ Json EntryJson(const kv::v1::KeyValue& entry);
 Json StatusJson(const kv::v1::StatusResponse& status, absl::string_view address);
 // "live", "catching_up", …
 std::string PeerStateName(kv::v1::PeerState state);
+// "in_sync", "behind", "diverged" or "unreachable"; "unknown" for any other value.
+std::string HealthName(kv::v1::Health health);
 
 // Parses a line of `write`, as described in docs/cli.md: a put, an increment, a deletion, or a change of the
 // expiry, of a map or of a set, with an optional condition.
