@@ -13,8 +13,8 @@
 #   5. the unit tests of the pure folders, and 200 seeds of each simulator, with AddressSanitizer and
 #      UndefinedBehaviorSanitizer
 # --all also adds, for releases and large changes (about two hours more on 2 cores; needs Debian's libraries):
-#   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, diagrams in a browser, go-redis,
-#      and replays of the fuzzing corpus; ./run soak with 1,000 further seeds
+#   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, health under load, diagrams in a
+#      browser, go-redis, and replays of the fuzzing corpus; ./run soak with 1,000 further seeds
 #   7. all Bazel tests with the current libraries, and clusters with nodes of both builds
 #   8. ./run playground, tested in Chromium and Firefox; ./run package, twice, with identical results
 #   9. a build that compiles each file by itself
