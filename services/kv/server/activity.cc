@@ -2,8 +2,10 @@
 
 #include <algorithm>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
+#include "services/common/byte_size.h"
 #include "services/kv/server/codec.h"
 
 namespace lamppost::kv {
@@ -11,6 +13,9 @@ namespace {
 
 constexpr uint64_t kInSyncLagMsMax = 1000;
 constexpr uint64_t kSilenceMsMax = 2000;
+constexpr uint64_t kHeartbeatMs = 250;
+// A connection that is replaced within this time is no loss.
+constexpr uint64_t kReconnectMs = 750;
 // The nodes of a cluster rarely start at the same moment.
 constexpr uint64_t kFirstAnswerWaitMs = 10'000;
 // Longer than the pause between relays, so that the relays around a cut link count as one catch-up.
@@ -24,11 +29,24 @@ v1::Health HealthOf(const v1::PeerStatus& peer) {
   if (!is_connected || !peer.has_last_answer_ms() || peer.last_answer_ms() > kSilenceMsMax)
     return v1::HEALTH_UNREACHABLE;
   if (peer.divergent_buckets() > 0) return v1::HEALTH_DIVERGED;
-  return std::max(peer.lag_ms(), peer.lead_ms()) >= kInSyncLagMsMax ? v1::HEALTH_BEHIND : v1::HEALTH_IN_SYNC;
+  // A node without writes of its own hears of a peer's progress only at each heartbeat.
+  const uint64_t unreported_ms = std::min({peer.lag_ms(), peer.last_answer_ms(), kHeartbeatMs});
+  return std::max(peer.lag_ms() - unreported_ms, peer.lead_ms()) >= kInSyncLagMsMax ? v1::HEALTH_BEHIND
+                                                                                    : v1::HEALTH_IN_SYNC;
 }
 
 std::string PeerName(const v1::PeerStatus& peer) {
   return absl::StrCat("peer ", peer.node_id().empty() ? peer.address() : peer.node_id());
+}
+
+absl::string_view WhyUnreachable(const v1::PeerStatus& peer) {
+  const absl::string_view detail = peer.detail();
+  if (detail.empty()) return "it is connected, but does not answer";
+  // gRPC wraps the cause in several layers that say nothing new.
+  return absl::StartsWith(detail, "failed to connect to all addresses") &&
+                 absl::StrContains(detail, "Connection refused")
+             ? "connection refused"
+             : detail;
 }
 
 // For example "300ms", "2.5s" or "1m20s".
@@ -89,12 +107,10 @@ void ActivityLog::ObserveReach(const v1::PeerStatus& peer, PeerHistory* history)
     history->answered_ms = now_ms_ - std::min(now_ms_, peer.last_answer_ms());
     return;
   }
-  // A connection that is replaced at once is no loss.
-  const uint64_t wait_ms = peer.has_last_answer_ms() ? kSilenceMsMax : kFirstAnswerWaitMs;
+  const uint64_t wait_ms = peer.has_last_answer_ms() ? kReconnectMs : kFirstAnswerWaitMs;
   if (history->is_lost || now_ms_ < std::max(judges_from_ms_, history->answered_ms + wait_ms)) return;
   history->is_lost = true;
-  const std::string why = peer.detail().empty() ? "it is connected, but does not answer" : peer.detail();
-  Report(v1::SEVERITY_WARNING, absl::StrCat(PeerName(peer), " is unreachable: ", why));
+  Report(v1::SEVERITY_WARNING, absl::StrCat(PeerName(peer), " is unreachable: ", WhyUnreachable(peer)));
 }
 
 // Most catch-ups end between two observations, so their bytes show them, and not the state of the link.
@@ -115,8 +131,8 @@ void ActivityLog::ObserveCatchUp(const v1::PeerStatus& peer, PeerHistory* histor
   if (!is_done && !history->is_lost) return;
   Report(v1::SEVERITY_INFO,
          absl::StrCat("the catch-up of ", PeerName(peer),
-                      is_done ? " has ended: " : " was interrupted: ", catch_up->bytes, " bytes in ",
-                      RoughDuration(catch_up->progress_ms - catch_up->began_ms)));
+                      is_done ? " has ended: " : " was interrupted: ", RoundedByteSize(catch_up->bytes),
+                      " in ", RoughDuration(catch_up->progress_ms - catch_up->began_ms)));
   catch_up.reset();
 }
 
@@ -147,7 +163,7 @@ void ActivityLog::ObserveNode(const v1::StatusResponse& status) {
   if (status.disk_nearly_full() == std::exchange(is_disk_nearly_full_, status.disk_nearly_full())) return;
   Report(is_disk_nearly_full_ ? v1::SEVERITY_WARNING : v1::SEVERITY_INFO,
          absl::StrCat(is_disk_nearly_full_ ? "the disk is nearly full: " : "the disk has room again: ",
-                      status.disk_free_bytes() >> 20, " MiB are free"));
+                      RoundedByteSize(status.disk_free_bytes()), " are free"));
 }
 
 void ActivityLog::ObserveConflicts(uint64_t conflicts) {

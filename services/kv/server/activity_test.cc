@@ -70,7 +70,7 @@ TEST_F(ActivityTest, LogsALostPeerItsReturnAndItsCatchUpOnceEach) {
   EXPECT_EQ(Pass(5000), (Lines{"peer B is back after 1m20s", "the catch-up of peer B has begun"}));
   peer_->set_state(v1::PEER_STATE_LIVE);
   peer_->set_catch_up_bytes_sent(300);
-  EXPECT_EQ(Pass(60'000), Lines{"the catch-up of peer B has ended: 300 bytes in 5s"});
+  EXPECT_EQ(Pass(60'000), Lines{"the catch-up of peer B has ended: 300 B in 5s"});
 }
 
 TEST_F(ActivityTest, DoesNotBlameThePeersForItsOwnStall) {
