@@ -181,10 +181,12 @@ View Choose(const History& history, const DrawOptions& options) {
 
 namespace {
 
-constexpr double kLanesShare = 0.45;  // Of the width beyond kLabelsWidthMin.
+constexpr double kLanesShare = 0.45;  // At least; of the width beyond kLabelsWidthMin.
 constexpr double kGapMin = 19;
-constexpr double kGapMax = 96;
+constexpr double kGapMax = 220;
+constexpr double kBorderMax = 34;  // Between the outer lanes and the texts.
 constexpr double kLabelsWidthMin = 165;
+constexpr double kLabelsWidth = 340;  // Enough for most labels. The lanes get the rest of a wide drawing.
 constexpr double kNameEmMax = 9;
 constexpr double kBold = 1.1;  // How much wider bold text is.
 
@@ -193,8 +195,10 @@ void PlaceColumns(const History& history, const View& view, double width, Layout
   for (const size_t point : view.points) highest = std::max(highest, history.points[point].event.counter);
   layout.counters_right = Metrics::kMargin + WidthEm(CounterText(highest)) * Metrics::kFont * kBold;
   const double lanes = std::max<double>(1, history.lanes.size());
-  layout.lane_gap = std::clamp((width - kLabelsWidthMin) * kLanesShare / lanes, kGapMin, kGapMax);
-  const double border = std::min(layout.lane_gap / 2, 28.0) + 6;
+  const double share = (width - kLabelsWidthMin) * kLanesShare / lanes;
+  const double rest = width - layout.counters_right - 2 * kBorderMax - kLabelsWidth - Metrics::kMargin;
+  layout.lane_gap = std::clamp(std::max(share, rest / std::max(1.0, lanes - 1)), kGapMin, kGapMax);
+  const double border = std::min(layout.lane_gap / 2 + 6, kBorderMax);
   double widest_name = 0;
   for (const Lane& lane : history.lanes) {
     const double x = layout.counters_right + border + layout.lanes.size() * layout.lane_gap;

@@ -22,6 +22,12 @@ constexpr double kTall = 240;  // Taller drawings repeat the nodes' names at the
 constexpr double kTitleFont = 18;
 constexpr double kNoteFont = 11.5;
 constexpr double kNoteLine = 17;
+constexpr size_t kTints = 7;  // As in drawing.css.
+
+// Gives the elements the colour of the lane's node.
+std::string Tinted(size_t lane, absl::string_view elements) {
+  return absl::StrCat("<g class=\"tint-", lane % kTints, "\">", elements, "</g>");
+}
 
 class Drawing {
  public:
@@ -99,7 +105,7 @@ std::string Drawing::Lanes() {
       if (y <= from) return;
       if (is_away) used_.insert(Sign::kAway);
       const double x = layout_.lanes[lane].x;
-      lines += LineAt({x, from}, {x, y}, is_away ? "lane away" : "lane");
+      lines += Tinted(lane, LineAt({x, from}, {x, y}, is_away ? "lane away" : "lane"));
       from = y;
     };
     for (const auto& [y, kind] : turns[lane]) {
@@ -115,14 +121,15 @@ std::string Drawing::Lanes() {
 
 std::string Drawing::LaneHeads(double top) const {
   std::string heads;
-  for (const PlacedLane& lane : layout_.lanes) {
+  for (size_t index = 0; index < layout_.lanes.size(); ++index) {
+    const PlacedLane& lane = layout_.lanes[index];
     const Spot middle{lane.x, top + layout_.head_height / 2};
     std::string name = TextAt({middle.x, middle.y + 4.5}, Anchor::kMiddle, "lane-name", lane.name);
     if (layout_.has_rotated_names) {
       name = absl::StrCat("<g transform=\"rotate(-90 ", Number(middle.x), " ", Number(middle.y), ")\">", name,
                           "</g>");
     }
-    absl::StrAppend(&heads, name, "\n");
+    absl::StrAppend(&heads, Tinted(index, name), "\n");
   }
   return heads;
 }
@@ -163,8 +170,8 @@ std::string Drawing::EventAt(const PlacedEvent& event) {
   used_.insert(sign);
   return absl::StrCat("<g class=\"event\" data-event=\"", event.point, "\"><title>", Tooltip(Describe(point)),
                       "</title><circle class=\"hit\" cx=\"", Number(event.spot.x), "\" cy=\"",
-                      Number(event.spot.y), "\" r=\"12\"/>", TextOf(event), Glyph(sign, event.spot),
-                      "</g>\n");
+                      Number(event.spot.y), "\" r=\"12\"/>", TextOf(event),
+                      Tinted(point.lane, Glyph(sign, event.spot)), "</g>\n");
 }
 
 std::vector<std::string> Drawing::Notes() const {
