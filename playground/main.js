@@ -262,5 +262,5 @@ async function main() {
 }
 
 main().catch((error) => {
-  byId('agreement').textContent = `The playground cannot start in this browser: ${error.message}`;
+  byId('headline').textContent = `The playground cannot start in this browser: ${error.message}`;
 });

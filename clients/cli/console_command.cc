@@ -1,6 +1,6 @@
 // The console command: serves a page that shows a cluster and changes it. The page calls the nodes' methods
-// with the Connect protocol, and this process forwards these calls with the user's credentials. It also
-// traces the nodes and draws their messages.
+// with the Connect protocol, and this process forwards these calls with the user's credentials. While a page
+// shows the timeline, it also traces the nodes and draws their messages.
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/descriptor.pb.h>
 #include <grpcpp/generic/generic_stub.h>
@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <chrono>
 #include <cstdlib>
 #include <map>
 #include <memory>
@@ -56,6 +57,9 @@ constexpr size_t kShownEventsMax = 1000;
 constexpr char kTokenHeader[] = "x-lamppost-token";
 constexpr size_t kNotesMax = 1000;
 constexpr int64_t kMetricsTimeoutMs = 1500;
+constexpr absl::Duration kTraceLease = absl::Seconds(10);
+// A browser runs the timers of a hidden page only once a minute.
+constexpr absl::Duration kHiddenTraceLease = absl::Seconds(70);
 
 // The page loads nothing from other hosts, and other pages cannot embed it.
 constexpr char kContentPolicy[] =
@@ -63,8 +67,8 @@ constexpr char kContentPolicy[] =
     "'none'; "
     "form-action 'none'; frame-ancestors 'none'";
 
-// Traces the nodes. Tracing slows a busy node down, so under load it only takes a short sample every few
-// seconds. Thread-safe.
+// Traces the nodes for as long as a page asks for it. Tracing slows a busy node down, so under load it only
+// takes a short sample every few seconds. Thread-safe.
 class LiveTrace {
  public:
   LiveTrace(const std::vector<DirectoryEntry>& nodes, std::shared_ptr<grpc::ChannelCredentials> credentials)
@@ -73,18 +77,26 @@ class LiveTrace {
     for (const DirectoryEntry& node : nodes) addresses.push_back(node.address);
     thread_ = std::thread([this, addresses, credentials = std::move(credentials)] {
       do {
+        if (!IsWanted()) continue;
         client::TraceFeed feed(addresses, credentials, &recorder_);
         feed.Start();
         AwaitLoad();
         feed.Stop();
         recorder_.AddGaps();
-      } while (!stop_.WaitForNotificationWithTimeout(kSamplePause));
+      } while (!stop_.WaitForNotificationWithTimeout(is_sampled_ && IsWanted() ? kSamplePause : kPoll));
     });
-    recorder_.AwaitAll(kStartMs);
   }
   ~LiveTrace() {
     stop_.Notify();
     thread_.join();
+  }
+
+  // Traces for at least `lease` from now. The first call waits briefly for the nodes. One call at a time.
+  void Extend(absl::Duration lease) {
+    const bool was_wanted = IsWanted();
+    wanted_until_ =
+        std::max(wanted_until_.load(), std::chrono::steady_clock::now() + absl::ToChronoSeconds(lease));
+    if (!was_wanted) recorder_.AwaitAll(kStartMs);
   }
 
   const TraceRecorder& recorder() const { return recorder_; }
@@ -93,14 +105,17 @@ class LiveTrace {
  private:
   static constexpr size_t kEventsPerSecondMax = 500;  // About keys, at all nodes together.
   static constexpr absl::Duration kSamplePause = absl::Seconds(8);
+  static constexpr absl::Duration kPoll = absl::Milliseconds(20);
   static constexpr int64_t kStartMs = 1000;
 
-  // Returns when there are too many events within a second, or when the trace stops.
+  bool IsWanted() const { return std::chrono::steady_clock::now() < wanted_until_.load(); }
+
+  // Returns when there are too many events within a second, or when the trace stops or is no longer wanted.
   void AwaitLoad() {
     for (;; is_sampled_ = false) {
       const size_t limit = recorder_.KeyEventCount() + kEventsPerSecondMax;
       for (const absl::Time end = absl::Now() + absl::Seconds(1); absl::Now() < end;) {
-        if (stop_.WaitForNotificationWithTimeout(absl::Milliseconds(20))) return;
+        if (stop_.WaitForNotificationWithTimeout(kPoll) || !IsWanted()) return;
         if (recorder_.KeyEventCount() <= limit) continue;
         is_sampled_ = true;
         return;
@@ -109,6 +124,7 @@ class LiveTrace {
   }
 
   TraceRecorder recorder_;
+  std::atomic<std::chrono::steady_clock::time_point> wanted_until_{};
   std::atomic<bool> is_sampled_{false};
   absl::Notification stop_;
   std::thread thread_;
@@ -180,6 +196,9 @@ class Console {
       Post(&directory_worker_, exchange, [this] { return Cluster(); });
     } else if (request.path == "/metrics") {
       Post(&metrics_worker_, exchange, [this] { return ReadMetrics(); });
+    } else if (request.path == "/trace" || request.path == "/trace/hidden") {
+      const absl::Duration lease = request.path == "/trace" ? kTraceLease : kHiddenTraceLease;
+      Post(&drawing_worker_, exchange, [this, lease] { return ExtendTrace(lease); });
     } else if (request.path == "/diagram") {
       Post(&drawing_worker_, exchange, [this, body = std::move(request.body)] { return Draw(body); });
     } else {
@@ -233,8 +252,8 @@ class Console {
                           [&](const Address& node) { return node.HostPort() == address.HostPort(); });
   }
 
-  // Connects to the members and traces them. A peer address replaces an address from --node only if another
-  // member answers there now.
+  // Connects to the members. A peer address replaces an address from --node only if another member answers
+  // there now.
   void Follow(const Directory& directory) {
     Nodes before;
     {
@@ -258,7 +277,7 @@ class Console {
       entries.push_back({entry.node_id, node.address});
     }
     if (is_same) return;
-    auto trace = std::make_shared<const LiveTrace>(entries, context_->credentials());
+    auto trace = std::make_shared<LiveTrace>(entries, context_->credentials());
     absl::MutexLock lock(&mutex_);
     nodes_ = std::move(nodes);
     trace_.swap(trace);  // The old trace ends after the lock is released.
@@ -291,6 +310,16 @@ class Console {
                            : Json{{"error", absl::StrCat(address.HostPort(), ": ", page.status().message())}};
     }
     return {200, "application/json", Line(json), {}};
+  }
+
+  HttpAnswer ExtendTrace(absl::Duration lease) {
+    std::shared_ptr<LiveTrace> trace;
+    {
+      absl::MutexLock lock(&mutex_);
+      trace = trace_;
+    }
+    trace->Extend(lease);
+    return {200, "application/json", "{}\n", {}};
   }
 
   // clients/console/backend.js describes the request and the answer at `draw`.
@@ -354,7 +383,7 @@ class Console {
   std::atomic<size_t> posted_{0};                         // Requests that wait for a worker.
   absl::Mutex mutex_;
   Nodes nodes_ ABSL_GUARDED_BY(mutex_);
-  std::shared_ptr<const LiveTrace> trace_ ABSL_GUARDED_BY(mutex_);
+  std::shared_ptr<LiveTrace> trace_ ABSL_GUARDED_BY(mutex_);
   ConnectCaller caller_;
   HttpServer server_;
   // Last, because their functions use the server.

@@ -1,8 +1,9 @@
 // Connects the page to a real cluster through `lamppost console`.
 //
 // The page knows a cluster only through four functions: `run` takes commands, `read` returns the state, `draw` returns the
-// diagram, and `prepare` begins a lesson. The other public functions serve the tabs that only a real cluster has.
+// diagram, and `prepare` begins a lesson. The other public functions serve the views that only a real cluster has.
 import { remembered } from './elements.js';
+import { witnessesOf } from './health.js';
 import { answering, describeFault, identityOf, isStale, listOf, shortened, textOf, withWholeVerb } from './state.js';
 
 const KEYS_MAX = 20;
@@ -48,14 +49,18 @@ export class Backend {
   // `notes` are for the diagram. `faults` has the faults of each node that they already mention.
   #saved;
 
-  // Exchanges the ticket of --open for the token. Returns the text of the lessons.
+  // Exchanges the ticket of --open for the token. Returns the text of the lessons, and whether the page can inject faults.
   async open() {
     if (location.hash.startsWith('#once-')) history.replaceState(null, '', `#${await this.#post('token')}`);
     addEventListener('hashchange', () => location.reload());
     if (sessionStorage.getItem('token') !== location.hash) sessionStorage.clear(); // This may be another cluster.
     sessionStorage.setItem('token', location.hash);
     this.#saved = remembered('cluster', { notes: [], faults: {}, session: undefined });
-    return (await fetch('lessons.txt')).text();
+    await this.#readMembers();
+    const { isReadOnly, nodes } = this.#state;
+    const probes = isReadOnly ? [] : nodes.map(({ id }) => this.call(id, 'AdminService/ListLinkFaults'));
+    const allowsFaults = await Promise.any(probes).then(Boolean, () => false);
+    return { lessons: await (await fetch('lessons.txt')).text(), allowsFaults };
   }
 
   // Runs a command, such as ['put', 'A', 'x', '1']; docs/teaching.md lists them. * stands for all other nodes.
@@ -130,29 +135,19 @@ export class Backend {
     return Promise.all([this.run(['session', 'off']), this.run(['mend'])]);
   }
 
-  // Returns the state (see state.js) with the first keys and conflicts that have the prefix, and the pinned keys.
-  // One call at a time.
-  async read({ prefix, pinned }) {
+  // Returns the state (see state.js). One call at a time. The timeline passes {prefix, pinned}: the state then has the
+  // first keys and conflicts with the prefix, and the pinned keys, and the nodes are traced.
+  async read(timeline) {
     const state = this.#state;
-    if (state.nodes.length === 0) await this.#readMembers();
-    else if (Date.now() > this.#membersAt + MEMBERS_INTERVAL_MS) this.#readMembers().catch(() => {});
-    // A node that has not answered before must not delay the others.
-    for (const node of state.nodes)
-      node.reading ??= this.#readNode(node).finally(() => {
-        node.reading = undefined;
-      });
-    await Promise.all(state.nodes.filter((node) => !node.error || !node.wasRead).map((node) => node.reading));
+    if (timeline) await this.trace();
+    else state.isSampled = false;
+    if (Date.now() > this.#membersAt + MEMBERS_INTERVAL_MS) this.#readMembers().catch(() => {});
+    const answered = answering(state);
+    await this.#readNodes();
+    // The other nodes have answered before the silent one timed out. They may have lost it since.
+    if (answered.some((node) => node.error)) await this.#readNodes();
     if (state.nodes.every((node) => node.isConsoleDown)) throw new Error(state.nodes[0].error);
-    const nodes = answering(state);
-    const stamp = JSON.stringify([
-      prefix,
-      pinned,
-      nodes.map(({ id, status }) => [id, status.state, status.contentHash, status.ledgerOpen, status.tombstones]),
-    ]);
-    if (stamp !== this.#dataStamp) {
-      this.#dataStamp = stamp;
-      await this.#readData(nodes, prefix, pinned);
-    }
+    if (timeline) await this.#followData(timeline);
     state.hasSession = Boolean(this.#saved.session);
     state.unixMs = Date.now();
     return state;
@@ -172,8 +167,13 @@ export class Backend {
     return update;
   }
 
-  call(node, method, request) {
-    return this.#post(`nodes/${node}/lamppost.kv.v1.${method}`, request);
+  // Lets the console trace the nodes until the page is due to ask again. `draw` reports why a trace fails.
+  trace() {
+    return this.#post(document.hidden ? 'trace/hidden' : 'trace').catch(() => {});
+  }
+
+  call(node, method, request, timeoutMs) {
+    return this.#post(`nodes/${node}/lamppost.kv.v1.${method}`, request, timeoutMs);
   }
 
   callServer(index, method, request, timeoutMs) {
@@ -198,9 +198,21 @@ export class Backend {
     );
   }
 
+  // A node that has not answered before must not delay the others.
+  async #readNodes() {
+    const { nodes } = this.#state;
+    for (const node of nodes)
+      node.reading ??= this.#readNode(node).finally(() => {
+        node.reading = undefined;
+      });
+    await Promise.all(nodes.filter((node) => !node.error || !node.wasRead).map((node) => node.reading));
+  }
+
   async #readNode(node) {
     const { changed } = node;
     const begin = performance.now();
+    const isDown = Boolean(node.error) && witnessesOf(this.#state, node).length === 0;
+    if (isDown) node.notBefore = 0;
     if (begin < node.notBefore) return;
     try {
       const status = await this.call(node.id, 'KvService/Status');
@@ -213,8 +225,20 @@ export class Backend {
     node.wasRead = true;
     // The status of an overloaded node is expensive, so asking again at once would add to its load.
     const elapsedMs = Math.min(TIMEOUT_MS, performance.now() - begin);
-    if (elapsedMs > (this.#state.isSampled ? SLOW_MS : TIMEOUT_MS - SLOW_MS))
+    if (!isDown && elapsedMs > (this.#state.isSampled ? SLOW_MS : TIMEOUT_MS - SLOW_MS))
       node.notBefore = performance.now() + SLOW_PAUSE_FACTOR * elapsedMs;
+  }
+
+  async #followData({ prefix, pinned }) {
+    const nodes = answering(this.#state);
+    const stamp = JSON.stringify([
+      prefix,
+      pinned,
+      nodes.map(({ id, status }) => [id, status.state, status.contentHash, status.ledgerOpen, status.tombstones]),
+    ]);
+    if (stamp === this.#dataStamp) return;
+    this.#dataStamp = stamp;
+    await this.#readData(nodes, prefix, pinned);
   }
 
   async #readData(nodes, prefix, pinned) {

@@ -1,5 +1,5 @@
 // The picture of the nodes and links, and the faults that a click on them injects.
-import { button, byId, hint, make, row, show } from './elements.js';
+import { button, byId, hint, make, row, show, tintOf } from './elements.js';
 import {
   HOLD_MS,
   clockOffsetMsOf,
@@ -13,6 +13,7 @@ import {
   isPaused,
   isTime,
   peerOf,
+  relayOf,
   shortened,
   stateName,
 } from './state.js';
@@ -23,6 +24,7 @@ const NODE = { width: 92, height: 36 };
 const LETTER = { width: 7.2, height: 16 };
 
 const NOTABLE_LAG_MS = 500; // Under load, every link has a shorter lag.
+const RELAY_MS = 1000; // A third node passes a write on after this time.
 
 // Shortens the beginning of a long id, because ids usually differ at their ends.
 function nameOf(node) {
@@ -134,6 +136,30 @@ export class ClusterView {
       row(controls, healAll),
       a && !b && !state.isReadOnly && this.#page.nodeControls(a),
       facts,
+      this.#relayNote(),
+    );
+  }
+
+  // A delay or cut of one link seems to have no effect if a third node relays the writes. Says so, and offers to apply the
+  // fault to all links of the receiver.
+  #relayNote() {
+    const { state } = this.#page;
+    const links = state.nodes.flatMap((from) => state.nodes.map((to) => ({ from, to, fault: faultOf(from, to) })));
+    const link = links.find(
+      ({ from, to, fault }) => (fault?.cut || fault?.delayMs > RELAY_MS) && relayOf(state, from, to),
+    );
+    if (!link) return false;
+    const { from, to, fault } = link;
+    const [verb, ...command] = fault.cut
+      ? ['Cut', 'cut', to.id, '*']
+      : ['Delay', 'delay', to.id, '*', `${fault.delayMs}ms`];
+    return make(
+      'div',
+      { id: 'relay', class: 'row' },
+      hint(
+        `${to.id} still gets the writes of ${from.id} after a second or two, because ${relayOf(state, from, to).id} relays them.`,
+      ),
+      this.#action('all-ways', `${verb} all ways to ${to.id}`, ...command),
     );
   }
 
@@ -167,7 +193,7 @@ export class ClusterView {
         this.#clickable(
           'node',
           [node.id],
-          node.error || isPaused(node) ? 'off' : '',
+          `${tintOf(this.#page.state, node.id)}${node.error || isPaused(node) ? ' off' : ''}`,
           isPaused(node) ? 'paused' : stateOf(node),
         ),
         make('rect', { x: x - NODE.width / 2, y: y - NODE.height / 2, rx: 9, ...NODE }),
@@ -208,17 +234,6 @@ export class ClusterView {
 
   #linkControls(a, b) {
     const action = (id, text, verb, ...words) => this.#action(id, text, verb, a.id, b.id, ...words);
-    const mayRelay =
-      faultOf(a, b) &&
-      this.#page.state.nodes.some(
-        (other) =>
-          other !== a &&
-          other !== b &&
-          !other.error &&
-          ![a, b, other].some(isPaused) &&
-          !faultOf(a, other) &&
-          !faultOf(b, other),
-      );
     return [
       [
         make('b', {}, `Link ${a.id} – ${b.id}`),
@@ -227,11 +242,7 @@ export class ClusterView {
         action('cut', 'Cut', 'cut'),
         action('heal', 'Heal', 'mend'),
       ],
-      hint(
-        describeDirection(a, b),
-        describeDirection(b, a),
-        mayRelay && 'A third node still relays their writes after a second.',
-      ),
+      hint(describeDirection(a, b), describeDirection(b, a)),
     ];
   }
 

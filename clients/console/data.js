@@ -1,5 +1,5 @@
 // The keys with a column for each node, the conflict ledger, and the explanation of a key.
-import { button, byId, hint, make, row, table } from './elements.js';
+import { button, byId, chip, hint, make, row, table } from './elements.js';
 import {
   answering,
   counterOf,
@@ -11,6 +11,7 @@ import {
   isTime,
   listOf,
   newestOf,
+  openConflictsOf,
   parseDuration,
   shortened,
   textOf,
@@ -19,6 +20,13 @@ import {
 } from './state.js';
 
 const FIELD_WRITES_MAX = 50;
+
+const LEGEND = [
+  ['25@A', 'A version: A wrote the value when its Lamport clock showed 25. A hybrid clock shows a time in UTC.'],
+  ['25@A.1', 'The same, from the first incarnation of A. A node begins a new one when it may have lost its data.'],
+  ['stale', 'Another node has a higher version.'],
+  ['lag 1', 'On a link: one end has not yet confirmed the latest write of 1 key.'],
+];
 
 // "10 at the start, +3 at A and -1 at B"
 function describeParts({ start = 0, parts }) {
@@ -100,15 +108,19 @@ export class DataTab {
         make('p', { id: 'answer', role: 'status' }, read && describeRead(read)),
         table(
           'keys',
-          ['Key', ...state.nodes.map(({ id }) => id)],
+          ['Key', ...state.nodes.map(({ id }) => chip(state, id))],
           !state.isReadOnly && this.#inputs(),
           keys.map((key) => this.#rows(key)),
         ),
       ),
       hint(
         state.hasMoreKeys && 'There are more keys; enter a prefix to find them. ',
-        'The version 25@A means that A wrote the value when its Lamport clock showed 25; a hybrid clock shows a time in UTC. ',
-        'A copy is stale if another node has a higher version. Click a value to read it, or a key to explain it, delete it or its fields, or change its expiry.',
+        'Click a value to read it, or a key to explain it, delete it or its fields, or change its expiry.',
+      ),
+      make(
+        'dl',
+        { id: 'legend', class: 'small' },
+        LEGEND.map(([term, meaning]) => [make('dt', {}, term), make('dd', {}, meaning)]),
       ),
     ];
   }
@@ -339,7 +351,7 @@ export class DataTab {
     const { state, prefix } = this.#page;
     if (state.conflicts.length === 0) return false;
     const scope = prefix && ` under ${shortened(prefix, 24)}`;
-    const open = Math.max(state.conflicts.length, ...answering(state).map(({ status }) => status.ledgerOpen ?? 0));
+    const open = Math.max(state.conflicts.length, openConflictsOf(state));
     return make(
       'section',
       { id: 'conflicts' },

@@ -109,6 +109,7 @@ export class DiagramView {
   }
 
   async #draw() {
+    if (this.#width === 0) return; // The timeline is hidden.
     const drawings = this.#drawings;
     const number = ++this.#requests;
     const update = await this.#page.backend.draw(this.#options()).catch((error) => ({ error }));

@@ -1,8 +1,10 @@
 // Creates and updates elements. Texts are never parsed as markup, so keys and values cannot change the page.
+import { numberOf, shortened } from './state.js';
 
 const SVG_NAMES = new Set(['svg', 'g', 'line', 'path', 'rect', 'text']);
 const IS_ELEMENT = Symbol('marks the results of make, which no JSON can imitate');
 const SHOWN = Symbol('the description that an element shows');
+const TINTS = 7; // As in clients/diagram/drawing.css.
 
 export const byId = (id) => document.getElementById(id);
 
@@ -42,9 +44,9 @@ function update(node, wanted) {
     else if (isPresent(value)) node.setAttribute(key, value === true ? '' : value);
     else node.removeAttribute(key);
   }
-  // The reader changes checkboxes, sliders and text areas, so they can differ from their previous description.
+  // The reader changes checkboxes, sliders, searches and text areas, so they can differ from their previous description.
   if (attributes.type === 'checkbox') node.checked = attributes.checked;
-  if ((attributes.type === 'range' || name === 'textarea') && node.value !== String(attributes.value))
+  if ((['range', 'search'].includes(attributes.type) || name === 'textarea') && node.value !== String(attributes.value))
     node.value = attributes.value;
   updateChildren(node, children);
   return node;
@@ -77,12 +79,55 @@ export const button = (id, text, onclick, attributes) =>
   make('button', { id, type: 'button', onclick, ...attributes }, text);
 export const row = (...children) => make('div', { class: 'row' }, children);
 export const hint = (...children) => make('p', { class: 'small' }, children);
+export const card = (title, ...children) =>
+  make('section', { class: 'card' }, title !== '' && make('h2', {}, title), children);
+export const badge = (tone, text) => make('span', { class: `badge ${tone}` }, text);
+
+// Returns the class that gives a node its colour. The diagram also counts the nodes in this order.
+export function tintOf(state, id) {
+  const index = state.nodes.findIndex((node) => node.id === id);
+  return index < 0 ? '' : `tint-${index % TINTS}`;
+}
+
+// The name of a node in its colour. As a heading of a table, it names its column with `label`.
+export const chip = (state, id) => ({
+  ...make('span', { class: `chip ${tintOf(state, id)}` }, shortened(id, 30)),
+  label: id,
+});
+
+// Calls onsearch(text) after each change.
+export const searchInput = (id, label, value, onsearch) =>
+  make('input', {
+    id,
+    type: 'search',
+    class: 'search',
+    placeholder: label,
+    'aria-label': label,
+    autocomplete: 'off',
+    autocapitalize: 'none',
+    value,
+    oninput: ({ target }) => onsearch(target.value),
+  });
+
+// Moves through `count` rows, of which `size` are shown, beginning with `first`. Calls move(first).
+export function pager({ first, size, count, hasMore, move }) {
+  const end = Math.min(first + size, count);
+  return make(
+    'div',
+    { id: 'pager', class: 'row' },
+    make('small', {}, `${numberOf(first + 1)}–${numberOf(end)}${hasMore ? '' : ` of ${numberOf(count)}`}`),
+    (first > 0 || end < count) && [
+      button('previous', 'Previous', () => move(first - size), { disabled: first === 0 }),
+      button('next', 'Next', () => move(end), { disabled: end >= count }),
+    ],
+  );
+}
 
 // On a narrow screen, the style sheet breaks the rows of a wide table, and repeats the heading in each cell.
 export function table(id, headings, ...rows) {
   for (const each of flatten(rows))
     each.children.forEach((cell, i) => {
-      cell.attributes['data-column'] = headings[i];
+      cell.attributes['data-column'] = headings[i].label ?? (typeof headings[i] === 'string' && headings[i]);
     });
   return make(
     'div',

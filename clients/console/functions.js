@@ -1,6 +1,6 @@
 // The functions of the function servers: a form for each function, and the latest calls of all clients.
 import { newRequestId } from './backend.js';
-import { button, byId, hint, make, row, table } from './elements.js';
+import { button, byId, card, hint, make, row, table } from './elements.js';
 import { durationOf, shortened, stateName } from './state.js';
 
 const PAGE_SIZE = 10;
@@ -51,7 +51,7 @@ function summaryOf({ outcome, abortReason, progress, state }) {
   return abortReason ?? (progress ? describeProgress(progress) : '');
 }
 
-export class FunctionsTab {
+export class FunctionsView {
   name = 'Functions';
   #page;
   #server = 0;
@@ -108,11 +108,14 @@ export class FunctionsTab {
             servers.map((server, i) => make('option', { selected: i === this.#server }, server)),
           ),
         ),
-      this.#error && make('p', { id: 'server-error', class: 'bad' }, this.#error),
+      this.#error && make('p', { id: 'server-error', class: 'card empty' }, this.#error),
       this.#functions.length > 0 && [
-        this.#form(),
-        make('p', { id: 'own-call', role: 'status' }, call && [call.text, ' ', this.#again('again', call.request)]),
-        this.#calls(),
+        card(
+          'Call a function',
+          this.#form(),
+          make('p', { id: 'own-call', role: 'status' }, call && [call.text, ' ', this.#again('again', call.request)]),
+        ),
+        card('', this.#calls()),
       ],
     ];
   }

@@ -158,7 +158,7 @@ export class Lessons {
     const next = this.#all.get(this.place.title)?.steps[step];
     if (next?.commands.some(([verb]) => verb === 'get')) page.read = undefined;
     if (next) page.onStep(next);
-    page.openTab(next?.until.length ? (next.tab ?? 'Data') : page.tab.name);
+    page.openTab(next?.until.length ? (next.tab ?? 'Data') : (page.view ?? page.tab).name);
     byId('lesson').focus();
   }
 

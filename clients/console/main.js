@@ -1,25 +1,33 @@
 // Starts the page on a real cluster, and keeps it up to date.
 import { Backend } from './backend.js';
+import { ConflictsView } from './conflicts.js';
 import { byId } from './elements.js';
-import { FunctionsTab } from './functions.js';
-import { OperationsTab } from './operations.js';
-import { Page } from './page.js';
+import { FunctionsView } from './functions.js';
+import { judgeHealth } from './health.js';
+import { KeysView } from './keys.js';
+import { OverviewView } from './overview.js';
+import { Page, TIMELINE } from './page.js';
 
-const INTERVAL_MS = 500;
-const SAMPLED_INTERVAL_MS = 4000; // Under load, the page asks the nodes less often.
+const INTERVAL_MS = 1000;
+const TIMELINE_INTERVAL_MS = 500;
+const SAMPLED_INTERVAL_MS = 4000; // Under load, the timeline asks the nodes less often.
 
 const backend = new Backend();
-const lessons = await backend.open().catch((error) => {
-  byId('agreement').textContent = error.message;
+const { lessons, allowsFaults } = await backend.open().catch((error) => {
+  byId('headline').textContent = error.message;
   throw error;
 });
 const page = new Page(backend);
-page.tabs.push(new FunctionsTab(page), new OperationsTab(page));
+page.judge = judgeHealth;
+page.views.push(new OverviewView(page), new KeysView(page), new ConflictsView(page), new FunctionsView(page));
+page.saved.view ??= allowsFaults ? TIMELINE : page.views[0].name;
 await page.refresh();
 if (!page.state?.isReadOnly && page.state?.nodes.length >= 3) page.lessons.load(lessons);
 for (;;) {
   if (!document.hidden) await page.refresh();
+  else if (!page.view) await backend.trace();
+  const timelineMs = page.state?.isSampled ? SAMPLED_INTERVAL_MS : TIMELINE_INTERVAL_MS;
   await new Promise((wake) => {
-    setTimeout(wake, page.state?.isSampled ? SAMPLED_INTERVAL_MS : INTERVAL_MS);
+    setTimeout(wake, page.view ? INTERVAL_MS : timelineMs);
   });
 }

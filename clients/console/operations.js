@@ -1,9 +1,8 @@
-// The members and their numbers, for operators. Each row names its metric of docs/metrics.md. A value beyond the threshold
-// of an alert in deploy/prometheus/alerts.yaml names that alert.
-import { hint, make, table } from './elements.js';
-import { answering, clockOffsetMsOf, durationOf, stateName } from './state.js';
+// The table of further numbers at the end of the overview. Each row names its metric of docs/metrics.md. A value beyond the
+// threshold of an alert in deploy/prometheus/alerts.yaml names that alert.
+import { chip, hint, make, table } from './elements.js';
+import { bytesOf, clockOffsetMsOf, durationOf, numberOf } from './state.js';
 
-const INTERVAL_MS = 4000;
 const CLIENT_METHODS = /service="lamppost.kv.v1.KvService"/;
 
 // Parses Prometheus's text format. Returns the values by series, such as 'lamppost_requests_total{code="OK"}'.
@@ -50,23 +49,14 @@ class Readings {
 }
 
 const peers = (status) => status.peers ?? [];
-const namesOf = (members) => members.map(({ nodeId, address }) => nodeId || address).join(', ') || 'none';
+const blockersOf = (blockers) =>
+  blockers.map(({ nodeId, address, detail }) => `${nodeId || address}: ${detail}`).join('; ') || 'none';
+const plain = (value) => (/^\d+$/.test(value) ? numberOf(value) : value);
 const rate = (value) => value.toFixed(value < 10 ? 1 : 0);
 const latency = (seconds) => (seconds === Infinity ? '> 10 s' : `≤ ${durationOf(seconds * 1000)}`);
-const bytes = (count) =>
-  count < 2 ** 30 ? `${(count / 2 ** 20).toFixed(0)} MiB` : `${(count / 2 ** 30).toFixed(1)} GiB`;
 
 // A row has a `read` function for the node's status, or for its readings. `alert` is [name, test of the value].
 const STATUS_ROWS = [
-  { title: 'Version', metric: 'lamppost_build_info', read: (status) => status.version },
-  { title: 'Up for', metric: 'process_start_time_seconds', read: (status) => status.uptimeMs, format: durationOf },
-  {
-    title: 'State',
-    metric: 'lamppost_kv_state',
-    read: (status) => status.state,
-    format: stateName,
-    alert: ['LamppostNotServing', (state) => state !== 'serving'],
-  },
   { title: 'Clock', metric: '--clock', read: (status) => status.clockKind },
   {
     title: 'Greatest offset to the wall clock of a peer',
@@ -76,54 +66,26 @@ const STATUS_ROWS = [
     alert: ['LamppostClocksDiffer', (ms) => ms > 1000],
   },
   {
-    title: 'Writes rejected',
-    metric: 'lamppost_kv_writes_refused',
-    read: (status) => status.writeRefusal || 'no',
-    alert: ['LamppostWritesRefused', (reason) => reason !== 'no'],
-  },
-  {
-    title: 'Peers away',
-    metric: 'lamppost_kv_peer_state',
-    read: (status) => peers(status).filter(({ state }) => /DOWN|REFUSED|SILENT/.test(state)),
-    format: namesOf,
-    alert: ['LamppostPeerUnreachable', (away) => away.length > 0],
-  },
-  {
-    title: 'Lag in time',
-    metric: 'lamppost_kv_peer_lag_seconds',
-    read: (status) => Math.max(0, ...peers(status).map(({ lagMs }) => lagMs ?? 0)),
-    format: durationOf,
-    alert: ['LamppostPeerBehind', (ms) => ms > 60_000],
-  },
-  {
     title: 'Damaged parts (of 64)',
     metric: 'lamppost_kv_divergent_buckets',
     read: (status) => Math.max(0, ...peers(status).map((peer) => peer.divergentBuckets ?? 0)),
     alert: ['LamppostPeersDiverged', (count) => count > 0],
   },
-  { title: 'Keys', metric: 'lamppost_kv_keys', read: (status) => status.keys },
   { title: 'Tombstones', metric: 'lamppost_kv_tombstones', read: (status) => status.tombstones },
   {
     title: 'Tombstone collection blocked by',
     metric: 'lamppost_kv_stable_blocked_by',
     read: (status) => status.blockedBy ?? [],
-    format: namesOf,
+    format: blockersOf,
   },
   {
     title: 'Conflicts that this node found',
     metric: 'lamppost_kv_conflicts_total',
     read: (status) => status.conflicts,
   },
-  { title: 'Open conflicts', metric: 'lamppost_kv_ledger_open', read: (status) => status.ledgerOpen },
 ];
 
 const METRIC_ROWS = [
-  {
-    title: 'Requests a second',
-    metric: 'lamppost_requests_total',
-    read: (readings, name) => readings.rate(name, CLIENT_METHODS),
-    format: rate,
-  },
   {
     title: 'Errors a second',
     metric: 'lamppost_requests_total',
@@ -137,36 +99,15 @@ const METRIC_ROWS = [
     format: rate,
   },
   {
-    title: 'Latency, median',
-    metric: 'lamppost_request_seconds',
-    read: (readings, name) => readings.quantile(0.5, name, CLIENT_METHODS),
-    format: latency,
-  },
-  {
-    title: 'Latency, 99th percentile',
-    metric: 'lamppost_request_seconds',
-    read: (readings, name) => readings.quantile(0.99, name, CLIENT_METHODS),
-    format: latency,
-  },
-  {
     title: 'Commit latency, 99th percentile',
     metric: 'lamppost_kv_commit_seconds',
     read: (readings, name) => readings.quantile(0.99, name),
     format: latency,
   },
   {
-    title: 'Disk free',
-    metric: 'lamppost_kv_disk_free_bytes',
-    format: bytes,
-    alert: [
-      'LamppostDiskNearlyFull',
-      (free, readings) => free < 4 * readings.gauge('lamppost_kv_disk_reserve_bytes') + 5e8,
-    ],
-  },
-  {
     title: 'Memory',
     metric: 'process_resident_memory_bytes',
-    format: bytes,
+    format: bytesOf,
     alert: ['LamppostMemoryNearLimit', (used, readings) => used > 0.9 * readings.gauge('lamppost_memory_limit_bytes')],
   },
   {
@@ -181,7 +122,7 @@ const isAlert = (cell) => cell.attributes.class === 'bad';
 
 // sources: the status or the readings of each node, if there are any.
 function rowOf(
-  { title, metric, read = (readings) => readings.gauge(metric), format = String, alert: [alert, isBad] = [] },
+  { title, metric, read = (readings) => readings.gauge(metric), format = plain, alert: [alert, isBad] = [] },
   sources,
 ) {
   const cells = sources.map((source) => {
@@ -202,23 +143,17 @@ function rowOf(
   );
 }
 
-export class OperationsTab {
-  name = 'Operations';
+export class MoreNumbers {
   #page;
-  #readAt = 0;
   #readings = new Map(); // By node id.
   #errors = [];
-  #members = [];
 
   constructor(page) {
     this.#page = page;
   }
 
   async refresh() {
-    if (Date.now() < this.#readAt + INTERVAL_MS) return;
-    this.#readAt = Date.now();
-    const { backend, state } = this.#page;
-    const pages = Object.entries(await backend.readMetrics().catch(() => ({})));
+    const pages = Object.entries(await this.#page.backend.readMetrics().catch(() => ({})));
     this.#errors = pages.filter(([, { error }]) => error).map(([id, { error }]) => `No metrics of ${id} at ${error}.`);
     this.#readings = new Map(
       pages
@@ -229,26 +164,12 @@ export class OperationsTab {
           return [id, readings];
         }),
     );
-    this.#members =
-      (await backend.call(answering(state)[0]?.id, 'AdminService/ListMembers').catch(() => ({}))).members ??
-      this.#members;
   }
 
   render() {
-    const { nodes } = this.#page.state;
+    const { state } = this.#page;
+    const { nodes } = state;
     const readings = nodes.map(({ id }) => this.#readings.get(id));
-    const blockers = answering(this.#page.state).flatMap(({ status }) => status.blockedBy ?? []);
-    const member = ({ nodeId, address, state }) => {
-      const node = nodes.find(({ id }) => id === nodeId);
-      const remark = node?.error
-        ? make('span', { class: 'bad' }, '⚠ LamppostDown: no answer')
-        : blockers.find((blocker) => blocker.nodeId === nodeId)?.detail;
-      return make(
-        'tr',
-        {},
-        [nodeId, node?.address ?? address, stateName(state), remark].map((text) => make('td', {}, text)),
-      );
-    };
     const rows = [
       ...METRIC_ROWS.filter(() => readings.some(Boolean)).map((each) => rowOf(each, readings)),
       ...STATUS_ROWS.map((each) =>
@@ -262,19 +183,19 @@ export class OperationsTab {
     return [
       this.#errors.map((error) => make('p', { class: 'bad' }, error)),
       !readings.every(Boolean) &&
+        this.#errors.length === 0 &&
         hint(
-          'For request rates, latencies, disk space and certificates, start each node with --metrics-port, ' +
+          'For errors, commits, memory and certificates, start each node with --metrics-port, ' +
             `and the console with --metrics ${nodes[0].id}=HOST:PORT,….`,
         ),
       table(
         'numbers',
-        ['Metric', ...nodes.map(({ id }) => id)],
+        ['Metric', ...nodes.map(({ id }) => chip(state, id))],
         rows.sort((a, b) => hasAlert(b) - hasAlert(a)),
       ),
       hint(
         'Rates include the requests of this page. ⚠ marks a value beyond the threshold of an alert; Prometheus fires the alert only if that lasts.',
       ),
-      table('members', ['Member', 'Address', 'State', 'Remark'], this.#members.map(member)),
     ];
   }
 }

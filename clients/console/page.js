@@ -2,18 +2,26 @@
 import { ClusterView } from './cluster.js';
 import { DataTab } from './data.js';
 import { DiagramView } from './diagram.js';
-import { button, byId, remembered, show } from './elements.js';
+import { badge, button, byId, make, remembered, show } from './elements.js';
+import { toneOf } from './health.js';
 import { Lessons } from './lessons.js';
-import { agree, describeAgreement, isStale, isWrite, withWholeVerb } from './state.js';
+import { agree, describeAgreement, isStale, isWrite, numberOf, withWholeVerb } from './state.js';
 
 const PINNED_MAX = 10;
+
+// The name of the view with the picture of the nodes, the tabs and the diagram.
+export const TIMELINE = 'Timeline';
 
 export class Page {
   state; // See state.js. Undefined until the backend has answered.
   read; // The reader's latest read; see describeRead.
   prefix = '';
   // `pinned` has the keys that the reader has used last. The table shows them first. `call` is the latest function call.
-  saved = remembered('page', { tab: 'Data', pinned: [], call: undefined });
+  saved = remembered('page', { view: undefined, tab: 'Data', pinned: [], call: undefined });
+  // The views besides the timeline. A view is like a tab, and may also have a `count` and a function `open()`.
+  views = [];
+  // Returns the headline for a state, as judgeHealth in health.js does. The word may be missing.
+  judge = (state) => ({ findings: [{ tone: agree(state) ? 'good' : 'warning', what: describeAgreement(state) }] });
   #refreshed = Promise.resolve();
 
   // backend: an object with the functions run, read, draw and prepare of backend.js.
@@ -54,15 +62,16 @@ export class Page {
   refresh(pause) {
     this.#refreshed = this.#refreshed
       .then(async () => {
-        this.state = await this.backend.read({ prefix: this.prefix, pinned: this.saved.pinned });
-        const { tab } = this;
+        const { view } = this;
+        this.state = await this.backend.read(view ? undefined : { prefix: this.prefix, pinned: this.saved.pinned });
+        const tab = view ?? this.tab;
         tab.refreshing ??= tab.refresh?.().finally(() => {
           tab.refreshing = undefined;
           this.render();
         });
         this.render();
         await pause?.();
-        await this.diagram.follow();
+        if (!view) await this.diagram.follow();
       })
       .catch((error) => this.showFailure(error));
     return this.#refreshed;
@@ -72,8 +81,17 @@ export class Page {
     return this.tabs.find(({ name }) => name === this.saved.tab) ?? this.tabs[0];
   }
 
+  // Undefined while the timeline is open.
+  get view() {
+    return this.views.find(({ name }) => name === this.saved.view);
+  }
+
+  // Opens a view, or a tab of the timeline.
   openTab(name) {
-    this.saved.tab = name;
+    const view = this.views.find((each) => each.name === name);
+    if (view !== this.view) view?.open?.();
+    this.saved.view = view?.name ?? TIMELINE;
+    if (!view) this.saved.tab = name;
     this.render();
     this.refresh();
   }
@@ -90,27 +108,43 @@ export class Page {
   rewind(checkpoint) {}
 
   showFailure(error) {
-    show(byId('agreement'), error.message);
-    byId('agreement').className = 'bad';
+    this.#showHeadline({ findings: [{ tone: 'bad', what: error.message }] });
     document.body.classList.add('disconnected');
   }
 
   render() {
-    const { state } = this;
-    document.body.classList.remove('disconnected');
-    show(byId('agreement'), agree(state) ? '✓ ' : '≠ ', describeAgreement(state));
-    byId('agreement').className = agree(state) ? 'good' : 'bad';
+    const { state, view } = this;
+    document.body.className = view ? '' : 'timeline';
+    document.querySelector('main').hidden = false;
+    this.#showHeadline(this.judge(state));
     byId('read-only').hidden = !state.isReadOnly;
     byId('sampled').hidden = !state.isSampled;
-    this.lessons.render();
-    this.cluster.render();
-    show(
-      byId('tabs'),
-      this.tabs.map(({ name }) =>
-        button(`tab-${name}`, name, () => this.openTab(name), { 'aria-pressed': String(name === this.tab.name) }),
+    const views = [...this.views, { name: TIMELINE }].map(({ name, count }) =>
+      button(
+        `view-${name}`,
+        [name, count > 0 && make('span', { class: 'count' }, numberOf(count))],
+        () => this.openTab(name === TIMELINE ? this.tab.name : name),
+        { 'aria-pressed': String(name === (view?.name ?? TIMELINE)) },
       ),
     );
+    show(byId('views'), views.length > 1 && views);
+    this.lessons.render();
+    show(byId('view'), view && make('div', { id: `${view.name.toLowerCase()}-view` }, view.render()));
+    if (!view) this.#renderTimeline();
+  }
+
+  #renderTimeline() {
+    this.cluster.render();
+    const tabs = this.tabs.map(({ name }) =>
+      button(`tab-${name}`, name, () => this.openTab(name), { 'aria-pressed': String(name === this.tab.name) }),
+    );
+    show(byId('tabs'), tabs.length > 1 && tabs);
     show(byId('tab'), this.tab.render());
+  }
+
+  #showHeadline({ word, findings: [{ tone, what, advice }] }) {
+    byId('headline').className = `finding ${tone}`;
+    show(byId('headline'), word && [badge(toneOf(word), word), ' '], make('b', {}, what), advice && ` ${advice}`);
   }
 
   async #run(command) {

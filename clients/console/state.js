@@ -21,12 +21,25 @@ export const peerOf = (from, to) => (from.error ? undefined : from.status.peers?
 export const isHeld = (state, node) =>
   answering(state).every((other) => other === node || faultOf(other, node)?.delayMs >= HOLD_MS);
 export const hasFaults = (state) => state.nodes.some((node) => node.faults.length > 0);
+export const openConflictsOf = (state) => Math.max(0, ...answering(state).map(({ status }) => status.ledgerOpen ?? 0));
+// Returns a third node that carries the writes of `from` to `to` over links without faults, if there is one.
+export const relayOf = (state, from, to) =>
+  answering(state).find(
+    (other) =>
+      other !== from &&
+      other !== to &&
+      ![from, to, other].some(isPaused) &&
+      !faultOf(from, other) &&
+      !faultOf(other, to),
+  );
 export const agree = (state) =>
   state.nodes.every((node) => !node.error && node.status.contentHash === state.nodes[0].status.contentHash);
 
 const LIST = new Intl.ListFormat('en-GB');
 export const listOf = (names) => LIST.format(names);
-export const countOf = (count, noun) => `${count} ${noun}${Number(count) === 1 ? '' : 's'}`;
+const NUMBER = new Intl.NumberFormat('en-GB');
+export const numberOf = (number = 0) => NUMBER.format(number);
+export const countOf = (count, noun) => `${numberOf(count)} ${noun}${Number(count) === 1 ? '' : 's'}`;
 export const shortened = (text, length) =>
   text.length > length ? `${text.slice(0, length - 1).replace(/[\ud800-\udbff]$/, '')}…` : text;
 
@@ -57,6 +70,19 @@ export function durationOf(ms = 0) {
     [1000, 's'],
   ].find(([each]) => ms >= 2 * each) ?? [1, 'ms'];
   return `${Number((ms / size).toFixed(ms / size < 10 ? 1 : 0))} ${unit}`;
+}
+
+export function bytesOf(count = 0) {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, count)) / 10));
+  const size = count / 1024 ** power;
+  return `${size.toFixed(power > 0 && size < 10 ? 1 : 0)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+}
+
+// Returns the time in the reader's time zone. The time has no date if it is on the day of `nowMs`.
+export function timeOf(ms, nowMs = ms) {
+  const local = (each) => new Date(each - new Date(each).getTimezoneOffset() * 60_000).toISOString().split(/[T.]/);
+  const [day, time] = local(ms);
+  return day === local(nowMs)[0] ? time : `${day} ${time}`;
 }
 
 // Parses a text such as "90s" or "2h". Returns milliseconds.
@@ -152,6 +178,7 @@ export function describeAgreement(state) {
   const away = state.nodes.filter((node) => node.error).map((node) => node.id);
   const start = away.length > 0 ? `No answer from ${listOf(away)}. The others` : 'The nodes';
   if (nodes.length === 0) return 'No node answers.';
+  if (nodes.length === 1) return `No answer from ${listOf(away)}. Only ${nodes[0].id} answers.`;
   if (nodes.every((node) => node.status.contentHash === nodes[0].status.contentHash)) return `${start} agree.`;
   const waiting = new Map(); // The waiting nodes, by the nodes that they wait for.
   for (const node of nodes) {
@@ -168,11 +195,14 @@ export function describeAgreement(state) {
 // Distinguishes the entries of the conflict ledger. Several fields can lose with the same version.
 export const identityOf = ({ key, field, loser }) => JSON.stringify([key, field, loser.version]);
 
-export function describeConflict({ key, field, winner, loser, decidedBy }, unixMs) {
-  const side = ({ value, version, replacesExpired }) =>
-    `${value ? textOf(value, 80) : replacesExpired ? 'the expiry' : 'the deletion'} (${versionOf(version, unixMs)})`;
+// Describes the winner or the loser of a conflict.
+export const outcomeOf = ({ value, replacesExpired }) =>
+  value ? textOf(value, 80) : replacesExpired ? 'the expiry' : 'the deletion';
+
+// Says why the winner of a conflict has won.
+export function reasonOf({ winner, loser, decidedBy }) {
   const [high, low] = [winner.version.counter, loser.version.counter];
-  const reason = {
+  return {
     CONFLICT_RULE_COUNTER: isTime(low)
       ? `its timestamp is ${durationOf(Math.ceil((high - low) / 1000))} later`
       : `its counter ${high} is higher than ${low}`,
@@ -182,8 +212,13 @@ export function describeConflict({ key, field, winner, loser, decidedBy }, unixM
     CONFLICT_RULE_GENERATION: 'its node saw the value expire, and has then started the key again',
     CONFLICT_RULE_TYPE: 'a map wins over a set, and both win over a counter',
   }[decidedBy];
+}
+
+export function describeConflict(conflict, unixMs) {
+  const { key, field, winner, loser } = conflict;
+  const side = (write) => `${outcomeOf(write)} (${versionOf(write.version, unixMs)})`;
   const place = field === undefined ? '' : `, field ${shortened(field, 80)}`;
-  return `${shortened(key, 80)}${place}: ${side(winner)} won over ${side(loser)}, because ${reason}.`;
+  return `${shortened(key, 80)}${place}: ${side(winner)} won over ${side(loser)}, because ${reasonOf(conflict)}.`;
 }
 
 // read: {node, key, entry, isStale}, without an entry until the node has answered.

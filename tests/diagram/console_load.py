@@ -88,7 +88,7 @@ def measure(cluster, load, seconds):
 def open_page(cluster, browser):
     console, address = cluster.start_console()
     page = Page(browser, address)
-    Reader(page).sees("#agreement", "All nodes agree")
+    Reader(page).sees("#headline", "in sync")
     return console, page
 
 
@@ -118,7 +118,7 @@ def measure_page(cluster, browser, minutes):
     page.value(WATCH_FRAMES)
     load = Load(cluster)
     for minute in range(1, minutes + 1):
-        page.value(f"longest = 0; document.querySelectorAll('#tabs button')[{minute % 3}].click()")
+        page.value(f"longest = 0; document.querySelectorAll('#views button')[{minute % 5}].click()")
         rate, _ = measure(cluster, load, 60)
         longest_ms = page.value("longest")
         page.call("HeapProfiler.collectGarbage")

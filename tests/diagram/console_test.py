@@ -4,9 +4,12 @@
 usage: console_test.py LAMPPOST_KV LAMPPOST_RPC LAMPPOST [TEST…]
 """
 
+import json
 import os
 import pathlib
 import re
+import shutil
+import subprocess
 import sys
 import unittest
 
@@ -18,15 +21,175 @@ MARKUP = "<img src=x onerror=a()>"
 ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.textContent)"
 
 
-class ConsoleTest(unittest.TestCase):
-    def open(self, ids="ABC", *flags, clock="logical"):
-        self.cluster = self.enterContext(Cluster(sys.argv[1:4], ids, clock))
+class WithConsole(unittest.TestCase):
+    def open(self, ids="ABC", *flags, **options):
+        self.cluster = self.enterContext(Cluster(sys.argv[1:4], ids, **options))
         self.browser = self.enterContext(Browser(find_chromium()))
         self.console, address = self.cluster.start_console(*flags)
         reader = Reader(Page(self.browser, address))
         self.addCleanup(reader.check_log)
-        reader.sees("#agreement", "All nodes agree")
+        reader.sees("#headline", "^in sync")
         return reader
+
+    def load(self, node, pairs):
+        lines = "".join(json.dumps({"key": key, "value": value}) + "\n" for key, value in pairs)
+        self.cluster.run("--node", f"127.0.0.1:{self.cluster.ports[node]}", "load", "-", input=lines)
+
+    def value_of(self, key):
+        return subprocess.run([*self.cluster.command, "get", key], capture_output=True, text=True).stdout.rstrip("\n")
+
+
+class OverviewTest(WithConsole):
+    def test_comes_first_without_faults_and_names_a_killed_node(self):
+        reader = self.open("AB", flags=())
+        reader.sees("#member-B", r"in sync.*\d .?i?B.*\d\.\d")
+        self.load("A", [("x", "1")])
+        reader.sees("#chart-requests strong", "[1-9]")
+        self.cluster.nodes["B"].kill()
+        reader.sees("#headline", "^unreachable B is down: .* start it again")
+        reader.sees("#member-A", "in sync")
+        reader.sees("#member-B", "unreachable")
+        reader.sees("#events", r"\d\d:\d\d:\d\dApeer B is unreachable.*Bthe node has started")
+        reader.look("killed")
+        self.cluster.start_node("B")
+        reader.sees("#headline", "^in sync")
+        reader.sees("#events", "peer B is back")
+
+    def test_tells_a_cut_link_from_a_full_disk(self):
+        reader = self.open()
+        reader.click("#view-Overview")
+        self.cluster.run("fault", "cut", "A", "C")
+        reader.sees("#headline", "^unreachable The link between A and C is cut: both run.* B relays.*fault clear")
+        reader.sees("#member-B", "in sync")
+        reader.look("cut")
+        self.cluster.run("fault", "clear")
+        self.cluster.nodes["B"].terminate()
+        self.cluster.nodes["B"].wait()
+        self.cluster.start_node("B", "--disk-reserve-bytes", shutil.disk_usage(self.cluster.work).free // 2)
+        reader.sees("#headline", "^in sync The disk of B is nearly full: .* Enlarge")
+        reader.sees("#member-B", "⚠")
+        reader.look("disk")
+
+    def test_names_the_node_that_is_behind(self):
+        reader = self.open("AB")
+        reader.click("#view-Overview")
+        self.cluster.run("fault", "delay", "A", "B", "1500ms")
+        reader.page.wait_until(
+            "B is never behind",
+            lambda: self.load("A", [("x", "1")]) or reader.sees("#headline"),
+            lambda text: text.startswith("behind B is behind by"),
+            40,
+        )
+
+
+class KeysTest(WithConsole):
+    def test_browses_many_keys(self):
+        reader = self.open("AB")
+        # One page of a scan visits 100,000 keys, so the group user/ continues on a second page.
+        self.load("A", [(f"user/{i:06}", "1") for i in range(100_000)] + [(f"cart:{i}/n", "1") for i in range(70)])
+        reader.click("#view-Keys")
+        reader.sees("#listing", r"cart:70 keys.*readytext.*user/100,000 keys[\d.]+ MiB")
+        reader.sees("#key-total", "100,071 keys")
+        reader.look("groups")
+        reader.click("[id='open-user/']")
+        reader.sees("#listing tbody", "^000000text.*000049text[^t]*$")
+        reader.sees("#key-total", "100,000 keys")
+        reader.click("#next")
+        reader.sees("#listing tbody", "^000050text")
+        reader.enter("#key-prefix", "user/09999")
+        reader.sees("#key-total", "^10 keys")
+        reader.click("#path-0")
+        reader.sees("#listing", "cart:")
+
+    def test_edits_and_deletes(self):
+        reader = self.open("AB")
+        text = '{"id":12345678901234567890,"tags":["a, b"],"more":{}}'
+        self.cluster.run("put", "doc", text, "--ttl", "30h")
+        self.cluster.run("map", "put", "cart", "milk", "1")
+        reader.click("#view-Keys")
+        reader.sees("#listing", "cartmap.*doctext30 h left")
+        reader.click("#open-doc")
+        indented = '{\n  "id": 12345678901234567890,\n  "tags": [\n    "a, b"\n  ],\n  "more": {}\n}'
+        reader.sees("#key-value", re.escape(indented))
+        reader.look("key")
+        reader.click("#key-edit")
+        reader.until("document.getElementById('key-draft')?.value", text.__eq__)
+        reader.enter("#key-draft", "mine")
+        reader.click("#key-save")
+        reader.sees("#key-details", "30 h left.*mine")
+        self.assertEqual(self.value_of("doc"), "mine")
+
+        reader.click("#key-edit")
+        self.cluster.run("put", "doc", "theirs", "--replicas", 2)
+        reader.click("#key-save")
+        reader.click("#dismiss")
+        self.assertEqual(self.value_of("doc"), "theirs")
+
+        reader.click("#open-cart")
+        reader.sees("#key-value", '"milk": "1"')
+        reader.click("#key-edit")
+        reader.enter("#key-draft", '{"tea": 2}')
+        reader.click("#key-save")
+        reader.sees("#message", "JSON object of strings")
+        reader.enter("#key-draft", '{"tea": "2"}')
+        reader.click("#key-save")
+        reader.sees("#key-value", '^{\\s*"tea": "2"\\s*}$')
+        reader.click("#key-delete")
+        reader.click("#key-confirm")
+        reader.sees("#listing tbody", "^doc")
+
+
+class ConflictsTest(WithConsole):
+    def test_filters_pages_and_resolves_many(self):
+        reader = self.open("AB", clock="hybrid")
+        reader.click("#view-Conflicts")
+        reader.sees("#view", "There are no conflicts")
+        keys = [f"{'user' if i < 4000 else 'cart'}/{i:04}" for i in range(5000)]
+        self.cluster.run("fault", "pause", "A")
+        for node, value in (("A", "early"), ("B", "late")):
+            self.load(node, [(key, value) for key in keys])
+        self.cluster.run("fault", "clear")
+        reader.sees("#view-Conflicts", "5,000")
+        reader.click("#conflicts-reload")
+        reader.sees("#pager", "1–25 of 5,000")
+        reader.click("#next")
+        reader.sees("#ledger tbody", "^cart/4025late.*B.*early.*A")
+        reader.click("#select-page")
+        reader.look("conflicts")
+        reader.click("#keep-losers")
+        reader.sees("#selection", "Resolve 25 conflicts, and overwrite")
+        reader.click("#resolve-confirm")
+        reader.sees("#pager", "of 4,975")
+        reader.sees("#headline", "^in sync")
+        reader.page.wait_until("nothing is restored", lambda: self.value_of("cart/4025"), "early".__eq__)
+        reader.enter("#conflict-prefix", "user/")
+        reader.click("#select-all")
+        reader.click("#keep-winners")
+        reader.click("#resolve-confirm")
+        reader.sees("#selection", "Resolved 4,000 conflicts")
+        reader.sees("#view-Conflicts", "Conflicts975")
+        self.assertEqual(self.value_of("user/0000"), "late")
+        reader.enter("#conflict-state", "resolved")
+        reader.sees("#pager", "of 4,000")
+
+
+class TimelineTest(WithConsole):
+    def test_says_that_a_delay_is_relayed(self):
+        reader = self.open()
+        self.cluster.run("fault", "delay", "A", "C", "10s")
+        reader.sees("#relay", "C still gets the writes of A .* B relays")
+        reader.look("relay")
+        reader.click("#all-ways")
+        reader.until("document.getElementById('link-B-C').ariaLabel", lambda label: "+10 s" in label)
+        reader.until("!document.getElementById('relay')")
+
+    def test_traces_only_while_it_is_open(self):
+        reader = self.open(flags=())
+        self.cluster.run("put", "unseen", "1", "--replicas", 3)
+        reader.click("#view-Timeline")
+        reader.sees("#drawings svg")
+        self.cluster.run("put", "seen", "1")
+        self.assertNotIn("unseen", reader.sees("#drawings", "writes seen"))
 
     def test_conflict(self):
         reader = self.open()
@@ -36,7 +199,7 @@ class ConsoleTest(unittest.TestCase):
         reader.write("x", A="red", C="blue")
         for node, value in zip("ABC", ["red", "red", "blue"]):
             reader.sees(f"#cell-{node}-x", value)
-        reader.sees("#agreement", "A and B wait for C; C waits for A and B")
+        reader.sees("#headline", "^unreachable The links from C to A and B are cut")
         reader.sees("#picture", "cut, lag 1")
         reader.click(".stale button")
         reader.sees("#drawings", "stale read of x")
@@ -60,7 +223,7 @@ class ConsoleTest(unittest.TestCase):
         reader.sees("#cell-A-n", "^2 ")
         reader.sees("#cell-C-n", "^-7 ")
         reader.perform("mend")
-        reader.sees("#agreement", "All nodes agree")
+        reader.sees("#headline", "^in sync")
         reader.sees("#cell-A-n", "^-5 ")
         reader.click("#key-n")
         reader.sees("#explanation", r"0 at the start, \+2 at A and -7 at B")
@@ -139,7 +302,7 @@ class ConsoleTest(unittest.TestCase):
         self.assertEqual(len(lessons), 7)
         for title, steps in [*lessons.items()][:2] + [*lessons.items()]:  # A lesson also works for a second time.
             reader.play(title, steps)
-        reader.click("#tab-Functions")
+        reader.click("#view-Functions")
         reader.sees("#calls tbody tr", r"counterdone2\d+ ms.*2")
 
     def test_diagram(self):
@@ -173,26 +336,33 @@ class ConsoleTest(unittest.TestCase):
     def test_outages(self):
         reader = self.open()
         self.cluster.nodes["C"].kill()
-        reader.sees("#agreement", "No answer from C. The others agree")
+        reader.sees("#headline", "C is down")
         reader.write("x", A="1")
-        reader.click("#tab-Operations")
-        reader.sees("#numbers", "LamppostPeerUnreachable.*stable_blocked_byCC")
-        reader.sees("#tab", "No metrics of C")
+        reader.click("#view-Overview")
+        reader.sees("#numbers", "stable_blocked_byC: .*C: ")
+        reader.sees("#view", "No metrics of C")
+        reader.click("#view-Timeline")
         self.cluster.start_node("C")
         reader.sees("#drawings", "(?s)C crashes.*C starts")
         self.console.terminate()
         self.assertEqual(self.console.wait(), 0)
-        reader.sees("#agreement", "lamppost console does not answer")
+        reader.sees("#headline", "lamppost console does not answer")
 
     def test_read_only_and_markup(self):
         reader = self.open("ABC", "--read-only")
+        reader.click("#view-Timeline")
+        reader.sees("#drawings svg")
         self.cluster.run("put", MARKUP, MARKUP)
         self.cluster.run("call", "reverse", f"text={MARKUP}")
         for part in ("#keys", "#drawings"):
             reader.sees(part, f"{re.escape(MARKUP)}.*{re.escape(MARKUP)}")
         reader.click("#node-A")
         self.assertEqual(reader.page.value("document.querySelectorAll('img, #write-now, #pause').length"), 0)
-        reader.click("#tab-Functions")
+        reader.click("#view-Keys")
+        reader.click("#listing th button")
+        reader.sees("#key-value", re.escape(MARKUP))
+        self.assertEqual(reader.page.value("document.querySelectorAll('img, #key-edit, #key-delete').length"), 0)
+        reader.click("#view-Functions")
         reader.click("#calls th button")
         reader.sees("#call-details", re.escape(MARKUP))
         self.assertEqual(reader.page.value("document.querySelectorAll('img, #call, #again-listed').length"), 0)
@@ -220,10 +390,10 @@ class ConsoleTest(unittest.TestCase):
         self.assertNotEqual(ticket, address)
         first = Reader(Page(self.browser, file.as_uri()))
         first.page.follow_redirect()
-        first.sees("#agreement", "All nodes agree")
+        first.sees("#headline", "^in sync")
         first.page.reload()
-        first.sees("#agreement", "All nodes agree")
-        Reader(Page(self.browser, ticket)).sees("#agreement", "Open the address")
+        first.sees("#headline", "^in sync")
+        Reader(Page(self.browser, ticket)).sees("#headline", "Open the address")
 
     def test_says_when_it_samples(self):
         reader = self.open()
@@ -255,14 +425,14 @@ class ConsoleTest(unittest.TestCase):
         reader.sees("#picture", "lag")
         reader.look(f"data-{len(ids)}")
         reader.click("#lesson-leave")
-        reader.click("#tab-Functions")
+        reader.click("#view-Functions")
         reader.click("#calls th button")
         reader.sees("#call-details", '"ms":200.*progress')
         reader.look(f"functions-{len(ids)}")
-        reader.click("#tab-Operations")
-        reader.sees("#numbers", r"requests_total(0\.)?[1-9].*request_seconds≤ [\d.]+ ms.*free_bytes[\d.]+ .iB.*no TLS")
-        reader.page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
-        reader.look(f"operations-{len(ids)}")
+        reader.click("#view-Overview")
+        reader.sees("#numbers", r"requests_total\d.*memory_bytes[\d.]+ .iB.*no TLS")
+        reader.sees("#chart-requests li")
+        reader.look(f"overview-{len(ids)}")
 
     def test_views_of_three_nodes(self):
         self.check_views("ABC", "logical")

@@ -25,7 +25,7 @@ from reader import Reader, read_lessons  # noqa: E402
 FOLDER = pathlib.Path("dist/playground").resolve()
 LESSONS = read_lessons("playground/lessons/clocks.txt", "clients/console/lessons.txt", "playground/lessons/faults.txt")
 SCRIPT = "document.getElementById('script').value"
-STATE = "['agreement', 'picture', 'keys', 'messages', 'drawings'].map(id => document.getElementById(id)?.textContent)"
+STATE = "['headline', 'picture', 'keys', 'messages', 'drawings'].map(id => document.getElementById(id)?.textContent)"
 SEVEN = "cluster A B C D E F G\nquietly start A B C D E F G\nquietly stabilize\n"
 
 
@@ -112,6 +112,13 @@ class Chromium(InEveryBrowser, InChromium):
         if self.player.page.value("document.getElementById('run').textContent") == "Run":
             self.player.click("#run")
         self.player.sees("#cell-C-n", "^-5 ")
+
+    def test_headline(self):
+        self.player.enter("#new-cluster", "2")
+        self.player.write("x", A="1")
+        self.player.sees("#headline", "The nodes differ: B waits for A")
+        self.player.perform("crash", "B")
+        self.player.sees("#headline", "No answer from B. Only A answers")
 
     def test_maps_and_sets(self):
         player = self.player

@@ -10,7 +10,7 @@ import socket
 import subprocess
 import tempfile
 
-SCREENS = [(1280, 720), (1920, 1080), (390, 844)]
+SCREENS = [(1280, 720), (1440, 900), (1920, 1080), (390, 844)]
 
 # Returns a point at which a click reaches the element, or null.
 SPOT = """(selector => {
@@ -39,11 +39,15 @@ FLAWS = """(() => {
       }
     });
   }
-  for (const part of document.querySelectorAll('html, #state, #drawings, #messages, .scroll, td, th, button')) {
+  for (const part of document.querySelectorAll('html, nav, #view, .card, #state, #drawings, #messages, .scroll, td, th, button')) {
     if (part.scrollWidth > part.clientWidth + 1) flaws.push(`too wide: ${part.id || part.textContent.slice(0, 30)}`);
   }
   return flaws;
 })()"""
+
+# Whether the diagram is hidden, or has been drawn for its present width.
+IS_DRAWN = """(room => room.clientWidth === 0 || Math.abs(room.clientWidth - room.querySelector('svg')?.clientWidth) < 5)(
+  document.getElementById('drawings'))"""
 
 
 def read_lessons(*paths):
@@ -200,19 +204,22 @@ class Reader:
         """Checks the layout on each screen, and leaves pictures among the test's outputs."""
         for width, height in SCREENS:
             self.resize(width, height)
-            self.until(
-                "(d => Math.abs(d.clientWidth - d.querySelector('svg')?.clientWidth) < 5)(document.getElementById('drawings'))"
-            )
+            self.until(IS_DRAWN)
             if folder := os.environ.get("TEST_UNDECLARED_OUTPUTS_DIR"):
-                self.page.value("scrollTo(0, 0); document.getElementById('state').scrollTo(0, 0)")
-                with open(f"{folder}/{name}-{width}.png", "wb") as file:
-                    file.write(
-                        base64.b64decode(
-                            self.page.call("Page.captureScreenshot", captureBeyondViewport=width < height)["data"]
-                        )
-                    )
+                self.page.value(
+                    "for (const part of document.querySelectorAll('html, #state, #view')) part.scrollTo(0, 0)"
+                )
+                for scheme in ("dark", "light"):
+                    self._save_picture(f"{folder}/{name}-{width}-{scheme}.png", scheme, is_whole=width < height)
             self.until(f"{FLAWS} // {name} at {width}", lambda flaws: not flaws)
         self.resize(*SCREENS[0])
+
+    def _save_picture(self, path, scheme, is_whole):
+        self.page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
+        with open(path, "wb") as file:
+            file.write(
+                base64.b64decode(self.page.call("Page.captureScreenshot", captureBeyondViewport=is_whole)["data"])
+            )
 
     def check_log(self):
         """Checks that no script has failed or was blocked, and that no request went to another host."""
@@ -237,8 +244,9 @@ def free_ports():
 class Cluster(contextlib.ExitStack):
     """Nodes and a function server, as a context manager. programs: the paths of lamppost-kv, lamppost-rpc and lamppost."""
 
-    def __init__(self, programs, ids, clock="logical"):
+    def __init__(self, programs, ids, clock="logical", flags=("--enable-faults",)):
         super().__init__()
+        self._flags = flags
         self._clock = clock
         self._kv, self._rpc, lamppost = programs
         self._free = free_ports()
@@ -274,7 +282,7 @@ class Cluster(contextlib.ExitStack):
         self.callback(process.kill)
         return process
 
-    def start_node(self, node):
+    def start_node(self, node, *flags):
         self.nodes[node] = self.start(
             self._kv,
             "--id",
@@ -285,7 +293,8 @@ class Cluster(contextlib.ExitStack):
             self._peers,
             "--clock",
             self._clock,
-            "--enable-faults",
+            *self._flags,
+            *flags,
             "--metrics-port",
             self._metrics[node],
             "--data-dir",

@@ -76,6 +76,12 @@ TEST_F(Console, ForwardsCallsAndDrawsThem) {
   Start({});
   EXPECT_THAT(Ask("/", {}), HasSubstr("<title>Lamppost</title>"));
   EXPECT_THAT(Call("/cluster", "{}"), HasSubstr(R"({"id":"B","address":)"));
+  EXPECT_THAT(Call("/diagram", "{}"), HasSubstr("503 No node can be traced"));
+  ASSERT_OK(WaitFor("the trace", absl::Seconds(30), [&] {
+    Call("/trace/hidden", "{}");
+    const std::string drawing = Call("/diagram", R"({"heartbeats":true})");
+    return drawing.find("A sends") != std::string::npos && drawing.find("B sends") != std::string::npos;
+  }));
   EXPECT_THAT(Call(kPutAtA, kMarkup), HasSubstr("200 "));
   EXPECT_EQ(cluster_->client("A")->Text("x"), "<b>10</b>");
   EXPECT_OK(WaitFor("the write in the diagram", absl::Seconds(30), [&] {

@@ -1,0 +1,60 @@
+// Turns values into text for reading and for editing, and back. Values have the JSON form of docs/api.md. No side effects.
+
+const TOKENS = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
+const DEPTH_MAX = 32; // Of the indentation.
+
+function isJsonStructure(text) {
+  try {
+    return JSON.parse(text) instanceof Object;
+  } catch {
+    return false;
+  }
+}
+
+// Changes only white space. JSON.stringify would round large numbers and reorder members.
+function indented(json) {
+  let depth = 0;
+  const lineBreak = (step) => {
+    depth += step;
+    return `\n${'  '.repeat(Math.min(depth, DEPTH_MAX))}`;
+  };
+  const spaced = (token) => {
+    if (token === '{' || token === '[') return token + lineBreak(1);
+    if (token === '}' || token === ']') return lineBreak(-1) + token;
+    if (token === ',') return token + lineBreak(0);
+    return token === ':' ? ': ' : token;
+  };
+  return json.match(TOKENS).map(spaced).join('');
+}
+
+// "text", "data", "map" or "set".
+export const typeOf = (value) => Object.keys(value)[0];
+
+// Data is base64. A map is a JSON object, in which a field with data is {"data": base64}. A set is a JSON array.
+export function editableOf(value) {
+  if (value.set) return JSON.stringify(value.set.members ?? [], null, 2);
+  if (!value.map) return value.text ?? value.data;
+  const fields = Object.entries(value.map.fields ?? {}).sort(([a], [b]) => (a < b ? -1 : 1));
+  return JSON.stringify(Object.fromEntries(fields.map(([name, field]) => [name, field.text ?? field])), null, 2);
+}
+
+// As editableOf, but indents a text that is JSON.
+export const readableOf = (value) => (isJsonStructure(value.text) ? indented(value.text) : editableOf(value));
+
+// Returns a value of the same type as `before`. Throws if the text does not have the form of editableOf.
+export function parseEdited(text, before) {
+  const type = typeOf(before);
+  if (type === 'data') return { data: text.trim() };
+  // A text area turns all line breaks into \n.
+  if (type === 'text') return { text: before.text.includes('\r\n') ? text.replaceAll('\n', '\r\n') : text };
+  const json = isJsonStructure(text) && JSON.parse(text);
+  const isText = (part) => typeof part === 'string';
+  if (type === 'set') {
+    if (Array.isArray(json) && json.every(isText)) return { set: { members: json } };
+    throw new Error('The set is not valid. Enter a JSON array of strings, such as ["a", "b"].');
+  }
+  if (!json || Array.isArray(json) || !Object.values(json).every((field) => isText(field) || isText(field?.data)))
+    throw new Error('The map is not valid. Enter a JSON object of strings, such as {"a": "1"}.');
+  const fields = Object.entries(json).map(([name, field]) => [name, isText(field) ? { text: field } : field]);
+  return { map: { fields: Object.fromEntries(fields) } };
+}
