@@ -60,12 +60,14 @@ const backlogMsOf = (state, node) =>
     ...witnessesOf(state, node).flatMap((other) => [peerOf(other, node).lagMs ?? 0, peerOf(node, other)?.leadMs ?? 0]),
   );
 
-// Returns {word, detail} for one member. Unlike Status.health, it does not blame a node for a peer that is down.
+// Returns {word, detail} for one member. Unlike Status.health, it does not blame a node for a peer that is down
+// or cut off from all others.
 export function healthOfMember(state, node) {
   if (node.error) return { word: 'unreachable', detail: witnessesOf(state, node).length > 0 && 'from the console' };
   const detail = node.status.state !== 'serving' && stateName(node.status.state);
+  const isCutOff = (each) => witnessesOf(state, each).length === 0;
   for (const word of ['unreachable', 'diverged']) {
-    const partners = partnersOf(state, node, word);
+    const partners = partnersOf(state, node, word).filter((other) => isCutOff(node) || !isCutOff(other));
     if (partners.length > 0) return { word, detail: detail || `from ${namesOf(partners)}` };
   }
   return { word: node.status.refilling || backlogMsOf(state, node) >= BEHIND_MS ? 'behind' : 'in sync', detail };
