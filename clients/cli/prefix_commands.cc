@@ -120,7 +120,8 @@ struct DeletionEnd {
   uint64_t keys = 0;  // Known to be deleted.
 };
 
-// Deletes each page of a scan as one batch. `expected_keys`: for the progress bar.
+// Deletes each page of a scan as one batch. `expected_keys`: the count that was shown. If the user has
+// confirmed it, no more keys are deleted.
 DeletionEnd DeleteInBatches(Context* context, client::Client* client, uint64_t expected_keys) {
   Progress progress(context->io(), &context->time(), ProgressUnit::kKeys, expected_keys);
   kv::v1::ScanRequest request;
@@ -137,6 +138,9 @@ DeletionEnd DeleteInBatches(Context* context, client::Client* client, uint64_t e
     for (const kv::v1::KeyValue& entry : page.response.entries())
       batch.emplace_back().mutable_delete_()->set_key(entry.key());
     if (batch.empty()) continue;
+    if (context->arguments().confirmation == Confirmation::kNeeded && deleted + batch.size() > expected_keys)
+      return {{absl::AbortedError("stopped, because there are more keys by now than you have confirmed")},
+              deleted};
     client::CallOptions call{context->RemainingMs()};
     call.replicas = context->arguments().replicas;
     const auto written = client->Write(std::move(batch), call);

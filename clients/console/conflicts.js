@@ -191,6 +191,12 @@ export class ConflictsView {
 
   async #resolve() {
     const keep = { [this.#asked]: true };
+    // A prefix would include conflicts that the reader has not confirmed.
+    if (this.#isAllSelected && keep.keepLoser && (this.#hasChanged || this.#ledger.error)) {
+      this.#asked = undefined;
+      this.#isStale = true;
+      throw new Error('Nothing was restored, because the ledger has changed. Look at the new list, and try again.');
+    }
     const scopes = this.#isAllSelected
       ? [{ prefix: this.#prefix }]
       : [...this.#selected.values()].map(({ key, field, loser }) => ({ key, field, loser: loser.version }));
@@ -201,12 +207,12 @@ export class ConflictsView {
         let answer;
         do {
           const request = { ...scope, ...keep, requestId: newRequestId() };
-          answer = await this.#page.backend.call(
-            this.#ledger.node,
-            'AdminService/ResolveConflict',
-            request,
-            TIMEOUT_MS,
-          );
+          answer = await this.#page.backend
+            .call(this.#ledger.node, 'AdminService/ResolveConflict', request, TIMEOUT_MS)
+            .catch((error) => {
+              if (error.reason === 'CONFLICT_UNKNOWN') return {}; // Another client has resolved it.
+              throw error;
+            });
           this.#resolved += answer.resolved ?? 0;
         } while (answer.hasMore);
       }

@@ -53,11 +53,17 @@ export const witnessesOf = (state, node) =>
 export const lagMsOf = (state, node) =>
   Math.max(0, ...answering(state).map((other) => peerOf(other, node)?.lagMs ?? 0));
 
+// The nodes decide whether a lag counts, so that the console and `lamppost status` agree.
+const msIfBehind = (peer, field) => (wordOf(peer) === 'behind' ? (peer[field] ?? 0) : 0);
+
 // How long the node has lacked a write of a peer that reaches it. An unreachable peer may have relayed its writes.
 const backlogMsOf = (state, node) =>
   Math.max(
     0,
-    ...witnessesOf(state, node).flatMap((other) => [peerOf(other, node).lagMs ?? 0, peerOf(node, other)?.leadMs ?? 0]),
+    ...witnessesOf(state, node).flatMap((other) => [
+      msIfBehind(peerOf(other, node), 'lagMs'),
+      msIfBehind(peerOf(node, other), 'leadMs'),
+    ]),
   );
 
 // Returns {word, detail} for one member. Unlike Status.health, it does not blame a node for a peer that is down

@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: "{{ $labels.peer }} is unreachable from {{ $labels.instance }}"
       - alert: LamppostPeerBehind
-        expr: lamppost_kv_peer_lag_seconds > 60 and ignoring (health) lamppost_kv_peer_health{health="behind"} == 1
+        expr: lamppost_kv_peer_lag_seconds > 60
         for: 5m
         labels:
           severity: warning

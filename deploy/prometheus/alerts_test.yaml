@@ -90,7 +90,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'lamppost_kv_peer_lag_seconds{job="lamppost-kv", instance="a:1", peer="C"}', values: "300x20"}
-      - {series: 'lamppost_kv_peer_health{job="lamppost-kv", instance="a:1", peer="C", health="behind"}', values: "1x20"}
     alert_rule_test:
       - eval_time: 10m
         alertname: LamppostPeerBehind
@@ -101,7 +100,6 @@ tests:
     interval: 1m
     input_series:
       - {series: 'lamppost_kv_peer_lag_seconds{job="lamppost-kv", instance="a:1", peer="C"}', values: "59x20"}
-      - {series: 'lamppost_kv_peer_health{job="lamppost-kv", instance="a:1", peer="C", health="behind"}', values: "1x20"}
     alert_rule_test:
       - {eval_time: 10m, alertname: LamppostPeerBehind, exp_alerts: []}
   - name: LamppostClocksDiffer fires

@@ -20,6 +20,8 @@ constexpr uint64_t kReconnectMs = 750;
 constexpr uint64_t kFirstAnswerWaitMs = 10'000;
 // Longer than the pause between relays, so that the relays around a cut link count as one catch-up.
 constexpr uint64_t kCatchUpPauseMs = 3000;
+// A smaller catch-up of a peer that was not away is a relay, of which there can be one for each write.
+constexpr uint64_t kNotableCatchUpBytes = uint64_t{1} << 20;
 // Longer than the pause between the groups of an idle node.
 constexpr uint64_t kStallMs = 2000;
 constexpr uint64_t kConflictWindowMs = 60'000;
@@ -110,6 +112,7 @@ void ActivityLog::ObserveReach(const v1::PeerStatus& peer, PeerHistory* history)
   const uint64_t wait_ms = peer.has_last_answer_ms() ? kReconnectMs : kFirstAnswerWaitMs;
   if (history->is_lost || now_ms_ < std::max(judges_from_ms_, history->answered_ms + wait_ms)) return;
   history->is_lost = true;
+  history->was_away = true;
   Report(v1::SEVERITY_WARNING, absl::StrCat(PeerName(peer), " is unreachable: ", WhyUnreachable(peer)));
 }
 
@@ -119,21 +122,23 @@ void ActivityLog::ObserveCatchUp(const v1::PeerStatus& peer, PeerHistory* histor
   const uint64_t bytes = sent - std::min(sent, std::exchange(history->catch_up_bytes_sent, sent));
   std::optional<CatchUp>& catch_up = history->catch_up;
   if (bytes > 0) {
-    if (!catch_up) {
-      catch_up = CatchUp{now_ms_};
-      Report(v1::SEVERITY_INFO, absl::StrCat("the catch-up of ", PeerName(peer), " has begun"));
-    }
+    if (!catch_up) catch_up = CatchUp{now_ms_};
     catch_up->bytes += bytes;
     catch_up->progress_ms = now_ms_;
+    const bool is_notable =
+        std::exchange(history->was_away, false) || catch_up->bytes >= kNotableCatchUpBytes;
+    if (is_notable && !std::exchange(catch_up->is_reported, true))
+      Report(v1::SEVERITY_INFO, absl::StrCat("the catch-up of ", PeerName(peer), " has begun"));
   }
   if (!catch_up || now_ms_ - catch_up->progress_ms < kCatchUpPauseMs) return;
   const bool is_done = peer.state() == v1::PEER_STATE_LIVE;
   if (!is_done && !history->is_lost) return;
+  const CatchUp ended = *std::exchange(catch_up, std::nullopt);
+  if (!ended.is_reported) return;
   Report(v1::SEVERITY_INFO,
          absl::StrCat("the catch-up of ", PeerName(peer),
-                      is_done ? " has ended: " : " was interrupted: ", RoundedByteSize(catch_up->bytes),
-                      " in ", RoughDuration(catch_up->progress_ms - catch_up->began_ms)));
-  catch_up.reset();
+                      is_done ? " has ended: " : " was interrupted: ", RoundedByteSize(ended.bytes), " in ",
+                      RoughDuration(ended.progress_ms - ended.began_ms)));
 }
 
 void ActivityLog::ObserveDivergence(const v1::PeerStatus& peer, PeerHistory* history) {

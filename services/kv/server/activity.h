@@ -45,10 +45,12 @@ class ActivityLog {
     uint64_t began_ms = 0;
     uint64_t progress_ms = 0;  // When it last sent something.
     uint64_t bytes = 0;
+    bool is_reported = false;
   };
   struct PeerHistory {
     uint64_t answered_ms = 0;  // Or when the peer became known.
     bool is_lost = false;      // It was reported as unreachable, and not as back yet.
+    bool was_away = true;      // Since its latest catch-up.
     bool is_diverged = false;
     uint64_t catch_up_bytes_sent = 0;
     std::optional<CatchUp> catch_up;

@@ -71,6 +71,8 @@ TEST_F(ActivityTest, LogsALostPeerItsReturnAndItsCatchUpOnceEach) {
   peer_->set_state(v1::PEER_STATE_LIVE);
   peer_->set_catch_up_bytes_sent(300);
   EXPECT_EQ(Pass(60'000), Lines{"the catch-up of peer B has ended: 300 B in 5s"});
+  peer_->set_catch_up_bytes_sent(400);
+  EXPECT_EQ(Pass(10'000), Lines()) << "a relayed write";
 }
 
 TEST_F(ActivityTest, DoesNotBlameThePeersForItsOwnStall) {

@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <optional>
 #include <utility>
 #include <vector>
@@ -19,9 +20,9 @@ namespace lamppost::kv {
 
 // Measures how long a follower has been behind a rising position, such as this node's version vector.
 //
-// Versions have no wall-clock times. So this class remembers an earlier position with its time, the mark.
-// Once the follower reaches the mark, the lag is the time since then. With a single mark, the lag under a
-// steady load is up to twice the true lag.
+// Versions have no wall-clock times. So this class remembers earlier positions with their times, the marks.
+// The lag is the time since the latest mark that the follower has reached. The marks are a sixteenth of the
+// lag apart, which bounds both the error and their number.
 //
 // Times are milliseconds of a monotonic clock. Not thread-safe.
 template <typename Position>
@@ -31,26 +32,27 @@ class LagClock {
   // reached it.
   template <typename HasReached>
   void Update(uint64_t now_ms, Position goal, HasReached has_reached) {
-    if (!mark_ || has_reached(goal)) {
+    if (marks_.empty() || has_reached(goal)) {
       caught_up_ms_ = now_ms;
-    } else if (has_reached(*mark_)) {
-      caught_up_ms_ = mark_ms_;
-    } else {
-      now_ms_ = now_ms;
-      return;  // The mark has not been reached yet.
+      marks_.clear();
     }
-    if (!mark_) mark_.emplace();
-    *mark_ = std::move(goal);
-    mark_ms_ = now_ms;
+    for (; !marks_.empty() && has_reached(marks_.front().position); marks_.pop_front())
+      caught_up_ms_ = marks_.front().ms;
     now_ms_ = now_ms;
+    if (marks_.empty() || now_ms - marks_.back().ms > lag_ms() / 16)
+      marks_.push_back({std::move(goal), now_ms});
   }
 
   // As of the latest Update; 0 without a lag.
   uint64_t lag_ms() const { return now_ms_ - caught_up_ms_; }
 
  private:
-  std::optional<Position> mark_;  // The goal at mark_ms_.
-  uint64_t mark_ms_ = 0;
+  struct Mark {
+    Position position;  // The goal at that time.
+    uint64_t ms;
+  };
+
+  std::deque<Mark> marks_;     // The oldest first. Empty only before the first Update.
   uint64_t caught_up_ms_ = 0;  // The follower has reached the goal of that time.
   uint64_t now_ms_ = 0;
 };

@@ -45,7 +45,7 @@ TEST_F(LagClockTest, MeasuresAConstantLag) {
     max_lag_ms = std::max(max_lag_ms, lag_ms);
     EXPECT_GE(lag_ms, 10u);
   }
-  EXPECT_LE(max_lag_ms, 20u);
+  EXPECT_LE(max_lag_ms, 11u);
 }
 
 TEST_F(LagClockTest, MeasuresLagSinceTheFirstCallIfNeverCaughtUp) {
