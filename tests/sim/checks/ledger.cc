@@ -220,7 +220,7 @@ bool LosingWritesAreRecorded::HasLostToEqualValue(const Write& loser, const std:
   const std::vector<const Write*>& writes = facts().changes().at(key);
   return std::any_of(writes.begin(), writes.end(), [&](const Write* other) {
     const Write::Change& won = *other->Find(key);
-    return won.value == lost.value && lost.state->IsBelow(*won.state) &&
+    return won.Content() == lost.Content() && lost.state->IsBelow(*won.state) &&
            !other->version_vector.Covers(loser.timestamp);
   });
 }
