@@ -122,8 +122,8 @@ TEST_F(Maps, KeepTheLoserOfAFieldAndResolveOnlyThatField) {
   const kv::v1::ExplainResponse explained = Call("A", &Admin::Explain, "key: 'cart' field: 'x'");
   std::vector<std::string> writes;
   for (const kv::v1::FieldWrite& write : explained.field_writes()) {
-    writes.push_back(absl::StrCat(write.version().origin().node_id(), " ", write.value().text(),
-                                  write.hidden() ? " hidden" : ""));
+    writes.push_back(
+        absl::StrCat(write.version().node_id(), " ", write.value().text(), write.hidden() ? " hidden" : ""));
   }
   EXPECT_THAT(writes, ElementsAre("A ax hidden", "B bx"));
 
