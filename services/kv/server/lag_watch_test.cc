@@ -39,7 +39,7 @@ TEST_F(LagClockTest, LagGrowsWhileNoProgressIsMade) {
 TEST_F(LagClockTest, MeasuresAConstantLag) {
   // The goal rises by one each millisecond, and the follower is always ten behind.
   uint64_t max_lag_ms = 0;
-  LagAt(1000, 1000, 1000);
+  for (uint64_t now_ms = 1000; now_ms < 1010; ++now_ms) LagAt(now_ms, now_ms, 1000);
   for (uint64_t now_ms = 1010; now_ms < 2000; ++now_ms) {
     const uint64_t lag_ms = LagAt(now_ms, now_ms, now_ms - 10);
     max_lag_ms = std::max(max_lag_ms, lag_ms);
