@@ -4,6 +4,7 @@
 //   nested arrays               quadratic, without a limit of depth        CheckShape limits the depth
 //   many mistakes               describes each one, and continues          CheckShape limits the values
 //   many members of a Struct    quadratic if the names collide in a hash   TakeStructs translates them
+//   many entries of a map       the same                                   CheckMembers limits them
 //   single quotes, bare names   accepted, and would mislead CheckShape     a strict parser reads the text
 #include "services/server/json_request.h"
 
@@ -52,6 +53,20 @@ absl::Status CheckShape(absl::string_view text) {
   return absl::InvalidArgumentError(absl::StrCat("it has more than ", kRequestJsonValuesMax, " values"));
 }
 
+// REQUIRES: CheckShape has limited the depth.
+absl::Status CheckMembers(const SortedJson& json) {
+  constexpr size_t kMembersMax = 1000;
+  if (!json.is_structured()) return absl::OkStatus();
+  if (json.is_object() && json.size() > kMembersMax) {
+    return absl::InvalidArgumentError(absl::StrCat("an object has more than ", kMembersMax,
+                                                   " members; send the fields of a map in several updates"));
+  }
+  for (const SortedJson& element : json) {
+    if (absl::Status status = CheckMembers(element); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
 void FillValue(const SortedJson& json, google::protobuf::Value* value);
 
 void FillStruct(const SortedJson& object, google::protobuf::Struct* message) {
@@ -76,7 +91,7 @@ void FillValue(const SortedJson& json, google::protobuf::Value* value) {
 }
 
 // Removes the fields of the type Struct from the request, and returns them in the wire format. Requests have
-// no other maps, and no Struct below their top level.
+// no Struct below their top level.
 absl::StatusOr<std::string> TakeStructs(const google::protobuf::Descriptor& type, SortedJson* request) {
   google::protobuf::UnknownFieldSet taken;
   for (int i = 0; i < type.field_count(); ++i) {
@@ -118,6 +133,7 @@ absl::StatusOr<std::string> RequestFromJson(absl::string_view text, const google
   if (!request.ok()) return request.status();
   const absl::StatusOr<std::string> structs = TakeStructs(type, &*request);
   if (!structs.ok()) return structs.status();
+  if (absl::Status members = CheckMembers(*request); !members.ok()) return members;
   std::string bytes;
   const auto status = google::protobuf::util::JsonToBinaryString(
       types, absl::StrCat(kTypeUrlPrefix, "/", type.full_name()), request->dump(), &bytes, options);

@@ -85,28 +85,36 @@ TEST_F(JsonRequestTest, DescribesMistakes) {
   EXPECT_EQ(MistakeIn(std::string("{}\0x", 4)), "it contains a NUL byte");
 }
 
-// Adds the names of all fields of the type Struct or a map that a message can contain.
-void FindMapFields(const google::protobuf::Descriptor& type, const std::string& path,
-                   std::set<std::string>* found) {
+// Adds the names of all fields of the type Struct that a message can contain.
+void FindStructFields(const google::protobuf::Descriptor& type, const std::string& path,
+                      std::set<std::string>* found) {
   for (int i = 0; i < type.field_count(); ++i) {
     const google::protobuf::FieldDescriptor& field = *type.field(i);
-    if (field.message_type() == nullptr) continue;
-    if (field.is_map() || field.message_type()->file() == google::protobuf::Struct::descriptor()->file()) {
+    if (field.message_type() == nullptr || field.is_map()) continue;
+    if (field.message_type()->file() == google::protobuf::Struct::descriptor()->file()) {
       found->insert(absl::StrCat(path, field.name(), ": ", field.message_type()->name()));
     } else {
-      FindMapFields(*field.message_type(), absl::StrCat(path, field.name(), "."), found);
+      FindStructFields(*field.message_type(), absl::StrCat(path, field.name(), "."), found);
     }
   }
 }
 
-// The library would translate any other map, in quadratic time if its names collide.
-TEST_F(JsonRequestTest, TheOnlyMapsOfRequestsAreStructsAtTheTopLevel) {
+// The library translates maps in quadratic time if their names collide.
+TEST_F(JsonRequestTest, LimitsTheMembersOfAnObject) {
+  std::string object = R"({"0":0)";
+  for (int i = 1; i <= 1000; ++i) absl::StrAppend(&object, ",\"", i, "\":0");
+  object += "}";
+  EXPECT_THAT(MistakeIn(R"({"clock":[)" + object + "]}"), HasSubstr("more than 1000 members"));
+}
+
+// The library would translate any other Struct.
+TEST_F(JsonRequestTest, TheOnlyStructsOfRequestsAreAtTheTopLevel) {
   std::set<std::string> found;
   for (const auto* message : {kv::v1::PutRequest::descriptor(), kv::v1::AddMemberRequest::descriptor(),
                               rpc::v1::CallRequest::descriptor(), rpc::v1::AddFaultRequest::descriptor()}) {
     const google::protobuf::ServiceDescriptor& service = *message->file()->service(0);
     for (int i = 0; i < service.method_count(); ++i)
-      FindMapFields(*service.method(i)->input_type(), "", &found);
+      FindStructFields(*service.method(i)->input_type(), "", &found);
   }
   EXPECT_THAT(found, ::testing::ElementsAre("params: Struct"));
 }
