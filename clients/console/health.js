@@ -49,9 +49,13 @@ const partnersOf = (state, node, word) =>
 export const witnessesOf = (state, node) =>
   answering(state).filter((other) => peerOf(other, node) && wordOf(peerOf(other, node)) !== 'unreachable');
 
-// How long the node has lacked a write of another node.
-export const lagMsOf = (state, node) =>
-  Math.max(0, ...answering(state).map((other) => peerOf(other, node)?.lagMs ?? 0));
+// How long the node has lacked a write of another node. A node that does not reach it only counts if none does,
+// because the others relay its writes.
+export function lagMsOf(state, node) {
+  const witnesses = witnessesOf(state, node);
+  const judges = witnesses.length > 0 ? witnesses : answering(state);
+  return Math.max(0, ...judges.map((other) => peerOf(other, node)?.lagMs ?? 0));
+}
 
 // The nodes decide whether a lag counts, so that the console and `lamppost status` agree.
 const msIfBehind = (peer, field) => (wordOf(peer) === 'behind' ? (peer[field] ?? 0) : 0);
@@ -174,7 +178,7 @@ function findFullDisks(state) {
     .map(({ id, status }) => ({
       tone: 'warning',
       what: `The disk of ${id} is nearly full: ${bytesOf(status.diskFreeBytes)} are free.`,
-      advice: `Enlarge the volume; below ${bytesOf(status.diskReserveBytes)}, ${id} rejects writes.`,
+      advice: `Enlarge the volume; below its reserve of ${bytesOf(status.diskReserveBytes)}, ${id} rejects writes.`,
     }));
 }
 
