@@ -203,7 +203,7 @@ TEST_F(ArgumentsTest, PrintsHelpAndVersion) {
   for (const auto& words : std::vector<std::vector<const char*>>{{"help", "put"}, {"put", "--help"}}) {
     EXPECT_THAT(Parse(words).output, HasSubstr("--request-id"));
   }
-  EXPECT_THAT(Parse({"--version"}).output, ::testing::StartsWith("lamppost 0."));
+  EXPECT_THAT(Parse({"--version"}).output, ::testing::ContainsRegex("^lamppost [0-9]+\\.[0-9]+\\.[0-9]+"));
   EXPECT_EQ(Parse({"--version"}).exit_code, kExitDone);
 }
 

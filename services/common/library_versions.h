@@ -10,7 +10,7 @@ namespace lamppost {
 
 // Returns two lines, without a final line break:
 //
-//   lamppost-kv 0.1.0
+//   lamppost-kv 1.2.0
 //   gRPC 1.83.1, RocksDB 11.8.1, OpenSSL 3.6.5
 std::string VersionWithLibraries(absl::string_view program);
 

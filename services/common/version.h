@@ -4,7 +4,8 @@
 
 namespace lamppost {
 
-inline constexpr char kVersion[] = "0.1.0";
+// The text of the file VERSION, such as "1.2.0" or "1.2.0-rc.1". The build generates the definition.
+extern const char kVersion[];
 
 }  // namespace lamppost
 

@@ -101,7 +101,7 @@ class ImageTest(unittest.TestCase):
         with open(COMPOSE, encoding="utf-8") as file:
             services = yaml.safe_load(file)["services"]
         for service in services.values():
-            self.assertEqual(service["image"], manifest["RepoTags"][0])
+            self.assertIn(service["image"], manifest["RepoTags"])
         addresses = {name: f"{NETWORK}{i}" for i, name in enumerate(services, 1)}
         with open(f"{root}/etc/hosts", "w", encoding="utf-8") as file:
             file.writelines(f"{address} {name}\n" for name, address in addresses.items())

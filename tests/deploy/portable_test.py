@@ -17,7 +17,7 @@ ARCHIVE = os.environ["LAMPPOST_ARCHIVE"]
 PACKAGE = os.environ.get("LAMPPOST_PACKAGE")
 CHECKOUT = Path(__file__).resolve().parents[2]
 PROGRAMS = ["lamppost", "lamppost-kv", "lamppost-rpc"]
-GLIBC = {"ld-linux-x86-64.so.2", "libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1"}
+GLIBC = re.compile(r"(ld-linux.*|libc|libdl|libm|libpthread|librt)\.so\.\d")
 TLS_OF_NODE = "--tls-cert tls/node-{0}.crt --tls-key tls/node-{0}.key --tls-ca tls/ca.crt --access-file tls/access"
 AUTHORITIES_OF_SYSTEMS = {
     "Debian, Ubuntu": "/etc/ssl/certs/ca-certificates.crt",
@@ -71,7 +71,7 @@ class ArchiveContentsTest(unittest.TestCase):
 
     def test_archive_has_exactly_the_needed_libraries(self):
         needed = set(re.findall(r"NEEDED\s+(\S+)", "".join(self.headers.values())))
-        self.assertEqual(needed - GLIBC, {path.name for path in self.libraries})
+        self.assertEqual({name for name in needed if not GLIBC.fullmatch(name)}, {path.name for path in self.libraries})
 
     def test_search_paths_name_only_the_bundled_libraries(self):
         for path, headers in self.headers.items():
@@ -108,7 +108,7 @@ class ArchiveContentsTest(unittest.TestCase):
         self.assertEqual({name: pinned.get(name) for name in versions}, versions)
 
     def test_programs_report_their_versions(self):
-        version = self.tree.name.split("-")[1]
+        version = (CHECKOUT / "VERSION").read_text().strip()
         for program in self.programs:
             first, second = output_of(program, "--version").splitlines()
             self.assertEqual(first, f"{program.name} {version}")

@@ -157,7 +157,8 @@ class Checker:
             self._check_rules(rules)
             for rule in rules:
                 for file in (rule.strings("srcs") or []) + (rule.strings("hdrs") or []):
-                    self._check_file(os.path.join(package, file))
+                    if not file.startswith(":"):  # A label: the build generates the file.
+                        self._check_file(os.path.join(package, file))
         return self.offences
 
     def _report(self, path, line, what):

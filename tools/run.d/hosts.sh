@@ -36,8 +36,9 @@ if [ -z "${PACKAGE:-}" ]; then
   PACKAGE=$(./run package | sed -n '/\.deb$/p')
 fi
 LAMPPOST_PACKAGE=$(realpath "$PACKAGE")
-version=$(dpkg-deb -f "$PACKAGE" Version)
-export LAMPPOST_PACKAGE LAMPPOST_ARCHIVE=${LAMPPOST_PACKAGE%/*}/lamppost-$version-linux-x86_64.tar.gz
+version=$(dpkg-deb -f "$PACKAGE" Version | tr '~' -)
+LAMPPOST_ARCHIVE=${LAMPPOST_PACKAGE%/*}/lamppost-$version-linux-$(uname -m).tar.gz
+export LAMPPOST_PACKAGE LAMPPOST_ARCHIVE
 [ $# -gt 0 ] || set -- package_test quick_start_test image_test cluster_test operations_test tls_test ec2_test abuse_test
 if [[ $* == *image_test* ]]; then
   LAMPPOST_IMAGE=$(PACKAGE=$LAMPPOST_PACKAGE ./run image)

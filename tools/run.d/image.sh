@@ -3,7 +3,8 @@
 #
 # usage: ./run image
 # Installs missing packages, builds the Debian package (or uses $PACKAGE), installs it into a minimal Debian 12, and packs
-# that as dist/lamppost-VERSION-image.tar for `docker load` and `podman load`. Needs no container engine.
+# that as dist/lamppost-VERSION-ARCH-image.tar for `docker load` and `podman load`, with the names lamppost:VERSION and
+# lamppost:latest. Needs no container engine.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 no_options "$0" "$@"
@@ -11,7 +12,8 @@ no_options "$0" "$@"
 need_packages image
 package=${PACKAGE:-$(./run package | sed -n '/\.deb$/p')}
 [ -n "$package" ] || die "the image needs the Debian package: build it on Debian or Ubuntu, and set PACKAGE to its path"
-version=$(dpkg-deb -f "$package" Version)
+version=$(dpkg-deb -f "$package" Version | tr '~' -)
+architecture=$(dpkg-deb -f "$package" Architecture)
 work=$(mktemp -d)
 at_exit rm -rf "$work"
 cp "$package" "$work/lamppost.deb"
@@ -30,6 +32,7 @@ mmdebstrap --quiet --variant=minbase --include=ca-certificates,systemd-standalon
 
 say "packing"
 mkdir -p dist
-output=dist/lamppost-$version-image.tar
-python3 tools/run.d/lib/image_archive.py "$work/root.tar" deploy/image/config.json "lamppost:$version" "$output"
+output=dist/lamppost-$version-$architecture-image.tar
+python3 tools/run.d/lib/image_archive.py "$work/root.tar" deploy/image/config.json "$architecture" "$output" \
+  "lamppost:$version" lamppost:latest
 echo "$output"

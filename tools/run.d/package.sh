@@ -4,9 +4,9 @@
 # usage: ./run package
 # Builds the programs with the current libraries (environment.yml), and packs them with these libraries, systemd units,
 # manual pages, shell completions, sample settings, a dashboard and alert rules. Prints the paths of the results:
-#   dist/lamppost-VERSION-linux-x86_64.tar.gz  runs after unpacking, on any Linux with glibc 2.34 or later
-#   dist/lamppost_VERSION_amd64.deb            for Debian and Ubuntu; skipped without debhelper
-#   dist/lamppost-VERSION-py3-none-any.whl     the Python client; skipped without setuptools and wheel
+#   dist/lamppost-VERSION-linux-ARCH.tar.gz  runs after unpacking, on any Linux with glibc 2.34 or later
+#   dist/lamppost_VERSION_ARCH.deb           for Debian and Ubuntu; skipped without debhelper
+#   dist/lamppost-VERSION-py3-none-any.whl   the Python client; skipped without setuptools and wheel
 # Needs no root, but installs missing packages if it can. Every build in the same directory gives the same bytes.
 export LAMPPOST_LIBRARIES=current
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
@@ -43,10 +43,12 @@ else
 fi
 
 if /usr/bin/python3 -c 'import setuptools, wheel' 2>/dev/null; then
-  run_bazel build --config=opt //clients/python:wheel
-  wheel=("$bin"/clients/python/*.whl)
-  install -m 644 "${wheel[-1]}" dist/
-  echo "dist/${wheel[-1]##*/}"
+  run_bazel build --config=release //clients/python:wheel
+  wheel=$bin/clients/python/lamppost.whl
+  # pip needs the version in the file's name, in Python's own spelling.
+  name=$(python3 -m zipfile -l "$wheel" | sed -n 's|\.dist-info/METADATA .*||p')-py3-none-any.whl
+  install -m 644 "$wheel" "dist/$name"
+  echo "dist/$name"
 else
   say "skipping the Python client, which needs setuptools and wheel for /usr/bin/python3"
 fi

@@ -13,7 +13,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-GLIBC = {"ld-linux-x86-64.so.2", "libc.so.6", "libdl.so.2", "libm.so.6", "libpthread.so.0", "librt.so.1"}
+GLIBC = re.compile(r"(ld-linux.*|libc|libdl|libm|libpthread|librt)\.so\.\d")
 # The programs contain code from the headers of these packages.
 COMPILED_IN = ["cli11", "libboost-headers", "nlohmann_json", "xxhash"]
 # Replaces the environment's directory in the libraries. OpenSSL loads its configuration and modules from below this
@@ -94,7 +94,7 @@ def copy_libraries(environment, programs, target):
     unread = list(programs)
     while unread:
         for name in environment.run("patchelf", "--print-needed", unread.pop()).split():
-            if name in GLIBC or (target / name).exists():
+            if GLIBC.fullmatch(name) or (target / name).exists():
                 continue
             package, path = environment.find_library(name)
             (target / name).write_bytes(package.read_library(path))
@@ -117,7 +117,8 @@ def write_licences(environment, packages, target):
             sys.exit(f"cannot bundle {package.name}: the package contains no licence. Choose another build of it.")
         if package.licence.startswith("GPL-3.0"):
             # GCC's packages contain only their exception to the GPL.
-            files.append(environment.packages["binutils_impl_linux-64"].original("info/licenses/COPYING3"))
+            [binutils] = [each for name, each in environment.packages.items() if name.startswith("binutils_impl_")]
+            files.append(binutils.original("info/licenses/COPYING3"))
         (target / "licences" / package.name).write_bytes(b"\n".join(file.read_bytes() for file in files))
         lines.append(f"{package.name} {package.version} (build {package.build})")
         lines.append(f"  licence: {package.licence}")

@@ -1,6 +1,6 @@
 """Packs a file system and its settings as a container image.
 
-usage: image_archive.py ROOT_TAR CONFIG_JSON NAME:TAG OUTPUT
+usage: image_archive.py ROOT_TAR CONFIG_JSON ARCHITECTURE OUTPUT NAME:TAG…
 
 The archive has the OCI layout (https://github.com/opencontainers/image-spec), which podman load needs, and Docker's
 manifest.json, which docker load needs. CONFIG_JSON is the "config" of an image: user, environment, command and so on.
@@ -43,7 +43,7 @@ def add_json_blob(archive, kind, value):
     return add_blob(archive, kind, io.BytesIO(json.dumps(value).encode()))
 
 
-def main(root_tar, config_json, name, output):
+def main(root_tar, config_json, architecture, output, *names):
     with open(root_tar, "rb") as root, open(config_json, encoding="utf-8") as file:
         config = json.load(file)
         root_digest = hashlib.file_digest(root, "sha256").hexdigest()
@@ -56,15 +56,15 @@ def main(root_tar, config_json, name, output):
         layer = add_blob(archive, "layer.v1.tar+gzip", packed)
         rootfs = {"type": "layers", "diff_ids": [f"sha256:{root_digest}"]}
         created = datetime.datetime.now(datetime.timezone.utc).isoformat()
-        image = {"created": created, "architecture": "amd64", "os": "linux", "config": config, "rootfs": rootfs}
+        image = {"created": created, "architecture": architecture, "os": "linux", "config": config, "rootfs": rootfs}
         image = add_json_blob(archive, "config.v1+json", image)
         manifest = {"schemaVersion": 2, "mediaType": f"{OCI}.manifest.v1+json", "config": image, "layers": [layer]}
         manifest = add_json_blob(archive, "manifest.v1+json", manifest)
-        manifest["annotations"] = {"org.opencontainers.image.ref.name": name}
-        add_json(archive, "index.json", {"schemaVersion": 2, "manifests": [manifest]})
+        manifests = [{**manifest, "annotations": {"org.opencontainers.image.ref.name": name}} for name in names]
+        add_json(archive, "index.json", {"schemaVersion": 2, "manifests": manifests})
         add_json(archive, "oci-layout", {"imageLayoutVersion": "1.0.0"})
         paths = ["blobs/" + blob["digest"].replace(":", "/") for blob in (image, layer)]
-        add_json(archive, "manifest.json", [{"Config": paths[0], "RepoTags": [name], "Layers": paths[1:]}])
+        add_json(archive, "manifest.json", [{"Config": paths[0], "RepoTags": names, "Layers": paths[1:]}])
 
 
 if __name__ == "__main__":

@@ -40,6 +40,16 @@ On Debian 12, Debian 13 and Ubuntu 24.04, root or sudo is enough for everything 
   touch "$directory/installed"
 }
 
+# conda has one package of glibc for each architecture, and an environment file has no conditions.
+_need_libraries() {
+  local file platform
+  file=$(mktemp --suffix=.yml)
+  at_exit rm -f "$file"
+  platform=linux-$(uname -m)
+  sed "s/sysroot_linux-64/sysroot_${platform/x86_/}/" environment.yml >"$file"
+  _need_environment "$LAMPPOST_PREFIX" "the current libraries" env create --file "$file"
+}
+
 # need_build_tools: installs everything that run_bazel needs. For the current libraries, exports LAMPPOST_PREFIX.
 need_build_tools() {
   if [ "$LAMPPOST_LIBRARIES" = debian ]; then
@@ -47,13 +57,12 @@ need_build_tools() {
     command -v bazel >/dev/null || die "Bazel is not installed. Set LAMPPOST_LIBRARIES=current to take it from conda-forge."
     return 0
   fi
-  [ "$(uname -m)" = x86_64 ] || die "environment.yml is only for x86-64. Use Debian or Ubuntu, as root or with sudo."
   [[ $LAMPPOST_TOP != *[[:space:]]* ]] ||
     die "conda's programs do not work in '$LAMPPOST_TOP', because the path has a space. Move the checkout."
   if [ -z "${LAMPPOST_PREFIX:-}" ]; then
     # Bazel does not notice changed libraries, but it notices a compiler in another directory.
     LAMPPOST_PREFIX=$LAMPPOST_CACHE/conda/libraries-$(sed 's/ *#.*//; /^$/d' environment.yml | sha256sum | cut -c 1-8)
-    _need_environment "$LAMPPOST_PREFIX" "the current libraries" env create --file environment.yml
+    _need_libraries
   fi
   [ -x "$LAMPPOST_PREFIX/bin/g++" ] ||
     die "LAMPPOST_PREFIX is $LAMPPOST_PREFIX, which has no compiler. Unset it, or create it from environment.yml."

@@ -3,9 +3,10 @@
 # shellcheck shell=bash
 
 _deploy=$LAMPPOST_TOP/deploy
-# The version and the date of the latest entry in the changelog.
-_version=$(sed -n '1s/^lamppost (\(.*\)).*/\1/p' "$_deploy/debian/changelog")
-_date=$(sed -n '/^ -- /{s/.*>  //p;q}' "$_deploy/debian/changelog")
+_version=$(<"$LAMPPOST_TOP/VERSION")
+_date=$(awk -v version="$_version" '$1 == "##" && $2 == version { print $4 }' "$LAMPPOST_TOP/CHANGELOG.md")
+[ -n "$_date" ] || die "cannot date the packages: CHANGELOG.md has no heading '## $_version - YYYY-MM-DD'. Add it."
+_date=$(date -u -R -d "$_date")
 
 # _write FILE: copies standard input into FILE, and creates its directory.
 _write() { mkdir -p "${1%/*}" && cat >"$1"; }
@@ -22,8 +23,6 @@ _write_man_page() {
 complete_tree() {
   local tree=$1 share=$1/share
   python3 "$LAMPPOST_TOP/tools/run.d/lib/bundle_libraries.py" "$LAMPPOST_PREFIX" "$tree"
-  [ "$("$tree/bin/lamppost" --version | sed -n 1p)" = "lamppost $_version" ] ||
-    die "deploy/debian/changelog has version $_version, but services/common/version.h has another one: update both"
 
   _write_man_page "$tree" lamppost 1 "reads and writes a Lamppost cluster, and calls functions"
   _write_man_page "$tree" lamppost-kv 8 "node of a replicated key-value store"
@@ -34,7 +33,7 @@ complete_tree() {
 
   install -D -t "$tree/lib/systemd/system" "$_deploy"/systemd/*.service
   install -D "$_deploy/debian/lamppost.sysusers" "$tree/lib/sysusers.d/lamppost.conf"
-  install -D -t "$share/doc/lamppost" "$LAMPPOST_TOP/LICENSE"
+  install -D -t "$share/doc/lamppost" "$LAMPPOST_TOP"/{LICENSE,CHANGELOG.md}
   install -D -t "$share/doc/lamppost/examples" "$_deploy"/examples/*.env "$_deploy/prometheus/prometheus.yaml"
   install -D -t "$share/lamppost/grafana" "$_deploy/grafana/lamppost.json"
   install -D -t "$share/lamppost/prometheus" "$_deploy/prometheus/alerts.yaml"
@@ -42,30 +41,45 @@ complete_tree() {
   chmod 755 "$tree"/bin/*
 }
 
+# tar_of DIR: writes a compressed archive of the directory to standard output.
+tar_of() {
+  LC_ALL=C tar --create --format=ustar --sort=name --mtime="$_date" --owner=0 --group=0 --numeric-owner \
+    --mode=u=rwX,go=rX,a-s --directory="${1%/*}" "${1##*/}" | gzip --no-name
+}
+
 # pack_archive TREE DIR: writes the tar archive into DIR and prints its path.
 pack_archive() {
-  local tree=$1 dir=$2 name=lamppost-$_version-linux-x86_64
+  local tree=$1 dir=$2 name
+  name=lamppost-$_version-linux-$(uname -m)
   local copy=$tree-archive/$name
   mkdir -p "$copy"
   cp -r "$tree"/. "$copy"
   sed -i 's|^ExecStart=/usr/bin/|ExecStart=/usr/local/bin/|' "$copy"/lib/systemd/system/*.service
-  LC_ALL=C tar --create --format=ustar --sort=name --mtime="$_date" --owner=0 --group=0 --numeric-owner \
-    --mode=u=rwX,go=rX,a-s --directory="${copy%/*}" "$name" | gzip --no-name >"$copy.tar.gz"
+  tar_of "$copy" >"$copy.tar.gz"
   mv -f "$copy.tar.gz" "$dir/"
   echo "$dir/$name.tar.gz"
 }
 
 # pack_debian TREE DIR: writes the Debian package into DIR and prints its path.
 pack_debian() {
-  local tree=$1 dir=$2 name=lamppost_${_version}_amd64.deb
+  local tree=$1 dir=$2 name
+  name=lamppost_${_version}_$(dpkg --print-architecture).deb
   local work=$tree-debian
   mkdir -p "$work/lamppost"
   cp -r "$tree"/. "$_deploy/debian" "$work/lamppost"
+  # For dpkg, 1.2.0~rc.1 is older than 1.2.0. The file keeps the dash, because some download sites replace a tilde.
+  cat >"$work/lamppost/debian/changelog" <<END
+lamppost (${_version/-/\~}) unstable; urgency=medium
+
+  * See CHANGELOG.md.
+
+ -- $(sed -n 's/^Maintainer: //p' "$_deploy/debian/control")  $_date
+END
   if ! (cd "$work/lamppost" && LC_ALL=C.UTF-8 TZ=UTC dpkg-buildpackage --build=binary --no-sign --no-check-builddeps) \
     >"$work/log" 2>&1; then
     tail -n 40 "$work/log" >&2
     die "the package could not be built (the last lines of the log are above)"
   fi
-  mv -f "$work/$name" "$dir/"
+  mv -f "$work"/lamppost_*.deb "$dir/$name"
   echo "$dir/$name"
 }
