@@ -81,7 +81,7 @@ void AddConsoleVerb(CLI::App* app, ConsoleArguments* arguments) {
   console->add_flag("--open", arguments->opens_browser, "Open the page with $BROWSER or xdg-open");
   console
       ->add_option("--metrics", arguments->metrics,
-                   "Read request rates, latencies, disk space and the expiry of certificates from these "
+                   "Read errors, commits, memory and the expiry of certificates from these "
                    "--metrics-port addresses, such as A=127.0.0.1:9100,B=127.0.0.1:9101")
       ->delimiter(',')
       ->type_name("LIST");
