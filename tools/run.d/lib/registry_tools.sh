@@ -1,7 +1,7 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
-# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge; also a Python with grpcio, and the
-# Redis clients and frameworks of tests/redis/apps. The user's configuration determines the registries. Sourced after
-# common.sh and packages.sh.
+# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Helm and
+# kube-apiserver from conda-forge; also a Python with grpcio, and the Redis clients and frameworks of tests/redis/apps.
+# The user's configuration determines the registries. Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
 # tool is available, 77 if the tests that need it should be skipped, and 1 if its absence is a failure.
@@ -15,11 +15,15 @@ CONDA_GRPCURL_VERSION=1.9.3
 CFN_LINT_VERSION=1.58.0
 CLANG_FORMAT_VERSION=14.0.6
 GRPC_PYTHON_VERSION=1.86.0
+ACTIONLINT_VERSION=1.7.12
+HELM_VERSION=4.2.0
+KUBERNETES_VERSION=1.34.3
 
 export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON='' OLDEST_GRPC_PYTHON=''
 export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' WHY_NO_CLANG_FORMAT='' WHY_NO_GRPC_PYTHON=''
 export WHY_NO_OLDEST_GRPC_PYTHON=''
 export REDIS_PYTHON='' REDIS_NODE='' REDIS_GO='' WHY_NO_REDIS_PYTHON='' WHY_NO_REDIS_NODE='' WHY_NO_REDIS_GO=''
+export ACTIONLINT='' HELM='' KUBE_APISERVER='' WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBE_APISERVER=''
 
 _probe_seconds=60
 _install_seconds=600
@@ -93,16 +97,32 @@ _pypi_tool() {
   echo "$dir/bin/$command"
 }
 
-# Building grpcurl takes several minutes of processor time, so micromamba installs a finished program if it can.
-_grpcurl() {
-  local dir=$LAMPPOST_CACHE/conda/grpcurl-$CONDA_GRPCURL_VERSION
-  if [ ! -x "$dir/bin/grpcurl" ] && command -v micromamba >/dev/null; then
-    say "installing grpcurl $CONDA_GRPCURL_VERSION from conda-forge into .cache/"
-    timeout "$_install_seconds" micromamba create --yes --quiet --override-channels --channel conda-forge \
-      --prefix "$dir" "grpcurl=$CONDA_GRPCURL_VERSION" >/dev/null 2>&1 || rm -rf "$dir"
+# _conda_tool PACKAGE VERSION [COMMAND]: prints the path of the command, which normally has the package's name, or the
+# reason why it is not available.
+_conda_tool() {
+  local package=$1 version=$2 dir=$LAMPPOST_CACHE/conda/$1-$2
+  local path=$dir/bin/${3:-$1}
+  if [ ! -x "$path" ]; then
+    if ! command -v micromamba >/dev/null; then
+      echo "micromamba is not installed"
+      return 77
+    fi
+    say "installing $package $version from conda-forge into .cache/"
+    if ! timeout "$_install_seconds" micromamba create --yes --quiet --override-channels --channel conda-forge \
+      --prefix "$dir" "$package=$version" >/dev/null 2>&1; then
+      rm -rf "$dir"
+      echo "conda-forge cannot be reached, or lacks $package $version for this system"
+      return 77
+    fi
   fi
-  if [ -x "$dir/bin/grpcurl" ]; then
-    echo "$dir/bin/grpcurl"
+  echo "$path"
+}
+
+# Building grpcurl takes several minutes of processor time, so a finished program is preferable.
+_grpcurl() {
+  local path
+  if path=$(_conda_tool grpcurl "$CONDA_GRPCURL_VERSION"); then
+    echo "$path"
   else
     _go_tool github.com/fullstorydev/grpcurl cmd/grpcurl "$GRPCURL_VERSION"
   fi
@@ -210,3 +230,6 @@ find_redis_python() {
 }
 find_redis_node() { _find REDIS_NODE _redis_node; }
 find_redis_go() { _find REDIS_GO _redis_go; }
+find_actionlint() { _find ACTIONLINT _conda_tool actionlint "$ACTIONLINT_VERSION"; }
+find_helm() { _find HELM _conda_tool kubernetes-helm "$HELM_VERSION" helm; }
+find_kube_apiserver() { _find KUBE_APISERVER _conda_tool kubernetes-server "$KUBERNETES_VERSION" kube-apiserver; }
