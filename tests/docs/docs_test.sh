@@ -41,6 +41,7 @@ print(*[one.getsockname()[1] for one in s])'
 }
 read -r port_a port_b port_c port_tls port_rpc port_functions port_faults port_tls_rpc port_console \
   redis_a redis_b redis_proxy redis_token redis_source < <(free_ports)
+export LAMPPOST_NODE=127.0.0.1:$port_a # Replaces the default node of commands without --node.
 
 # Writes the files that a page contains.
 write_files_of() {
