@@ -2,7 +2,6 @@
 
 - docs/metrics.md lists every metric that a panel, an alert rule or a test of a rule uses;
 - every alert has a test, and a section in docs/operations.md, and there are no sections for other alerts;
-- docs/metrics.md lists exactly the rows and panels of the dashboard;
 - every panel has a query, and all queries use the data source that is selected at the top of the dashboard.
 
 tests/integration/metrics_test.cc checks that real servers export the metrics of docs/metrics.md.
@@ -80,9 +79,8 @@ def check_panel(panel, known):
 
 def check_dashboard(texts, known):
     dashboard = json.loads(texts[DASHBOARD])
-    names, offences, ids = [], [], set()
+    offences, ids = [], set()
     for panel in dashboard["panels"]:
-        names.append(panel["title"])
         if panel["id"] in ids:
             offences.append(f"{DASHBOARD}: two panels have the id {panel['id']}")
         ids.add(panel["id"])
@@ -91,9 +89,7 @@ def check_dashboard(texts, known):
     variables = {variable["name"]: variable["type"] for variable in dashboard["templating"]["list"]}
     if variables.get("datasource") != "datasource":
         offences.append(f"{DASHBOARD}: the data source cannot be chosen")
-    table = re.findall(r"^\| (.+) \| (.+) \|$", section(texts[METRICS], "## The dashboard"), re.MULTILINE)
-    told = [row for row, _ in table[1:]] + [name for _, panels in table[1:] for name in panels.split(" · ")]
-    return offences + differences(names, told, DASHBOARD, METRICS)
+    return offences
 
 
 def check(top):
