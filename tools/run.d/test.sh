@@ -16,7 +16,7 @@
 #   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, health under load, diagrams in a
 #      browser, go-redis, and replays of the fuzzing corpus; ./run soak with 1,000 further seeds
 #   7. all Bazel tests with the current libraries, and clusters with nodes of both builds
-#   8. ./run playground, tested in Chromium and Firefox; ./run package, twice, with identical results
+#   8. ./run playground, tested in Chromium and Firefox; ./run package, twice, with identical results; ./run release
 #   9. a build that compiles each file by itself
 #  10. all unit tests and the main tests with real processes, with the sanitizers in all files
 #  11. every fuzz target for 30 seconds or 20,000 inputs
@@ -49,7 +49,7 @@ case $scope in
     tests="lint, all tests and demo: about two and a half hours"
     [ "$LAMPPOST_LIBRARIES" = debian ] || die "--all starts with Debian's libraries; use --extended for the current ones"
     skipped_tags=(manual)
-    packages+=(all playground package fuzz chaos)
+    packages+=(all playground package image fuzz chaos)
     shift
     ;;
 esac
@@ -128,6 +128,11 @@ package_twice() {
     PYTHONPATH=tests/deploy python3 -B -m unittest -v portable_test
 }
 
+release() {
+  ./run release
+  PYTHONPATH=tests/deploy python3 -B -m unittest -v release_test
+}
+
 # If the script is interrupted, ends the build that runs in the background. Only jobs that still run are listed.
 end_build() {
   local job
@@ -169,6 +174,7 @@ if [ "$scope" = --all ]; then
   step "Java example" client_example Java 'mvn -q dependency:get -Dartifact=io.grpc:grpc-api:1.71.0'
   step playground playground
   step package package_twice
+  step release release
   read -r -a targets < <(all_targets)
   step "each file by itself" run_bazel build --config=separate --keep_going -- "${targets[@]}"
   # With the sanitizers, tests take up to ten times as long.

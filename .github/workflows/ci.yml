@@ -1,0 +1,86 @@
+# Tests every change. For a tag vVERSION, also publishes the release and the playground.
+# In the repository's settings, Pages needs the source "GitHub Actions", and its environment must allow these tags.
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # The system on which the project is tested. Bazel's sandbox and some tests need the right to create namespaces, and
+    # the tests need a first process that collects ended ones.
+    container:
+      image: debian:12
+      options: --privileged --init
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: .ci/run
+
+  build:
+    if: github.ref_type == 'tag'
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      options: --privileged --init
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that the tag names the version
+        run: test "$GITHUB_REF_NAME" = "v$(cat VERSION)"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: ./run release
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: dist/release
+          if-no-files-found: error
+      - uses: actions/upload-pages-artifact@v3
+        with:
+          path: dist/playground
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.playground.outputs.page_url }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: release
+      - name: Publish the release, with its section of the changelog
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          version=$(cat VERSION)
+          awk -v version="$version" '$1 == "##" { is_wanted = $2 == version; next } is_wanted' CHANGELOG.md >notes.md
+          case $version in *-*) is_prerelease=true ;; *) is_prerelease=false ;; esac
+          gh release create "$GITHUB_REF_NAME" release/* --verify-tag --title "Lamppost $version" \
+            --notes-file notes.md --prerelease="$is_prerelease"
+      - id: playground
+        uses: actions/deploy-pages@v4
