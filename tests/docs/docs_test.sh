@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the commands in the documentation in order, without pauses and retries: the lines that begin with "$ " in
 # console blocks, the curl and grpcurl calls in tables, and the lamppost commands in the last column of tables. A code block with a path after its language is a file,
-# which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8003, 8080,
+# which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8003, 8080, 8100, 8101,
 # 5000 to 5003 and 6379 to 6383 by free ones. Commands of ./run are not executed; the test only checks that their verbs
 # exist.
 # PAGE#SECTION stands for the beginning of a page and one of its sections.
@@ -83,6 +83,7 @@ to_local() {
     -e "s|127.0.0.1:5001\b|127.0.0.1:$port_functions|g; s|--port 5001\b|--port $port_functions|" \
     -e "s|127.0.0.1:5002\b|127.0.0.1:$port_faults|g; s|--port 5002\b|--port $port_faults|" \
     -e "s|port 8000\b|port $port_a|; s|port 8001\b|port $port_b|; s|--port 8002\b|--port $port_c|" \
+    -e "s|\b8100\b|$port_a|; s|\b8101\b|$port_b|" \
     -e "s|\b6379\b|$redis_a|; s|\b6380\b|$redis_b|; s|\b6381\b|$redis_proxy|; s|\b6382\b|$redis_token|" \
     -e "s|\b6383\b|$redis_source|; s|redis-cli |&--no-raw |" \
     -e "s|^dist/lamppost-kv|$kv|; s|^dist/lamppost-rpc|$rpc|; s|^dist/lamppost|$cli|; s|^! dist/lamppost|! $cli|; s|^lamppost watch .*|& --timeout 1s|; s|^lamppost |$cli --node 127.0.0.1:$port_a |; s|^grpcurl|${GRPCURL:-}|"
