@@ -123,6 +123,8 @@ absl::Status Nemesis::BeginOnProcess(const Strike& strike) {
       }
       return absl::OkStatus();
     case StrikeKind::kStop:
+      // On a slow machine the node may still be shutting down. A second signal would end it at once.
+      if (!nodes_[node].should_run) return absl::OkStatus();
       nodes_[node].should_run = false;
       nodes_[node].is_early = !arena_->node(node)->process()->Blocks(SIGTERM);
       arena_->node(node)->process()->Signal(SIGTERM);
