@@ -48,7 +48,8 @@ absl::StatusOr<history::Contents> ContentsOf(testing::Node* node) {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::unique_ptr<Network> network,
-                                                   SmallDisk small_disk) {
+                                                   SmallDisk small_disk,
+                                                   const std::string& tombstone_retention) {
   std::unique_ptr<Arena> arena(new Arena);
   arena->network_ = std::move(network);
   for (int i = 0; i < options.nodes; ++i) {
@@ -59,6 +60,7 @@ absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::
     node.port = place.port;
     node.data_directory = testing::NewTestPath(absl::StrCat("data-", node.id));
     node.launcher = place.launcher;
+    node.tombstone_retention = tombstone_retention;
     // A small memtable causes flushes and compactions during the run.
     node.flags = {"--durability", options.durability, "--memtable-bytes", "2097152"};
     if (small_disk == SmallDisk::kMounted && i == options.nodes - 1) {

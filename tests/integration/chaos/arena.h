@@ -27,7 +27,8 @@ class Arena {
   // With SmallDisk::kMounted the last node gets a small disk. This needs private mounts
   // (testing/namespaces.h).
   static absl::StatusOr<std::unique_ptr<Arena>> Make(const Options& options, std::unique_ptr<Network> network,
-                                                     SmallDisk small_disk);
+                                                     SmallDisk small_disk,
+                                                     const std::string& tombstone_retention = "0s");
   ~Arena();
 
   // Starts all nodes and waits until they serve and have converged.

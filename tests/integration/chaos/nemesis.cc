@@ -15,11 +15,8 @@ namespace {
 
 constexpr absl::Duration kPollInterval = absl::Milliseconds(10);
 constexpr int64_t kPollVersionVectorMs = 200;
-// An orderly shutdown waits for calls in progress and for the disk.
-constexpr absl::Duration kShutdownLimit = absl::Seconds(20);
 // A node exits within this time after a commit has failed on a full disk.
 constexpr int64_t kExitDelayMaxMs = 2000;
-constexpr absl::Duration kAnswerTimeout = absl::Seconds(20);
 
 bool IsOnNetwork(StrikeKind kind) {
   return kind == StrikeKind::kIsolate || kind == StrikeKind::kOneWay || kind == StrikeKind::kHalves ||
@@ -58,8 +55,12 @@ void AddFaults(const Strike& strike, int nodes, std::vector<LinkFault>* faults) 
 }  // namespace
 
 Nemesis::Nemesis(Arena* arena, std::vector<Strike> schedule, RunClock clock,
-                 std::function<void(const std::string&)> log)
-    : arena_(arena), clock_(std::move(clock)), log_(std::move(log)), nodes_(arena->size()) {
+                 std::function<void(const std::string&)> log, absl::Duration patience)
+    : arena_(arena),
+      clock_(std::move(clock)),
+      log_(std::move(log)),
+      patience_(patience),
+      nodes_(arena->size()) {
   for (Strike& strike : schedule) schedule_.push_back({std::move(strike)});
 }
 
@@ -67,7 +68,7 @@ int64_t Nemesis::NowMs() const {
   return static_cast<int64_t>(clock_() - begin_us_) / 1000;
 }
 
-void Nemesis::Run(int64_t length_ms) {
+void Nemesis::Run(int64_t length_ms, const std::function<void()>& observe) {
   begin_us_ = clock_();
   while (NowMs() < length_ms) {
     for (Planned& planned : schedule_) {
@@ -76,6 +77,7 @@ void Nemesis::Run(int64_t length_ms) {
     }
     HandleUnexpectedExits();
     PollVersionVector();
+    observe();
     absl::SleepFor(kPollInterval);
   }
   Heal();
@@ -88,7 +90,7 @@ bool Nemesis::IsDue(const Planned& planned) const {
   if (late_ms < 0) return false;
   const int node = planned.strike.nodes[0];
   return planned.strike.kind != StrikeKind::kStop || nodes_[node].should_run ||
-         late_ms > absl::ToInt64Milliseconds(kShutdownLimit) || !arena_->node(node)->process()->IsRunning();
+         late_ms > absl::ToInt64Milliseconds(patience_) || !arena_->node(node)->process()->IsRunning();
 }
 
 void Nemesis::Begin(Planned* planned) {
@@ -187,7 +189,7 @@ void Nemesis::ApplyFaults() {
 }
 
 void Nemesis::AwaitShutdown(int node) {
-  const absl::StatusOr<int> code = arena_->node(node)->process()->Wait(kShutdownLimit);
+  const absl::StatusOr<int> code = arena_->node(node)->process()->Wait(patience_);
   const std::string& id = arena_->node(node)->id();
   if (!code.ok()) return Fail(absl::StrCat("node ", id, " did not shut down: ", code.status().ToString()));
   const bool killed = *code == 128 + SIGKILL;  // By a kKillAll.
@@ -238,7 +240,7 @@ void Nemesis::Heal() {
     arena_->node(node)->Resume();
   }
   // A node whose commit failed may exit only now. A node that answers has no failed commit.
-  const absl::Status all_answer = testing::WaitFor("all nodes to answer", kAnswerTimeout, [this] {
+  const absl::Status all_answer = testing::WaitFor("all nodes to answer", patience_, [this] {
     HandleUnexpectedExits();
     for (int node = 0; node < arena_->size(); ++node) {
       if (!arena_->node(node)->client()->Status().ok()) return false;

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/time/time.h"
 #include "tests/history/history.h"
 #include "tests/integration/chaos/arena.h"
 #include "tests/integration/chaos/schedule.h"
@@ -18,12 +19,15 @@ namespace lamppost::chaos {
 
 class Nemesis {
  public:
-  // `log` receives one line for each event.
+  // `log` receives one line for each event. A node fails the run if it needs longer than `patience` to shut
+  // down, or to answer after the faults.
   Nemesis(Arena* arena, std::vector<Strike> schedule, RunClock clock,
-          std::function<void(const std::string&)> log);
+          std::function<void(const std::string&)> log, absl::Duration patience = absl::Seconds(20));
 
-  // Runs the schedule for this long, then heals everything: every node runs and no fault remains.
-  void Run(int64_t length_ms);
+  // Runs the schedule for this long, then heals everything: every node runs and no fault remains. Calls
+  // `observe` many times a second, on the calling thread.
+  void Run(
+      int64_t length_ms, const std::function<void()>& observe = [] {});
 
   // How often each kind of strike occurred.
   const std::map<StrikeKind, int>& strike_counts() const { return strike_counts_; }
@@ -67,6 +71,7 @@ class Nemesis {
   Arena* const arena_;
   const RunClock clock_;
   const std::function<void(const std::string&)> log_;
+  const absl::Duration patience_;
   uint64_t begin_us_ = 0;
   std::vector<Planned> schedule_;
   std::vector<NodeState> nodes_;

@@ -13,9 +13,9 @@
 #include "tests/history/json_lines.h"
 #include "tests/integration/chaos/arena.h"
 #include "tests/integration/chaos/client.h"
+#include "tests/integration/chaos/environment.h"
 #include "tests/integration/chaos/nemesis.h"
 #include "tests/integration/chaos/summary.h"
-#include "tests/integration/testing/namespaces.h"
 
 namespace lamppost::chaos {
 namespace {
@@ -26,19 +26,14 @@ using history::Operation;
 constexpr uint64_t kClientCount = 8;
 constexpr size_t kShownLogBytes = 6000;
 
-// The network and the disk that this machine can provide for a run.
-struct RunEnvironment {
-  std::unique_ptr<Network> network;
-  SmallDisk small_disk = SmallDisk::kNone;
-};
-
 class OneRun {
  public:
   explicit OneRun(const Options& options) : options_(options), begin_(std::chrono::steady_clock::now()) {}
 
   RunResult Run() {
     Log(absl::StrCat("repeat with: ", CommandOf(options_)));
-    absl::StatusOr<RunEnvironment> environment = Prepare();
+    absl::StatusOr<RunEnvironment> environment =
+        PrepareEnvironment(options_, [this](const std::string& line) { Log(line); });
     if (!environment.ok()) {
       Log(absl::StrCat("this machine cannot run the test: ", environment.status().message()));
       return RunResult::kNotPossible;
@@ -60,29 +55,6 @@ class OneRun {
   }
 
  private:
-  absl::StatusOr<RunEnvironment> Prepare() {
-    RunEnvironment environment;
-    const bool wants_proxy = options_.network == NetworkChoice::kProxy;
-    const absl::Status entered = testing::EnterPrivateNamespaces(
-        wants_proxy ? testing::Private::kMounts : testing::Private::kMountsAndNetwork);
-    if (entered.ok()) environment.small_disk = SmallDisk::kMounted;
-    if (!entered.ok()) Log(absl::StrCat("skipping full-disk faults: ", entered.message()));
-    if (!wants_proxy) {
-      absl::StatusOr<std::unique_ptr<Network>> network =
-          entered.ok() ? MakeNamespaceNetwork(options_.nodes) : entered;
-      if (network.ok()) {
-        environment.network = *std::move(network);
-        return environment;
-      }
-      if (options_.network == NetworkChoice::kNamespaces) return network.status();
-      Log(absl::StrCat("using proxies instead of network namespaces: ", network.status().message()));
-    }
-    absl::StatusOr<std::unique_ptr<Network>> network = MakeProxyNetwork(options_.nodes);
-    if (!network.ok()) return network.status();
-    environment.network = *std::move(network);
-    return environment;
-  }
-
   void RunIn(Arena* arena) {
     if (absl::Status status = arena->Start(); !status.ok()) return Fail(status.ToString());
     const RunClock clock = [begin = begin_] {

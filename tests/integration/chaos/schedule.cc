@@ -162,7 +162,8 @@ class ScheduleBuilder {
   // This always succeeds: the only other lane that strikes single processes strikes one at a time. So some
   // node is free at any moment, and a strike that is short enough finds it.
   void TakeFreeNode(Strike* strike) {
-    const std::vector<int> order = AnyNodes(options_.nodes);
+    std::vector<int> order = AnyNodes(options_.nodes);
+    if (options_.spared_node) std::erase(order, *options_.spared_node);
     while (true) {
       for (int64_t recovery_ms : {kRecoveryMs, int64_t{0}}) {
         for (int node : order) {

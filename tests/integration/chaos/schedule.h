@@ -8,6 +8,7 @@
 #define LAMPPOST_TESTS_INTEGRATION_CHAOS_SCHEDULE_H_
 
 #include <cstdint>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -56,6 +57,8 @@ struct ScheduleOptions {
   int64_t length_ms = 0;       // At least kLengthMinMs.
   std::set<StrikeKind> kinds;  // At least one.
   int small_disk_node = 0;     // The node that kDiskFull strikes.
+  // No strike on a single process chooses this node. It does not apply to kKillAll and kDiskFull.
+  std::optional<int> spared_node = {};
 };
 
 // A schedule of this length has every kind at least once.

@@ -1,6 +1,7 @@
 #include "tests/integration/chaos/schedule.h"
 
 #include <map>
+#include <set>
 #include <string>
 
 #include "gtest/gtest.h"
@@ -27,6 +28,15 @@ std::string Text(const std::vector<Strike>& strikes) {
 TEST(Schedule, IsTheSameForTheSameSeed) {
   EXPECT_EQ(Text(MakeSchedule(Options(7, 3, 60000))), Text(MakeSchedule(Options(7, 3, 60000))));
   EXPECT_NE(Text(MakeSchedule(Options(7, 3, 60000))), Text(MakeSchedule(Options(8, 3, 60000))));
+}
+
+TEST(Schedule, NeverRestartsTheSparedNode) {
+  ScheduleOptions options = Options(1, 3, 600'000);
+  options.kinds = {StrikeKind::kKill, StrikeKind::kStop};
+  options.spared_node = 0;
+  std::set<int> struck;
+  for (const Strike& strike : MakeSchedule(options)) struck.insert(strike.nodes[0]);
+  EXPECT_EQ(struck, (std::set<int>{1, 2}));
 }
 
 TEST(Schedule, ContainsEveryKindOfFaultEvenWhenShort) {
