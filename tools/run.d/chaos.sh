@@ -2,16 +2,21 @@
 # chaos: test real nodes with crashes, cut and slow links, and full or wiped disks
 #
 # usage: ./run chaos [--minutes M] [OPTION…]        ./run chaos --help lists all options
+#        ./run chaos --long [--minutes M] [--archive FILE] [OPTION…]
 # Installs missing packages, builds, and lets clients read and write at three or five nodes while processes,
 # links and disks fail. Then it ends all faults and checks all responses that the clients received. As root, every
 # node has its own network namespace; otherwise the links run through proxies on loopback. One run takes 60 seconds;
 # --minutes M repeats runs with other seeds and settings. A failed run prints the command that repeats it and keeps
 # its history in chaos-out/, or in the file given with --history. Exit status 0: all runs passed.
+#
+# --long is one continuous run of three nodes for 60 minutes, or for M. Clients use sessions, counters, maps and sets
+# over gRPC and the Redis protocol. The run fails if a write is lost, or if memory or disk usage does not level off.
+# It tests the archive that ./run package builds, or FILE. A failed run keeps the nodes' logs and data in chaos-out/.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
 
-minutes=0 seed=1 history='' help=no options=()
+minutes=0 seed=1 history='' archive='' long=no help=no options=()
 while [ $# -gt 0 ]; do
   case $1 in
     --*=*) set -- '' "${1%%=*}" "${1#*=}" "${@:2}" ;; # the shift below removes ''
@@ -29,6 +34,12 @@ while [ $# -gt 0 ]; do
       history=$(realpath -- "${2:-}") || die "--history takes a file in an existing directory"
       shift
       ;;
+    --long) long=yes ;;
+    --archive)
+      [ -f "${2:-}" ] || die "--archive takes a tar archive from ./run package"
+      archive=$2
+      shift
+      ;;
     --help)
       help=yes
       options+=("$1")
@@ -38,25 +49,52 @@ while [ $# -gt 0 ]; do
   shift
 done
 [ "$minutes" = 0 ] || [ -z "$history" ] || die "--history records a single run: use it without --minutes"
+[ "$long" = no ] || [ -z "$history" ] || die "a long run records no history: use --long without --history"
+[ "$long" = yes ] || [ -z "$archive" ] || die "only a long run tests an archive: use --archive with --long"
 
-program=tests/integration/chaos/chaos
 node=services/kv/server/lamppost-kv
+if [ "$long" = yes ]; then
+  program=tests/integration/chaos/long/long_run
+  files=("$program")
+else
+  program=tests/integration/chaos/chaos
+  files=("$program" "$node")
+fi
 need_build_tools
 need_packages chaos
 say "building"
-run_bazel build --config=opt "//${program%/*}:chaos" "//${node%/*}:lamppost-kv"
+labels=()
+for file in "${files[@]}"; do labels+=("//${file%/*}:${file##*/}"); done
+run_bazel build --config=opt "${labels[@]}"
 bin=$(bazel_bin)
 
 # The data directories are on a real disk, so that fsync has an effect. The programs are copies, so that a
 # simultaneous build does not change them.
 work=$(mktemp -d -p "${TMPDIR:-/var/tmp}" lamppost-chaos.XXXXXX)
 at_exit rm -rf "$work"
-for file in "$program" "$node"; do
-  mkdir -p "$work/${file%/*}"
-  cp "$bin/$file" "$work/$file"
-done
+for file in "${files[@]}"; do install -D "$bin/$file" "$work/$file"; done
 out=$LAMPPOST_TOP/chaos-out
 mkdir -p "$out"
+
+# long_run: runs the long program with the node from the archive. Keeps the nodes' files only if the run fails.
+long_run() {
+  local status=0 kept=$out/long-seed-$seed
+  mkdir -p "$work/tmp" "$work/archive" "$work/${node%/*}"
+  if [ "$help" = no ]; then
+    [ -n "$archive" ] || archive=$(./run package | sed -n '/\.tar\.gz$/p')
+    tar --extract --file="$archive" --strip-components=1 --directory="$work/archive"
+    ln -s "$work/archive/bin/lamppost-kv" "$work/$node"
+    say "testing $archive"
+  fi
+  [ "$minutes" = 0 ] || options+=(--minutes "$minutes")
+  (cd "$work" && TEST_TMPDIR=$work/tmp "./$program" --seed "$seed" "${options[@]}") || status=$?
+  if [ "$status" = 1 ]; then
+    rm -rf "$kept"
+    mv "$work/tmp" "$kept"
+    complain "./run: the run failed; the logs and data of the nodes are in $kept"
+  fi
+  return "$status"
+}
 
 # one_run OPTION…: runs the chaos program once. Without --history, keeps the recorded history only if the run fails.
 one_run() {
@@ -73,6 +111,10 @@ one_run() {
   return "$status"
 }
 
+if [ "$long" = yes ]; then
+  long_run
+  exit
+fi
 if [ "$minutes" = 0 ] || [ "$help" = yes ]; then
   one_run
   exit
