@@ -1,0 +1,35 @@
+"""The contents of a server, as the recorder stores them and the test compares them."""
+
+CLUSTER = "fixture"
+
+
+def only(record, *names):
+    """Selects fields of the JSON output, so that later versions can add others."""
+    return {name: record[name] for name in names if name in record}
+
+
+def version_of(record):
+    return only(record, "key", "deleted", "value", "data", "map", "set", "expires_at", "version", "causal_context",
+                "counter")
+
+
+def conflict_of(record):
+    return {**only(record, "key", "field", "resolution", "found_at"),
+            "loser": version_of(record["loser"]), "winner": version_of(record["winner"])}
+
+
+def contents_of(node):
+    """Returns what a node has stored. Omits everything that depends on its process or on the time."""
+    explained = ("visits", "cart", "tags", "table/deleted", "log/deleted")
+    return {
+        **only(node.run("status"), "content_hash", "keys", "tombstones", "ledger_entries", "ledger_open"),
+        "entries": list(map(version_of, node.run("scan")["entries"])),
+        "versions": {key: version_of(node.run("explain", key)["current"]) for key in explained},
+        "conflicts": list(map(conflict_of, node.run("conflicts")["conflicts"])),
+        "members": {member["node_id"]: member["state"] for member in node.run("member", "list")["members"]},
+    }
+
+
+def answer_to(server, words):
+    """Sends a request with a request id, and returns the parts of the answer that a retry must get again."""
+    return only(server.run(*words), "replayed", "version", "value", "added", "outcome", "started", "finished")

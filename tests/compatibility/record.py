@@ -1,0 +1,202 @@
+"""Records the fixtures of a version with the programs of its package. ./run fixtures calls it.
+
+usage: record.py PACKAGE     prints the new folder
+
+| file           | content                                                                            |
+|----------------|------------------------------------------------------------------------------------|
+| node.tar.gz    | the data directory of node A after a power failure: tables and a write-ahead log   |
+| node.snap      | a snapshot of the same data                                                        |
+| rpc.tar.gz     | the data directory of a function server after a power failure                      |
+| sync.hex       | the requests with which A fills the new node D, and then pushes further writes     |
+| answer.hex     | a response of A to D                                                               |
+| expected.json  | the contents of A and D, and the answers to requests with ids                      |
+
+The wall clocks of the servers run a century ahead. Otherwise values, ledger entries and the outcomes of calls would
+expire, and the fixtures would say less every month.
+"""
+
+import contextlib
+import glob
+import json
+import os
+import pathlib
+import shutil
+import sys
+import tarfile
+import tempfile
+
+from tests.compatibility import sync_links
+from tests.compatibility.contents import CLUSTER, answer_to, contents_of
+from tests.compatibility.nodes import FunctionServer, Node, Programs, start, wait_until_equal
+from tests.redis.servers import wait_for
+
+# The fixtures name these ports, so the nodes of the test call them. No test listens there.
+PORTS = {"A": 7901, "B": 7902, "C": 7903, "D": 7904, "proxy to A": 7905, "proxy to D": 7906, "R": 7907}
+
+
+def address(name):
+    return f"127.0.0.1:{PORTS[name]}"
+
+
+def write_every_kind(node, prefix):
+    """Writes each kind of value and of amendment. Returns requests with ids."""
+    def write(*lines):
+        node.run("write", stdin="".join(json.dumps({**line, "key": prefix + line["key"]}) + "\n" for line in lines))
+
+    write({"key": "text", "value": "grüße €"}, {"key": "empty", "value": ""}, {"key": "long", "value": "ab" * 100},
+          {"key": "expiring", "value": "1", "ttl": "1h"}, {"key": "renewed", "value": "2", "ttl": "1h"},
+          {"key": "persisted", "value": "3", "ttl": "1h"}, {"key": "deleted", "value": "4"},
+          {"key": "counter", "value": "-40"}, {"key": "map", "map": {"kept": "a", "removed": "b"}, "ttl": "1h"},
+          {"key": "set", "set": ["kept", "removed"]})
+    write({"key": "renewed", "event": "expire", "ttl": "2h"}, {"key": "persisted", "event": "persist"},
+          {"key": "deleted", "event": "delete"}, {"key": "counter", "delta": -2},
+          {"key": "map", "event": "update_map", "put": {"new": "c"}, "remove": ["removed"], "increment": {"n": 5}},
+          {"key": "set", "event": "update_set", "add": ["new"], "remove": ["removed"]})
+    node.run("put", prefix + "bytes", "-", "--bytes", stdin="\0\1ÿ")
+    return [["put", prefix + "once", "x", "--request-id", prefix + "put"],
+            ["incr", prefix + "counted-once", "7", "--request-id", prefix + "incr"],
+            ["map", "put", prefix + "map", "once", "d", "--request-id", prefix + "map"]]
+
+
+def write_concurrently(nodes):
+    """Writes the same keys at nodes that are cut off from each other."""
+    nodes[0].run("map", "put", "cart", "note", "none", "pears", "1", "--replicas", len(nodes))
+    for node in nodes:
+        node.run("fault", "pause", node.id)
+    for number, node in enumerate(nodes, 1):
+        node.run("put", "colour", f"of {node.id}")
+        node.run("incr", "visits", 10 ** number)
+        node.run("map", "incr", "cart", "apples", number)
+        node.run("set", "add", "tags", node.id)
+    for node in nodes[:2]:
+        node.run("put", "resolved", f"of {node.id}")
+        node.run("map", "put", "cart", "note", f"of {node.id}")
+    nodes[-1].run("map", "del", "cart", "pears")
+    for node in nodes:
+        node.run("fault", "clear")
+    wait_until_equal(*nodes)
+    nodes[0].run("conflicts", "resolve", "resolved", "--keep", "loser")
+
+
+def send_twice(server, requests):
+    """Returns each request with the answer to its retry."""
+    for words in requests:
+        server.run(*words)
+    return [{"request": words, "answer": answer_to(server, words)} for words in requests]
+
+
+def restart(server):
+    """The start turns the write-ahead log into a table."""
+    server.stop()
+    start(server.programs, server)
+
+
+def pack(server, path):
+    """Ends the server, and packs its data without RocksDB's text log, which describes the host."""
+    server.kill()
+    files = sorted(file for file in server.data.rglob("*") if file.is_file() and not file.name.startswith("LOG"))
+    assert {".sst", ".log"} <= {file.suffix for file in files if file.stat().st_size > 0}, files
+    with tarfile.open(path, "w:gz") as archive:
+        for file in files:
+            entry = tarfile.TarInfo(str(file.relative_to(server.data)))
+            entry.size = file.stat().st_size
+            with file.open("rb") as content:
+                archive.addfile(entry, content)
+
+
+def record_node(programs, a, b, c, folder):
+    start(programs, a, b, c)
+    wait_until_equal(a, b, c)
+    write_concurrently([a, b, c])
+    a.run("del", "collected", "--replicas", 3)
+    wait_until_equal(a, b, c)
+    c.stop()
+    b.run("member", "remove", "C", "--yes", "--force")
+    wait_until_equal(a, b)
+    wait_for("A to collect the tombstone", lambda: a.run("status")["tombstones"] == 0)
+    b.stop()  # Later tombstones stay, because a member lacks them.
+
+    def has_compressed_table():
+        a.run("incr", "restarts")
+        restart(a)
+        return any(b"LZ4" in table.read_bytes() for table in a.data.glob("*.sst"))
+
+    wait_for("a compaction", has_compressed_table)
+    retries = send_twice(a, write_every_kind(a, "table/"))
+    restart(a)
+    retries += send_twice(a, write_every_kind(a, "log/"))
+    a.run("snapshot", "save", folder / "node.snap")
+    expected = {"node": contents_of(a), "node_retries": retries}
+    pack(a, folder / "node.tar.gz")
+    return expected
+
+
+def record_sync(programs, a, d, folder):
+    start(programs, a)
+    a.run("member", "add", address("proxy to D"), "--id", "D")
+    with (sync_links.recording(address("proxy to D"), d.address) as (requests, _),
+          sync_links.recording(address("proxy to A"), a.address) as (_, responses)):
+        start(programs, d)
+        wait_until_equal(a, d)
+        write_every_kind(a, "pushed/")
+        wait_until_equal(a, d)
+        expected = {"synced": contents_of(d)}
+    assert any(sync_links.field(request, sync_links.REQUEST_FULL) is not None for request in requests)
+    sync_links.write_messages(folder / "sync.hex", requests)
+    sync_links.write_messages(folder / "answer.hex", responses[:1])
+    return expected
+
+
+def record_calls(programs, server, folder):
+    start(programs, server)
+    retries = send_twice(server, [["call", "add", "a=5", "b=7", "--request-id", "in-a-table"]])
+    restart(server)
+    retries += send_twice(server, [["call", "echo", '{"a":[1.5,null,"ü"]}', "--request-id", "in-the-log"]])
+    pack(server, folder / "rpc.tar.gz")
+    return {"rpc_retries": retries}
+
+
+def record(programs, work, folder):
+    [faketime] = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+    future = {**os.environ, "LD_PRELOAD": faketime, "FAKETIME": "+100y", "DONT_FAKE_MONOTONIC": "1"}
+    options = ["--cluster", CLUSTER, "--enable-faults", "--tombstone-retention", "1ms", "--peers"]
+    a, b, c = (Node(work, name, PORTS[name], [*options, ",".join(map(address, "ABC"))], future) for name in "ABC")
+    d = Node(work, "D", PORTS["D"], [*options, address("proxy to A")], future)
+    functions = FunctionServer(work, "R", PORTS["R"], [], future)
+    with contextlib.ExitStack() as stack:
+        for server in a, b, c, d, functions:
+            stack.callback(server.kill)
+        expected = record_node(programs, a, b, c, folder)
+        expected |= record_sync(programs, a, d, folder)
+        expected |= record_calls(programs, functions, folder)
+    (folder / "expected.json").write_text(to_lines(expected) + "\n", encoding="utf-8")
+
+
+def to_lines(value, depth=0):
+    """Returns JSON with one line for each key, conflict or request."""
+    is_request = isinstance(value, dict) and "request" in value
+    if depth == 3 or is_request or not isinstance(value, (dict, list)):
+        return json.dumps(value, ensure_ascii=False)
+    if isinstance(value, dict):
+        brackets, items = "{}", [f"{json.dumps(name)}: {to_lines(item, depth + 1)}" for name, item in value.items()]
+    else:
+        brackets, items = "[]", [to_lines(item, depth + 1) for item in value]
+    indent = "\n" + "  " * depth
+    return brackets[0] + ",".join(f"{indent}  {item}" for item in items) + indent + brackets[1]
+
+
+def main(package):
+    with tempfile.TemporaryDirectory() as name:
+        work = pathlib.Path(name)
+        programs = Programs.unpack(package, work / "programs")
+        target = pathlib.Path(__file__).parent / programs.version
+        if target.exists():
+            sys.exit(f"{target} exists, and the fixtures of a release never change: raise the version first")
+        (work / "fixtures").mkdir()
+        record(programs, work, work / "fixtures")
+        shutil.copytree(work / "fixtures", target, copy_function=shutil.copyfile)
+        print(target)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# fixtures: record the data and messages of a release, which later versions must read
+#
+# usage: ./run fixtures
+# Builds the package (or uses $PACKAGE, a Debian package or a tar archive), and runs its programs on the ports 7901 to
+# 7907. Writes data directories, a snapshot, Sync messages, their expected contents, and the protos of this checkout
+# into tests/compatibility/VERSION. Commit that folder before you tag the release.
+source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
+no_options "$0" "$@"
+
+need_packages fixtures
+find_buf || die "cannot record the protos without buf: $WHY_NO_BUF"
+find_grpc_python || die "cannot record Sync messages without grpcio: $WHY_NO_GRPC_PYTHON"
+package=${PACKAGE:-$(./run package | sed -n '/\.tar\.gz$/p')}
+folder=$("$GRPC_PYTHON" -B -m tests.compatibility.record "$package")
+"$BUF" build --exclude-source-info --output "$folder/protos.binpb"
+echo "$folder"
