@@ -1,6 +1,6 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
 # PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Helm and
-# kube-apiserver from conda-forge; also a Python with grpcio, and the Redis clients and frameworks of tests/redis/apps.
+# Kubernetes from conda-forge; also a Python with grpcio, and the Redis clients and frameworks of tests/redis/apps.
 # The user's configuration determines the registries. Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
@@ -23,7 +23,8 @@ export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON='
 export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' WHY_NO_CLANG_FORMAT='' WHY_NO_GRPC_PYTHON=''
 export WHY_NO_OLDEST_GRPC_PYTHON=''
 export REDIS_PYTHON='' REDIS_NODE='' REDIS_GO='' WHY_NO_REDIS_PYTHON='' WHY_NO_REDIS_NODE='' WHY_NO_REDIS_GO=''
-export ACTIONLINT='' HELM='' KUBE_APISERVER='' WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBE_APISERVER=''
+export ACTIONLINT='' HELM='' KUBE_APISERVER='' KUBECTL=''
+export WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBE_APISERVER='' WHY_NO_KUBECTL=''
 
 _probe_seconds=60
 _install_seconds=600
@@ -233,3 +234,4 @@ find_redis_go() { _find REDIS_GO _redis_go; }
 find_actionlint() { _find ACTIONLINT _conda_tool actionlint "$ACTIONLINT_VERSION"; }
 find_helm() { _find HELM _conda_tool kubernetes-helm "$HELM_VERSION" helm; }
 find_kube_apiserver() { _find KUBE_APISERVER _conda_tool kubernetes-server "$KUBERNETES_VERSION" kube-apiserver; }
+find_kubectl() { _find KUBECTL _conda_tool kubernetes-client "$KUBERNETES_VERSION" kubectl; }

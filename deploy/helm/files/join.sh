@@ -1,0 +1,109 @@
+#!/usr/bin/env bash
+# The init container of a node. It ends once the volume has a data directory that the node may serve.
+#
+# | the volume           | the other pods                        | action                              |
+# | has a data directory | any                                   | none, even if the node was removed  |
+# | has none             | one is ready                          | become a member, and copy its data  |
+# | has none, in pod 0   | all report that they have none either | found the cluster                   |
+# | has none             | any other case                        | wait, because a pod may have data   |
+#
+# The data directory records the members, so a node needs no list of peers, and pods do not change with their number.
+set -euo pipefail
+# Process 1 ignores a signal without a handler.
+trap 'exit 143' TERM
+
+release=${LAMPPOST_KV_ID%-*}
+ordinal=${LAMPPOST_KV_ID##*-}
+volume=${LAMPPOST_KV_DATA_DIR%/*}
+copy=$volume/copy  # Becomes the data directory when it is complete.
+empty_port=8001    # A pod answers here only while its volume has no data. Clients never use this port.
+placeholder=''     # The process that answers there.
+
+host_of() { echo "$1.$release-nodes"; }
+
+# status_at ADDRESS: prints the status of the node there as JSON. Fails unless the node belongs to this cluster.
+status_at() {
+  lamppost --node "$1" --timeout 5s --output json status 2>/dev/null | grep -F "\"cluster\":\"$LAMPPOST_KV_CLUSTER\""
+}
+
+# has_state POD STATE [PORT]: also compares the id, because a cached name can lead to another pod.
+has_state() {
+  [[ $(status_at "$(host_of "$1"):${3:-$LAMPPOST_KV_PORT}") == "{\"node_id\":\"$1\","*"\"state\":\"$2\""* ]]
+}
+
+own_state_is() { [[ $(status_at "localhost:$LAMPPOST_KV_PORT") == *"\"state\":\"$1\""* ]]; }
+
+# Prints the name of a ready pod. The Service of the clients leads only to those.
+find_ready_pod() {
+  [[ $(status_at "$release:$LAMPPOST_KV_PORT") =~ ^\{\"node_id\":\"([^\"]+)\" ]] && echo "${BASH_REMATCH[1]}"
+}
+
+# Asks the pods that the chart expects, and any that `kubectl scale` has added.
+others_are_empty() {
+  local replicas other
+  replicas=$(<"${0%/*}/replicas")
+  for ((other = 1; ; other++)); do
+    if ((other >= replicas)) && ! getent hosts "$(host_of "$release-$other")" >/dev/null; then return 0; fi
+    has_state "$release-$other" serving "$empty_port" || return 1
+  done
+}
+
+stop() {
+  kill "$1" 2>/dev/null || true
+  wait "$1"
+}
+
+start_placeholder() {
+  lamppost-kv --port "$empty_port" --data-dir "$volume/placeholder" --log-level error &
+  placeholder=$!
+}
+
+stop_placeholder() {
+  [ -z "$placeholder" ] || stop "$placeholder" || true
+  placeholder=''
+  rm -rf "$volume/placeholder"
+}
+
+# A node that has reached no peer serves, too. So the records of the members must have arrived as well.
+has_all_data() {
+  local members
+  members=$(lamppost --node "localhost:$LAMPPOST_KV_PORT" --timeout 5s --output json member list 2>/dev/null) &&
+    [[ $members != *'"state":"seed"'* ]] && own_state_is serving
+}
+
+# copy_from POD: runs the node until it has all data. Fails if the node ends, or if POD stops serving.
+copy_from() {
+  local source node
+  source=$(host_of "$1"):$LAMPPOST_KV_PORT
+  echo "copying the data of $1"
+  lamppost-kv --data-dir "$copy" --peers "$source" &
+  node=$!
+  until has_all_data; do
+    if ! kill -0 "$node" 2>/dev/null || ! has_state "$1" serving; then
+      stop "$node"
+      return 1
+    fi
+    # A removed node that has data of the cluster is in the state "removed" instead.
+    if own_state_is not_a_member; then
+      lamppost --node "$source" member add "$(host_of "$LAMPPOST_KV_ID"):$LAMPPOST_KV_PORT" --id "$LAMPPOST_KV_ID"
+    fi
+    sleep 1
+  done
+  stop "$node"
+}
+
+[ ! -d "$LAMPPOST_KV_DATA_DIR" ] || exit 0
+echo "the volume has no data: waiting until a pod is ready, or until all pods report that they have no data"
+if [ "$ordinal" != 0 ] && [ ! -d "$copy" ]; then start_placeholder; fi
+while true; do
+  if pod=$(find_ready_pod) && has_state "$pod" serving; then
+    stop_placeholder
+    if copy_from "$pod"; then break; fi
+  elif [ "$ordinal" = 0 ] && [ ! -d "$copy" ] && others_are_empty; then
+    echo "no pod has data: founding the cluster"
+    mkdir "$LAMPPOST_KV_DATA_DIR"
+    exit 0
+  fi
+  sleep 1
+done
+mv "$copy" "$LAMPPOST_KV_DATA_DIR"

@@ -1,0 +1,132 @@
+{{/* Templates that describe one of the two programs take the list (ROOT "kv") or (ROOT "rpc"). */}}
+
+{{- define "lamppost.selector" -}}
+app.kubernetes.io/name: lamppost-{{ index . 1 }}
+app.kubernetes.io/instance: {{ (index . 0).Release.Name | quote }}
+{{- end }}
+
+{{- define "lamppost.labels" -}}
+{{ include "lamppost.selector" . }}
+app.kubernetes.io/version: {{ (index . 0).Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ (index . 0).Release.Service }}
+{{- end }}
+
+{{- define "lamppost.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{- define "lamppost.podMetadata" -}}
+labels:
+  {{- include "lamppost.selector" . | nindent 2 }}
+annotations:
+  prometheus.io/scrape: "true"
+  prometheus.io/port: "9100"
+{{- end }}
+
+{{- define "lamppost.podSettings" -}}
+{{- $values := (index . 0).Values -}}
+automountServiceAccountToken: false
+# The variables for a Service named lamppost-kv or lamppost-rpc would look like settings.
+enableServiceLinks: false
+# Covers the preStop hook, the calls in progress, and closing the store.
+terminationGracePeriodSeconds: 75
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 800
+  runAsGroup: 800
+  fsGroup: 800
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+topologySpreadConstraints:
+  - topologyKey: kubernetes.io/hostname
+    maxSkew: 1
+    whenUnsatisfiable: DoNotSchedule
+    nodeTaintsPolicy: Honor
+    labelSelector:
+      matchLabels:
+        {{- include "lamppost.selector" . | nindent 8 }}
+  - topologyKey: topology.kubernetes.io/zone
+    maxSkew: 1
+    whenUnsatisfiable: ScheduleAnyway
+    labelSelector:
+      matchLabels:
+        {{- include "lamppost.selector" . | nindent 8 }}
+{{- with $values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- with $values.nodeSelector }}
+nodeSelector: {{ toJson . }}
+{{- end }}
+{{- with $values.tolerations }}
+tolerations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{- define "lamppost.containerSecurity" -}}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* The probes of a server with the ports "api" and "metrics", and with $POD_IP. */}}
+{{- define "lamppost.probes" -}}
+startupProbe:
+  tcpSocket: {port: api}
+  periodSeconds: 2
+  failureThreshold: 900
+# /healthz needs neither TLS nor a token.
+readinessProbe:
+  httpGet: {path: /healthz, port: api}
+  periodSeconds: 2
+  timeoutSeconds: 2
+# Fails only if the server hangs. A node that repairs damage closes its ports and then refills, which is no failure.
+livenessProbe:
+  exec:
+    command:
+      - bash
+      - -c
+      - |
+        exec 3<>"/dev/tcp/$POD_IP/9100" || exit 0
+        printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3
+        grep -qx 'lamppost_driver_up 1' <&3
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+# The server continues until the Service has stopped sending new connections.
+lifecycle:
+  preStop:
+    exec: {command: [sleep, "5"]}
+{{- end }}
+
+{{/* Turns a map into a list of variables. Helm reads numbers as floats, which `quote` would print as 1e+06. */}}
+{{- define "lamppost.env" -}}
+{{- range $name, $value := . }}
+- {name: {{ quote $name }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}}
+{{- end }}
+{{- end }}
+
+{{/* The variables of both containers of a node, for lamppost-kv and for lamppost. */}}
+{{- define "lamppost.nodeEnv" -}}
+- name: LAMPPOST_KV_ID
+  valueFrom: {fieldRef: {fieldPath: metadata.name}}
+# Pods of another release can get the address of a peer. The name keeps the two clusters apart.
+- {name: LAMPPOST_KV_CLUSTER, value: {{ printf "%s.%s" .Release.Name .Release.Namespace | trunc 64 | quote }}}
+- {name: LAMPPOST_KV_PORT, value: "8000"}
+- {name: LAMPPOST_KV_DATA_DIR, value: /var/lib/lamppost/data}
+{{- if .Values.tlsSecret }}
+- {name: LAMPPOST_KV_TLS_CERT, value: /etc/lamppost/tls/node-$(LAMPPOST_KV_ID).crt}
+- {name: LAMPPOST_KV_TLS_KEY, value: /etc/lamppost/tls/node-$(LAMPPOST_KV_ID).key}
+- {name: LAMPPOST_KV_TLS_CA, value: /etc/lamppost/tls/ca.crt}
+- {name: LAMPPOST_KV_ACCESS_FILE, value: /etc/lamppost/tls/access}
+- {name: LAMPPOST_NODE, value: "localhost:8000"}
+- {name: LAMPPOST_TLS_CA, value: /etc/lamppost/tls/ca.crt}
+- {name: LAMPPOST_TOKEN_FILE, value: /etc/lamppost/tls/user-admin.token}
+{{- else }}
+- {name: LAMPPOST_KV_INSECURE, value: "true"}
+{{- end }}
+{{- include "lamppost.env" .Values.env }}
+{{- end }}

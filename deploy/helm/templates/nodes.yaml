@@ -1,0 +1,137 @@
+{{- $kv := list . "kv" }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,28}$" .Release.Name) }}
+{{- fail "the release name is part of the node ids: use at most 29 of a-z 0-9 -, and begin with a letter" }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  labels:
+    {{- include "lamppost.labels" $kv | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ .Release.Name }}-nodes
+  # A pod without data waits for the others, so no pod may wait for its turn.
+  podManagementPolicy: Parallel
+  # In a rolling update, the peers find a pod's new address before the next pod stops. DNS caches keep names for 30 s.
+  minReadySeconds: 35
+  selector:
+    matchLabels:
+      {{- include "lamppost.selector" $kv | nindent 6 }}
+  template:
+    metadata:
+      {{- include "lamppost.podMetadata" $kv | nindent 6 }}
+    spec:
+      {{- include "lamppost.podSettings" $kv | nindent 6 }}
+      initContainers:
+        - name: join
+          image: {{ include "lamppost.image" . | quote }}
+          command: [bash, /etc/lamppost/join/join.sh]
+          env:
+            {{- include "lamppost.nodeEnv" . | nindent 12 }}
+          resources: {{ toJson .Values.resources }}
+          {{- include "lamppost.containerSecurity" . | nindent 10 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/lamppost}
+            - {name: join, mountPath: /etc/lamppost/join, readOnly: true}
+            {{- if .Values.tlsSecret }}
+            - {name: tls, mountPath: /etc/lamppost/tls, readOnly: true}
+            {{- end }}
+      containers:
+        - name: node
+          image: {{ include "lamppost.image" . | quote }}
+          command: [lamppost-kv]
+          env:
+            {{- include "lamppost.nodeEnv" . | nindent 12 }}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - {name: LAMPPOST_KV_REDIS_PORT, value: "6379"}
+            - {name: LAMPPOST_KV_METRICS_PORT, value: "9100"}
+            - {name: LAMPPOST_KV_METRICS_LISTEN, value: $(POD_IP)}
+          ports:
+            - {name: api, containerPort: 8000}
+            - {name: redis, containerPort: 6379}
+            - {name: metrics, containerPort: 9100}
+          {{- include "lamppost.probes" . | nindent 10 }}
+          resources: {{ toJson .Values.resources }}
+          {{- include "lamppost.containerSecurity" . | nindent 10 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/lamppost}
+            {{- if .Values.tlsSecret }}
+            - {name: tls, mountPath: /etc/lamppost/tls, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: join
+          configMap: {name: {{ .Release.Name }}-join}
+        {{- with .Values.tlsSecret }}
+        - name: tls
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}
+---
+# The number of nodes is here instead of in the pods, so that scaling restarts no pod.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-join
+  labels:
+    {{- include "lamppost.labels" $kv | nindent 4 }}
+data:
+  replicas: {{ quote .Values.replicas }}
+  join.sh: |
+    {{- .Files.Get "files/join.sh" | nindent 4 }}
+---
+# Gives each pod a stable name. The members must reach a pod to fill it, so the name resolves before the pod is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-nodes
+  labels:
+    {{- include "lamppost.labels" $kv | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "lamppost.selector" $kv | nindent 4 }}
+  ports:
+    - {name: api, port: 8000, targetPort: api}
+---
+# Leads clients to a ready pod. All connections of a client go to the same pod, so that it reads its own writes.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  labels:
+    {{- include "lamppost.labels" $kv | nindent 4 }}
+spec:
+  sessionAffinity: ClientIP
+  sessionAffinityConfig:
+    clientIP: {timeoutSeconds: 86400}
+  selector:
+    {{- include "lamppost.selector" $kv | nindent 4 }}
+  ports:
+    - {name: api, port: 8000, targetPort: api}
+    - {name: redis, port: 6379, targetPort: redis}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ .Release.Name }}
+  labels:
+    {{- include "lamppost.labels" $kv | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "lamppost.selector" $kv | nindent 6 }}

@@ -1,0 +1,48 @@
+# docs/kubernetes.md explains how to install, secure and scale a cluster.
+
+image:
+  repository: lamppost
+  tag: ""          # Empty: the chart's appVersion.
+  pullSecrets: []  # The names of Secrets for a private registry.
+
+# The number of nodes. Each node stores all data.
+replicas: 2
+
+# The volume of each node. Kubernetes does not allow changes after the installation.
+storage:
+  size: 10Gi
+  className: ""  # Empty: the default class.
+
+# A node sizes its caches by the memory limit, which should be at least 256Mi.
+resources:
+  requests: {cpu: 100m, memory: 512Mi}
+  limits: {memory: 512Mi}
+
+# Settings of the nodes; `lamppost-kv --help` lists the variables.
+env:
+  LAMPPOST_KV_CLOCK: hybrid
+
+# The name of a Secret with certificates and tokens. Empty: every client that can reach a pod has full access.
+tlsSecret: ""
+
+# Creates a PodMonitor, which needs the Prometheus Operator.
+podMonitor: false
+
+# Restrict the hosts of all pods.
+nodeSelector: {}
+tolerations: []
+
+functions:
+  # The number of function servers.
+  replicas: 0
+  # The etcd that stores the requests of all servers, as etcd://HOST:PORT,HOST:PORT[/FLEET].
+  requestStore: ""
+  # The name of a ConfigMap with manifests and programs. Empty: only the built-in functions.
+  configMap: ""
+  # An image that adds interpreters or programs to Lamppost's image, as NAME:TAG. Empty: the image of the nodes.
+  image: ""
+  resources:
+    requests: {cpu: 100m, memory: 512Mi}
+    limits: {memory: 512Mi}
+  # Settings of the servers; `lamppost-rpc --help` lists the variables.
+  env: {}

@@ -1,0 +1,366 @@
+"""The Helm chart and the commands of docs/kubernetes.md. ./run chart runs these tests."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+import unittest
+import urllib.request
+
+import hosts
+from chart_control_plane import ETCD, ApiError, ControlPlane, write
+from chart_dns import Dns, resolv_conf
+from chart_kubelet import Kubelet
+
+TOP = os.environ["LAMPPOST_TOP"]
+WORK = os.environ["LAMPPOST_WORK"]
+PROGRAMS = f"{WORK}/programs"
+VERSION = "7.8.9-test"
+LIMIT_S = 300
+# The API server cannot reach a kubelet, so `kubectl exec POD -- COMMAND` enters the container directly.
+SHELL = """set -euo pipefail
+helm() { "$HELM" "$@"; }
+kubectl() { if [ "$1" = exec ]; then sh "exec-$2" "${@:4}"; else "$KUBECTL" "$@"; fi; }
+"""
+api = None
+dns = None
+
+
+def setUpModule():
+    global api, dns
+    os.makedirs(PROGRAMS)
+    subprocess.run(["tar", "-xzf", os.environ["LAMPPOST_ARCHIVE"], "-C", PROGRAMS, "--strip-components=1"], check=True)
+    subprocess.run([os.environ["HELM"], "package", f"{TOP}/deploy/helm", "--version", VERSION, "--app-version", VERSION,
+                    "--destination", WORK], check=True, stdout=subprocess.DEVNULL)
+    write(f"{WORK}/resolv.conf", "")
+    subprocess.run(["mount", "--bind", f"{WORK}/resolv.conf", "/etc/resolv.conf"], check=True)
+    os.makedirs("/run/netns", exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "netns", "/run/netns"], check=True)
+    api = ControlPlane(WORK)
+    unittest.addModuleCleanup(api.close)
+    dns = Dns(api)
+
+
+def documented(section):
+    """Returns the sh blocks of a section of docs/kubernetes.md."""
+    with open(f"{TOP}/docs/kubernetes.md", encoding="utf-8") as file:
+        text = re.search(rf"(?ms)^## {section}\n(.*?)(?=^## |\Z)", file.read())[1]
+    return re.findall(r"(?ms)^```sh\n(.*?)^```", text)
+
+
+class NamespaceTest(unittest.TestCase):
+    """Gives each test a namespace and a directory."""
+
+    count = 0
+
+    def setUp(self):
+        NamespaceTest.count += 1
+        self.namespace = f"test-{NamespaceTest.count}"
+        self.path = f"/api/v1/namespaces/{self.namespace}"
+        self.work = f"{WORK}/{self.namespace}"
+        os.makedirs(self.work)
+        api.create_namespace(self.namespace)
+        api.write_kubeconfig(f"{self.work}/kubeconfig", self.namespace)
+        write(f"{WORK}/resolv.conf", resolv_conf(self.namespace))
+        self.environment = {name: os.environ[name] for name in ["HELM", "KUBECTL"]} | {
+            "PATH": f"{PROGRAMS}/bin:{os.environ['PATH']}", "HOME": WORK, "KUBECONFIG": f"{self.work}/kubeconfig",
+            "CHART": f"{WORK}/lamppost-{VERSION}.tgz", "IMAGE": "registry.example/lamppost", "ETCD": ETCD,
+        }
+        self.addCleanup(self.sh, "kubectl delete statefulsets,deployments,pods --all --force --wait=false")
+
+    def attempt(self, script):
+        return subprocess.run(["bash", "-c", SHELL + script], cwd=self.work, env=self.environment, text=True,
+                              stdin=subprocess.DEVNULL, capture_output=True, timeout=2 * LIMIT_S, check=False)
+
+    def sh(self, script):
+        result = self.attempt(script)
+        self.assertEqual(result.returncode, 0, f"{script}\n{result.stdout}{result.stderr}{self.details()}")
+        return result.stdout
+
+    def wait_for(self, what, condition):
+        try:
+            return hosts.wait_for(what, lambda: condition() or time.sleep(0.5), LIMIT_S)
+        except AssertionError as error:
+            raise AssertionError(f"{error}{self.details()}") from None
+
+    def details(self):
+        return ""
+
+
+class ManifestTest(NamespaceTest):
+    """The API server validates the objects. No pod runs."""
+
+    def test_every_set_of_values_gives_restricted_pods(self):
+        api.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {
+            "metadata": {"name": "podmonitors.monitoring.coreos.com"},
+            "spec": {
+                "group": "monitoring.coreos.com", "scope": "Namespaced",
+                "names": {"kind": "PodMonitor", "plural": "podmonitors"},
+                "versions": [{"name": "v1", "served": True, "storage": True, "schema": {
+                    "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}}],
+            },
+        })
+        functions = {"replicas": 2, "requestStore": "etcd://a:2379,b:2379/fleet"}
+        everything = {
+            "image": {"repository": "example/kv", "tag": "1", "pullSecrets": ["registry"]}, "replicas": 5,
+            "env": {"LAMPPOST_KV_VALUE_BYTES_MAX": 2000000}, "tlsSecret": "tls", "podMonitor": True,
+            "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "storage", "operator": "Exists"}],
+            "functions": functions | {"configMap": "f", "image": "example/f:2", "env": {"LAMPPOST_RPC_DRAIN_MS": 10}},
+        }
+        release = "a-name-with-all-29-characters"
+        for values, images in [({}, {f"lamppost:{VERSION}"}),
+                               ({"replicas": 1, "functions": functions}, {f"lamppost:{VERSION}"}),
+                               (everything, {"example/kv:1", "example/f:2"})]:
+            write(f"{self.work}/values.json", json.dumps(values))
+            self.sh('helm lint --strict "$CHART" --values values.json\n'
+                    f'helm upgrade --install {release} "$CHART" --values values.json --set storage.className=fast')
+            owners = json.loads(self.sh("kubectl get statefulsets,deployments --output json"))["items"]
+            self.assertEqual(len(owners), 2 if "functions" in values else 1)
+            pods = [self.admit(owner["spec"]["template"]) for owner in owners]
+            self.assertEqual({pod["spec"]["containers"][0]["image"] for pod in pods}, images)
+        variables = pods[0]["spec"]["containers"][0]["env"]
+        self.assertIn({"name": "LAMPPOST_KV_VALUE_BYTES_MAX", "value": "2000000"}, variables)
+        self.sh(f"kubectl get podmonitor {release}")
+
+        template = owners[0]["spec"]["template"]
+        del template["spec"]["securityContext"]["runAsNonRoot"]
+        with self.assertRaisesRegex(ApiError, "violates PodSecurity"):
+            self.admit(template)
+
+    def admit(self, template):
+        spec = template["spec"]
+        if "initContainers" in spec:  # A StatefulSet adds this volume to its pods.
+            spec = spec | {"volumes": [*spec["volumes"], {"name": "data", "persistentVolumeClaim": {"claimName": "c"}}]}
+        self.wait_for("the service account", lambda: api.items(f"{self.path}/serviceaccounts"))
+        return api.call("POST", f"{self.path}/pods?dryRun=All", {"metadata": {"name": "probe"}, "spec": spec})
+
+    def test_mistakes_are_rejected(self):
+        for arguments, message in [("a --set replica=3", "replica"),
+                                   ("a --set functions.replicas=2", "requestStore"),
+                                   ("a --set env.LAMPPOST_KV_PEERS=b:8000", "LAMPPOST_KV_PEERS"),
+                                   ("a" * 30, "at most 29")]:
+            result = self.attempt(f'helm template {arguments} "$CHART"')
+            self.assertNotEqual(result.returncode, 0, arguments)
+            self.assertIn(message, result.stderr)
+
+
+class ClusterTest(NamespaceTest):
+    """The pods run."""
+
+    def setUp(self):
+        super().setUp()
+        self.kubelet = Kubelet(api, self.namespace, PROGRAMS, self.work)
+        self.addCleanup(lambda: self.assertEqual(self.kubelet.errors, []))
+        self.addCleanup(self.kubelet.close)
+        self.addCleanup(dns.thaw)
+        self.written = []
+
+    def details(self):
+        return "\n".join(["", *self.kubelet.errors, self.attempt("tail -n 25 *.log").stdout])
+
+    def pod(self, ordinal):
+        return self.kubelet.pods[f"lamppost-{ordinal}"]
+
+    def cli(self, ordinal, words):
+        return f"lamppost --node lamppost-{ordinal}.lamppost-nodes:8000 {words}"
+
+    def status(self, ordinal):
+        """Returns {} unless the right node answers."""
+        status = json.loads(self.attempt(self.cli(ordinal, "--timeout 3s -o json status")).stdout or "{}")
+        return status if status.get("node_id") == f"lamppost-{ordinal}" else {}
+
+    def use_tls(self):
+        self.environment |= {"LAMPPOST_TLS_CA": "tls/ca.crt", "LAMPPOST_TOKEN_FILE": "tls/user-app.token"}
+
+    def load(self, count):
+        """Writes keys to a cluster of two nodes."""
+        keys = [f"key-{len(self.written) + i}" for i in range(count)]
+        write(f"{self.work}/keys", "".join(json.dumps({"key": key, "value": "x" * 200}) + "\n" for key in keys))
+        self.sh(self.cli(0, "load keys --replicas 2"))
+        self.written += keys
+
+    def restart(self, ordinals, lost=(), held=()):
+        """Deletes pods at once, and the volumes of `lost`. Waits until all but `held` have started again."""
+        before = {ordinal: self.pod(ordinal) for ordinal in ordinals}
+        self.kubelet.held = {pod.name for pod in before.values()}
+        for ordinal in lost:
+            self.sh(f"kubectl delete pvc data-lamppost-{ordinal} --wait=false")
+        self.sh("kubectl delete pod " + " ".join(self.kubelet.held))
+        self.kubelet.held = {f"lamppost-{ordinal}" for ordinal in held}
+        for ordinal in set(ordinals) - set(held):
+            self.wait_for(f"a new pod {ordinal}", lambda i=ordinal: self.pod(i) is not before[i])
+            self.assertNotEqual(self.pod(ordinal).address, before[ordinal].address)
+
+    def assert_has_data(self, ordinal):
+        """Reads inside the pod, so that the check does not wait for DNS."""
+        keys = self.sh(f"kubectl exec lamppost-{ordinal} -- lamppost scan key- -o raw")
+        self.assertEqual(len(set(self.written) - set(re.findall(r"key-\d+", keys))), 0, f"pod {ordinal} lacks keys")
+
+    def assert_converges(self, count):
+        """Each pod has all earlier writes as soon as it is ready, and then replicates a new write to all others."""
+        names = {f"lamppost-{ordinal}" for ordinal in range(count)}
+        for ordinal in range(count):
+            self.wait_for(f"pod {ordinal} to be ready",
+                          lambda i=ordinal: f"lamppost-{i}" in self.kubelet.pods and self.pod(i).is_ready)
+            self.assert_has_data(ordinal)
+
+        def agree():
+            statuses = [self.status(ordinal) for ordinal in range(count)]
+            return all(status and status["converged"] and not status["blocked_by"] and status["conflicts"] == 0
+                       and {status["node_id"], *[peer["node_id"] for peer in status["peers"]]} == names
+                       for status in statuses) and len({status["content_hash"] for status in statuses}) == 1
+
+        self.wait_for("equal content hashes", agree)
+        for ordinal in range(count):
+            self.written.append(f"key-{len(self.written)}")
+            self.sh(self.cli(ordinal, f"--timeout 60s put {self.written[-1]} value --replicas {count}"))
+        self.wait_for("equal content hashes after new writes", agree)
+        self.assertEqual([self.pod(ordinal).restarts for ordinal in range(count)], [0] * count, self.details())
+
+    def assert_waits(self, ordinals):
+        """The pods ask for a source of data several times, and neither become ready nor answer clients."""
+        for ordinal in ordinals:
+            self.wait_for(f"pod {ordinal} to start", lambda i=ordinal: self.pod(i).container)
+        for _ in range(6):
+            for ordinal in ordinals:
+                result = self.attempt(f"lamppost --node {self.pod(ordinal).address}:8000 --timeout 2s get key-0")
+                self.assertEqual(result.returncode, 3, result.stderr + self.details())
+                self.assertFalse(self.pod(ordinal).was_ready)
+            time.sleep(2)
+
+    def test_plain_text(self):
+        self.sh(documented("Install")[0])
+        self.assert_converges(2)
+        self.assertEqual(self.status(0)["clock_kind"], "hybrid")
+        self.assertEqual(self.sh("redis-cli -h lamppost GET key-0"), "value\n")
+        with urllib.request.urlopen(f"http://{self.pod(0).address}:9100/metrics", timeout=60) as metrics:
+            self.assertIn(b"lamppost_kv_keys", metrics.read())
+        self.check_growing("kubectl scale statefulset lamppost --replicas=3\n"
+                           "kubectl rollout status statefulset lamppost --timeout=5m\n" + documented("Add a node")[0])
+        self.check_disruption_budget()
+        self.check_empty_pods_wait_for_the_pod_with_data()
+        self.check_removed_node_stays_removed()
+        self.check_restore()
+
+        self.sh("".join(documented("TLS and tokens")))
+        self.use_tls()
+        self.assert_converges(3)
+
+    def test_tls(self):
+        self.sh(documented("TLS and tokens")[0])
+        self.sh(documented("Install")[0].replace("--wait", "--wait --set tlsSecret=lamppost-tls"))
+        self.use_tls()
+        self.assert_converges(2)
+        redis = "redis-cli -h lamppost --tls --cacert tls/ca.crt"
+        self.assertIn("NOAUTH", self.attempt(f"{redis} GET key-0").stdout)
+        self.assertEqual(self.sh(f"{redis} --pass $(cat tls/user-app.token) GET key-0"), "value\n")
+        self.load(20000)  # Empty nodes get so many keys in a full Sync.
+        self.check_restart_with_stale_names(2)
+
+        before = self.pod(1)
+        self.sh(documented("Replace a volume")[0])
+        self.wait_for("a new pod", lambda: self.pod(1) is not before)
+        self.assert_converges(2)
+        self.assertNotEqual(self.pod(1).volumes["data"], before.volumes["data"])
+
+        self.check_growing(documented("Add a node")[0])
+        self.check_restart_with_stale_names(3, lost=[0])
+        self.sh(documented("Remove a node")[0])
+        self.assert_converges(2)
+        self.check_growing(documented("Add a node")[0])
+        self.check_function_servers()
+
+    def test_liveness_fails_only_for_a_node_that_hangs(self):
+        self.sh('helm install lamppost "$CHART" --set replicas=1')
+        self.assert_converges(1)
+        container = self.pod(0).container
+        self.assertTrue(container.passes(container.spec["livenessProbe"]))
+        container.signal(signal.SIGSTOP)
+        self.assertFalse(container.passes(container.spec["livenessProbe"]))
+        container.signal(signal.SIGCONT)
+
+    def check_growing(self, commands):
+        before = [self.pod(0), self.pod(1)]
+        self.sh(commands)
+        self.assertTrue(self.pod(2).is_ready)
+        self.assert_converges(3)
+        self.assertEqual([self.pod(0), self.pod(1)], before, "existing pods have restarted")
+        self.assertEqual(len({self.pod(ordinal).spec["nodeName"] for ordinal in range(3)}), 3)
+
+    def check_restart_with_stale_names(self, count, lost=()):
+        """The names lead to the old addresses, and so to other pods, until the pods with data are ready."""
+        dns.freeze()
+        self.restart(range(count), lost)
+        for ordinal in set(range(count)) - set(lost):
+            self.wait_for(f"pod {ordinal} to be ready", lambda i=ordinal: self.pod(i).is_ready)
+        dns.thaw()
+        self.assert_converges(count)
+
+    def check_disruption_budget(self):
+        def evict(ordinal):
+            name = f"lamppost-{ordinal}"
+            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+            api.call("POST", f"{self.path}/pods/{name}/eviction", eviction)
+
+        before = self.pod(1)
+        self.kubelet.held = {before.name}
+        evict(1)
+        with self.assertRaisesRegex(ApiError, "disruption budget"):
+            evict(0)
+        self.kubelet.held = set()
+        self.wait_for("a new pod", lambda: self.pod(1) is not before)
+        self.assert_converges(3)
+
+    def check_empty_pods_wait_for_the_pod_with_data(self):
+        before = self.pod(2)
+        self.restart([0, 1, 2], lost=[0, 1], held=[2])
+        self.assert_waits([0, 1])
+        self.restart([1], held=[2])  # A pod that waits can be deleted.
+        self.kubelet.held = set()
+        self.wait_for("a new pod", lambda: self.pod(2) is not before)
+        self.assert_converges(3)
+
+    def check_removed_node_stays_removed(self):
+        *removal, deletion = documented("Remove a node")[0].splitlines()
+        self.assertIn("delete pvc", deletion)
+        # kubectl has scaled this StatefulSet before.
+        self.sh("\n".join(removal).replace("--reuse-values", "--reuse-values --force-conflicts"))
+        self.sh(documented("Add a node")[0].replace("--wait", ""))
+        self.wait_for("the node to learn of its removal", lambda: self.status(2).get("state") == "removed")
+        self.wait_for("the pod to be unready", lambda: not self.pod(2).is_ready)
+        self.assert_converges(2)
+        # Like a node that refills, this node is unready but alive.
+        container = self.pod(2).container
+        self.assertFalse(container.passes(container.spec["readinessProbe"]))
+        self.assertTrue(container.passes(container.spec["livenessProbe"]))
+        self.restart([2], lost=[2])
+        self.assert_converges(3)
+
+    def check_restore(self):
+        self.sh(self.cli(1, "snapshot save backup.snapshot") + "\n" + self.cli(0, "del key-0"))
+        data = self.pod(0).volumes["data"] + "/data"
+        self.sh(f"""helm upgrade lamppost "$CHART" --reuse-values --set replicas=0
+            kubectl wait --for=delete pod/lamppost-{{0,1,2}} --timeout=5m
+            kubectl delete pvc data-lamppost-{{1,2}}
+            rm -r {data}
+            lamppost snapshot restore backup.snapshot --data-dir {data} --id lamppost-0
+            chown -R 800 {data}
+            helm upgrade lamppost "$CHART" --reuse-values --set replicas=3""")
+        self.assert_converges(3)
+
+    def check_function_servers(self):
+        os.makedirs(f"{self.work}/functions")
+        write(f"{self.work}/functions/look.json", json.dumps({"command": ["./look.sh"], "result": "text"}))
+        write(f"{self.work}/functions/look.sh", "#!/bin/sh\nmktemp && ls /etc/lamppost/tls\n")
+        self.sh(documented("Function servers")[0])
+        first, second = [pod for name, pod in self.kubelet.pods.items() if "functions" in name]
+        call = "lamppost --server lamppost-functions:5000 --token-file tls/user-admin.token call look --request-id one"
+        result = self.sh(call + " -o raw")
+        self.assertEqual(result.split()[1:], ["access", "ca.crt", "server-functions.crt", "server-functions.key"])
+        self.assertEqual(len(set(self.sh("grep -ho 'message=serving [^ ]*' *-functions-*.log").splitlines())), 2)
+        # New servers replay the outcome: a second run would create another file.
+        self.sh(f"kubectl delete pod {first.name} {second.name}\n"
+                "kubectl rollout status deployment lamppost-functions --timeout=5m")
+        self.assertEqual(self.wait_for("a new server", lambda: self.attempt(call + " -o raw").stdout), result)
