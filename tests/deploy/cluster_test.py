@@ -20,12 +20,17 @@ class ClusterTest(ClusterTestCase):
     def load(self):
         load = Load(self.cluster)
         self.addCleanup(load.stop)
+        self.await_more_writes(load)
         return load
 
-    def check_nothing_is_lost(self, load, at_least):
+    def await_more_writes(self, load):
+        goal = len(load.acknowledged) + 15
+        hosts.wait_for("the cluster to accept writes", lambda: len(load.acknowledged) >= goal, 60)
+
+    def check_nothing_is_lost(self, load):
+        self.await_more_writes(load)
         load.stop()
         self.cluster.await_converged()
-        self.assertGreater(len(load.acknowledged), at_least, "the cluster must accept writes all the time")
         for node in NAMES:
             code, out = self.cluster.command([node], ["dump", "-"])
             self.assertEqual(code, 0)
@@ -85,15 +90,16 @@ class ClusterTest(ClusterTestCase):
         for node in NAMES:
             self.cluster.host(node).run(f"systemctl kill -s KILL lamppost-kv@{node}")
             self.await_active(node)
-        self.check_nothing_is_lost(load, 30)
+        self.check_nothing_is_lost(load)
 
     def test_hosts_recover_from_a_power_failure(self):
         load = self.load()
         for node in ["B", "C"]:
             self.cluster.host(node).power_off()
+            self.await_more_writes(load)
             self.cluster.host(node).boot()
             self.await_active(node)
-        self.check_nothing_is_lost(load, 30)
+        self.check_nothing_is_lost(load)
 
     def test_full_disk_rejects_writes_until_there_is_space(self):
         cluster = self.cluster
@@ -110,12 +116,13 @@ class ClusterTest(ClusterTestCase):
             "node B to reject writes", lambda: cluster.command(["B"], ["put", "full", "1", "--timeout", "1s"])[0] != 0
         )
         self.assertEqual(cluster.command(["A"], ["put", "full", "1"])[0], 0)
+        self.await_more_writes(load)
         os.remove(filler)
         self.await_active("B")
         hosts.wait_for(
             "node B to accept writes", lambda: cluster.command(["B"], ["put", "full", "2", "--timeout", "1s"])[0] == 0
         )
-        self.check_nothing_is_lost(load, 30)
+        self.check_nothing_is_lost(load)
 
     def test_host_by_host_upgrade_loses_no_writes(self):
         cluster = self.cluster
@@ -126,7 +133,7 @@ class ClusterTest(ClusterTestCase):
             cluster.host(node).copy_in(newer, DEB)
             cluster.host(node).run(f"dpkg -i {DEB}")
             self.assertTrue(cluster.is_active(node), "dpkg must wait until the node serves again")
-        self.check_nothing_is_lost(load, 30)
+        self.check_nothing_is_lost(load)
         for node in NAMES:
             self.assertIn("+later", cluster.host(node).run("dpkg-query -W lamppost"))
 
