@@ -15,6 +15,7 @@ DEB = "/root/lamppost.deb"
 NEWER = "/root/lamppost-newer.deb"
 PAGE = os.path.join(os.environ["LAMPPOST_TOP"], "docs", "packages.md")
 NODE = "LAMPPOST_KV_PORT=8000\n"
+BACKUPS = "/var/lib/lamppost-backups"
 
 
 def newer_package(target):
@@ -53,7 +54,7 @@ class PackageTest(unittest.TestCase):
         newer_package(os.path.join(cls.host.directory, NEWER.lstrip("/")))
 
     def setUp(self):
-        self.host.run("dpkg --purge lamppost 2>&1; rm -rf /etc/lamppost /var/lib/lamppost; systemctl reset-failed")
+        self.host.run("dpkg --purge lamppost 2>&1; rm -rf /etc/lamppost /var/lib/lamppost*; systemctl reset-failed")
 
     def install(self):
         self.host.run(f"dpkg -i {DEB}")
@@ -134,7 +135,9 @@ class PackageTest(unittest.TestCase):
         self.install()
         self.start_node()
         self.host.run("lamppost put x 10")
+        self.host.run("systemctl enable --now lamppost-backup.timer && systemctl start lamppost-backup")
         self.host.run("dpkg --remove lamppost")
+        self.assertEqual(self.host.ask("systemctl is-active lamppost-backup.timer").strip(), "inactive")
         self.assertEqual(self.host.ask("cat /proc/[0-9]*/comm | grep lamppost").strip(), "")
         self.host.run("test -d /var/lib/lamppost/kv-A && test -s /etc/lamppost/kv-A.env")
         self.install()
@@ -142,7 +145,36 @@ class PackageTest(unittest.TestCase):
         self.assertEqual(self.host.run("lamppost get x").strip(), "10")
         self.host.run("dpkg --purge lamppost")
         self.host.run("test ! -e /var/lib/lamppost && test ! -e /etc/lamppost")
-        self.assertEqual(self.host.ask("ls /etc/systemd/system/multi-user.target.wants | grep lamppost").strip(), "")
+        self.assertEqual(self.host.ask("find /etc/systemd/system -name 'lamppost*'").strip(), "")
+        self.assertEqual(len(self.backups()), 1)
+
+    def backups(self):
+        return self.host.run(f"ls {BACKUPS}").split()
+
+    def test_backup_keeps_the_newest_files_and_deletes_none_if_it_fails(self):
+        self.install()
+        self.start_node()
+        self.host.run("lamppost put x 10")
+        old = [f"2020-01-0{day}T000000Z.snapshot" for day in (1, 2, 3)]
+        foreign = "1-before-upgrade.snapshot"
+        self.host.run(f"install -d -o lamppost {BACKUPS} && cd {BACKUPS} && touch {foreign} {' '.join(old)}")
+
+        for settings, reason in [
+            ("LAMPPOST_BACKUP_KEEP=2\nLAMPPOST_NODE=127.0.0.1:8009\n", "cannot connect"),
+            ("LAMPPOST_BACKUP_KEEP=0\n", "must be 1 or more"),
+        ]:
+            self.host.write("/etc/lamppost/backup.env", settings)
+            self.host.ask("systemctl reset-failed; systemctl start lamppost-backup")
+            self.assertIn("lamppost-backup.service", self.host.run("systemctl --failed"))
+            hosts.wait_for("the reason in the log", lambda: reason in self.host.run("journalctl -u lamppost-backup"))
+            self.assertEqual(self.backups(), [foreign] + old)
+
+        self.host.write("/etc/lamppost/backup.env", "LAMPPOST_BACKUP_KEEP=2\n")
+        self.host.run("systemctl start lamppost-backup")
+        *kept, new = self.backups()
+        self.assertEqual(kept, [foreign, old[-1]])
+        self.assertEqual(self.host.run(f"lamppost snapshot verify {BACKUPS}/{new} -o raw").strip(), "1")
+        self.assertEqual(self.host.run(f"stat -c %a {BACKUPS} {BACKUPS}/{new}").split(), ["700", "600"])
 
     def test_function_server_runs_programs_and_restarts_after_a_crash(self):
         self.install()
@@ -176,11 +208,13 @@ class PackageTest(unittest.TestCase):
         for block in commands_of("The archive as a service"):
             self.host.run("cd /root; set -e\n" + block)
         self.assertEqual(self.host.run("/usr/local/bin/lamppost get x").strip(), "10")
+        self.host.run("systemctl cat lamppost-backup.timer && systemctl start lamppost-backup")
+        self.assertEqual(len(self.backups()), 1)
 
     def test_units_are_valid_and_hardened(self):
         self.install()
-        units = "lamppost-kv@A.service lamppost-rpc.service"
-        self.assertEqual(self.host.run(f"systemd-analyze verify --man=no {units}").strip(), "")
+        units = "lamppost-kv@A.service lamppost-rpc.service lamppost-backup.service"
+        self.assertEqual(self.host.run(f"systemd-analyze verify --man=no {units} lamppost-backup.timer").strip(), "")
         for unit in units.split():
             rating = self.host.ask(f"systemd-analyze security --no-pager {unit} | tail -n 1")
             exposure = float(re.search(r": ([0-9.]+) ", rating).group(1))

@@ -31,7 +31,7 @@ complete_tree() {
   "$tree/bin/lamppost" completion zsh | _write "$share/zsh/site-functions/_lamppost"
   "$tree/bin/lamppost" completion fish | _write "$share/fish/vendor_completions.d/lamppost.fish"
 
-  install -D -t "$tree/lib/systemd/system" "$_deploy"/systemd/*.service
+  install -D -t "$tree/lib/systemd/system" "$_deploy"/systemd/*
   install -D "$_deploy/debian/lamppost.sysusers" "$tree/lib/sysusers.d/lamppost.conf"
   install -D -t "$share/doc/lamppost" "$LAMPPOST_TOP"/{LICENSE,CHANGELOG.md}
   install -D -t "$share/doc/lamppost/examples" "$_deploy"/examples/*.env "$_deploy/prometheus/prometheus.yaml"
