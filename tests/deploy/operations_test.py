@@ -1,4 +1,4 @@
-"""Runs the procedures of docs/operations.md on three hosts."""
+"""Runs the procedures of docs/operations.md, and the restore of docs/two-hosts.md, on three hosts."""
 
 import os
 import shutil
@@ -10,22 +10,17 @@ from procedures import blocks_of, perform
 
 class OperationsTest(ClusterTestCase):
     def test_backup_restores_the_whole_cluster(self):
-        save, restore = blocks_of("operations", "Restore the whole cluster from a backup")
+        (restore,) = blocks_of("two-hosts", "Restore a backup")
         self.cluster.put("B", "kept", "before", "--replicas", "3")
-        perform(self.cluster, save)
+        self.cluster.host("A").run("systemctl start lamppost-backup")
         self.cluster.put("B", "kept", "after", "--replicas", "3")
         self.cluster.put("B", "later", "1", "--replicas", "3")
-        backup = os.path.join(self.cluster.host("A").directory, "root/backup.snapshot")
-        for node in "BC":
-            self.cluster.host(node).copy_in(backup, "/root/backup.snapshot")
         perform(self.cluster, restore)
-        for node in NAMES:
-            self.cluster.host(node).run(f"systemctl start lamppost-kv@{node}")
         self.cluster.await_converged()
         for node in NAMES:
             self.assertEqual(self.cluster.get(node, "kept"), "before")
             self.assertIsNone(self.cluster.get(node, "later"))
-            self.cluster.host(node).run(f"rm -r /var/lib/lamppost/kv-{node}.before")
+            self.cluster.host(node).run(f"rm -r /var/lib/lamppost/kv-{node}.before-*")
 
     def test_dead_node_can_be_replaced(self):
         (block,) = blocks_of("operations", "Replace a dead node")

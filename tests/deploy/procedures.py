@@ -8,18 +8,26 @@ ADDRESSES = {"A": "10.0.0.1", "B": "10.0.0.2", "C": "10.0.0.3"}
 
 
 def blocks_of(page, section):
-    """Returns the sh blocks below a ### heading of docs/PAGE.md."""
+    """Returns the sh blocks between a heading of docs/PAGE.md and the next one."""
     path = os.path.join(os.environ["LAMPPOST_TOP"], "docs", page + ".md")
     with open(path, encoding="utf-8") as file:
-        text = re.search(rf"(?ms)^### {re.escape(section)}\n(.*?)(?=^##|\Z)", file.read()).group(1)
-    return re.findall(r"(?ms)^```sh\n(.*?)^```", text)
+        text = re.search(rf"(?ms)^##+ {re.escape(section)}\n(.*?)(?=^##|\Z)", file.read()).group(1)
+    blocks = re.findall(r"(?ms)^```sh\n(.*?)^```", text)
+    assert blocks, section
+    return blocks
 
 
-def perform(cluster, block):
-    """Runs the lines below each "# at NODE" comment on that node's host. Returns their output."""
-    for node, address in ADDRESSES.items():
-        block = block.replace(address, cluster.host(node).address)
-    assert "10.0.0." not in block, block
-    parts = re.split(r"(?m)^# at ([ABC])\n", block)
+def perform(cluster, block, nodes="ABC"):
+    """Runs the lines below each comment "# at NODE" or "# at each host" there, and returns their output.
+
+    `cluster.host(node)` is the host of each of the nodes. The shell's variable ID is the name of the host's node.
+    """
+    addresses = {ADDRESSES[node]: cluster.host(node).address for node in nodes}
+    block = re.sub(r"\b10\.0\.0\.\d+", lambda example: addresses[example.group()], block)
+    parts = re.split(r"(?m)^# at ([ABC]|each host)\n", block)
     assert parts[0] == "", parts[0]
-    return "".join(cluster.host(node).run("set -e\n" + lines) for node, lines in zip(parts[1::2], parts[2::2]))
+    return "".join(
+        cluster.host(node).run(f"set -e\nID={node}\n{lines}")
+        for place, lines in zip(parts[1::2], parts[2::2])
+        for node in (nodes if place == "each host" else place)
+    )
