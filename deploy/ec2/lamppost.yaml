@@ -1,12 +1,12 @@
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
-  Lamppost: three nodes of the store, A, B and C, and a function server. docs/ec2.md explains how to use it.
+  Lamppost: two or three nodes of the store, and optionally a function server. docs/ec2.md explains how to use it.
 
 Metadata:
   AWS::CloudFormation::Interface:
     ParameterGroups:
       - Label: {default: The software}
-        Parameters: [PackageUrl, PackageSha256, ClusterName]
+        Parameters: [PackageUrl, PackageSha256, ClusterName, Clock, RedisPasswordSha256, Functions]
       - Label: {default: The network}
         Parameters: [VpcId, SubnetA, SubnetB, SubnetC, ClientCidr]
       - Label: {default: The machines}
@@ -15,7 +15,7 @@ Metadata:
 Parameters:
   PackageUrl:
     Type: String
-    Description: The URL of lamppost_VERSION_amd64.deb, such as a presigned URL of an S3 object
+    Description: The URL of the Debian package, such as a presigned URL of an S3 object
     AllowedPattern: https?://[^ '"\\$`]+
     MaxLength: 2000
   PackageSha256:
@@ -27,27 +27,46 @@ Parameters:
     Description: The cluster's name; nodes reject nodes of other clusters
     Default: lamppost
     AllowedPattern: "[A-Za-z0-9._-]{1,32}"
+  Clock:
+    Type: String
+    Description: >-
+      Decides between concurrent writes. hybrid: the later write wins, as applications expect; logical: counts 1, 2, 3,
+      for teaching; auto: hybrid with a Redis password, otherwise logical
+    Default: auto
+    AllowedValues: [auto, hybrid, logical]
+  RedisPasswordSha256:
+    Type: String
+    Description: The SHA-256 of a long random password, to serve Redis clients on port 6379; empty for no Redis port
+    Default: ""
+    AllowedPattern: ([0-9a-f]{64})?
+  Functions:
+    Type: String
+    Description: Whether to start a function server on another instance
+    Default: "true"
+    AllowedValues: ["true", "false"]
   VpcId:
     Type: AWS::EC2::VPC::Id
     Description: A VPC in which the instances can reach PackageUrl and Debian's mirrors
   SubnetA:
     Type: AWS::EC2::Subnet::Id
-    Description: The subnet of node A and the function server; use three zones to survive the loss of one
+    Description: The subnet of node A and the function server; use a zone for each node to survive the loss of one
   SubnetB:
     Type: AWS::EC2::Subnet::Id
     Description: The subnet of node B
   SubnetC:
-    Type: AWS::EC2::Subnet::Id
-    Description: The subnet of node C
+    Type: String
+    Description: The subnet of node C, or empty for two nodes
+    Default: ""
+    AllowedPattern: (subnet-[0-9a-f]+)?
   ClientCidr:
     Type: String
     Description: The clients' network, which can use the store and the functions; traffic is in plain text
     Default: 10.0.0.0/8
-    AllowedPattern: ([0-9]{1,3}\.){3}[0-9]{1,3}/([1-9]|[12][0-9]|3[0-2])
-    ConstraintDescription: an IPv4 network such as 10.1.0.0/16; not the whole Internet
+    AllowedPattern: ([0-9]{1,3}\.){3}[0-9]{1,3}/([89]|[12][0-9]|3[0-2])
+    ConstraintDescription: an IPv4 network such as 10.1.0.0/16, no larger than a /8
   ImageId:
     Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
-    Description: An amd64 image of Debian 12, Ubuntu 22.04 or later
+    Description: An image of Debian 12, Ubuntu 22.04 or later, for the architecture of the package and the instances
     Default: /aws/service/debian/release/12/latest/amd64
   InstanceType:
     Type: String
@@ -66,10 +85,13 @@ Parameters:
 
 Conditions:
   HasKey: !Not [!Equals [!Ref KeyName, ""]]
+  HasNodeC: !Not [!Equals [!Ref SubnetC, ""]]
+  HasRedis: !Not [!Equals [!Ref RedisPasswordSha256, ""]]
+  HasFunctions: !Equals [!Ref Functions, "true"]
 
 Mappings:
-  # The script that each instance runs once, as root. Lines before it set ROLE, NODE_ID, PORT, PEERS, CLUSTER,
-  # PACKAGE_URL and PACKAGE_SHA256. ./run hosts runs the same text on test hosts.
+  # The script that each instance runs once, as root. Lines before it set ROLE, NODE_ID, PORT, PEERS, CLUSTER, CLOCK,
+  # REDIS_SHA256, PACKAGE_URL and PACKAGE_SHA256. ./run hosts runs the same text on test hosts.
   UserData:
     Script:
       Text: |
@@ -114,14 +136,13 @@ Mappings:
         }
 
         start_node() {
-          cat >"/etc/lamppost/kv-$NODE_ID.env" <<END
-        LAMPPOST_KV_PORT=$PORT
-        LAMPPOST_KV_PEERS=$PEERS
-        LAMPPOST_KV_CLUSTER=$CLUSTER
-        # logical: counts 1, 2, 3, and of two concurrent writes, that of the busier node wins. For an application,
-        # choose hybrid: the later write then wins. Restart the nodes one by one after a change.
-        #LAMPPOST_KV_CLOCK=logical
-        END
+          local settings=("PORT=$PORT" "PEERS=$PEERS" "CLUSTER=$CLUSTER")
+          [ "$CLOCK" = auto ] || settings+=("CLOCK=$CLOCK")
+          if [ -n "$REDIS_SHA256" ]; then
+            echo "app read,write sha256:$REDIS_SHA256" >/etc/lamppost/access
+            settings+=(REDIS_PORT=6379 ACCESS_FILE=/etc/lamppost/access)
+          fi
+          printf 'LAMPPOST_KV_%s\n' "${settings[@]}" >"/etc/lamppost/kv-$NODE_ID.env"
           systemctl enable --now "lamppost-kv@$NODE_ID"
         }
 
@@ -148,7 +169,14 @@ Resources:
       VpcId: !Ref VpcId
       SecurityGroupIngress:
         - {IpProtocol: tcp, FromPort: 8000, ToPort: 8002, CidrIp: !Ref ClientCidr, Description: the store}
-        - {IpProtocol: tcp, FromPort: 5000, ToPort: 5000, CidrIp: !Ref ClientCidr, Description: functions}
+        - !If
+          - HasRedis
+          - {IpProtocol: tcp, FromPort: 6379, ToPort: 6379, CidrIp: !Ref ClientCidr, Description: Redis clients}
+          - !Ref AWS::NoValue
+        - !If
+          - HasFunctions
+          - {IpProtocol: tcp, FromPort: 5000, ToPort: 5000, CidrIp: !Ref ClientCidr, Description: functions}
+          - !Ref AWS::NoValue
       Tags:
         - {Key: Name, Value: !Ref AWS::StackName}
   StoreFromWithin:
@@ -162,6 +190,7 @@ Resources:
       Description: replication
   FunctionsFromWithin:
     Type: AWS::EC2::SecurityGroupIngress
+    Condition: HasFunctions
     Properties:
       GroupId: !GetAtt SecurityGroup.GroupId
       SourceSecurityGroupId: !GetAtt SecurityGroup.GroupId
@@ -180,9 +209,11 @@ Resources:
     Properties: {SubnetId: !Ref SubnetB, GroupSet: [!GetAtt SecurityGroup.GroupId]}
   InterfaceC:
     Type: AWS::EC2::NetworkInterface
+    Condition: HasNodeC
     Properties: {SubnetId: !Ref SubnetC, GroupSet: [!GetAtt SecurityGroup.GroupId]}
   InterfaceRpc:
     Type: AWS::EC2::NetworkInterface
+    Condition: HasFunctions
     Properties: {SubnetId: !Ref SubnetA, GroupSet: [!GetAtt SecurityGroup.GroupId]}
 
   LaunchTemplate:
@@ -217,8 +248,10 @@ Resources:
           - "\n"
           - - "#!/bin/bash"
             - ROLE=kv NODE_ID=A PORT=8000
-            - !Sub PEERS=http://${InterfaceB.PrimaryPrivateIpAddress}:8001,http://${InterfaceC.PrimaryPrivateIpAddress}:8002
-            - !Sub CLUSTER='${ClusterName}' PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
+            - !Sub PEERS=http://${InterfaceB.PrimaryPrivateIpAddress}:8001
+            - !If [HasNodeC, !Sub "PEERS+=,http://${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
+            - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
+            - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
             - !FindInMap [UserData, Script, Text]
   NodeB:
     Type: AWS::EC2::Instance
@@ -233,11 +266,14 @@ Resources:
           - "\n"
           - - "#!/bin/bash"
             - ROLE=kv NODE_ID=B PORT=8001
-            - !Sub PEERS=http://${InterfaceA.PrimaryPrivateIpAddress}:8000,http://${InterfaceC.PrimaryPrivateIpAddress}:8002
-            - !Sub CLUSTER='${ClusterName}' PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
+            - !Sub PEERS=http://${InterfaceA.PrimaryPrivateIpAddress}:8000
+            - !If [HasNodeC, !Sub "PEERS+=,http://${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
+            - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
+            - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
             - !FindInMap [UserData, Script, Text]
   NodeC:
     Type: AWS::EC2::Instance
+    Condition: HasNodeC
     Properties:
       LaunchTemplate: {LaunchTemplateId: !Ref LaunchTemplate, Version: !GetAtt LaunchTemplate.LatestVersionNumber}
       NetworkInterfaces: [{DeviceIndex: "0", NetworkInterfaceId: !Ref InterfaceC}]
@@ -249,11 +285,14 @@ Resources:
           - "\n"
           - - "#!/bin/bash"
             - ROLE=kv NODE_ID=C PORT=8002
-            - !Sub PEERS=http://${InterfaceA.PrimaryPrivateIpAddress}:8000,http://${InterfaceB.PrimaryPrivateIpAddress}:8001
-            - !Sub CLUSTER='${ClusterName}' PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
+            - !Sub PEERS=http://${InterfaceA.PrimaryPrivateIpAddress}:8000
+            - !Sub PEERS+=,http://${InterfaceB.PrimaryPrivateIpAddress}:8001
+            - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
+            - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
             - !FindInMap [UserData, Script, Text]
   FunctionServer:
     Type: AWS::EC2::Instance
+    Condition: HasFunctions
     Properties:
       LaunchTemplate: {LaunchTemplateId: !Ref LaunchTemplate, Version: !GetAtt LaunchTemplate.LatestVersionNumber}
       NetworkInterfaces: [{DeviceIndex: "0", NetworkInterfaceId: !Ref InterfaceRpc}]
@@ -270,11 +309,20 @@ Resources:
 
 Outputs:
   Write:
-    Description: Works at any node
-    Value: !Sub lamppost --node http://${InterfaceA.PrimaryPrivateIpAddress}:8000,http://${InterfaceB.PrimaryPrivateIpAddress}:8001,http://${InterfaceC.PrimaryPrivateIpAddress}:8002 put x 10
+    Value: !Sub lamppost --node http://${InterfaceA.PrimaryPrivateIpAddress}:8000 put x 10
   Read:
     Value: !Sub lamppost --node http://${InterfaceB.PrimaryPrivateIpAddress}:8001 get x
   Status:
-    Value: !Sub lamppost --node http://${InterfaceA.PrimaryPrivateIpAddress}:8000,http://${InterfaceB.PrimaryPrivateIpAddress}:8001,http://${InterfaceC.PrimaryPrivateIpAddress}:8002 status
+    Value: !Join
+      - ""
+      - - !Sub lamppost --node http://${InterfaceA.PrimaryPrivateIpAddress}:8000,
+        - !Sub http://${InterfaceB.PrimaryPrivateIpAddress}:8001
+        - !If [HasNodeC, !Sub ",http://${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
+        - " status"
+  Redis:
+    Condition: HasRedis
+    Description: Asks for the password; every node serves this port
+    Value: !Sub redis-cli -h ${InterfaceA.PrimaryPrivateIpAddress} --askpass GET x
   Call:
+    Condition: HasFunctions
     Value: !Sub lamppost --server ${InterfaceRpc.PrimaryPrivateIpAddress}:5000 call add a=1 b=2

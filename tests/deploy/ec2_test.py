@@ -1,4 +1,4 @@
-"""Runs the user data of the CloudFormation template on test hosts."""
+"""Evaluates the CloudFormation template, and runs the user data of its instances on test hosts."""
 
 import functools
 import hashlib
@@ -8,20 +8,78 @@ import re
 import threading
 import unittest
 
+import yaml
+
 import hosts
 
 PACKAGE = os.environ["LAMPPOST_PACKAGE"]
 CACHE = os.environ["LAMPPOST_HOSTS"]
 TEMPLATE = os.path.join(os.environ["LAMPPOST_TOP"], "deploy", "ec2", "lamppost.yaml")
-PORTS = {"A": 8000, "B": 8001, "C": 8002}
+# The instances of the template, and their network interfaces.
+INTERFACES = {"NodeA": "InterfaceA", "NodeB": "InterfaceB", "NodeC": "InterfaceC", "FunctionServer": "InterfaceRpc"}
 DEVICE_BYTES = 300 << 20
+PASSWORD = "8c1f6d0e5b7a49d2a3e4f5061728394a"
 
 
-def user_data():
-    """Returns the user data script from the template."""
-    with open(TEMPLATE, encoding="utf-8") as file:
-        text = re.search(r"(?m)^      Text: \|\n((?:        .*\n|\n)+)", file.read()).group(1)
-    return re.sub(r"(?m)^        ", "", text)
+class TemplateLoader(yaml.SafeLoader):
+    """Reads the short form of a function, such as !If, as the long one."""
+
+    def construct_function(self, name, node):
+        is_list = isinstance(node, yaml.SequenceNode)
+        return {"Fn::" + name: self.construct_sequence(node, deep=True) if is_list else node.value}
+
+
+TemplateLoader.add_multi_constructor("!", TemplateLoader.construct_function)
+
+
+class Stack:
+    """The template with values for its parameters."""
+
+    def __init__(self, **parameters):
+        with open(TEMPLATE, encoding="utf-8") as file:
+            self._template = yaml.load(file, TemplateLoader)
+        declared = self._template["Parameters"]
+        self.values = {name: each["Default"] for name, each in declared.items() if "Default" in each}
+        self.values.update(parameters, **{"AWS::NoValue": None})
+
+    def evaluate(self, value):
+        if isinstance(value, list):
+            return [each for each in map(self.evaluate, value) if each is not None]
+        if not isinstance(value, dict):
+            return value
+        name, argument = next(iter(value.items()))
+        if not name.startswith("Fn::"):
+            return {key: self.evaluate(each) for key, each in value.items()}
+        if name == "Fn::If":
+            return self.evaluate(argument[1 if self._holds(argument[0]) else 2])
+        functions = {
+            "Fn::Ref": lambda key: self.values[key],
+            "Fn::Sub": lambda text: re.sub(r"\$\{(.*?)\}", lambda found: self.values[found.group(1)], text),
+            "Fn::Join": lambda parts: parts[0].join(parts[1]),
+            "Fn::FindInMap": lambda path: self._template["Mappings"][path[0]][path[1]][path[2]],
+            "Fn::Equals": lambda pair: pair[0] == pair[1],
+            "Fn::Not": lambda conditions: not conditions[0],
+            "Fn::Base64": lambda text: text,
+        }
+        return functions[name](self.evaluate(argument))
+
+    def _holds(self, condition):
+        return condition is None or self.evaluate(self._template["Conditions"][condition])
+
+    def _existing(self, section):
+        return {name: each for name, each in self._template[section].items() if self._holds(each.get("Condition"))}
+
+    def instances(self):
+        return [name for name, each in self._existing("Resources").items() if each["Type"] == "AWS::EC2::Instance"]
+
+    def property(self, resource, name):
+        return self.evaluate(self._existing("Resources")[resource]["Properties"][name])
+
+    def output(self, name):
+        return self.evaluate(self._existing("Outputs")[name]["Value"])
+
+    def open_ports(self):
+        return {rule["FromPort"]: rule["CidrIp"] for rule in self.property("SecurityGroup", "SecurityGroupIngress")}
 
 
 class QuietHandler(http.server.SimpleHTTPRequestHandler):
@@ -29,61 +87,76 @@ class QuietHandler(http.server.SimpleHTTPRequestHandler):
         pass
 
 
+def sha256(data):
+    return hashlib.sha256(data).hexdigest()
+
+
 class Ec2Test(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
+    def boot(self, stack, instances):
+        """Boots a host for each instance, and serves the package to them."""
         try:
             hosts.check_usable()
-            names = ["lp-ec2-a", "lp-ec2-b", "lp-ec2-c", "lp-ec2-rpc"]
-            cls.hosts = hosts.Hosts(names, CACHE, device_bytes=DEVICE_BYTES).__enter__()
+            names = {instance: f"lp-ec2-{i}" for i, instance in enumerate(instances)}
+            test_hosts = hosts.Hosts(list(names.values()), CACHE, device_bytes=DEVICE_BYTES).__enter__()
         except hosts.Unusable as reason:
-            raise unittest.SkipTest(str(reason))
-        cls.addClassCleanup(cls.hosts.__exit__, None, None, None)
+            self.skipTest(str(reason))
+        self.addCleanup(test_hosts.__exit__, None, None, None)
         handler = functools.partial(QuietHandler, directory=os.path.dirname(PACKAGE))
-        cls.server = http.server.ThreadingHTTPServer((cls.hosts.outside, 0), handler)
-        threading.Thread(target=cls.server.serve_forever, daemon=True).start()
-        cls.addClassCleanup(cls.server.shutdown)
+        server = http.server.ThreadingHTTPServer((test_hosts.outside, 0), handler)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
 
-    def run_user_data(self, name, variables):
+        stack.values["PackageUrl"] = f"http://{test_hosts.outside}:{server.server_port}/{os.path.basename(PACKAGE)}"
         with open(PACKAGE, "rb") as file:
-            digest = hashlib.sha256(file.read()).hexdigest()
-        variables = dict(
-            variables,
-            PACKAGE_URL=f"http://{self.hosts.outside}:{self.server.server_port}/{os.path.basename(PACKAGE)}",
-            PACKAGE_SHA256=digest,
-            DATA_DISK=self.hosts.device(name),
-        )
-        lines = "".join(f"{key}='{value}'\n" for key, value in variables.items())
-        self.hosts[name].write("/root/user-data", "#!/bin/bash\n" + lines + user_data())
-        self.hosts[name].run("chmod 700 /root/user-data && /root/user-data")
+            stack.values.setdefault("PackageSha256", sha256(file.read()))
+        for instance, name in names.items():
+            stack.values[INTERFACES[instance] + ".PrimaryPrivateIpAddress"] = test_hosts[name].address
+            test_hosts[name].write("/root/disk", test_hosts.device(name))
+        return {instance: test_hosts[name] for instance, name in names.items()}
 
-    def address(self, node):
-        return f"http://{self.hosts['lp-ec2-' + node.lower()].address}:{PORTS[node]}"
+    def run_user_data(self, stack, instance, host):
+        host.write("/root/user-data", stack.property(instance, "UserData"))
+        host.run("chmod 700 /root/user-data && DATA_DISK=$(cat /root/disk) /root/user-data")
 
-    def test_user_data_sets_up_a_cluster_and_a_function_server(self):
-        for node, port in PORTS.items():
-            peers = ",".join(self.address(other) for other in PORTS if other != node)
-            variables = {"ROLE": "kv", "NODE_ID": node, "PORT": port, "PEERS": peers, "CLUSTER": "ec2"}
-            self.run_user_data("lp-ec2-" + node.lower(), variables)
-        self.run_user_data("lp-ec2-rpc", {"ROLE": "rpc", "PORT": 5000})
-        client = self.hosts["lp-ec2-rpc"]
-        client.run(f"lamppost --node {self.address('A')} put x 10 --replicas 3")
-        self.assertEqual(client.run(f"lamppost --node {self.address('C')} get x").strip(), "10")
-        server = self.hosts["lp-ec2-rpc"].address
-        self.assertIn("3", self.hosts["lp-ec2-a"].run(f"lamppost --server {server}:5000 call add a=1 b=2"))
-        for host in self.hosts:
+    def deploy(self, stack):
+        instances = self.boot(stack, stack.instances())
+        for instance, host in instances.items():
+            self.run_user_data(stack, instance, host)
             self.assertEqual(host.run("findmnt -no FSTYPE /var/lib/lamppost").strip(), "ext4")
             self.assertIn("LABEL=lamppost", host.run("cat /etc/fstab"))
-        self.assertEqual(self.hosts["lp-ec2-b"].run("systemctl is-enabled lamppost-kv@B").strip(), "enabled")
+        return instances
 
-    # Runs before the other test, which installs the package: unittest sorts tests by name.
+    def test_three_nodes_and_a_function_server(self):
+        stack = Stack(SubnetC="subnet-c", Clock="hybrid", ClientCidr="10.1.0.0/16")
+        self.assertEqual(stack.open_ports(), {8000: "10.1.0.0/16", 5000: "10.1.0.0/16"})
+        instances = self.deploy(stack)
+        client = instances["FunctionServer"]
+        client.run(stack.output("Write") + " --replicas 3 --timeout 60s")
+        self.assertEqual(client.run(stack.output("Read")).strip(), "10")
+        self.assertIn(instances["NodeC"].address, client.run(stack.output("Status")))
+        self.assertIn("3", instances["NodeA"].run(stack.output("Call")))
+        self.assertEqual(instances["NodeB"].run("systemctl is-enabled lamppost-kv@B").strip(), "enabled")
+        self.assertIn("hybrid", instances["NodeC"].run("lamppost --node 127.0.0.1:8002 status"))
+        self.assertNotIn(":6379", instances["NodeA"].run("ss -ltn"))
+
+    def test_two_nodes_with_a_redis_password(self):
+        stack = Stack(RedisPasswordSha256=sha256(PASSWORD.encode()), Functions="false", ClientCidr="10.1.0.0/16")
+        self.assertEqual(stack.open_ports(), {8000: "10.1.0.0/16", 6379: "10.1.0.0/16"})
+        instances = self.deploy(stack)
+        self.assertEqual(list(instances), ["NodeA", "NodeB"])
+        client = instances["NodeB"]
+        client.run(stack.output("Write") + " --replicas 2 --timeout 60s")
+        client.run(stack.output("Status"))
+        self.assertIn("hybrid", instances["NodeA"].run("lamppost status"))
+        self.assertEqual(client.run(f"echo {PASSWORD} | {stack.output('Redis')}").split()[-1], "10")
+        self.assertIn("NOAUTH", client.ask(f"redis-cli -h {instances['NodeA'].address} GET x"))
+
     def test_package_with_a_wrong_checksum_is_not_installed(self):
-        host = self.hosts["lp-ec2-rpc"]
-        host.write("/root/wrong", "ROLE=none PACKAGE_URL='http://%s:%d/%s' PACKAGE_SHA256=%s\n%s" % (
-            self.hosts.outside, self.server.server_port, os.path.basename(PACKAGE), "0" * 64,
-            user_data().replace("prepare_disk\ninstall_package", "install_package"),
-        ))
-        self.assertIn("lamppost.deb: FAILED", host.ask("bash /root/wrong"))
+        stack = Stack(PackageSha256="0" * 64)
+        (host,) = self.boot(stack, ["FunctionServer"]).values()
+        with self.assertRaisesRegex(AssertionError, "lamppost.deb: FAILED"):
+            self.run_user_data(stack, "FunctionServer", host)
         self.assertEqual(host.ask("dpkg-query -W lamppost"), "")
 
 
