@@ -16,6 +16,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/testing/lose_version.h"
+#include "services/storage/lost_tables.h"
 #include "services/storage/rocksdb_storage.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/compact_store.h"
@@ -211,6 +212,16 @@ TEST_F(StoreDamageTest, ReadDetectsDamageAndTheNodeRecovers) {
   ASSERT_OK(c()->Start());
   ReadEverythingAt("C");
   WaitForLog("moved a damaged table aside");
+  ExpectHealed();
+}
+
+// Such a node has joined with `member add`, or has founded the cluster.
+TEST_F(StoreDamageTest, NodeWithoutPeersOptionRecoversFromTheLossOfAllTables) {
+  Start(OptionsFor("0"));
+  ASSERT_EQ(c()->Stop().value(), 0);
+  ASSERT_OK(kv::SetTablesAside(c()->data_directory(), kv::TablesIn(c()->data_directory())));
+  c()->set_peers({});
+  ASSERT_OK(c()->Start());
   ExpectHealed();
 }
 

@@ -12,6 +12,7 @@
 #include "services/kv/core/salvage.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/codec.h"
+#include "services/kv/server/peer_file.h"
 #include "services/server/metrics.h"
 #include "services/server/process_metrics.h"
 #include "services/storage/lost_tables.h"
@@ -143,16 +144,25 @@ uint64_t RandomNumber() {
 // On Linux, a directory in memory that every process can use.
 constexpr char kMemoryDirectory[] = "/dev/shm";
 
-ReplicaOptions MakeReplicaOptions(const Settings& settings, uint64_t boot_id, Continuity continuity) {
+// Returns the addresses that the replica needs in addition to its membership records. After a salvage, these
+// records may be missing until the node has been filled again.
+std::vector<Address> SeedsOf(const Settings& settings, const RocksDbStorage& storage) {
+  if (!settings.peers.empty()) return settings.peers;
+  const absl::StatusOr<State> state = ReadState(storage);
+  if (!state.ok() || !state->refilling) return {};
+  return ReadPeerFile(storage.directory());
+}
+
+ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage& storage, uint64_t boot_id) {
   ReplicaOptions options;
   options.node_id = settings.node_id;
   options.cluster = settings.cluster;
-  for (const Address& peer : settings.peers)
+  for (const Address& peer : SeedsOf(settings, storage))
     options.peer_addresses.push_back(
         peer.Url(settings.tls.empty() ? Transport::kPlainText : Transport::kTls));
   options.boot_id = boot_id;
   options.incarnation_seed = RandomNumber();
-  options.continuity = continuity;
+  options.continuity = storage.IsLatest() ? Continuity::kProven : Continuity::kUnknown;
   options.clock = settings.clock;
   options.stability =
       settings.durability == Durability::kSync ? Stability::kAtEachCommit : Stability::kAtFlushes;
@@ -226,9 +236,8 @@ absl::Status Node::OpenStorage() {
 absl::Status Node::Open() {
   if (absl::Status status = OpenStorage(); !status.ok()) return status;
   boot_id_ = RandomNumber();
-  const Continuity continuity = storage_->IsLatest() ? Continuity::kProven : Continuity::kUnknown;
   absl::StatusOr<std::unique_ptr<Replica>> replica =
-      Replica::Open(MakeReplicaOptions(settings_, boot_id_, continuity), storage_.get());
+      Replica::Open(MakeReplicaOptions(settings_, *storage_, boot_id_), storage_.get());
   if (!replica.ok()) return replica.status();
   replica_ = *std::move(replica);
 
@@ -470,6 +479,16 @@ void Node::ObserveActivity(uint64_t now_ms) {
   v1::StatusResponse status;
   FillWholeStatus(lag_watch_.PeerLagTimes(), &status);
   activity_->Observe(status, UnixMs());
+  SavePeers(status);
+}
+
+void Node::SavePeers(const v1::StatusResponse& status) {
+  std::vector<std::string> addresses;
+  for (const v1::PeerStatus& peer : status.peers()) addresses.push_back(peer.address());
+  if (addresses == saved_peers_) return;
+  const absl::Status saved = WritePeerFile(storage_->directory(), addresses);
+  if (!saved.ok()) Log(LogLevel::kWarn, std::string(saved.message()));
+  saved_peers_ = std::move(addresses);
 }
 
 NodeState Node::State() const {

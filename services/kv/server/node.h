@@ -119,6 +119,7 @@ class Node : private Outbox {
   // Driver thread only.
   void FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const;
   void ObserveActivity(uint64_t now_ms);
+  void SavePeers(const v1::StatusResponse& status);
 
   void Send(PeerIndex peer, SyncMessage message) override;
   void SendAnswer(const OutgoingAnswer& outgoing) override;
@@ -153,6 +154,8 @@ class Node : private Outbox {
   LagWatch lag_watch_;
   std::optional<ActivityLog> activity_;  // Set before the driver starts.
   uint64_t next_observation_ms_ = 0;
+  // The addresses of the latest call of WritePeerFile.
+  std::optional<std::vector<std::string>> saved_peers_;
   std::map<std::string, bool> serving_;  // By service.
   uint64_t polled_counter_ = 0;          // Of the clock, at the latest poll.
   bool had_events_ = false;              // Between the latest two polls.

@@ -22,6 +22,7 @@
 #include "services/common/signal_waiter.h"
 #include "services/common/version.h"
 #include "services/kv/server/node.h"
+#include "services/kv/server/peer_file.h"
 #include "services/kv/server/settings.h"
 #include "services/server/grpc_server.h"
 #include "services/server/library_messages.h"
@@ -283,7 +284,8 @@ bool Supervisor::SetAside(const std::string& directory, const std::vector<std::s
 // Tries it only once: if the directory still cannot be opened, an operator has to decide. Removes only
 // tables, never a log, which may hold writes that no other node has.
 bool Supervisor::RepairClosedDirectory() {
-  if (closed_repair_tried_ || settings_.peers.empty()) return false;
+  const bool has_peers = !settings_.peers.empty() || !ReadPeerFile(settings_.data_directory).empty();
+  if (closed_repair_tried_ || !has_peers) return false;
   closed_repair_tried_ = true;
   Pace pace(0);
   std::vector<std::string> damaged;
