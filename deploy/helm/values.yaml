@@ -28,6 +28,9 @@ tlsSecret: ""
 # Creates a PodMonitor, which needs the Prometheus Operator.
 podMonitor: false
 
+# A pod waits rather than share a host while another host has none. Turn this off if local volumes already share a host.
+spreadStrictly: true
+
 # Restrict the hosts of all pods.
 nodeSelector: {}
 tolerations: []

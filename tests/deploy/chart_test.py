@@ -28,12 +28,17 @@ api = None
 dns = None
 
 
+def pack_chart(version):
+    """Returns the path of the packed chart."""
+    subprocess.run([os.environ["HELM"], "package", f"{TOP}/deploy/helm", "--version", version, "--app-version", version,
+                    "--destination", WORK], check=True, stdout=subprocess.DEVNULL)
+    return f"{WORK}/lamppost-{version}.tgz"
+
+
 def setUpModule():
     global api, dns
     os.makedirs(PROGRAMS)
     subprocess.run(["tar", "-xzf", os.environ["LAMPPOST_ARCHIVE"], "-C", PROGRAMS, "--strip-components=1"], check=True)
-    subprocess.run([os.environ["HELM"], "package", f"{TOP}/deploy/helm", "--version", VERSION, "--app-version", VERSION,
-                    "--destination", WORK], check=True, stdout=subprocess.DEVNULL)
     write(f"{WORK}/resolv.conf", "")
     subprocess.run(["mount", "--bind", f"{WORK}/resolv.conf", "/etc/resolv.conf"], check=True)
     os.makedirs("/run/netns", exist_ok=True)
@@ -66,7 +71,7 @@ class NamespaceTest(unittest.TestCase):
         write(f"{WORK}/resolv.conf", resolv_conf(self.namespace))
         self.environment = {name: os.environ[name] for name in ["HELM", "KUBECTL"]} | {
             "PATH": f"{PROGRAMS}/bin:{os.environ['PATH']}", "HOME": WORK, "KUBECONFIG": f"{self.work}/kubeconfig",
-            "CHART": f"{WORK}/lamppost-{VERSION}.tgz", "IMAGE": "registry.example/lamppost", "ETCD": ETCD,
+            "CHART": pack_chart(VERSION), "IMAGE": "registry.example/lamppost", "ETCD": ETCD,
         }
         self.addCleanup(self.sh, "kubectl delete statefulsets,deployments,pods --all --force --wait=false")
 
@@ -106,6 +111,7 @@ class ManifestTest(NamespaceTest):
         everything = {
             "image": {"repository": "example/kv", "tag": "1", "pullSecrets": ["registry"]}, "replicas": 5,
             "env": {"LAMPPOST_KV_VALUE_BYTES_MAX": 2000000}, "tlsSecret": "tls", "podMonitor": True,
+            "spreadStrictly": False,
             "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "storage", "operator": "Exists"}],
             "functions": functions | {"configMap": "f", "image": "example/f:2", "env": {"LAMPPOST_RPC_DRAIN_MS": 10}},
         }
@@ -258,6 +264,7 @@ class ClusterTest(NamespaceTest):
         self.assertEqual(self.sh(f"{redis} --pass $(cat tls/user-app.token) GET key-0"), "value\n")
         self.load(20000)  # Empty nodes get so many keys in a full Sync.
         self.check_restart_with_stale_names(2)
+        self.check_pod_waits_for_missed_writes()
 
         before = self.pod(1)
         self.sh(documented("Replace a volume")[0])
@@ -270,6 +277,7 @@ class ClusterTest(NamespaceTest):
         self.sh(documented("Remove a node")[0])
         self.assert_converges(2)
         self.check_growing(documented("Add a node")[0])
+        self.check_upgrade()
         self.check_function_servers()
 
     def test_liveness_fails_only_for_a_node_that_hangs(self):
@@ -297,6 +305,33 @@ class ClusterTest(NamespaceTest):
             self.wait_for(f"pod {ordinal} to be ready", lambda i=ordinal: self.pod(i).is_ready)
         dns.thaw()
         self.assert_converges(count)
+
+    def check_pod_waits_for_missed_writes(self):
+        """The peer still calls the old address of a restarted pod."""
+        dns.freeze()
+        self.restart([1])
+        self.written.append("key-999999")
+        self.sh(self.cli(0, f"put {self.written[-1]} value"))
+        self.wait_for("the pod to start", lambda: self.pod(1).container and self.pod(1).container.spec["name"] == "node")
+
+        def uptime_ms():
+            status = self.attempt("kubectl exec lamppost-1 -- lamppost --timeout 2s -o json status").stdout
+            return json.loads(status or "{}").get("uptime_ms", 0)
+
+        self.wait_for("several probes", lambda: uptime_ms() > 10000)
+        is_ready = self.pod(1).is_ready
+        self.assertTrue(not is_ready or uptime_ms() >= 45000, "a pod is ready although it lacks a write")
+        dns.thaw()
+        self.wait_for("the pod to be in sync", lambda: self.status(1).get("converged"))
+        self.assert_converges(2)
+
+    def check_upgrade(self):
+        before = [self.pod(ordinal) for ordinal in range(3)]
+        self.environment["CHART"] = pack_chart("7.9.0-test")
+        self.sh(documented("Upgrade")[0])
+        for ordinal in range(3):
+            self.assertIsNot(self.pod(ordinal), before[ordinal])
+        self.assert_converges(3)
 
     def check_disruption_budget(self):
         def evict(ordinal):

@@ -40,7 +40,7 @@ securityContext:
 topologySpreadConstraints:
   - topologyKey: kubernetes.io/hostname
     maxSkew: 1
-    whenUnsatisfiable: DoNotSchedule
+    whenUnsatisfiable: {{ $values.spreadStrictly | ternary "DoNotSchedule" "ScheduleAnyway" }}
     nodeTaintsPolicy: Honor
     labelSelector:
       matchLabels:
@@ -72,12 +72,8 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* The probes of a server with the ports "api" and "metrics", and with $POD_IP. */}}
+{{/* The probes for readiness and liveness of a server with the ports "api" and "metrics", and with $POD_IP. */}}
 {{- define "lamppost.probes" -}}
-startupProbe:
-  tcpSocket: {port: api}
-  periodSeconds: 2
-  failureThreshold: 900
 # /healthz needs neither TLS nor a token.
 readinessProbe:
   httpGet: {path: /healthz, port: api}
