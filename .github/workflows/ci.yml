@@ -25,6 +25,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: .ci/run
 
   build:
@@ -40,8 +43,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - name: Check that the tag names the version
-        run: test "$GITHUB_REF_NAME" = "v$(cat VERSION)"
+      - name: Check that the tag names the version, and that later versions have fixtures to test against
+        run: test "$GITHUB_REF_NAME" = "v$(cat VERSION)" && test -d "tests/compatibility/$(cat VERSION)"
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
