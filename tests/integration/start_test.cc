@@ -74,7 +74,7 @@ TEST(Start, HelpAndVersionExitWithCode0) {
   }
   const Finished version = RunNode({"--version"});
   EXPECT_EQ(version.exit_code, 0);
-  EXPECT_THAT(version.out, HasSubstr("lamppost-kv 0."));
+  EXPECT_THAT(version.out, ::testing::ContainsRegex("^lamppost-kv [0-9]+\\."));
 }
 
 TEST(Start, ExitsWithCode1IfThePortIsInUse) {
