@@ -72,9 +72,14 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* The probes for readiness and liveness of a server with the ports "api" and "metrics", and with $POD_IP. */}}
+{{/* The probes of a server with the ports "api" and "metrics", and with $POD_IP. */}}
 {{- define "lamppost.probes" -}}
-# /healthz needs neither TLS nor a token.
+startupProbe:
+  tcpSocket: {port: api}
+  periodSeconds: 2
+  failureThreshold: 900
+# /healthz needs neither TLS nor a token. For a restarted node, it fails until the peers have found the new address and
+# sent the missed writes, so clients, rolling updates and evictions wait for that.
 readinessProbe:
   httpGet: {path: /healthz, port: api}
   periodSeconds: 2

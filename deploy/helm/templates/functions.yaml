@@ -45,10 +45,6 @@ spec:
           ports:
             - {name: api, containerPort: 5000}
             - {name: metrics, containerPort: 9100}
-          startupProbe:
-            tcpSocket: {port: api}
-            periodSeconds: 2
-            failureThreshold: 900
           {{- include "lamppost.probes" . | nindent 10 }}
           resources: {{ toJson $functions.resources }}
           {{- include "lamppost.containerSecurity" . | nindent 10 }}

@@ -50,21 +50,6 @@ spec:
             - {name: api, containerPort: 8000}
             - {name: redis, containerPort: 6379}
             - {name: metrics, containerPort: 9100}
-          # A restarted node lacks the latest writes until its peers have found its new address, and DNS caches keep
-          # the old one for 30 s. So clients, rolling updates and evictions wait until the node is in sync. After 45 s
-          # they continue anyway, because a peer may be down.
-          startupProbe:
-            exec:
-              command:
-                - bash
-                - -c
-                - |
-                  status=$(lamppost --timeout 2s --output json status) || exit
-                  [[ $status == *'"state":"serving","health":"in_sync"'* ]] && exit
-                  [[ $status =~ \"uptime_ms\":([0-9]+) ]] && ((BASH_REMATCH[1] >= 45000))
-            periodSeconds: 2
-            timeoutSeconds: 5
-            failureThreshold: 900
           {{- include "lamppost.probes" . | nindent 10 }}
           resources: {{ toJson .Values.resources }}
           {{- include "lamppost.containerSecurity" . | nindent 10 }}

@@ -141,6 +141,20 @@ uint64_t RandomNumber() {
   return uint64_t{device()} << 32 | device();
 }
 
+// How long after its start a node waits for missed writes before it attracts clients anyway. Longer than the
+// 30 s for which a DNS cache may hide the node's new address from its peers.
+constexpr uint64_t kCatchUpWaitMs = 45'000;
+
+// Whether the peer may have writes that this node lacks, and can be expected to send them.
+bool IsWorthWaitingFor(const Peer& peer, const Replica& replica) {
+  if (peer.is_retired()) return false;
+  // A link has no detail until its first attempt to connect has failed.
+  if (peer.link().state() == LinkState::kDown) return peer.link().detail().empty();
+  if (!peer.has_answered() || peer.last_refusal() != Refusal::kNone) return true;
+  return peer.report().content_hash != replica.data_state().hash.Total() &&
+         !peer.report().version_vector.IsCoveredBy(replica.version_vector());
+}
+
 // On Linux, a directory in memory that every process can use.
 constexpr char kMemoryDirectory[] = "/dev/shm";
 
@@ -433,7 +447,7 @@ void Node::Poll(uint64_t now_ms) {
   const uint64_t counter = replica_->clock()->now();
   had_events_ = counter != std::exchange(polled_counter_, counter);
   const NodeState state = State();
-  UpdateHealth(state);
+  UpdateHealth(state, now_ms);
   if (environment_.on_alive) environment_.on_alive(state, now_ms);
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
@@ -503,15 +517,22 @@ NodeState Node::State() const {
 
 // A node serves its peers from the moment its incarnation is decided until it is removed. It serves clients
 // while it is ready, even if the disk is full, because it still answers reads.
-void Node::UpdateHealth(NodeState state) {
+//
+// Load balancers ask for the health of the whole server. After a start, it also waits for the writes that the
+// node has missed. Otherwise an application would read an old session there, and write it back.
+void Node::UpdateHealth(NodeState state, uint64_t now_ms) {
   const bool serves = state == NodeState::kServing;
   const bool serves_peers = state != NodeState::kDecidingIncarnation && state != NodeState::kRemoved;
-  SetHealth(v1::ReplicationService::service_full_name(), serves_peers);
-  for (const absl::string_view service :
-       {absl::string_view(), absl::string_view(v1::KvService::service_full_name()),
-        absl::string_view(v1::AdminService::service_full_name())}) {
-    SetHealth(service, serves);
+  if (serves && !has_caught_up_) {
+    const std::vector<Peer>& peers = replica_->peers();
+    const auto is_awaited = [this](const Peer& peer) { return IsWorthWaitingFor(peer, *replica_); };
+    has_caught_up_ =
+        now_ms >= facts_.started_ms + kCatchUpWaitMs || std::none_of(peers.begin(), peers.end(), is_awaited);
   }
+  SetHealth(v1::ReplicationService::service_full_name(), serves_peers);
+  SetHealth("", serves && has_caught_up_);
+  SetHealth(v1::KvService::service_full_name(), serves);
+  SetHealth(v1::AdminService::service_full_name(), serves);
 }
 
 void Node::SetHealth(absl::string_view service, bool serves) {

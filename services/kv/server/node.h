@@ -111,7 +111,7 @@ class Node : private Outbox {
   void CreateRedisServer();
   absl::Status ServeMetrics();
   NodeState State() const;
-  void UpdateHealth(NodeState state);
+  void UpdateHealth(NodeState state, uint64_t now_ms);
   void SetHealth(absl::string_view service, bool serves);
   // See KvServiceImpl::StatusFn.
   std::function<void(const Replica&, v1::StatusResponse*)> PrepareStatus(
@@ -157,6 +157,7 @@ class Node : private Outbox {
   // The addresses of the latest call of WritePeerFile.
   std::optional<std::vector<std::string>> saved_peers_;
   std::map<std::string, bool> serving_;  // By service.
+  bool has_caught_up_ = false;           // Once since the start; see UpdateHealth.
   uint64_t polled_counter_ = 0;          // Of the clock, at the latest poll.
   bool had_events_ = false;              // Between the latest two polls.
   uint64_t last_refusal_ms_ = 0;         // When this node last rejected a message of another node.

@@ -109,6 +109,19 @@ TEST_F(Readiness, NodeThatIsBehindAndAloneServes) {
   EXPECT_EQ(Call("C", &Kv::Status).state(), "serving");
   EXPECT_EQ(client("C")->Text("stock"), "1000");
   EXPECT_EQ(Call("C", &Kv::Increment, "key: 'visits'").value(), 1);
+  EXPECT_OK(WaitFor("C to be healthy", absl::Seconds(30), [&] { return client("C")->IsServing(); }));
+}
+
+TEST_F(Readiness, LoadBalancerAvoidsARestartedNodeUntilItHasTheMissedWrites) {
+  node("C")->Kill();
+  Put("A", "stock", "900");
+  for (const char* peer : {"A", "B"}) cluster_->link(peer, "C")->SetMode(LinkProxy::Mode::kCut);
+  ASSERT_OK(node("C")->Start());
+  EXPECT_FALSE(client("C")->IsServing());
+
+  Heal();
+  ASSERT_OK(WaitFor("C to be healthy", absl::Seconds(30), [&] { return client("C")->IsServing(); }));
+  EXPECT_EQ(client("C")->Text("stock"), "900");
 }
 
 TEST_F(Readiness, NewNodeIsUnreadyUntilItIsAdded) {

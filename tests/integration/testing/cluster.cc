@@ -80,8 +80,9 @@ absl::Status Node::Start() {
 }
 
 absl::Status Node::WaitServing(absl::Duration limit) {
-  absl::Status status = WaitFor(absl::StrCat("node ", id(), " to serve"), limit,
-                                [this] { return !process_->IsRunning() || client_->IsServing(); });
+  absl::Status status = WaitFor(absl::StrCat("node ", id(), " to serve"), limit, [this] {
+    return !process_->IsRunning() || client_->IsServing(kv::v1::KvService::service_full_name());
+  });
   if (status.ok() && !process_->IsRunning()) {
     return absl::UnavailableError(absl::StrCat("node ", id(), " exited before it served: ", Log()));
   }
