@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/text.h"
+#include "services/kv/core/amendments.h"
 #include "services/kv/core/counter.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"

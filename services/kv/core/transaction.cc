@@ -258,7 +258,7 @@ absl::StatusOr<int64_t> Transaction::Increment(const std::string& key, int64_t d
   if (!sum.ok()) return sum;
   written->is_base |= written->HasChangedFields();
   written->fields.reset();
-  if (!written->item) written->item.emplace();
+  if (!written->item) written->item = Item();
   written->item->value = {Value::Kind::kText, absl::StrCat(*sum)};
   written->delta = written->delta.value_or(0) + delta;
   return sum;

@@ -167,7 +167,7 @@ void Session::EndTransaction() {
 
 void Session::Multi(const Request&, Reply* reply) {
   if (queue_) return reply->Error("ERR MULTI calls can not be nested");
-  queue_.emplace();
+  queue_ = Queue();
   reply->Ok();
 }
 
