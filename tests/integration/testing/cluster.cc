@@ -2,6 +2,7 @@
 
 #include <signal.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 #include <iostream>
@@ -173,7 +174,12 @@ absl::Status Cluster::StartAll() {
   for (const auto& [id, node] : nodes_) {
     if (absl::Status status = node->WaitServing(); !status.ok()) return status;
   }
-  return WaitConverged();
+  if (absl::Status status = WaitConverged(); !status.ok()) return status;
+  // The overall health follows the catch-up at a node's next poll.
+  return WaitFor("all nodes to be healthy", absl::Seconds(30), [this] {
+    return std::all_of(nodes_.begin(), nodes_.end(),
+                       [](const auto& entry) { return entry.second->client()->IsServing(); });
+  });
 }
 
 std::vector<std::string> Cluster::ids() const {

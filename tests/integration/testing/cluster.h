@@ -111,6 +111,7 @@ class Cluster {
   // Chooses ports and directories. Starts nothing.
   explicit Cluster(const ClusterOptions& options);
 
+  // Starts all nodes, and waits until they have converged and are healthy.
   absl::Status StartAll();
   Node* node(const std::string& id) { return nodes_.at(id).get(); }
   KvClient* client(const std::string& id) { return node(id)->client(); }
