@@ -88,9 +88,9 @@ class TcpPair {
   }
   // Sends bytes that the server reads at once.
   void SendSlowerThanServerReads(size_t count) {
-    std::string bytes(count, 'x');
-    send(client_, bytes.data(), count, MSG_NOSIGNAL);
-    recv(server_, bytes.data(), count, MSG_WAITALL);
+    buffer_.resize(count);
+    send(client_, buffer_.data(), count, MSG_NOSIGNAL);
+    recv(server_, buffer_.data(), count, MSG_WAITALL);
   }
   // Sends a byte to the client. Returns whether it arrives in time.
   bool DeliversWithin(absl::Duration limit) const {
@@ -105,6 +105,7 @@ class TcpPair {
   int client_ = -1;
   int server_ = -1;
   std::string peer_;
+  std::string buffer_;  // Reused, because AddressSanitizer keeps freed memory, which the guard would count.
 };
 
 ConnectionGuardOptions ShortOfMemory() {

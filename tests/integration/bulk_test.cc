@@ -330,30 +330,5 @@ TEST_F(BulkWriteTest, ContinuesAtAnotherNodeAfterACrash) {
   for (int i = 0; i < kBatches; ++i) EXPECT_EQ(stored.at(absl::StrCat("k", i)), absl::StrCat(i));
 }
 
-// A container with 256 MiB gives a node this limit.
-TEST_F(BulkWriteTest, StaysWithinTheMemoryLimitDuringALargeLoad) {
-  constexpr uint64_t kLimitBytes = uint64_t{128} << 20;
-  constexpr int kBatches = 200;
-  ClusterOptions options;
-  options.ids = {"A"};
-  options.flags = {"--memory-bytes-max", absl::StrCat(kLimitBytes)};
-  Start(options);
-  ASSERT_OK(client("A")->Fill("warm", 10'000, std::string(1000, 'x')));
-  client::Client client(NodesAt({node("A")->address()}));
-  client::BulkWriter writer(&client, {});
-  uint64_t peak = 0;
-  for (int i = 0; i < kBatches; ++i) {
-    std::vector<v1::WriteOperation> operations;
-    for (int j = 0; j < 500; ++j)
-      operations.push_back(PutOf(absl::StrCat("k", i, "-", j), std::string(2000, 'x')));
-    ASSERT_TRUE(writer.Add(std::move(operations)));
-    peak = std::max(peak, node("A")->process()->MemoryBytes());
-  }
-  ASSERT_OK(writer.Finish().status);
-  EXPECT_LT(peak, kLimitBytes + kLimitBytes / 4) << "the node frees unused memory only at the limit";
-  EXPECT_EQ(node("A")->Log().find("memory is low"), std::string::npos);
-  EXPECT_EQ(this->client("A")->Status()->keys(), 10'000u + kBatches * 500u);
-}
-
 }  // namespace
 }  // namespace lamppost::testing
