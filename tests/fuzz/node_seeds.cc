@@ -263,6 +263,10 @@ void AddRequestSeeds(std::vector<Seed>* seeds) {
   scan.set_page_bytes_max(100);
   scan.set_page_token("YWE=");
   seeds->push_back({"requests", "scan", Bytes({3}) + scan.SerializeAsString()});
+  v1::ScanRequest groups;
+  groups.set_page_size(1);
+  groups.set_delimiters("/");
+  seeds->push_back({"requests", "scan_groups", Bytes({3}) + groups.SerializeAsString()});
 }
 
 void AddFileSeeds(std::vector<Seed>* seeds) {

@@ -94,7 +94,15 @@ bool IsInScanRange(const kv::v1::ScanRequest& request, const std::string& key) {
   return key >= request.start_key() && (request.end_key().empty() || key < request.end_key());
 }
 
-// Checks that the pages of a scan contain each requested key once and in order.
+// Returns the prefix of the group that counts the key; empty if the scan returns the key itself.
+std::string ScanGroupOf(const kv::v1::ScanRequest& request, const std::string& key) {
+  for (size_t i = request.prefix().size(); i < key.size(); ++i) {
+    if (request.delimiters().find(key[i]) != std::string::npos) return key.substr(0, i + 1);
+  }
+  return "";
+}
+
+// Checks that the pages of a scan contain each requested key once and in order, or count it in its group.
 void CheckScan(absl::string_view bytes) {
   static const ReplicaDriver* const scanned = MakeScanned().release();
   kv::v1::ScanRequest request;
@@ -103,6 +111,7 @@ void CheckScan(absl::string_view bytes) {
   std::map<std::string, kv::Version> expected = Dump(*scanned->store(), Tombstones::kLeftOut);
   std::string last;
   uint64_t count = 0;
+  std::map<std::string, uint64_t> grouped_keys;  // By the group's prefix.
   const kv::PublishedVersionVectors version_vector;
   for (int page = 0;; ++page) {
     FUZZ_CHECK(page <= 20, "a scan does not end");
@@ -116,12 +125,14 @@ void CheckScan(absl::string_view bytes) {
       const bool in_order = last.empty() || (request.reverse() ? entry.key() < last : entry.key() > last);
       FUZZ_CHECK(in_order, "a scan returned keys out of order");
       FUZZ_CHECK(IsInScanRange(request, entry.key()), "a scan returned a key outside of its range");
+      FUZZ_CHECK(ScanGroupOf(request, entry.key()).empty(), "a scan returned a key of a group");
       FUZZ_CHECK(expected.erase(entry.key()) == 1,
                  "a scan returned a key twice, or one that is not in the store");
       FUZZ_CHECK(entry.has_value() != request.keys_only(),
                  "a scan returned values despite keys_only, or omitted them");
       last = entry.key();
     }
+    for (const kv::v1::KeyGroup& group : response.groups()) grouped_keys[group.prefix()] += group.keys();
     count += response.count();
     if (response.next_page_token().empty()) break;
     request.set_page_token(response.next_page_token());
@@ -134,8 +145,12 @@ void CheckScan(absl::string_view bytes) {
     return;
   }
   for (const auto& [key, version] : expected) {
-    FUZZ_CHECK(!from_start || !IsInScanRange(request, key), "a scan omitted a key");
+    if (!IsInScanRange(request, key)) continue;
+    uint64_t& keys = grouped_keys[ScanGroupOf(request, key)];
+    FUZZ_CHECK(keys > 0 || !from_start, "a scan omitted a key");
+    if (keys > 0) --keys;
   }
+  for (const auto& [prefix, keys] : grouped_keys) FUZZ_CHECK(keys == 0, "a group counts too many keys");
 }
 
 void CheckGet(absl::string_view bytes) {
