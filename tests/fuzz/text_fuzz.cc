@@ -1,5 +1,5 @@
 // Short texts: UTF-8, durations, terminal output, and values.
-#include <google/protobuf/stubs/common.h>
+#include <google/protobuf/wrappers.pb.h>
 
 #include <sstream>
 #include <string>
@@ -16,8 +16,9 @@ namespace {
 
 // Compares the result with protobuf's own check, because accepted text must be sendable.
 void CheckUtf8(absl::string_view text) {
-  const bool is_valid =
-      google::protobuf::internal::IsStructurallyValidUTF8(text.data(), static_cast<int>(text.size()));
+  google::protobuf::BytesValue bytes;
+  bytes.set_value(std::string(text));
+  const bool is_valid = google::protobuf::StringValue().ParseFromString(bytes.SerializeAsString());
   FUZZ_CHECK(IsUtf8(text) == is_valid, "IsUtf8 and protobuf disagree");
   if (kv::CheckKey(text).ok()) FUZZ_CHECK(is_valid, "accepted a key that is not valid UTF-8");
 }
