@@ -30,8 +30,10 @@ in_zsh() {
     _lamppost' - "$work/zsh" "$@" | { grep -e "^${*: -1}" -e '<files>' || [[ "${*: -1}" == *=* ]]; }
 }
 
+# Fish 4 also lists options that merely contain the typed letters.
 in_fish() {
-  HOME=$work fish --no-config -c 'source $argv[1]; complete -C "$argv[2]"' "$work/fish" "$*" | cut -f1
+  HOME=$work fish --no-config -c 'source $argv[1]; complete -C "$argv[2]"' "$work/fish" "$*" | cut -f1 |
+    { grep -e "^${*: -1}" || true; }
 }
 
 # expect WANTED WORD…: checks in every shell that the completions of the last WORD are WANTED.
