@@ -25,6 +25,8 @@ namespace {
 using grpc::ServerUnaryReactor;
 using security::Right;
 
+constexpr int64_t kScanRetryDelayMs = 100;
+
 absl::Status SelectFields(const v1::GetRequest& request, const RecordView& record, v1::Value* value) {
   const Value::Kind kind = *record.kind;
   if (!HasFields(kind)) return WrongType(request.key(), kind, "a map or a set");
@@ -80,11 +82,36 @@ ServerUnaryReactor* KvServiceImpl::Get(Context* context, const Bytes* in, Bytes*
 }
 
 ServerUnaryReactor* KvServiceImpl::Scan(Context* context, const Bytes* in, Bytes* out) {
+  const auto queue = [this](std::unique_ptr<ScanCall> call) { QueueScan(std::move(call)); };
+  return AwaitSession<v1::ScanRequest, v1::ScanResponse>(node_context_, context, in, out, Right::kRead,
+                                                         queue);
+}
+
+void KvServiceImpl::QueueScan(std::unique_ptr<ScanCall> call) {
+  if (queued_scans_.fetch_add(1) >= kQueuedScansMax) {
+    --queued_scans_;
+    return ScanCall::Fail(std::move(call),
+                          MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
+                                             "too many scans are waiting; retry", kScanRetryDelayMs));
+  }
+  // std::function must be copyable, so the call travels as a raw pointer.
+  scanner_.Post([this, owned = call.release()] {
+    --queued_scans_;
+    RunScan(std::unique_ptr<ScanCall>(owned));
+  });
+}
+
+void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
+  // Any of these may have changed while the call waited.
+  absl::Status status = node_context_->CheckReadable();
+  if (status.ok() && call->IsCancelled()) status = absl::CancelledError("the caller has gone");
+  if (status.ok()) status = call->CheckReader();
+  if (!status.ok()) return ScanCall::Fail(std::move(call), status);
   const auto read = [this](const v1::ScanRequest& request, v1::ScanResponse* response) {
     ReadSession session(node_context_->driver()->published());
     return ScanPage(*store_, request, &session, response);
   };
-  return HandleRead<v1::ScanRequest, v1::ScanResponse>(node_context_, context, in, out, Right::kRead, read);
+  AnswerRead(node_context_, std::move(call), read);
 }
 
 absl::Status KvServiceImpl::ReadKey(const v1::GetRequest& request, v1::GetResponse* response) const {

@@ -1,9 +1,11 @@
-// Implements KvService with gRPC's callback API. Writes go to the driver; reads use the store directly on the
-// calling thread.
+// Implements KvService with gRPC's callback API. Writes go to the driver, and Get reads the store on the
+// calling thread. Scans have a thread of their own, because a page can take a thousand times as long as a
+// Get: on gRPC's few threads, they would delay all other calls.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_KV_SERVICE_H_
 #define LAMPPOST_SERVICES_KV_SERVER_KV_SERVICE_H_
 
 #include <algorithm>
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <utility>
@@ -24,6 +26,7 @@
 #include "services/kv/server/session_gate.h"
 #include "services/kv/server/watch.h"
 #include "services/server/call_context.h"
+#include "services/server/worker_thread.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
@@ -45,6 +48,9 @@ class KvServiceImpl : public RawKvService {
       std::function<std::function<void(const Replica&, v1::StatusResponse*)>(const v1::StatusRequest&)>;
   using Context = grpc::CallbackServerContext;
   using Bytes = grpc::ByteBuffer;
+
+  // Further scans get RESOURCE_EXHAUSTED (OVERLOADED).
+  static constexpr size_t kQueuedScansMax = 1000;
 
   // All must outlive the service.
   KvServiceImpl(Limits limits, const BulkLimits& bulk_limits, NodeContext* node_context, const Store* store,
@@ -85,7 +91,11 @@ class KvServiceImpl : public RawKvService {
   }
 
  private:
+  using ScanCall = RawCall<v1::ScanRequest, v1::ScanResponse>;
+
   absl::Status ReadKey(const v1::GetRequest& request, v1::GetResponse* response) const;
+  void QueueScan(std::unique_ptr<ScanCall> call);
+  void RunScan(std::unique_ptr<ScanCall> call);
 
   const Limits limits_;
   NodeContext* const node_context_;
@@ -93,6 +103,8 @@ class KvServiceImpl : public RawKvService {
   const StatusFn status_;
   BulkService bulks_;
   WatchService watches_;
+  std::atomic<size_t> queued_scans_{0};
+  WorkerThread scanner_;  // Last, so that it ends first.
 };
 
 // Returns the counter to which a request moves the node's clock: the highest one in its clock and its
@@ -143,18 +155,23 @@ grpc::ServerUnaryReactor* AwaitSession(NodeContext* node_context, grpc::Callback
   return BeginCall<Request, Response>(node_context, context, in, out, right, wait, HighestCounter());
 }
 
-// As AwaitSession, and answers the call with the result of absl::Status read(const Request&, Response*).
+// Answers a RawCall with the result of absl::Status read(const Request&, Response*).
+template <typename Call, typename Read>
+void AnswerRead(NodeContext* node_context, std::unique_ptr<Call> call, const Read& read) {
+  const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
+  const absl::Status status = read(call->request(), call->response());
+  node_context->driver()->requests()->RecordSince(began);
+  if (!status.ok()) return Call::Fail(std::move(call), status);
+  Call::Answer(std::move(call));
+}
+
+// AwaitSession, followed by AnswerRead.
 template <typename Request, typename Response, typename Read>
 grpc::ServerUnaryReactor* HandleRead(NodeContext* node_context, grpc::CallbackServerContext* context,
                                      const grpc::ByteBuffer* in, grpc::ByteBuffer* out, security::Right right,
                                      Read read) {
-  using Call = RawCall<Request, Response>;
-  const auto answer = [node_context, read](std::unique_ptr<Call> call) {
-    const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
-    const absl::Status status = read(call->request(), call->response());
-    node_context->driver()->requests()->RecordSince(began);
-    if (!status.ok()) return Call::Fail(std::move(call), status);
-    Call::Answer(std::move(call));
+  const auto answer = [node_context, read](std::unique_ptr<RawCall<Request, Response>> call) {
+    AnswerRead(node_context, std::move(call), read);
   };
   return AwaitSession<Request, Response>(node_context, context, in, out, right, answer);
 }

@@ -3,6 +3,9 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -10,9 +13,12 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "absl/synchronization/notification.h"
 #include "services/common/error.h"
+#include "services/common/grpc_status.h"
 #include "services/kv/core/record.h"
 #include "services/kv/core/record_codec.h"
+#include "services/kv/server/testing/driver_parts.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
@@ -314,6 +320,110 @@ TEST_F(ScanTest, SessionCoversNoWriteThatThePageLacks) {
   ASSERT_TRUE(Page(v1::ScanRequest(), &response).ok());
   EXPECT_EQ(response.entries_size(), 1);
   EXPECT_EQ(response.session().version_vector_size(), 0);
+}
+
+// Begins with one scan that is stuck in the store, a full queue behind it, and one scan too many.
+class QueuedScansTest : public ::testing::Test {
+ protected:
+  static constexpr size_t kScans = 1 + KvServiceImpl::kQueuedScansMax + 1;
+
+  struct Scan {
+    grpc::ClientContext context;
+    v1::ScanRequest request;
+    v1::ScanResponse response;
+  };
+
+  void SetUp() override {
+    ASSERT_NO_FATAL_FAILURE(StartServer());
+    storage_.after_snapshot = [this] {
+      ++pages_;
+      store_continues_.WaitForNotification();
+    };
+    StartScan();
+    ASSERT_TRUE(testing::Await([this] { return pages_ == 1; }));
+    while (scans_.size() < kScans) StartScan();
+    ASSERT_TRUE(testing::Await([this] { return ended_ == 1; }));
+  }
+
+  void TearDown() override {
+    if (!store_continues_.HasBeenNotified()) store_continues_.Notify();
+    EXPECT_TRUE(testing::Await([this] { return ended_ == scans_.size(); }));
+    if (server_) server_->Shutdown();
+    if (driver_) driver_->Stop();
+  }
+
+  void StartServer() {
+    ReplicaOptions options;
+    options.node_id = "A";
+    options.cluster = "test";
+    options.boot_id = 1;
+    absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(options, &storage_);
+    ASSERT_TRUE(replica.ok());
+    replica_ = *std::move(replica);
+    driver_ = std::make_unique<Driver>(DriverOptions(), replica_.get(), &storage_, &outbox_);
+    node_context_ = std::make_unique<NodeContext>("A", replica_->clock(), driver_.get());
+    service_ =
+        std::make_unique<KvServiceImpl>(Limits(), BulkLimits(), node_context_.get(), &storage_, nullptr);
+    ASSERT_TRUE(driver_->Start().ok());
+    server_ = grpc::ServerBuilder().RegisterService(service_.get()).BuildAndStart();
+    stub_ = v1::KvService::NewStub(server_->InProcessChannel({}));
+  }
+
+  void StartScan() {
+    Scan& scan = scans_.emplace_back();
+    stub_->async()->Scan(&scan.context, &scan.request, &scan.response, [this](const grpc::Status& status) {
+      if (status.ok()) ++answered_;
+      if (ErrorReason(FromGrpcStatus(status)) == "OVERLOADED") ++overloaded_;
+      ++ended_;
+    });
+  }
+
+  grpc::Status Get() {
+    grpc::ClientContext context;
+    context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(20));
+    v1::GetRequest request;
+    request.set_key("k");
+    v1::GetResponse response;
+    return stub_->Get(&context, request, &response);
+  }
+
+  absl::Notification store_continues_;
+  std::atomic<size_t> pages_{0};  // Read from the store.
+  std::atomic<size_t> ended_{0};
+  std::atomic<size_t> answered_{0};
+  std::atomic<size_t> overloaded_{0};
+  InterruptedStorage storage_;
+  testing::NoPeers outbox_;
+  std::unique_ptr<Replica> replica_;
+  std::unique_ptr<Driver> driver_;
+  std::unique_ptr<NodeContext> node_context_;
+  std::unique_ptr<KvServiceImpl> service_;
+  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<v1::KvService::Stub> stub_;
+  std::deque<Scan> scans_;
+};
+
+TEST_F(QueuedScansTest, DoNotDelayOtherCalls) {
+  EXPECT_TRUE(Get().ok());
+}
+
+TEST_F(QueuedScansTest, AreAnsweredUnlessTheQueueWasFull) {
+  store_continues_.Notify();
+  ASSERT_TRUE(testing::Await([this] { return ended_ == kScans; }));
+  EXPECT_EQ(overloaded_, 1u);
+  EXPECT_EQ(answered_, kScans - 1);
+  StartScan();
+  EXPECT_TRUE(testing::Await([this] { return answered_ == kScans; }));
+}
+
+TEST_F(QueuedScansTest, AreSkippedIfTheirCallersHaveGone) {
+  for (Scan& scan : scans_) scan.context.TryCancel();
+  ASSERT_TRUE(testing::Await([this] { return ended_ == kScans; }));
+  ASSERT_TRUE(Get().ok());
+  store_continues_.Notify();
+  server_->Shutdown();
+  // The server learns of each cancellation a moment later, so it may still read some pages.
+  EXPECT_LT(pages_, KvServiceImpl::kQueuedScansMax);
 }
 
 }  // namespace
