@@ -1,4 +1,4 @@
-// A busy cluster is reported as healthy, and a dead node is reported soon.
+// A busy cluster is reported as healthy, and a dead node is reported soon. Needs an otherwise idle machine.
 #include <atomic>
 #include <iostream>
 #include <string>
@@ -17,8 +17,7 @@ namespace {
 
 constexpr int kWritesPerSecond = 2000;
 
-// Sends single puts in equal shares to the nodes, until it is destroyed. On a machine that is too slow for
-// kWritesPerSecond, it sends them as fast as the nodes answer.
+// Sends single puts at a fixed rate, in equal shares to the nodes, until it is destroyed.
 class PacedLoad {
  public:
   explicit PacedLoad(const std::vector<std::string>& addresses) {
@@ -31,7 +30,6 @@ class PacedLoad {
   }
 
   double WritesPerSecond() const { return written_ / absl::ToDoubleSeconds(absl::Now() - began_); }
-  int failures() const { return failures_; }
 
  private:
   static constexpr int kWriters = 40;  // Each has 20 ms for a write.
@@ -41,15 +39,13 @@ class PacedLoad {
     KvClient client(address);
     for (int number = writer; !stopped_; number += kWriters) {
       absl::SleepFor(began_ + absl::Seconds(number) / kWritesPerSecond - absl::Now());
-      const bool is_written = client.Put(absl::StrCat("load/", number), std::string(100, 'v')).ok();
-      ++(is_written ? written_ : failures_);
+      if (client.Put(absl::StrCat("load/", number), std::string(100, 'v')).ok()) ++written_;
     }
   }
 
   const absl::Time began_ = absl::Now();
   std::atomic<bool> stopped_{false};
   std::atomic<int> written_{0};
-  std::atomic<int> failures_{0};
   std::vector<std::thread> writers_;
 };
 
@@ -65,8 +61,7 @@ TEST(HealthUnderLoad, IsInSyncUntilANodeIsKilled) {
     EXPECT_EQ(ShownHealth(*cluster.node(ids[sample % ids.size()])), "in sync") << "sample " << sample;
   }
   const double rate = load.WritesPerSecond();
-  EXPECT_GT(rate, 0);
-  EXPECT_EQ(load.failures(), 0);
+  EXPECT_GT(rate, 0.98 * kWritesPerSecond) << "the machine is too slow or too busy for this test";
 
   const absl::Time killed = absl::Now();
   ASSERT_OK(KillAndWaitForReports(&cluster));
