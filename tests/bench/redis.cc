@@ -175,7 +175,7 @@ absl::Status RedisServers::StartServer() {
                                    "0",
                                    "--save",
                                    ""};
-  if (!processes_.empty()) argv.insert(argv.end(), {"--replicaof", absl::StrCat("127.0.0.1 ", ports_[0])});
+  if (!processes_.empty()) argv.insert(argv.end(), {"--replicaof", "127.0.0.1", absl::StrCat(ports_[0])});
   auto process = testing::Process::Start({.command = argv, .output_path = absl::StrCat(own, ".log")});
   if (!process.ok()) return process.status();
   processes_.push_back(*std::move(process));
