@@ -1,7 +1,7 @@
 #include "clients/cli/run.h"
 
-#include "clients/cli/arguments.h"
-#include "clients/cli/context.h"
+#include "clients/cli/arguments/arguments.h"
+#include "clients/cli/context/context.h"
 
 namespace lamppost::cli {
 

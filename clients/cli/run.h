@@ -2,7 +2,7 @@
 #ifndef LAMPPOST_CLIENTS_CLI_RUN_H_
 #define LAMPPOST_CLIENTS_CLI_RUN_H_
 
-#include "clients/cli/text_output.h"
+#include "clients/cli/io/text_output.h"
 
 namespace lamppost::cli {
 

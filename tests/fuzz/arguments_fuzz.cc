@@ -3,9 +3,9 @@
 #include <vector>
 
 #include "absl/strings/str_split.h"
-#include "clients/cli/arguments.h"
-#include "clients/cli/context.h"
-#include "clients/cli/text_output.h"
+#include "clients/cli/arguments/arguments.h"
+#include "clients/cli/context/context.h"
+#include "clients/cli/io/text_output.h"
 #include "tests/fuzz/fuzz.h"
 
 namespace lamppost::cli {

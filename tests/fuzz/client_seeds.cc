@@ -1,4 +1,4 @@
-#include "clients/cli/json_output.h"
+#include "clients/cli/io/json_output.h"
 #include "clients/cpp/client.h"
 #include "lamppost/clock/v1/clock.pb.h"
 #include "lamppost/kv/v1/kv_service.pb.h"

@@ -3,8 +3,8 @@
 #include <string>
 
 #include "absl/strings/strip.h"
-#include "clients/cli/files.h"
-#include "clients/cli/json_output.h"
+#include "clients/cli/io/files.h"
+#include "clients/cli/io/json_output.h"
 #include "google/protobuf/util/message_differencer.h"
 #include "services/common/text.h"
 #include "tests/fuzz/fuzz.h"

@@ -5,12 +5,12 @@
 #include <string>
 
 #include "absl/strings/str_split.h"
-#include "clients/cli/call_command.h"
-#include "clients/cli/cluster_commands.h"
-#include "clients/cli/function_commands.h"
-#include "clients/cli/json_output.h"
-#include "clients/cli/key_commands.h"
-#include "clients/cli/text_output.h"
+#include "clients/cli/cluster/cluster_commands.h"
+#include "clients/cli/functions/call_command.h"
+#include "clients/cli/functions/function_commands.h"
+#include "clients/cli/io/json_output.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cli/keys/key_commands.h"
 #include "tests/fuzz/fuzz.h"
 
 namespace lamppost::cli {

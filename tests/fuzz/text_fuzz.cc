@@ -4,8 +4,8 @@
 #include <sstream>
 #include <string>
 
-#include "clients/cli/key_commands.h"
-#include "clients/cli/text_output.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cli/keys/key_commands.h"
 #include "services/common/text.h"
 #include "services/kv/core/limits.h"
 #include "services/kv/core/messages.h"

@@ -12,8 +12,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
-#include "clients/cli/context.h"
-#include "clients/cli/scenario_command.h"
+#include "clients/cli/context/context.h"
+#include "clients/cli/visual/scenario_command.h"
 #include "clients/diagram/export.h"
 #include "clients/diagram/history.h"
 #include "gmock/gmock.h"

@@ -10,8 +10,8 @@
 #include <utility>
 #include <vector>
 
-#include "clients/cli/arguments.h"
-#include "clients/cli/context.h"
+#include "clients/cli/arguments/arguments.h"
+#include "clients/cli/context/context.h"
 
 namespace lamppost::cli {
 

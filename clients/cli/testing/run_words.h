@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "clients/cli/io/text_output.h"
 #include "clients/cli/run.h"
-#include "clients/cli/text_output.h"
 
 namespace lamppost::cli {
 

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "clients/cli/trace_command.h"
+#include "clients/cli/visual/trace_command.h"
 #include "clients/diagram/history.h"
 #include "services/common/error.h"
 

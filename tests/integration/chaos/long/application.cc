@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "clients/cli/redis_connection.h"
+#include "clients/cli/bulk/redis_connection.h"
 #include "clients/cpp/client.h"
 
 namespace lamppost::chaos {

@@ -1,0 +1,765 @@
+#include "clients/cli/arguments/arguments.h"
+
+#include <CLI/CLI.hpp>
+#include <map>
+#include <memory>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "clients/cli/arguments/completion.h"
+#include "clients/cli/arguments/help_pages.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cli/io/version_text.h"
+#include "clients/cli/run.h"
+#include "services/common/byte_size.h"
+#include "services/common/help_text.h"
+#include "services/common/library_versions.h"
+#include "services/common/usage_error.h"
+
+namespace lamppost::cli {
+
+void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
+  CLI::App* member = app->add_subcommand("member", "List, add and remove members of the cluster");
+  member->require_subcommand(1);
+  CLI::App* list = member->add_subcommand("list", "List the members, removed ones included");
+  list->final_callback([arguments] { arguments->action = MemberAction::kList; });
+
+  CLI::App* add = member->add_subcommand("add", "Add a node to the cluster");
+  add->add_option("ADDRESS", arguments->address,
+                  "The node's address for the other members, such as http://10.0.0.4:8003")
+      ->required();
+  add->add_option("--id", arguments->node_id, "Set the node's --id [queried from the node at ADDRESS]")
+      ->type_name("ID");
+  add->final_callback([arguments] { arguments->action = MemberAction::kAdd; });
+  add->footer(
+      "Start the new node with the present members as its --peers. It copies their data while writes "
+      "continue.");
+
+  CLI::App* remove = member->add_subcommand("remove", "Remove a node from the cluster");
+  remove->add_option("ID", arguments->node_id, "The node's --id")->required();
+  remove->add_flag_callback(
+      "--yes", [arguments] { arguments->confirmation = Confirmation::kGiven; }, "Skip the confirmation");
+  remove->add_flag_callback(
+      "--force", [arguments] { arguments->force = client::Force::kYes; },
+      "Remove the node even if it is responding; writes that it has not replicated yet are lost");
+  remove->final_callback([arguments] { arguments->action = MemberAction::kRemove; });
+  remove->footer("To bring the node back, empty its data directory and use 'member add'.");
+}
+
+void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments) {
+  CLI::App* scenario =
+      app->add_subcommand("scenario", "Inject faults into a cluster and check its guarantees");
+  scenario
+      ->add_option("NAME", arguments->name,
+                   "A: delayed replication; B: two disconnected nodes write the "
+                   "same key; C: an outage of one node; all: all three")
+      ->required()
+      ->check(CLI::IsMember({"A", "B", "C", "all"}))
+      ->type_name("A|B|C|all");
+  scenario
+      ->add_option("--draw", arguments->draw_directory,
+                   "Draw each scenario as DIR/scenario-NAME.svg, .html, .shiviz and .jsonl")
+      ->type_name("DIR");
+  scenario->footer(
+      "Needs three members that were started with --enable-faults. Writes keys that begin with scenario/.\n"
+      "At the end, deletes these keys and removes its faults. Exit code 3: the scenario could not run, or a\n"
+      "guarantee was violated.");
+}
+
+void AddConsoleVerb(CLI::App* app, ConsoleArguments* arguments) {
+  CLI::App* console = app->add_subcommand("console", "Show the cluster in a browser, and change it there");
+  console->add_option("--listen", arguments->listen, "Serve the page at this address")
+      ->type_name("ADDRESS")
+      ->capture_default_str();
+  console->add_flag_callback(
+      "--read-only", [arguments] { arguments->access = ConsoleAccess::kReadOnly; },
+      "Reject all changes of the cluster");
+  console->add_flag("--open", arguments->opens_browser, "Open the page with $BROWSER or xdg-open");
+  console
+      ->add_option("--metrics", arguments->metrics,
+                   "Read errors, commits, memory and the expiry of certificates from these "
+                   "--metrics-port addresses, such as A=127.0.0.1:9100,B=127.0.0.1:9101")
+      ->delimiter(',')
+      ->type_name("LIST");
+  console->footer(
+      "Runs until interrupted. The page has the rights of this command, so its address contains a secret.");
+}
+
+namespace {
+
+constexpr char kRestoreFooter[] =
+    "Works without a running node. Verifies the whole file before it creates anything. The restored\n"
+    "node starts a new incarnation and joins its cluster like a node that was offline: it receives the\n"
+    "writes that it lacks, and keys that were deleted in the meantime stay deleted. To return a whole\n"
+    "cluster to a snapshot, stop all nodes and restore the snapshot at each of them.";
+
+}  // namespace
+
+void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
+  CLI::App* snapshot = app->add_subcommand("snapshot", "Save, verify and restore backups");
+  snapshot->require_subcommand(1);
+  const auto add = [&](const char* name, const char* description, SnapshotAction action) {
+    CLI::App* verb = snapshot->add_subcommand(name, description);
+    verb->final_callback([arguments, action] { arguments->action = action; });
+    return verb;
+  };
+  CLI::App* save = add("save", "Save a consistent copy of a node's data to a file", SnapshotAction::kSave);
+  save->add_option("FILE", arguments->file,
+                   "The new file; an existing one is replaced once the snapshot is complete and verified")
+      ->required();
+  CLI::App* verify = add("verify", "Verify a snapshot file and show its contents", SnapshotAction::kVerify);
+  verify->add_option("FILE", arguments->file)->required();
+  CLI::App* restore =
+      add("restore", "Create a node's data directory from a snapshot file", SnapshotAction::kRestore);
+  restore->add_option("FILE", arguments->file)->required();
+  restore->add_option("--data-dir", arguments->data_directory, "The new directory; must be missing or empty")
+      ->required()
+      ->type_name("DIR");
+  restore->add_option("--id", arguments->node_id, "The --id that the node will be started with")
+      ->required()
+      ->type_name("ID");
+  restore->add_option("--cluster", arguments->cluster, "Set the name of the cluster [as in the snapshot]")
+      ->type_name("NAME");
+  restore->footer(kRestoreFooter);
+}
+
+namespace {
+
+constexpr char kDefaultNode[] = "127.0.0.1:8000";
+constexpr char kWriteFooter[] =
+    R"(A line sets, increments or deletes a key, or changes its expiry:
+  {"key":"x","value":"10","ttl":"60s"}
+  {"key":"x","delta":5}
+  {"event":"delete","key":"x"}
+  {"event":"expire","key":"x","ttl":"60s"}
+  {"event":"persist","key":"x"}
+A line can also set a whole map or set, as in load, or change one:
+  {"event":"update_map","key":"x","put":{"a":"1"},"remove":["b"]}
+  {"event":"update_map","key":"x","increment":{"n":5}}
+  {"event":"update_set","key":"x","add":["a"],"remove":["b"]}
+A line can have a condition, which is no lock across nodes:
+  "if_absent":true, "if_present":true or "if_version":"17@A.1"
+A batch has 1 to 1000 lines with distinct keys; use load for more.)";
+
+constexpr char kCompletionFooter[] =
+    "The Debian package installs completions. To enable them elsewhere:\n"
+    "  source <(lamppost completion bash)\n"
+    "  source <(lamppost completion zsh)\n"
+    "  lamppost completion fish | source";
+
+// The values that CLI11 fills in, before they are checked.
+struct RawArguments {
+  std::string nodes = kDefaultNode;
+  std::string format = "table";
+  std::string timeout;
+  std::string attempt_timeout;
+  std::optional<std::string> ttl;
+  std::optional<std::string> if_version;
+  std::string delta = "1";
+  std::vector<std::string> help_topic;
+  std::string shell;
+  bool verbose = false;
+  bool bytes = false;
+  bool renew = false;
+  bool keys_only = false;
+  bool one_key = false;
+  bool from_beginning = false;
+  bool count = false;
+  bool reverse = false;
+  bool every_node = false;
+  uint64_t limit = 0;
+  RawFunctionArguments functions;
+  RawLinkFaultArguments link_fault;
+  RawTraceArguments trace;
+  Arguments arguments;
+};
+
+void AddCommonOptions(CLI::App* app, RawArguments* raw) {
+  app->add_option("--node,--nodes", raw->nodes,
+                  "Connect to these nodes, in order of preference, separated by commas")
+      ->envname("LAMPPOST_NODE")
+      ->type_name("LIST")
+      ->capture_default_str();
+  AddServerOption(app, &raw->functions);
+  AddSecurityOptions(app, &raw->arguments.security);
+  app->add_option("-o,--output", raw->format, "Select the output format")
+      ->check(CLI::IsMember({"table", "json", "raw"}))
+      ->type_name("FORMAT")
+      ->capture_default_str();
+  app->add_option("--timeout", raw->timeout,
+                  "Limit the duration of the whole command [10s; call: 30s; del --prefix, du, load, dump, "
+                  "import, watch, snapshot, trace, scenario and console: none]")
+      ->type_name("DURATION");
+  app->add_option("--attempt-timeout", raw->attempt_timeout,
+                  "Limit the duration of each attempt [2s; functions: 5s]")
+      ->type_name("DURATION");
+  app->add_flag("-v,--verbose", raw->verbose, "Log each attempt on stderr");
+  app->set_version_flag("--version", VersionWithLibraries("lamppost"), "Show the version");
+}
+
+// For commands that read or write keys, except watch.
+void AddSessionOption(CLI::App* verb, RawArguments* raw) {
+  verb->add_option("--session", raw->arguments.session_file,
+                   "Read your own writes: keep the session in FILE across commands and nodes")
+      ->type_name("FILE")
+      ->check(CLI::Validator([](const std::string& path) { return path.empty() ? "is empty" : ""; }, ""));
+}
+
+// For commands that write.
+void AddReplicasOption(CLI::App* verb, RawArguments* raw) {
+  constexpr uint32_t kReplicasMax = 1000;  // Far above any number of members.
+  verb->add_option("--replicas", raw->arguments.replicas, "Wait until N members have the write on disk [1]")
+      ->check(CLI::Range(uint32_t{1}, kReplicasMax))
+      ->type_name("N");
+}
+
+// For commands that write, except load.
+void AddRequestIdOption(CLI::App* verb, RawArguments* raw) {
+  verb->add_option(
+          "--request-id", raw->arguments.request_id,
+          absl::StrCat("Set the request id; reuse that of an earlier ", verb->get_name(), " to retry it"))
+      ->type_name("ID");
+}
+
+void AddWriteOptions(CLI::App* verb, RawArguments* raw) {
+  AddRequestIdOption(verb, raw);
+  AddReplicasOption(verb, raw);
+  AddSessionOption(verb, raw);
+}
+
+CLI::Option* AddTtlOption(CLI::App* verb, const char* name, const char* description, RawArguments* raw) {
+  return verb
+      ->add_option_function<std::string>(
+          name, [raw](const std::string& ttl) { raw->ttl = ttl; }, description)
+      ->type_name("DURATION");
+}
+
+// The conditions that a command offers. Each value includes the previous ones.
+enum class Conditions { kVersion, kPresent, kAbsent };
+
+void AddConditionOptions(CLI::App* verb, Conditions offered, RawArguments* raw) {
+  verb->add_option_function<std::string>(
+          "--if-version", [raw](const std::string& version) { raw->if_version = version; },
+          "Write only if the key has VERSION, such as 17@A.1; no lock across nodes")
+      ->type_name("VERSION");
+  if (offered == Conditions::kVersion) return;
+  verb->add_flag_callback(
+          "--if-present", [raw] { raw->arguments.condition = client::IfPresent(); },
+          "Write only if the key has a value; no lock across nodes")
+      ->excludes("--if-version");
+  if (offered == Conditions::kPresent) return;
+  verb->add_flag_callback(
+          "--if-absent", [raw] { raw->arguments.condition = client::IfAbsent(); },
+          "Write only if the key has no value; no lock across nodes")
+      ->excludes("--if-version", "--if-present");
+}
+
+CLI::App* AddKeyVerb(CLI::App* app, const char* name, const char* description, RawArguments* raw) {
+  CLI::App* verb = app->add_subcommand(name, description);
+  verb->add_option("KEY", raw->arguments.key)->required();
+  return verb;
+}
+
+// For incr and map incr.
+void AddIncrementOptions(CLI::App* verb, RawArguments* raw) {
+  verb->add_option("N", raw->delta, "The integer to add, such as 5 or -1 [1]");
+  AddTtlOption(verb, "--ttl", "Expire the key after DURATION, such as 90s, unless it has an expiry", raw);
+  verb->add_flag("--renew", raw->renew, "Apply --ttl even if the key has an expiry")->needs("--ttl");
+  AddConditionOptions(verb, Conditions::kPresent, raw);
+  AddWriteOptions(verb, raw);
+}
+
+void AddDeleteVerb(CLI::App* app, RawArguments* raw) {
+  CLI::App* del = app->add_subcommand("del", "Delete a key, or all keys with a prefix");
+  del->add_option("KEY", raw->arguments.key);
+  CLI::Option* prefix =
+      del->add_option("--prefix", raw->arguments.prefix, "Count the keys with PREFIX, ask, and delete them");
+  del->add_flag_callback(
+         "--yes", [raw] { raw->arguments.confirmation = Confirmation::kGiven; },
+         "Skip the confirmation of --prefix")
+      ->needs(prefix);
+  AddConditionOptions(del, Conditions::kPresent, raw);
+  AddWriteOptions(del, raw);
+  prefix->type_name("PREFIX")->excludes("KEY", "--if-version", "--if-present", "--request-id");
+}
+
+void AddKeyVerbs(CLI::App* app, RawArguments* raw) {
+  Arguments* arguments = &raw->arguments;
+  CLI::App* put = AddKeyVerb(app, "put", "Set a key", raw);
+  put->add_option("VALUE", arguments->value,
+                  "The value; - reads stdin, @FILE reads a file, @@x is the text @x")
+      ->required();
+  put->add_flag("--bytes", raw->bytes, "Store bytes instead of text");
+  AddTtlOption(put, "--ttl", "Expire the key after DURATION, such as 90s or 2h [never]", raw);
+  AddConditionOptions(put, Conditions::kAbsent, raw);
+  AddWriteOptions(put, raw);
+  CLI::App* get = AddKeyVerb(app, "get", "Print a key's value", raw);
+  AddTtlOption(get, "--ttl", "Also renew the key: expire it after DURATION, such as 30m", raw);
+  AddSessionOption(get, raw);
+  AddDeleteVerb(app, raw);
+  CLI::App* incr = AddKeyVerb(app, "incr", "Add to a counter, and print its new value at this node", raw);
+  AddIncrementOptions(incr, raw);
+  incr->footer(
+      "Concurrent increments at several nodes all count. A key without a value counts from 0.\n"
+      "With --request-id, the command uses only the first node.");
+  CLI::App* write = app->add_subcommand("write", "Change several keys atomically");
+  write->add_option("FILE", arguments->file, "A file of JSON lines; - reads stdin [-]");
+  AddWriteOptions(write, raw);
+  write->footer(kWriteFooter);
+}
+
+void AddExpiryVerbs(CLI::App* app, RawArguments* raw) {
+  CLI::App* expire = AddKeyVerb(app, "expire", "Set a key's expiry and keep its value", raw);
+  AddTtlOption(expire, "DURATION", "The time to live, such as 90s or 2h; 0 or less deletes the key", raw)
+      ->required();
+  expire->add_flag("--if-no-expiry", raw->arguments.if_no_expiry,
+                   "Keep the expiry if the key has one; no lock across nodes");
+  CLI::App* persist = AddKeyVerb(app, "persist", "Remove a key's expiry", raw);
+  for (CLI::App* verb : {expire, persist}) {
+    AddConditionOptions(verb, Conditions::kVersion, raw);
+    AddWriteOptions(verb, raw);
+  }
+  CLI::App* ttl = AddKeyVerb(app, "ttl", "Print the seconds until a key expires", raw);
+  AddSessionOption(ttl, raw);
+  ttl->footer("Prints -1 if the key has no expiry. Prints -2 and exits with 1 if the key has no value.");
+}
+
+void AddMapOptions(CLI::App* map, CLI::App* set, RawArguments* raw) {
+  const auto add_update_options = [raw](CLI::App* verb, Conditions offered) {
+    AddTtlOption(verb, "--ttl", "Expire the whole key after DURATION, such as 2h [keep its expiry]", raw);
+    verb->add_flag("--if-no-expiry", raw->arguments.if_no_expiry, "Apply --ttl only if the key has no expiry")
+        ->needs("--ttl");
+    AddConditionOptions(verb, offered, raw);
+    AddWriteOptions(verb, raw);
+  };
+  map->get_subcommand("put")->add_flag("--bytes", raw->bytes, "Store bytes instead of text");
+  add_update_options(map->get_subcommand("put"), Conditions::kAbsent);
+  add_update_options(set->get_subcommand("add"), Conditions::kAbsent);
+  AddIncrementOptions(map->get_subcommand("incr"), raw);
+  for (CLI::App* parent : {map, set}) {
+    add_update_options(parent->get_subcommand("del"), Conditions::kPresent);
+    AddSessionOption(parent->get_subcommand("get"), raw);
+  }
+}
+
+void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
+  Arguments* arguments = &raw->arguments;
+  CLI::App* scan = app->add_subcommand("scan", "List all keys, or those with a prefix");
+  scan->add_option("PREFIX", arguments->prefix);
+  scan->add_option("--start", arguments->start_key, "Start at this key")->type_name("KEY");
+  scan->add_option("--end", arguments->end_key, "Stop before this key")->type_name("KEY");
+  scan->add_option("--limit", raw->limit, "Print at most N keys")->check(CLI::PositiveNumber)->type_name("N");
+  scan->add_flag("--keys-only", raw->keys_only, "Omit the values");
+  scan->add_flag("--count", raw->count, "Print only the number of keys")
+      ->excludes("--keys-only")
+      ->excludes("--limit");
+  scan->add_flag("--reverse", raw->reverse, "Print the keys in descending order");
+  AddSessionOption(scan, raw);
+  CLI::App* du = app->add_subcommand("du", "Show which prefixes and keys take the most space");
+  du->add_option("PREFIX", arguments->prefix, "Look only at keys with this prefix [all keys]");
+  du->add_option("--limit", raw->limit, "List the N largest")
+      ->check(CLI::Range(1, 100'000))
+      ->type_name("N")
+      ->default_str(absl::StrCat(kDefaultUsageRows));
+  AddSessionOption(du, raw);
+  du->footer("Groups the keys up to the next / or : after PREFIX. The sizes are those before compression.");
+  CLI::App* status = app->add_subcommand("status", "Show the state of the nodes");
+  status->add_flag("--all", raw->every_node, "With -o json: show every node of --node, as {\"nodes\":[...]}");
+  CLI::App* load = app->add_subcommand("load", "Import keys from a file of JSON lines");
+  load->add_option("FILE", arguments->file, "The file to import; - reads stdin")->required();
+  load->add_option("--in-flight", arguments->in_flight, "Send N batches concurrently")
+      ->check(CLI::Range(1, kInFlightMax))
+      ->type_name("N")
+      ->capture_default_str();
+  AddReplicasOption(load, raw);
+  AddSessionOption(load, raw);
+  CLI::App* dump = app->add_subcommand("dump", "Export keys to a file of JSON lines");
+  dump->add_option("FILE", arguments->file, "The file to create or replace; - writes to stdout")->required();
+  dump->add_option("--prefix", arguments->prefix, "Export only keys with PREFIX")->type_name("PREFIX");
+  AddSessionOption(dump, raw);
+}
+
+void AddImportVerb(CLI::App* app, RawArguments* raw) {
+  ImportArguments* arguments = &raw->arguments.redis;
+  CLI::App* verb = app->add_subcommand("import", "Copy the strings, hashes and sets of a running Redis");
+  verb->add_option("URL", arguments->url, "redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]")->required();
+  AddSizeOption(verb, "--value-bytes-max", &arguments->value_bytes_max, {.bytes_min = 1},
+                "Leave out values larger than SIZE; use the setting of the nodes");
+  AddReplicasOption(verb, raw);
+  AddSessionOption(verb, raw);
+  verb->footer(
+      "Copies all databases unless the URL names one, and replaces keys that exist. Does not change Redis.\n"
+      "REDISCLI_AUTH can hold the password. Lists the keys that it leaves out, and then exits with 7.");
+}
+
+void AddWatchVerb(CLI::App* app, RawArguments* raw) {
+  Arguments* arguments = &raw->arguments;
+  CLI::App* watch = app->add_subcommand("watch", "Print changes as they happen");
+  watch->add_option("PREFIX", arguments->prefix, "Watch only keys with this prefix [all keys]");
+  watch->add_flag("--key", raw->one_key, "Watch the single key PREFIX");
+  watch->add_flag("--from-beginning", raw->from_beginning, "Begin with all existing keys");
+  watch->add_option("--session", arguments->watch_file, "Resume where the previous watch with FILE stopped")
+      ->type_name("FILE");
+  watch->add_option("--exec", arguments->exec, "Run CMD with sh -c for each event instead of printing it")
+      ->type_name("CMD");
+  watch->add_option("--limit", raw->limit, "Stop after N events")->check(CLI::PositiveNumber)->type_name("N");
+  watch->add_flag("--keys-only", raw->keys_only, "Omit the values");
+}
+
+void AddConflictsVerb(CLI::App* app, RawArguments* raw) {
+  const auto add_field = [raw](CLI::App* verb, const char* description) {
+    return verb
+        ->add_option_function<std::string>(
+            "--field", [raw](const std::string& field) { raw->arguments.field = field; }, description)
+        ->type_name("FIELD");
+  };
+  CLI::App* explain =
+      app->add_subcommand("explain", "Explain a key's value: its origin, its replicas and its conflicts");
+  explain->add_option("KEY", raw->arguments.key)->required();
+  add_field(explain, "Show only the writes of this field or member");
+  CLI::App* resolve = AddConflictVerbs(app, &raw->arguments.conflicts);
+  add_field(resolve, "Resolve only the conflicts of this field of a map")->excludes("--prefix");
+  resolve->add_flag("--bytes", raw->bytes, "Store bytes instead of text");
+  AddRequestIdOption(resolve, raw);
+  AddReplicasOption(resolve, raw);
+}
+
+void AddHelpVerbs(CLI::App* app, RawArguments* raw) {
+  CLI::App* completion = app->add_subcommand("completion", "Print a completion script for a shell");
+  completion->add_option("SHELL", raw->shell)->check(CLI::IsMember({"bash", "zsh", "fish"}))->required();
+  completion->footer(kCompletionFooter);
+  CLI::App* help = app->add_subcommand("help", "Show this help, or that of a command");
+  help->add_option("COMMAND", raw->help_topic);
+}
+
+enum class Purpose { kParse, kDescribe };
+
+std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
+  auto app =
+      std::make_unique<CLI::App>("Reads and writes a Lamppost cluster, and calls functions.", "lamppost");
+  app->require_subcommand(1);
+  // Allows common options after the command. Current versions of CLI11 would list them for every command.
+  app->fallthrough(purpose == Purpose::kParse);
+  app->footer(
+      "Exit codes: 0 success, 1 key not found, 2 wrong usage, 3 failed without effect, 4 outcome unknown, "
+      "5 the function failed, 6 the condition does not hold, 7 import has left out keys.");
+  AddCommonOptions(app.get(), raw);
+  AddKeyVerbs(app.get(), raw);
+  AddExpiryVerbs(app.get(), raw);
+  AddMapVerbs(app.get(), &raw->arguments.key, &raw->arguments.map);
+  AddMapOptions(app->get_subcommand("map"), app->get_subcommand("set"), raw);
+  AddOtherVerbs(app.get(), raw);
+  AddImportVerb(app.get(), raw);
+  AddMemberVerbs(app.get(), &raw->arguments.member);
+  AddWatchVerb(app.get(), raw);
+  AddSnapshotVerbs(app.get(), &raw->arguments.snapshot);
+  AddSessionOption(app->get_subcommand("snapshot")->get_subcommand("save"), raw);
+  AddConflictsVerb(app.get(), raw);
+  AddTraceVerb(app.get(), &raw->trace);
+  AddScenarioVerb(app.get(), &raw->arguments.scenario);
+  AddConsoleVerb(app.get(), &raw->arguments.console);
+  AddTlsVerbs(app.get(), &raw->arguments.tls);
+  AddFunctionVerbs(app.get(), &raw->functions);
+  AddLinkFaultVerbs(app->get_subcommand("fault"), &raw->link_fault);
+  AddHelpVerbs(app.get(), raw);
+  return app;
+}
+
+// CLI11 interprets words in square brackets: it splits [1,2], and current versions turn [[11]] into [1]. A
+// final NUL, which no argument can contain, hides the closing bracket from it.
+std::string WithoutMarks(std::string text) {
+  std::erase(text, '\0');
+  return text;
+}
+
+void RemoveMarksFromValues(CLI::App* command) {
+  for (CLI::Option* option : command->get_options()) option->transform(WithoutMarks);
+  for (CLI::App* each : command->get_subcommands([](CLI::App*) { return true; })) RemoveMarksFromValues(each);
+}
+
+// Parses the command line so that each option gets its values as they were typed. Throws as CLI::App::parse.
+void ParseVerbatim(CLI::App* app, int argc, const char* const* argv) {
+  RemoveMarksFromValues(app);
+  std::vector<std::string> reversed;
+  for (int i = argc - 1; i > 0; --i) {
+    std::string& word = reversed.emplace_back(argv[i]);
+    if (word.ends_with(']')) word.push_back('\0');
+  }
+  app->parse(reversed);
+}
+
+ParsedArguments UsageError(absl::string_view message) {
+  ParsedArguments parsed;
+  parsed.exit_code = kExitUsage;
+  parsed.error = absl::StrCat("lamppost: ", message, "\nTry 'lamppost help'.\n");
+  return parsed;
+}
+
+// `topic`: the command and its subcommands.
+ParsedArguments Help(const std::vector<std::string>& topic) {
+  RawArguments raw;
+  const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kDescribe);
+  AddTopicsAndExamples(app.get());
+  ParsedArguments parsed;
+  const CLI::App* verb = app.get();
+  for (const std::string& word : topic) {
+    const auto verbs =
+        verb->get_subcommands([&word](const CLI::App* each) { return each->get_name() == word; });
+    if (verbs.empty()) {
+      return UsageError(absl::StrCat("unknown command '", absl::StrJoin(topic, " "), "'"));
+    }
+    verb = verbs[0];
+  }
+  parsed.output = HelpText(*verb, HelpColumns());
+  if (!topic.empty())
+    absl::StrAppend(&parsed.output, "\n'lamppost help' shows the options of all commands.\n");
+  return parsed;
+}
+
+ParsedArguments Completion(const std::string& shell) {
+  RawArguments raw;
+  const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kDescribe);
+  const Shell kind = shell == "bash" ? Shell::kBash : shell == "zsh" ? Shell::kZsh : Shell::kFish;
+  ParsedArguments parsed;
+  parsed.output = CompletionScript(kind, app->get_name(), DescribeCommands(*app));
+  return parsed;
+}
+
+// Returns the command, with its subcommands, that was being parsed.
+std::vector<std::string> ParsedVerbs(const CLI::App& app) {
+  std::vector<std::string> words;
+  for (const CLI::App* verb = &app; !verb->get_subcommands().empty();) {
+    verb = verb->get_subcommands()[0];
+    words.push_back(verb->get_name());
+  }
+  return words;
+}
+
+// Rejects --node for commands that use --server, and vice versa. Otherwise the command would silently use
+// another address than the user has typed. The environment may set both, and is not checked.
+absl::Status CheckDestination(const CLI::App& app, Verb verb) {
+  for (const CLI::Option* option : app.parse_order()) {
+    if (IsAboutFunctions(verb) && option->check_lname("node")) {
+      return absl::InvalidArgumentError(
+          "--node selects key-value nodes, but this command uses function servers; use --server");
+    }
+    if (!IsAboutFunctions(verb) && verb != Verb::kConsole && option->check_lname("server")) {
+      return absl::InvalidArgumentError(
+          "--server selects function servers, but this command uses key-value nodes; use --node");
+    }
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckTimes(const RawArguments& raw, Arguments* arguments) {
+  const bool watches =
+      arguments->verb == Verb::kConflicts && arguments->conflicts.action == ConflictAction::kWatch;
+  const bool bulk = watches || arguments->verb == Verb::kLoad || arguments->verb == Verb::kDump ||
+                    arguments->verb == Verb::kWatch || arguments->verb == Verb::kSnapshot ||
+                    arguments->verb == Verb::kTrace || arguments->verb == Verb::kScenario ||
+                    arguments->verb == Verb::kConsole || arguments->verb == Verb::kImport ||
+                    arguments->verb == Verb::kDiskUsage || arguments->verb == Verb::kDeletePrefix;
+  if (!raw.timeout.empty()) {
+    const auto timeout_ms = ParseDurationMs(raw.timeout);
+    if (!timeout_ms.ok()) {
+      return absl::InvalidArgumentError(absl::StrCat("--timeout: ", timeout_ms.status().message()));
+    }
+    arguments->timeout_ms = *timeout_ms;
+  } else {
+    arguments->refusal_timeout_ms = kRefusalTimeoutMs;
+    if (!bulk) {
+      arguments->timeout_ms = arguments->verb == Verb::kCall ? kDefaultCallTimeoutMs : kDefaultTimeoutMs;
+    }
+  }
+  if (raw.attempt_timeout.empty()) {
+    const bool functions = IsAboutFunctions(arguments->verb);
+    arguments->attempt_timeout_ms = functions ? kDefaultCallAttemptTimeoutMs : kDefaultAttemptTimeoutMs;
+    return absl::OkStatus();
+  }
+  const auto attempt_timeout_ms = ParseDurationMs(raw.attempt_timeout);
+  if (!attempt_timeout_ms.ok()) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("--attempt-timeout: ", attempt_timeout_ms.status().message()));
+  }
+  arguments->attempt_timeout_ms = *attempt_timeout_ms;
+  return absl::OkStatus();
+}
+
+absl::Status CheckKeyArguments(const RawArguments& raw, Arguments* arguments) {
+  if (!absl::SimpleAtoi(raw.delta, &arguments->delta)) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("N: expected a 64-bit integer such as 5 or -1, not '", raw.delta, "'"));
+  }
+  if (raw.ttl) {
+    const bool is_expire = arguments->verb == Verb::kExpire;
+    const auto ttl_ms = is_expire ? ParseNewTtlMs(*raw.ttl) : ParseTtlMs(*raw.ttl);
+    if (!ttl_ms.ok())
+      return absl::InvalidArgumentError(absl::StrCat(is_expire ? "" : "--ttl: ", ttl_ms.status().message()));
+    arguments->ttl_ms = *ttl_ms;
+    if (arguments->verb == Verb::kIncrement || arguments->verb == Verb::kMapIncrement)
+      arguments->if_no_expiry = !raw.renew;
+  }
+  if (raw.if_version) {
+    const auto version = ParseVersion(*raw.if_version);
+    if (!version.ok())
+      return absl::InvalidArgumentError(absl::StrCat("--if-version: ", version.status().message()));
+    arguments->condition = client::IfVersion(*version);
+  }
+  return arguments->verb == Verb::kMapPut ? CheckMapPutArguments(arguments->map) : absl::OkStatus();
+}
+
+// Selects between the two forms of del.
+absl::Status CheckDeleteArguments(const CLI::App& del, Arguments* arguments) {
+  if (del.count("KEY") > 0) return absl::OkStatus();
+  if (del.count("--prefix") == 0) return absl::InvalidArgumentError("del needs a KEY or --prefix");
+  // An empty value usually comes from an unset shell variable.
+  if (arguments->prefix.empty())
+    return absl::InvalidArgumentError("--prefix is empty, which would delete all keys; name a prefix");
+  arguments->verb = Verb::kDeletePrefix;
+  arguments->run = RunDeletePrefix;
+  return absl::OkStatus();
+}
+
+ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb, bool limited) {
+  static const auto* const kCommands = new std::map<std::string, std::pair<Verb, int (*)(Context*)>>{
+      {"put", {Verb::kPut, RunPut}},
+      {"get", {Verb::kGet, RunGet}},
+      {"del", {Verb::kDelete, RunDelete}},
+      {"incr", {Verb::kIncrement, RunIncrement}},
+      {"expire", {Verb::kExpire, RunExpire}},
+      {"persist", {Verb::kPersist, RunPersist}},
+      {"ttl", {Verb::kTtl, RunTtl}},
+      {"map put", {Verb::kMapPut, RunMapPut}},
+      {"map get", {Verb::kMapGet, RunMapGet}},
+      {"map del", {Verb::kMapDelete, RunMapDelete}},
+      {"map incr", {Verb::kMapIncrement, RunMapIncrement}},
+      {"set add", {Verb::kSetAdd, RunSetAdd}},
+      {"set get", {Verb::kSetGet, RunSetGet}},
+      {"set del", {Verb::kSetDelete, RunSetDelete}},
+      {"write", {Verb::kWrite, RunWrite}},
+      {"scan", {Verb::kScan, RunScan}},
+      {"du", {Verb::kDiskUsage, RunDiskUsage}},
+      {"status", {Verb::kStatus, RunStatus}},
+      {"load", {Verb::kLoad, RunLoad}},
+      {"dump", {Verb::kDump, RunDump}},
+      {"import", {Verb::kImport, RunImport}},
+      {"watch", {Verb::kWatch, RunWatch}},
+      {"member", {Verb::kMember, RunMember}},
+      {"call", {Verb::kCall, RunCall}},
+      {"functions", {Verb::kFunctions, RunFunctions}},
+      {"calls", {Verb::kCalls, RunCalls}},
+      {"outcome", {Verb::kOutcome, RunOutcome}},
+      {"fault", {Verb::kFaultLink, RunFaultLink}},
+      {"fault rpc", {Verb::kFaultRpc, RunFaultRpc}},
+      {"snapshot", {Verb::kSnapshot, RunSnapshot}},
+      {"conflicts", {Verb::kConflicts, RunConflicts}},
+      {"explain", {Verb::kExplain, RunExplain}},
+      {"trace", {Verb::kTrace, RunTrace}},
+      {"scenario", {Verb::kScenario, RunScenario}},
+      {"console", {Verb::kConsole, RunConsole}},
+      {"tls", {Verb::kTls, RunTls}}};
+  Arguments arguments = std::move(raw.arguments);
+  const std::vector<std::string> verbs = ParsedVerbs(app);
+  const std::string subcommand = verbs.size() > 1 ? absl::StrCat(verb, " ", verbs[1]) : verb;
+  std::tie(arguments.verb, arguments.run) =
+      kCommands->at(kCommands->contains(subcommand) ? subcommand : verb);
+  if (arguments.verb == Verb::kDelete) {
+    const absl::Status status = CheckDeleteArguments(*app.get_subcommands()[0], &arguments);
+    if (!status.ok()) return UsageError(status.message());
+  }
+  if (const absl::Status status = CheckDestination(app, arguments.verb); !status.ok()) {
+    return UsageError(status.message());
+  }
+  auto nodes = ParseAddresses(raw.nodes);
+  if (!nodes.ok()) return UsageError(absl::StrCat("--node: ", nodes.status().message()));
+  arguments.nodes = *std::move(nodes);
+  if (const absl::Status status = CheckTimes(raw, &arguments); !status.ok()) {
+    return UsageError(status.message());
+  }
+  if (const absl::Status status = CheckKeyArguments(raw, &arguments); !status.ok()) {
+    return UsageError(status.message());
+  }
+  if (const absl::Status status = CheckConflictArguments(arguments.conflicts); !status.ok()) {
+    return UsageError(status.message());
+  }
+  raw.functions.arguments.timeout = raw.timeout;
+  if (raw.format != "table") raw.functions.arguments.output = raw.format;
+  if (const absl::Status status = CheckFunctionArguments(&raw.functions); !status.ok()) {
+    return UsageError(status.message());
+  }
+  arguments.functions = std::move(raw.functions.arguments);
+  if (const absl::Status status = CheckTlsArguments(&arguments.tls); !status.ok()) {
+    return UsageError(status.message());
+  }
+  const bool is_about_functions = IsAboutFunctions(arguments.verb);
+  const absl::Status secured =
+      CheckSecurity(is_about_functions ? arguments.functions.servers : arguments.nodes, &arguments.security);
+  if (!secured.ok() && arguments.verb != Verb::kTls) return UsageError(secured.message());
+  arguments.functions.security = SecurityWords(arguments.security);
+  if (arguments.verb == Verb::kFaultLink) {
+    if (const absl::Status status = CheckLinkFaultArguments(&raw.link_fault); !status.ok()) {
+      return UsageError(status.message());
+    }
+    arguments.link_fault = std::move(raw.link_fault.arguments);
+  }
+  if (const absl::Status status = CheckTraceArguments(&raw.trace); !status.ok()) {
+    return UsageError(status.message());
+  }
+  arguments.trace = std::move(raw.trace.arguments);
+  if (!arguments.prefix.empty() && (!arguments.start_key.empty() || !arguments.end_key.empty())) {
+    return UsageError("scan takes either a PREFIX or --start and --end");
+  }
+  if (raw.format == "json") arguments.format = OutputFormat::kJson;
+  if (raw.format == "raw") arguments.format = OutputFormat::kRaw;
+  if (raw.verbose) arguments.verbosity = Verbosity::kEachAttempt;
+  if (raw.bytes) arguments.value_kind = ValueKind::kData;
+  if (raw.keys_only) arguments.scan_content = ScanContent::kKeysOnly;
+  if (raw.count) arguments.scan_content = ScanContent::kCount;
+  if (raw.reverse) arguments.scan_order = ScanOrder::kDescending;
+  if (raw.every_node) arguments.status_scope = StatusScope::kEveryNode;
+  if (raw.one_key) arguments.watch_scope = WatchScope::kKey;
+  if (raw.from_beginning) arguments.watch_start = WatchStart::kBeginning;
+  if (arguments.conflicts.action == ConflictAction::kWatch) {
+    arguments.watch_scope = WatchScope::kConflicts;
+    arguments.prefix = arguments.conflicts.key;
+  }
+  if (raw.one_key && arguments.prefix.empty()) return UsageError("watch --key needs the key as PREFIX");
+  if (limited) arguments.limit = raw.limit;
+  ParsedArguments parsed;
+  parsed.arguments = std::move(arguments);
+  return parsed;
+}
+
+}  // namespace
+
+ParsedArguments ParseArguments(int argc, const char* const* argv) {
+  RawArguments raw;
+  const std::unique_ptr<CLI::App> app = MakeApp(&raw, Purpose::kParse);
+  try {
+    ParseVerbatim(app.get(), argc, argv);
+  } catch (const CLI::CallForHelp&) {
+    return Help(ParsedVerbs(*app));
+  } catch (const CLI::CallForVersion& version) {
+    ParsedArguments parsed;
+    parsed.output = absl::StrCat(version.what(), "\n");
+    return parsed;
+  } catch (const CLI::ParseError& error) {
+    if (ParsedVerbs(*app) == std::vector<std::string>{"set"})  // As users of Redis type it.
+      return UsageError("set needs add, get or del, for the members of a set (did you mean put?)");
+    return UsageError(WithoutMarks(DescribeUsageError(*app, error, Synonyms())));
+  }
+  const CLI::App* verb = app->get_subcommands()[0];
+  if (verb->get_name() == "help") return Help(raw.help_topic);
+  if (verb->get_name() == "completion") return Completion(raw.shell);
+  const bool has_limit =
+      verb->get_name() == "scan" || verb->get_name() == "watch" || verb->get_name() == "du";
+  const bool limited = has_limit && verb->count("--limit") > 0;
+  const std::string name = verb->get_name();
+  return Check(*app, std::move(raw), name, limited);
+}
+
+}  // namespace lamppost::cli

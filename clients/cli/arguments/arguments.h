@@ -1,0 +1,219 @@
+// Parses and checks the command line.
+#ifndef LAMPPOST_CLIENTS_CLI_ARGUMENTS_ARGUMENTS_H_
+#define LAMPPOST_CLIENTS_CLI_ARGUMENTS_ARGUMENTS_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "clients/cli/arguments/conflict_arguments.h"
+#include "clients/cli/arguments/function_arguments.h"
+#include "clients/cli/arguments/map_arguments.h"
+#include "clients/cli/arguments/security_arguments.h"
+#include "clients/cli/arguments/trace_arguments.h"
+#include "clients/cpp/admin_client.h"
+#include "services/common/address.h"
+#include "services/security/tls.h"
+
+namespace CLI {
+class App;
+}
+
+namespace lamppost::cli {
+
+class Context;
+
+// Arguments of the member commands.
+
+enum class MemberAction { kList, kAdd, kRemove };
+// Whether to ask the user for confirmation.
+enum class Confirmation { kNeeded, kGiven };
+
+struct MemberArguments {
+  MemberAction action = MemberAction::kList;
+  std::string address;  // For kAdd.
+  std::string node_id;  // For kAdd (optional) and kRemove.
+  Confirmation confirmation = Confirmation::kNeeded;
+  client::Force force = client::Force::kNo;
+};
+
+// Adds the commands. `arguments` must outlive the app.
+void AddMemberVerbs(CLI::App* app, MemberArguments* arguments);
+
+// Arguments of the scenario command.
+struct ScenarioArguments {
+  std::string name;            // "A", "B", "C" or "all".
+  std::string draw_directory;  // Where to draw each scenario; empty: no drawing.
+};
+
+// Adds the command. `arguments` must outlive the app.
+void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments);
+
+// Arguments of the console command.
+enum class ConsoleAccess { kFull, kReadOnly };
+
+struct ConsoleArguments {
+  std::string listen = "127.0.0.1:8080";
+  ConsoleAccess access = ConsoleAccess::kFull;
+  bool opens_browser = false;
+  std::vector<std::string> metrics;  // As typed: ID=HOST:PORT.
+};
+
+// Adds the command. `arguments` must outlive the app.
+void AddConsoleVerb(CLI::App* app, ConsoleArguments* arguments);
+
+// Arguments of the snapshot commands: save, verify and restore.
+
+enum class SnapshotAction { kSave, kVerify, kRestore };
+
+struct SnapshotArguments {
+  SnapshotAction action = SnapshotAction::kSave;
+  std::string file;
+  std::string data_directory;  // For restore.
+  std::string node_id;         // For restore.
+  std::string cluster;         // For restore. Empty: as in the snapshot.
+};
+
+// Adds the commands. `arguments` must outlive the app.
+void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments);
+
+// Arguments of the import command.
+struct ImportArguments {
+  std::string url;  // As typed.
+  uint64_t value_bytes_max = uint64_t{1} << 20;
+};
+
+enum class Verb {
+  kPut,
+  kGet,
+  kDelete,
+  kDeletePrefix,
+  kIncrement,
+  kExpire,
+  kPersist,
+  kTtl,
+  kMapPut,
+  kMapGet,
+  kMapDelete,
+  kMapIncrement,
+  kSetAdd,
+  kSetGet,
+  kSetDelete,
+  kWrite,
+  kScan,
+  kDiskUsage,
+  kStatus,
+  kLoad,
+  kDump,
+  kImport,
+  kMember,
+  kWatch,
+  kCall,
+  kFunctions,
+  kCalls,
+  kOutcome,
+  kFaultRpc,
+  kFaultLink,
+  kSnapshot,
+  kConflicts,
+  kExplain,
+  kTrace,
+  kScenario,
+  kConsole,
+  kTls,
+};
+
+// Whether the command uses function servers (--server) instead of nodes (--node).
+inline bool IsAboutFunctions(Verb verb) {
+  return verb == Verb::kCall || verb == Verb::kCalls || verb == Verb::kFunctions || verb == Verb::kOutcome ||
+         verb == Verb::kFaultRpc;
+}
+
+enum class OutputFormat { kTable, kJson, kRaw };
+enum class Verbosity { kNormal, kEachAttempt };
+enum class ValueKind { kText, kData };
+enum class ScanContent { kKeysAndValues, kKeysOnly, kCount };
+enum class ScanOrder { kAscending, kDescending };
+enum class WatchScope { kPrefix, kKey, kConflicts };
+enum class WatchStart { kNow, kBeginning };
+enum class StatusScope { kCluster, kEveryNode };
+
+inline constexpr int64_t kDefaultTimeoutMs = 10'000;
+inline constexpr int64_t kDefaultAttemptTimeoutMs = 2'000;
+inline constexpr int64_t kRefusalTimeoutMs = 500;
+inline constexpr int kInFlightMax = 64;
+inline constexpr uint64_t kDefaultUsageRows = 20;
+
+struct Arguments {
+  Verb verb = Verb::kStatus;
+  int (*run)(Context* context) = nullptr;  // Runs the command and returns its exit code. See run.h.
+  std::vector<Address> nodes;
+  OutputFormat format = OutputFormat::kTable;
+  std::optional<int64_t> timeout_ms;  // For the whole command. Unset: unlimited.
+  int64_t attempt_timeout_ms = kDefaultAttemptTimeoutMs;
+  std::optional<int64_t> refusal_timeout_ms;  // For client::RetryOptions. Unset if --timeout is given.
+  Verbosity verbosity = Verbosity::kNormal;
+  SecurityArguments security;
+
+  std::string key;                             // For commands about a single key.
+  std::string value;                           // For put; may name a file.
+  int64_t delta = 1;                           // For incr and map incr.
+  ValueKind value_kind = ValueKind::kText;     // For put, map put and conflicts resolve.
+  std::string request_id;                      // For commands that write, except load. Empty: generated.
+  std::optional<int64_t> ttl_ms;               // For put, get, incr, expire, map and set.
+  bool if_no_expiry = false;                   // For incr, expire, map and set.
+  std::optional<kv::v1::Condition> condition;  // For commands that write a single key.
+  uint32_t replicas = 0;                       // For commands that write. 0: one.
+  std::string session_file;                    // For commands that read or write keys. Empty: no session.
+
+  std::string prefix;                                      // For scan, du, dump, watch and del --prefix.
+  Confirmation confirmation = Confirmation::kNeeded;       // For del --prefix.
+  std::string start_key, end_key;                          // For scan.
+  std::optional<uint64_t> limit;                           // For scan, du and watch.
+  ScanContent scan_content = ScanContent::kKeysAndValues;  // For scan and watch.
+  ScanOrder scan_order = ScanOrder::kAscending;            // For scan.
+  StatusScope status_scope = StatusScope::kCluster;        // For status.
+
+  std::string file = "-";  // For write, load and dump. "-": stdin or stdout.
+  int in_flight = 8;       // For load: concurrent batches.
+
+  MapArguments map;                  // For map and set.
+  std::optional<std::string> field;  // For explain and conflicts resolve. Unset: all fields.
+
+  MemberArguments member;  // For member.
+  // For watch: the meaning of `prefix`. With kConflicts it is a key.
+  WatchScope watch_scope = WatchScope::kPrefix;
+  WatchStart watch_start = WatchStart::kNow;  // For watch.
+  std::string exec;                           // For watch. Empty: print the events.
+  std::string watch_file;                     // For watch: the progress file. Empty: none.
+
+  ImportArguments redis;          // For import.
+  SnapshotArguments snapshot;     // For snapshot.
+  ConflictArguments conflicts;    // For conflicts.
+  LinkFaultArguments link_fault;  // For fault, except fault rpc.
+  TraceArguments trace;           // For trace.
+  ScenarioArguments scenario;     // For scenario.
+  ConsoleArguments console;       // For console.
+  TlsArguments tls;               // For tls.
+  FunctionArguments functions;    // For call, functions, outcome and fault rpc.
+};
+
+// Either arguments, or a text to print and an exit code.
+struct ParsedArguments {
+  std::optional<Arguments> arguments;
+  int exit_code = 0;
+  std::string output;  // For stdout: help or version.
+  std::string error;   // For stderr.
+};
+
+// Parses main()'s arguments and the environment variables LAMPPOST_NODE, LAMPPOST_SERVER, LAMPPOST_TOKEN,
+// LAMPPOST_TOKEN_FILE and LAMPPOST_TLS_….
+ParsedArguments ParseArguments(int argc, const char* const* argv);
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_ARGUMENTS_ARGUMENTS_H_

@@ -1,0 +1,56 @@
+#include "clients/cli/arguments/conflict_arguments.h"
+
+#include <CLI/CLI.hpp>
+
+namespace lamppost::cli {
+
+CLI::App* AddConflictVerbs(CLI::App* app, ConflictArguments* arguments) {
+  const auto add_prefix = [arguments](CLI::App* verb, const char* description) {
+    verb->add_option_function<std::string>(
+            "--prefix", [arguments](const std::string& prefix) { arguments->prefix = prefix; }, description)
+        ->type_name("PREFIX");
+  };
+  CLI::App* conflicts =
+      app->add_subcommand("conflicts", "List and resolve conflicts between concurrent writes");
+  add_prefix(conflicts, "Show only the conflicts of keys with PREFIX");
+  conflicts->add_flag_callback(
+      "--open", [arguments] { arguments->filter = ConflictFilter::kOpen; }, "Show unresolved conflicts only");
+  conflicts->add_flag_callback(
+      "--watch", [arguments] { arguments->action = ConflictAction::kWatch; },
+      "Print conflicts as they occur or are resolved");
+  conflicts->footer("All nodes have the same list. For a key named resolve, use: conflicts -- resolve.");
+
+  CLI::App* resolve = conflicts->add_subcommand("resolve", "Resolve conflicts by choosing the value to keep");
+  resolve->add_option("KEY", arguments->key);
+  add_prefix(resolve, "Resolve the conflicts of all keys with PREFIX, instead of one KEY");
+  resolve
+      ->add_option("--keep", arguments->keep,
+                   "The value to keep: loser, winner (the present value), or a new VALUE as for put")
+      ->required()
+      ->type_name("loser|winner|VALUE");
+  resolve
+      ->add_option("--loser", arguments->loser,
+                   "Resolve only the conflict that VERSION lost, such as 25@B.1 [all open conflicts]")
+      ->type_name("VERSION");
+  resolve->final_callback([arguments] { arguments->action = ConflictAction::kResolve; });
+  // Last, because CLI11 2.7 rejects a positional argument whose name the parent command already has.
+  conflicts->add_option("KEY", arguments->key, "Show the conflicts of this key in detail");
+  return resolve;
+}
+
+absl::Status CheckConflictArguments(const ConflictArguments& arguments) {
+  if (arguments.prefix && !arguments.key.empty())
+    return absl::InvalidArgumentError("conflicts takes either a KEY or --prefix");
+  if (arguments.action == ConflictAction::kWatch &&
+      (arguments.filter == ConflictFilter::kOpen || arguments.prefix))
+    return absl::InvalidArgumentError("conflicts --watch takes neither --open nor --prefix");
+  if (arguments.action != ConflictAction::kResolve) return absl::OkStatus();
+  if (!arguments.prefix && arguments.key.empty())
+    return absl::InvalidArgumentError("conflicts resolve needs a KEY or --prefix");
+  const bool keeps_a_side = arguments.keep == "winner" || arguments.keep == "loser";
+  if (arguments.prefix && (!keeps_a_side || !arguments.loser.empty()))
+    return absl::InvalidArgumentError("--prefix needs --keep winner or --keep loser, and takes no --loser");
+  return absl::OkStatus();
+}
+
+}  // namespace lamppost::cli

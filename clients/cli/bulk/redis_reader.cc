@@ -1,0 +1,236 @@
+#include "clients/cli/bulk/redis_reader.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "absl/types/span.h"
+#include "clients/cli/bulk/bulk_commands.h"
+#include "clients/cpp/client.h"
+#include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/common/text.h"
+#include "services/kv/core/limits.h"
+#include "services/kv/core/map_value.h"
+#include "services/kv/redis/databases.h"
+
+namespace lamppost::cli {
+namespace {
+
+// The values that one pipeline fetches. Redis buffers them all until they are read.
+constexpr size_t kFetchBytesMax = size_t{4} << 20;
+// More than Redis needs for a field besides its bytes, even in a sparse hash table.
+constexpr size_t kRedisFieldOverheadBytesMax = 256;
+// MULTI, the value, PTTL and EXEC.
+constexpr size_t kCommandsPerFetch = 4;
+
+std::string Rejected(const RedisReply& error) {
+  return absl::StrCat("Redis has answered: ", error.text);
+}
+
+std::string ValueTooLarge(size_t bytes, size_t bytes_max) {
+  return absl::StrCat("too large: a value has ", bytes, " bytes, more than ", bytes_max);
+}
+
+std::string MapTooLarge(absl::string_view type) {
+  return absl::StrCat("too large: the ", type, " has more than ", kv::kMapBytesMax, " bytes");
+}
+
+kv::v1::Value TextOrData(const std::string& bytes) {
+  return IsUtf8(bytes) ? client::TextValue(bytes) : client::DataValue(bytes);
+}
+
+// `reply`: of GET, HGETALL or SMEMBERS.
+kv::v1::Value ValueOfReply(const std::string& type, const RedisReply& reply) {
+  if (type == "string") return TextOrData(reply.text);
+  const std::vector<RedisReply>& words = reply.elements;
+  kv::v1::Value value;
+  if (type == "set") {
+    for (const RedisReply& member : words)
+      value.mutable_set()->add_members(kv::redis::StoredField(member.text));
+    return value;
+  }
+  auto& fields = *value.mutable_map()->mutable_fields();
+  for (size_t i = 0; i + 1 < words.size(); i += 2)
+    fields[kv::redis::StoredField(words[i].text)] = TextOrData(words[i + 1].text);
+  return value;
+}
+
+// Returns why a node would reject the value, or an empty text.
+std::string SizeProblem(const std::string& type, const kv::v1::Value& value, size_t value_bytes_max) {
+  const size_t bytes = ValueBytes(value);
+  if (type == "string") return bytes > value_bytes_max ? ValueTooLarge(bytes, value_bytes_max) : "";
+  if (bytes > kv::kMapBytesMax) return MapTooLarge(type);
+  for (const auto& [name, field] : value.map().fields()) {
+    if (ValueBytes(field) > value_bytes_max) return ValueTooLarge(ValueBytes(field), value_bytes_max);
+  }
+  return "";
+}
+
+// Converts the replies of one fetch. Returns nothing if the key has been deleted or has expired since the
+// scan.
+std::optional<RedisEntry> EntryOfReplies(const std::string& type, absl::Span<const RedisReply> replies,
+                                         absl::Time now, size_t value_bytes_max) {
+  constexpr int64_t kNoKey = -2;                                             // From PTTL.
+  constexpr absl::Time kExpiryMax = absl::FromUnixSeconds(253'402'300'799);  // The end of the year 9999.
+  for (const RedisReply& reply : replies) {
+    if (reply.is_error) return RedisEntry{{}, Rejected(reply)};
+  }
+  const std::vector<RedisReply>& results = replies.back().elements;
+  if (results.size() != 2) return RedisEntry{{}, "Redis has not executed the transaction that reads it"};
+  if (results[0].is_error) return RedisEntry{{}, Rejected(results[0])};  // The key has another type by now.
+  const int64_t ttl_ms = results[1].integer;
+  if (ttl_ms == kNoKey) return std::nullopt;
+  RedisEntry entry;
+  *entry.put.mutable_value() = ValueOfReply(type, results[0]);
+  entry.problem = SizeProblem(type, entry.put.value(), value_bytes_max);
+  // An absolute time, so that a slow node or a retry does not extend the life of the key.
+  if (ttl_ms >= 0)
+    client::SetExpiresAt(std::min(now + absl::Milliseconds(ttl_ms), kExpiryMax),
+                         entry.put.mutable_expires_at());
+  return entry;
+}
+
+}  // namespace
+
+absl::StatusOr<std::vector<RedisEntry>> RedisReader::Next() {
+  LAMPPOST_CHECK(!IsDone(), "the database has been read");
+  if (keys_.empty()) {
+    absl::Status status = Scan();
+    if (status.ok()) status = ReadTypes();
+    if (status.ok()) status = ReadLengths();
+    if (status.ok()) status = ReadMemoryUsage();
+    if (!status.ok()) return status;
+  }
+  std::vector<Key> keys;
+  for (size_t bytes = 0; !keys_.empty() && bytes < kFetchBytesMax; keys_.pop_front()) {
+    if (keys_.front().problem.empty()) bytes += keys_.front().bytes;
+    keys.push_back(std::move(keys_.front()));
+  }
+  return Fetch(keys);
+}
+
+absl::Status RedisReader::Scan() {
+  absl::StatusOr<RedisReply> reply =
+      redis_->Call({"SCAN", cursor_, "COUNT", absl::StrCat(kBatchOperationsMax)});
+  if (!reply.ok()) return reply.status();
+  if (reply->elements.size() != 2)
+    return MakeError(absl::StatusCode::kInternal, reasons::kBadAnswer, "the reply to SCAN is malformed");
+  cursor_ = reply->elements[0].text;
+  is_scanned_ = cursor_ == "0";
+  for (RedisReply& name : reply->elements[1].elements) {
+    const size_t stored_bytes = kv::redis::StoredKey(database_, name.text).size();
+    Key& key = keys_.emplace_back(Key{std::move(name.text)});
+    if (database_ >= kv::redis::kDatabases) {
+      key.problem = absl::StrCat("a node has only the databases 0 to ", kv::redis::kDatabases - 1);
+    } else if (stored_bytes > kv::kKeyBytesMax) {
+      key.problem =
+          absl::StrCat("too long: the key has ", stored_bytes, " bytes, more than ", kv::kKeyBytesMax);
+    }
+  }
+  return absl::OkStatus();
+}
+
+absl::Status RedisReader::ReadTypes() {
+  const absl::Status status = AskForEachKey(
+      [](const Key& key) {
+        return RedisCommand{"TYPE", key.name};
+      },
+      [](const RedisReply& reply, Key* key) {
+        key->type = reply.text;
+        if (key->type != "string" && key->type != "hash" && key->type != "set")
+          key->problem = reply.is_error ? Rejected(reply) : absl::StrCat("unsupported type: ", key->type);
+      });
+  std::erase_if(keys_, [](const Key& key) { return key.type == "none"; });  // Deleted since the scan.
+  return status;
+}
+
+absl::Status RedisReader::ReadLengths() {
+  return AskForEachKey(
+      [](const Key& key) {
+        return RedisCommand{key.type == "string" ? "STRLEN"
+                            : key.type == "hash" ? "HLEN"
+                                                 : "SCARD",
+                            key.name};
+      },
+      [this](const RedisReply& reply, Key* key) {
+        const size_t length = static_cast<size_t>(reply.integer);
+        if (reply.is_error) {
+          key->problem = Rejected(reply);
+        } else if (key->type == "string") {
+          key->bytes = length;
+          if (length > value_bytes_max_) key->problem = ValueTooLarge(length, value_bytes_max_);
+        } else {
+          key->fields = length;
+          if (length > kv::kMapBytesMax / kv::Field::kOverheadBytes) key->problem = MapTooLarge(key->type);
+        }
+      });
+}
+
+// Redis has no command for the size of a hash or set, so its memory stands in. MEMORY USAGE visits all
+// fields, and ReadLengths has limited their number. Only what is certainly too large gets a problem here.
+absl::Status RedisReader::ReadMemoryUsage() {
+  return AskForEachKey(
+      [](const Key& key) {
+        return key.type == "string" ? RedisCommand()
+                                    : RedisCommand{"MEMORY", "USAGE", key.name, "SAMPLES", "0"};
+      },
+      [](const RedisReply& reply, Key* key) {
+        // Some providers disable the command. Then only the fetch shows the size.
+        key->bytes = reply.is_error ? kv::kMapBytesMax : static_cast<size_t>(reply.integer);
+        // An allocator can double the size of a value.
+        if (key->bytes > 2 * kv::kMapBytesMax + key->fields * kRedisFieldOverheadBytesMax)
+          key->problem = MapTooLarge(key->type);
+      });
+}
+
+absl::StatusOr<std::vector<RedisEntry>> RedisReader::Fetch(const std::vector<Key>& keys) {
+  std::vector<RedisCommand> commands;
+  for (const Key& key : keys) {
+    if (!key.problem.empty()) continue;
+    commands.push_back({"MULTI"});
+    commands.push_back({key.type == "string" ? "GET"
+                        : key.type == "hash" ? "HGETALL"
+                                             : "SMEMBERS",
+                        key.name});
+    commands.push_back({"PTTL", key.name});
+    commands.push_back({"EXEC"});
+  }
+  const absl::Time now = absl::Now();
+  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline(commands);
+  if (!replies.ok()) return replies.status();
+  absl::Span<const RedisReply> rest = *replies;
+  std::vector<RedisEntry> entries;
+  for (const Key& key : keys) {
+    std::optional<RedisEntry> entry = RedisEntry{{}, key.problem};
+    if (key.problem.empty()) {
+      entry = EntryOfReplies(key.type, rest.first(kCommandsPerFetch), now, value_bytes_max_);
+      rest.remove_prefix(kCommandsPerFetch);
+    }
+    if (!entry) continue;
+    entry->put.set_key(kv::redis::StoredKey(database_, key.name));
+    entries.push_back(*std::move(entry));
+  }
+  return entries;
+}
+
+absl::Status RedisReader::AskForEachKey(const std::function<RedisCommand(const Key&)>& command_for,
+                                        const std::function<void(const RedisReply&, Key*)>& take) {
+  std::vector<Key*> asked;
+  std::vector<RedisCommand> commands;
+  for (Key& key : keys_) {
+    RedisCommand command = key.problem.empty() ? command_for(key) : RedisCommand();
+    if (command.empty()) continue;
+    asked.push_back(&key);
+    commands.push_back(std::move(command));
+  }
+  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline(commands);
+  if (!replies.ok()) return replies.status();
+  for (size_t i = 0; i < asked.size(); ++i) take((*replies)[i], asked[i]);
+  return absl::OkStatus();
+}
+
+}  // namespace lamppost::cli

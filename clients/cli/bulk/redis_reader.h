@@ -1,0 +1,73 @@
+// Reads the strings, hashes and sets of a Redis database as Puts, with the keys and fields that the Redis
+// port of a node would store (services/kv/redis/databases.h).
+//
+// Redis may be written meanwhile. As with SCAN, every key that exists throughout is returned, and a key may
+// be returned twice. The value and the expiry of a key are from the same moment.
+//
+// The reader measures values before it fetches them. So it never fetches a huge one, and holds only a few
+// MiB.
+#ifndef LAMPPOST_CLIENTS_CLI_BULK_REDIS_READER_H_
+#define LAMPPOST_CLIENTS_CLI_BULK_REDIS_READER_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "clients/cli/bulk/redis_connection.h"
+#include "lamppost/kv/v1/kv_service.pb.h"
+
+namespace lamppost::cli {
+
+struct RedisEntry {
+  kv::v1::PutOperation put;
+  std::string problem;  // Why the key cannot be copied, or empty. With a problem, only put.key() is valid.
+};
+
+// Not thread-safe.
+class RedisReader {
+ public:
+  // REQUIRES: `redis` has selected the database, and outlives the reader. `value_bytes_max` is the nodes'
+  // limit for a string and for the value of a field.
+  RedisReader(RedisConnection* redis, int database, size_t value_bytes_max)
+      : redis_(redis), database_(database), value_bytes_max_(value_bytes_max) {}
+
+  bool IsDone() const { return is_scanned_ && keys_.empty(); }
+  // Returns the next keys, possibly none. Errors as for RedisConnection::Call. REQUIRES: !IsDone().
+  absl::StatusOr<std::vector<RedisEntry>> Next();
+
+ private:
+  // A key that has been scanned, but not fetched yet.
+  struct Key {
+    std::string name;
+    std::string type = {};  // As TYPE returns it.
+    size_t fields = 0;
+    size_t bytes = 0;  // An estimate for the reply with its value.
+    std::string problem = {};
+  };
+
+  absl::Status Scan();
+  absl::Status ReadTypes();
+  absl::Status ReadLengths();
+  absl::Status ReadMemoryUsage();
+  absl::StatusOr<std::vector<RedisEntry>> Fetch(const std::vector<Key>& keys);
+  // Sends the commands for all keys without a problem in one pipeline, and passes each reply to `take`. Skips
+  // the keys whose command is empty.
+  absl::Status AskForEachKey(const std::function<RedisCommand(const Key&)>& command_for,
+                             const std::function<void(const RedisReply&, Key*)>& take);
+
+  RedisConnection* const redis_;
+  const int database_;
+  const size_t value_bytes_max_;
+  std::string cursor_ = "0";
+  bool is_scanned_ = false;
+  std::deque<Key> keys_;  // From one step of SCAN.
+};
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_BULK_REDIS_READER_H_

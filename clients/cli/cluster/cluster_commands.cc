@@ -1,0 +1,459 @@
+// The status and member commands.
+#include "clients/cli/cluster/cluster_commands.h"
+
+#include <algorithm>
+#include <cstdlib>
+#include <istream>
+#include <optional>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
+#include "absl/strings/strip.h"
+#include "absl/time/clock.h"
+#include "clients/cli/context/context.h"
+#include "clients/cli/io/json_output.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cli/run.h"
+#include "services/clock/clock.h"
+#include "services/common/byte_size.h"
+
+namespace lamppost::cli {
+namespace {
+
+// Queries all nodes concurrently, so that an unreachable node does not delay the others.
+std::vector<NodeStatus> QueryEveryNode(Context* context) {
+  constexpr int kAttemptsMax = 3;
+  const std::vector<Address>& nodes = context->arguments().nodes;
+  std::vector<NodeStatus> answers(nodes.size());
+  std::vector<std::thread> threads;
+  for (size_t i = 0; i < nodes.size(); ++i) {
+    threads.emplace_back([context, &nodes, &answers, i] {
+      client::CallOptions call;
+      // A few attempts suffice to show that a node does not answer.
+      call.timeout_ms = std::min(context->arguments().attempt_timeout_ms, context->RemainingMs().value_or(0));
+      answers[i].address = nodes[i].HostPort();
+      answers[i].result = context->MakeClientOf(nodes[i], kAttemptsMax)->Status(call);
+    });
+  }
+  for (std::thread& thread : threads) thread.join();
+  return answers;
+}
+
+Json StatusesJson(const std::vector<NodeStatus>& nodes) {
+  Json list = Json::array();
+  for (const NodeStatus& node : nodes) {
+    if (node.result.ok()) {
+      list.push_back(StatusJson(node.result.response, node.address));
+    } else {
+      list.push_back({{"address", node.address}, {"error", ErrorJson(node.result.status)}});
+    }
+  }
+  return {{"nodes", std::move(list)}};
+}
+
+int RunStatusOfEveryNode(Context* context) {
+  const std::vector<NodeStatus> nodes = QueryEveryNode(context);
+  if (context->arguments().format == OutputFormat::kJson) {
+    *context->io().out << Line(StatusesJson(nodes)) << "\n" << std::flush;
+  } else {
+    *context->io().out << FormatStatuses(nodes, context->io().out_colour) << std::flush;
+  }
+  for (const NodeStatus& node : nodes) {
+    if (node.result.ok()) return kExitDone;
+  }
+  return kExitFailed;
+}
+
+}  // namespace
+
+int RunStatus(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const bool json = arguments.format == OutputFormat::kJson;
+  if (arguments.status_scope == StatusScope::kEveryNode || (arguments.nodes.size() > 1 && !json)) {
+    return RunStatusOfEveryNode(context);
+  }
+  const StatusResult result = context->MakeClient()->Status({context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << (json ? Line(StatusJson(result.response, result.node)) + "\n"
+                              : FormatStatus(result.response, result.node, context->io().out_colour))
+                     << std::flush;
+  return kExitDone;
+}
+
+namespace {
+
+Cell Conflicts(const kv::v1::StatusResponse& status) {
+  std::string text = absl::StrCat(status.ledger_entries(), ", ", status.ledger_open(), " open");
+  if (status.ledger_dropped() > 0) {
+    absl::StrAppend(&text, ", ", status.ledger_dropped(), " older ones dropped");
+  }
+  return Cell(std::move(text), status.ledger_open() > 0 ? Style::kBusy : Style::kPlain);
+}
+
+Cell Faults(const kv::v1::StatusResponse& status) {
+  const uint32_t links = status.link_faults();
+  return Cell(
+      absl::StrCat("in force on ", links, links == 1 ? " link" : " links", ": see lamppost fault list"),
+      Style::kBusy);
+}
+
+std::string Incarnation(const std::string& node_id, uint64_t incarnation) {
+  return incarnation == 0 ? "not yet decided" : ToString(Origin{node_id, incarnation});
+}
+
+std::string VersionVector(
+    const google::protobuf::RepeatedPtrField<clock::v1::VersionVectorEntry>& version_vector) {
+  return absl::StrJoin(version_vector, " ", [](std::string* out, const clock::v1::VersionVectorEntry& entry) {
+    absl::StrAppend(out, ToString(Origin{entry.origin().node_id(), entry.origin().incarnation()}), "=",
+                    entry.counter());
+  });
+}
+
+Style StyleOf(kv::v1::PeerState state) {
+  switch (state) {
+    case kv::v1::PEER_STATE_LIVE:
+      return Style::kGood;
+    case kv::v1::PEER_STATE_PROBING:
+    case kv::v1::PEER_STATE_CATCHING_UP:
+      return Style::kBusy;
+    case kv::v1::PEER_STATE_DOWN:
+    case kv::v1::PEER_STATE_REFUSED:
+    case kv::v1::PEER_STATE_SILENT:
+      return Style::kBad;
+    default:
+      return Style::kPlain;
+  }
+}
+
+Style StyleOf(kv::v1::Health health) {
+  if (health == kv::v1::HEALTH_IN_SYNC) return Style::kGood;
+  return health == kv::v1::HEALTH_BEHIND ? Style::kBusy : Style::kBad;
+}
+
+// "in sync", "behind", "diverged" or "unreachable".
+Cell HealthWord(kv::v1::Health health) {
+  return Cell(absl::StrReplaceAll(HealthName(health), {{"_", " "}}), StyleOf(health));
+}
+
+// "in sync", or the peers that are not: "B is behind, C is unreachable".
+Cell HealthSummary(const kv::v1::StatusResponse& status) {
+  std::vector<std::string> findings;
+  for (const kv::v1::PeerStatus& peer : status.peers()) {
+    const std::string name = Printable(peer.node_id().empty() ? peer.address() : peer.node_id());
+    if (peer.health() == kv::v1::HEALTH_UNREACHABLE) findings.push_back(name + " is unreachable");
+    if (peer.health() == kv::v1::HEALTH_DIVERGED) findings.push_back(name + " has diverged");
+    if (peer.health() != kv::v1::HEALTH_BEHIND) continue;
+    findings.push_back(peer.lead_ms() > peer.lag_ms()
+                           ? absl::StrCat(Printable(status.node_id()), " is behind ", name)
+                           : name + " is behind");
+  }
+  if (findings.empty()) return HealthWord(status.health());
+  return Cell(absl::StrJoin(findings, ", "), StyleOf(status.health()));
+}
+
+Cell DiskSpace(const kv::v1::StatusResponse& status) {
+  const std::string free = RoundedByteSize(status.disk_free_bytes()) + " free";
+  if (!status.disk_nearly_full()) return free;
+  return Cell(absl::StrCat("nearly full: ", free, ", and writes need ",
+                           RoundedByteSize(status.disk_reserve_bytes()), "; enlarge the volume"),
+              Style::kBad);
+}
+
+// "C: has not answered since this node started".
+std::string Blocker(const kv::v1::StabilityBlocker& blocker) {
+  const std::string& name = blocker.node_id().empty() ? blocker.address() : blocker.node_id();
+  return absl::StrCat(Printable(name), ": ", Printable(blocker.detail()));
+}
+
+std::string Detail(const kv::v1::PeerStatus& peer) {
+  if (peer.divergent_buckets() == 0) return Printable(peer.detail());
+  return absl::StrCat(peer.divergent_buckets(),
+                      " of 64 buckets differ although both nodes have the same writes; repairing");
+}
+
+// "0", or "1 write, 15s".
+std::string Lag(const kv::v1::PeerStatus& peer) {
+  if (!peer.has_lag_writes()) return "?";
+  if (peer.lag_writes() == 0) return "0";
+  constexpr uint64_t kCountedMax = 10'000;
+  return absl::StrCat(peer.lag_writes(), peer.lag_writes() == kCountedMax ? "+" : "",
+                      peer.lag_writes() == 1 ? " write, " : " writes, ",
+                      FormatDurationMs(static_cast<int64_t>(peer.lag_ms())));
+}
+
+// "0", "+1s" if the peer's wall clock is ahead, or "-250ms".
+std::string ClockOffset(const kv::v1::PeerStatus& peer) {
+  if (!peer.has_clock_offset_ms()) return "?";
+  const int64_t offset_ms = std::max(peer.clock_offset_ms(), -INT64_MAX);
+  if (offset_ms == 0) return "0";
+  return absl::StrCat(offset_ms > 0 ? "+" : "-", FormatDurationMs(std::abs(offset_ms)));
+}
+
+// "120 (logical)".
+std::string ClockText(const kv::v1::StatusResponse& status) {
+  return absl::StrCat(status.clock().counter(), " (", Printable(status.clock_kind()), ")");
+}
+
+Cell NodeState(const kv::v1::StatusResponse& status) {
+  return Cell(Printable(status.state()), status.state() == "serving" ? Style::kGood : Style::kBad);
+}
+
+// Returns why a node in this state rejects reads, or an empty text.
+absl::string_view WhyUnready(absl::string_view state) {
+  if (state == "deciding") return "the node is starting and waits for its peers";
+  if (state == "refilling") return "the node is copying its data from a peer";
+  if (state == "not_a_member") return "the node is no member yet; add it with lamppost member add";
+  if (state == "removed") return "the node was removed from the cluster";
+  return "";
+}
+
+std::string Peers(const kv::v1::StatusResponse& status, Colour colour) {
+  TextTable table;
+  table.Add({Title("PEER"), Title("HEALTH"), Title("STATE"), Title("LAG"), Title("ANSWERED"),
+             Title("CLOCK OFFSET"), Title("HASH"), Title("ADDRESS"), Title("DETAIL")});
+  for (const kv::v1::PeerStatus& peer : status.peers()) {
+    table.Add({peer.node_id().empty() ? "?" : Printable(peer.node_id()), HealthWord(peer.health()),
+               Cell(PeerStateName(peer.state()), StyleOf(peer.state())), Lag(peer),
+               peer.has_last_answer_ms()
+                   ? absl::StrCat(FormatDurationMs(static_cast<int64_t>(peer.last_answer_ms())), " ago")
+                   : "never",
+               ClockOffset(peer), peer.content_hash().empty() ? "?" : Printable(peer.content_hash()),
+               Printable(peer.address()), Detail(peer)});
+  }
+  return absl::StrCat("\n", table.Render(colour));
+}
+
+}  // namespace
+
+std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string& address, Colour colour) {
+  TextTable table;
+  table.Add({Title("node"), absl::StrCat(Printable(status.node_id()), " at ", address)});
+  table.Add({Title("state"), NodeState(status)});
+  table.Add({Title("health"), HealthSummary(status)});
+  table.Add({Title("incarnation"), Incarnation(Printable(status.node_id()), status.incarnation())});
+  table.Add({Title("clock"), ClockText(status)});
+  table.Add({Title("version vector"), Printable(VersionVector(status.version_vector()))});
+  table.Add({Title("keys"), absl::StrCat(status.keys())});
+  table.Add({Title("tombstones"), absl::StrCat(status.tombstones())});
+  table.Add({Title("size"), RoundedByteSize(status.store_bytes())});
+  table.Add({Title("disk"), DiskSpace(status)});
+  table.Add({Title("hash"), Printable(status.content_hash())});
+  table.Add({Title("stable"), absl::StrCat(status.stable())});
+  for (const kv::v1::StabilityBlocker& blocker : status.blocked_by()) {
+    table.Add({Title("blocked by"), Blocker(blocker)});
+  }
+  table.Add({Title("gc watermark"), absl::StrCat(status.gc_watermark())});
+  table.Add({Title("conflicts"), Conflicts(status)});
+  if (status.link_faults() > 0) table.Add({Title("faults"), Faults(status)});
+  table.Add({Title("durability"), Printable(status.durability())});
+  table.Add({Title("cluster"), Printable(status.cluster())});
+  table.Add({Title("version"), Printable(status.version())});
+  table.Add({Title("up"), FormatDurationMs(static_cast<int64_t>(status.uptime_ms()))});
+  if (!status.write_refusal().empty()) {
+    table.Add({Title("writes"), Cell("rejected: " + Printable(status.write_refusal()), Style::kBad)});
+  }
+  if (const absl::string_view why = WhyUnready(status.state()); !why.empty()) {
+    table.Add({Title("reads"), Cell(absl::StrCat("rejected: ", why), Style::kBad)});
+  }
+  return absl::StrCat(table.Render(colour), status.peers().empty() ? "" : Peers(status, colour));
+}
+
+std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) {
+  constexpr size_t kHashDigits = 8;  // Enough to compare the nodes by eye.
+  TextTable table;
+  table.Add({Title("NODE"), Title("STATE"), Title("HEALTH"), Title("INCARNATION"), Title("CLOCK"),
+             Title("KEYS"), Title("TOMBSTONES"), Title("SIZE"), Title("HASH"), Title("STABLE"),
+             Title("ADDRESS")});
+  std::string notes;
+  for (const NodeStatus& node : nodes) {
+    if (!node.result.ok()) {
+      table.Add({"?", Cell("no answer", Style::kBad), HealthWord(kv::v1::HEALTH_UNREACHABLE), "-", "-", "-",
+                 "-", "-", "-", "-", node.address});
+      absl::StrAppend(&notes, node.address, ": ", Printable(node.result.status.message()), "\n");
+      continue;
+    }
+    const kv::v1::StatusResponse& status = node.result.response;
+    if (status.disk_nearly_full())
+      absl::StrAppend(&notes, node.address, ": the disk is ", DiskSpace(status).text, "\n");
+    table.Add({Printable(status.node_id()), NodeState(status), HealthSummary(status),
+               absl::StrCat(Origin{"", status.incarnation()}.generation()), ClockText(status),
+               absl::StrCat(status.keys()), absl::StrCat(status.tombstones()),
+               RoundedByteSize(status.store_bytes()), Printable(status.content_hash().substr(0, kHashDigits)),
+               absl::StrCat(status.stable()), node.address});
+  }
+  return absl::StrCat(table.Render(colour), notes);
+}
+
+// The member commands.
+namespace {
+
+// Returns the status of the node that has listed the members. Empty if the node does not answer again.
+kv::v1::StatusResponse StatusAt(Context* context, const std::string& host_port) {
+  for (const Address& node : context->arguments().nodes) {
+    if (node.HostPort() != host_port) continue;
+    const StatusResult result = context->MakeClientOf(node, 1)->Status({context->RemainingMs()});
+    if (result.ok()) return result.response;
+  }
+  return {};
+}
+
+int List(Context* context, client::AdminClient* client) {
+  const auto result = client->ListMembers({context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatMembers(result, StatusAt(context, result.node), absl::Now(),
+                                      context->arguments().format, context->io().out_colour)
+                     << std::flush;
+  return kExitDone;
+}
+
+int Add(Context* context, client::AdminClient* client) {
+  const MemberArguments& arguments = context->arguments().member;
+  const auto result = client->AddMember(arguments.address, arguments.node_id, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatAdded(result, context->arguments().format) << std::flush;
+  return kExitDone;
+}
+
+// Asks the user to confirm by typing the id. Returns false if standard input is not a terminal.
+bool IsConfirmed(Context* context, const std::string& node_id) {
+  const Io& io = context->io();
+  if (io.in_kind != InputKind::kTerminal) return false;
+  *io.err << "Removing " << Printable(node_id)
+          << " is permanent: the node can only return with an empty data directory. Type its id to continue: "
+          << std::flush;
+  std::string typed;
+  std::getline(*io.in, typed);
+  context->RestartDeadline();
+  return absl::StripAsciiWhitespace(typed) == node_id;
+}
+
+int Remove(Context* context, client::AdminClient* client) {
+  const MemberArguments& arguments = context->arguments().member;
+  if (arguments.confirmation == Confirmation::kNeeded && !IsConfirmed(context, arguments.node_id)) {
+    return context->ReportUsage(context->io().in_kind == InputKind::kTerminal
+                                    ? "the id does not match: nothing was removed"
+                                    : "confirm the removal with --yes");
+  }
+  const auto result = client->RemoveMember(arguments.node_id, arguments.force, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatRemoved(arguments.node_id, result, context->arguments().format) << std::flush;
+  return kExitDone;
+}
+
+}  // namespace
+
+int RunMember(Context* context) {
+  const auto client = context->MakeAdminClient();
+  switch (context->arguments().member.action) {
+    case MemberAction::kList:
+      return List(context, client.get());
+    case MemberAction::kAdd:
+      return Add(context, client.get());
+    case MemberAction::kRemove:
+      return Remove(context, client.get());
+  }
+  return kExitUsage;
+}
+
+namespace {
+
+std::string StateName(kv::v1::MemberState state) {
+  const std::string name = kv::v1::MemberState_Name(state);
+  if (name.empty()) return absl::StrCat("state_", static_cast<int>(state));  // From a newer server.
+  return absl::AsciiStrToLower(absl::StripPrefix(name, "MEMBER_STATE_"));
+}
+
+// Returns nullopt for the node itself, and for other members that are not among its peers.
+std::optional<kv::v1::Health> HealthOf(const kv::v1::Member& member, const kv::v1::StatusResponse& status) {
+  if (member.self() || member.state() == kv::v1::MEMBER_STATE_REMOVED) return std::nullopt;
+  for (const kv::v1::PeerStatus& peer : status.peers()) {
+    if (member.node_id().empty() ? peer.address() == member.address() : peer.node_id() == member.node_id())
+      return peer.health();
+  }
+  return std::nullopt;
+}
+
+Json MemberJson(const kv::v1::Member& member, std::optional<kv::v1::Health> health) {
+  Json object = {
+      {"node_id", member.node_id()}, {"address", member.address()}, {"state", StateName(member.state())},
+      {"self", member.self()},       {"last_answer", nullptr},      {"health", nullptr}};
+  if (health) object["health"] = HealthName(*health);
+  if (member.has_last_answer()) object["last_answer"] = TimeText(member.last_answer());
+  return object;
+}
+
+std::string Answered(const kv::v1::Member& member, absl::Time now) {
+  if (member.self()) return "this node";
+  if (!member.has_last_answer()) return member.state() == kv::v1::MEMBER_STATE_REMOVED ? "-" : "never";
+  const absl::Duration ago = now - TimeOf(member.last_answer());
+  return absl::StrCat(FormatDurationMs(std::max<int64_t>(0, absl::ToInt64Milliseconds(ago))), " ago");
+}
+
+}  // namespace
+
+std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& result,
+                          const kv::v1::StatusResponse& status, absl::Time now, OutputFormat format,
+                          Colour colour) {
+  const auto& members = result.response.members();
+  if (format == OutputFormat::kJson) {
+    Json list = Json::array();
+    for (const kv::v1::Member& member : members) list.push_back(MemberJson(member, HealthOf(member, status)));
+    return absl::StrCat(Line({{"members", std::move(list)},
+                              {"clock", result.response.clock().counter()},
+                              {"node", result.node}}),
+                        "\n");
+  }
+  if (format == OutputFormat::kRaw) {
+    std::string text;
+    for (const kv::v1::Member& member : members) {
+      if (member.state() != kv::v1::MEMBER_STATE_REMOVED)
+        absl::StrAppend(&text, Printable(member.node_id()), "\n");
+    }
+    return text;
+  }
+  TextTable table;
+  table.Add({Title("NODE"), Title("STATE"), Title("HEALTH"), Title("ANSWERED"), Title("ADDRESS")});
+  for (const kv::v1::Member& member : members) {
+    const bool removed = member.state() == kv::v1::MEMBER_STATE_REMOVED;
+    const std::optional<kv::v1::Health> health = HealthOf(member, status);
+    table.Add({member.node_id().empty() ? "?" : Printable(member.node_id()),
+               Cell(StateName(member.state()), removed ? Style::kBad : Style::kPlain),
+               health ? HealthWord(*health) : Cell("-"), Answered(member, now), Printable(member.address())});
+  }
+  return table.Render(colour);
+}
+
+std::string FormatAdded(const client::Result<kv::v1::AddMemberResponse>& result, OutputFormat format) {
+  const kv::v1::Member& member = result.response.member();
+  if (format == OutputFormat::kJson) {
+    return absl::StrCat(Line({{"node_id", member.node_id()},
+                              {"address", member.address()},
+                              {"state", StateName(member.state())},
+                              {"clock", result.response.clock().counter()},
+                              {"node", result.node}}),
+                        "\n");
+  }
+  if (format == OutputFormat::kRaw) return absl::StrCat(Printable(member.node_id()), "\n");
+  return absl::StrCat("OK ", Printable(member.node_id()), " at ", Printable(member.address()),
+                      " is a member\n");
+}
+
+std::string FormatRemoved(const std::string& node_id,
+                          const client::Result<kv::v1::RemoveMemberResponse>& result, OutputFormat format) {
+  if (format == OutputFormat::kJson) {
+    return absl::StrCat(Line({{"node_id", node_id},
+                              {"state", "removed"},
+                              {"clock", result.response.clock().counter()},
+                              {"node", result.node}}),
+                        "\n");
+  }
+  if (format == OutputFormat::kRaw) return absl::StrCat(Printable(node_id), "\n");
+  return absl::StrCat("OK ", Printable(node_id), " is removed\n");
+}
+
+}  // namespace lamppost::cli

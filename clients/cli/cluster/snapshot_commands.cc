@@ -1,0 +1,231 @@
+// The commands snapshot save, verify and restore.
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/time/time.h"
+#include "clients/cli/context/context.h"
+#include "clients/cli/io/files.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cli/run.h"
+#include "clients/cpp/admin_client.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/snapshot/restore.h"
+
+namespace lamppost::cli {
+namespace {
+
+// Writes a snapshot to a file atomically, and verifies it while it arrives.
+class FileReceiver : public client::SnapshotReceiver {
+ public:
+  explicit FileReceiver(Context* context) : context_(context) {}
+
+  absl::Status Begin() override {
+    absl::StatusOr<std::unique_ptr<AtomicFile>> file =
+        AtomicFile::Create(context_->arguments().snapshot.file);
+    if (!file.ok()) return file.status();
+    file_ = *std::move(file);
+    check_ = std::make_unique<kv::SnapshotCheck>();
+    progress_.reset();
+    return absl::OkStatus();
+  }
+
+  absl::Status Take(absl::string_view bytes, uint64_t) override {
+    if (absl::Status status = check_->Read(bytes); !status.ok()) return status;
+    if (!progress_ && check_->header() != nullptr) {
+      const kv::State& state = check_->header()->state;
+      progress_ = std::make_unique<Progress>(context_->io(), &context_->time(), ProgressUnit::kKeys,
+                                             state.keys + state.tombstones);
+    }
+    if (progress_) progress_->Update(check_->records(), check_->records());
+    return file_->Append(bytes);
+  }
+
+  absl::StatusOr<kv::SnapshotFacts> Finish() {
+    progress_.reset();
+    if (absl::Status status = check_->Finish(); !status.ok()) return status;
+    if (absl::Status status = file_->Commit(); !status.ok()) return status;
+    return kv::SnapshotFacts{*check_->header(), check_->members(), check_->records(), check_->bytes()};
+  }
+
+ private:
+  Context* const context_;
+  std::unique_ptr<AtomicFile> file_;
+  std::unique_ptr<kv::SnapshotCheck> check_;
+  std::unique_ptr<Progress> progress_;
+};
+
+std::string CreatedText(const kv::SnapshotHeader& header) {
+  return absl::FormatTime("%Y-%m-%dT%H:%M:%E3SZ",
+                          absl::FromUnixMillis(static_cast<int64_t>(header.created_unix_ms)),
+                          absl::UTCTimeZone());
+}
+
+Json FactsJson(const kv::SnapshotFacts& facts, const std::string& file) {
+  const kv::SnapshotHeader& header = facts.header;
+  Json version_vector = Json::array();
+  for (const auto& [origin, counter] : header.state.version_vector) {
+    version_vector.push_back({{"node_id", origin.node_id},
+                              {"incarnation", absl::StrCat(origin.incarnation)},
+                              {"counter", counter}});
+  }
+  return {{"file", file},
+          {"bytes", facts.bytes},
+          {"cluster", header.cluster},
+          {"node_id", header.node_id},
+          {"created", CreatedText(header)},
+          {"keys", header.state.keys},
+          {"tombstones", header.state.tombstones},
+          {"content_hash", ToHex(header.state.hash.Total())},
+          {"version_vector", std::move(version_vector)}};
+}
+
+std::string FactsTable(const kv::SnapshotFacts& facts, const std::string& file, Colour colour) {
+  const kv::SnapshotHeader& header = facts.header;
+  TextTable table;
+  const auto add = [&table](const char* title, std::string text) {
+    table.Add({Title(title), Printable(text)});
+  };
+  add("file", absl::StrCat(file, ", ", facts.bytes, " bytes"));
+  add("cluster", header.cluster);
+  add("node", header.node_id);
+  add("created", CreatedText(header));
+  add("keys", absl::StrCat(header.state.keys));
+  add("tombstones", absl::StrCat(header.state.tombstones));
+  add("hash", ToHex(header.state.hash.Total()));
+  add("version vector", ToString(header.state.version_vector));
+  return table.Render(colour);
+}
+
+// Prints the result of a command in the selected output format, and returns the exit code. The raw format
+// contains only the number of keys.
+int PrintFacts(Context* context, const kv::SnapshotFacts& facts, const Json& json, const std::string& text) {
+  const OutputFormat format = context->arguments().format;
+  *context->io().out << (format == OutputFormat::kJson  ? absl::StrCat(Line(json), "\n")
+                         : format == OutputFormat::kRaw ? absl::StrCat(facts.header.state.keys, "\n")
+                                                        : text)
+                     << std::flush;
+  return kExitDone;
+}
+
+// Returns "1 key" or "17 keys".
+std::string KeysText(const kv::SnapshotFacts& facts) {
+  return absl::StrCat(facts.header.state.keys, facts.header.state.keys == 1 ? " key" : " keys");
+}
+
+int RunSave(Context* context) {
+  const std::string& file = context->arguments().snapshot.file;
+  // Checks whether the file can be written before the transfer starts.
+  if (auto probe = AtomicFile::Create(file); !probe.ok()) {
+    return context->ReportUsage(probe.status().message());
+  }
+  FileReceiver receiver(context);
+  const auto result =
+      context->MakeSnapshotClient()->Fetch(context->session(), &receiver, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  const absl::StatusOr<kv::SnapshotFacts> facts = receiver.Finish();
+  if (!facts.ok()) return context->Report(facts.status());
+  Json json = FactsJson(*facts, file);
+  json["node"] = result.node;
+  return PrintFacts(context, *facts, json,
+                    absl::StrCat("saved ", KeysText(*facts), " of node ", Printable(facts->header.node_id),
+                                 " to ", file, ", ", facts->bytes, " bytes\n"));
+}
+
+// Shows the progress of reading a file.
+class FileProgress {
+ public:
+  explicit FileProgress(Context* context) : context_(context) {}
+  void operator()(uint64_t done, uint64_t total) {
+    if (!progress_) {
+      progress_ = std::make_shared<Progress>(context_->io(), &context_->time(), ProgressUnit::kBytes, total);
+    }
+    progress_->Update(done, 0);
+    if (done == total) progress_->Clear();
+  }
+
+ private:
+  Context* const context_;
+  std::shared_ptr<Progress> progress_;  // Shared, because std::function is copied.
+};
+
+int ReportFileFailure(Context* context, const absl::Status& status) {
+  if (ErrorReason(status) == reasons::kFileUnreadable && absl::IsInvalidArgument(status)) {
+    return context->ReportUsage(status.message());
+  }
+  return context->Report(status);
+}
+
+int RunVerify(Context* context) {
+  const std::string& file = context->arguments().snapshot.file;
+  const absl::StatusOr<kv::SnapshotFacts> facts = kv::VerifySnapshotFile(file, FileProgress(context));
+  if (!facts.ok()) return ReportFileFailure(context, facts.status());
+  return PrintFacts(context, *facts, FactsJson(*facts, file),
+                    FactsTable(*facts, file, context->io().out_colour));
+}
+
+// Explains which cluster the restored node will join. The operator may want an independent copy instead.
+std::string JoinAdvice(const kv::SnapshotFacts& facts, const std::string& node_id,
+                       const std::string& cluster) {
+  const std::string members = Printable(absl::StrJoin(facts.members, ", "));
+  if (cluster != facts.header.cluster) {
+    return absl::StrCat("it will not join the members of cluster ", Printable(facts.header.cluster), " (",
+                        members, ")\n");
+  }
+  if (facts.members.count(node_id) == 0) {
+    return absl::StrCat("it is not yet a member of that cluster (", members,
+                        "): add it with 'lamppost member add' before you start it\n");
+  }
+  return absl::StrCat("it takes the place of node ", node_id, " among the members of that cluster (", members,
+                      "): stop that node, and start this one at its address\n"
+                      "for an independent copy, restore with another --cluster\n");
+}
+
+int RunRestore(Context* context) {
+  const SnapshotArguments& arguments = context->arguments().snapshot;
+  kv::RestorePlan plan;
+  plan.file = arguments.file;
+  plan.data_directory = arguments.data_directory;
+  plan.node_id = arguments.node_id;
+  plan.cluster = arguments.cluster;
+  plan.on_progress = FileProgress(context);
+  const absl::StatusOr<kv::SnapshotFacts> facts = kv::RestoreDirectory(plan);
+  if (!facts.ok()) {
+    const std::string reason = ErrorReason(facts.status());
+    if (reason == reasons::kNodeIdInvalid)
+      return context->ReportUsage(absl::StrCat("--id: ", facts.status().message()));
+    if (reason == reasons::kClusterInvalid) {
+      return context->ReportUsage(absl::StrCat("--cluster: ", facts.status().message()));
+    }
+    return ReportFileFailure(context, facts.status());
+  }
+  const std::string cluster = plan.cluster.empty() ? facts->header.cluster : plan.cluster;
+  Json json = FactsJson(*facts, plan.file);
+  json["restored"] = {{"data_dir", plan.data_directory},
+                      {"node_id", plan.node_id},
+                      {"cluster", cluster},
+                      {"members", facts->members}};
+  return PrintFacts(
+      context, *facts, json,
+      absl::StrCat("restored ", KeysText(*facts), " into ", plan.data_directory, ", for node ", plan.node_id,
+                   " of cluster ", Printable(cluster), "\n", JoinAdvice(*facts, plan.node_id, cluster)));
+}
+
+}  // namespace
+
+int RunSnapshot(Context* context) {
+  switch (context->arguments().snapshot.action) {
+    case SnapshotAction::kSave:
+      return RunSave(context);
+    case SnapshotAction::kVerify:
+      return RunVerify(context);
+    case SnapshotAction::kRestore:
+      return RunRestore(context);
+  }
+  return kExitUsage;
+}
+
+}  // namespace lamppost::cli

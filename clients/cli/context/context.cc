@@ -1,0 +1,358 @@
+#include "clients/cli/context/context.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <thread>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
+#include "clients/cli/io/files.h"
+#include "clients/cli/io/text_output.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/security/tls.h"
+
+namespace lamppost::cli {
+namespace {
+
+// The timeout of each call, such as a page of dump, if the command itself has none.
+constexpr int64_t kCallTimeoutMs = 60'000;
+
+Json FailureJson(const Failure& failure) {
+  Json error = ErrorJson(failure.status);
+  error["outcome"] = std::string(ToString(failure.outcome));
+  error["request_id"] = failure.request_id;
+  if (!failure.retry_command.empty()) error["ask_again"] = failure.retry_command;
+  if (const auto metadata = ErrorMetadata(failure.status); !metadata.empty()) error["details"] = metadata;
+  error.update(failure.details);
+  return {{"error", error}};
+}
+
+std::string ClocksOf(uint64_t sent, std::optional<uint64_t> received) {
+  return received ? absl::StrCat("clock ", sent, " -> ", *received) : absl::StrCat("clock ", sent);
+}
+
+std::string CodeAndReason(const absl::Status& status) {
+  const std::string reason = ErrorReason(status);
+  return absl::StrCat(absl::StatusCodeToString(status.code()), reason.empty() ? "" : "/", Printable(reason));
+}
+
+// Explains that the address belongs to another kind of server. gRPC itself then returns UNIMPLEMENTED,
+// without a Lamppost reason.
+void ExplainWrongServer(Verb verb, Failure* failure) {
+  if (failure->status.code() != absl::StatusCode::kUnimplemented || !ErrorReason(failure->status).empty()) {
+    return;
+  }
+  if (verb == Verb::kFaultRpc) return;  // lamppost-rpc may run without this service.
+  const std::string server =
+      failure->server.empty() ? "a server" : absl::StrCat("the server at ", failure->server);
+  failure->status =
+      MakeError(absl::StatusCode::kUnimplemented, "",
+                absl::StrCat(server, " is not a ", IsAboutFunctions(verb) ? "lamppost-rpc" : "lamppost-kv"));
+}
+
+// Adds what the user can do if no server is reachable: correct the address, or wait for the server.
+void ExplainNotConnected(const Arguments& arguments, Failure* failure) {
+  if (ErrorReason(failure->status) != reasons::kNotConnected) return;
+  const bool is_about_functions = IsAboutFunctions(arguments.verb);
+  const bool gave_up = client::IsRefusal(failure->status) && arguments.refusal_timeout_ms;
+  const absl::string_view server = is_about_functions ? "server" : "node";
+  failure->status =
+      WithMessage(failure->status, absl::StrCat(failure->status.message(), "; check --", server,
+                                                gave_up ? ", or add --timeout 30s to wait for the " : "",
+                                                gave_up ? server : ""));
+}
+
+}  // namespace
+
+Context::Context(const Arguments& arguments, const Io& io)
+    : arguments_(arguments),
+      io_(io),
+      deadline_ms_(arguments.timeout_ms ? std::optional<int64_t>(time().NowMs() + *arguments.timeout_ms)
+                                        : std::nullopt) {}
+
+client::ClientOptions Context::MakeOptions() {
+  client::ClientOptions options;
+  options.credentials = credentials_;
+  options.nodes = arguments_.nodes;
+  options.timeout_ms = arguments_.timeout_ms ? arguments_.timeout_ms : kCallTimeoutMs;
+  options.retry.attempt_timeout_ms = arguments_.attempt_timeout_ms;
+  options.retry.refusal_timeout_ms = arguments_.refusal_timeout_ms;
+  // A single command does not overload a server with retries.
+  options.retry.budget_tokens_max = client::kNoRetryBudget;
+  options.session = session_;
+  if (arguments_.verbosity == Verbosity::kEachAttempt) {
+    options.observer = [this](const client::AttemptReport& report) { PrintAttempt(report); };
+  }
+  return options;
+}
+
+absl::Status Context::OpenSecurity() {
+  const SecurityArguments& security = arguments_.security;
+  if (security.transport == Transport::kPlainText || arguments_.verb == Verb::kTls) return absl::OkStatus();
+  const absl::StatusOr<security::ClientMaterial> material = security::ReadClientFiles(security.files);
+  if (!material.ok()) return material.status();
+  const absl::StatusOr<std::string> token = ReadToken(security);
+  if (!token.ok()) return token.status();
+  const bool is_one_of_several = IsAboutFunctions(arguments_.verb) && arguments_.functions.servers.size() > 1;
+  // The credentials start gRPC's threads. They must not take the signals that a command waits for later.
+  sigset_t ending, before;
+  sigemptyset(&ending);
+  for (const int signal : {SIGINT, SIGTERM}) sigaddset(&ending, signal);
+  pthread_sigmask(SIG_BLOCK, &ending, &before);
+  credentials_ = security::MakeClientCredentials(
+      *material, *token,
+      is_one_of_several ? security::ServerCheck::kFunctions : security::ServerCheck::kHost);
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  return absl::OkStatus();
+}
+
+absl::Status Context::OpenSession() {
+  if (arguments_.session_file.empty()) return absl::OkStatus();
+  const absl::StatusOr<kv::v1::Session> stored = OpenSessionFile(arguments_.session_file);
+  if (!stored.ok()) return stored.status();
+  session_ = std::make_shared<client::ClientSession>(*stored);
+  return absl::OkStatus();
+}
+
+void Context::SaveSession() {
+  if (session_ == nullptr) return;
+  const absl::Status status = AddToSessionFile(arguments_.session_file, session_->Get());
+  if (!status.ok()) {
+    *io_.err << "lamppost: cannot save the session: " << Printable(status.message()) << std::endl;
+  }
+}
+
+std::unique_ptr<client::Client> Context::MakeClient() {
+  return std::make_unique<client::Client>(MakeOptions(), environment_);
+}
+
+std::unique_ptr<client::Client> Context::MakeClientOf(const Address& node, int attempts_max) {
+  client::ClientOptions options = MakeOptions();
+  options.nodes = {node};
+  options.retry.attempts_max = attempts_max;
+  return std::make_unique<client::Client>(std::move(options), environment_);
+}
+
+std::unique_ptr<client::Client> Context::MakeClientOf(const Address& node, const kv::v1::Session& session) {
+  client::ClientOptions options = MakeOptions();
+  options.nodes = {node};
+  options.session = std::make_shared<client::ClientSession>(session);
+  return std::make_unique<client::Client>(std::move(options), environment_);
+}
+
+std::unique_ptr<client::AdminClient> Context::MakeAdminClient() {
+  return std::make_unique<client::AdminClient>(MakeOptions(), environment_);
+}
+
+std::unique_ptr<client::AdminClient> Context::MakeAdminClientOf(const Address& node) {
+  client::ClientOptions options = MakeOptions();
+  options.nodes = {node};
+  options.retry.attempts_max = 2;
+  return std::make_unique<client::AdminClient>(options, environment_);
+}
+
+// Without --timeout, a snapshot has no time limit as long as data arrives.
+std::unique_ptr<client::SnapshotClient> Context::MakeSnapshotClient() {
+  client::ClientOptions options = MakeOptions();
+  options.timeout_ms = arguments_.timeout_ms;
+  return std::make_unique<client::SnapshotClient>(options, environment_);
+}
+
+std::unique_ptr<client::FunctionClient> Context::MakeFunctionClient(const std::vector<Address>& servers,
+                                                                    int attempts_max) {
+  client::FunctionClientOptions options;
+  options.credentials = credentials_;
+  options.servers = servers;
+  options.timeout_ms = arguments_.timeout_ms ? arguments_.timeout_ms : kCallTimeoutMs;
+  options.retry.attempt_timeout_ms = arguments_.attempt_timeout_ms;
+  options.retry.budget_tokens_max = client::kNoRetryBudget;
+  if (arguments_.functions.retries) {
+    options.retry.attempts_max = *arguments_.functions.retries + 1;
+  } else {
+    options.retry.refusal_timeout_ms = arguments_.refusal_timeout_ms;
+  }
+  if (attempts_max > 0) options.retry.attempts_max = attempts_max;
+  if (arguments_.verbosity == Verbosity::kEachAttempt) {
+    options.observer = [this](const client::AttemptReport& report) { PrintAttempt(report); };
+  }
+  client::FunctionEnvironment environment;
+  environment.time = environment_.time;
+  return std::make_unique<client::FunctionClient>(std::move(options), std::move(environment));
+}
+
+void Context::RestartDeadline() {
+  if (arguments_.timeout_ms) deadline_ms_ = time().NowMs() + *arguments_.timeout_ms;
+}
+
+std::optional<int64_t> Context::RemainingMs() {
+  if (!deadline_ms_) return std::nullopt;
+  return std::max<int64_t>(0, *deadline_ms_ - time().NowMs());
+}
+
+void Context::PrintAttempt(const client::AttemptReport& report) {
+  std::string line = absl::StrFormat("attempt %d: %s at %s: %s after %.1f ms, ", report.number, report.method,
+                                     Printable(report.node), CodeAndReason(report.status),
+                                     static_cast<double>(report.elapsed_us) / 1000);
+  absl::StrAppend(&line, ClocksOf(report.clock_sent, report.clock_received));
+  if (report.reach == client::Reach::kNotSent) absl::StrAppend(&line, ", request not sent");
+  if (report.retry_after_ms) absl::StrAppend(&line, ", retrying in ", *report.retry_after_ms, " ms");
+  absl::StrAppend(&line, "\n");
+  *io_.err << line << std::flush;  // A single write, because several threads may report at the same time.
+}
+
+std::string Context::Describe(const Failure& failure) const {
+  if (arguments_.format == OutputFormat::kJson) return Line(FailureJson(failure)) + "\n";
+  const char* const outcome = failure.outcome == client::Outcome::kUnknown ? " outcome unknown: "
+                              : failure.outcome == client::Outcome::kPending
+                                  ? " done, but not on all requested replicas: "
+                                  : " failed: ";
+  std::string text = absl::StrCat(Styled("lamppost:", Style::kBad, io_.err_colour), outcome,
+                                  CodeAndReason(failure.status), ": ", Printable(failure.status.message()));
+  if (!failure.hint.empty()) absl::StrAppend(&text, " (", Printable(failure.hint), ")");
+  text += "\n";
+  if (!failure.retry_command.empty()) {
+    absl::StrAppend(&text, "request id ", Printable(failure.request_id), "; to retry the same call, run:\n  ",
+                    failure.retry_command, "\n");
+  }
+  return text;
+}
+
+int Context::Report(Failure failure) {
+  ExplainWrongServer(arguments_.verb, &failure);
+  if (ErrorReason(failure.status) == reasons::kSessionLost && !arguments_.session_file.empty())
+    failure.hint = absl::StrCat("remove ", arguments_.session_file, " to begin a new session");
+  ExplainNotConnected(arguments_, &failure);
+  *io_.err << Describe(failure) << std::flush;
+  if (failure.outcome != client::Outcome::kFailed) return kExitUnknown;
+  return ErrorReason(failure.status) == reasons::kConditionFailed ? kExitConditionFailed : kExitFailed;
+}
+
+int Context::Report(const absl::Status& status) {
+  Failure failure;
+  failure.status = status;
+  return Report(std::move(failure));
+}
+
+int Context::ReportUsage(absl::string_view message) {
+  Failure failure;
+  failure.status = MakeError(absl::StatusCode::kInvalidArgument, reasons::kUsage, message);
+  *io_.err << Describe(failure) << std::flush;
+  return kExitUsage;
+}
+
+namespace {
+
+// Global, because a signal handler has no other access to the notice. The handler and the destructor both
+// take the notice with an atomic exchange, so that only one of them uses it.
+std::atomic<const InterruptNotice*> armed_notice{nullptr};
+static_assert(std::atomic<const InterruptNotice*>::is_always_lock_free, "a signal handler must not lock");
+
+void Install(int signal, void (*handler)(int), struct sigaction* old) {
+  struct sigaction action = {};
+  action.sa_handler = handler;
+  action.sa_flags = SA_RESTART;
+  sigemptyset(&action.sa_mask);
+  sigaction(signal, &action, old);
+  if (old->sa_handler == SIG_IGN) sigaction(signal, old, nullptr);  // Respects nohup.
+}
+
+}  // namespace
+
+void InterruptNotice::Handle(int) {
+  // This function may only call async-signal-safe functions.
+  const InterruptNotice* notice = armed_notice.exchange(nullptr);
+  if (notice == nullptr) return;  // Another signal is already ending the process.
+  const char* next = notice->text_.data();
+  size_t left = notice->text_.size();
+  while (left > 0) {
+    const ssize_t written = write(STDERR_FILENO, next, left);
+    if (written < 0 && errno == EINTR) continue;
+    if (written <= 0) break;
+    next += written;
+    left -= static_cast<size_t>(written);
+  }
+  _exit(notice->exit_code_);
+}
+
+void InterruptNotice::Arm(std::string text, int exit_code) {
+  text_ = std::move(text);
+  exit_code_ = exit_code;
+  armed_ = true;
+  armed_notice.store(this);
+  Install(SIGINT, Handle, &old_interrupt_);
+  Install(SIGTERM, Handle, &old_terminate_);
+}
+
+InterruptNotice::~InterruptNotice() {
+  if (!armed_) return;
+  // If a handler on another thread has the notice, it still reads the text and will end the process.
+  if (armed_notice.exchange(nullptr) == nullptr) {
+    while (true) pause();
+  }
+  sigaction(SIGINT, &old_interrupt_, nullptr);
+  sigaction(SIGTERM, &old_terminate_, nullptr);
+}
+
+void Directory::Add(const std::string& node_id, const Address& address) {
+  const auto it =
+      std::lower_bound(entries_.begin(), entries_.end(), node_id,
+                       [](const DirectoryEntry& entry, const std::string& id) { return entry.node_id < id; });
+  if (it != entries_.end() && it->node_id == node_id) return;
+  entries_.insert(it, {node_id, address});
+}
+
+// Queries the nodes concurrently, so that an unreachable node does not use up the time of the others.
+absl::StatusOr<Directory> Directory::Fetch(Context* context) {
+  using List = client::Result<kv::v1::ListMembersResponse>;
+  const std::vector<Address>& addresses = context->arguments().nodes;
+  std::vector<List> lists(addresses.size());
+  std::vector<std::thread> threads;
+  for (size_t i = 0; i < addresses.size(); ++i) {
+    const client::CallOptions call{context->RemainingMs()};
+    threads.emplace_back([context, call, &address = addresses[i], &list = lists[i]] {
+      list = context->MakeAdminClientOf(address)->ListMembers(call);
+    });
+  }
+  for (std::thread& thread : threads) thread.join();
+
+  Directory directory;
+  absl::Status status;
+  for (size_t i = 0; i < lists.size(); ++i) {
+    if (!lists[i].ok()) status = lists[i].status;
+    for (const kv::v1::Member& member : lists[i].response.members()) {
+      if (member.self() && lists[i].ok()) directory.Add(member.node_id(), addresses[i]);
+    }
+  }
+  for (const List& list : lists) {
+    if (list.ok()) directory.AddOthers(list.response);
+  }
+  if (directory.entries_.empty()) return status;
+  return directory;
+}
+
+void Directory::AddOthers(const kv::v1::ListMembersResponse& list) {
+  for (const kv::v1::Member& member : list.members()) {
+    if (member.self() || member.node_id().empty() || member.state() == kv::v1::MEMBER_STATE_REMOVED) continue;
+    const absl::StatusOr<Address> address = ParseAddress(member.address());
+    if (address.ok()) Add(member.node_id(), *address);
+  }
+}
+
+absl::StatusOr<DirectoryEntry> Directory::Find(absl::string_view node_id) const {
+  for (const DirectoryEntry& entry : entries_) {
+    if (entry.node_id == node_id) return entry;
+  }
+  const std::string known = absl::StrJoin(entries_, ", ", [](std::string* out, const DirectoryEntry& entry) {
+    absl::StrAppend(out, entry.node_id);
+  });
+  return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
+                   absl::StrCat("there is no node '", node_id, "'; there are ", known));
+}
+
+}  // namespace lamppost::cli

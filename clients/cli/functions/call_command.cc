@@ -1,0 +1,481 @@
+// The commands call and outcome.
+#include "clients/cli/functions/call_command.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
+#include "clients/cli/arguments/completion.h"
+#include "clients/cli/context/context.h"
+#include "clients/cli/io/files.h"
+#include "clients/cli/io/json_output.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cli/run.h"
+#include "clients/cpp/function_stub.h"
+#include "clients/cpp/struct_json.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/common/text.h"
+
+namespace lamppost::cli {
+namespace {
+
+// Returns the message to print if a signal ends the command during the call.
+std::string InterruptText(const Context& context, const rpc::Json& params, const std::string& request_id) {
+  const Arguments& arguments = context.arguments();
+  Failure failure;
+  failure.status = MakeError(absl::StatusCode::kCancelled, reasons::kInterrupted,
+                             absl::StrCat("a signal ended the command; the call may or may not have taken "
+                                          "effect, request id ",
+                                          request_id));
+  failure.outcome = client::Outcome::kUnknown;
+  failure.request_id = request_id;
+  failure.retry_command = RetryCommand(arguments.functions, params, request_id);
+  const bool bar = arguments.functions.form == CallForm::kStream &&
+                   context.io().progress == ProgressBar::kOn && arguments.verbosity == Verbosity::kNormal;
+  return absl::StrCat(bar ? "\n" : "", context.Describe(failure));
+}
+
+client::FunctionCallResult Call(Context* context, const rpc::Json& params) {
+  const FunctionArguments& functions = context->arguments().functions;
+  std::optional<InterruptNotice> notice;  // Outlives the client, whose destructor may take time.
+  const auto client = context->MakeFunctionClient(functions.servers);
+  client::FunctionCallOptions call{context->RemainingMs()};
+  call.request_id = functions.request_id;
+  call.on_request_id = [&](const std::string& id) {
+    notice.emplace().Arm(InterruptText(*context, params, id), kExitUnknown);
+  };
+  if (functions.form == CallForm::kUnary) return client->Call(functions.method, params, call);
+  CallProgress progress(context->io(), context->arguments().verbosity, &context->time());
+  return client->CallStream(
+      functions.method, params, [&progress](const rpc::v1::Progress& update) { progress.Update(update); },
+      call);
+}
+
+// Prints a result or a function's failure. Returns the exit code.
+int PrintOutcome(Context* context, const rpc::v1::Outcome& outcome, const Json& json) {
+  const OutputFormat format = context->arguments().format;
+  if (format == OutputFormat::kJson) *context->io().out << TerminalJson(json, -1) << "\n" << std::flush;
+  switch (outcome.kind_case()) {
+    case rpc::v1::Outcome::kResult:
+      if (format != OutputFormat::kJson)
+        *context->io().out << FormatValue(outcome.result(), format) << std::flush;
+      return kExitDone;
+    case rpc::v1::Outcome::kError:
+      if (format != OutputFormat::kJson) {
+        *context->io().err << FormatFunctionError(outcome.error(), context->io().err_colour) << std::flush;
+      }
+      return kExitFunctionFailed;
+    default:
+      return kExitUnknown;
+  }
+}
+
+// Returns the failure to report for a stored unknown outcome. A retry would return the same outcome.
+Failure UnknownOutcomeFailure(const rpc::v1::Outcome& outcome, const std::string& request_id) {
+  Failure failure;
+  const std::string& reason = outcome.unknown().reason();
+  failure.status = MakeError(absl::StatusCode::kUnknown, reason.empty() ? reasons::kNoOutcome : reason,
+                             outcome.unknown().message());
+  failure.outcome = client::Outcome::kUnknown;
+  failure.request_id = request_id;
+  failure.hint = absl::StrCat("request id ", request_id, "; this outcome is final");
+  return failure;
+}
+
+Failure CallFailure(const Context& context, const client::FunctionCallResult& result,
+                    const rpc::Json& params) {
+  Failure failure{result.status, client::Outcome::kFailed, result.request_id};
+  failure.server = result.server;
+  if (ErrorReason(result.status) == reasons::kFunctionUnknown)
+    failure.hint = "run 'lamppost functions' to list the available functions";
+  if (result.outcome != client::CallOutcome::kUnknown) return failure;
+  failure.outcome = client::Outcome::kUnknown;
+  // The timeout was too short for this call, so the suggested command uses the default.
+  FunctionArguments arguments = context.arguments().functions;
+  arguments.timeout.clear();
+  failure.retry_command = RetryCommand(arguments, params, result.request_id);
+  return failure;
+}
+
+// Explains a replayed outcome, because the user may have expected another run.
+void ReportReplay(Context* context, const client::FunctionCallResult& result) {
+  const Arguments& arguments = context->arguments();
+  const bool has_chosen_id = !arguments.functions.request_id.empty();
+  if (!has_chosen_id || !result.replayed || arguments.format == OutputFormat::kJson) return;
+  *context->io().err << "replayed: this is the stored outcome of request id " << result.request_id
+                     << "; to run the function again, use another request id\n";
+}
+
+int ReportCall(Context* context, const client::FunctionCallResult& result, const rpc::Json& params) {
+  Failure failure;
+  if (result.status.ok()) {
+    const int exit_code = PrintOutcome(context, result.answer, CallJson(result));
+    if (exit_code != kExitUnknown) {
+      ReportReplay(context, result);
+      return exit_code;
+    }
+    failure = UnknownOutcomeFailure(result.answer, result.request_id);
+  } else {
+    failure = CallFailure(*context, result, params);
+  }
+  failure.details["attempts"] = result.attempts;
+  return context->Report(failure);
+}
+
+using StoredCall = client::InquiryResult<rpc::v1::GetCallResponse>;
+
+// Queries the servers in order until one of them has stored the call, because each server may have its own
+// request store. If none has, returns the most informative error: an expired id, then an unreachable server,
+// then an unknown id.
+StoredCall FindCall(Context* context) {
+  constexpr int kAttemptsMax = 3;
+  const FunctionArguments& functions = context->arguments().functions;
+  const auto rank = [](const absl::Status& status) {
+    const std::string reason = ErrorReason(status);
+    return reason == reasons::kRequestIdExpired ? 2 : reason == reasons::kRequestIdUnknown ? 0 : 1;
+  };
+  StoredCall found;
+  for (const Address& server : functions.servers) {
+    const bool is_only_server = functions.servers.size() == 1;
+    client::FunctionCallOptions call{context->RemainingMs()};
+    if (!is_only_server)
+      call.timeout_ms = std::min(*call.timeout_ms, context->arguments().attempt_timeout_ms);
+    StoredCall answer = context->MakeFunctionClient({server}, is_only_server ? 0 : kAttemptsMax)
+                            ->GetCall(functions.request_id, call);
+    if (answer.ok()) return answer;
+    if (found.status.ok() || rank(answer.status) > rank(found.status)) found = std::move(answer);
+  }
+  return found;
+}
+
+int ReportUnfinished(Context* context, const StoredCall& stored) {
+  if (context->arguments().format == OutputFormat::kJson) {
+    *context->io().out << TerminalJson(StoredCallJson(stored.response, stored.server), -1) << "\n"
+                       << std::flush;
+    return kExitUnknown;
+  }
+  *context->io().out << FormatUnfinished(stored.response) << std::flush;
+  return kExitUnknown;
+}
+
+}  // namespace
+
+int RunCall(Context* context) {
+  const FunctionArguments& functions = context->arguments().functions;
+  const absl::StatusOr<rpc::Json> params = ReadCallParams(functions.params, context->io().in);
+  if (!params.ok()) return context->ReportUsage(params.status().message());
+  if (!functions.request_id.empty()) {
+    const absl::StatusOr<rpc::RequestId> id = rpc::ParseRequestId(functions.request_id);
+    if (!id.ok()) return context->ReportUsage(absl::StrCat("--request-id: ", id.status().message()));
+  }
+  if (absl::Status status = client::CheckServers(functions.servers); !status.ok()) {
+    return context->ReportUsage(absl::StrCat("--server: ", status.message()));
+  }
+  return ReportCall(context, Call(context, *params), *params);
+}
+
+int RunOutcome(Context* context) {
+  const FunctionArguments& functions = context->arguments().functions;
+  if (absl::StatusOr<rpc::RequestId> id = rpc::ParseRequestId(functions.request_id); !id.ok()) {
+    return context->ReportUsage(id.status().message());
+  }
+  const StoredCall stored = FindCall(context);
+  if (!stored.ok()) {
+    Failure failure{stored.status, stored.outcome, functions.request_id};
+    failure.server = stored.server;
+    if (ErrorReason(stored.status) == reasons::kRequestIdExpired) failure.outcome = client::Outcome::kUnknown;
+    return context->Report(failure);
+  }
+  if (stored.response.state() != rpc::v1::CALL_STATE_DONE) return ReportUnfinished(context, stored);
+  const rpc::v1::Outcome& outcome = stored.response.outcome();
+  const int exit_code = PrintOutcome(context, outcome, StoredCallJson(stored.response, stored.server));
+  if (exit_code != kExitUnknown) return exit_code;
+  return context->Report(UnknownOutcomeFailure(outcome, functions.request_id));
+}
+
+namespace {
+
+// A suggested command contains longer params as the user has typed them, for example as @FILE.
+constexpr size_t kInlineParamsBytesMax = 4096;
+
+Json FunctionErrorJson(const rpc::v1::FunctionError& error) {
+  Json json = {{"reason", error.reason()},
+               {"message", error.message()},
+               {"exit_code", nullptr},
+               {"signal", nullptr},
+               {"error_output", error.error_output()}};
+  if (error.has_exit_code()) json["exit_code"] = error.exit_code();
+  if (error.has_signal()) json["signal"] = error.signal();
+  return json;
+}
+
+// Adds the members that describe the run.
+void AddRun(const rpc::v1::Outcome& outcome, Json* object) {
+  (*object)["started"] = TimestampJson(outcome.started());
+  (*object)["finished"] = TimestampJson(outcome.finished());
+  (*object)["run_ms"] = outcome.elapsed_ms();
+}
+
+std::vector<std::string> ParamsWords(const FunctionArguments& arguments, const rpc::Json& params) {
+  if (params.empty()) return {};
+  std::string text = params.dump(-1, ' ', false, rpc::Json::error_handler_t::replace);
+  const bool may_reference_file = arguments.params.size() == 1 && arguments.params[0][0] != '{';
+  if (text.size() > kInlineParamsBytesMax && may_reference_file) return arguments.params;
+  return {std::move(text)};
+}
+
+}  // namespace
+
+std::string TerminalJson(const Json& json, int indent) {
+  const std::string text = json.dump(indent, ' ', false, Json::error_handler_t::replace);
+  std::string safe;
+  for (absl::string_view rest = text; !rest.empty();) {
+    const Utf8Character character = FirstUtf8Character(rest);
+    if (character.code_point >= 0x7f && character.code_point < 0xa0) {
+      absl::StrAppendFormat(&safe, "\\u%04x", static_cast<uint32_t>(character.code_point));
+    } else {
+      absl::StrAppend(&safe, rest.substr(0, character.bytes));
+    }
+    rest.remove_prefix(character.bytes);
+  }
+  return safe;
+}
+
+std::string FormatValue(const google::protobuf::Value& value, OutputFormat format) {
+  if (format == OutputFormat::kRaw && value.has_string_value()) return value.string_value();
+  const Json json = client::JsonFromValue(value);
+  return absl::StrCat(TerminalJson(json, format == OutputFormat::kTable ? 2 : -1), "\n");
+}
+
+Json OutcomeJson(const rpc::v1::Outcome& outcome) {
+  switch (outcome.kind_case()) {
+    case rpc::v1::Outcome::kResult:
+      return {{"result", Json(client::JsonFromValue(outcome.result()))}};
+    case rpc::v1::Outcome::kError:
+      return {{"error", FunctionErrorJson(outcome.error())}};
+    default:
+      return {
+          {"unknown", {{"reason", outcome.unknown().reason()}, {"message", outcome.unknown().message()}}}};
+  }
+}
+
+Json ProgressJson(const rpc::v1::Progress& progress) {
+  return {{"fraction", progress.has_fraction() ? Json(progress.fraction()) : Json(nullptr)},
+          {"message", progress.message()}};
+}
+
+Json CallJson(const client::FunctionCallResult& result) {
+  Json object = {{"request_id", result.request_id}, {"outcome", OutcomeJson(result.answer)},
+                 {"replayed", result.replayed},     {"attempts", result.attempts},
+                 {"server", result.server},         {"clock", result.server_clock},
+                 {"elapsed_ms", result.elapsed_ms}};
+  AddRun(result.answer, &object);
+  return object;
+}
+
+std::string CallStateName(rpc::v1::CallState state) {
+  const std::string name = rpc::v1::CallState_Name(state);
+  if (name.empty()) return absl::StrCat("state_", static_cast<int>(state));  // From a newer server.
+  return absl::AsciiStrToLower(absl::StripPrefix(name, "CALL_STATE_"));
+}
+
+std::string FormatUnfinished(const rpc::v1::GetCallResponse& response) {
+  std::string line = CallStateName(response.state());
+  if (!response.method().empty()) absl::StrAppend(&line, " (", Printable(response.method()), ")");
+  const rpc::v1::Progress& progress = response.progress();
+  if (progress.has_fraction()) {
+    // Written so that NaN becomes 0.
+    const double part = progress.fraction() > 0 ? std::min(1.0, progress.fraction()) : 0;
+    absl::StrAppend(&line, ", ", static_cast<int>(part * 100), "%");
+  }
+  if (!progress.message().empty()) absl::StrAppend(&line, ", ", Printable(progress.message()));
+  return line + "\n";
+}
+
+Json StoredCallJson(const rpc::v1::GetCallResponse& response, absl::string_view server) {
+  Json object = {{"request_id", response.request_id()},
+                 {"state", CallStateName(response.state())},
+                 {"method", response.method()},
+                 {"outcome", nullptr},
+                 {"progress", nullptr},
+                 {"server", std::string(server)},
+                 {"clock", response.clock().counter()}};
+  if (response.has_progress()) object["progress"] = ProgressJson(response.progress());
+  if (response.has_outcome()) {
+    object["outcome"] = OutcomeJson(response.outcome());
+    AddRun(response.outcome(), &object);
+  }
+  return object;
+}
+
+std::string FormatFunctionError(const rpc::v1::FunctionError& error, Colour colour) {
+  std::string text =
+      absl::StrCat(Styled("lamppost:", Style::kBad, colour), " function failed: ", Printable(error.reason()),
+                   ": ", Printable(error.message()));
+  if (error.has_exit_code()) absl::StrAppend(&text, " (exit code ", error.exit_code(), ")");
+  if (error.has_signal()) absl::StrAppend(&text, " (signal ", error.signal(), ")");
+  text += "\n";
+  if (error.error_output().empty()) return text;
+  text += "the end of its standard error output:\n";
+  for (const absl::string_view line : absl::StrSplit(absl::StripSuffix(error.error_output(), "\n"), '\n')) {
+    absl::StrAppend(&text, "  ", Printable(line), "\n");
+  }
+  return text;
+}
+
+std::string RetryCommand(const FunctionArguments& arguments, const rpc::Json& params,
+                         absl::string_view request_id) {
+  std::vector<std::string> words = {"lamppost", "--server", arguments.server_list};
+  words.insert(words.end(), arguments.security.begin(), arguments.security.end());
+  if (!arguments.timeout.empty()) words.insert(words.end(), {"--timeout", arguments.timeout});
+  if (!arguments.output.empty()) words.insert(words.end(), {"-o", arguments.output});
+  // Words after "--" are not options.
+  std::vector<std::string> operands = {arguments.method};
+  for (std::string& word : ParamsWords(arguments, params)) operands.push_back(std::move(word));
+  const bool needs_separator = std::any_of(operands.begin(), operands.end(), [](const std::string& word) {
+    return absl::StartsWith(word, "-") && word != "-";
+  });
+  words.push_back("call");
+  if (!needs_separator) words.insert(words.end(), operands.begin(), operands.end());
+  if (absl::StartsWith(request_id, "-")) {
+    words.push_back(absl::StrCat("--request-id=", request_id));
+  } else {
+    words.insert(words.end(), {"--request-id", std::string(request_id)});
+  }
+  if (needs_separator) {
+    words.push_back("--");
+    words.insert(words.end(), operands.begin(), operands.end());
+  }
+  return absl::StrJoin(
+      words, " ", [](std::string* out, const std::string& word) { absl::StrAppend(out, ShellQuote(word)); });
+}
+
+namespace {
+
+absl::Status WrongParam(absl::string_view what, absl::string_view message) {
+  return absl::InvalidArgumentError(absl::StrCat(Printable(what), ": ", message));
+}
+
+absl::StatusOr<rpc::Json> ParseObject(absl::string_view name, absl::string_view text) {
+  if (absl::Status status = client::CheckIntegers(text); !status.ok())
+    return WrongParam(name, status.message());
+  absl::StatusOr<rpc::Json> value = rpc::ParseJson(text, kInputBytesMax);
+  const bool is_bounded = value.ok() || ErrorReason(value.status()) == reasons::kNotJson;
+  if (!is_bounded) return WrongParam(name, value.status().message());
+  if (absl::Status status = ParseJson(text).status(); !status.ok()) return WrongParam(name, status.message());
+  if (!value.ok()) return WrongParam(name, value.status().message());
+  if (!value->is_object()) return WrongParam(name, "params must be a JSON object, {\"name\":value,…}");
+  return value;
+}
+
+absl::StatusOr<rpc::Json> ReadText(absl::string_view name, absl::StatusOr<std::string> text) {
+  if (!text.ok()) return WrongParam(name, text.status().message());
+  if (!IsUtf8(*text)) return WrongParam(name, "the params are not UTF-8 text");
+  return rpc::Json(*std::move(text));
+}
+
+absl::StatusOr<rpc::Json> ReadMember(absl::string_view name, absl::string_view value) {
+  if (absl::StartsWith(value, "@@")) return ReadText(name, std::string(value.substr(1)));
+  if (absl::StartsWith(value, "@")) return ReadText(name, ReadFile(std::string(value.substr(1))));
+  if (absl::Status status = client::CheckIntegers(value); !status.ok()) {
+    return WrongParam(name, absl::StrCat(status.message(), ": ", name, "='\"…\"'"));
+  }
+  absl::StatusOr<rpc::Json> json = rpc::ParseJson(value, kInputBytesMax);
+  if (json.ok()) {
+    if (absl::Status status = ParseJson(value).status(); !status.ok())
+      return WrongParam(name, status.message());
+    return json;
+  }
+  if (ErrorReason(json.status()) != reasons::kNotJson) return WrongParam(name, json.status().message());
+  return ReadText(name, std::string(value));
+}
+
+}  // namespace
+
+absl::StatusOr<rpc::Json> ReadCallParams(const std::vector<std::string>& words, std::istream* in) {
+  if (words.size() == 1) {
+    const std::string& word = words[0];
+    if (word == "-") {
+      absl::StatusOr<std::string> text = ReadStream("standard input", in);
+      return text.ok() ? ParseObject("standard input", *text) : text.status();
+    }
+    if (absl::StartsWith(word, "@")) {
+      absl::StatusOr<std::string> text = ReadFile(word.substr(1));
+      return text.ok() ? ParseObject(word.substr(1), *text) : text.status();
+    }
+    if (absl::StartsWith(word, "{")) return ParseObject("params", word);
+  }
+  rpc::Json params = rpc::Json::object();
+  for (const std::string& word : words) {
+    const size_t equals = word.find('=');
+    // A word that begins with a bracket is probably part of a JSON array.
+    if (equals == std::string::npos || equals == 0 || word[0] == '[') {
+      return WrongParam(word, "expected a JSON object or name=value");
+    }
+    const std::string name = word.substr(0, equals);
+    if (!IsUtf8(name)) return WrongParam(name, "the name is not UTF-8 text");
+    if (params.contains(name)) return WrongParam(name, "the name is given twice");
+    absl::StatusOr<rpc::Json> value = ReadMember(name, absl::string_view(word).substr(equals + 1));
+    if (!value.ok()) return value.status();
+    params[name] = *std::move(value);
+  }
+  return params;
+}
+
+std::string ShortMessage(absl::string_view message) {
+  constexpr size_t kMessageCharactersMax = 40;  // A line of progress then fits into 80 columns.
+  const std::string printable = Printable(message);
+  size_t bytes = 0;
+  for (size_t i = 0; i < kMessageCharactersMax; ++i) {
+    bytes += FirstUtf8Character(absl::string_view(printable).substr(bytes)).bytes;
+  }
+  return bytes < printable.size() ? absl::StrCat(printable.substr(0, bytes), "…") : printable;
+}
+
+std::string RenderCallProgress(const rpc::v1::Progress& progress, int64_t elapsed_ms) {
+  std::string line;
+  if (progress.has_fraction()) {
+    // Written so that NaN becomes 0.
+    const double part = progress.fraction() > 0 ? std::min(1.0, progress.fraction()) : 0;
+    line = absl::StrCat(Bar(part), "  ");
+  }
+  if (!progress.message().empty()) absl::StrAppend(&line, ShortMessage(progress.message()), "  ");
+  return absl::StrCat(line, FormatDurationMs(elapsed_ms));
+}
+
+CallProgress::CallProgress(const Io& io, Verbosity verbosity, client::TimeSource* time)
+    : io_(io), verbosity_(verbosity), time_(time), started_ms_(time->NowMs()) {}
+
+void CallProgress::Update(const rpc::v1::Progress& progress) {
+  const int64_t now_ms = time_->NowMs();
+  const int64_t elapsed_ms = now_ms - started_ms_;
+  if (verbosity_ == Verbosity::kEachAttempt) {
+    std::string line = "progress:";
+    if (progress.has_fraction()) absl::StrAppendFormat(&line, " %.1f%%", progress.fraction() * 100);
+    absl::StrAppend(&line, progress.message().empty() ? "" : " ", Printable(progress.message()), " after ",
+                    FormatDurationMs(elapsed_ms), "\n");
+    *io_.err << line << std::flush;
+    return;
+  }
+  if (io_.progress == ProgressBar::kOff || (on_screen_ && now_ms - drawn_ms_ < kProgressIntervalMs)) return;
+  drawn_ms_ = now_ms;
+  on_screen_ = true;
+  *io_.err << "\r" << RenderCallProgress(progress, elapsed_ms) << "\x1b[K" << std::flush;
+}
+
+void CallProgress::Clear() {
+  if (on_screen_) *io_.err << "\r\x1b[K" << std::flush;
+  on_screen_ = false;
+}
+
+}  // namespace lamppost::cli

@@ -1,0 +1,93 @@
+// Reads the params of `call`, and formats the outcomes of calls in the three output formats.
+//
+// Text from servers cannot control a terminal: control characters are escaped in JSON strings, and all other
+// text passes through Printable. Only `-o raw` prints text unchanged.
+#ifndef LAMPPOST_CLIENTS_CLI_FUNCTIONS_CALL_COMMAND_H_
+#define LAMPPOST_CLIENTS_CLI_FUNCTIONS_CALL_COMMAND_H_
+
+#include <cstdint>
+#include <istream>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "clients/cli/arguments/arguments.h"
+#include "clients/cli/io/json_output.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cpp/function_client.h"
+#include "clients/cpp/retry.h"
+#include "lamppost/rpc/v1/function_service.pb.h"
+#include "services/rpc/core/json.h"
+
+namespace lamppost::cli {
+
+// Returns the value as JSON, on several lines for a table. In the raw format, a string is returned unchanged.
+std::string FormatValue(const google::protobuf::Value& value, OutputFormat format);
+
+// {"result":…}, {"error":{…}} or {"unknown":{…}}
+Json OutcomeJson(const rpc::v1::Outcome& outcome);
+// {"fraction", "message"}
+Json ProgressJson(const rpc::v1::Progress& progress);
+// Returns the beginning of a message in printable characters, for a line with other texts.
+std::string ShortMessage(absl::string_view message);
+// The object that `call -o json` prints.
+Json CallJson(const client::FunctionCallResult& result);
+// The object that `outcome -o json` prints.
+Json StoredCallJson(const rpc::v1::GetCallResponse& response, absl::string_view server);
+// "queued", "running", "done", "interrupted"
+std::string CallStateName(rpc::v1::CallState state);
+// Describes a call without an outcome on one line: "running (report), 40%, reading".
+std::string FormatUnfinished(const rpc::v1::GetCallResponse& response);
+
+// Describes a function's failure for stderr: reason, message, exit status and the end of its error output.
+std::string FormatFunctionError(const rpc::v1::FunctionError& error, Colour colour);
+
+// Returns JSON on one line, or on several with an indentation. Also escapes DEL and C1 control characters.
+std::string TerminalJson(const Json& json, int indent);
+
+// Returns the shell command that repeats this call with the same request id, so that the function does not
+// run twice. Refers to the file of long params instead of repeating them. Contains --timeout and -o if
+// arguments.timeout and arguments.output are set.
+std::string RetryCommand(const FunctionArguments& arguments, const rpc::Json& params,
+                         absl::string_view request_id);
+
+// Reads the PARAMS of `call` from the command line, a file or standard input.
+
+// A single word "{…}", "-" (standard input) or "@FILE" is a JSON object. Otherwise each word is NAME=VALUE:
+// valid JSON is used as such, "@FILE" is the text of a file, "@@x" is the text "@x", and anything else is
+// text. Without words, the object is empty.
+//
+// INVALID_ARGUMENT names the invalid word: not an object, a missing "=", a name that begins with "[", a
+// repeated name, an integer beyond 2^53, text that is not UTF-8, an unreadable file, or JSON beyond the
+// limits of services/rpc/core/json.h.
+absl::StatusOr<rpc::Json> ReadCallParams(const std::vector<std::string>& words, std::istream* in);
+
+// Shows the progress of a function on stderr: a bar on a terminal, lines with -v.
+
+// "[=====>              ]  30%  reading  2s", without the bar if the progress is unknown. Truncates long
+// messages. Pure.
+std::string RenderCallProgress(const rpc::v1::Progress& progress, int64_t elapsed_ms);
+
+// Not thread-safe.
+class CallProgress {
+ public:
+  CallProgress(const Io& io, Verbosity verbosity, client::TimeSource* time);
+  ~CallProgress() { Clear(); }
+
+  void Update(const rpc::v1::Progress& progress);
+  // Clears the line for other output.
+  void Clear();
+
+ private:
+  const Io io_;
+  const Verbosity verbosity_;
+  client::TimeSource* const time_;
+  const int64_t started_ms_;
+  int64_t drawn_ms_ = 0;
+  bool on_screen_ = false;
+};
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_FUNCTIONS_CALL_COMMAND_H_

@@ -1,0 +1,580 @@
+// The conflicts and explain commands.
+#include "clients/cli/keys/conflict_commands.h"
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "clients/cli/context/context.h"
+#include "clients/cli/io/json_output.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cli/io/version_text.h"
+#include "clients/cli/keys/key_commands.h"
+#include "clients/cli/run.h"
+#include "services/clock/clock.h"
+#include "services/common/clock_proto.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+
+namespace lamppost::cli {
+namespace {
+
+struct Ledger {
+  std::vector<kv::v1::Conflict> conflicts;
+  uint64_t dropped = 0;
+};
+
+// Reads all pages. On an error, reports it, sets `exit_code` and returns nullopt.
+std::optional<Ledger> ReadLedger(Context* context, client::AdminClient* client,
+                                 kv::v1::ListConflictsRequest request, int* exit_code) {
+  constexpr uint32_t kPageSizeMax = 1000;
+  Ledger ledger;
+  request.set_page_size(kPageSizeMax);
+  do {
+    auto result = client->ListConflicts(request, {context->RemainingMs()});
+    if (!result.ok()) {
+      *exit_code = context->Report(FailureOf(result));
+      return std::nullopt;
+    }
+    for (kv::v1::Conflict& conflict : *result.response.mutable_conflicts()) {
+      ledger.conflicts.push_back(std::move(conflict));
+    }
+    ledger.dropped = result.response.dropped();
+    request.set_page_token(result.response.next_page_token());
+  } while (!request.page_token().empty());
+  return ledger;
+}
+
+int List(Context* context) {
+  const ConflictArguments& arguments = context->arguments().conflicts;
+  kv::v1::ListConflictsRequest request;
+  request.set_key(arguments.key);
+  request.set_prefix(arguments.prefix.value_or(""));
+  request.set_open_only(arguments.filter == ConflictFilter::kOpen);
+  const auto client = context->MakeAdminClient();
+  int exit_code = kExitFailed;
+  auto ledger = ReadLedger(context, client.get(), request, &exit_code);
+  if (!ledger) return exit_code;
+  const OutputFormat format = context->arguments().format;
+  const Io& io = context->io();
+  if (AbridgesValues(io, format)) {
+    for (kv::v1::Conflict& conflict : ledger->conflicts) Abridge(&conflict);
+  }
+  const bool is_detailed = format == OutputFormat::kTable && !arguments.key.empty();
+  *io.out << (is_detailed ? DescribeConflicts(ledger->conflicts, ledger->dropped, io.out_colour)
+                          : FormatConflicts(ledger->conflicts, ledger->dropped, format, io.out_colour))
+          << std::flush;
+  return kExitDone;
+}
+
+// Finds the losing version that the user has typed, such as 25@B.1, among the key's open conflicts. A request
+// needs the complete timestamp, whose incarnation is longer than what users see.
+absl::StatusOr<clock::v1::Timestamp> FindLoser(const std::vector<kv::v1::Conflict>& conflicts,
+                                               const std::string& loser) {
+  for (const kv::v1::Conflict& conflict : conflicts) {
+    const clock::v1::Timestamp& version = conflict.loser().version();
+    if (VersionText(version) == loser || ReadableVersion(version) == loser) return version;
+  }
+  return MakeError(absl::StatusCode::kNotFound, reasons::kConflictUnknown,
+                   absl::StrCat("the key has no open conflict with loser ", loser));
+}
+
+absl::StatusOr<kv::v1::ResolveConflictRequest> RequestOf(Context* context) {
+  const ConflictArguments& arguments = context->arguments().conflicts;
+  kv::v1::ResolveConflictRequest request;
+  request.set_key(arguments.key);
+  if (arguments.prefix) request.set_prefix(*arguments.prefix);
+  if (context->arguments().field) request.set_field(*context->arguments().field);
+  if (arguments.keep == "loser") {
+    request.set_keep_loser(true);
+  } else if (arguments.keep == "winner") {
+    request.set_keep_winner(true);
+  } else {
+    auto value = ReadValueArgument(arguments.keep, context->arguments().value_kind, context->io().in);
+    if (!value.ok()) return value.status();
+    *request.mutable_value() = *std::move(value);
+  }
+  return request;
+}
+
+// Resolves the conflicts of the key or prefix, with several requests if there are too many for one.
+int Resolve(Context* context) {
+  const Arguments& all = context->arguments();
+  const ConflictArguments& arguments = all.conflicts;
+  auto request = RequestOf(context);
+  if (!request.ok()) return context->ReportUsage(request.status().message());
+  const auto client = context->MakeAdminClient();
+  if (!arguments.loser.empty()) {
+    kv::v1::ListConflictsRequest open;
+    open.set_key(arguments.key);
+    open.set_open_only(true);
+    int exit_code = kExitFailed;
+    const auto ledger = ReadLedger(context, client.get(), open, &exit_code);
+    if (!ledger) return exit_code;
+    const auto loser = FindLoser(ledger->conflicts, arguments.loser);
+    if (!loser.ok()) return context->Report(loser.status());
+    *request->mutable_loser() = *loser;
+  }
+  client::CallOptions call;
+  call.replicas = all.replicas;
+  call.request_id = all.request_id;
+  uint64_t resolved = 0;
+  std::optional<client::Result<kv::v1::ResolveConflictResponse>> last;
+  do {
+    call.timeout_ms = context->RemainingMs();
+    auto result = client->ResolveConflict(*request, call);
+    if (last && ErrorReason(result.status) == reasons::kConflictUnknown) break;  // No conflict is left.
+    if (!result.ok()) {
+      Failure failure = FailureOf(result);
+      failure.details["resolved"] = resolved;
+      if (resolved > 0) failure.hint = absl::StrCat(resolved, " conflicts were resolved before this error");
+      return context->Report(std::move(failure));
+    }
+    resolved += result.response.resolved();
+    last = std::move(result);
+    call.request_id.clear();
+    // A replayed answer does not say whether more conflicts are open.
+  } while (last->response.has_more() || (last->response.replayed() && arguments.prefix));
+  *context->io().out << FormatResolved(arguments, resolved, *last, all.format) << std::flush;
+  return kExitDone;
+}
+
+}  // namespace
+
+int RunConflicts(Context* context) {
+  switch (context->arguments().conflicts.action) {
+    case ConflictAction::kList:
+      return List(context);
+    case ConflictAction::kWatch:
+      return RunWatch(context);
+    case ConflictAction::kResolve:
+      return Resolve(context);
+  }
+  return kExitUsage;
+}
+
+namespace {
+
+using kv::v1::Conflict;
+using kv::v1::DetailedVersion;
+
+std::string RuleName(const Conflict& conflict) {
+  return absl::AsciiStrToLower(
+      absl::StripPrefix(kv::v1::ConflictRule_Name(conflict.decided_by()), "CONFLICT_RULE_"));
+}
+
+std::string ResolutionName(const Conflict& conflict) {
+  return absl::AsciiStrToLower(
+      absl::StripPrefix(kv::v1::ConflictResolution_Name(conflict.resolution()), "CONFLICT_RESOLUTION_"));
+}
+
+// Describes one side of a conflict. The value of a field follows the field's name, as in a=1.
+std::string ValueText(const Conflict& conflict, const DetailedVersion& version) {
+  if (version.replaces_expired()) return "(expired)";
+  const std::string value = version.deleted() ? "(deleted)" : ShownValue(version.value());
+  return Printable(conflict.has_field() ? absl::StrCat(conflict.field(), "=", value) : value);
+}
+
+// Describes up to which counter the writer of `version` knew the writes of the other version's node. This
+// shows why the two versions are concurrent.
+std::string KnownWritesText(const Conflict& conflict, const DetailedVersion& version,
+                            const DetailedVersion& other) {
+  const bool is_amended = conflict.has_field() || version.merged() || version.expiry_changes_size() > 0;
+  if (is_amended && version.causal_context().empty()) return "";  // The ledger has not kept the context.
+  const Origin author = FromProto(other.version()).origin;
+  for (const clock::v1::VersionVectorEntry& entry : version.causal_context()) {
+    if (FromProto(entry.origin()) == author) {
+      return absl::StrCat("knew ", Printable(ToString(author)), " up to ", ReadableCounter(entry.counter()));
+    }
+  }
+  return absl::StrCat("did not know ", Printable(ToString(author)));
+}
+
+// Adds rows for the base, the generation and the parts of a counter.
+void AddCounter(const DetailedVersion& version, TextTable* table) {
+  if (!version.has_counter()) return;
+  const kv::v1::Counter& counter = version.counter();
+  table->Add({"  base", absl::StrCat(counter.start(),
+                                     counter.has_base() ? " from " + ReadableVersion(counter.base()) : "")});
+  if (version.generation() > 0) {
+    table->Add(
+        {"  generation", absl::StrCat(version.generation(),
+                                      ": an increment after the expiry has started the key again from 0")});
+  }
+  for (const kv::v1::CounterPart& part : counter.parts()) {
+    table->Add({"  added", absl::StrCat(Printable(part.sum()), " at ", Printable(part.node_id()),
+                                        part.has_last() ? ", last in " + ReadableVersion(part.last())
+                                                        : ", in finished incarnations")});
+  }
+  if (counter.sum() != version.value().text())
+    table->Add({"  overflow", absl::StrCat("the exact sum is ", Printable(counter.sum()))});
+}
+
+Json CounterJson(const kv::v1::Counter& counter) {
+  Json parts = Json::array();
+  for (const kv::v1::CounterPart& part : counter.parts()) {
+    parts.push_back({{"node_id", part.node_id()},
+                     {"sum", part.sum()},
+                     {"last", part.has_last() ? TimestampJson(part.last()) : Json(nullptr)}});
+  }
+  return {{"base", counter.has_base() ? TimestampJson(counter.base()) : Json(nullptr)},
+          {"start", absl::StrCat(counter.start())},
+          {"parts", std::move(parts)},
+          {"sum", counter.sum()}};
+}
+
+std::string RuleText(const Conflict& conflict) {
+  switch (conflict.decided_by()) {
+    case kv::v1::CONFLICT_RULE_COUNTER:
+      return IsHybridCounter(conflict.loser().version().counter()) ? "the later timestamp won"
+                                                                   : "the higher counter won";
+    case kv::v1::CONFLICT_RULE_NODE_ID:
+      return "the counters are equal, so the greater node id won";
+    case kv::v1::CONFLICT_RULE_INCARNATION:
+      return "the counters are equal, so the node's later incarnation won";
+    case kv::v1::CONFLICT_RULE_BASE:
+      if (conflict.has_field())
+        return "a new value of a field replaces concurrent increments of its old value";
+      if (conflict.loser().value().has_map() || conflict.loser().value().has_set())
+        return "a put or delete replaces concurrent changes of fields, even those with a higher version";
+      return "a put or delete replaces concurrent increments, even those with a higher version";
+    case kv::v1::CONFLICT_RULE_GENERATION:
+      return "the winner's node saw the value expire, and then started the key again";
+    case kv::v1::CONFLICT_RULE_TYPE:
+      return "both nodes created the key; a map wins over a set, and both win over a counter";
+    default:
+      return "the greater timestamp won";
+  }
+}
+
+std::string DroppedText(uint64_t dropped) {
+  if (dropped == 0) return "";
+  return absl::StrCat("(", dropped, dropped == 1 ? " older one has" : " older ones have",
+                      " been dropped, because the ledger was full)\n");
+}
+
+}  // namespace
+
+Json DetailedVersionJson(const DetailedVersion& version) {
+  Json object = {{"version", TimestampJson(version.version())}, {"deleted", version.deleted()}};
+  AddValue(version.value(), &object);
+  if (version.has_expires_at()) object["expires_at"] = TimeText(version.expires_at());
+  object["causal_context"] = VersionVectorJson(version.causal_context());
+  if (version.merged()) object["merged"] = true;
+  if (version.has_counter()) object["counter"] = CounterJson(version.counter());
+  if (version.has_base()) object["base"] = TimestampJson(version.base());
+  if (version.generation() > 0) object["generation"] = version.generation();
+  for (const kv::v1::ExpiryChange& change : version.expiry_changes()) {
+    object["expiry_changes"].push_back(
+        Json{{"version", TimestampJson(change.version())},
+             {"expires_at", change.has_expires_at() ? Json(TimeText(change.expires_at())) : Json(nullptr)}});
+  }
+  return object;
+}
+
+Json ConflictJson(const Conflict& conflict) {
+  Json object = {{"key", conflict.key()},
+                 {"loser", DetailedVersionJson(conflict.loser())},
+                 {"winner", DetailedVersionJson(conflict.winner())},
+                 {"decided_by", RuleName(conflict)},
+                 {"found_at", TimeText(conflict.found_at())},
+                 {"resolution", ResolutionName(conflict)}};
+  if (conflict.has_field()) object["field"] = conflict.field();
+  return object;
+}
+
+std::string FormatConflict(const Conflict& conflict, OutputFormat format, Colour colour) {
+  if (format == OutputFormat::kJson) return absl::StrCat(Line(ConflictJson(conflict)), "\n");
+  if (format == OutputFormat::kRaw) {
+    return absl::StrCat(conflict.key(), "\t", VersionText(conflict.loser().version()), "\t",
+                        VersionText(conflict.winner().version()), "\t", ResolutionName(conflict),
+                        conflict.has_field() ? "\t" : "", conflict.field(), "\n");
+  }
+  const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
+  return absl::StrCat(Printable(conflict.key()), "  ", ReadableVersion(conflict.loser().version()), " ",
+                      ValueText(conflict, conflict.loser()), "  lost to  ",
+                      ReadableVersion(conflict.winner().version()), " ",
+                      ValueText(conflict, conflict.winner()), "  ",
+                      Styled(ResolutionName(conflict), is_open ? Style::kBusy : Style::kGood, colour), "\n");
+}
+
+std::string FormatConflicts(const std::vector<Conflict>& conflicts, uint64_t dropped, OutputFormat format,
+                            Colour colour) {
+  if (format == OutputFormat::kJson) {
+    Json list = Json::array();
+    for (const Conflict& conflict : conflicts) list.push_back(ConflictJson(conflict));
+    return absl::StrCat(Line({{"conflicts", std::move(list)}, {"dropped", dropped}}), "\n");
+  }
+  if (format == OutputFormat::kRaw) {
+    std::string text;
+    for (const Conflict& conflict : conflicts)
+      absl::StrAppend(&text, FormatConflict(conflict, format, colour));
+    return text;
+  }
+  TextTable table;
+  table.Add({Title("KEY"), Title("LOSER"), Title("VALUE"), Title("LOST TO"), Title("VALUE"), Title("BY"),
+             Title("RESOLVED")});
+  for (const Conflict& conflict : conflicts) {
+    const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
+    table.Add({Printable(conflict.key()), ReadableVersion(conflict.loser().version()),
+               ValueText(conflict, conflict.loser()), ReadableVersion(conflict.winner().version()),
+               ValueText(conflict, conflict.winner()), RuleName(conflict),
+               Cell(ResolutionName(conflict), is_open ? Style::kBusy : Style::kPlain)});
+  }
+  return absl::StrCat(table.Render(colour), DroppedText(dropped));
+}
+
+std::string DescribeConflicts(const std::vector<Conflict>& conflicts, uint64_t dropped, Colour colour) {
+  std::string text;
+  for (const Conflict& conflict : conflicts) {
+    const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
+    TextTable sides;
+    sides.Add({"  lost", ReadableVersion(conflict.loser().version()), ValueText(conflict, conflict.loser()),
+               KnownWritesText(conflict, conflict.loser(), conflict.winner())});
+    sides.Add({"  won", ReadableVersion(conflict.winner().version()), ValueText(conflict, conflict.winner()),
+               KnownWritesText(conflict, conflict.winner(), conflict.loser())});
+    absl::StrAppend(&text, text.empty() ? "" : "\n", Styled(Printable(conflict.key()), Style::kBold, colour),
+                    "  found ", TimeText(conflict.found_at()), ", ",
+                    Styled(is_open ? "open" : absl::StrCat("resolved: ", ResolutionName(conflict)),
+                           is_open ? Style::kBusy : Style::kGood, colour),
+                    "\n", sides.Render(colour), "  ", RuleText(conflict), "\n");
+    TextTable lost;
+    AddCounter(conflict.loser(), &lost);
+    if (conflict.loser().has_counter())
+      absl::StrAppend(&text, "  the losing counter:\n", lost.Render(colour));
+  }
+  return absl::StrCat(text.empty() ? "no conflicts\n" : text, DroppedText(dropped));
+}
+
+std::string FormatResolved(const ConflictArguments& arguments, uint64_t resolved,
+                           const client::Result<kv::v1::ResolveConflictResponse>& result,
+                           OutputFormat format) {
+  const std::string version = VersionText(result.response.version());
+  if (format == OutputFormat::kRaw) return absl::StrCat(version, "\n");
+  if (format == OutputFormat::kJson) {
+    return absl::StrCat(Line({{arguments.prefix ? "prefix" : "key", arguments.prefix.value_or(arguments.key)},
+                              {"resolved", resolved},
+                              {"version", TimestampJson(result.response.version())},
+                              {"replayed", result.response.replayed()},
+                              {"replicas", result.response.replicas()},
+                              {"request_id", result.request_id},
+                              {"clock", result.response.clock().counter()},
+                              {"node", result.node}}),
+                        "\n");
+  }
+  if (result.response.replayed()) return absl::StrCat("OK ", version, " (already resolved)\n");
+  return absl::StrCat("OK ", version, ", ", resolved, resolved == 1 ? " conflict" : " conflicts",
+                      " resolved\n");
+}
+
+// The explain command.
+int RunExplain(Context* context) {
+  const Arguments& arguments = context->arguments();
+  kv::v1::ExplainRequest request;
+  request.set_key(arguments.key);
+  if (arguments.field) request.set_field(*arguments.field);
+  auto result = context->MakeAdminClient()->Explain(std::move(request), {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  if (AbridgesValues(context->io(), arguments.format)) {
+    if (result.response.has_current()) Abridge(result.response.mutable_current());
+    for (kv::v1::Conflict& rival : *result.response.mutable_rivals()) Abridge(&rival);
+    for (kv::v1::FieldWrite& write : *result.response.mutable_field_writes()) {
+      if (write.has_value()) Abridge(write.mutable_value());
+    }
+  }
+  *context->io().out << FormatExplanation(result, arguments.format, context->io().out_colour) << std::flush;
+  const kv::v1::ExplainResponse& response = result.response;
+  const bool exists = response.has_current() && !response.current().deleted() && !response.expired();
+  return exists ? kExitDone : kExitKeyNotFound;
+}
+
+namespace {
+
+using kv::v1::ExplainResponse;
+
+std::string WayName(kv::v1::ArrivalWay way) {
+  if (way == kv::v1::ARRIVAL_WAY_UNSPECIFIED) return "unknown";
+  return absl::AsciiStrToLower(absl::StripPrefix(kv::v1::ArrivalWay_Name(way), "ARRIVAL_WAY_"));
+}
+
+Json ArrivalJson(const kv::v1::Arrival& arrival) {
+  return {{"way", WayName(arrival.way())},
+          {"from", arrival.from()},
+          {"at", arrival.has_at() ? Json(TimeText(arrival.at())) : Json(nullptr)}};
+}
+
+Json BlockerJson(const kv::v1::StabilityBlocker& blocker) {
+  return {{"node_id", blocker.node_id()}, {"address", blocker.address()}, {"detail", blocker.detail()}};
+}
+
+Json FieldWriteJson(const kv::v1::FieldWrite& write) {
+  Json object = {{"field", write.field()}, {"version", TimestampJson(write.version())}};
+  AddValue(write.value(), &object);
+  if (write.has_increments()) object["increments"] = write.increments();
+  object["hidden"] = write.hidden();
+  return object;
+}
+
+Json ExplanationJson(const client::Result<ExplainResponse>& result) {
+  const ExplainResponse& response = result.response;
+  Json object = {{"key", response.key()}, {"current", nullptr}};
+  if (response.has_current()) {
+    object["current"] = DetailedVersionJson(response.current());
+    object["expired"] = response.expired();
+    object["arrival"] = ArrivalJson(response.arrival());
+    object["stable"] = response.stable();
+    object["blocked_by"] = Json::array();
+    for (const kv::v1::StabilityBlocker& blocker : response.blocked_by()) {
+      object["blocked_by"].push_back(BlockerJson(blocker));
+    }
+  }
+  for (const kv::v1::FieldWrite& write : response.field_writes())
+    object["field_writes"].push_back(FieldWriteJson(write));
+  if (!response.field_writes().empty()) object["has_more_field_writes"] = response.has_more_field_writes();
+  object["rivals"] = Json::array();
+  for (const kv::v1::Conflict& rival : response.rivals()) object["rivals"].push_back(ConflictJson(rival));
+  object["has_more_rivals"] = response.has_more_rivals();
+  object["clock"] = response.clock().counter();
+  object["node"] = result.node;
+  return object;
+}
+
+std::string Headline(const ExplainResponse& response) {
+  const std::string key = Printable(response.key());
+  if (!response.has_current()) return absl::StrCat(key, " has no value");
+  if (response.current().replaces_expired()) return absl::StrCat(key, " expired and was deleted");
+  if (response.current().deleted()) return absl::StrCat(key, " is deleted");
+  const std::string value = Printable(ShownValue(response.current().value()));
+  return absl::StrCat(key, response.expired() ? " has expired; it was " : " = ", value);
+}
+
+std::string ArrivalText(const kv::v1::Arrival& arrival) {
+  const std::string from = Printable(arrival.from());
+  const std::string at = arrival.has_at() ? absl::StrCat(TimeText(arrival.at()), ", ") : "";
+  switch (arrival.way()) {
+    case kv::v1::ARRIVAL_WAY_WRITTEN:
+      return absl::StrCat(at, "written by this node");
+    case kv::v1::ARRIVAL_WAY_LIVE:
+      return absl::StrCat(at, "sent by ", from, " when it was written");
+    case kv::v1::ARRIVAL_WAY_CATCH_UP:
+      return absl::StrCat(at, "in a catch-up from ", from);
+    case kv::v1::ARRIVAL_WAY_FULL:
+      return absl::StrCat(at, "from ", from, " in a full Sync");
+    case kv::v1::ARRIVAL_WAY_REPAIR:
+      return absl::StrCat(at, "from ", from, " to repair missing or damaged data");
+    case kv::v1::ARRIVAL_WAY_RESTORED:
+      return "from a snapshot file";
+    default:
+      return "unknown";
+  }
+}
+
+std::string WonText(const ExplainResponse& response) {
+  size_t losers = 0;
+  for (const kv::v1::Conflict& rival : response.rivals()) {
+    if (FromProto(rival.winner().version()) == FromProto(response.current().version())) ++losers;
+  }
+  if (losers == 0) return "without conflict";
+  return absl::StrCat("over ", losers, losers == 1 ? " concurrent write" : " concurrent writes");
+}
+
+std::string CausalContextText(const kv::v1::DetailedVersion& version) {
+  std::string text;
+  for (const clock::v1::VersionVectorEntry& entry : version.causal_context()) {
+    absl::StrAppend(&text, text.empty() ? "" : " ", Printable(ToString(FromProto(entry.origin()))), ":",
+                    ReadableCounter(entry.counter()));
+  }
+  return text.empty() ? "nothing" : text;
+}
+
+std::string StableText(const ExplainResponse& response) {
+  if (response.stable()) {
+    return absl::StrCat(
+        "all ", response.members(), " members have it on disk",
+        response.current().deleted() ? ": will be collected after --tombstone-retention" : "");
+  }
+  std::string text;
+  for (const kv::v1::StabilityBlocker& blocker : response.blocked_by()) {
+    const std::string& name = blocker.node_id().empty() ? blocker.address() : blocker.node_id();
+    absl::StrAppend(&text, text.empty() ? "not yet: " : "; ", Printable(name), " ",
+                    Printable(blocker.detail()));
+  }
+  return text;
+}
+
+// Adds rows for the expiry in force, and for the changes from which it results.
+void AddExpiry(const kv::v1::DetailedVersion& version, TextTable* table) {
+  const int changes = version.expiry_changes_size();
+  if (!version.has_expires_at() && (changes == 0 || version.deleted())) return;
+  table->Add({"  expires", absl::StrCat(version.has_expires_at() ? TimeText(version.expires_at()) : "never",
+                                        changes > 1 ? ", the longest of these concurrent changes:" : "")});
+  for (const kv::v1::ExpiryChange& change : version.expiry_changes()) {
+    table->Add({"  expiry",
+                absl::StrCat(change.has_expires_at() ? "set to " + TimeText(change.expires_at()) : "removed",
+                             " by ", ReadableVersion(change.version()))});
+  }
+}
+
+// Adds a row for each write of a field or member. The version names the node that has written it.
+void AddFieldWrites(const ExplainResponse& response, TextTable* table) {
+  for (const kv::v1::FieldWrite& write : response.field_writes()) {
+    std::string text(write.field());
+    if (write.has_value()) absl::StrAppend(&text, " = ", ShownValue(write.value()));
+    if (write.has_increments()) absl::StrAppend(&text, " += ", write.increments());
+    table->Add({write.has_value() || write.has_increments() ? "  field" : "  member",
+                absl::StrCat(Printable(text), "  by ", ReadableVersion(write.version()),
+                             write.hidden() ? ", hidden by a concurrent write" : "")});
+  }
+  if (response.has_more_field_writes()) table->Add({"  field", "… and more: select one with --field"});
+}
+
+void AddCurrent(const ExplainResponse& response, TextTable* table) {
+  const kv::v1::DetailedVersion& current = response.current();
+  std::string version = VersionText(current.version());
+  const uint64_t counter = current.version().counter();
+  if (IsHybridCounter(counter)) absl::StrAppend(&version, " (", ReadableCounter(counter), ")");
+  if (current.merged()) absl::StrAppend(&version, ", written by that node to merge concurrent versions");
+  table->Add({"  version", version});
+  if (current.has_base() && !current.has_counter()) {
+    table->Add({"  base", absl::StrCat(ReadableVersion(current.base()), ", the last put or delete")});
+  }
+  AddCounter(current, table);
+  AddFieldWrites(response, table);
+  table->Add({"  arrived", ArrivalText(response.arrival())});
+  AddExpiry(current, table);
+  // If the key has been amended, the winner in the ledger is an earlier version.
+  const bool is_amended =
+      current.has_base() || current.has_counter() || current.merged() || !response.field_writes().empty();
+  if (!is_amended) table->Add({"  won", WonText(response)});
+  table->Add({"  context", CausalContextText(current)});
+  table->Add({"  stable", StableText(response)});
+}
+
+}  // namespace
+
+std::string FormatExplanation(const client::Result<ExplainResponse>& result, OutputFormat format,
+                              Colour colour) {
+  const ExplainResponse& response = result.response;
+  if (format == OutputFormat::kJson) return absl::StrCat(Line(ExplanationJson(result)), "\n");
+  if (format == OutputFormat::kRaw) {
+    if (!response.has_current()) return "";
+    return absl::StrCat(VersionText(response.current().version()), "\n");
+  }
+  constexpr size_t kAnyWidth = 1000;
+  TextTable table;
+  if (response.has_current()) AddCurrent(response, &table);
+  for (const kv::v1::Conflict& rival : response.rivals()) {
+    const std::string line = FormatConflict(rival, OutputFormat::kTable, colour);
+    table.Add({"  rival", std::string(absl::StripSuffix(line, "\n"))});
+  }
+  if (response.has_more_rivals()) table.Add({"  rival", "… and more: lamppost conflicts"});
+  return absl::StrCat(
+      Styled(Headline(response), Style::kBold, colour), "\n",
+      response.has_current() ? "" : "  never written, or deleted and its tombstone collected\n",
+      table.Render(colour, kAnyWidth));
+}
+
+}  // namespace lamppost::cli

@@ -1,0 +1,599 @@
+// The commands put, del, incr, expire, persist, write, ttl, get, scan, map and set.
+#include "clients/cli/keys/key_commands.h"
+
+#include <algorithm>
+#include <fstream>
+#include <istream>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/time/clock.h"
+#include "clients/cli/arguments/completion.h"
+#include "clients/cli/context/context.h"
+#include "clients/cli/io/files.h"
+#include "clients/cli/io/json_output.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cli/io/version_text.h"
+#include "clients/cli/run.h"
+#include "clients/cpp/client.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/common/text.h"
+
+namespace lamppost::cli {
+namespace {
+
+client::CallOptions WriteOptions(Context* context) {
+  client::CallOptions call{context->RemainingMs()};
+  call.request_id = context->arguments().request_id;
+  call.replicas = context->arguments().replicas;
+  call.ttl_ms = context->arguments().ttl_ms;
+  call.if_no_expiry = context->arguments().if_no_expiry;
+  call.condition = context->arguments().condition;
+  return call;
+}
+
+// Returns the exit code of a command that needs its key to have a value, and reports a missing key.
+template <typename Response>
+int ReportIfMissing(Context* context, const Response& response) {
+  if (response.found()) return kExitDone;
+  if (context->arguments().format != OutputFormat::kJson) {
+    *context->io().err << "key not found: " << Printable(context->arguments().key) << "\n";
+  }
+  return kExitKeyNotFound;
+}
+
+int ReportExpire(Context* context, const client::Result<kv::v1::ExpireResponse>& result) {
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatExpire(context->arguments().key, result, context->arguments().format)
+                     << std::flush;
+  return ReportIfMissing(context, result.response);
+}
+
+int ReportIncrement(Context* context, const client::Result<kv::v1::IncrementResponse>& result) {
+  const Arguments& arguments = context->arguments();
+  if (!result.ok()) return context->Report(FailureOf(result));
+  if (result.response.replayed() && arguments.format == OutputFormat::kTable)
+    *context->io().err << "already counted; this is the value after the first attempt\n";
+  *context->io().out << FormatIncrement(arguments.key, result, arguments.format) << std::flush;
+  return kExitDone;
+}
+
+// Reads and renews the key in one call. Returns the result as that of a Get.
+client::Result<kv::v1::GetResponse> GetAndRenew(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const auto renewed =
+      context->MakeClient()->GetAndExpire(arguments.key, *arguments.ttl_ms, {context->RemainingMs()});
+  kv::v1::GetResponse response;
+  response.set_found(renewed.response.has_value());
+  *response.mutable_clock() = renewed.response.clock();
+  *response.mutable_value() = renewed.response.value();
+  if (renewed.response.has_version()) *response.mutable_version() = renewed.response.version();
+  if (renewed.response.has_expires_at()) *response.mutable_expires_at() = renewed.response.expires_at();
+  return {renewed.status, renewed.outcome,  renewed.request_id,
+          renewed.node,   renewed.attempts, std::move(response)};
+}
+
+absl::Status AtLine(const LineReader& lines, const absl::Status& cause) {
+  return BadLine(cause,
+                 absl::StrCat("line ", lines.line_number(), ": ", cause.message(), "; nothing was written"));
+}
+
+// Parses one operation from each non-empty line. Returns BadLine with the line number for an invalid line,
+// and INVALID_ARGUMENT without a reason if the input is longer than kInputBytesMax.
+absl::StatusOr<std::vector<kv::v1::WriteOperation>> ReadOperations(std::istream* in) {
+  std::vector<kv::v1::WriteOperation> operations;
+  LineReader lines(in);
+  absl::string_view line;
+  while (true) {
+    const absl::StatusOr<bool> more = lines.Next(&line);
+    if (!more.ok()) return AtLine(lines, more.status());
+    if (!*more) return operations;
+    if (lines.bytes_read() > kInputBytesMax) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("a batch has at most ", kInputBytesMax, " bytes; use load for more"));
+    }
+    if (absl::StripAsciiWhitespace(line).empty()) continue;
+    auto operation = ParseOperationLine(line);
+    if (!operation.ok()) return AtLine(lines, operation.status());
+    operations.push_back(*std::move(operation));
+  }
+}
+
+absl::StatusOr<std::vector<kv::v1::WriteOperation>> ReadOperationsOf(const std::string& path,
+                                                                     std::istream* in) {
+  if (path == "-") return ReadOperations(in);
+  std::ifstream file;
+  if (const absl::Status status = OpenFile(path, &file); !status.ok()) return status;
+  return ReadOperations(&file);
+}
+
+// For a missing key with a *, which the user has probably meant as a pattern.
+std::string PatternHint(const std::string& key) {
+  const std::string stem = key.substr(0, key.find('*'));
+  const bool is_prefix = !stem.empty() && stem.size() + 1 == key.size();
+  return absl::StrCat("* is no wildcard. To delete all keys with a prefix: lamppost del --prefix ",
+                      is_prefix ? ShellQuote(stem) : "PREFIX", "\n");
+}
+
+}  // namespace
+
+int RunPut(Context* context) {
+  const Arguments& arguments = context->arguments();
+  auto value = ReadValueArgument(arguments.value, arguments.value_kind, context->io().in);
+  if (!value.ok()) return context->ReportUsage(value.status().message());
+  const auto result = context->MakeClient()->Put(arguments.key, *std::move(value), WriteOptions(context));
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatPut(arguments.key, result, arguments.format) << std::flush;
+  return kExitDone;
+}
+
+int RunDelete(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const auto result = context->MakeClient()->Delete(arguments.key, WriteOptions(context));
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatDelete(arguments.key, result, arguments.format) << std::flush;
+  const bool is_pattern = !result.response.found() && absl::StrContains(arguments.key, '*');
+  if (is_pattern && arguments.format != OutputFormat::kJson) *context->io().err << PatternHint(arguments.key);
+  return kExitDone;
+}
+
+int RunIncrement(Context* context) {
+  const Arguments& arguments = context->arguments();
+  return ReportIncrement(
+      context, context->MakeClient()->Increment(arguments.key, arguments.delta, WriteOptions(context)));
+}
+
+int RunExpire(Context* context) {
+  const Arguments& arguments = context->arguments();
+  return ReportExpire(context,
+                      context->MakeClient()->Expire(arguments.key, *arguments.ttl_ms, WriteOptions(context)));
+}
+
+int RunPersist(Context* context) {
+  return ReportExpire(context,
+                      context->MakeClient()->Persist(context->arguments().key, WriteOptions(context)));
+}
+
+int RunWrite(Context* context) {
+  const Arguments& arguments = context->arguments();
+  auto operations = ReadOperationsOf(arguments.file, context->io().in);
+  if (!operations.ok() && ErrorReason(operations.status()).empty()) {
+    return context->ReportUsage(operations.status().message());
+  }
+  if (!operations.ok()) return context->Report(operations.status());
+  const size_t count = operations->size();
+  const auto result = context->MakeClient()->Write(*std::move(operations), WriteOptions(context));
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatWrite(count, result, arguments.format) << std::flush;
+  return kExitDone;
+}
+
+int RunTtl(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const auto result = context->MakeClient()->Get(arguments.key, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatTtl(arguments.key, result, absl::Now(), arguments.format) << std::flush;
+  return ReportIfMissing(context, result.response);
+}
+
+int RunGet(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const auto result = arguments.ttl_ms ? GetAndRenew(context)
+                                       : context->MakeClient()->Get(arguments.key, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  *context->io().out << FormatGet(arguments.key, result, arguments.format) << std::flush;
+  return ReportIfMissing(context, result.response);
+}
+
+namespace {
+
+kv::v1::ScanRequest ScanRequestOf(const Arguments& arguments) {
+  constexpr uint64_t kPageKeysMax = 10'000;
+  kv::v1::ScanRequest request;
+  request.set_prefix(arguments.prefix);
+  request.set_start_key(arguments.start_key);
+  request.set_end_key(arguments.end_key);
+  request.set_keys_only(arguments.scan_content == ScanContent::kKeysOnly);
+  request.set_count_only(arguments.scan_content == ScanContent::kCount);
+  request.set_reverse(arguments.scan_order == ScanOrder::kDescending);
+  if (arguments.limit) request.set_page_size(static_cast<uint32_t>(std::min(*arguments.limit, kPageKeysMax)));
+  return request;
+}
+
+int CountKeys(Context* context) {
+  const auto client = context->MakeClient();
+  client::ScanIterator scan(client.get(), ScanRequestOf(context->arguments()), context->RemainingMs());
+  while (scan.Next()) continue;
+  if (!scan.end().ok()) return context->Report(FailureOf(scan.end()));
+  const bool json = context->arguments().format == OutputFormat::kJson;
+  *context->io().out << (json ? Line({{"count", scan.count()}}) : absl::StrCat(scan.count())) << "\n"
+                     << std::flush;
+  return kExitDone;
+}
+
+}  // namespace
+
+int RunScan(Context* context) {
+  const Arguments& arguments = context->arguments();
+  if (arguments.scan_content == ScanContent::kCount) return CountKeys(context);
+  const kv::v1::ScanRequest request = ScanRequestOf(arguments);
+  const auto client = context->MakeClient();
+  client::ScanIterator scan(client.get(), request, context->RemainingMs());
+  ScanPrinter printer(context->io(), arguments.format, arguments.scan_content);
+  uint64_t printed = 0;
+  // Also stops if the output has been closed.
+  while (printed != arguments.limit && context->io().out->good() && scan.Next()) {
+    printer.Add(scan.entry());
+    ++printed;
+  }
+  if (!scan.end().ok() && printed != arguments.limit) {
+    printer.Flush();
+    *context->io().out << std::flush;
+    Failure failure = FailureOf(scan.end());
+    failure.details["keys_printed"] = printed;
+    return context->Report(failure);
+  }
+  printer.Finish();
+  return kExitDone;
+}
+
+namespace {
+
+// Adds the members that all write results have.
+template <typename Response>
+Json WriteJson(Json written, const client::Result<Response>& result) {
+  written.update(Json{
+      {"version", result.response.has_version() ? TimestampJson(result.response.version()) : Json(nullptr)},
+      {"replayed", result.response.replayed()},
+      {"replicas", result.response.replicas()},
+      {"request_id", result.request_id},
+      {"clock", result.response.clock().counter()},
+      {"node", result.node}});
+  return written;
+}
+
+// Returns "in 59m58s" or "never".
+std::string ExpiryCell(const kv::v1::KeyValue& entry, absl::Time now) {
+  if (!entry.has_expires_at()) return "never";
+  return "in " + FormatDurationMs(absl::ToInt64Milliseconds(TimeOf(entry.expires_at()) - now));
+}
+
+// Formats the result of a write as a table or raw.
+template <typename Response>
+std::string Written(const Response& response, OutputFormat format) {
+  if (!response.has_version()) return format == OutputFormat::kRaw ? "" : "OK (nothing changed)\n";
+  const std::string version = VersionText(response.version());
+  if (format == OutputFormat::kRaw) return absl::StrCat(version, "\n");
+  return absl::StrCat("OK ", version, response.replayed() ? " (already written)" : "", "\n");
+}
+
+}  // namespace
+
+std::string ShownValue(const kv::v1::Value& value) {
+  if (value.has_set()) return absl::StrCat("{", absl::StrJoin(value.set().members(), ","), "}");
+  if (!value.has_map()) return RawValue(value);
+  std::vector<std::string> fields;
+  for (const auto& [name, field] : client::SortedFields(value.map()))
+    fields.push_back(absl::StrCat(name, "=", RawValue(*field)));
+  return absl::StrCat("{", absl::StrJoin(fields, ","), "}");
+}
+
+std::string RawValue(const kv::v1::Value& value) {
+  if (value.has_map() || value.has_set()) return Line(FieldsJson(value));
+  return std::string(value.has_data() ? value.data() : value.text());
+}
+
+bool AbridgesValues(const Io& io, OutputFormat format) {
+  return io.out_kind == OutputKind::kTerminal && format == OutputFormat::kTable;
+}
+
+void Abridge(kv::v1::Value* value) {
+  constexpr size_t kShownBytes = 100;
+  const std::string whole = ShownValue(*value);
+  if (whole.size() <= kAbridgedBytesMax) return;
+  size_t shown = kShownBytes;
+  while (shown > 0 && (static_cast<unsigned char>(whole[shown]) & 0xc0) == 0x80)
+    --shown;  // Does not split a character.
+  std::string* const bytes = value->has_data() ? value->mutable_data() : value->mutable_text();
+  *bytes = absl::StrCat(whole.substr(0, shown), "… (", whole.size(), " bytes)");
+}
+
+void Abridge(kv::v1::DetailedVersion* version) {
+  if (version->has_value()) Abridge(version->mutable_value());
+}
+
+void Abridge(kv::v1::Conflict* conflict) {
+  Abridge(conflict->mutable_loser());
+  Abridge(conflict->mutable_winner());
+}
+
+std::string FormatPut(const std::string& key, const client::Result<kv::v1::PutResponse>& result,
+                      OutputFormat format) {
+  if (format != OutputFormat::kJson) return Written(result.response, format);
+  return absl::StrCat(Line(WriteJson({{"key", key}}, result)), "\n");
+}
+
+std::string FormatDelete(const std::string& key, const client::Result<kv::v1::DeleteResponse>& result,
+                         OutputFormat format) {
+  const std::string version = VersionText(result.response.version());
+  if (format == OutputFormat::kRaw) return absl::StrCat(version, "\n");
+  if (format == OutputFormat::kJson) {
+    Json object = WriteJson({{"key", key}}, result);
+    object["found"] = result.response.found();
+    return absl::StrCat(Line(object), "\n");
+  }
+  return absl::StrCat("OK ", version, result.response.found() ? "" : " (the key did not exist)",
+                      result.response.replayed() ? " (already deleted)" : "", "\n");
+}
+
+std::string FormatIncrement(const std::string& key, const client::Result<kv::v1::IncrementResponse>& result,
+                            OutputFormat format) {
+  const std::string value = absl::StrCat(result.response.value());
+  if (format != OutputFormat::kJson) return absl::StrCat(value, "\n");
+  return absl::StrCat(Line(WriteJson({{"key", key}, {"value", value}}, result)), "\n");
+}
+
+std::string FormatExpire(const std::string& key, const client::Result<kv::v1::ExpireResponse>& result,
+                         OutputFormat format) {
+  const kv::v1::ExpireResponse& response = result.response;
+  if (format != OutputFormat::kJson) return response.found() ? Written(response, format) : "";
+  Json object = WriteJson({{"key", key}}, result);
+  object["found"] = response.found();
+  if (response.has_expires_at()) object["expires_at"] = TimeText(response.expires_at());
+  return absl::StrCat(Line(object), "\n");
+}
+
+std::string FormatTtl(const std::string& key, const client::Result<kv::v1::GetResponse>& result,
+                      absl::Time now, OutputFormat format) {
+  const kv::v1::GetResponse& response = result.response;
+  int64_t seconds = response.found() ? -1 : -2;
+  if (response.has_expires_at()) {
+    const absl::Duration left = std::max(TimeOf(response.expires_at()) - now, absl::ZeroDuration());
+    seconds = absl::ToInt64Seconds(absl::Ceil(left, absl::Seconds(1)));
+  }
+  if (format != OutputFormat::kJson) return absl::StrCat(seconds, "\n");
+  Json object = {{"key", key}, {"found", response.found()}, {"ttl_seconds", seconds}};
+  if (response.has_expires_at()) object["expires_at"] = TimeText(response.expires_at());
+  object["clock"] = response.clock().counter();
+  object["node"] = result.node;
+  return absl::StrCat(Line(object), "\n");
+}
+
+std::string FormatWrite(size_t operations, const client::Result<kv::v1::WriteResponse>& result,
+                        OutputFormat format) {
+  if (format != OutputFormat::kJson) return Written(result.response, format);
+  return absl::StrCat(Line(WriteJson({{"operations", operations}}, result)), "\n");
+}
+
+std::string FormatGet(const std::string& key, const client::Result<kv::v1::GetResponse>& result,
+                      OutputFormat format) {
+  const kv::v1::GetResponse& response = result.response;
+  if (format == OutputFormat::kJson) {
+    Json object = {{"key", key}, {"found", response.found()}};
+    AddValue(response.value(), &object);
+    object["version"] = response.has_version() ? TimestampJson(response.version()) : Json(nullptr);
+    if (response.has_expires_at()) object["expires_at"] = TimeText(response.expires_at());
+    object["clock"] = response.clock().counter();
+    object["node"] = result.node;
+    return absl::StrCat(Line(object), "\n");
+  }
+  if (!response.found()) return "";
+  return format == OutputFormat::kRaw ? RawValue(response.value()) : ShownValue(response.value()) + "\n";
+}
+
+void ScanPrinter::Add(const kv::v1::KeyValue& entry) {
+  ++count_;
+  switch (format_) {
+    case OutputFormat::kTable:
+      buffered_.push_back(entry);
+      if (AbridgesValues(io_, format_) && entry.has_value()) Abridge(buffered_.back().mutable_value());
+      if (buffered_.size() >= kAlignedRows) Flush();
+      return;
+    case OutputFormat::kJson:
+      *io_.out << (count_ == 1 ? "{\"entries\":[\n" : ",\n") << Line(EntryJson(entry));
+      return;
+    case OutputFormat::kRaw:
+      *io_.out << entry.key();
+      if (content_ == ScanContent::kKeysAndValues) *io_.out << '\t' << RawValue(entry.value());
+      *io_.out << '\n';
+      return;
+  }
+}
+
+void ScanPrinter::Flush() {
+  if (buffered_.empty()) return;
+  const bool values = content_ == ScanContent::kKeysAndValues;
+  TextTable table;
+  if (!header_printed_) {
+    std::vector<Cell> header = {Title("KEY")};
+    if (values) header.push_back(Title("VALUE"));
+    header.push_back(Title("VERSION"));
+    header.push_back(Title("EXPIRES"));
+    table.Add(std::move(header));
+    header_printed_ = true;
+  }
+  for (const kv::v1::KeyValue& entry : buffered_) {
+    std::vector<Cell> row = {Printable(entry.key())};
+    if (values) row.push_back(Printable(ShownValue(entry.value())));
+    row.push_back(VersionText(entry.version()));
+    row.push_back(ExpiryCell(entry, now_));
+    table.Add(std::move(row));
+  }
+  *io_.out << table.Render(io_.out_colour);
+  buffered_.clear();
+}
+
+void ScanPrinter::Finish() {
+  Flush();
+  if (format_ == OutputFormat::kJson) {
+    *io_.out << (count_ == 0 ? "{\"entries\":[" : "\n") << "],\"count\":" << count_ << "}\n";
+  }
+  *io_.out << std::flush;
+}
+
+absl::StatusOr<kv::v1::Value> ReadValueArgument(const std::string& argument, ValueKind kind,
+                                                std::istream* in) {
+  absl::StatusOr<std::string> bytes = argument;
+  if (argument == "-") {
+    bytes = ReadStream("standard input", in);
+  } else if (absl::StartsWith(argument, "@@")) {
+    bytes = argument.substr(1);
+  } else if (absl::StartsWith(argument, "@")) {
+    bytes = ReadFile(argument.substr(1));
+  }
+  if (!bytes.ok()) return bytes.status();
+  kv::v1::Value value;
+  if (kind == ValueKind::kData) {
+    value.set_data(*std::move(bytes));
+    return value;
+  }
+  if (!IsUtf8(*bytes)) {
+    return absl::InvalidArgumentError("the value is not UTF-8 text; use --bytes to store it");
+  }
+  value.set_text(*std::move(bytes));
+  return value;
+}
+
+// The commands map and set.
+namespace {
+
+template <typename Response>
+int ReportUpdate(Context* context, const client::Result<Response>& result) {
+  if (!result.ok()) return context->Report(FailureOf(result));
+  const Arguments& arguments = context->arguments();
+  const Response& response = result.response;
+  const Json counts = {{"key", arguments.key}, {"added", response.added()}, {"removed", response.removed()}};
+  *context->io().out << (arguments.format == OutputFormat::kJson ? Line(WriteJson(counts, result)) + "\n"
+                                                                 : Written(response, arguments.format))
+                     << std::flush;
+  return kExitDone;
+}
+
+int UpdateMap(Context* context, const client::MapUpdate& update) {
+  return ReportUpdate(
+      context, context->MakeClient()->UpdateMap(context->arguments().key, update, WriteOptions(context)));
+}
+
+int UpdateSet(Context* context, const client::SetUpdate& update) {
+  return ReportUpdate(
+      context, context->MakeClient()->UpdateSet(context->arguments().key, update, WriteOptions(context)));
+}
+
+// Returns the fields or members of the command line without repetitions, which a node would reject.
+std::vector<std::string> DistinctNames(const Context& context) {
+  const std::vector<std::string>& words = context.arguments().map.words;
+  const std::set<std::string> names(words.begin(), words.end());
+  return {names.begin(), names.end()};
+}
+
+// Formats a map or a set as a table or raw, with one line for each field or member.
+std::string FieldLines(const kv::v1::Value& value, const Io& io, OutputFormat format) {
+  const bool is_raw = format == OutputFormat::kRaw;
+  std::string lines;
+  for (const std::string& member : value.set().members())
+    absl::StrAppend(&lines, is_raw ? member : Printable(member), "\n");
+  TextTable table;
+  for (const auto& [name, field] : client::SortedFields(value.map())) {
+    if (is_raw) {
+      absl::StrAppend(&lines, name, "\t", RawValue(*field), "\n");
+      continue;
+    }
+    kv::v1::Value shown = *field;
+    if (AbridgesValues(io, format)) Abridge(&shown);
+    table.Add({Printable(name), Printable(ShownValue(shown))});
+  }
+  return lines + table.Render(io.out_colour);
+}
+
+// Returns the exit code of a command that needs these fields or members, and reports the missing ones.
+int ReportIfFieldsMissing(Context* context, const kv::v1::Value& value,
+                          const std::vector<std::string>& names) {
+  const auto& members = value.set().members();
+  int exit_code = kExitDone;
+  for (const std::string& name : names) {
+    if (value.map().fields().contains(name) || std::binary_search(members.begin(), members.end(), name))
+      continue;
+    exit_code = kExitKeyNotFound;
+    if (context->arguments().format != OutputFormat::kJson)
+      *context->io().err << (value.has_map() ? "field" : "member") << " not found: " << Printable(name)
+                         << "\n";
+  }
+  return exit_code;
+}
+
+// `kind`: a map or a set.
+int GetFields(Context* context, kv::v1::Value::KindCase kind) {
+  const Arguments& arguments = context->arguments();
+  const std::vector<std::string> names = DistinctNames(*context);
+  const auto result = context->MakeClient()->GetFields(arguments.key, names, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  const kv::v1::Value& value = result.response.value();
+  if (result.response.found() && value.kind_case() != kind) {
+    return context->Report(
+        MakeError(absl::StatusCode::kFailedPrecondition, reasons::kWrongType,
+                  absl::StrCat("the value of ", arguments.key, " is not a ",
+                               kind == kv::v1::Value::kMap ? "map" : "set", "; read it with get")));
+  }
+  std::ostream& out = *context->io().out;
+  if (arguments.format == OutputFormat::kJson) {
+    out << FormatGet(arguments.key, result, arguments.format);
+  } else if (arguments.map.words.size() == 1 && value.map().fields().contains(names[0])) {
+    out << RawValue(value.map().fields().at(names[0]))
+        << (arguments.format == OutputFormat::kRaw ? "" : "\n");
+  } else {
+    out << FieldLines(value, context->io(), arguments.format);
+  }
+  out << std::flush;
+  if (!result.response.found()) return ReportIfMissing(context, result.response);
+  return ReportIfFieldsMissing(context, value, names);
+}
+
+}  // namespace
+
+int RunMapPut(Context* context) {
+  const Arguments& arguments = context->arguments();
+  const std::vector<std::string>& words = arguments.map.words;
+  client::MapUpdate update;
+  for (size_t i = 0; i + 1 < words.size(); i += 2) {
+    auto value = ReadValueArgument(words[i + 1], arguments.value_kind, context->io().in);
+    if (!value.ok()) return context->ReportUsage(value.status().message());
+    update.put[words[i]] = *std::move(value);
+  }
+  return UpdateMap(context, update);
+}
+
+int RunMapGet(Context* context) {
+  return GetFields(context, kv::v1::Value::kMap);
+}
+
+int RunMapDelete(Context* context) {
+  return UpdateMap(context, {.remove = DistinctNames(*context)});
+}
+
+int RunMapIncrement(Context* context) {
+  const Arguments& arguments = context->arguments();
+  return ReportIncrement(
+      context, context->MakeClient()->IncrementField(arguments.key, arguments.map.field, arguments.delta,
+                                                     WriteOptions(context)));
+}
+
+int RunSetAdd(Context* context) {
+  return UpdateSet(context, {.add = DistinctNames(*context)});
+}
+
+int RunSetGet(Context* context) {
+  return GetFields(context, kv::v1::Value::kSet);
+}
+
+int RunSetDelete(Context* context) {
+  return UpdateSet(context, {.remove = DistinctNames(*context)});
+}
+
+}  // namespace lamppost::cli

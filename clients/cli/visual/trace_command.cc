@@ -1,0 +1,483 @@
+// The trace command.
+#include "clients/cli/visual/trace_command.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/synchronization/notification.h"
+#include "absl/time/clock.h"
+#include "absl/time/time.h"
+#include "clients/cli/context/context.h"
+#include "clients/cli/io/files.h"
+#include "clients/cli/io/text_output.h"
+#include "clients/cli/run.h"
+#include "clients/diagram/export.h"
+#include "clients/diagram/history.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/common/signal_waiter.h"
+#include "services/kv/core/messages.h"
+
+namespace lamppost::cli {
+namespace {
+
+// How long to wait until all nodes have started to send events.
+constexpr int64_t kTraceStartMs = 2000;
+
+void PrintMessage(Context* context, const std::string& text) {
+  *context->io().err << text << "\n" << std::flush;
+}
+
+// Waits until `for_ms` has passed or a signal arrives.
+void Await(SignalWaiter* signals, std::optional<int64_t> for_ms) {
+  if (!for_ms) {
+    signals->Wait();
+    return;
+  }
+  absl::Notification is_woken;
+  std::thread timer([&] {
+    is_woken.WaitForNotificationWithTimeout(absl::Milliseconds(*for_ms));
+    signals->Wake();
+  });
+  signals->Wait();
+  is_woken.Notify();
+  timer.join();
+}
+
+// Traces all members until --for has passed or a signal arrives. Returns an error if no node could be traced.
+absl::StatusOr<std::vector<diagram::Event>> TraceNodes(Context* context) {
+  SignalWaiter signals;  // Before gRPC starts threads.
+  const absl::StatusOr<Directory> directory = Directory::Fetch(context);
+  if (!directory.ok()) return directory.status();
+  TraceRecorder recorder(directory->entries());
+  std::vector<Address> addresses;
+  for (const DirectoryEntry& entry : directory->entries()) addresses.push_back(entry.address);
+  client::TraceFeed feed(addresses, context->credentials(), &recorder);
+  feed.Start();
+  recorder.AwaitAll(kTraceStartMs);
+  const auto untraced = recorder.UntracedNodes();
+  for (const auto& [node_id, status] : untraced) {
+    PrintMessage(context, absl::StrCat("lamppost: node ", Printable(node_id),
+                                       " is not traced yet: ", Printable(status.message())));
+  }
+  if (untraced.size() == directory->entries().size()) return untraced.begin()->second;
+  PrintMessage(context, absl::StrCat("tracing ", directory->entries().size() - untraced.size(), " of ",
+                                     directory->entries().size(), " nodes"));
+  Await(&signals, context->arguments().trace.for_ms);
+  feed.Stop();
+  if (recorder.IsFull()) {
+    PrintMessage(context,
+                 absl::StrCat("lamppost: only the first ", TraceRecorder::kEventsMax, " events are kept"));
+  }
+  return recorder.Events();
+}
+
+absl::StatusOr<std::vector<diagram::Event>> ReadTrace(Context* context) {
+  const std::string& path = context->arguments().trace.from_file;
+  const absl::StatusOr<std::string> text =
+      path == "-" ? ReadStream("standard input", context->io().in) : ReadFile(path);
+  if (!text.ok()) return text.status();
+  absl::StatusOr<std::vector<diagram::Event>> events = diagram::ParseJsonl(*text);
+  if (events.ok()) return events;
+  return absl::InvalidArgumentError(absl::StrCat(path, ": ", events.status().message()));
+}
+
+}  // namespace
+
+int RunTrace(Context* context) {
+  const TraceArguments& arguments = context->arguments().trace;
+  absl::StatusOr<TraceWriter> writer = TraceWriter::Open(arguments.outputs);
+  if (!writer.ok()) return context->ReportUsage(writer.status().message());
+  const bool is_stored = !arguments.from_file.empty();
+  const auto events = is_stored ? ReadTrace(context) : TraceNodes(context);
+  if (!events.ok() && is_stored) return context->ReportUsage(events.status().message());
+  if (!events.ok()) return context->Report(events.status());
+  const absl::StatusOr<TraceSummary> summary = writer->Write(*events, arguments.draw, context->io().out);
+  if (!summary.ok()) return context->Report(summary.status());
+  for (const std::string& violation : summary->violations) {
+    PrintMessage(context, absl::StrCat("lamppost: the trace is inconsistent: ", Printable(violation)));
+  }
+  PrintMessage(context,
+               absl::StrCat(events->size(), " events, ", summary->arrows, " messages",
+                            summary->paths.empty() ? "" : ": ", absl::StrJoin(summary->paths, ", ")));
+  return summary->violations.empty() ? kExitDone : kExitFailed;
+}
+
+absl::StatusOr<TraceWriter> TraceWriter::Open(const std::vector<TraceOutput>& outputs) {
+  TraceWriter writer;
+  for (const TraceOutput& output : outputs) {
+    Target target{output, nullptr};
+    if (!output.path.empty()) {
+      absl::StatusOr<std::unique_ptr<AtomicFile>> file = AtomicFile::Create(output.path);
+      if (!file.ok()) return file.status();
+      target.file = *std::move(file);
+    }
+    writer.targets_.push_back(std::move(target));
+  }
+  return writer;
+}
+
+absl::StatusOr<TraceSummary> TraceWriter::Write(const std::vector<diagram::Event>& events,
+                                                const diagram::DrawOptions& options, std::ostream* out) {
+  const absl::StatusOr<diagram::History> history = diagram::Build(events);
+  if (!history.ok()) return history.status();
+  TraceSummary summary;
+  summary.arrows = history->arrows.size();
+  summary.violations = history->violations;
+  for (const Target& target : targets_) {
+    const std::string text = RenderTrace(events, *history, target.output.form, options);
+    if (target.file == nullptr) {
+      *out << text << std::flush;
+      continue;
+    }
+    if (absl::Status status = target.file->Append(text); !status.ok()) return status;
+    if (absl::Status status = target.file->Commit(); !status.ok()) return status;
+    summary.paths.push_back(target.output.path);
+  }
+  return summary;
+}
+
+namespace {
+
+constexpr char kUnknownNode[] = "?";
+
+using diagram::Event;
+using kv::v1::TraceEvent;
+
+int64_t MicrosOf(const google::protobuf::Timestamp& time) {
+  return time.seconds() * 1'000'000 + time.nanos() / 1000;
+}
+
+Event::Kind KindOf(kv::v1::TraceEventKind kind) {
+  switch (kind) {
+    case kv::v1::TRACE_EVENT_KIND_RECEIVE:
+      return Event::Kind::kReceive;
+    case kv::v1::TRACE_EVENT_KIND_WRITE:
+      return Event::Kind::kWrite;
+    case kv::v1::TRACE_EVENT_KIND_CONFLICT:
+      return Event::Kind::kConflict;
+    case kv::v1::TRACE_EVENT_KIND_DROP:
+      return Event::Kind::kDrop;
+    case kv::v1::TRACE_EVENT_KIND_DELAY:
+      return Event::Kind::kDelay;
+    case kv::v1::TRACE_EVENT_KIND_DUPLICATE:
+      return Event::Kind::kDuplicate;
+    default:
+      return Event::Kind::kSend;
+  }
+}
+
+std::string WhatOf(const TraceEvent& event) {
+  switch (event.message()) {
+    case kv::v1::TRACE_MESSAGE_KIND_GREETING:
+      return "greeting";
+    case kv::v1::TRACE_MESSAGE_KIND_HEARTBEAT:
+      return "heartbeat";
+    case kv::v1::TRACE_MESSAGE_KIND_PUSH:
+      return "push";
+    case kv::v1::TRACE_MESSAGE_KIND_CATCH_UP:
+      return "catch-up";
+    case kv::v1::TRACE_MESSAGE_KIND_FULL:
+      return "full";
+    case kv::v1::TRACE_MESSAGE_KIND_REPAIR:
+      return "repair";
+    case kv::v1::TRACE_MESSAGE_KIND_ANSWER:
+      return event.refusal().empty() ? "answer" : absl::StrCat("refusal: ", event.refusal());
+    default:
+      return event.keys().empty() ? "record" : "write";
+  }
+}
+
+// Whether the event is a message without entries, an answer without a refusal, or a write of an internal
+// record.
+bool IsQuiet(const TraceEvent& event) {
+  if (event.kind() == kv::v1::TRACE_EVENT_KIND_CONFLICT || !event.refusal().empty()) return false;
+  return event.keys().empty();
+}
+
+// Every catch-up after lost messages begins with a refusal, which would look like an error.
+bool IsRoutine(const TraceEvent& event) {
+  return IsQuiet(event) || event.refusal() == kv::ToString(kv::Refusal::kGap);
+}
+
+// Returns whether the event reports a fault of a message that was sent earlier.
+bool IsMessageFault(const TraceEvent& event) {
+  return event.kind() == kv::v1::TRACE_EVENT_KIND_DROP || event.kind() == kv::v1::TRACE_EVENT_KIND_DELAY ||
+         event.kind() == kv::v1::TRACE_EVENT_KIND_DUPLICATE;
+}
+
+Event EventOf(const std::string& node_id, const TraceEvent& traced) {
+  Event event;
+  event.kind = KindOf(traced.kind());
+  event.node = node_id;
+  event.counter = traced.counter();
+  event.unix_us = MicrosOf(traced.at());
+  event.is_answer = traced.message() == kv::v1::TRACE_MESSAGE_KIND_ANSWER;
+  event.is_quiet = IsQuiet(traced);
+  event.what = WhatOf(traced);
+  event.keys.assign(traced.keys().begin(), traced.keys().end());
+  event.entries = traced.entries();
+  event.detail = traced.detail();
+  event.delay_ms = traced.delay_ms();
+  if (traced.kind() == kv::v1::TRACE_EVENT_KIND_WRITE || traced.kind() == kv::v1::TRACE_EVENT_KIND_CONFLICT)
+    return event;
+  if (traced.kind() != kv::v1::TRACE_EVENT_KIND_RECEIVE && traced.sent_counter() == 0) {
+    event.message = {node_id, traced.peer(), traced.counter()};
+    return event;
+  }
+  event.message = {traced.peer(), node_id, traced.sent_counter()};
+  if (traced.kind() != kv::v1::TRACE_EVENT_KIND_DROP) return event;
+  // The receiver has dropped the message, but the diagram shows the drop in the lane of the sender.
+  event.node = traced.peer();
+  event.counter = traced.sent_counter();
+  return event;
+}
+
+// Returns an event about the node itself instead of a message.
+Event NodeEvent(Event::Kind kind, const std::string& node_id, int64_t unix_us, std::string detail) {
+  Event event;
+  event.kind = kind;
+  event.node = node_id;
+  event.unix_us = unix_us;
+  event.detail = std::move(detail);
+  return event;
+}
+
+// A sender may not know the receiver's id yet. Takes such ids from the events of the receivers, if those were
+// traced.
+void NameReceivers(std::vector<Event>* events) {
+  std::map<std::pair<std::string, uint64_t>, std::string> receivers;
+  for (const Event& event : *events) {
+    if (!event.message.to.empty()) receivers[{event.message.from, event.message.counter}] = event.message.to;
+  }
+  for (Event& event : *events) {
+    const auto receiver = receivers.find({event.message.from, event.message.counter});
+    if (event.message.to.empty() && receiver != receivers.end()) event.message.to = receiver->second;
+    if (event.message.from.empty() && !event.message.to.empty()) event.message.from = kUnknownNode;
+    if (event.message.to.empty() && !event.message.from.empty()) event.message.to = kUnknownNode;
+  }
+}
+
+}  // namespace
+
+TraceRecorder::TraceRecorder(std::vector<DirectoryEntry> nodes, Keep keep) : keep_(keep) {
+  for (DirectoryEntry& entry : nodes) {
+    Node node;
+    node.node_id = std::move(entry.node_id);
+    nodes_.push_back(std::move(node));
+  }
+}
+
+void TraceRecorder::OnMessage(size_t node_index, const kv::v1::TraceResponse& message) {
+  absl::MutexLock lock(&mutex_);
+  Node& node = nodes_[node_index];
+  const bool is_known = !node.processes.empty() && node.processes.back().boot_id == message.boot_id();
+  if (!is_known) {
+    Process process;
+    process.boot_id = message.boot_id();
+    process.started_unix_us = MicrosOf(message.started_at());
+    node.processes.push_back(std::move(process));
+  }
+  Process& process = node.processes.back();
+  if (message.left_out() > 0 || process.is_broken) process.AddGap();
+  process.is_broken = false;
+  for (const TraceEvent& event : message.events()) {
+    if (!event.keys().empty())
+      key_events_ += event.kind() == kv::v1::TRACE_EVENT_KIND_WRITE ? event.entries() : 1;
+    if (keep_ == Keep::kLatest || events_++ < kEventsMax) process.events.push_back(event);
+  }
+  if (keep_ != Keep::kLatest) return;
+  if (!message.events().empty()) {
+    // The fastest message shows the difference best.
+    const int64_t behind_us = absl::ToUnixMicros(absl::Now()) - MicrosOf(message.events().rbegin()->at());
+    node.behind_us = std::min(node.behind_us.value_or(behind_us), behind_us);
+  }
+  DropOldest(&node);
+}
+
+// Drops the older half of the events at once, so that this is rare. Keeps its writes and their messages, up
+// to a limit, so that an idle cluster still shows them.
+void TraceRecorder::DropOldest(Node* node) {
+  constexpr size_t kProcessesMax = 10;
+  if (node->processes.size() > kProcessesMax) node->processes.erase(node->processes.begin());
+  Process& latest = node->processes.back();
+  const size_t count = latest.events.size();
+  if (count <= kLatestMax) return;
+  size_t loud = 0;  // In the older half.
+  for (size_t i = 0; i < count / 2; ++i) loud += IsQuiet(latest.events[i]) ? 0 : 1;
+  std::vector<TraceEvent> kept;
+  std::vector<size_t> gaps;
+  auto gap = latest.gaps.begin();
+  for (size_t i = 0; i <= count; ++i) {
+    for (; gap != latest.gaps.end() && *gap == i; ++gap) {
+      if (gaps.empty() || gaps.back() != kept.size()) gaps.push_back(kept.size());
+    }
+    if (i == count) break;
+    const bool is_old = i < count / 2;
+    if (is_old && (IsQuiet(latest.events[i]) || loud-- > kLatestMax / 4)) continue;
+    kept.push_back(std::move(latest.events[i]));
+  }
+  latest.events = std::move(kept);
+  latest.gaps = std::move(gaps);
+}
+
+void TraceRecorder::OnBroken(size_t node_index, const absl::Status& status) {
+  absl::MutexLock lock(&mutex_);
+  Node& node = nodes_[node_index];
+  node.last = status;
+  if (node.processes.empty()) {
+    if (node.missed_unix_us == 0) node.missed_unix_us = absl::ToUnixMicros(absl::Now());
+    return;
+  }
+  if (node.processes.back().is_broken) return;
+  node.processes.back().is_broken = true;
+  node.processes.back().ended = status;
+  node.processes.back().ended_unix_us = absl::ToUnixMicros(absl::Now());
+}
+
+bool TraceRecorder::AwaitAll(int64_t timeout_ms) {
+  const auto all = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
+    return std::all_of(nodes_.begin(), nodes_.end(),
+                       [](const Node& node) { return !node.processes.empty(); });
+  };
+  absl::MutexLock lock(&mutex_);
+  return mutex_.AwaitWithTimeout(absl::Condition(&all), absl::Milliseconds(timeout_ms));
+}
+
+std::map<std::string, absl::Status> TraceRecorder::UntracedNodes() const {
+  absl::MutexLock lock(&mutex_);
+  std::map<std::string, absl::Status> untraced;
+  for (const Node& node : nodes_) {
+    if (node.processes.empty()) untraced[node.node_id] = node.last;
+  }
+  return untraced;
+}
+
+size_t TraceRecorder::KeyEventCount() const {
+  absl::MutexLock lock(&mutex_);
+  return key_events_;
+}
+
+void TraceRecorder::AddGaps() {
+  absl::MutexLock lock(&mutex_);
+  for (Node& node : nodes_) {
+    if (!node.processes.empty() && !node.processes.back().is_broken) node.processes.back().AddGap();
+  }
+}
+
+bool TraceRecorder::IsFull() const {
+  absl::MutexLock lock(&mutex_);
+  return events_ > kEventsMax;
+}
+
+// Returns "A" for the first process of node A, and "A/2", … for the others. Numbers traced processes first,
+// in order, and then those that occur only in the vector clocks of other nodes.
+TraceRecorder::ProcessNames TraceRecorder::NamesOfProcesses() const {
+  ProcessNames names;
+  std::map<std::string, size_t> counts;
+  const auto name = [&](const std::string& node_id, uint64_t boot_id) {
+    const auto [it, is_new] = names.try_emplace({node_id, boot_id});
+    if (!is_new) return;
+    ++counts[node_id];
+    const size_t number = counts[node_id];
+    it->second = number == 1 ? node_id : absl::StrCat(node_id, "/", number);
+  };
+  for (const Node& node : nodes_) {
+    for (const Process& process : node.processes) name(node.node_id, process.boot_id);
+  }
+  for (const Node& node : nodes_) {
+    for (const Process& process : node.processes) {
+      for (const TraceEvent& event : process.events) {
+        for (const kv::v1::VectorEntry& entry : event.vector()) name(entry.node_id(), entry.boot_id());
+      }
+    }
+  }
+  return names;
+}
+
+// Collects the events that report dropped, delayed and duplicated messages. These events may arrive much
+// later than the event of the sending, or from the receiver, but the trace shows them right after the
+// sending.
+TraceRecorder::MessageFaults TraceRecorder::FindMessageFaults() const {
+  MessageFaults faults;
+  for (const Node& node : nodes_) {
+    for (const Process& process : node.processes) {
+      for (const TraceEvent& traced : process.events) {
+        if (IsMessageFault(traced)) {
+          Event fault = EventOf(node.node_id, traced);
+          faults.emplace(std::pair(fault.message.from, fault.message.counter), fault);
+        }
+      }
+    }
+  }
+  return faults;
+}
+
+void TraceRecorder::AddEvents(const Node& node, const Process& process, const ProcessNames& names,
+                              const MessageFaults& faults, diagram::Quiet quiet,
+                              std::vector<Event>* events) const {
+  auto gap = process.gaps.begin();
+  for (size_t i = 0; i <= process.events.size(); ++i) {
+    if (gap != process.gaps.end() && *gap == i) {
+      events->push_back(NodeEvent(Event::Kind::kGap, node.node_id, 0, "events may be missing"));
+      ++gap;
+    }
+    if (i == process.events.size() || IsMessageFault(process.events[i])) continue;
+    if (quiet == diagram::Quiet::kHidden && IsRoutine(process.events[i])) continue;
+    Event event = EventOf(node.node_id, process.events[i]);
+    event.unix_us += node.behind_us.value_or(0);
+    for (const kv::v1::VectorEntry& entry : process.events[i].vector()) {
+      event.vector[names.at({entry.node_id(), entry.boot_id()})] = entry.events();
+    }
+    events->push_back(event);
+    if (event.kind != Event::Kind::kSend) continue;
+    const auto [first, last] = faults.equal_range({event.message.from, event.message.counter});
+    for (auto fault = first; fault != last; ++fault) events->push_back(fault->second);
+  }
+}
+
+// Adds the start of a process, or a gap. The first process normally started before the trace. If it was
+// unreachable at first, it may have started during the trace: compares its start with the time of the first
+// failure, although these times come from the clocks of different hosts.
+void TraceRecorder::AddStart(const Node& node, const Process& process, std::vector<Event>* events) {
+  const bool is_first = &process == &node.processes.front();
+  if (is_first && node.missed_unix_us == 0) return;
+  if (is_first && process.started_unix_us < node.missed_unix_us) {
+    events->push_back(NodeEvent(Event::Kind::kGap, node.node_id, 0, "earlier events are missing"));
+    return;
+  }
+  events->push_back(NodeEvent(Event::Kind::kStart, node.node_id,
+                              process.started_unix_us + node.behind_us.value_or(0),
+                              is_first ? "started" : "started again"));
+}
+
+std::vector<Event> TraceRecorder::Events(diagram::Quiet quiet) const {
+  absl::MutexLock lock(&mutex_);
+  const ProcessNames names = NamesOfProcesses();
+  const MessageFaults faults = FindMessageFaults();
+  std::vector<Event> events;
+  for (const Node& node : nodes_) {
+    if (node.processes.empty()) {
+      events.push_back(NodeEvent(Event::Kind::kGap, node.node_id, 0, "never reached"));
+    }
+    for (const Process& process : node.processes) {
+      AddStart(node, process, &events);
+      AddEvents(node, process, names, faults, quiet, &events);
+      if (!process.is_broken) continue;
+      const bool is_shutdown = ErrorReason(process.ended) == reasons::kShuttingDown;
+      events.push_back(NodeEvent(is_shutdown ? Event::Kind::kStop : Event::Kind::kCrash, node.node_id,
+                                 process.ended_unix_us,
+                                 is_shutdown ? "stopped" : "the connection broke without a shutdown"));
+    }
+  }
+  NameReceivers(&events);
+  return events;
+}
+
+}  // namespace lamppost::cli
