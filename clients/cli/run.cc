@@ -1,9 +1,61 @@
 #include "clients/cli/run.h"
 
+#include <map>
+
 #include "clients/cli/arguments/arguments.h"
+#include "clients/cli/bulk/commands.h"
+#include "clients/cli/cluster/commands.h"
 #include "clients/cli/context/context.h"
+#include "clients/cli/functions/commands.h"
+#include "clients/cli/keys/commands.h"
+#include "clients/cli/visual/commands.h"
 
 namespace lamppost::cli {
+namespace {
+
+int RunVerb(Context* context) {
+  static const auto* const kCommands =
+      new std::map<Verb, int (*)(Context*)>{{Verb::kPut, RunPut},
+                                            {Verb::kDelete, RunDelete},
+                                            {Verb::kDeletePrefix, RunDeletePrefix},
+                                            {Verb::kIncrement, RunIncrement},
+                                            {Verb::kExpire, RunExpire},
+                                            {Verb::kPersist, RunPersist},
+                                            {Verb::kTtl, RunTtl},
+                                            {Verb::kMapPut, RunMapPut},
+                                            {Verb::kMapGet, RunMapGet},
+                                            {Verb::kMapDelete, RunMapDelete},
+                                            {Verb::kMapIncrement, RunMapIncrement},
+                                            {Verb::kSetAdd, RunSetAdd},
+                                            {Verb::kSetGet, RunSetGet},
+                                            {Verb::kSetDelete, RunSetDelete},
+                                            {Verb::kWrite, RunWrite},
+                                            {Verb::kGet, RunGet},
+                                            {Verb::kScan, RunScan},
+                                            {Verb::kDiskUsage, RunDiskUsage},
+                                            {Verb::kStatus, RunStatus},
+                                            {Verb::kLoad, RunLoad},
+                                            {Verb::kDump, RunDump},
+                                            {Verb::kImport, RunImport},
+                                            {Verb::kMember, RunMember},
+                                            {Verb::kWatch, RunWatch},
+                                            {Verb::kCall, RunCall},
+                                            {Verb::kFunctions, RunFunctions},
+                                            {Verb::kCalls, RunCalls},
+                                            {Verb::kOutcome, RunOutcome},
+                                            {Verb::kFaultRpc, RunFaultRpc},
+                                            {Verb::kFaultLink, RunFaultLink},
+                                            {Verb::kSnapshot, RunSnapshot},
+                                            {Verb::kConflicts, RunConflicts},
+                                            {Verb::kExplain, RunExplain},
+                                            {Verb::kTrace, RunTrace},
+                                            {Verb::kScenario, RunScenario},
+                                            {Verb::kConsole, RunConsole},
+                                            {Verb::kTls, RunTls}};
+  return kCommands->at(context->arguments().verb)(context);
+}
+
+}  // namespace
 
 int Run(int argc, const char* const* argv, const Io& io) {
   const ParsedArguments parsed = ParseArguments(argc, argv);
@@ -17,7 +69,7 @@ int Run(int argc, const char* const* argv, const Io& io) {
   if (const absl::Status status = context.OpenSession(); !status.ok()) {
     return context.ReportUsage(status.message());
   }
-  const int exit_code = parsed.arguments->run(&context);
+  const int exit_code = RunVerb(&context);
   context.SaveSession();
   return exit_code;
 }

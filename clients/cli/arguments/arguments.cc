@@ -12,9 +12,9 @@
 #include "absl/strings/str_join.h"
 #include "clients/cli/arguments/completion.h"
 #include "clients/cli/arguments/help_pages.h"
+#include "clients/cli/io/exit_code.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cli/io/version_text.h"
-#include "clients/cli/run.h"
 #include "services/common/byte_size.h"
 #include "services/common/help_text.h"
 #include "services/common/library_versions.h"
@@ -620,53 +620,50 @@ absl::Status CheckDeleteArguments(const CLI::App& del, Arguments* arguments) {
   if (arguments->prefix.empty())
     return absl::InvalidArgumentError("--prefix is empty, which would delete all keys; name a prefix");
   arguments->verb = Verb::kDeletePrefix;
-  arguments->run = RunDeletePrefix;
   return absl::OkStatus();
 }
 
 ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& verb, bool limited) {
-  static const auto* const kCommands = new std::map<std::string, std::pair<Verb, int (*)(Context*)>>{
-      {"put", {Verb::kPut, RunPut}},
-      {"get", {Verb::kGet, RunGet}},
-      {"del", {Verb::kDelete, RunDelete}},
-      {"incr", {Verb::kIncrement, RunIncrement}},
-      {"expire", {Verb::kExpire, RunExpire}},
-      {"persist", {Verb::kPersist, RunPersist}},
-      {"ttl", {Verb::kTtl, RunTtl}},
-      {"map put", {Verb::kMapPut, RunMapPut}},
-      {"map get", {Verb::kMapGet, RunMapGet}},
-      {"map del", {Verb::kMapDelete, RunMapDelete}},
-      {"map incr", {Verb::kMapIncrement, RunMapIncrement}},
-      {"set add", {Verb::kSetAdd, RunSetAdd}},
-      {"set get", {Verb::kSetGet, RunSetGet}},
-      {"set del", {Verb::kSetDelete, RunSetDelete}},
-      {"write", {Verb::kWrite, RunWrite}},
-      {"scan", {Verb::kScan, RunScan}},
-      {"du", {Verb::kDiskUsage, RunDiskUsage}},
-      {"status", {Verb::kStatus, RunStatus}},
-      {"load", {Verb::kLoad, RunLoad}},
-      {"dump", {Verb::kDump, RunDump}},
-      {"import", {Verb::kImport, RunImport}},
-      {"watch", {Verb::kWatch, RunWatch}},
-      {"member", {Verb::kMember, RunMember}},
-      {"call", {Verb::kCall, RunCall}},
-      {"functions", {Verb::kFunctions, RunFunctions}},
-      {"calls", {Verb::kCalls, RunCalls}},
-      {"outcome", {Verb::kOutcome, RunOutcome}},
-      {"fault", {Verb::kFaultLink, RunFaultLink}},
-      {"fault rpc", {Verb::kFaultRpc, RunFaultRpc}},
-      {"snapshot", {Verb::kSnapshot, RunSnapshot}},
-      {"conflicts", {Verb::kConflicts, RunConflicts}},
-      {"explain", {Verb::kExplain, RunExplain}},
-      {"trace", {Verb::kTrace, RunTrace}},
-      {"scenario", {Verb::kScenario, RunScenario}},
-      {"console", {Verb::kConsole, RunConsole}},
-      {"tls", {Verb::kTls, RunTls}}};
+  static const auto* const kCommands = new std::map<std::string, Verb>{{"put", Verb::kPut},
+                                                                       {"get", Verb::kGet},
+                                                                       {"del", Verb::kDelete},
+                                                                       {"incr", Verb::kIncrement},
+                                                                       {"expire", Verb::kExpire},
+                                                                       {"persist", Verb::kPersist},
+                                                                       {"ttl", Verb::kTtl},
+                                                                       {"map put", Verb::kMapPut},
+                                                                       {"map get", Verb::kMapGet},
+                                                                       {"map del", Verb::kMapDelete},
+                                                                       {"map incr", Verb::kMapIncrement},
+                                                                       {"set add", Verb::kSetAdd},
+                                                                       {"set get", Verb::kSetGet},
+                                                                       {"set del", Verb::kSetDelete},
+                                                                       {"write", Verb::kWrite},
+                                                                       {"scan", Verb::kScan},
+                                                                       {"du", Verb::kDiskUsage},
+                                                                       {"status", Verb::kStatus},
+                                                                       {"load", Verb::kLoad},
+                                                                       {"dump", Verb::kDump},
+                                                                       {"import", Verb::kImport},
+                                                                       {"watch", Verb::kWatch},
+                                                                       {"member", Verb::kMember},
+                                                                       {"call", Verb::kCall},
+                                                                       {"functions", Verb::kFunctions},
+                                                                       {"calls", Verb::kCalls},
+                                                                       {"outcome", Verb::kOutcome},
+                                                                       {"fault", Verb::kFaultLink},
+                                                                       {"fault rpc", Verb::kFaultRpc},
+                                                                       {"snapshot", Verb::kSnapshot},
+                                                                       {"conflicts", Verb::kConflicts},
+                                                                       {"explain", Verb::kExplain},
+                                                                       {"trace", Verb::kTrace},
+                                                                       {"scenario", Verb::kScenario},
+                                                                       {"console", Verb::kConsole},
+                                                                       {"tls", Verb::kTls}};
   Arguments arguments = std::move(raw.arguments);
   const std::vector<std::string> verbs = ParsedVerbs(app);
   const std::string subcommand = verbs.size() > 1 ? absl::StrCat(verb, " ", verbs[1]) : verb;
-  std::tie(arguments.verb, arguments.run) =
-      kCommands->at(kCommands->contains(subcommand) ? subcommand : verb);
+  arguments.verb = kCommands->at(kCommands->contains(subcommand) ? subcommand : verb);
   if (arguments.verb == Verb::kDelete) {
     const absl::Status status = CheckDeleteArguments(*app.get_subcommands()[0], &arguments);
     if (!status.ok()) return UsageError(status.message());

@@ -25,8 +25,6 @@ class App;
 
 namespace lamppost::cli {
 
-class Context;
-
 // Arguments of the member commands.
 
 enum class MemberAction { kList, kAdd, kRemove };
@@ -150,7 +148,6 @@ inline constexpr uint64_t kDefaultUsageRows = 20;
 
 struct Arguments {
   Verb verb = Verb::kStatus;
-  int (*run)(Context* context) = nullptr;  // Runs the command and returns its exit code. See run.h.
   std::vector<Address> nodes;
   OutputFormat format = OutputFormat::kTable;
   std::optional<int64_t> timeout_ms;  // For the whole command. Unset: unlimited.

@@ -11,10 +11,10 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "clients/cli/bulk/bulk_commands.h"
+#include "clients/cli/bulk/commands.h"
 #include "clients/cli/bulk/redis_connection.h"
 #include "clients/cli/bulk/redis_reader.h"
 #include "clients/cli/context/context.h"
-#include "clients/cli/run.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 

@@ -15,10 +15,10 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
+#include "clients/cli/cluster/commands.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/json_output.h"
 #include "clients/cli/io/text_output.h"
-#include "clients/cli/run.h"
 #include "services/clock/clock.h"
 #include "services/common/byte_size.h"
 

@@ -14,9 +14,9 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/time.h"
+#include "clients/cli/cluster/commands.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/text_output.h"
-#include "clients/cli/run.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 

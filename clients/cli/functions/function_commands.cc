@@ -13,8 +13,8 @@
 #include "absl/strings/strip.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/functions/call_command.h"
+#include "clients/cli/functions/commands.h"
 #include "clients/cli/io/text_output.h"
-#include "clients/cli/run.h"
 #include "clients/cpp/struct_json.h"
 
 namespace lamppost::cli {

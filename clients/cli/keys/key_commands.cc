@@ -20,7 +20,7 @@
 #include "clients/cli/io/json_output.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cli/io/version_text.h"
-#include "clients/cli/run.h"
+#include "clients/cli/keys/commands.h"
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"

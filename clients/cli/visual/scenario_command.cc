@@ -17,7 +17,7 @@
 #include "absl/time/clock.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/text_output.h"
-#include "clients/cli/run.h"
+#include "clients/cli/visual/commands.h"
 #include "clients/cli/visual/trace_command.h"
 #include "clients/cpp/retry.h"
 #include "services/clock/clock.h"

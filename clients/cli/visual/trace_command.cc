@@ -16,7 +16,7 @@
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/files.h"
 #include "clients/cli/io/text_output.h"
-#include "clients/cli/run.h"
+#include "clients/cli/visual/commands.h"
 #include "clients/diagram/export.h"
 #include "clients/diagram/history.h"
 #include "services/common/error.h"

@@ -1,0 +1,20 @@
+// The exit codes of the command, as documented in docs/cli.md.
+#ifndef LAMPPOST_CLIENTS_CLI_IO_EXIT_CODE_H_
+#define LAMPPOST_CLIENTS_CLI_IO_EXIT_CODE_H_
+
+namespace lamppost::cli {
+
+enum ExitCode : int {
+  kExitDone = 0,
+  kExitKeyNotFound = 1,
+  kExitUsage = 2,
+  kExitFailed = 3,           // The call had no effect.
+  kExitUnknown = 4,          // A write or call may have taken effect, or has fewer replicas than requested.
+  kExitFunctionFailed = 5,   // The function has failed.
+  kExitConditionFailed = 6,  // The condition of a write does not hold, so the write had no effect.
+  kExitKeysLeftOut = 7,      // An import has copied all keys except those that it has listed.
+};
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_IO_EXIT_CODE_H_
