@@ -22,14 +22,14 @@ def contents_of(node):
     """Returns what a node has stored. Omits everything that depends on its process or on the time."""
     explained = ("visits", "cart", "tags", "table/deleted", "log/deleted")
     return {
-        **only(node.run("status"), "content_hash", "keys", "tombstones", "ledger_entries", "ledger_open"),
-        "entries": list(map(version_of, node.run("scan")["entries"])),
-        "versions": {key: version_of(node.run("explain", key)["current"]) for key in explained},
-        "conflicts": list(map(conflict_of, node.run("conflicts")["conflicts"])),
-        "members": {member["node_id"]: member["state"] for member in node.run("member", "list")["members"]},
+        **only(node.json("status"), "content_hash", "keys", "tombstones", "ledger_entries", "ledger_open"),
+        "entries": list(map(version_of, node.json("scan")["entries"])),
+        "versions": {key: version_of(node.json("explain", key, exit_codes=(0, 1))["current"]) for key in explained},
+        "conflicts": list(map(conflict_of, node.json("conflicts")["conflicts"])),
+        "members": {member["node_id"]: member["state"] for member in node.json("member", "list")["members"]},
     }
 
 
 def answer_to(server, words):
     """Sends a request with a request id, and returns the parts of the answer that a retry must get again."""
-    return only(server.run(*words), "replayed", "version", "value", "added", "outcome", "started", "finished")
+    return only(server.json(*words), "replayed", "version", "value", "added", "outcome", "started", "finished")

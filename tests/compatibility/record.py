@@ -23,12 +23,10 @@ import pathlib
 import shutil
 import sys
 import tarfile
-import tempfile
 
 from tests.compatibility import sync_links
 from tests.compatibility.contents import CLUSTER, answer_to, contents_of
-from tests.compatibility.nodes import FunctionServer, Node, Programs, start, wait_until_equal
-from tests.redis.servers import wait_for
+from tests.support.nodes import FunctionServer, Node, Programs, start, temporary_folder, wait_for, wait_until_equal
 
 # The fixtures name these ports, so the nodes of the test call them. No test listens there.
 PORTS = {"A": 7901, "B": 7902, "C": 7903, "D": 7904, "proxy to A": 7905, "proxy to D": 7906, "R": 7907}
@@ -41,7 +39,7 @@ def address(name):
 def write_every_kind(node, prefix):
     """Writes each kind of value and of amendment. Returns requests with ids."""
     def write(*lines):
-        node.run("write", stdin="".join(json.dumps({**line, "key": prefix + line["key"]}) + "\n" for line in lines))
+        node.cli("write", stdin="".join(json.dumps({**line, "key": prefix + line["key"]}) + "\n" for line in lines))
 
     write({"key": "text", "value": "grüße €"}, {"key": "empty", "value": ""}, {"key": "long", "value": "ab" * 100},
           {"key": "expiring", "value": "1", "ttl": "1h"}, {"key": "renewed", "value": "2", "ttl": "1h"},
@@ -52,7 +50,7 @@ def write_every_kind(node, prefix):
           {"key": "deleted", "event": "delete"}, {"key": "counter", "delta": -2},
           {"key": "map", "event": "update_map", "put": {"new": "c"}, "remove": ["removed"], "increment": {"n": 5}},
           {"key": "set", "event": "update_set", "add": ["new"], "remove": ["removed"]})
-    node.run("put", prefix + "bytes", "-", "--bytes", stdin="\0\1ÿ")
+    node.cli("put", prefix + "bytes", "-", "--bytes", stdin="\0\1ÿ")
     return [["put", prefix + "once", "x", "--request-id", prefix + "put"],
             ["incr", prefix + "counted-once", "7", "--request-id", prefix + "incr"],
             ["map", "put", prefix + "map", "once", "d", "--request-id", prefix + "map"]]
@@ -60,40 +58,40 @@ def write_every_kind(node, prefix):
 
 def write_concurrently(nodes):
     """Writes the same keys at nodes that are cut off from each other."""
-    nodes[0].run("map", "put", "cart", "note", "none", "pears", "1", "--replicas", len(nodes))
+    nodes[0].cli("map", "put", "cart", "note", "none", "pears", "1", "--replicas", len(nodes))
     for node in nodes:
-        node.run("fault", "pause", node.id)
+        node.cli("fault", "pause", node.id)
     for number, node in enumerate(nodes, 1):
-        node.run("put", "colour", f"of {node.id}")
-        node.run("incr", "visits", 10 ** number)
-        node.run("map", "incr", "cart", "apples", number)
-        node.run("set", "add", "tags", node.id)
+        node.cli("put", "colour", f"of {node.id}")
+        node.cli("incr", "visits", 10 ** number)
+        node.cli("map", "incr", "cart", "apples", number)
+        node.cli("set", "add", "tags", node.id)
     for node in nodes[:2]:
-        node.run("put", "resolved", f"of {node.id}")
-        node.run("map", "put", "cart", "note", f"of {node.id}")
-    nodes[-1].run("map", "del", "cart", "pears")
+        node.cli("put", "resolved", f"of {node.id}")
+        node.cli("map", "put", "cart", "note", f"of {node.id}")
+    nodes[-1].cli("map", "del", "cart", "pears")
     for node in nodes:
-        node.run("fault", "clear")
+        node.cli("fault", "clear")
     wait_until_equal(*nodes)
-    nodes[0].run("conflicts", "resolve", "resolved", "--keep", "loser")
+    nodes[0].cli("conflicts", "resolve", "resolved", "--keep", "loser")
 
 
 def send_twice(server, requests):
     """Returns each request with the answer to its retry."""
     for words in requests:
-        server.run(*words)
+        server.cli(*words)
     return [{"request": words, "answer": answer_to(server, words)} for words in requests]
 
 
 def restart(server):
     """The start turns the write-ahead log into a table."""
     server.stop()
-    start(server.programs, server)
+    start(server)
 
 
 def pack(server, path):
     """Ends the server, and packs its data without RocksDB's text log, which describes the host."""
-    server.kill()
+    server.cut_power()
     files = sorted(file for file in server.data.rglob("*") if file.is_file() and not file.name.startswith("LOG"))
     assert {".sst", ".log"} <= {file.suffix for file in files if file.stat().st_size > 0}, files
     with tarfile.open(path, "w:gz") as archive:
@@ -104,20 +102,20 @@ def pack(server, path):
                 archive.addfile(entry, content)
 
 
-def record_node(programs, a, b, c, folder):
-    start(programs, a, b, c)
+def record_node(a, b, c, folder):
+    start(a, b, c)
     wait_until_equal(a, b, c)
     write_concurrently([a, b, c])
-    a.run("del", "collected", "--replicas", 3)
+    a.cli("del", "collected", "--replicas", 3)
     wait_until_equal(a, b, c)
     c.stop()
-    b.run("member", "remove", "C", "--yes", "--force")
+    b.cli("member", "remove", "C", "--yes", "--force")
     wait_until_equal(a, b)
-    wait_for("A to collect the tombstone", lambda: a.run("status")["tombstones"] == 0)
+    wait_for("A to collect the tombstone", lambda: a.json("status")["tombstones"] == 0)
     b.stop()  # Later tombstones stay, because a member lacks them.
 
     def has_compressed_table():
-        a.run("incr", "restarts")
+        a.cli("incr", "restarts")
         restart(a)
         return any(b"LZ4" in table.read_bytes() for table in a.data.glob("*.sst"))
 
@@ -125,18 +123,18 @@ def record_node(programs, a, b, c, folder):
     retries = send_twice(a, write_every_kind(a, "table/"))
     restart(a)
     retries += send_twice(a, write_every_kind(a, "log/"))
-    a.run("snapshot", "save", folder / "node.snap")
+    a.cli("snapshot", "save", folder / "node.snap")
     expected = {"node": contents_of(a), "node_retries": retries}
     pack(a, folder / "node.tar.gz")
     return expected
 
 
-def record_sync(programs, a, d, folder):
-    start(programs, a)
-    a.run("member", "add", address("proxy to D"), "--id", "D")
+def record_sync(a, d, folder):
+    start(a)
+    a.cli("member", "add", address("proxy to D"), "--id", "D")
     with (sync_links.recording(address("proxy to D"), d.address) as (requests, _),
           sync_links.recording(address("proxy to A"), a.address) as (_, responses)):
-        start(programs, d)
+        start(d)
         wait_until_equal(a, d)
         write_every_kind(a, "pushed/")
         wait_until_equal(a, d)
@@ -147,8 +145,8 @@ def record_sync(programs, a, d, folder):
     return expected
 
 
-def record_calls(programs, server, folder):
-    start(programs, server)
+def record_calls(server, folder):
+    start(server)
     retries = send_twice(server, [["call", "add", "a=5", "b=7", "--request-id", "in-a-table"]])
     restart(server)
     retries += send_twice(server, [["call", "echo", '{"a":[1.5,null,"ü"]}', "--request-id", "in-the-log"]])
@@ -156,19 +154,20 @@ def record_calls(programs, server, folder):
     return {"rpc_retries": retries}
 
 
-def record(programs, work, folder):
+def record(programs, folder):
     [faketime] = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
     future = {**os.environ, "LD_PRELOAD": faketime, "FAKETIME": "+100y", "DONT_FAKE_MONOTONIC": "1"}
     options = ["--cluster", CLUSTER, "--enable-faults", "--tombstone-retention", "1ms", "--peers"]
-    a, b, c = (Node(work, name, PORTS[name], [*options, ",".join(map(address, "ABC"))], future) for name in "ABC")
-    d = Node(work, "D", PORTS["D"], [*options, address("proxy to A")], future)
-    functions = FunctionServer(work, "R", PORTS["R"], [], future)
+    settings = {"programs": programs, "environment": future}
+    a, b, c = (Node(name, *options, ",".join(map(address, "ABC")), port=PORTS[name], **settings) for name in "ABC")
+    d = Node("D", *options, address("proxy to A"), port=PORTS["D"], **settings)
+    functions = FunctionServer("--id", "R", port=PORTS["R"], **settings)
     with contextlib.ExitStack() as stack:
         for server in a, b, c, d, functions:
-            stack.callback(server.kill)
-        expected = record_node(programs, a, b, c, folder)
-        expected |= record_sync(programs, a, d, folder)
-        expected |= record_calls(programs, functions, folder)
+            stack.enter_context(server)
+        expected = record_node(a, b, c, folder)
+        expected |= record_sync(a, d, folder)
+        expected |= record_calls(functions, folder)
     (folder / "expected.json").write_text(to_lines(expected) + "\n", encoding="utf-8")
 
 
@@ -186,14 +185,13 @@ def to_lines(value, depth=0):
 
 
 def main(package):
-    with tempfile.TemporaryDirectory() as name:
-        work = pathlib.Path(name)
+    with temporary_folder() as work:
         programs = Programs.unpack(package, work / "programs")
         target = pathlib.Path(__file__).parent / programs.version
         if target.exists():
             sys.exit(f"{target} exists, and the fixtures of a release never change: raise the version first")
         (work / "fixtures").mkdir()
-        record(programs, work, work / "fixtures")
+        record(programs, work / "fixtures")
         shutil.copytree(work / "fixtures", target, copy_function=shutil.copyfile)
         print(target)
 

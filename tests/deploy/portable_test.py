@@ -7,11 +7,12 @@ import json
 import os
 import re
 import shutil
-import socket
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
+
+from tests.support.nodes import FunctionServer, Node, Programs, reserve_port
 
 ARCHIVE = os.environ["LAMPPOST_ARCHIVE"]
 PACKAGE = os.environ.get("LAMPPOST_PACKAGE")
@@ -47,14 +48,6 @@ def unpack_archive(add_cleanup):
 
 def files_below(directory):
     return sorted(path for path in directory.rglob("*") if path.is_file())
-
-
-def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
 
 
 class ArchiveContentsTest(unittest.TestCase):
@@ -138,10 +131,10 @@ class ArchiveRunsTest(unittest.TestCase):
         for name in PROGRAMS:
             (self.work / name).symlink_to(self.tree / "bin" / name)
 
-    def start(self, command):
-        server = subprocess.Popen(command.split(), cwd=self.work, env={}, stderr=subprocess.DEVNULL)
-        self.addCleanup(server.wait)
-        self.addCleanup(server.kill)
+    def start(self, kind, *options, port=None):
+        server = self.enterContext(kind(*options, port=port, programs=Programs.inside(self.work), environment={}))
+        (server.folder / "tls").symlink_to(self.work / "tls")
+        return server.start()
 
     def lamppost(self, arguments):
         return output_of("./lamppost", "--timeout", "60s", *arguments.split(), cwd=self.work, env={}).strip()
@@ -151,9 +144,9 @@ class ArchiveRunsTest(unittest.TestCase):
 
     def check_replication(self, scheme, node_options="", client_options=""):
         """In `node_options`, {0} stands for the id of the node."""
-        a, b = free_ports(2)
+        a, b = reserve_port(), reserve_port()
         for name, port, peer in [("A", a, b), ("B", b, a)]:
-            self.start(f"./lamppost-kv --id {name} --port {port} --peers {scheme}://127.0.0.1:{peer} " + node_options.format(name))
+            self.start(Node, name, "--peers", f"{scheme}://127.0.0.1:{peer}", *node_options.format(name).split(), port=port)
         self.lamppost(f"--node {scheme}://127.0.0.1:{a} {client_options} put x 10 --replicas 2")
         self.assertEqual(self.lamppost(f"--node {scheme}://127.0.0.1:{b} {client_options} get x"), "10")
 
@@ -169,8 +162,7 @@ class ArchiveRunsTest(unittest.TestCase):
         if subprocess.run([*in_namespace, "mount -t tmpfs none /etc"], check=False).returncode != 0:
             self.skipTest("this system permits no mount namespace")
         self.make_certificates()
-        [port] = free_ports(1)
-        self.start(f"./lamppost-kv --id A --port {port} " + TLS_OF_NODE.format("A"))
+        port = self.start(Node, "A", *TLS_OF_NODE.format("A").split()).port
         put = f"./lamppost --timeout 60s --node https://127.0.0.1:{port} --token-file tls/user-ops.token put x 10"
         for system, path in AUTHORITIES_OF_SYSTEMS.items():
             with self.subTest(system):
@@ -181,8 +173,7 @@ class ArchiveRunsTest(unittest.TestCase):
         functions.mkdir(mode=0o755)
         manifest = {"name": "variables", "command": ["/bin/sh", "-c", 'echo "\\"$(env | cut -d= -f1 | xargs)\\""']}
         (functions / "variables.json").write_text(json.dumps(manifest))
-        [port] = free_ports(1)
-        self.start(f"./lamppost-rpc --port {port} --functions-dir functions")
+        port = self.start(FunctionServer, "--functions-dir", functions).port
         variables = self.lamppost(f"--server 127.0.0.1:{port} call variables")
         self.assertIn("LAMPPOST_FUNCTION", variables)
         self.assertNotRegex(variables, r"\bLD_")

@@ -8,26 +8,18 @@ import collections
 import contextlib
 import itertools
 import os
-import pathlib
-import tempfile
 import threading
 import time
 import unittest
 
 import lamppost
 
-from tests.compatibility.nodes import Node, Programs, start, wait_until_equal
-from tests.redis.resp import TIMEOUT_S, Connection, Error
-from tests.redis.servers import reserve_port, wait_for
+from tests.redis.resp import Connection, Error
+from tests.redis.servers import RedisNode
+from tests.support.nodes import TIMEOUT_S, Programs, cluster, start, temporary_folder, wait_for, wait_until_equal
 
 # Each client finishes this many rounds in every mix of versions.
 ROUNDS_PER_STAY = 3
-
-
-class RedisNode(Node):
-    def __init__(self, folder, node_id, port, peers):
-        self.redis_port = reserve_port()
-        super().__init__(folder, node_id, port, ["--peers", peers, "--redis-port", self.redis_port])
 
 
 class PythonClient:
@@ -170,9 +162,7 @@ def as_text(value):
 
 class UpgradeTest(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.folder = pathlib.Path(folder.name)
+        self.folder = self.enterContext(temporary_folder())
         self.old = Programs.unpack(os.environ["LAMPPOST_OLD_PACKAGE"], self.folder / "old")
         self.new = Programs.unpack(os.environ["LAMPPOST_PACKAGE"], self.folder / "new")
         self.nodes, self.writers = [], []
@@ -184,13 +174,14 @@ class UpgradeTest(unittest.TestCase):
         self.upgrade_and_go_back("ABC")
 
     def upgrade_and_go_back(self, node_ids):
-        self.start_cluster(node_ids)
+        self.nodes = self.enterContext(cluster(node_ids, kind=RedisNode, programs=self.old))
         self.start_writers()
         self.stay()
         for programs, node in itertools.product([self.new, self.old], self.nodes):
             node.stop()
-            start(programs, node)
-            self.assertEqual(node.run("status")["version"], programs.version)
+            node.programs = programs
+            start(node)
+            self.assertEqual(node.json("status")["version"], programs.version)
             self.stay()
         for writer in self.writers:
             writer.end()
@@ -200,15 +191,6 @@ class UpgradeTest(unittest.TestCase):
             self.assert_has_acknowledged_writes(node)
         print(f"{self.old.version} to {self.new.version} and back: {sum(w.rounds for w in self.writers)} rounds of "
               f"writes, the longest in {max(w.longest_round_s for w in self.writers):.1f} s", flush=True)
-
-    def start_cluster(self, node_ids):
-        ports = {node_id: reserve_port() for node_id in node_ids}
-        peers = ",".join(f"127.0.0.1:{port}" for port in ports.values())
-        for node_id, port in ports.items():
-            self.nodes.append(RedisNode(self.folder, node_id, port, peers))
-            self.addCleanup(self.nodes[-1].kill)
-        start(self.old, *self.nodes)
-        wait_until_equal(*self.nodes)
 
     def start_writers(self):
         """Every node is the first choice of a Python client and a Redis client, so every restart interrupts some."""
@@ -227,7 +209,7 @@ class UpgradeTest(unittest.TestCase):
             wait_for(f"{writer.name} to make progress", lambda: writer.failure or writer.rounds >= goal)
         self.assert_no_request_has_failed()
         for node in self.nodes:
-            node.run("del", "never written", "--replicas", len(self.nodes))
+            node.cli("del", "never written", "--replicas", len(self.nodes))
 
     def assert_no_request_has_failed(self):
         failures = {writer.name: repr(writer.failure) for writer in self.writers if writer.failure}

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Measures the console on seven nodes that take 10,000 writes a second.
 
-usage: console_load.py LAMPPOST_KV LAMPPOST_RPC LAMPPOST cost PAIRS | page MINUTES
+usage: console_load.py cost PAIRS | page MINUTES
   cost  compares the nodes' processor time for a write with an open page and without a console, in alternating rounds
   page  keeps the page open, and prints its longest frame and its memory every minute
+Run it from the top of the repository. tests/support/nodes.py says how to name the programs.
 """
 
 import itertools
@@ -14,9 +15,9 @@ import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from browser import Browser, Page, find_chromium  # noqa: E402
-from reader import Cluster, Reader  # noqa: E402
+sys.path.insert(0, os.getcwd())
+from tests.diagram.browser import Browser, Page, find_chromium  # noqa: E402
+from tests.diagram.reader import Cluster, Reader  # noqa: E402
 
 NODES = "ABCDEFG"
 WRITES_PER_S = 10_000
@@ -38,8 +39,8 @@ class Load(threading.Thread):
         self.written = 0
         self.is_ended = False
         self._loaders = {
-            node: cluster.start(*cluster.command, "--node", f"127.0.0.1:{port}", "load", "-", stdin=subprocess.PIPE)
-            for node, port in cluster.ports.items()
+            node.id: cluster.start("--node", node.address, "load", "-", stdin=subprocess.PIPE)
+            for node in cluster.nodes.values()
         }
         self.start()
         cluster.callback(self.end)
@@ -77,7 +78,7 @@ def measure(cluster, load, seconds):
     """Returns the writes a second, and the microseconds of all nodes for a write."""
 
     def used_s():
-        return sum(stat_of(node)[0] for node in cluster.nodes.values())
+        return sum(stat_of(node.process)[0] for node in cluster.nodes.values())
 
     written, before_s = load.written, used_s()
     time.sleep(seconds)
@@ -92,10 +93,10 @@ def open_page(cluster, browser):
     return console, page
 
 
-def measure_cost(programs, browser, pairs):
+def measure_cost(browser, pairs):
     def play_round(kind):
         # A new cluster for each round, so that all rounds contain the same flushes and compactions.
-        with Cluster(programs, NODES) as cluster:
+        with Cluster(NODES) as cluster:
             if kind == "watched":
                 cluster.callback(open_page(cluster, browser)[1].close)
             return measure(cluster, Load(cluster), ROUND_S)
@@ -130,11 +131,11 @@ def measure_page(cluster, browser, minutes):
         )
 
 
-def main(kv, rpc, lamppost, mode, count):
+def main(mode, count):
     with Browser(find_chromium()) as browser:
         if mode == "cost":
-            return measure_cost([kv, rpc, lamppost], browser, int(count))
-        with Cluster([kv, rpc, lamppost], NODES) as cluster:
+            return measure_cost(browser, int(count))
+        with Cluster(NODES) as cluster:
             return measure_page(cluster, browser, int(count))
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Uses the page of `lamppost console` in a headless Chromium, with real nodes.
 
-usage: console_test.py LAMPPOST_KV LAMPPOST_RPC LAMPPOST [TEST…]
+usage: console_test.py [TEST…]
 """
 
 import json
@@ -13,9 +13,9 @@ import subprocess
 import sys
 import unittest
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from browser import Browser, Page, find_chromium  # noqa: E402
-from reader import Cluster, Reader, read_lessons  # noqa: E402
+sys.path.insert(0, os.getcwd())
+from tests.diagram.browser import Browser, Page, find_chromium  # noqa: E402
+from tests.diagram.reader import Cluster, Reader, read_lessons  # noqa: E402
 
 MARKUP = "<img src=x onerror=a()>"
 ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.textContent)"
@@ -23,7 +23,7 @@ ROWS = "[...document.querySelectorAll('.event > title')].map(title => title.text
 
 class WithConsole(unittest.TestCase):
     def open(self, ids="ABC", *flags, **options):
-        self.cluster = self.enterContext(Cluster(sys.argv[1:4], ids, **options))
+        self.cluster = self.enterContext(Cluster(ids, **options))
         self.browser = self.enterContext(Browser(find_chromium()))
         self.console, address = self.cluster.start_console(*flags)
         reader = Reader(Page(self.browser, address))
@@ -33,7 +33,7 @@ class WithConsole(unittest.TestCase):
 
     def load(self, node, pairs):
         lines = "".join(json.dumps({"key": key, "value": value}) + "\n" for key, value in pairs)
-        self.cluster.run("--node", f"127.0.0.1:{self.cluster.ports[node]}", "load", "-", input=lines)
+        self.cluster.nodes[node].cli("load", "-", stdin=lines)
 
     def value_of(self, key):
         return subprocess.run([*self.cluster.command, "get", key], capture_output=True, text=True).stdout.rstrip("\n")
@@ -51,7 +51,7 @@ class OverviewTest(WithConsole):
         reader.sees("#member-B", "unreachable")
         reader.sees("#events", r"\d\d:\d\d:\d\dApeer B is unreachable.*Bthe node has started")
         reader.look("killed")
-        self.cluster.start_node("B")
+        self.cluster.nodes["B"].start()
         reader.sees("#headline", "^in sync")
         reader.sees("#events", "peer B is back")
 
@@ -66,9 +66,9 @@ class OverviewTest(WithConsole):
         reader.sees("#members", "unreachable from A and B")
         reader.sees("#member-A", "in sync")
         self.cluster.run("fault", "clear")
-        self.cluster.nodes["B"].terminate()
-        self.cluster.nodes["B"].wait()
-        self.cluster.start_node("B", "--disk-reserve-bytes", shutil.disk_usage(self.cluster.work).free // 2)
+        self.cluster.nodes["B"].stop()
+        self.cluster.nodes["B"].options += ["--disk-reserve-bytes", shutil.disk_usage(self.cluster.work).free // 2]
+        self.cluster.nodes["B"].start()
         reader.sees("#headline", "^in sync The disk of B is nearly full: .* Enlarge")
         reader.sees("#member-B", "⚠")
         reader.look("disk")
@@ -345,7 +345,7 @@ class TimelineTest(WithConsole):
         reader.sees("#numbers", "stable_blocked_byC: .*C: ")
         reader.sees("#view", "No metrics of C")
         reader.click("#view-Timeline")
-        self.cluster.start_node("C")
+        self.cluster.nodes["C"].start()
         reader.sees("#drawings", "(?s)C crashes.*C starts")
         self.console.terminate()
         self.assertEqual(self.console.wait(), 0)
@@ -404,7 +404,7 @@ class TimelineTest(WithConsole):
         reader.page.wait_until(
             "the page never samples",
             lambda: (
-                self.cluster.run("load", "-", input=lines)
+                self.cluster.nodes["A"].cli("load", "-", stdin=lines)
                 or reader.page.value("!document.getElementById('sampled').hidden")
             ),
             bool,
@@ -457,4 +457,4 @@ class TimelineTest(WithConsole):
 if __name__ == "__main__":
     if find_chromium() is None:
         sys.exit("Chromium was not found; install it or set $CHROMIUM to its path")
-    unittest.main(argv=sys.argv[:1] + sys.argv[4:])
+    unittest.main(verbosity=2)

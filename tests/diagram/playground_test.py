@@ -18,9 +18,9 @@ import tempfile
 import threading
 import unittest
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from browser import Browser, FirefoxPage, Page, find_chromium  # noqa: E402
-from reader import Reader, read_lessons  # noqa: E402
+sys.path.insert(0, os.getcwd())
+from tests.diagram.browser import Browser, FirefoxPage, Page, find_chromium  # noqa: E402
+from tests.diagram.reader import Reader, read_lessons  # noqa: E402
 
 FOLDER = pathlib.Path("dist/playground").resolve()
 LESSONS = read_lessons("playground/lessons/clocks.txt", "clients/console/lessons.txt", "playground/lessons/faults.txt")

@@ -4,11 +4,10 @@ import base64
 import contextlib
 import json
 import os
-import random
 import re
-import socket
 import subprocess
-import tempfile
+
+from tests.support.nodes import PROGRAMS, FunctionServer, cluster, reserve_port, temporary_folder
 
 SCREENS = [(1280, 720), (1440, 900), (1920, 1080), (390, 844)]
 
@@ -233,96 +232,32 @@ class Reader:
                 ), params
 
 
-def free_ports():
-    """Yields ports below the range from which the system takes those of outgoing connections."""
-    for port in range(random.randrange(15000, 31000), 32000):
-        with contextlib.suppress(OSError):
-            socket.create_server(("127.0.0.1", port)).close()
-            yield port
-
-
 class Cluster(contextlib.ExitStack):
-    """Nodes and a function server, as a context manager. programs: the paths of lamppost-kv, lamppost-rpc and lamppost."""
+    """Nodes and a function server, as a context manager. `command` starts the command line client for them."""
 
-    def __init__(self, programs, ids, clock="logical", flags=("--enable-faults",)):
+    def __init__(self, ids, clock="logical", flags=("--enable-faults",)):
         super().__init__()
-        self._flags = flags
-        self._clock = clock
-        self._kv, self._rpc, lamppost = programs
-        self._free = free_ports()
-        self.work = self.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("TEST_TMPDIR")))
-        self.ports = {node: next(self._free) for node in ids}
-        self._metrics = {node: next(self._free) for node in ids}
-        self._peers = ",".join(f"127.0.0.1:{port}" for port in self.ports.values())
-        self._server = next(self._free)
-        self.command = ["env", f"LAMPPOST_SERVER=127.0.0.1:{self._server}", f"LAMPPOST_NODE={self._peers}", lamppost]
-        self.nodes = {}
-
-    def __enter__(self):
-        for node in self.ports:
-            self.start_node(node)
-        self.start(
-            self._rpc,
-            "--port",
-            self._server,
-            "--data-dir",
-            f"{self.work}/rpc",
-            "--enable-faults",
-            stderr=subprocess.DEVNULL,
-        )
-        try:
-            self.run("put", "ready", "yes", "--replicas", len(self.ports))
-        except subprocess.CalledProcessError:
-            self.close()
-            raise
-        return self
+        with contextlib.ExitStack() as stack:
+            self.work = str(stack.enter_context(temporary_folder()))
+            server = stack.enter_context(FunctionServer("--enable-faults")).start()
+            self.nodes = {node.id: node for node in stack.enter_context(cluster(ids, "--clock", clock, *flags))}
+            addresses = ",".join(node.address for node in self.nodes.values())
+            self.command = ["env", f"LAMPPOST_SERVER={server.address}", f"LAMPPOST_NODE={addresses}", PROGRAMS.cli]
+            self.run("put", "ready", "yes", "--replicas", len(ids))
+            self.push(stack.pop_all())
 
     def start(self, *words, **options):
-        process = self.enter_context(subprocess.Popen([str(word) for word in words], text=True, **options))
+        """Starts the command line client."""
+        process = self.enter_context(subprocess.Popen([*self.command, *map(str, words)], text=True, **options))
         self.callback(process.kill)
         return process
 
-    def start_node(self, node, *flags):
-        self.nodes[node] = self.start(
-            self._kv,
-            "--id",
-            node,
-            "--port",
-            self.ports[node],
-            "--peers",
-            self._peers,
-            "--clock",
-            self._clock,
-            *self._flags,
-            *flags,
-            "--metrics-port",
-            self._metrics[node],
-            "--data-dir",
-            f"{self.work}/{node}",
-            stderr=subprocess.DEVNULL,
-        )
-
-    def run(self, *words, **options):
-        subprocess.run(
-            [*self.command, "--timeout", "60s", *map(str, words)],
-            check=True,
-            text=True,
-            stdout=subprocess.DEVNULL,
-            **options,
-        )
+    def run(self, *words):
+        subprocess.run([*self.command, "--timeout", "60s", *map(str, words)], check=True, stdout=subprocess.DEVNULL)
 
     def start_console(self, *flags, **options):
         """Returns the process and the address of its page."""
-        metrics = ",".join(f"{node}=127.0.0.1:{port}" for node, port in self._metrics.items())
-        process = self.start(
-            *self.command,
-            "console",
-            "--listen",
-            f"127.0.0.1:{next(self._free)}",
-            "--metrics",
-            metrics,
-            *flags,
-            stdout=subprocess.PIPE,
-            **options,
-        )
+        metrics = ",".join(f"{node.id}=127.0.0.1:{node.metrics_port}" for node in self.nodes.values())
+        process = self.start("console", "--listen", f"127.0.0.1:{reserve_port()}", "--metrics", metrics, *flags,
+                             stdout=subprocess.PIPE, **options)
         return process, process.stdout.readline().split()[1]

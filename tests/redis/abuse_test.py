@@ -2,17 +2,16 @@
 
 import contextlib
 import itertools
-import os
 import pathlib
 import re
 import resource
 import select
-import signal
 import socket
 import threading
 
-from tests.redis.resp import TIMEOUT_S, Error, encode
-from tests.redis.servers import ServerTest, wait_for
+from tests.redis.resp import Error, encode
+from tests.redis.servers import ServerTest
+from tests.support.nodes import TIMEOUT_S, wait_for
 
 MIB = 1 << 20
 MEMORY_BYTES_MAX = 256 * MIB
@@ -109,11 +108,10 @@ class AbuseTest(ServerTest):
         client = self.connect(self.node)
         client.call("SADD", "many", *range(40_000))
         # The node finds the requests of both clients at once.
-        self.node.process.send_signal(signal.SIGSTOP)
-        os.waitpid(self.node.process.pid, os.WUNTRACED)
+        self.node.freeze()
         client.send(encode("SCARD", "many") * 100 + encode("CLIENT", "LIST"))
         self.bystander.send(encode("CLIENT", "SETNAME", "served"))
-        self.node.process.send_signal(signal.SIGCONT)
+        self.node.thaw()
         self.assertEqual(self.bystander.read(), "OK")
         self.assertIn(b"name=served", [client.read() for _ in range(101)][-1])
 

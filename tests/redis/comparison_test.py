@@ -160,7 +160,7 @@ def has_redis_7():
 @unittest.skipUnless(has_redis_7(), "redis-server 7 is not installed")
 class ComparisonTest(ServerTest):
     def setUp(self):
-        self.servers = [self.launch(Redis(self.folder())), self.start_node("--durability", "interval")]
+        self.servers = [self.launch(Redis()), self.start_node("--durability", "interval")]
         self.servers[0].wait_until_ready()
 
     def compare_random_commands(self, protocol):

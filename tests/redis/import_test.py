@@ -7,8 +7,8 @@ import subprocess
 import threading
 import unittest
 
-from tests.redis.resp import TIMEOUT_S
-from tests.redis.servers import Redis, ServerTest, reserve_port
+from tests.redis.servers import Redis, ServerTest
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port
 
 MIB = 1 << 20
 
@@ -27,9 +27,7 @@ def contents(connection, database):
 @unittest.skipUnless(shutil.which("redis-server"), "redis-server is not installed")
 class ImportTest(ServerTest):
     def setUp(self):
-        self.redis = Redis(self.folder())
-        self.redis.command += ["--databases", "17"]
-        self.launch(self.redis)
+        self.redis = self.launch(Redis("--databases", 17))
         self.node = self.start_node()
         self.redis.wait_until_ready()
         self.source, self.target = self.connect(self.redis), self.connect(self.node)
@@ -39,7 +37,7 @@ class ImportTest(ServerTest):
         if password:
             environment["REDISCLI_AUTH"] = password
         url = f"redis://{login}127.0.0.1:{port or self.redis.redis_port}{path}"
-        words = [os.environ["LAMPPOST"], "--node", self.node.address, "-o", "json", "import", url, *options]
+        words = [PROGRAMS.cli, "--node", self.node.address, "-o", "json", "import", url, *options]
         return subprocess.run(words, capture_output=True, text=True, env=environment, timeout=2 * TIMEOUT_S)
 
     def imported(self, *options, exit_code=0, **url):

@@ -1,18 +1,17 @@
 """Tests the command line with maps and sets on real nodes. The Redis port shows which bytes they have stored."""
 
 import json
-import os
 import shlex
 import subprocess
 
-from tests.redis.resp import TIMEOUT_S
 from tests.redis.servers import ServerTest
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_until_converged
 
 
 class MapCliTest(ServerTest):
     def expect(self, node, command, output=None, exit_code=0, stdin=b""):
         """Runs a command, and returns its standard output, or its standard error if `exit_code` is not 0."""
-        words = [os.environ["LAMPPOST"], "--node", node.address, "--timeout", f"{TIMEOUT_S}s", *shlex.split(command)]
+        words = [PROGRAMS.cli, "--node", node.address, "--timeout", f"{TIMEOUT_S}s", *shlex.split(command)]
         result = subprocess.run(words, input=stdin, capture_output=True, check=False)
         self.assertEqual(result.returncode, exit_code, f"{command}: {result.stderr}")
         if output is not None:
@@ -78,7 +77,7 @@ class MapCliTest(ServerTest):
             self.expect(node, f"map put m x {value} y {value}")
             self.expect(node, "map incr m n 2")
         a.cli("fault", "clear")
-        self.wait_until_converged(nodes)
+        wait_until_converged(nodes)
         explanation = self.expect(a, "explain m")
         self.assertIn("m = {n=4,x=late,y=late}\n", explanation)
         for row in [r"n \+= 2  by \S+@A\.1\n", r"x = early  by \S+@A\.1, hidden", r"x = late  by \S+@B\.1\n"]:

@@ -6,8 +6,9 @@ import socket
 import ssl
 import time
 
-from tests.redis.resp import NULL_ARRAY, TIMEOUT_S, Other, encode
-from tests.redis.servers import Node, ServerTest, lamppost, wait_for
+from tests.redis.resp import NULL_ARRAY, Other, encode
+from tests.redis.servers import RedisNode, ServerTest
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_for, wait_until_converged
 
 HOUR_S = 3600
 WAIT_MS = TIMEOUT_S * 1000 // 2
@@ -158,7 +159,7 @@ class OneNodeTest(ServerTest):
     def test_a_node_that_is_not_ready_answers_loading(self):
         member = self.start_node()
         member.call("SET", "stock", 1000)
-        new = self.launch_node("--peers", member.address, node_id="B")
+        new = self.launch(RedisNode("B", "--peers", member.address))
         wait_for("B to learn that it is no member", lambda: new.json("status")["state"] == "not_a_member")
         client = self.connect(new)
         for reply in client.pipeline("GET stock", "DECR stock", "SET stock 0 NX", "SCAN 0", "DBSIZE"):
@@ -194,8 +195,7 @@ class OneNodeTest(ServerTest):
         halfway.send(encode("SET", "half", "value")[:-4])
         deaf.send(encode("GET", "large") * 50)
         idle.call("PING")
-        node.process.terminate()
-        self.assertEqual(node.process.wait(TIMEOUT_S), 0, node.log())
+        node.stop()
         for client in clients:
             client.read_until_closed()
 
@@ -214,7 +214,7 @@ class TwoNodesTest(ServerTest):
 
     def heal(self):
         self.nodes[0].cli("fault", "clear")
-        self.wait_until_converged(self.nodes)
+        wait_until_converged(self.nodes)
 
     def replicate(self, *commands):
         """Runs the commands at A, and waits until B has their writes."""
@@ -336,11 +336,11 @@ def accepts_other_addresses(port):
 class AccessTest(ServerTest):
     def setUp(self):
         self.tls = self.folder() / "tls"
-        lamppost("tls", "init", self.tls, "node/A=127.0.0.1", "user/ops=admin", "user/app=read,write",
-                 "user/reader=read", "user/writer=write")
+        PROGRAMS.run("tls", "init", self.tls, "node/A=127.0.0.1", "user/ops=admin", "user/app=read,write",
+                     "user/reader=read", "user/writer=write")
 
     def start_protected(self, *options):
-        node = self.launch_node("--access-file", self.tls / "access", *options)
+        node = self.launch(RedisNode("A", "--access-file", self.tls / "access", *options))
         wait_for("the node to be ready", lambda: self.log_in(node, "ops").call("EXISTS", "ready") == 0)
         return node
 
@@ -383,8 +383,8 @@ class AccessTest(ServerTest):
         self.assertFalse(accepts_other_addresses(self.start_protected("--listen", "127.0.0.1").redis_port))
 
     def test_the_log_names_a_port_that_the_system_has_chosen(self):
-        node = Node(self.folder(), "A", [])
-        node.command[-1] = "0"
+        node = RedisNode("A")
+        node.redis_port = 0
         self.launch(node)
         node.redis_port = int(wait_for("the port", lambda: re.search(r"redis_port=(\d+)\s", node.log()))[1])
         self.assertEqual(node.call("PING"), "PONG")
@@ -477,6 +477,6 @@ class AccessTest(ServerTest):
     def test_a_certificate_of_another_authority_gives_no_access(self):
         node = self.start_with_tls()
         foreign = self.folder() / "tls"
-        lamppost("tls", "init", foreign, "user/ops=admin")
+        PROGRAMS.run("tls", "init", foreign, "user/ops=admin")
         self.assert_denied(self.connect(node, self.tls_context(foreign / "user-ops")))
         self.assertEqual(self.connect(node, self.tls_context(self.tls / "user-ops")).call("SET", "k", 1), "OK")

@@ -11,7 +11,7 @@
 import dataclasses
 import socket
 
-TIMEOUT_S = 60
+from tests.support.nodes import TIMEOUT_S
 
 
 @dataclasses.dataclass(frozen=True)

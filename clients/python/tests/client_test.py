@@ -3,10 +3,7 @@
 import collections
 import logging
 import math
-import os
 import random
-import subprocess
-import tempfile
 import threading
 import time
 import unittest
@@ -15,7 +12,8 @@ import uuid
 import grpc
 
 import lamppost
-from servers import KV, RPC, Server, ServerTest, free_ports
+from servers import ServerTest
+from tests.support.nodes import PROGRAMS, FunctionServer, Node, reserve_port, temporary_folder, wait_for
 
 HOUR_S = 3600
 THREADS = 8
@@ -54,12 +52,11 @@ def in_threads(operation, servers):
 
 class TlsTest(unittest.TestCase):
     def test_uses_certificates(self):
-        directory = self.enterContext(tempfile.TemporaryDirectory())
+        directory = self.enterContext(temporary_folder())
         subjects = ["node/A=127.0.0.1", "user/ops=admin"]
-        subprocess.run([os.environ["LAMPPOST"], "tls", "init", directory, *subjects], check=True, stdout=subprocess.DEVNULL)
+        PROGRAMS.run("tls", "init", directory, *subjects)
         flags = [f"--tls-{flag}={directory}/{file}" for flag, file in [("cert", "node-A.crt"), ("key", "node-A.key"), ("ca", "ca.crt")]]
-        node = Server([KV, "--id", "A", f"--access-file={directory}/access", *flags], free_ports(1)[0], f"{directory}/A")
-        self.addCleanup(node.close)
+        node = self.enterContext(Node("A", f"--access-file={directory}/access", *flags)).start()
         files = []
         for name in ("ca.crt", "user-ops.key", "user-ops.crt"):
             with open(f"{directory}/{name}", "rb") as file:
@@ -153,7 +150,7 @@ class StoreTest(ServerTest):
 
     def test_moves_on_from_a_node_that_is_not_ready(self):
         peers = ",".join(f"127.0.0.1:{node.port}" for node in self.nodes)
-        stranger = self.start([KV, "--id", "D", "--peers", peers])
+        stranger = self.start(Node("D", "--peers", peers))
 
         def is_rejected():
             try:
@@ -161,7 +158,7 @@ class StoreTest(ServerTest):
             except lamppost.NotDone as error:
                 return error.reason == "NOT_A_MEMBER"
 
-        self.wait_until(is_rejected)
+        wait_for("D to be rejected", is_rejected)
         self.connect(self.nodes[0]).put("x", "10")
         connect = lambda: self.connect(stranger, self.nodes[0])
         self.assertEqual(connect().get("x"), "10")
@@ -175,7 +172,7 @@ class StoreTest(ServerTest):
         client.write(dict.fromkeys(keys, "a"))
         other.write(dict.fromkeys(keys, "b"))
         self.fault(self.nodes, "clear")
-        self.wait_until(lambda: len(list(client.conflicts())) == len(keys))
+        wait_for("all conflicts", lambda: len(list(client.conflicts())) == len(keys))
         (conflict,) = client.conflicts("fl")
         self.assertEqual({conflict.winner.value, conflict.loser.value}, {"a", "b"})
         self.assertEqual(client.resolve(prefix="user/"), 150)
@@ -228,7 +225,7 @@ class StoreTest(ServerTest):
         client.update_map("cart", {"milk": "a", "tea": "a", "egg": "a"})
         other.update_map("cart", {"milk": "b", "tea": "b", "jam": "b"})
         self.fault(self.nodes, "clear")
-        self.wait_until(lambda: len(list(client.conflicts())) == 2 and len(client.get("cart")) == 4)
+        wait_for("the merged cart", lambda: len(list(client.conflicts())) == 2 and len(client.get("cart")) == 4)
         milk, tea = sorted(client.conflicts(), key=lambda conflict: conflict.field)
         self.assertEqual((milk.field, {milk.winner.value, milk.loser.value}), ("milk", {"a", "b"}))
         self.assertEqual(client.resolve("cart", field="tea", keep="loser"), 1)
@@ -314,7 +311,7 @@ class StoreTest(ServerTest):
         alone.cut()
         stored = {entry.key: entry for entry in self.connect(alone).scan()}
         self.assertEqual(client.put("x", "lost answer", request_id=caught.exception.request_id), stored["x"].version)
-        for unreachable in (f"http://127.0.0.1:{free_ports(1)[0]}", "no-such-host-" * 9 + ":8000"):
+        for unreachable in (f"http://127.0.0.1:{reserve_port()}", "no-such-host-" * 9 + ":8000"):
             with self.assertRaises(lamppost.NotDone):
                 lamppost.Client(unreachable, timeout_s=1).put("x", "11")
 
@@ -382,7 +379,7 @@ class StoreTest(ServerTest):
 
 class FunctionsTest(ServerTest):
     def setUp(self):
-        self.server = self.start([RPC])
+        self.server = self.start(FunctionServer())
         self.client = self.make_client(servers=self.server.address)
 
     def test_returns_results_and_failures(self):

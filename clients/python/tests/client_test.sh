@@ -2,11 +2,11 @@
 # Tests the wheel with $GRPC_PYTHON, a Python that has grpcio. Without it, there is nothing to test. The tests of faults
 # on the network mostly wait, so they run at the same time. They use $OLDEST_GRPC_PYTHON too, if it is set.
 #
-# usage: client_test.sh WHEEL LAMPPOST_KV LAMPPOST_RPC LAMPPOST
+# usage: client_test.sh WHEEL
 set -euo pipefail
 [ -n "${GRPC_PYTHON:-}" ] || exit 0
 "$GRPC_PYTHON" -m zipfile -e "$1" "$TEST_TMPDIR/package"
-export PYTHONPATH=$TEST_TMPDIR/package PYTHONDONTWRITEBYTECODE=1 LAMPPOST_KV=$2 LAMPPOST_RPC=$3 LAMPPOST=$4
+export PYTHONPATH=$TEST_TMPDIR/package:$PWD PYTHONDONTWRITEBYTECODE=1
 tests=clients/python/tests
 
 own_mounts=(unshare --map-root-user --mount env HAS_OWN_MOUNTS=1)

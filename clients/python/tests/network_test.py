@@ -17,7 +17,8 @@ import unittest
 import grpc
 
 import lamppost
-from servers import KV, PATIENCE_S, RPC, Proxy, ServerTest, free_ports
+from servers import Proxy, ServerTest
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, Node, reserve_port, temporary_folder, wait_for
 
 
 def follow(watch):
@@ -30,7 +31,7 @@ def follow(watch):
                 keys.put(entry.key)
 
     def await_key(key):
-        while keys.get(timeout=PATIENCE_S) != key:
+        while keys.get(timeout=TIMEOUT_S) != key:
             pass
 
     threading.Thread(target=read, daemon=True).start()
@@ -52,17 +53,17 @@ class HangingServerTest(ServerTest):
             counts = pool.map(lambda each: each.increment("n"), [idle] * 24 + [self.connect(first, second)])
             client.put("x", "10")
             self.assertEqual(sorted(counts), list(range(1, 26)))
-            self.assertEqual(new_watch.result(PATIENCE_S)[0].key, "ready")
+            self.assertEqual(new_watch.result(TIMEOUT_S)[0].key, "ready")
         await_key("x")
 
         first.thaw()
         with self.assertLogs("lamppost") as log:  # Until the client has tried to return.
-            self.wait_until(lambda: self.assertEqual(client.get("x"), "10") or log.output)
+            wait_for("a message in the log", lambda: self.assertEqual(client.get("x"), "10") or log.output)
         self.fault(nodes, "clear")
-        self.wait_until(lambda: client.put("y", "").node_id == "A")
+        wait_for("the client to return to A", lambda: client.put("y", "").node_id == "A")
 
     def test_a_function_call_leaves_a_server_that_hangs_but_not_a_slow_one(self):
-        first, second = self.start([RPC]), self.start([RPC])
+        first, second = self.start(FunctionServer()), self.start(FunctionServer())
         for server in (first, second):
             self.make_client(servers=server.address).call("echo")
         # The first server works on the call, so neither broken connections nor the timeout may move it.
@@ -74,7 +75,7 @@ class HangingServerTest(ServerTest):
         self.assertEqual(caught.exception.node, first.address)
         client = self.make_client(servers=[second.address, first.address])
         client.call("sleep", {"ms": 2500}, request_id=caught.exception.request_id)
-        calls = [os.environ["LAMPPOST"], "--server", second.address, "calls"]
+        calls = [PROGRAMS.cli, "--server", second.address, "calls"]
         self.assertNotIn("sleep", subprocess.run(calls, check=True, capture_output=True, text=True).stdout)
 
         threading.Timer(0.2, second.freeze).start()
@@ -114,7 +115,7 @@ class ProxyTest(ServerTest):
             increments.append(request)
             context.abort(grpc.StatusCode.INTERNAL, "the upstream has gone")
 
-        node = self.start([KV, "--id", "A"])
+        node = self.start(Node("A"))
         self.connect(node).get("x")
         channel = grpc.insecure_channel(node.address)
         self.addCleanup(channel.close)
@@ -132,7 +133,7 @@ class ProxyTest(ServerTest):
         self.assertEqual(len(increments), 1)
 
     def test_a_watch_continues_after_every_status_of_a_proxy(self):
-        node = self.start([KV, "--id", "A"])
+        node = self.start(Node("A"))
         self.connect(node).get("x")
         channel = grpc.insecure_channel(node.address)
         self.addCleanup(channel.close)
@@ -142,7 +143,7 @@ class ProxyTest(ServerTest):
         server.start()
         self.addCleanup(server.stop, None)
         await_key = follow(self.make_client(f"127.0.0.1:{port}").watch())
-        self.wait_until(lambda: not proxy.steps)
+        wait_for("the last step of the proxy", lambda: not proxy.steps)
         self.connect(node).put("x", "10")
         await_key("x")
 
@@ -150,11 +151,11 @@ class ProxyTest(ServerTest):
 @unittest.skipUnless(os.environ.get("HAS_OWN_MOUNTS"), "needs a mount namespace")
 class NamesTest(ServerTest):
     def setUp(self):
-        self._hosts = f"{self.folder()}/hosts"
+        self._hosts = f"{self.enterContext(temporary_folder())}/hosts"
         self.set_names()
         subprocess.run(["mount", "--bind", self._hosts, "/etc/hosts"], check=True)
         self.addCleanup(subprocess.run, ["umount", "/etc/hosts"], check=True)
-        self.port = free_ports(1)[0]
+        self.port = reserve_port()
 
     def set_names(self, **numbers):
         """Overwrites the file in one step, so that a name is never missing."""
@@ -169,7 +170,7 @@ class NamesTest(ServerTest):
         return proxy
 
     def test_follows_a_name_whatever_remains_at_the_old_address(self):
-        node, stranger, functions = self.start([KV, "--id", "A"]), self.start([KV, "--id", "Z"]), self.start([RPC])
+        node, stranger, functions = self.start(Node("A")), self.start(Node("Z")), self.start(FunctionServer())
         self.connect(stranger).get("x")
         cases = {"silence": node.port, "stranger": stranger.port, "functions": functions.port}
         old = {name: self.place(node, 11 + i) for i, name in enumerate(cases)}
@@ -183,16 +184,16 @@ class NamesTest(ServerTest):
         for name in ("stranger", "functions"):
             old[name].port = cases[name]
             old[name].cut()
-        self.wait_until(lambda: clients["stranger"].get("x") is None)
+        wait_for("an answer of the stranger", lambda: clients["stranger"].get("x") is None)
         self.set_names(**dict.fromkeys(cases, 20))
         for client in clients.values():
-            self.wait_until(lambda: client.get("x") == "10")
+            wait_for("the client to use the new address", lambda: client.get("x") == "10")
         self.connect(node).put("y", "")
         for await_key in watches:
             await_key("y")
 
     def test_an_increment_stays_with_its_node_when_addresses_swap(self):
-        first, second = self.start([KV, "--id", "A"]), self.start([KV, "--id", "B"])
+        first, second = self.start(Node("A")), self.start(Node("B"))
         old, other = self.place(first, 11), self.place(second, 12)
         self.set_names(a=11, b=12)
         client = self.make_client([f"a.test:{self.port}", f"b.test:{self.port}"])
@@ -201,7 +202,7 @@ class NamesTest(ServerTest):
         old.loses_responses_after = b"visits"
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
             count = pool.submit(client.increment, "visits")
-            self.wait_until(lambda: self.connect(first).get("visits"))
+            wait_for("the increment", lambda: self.connect(first).get("visits"))
             old.port, other.port = other.port, old.port
             old.cut()
             old.loses_responses = False
@@ -242,7 +243,7 @@ def fork_while_busy(nodes, servers):
 
 
 def run_and_exit(function, *arguments):
-    signal.alarm(PATIENCE_S)
+    signal.alarm(TIMEOUT_S)
     try:
         function(*arguments)
         os._exit(0)
@@ -253,7 +254,7 @@ def run_and_exit(function, *arguments):
 
 class ForkTest(ServerTest):
     def test_both_processes_continue_after_a_fork(self):
-        addresses = self.start([KV, "--id", "A"]).address, self.start([RPC]).address
+        addresses = self.start(Node("A")).address, self.start(FunctionServer()).address
         process = multiprocessing.get_context("spawn").Process(target=run_and_exit, args=(fork_while_busy, *addresses))
         process.start()
         process.join()

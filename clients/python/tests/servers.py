@@ -1,33 +1,12 @@
-"""Runs real servers for the tests, and disturbs them."""
+"""Puts proxies in front of real servers, so that the tests can disturb their connections."""
 
 import contextlib
-import os
-import random
-import signal
 import socket
-import subprocess
-import tempfile
 import threading
-import time
 import unittest
 
 import lamppost
-
-KV = os.environ["LAMPPOST_KV"]
-RPC = os.environ["LAMPPOST_RPC"]
-PATIENCE_S = 60
-
-
-def free_ports(count):
-    """These are not in the range from which the system assigns ports, so no connection takes them before the servers start."""
-    ports = []
-    for port in random.sample(range(15000, 32000), 1000):
-        with contextlib.suppress(OSError), socket.socket() as probe:
-            probe.bind(("127.0.0.1", port))
-            ports.append(port)
-        if len(ports) == count:
-            break
-    return ports
+from tests.support.nodes import PROGRAMS, cluster
 
 
 class Proxy:
@@ -75,53 +54,28 @@ class Proxy:
                     target.sendall(data)
 
 
-class Server(Proxy):
-    """A program behind a proxy."""
+class ProxiedServer(Proxy):
+    """A proxy that also has the attributes of the server behind it, such as kill. `address` is that of the proxy."""
 
-    def __init__(self, command, port, data):
-        super().__init__(port)
-        self.data = data
-        self._command = [*command, "--port", str(port), "--data-dir", data]
-        self.start()
+    def __init__(self, server):
+        self._server = server
+        super().__init__(server.port)
 
-    def start(self):
-        self._process = subprocess.Popen(self._command)
-
-    def kill(self):
-        self._process.kill()
-        self._process.wait()
-
-    def freeze(self):
-        self._process.send_signal(signal.SIGSTOP)
-        os.waitpid(self._process.pid, os.WUNTRACED)
-
-    def thaw(self):
-        self._process.send_signal(signal.SIGCONT)
-
-    def close(self):
-        self.kill()
-        super().close()
+    def __getattr__(self, name):
+        return getattr(self._server, name)
 
 
 class ServerTest(unittest.TestCase):
     """Ends its servers and clients after each test."""
 
-    def folder(self):
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        return folder.name
+    def behind_proxy(self, server):
+        return self.enterContext(contextlib.closing(ProxiedServer(server)))
 
-    def start(self, command, port=0):
-        server = Server(command, port or free_ports(1)[0], self.folder())
-        self.addCleanup(server.close)
-        return server
+    def start(self, server):
+        return self.behind_proxy(self.enterContext(server).start())
 
     def start_cluster(self, node_ids):
-        ports = free_ports(len(node_ids))
-        nodes = []
-        for node_id, port in zip(node_ids, ports):
-            peers = ",".join(f"127.0.0.1:{other}" for other in ports if other != port)
-            nodes.append(self.start([KV, "--id", node_id, "--peers", peers, "--enable-faults"], port))
+        nodes = [self.behind_proxy(node) for node in self.enterContext(cluster(node_ids, "--enable-faults"))]
         self.connect(nodes[0]).put("ready", "", replicas=len(nodes))
         for node in nodes:
             self.connect(node).get("ready")
@@ -137,11 +91,4 @@ class ServerTest(unittest.TestCase):
 
     def fault(self, nodes, *words):
         addresses = ",".join(f"127.0.0.1:{node.port}" for node in nodes)
-        command = [os.environ["LAMPPOST"], "--nodes", addresses, "--timeout", "30s", "fault", *words]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-
-    def wait_until(self, is_done):
-        deadline = time.monotonic() + PATIENCE_S
-        while not is_done():
-            self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.05)
+        PROGRAMS.run("--nodes", addresses, "fault", *words)

@@ -1,38 +1,14 @@
-"""Calls in the short form (docs/api.md) at a real lamppost-rpc, and how `lamppost calls` lists their attempts.
-
-usage: short_form_test.py LAMPPOST_RPC LAMPPOST
-"""
+"""Calls in the short form (docs/api.md) at a real lamppost-rpc, and how `lamppost calls` lists their attempts."""
 
 import http.client
 import json
-import os
-import re
 import socket
 import ssl
-import subprocess
-import sys
-import tempfile
-import time
 import unittest
-import urllib.request
 
-RPC, CLI = sys.argv[1:3]
-PATIENCE_S = 30
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, start, temporary_folder, wait_for
+
 ADD = {"method": "add", "params": {"a": 5, "b": 7}}
-
-
-def wait_for(condition):
-    """Returns the first true result of the condition."""
-    deadline = time.monotonic() + PATIENCE_S
-    while not (result := condition()):
-        if time.monotonic() > deadline:
-            raise TimeoutError("the condition does not hold")
-        time.sleep(0.01)
-    return result
-
-
-def run_lamppost(*words):
-    return subprocess.run([CLI, *words], check=True, stdout=subprocess.PIPE, timeout=2 * PATIENCE_S).stdout
 
 
 def encode(request_id, **members):
@@ -48,27 +24,11 @@ class ServerTest(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        folder = tempfile.TemporaryDirectory(dir=os.environ.get("TEST_TMPDIR"))
-        cls.addClassCleanup(folder.cleanup)
-        cls.folder = folder.name
-        log = open(f"{cls.folder}/log", "w+")
-        cls.addClassCleanup(log.close)
-        flags = ["--listen", "127.0.0.1", "--port", "0", "--metrics-port", "0", "--data-dir", f"{cls.folder}/data"]
-        server = subprocess.Popen([RPC, *flags, *cls.flags()], stderr=log)
-        cls.addClassCleanup(server.wait)
-        cls.addClassCleanup(server.kill)
-        cls.port, cls.metrics_port = (cls.logged_number(name) for name in ("port", "metrics_port"))
-
-    @classmethod
-    def logged_number(cls, name):
-        def search():
-            with open(f"{cls.folder}/log") as log:
-                return re.search(rf" {name}=(\d+)\s", log.read())
-
-        return int(wait_for(search)[1])
+        cls.server = cls.enterClassContext(FunctionServer(*cls.flags()))
+        start(cls.server)
 
     def connect(self):
-        connection = socket.create_connection(("127.0.0.1", self.port), PATIENCE_S)
+        connection = socket.create_connection(("127.0.0.1", self.server.port), TIMEOUT_S)
         self.addCleanup(connection.close)
         return connection
 
@@ -85,23 +45,20 @@ class ServerTest(unittest.TestCase):
 
     def post(self, message, headers=None, tls=None):
         if tls:
-            connection = http.client.HTTPSConnection("127.0.0.1", self.port, timeout=PATIENCE_S, context=tls)
+            connection = http.client.HTTPSConnection("127.0.0.1", self.server.port, timeout=TIMEOUT_S, context=tls)
         else:
-            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)
+            connection = http.client.HTTPConnection("127.0.0.1", self.server.port, timeout=TIMEOUT_S)
         self.addCleanup(connection.close)
         connection.request("POST", "/", message, headers or {})
         response = connection.getresponse()
         return response.status, response.read()
 
-    def lamppost(self, *words):
-        return json.loads(run_lamppost("--server", f"127.0.0.1:{self.port}", "--timeout", "30s", "-o", "json", *words))
-
     def listed(self, request_id, state):
         def find():
-            calls = self.lamppost("calls", "--state", state)["servers"][0]["calls"]
+            calls = self.server.json("calls", "--state", state)["servers"][0]["calls"]
             return [call for call in calls if call["request_id"] == request_id]
 
-        return wait_for(find)[0]
+        return wait_for(f"{request_id} to be listed as {state}", find)[0]
 
 
 class MessageTest(ServerTest):
@@ -115,7 +72,7 @@ class MessageTest(ServerTest):
         self.assertEqual((first["request_id"], first["result"]["count"]), (7, 1))
         again = json.loads(self.post(encode("7", method="counter", params={"name": "once"}))[1])
         self.assertEqual((again["request_id"], again["result"], again["replayed"]), ("7", first["result"], True))
-        self.assertTrue(self.lamppost("call", "counter", "name=once", "--request-id", "7")["replayed"])
+        self.assertTrue(self.server.json("call", "counter", "name=once", "--request-id", "7")["replayed"])
 
     def test_the_clock_passes_that_of_the_client(self):
         self.assertGreater(self.ask(encode("clock", clock=1_000_000, **ADD))["clock"], 1_000_000)
@@ -149,13 +106,12 @@ class MessageTest(ServerTest):
 
     def test_metrics_count_unreadable_messages(self):
         def count():
-            page = urllib.request.urlopen(f"http://127.0.0.1:{self.metrics_port}/metrics", timeout=PATIENCE_S)
-            lines = [line for line in page.read().decode().splitlines() if 'method="Call"' in line]
-            return sum(float(line.split()[-1]) for line in lines if line.startswith("lamppost_requests_total"))
+            return sum(value for name, value in self.server.metrics().items()
+                       if name.startswith("lamppost_requests_total") and 'method="Call"' in name)
 
         before = count()
         self.ask(b"{a}")
-        wait_for(lambda: count() > before)
+        wait_for("the count to rise", lambda: count() > before)
 
 
 class ConnectionTest(ServerTest):
@@ -209,14 +165,14 @@ class ConnectionTest(ServerTest):
 
 class AttemptsTest(ServerTest):
     def test_a_delay_counts_in_the_duration(self):
-        self.lamppost("fault", "rpc", "delay", "300ms", "--times", "1")
+        self.server.json("fault", "rpc", "delay", "300ms", "--times", "1")
         self.ask(encode("delayed", **ADD))
         call = self.listed("delayed", "done")
         self.assertEqual(call["attempts"], 1)
         self.assertGreater(call["duration_ms"], 100)
 
     def test_an_attempt_that_its_client_gives_up_counts(self):
-        self.lamppost("fault", "rpc", "delay", "10m", "--times", "1")
+        self.server.json("fault", "rpc", "delay", "10m", "--times", "1")
         connection = self.connect()
         connection.sendall(encode("retried", **ADD))
         self.listed("retried", "queued")
@@ -228,7 +184,7 @@ class AttemptsTest(ServerTest):
         self.assertGreaterEqual(call["duration_ms"], first["duration_ms"])
 
     def test_an_attempt_that_a_fault_rejects_counts(self):
-        self.lamppost("fault", "rpc", "fail-before", "--times", "1")
+        self.server.json("fault", "rpc", "fail-before", "--times", "1")
         self.assertEqual(self.ask(encode("rejected", **ADD))["error"]["code"], "UNAVAILABLE")
         self.assertIn("FAULT_INJECTED", self.listed("rejected", "aborted")["abort_reason"])
         self.ask(encode("rejected", **ADD))
@@ -238,8 +194,8 @@ class AttemptsTest(ServerTest):
 class TlsTest(ServerTest):
     @classmethod
     def flags(cls):
-        cls.tls = f"{cls.folder}/tls"
-        run_lamppost("tls", "init", cls.tls, "server/s=127.0.0.1", "user/adder=call:add")
+        cls.tls = cls.enterClassContext(temporary_folder()) / "tls"
+        PROGRAMS.run("tls", "init", cls.tls, "server/s=127.0.0.1", "user/adder=call:add")
         files = {"tls-cert": "server-s.crt", "tls-key": "server-s.key", "tls-ca": "ca.crt", "access-file": "access"}
         return [f"--{option}={cls.tls}/{name}" for option, name in files.items()]
 
@@ -255,7 +211,3 @@ class TlsTest(ServerTest):
         self.assertIn(b"CREDENTIALS_MISSING", self.post(encode(2, **ADD), tls=context)[1])
         self.assertIn(b'"result":12', self.post(encode(2, **ADD), headers, context)[1])
         self.assertIn(b"ROLE_MISSING", self.post(encode(3, method="hash", params=["x"]), headers, context)[1])
-
-
-if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1], verbosity=2)

@@ -1,3 +1,3 @@
 #!/usr/bin/env bash
 # Bazel starts this script in the folder with its copy of the project.
-exec python3 -B tests/integration/rpc/short_form_test.py "$@"
+exec python3 -B -m unittest --verbose tests.integration.rpc.short_form_test

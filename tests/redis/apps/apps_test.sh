@@ -5,7 +5,7 @@
 # usage: apps_test.sh cli|python|javascript|cable|go LAMPPOST_KV LAMPPOST
 set -euo pipefail
 tests=$PWD/tests/redis/apps
-export LAMPPOST_KV=$2 LAMPPOST=$3 PYTHONPATH=$tests PYTHONDONTWRITEBYTECODE=1
+export LAMPPOST_KV=$2 LAMPPOST=$3 PYTHONPATH=$PWD:$tests PYTHONDONTWRITEBYTECODE=1
 
 with_nodes() { python3 "$tests/cluster.py" "$@"; }
 

@@ -12,7 +12,8 @@ import threading
 import time
 import unittest
 
-from cluster import TIMEOUT_S, two_nodes, wait_until, wait_until_converged
+from tests.redis.servers import two_nodes
+from tests.support.nodes import TIMEOUT_S, wait_for, wait_until_converged
 
 
 @dataclasses.dataclass
@@ -99,7 +100,7 @@ class Fans:
 
     def wait_for_more(self):
         goal = self.acknowledged + 20
-        wait_until(lambda: self.acknowledged >= goal, f"{self._host.node.id} acknowledges more increments")
+        wait_for(f"{self._host.node.id} to acknowledge more increments", lambda: self.acknowledged >= goal)
 
     def stop(self):
         self._is_stopped.set()
@@ -119,10 +120,10 @@ class CableTest(unittest.TestCase):
 
     def cut(self):
         # A pause of A cuts the link in both directions. Unlike the fault "cut", it outlasts a restart of B.
-        self.a.node.lamppost("fault", "pause", "A")
+        self.a.node.cli("fault", "pause", "A")
 
     def heal(self):
-        self.a.node.lamppost("fault", "clear")
+        self.a.node.cli("fault", "clear")
         wait_until_converged(self.nodes)
 
     def log_in(self, host, story, *, ends_logged_in):
@@ -209,13 +210,13 @@ class CableTest(unittest.TestCase):
         self.b.node.kill()
         fans[self.a].wait_for_more()
         self.b.node.start()
-        self.b.node.wait_until_serving()
-        wait_until(self.b.is_connected, "the application reconnects to B")
+        self.b.node.wait_until_ready()
+        wait_for("the application to reconnect to B", self.b.is_connected)
         fans[self.b].wait_for_more()
         self.visit_during_cut(plans_after_crash)
 
         # The side without the renewal sees the session expire.
-        wait_until(lambda: time.time() > expiry_s + 0.1, "the original expiry has passed")
+        wait_for("the original expiry to pass", lambda: time.time() > expiry_s + 0.1)
         for user, host in renewed:
             self.assertFalse(dict(self.sides)[host].browse(user), user.story)
 

@@ -11,7 +11,8 @@ from django.test import SimpleTestCase, override_settings
 from django.urls import path
 from django.views.decorators.cache import cache_page
 
-from cluster import url, wait_until
+from cluster import url
+from tests.support.nodes import wait_for
 
 BACKEND = "django.core.cache.backends.redis.RedisCache"
 settings.configure(
@@ -57,7 +58,7 @@ class CacheTest(SimpleTestCase):
     def test_an_object_arrives_at_the_other_node(self):
         order = {"total": decimal.Decimal("9.90"), "items": ("tea", b"\xff")}
         cache.set("order", order)
-        wait_until(lambda: caches["cache at B"].get("order") == order, "B has the order")
+        wait_for("B to have the order", lambda: caches["cache at B"].get("order") == order)
 
     def test_add_keeps_an_existing_value(self):
         self.assertTrue(cache.add("k", "first"))
@@ -76,10 +77,10 @@ class CacheTest(SimpleTestCase):
     def test_increments_at_both_nodes_add_up(self):
         self.assertRaises(ValueError, cache.incr, "stock")
         cache.set("stock", 10)
-        wait_until(lambda: caches["cache at B"].get("stock") == 10, "B has the counter")
+        wait_for("B to have the counter", lambda: caches["cache at B"].get("stock") == 10)
         self.assertEqual(cache.incr("stock", 5), 15)
         caches["cache at B"].decr("stock", 2)
-        wait_until(lambda: cache.get("stock") == caches["cache at B"].get("stock") == 13, "both nodes have the sum")
+        wait_for("both nodes to have the sum", lambda: cache.get("stock") == caches["cache at B"].get("stock") == 13)
 
     def test_values_expire_unless_they_are_made_permanent(self):
         cache.set_many({"touched": 1, "permanent": 2})
@@ -87,7 +88,7 @@ class CacheTest(SimpleTestCase):
         self.assertTrue(cache.touch("permanent", None))
         self.assertFalse(cache.touch("absent"))
         cache.set_many({"brief": 3}, timeout=1)
-        wait_until(lambda: cache.get_many(["touched", "permanent", "brief"]) == {"permanent": 2}, "two values expire")
+        wait_for("two values to expire", lambda: cache.get_many(["touched", "permanent", "brief"]) == {"permanent": 2})
 
     def test_clear_renews_cached_pages_and_keeps_the_sessions_in_another_database(self):
         self.client.get("/login/ada")
@@ -108,7 +109,7 @@ class SessionTest(SimpleTestCase):
     def test_a_user_logs_in_at_one_node_and_out_at_the_other(self):
         key = self.client.get("/login/ada").cookies["sessionid"].value
         self.assertEqual(self.visit("/me", "sessions", key), b"ada")
-        wait_until(lambda: self.visit("/me", "sessions at B", key) == b"ada", "B has the session")
+        wait_for("B to have the session", lambda: self.visit("/me", "sessions at B", key) == b"ada")
         self.visit("/logout", "sessions at B", key)
         self.assertEqual(self.visit("/me", "sessions at B", key), b"anonymous")
-        wait_until(lambda: self.visit("/me", "sessions", key) == b"anonymous", "A has the logout")
+        wait_for("A to have the logout", lambda: self.visit("/me", "sessions", key) == b"anonymous")

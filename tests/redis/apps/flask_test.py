@@ -7,7 +7,8 @@ import flask
 import flask_session
 import redis
 
-from cluster import TIMEOUT_S, url, wait_until
+from cluster import url
+from tests.support.nodes import TIMEOUT_S, wait_for
 
 
 def make_app(store):
@@ -52,10 +53,10 @@ class FlaskSessionTest(unittest.TestCase):
 
     def test_a_user_logs_in_at_one_node_and_out_at_the_other(self):
         session_id = self.log_in("A", "ada")
-        wait_until(lambda: self.browser("B", session_id).get("/me").text == "ada", "B has the session")
+        wait_for("B to have the session", lambda: self.browser("B", session_id).get("/me").text == "ada")
         self.browser("B", session_id).post("/logout")
         # Flask-Session renews with SET, so a page view at A before the logout arrives would undo it.
-        wait_until(lambda: not self.stores["A"].exists(f"session:{session_id}"), "A has the logout")
+        wait_for("A to have the logout", lambda: not self.stores["A"].exists(f"session:{session_id}"))
         for node in "AB":
             self.assertEqual(self.browser(node, session_id).get("/me").text, "anonymous")
 

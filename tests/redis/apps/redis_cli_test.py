@@ -4,7 +4,7 @@ import os
 import subprocess
 import unittest
 
-from cluster import TIMEOUT_S, wait_until
+from tests.support.nodes import TIMEOUT_S, wait_for
 
 
 def redis_cli(*words, node="A", stdin=b"", check=True):
@@ -26,7 +26,7 @@ class RedisCliTest(unittest.TestCase):
         output = redis_cli("--pipe", stdin=b"".join(encode(b"SET", key, b"\r\n\0" + key) for key in keys))
         self.assertIn(b"errors: 0, replies: 5000", output)
         self.assertCountEqual(redis_cli("--scan").split(), keys)
-        wait_until(lambda: set(redis_cli("--scan", node="B").split()) == set(keys), "B has all keys")
+        wait_for("B to have all keys", lambda: set(redis_cli("--scan", node="B").split()) == set(keys))
         self.assertCountEqual(redis_cli("--scan", "--pattern", "user:*7", node="B").split(),
                               [b"user:%d" % i for i in range(7, 2500, 10)])
         self.assertEqual(redis_cli("GET", "order:2499", node="B"), b"\r\n\0order:2499\n")

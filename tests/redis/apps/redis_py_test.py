@@ -8,7 +8,8 @@ import unittest
 import redis
 import redis.asyncio
 
-from cluster import TIMEOUT_S, url, wait_until
+from cluster import url
+from tests.support.nodes import TIMEOUT_S, wait_for
 
 
 class RedisPyTest(unittest.TestCase):
@@ -26,7 +27,7 @@ class RedisPyTest(unittest.TestCase):
         self.replicate()
 
     def replicate(self):
-        wait_until(lambda: self.a.wait(1, 1000) == 1, "B has the writes")
+        wait_for("B to have the writes", lambda: self.a.wait(1, 1000) == 1)
 
     def test_any_bytes_arrive_at_the_other_node_with_their_expiry(self):
         every_byte = bytes(range(256))
