@@ -5,10 +5,10 @@
 #include "absl/strings/str_cat.h"
 #include "nlohmann/json.hpp"
 #include "services/common/error.h"
-#include "services/kv/core/amendments.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/record_codec.h"
+#include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::playground {
 namespace {

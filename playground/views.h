@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "clients/diagram/event.h"
-#include "services/kv/core/replica.h"
+#include "services/kv/core/replication/replica.h"
 
 namespace lamppost::playground {
 

@@ -6,10 +6,10 @@
 #include <utility>
 #include <vector>
 
-#include "services/kv/core/record.h"
-#include "services/kv/core/record_codec.h"
-#include "services/kv/core/session_floors.h"
-#include "services/kv/core/write_log.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/session_floors.h"
+#include "services/kv/core/store/write_log.h"
 #include "services/storage/coding.h"
 #include "services/storage/storage.h"
 #include "tests/fuzz/fuzz.h"

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "services/kv/core/messages.h"
+#include "services/kv/core/replication/messages.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/sync_input.h"
 

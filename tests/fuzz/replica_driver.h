@@ -8,7 +8,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
-#include "services/kv/core/replica.h"
+#include "services/kv/core/replication/replica.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::fuzz {

@@ -6,9 +6,9 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/core/limits.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/replication/messages.h"
 #include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/value/limits.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/replica_driver.h"
 #include "tests/fuzz/replica_steps.h"

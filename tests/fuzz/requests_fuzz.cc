@@ -8,10 +8,10 @@
 
 #include "grpcpp/grpcpp.h"
 #include "grpcpp/impl/codegen/proto_utils.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/replication/messages.h"
 #include "services/kv/core/testing/store_audit.h"
-#include "services/kv/server/codec.h"
-#include "services/kv/server/kv_service.h"
+#include "services/kv/server/calls/kv_service.h"
+#include "services/kv/server/codec/codec.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/replica_driver.h"
 

@@ -3,9 +3,9 @@
 #include <optional>
 #include <string>
 
-#include "services/kv/core/messages.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/replica.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/store/record.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/replica_driver.h"
 

@@ -7,7 +7,7 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/server/kv_service.h"
+#include "services/kv/server/calls/kv_service.h"
 #include "services/storage/storage.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/replica_driver.h"

@@ -1,7 +1,7 @@
 // Messages between nodes, from their bytes to the types of the core.
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/server/sync_codec.h"
+#include "services/kv/server/codec/sync_codec.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/sync_input.h"
 

@@ -6,7 +6,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/server/sync_codec.h"
+#include "services/kv/server/codec/sync_codec.h"
 
 namespace lamppost::fuzz {
 

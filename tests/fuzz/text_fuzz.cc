@@ -7,8 +7,8 @@
 #include "clients/cli/io/text_output.h"
 #include "clients/cli/keys/key_commands.h"
 #include "services/common/text.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/value/limits.h"
 #include "tests/fuzz/fuzz.h"
 
 namespace lamppost::fuzz {

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "services/clock/clock.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/value/version.h"
 
 namespace lamppost::history {
 

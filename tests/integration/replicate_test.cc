@@ -5,7 +5,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "services/clock/clock.h"
-#include "services/kv/core/record.h"
+#include "services/kv/core/store/record.h"
 #include "services/storage/rocksdb_storage.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/wait.h"

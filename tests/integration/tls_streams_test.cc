@@ -14,7 +14,7 @@
 #include "lamppost/kv/v1/replication_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
-#include "services/kv/server/sync_codec.h"
+#include "services/kv/server/codec/sync_codec.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/lamppost_command.h"
 #include "tests/integration/testing/tls_files.h"

@@ -20,7 +20,7 @@
 #include "lamppost/kv/v1/replication_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
-#include "services/kv/server/sync_codec.h"
+#include "services/kv/server/codec/sync_codec.h"
 #include "services/security/gate.h"
 #include "tests/integration/testing/any_call.h"
 #include "tests/integration/testing/cluster.h"

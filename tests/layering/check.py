@@ -14,7 +14,7 @@ import os
 import re
 import sys
 
-# Every target of these packages is pure.
+# Every target of these packages, and of the packages below them, is pure.
 PURE_PACKAGES = ("services/clock", "services/kv/core", "services/rpc/core")
 # Pure targets of other packages.
 PURE_TARGETS = ("//services/common:pure", "//services/storage:storage")
@@ -138,12 +138,18 @@ def read_rules(top, package):
 class Checker:
     def __init__(self, top):
         self._top = top
+        self._packages = [
+            os.path.relpath(folder, top)
+            for root in PURE_PACKAGES
+            for folder, _, names in os.walk(os.path.join(top, root))
+            if "BUILD.bazel" in names and os.path.basename(folder) != "testing"
+        ]
         self._seen = set()
         self.offences = []
         self.files_checked = 0
 
     def run(self):
-        for package in PURE_PACKAGES:
+        for package in self._packages:
             rules = read_rules(self._top, package)
             self._check_rules(rules)
             for name in sorted(self._sources(package, rules)):
@@ -189,7 +195,7 @@ class Checker:
             for dep in (rule.strings("deps") or []) + (rule.strings("implementation_deps") or []):
                 label = rule.label(dep)
                 package = label[2:].split(":")[0] if label.startswith("//") else None
-                if label not in allowed and package not in PURE_PACKAGES:
+                if label not in allowed and package not in self._packages:
                     self._report(path, rule.line, "%s depends on %s, which is not pure" % (rule.name, dep))
 
     def _check_file(self, path):

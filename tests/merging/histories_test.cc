@@ -10,7 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "gtest/gtest.h"
-#include "services/kv/core/random.h"
+#include "services/kv/core/replication/random.h"
 #include "tests/merging/player.h"
 
 namespace lamppost::merging {

@@ -10,9 +10,9 @@
 #include "gtest/gtest.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/map_value.h"
-#include "services/kv/core/record_codec.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::merging {
 namespace {

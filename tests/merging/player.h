@@ -13,7 +13,7 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/core/conflict.h"
+#include "services/kv/core/store/conflict.h"
 #include "services/kv/core/testing/cluster.h"
 #include "tests/merging/model.h"
 

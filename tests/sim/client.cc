@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
-#include "services/kv/core/map_value.h"
+#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::sim {
 namespace {

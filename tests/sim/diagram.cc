@@ -7,9 +7,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "playground/views.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/messages.h"
-#include "services/kv/core/record.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::sim {
 namespace {

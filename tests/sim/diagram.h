@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "clients/diagram/event.h"
-#include "services/kv/core/conflict.h"
-#include "services/kv/core/tracer.h"
+#include "services/kv/core/replication/tracer.h"
+#include "services/kv/core/store/conflict.h"
 #include "tests/sim/plan.h"
 #include "tests/sim/timed_observer.h"
 

@@ -6,7 +6,7 @@
 
 #include "services/common/check.h"
 #include "services/common/error.h"
-#include "services/kv/core/record.h"
+#include "services/kv/core/store/record.h"
 #include "services/kv/core/testing/lose_version.h"
 
 namespace lamppost::sim {

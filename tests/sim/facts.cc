@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "services/common/error.h"
-#include "services/kv/core/messages.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/record_codec.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/record_codec.h"
 
 namespace lamppost::sim {
 

@@ -19,7 +19,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/functional/function_ref.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/value/version.h"
 #include "tests/sim/key_state.h"
 #include "tests/sim/node.h"
 #include "tests/sim/timed_observer.h"

@@ -6,11 +6,11 @@
 #include "absl/strings/str_split.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
-#include "services/kv/core/conflict.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/map_value.h"
-#include "services/kv/core/messages.h"
-#include "services/kv/core/record.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/map_value.h"
 #include "tests/sim/facts.h"
 
 namespace lamppost::sim {

@@ -7,7 +7,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/map_value.h"
+#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::sim {
 namespace {

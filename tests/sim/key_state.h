@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/core/version.h"
+#include "services/kv/core/value/version.h"
 
 namespace lamppost::sim {
 

@@ -5,7 +5,7 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/server/sync_codec.h"
+#include "services/kv/server/codec/sync_codec.h"
 
 namespace lamppost::sim {
 namespace {

@@ -17,7 +17,7 @@
 #include <utility>
 #include <vector>
 
-#include "services/kv/core/link_faults.h"
+#include "services/kv/core/replication/link_faults.h"
 #include "tests/sim/observer.h"
 #include "tests/sim/plan.h"
 #include "tests/sim/random.h"

@@ -7,14 +7,14 @@
 #include "absl/algorithm/container.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/map_value.h"
-#include "services/kv/core/membership.h"
-#include "services/kv/core/messages.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/record_codec.h"
-#include "services/kv/core/transaction.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/replication/membership.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/transaction.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/map_value.h"
+#include "services/kv/core/value/version.h"
 
 namespace lamppost::sim {
 namespace {

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "services/common/error.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/value/version.h"
 #include "tests/sim/node.h"
 
 namespace lamppost::sim {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/core/replica.h"
+#include "services/kv/core/replication/replica.h"
 #include "tests/history/history.h"
 #include "tests/sim/wire.h"
 

@@ -3,8 +3,8 @@
 #include <cstdio>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/record_codec.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/testing/trace.h"
 

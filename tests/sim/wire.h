@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "services/kv/core/messages.h"
-#include "services/kv/core/proposal.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/proposal.h"
 #include "tests/history/history.h"
 #include "tests/sim/plan.h"
 

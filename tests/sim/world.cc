@@ -1,5 +1,5 @@
 #include "tests/sim/world.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/replication/messages.h"
 
 #include <algorithm>
 #include <set>
@@ -9,9 +9,9 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/salvage.h"
+#include "services/kv/core/store/salvage.h"
 #include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/value/limits.h"
 #include "tests/history/checks.h"
 #include "tests/sim/faults.h"
 

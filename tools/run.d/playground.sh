@@ -61,7 +61,7 @@ build_core() {
   cd "$work"
   patch --quiet --fuzz=0 -p1 <tests/mutations/store.patch
   bash clients/diagram/embed.sh lamppost::diagram clients/diagram/*.{css,html,js} >clients/diagram/viewer_assets.h
-  compile replica services/{clock,kv/core}/*.cc services/common/{error,text}.cc services/storage/{coding,testing/memory_storage}.cc &
+  compile replica services/{clock,kv/core/{value,store,replication}}/*.cc services/common/{error,text}.cc services/storage/{coding,testing/memory_storage}.cc &
   compile diagram clients/diagram/*.cc
   wait $!
   compile script services/kv/core/testing/*.cc tests/mutations/{mutation,linked}.cc &

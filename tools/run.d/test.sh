@@ -144,7 +144,7 @@ say "$tests on 2 cores the first time, then only what has changed"
 need_build_tools
 need_packages "${packages[@]}"
 # While lint downloads its tools, the processors build the libraries that most tests need.
-run_bazel build --config=opt //services/kv/core //services/server >/dev/null 2>&1 &
+run_bazel build --config=opt //services/kv/core/replication //services/server >/dev/null 2>&1 &
 at_exit end_build
 run_lint_checks check
 wait
@@ -185,7 +185,7 @@ fi
 # Last, because these programs replace those of --config=opt.
 if [ -n "$scope" ]; then
   run_bazel_tests "pure folders with sanitizers" run_bazel \
-    "//services/clock:all //services/kv/core:all //services/rpc/core:all //clients/diagram:all" manual --config=asan \
+    "//services/clock:all //services/kv/core/... //services/rpc/core:all //clients/diagram:all" manual --config=asan \
     --test_timeout=1800
   step "soak with sanitizers" soak_with_sanitizers
 fi

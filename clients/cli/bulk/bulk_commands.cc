@@ -21,7 +21,7 @@
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
 #include "services/common/signal_waiter.h"
-#include "services/kv/core/map_value.h"
+#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::cli {
 namespace {

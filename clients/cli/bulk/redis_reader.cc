@@ -13,8 +13,8 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/map_value.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/map_value.h"
 #include "services/kv/redis/databases.h"
 
 namespace lamppost::cli {

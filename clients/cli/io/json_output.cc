@@ -22,8 +22,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::cli {
 namespace {

@@ -22,7 +22,6 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
-#include "services/kv/core/messages.h"
 
 namespace lamppost::cli {
 namespace {
@@ -203,7 +202,7 @@ bool IsQuiet(const TraceEvent& event) {
 
 // Every catch-up after lost messages begins with a refusal, which would look like an error.
 bool IsRoutine(const TraceEvent& event) {
-  return IsQuiet(event) || event.refusal() == kv::ToString(kv::Refusal::kGap);
+  return IsQuiet(event) || event.refusal() == reasons::kGapRefusal;
 }
 
 // Returns whether the event reports a fault of a message that was sent earlier.

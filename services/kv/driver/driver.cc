@@ -11,8 +11,8 @@
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/proposal.h"
-#include "services/kv/core/version_vector.h"
+#include "services/kv/core/store/proposal.h"
+#include "services/kv/core/value/version_vector.h"
 #include "services/server/metrics.h"
 #include "services/storage/data_directory.h"
 

@@ -5,7 +5,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/time/time.h"
-#include "services/kv/core/version_vector.h"
+#include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
 

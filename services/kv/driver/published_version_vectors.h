@@ -16,8 +16,8 @@
 
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "services/kv/core/session_floors.h"
-#include "services/kv/core/version_vector.h"
+#include "services/kv/core/store/session_floors.h"
+#include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
 

@@ -12,7 +12,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
-#include "services/kv/core/transaction.h"
+#include "services/kv/core/store/transaction.h"
 #include "services/kv/redis/databases.h"
 #include "services/kv/redis/reply.h"
 #include "services/kv/redis/request_parser.h"

@@ -10,8 +10,8 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "services/clock/clock.h"
-#include "services/kv/core/proposal.h"
-#include "services/kv/core/transaction.h"
+#include "services/kv/core/store/proposal.h"
+#include "services/kv/core/store/transaction.h"
 #include "services/kv/redis/command.h"
 
 namespace lamppost::kv::redis {

@@ -7,7 +7,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/limits.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/redis/command.h"
 #include "services/storage/coding.h"
 

@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/map_value.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/map_value.h"
 #include "services/kv/redis/command.h"
 
 namespace lamppost::kv::redis {

@@ -14,7 +14,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/core/key_events.h"
+#include "services/kv/core/value/key_events.h"
 
 namespace lamppost::kv::redis {
 

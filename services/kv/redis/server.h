@@ -12,8 +12,8 @@
 
 #include "absl/status/status.h"
 #include "services/common/address.h"
-#include "services/kv/core/key_events.h"
-#include "services/kv/core/replica.h"
+#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/value/key_events.h"
 #include "services/kv/redis/options.h"
 #include "services/security/tls.h"
 #include "services/server/connection_guard.h"

@@ -9,7 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/full_sync.h"
+#include "services/kv/core/replication/full_sync.h"
 
 namespace lamppost::kv {
 namespace {

@@ -10,7 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "services/common/byte_size.h"
-#include "services/kv/core/limits.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
 namespace {

@@ -10,7 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "services/common/address.h"
-#include "services/kv/core/replica_options.h"
+#include "services/kv/core/replication/replica_options.h"
 #include "services/server/server_flags.h"
 #include "services/storage/storage.h"
 

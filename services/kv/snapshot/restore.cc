@@ -18,8 +18,8 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/record.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/rocksdb_storage.h"
 

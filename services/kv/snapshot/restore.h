@@ -12,8 +12,8 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/table.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/table.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/storage.h"
 

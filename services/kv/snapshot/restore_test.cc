@@ -7,7 +7,7 @@
 
 #include "gtest/gtest.h"
 #include "services/common/error.h"
-#include "services/kv/core/replica.h"
+#include "services/kv/core/replication/replica.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/snapshot/testing/sample.h"
 #include "services/storage/rocksdb_storage.h"

@@ -11,9 +11,9 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/record_codec.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/version.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {

@@ -18,7 +18,7 @@
 #include "absl/synchronization/notification.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
-#include "services/kv/core/replica.h"
+#include "services/kv/core/replication/replica.h"
 #include "services/rpc/core/request_store.h"
 #include "services/rpc/core/testing/request_ids.h"
 #include "services/rpc/storage/testing/store_client.h"

@@ -13,7 +13,7 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/replica.h"
+#include "services/kv/core/replication/replica.h"
 #include "services/storage/rocksdb_storage.h"
 
 namespace lamppost::kv {

@@ -6,10 +6,10 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/messages.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/record_codec.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::sim {
 namespace {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "services/kv/core/conflict.h"
+#include "services/kv/core/store/conflict.h"
 #include "tests/sim/check.h"
 
 namespace lamppost::sim {

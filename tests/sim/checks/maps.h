@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "services/kv/core/map_value.h"
+#include "services/kv/core/value/map_value.h"
 #include "tests/sim/check.h"
 
 namespace lamppost::sim {

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/membership.h"
+#include "services/kv/core/replication/membership.h"
 
 namespace lamppost::sim {
 

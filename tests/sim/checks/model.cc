@@ -4,9 +4,9 @@
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/map_value.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::sim {
 namespace {

@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/messages.h"
-#include "services/kv/core/record_codec.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::sim {
 namespace {

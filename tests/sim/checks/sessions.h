@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "services/kv/core/session_floors.h"
+#include "services/kv/core/store/session_floors.h"
 #include "tests/sim/check.h"
 
 namespace lamppost::sim {

@@ -4,9 +4,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/messages.h"
+#include "services/kv/core/replication/messages.h"
 #include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::sim {
 namespace {

@@ -10,8 +10,8 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/core/catch_up.h"
-#include "services/kv/core/change_feed.h"
+#include "services/kv/core/replication/catch_up.h"
+#include "services/kv/core/replication/change_feed.h"
 #include "tests/sim/check.h"
 
 namespace lamppost::sim {

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "services/common/check.h"
-#include "services/kv/core/random.h"
-#include "services/kv/core/salvage.h"
+#include "services/kv/core/replication/random.h"
+#include "services/kv/core/store/salvage.h"
 
 namespace lamppost::kv::testing {
 

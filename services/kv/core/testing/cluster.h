@@ -20,8 +20,8 @@
 #include <variant>
 #include <vector>
 
-#include "services/kv/core/link_faults.h"
-#include "services/kv/core/replica.h"
+#include "services/kv/core/replication/link_faults.h"
+#include "services/kv/core/replication/replica.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv::testing {

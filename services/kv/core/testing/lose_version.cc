@@ -1,8 +1,8 @@
 #include "services/kv/core/testing/lose_version.h"
 
 #include "services/common/check.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/record_codec.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/record_codec.h"
 
 namespace lamppost::kv::testing {
 

@@ -7,11 +7,11 @@
 #include <utility>
 
 #include "gtest/gtest.h"
-#include "services/kv/core/data_set.h"
-#include "services/kv/core/group.h"
-#include "services/kv/core/local_node.h"
-#include "services/kv/core/membership.h"
-#include "services/kv/core/replica_options.h"
+#include "services/kv/core/replication/data_set.h"
+#include "services/kv/core/replication/group.h"
+#include "services/kv/core/replication/local_node.h"
+#include "services/kv/core/replication/membership.h"
+#include "services/kv/core/replication/replica_options.h"
 #include "services/kv/core/testing/samples.h"
 #include "services/storage/testing/memory_storage.h"
 

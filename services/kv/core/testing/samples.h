@@ -7,9 +7,9 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/core/messages.h"
-#include "services/kv/core/tracer.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/replication/tracer.h"
+#include "services/kv/core/value/version.h"
 
 namespace lamppost::kv::testing {
 

@@ -11,13 +11,13 @@
 #include "absl/strings/strip.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
-#include "services/kv/core/conflict.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/map_value.h"
-#include "services/kv/core/membership.h"
-#include "services/kv/core/record_codec.h"
+#include "services/kv/core/replication/membership.h"
+#include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/testing/lose_version.h"
 #include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::kv::testing {
 namespace {

@@ -6,10 +6,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
-#include "services/kv/core/limits.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/record_codec.h"
-#include "services/kv/core/write_log.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/write_log.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv::testing {
 

@@ -5,8 +5,8 @@
 #include <map>
 #include <string>
 
-#include "services/kv/core/record.h"
-#include "services/kv/core/version.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/value/version.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv::testing {

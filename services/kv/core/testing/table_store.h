@@ -10,8 +10,8 @@
 #include <utility>
 
 #include "services/common/check.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/table.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/table.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv::testing {

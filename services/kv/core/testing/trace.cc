@@ -5,11 +5,11 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
-#include "services/kv/core/amendments.h"
-#include "services/kv/core/conflict.h"
-#include "services/kv/core/map_value.h"
-#include "services/kv/core/record_codec.h"
-#include "services/kv/core/session_floors.h"
+#include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/session_floors.h"
+#include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::kv::testing {
 namespace {

@@ -6,8 +6,8 @@
 #include <string>
 
 #include "gtest/gtest.h"
-#include "services/kv/core/record.h"
-#include "services/kv/core/table.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/table.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv::testing {

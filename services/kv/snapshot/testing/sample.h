@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/table.h"
+#include "services/kv/core/store/table.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/testing/memory_storage.h"
 

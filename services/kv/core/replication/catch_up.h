@@ -1,0 +1,96 @@
+// Reads the versions that a peer or a watch lacks, in chunks. ChangeSearch finds their keys.
+//
+// Entries come in ascending order of their counters, regardless of their origin, and entries with the same
+// counter share a chunk. So no chunk splits an atomic batch, and after each chunk the receiver knows how far
+// it has come (`progress`). An interrupted catch-up continues from there on a newer snapshot: a version that
+// is live in the newer snapshot and not above the progress was live in the older one, so it has been sent.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_CATCH_UP_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_CATCH_UP_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <limits>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "services/kv/core/store/change_search.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/version.h"
+#include "services/kv/core/value/version_vector.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// Restricts a catch-up and limits its chunks.
+struct CatchUpOptions : ChangeFilter {
+  // A chunk ends after this many entries, or after visiting about this many keys, but never between entries
+  // with the same counter.
+  size_t entries_max = std::numeric_limits<size_t>::max();
+  size_t visits_max = 10000;
+  // The memory for keys that have been found, but not read yet.
+  size_t search_bytes_max = size_t{32} << 20;
+};
+
+class CatchUp {
+ public:
+  // May be empty although it is not the last one, because the search takes several steps.
+  struct Chunk {
+    VersionVector from;  // The receiver must already cover it, if it has received all chunks with entries.
+    std::vector<KeyedVersion> entries;
+    uint64_t bytes = 0;     // The sum of ApproximateBytes over the entries.
+    uint64_t progress = 0;  // Everything up to this counter has been sent.
+    VersionVector visited;  // For each origin in the chunk, the last write that was visited.
+    bool last = false;
+  };
+
+  // Sends the versions that `from` does not cover. `to`: the version vector of the snapshot.
+  CatchUp(std::unique_ptr<StoreReader> snapshot, VersionVector from, VersionVector to,
+          CatchUpOptions options = {});
+
+  // Returns the next chunk of about bytes_max, or more if a single event is larger. DATA_LOSS if the store is
+  // damaged. Do not call it after the last chunk or an error, or without a snapshot.
+  absl::StatusOr<Chunk> Next(uint64_t bytes_max);
+
+  // Releases the snapshot, and continues with the new one, which may be null. Only for Uncovered::kLeftOut.
+  void ReplaceSnapshot(std::unique_ptr<StoreReader> snapshot);
+  bool HasSnapshot() const { return snapshot_ != nullptr; }
+
+  size_t search_bytes() const { return search_.bytes(); }
+  void set_search_bytes_max(size_t bytes) { search_bytes_max_ = bytes; }
+  const VersionVector& to() const { return search_.to(); }
+
+ private:
+  // Reads the records of the next changes together.
+  void Prefetch(uint64_t bytes_max);
+  bool IsKnownReplaced(const ChangeSearch::Change& change) const;
+  // Adds the key's version to the chunk, unless another one has replaced it. Otherwise adds the size of that
+  // one to `*skipped_bytes`.
+  absl::Status Take(const ChangeSearch::Change& change, Chunk* chunk, uint64_t* skipped_bytes);
+
+  const size_t entries_max_;
+  const size_t visits_max_;
+  size_t search_bytes_max_;
+  std::unique_ptr<StoreReader> snapshot_;
+  std::optional<VersionReader> versions_;  // Of snapshot_.
+  VersionVector from_;
+  ChangeSearch search_;
+  // The results of Get for the next changes of search_. Unset: not read yet.
+  std::deque<std::optional<std::optional<std::string>>> prefetched_;
+  // The present counters of some keys that were replaced, so that a key is not read for each of its writes.
+  absl::flat_hash_map<std::string, uint64_t> replaced_;
+};
+
+// Returns the version vector that the receiver of a catch-up towards `to` has reached after `progress`.
+VersionVector Reached(const VersionVector& to, uint64_t progress);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_CATCH_UP_H_

@@ -1,0 +1,361 @@
+#include "services/kv/core/replication/change_feed.h"
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <random>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "gtest/gtest.h"
+#include "services/common/error.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/testing/samples.h"
+#include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/testing/table_store.h"
+
+namespace lamppost::kv {
+namespace {
+
+using testing::kA;
+using testing::kB;
+
+KeyedVersion Write(const std::string& key, uint64_t counter, const Origin& origin, bool deleted = false) {
+  KeyedVersion write{key, {}};
+  write.version.timestamp = {counter, origin};
+  if (!deleted) write.version.value = Value{Value::Kind::kText, absl::StrCat("v", counter)};
+  return write;
+}
+
+// A replica from the perspective of a change feed. Its store may contain writes that its version vector does
+// not cover yet.
+class WatchedReplica {
+ public:
+  explicit WatchedReplica(uint64_t log_bytes_max = testing::kLargeLogBytes) : store_(log_bytes_max) {}
+
+  void Apply(const KeyedVersion& write) {
+    store_.Stage(write.key, write.version);
+    store_.Commit();
+  }
+  void ApplyAndCover(const KeyedVersion& write) {
+    Apply(write);
+    version_vector.Raise(write.version.timestamp.origin, write.version.timestamp.counter);
+  }
+
+  std::unique_ptr<StoreReader> Snapshot() const { return store_.storage.Snapshot(); }
+  const VersionVector& log_start() const { return store_.state.log_start; }
+  std::map<std::string, Timestamp> Everything() const {
+    std::map<std::string, Timestamp> all;
+    for (const auto& [key, version] : testing::Dump(store_.storage, testing::Tombstones::kIncluded)) {
+      all[key] = version.timestamp;
+    }
+    return all;
+  }
+
+  VersionVector version_vector;
+  VersionVector gc_watermark;
+
+ private:
+  testing::TableStore store_;
+};
+
+// Runs a whole round. Returns the events as "a1A b2A-", with a minus for each deletion.
+std::string Round(ChangeFeed* feed, const WatchedReplica& replica) {
+  const absl::Status begun = feed->Begin(replica.Snapshot(), replica.version_vector, replica.gc_watermark);
+  if (!begun.ok()) return ErrorReason(begun);
+  std::string text;
+  while (feed->IsInRound()) {
+    const auto events = feed->Next();
+    if (!events.ok()) return events.status().ToString();
+    for (const KeyedVersion& event : *events) {
+      absl::StrAppend(&text, text.empty() ? "" : " ", event.key, event.version.timestamp.counter,
+                      event.version.timestamp.origin.node_id, event.version.IsTombstone() ? "-" : "");
+    }
+  }
+  return text;
+}
+
+TEST(ChangeFeed, ReportsEachNewVersionOnce) {
+  WatchedReplica replica;
+  ChangeFeed feed({}, {}, {}, {});
+  EXPECT_FALSE(feed.IsBehind(replica.version_vector));
+  replica.ApplyAndCover(Write("a", 1, kA));
+  replica.ApplyAndCover(Write("b", 2, kB));
+  EXPECT_TRUE(feed.IsBehind(replica.version_vector));
+  EXPECT_EQ(Round(&feed, replica), "a1A b2B");
+  EXPECT_EQ(feed.reached(), replica.version_vector);
+  EXPECT_EQ(Round(&feed, replica), "");
+  replica.ApplyAndCover(Write("a", 3, kA, true));
+  EXPECT_EQ(Round(&feed, replica), "a3A-");
+}
+
+TEST(ChangeFeed, ContinuesFromAGivenSession) {
+  WatchedReplica replica;
+  replica.ApplyAndCover(Write("a", 1, kA));
+  replica.ApplyAndCover(Write("b", 2, kA));
+  ChangeFeed feed({}, {{kA, 1}}, {}, {});
+  EXPECT_EQ(Round(&feed, replica), "b2A");
+}
+
+TEST(ChangeFeed, ReportsOnlyKeysInItsScope) {
+  WatchedReplica replica;
+  for (const char* key : {"a", "ab", "abc", "b"}) {
+    replica.ApplyAndCover(Write(key, replica.version_vector.At(kA) + 1, kA));
+  }
+  replica.ApplyAndCover(Write(std::string("\0member", 7), 5, kA));
+  ChangeFeed prefix({"ab", std::nullopt}, {}, {}, {});
+  EXPECT_EQ(Round(&prefix, replica), "ab2A abc3A");
+  ChangeFeed one({"", "ab"}, {}, {}, {});
+  EXPECT_EQ(Round(&one, replica), "ab2A");
+  ChangeFeed all({}, {}, {}, {});
+  EXPECT_EQ(Round(&all, replica), "a1A ab2A abc3A b4A");
+}
+
+TEST(ChangeFeed, ReportsAVersionOnceTheVersionVectorCoversIt) {
+  WatchedReplica replica;
+  replica.ApplyAndCover(Write("a", 1, kA));
+  replica.Apply(Write("b", 7, kB));
+  ChangeFeed feed({}, {}, {}, {});
+  EXPECT_EQ(Round(&feed, replica), "a1A");
+  replica.version_vector.Raise(kB, 7);
+  EXPECT_EQ(Round(&feed, replica), "b7B");
+}
+
+TEST(ChangeFeed, ContinuesASuspendedRound) {
+  WatchedReplica replica;
+  for (uint64_t i = 1; i <= 6; ++i) replica.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
+  ChangeFeedOptions options;
+  options.events_max = 2;
+  ChangeFeed feed({}, {}, {}, {}, options);
+  ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+  ASSERT_EQ(feed.Next()->size(), 2u);
+  EXPECT_EQ(feed.reached(), (VersionVector{{kA, 2}}));
+  feed.Suspend();
+  EXPECT_FALSE(feed.IsInRound());
+  replica.ApplyAndCover(Write("k4", 7, kA));
+  EXPECT_EQ(Round(&feed, replica), "k33A k55A k66A");
+  EXPECT_EQ(Round(&feed, replica), "k47A");
+}
+
+// The round is suspended before, during and after its search of the log.
+TEST(ChangeFeed, SuspendedRoundSurvivesTheTrimmingOfTheLog) {
+  for (int steps = 0; steps <= 5; ++steps) {
+    WatchedReplica replica(/*log_bytes_max=*/4000);
+    for (uint64_t i = 1; i <= 9; ++i) replica.ApplyAndCover(Write(absl::StrCat("k", 10 - i), i, kA));
+    ASSERT_TRUE(replica.log_start().empty());
+    ChangeFeedOptions options;
+    options.visits_max = 3;
+    options.events_max = 2;
+    ChangeFeed feed({"k", std::nullopt}, {}, {}, {}, options);
+    ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+    std::string events;
+    for (int step = 0; step < steps; ++step) {
+      const std::vector<KeyedVersion> chunk = feed.Next().value();
+      for (const auto& [key, version] : chunk) absl::StrAppend(&events, key, version.timestamp.counter, "A ");
+    }
+    feed.Suspend();
+    replica.ApplyAndCover(Write("k2", 10, kB));
+    for (uint64_t i = 11; i <= 50; ++i) replica.ApplyAndCover(Write("other", i, kB));
+    ASSERT_EQ(replica.log_start().At(kA), 9u);
+    EXPECT_EQ(events + Round(&feed, replica), "k91A k82A k73A k64A k55A k46A k37A k19A") << steps;
+    EXPECT_EQ(Round(&feed, replica), "k210B") << steps;
+  }
+}
+
+// Only one node may know a counter at which nothing was written. Another node might never reach a session
+// with such a counter.
+TEST(ChangeFeed, SessionContainsOnlyCountersOfWrites) {
+  WatchedReplica replica;
+  replica.ApplyAndCover(Write("a", 2, kA));
+  replica.ApplyAndCover(Write("b", 5, kB));
+  replica.ApplyAndCover(Write("c", 9, kA));
+  ChangeFeedOptions options;
+  options.events_max = 1;
+  ChangeFeed feed({}, {}, {}, {}, options);
+  ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+  ASSERT_TRUE(feed.Next().ok());
+  EXPECT_EQ(feed.reached(), (VersionVector{{kA, 2}}));
+  ASSERT_TRUE(feed.Next().ok());
+  EXPECT_EQ(feed.reached(), (VersionVector{{kA, 2}, {kB, 5}}));
+}
+
+TEST(ChangeFeed, FailsIfAnUnreportedTombstoneWasCollected) {
+  WatchedReplica replica;
+  replica.ApplyAndCover(Write("a", 5, kA));
+  replica.gc_watermark = {{kA, 3}};
+  ChangeFeed before({}, {{kA, 2}}, replica.version_vector, replica.gc_watermark);
+  EXPECT_EQ(before.CheckGcWatermark(replica.gc_watermark).code(), absl::StatusCode::kOutOfRange);
+  EXPECT_EQ(Round(&before, replica), "WATCH_TOO_OLD");
+  ChangeFeed of_another_incarnation({}, {{kB, 9}}, replica.version_vector, replica.gc_watermark);
+  EXPECT_EQ(Round(&of_another_incarnation, replica), "WATCH_TOO_OLD");
+  ChangeFeed level({}, {{kA, 3}}, replica.version_vector, replica.gc_watermark);
+  EXPECT_EQ(Round(&level, replica), "a5A");
+}
+
+// A watch from the beginning is not affected by tombstones that were collected before it, only by later ones.
+TEST(ChangeFeed, NewWatchFailsOnlyForTombstonesCollectedLater) {
+  WatchedReplica replica;
+  for (uint64_t i = 1; i <= 6; ++i) replica.ApplyAndCover(Write(absl::StrCat("k", i), i, kA));
+  replica.gc_watermark = {{kA, 4}};
+  ChangeFeedOptions options;
+  options.events_max = 2;
+  ChangeFeed feed({}, {}, replica.version_vector, replica.gc_watermark, options);
+  ASSERT_TRUE(feed.Begin(replica.Snapshot(), replica.version_vector, replica.gc_watermark).ok());
+  ASSERT_TRUE(feed.Next().ok());
+  feed.Suspend();
+  EXPECT_TRUE(feed.CheckGcWatermark(replica.gc_watermark).ok());
+  replica.gc_watermark.Raise(kA, 5);
+  EXPECT_EQ(ErrorReason(feed.CheckGcWatermark(replica.gc_watermark)), "WATCH_TOO_OLD");
+}
+
+// The node may hold keys that are deleted elsewhere, and drop them later without an event.
+TEST(ChangeFeed, RejectsANewWatchWhileTheNodeIsRefilling) {
+  WatchedReplica replica;
+  replica.ApplyAndCover(Write("a", 2, kA));
+  replica.gc_watermark = {{kA, 2}, {kB, 4}};
+  ChangeFeed feed({}, {}, replica.version_vector, replica.gc_watermark);
+  EXPECT_EQ(Round(&feed, replica), "REFILLING");
+  replica.version_vector.Raise(kB, 4);
+  ChangeFeed later({}, {}, replica.version_vector, replica.gc_watermark);
+  EXPECT_EQ(Round(&later, replica), "a2A");
+}
+
+TEST(ChangeFeed, EndsTheRoundOnDataLoss) {
+  testing::TableStore store;
+  store.Stage("x", Write("x", 1, kA).version);
+  store.Commit();
+  store.Tamper(Space::kData, "x", "no version");
+  ChangeFeed feed({}, {}, {}, {});
+  ASSERT_TRUE(feed.Begin(store.storage.Snapshot(), {{kA, 1}}, {}).ok());
+  EXPECT_EQ(feed.Next().status().code(), absl::StatusCode::kDataLoss);
+  EXPECT_FALSE(feed.IsInRound());
+}
+
+// Delivers the writes of three origins to several replicas in random order. A replica's version vector only
+// covers writes that have arrived without a gap. One watcher moves from replica to replica, even in the
+// middle of a round.
+class MovingWatcher {
+ public:
+  explicit MovingWatcher(uint64_t seed) : random_(seed) {}
+
+  void Run() {
+    Open();
+    for (int step = 0; step < 400 && !failed_; ++step) {
+      switch (random_() % 8) {
+        case 0:
+        case 1:
+          WriteSomething();
+          break;
+        case 2:
+        case 3:
+        case 4:
+          Deliver(random_() % kReplicas, 1 + random_() % 4);
+          break;
+        case 5:
+          MoveIfPossible(random_() % kReplicas);
+          break;
+        case 6:
+          if (random_() % 4 == 0) feed_->Suspend();
+          break;
+        default:
+          ReadEvents();
+      }
+    }
+    for (size_t i = 0; i < kReplicas; ++i) Deliver(i, pending_[i].size());
+    while (!failed_ && (feed_->IsInRound() || feed_->IsBehind(replicas_[at_].version_vector))) ReadEvents();
+    EXPECT_EQ(view_, replicas_[at_].Everything());
+    EXPECT_EQ(feed_->reached(), replicas_[at_].version_vector);
+  }
+
+ private:
+  static constexpr size_t kReplicas = 3;
+
+  void Open(const VersionVector& from = {}) {
+    ChangeFeedOptions options;
+    options.events_max = 1 + random_() % 4;
+    options.visits_max = 1 + random_() % 8;
+    options.search_bytes_max = random_() % 400;
+    feed_ = std::make_unique<ChangeFeed>(WatchScope{}, from, VersionVector(), VersionVector(), options);
+  }
+
+  void WriteSomething() {
+    const Origin origin{std::string(1, static_cast<char>('A' + random_() % 3)), 1};
+    uint64_t& counter = counters_[origin.node_id];
+    counter += 1 + random_() % 3;
+    // Sometimes writes several keys with the same counter, like a batch.
+    for (uint64_t i = 0, count = 1 + random_() % 3; i < count; ++i) {
+      const KeyedVersion write =
+          Write(absl::StrCat("k", random_() % 5, "-", i), counter, origin, random_() % 4 == 0);
+      for (auto& pending : pending_) pending.push_back(write);
+    }
+  }
+
+  void Deliver(size_t to, size_t count) {
+    std::vector<KeyedVersion>& pending = pending_[to];
+    for (; count > 0 && !pending.empty(); --count) {
+      const size_t chosen = random_() % pending.size();
+      replicas_[to].Apply(pending[chosen]);
+      pending.erase(pending.begin() + static_cast<std::ptrdiff_t>(chosen));
+    }
+    for (const auto& [node_id, counter] : counters_) {
+      uint64_t reached = counter;
+      for (const KeyedVersion& missing : pending) {
+        const Timestamp& timestamp = missing.version.timestamp;
+        if (timestamp.origin.node_id == node_id) reached = std::min(reached, timestamp.counter - 1);
+      }
+      if (reached > 0) replicas_[to].version_vector.Raise({node_id, 1}, reached);
+    }
+  }
+
+  void MoveIfPossible(size_t to) {
+    if (!feed_->reached().IsCoveredBy(replicas_[to].version_vector)) return;
+    at_ = to;
+    const VersionVector session = feed_->reached();
+    Open(session);
+  }
+
+  void ReadEvents() {
+    const WatchedReplica& replica = replicas_[at_];
+    if (!feed_->IsInRound()) {
+      ASSERT_TRUE(feed_->Begin(replica.Snapshot(), replica.version_vector, {}).ok());
+    }
+    const auto events = feed_->Next();
+    ASSERT_TRUE(events.ok()) << events.status();
+    for (const KeyedVersion& event : *events) Receive(event);
+  }
+
+  void Receive(const KeyedVersion& event) {
+    const Timestamp& timestamp = event.version.timestamp;
+    const bool is_new = reported_.insert({event.key, timestamp}).second;
+    const bool ascends = view_.count(event.key) == 0 || view_[event.key] < timestamp;
+    failed_ = !is_new || !ascends || !feed_->reached().Covers(timestamp);
+    EXPECT_TRUE(is_new) << "reported twice: " << event.key << " at " << ToString(timestamp);
+    EXPECT_TRUE(ascends) << "out of order: " << event.key << " at " << ToString(timestamp);
+    EXPECT_TRUE(feed_->reached().Covers(timestamp)) << "not in the session: " << ToString(timestamp);
+    view_[event.key] = timestamp;
+  }
+
+  std::mt19937_64 random_;
+  WatchedReplica replicas_[kReplicas] = {WatchedReplica(), WatchedReplica(/*log_bytes_max=*/3000),
+                                         WatchedReplica(/*log_bytes_max=*/0)};
+  std::vector<KeyedVersion> pending_[kReplicas];
+  std::map<std::string, uint64_t> counters_;
+  size_t at_ = 0;
+  std::unique_ptr<ChangeFeed> feed_;
+  std::map<std::string, Timestamp> view_;
+  std::set<std::pair<std::string, Timestamp>> reported_;
+  bool failed_ = false;
+};
+
+TEST(ChangeFeed, ReportsNoDuplicatesOrGapsWhenTheWatcherChangesNodes) {
+  for (uint64_t seed = 1; seed <= 300 && !::testing::Test::HasFailure(); ++seed) {
+    SCOPED_TRACE(absl::StrCat("seed ", seed));
+    MovingWatcher(seed).Run();
+  }
+}
+
+}  // namespace
+}  // namespace lamppost::kv

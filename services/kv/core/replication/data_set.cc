@@ -1,0 +1,640 @@
+#include "services/kv/core/replication/data_set.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+// The number of incarnations that are only known from sessions and that causal contexts may contain. Clients
+// can invent incarnations, and records and messages must not grow with them.
+constexpr size_t kSessionOriginsMax = 64;
+// The number of keys that one message of a full Sync may delete. If there are more, the sender repeats the
+// message for the rest.
+constexpr size_t kDropsMax = 10000;
+
+uint64_t ExpiryOf(const Operation& operation, uint64_t unix_ms) {
+  if (operation.expires_unix_ms != 0) return operation.expires_unix_ms;
+  return operation.ttl_ms != 0 ? unix_ms + operation.ttl_ms : 0;
+}
+
+// Returns the integer of the key or field that the version may have incremented.
+std::optional<int64_t> SumAfter(const Version& version) {
+  if (version.amendments.empty() || !version.value) return std::nullopt;
+  if (version.value->kind != Value::Kind::kMap) return IntegerOf(*version.value);
+  const Amendments amendments = AmendmentsOf(version);
+  const MapState state = MapStateOf(version, amendments);
+  for (const FieldWrite& write : state.writes()) {
+    if (write.kind != FieldWrite::Kind::kIncrements || write.timestamp != version.timestamp) continue;
+    const std::vector<Field> fields = FieldsOf(version.value->bytes);
+    const Field* const field = FindField(fields, write.field);
+    if (field != nullptr) return IntegerOf(field->ToValue());
+  }
+  return std::nullopt;
+}
+
+// Adds what the first operation of a write has led to.
+void CompleteResult(const Operation& first, const MapEffect& effect, const Version& version,
+                    WriteResult* result) {
+  if (first.delta || (first.map && first.map->fields.front().delta)) result->sum = SumAfter(version);
+  if (first.is_expire) result->expires_unix_ms = version.expires_unix_ms;
+  result->added = effect.added;
+  result->removed = effect.removed;
+}
+
+Arrival::Way WayOf(const SyncMessage& message) {
+  if (message.full) return Arrival::Way::kFull;
+  if (message.repair_buckets != 0) return Arrival::Way::kRepair;
+  return message.progress != 0 ? Arrival::Way::kCatchUp : Arrival::Way::kLive;
+}
+
+Arrival ArrivalOf(const SyncMessage& message, uint64_t unix_ms) {
+  return {WayOf(message), message.clock.origin.node_id, unix_ms};
+}
+
+}  // namespace
+
+DataSet::DataSet(const ReplicaOptions& options, const Store* store, LocalNode* node, Group* group)
+    : options_(options),
+      store_(store),
+      node_(node),
+      group_(group),
+      table_(store, &state_, options.log_bytes_max),
+      requests_(options.node_id, options.requests_max),
+      tombstones_({.retention_ms = options.tombstone_retention_ms,
+                   .tombstones_max = options.tombstones_max,
+                   .interval_ms = options.heartbeat_ms}) {}
+
+void DataSet::SetState(const DataState& state) {
+  state_ = state;
+  durable_ = state_.version_vector;
+  written_ = state_.version_vector;
+}
+
+absl::Status DataSet::Load() {
+  partial_merged_ = HasPartialSync() ? 1 : 0;
+  if (absl::Status status = table_.Load(); !status.ok()) return status;
+  return requests_.Load(*store_);
+}
+
+void DataSet::LoadTombstoneAges() {
+  const absl::Status status = tombstones_.Load(*store_, group_->now_ms, group_->unix_ms);
+  if (!status.ok())
+    group_->Note(absl::StrCat("the retention time of tombstones starts again: ", status.message()));
+}
+
+// Returns nothing if the operation has no effect. An operation whose condition holds becomes:
+//
+// | operation                                            | step                                |
+// | the result of a merge                                | a version with the given amendments |
+// | Put, Delete, or removal of an expired system record  | a new base                          |
+// | Expire without a value, or with a kept expiry        | nothing                             |
+// | deletions of absent fields, without a new expiry     | nothing                             |
+// | Expire with a time that has passed                   | a new base: a tombstone             |
+// | any other                                            | an amendment of the present version |
+absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned,
+                                                              const VersionVector& session) {
+  const Operation& operation = *planned;
+  Step step{planned, std::nullopt, std::nullopt};
+  const absl::StatusOr<const Version*> beyond = table_.FindBeyondVersionVector(operation.key);
+  if (!beyond.ok()) return beyond.status();
+  if (*beyond != nullptr) step.known = RaisedBy(**beyond, state_.version_vector);
+  // A merge accounts for all of its session, also for writes of nodes that are still unknown here.
+  if (!operation.amendments.empty()) {
+    if (!step.known) step.known = state_.version_vector;
+    step.known->RaiseAll(session);
+    return step;
+  }
+  const bool removes_expired = operation.replaces_expired && !IsSystemKey(operation.key);
+  if (!operation.ReadsKey() && !removes_expired) return step;
+
+  const absl::StatusOr<const Version*> current = table_.Find(operation.key);
+  if (!current.ok()) return current.status();
+  const uint64_t unix_ms = group_->unix_ms;
+  const Version* const visible = *current != nullptr && (*current)->IsVisible(unix_ms) ? *current : nullptr;
+  if (absl::Status status = CheckCondition(operation, visible); !status.ok()) return status;
+  if (!operation.is_expire && !operation.AmendsContent() && !removes_expired) return step;
+  step.has_value = visible != nullptr;
+  const bool changes_expiry = visible != nullptr &&
+                              (operation.is_expire || ExpiryOf(operation, unix_ms) != 0) &&
+                              !(operation.if_no_expiry && visible->expires_unix_ms != 0);
+  if (operation.map) {
+    const absl::StatusOr<MapEffect> effect =
+        CheckMapChange(operation.key, visible == nullptr ? nullptr : &*visible->value, *operation.map);
+    if (!effect.ok()) return effect.status();
+    if (!effect->changes_fields && !changes_expiry) return std::nullopt;
+    step.map = *effect;
+  } else if (operation.is_expire) {
+    if (!changes_expiry) return std::nullopt;
+    const bool is_deletion = operation.expires_unix_ms != 0 && operation.expires_unix_ms <= unix_ms;
+    if (is_deletion) return step;
+  }
+  absl::StatusOr<Amendments> amendments = PrepareAmendment(operation, *current, unix_ms);
+  if (!amendments.ok()) return amendments.status();
+  step.amendments = *std::move(amendments);
+  return step;
+}
+
+// An amendment replicates with the whole value, and no message splits an event.
+absl::Status DataSet::CheckAmendedBytes(const std::vector<Step>& steps) {
+  constexpr size_t kBytesMax = Limits().batch_bytes_max;
+  if (steps.size() == 1) return absl::OkStatus();
+  size_t bytes = 0;
+  size_t values = 0;
+  for (const Step& step : steps) {
+    if (!step.has_value || step.operation->replaces_expired) continue;
+    ++values;
+    bytes += AmendedBytes(**table_.Find(step.operation->key));  // Prepare has read it.
+  }
+  if (values <= 1 || bytes <= kBytesMax) return absl::OkStatus();
+  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBatchTooLarge,
+                   absl::StrCat("the batch changes fields or expiries of values with ", bytes,
+                                " bytes, more than the allowed ", kBytesMax, "; split it"));
+}
+
+absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* result) {
+  if (!operation.is_expire) return absl::OkStatus();
+  const absl::StatusOr<const Version*> current = table_.Find(operation.key);
+  if (!current.ok() || *current == nullptr || !(*current)->IsVisible(group_->unix_ms))
+    return current.status();
+  result->expires_unix_ms = (*current)->expires_unix_ms;
+  if (operation.returns_value) result->value = (*current)->value;
+  return absl::OkStatus();
+}
+
+absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
+                                                NodePredicate is_node, CounterState::IsFinished may_fold) {
+  LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
+  LAMPPOST_CHECK(!proposal.operations.empty(), "a write has an operation");
+  if (absl::Status status = CheckSession(proposal, state_.version_vector); !status.ok()) return status;
+  // Reads everything first, so that an error stops the batch before it has any effect.
+  if (proposal.operations.size() > 1) {
+    std::vector<absl::string_view> keys;
+    keys.reserve(proposal.operations.size());
+    for (const Operation& operation : proposal.operations) keys.push_back(operation.key);
+    table_.Prefetch(keys);
+  }
+  Written written;
+  WriteResult& result = written.result;
+  const Operation& first = proposal.operations.front();
+  const absl::StatusOr<bool> has_value = table_.HasValue(first.key, group_->unix_ms);
+  if (!has_value.ok()) return has_value.status();
+  result.found = *has_value;
+  if (absl::Status status = ReadForResult(first, &result); !status.ok()) return status;
+  std::vector<Step> steps;
+  steps.reserve(proposal.operations.size());
+  for (Operation& operation : proposal.operations) {
+    absl::StatusOr<std::optional<Step>> step = Prepare(&operation, proposal.session);
+    if (!step.ok()) return step.status();
+    if (*step) steps.push_back(**std::move(step));
+  }
+  if (absl::Status status = CheckAmendedBytes(steps); !status.ok()) return status;
+  if (steps.empty()) return written;
+  const bool is_session_ahead = !proposal.session.IsCoveredBy(state_.version_vector);
+  if (is_session_ahead) {
+    for (Step& step : steps) {
+      step.known = RaisedBySession(proposal.session, step.known.value_or(state_.version_vector), is_node);
+    }
+  }
+  if (!tag.id.empty() && result.found) tag.before = RequestTag::Before::kPresent;
+
+  result.version = {node_->Tick(least_counter), node_->me()};
+  const auto& [counter, self] = result.version;
+  const CausalContext causal_context(state_.version_vector, counter);
+  const Arrival arrival{Arrival::Way::kWritten, "", group_->unix_ms};
+  written.entries.reserve(steps.size());
+  for (Step& step : steps) {
+    Operation& operation = *step.operation;
+    auto& [key, version] = written.entries.emplace_back();
+    key = std::move(operation.key);
+    version.timestamp = result.version;
+    version.causal_context = step.known ? CausalContext(*step.known, counter) : causal_context;
+    version.request = tag;
+    if (operation.value || step.amendments) version.expires_unix_ms = ExpiryOf(operation, group_->unix_ms);
+    version.value = std::move(operation.value);
+    version.replaces_expired = operation.replaces_expired;
+    version.amendments = std::move(operation.amendments);
+    if (step.amendments) {
+      const bool starts_empty = operation.map && !step.has_value;
+      const Version* const current = starts_empty ? nullptr : *table_.Find(key);  // Prepare has read it.
+      Amend(operation, current, *std::move(step.amendments), may_fold, &version);
+    }
+    if (&operation == &first) CompleteResult(operation, step.map, version, &result);
+    const absl::StatusOr<MergeResult> merge = table_.Apply(key, version, arrival);
+    LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
+  }
+  state_.version_vector.Raise(self, counter);
+  written_.Raise(self, counter);
+  if (!first.replaces_expired) pace_.NoteWrites(steps.size(), group_->now_ms);
+  group_->changes_state = true;
+  if (!tag.id.empty())
+    requests_.Record({tag, result.version, result.sum, result.added, result.removed}, &group_->output.batch);
+  return written;
+}
+
+// Adds a session to the causal context of a write, even if this node is behind the session: the client knows
+// those writes, so it replaces them deliberately. Skips incarnations of unknown nodes; their writes then
+// count as concurrent.
+VersionVector DataSet::RaisedBySession(const VersionVector& session, VersionVector version_vector,
+                                       NodePredicate is_node) {
+  for (const auto& [origin, counter] : session) {
+    if (version_vector.At(origin) >= counter) continue;
+    const bool is_known =
+        state_.version_vector.NewestIncarnation(origin.node_id) != 0 || is_node(origin.node_id);
+    if (!is_known || !IsPlausible(origin, state_.version_vector) || !HasRoomFor(origin)) continue;
+    version_vector.Raise(origin, counter);
+  }
+  return version_vector;
+}
+
+bool DataSet::HasRoomFor(const Origin& incarnation) {
+  if (state_.version_vector.At(incarnation) != 0 || session_origins_.count(incarnation) != 0) return true;
+  if (session_origins_.size() >= kSessionOriginsMax) {
+    for (auto it = session_origins_.begin(); it != session_origins_.end();) {
+      it = state_.version_vector.At(*it) != 0 ? session_origins_.erase(it) : std::next(it);
+    }
+  }
+  if (session_origins_.size() >= kSessionOriginsMax) return false;
+  session_origins_.insert(incarnation);
+  return true;
+}
+
+void DataSet::AdvanceIdleVersionVector() {
+  if (!node_->IsDecided() || node_->state().removed || !node_->CanStore()) return;
+  const Origin self = node_->me();
+  if (state_.version_vector.At(self) >= state_.max_write || group_->now_ms < idle_advance_due_ms_) return;
+  idle_advance_due_ms_ = group_->now_ms + options_.heartbeat_ms;
+  state_.version_vector.Raise(self, node_->Tick());
+  group_->changes_state = true;
+}
+
+Refusal DataSet::Merge(const SyncMessage& message, Condition others_may_know_more, OnLoss on_loss) {
+  LAMPPOST_CHECK(siblings_.empty(), "the siblings of a message are merged before the next message");
+  if (MayRestoreDeletedKeys(message, others_may_know_more)) return Refusal::kBusy;
+  if (message.full) return MergeFull(message, on_loss);
+  if (message.repair_buckets != 0) return MergeRepair(message, on_loss);
+  pace_.NoteWrites(EntriesOf(message).size(), group_->now_ms);
+  PrefetchUncovered(message);
+  const Arrival arrival = ArrivalOf(message, group_->unix_ms);
+  for (const KeyedVersion& entry : EntriesOf(message)) {
+    // The version is already here, or was replaced or deleted, and its tombstone collected.
+    if (state_.version_vector.Covers(entry.version.timestamp)) continue;
+    if (Refusal refusal = MergeEntry(entry, message, arrival, on_loss); refusal != Refusal::kNone)
+      return refusal;
+  }
+  return Refusal::kNone;
+}
+
+void DataSet::PrefetchUncovered(const SyncMessage& message) {
+  std::vector<absl::string_view> keys;
+  keys.reserve(EntriesOf(message).size());
+  for (const KeyedVersion& entry : EntriesOf(message)) {
+    if (!state_.version_vector.Covers(entry.version.timestamp)) keys.push_back(entry.key);
+  }
+  table_.Prefetch(keys);
+}
+
+// Entries beyond the message's `to` belong to an unfinished Sync. If the sender does not know all tombstones
+// that were collected here, these entries may include deleted keys. They cannot be skipped, because they may
+// have replaced entries that `to` covers. So the sender has to retry later.
+bool DataSet::MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const {
+  if (message.repair_buckets != 0 || state_.gc_watermark.IsCoveredBy(message.to)) return false;
+  const std::vector<KeyedVersion>& entries = EntriesOf(message);
+  const bool exceeds_to = std::any_of(entries.begin(), entries.end(), [&](const KeyedVersion& entry) {
+    return !message.to.Covers(entry.version.timestamp);
+  });
+  // The part of the GC watermark above the version vector does not count if no other member can send the
+  // missing data.
+  return exceeds_to && (others_may_know_more() || !CappedGcWatermark().IsCoveredBy(message.to));
+}
+
+// Returns the present version of a system key, if there is one.
+std::optional<Version> DataSet::RecordAt(const std::string& key) {
+  if (!IsSystemKey(key)) return std::nullopt;
+  const absl::StatusOr<const Version*> present = table_.Find(key);
+  return present.ok() && *present != nullptr ? std::make_optional(**present) : std::nullopt;
+}
+
+// Whether the entry may amend a key that was deleted here. Only an old disk or a new member writes without
+// knowing every tombstone that this node has collected (horizon.h).
+bool DataSet::MayAmendCollectedKey(const KeyedVersion& entry) {
+  const Version& version = entry.version;
+  if (version.amendments.empty() || version.IsTombstone() || IsSystemKey(entry.key)) return false;
+  const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(entry.key);
+  return held.ok() && !*held && !state_.gc_watermark.IsCoveredBy(RaisedBy(version, {}));
+}
+
+// Returns whether the entry needs MergeAmendments. rival: the present version if it is concurrent, or null.
+// If a message has several versions of a key, each one includes the previous one, so only the last one is
+// merged.
+bool DataSet::AddSibling(const KeyedVersion& entry, const Version* rival) {
+  const Version& version = entry.version;
+  if (const auto it = siblings_.find(entry.key); it != siblings_.end()) {
+    it->second.received = version;
+    if (MergeVersions(version, &it->second.held) == MergeResult::kReplaces) siblings_.erase(it);
+    return true;
+  }
+  if (rival == nullptr || (rival->amendments.empty() && version.amendments.empty())) return false;
+  siblings_.emplace(entry.key, Siblings{*rival, version});
+  return true;
+}
+
+// Merges one entry. It counts as partially synced unless the version vector covers it now or at the end of
+// this message.
+Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& message, const Arrival& arrival,
+                            OnLoss on_loss) {
+  const Version& version = entry.version;
+  const std::optional<Version> record = RecordAt(entry.key);
+  if (state_.refilling) {
+    const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(entry.key);
+    if (held.ok() && *held && **held < version.timestamp) NoteReplaced(**held);
+  }
+  std::optional<Version> rival;
+  if (!message.full && MayAmendCollectedKey(entry))
+    rival = CollectedTombstone(node_->me(), state_.version_vector);
+  const absl::StatusOr<MergeResult> merge = table_.Apply(entry.key, version, arrival, &rival);
+  if (!merge.ok()) {
+    group_->Note(absl::StrCat("cannot merge key ", entry.key, ": ", merge.status().message()));
+    return Refusal::kStorage;
+  }
+  const bool wins = *merge == MergeResult::kReplaces || *merge == MergeResult::kReplacesConcurrent;
+  const bool is_covered = (message.last && message.to.Covers(version.timestamp)) ||
+                          state_.version_vector.Covers(version.timestamp);
+  if (wins && !is_covered) ++partial_merged_;
+  NoteMerged(version);
+  if (version.IsTombstone()) tombstones_.Stored(version.timestamp.counter);
+  const std::optional<Version>& other = IsSystemKey(entry.key) ? record : rival;
+  const bool is_sibling = !IsSystemKey(entry.key) && AddSibling(entry, rival ? &*rival : nullptr);
+  if (other && !is_sibling) on_loss(entry.key, wins ? version : *other, wins ? *other : version);
+  group_->changes_state = true;
+  return Refusal::kNone;
+}
+
+// All versions of an event have the same timestamp and request id.
+void DataSet::NoteMerged(const Version& version) {
+  if (version.timestamp == last_merged_) return;
+  last_merged_ = version.timestamp;
+  state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+  written_.Raise(version.timestamp.origin, version.timestamp.counter);
+  if (version.request.id.empty()) return;
+  requests_.Record({version.request, version.timestamp, SumAfter(version)}, &group_->output.batch);
+}
+
+void DataSet::RaiseVersionVector(const VersionVector& to) {
+  VersionVector raised = state_.version_vector;
+  raised.RaiseAll(to);
+  if (raised == state_.version_vector) return;
+  state_.version_vector = std::move(raised);
+  group_->changes_state = true;
+}
+
+void DataSet::AddIncarnation(const Origin& incarnation) {
+  state_.version_vector.Raise(incarnation, 0);
+  group_->changes_state = true;
+}
+
+// Ignores a repair whose sender did not know all tombstones that were collected here: a delayed repair could
+// restore deleted keys.
+Refusal DataSet::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
+  if (!state_.gc_watermark.IsCoveredBy(message.from)) return Refusal::kNone;
+  uint64_t changed = 0;
+  for (const KeyedVersion& entry : EntriesOf(message)) {
+    const Version& version = entry.version;
+    const std::optional<Version> record = RecordAt(entry.key);
+    if (const auto held = table_.Find(entry.key); held.ok() && !IsSystemKey(entry.key)) {
+      if (AreConcurrent(MergeVersions(version, *held))) AddSibling(entry, *held);
+    }
+    const absl::StatusOr<bool> repaired =
+        table_.Repair(entry.key, version, ArrivalOf(message, group_->unix_ms));
+    if (!repaired.ok()) {
+      group_->Note(absl::StrCat("cannot repair key ", entry.key, ": ", repaired.status().message()));
+      return Refusal::kStorage;
+    }
+    if (record) on_loss(entry.key, *repaired ? version : *record, *repaired ? *record : version);
+    if (!*repaired) continue;
+    ++changed;
+    state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+    if (!state_.version_vector.Covers(version.timestamp)) ++partial_merged_;
+    if (version.IsTombstone()) tombstones_.Stored(version.timestamp.counter);
+    group_->changes_state = true;
+  }
+  if (changed > 0)
+    group_->Note(absl::StrCat("repairs ", changed, changed == 1 ? " key" : " keys", " with data from ",
+                              message.clock.origin.node_id));
+  return Refusal::kNone;
+}
+
+Refusal DataSet::MergeFull(const SyncMessage& message, OnLoss on_loss) {
+  const auto failed = [&](const absl::Status& status) {
+    group_->Note(absl::StrCat("cannot apply a full Sync: ", status.message()));
+    return Refusal::kStorage;
+  };
+  // Adopts the watermark with the first chunk. From now on, a covered version that is missing here may have
+  // been deleted.
+  if (!message.gc_watermark.IsCoveredBy(state_.gc_watermark)) {
+    state_.gc_watermark.RaiseAll(message.gc_watermark);
+    group_->changes_state = true;
+  }
+  const absl::StatusOr<size_t> dropped = DropUnsent(message);
+  if (!dropped.ok()) return failed(dropped.status());
+  if (*dropped > kDropsMax) return Refusal::kBusy;
+  const Arrival arrival = ArrivalOf(message, group_->unix_ms);
+  for (const KeyedVersion& entry : EntriesOf(message)) {
+    const absl::StatusOr<bool> replaced = ReplaceUnsent(entry, message.to);
+    if (!replaced.ok()) return failed(replaced.status());
+    const bool is_covered = state_.version_vector.Covers(entry.version.timestamp);
+    if (is_covered && !*replaced) continue;
+    if (Refusal refusal = MergeEntry(entry, message, arrival, on_loss); refusal != Refusal::kNone)
+      return refusal;
+  }
+  if (message.last && state_.refilling) {
+    state_.refilling = false;
+    group_->changes_state = true;
+    group_->Note(absl::StrCat("has received all data from ", message.clock.origin.node_id));
+  }
+  return Refusal::kNone;
+}
+
+// The sender has no version of a key that this node has amended. With an old disk, this node may have amended
+// a base that was deleted in the meantime, so its version is merged with the collected tombstone.
+void DataSet::ConsiderUnsentAmendment(const std::string& key, const SyncMessage& message) {
+  const absl::StatusOr<const Version*> held = table_.Find(key);
+  if (!held.ok() || *held == nullptr || (*held)->amendments.empty() || (*held)->IsTombstone()) return;
+  if (message.gc_watermark.IsCoveredBy(RaisedBy(**held, {}))) return;
+  siblings_.emplace(key, Siblings{**held, CollectedTombstone(node_->me(), message.to)});
+}
+
+// Deletes keys in the message's range that `to` covers and that were not sent: they were deleted, and the
+// sender has collected their tombstones. Returns their number, which is above kDropsMax if the message must
+// be repeated.
+absl::StatusOr<size_t> DataSet::DropUnsent(const SyncMessage& message) {
+  if (table_.IsBeyondAllKeys(message.full->start)) return 0;
+  PrefetchUncovered(message);
+  const std::vector<KeyedVersion>& entries = EntriesOf(message);
+  const auto is_sent = [&](absl::string_view key) {
+    const auto at =
+        std::lower_bound(entries.begin(), entries.end(), key,
+                         [](const KeyedVersion& entry, absl::string_view k) { return entry.key < k; });
+    return at != entries.end() && at->key == key;
+  };
+  size_t dropped = 0;
+  const auto consider = [&](const std::string& key) {
+    const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(key);
+    if (!held.ok()) return held.status();
+    if (!*held || !message.to.Covers(**held)) return absl::OkStatus();
+    NoteReplaced(**held);
+    ++dropped;
+    group_->changes_state = true;
+    return table_.Drop(key);
+  };
+  // Changes of this group are not in the store yet.
+  for (const std::string& key : table_.ChangedKeys(message.full->start, message.full->end)) {
+    if (is_sent(key)) continue;
+    if (absl::Status status = consider(key); !status.ok()) return status;
+  }
+  RecordDecoder decoder(&state_.dictionary);
+  const auto cursor = store_->Scan(Space::kData, message.full->start, message.full->end);
+  for (; cursor->Valid() && dropped <= kDropsMax; cursor->Next()) {
+    if (is_sent(cursor->key())) continue;
+    const absl::StatusOr<Version> version = decoder.Decode(cursor->value());
+    if (!version.ok()) return version.status();
+    if (!message.to.Covers(version->timestamp)) {
+      if (!version->amendments.empty()) ConsiderUnsentAmendment(std::string(cursor->key()), message);
+      continue;
+    }
+    if (absl::Status status = consider(std::string(cursor->key())); !status.ok()) return status;
+  }
+  if (!cursor->status().ok()) return cursor->status();
+  return dropped;
+}
+
+// Removes the present version of a key if the one in a full Sync must replace it, although MergeVersions
+// would not. Returns whether a version was removed.
+//
+// | the present version    | removed         | why                                                  |
+// | is lower               | no              | the merge replaces it                                |
+// | is not covered by `to` | no              | the sender does not know it yet                      |
+// | has the same timestamp | while refilling | it may be a leftover of a damaged disk               |
+// | is higher              | yes             | it was deleted, and its tombstone has been collected |
+absl::StatusOr<bool> DataSet::ReplaceUnsent(const KeyedVersion& entry, const VersionVector& to) {
+  const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(entry.key);
+  if (!held.ok()) return held.status();
+  if (!*held || **held < entry.version.timestamp || !to.Covers(**held)) return false;
+  if (**held == entry.version.timestamp && !state_.refilling) return false;
+  if (**held != entry.version.timestamp) NoteReplaced(**held);
+  if (absl::Status status = table_.Drop(entry.key); !status.ok()) return status;
+  return true;
+}
+
+// While refilling, a node only sends its own writes. If writes of other nodes have replaced some of them, a
+// catch-up would lack these, so the node begins none until it has refilled.
+void DataSet::NoteReplaced(const Timestamp& held) {
+  if (state_.refilling && held.origin == node_->me()) replaced_incarnation_ = held.origin.incarnation;
+}
+
+// A removed node does not hear of new members, so it cannot know what is stable.
+void DataSet::CollectTombstones(TombstoneCollector::Stable stable) {
+  if (!node_->IsDecided() || node_->state().removed || !node_->CanStore() || state_.refilling) return;
+  tombstones_.Sweep(
+      *store_, &table_, pace_, group_->now_ms, group_->unix_ms, stable,
+      [this](const TombstoneKey& tombstone) { return CollectTombstone(tombstone); }, &group_->output.batch);
+}
+
+// Returns true if the tombstone was collected. Keeps tombstones of unfinished Syncs, and those that are not
+// yet durable on this node: the stable counter is the lowest one among incarnations with durable writes, so
+// it can be above a tombstone of an incarnation that has none yet.
+bool DataSet::CollectTombstone(const TombstoneKey& tombstone) {
+  const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(tombstone.key);
+  if (!held.ok() || !*held || (*held)->counter != tombstone.counter) return false;
+  if (!state_.version_vector.Covers(**held) || !durable_.Covers(**held)) return false;
+  if (!table_.Drop(tombstone.key).ok()) return false;
+  state_.gc_watermark.Raise((*held)->origin, (*held)->counter);
+  group_->changes_state = true;
+  return true;
+}
+
+// Each group handles a bounded number of values and the next group continues behind them, so a million values
+// that expire at once delay nothing, and an unreadable value does not delay others.
+std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_horizon,
+                                              NodePredicate expires_for) {
+  std::vector<std::string> keys;
+  if (group_->now_ms < expiry_due_ms_) return keys;
+  const Horizon horizon = get_horizon();
+  ExpirySearch* const search = table_.expiries();
+  search->Sweep(*store_, horizon.unix_ms, pace_.VisitsMax(options_.expiries_max), expires_for,
+                [&](ExpiryKey entry) {
+                  const absl::StatusOr<const Version*> version = table_.Find(entry.key);
+                  if (!version.ok()) return true;
+                  // This group may have changed the key.
+                  if (*version == nullptr || (*version)->expires_unix_ms != entry.expires_unix_ms)
+                    return false;
+                  if ((*version)->timestamp.counter <= horizon.stable) keys.push_back(std::move(entry.key));
+                  return true;
+                });
+  if (!search->IsSweeping()) expiry_due_ms_ = group_->now_ms + options_.expiry_ms;
+  // A damaged index can list a key under two writers.
+  std::sort(keys.begin(), keys.end());
+  keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+  return keys;
+}
+
+const VersionVector& DataSet::DurableAfterCommit() const {
+  return options_.stability == Stability::kAtEachCommit ? state_.version_vector : durable_;
+}
+
+VersionVector DataSet::WrittenVersionVector() const {
+  VersionVector written;
+  for (const auto& [origin, counter] : state_.version_vector) {
+    const uint64_t last = std::max(written_.At(origin), state_.gc_watermark.At(origin));
+    if (last > 0) written.Raise(origin, std::min(counter, last));
+  }
+  return written;
+}
+
+VersionVector DataSet::CappedGcWatermark() const {
+  VersionVector within;
+  for (const auto& [origin, counter] : state_.gc_watermark) {
+    within.Raise(origin, std::min(counter, state_.version_vector.At(origin)));
+  }
+  return within;
+}
+
+bool DataSet::HasCountersOfOthers() const {
+  return std::any_of(state_.version_vector.begin(), state_.version_vector.end(), [&](const auto& entry) {
+    return entry.second > 0 && entry.first.node_id != options_.node_id;
+  });
+}
+
+bool DataSet::HasOnlyOwnWrites() const {
+  if (state_.max_write == 0) return true;
+  return !state_.refilling && !HasPartialSync() &&
+         std::all_of(state_.version_vector.begin(), state_.version_vector.end(),
+                     [&](const auto& entry) { return entry.first.node_id == options_.node_id; });
+}
+
+void DataSet::SetFilling(bool filling) {
+  if (state_.filling == filling) return;
+  state_.filling = filling;
+  group_->changes_state = true;
+  group_->Note(filling ? "lacks the data of its peers: rejects reads until it has a copy"
+                       : "has a copy of the data of its peers");
+}
+
+VersionVector DataSet::PartiallySyncedOf(const std::string& node_id) const {
+  VersionVector partial;
+  for (const auto& [origin, counter] : state_.merged) {
+    if (origin.node_id == node_id && counter > state_.version_vector.At(origin))
+      partial.Raise(origin, counter);
+  }
+  return partial;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,60 @@
+// The group of inputs that a replica is processing. All parts of the replica share its time and its output.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_GROUP_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_GROUP_H_
+
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/replication/tracer.h"
+#include "services/kv/core/store/proposal.h"
+#include "services/kv/core/value/key_events.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// How durable a batch must be before its output takes effect.
+enum class Urgency {
+  kAsConfigured,  // According to the node's durability mode.
+  // On stable storage, regardless of the mode: the batch reserves counters or begins an incarnation. If a
+  // power failure took it back, the next start would issue the same timestamps again.
+  kMustBeStable,
+};
+
+// The result of a group; replica.h shows the order in which it takes effect.
+struct Output {
+  Urgency urgency = Urgency::kAsConfigured;
+  WriteBatch batch;
+  std::vector<OutgoingMessage> messages;
+  std::vector<OutgoingAnswer> answers;
+  std::vector<Reply> replies;
+  // Each reads data for a peer. Run them on any thread; the next group after that sends the data.
+  std::vector<std::function<void()>> reads;
+  std::vector<std::string> notes;     // For the log.
+  std::vector<std::string> warnings;  // For the log, with higher severity.
+  Tracer::Points trace;               // While the replica is traced.
+  std::vector<KeyEvent> key_events;   // See Replica::ReportKeyEvents.
+  // Not OK: the store returns readable data that differs from what was written (DATA_LOSS, CONTENT_DAMAGED).
+  // The replica continues, but its contents should be restored from peers (salvage.h).
+  absl::Status damage;
+};
+
+// The present group. The parts of the replica read the time and add to the output, but none reads the output.
+struct Group {
+  uint64_t now_ms = 0;   // Never falls.
+  uint64_t unix_ms = 0;  // The wall clock, which may jump.
+  uint64_t unix_us = 0;  // The same in microseconds, for a hybrid clock.
+  Output output;
+  bool changes_state = false;  // The batch must include the state record.
+
+  void Note(std::string text) { output.notes.push_back(std::move(text)); }
+  void Warn(std::string text) { output.warnings.push_back(std::move(text)); }
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_GROUP_H_

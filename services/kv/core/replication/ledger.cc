@@ -1,0 +1,357 @@
+#include "services/kv/core/replication/ledger.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/common/text.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+// The number of entries that one event can resolve.
+constexpr size_t kResolvedMax = 100;
+constexpr size_t kResolvedBytesMax = size_t{2} << 20;
+// The highest valid number of dropped entries. No node can reach it, and the sum of all nodes does not
+// overflow.
+constexpr uint64_t kDroppedMax = uint64_t{1} << 50;
+// The number of entries that one event can delete.
+constexpr size_t kDeletedMax = 200;
+// If the ledger exceeds its bounds for this long, every node enforces them.
+constexpr uint64_t kOthersBoundAfterMs = 5000;
+
+size_t BytesOf(const Conflict& conflict) {
+  const auto of = [](const Version& version) { return version.value ? version.value->bytes.size() : 0; };
+  return sizeof(Conflict) + conflict.key.size() + (conflict.field ? conflict.field->size() : 0) +
+         of(conflict.loser) + of(conflict.winner);
+}
+
+// The loser's timestamp names its entry. Different merges of concurrent changes of fields can have the same
+// latest change, so such a merge keeps its own timestamp.
+Version LostContent(const Version& loser) {
+  Version content = LatestContent(loser);
+  const std::set<Timestamp> changes = AmendmentsOf(loser).field_changes;
+  const bool has_seen_all = changes.empty() || changes == std::set{content.timestamp};
+  if (!has_seen_all) content.timestamp = loser.timestamp;
+  return content;
+}
+
+std::optional<Value> ValueOfField(const Value& map, absl::string_view name) {
+  const std::vector<Field> fields = FieldsOf(map.bytes);
+  const Field* const field = FindField(fields, name);
+  return field == nullptr ? std::nullopt : std::make_optional(field->ToValue());
+}
+
+// An expired loser has nothing to give back, and a field needs a map. A request for many keys also spares
+// those that have changed since their conflict, because the ledger does not show the client these values.
+// present: the key's version if it has a value.
+bool MayRestoreLoser(const ResolutionRequest& request, const Conflict& conflict, const Version* present,
+                     uint64_t unix_ms) {
+  if (conflict.loser.IsExpired(unix_ms)) return false;
+  if (conflict.field && present != nullptr && present->value->kind != Value::Kind::kMap) return false;
+  if (!request.is_prefix) return true;
+  if (present == nullptr) return !conflict.winner.IsVisible(unix_ms);
+  return (conflict.field ? ValueOfField(*present->value, *conflict.field) : present->value) ==
+         conflict.winner.value;
+}
+
+// Adds the write that gives the key or field of a conflict a value. The fields of a key share one operation.
+void AddResolvingWrite(const Conflict& conflict, const std::optional<Value>& value, uint64_t expires_unix_ms,
+                       std::map<std::string, Operation>* writes) {
+  Operation& write = writes->try_emplace(conflict.key, Operation{conflict.key}).first->second;
+  write.expires_unix_ms = expires_unix_ms;
+  if (!conflict.field) {
+    write.value = value;
+    return;
+  }
+  if (!write.map) write.map.emplace();
+  std::vector<FieldChange>& fields = write.map->fields;
+  const auto is_before = [&](const FieldChange& field) { return field.name < *conflict.field; };
+  fields.insert(std::partition_point(fields.begin(), fields.end(), is_before), {*conflict.field, value});
+}
+
+absl::Status Ambiguous(const std::string& key) {
+  return MakeError(
+      absl::StatusCode::kFailedPrecondition, reasons::kConflictAmbiguous,
+      absl::StrCat("key ", key, " has more than one open conflict: specify the loser or the field"));
+}
+
+}  // namespace
+
+bool Ledger::IsRecorded(const std::string& entry_key) const {
+  const absl::StatusOr<std::optional<Timestamp>> held = table_->TimestampOf(entry_key);
+  return held.ok() && held->has_value();
+}
+
+bool IsValidLedgerRecord(const KeyedVersion& entry, const VersionVector& known) {
+  if (!entry.version.value) return IsConflictKey(entry.key);
+  if (!IsConflictKey(entry.key)) {
+    const absl::StatusOr<uint64_t> dropped = DecodeLedgerDropped(entry.version.value->bytes);
+    return dropped.ok() && *dropped <= kDroppedMax &&
+           CheckNodeId(entry.key.substr(kLedgerDroppedPrefix.size())).ok();
+  }
+  const absl::StatusOr<Conflict> conflict = ReadConflict(entry.key, entry.version);
+  if (!conflict.ok() || !CheckKey(conflict->key).ok() || conflict->found_unix_ms > kUnixMsMax) return false;
+  const uint64_t counter = entry.version.timestamp.counter;
+  const auto is_valid = [&](const Version& version) {
+    if (conflict->field && (!version.value || HasFields(version.value->kind) || !IsUtf8(*conflict->field)))
+      return false;
+    const bool is_readable = !version.value || IsWellFormed(*version.value);
+    return is_readable && version.expires_unix_ms <= kUnixMsMax && version.timestamp.counter <= counter &&
+           IsPlausible(version.timestamp.origin, known);
+  };
+  return is_valid(conflict->loser) && is_valid(conflict->winner);
+}
+
+void Ledger::OnRecordChanged(const std::string& stored_key, const Version* version) {
+  const bool exists = version != nullptr && version->value;
+  if (!IsConflictKey(stored_key)) {
+    const absl::StatusOr<uint64_t> dropped = exists ? DecodeLedgerDropped(version->value->bytes) : 0;
+    if (dropped.ok()) dropped_[stored_key.substr(kLedgerDroppedPrefix.size())] = *dropped;
+    return;
+  }
+  Entry entry;
+  if (exists) {
+    const absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, *version);
+    if (!conflict.ok()) return;
+    entry = {version->timestamp.counter, stored_key.size() + version->value->bytes.size(),
+             conflict->resolution == Resolution::kOpen, conflict->key, conflict->field};
+  }
+  if (const auto it = entries_.find(stored_key); it != entries_.end()) {
+    LAMPPOST_CHECK(it->second.bytes <= bytes_ && (!it->second.is_open || open_ > 0),
+                   "the totals include every entry");
+    by_counter_.erase({it->second.counter, stored_key});
+    bytes_ -= it->second.bytes;
+    open_ -= it->second.is_open ? 1 : 0;
+    entries_.erase(it);
+  }
+  if (!exists) return;
+  by_counter_.emplace(entry.counter, stored_key);
+  bytes_ += entry.bytes;
+  open_ += entry.is_open ? 1 : 0;
+  entries_.emplace(stored_key, std::move(entry));
+  LAMPPOST_CHECK(entries_.size() == by_counter_.size(), "both indexes have every entry");
+}
+
+void Ledger::AddLoss(const std::string& key, const Version& winner, const Version& loser,
+                     std::optional<std::string> field) {
+  const uint64_t unix_ms = group_->unix_ms;
+  const bool is_deletion = loser.IsTombstone() || loser.IsEmptyMap();
+  if (loser.replaces_expired || loser.value == winner.value) return;
+  if (is_deletion ? !winner.IsVisible(unix_ms) : loser.IsExpired(unix_ms)) return;
+  Conflict conflict{key,     LostContent(loser), LatestContent(winner),
+                    unix_ms, Resolution::kOpen,  std::move(field)};
+  const std::string entry_key = ConflictKey(conflict.loser.timestamp, key, conflict.field);
+  if (IsRecorded(entry_key)) return;  // Another node, or another path, was faster.
+  if (losses_keys_.contains(entry_key)) return;
+  losses_keys_.insert(entry_key);
+  losses_.push_back(std::move(conflict));
+  losses_bytes_ += BytesOf(losses_.back());
+  while (losses_.size() > limits().entries_max || losses_bytes_ > limits().bytes_max) {
+    losses_bytes_ -= BytesOf(losses_.front());
+    losses_.pop_front();
+    ++dropped_losses_;
+  }
+}
+
+Operation Ledger::EntryOf(const Conflict& conflict) const {
+  Operation entry{ConflictKey(conflict.loser.timestamp, conflict.key, conflict.field),
+                  Value{Value::Kind::kData, EncodeConflict(conflict)}};
+  const auto end_of = [](const Version& version) {
+    return version.value && version.expires_unix_ms == 0 ? UINT64_MAX : version.expires_unix_ms;
+  };
+  const uint64_t end_of_both = std::max({end_of(conflict.loser), end_of(conflict.winner), uint64_t{1}});
+  entry.expires_unix_ms = std::min(end_of_both, group_->unix_ms + limits().age_max_ms);
+  return entry;
+}
+
+void Ledger::RecordLosses(Write write) {
+  losses_bytes_ = 0;
+  losses_keys_.clear();
+  for (const Conflict& conflict : std::exchange(losses_, {})) {
+    Operation entry = EntryOf(conflict);
+    if (IsRecorded(entry.key)) continue;
+    // Each one is a separate event, since a catch-up cannot split an event.
+    const absl::Status status = write({std::move(entry)});
+    if (!status.ok()) {
+      group_->Warn(absl::StrCat("cannot record that ", ToString(conflict.loser.timestamp), " of key ",
+                                conflict.key, " has lost to ", ToString(conflict.winner.timestamp), ": ",
+                                status.message()));
+    }
+  }
+}
+
+void Ledger::EnforceBounds(bool is_first_responding, Write write) {
+  if (!IsOver()) {
+    over_since_ms_.reset();
+  } else if (!over_since_ms_) {
+    over_since_ms_ = group_->now_ms;
+  }
+  const bool is_due =
+      over_since_ms_ && (is_first_responding || group_->now_ms - *over_since_ms_ >= kOthersBoundAfterMs);
+  uint64_t dropped = std::exchange(dropped_losses_, 0);
+  if (is_due) dropped += DropSurplus(write);
+  if (dropped == 0) return;
+  const auto before = dropped_.find(options_.node_id);
+  if (before != dropped_.end()) dropped += before->second;
+  const absl::Status status =
+      write({{LedgerDroppedKey(options_.node_id), Value{Value::Kind::kData, EncodeLedgerDropped(dropped)}}});
+  if (!status.ok())
+    group_->Note(absl::StrCat("cannot count the dropped entries of the ledger: ", status.message()));
+}
+
+// Leaves some room, so that not every new entry causes a deletion. Entries are deleted like any other key, so
+// that all nodes keep the same ones regardless of the order of messages. Returns the number of deleted
+// entries, and skips unreadable ones.
+size_t Ledger::DropSurplus(Write write) const {
+  const size_t entries_kept = limits().entries_max - limits().entries_max / 8;
+  const uint64_t bytes_kept = limits().bytes_max - limits().bytes_max / 8;
+  size_t entries_left = entries_.size();
+  uint64_t bytes_left = bytes_;
+  size_t dropped = 0;
+  for (auto it = by_counter_.begin(); entries_left > entries_kept || bytes_left > bytes_kept;) {
+    std::vector<Operation> deletions;
+    for (; deletions.size() < kDeletedMax && (entries_left > entries_kept || bytes_left > bytes_kept); ++it) {
+      deletions.push_back({it->second});
+      --entries_left;
+      bytes_left -= entries_.at(it->second).bytes;
+    }
+    if (write(deletions).ok()) {
+      dropped += deletions.size();
+    } else {
+      for (const Operation& deletion : deletions) {
+        if (write({deletion}).ok()) ++dropped;
+      }
+    }
+  }
+  return dropped;
+}
+
+absl::StatusOr<const Version*> Ledger::FindVisible(const std::string& key) const {
+  const absl::StatusOr<const Version*> version = table_->Find(key);
+  if (!version.ok() || *version == nullptr) return version;
+  return (*version)->IsVisible(group_->unix_ms) ? *version : nullptr;
+}
+
+// Returns the stored keys of the open entries that the request selects, the oldest first. Two entries of one
+// key are ambiguous:
+//
+// | the request keeps | ambiguous                                    |
+// | the winner        | never                                        |
+// | the loser         | unless they concern two different fields     |
+// | another value     | unless they concern the same field, or none  |
+absl::StatusOr<std::vector<std::string>> Ledger::SelectOpen(const ResolutionRequest& request) const {
+  const std::string start = request.loser ? ConflictKeyStart(*request.loser) : "";
+  std::vector<std::string> stored_keys;
+  std::map<absl::string_view, std::set<std::optional<std::string>>> fields_by_key;
+  for (const auto& [counter, stored_key] : by_counter_) {
+    if (!absl::StartsWith(stored_key, start)) continue;
+    const Entry& entry = entries_.at(stored_key);
+    const bool matches =
+        request.is_prefix ? absl::StartsWith(entry.key, request.key) : entry.key == request.key;
+    if (!matches || !entry.is_open || (request.field && entry.field != request.field)) continue;
+    const absl::StatusOr<bool> exists = table_->HasValue(stored_key, group_->unix_ms);
+    if (!exists.ok()) return exists.status();
+    if (!*exists) continue;
+    auto& fields = fields_by_key[entry.key];
+    const bool is_new = fields.insert(entry.field).second;
+    const bool overlaps = !is_new || (fields.size() > 1 && fields.contains(std::nullopt));
+    if (request.keep == Resolution::kLoserKept && overlaps) return Ambiguous(entry.key);
+    if (request.keep == Resolution::kOtherValue && fields.size() > 1) return Ambiguous(entry.key);
+    stored_keys.push_back(stored_key);
+  }
+  return stored_keys;
+}
+
+// Returns the oldest open entries, up to the limit of one event. Writing a field rewrites its map, so the map
+// counts, too.
+absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& request,
+                                                       bool* has_more) const {
+  const absl::StatusOr<std::vector<std::string>> stored_keys = SelectOpen(request);
+  if (!stored_keys.ok()) return stored_keys.status();
+  std::vector<Conflict> open;
+  std::set<std::string> maps;
+  size_t bytes = 0;
+  for (const std::string& stored_key : *stored_keys) {
+    const absl::StatusOr<const Version*> version = table_->Find(stored_key);
+    if (!version.ok()) return version.status();
+    absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, **version);
+    if (!conflict.ok()) return conflict.status();
+    if (conflict->resolution != Resolution::kOpen) continue;
+    bytes += (*version)->value->bytes.size();
+    if (conflict->field && request.keep != Resolution::kWinnerKept && maps.insert(conflict->key).second) {
+      const absl::StatusOr<const Version*> map = FindVisible(conflict->key);
+      if (!map.ok()) return map.status();
+      if (*map != nullptr) bytes += AmendedBytes(**map);
+    }
+    *has_more = !open.empty() && (open.size() == kResolvedMax || bytes > kResolvedBytesMax);
+    if (*has_more) break;
+    open.push_back(*std::move(conflict));
+  }
+  return open;
+}
+
+absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal& request,
+                                                                 const VersionVector& version_vector) const {
+  const ResolutionRequest& resolution = *request.resolution_request;
+  PlannedResolution plan;
+  absl::StatusOr<std::vector<Conflict>> open = FindOpen(resolution, &plan.has_more);
+  if (!open.ok()) return open.status();
+  std::vector<Conflict>& conflicts = *open;
+  if (conflicts.empty() && !request.session.IsCoveredBy(version_vector)) {
+    return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kSessionAhead,
+                              "this node is behind the session, so the conflict may still arrive", 100);
+  }
+  if (conflicts.empty()) {
+    return MakeError(absl::StatusCode::kNotFound, reasons::kConflictUnknown,
+                     absl::StrCat("the ledger has no open conflict ",
+                                  resolution.is_prefix ? "with the prefix " : "of key ",
+                                  Printable(resolution.key.substr(0, kKeyBytesMax)),
+                                  resolution.loser ? " with this loser" : ""));
+  }
+  plan.conflicts = conflicts.size();
+  plan.proposal.session = request.session;
+  // The winner is not written again: as a new base, it would replace concurrent writes, such as a logout.
+  std::map<std::string, Operation> writes;
+  if (resolution.keep == Resolution::kOtherValue)
+    AddResolvingWrite(conflicts.front(), resolution.value, /*expires_unix_ms=*/0, &writes);
+  for (Conflict& conflict : conflicts) {
+    conflict.resolution = resolution.keep;
+    if (resolution.keep != Resolution::kLoserKept) continue;
+    const absl::StatusOr<const Version*> present = FindVisible(conflict.key);
+    if (!present.ok()) return present.status();
+    const bool keeps_expiry = conflict.field && *present != nullptr;
+    if (MayRestoreLoser(resolution, conflict, *present, group_->unix_ms)) {
+      AddResolvingWrite(conflict, conflict.loser.value, keeps_expiry ? 0 : conflict.loser.expires_unix_ms,
+                        &writes);
+    } else {
+      conflict.resolution = Resolution::kWinnerKept;
+    }
+  }
+  for (auto& [key, write] : writes) {
+    if (absl::Status status = write.map ? CheckContentOf(write, SIZE_MAX) : absl::OkStatus(); !status.ok())
+      return status;
+    plan.proposal.operations.push_back(std::move(write));
+  }
+  for (const Conflict& conflict : conflicts) {
+    plan.proposal.session =
+        RaisedBy(conflict.winner, RaisedBy(conflict.loser, std::move(plan.proposal.session)));
+    plan.proposal.operations.push_back(EntryOf(conflict));
+  }
+  return plan;
+}
+
+uint64_t Ledger::dropped() const {
+  uint64_t sum = 0;
+  for (const auto& [node_id, dropped] : dropped_) sum += dropped;
+  return sum;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,167 @@
+#include "services/kv/core/replication/ledger.h"
+
+#include <functional>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "gtest/gtest.h"
+#include "services/common/error.h"
+#include "services/storage/testing/memory_storage.h"
+
+namespace lamppost::kv {
+namespace {
+
+class LedgerTest : public ::testing::Test {
+ protected:
+  LedgerTest() { options_.node_id = "A"; }
+
+  static Version Written(uint64_t counter, const std::string& text) {
+    Version version;
+    version.timestamp = {counter, {"A", 1}};
+    version.value = Value{Value::Kind::kText, text};
+    return version;
+  }
+  void Lose(uint64_t counter, const std::string& text = "lost") {
+    ledger_.AddLoss("x", Written(1000, "won"), Written(counter, text));
+  }
+  // Writes operations as the replica does. Returns their keys.
+  std::vector<std::string> Collect(const std::function<void(Ledger::Write)>& run) {
+    std::vector<std::string> keys;
+    run([&](const std::vector<Operation>& operations) {
+      ++counter_;
+      for (const Operation& operation : operations) {
+        Version record;
+        record.timestamp = {counter_, {"A", 1}};
+        record.value = operation.value;
+        EXPECT_TRUE(table_.Apply(operation.key, record, Arrival()).ok());
+        keys.push_back(operation.key);
+      }
+      return absl::OkStatus();
+    });
+    for (const std::string& key : table_.TakeChangedSystemKeys())
+      ledger_.OnRecordChanged(key, *table_.Find(key));
+    return keys;
+  }
+  std::vector<std::string> Record() {
+    return Collect([this](Ledger::Write write) { ledger_.RecordLosses(write); });
+  }
+  std::vector<std::string> EnforceBounds(bool is_first_responding = true) {
+    return Collect([=](Ledger::Write write) { ledger_.EnforceBounds(is_first_responding, write); });
+  }
+  static std::string EntryOf(uint64_t loser) { return ConflictKey({loser, {"A", 1}}, "x"); }
+  absl::StatusOr<Ledger::PlannedResolution> Resolve(Resolution keep) {
+    Proposal request;
+    request.resolution_request = ResolutionRequest{"x", std::nullopt, keep};
+    return ledger_.PlanResolution(request, VersionVector());
+  }
+
+  using Keys = std::vector<std::string>;
+  ReplicaOptions options_;
+  MemoryStorage storage_;
+  DataState state_;
+  Table table_{&storage_, &state_, /*log_bytes_max=*/0};
+  Group group_;
+  Ledger ledger_{options_, &table_, &group_};
+  uint64_t counter_ = 2000;
+};
+
+TEST_F(LedgerTest, RecordsEachLosingWriteOnce) {
+  Lose(1);
+  Lose(1);
+  EXPECT_EQ(Record(), Keys{EntryOf(1)});
+  Lose(1);
+  EXPECT_EQ(Record(), Keys());
+  EXPECT_EQ(ledger_.open(), 1u);
+}
+
+TEST_F(LedgerTest, IgnoresARetryOfTheSameRequest) {
+  Version loser = Written(1, "once");
+  Version winner = Written(2, "once");
+  loser.request = winner.request = {"id", 7, RequestTag::Before::kAbsent};
+  ledger_.AddLoss("x", winner, loser);
+  EXPECT_EQ(Record(), Keys());
+}
+
+TEST_F(LedgerTest, DropsTheFirstLosingWritesOverTheLimitOfAGroup) {
+  options_.ledger.entries_max = 2;
+  for (uint64_t loser = 1; loser <= 3; ++loser) Lose(loser);
+  EXPECT_EQ(Record(), (Keys{EntryOf(2), EntryOf(3)}));
+  EXPECT_EQ(EnforceBounds(), Keys{LedgerDroppedKey("A")});
+  EXPECT_EQ(ledger_.dropped(), 1u);
+}
+
+TEST_F(LedgerTest, DropsTheOldestEntriesAndLeavesSomeRoom) {
+  options_.ledger.entries_max = 16;
+  for (uint64_t loser = 17; loser >= 1; --loser) {
+    Lose(loser);
+    Record();
+  }
+  EXPECT_EQ(EnforceBounds(), (Keys{EntryOf(17), EntryOf(16), EntryOf(15), LedgerDroppedKey("A")}))
+      << "the age of the record counts, and an eighth of the room becomes free";
+  EXPECT_EQ(ledger_.size(), 14u);
+  EXPECT_EQ(EnforceBounds(), Keys());
+}
+
+TEST_F(LedgerTest, DropsEntriesOverTheByteLimit) {
+  options_.ledger.bytes_max = 10000;
+  for (uint64_t loser = 1; loser <= 3; ++loser) {
+    Lose(loser, std::string(4000, 'v'));
+    Record();
+  }
+  EXPECT_GT(ledger_.bytes(), 12000u);
+  EXPECT_EQ(EnforceBounds(), (Keys{EntryOf(1), LedgerDroppedKey("A")}));
+  EXPECT_LT(ledger_.bytes(), 10000u);
+}
+
+TEST_F(LedgerTest, OtherMembersEnforceTheBoundsIfTheFirstOneDoesNot) {
+  options_.ledger.entries_max = 1;
+  for (uint64_t loser = 1; loser <= 2; ++loser) {
+    Lose(loser);
+    Record();
+  }
+  EXPECT_EQ(EnforceBounds(/*is_first_responding=*/false), Keys());
+  group_.now_ms += 5000;
+  EXPECT_FALSE(EnforceBounds(/*is_first_responding=*/false).empty());
+  EXPECT_EQ(ledger_.size(), 1u);
+  EXPECT_EQ(EnforceBounds(/*is_first_responding=*/false), Keys());
+  Lose(3);
+  Record();
+  EXPECT_EQ(EnforceBounds(/*is_first_responding=*/false), Keys()) << "the wait starts again";
+}
+
+TEST_F(LedgerTest, SumsTheEntriesDroppedByAllNodes) {
+  Version record = Written(1, "");
+  for (const auto& [node_id, dropped] : {std::pair("A", 3), std::pair("B", 4), std::pair("A", 5)}) {
+    record.value->bytes = EncodeLedgerDropped(dropped);
+    ledger_.OnRecordChanged(LedgerDroppedKey(node_id), &record);
+  }
+  EXPECT_EQ(ledger_.dropped(), 9u);
+}
+
+TEST_F(LedgerTest, ResolutionWritesTheKeyAndItsLedgerEntries) {
+  EXPECT_EQ(ErrorReason(Resolve(Resolution::kLoserKept).status()), "CONFLICT_UNKNOWN");
+  Lose(1);
+  Record();
+  const auto plan = Resolve(Resolution::kLoserKept);
+  ASSERT_TRUE(plan.ok()) << plan.status();
+  EXPECT_EQ(plan->conflicts, 1u);
+  ASSERT_EQ(plan->proposal.operations.size(), 2u);
+  EXPECT_EQ(plan->proposal.operations[0].key, "x");
+  EXPECT_EQ(plan->proposal.operations[0].value->bytes, "lost");
+  EXPECT_TRUE(plan->proposal.session.Covers({1000, {"A", 1}})) << "both versions are in its causal context";
+
+  Lose(2);
+  Record();
+  EXPECT_EQ(ErrorReason(Resolve(Resolution::kLoserKept).status()), "CONFLICT_AMBIGUOUS");
+  const auto both = Resolve(Resolution::kWinnerKept);
+  EXPECT_EQ(both->conflicts, 2u);
+  Collect([&](Ledger::Write write) { EXPECT_TRUE(write(both->proposal.operations).ok()); });
+  EXPECT_EQ(ledger_.size(), 2u);
+  EXPECT_EQ(ledger_.open(), 0u);
+}
+
+}  // namespace
+}  // namespace lamppost::kv

@@ -1,0 +1,182 @@
+#include "services/kv/core/replication/local_node.h"
+
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/replication/random.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+constexpr uint64_t kBlockMin = 512;
+constexpr uint64_t kRatePeriodMs = 500;
+// Each reservation costs an fsync. If a period needs more of them, the block grows.
+constexpr uint64_t kReservationsPerPeriod = 2;
+
+}  // namespace
+
+void LocalNode::Load(const LocalState& state, bool is_duplicate) {
+  state_ = state;
+  is_duplicate_ = is_duplicate;
+}
+
+void LocalNode::StartClock() {
+  LAMPPOST_CHECK(clock_ == nullptr, "the clock starts once");
+  clock_ = std::make_unique<LamportClock>(state_.clock_limit, kBlockMin / 8);
+  block_ = options_.clock == ClockKind::kHybrid ? LamportClock::kBlock : kBlockMin;
+}
+
+void LocalNode::RenewReservation(size_t replies) {
+  if (options_.clock == ClockKind::kLogical) AdaptBlock();
+  const uint64_t needed = std::max(clock_->now(), reserve_beyond_) + replies;
+  reserve_beyond_ = 0;
+  if (needed + block_ / 2 <= state_.clock_limit) return;
+  ++period_reservations_;
+  if (period_reservations_ > kReservationsPerPeriod) {
+    block_ = std::min(4 * block_, LamportClock::kBlock);
+    period_reservations_ = 0;
+  }
+  state_.clock_limit = needed + block_;
+  group_->changes_state = true;
+  group_->output.urgency = Urgency::kMustBeStable;
+}
+
+// Shrinks a block that would last for many periods.
+void LocalNode::AdaptBlock() {
+  if (group_->now_ms - period_ms_ < kRatePeriodMs) return;
+  const uint64_t now = clock_->now();
+  const uint64_t used = now - period_counter_;
+  period_counter_ = now;
+  period_ms_ = group_->now_ms;
+  period_reservations_ = 0;
+  if (block_ == kBlockMin || used >= block_ / 8) return;
+  block_ = std::max(kBlockMin, 4 * used);
+  state_.clock_limit = std::min(state_.clock_limit, clock_->Release(block_));
+  group_->changes_state = true;
+}
+
+void LocalNode::ReleaseClock() {
+  is_clock_released_ = true;
+  state_.clock_limit = clock_->now();
+  group_->changes_state = true;
+}
+
+template <typename Message>
+void LocalNode::Stamp(const std::string& receiver, bool has_entries, Message* message) {
+  // The clock of an idle cluster stands still.
+  const bool is_event = tracer_.IsOn() || has_entries;
+  message->clock = {is_event ? Tick() : clock_->now(), me()};
+  message->cluster = options_.cluster;
+  message->boot_id = options_.boot_id;
+  message->birth = state_.birth;
+  if (!tracer_.IsOn()) return;
+  TracePoint point = PointOf(*message);
+  point.kind = TraceKind::kSend;
+  point.peer = receiver;
+  message->trace = tracer_.Happened(std::move(point));
+}
+
+template void LocalNode::Stamp(const std::string& receiver, bool has_entries, SyncMessage* message);
+template void LocalNode::Stamp(const std::string& receiver, bool has_entries, SyncAnswer* message);
+
+// Traces only the arrival of a rejected message, not its contents, since any process may have sent it. The
+// vector clock of a member still counts, because the message causes the rejecting answer.
+template <typename Message>
+void LocalNode::Received(const Message& message, bool has_entries, Refusal refusal) {
+  if (!tracer_.IsOn() && !has_entries) return;
+  const uint64_t counter = Tick();
+  if (!tracer_.IsOn()) return;
+  TracePoint point = PointOf(message);
+  if (refusal != Refusal::kNone) {
+    const Carries carries = point.carries;
+    point = TracePoint();
+    point.carries = carries;
+  }
+  point.kind = TraceKind::kReceive;
+  const std::string& from = message.clock.origin.node_id;
+  if (CheckNodeId(from).ok()) point.peer = from;
+  point.sent_counter = message.clock.counter;
+  point.counter = counter;
+  tracer_.Received(std::move(point), ImpliesMembership(refusal) ? message.trace : nullptr);
+}
+
+template void LocalNode::Received(const SyncMessage& message, bool has_entries, Refusal refusal);
+template void LocalNode::Received(const SyncAnswer& message, bool has_entries, Refusal refusal);
+
+void LocalNode::Decide() {
+  LAMPPOST_CHECK(!is_decided_, "a process decides on its incarnation once");
+  LAMPPOST_CHECK(state_.incarnation != 0, "a node without a stored incarnation starts one first");
+  is_decided_ = true;
+}
+
+void LocalNode::StartIncarnation(uint64_t newest, const std::string& why) {
+  const uint64_t generation = (newest >> 32) + 1;
+  LAMPPOST_CHECK(generation <= Origin::kGenerationMax, "the node has used all incarnations");
+  uint64_t seed = options_.incarnation_seed ^ generation;
+  state_.incarnation = generation << 32 | (SplitMix64(&seed) & 0xFFFFFFFFu);
+  if (state_.birth == 0) state_.birth = state_.incarnation;
+  group_->changes_state = true;
+  group_->output.urgency = Urgency::kMustBeStable;
+  group_->Note(absl::StrCat("starts a new incarnation, ", ToString(stored_origin()), ": ", why));
+}
+
+void LocalNode::RenewBirth() {
+  LAMPPOST_CHECK(is_decided_, "a data directory is created in a decided incarnation");
+  state_.birth = state_.incarnation;
+  group_->changes_state = true;
+}
+
+bool LocalNode::AcceptedByPeer() {
+  const bool was_duplicate = std::exchange(is_duplicate_, false);
+  is_nonmember_ = false;
+  if (was_duplicate) group_->output.batch.Remove(Space::kMeta, std::string(kDuplicateKey));
+  if (!state_.joined) group_->changes_state = true;
+  state_.joined = true;
+  return was_duplicate && is_decided_;
+}
+
+void LocalNode::RemovedByPeers() {
+  if (state_.removed) return;
+  is_nonmember_ = true;
+  if (state_.joined) group_->changes_state = true;
+  state_.joined = false;
+}
+
+void LocalNode::BecomeDuplicate() {
+  if (is_duplicate_) return;
+  is_duplicate_ = true;
+  group_->output.batch.Put(Space::kMeta, std::string(kDuplicateKey), "");
+  group_->output.urgency = Urgency::kMustBeStable;
+  group_->Warn("rejects writes: its peers know another process with this node id (DUPLICATE_NODE_ID)");
+}
+
+void LocalNode::BecomeRemoved() {
+  state_.removed = true;
+  group_->changes_state = true;
+  group_->output.urgency = Urgency::kMustBeStable;
+  group_->Note("this node was removed from the cluster and rejects writes");
+}
+
+std::optional<absl::Status> LocalNode::WriteRefusal(size_t members) const {
+  if (state_.removed) {
+    return MakeError(
+        absl::StatusCode::kFailedPrecondition, reasons::kNodeRemoved,
+        "the node was removed from its cluster and rejects writes. To bring it back, empty its data "
+        "directory and use 'member add'");
+  }
+  if (is_duplicate_ && members > 1) {
+    return MakeRetryableError(
+        absl::StatusCode::kUnavailable, reasons::kDuplicateNodeId,
+        "its peers know another process with this node id, so writes here would not be replicated: "
+        "remove this data directory, or stop the other process and start this one at "
+        "its address",
+        1000);
+  }
+  // These writes would not replicate until the node is added.
+  if (is_nonmember_) return CheckReady(Readiness::kNotAMember);
+  return write_refusal_;
+}
+
+}  // namespace lamppost::kv

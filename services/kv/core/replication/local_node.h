@@ -1,0 +1,117 @@
+// This node: its clock, its incarnation, and whether it may write.
+//
+// A write is an event, and so is sending or receiving a message with entries. Each event has a Lamport
+// counter of its own. While the node is traced, all messages and answers are events.
+//
+// Pure; not thread-safe, except for the clock.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_LOCAL_NODE_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_LOCAL_NODE_H_
+
+#include <algorithm>
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/status/status.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/replication/group.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/tracer.h"
+#include "services/kv/core/store/record.h"
+
+namespace lamppost::kv {
+
+class LocalNode {
+ public:
+  // Both must outlive this object.
+  LocalNode(const ReplicaOptions& options, Group* group)
+      : options_(options), group_(group), tracer_({options.node_id, options.boot_id}) {}
+
+  // Continues with the stored state. is_duplicate: kDuplicateKey was stored.
+  void Load(const LocalState& state, bool is_duplicate);
+  const LocalState& state() const { return state_; }
+
+  // Call it once; it creates the clock. Each reservation takes effect when its group is committed.
+  void StartClock();
+  LamportClock* clock() const { return clock_.get(); }
+  // Lets the reservation of this group reach well beyond the counter.
+  void Reserve(uint64_t counter) { reserve_beyond_ = std::max(reserve_beyond_, counter); }
+  // Call it after the last Tick of each group. Reserves the counters that the group has issued, `replies`
+  // more for its replies, and a block for further events. A crash skips the unused part of the block, so a
+  // logical clock adapts the block to its rate of events.
+  void RenewReservation(size_t replies);
+  void ReleaseClock();
+  bool IsClockReleased() const { return is_clock_released_; }
+  void Committed() { clock_->Reserve(state_.clock_limit); }
+
+  // Returns the counter of a new event, at least `least`.
+  uint64_t Tick(uint64_t least = 0) { return clock_->TickUnreserved(least); }
+  // Fills in the clock and the sender of an outgoing message or answer.
+  template <typename Message>
+  void Stamp(const std::string& receiver, bool has_entries, Message* message);
+  // Counts the receipt of a message or answer as an event if it is one. `refusal`: this node's reaction.
+  template <typename Message>
+  void Received(const Message& message, bool has_entries, Refusal refusal);
+  Tracer* tracer() { return &tracer_; }
+
+  // Until the node has decided whether it may continue in its stored incarnation, it writes nothing, and the
+  // origin `me` has no incarnation.
+  bool IsDecided() const { return is_decided_; }
+  // REQUIRES: !IsDecided(), and an incarnation is stored or has been started.
+  void Decide();
+  Origin stored_origin() const { return {options_.node_id, state_.incarnation}; }
+  Origin me() const { return {options_.node_id, is_decided_ ? state_.incarnation : 0}; }
+  // Starts an incarnation above `newest`, the newest one that any node knows. It is durable with the group.
+  void StartIncarnation(uint64_t newest, const std::string& why);
+  // Declares the data directory to be created in the present incarnation. REQUIRES: IsDecided().
+  void RenewBirth();
+
+  // A peer accepts this node as a member. Returns whether the node needs a new incarnation, because another
+  // process may have written in the present one.
+  bool AcceptedByPeer();
+  // A peer knows that the node is not a member any more, or does not know it.
+  void RemovedByPeers();
+  void UnknownToPeers() { is_nonmember_ = !state_.joined; }
+  void BecomeNonmember() { is_nonmember_ = true; }
+  bool IsNonmember() const { return is_nonmember_; }
+  // Only the operator knows which of two processes should stay. This one rejects writes, also after a
+  // restart, until a peer reaches it at the node's address.
+  void BecomeDuplicate();
+  bool IsDuplicate() const { return is_duplicate_; }
+  void BecomeRemoved();
+
+  // While a status is set, the node stores nothing.
+  void RefuseWrites(std::optional<absl::Status> why) { write_refusal_ = std::move(why); }
+  bool CanStore() const { return !write_refusal_; }
+  // Returns the error with which all writes are rejected at present, if any. `members`: including this node.
+  std::optional<absl::Status> WriteRefusal(size_t members) const;
+
+ private:
+  void AdaptBlock();
+
+  const ReplicaOptions& options_;
+  Group* const group_;
+  LocalState state_;
+  std::unique_ptr<LamportClock> clock_;
+  bool is_clock_released_ = false;
+  uint64_t reserve_beyond_ = 0;  // See Reserve.
+  uint64_t block_ = 0;           // The number of counters in a reservation.
+  // The period in which the rate of events is measured: its start, the counter then, and the reservations
+  // since.
+  uint64_t period_ms_ = 0;
+  uint64_t period_counter_ = 0;
+  uint64_t period_reservations_ = 0;
+  Tracer tracer_;
+  bool is_decided_ = false;
+  bool is_duplicate_ = false;  // Peers know another process with this node's id. Also stored on disk.
+  bool is_nonmember_ = false;  // The peers reject this node, and it has to wait until it is added.
+  std::optional<absl::Status> write_refusal_;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_LOCAL_NODE_H_

@@ -1,0 +1,646 @@
+#include "services/kv/core/replication/membership.h"
+
+#include <algorithm>
+#include <cstdlib>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+constexpr uint64_t kClockLeadMaxMs = 60'000;
+
+Operation RecordOperation(const std::string& node_id, const MemberRecord& record) {
+  return {MemberKey(node_id), Value{Value::Kind::kData, EncodeMemberRecord(record)}};
+}
+
+// For the log. Returns null unless the refusal concerns the sending process itself.
+const char* WhyRejected(Refusal refusal) {
+  switch (refusal) {
+    case Refusal::kUnknownMember:
+    case Refusal::kNotAMember:
+      return "it is not a member";
+    case Refusal::kClusterMismatch:
+      return "it belongs to another cluster";
+    case Refusal::kNotAtAddress:
+      return "it is not at that member's address";
+    case Refusal::kDuplicateNodeId:
+      return "another node has that id";
+    default:
+      return nullptr;
+  }
+}
+
+absl::Status MemberExists(absl::string_view message) {
+  return MakeError(absl::StatusCode::kAlreadyExists, reasons::kMemberExists, message);
+}
+
+}  // namespace
+
+std::optional<NamedRecord> ReadMemberRecord(const std::string& key, const Version& version) {
+  if (!absl::StartsWith(key, kMemberKeyPrefix) || !version.value) return std::nullopt;
+  absl::StatusOr<MemberRecord> record = DecodeMemberRecord(version.value->bytes);
+  std::string node_id = key.substr(kMemberKeyPrefix.size());
+  if (!record.ok() || !CheckNodeId(node_id).ok()) return std::nullopt;
+  return NamedRecord{std::move(node_id), *std::move(record)};
+}
+
+std::optional<std::string> CorrectedMemberRecord(absl::string_view winner, absl::string_view loser) {
+  absl::StatusOr<MemberRecord> record = DecodeMemberRecord(winner);
+  const absl::StatusOr<MemberRecord> lost = DecodeMemberRecord(loser);
+  if (!record.ok() || !lost.ok() || record->barred_birth >= lost->barred_birth) return std::nullopt;
+  record->barred_birth = lost->barred_birth;
+  if (lost->state == MemberState::kRemoved) record->state = MemberState::kRemoved;
+  return EncodeMemberRecord(*record);
+}
+
+bool IsBarred(const MemberRecord& record, uint64_t birth) {
+  return birth != 0 && birth <= record.barred_birth;
+}
+
+Membership::Membership(const ReplicaOptions& options, const DataSet* data, Group* group)
+    : options_(options), data_(data), group_(group) {
+  for (const std::string& address : options.peer_addresses) peers_.emplace_back(address);
+}
+
+absl::Status Membership::Load(const Store& store) {
+  was_filling_ = data_->state().filling;
+  absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kMembersKey);
+  if (!bytes.ok()) return bytes.status();
+  if (!*bytes) return absl::OkStatus();
+  absl::StatusOr<std::vector<Member>> members = DecodeMembers(**bytes);
+  if (!members.ok()) return members.status();
+  for (const Member& member : *members) {
+    for (Peer& peer : peers_) {
+      if (peer.address() == member.address) peer.Identify(member.node_id);
+    }
+  }
+  return absl::OkStatus();
+}
+
+void Membership::Save() {
+  std::vector<Member> members;
+  for (const Peer& peer : peers_) {
+    if (!peer.node_id().empty()) members.push_back({peer.address(), peer.node_id()});
+  }
+  group_->output.batch.Put(Space::kMeta, std::string(kMembersKey), EncodeMembers(members));
+}
+
+Peer* Membership::mutable_peer(PeerIndex index) {
+  LAMPPOST_CHECK(index < peers_.size(), "the index names a peer");
+  return &peers_[index];
+}
+
+size_t Membership::count() const {
+  return 1 + static_cast<size_t>(std::count_if(peers_.begin(), peers_.end(),
+                                               [](const Peer& peer) { return !peer.is_retired(); }));
+}
+
+bool Membership::IsKnown(const std::string& node_id) const {
+  return node_id == options_.node_id || std::any_of(peers_.begin(), peers_.end(), [&](const Peer& peer) {
+           return peer.node_id() == node_id;
+         });
+}
+
+bool Membership::IsRefilling(const std::string& node_id) const {
+  return std::any_of(peers_.begin(), peers_.end(),
+                     [&](const Peer& peer) { return peer.node_id() == node_id && peer.IsRefilling(); });
+}
+
+const Peer* Membership::FindMember(const std::string& node_id) const {
+  for (const Peer& peer : peers_) {
+    if (!peer.is_retired() && peer.node_id() == node_id) return &peer;
+  }
+  return nullptr;
+}
+
+bool Membership::IsAnswering(const Peer& peer) const {
+  return peer.link().IsUp() && peer.has_answered() &&
+         group_->now_ms - peer.last_answer_ms() <= options_.answer_fresh_ms;
+}
+
+bool Membership::IsFirstResponding() const {
+  return std::none_of(peers_.begin(), peers_.end(), [&](const Peer& peer) {
+    return !peer.is_retired() && peer.node_id() < options_.node_id && IsAnswering(peer);
+  });
+}
+
+const MemberRecord* Membership::RecordOf(const std::string& node_id) const {
+  const auto it = records_.find(node_id);
+  return it == records_.end() ? nullptr : &it->second.record;
+}
+
+bool Membership::IsRemoved(const std::string& node_id) const {
+  const MemberRecord* record = RecordOf(node_id);
+  return record != nullptr && record->state == MemberState::kRemoved;
+}
+
+// Whether the membership records exclude the node.
+bool Membership::IsRefused(const std::string& node_id, uint64_t birth) const {
+  const MemberRecord* record = RecordOf(node_id);
+  return record != nullptr && (record->state == MemberState::kRemoved || IsBarred(*record, birth));
+}
+
+// For a sender of this cluster that is neither this node nor removed:
+//
+// | peer with the sender's node id            | result                                   |
+// | none, and some peer is not identified yet | kUnknownMember                           |
+// | none                                      | kNotAMember                              |
+// | has answered as the sending process       | kNone, or kFenced for an old incarnation |
+// | has just answered as another process      | kDuplicateNodeId                         |
+// | any other                                 | kNotAtAddress                            |
+Refusal Membership::CheckSender(const SyncMessage& message) const {
+  const Origin& sender = message.clock.origin;
+  if (message.cluster != options_.cluster) return Refusal::kClusterMismatch;
+  if (!IsPlausible(sender, data_->version_vector())) return Refusal::kInvalid;
+  if (sender.node_id == options_.node_id) {
+    return message.boot_id == options_.boot_id ? Refusal::kSelf : Refusal::kDuplicateNodeId;
+  }
+  if (IsRefused(sender.node_id, message.birth)) return Refusal::kRemoved;
+  // A member is the process that answers at the member's address. Any other process with its node id is a
+  // copy, or a node whose new address is unknown here.
+  const bool knows_all = std::all_of(peers_.begin(), peers_.end(), [](const Peer& peer) {
+    return peer.is_retired() || !peer.node_id().empty();
+  });
+  Refusal refusal = knows_all ? Refusal::kNotAMember : Refusal::kUnknownMember;
+  for (const Peer& peer : peers_) {
+    if (peer.node_id() != sender.node_id || peer.is_retired()) continue;
+    const bool is_it = peer.has_answered() && peer.report().boot_id == message.boot_id;
+    if (is_it) {
+      refusal = Refusal::kNone;
+      break;
+    }
+    const bool other_answers =
+        peer.link().IsReplicating() && group_->now_ms - peer.last_answer_ms() < 2 * options_.heartbeat_ms;
+    if (refusal != Refusal::kDuplicateNodeId)
+      refusal = other_answers ? Refusal::kDuplicateNodeId : Refusal::kNotAtAddress;
+  }
+  if (refusal != Refusal::kNone) return refusal;
+  const bool is_old_incarnation =
+      sender.incarnation != 0 &&
+      sender.incarnation < data_->version_vector().NewestIncarnation(sender.node_id);
+  return is_old_incarnation ? Refusal::kFenced : Refusal::kNone;
+}
+
+// Right after a start, a member may be unknown for a moment, or its previous process may still be known.
+void Membership::LogRejectedProcess(const SyncMessage& message, Refusal refusal) {
+  constexpr size_t kNotedMax = 64;
+  const bool is_rejected = WhyRejected(refusal) != nullptr;
+  if (!is_rejected && rejected_.empty()) return;
+  // Includes the boot id, because another process with the same node id may be accepted.
+  const ProcessId process{message.clock.origin.node_id, message.boot_id};
+  if (!is_rejected) {
+    rejected_.erase(process);
+    return;
+  }
+  if (rejected_.size() >= kNotedMax && rejected_.count(process) == 0) rejected_.clear();
+  const auto [it, is_new] = rejected_.emplace(process, group_->now_ms);
+  std::optional<uint64_t>& since_ms = it->second;
+  if (is_new || !since_ms || group_->now_ms - *since_ms < 3 * options_.incarnation_wait_ms) return;
+  since_ms.reset();
+  group_->Warn(absl::StrCat("rejects a node with the id ", process.node_id, ": ", WhyRejected(refusal)));
+}
+
+void Membership::DropOwnEntry(const std::string& address) {
+  for (Peer& peer : peers_) {
+    const bool is_unknown =
+        peer.is_seed() && !peer.is_retired() && peer.node_id().empty() && !peer.link().IsUp();
+    if (is_unknown && peer.address() == address) Retire(&peer, ToString(Refusal::kSelf));
+  }
+}
+
+// Stops sending to the peer, and stops waiting for it.
+void Membership::Retire(Peer* peer, std::string why) {
+  group_->Note(absl::StrCat("peer ", peer->name(), ": ", why));
+  peer->Retire(std::move(why));
+}
+
+void Membership::Refuse(Peer* peer, std::string why) {
+  if (peer->link().state() != LinkState::kRefused || peer->link().detail() != why) {
+    group_->Note(absl::StrCat("peer ", peer->name(), ": ", why));
+  }
+  peer->mutable_link()->BecomeRefused(std::move(why));
+}
+
+bool Membership::AcceptAnswer(PeerIndex index, const SyncAnswer& answer) {
+  Peer& peer = *mutable_peer(index);
+  if (!peer.link().IsUp()) return false;
+  const std::optional<uint64_t> sent_ms = peer.mutable_link()->Acknowledge(answer.sequence);
+  if (!CheckIdentity(&peer, answer)) return false;
+  if (answer.refusal == Refusal::kNone)
+    peer.mutable_link()->mutable_full_sync()->RecordAccepted(answer.sequence);
+  if (peer.node_id().empty()) {
+    peer.Identify(answer.clock.origin.node_id);
+    Save();
+  }
+  peer.RecordAnswer(answer, group_->now_ms);
+  if (sent_ms) MeasureClockOffset(&peer, group_->now_ms - *sent_ms);
+  return true;
+}
+
+void Membership::MeasureClockOffset(Peer* peer, uint64_t round_trip_ms) {
+  ClockOffset& offset = *peer->mutable_clock_offset();
+  const ClockOffset::Change change = offset.Measure(peer->report().unix_ms, group_->unix_ms, round_trip_ms);
+  if (change == ClockOffset::Change::kBecameLarge) {
+    group_->Warn(absl::StrCat("the wall clock of ", peer->node_id(), " is ", std::abs(offset.ms()), " ms ",
+                              offset.ms() > 0 ? "ahead of" : "behind",
+                              " this node's: values expire at different times, and with --clock hybrid an "
+                              "earlier write can win; check NTP on both hosts"));
+  } else if (change == ClockOffset::Change::kBecameSmall) {
+    group_->Note(absl::StrCat("the wall clock of ", peer->node_id(), " agrees with this node's again"));
+  }
+}
+
+uint64_t Membership::PlausibleUnixUs() const {
+  std::optional<uint64_t> latest_ms;
+  for (const Peer& peer : peers_) {
+    if (!peer.has_answered()) continue;
+    latest_ms =
+        std::max(latest_ms.value_or(0), peer.report().unix_ms + (group_->now_ms - peer.last_answer_ms()));
+  }
+  if (!latest_ms) return group_->unix_us;
+  return std::min(group_->unix_us, (*latest_ms + kClockLeadMaxMs) * 1000);
+}
+
+bool Membership::ShowsMissingData(const Peer& peer, bool is_first_answer) const {
+  if (data_->HasCountersOfOthers()) return false;
+  if (is_first_answer && data_->state().max_write == 0 && peer.report().version_vector.Max() > 0) return true;
+  return std::any_of(
+      peer.report().version_vector.begin(), peer.report().version_vector.end(), [&](const auto& entry) {
+        const auto& [origin, counter] = entry;
+        return origin.node_id == options_.node_id && counter > 0 && data_->version_vector().At(origin) == 0;
+      });
+}
+
+bool Membership::IsOutsider() const {
+  return std::any_of(peers_.begin(), peers_.end(), [&](const Peer& denier) {
+    if (!denier.has_answered() || denier.last_refusal() != Refusal::kNotAMember) return false;
+    return std::none_of(peers_.begin(), peers_.end(), [&](const Peer& other) {
+      return ImpliesMembership(other.last_refusal()) &&
+             other.report().version_vector.NewestIncarnation(denier.node_id()) != 0;
+    });
+  });
+}
+
+// The version vector rises only at the end of a catch-up. Comparing nodes instead of counters lets any
+// complete peer fill this node, even if another peer was ahead and is gone.
+bool Membership::HasDataOfAllNodes() const {
+  const VersionVector& own = data_->version_vector();
+  bool has_all_writes = true;
+  bool has_all_nodes = data_->HasCountersOfOthers();
+  for (const Peer& peer : peers_) {
+    if (peer.is_retired()) continue;
+    has_all_writes &= peer.has_answered() && peer.report().version_vector.IsCoveredBy(own);
+    const bool is_forgotten =
+        was_filling_ && !peer.has_answered() && peer.is_seed() && !peer.node_id().empty();
+    if (is_forgotten) has_all_nodes &= own.NewestIncarnation(peer.node_id()) != 0;
+    for (const auto& [origin, counter] : peer.report().version_vector)
+      has_all_nodes &= counter == 0 || origin.node_id == options_.node_id || own.HasCounterOf(origin.node_id);
+  }
+  return has_all_writes || has_all_nodes;
+}
+
+bool Membership::CanCompletePartialSync() const {
+  for (const auto& [origin, counter] : data_->state().merged) {
+    if (counter <= data_->version_vector().At(origin)) continue;
+    for (const Peer& peer : peers_) {
+      if (peer.is_retired() || !peer.has_answered()) continue;
+      if (peer.origin() == origin || peer.report().version_vector.At(origin) >= counter) return true;
+    }
+  }
+  return false;
+}
+
+// Identifies the answering node. Returns false if this node must not communicate with it.
+bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
+  const auto refuse = [&](std::string why) {
+    Refuse(peer, std::move(why));
+    return false;
+  };
+  const std::string& node_id = answer.clock.origin.node_id;
+  if (answer.cluster != options_.cluster)
+    return refuse(
+        absl::StrCat("the peer belongs to cluster ", answer.cluster, ", not to ", options_.cluster));
+  if (node_id == options_.node_id) {
+    if (answer.boot_id != options_.boot_id) return refuse(ToString(Refusal::kDuplicateNodeId));
+    // An address that belonged to another member is kept, because that member still exists.
+    if (!peer->node_id().empty()) return refuse(ToString(Refusal::kSelf));
+    Retire(peer, ToString(Refusal::kSelf));
+    return false;
+  }
+  bool plausible = IsPlausible(answer.clock.origin, data_->version_vector());
+  for (const VersionVector* version_vector :
+       {&answer.version_vector, &answer.durable_version_vector, &answer.pending, &answer.progress}) {
+    for (const auto& [origin, counter] : *version_vector)
+      plausible = plausible && IsPlausible(origin, data_->version_vector());
+  }
+  if (!plausible) return refuse("the peer sent an invalid node id or incarnation");
+  if (IsRefused(node_id, answer.birth))
+    return refuse("the peer was removed: it can return with an empty data directory after 'member add'");
+  // A name can lead to another member for a while. That must not retire either of the two.
+  if (!peer->node_id().empty() && peer->node_id() != node_id) {
+    return refuse(absl::StrCat("the address belonged to node ", peer->node_id(), ", but node ", node_id,
+                               " answers there now"));
+  }
+  return ResolveDuplicate(peer, answer);
+}
+
+// Handles a peer that has identified itself with the node id of another peer. Returns false if this peer must
+// not be used.
+//
+// | this peer                  | the other peer | reaction                                         |
+// | a seed                     | from a record  | retires the other peer                           |
+// | from a record              | a seed         | retires this peer                                |
+// | unidentified, or the later | same process   | retires this peer: two addresses are one member  |
+// | unidentified, or the later | other process  | refuses this peer, and reports the two processes |
+// | identified and the earlier | the same kind  | none: the answer of the other peer decides       |
+//
+// The other node only accepts the newest link of this process, which may be the link of the retired peer. So
+// the remaining peer opens a new link.
+bool Membership::ResolveDuplicate(Peer* peer, const SyncAnswer& answer) {
+  const std::string& node_id = answer.clock.origin.node_id;
+  for (Peer& other : peers_) {
+    if (&other == peer || other.is_retired() || other.node_id() != node_id) continue;
+    const std::string also = absl::StrCat("the same node is reached at ", other.address());
+    if (peer->is_seed() && !other.is_seed()) {
+      Retire(&other, absl::StrCat("the same node is reached at ", peer->address()));
+      peer->RequestReconnect();
+    } else if (!peer->is_seed() && other.is_seed()) {
+      Retire(peer, also);
+      other.RequestReconnect();
+      return false;
+    } else if (peer->node_id().empty() || &other < peer) {
+      if (other.report().boot_id == answer.boot_id) {
+        Retire(peer, also);
+        other.RequestReconnect();
+      } else {
+        Refuse(peer, absl::StrCat("node ", node_id, " is in --peers twice, also as ", other.address()));
+        peer->ForgetProcess();
+      }
+      return false;
+    }
+  }
+  return true;
+}
+
+Membership::Claims Membership::ClaimsAbout(const Origin& stored) const {
+  Claims claims;
+  for (const Peer& peer : peers_) {
+    claims.is_duplicate |= peer.link().duplicate_since_ms() != 0;
+    if (peer.is_retired()) continue;
+    claims.is_complete &= peer.has_answered() && !peer.IsReportPreliminary() && !peer.IsRefilling() &&
+                          peer.link().duplicate_since_ms() == 0;
+    const VersionVector known = peer.Known();
+    claims.is_superseded |= known.At(stored) > data_->version_vector().At(stored) ||
+                            known.NewestIncarnation(stored.node_id) > stored.incarnation ||
+                            HasUnknownNode(known);
+  }
+  return claims;
+}
+
+// Whether the vector contains a node that is unknown here. That node may have become a member after the state
+// on this disk was stored, and it may have writes of this node that the disk has lost.
+bool Membership::HasUnknownNode(const VersionVector& known) const {
+  return std::any_of(known.begin(), known.end(), [&](const VersionVector::Entry& entry) {
+    const Origin& origin = entry.first;
+    if (origin.node_id == options_.node_id || FindMember(origin.node_id) != nullptr) return false;
+    const MemberRecord* record = RecordOf(origin.node_id);
+    return record == nullptr || record->state != MemberState::kRemoved ||
+           record->barred_birth < origin.incarnation;
+  });
+}
+
+uint64_t Membership::NewestIncarnation(const std::string& node_id) const {
+  uint64_t newest = data_->version_vector().NewestIncarnation(node_id);
+  for (const Peer& peer : peers_) {
+    newest = std::max(newest, peer.Known().NewestIncarnation(node_id));
+    if (peer.node_id() == node_id) newest = std::max(newest, peer.incarnation());
+  }
+  return newest;
+}
+
+void Membership::Apply(const NamedRecord& named, const Timestamp& timestamp) {
+  const auto& [node_id, record] = named;
+  records_[node_id] = {record, timestamp};
+  if (node_id == options_.node_id) return;
+  if (record.state == MemberState::kMember) return EnsurePeer(node_id, record.address);
+  for (Peer& peer : peers_) {
+    const bool is_it = peer.node_id().empty() ? peer.address() == record.address : peer.node_id() == node_id;
+    if (is_it && !peer.is_retired()) Retire(&peer, "it was removed");
+  }
+}
+
+// Makes sure that a member has a peer. An address from --peers takes precedence over the one in the record,
+// because the local operator knows best how to reach the node. The change must survive a crash before
+// anything is sent, because a restarting node asks all members about its incarnation.
+void Membership::EnsurePeer(const std::string& node_id, const std::string& address) {
+  Peer* best = nullptr;
+  for (Peer& peer : peers_) {
+    // The node at that seed address will identify itself.
+    if (peer.is_seed() && !peer.is_retired() && peer.node_id().empty() && peer.address() == address) return;
+    if (peer.node_id() != node_id || !(peer.is_seed() || peer.address() == address)) continue;
+    if (best == nullptr || (peer.is_seed() && !best->is_seed())) best = &peer;
+  }
+  if (best != nullptr && !best->is_retired()) return;
+  group_->output.urgency = Urgency::kMustBeStable;
+  for (Peer& peer : peers_) {
+    if (peer.node_id() == node_id && !peer.is_retired()) Retire(&peer, "its address has changed");
+  }
+  if (best != nullptr) return best->Reinstate();
+  peers_.emplace_back(address, node_id);
+}
+
+std::optional<Operation> Membership::ExtendRemoval(NamedRecord named) const {
+  if (named.record.state != MemberState::kRemoved || named.node_id == options_.node_id) return std::nullopt;
+  const uint64_t newest = NewestIncarnation(named.node_id);
+  if (newest <= named.record.barred_birth) return std::nullopt;
+  named.record.barred_birth = newest;
+  return RecordOperation(named.node_id, named.record);
+}
+
+absl::StatusOr<Proposal> Membership::PlanAddition(const std::string& node_id,
+                                                  const std::string& address) const {
+  if (node_id == options_.node_id) return MemberExists("a node cannot add itself");
+  const MemberRecord* before = RecordOf(node_id);
+  const bool is_recorded = before != nullptr && before->state == MemberState::kMember;
+  if (is_recorded || FindMember(node_id) != nullptr) {
+    return MemberExists(absl::StrCat("node ", node_id, " is already a member"));
+  }
+  for (const Peer& peer : peers_) {
+    if (peer.is_retired() || peer.address() != address || peer.node_id().empty()) continue;
+    return MemberExists(absl::StrCat(address, " is the address of node ", peer.node_id(), ", a member"));
+  }
+  MemberRecord record;
+  record.address = address;
+  if (before != nullptr) {
+    // Includes incarnations that appeared after the removal: the node's new disk has not communicated with
+    // any member yet.
+    record.barred_birth = std::max(before->barred_birth, NewestIncarnation(node_id));
+  }
+  Proposal proposal;
+  proposal.operations.push_back(RecordOperation(node_id, record));
+  AddMissingRecords(&proposal);
+  return proposal;
+}
+
+absl::StatusOr<Proposal> Membership::PlanRemoval(const std::string& node_id, Removal removal) const {
+  if (node_id == options_.node_id) {
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMemberIsSelf,
+                     "a node cannot remove itself: use another node");
+  }
+  const MemberRecord* before = RecordOf(node_id);
+  const Peer* peer = FindMember(node_id);
+  Proposal proposal;
+  if (peer == nullptr && before != nullptr && before->state == MemberState::kRemoved) return proposal;
+  if (peer == nullptr && before == nullptr) {
+    return MakeError(absl::StatusCode::kNotFound, reasons::kMemberUnknown,
+                     absl::StrCat("unknown member ", node_id));
+  }
+  if (removal == Removal::kIfAway && peer != nullptr && IsAnswering(*peer)) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
+                     absl::StrCat("node ", node_id, " is responding: stop it first, or use force"));
+  }
+  MemberRecord record;
+  record.state = MemberState::kRemoved;
+  record.address = before != nullptr ? before->address : peer->address();
+  // If no member knows the node, bars its first incarnation, whatever its random half: the node may have run,
+  // and written, alone.
+  constexpr uint64_t kAnyFirstIncarnation = uint64_t{1} << 32 | 0xFFFFFFFF;
+  const uint64_t newest = NewestIncarnation(node_id);
+  record.barred_birth = newest != 0 ? newest : kAnyFirstIncarnation;
+  if (before != nullptr) record.barred_birth = std::max(record.barred_birth, before->barred_birth);
+  proposal.operations.push_back(RecordOperation(node_id, record));
+  AddMissingRecords(&proposal);
+  return proposal;
+}
+
+void Membership::AddMissingRecords(Proposal* proposal) const {
+  for (const Peer& peer : peers_) {
+    if (peer.is_retired() || peer.node_id().empty() || RecordOf(peer.node_id()) != nullptr) continue;
+    const std::string key = MemberKey(peer.node_id());
+    const bool is_there = std::any_of(proposal->operations.begin(), proposal->operations.end(),
+                                      [&](const Operation& operation) { return operation.key == key; });
+    if (!is_there)
+      proposal->operations.push_back(
+          RecordOperation(peer.node_id(), {MemberState::kMember, peer.address(), 0}));
+  }
+}
+
+size_t Membership::CountHolders(const Timestamp& version) const {
+  size_t members = data_->DurableAfterCommit().Covers(version) ? 1 : 0;
+  for (const Peer& peer : peers_) {
+    if (!peer.is_retired() && peer.report().durable_version_vector.Covers(version)) ++members;
+  }
+  return members;
+}
+
+bool Membership::OthersMayKnowMore() const {
+  return std::any_of(peers_.begin(), peers_.end(), [&](const Peer& peer) {
+    return !peer.is_retired() &&
+           (!peer.has_answered() || data_->state().gc_watermark.IsCoveredBy(peer.report().version_vector));
+  });
+}
+
+std::vector<Membership::Progress> Membership::ProgressOfAll() const {
+  std::vector<Progress> members = {{options_.node_id, "", true, &data_->durable()}};
+  for (const Peer& peer : peers_) {
+    if (peer.is_retired()) continue;
+    members.push_back(
+        {peer.node_id(), peer.address(), peer.has_answered(), &peer.report().durable_version_vector});
+  }
+  return members;
+}
+
+// Visits each origin that may have writes that some member lacks, with the lowest counter of all members. An
+// incarnation is finished if all members have the same writes of it, and if every member knows a newer
+// incarnation of the node, or knows that the node was removed: it then rejects all further writes of the
+// node.
+template <typename Visit>
+void Membership::VisitUnfinished(const std::vector<Progress>& members, Visit visit) const {
+  VersionVector all;
+  for (const Progress& member : members) all.RaiseAll(*member.durable);
+  for (const auto& [origin, greatest] : all) {
+    const auto record = records_.find(origin.node_id);
+    uint64_t least = UINT64_MAX;
+    uint64_t newest = UINT64_MAX;  // The newest incarnation of the node that every member knows.
+    bool is_member = false;
+    bool is_removal_known = true;
+    for (const Progress& member : members) {
+      least = std::min(least, member.durable->At(origin));
+      newest = std::min(newest, member.durable->NewestIncarnation(origin.node_id));
+      is_member |= member.node_id == origin.node_id;
+      is_removal_known &= record == records_.end() || member.durable->Covers(record->second.timestamp);
+    }
+    const bool is_over = is_member ? origin.incarnation < newest : is_removal_known;
+    if (least < greatest || !is_over) visit(origin, least);
+  }
+}
+
+uint64_t Membership::Stable() const {
+  const std::vector<Progress> members = ProgressOfAll();
+  for (const Progress& member : members) {
+    if (!member.answered) return 0;
+    const bool has_incarnation = std::any_of(members.begin(), members.end(), [&](const Progress& other) {
+      return other.durable->NewestIncarnation(member.node_id) != 0;
+    });
+    if (!has_incarnation) return 0;
+  }
+  uint64_t stable = UINT64_MAX;
+  VisitUnfinished(members, [&](const Origin&, uint64_t least) { stable = std::min(stable, least); });
+  return stable == UINT64_MAX ? 0 : stable;
+}
+
+bool Membership::MayFold(const Timestamp& last) const {
+  const VersionVector& own = data_->version_vector();
+  if (last.origin.incarnation >= own.NewestIncarnation(last.origin.node_id)) return false;
+  const std::vector<Progress> members = ProgressOfAll();
+  VersionVector all;
+  for (const Progress& member : members) {
+    if (!member.answered || !member.durable->Covers(last)) return false;
+    all.RaiseAll(*member.durable);
+  }
+  bool may_fold = true;
+  VisitUnfinished(members, [&](const Origin& origin, uint64_t) {
+    const bool is_past = origin.incarnation < all.NewestIncarnation(origin.node_id);
+    may_fold &= origin != last.origin && (!is_past || own.At(origin) >= all.At(origin));
+  });
+  return may_fold;
+}
+
+std::vector<StabilityBlocker> Membership::StabilityBlockers() const {
+  std::vector<StabilityBlocker> blockers;
+  const std::vector<Progress> members = ProgressOfAll();
+  for (const Progress& member : members) {
+    if (!member.answered)
+      blockers.push_back({member.node_id, member.address, "has not answered since this node started"});
+    else if (member.durable->empty())
+      blockers.push_back({member.node_id, member.address, "has no durable data yet"});
+  }
+  const uint64_t stable = Stable();
+  if (!blockers.empty() || members.size() == 1 || stable >= data_->state().max_write) return blockers;
+  VisitUnfinished(members, [&](const Origin& origin, uint64_t least) {
+    if (least != stable) return;
+    // If all members are equal, only the origin itself can raise its counter.
+    const bool all_alike = std::all_of(members.begin(), members.end(), [&](const Progress& member) {
+      return member.durable->At(origin) == least;
+    });
+    for (const Progress& member : members) {
+      if (all_alike && member.node_id != origin.node_id) continue;
+      const bool named = std::any_of(blockers.begin(), blockers.end(), [&](const StabilityBlocker& blocker) {
+        return blocker.node_id == member.node_id;
+      });
+      if (member.durable->At(origin) != least || named) continue;
+      blockers.push_back({member.node_id, member.address,
+                          absl::StrCat("has ", ToString(origin), " up to ", least, " only")});
+    }
+  });
+  return blockers;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,59 @@
+#include "services/kv/core/replication/messages.h"
+
+#include "services/common/reasons.h"
+
+namespace lamppost::kv {
+
+uint64_t ApproximateBytes(const KeyedVersion& entry) {
+  constexpr uint64_t kEntryOverheadBytes = 64;
+  const Version& version = entry.version;
+  return kEntryOverheadBytes + kCausalContextEntryBytes * version.causal_context.lags().size() +
+         entry.key.size() + version.amendments.size() + (version.value ? version.value->bytes.size() : 0);
+}
+
+const std::vector<KeyedVersion>& EntriesOf(const SyncMessage& message) {
+  static const std::vector<KeyedVersion> kNothing;
+  return message.entries ? *message.entries : kNothing;
+}
+
+const char* ToString(Refusal refusal) {
+  switch (refusal) {
+    case Refusal::kNone:
+      return "accepted";
+    case Refusal::kGap:
+      return reasons::kGapRefusal;
+    case Refusal::kOtherIncarnation:
+      return "meant for another incarnation of the receiver";
+    case Refusal::kFenced:
+      return "the receiver knows a newer incarnation of the sender";
+    case Refusal::kClusterMismatch:
+      return "the peer belongs to another cluster";
+    case Refusal::kUnknownMember:
+    case Refusal::kNotAMember:
+      return "the peer does not have this node among its members";
+    case Refusal::kDuplicateNodeId:
+      return "another process uses the same node id";
+    case Refusal::kSelf:
+      return "the address is this node's own";
+    case Refusal::kStorage:
+      return "the peer cannot store data at the moment";
+    case Refusal::kClock:
+      return "the clock is too far ahead";
+    case Refusal::kInvalid:
+      return "the peer rejected the message as invalid";
+    case Refusal::kBusy:
+      return "the peer accepts this later: one of the two nodes has not received all data yet";
+    case Refusal::kRemoved:
+      return "this node was removed: it can return with an empty data directory after 'member add'";
+    case Refusal::kNotAtAddress:
+      return "the peer reaches another process at this node's address";
+  }
+  return "unknown";
+}
+
+bool ImpliesMembership(Refusal refusal) {
+  return refusal == Refusal::kNone || refusal == Refusal::kGap || refusal == Refusal::kOtherIncarnation ||
+         refusal == Refusal::kFenced || refusal == Refusal::kStorage || refusal == Refusal::kBusy;
+}
+
+}  // namespace lamppost::kv

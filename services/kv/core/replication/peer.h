@@ -1,0 +1,104 @@
+// Another member of the cluster as this node knows it: its identity, its latest answer, and the link to it.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_PEER_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_PEER_H_
+
+#include <cstdint>
+#include <string>
+#include <utility>
+
+#include "services/clock/clock.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/replication/outgoing_link.h"
+#include "services/kv/core/value/version_vector.h"
+
+namespace lamppost::kv {
+
+// Estimates how far a peer's wall clock differs from this node's.
+class ClockOffset {
+ public:
+  enum class Change { kNone, kBecameLarge, kBecameSmall };
+
+  // Updates the estimate from an answer. peer_unix_ms: the time in it. own_unix_ms: the time of its arrival.
+  Change Measure(uint64_t peer_unix_ms, uint64_t own_unix_ms, uint64_t round_trip_ms);
+
+  // How far the peer's wall clock is at least ahead; negative if it is behind.
+  int64_t ms() const { return ms_; }
+
+ private:
+  int64_t ms_ = 0;
+  bool is_large_ = false;  // Ends only when even the worst case of a measurement is small.
+};
+
+class Peer {
+ public:
+  // A seed: an address from --peers. Its first answer identifies it.
+  explicit Peer(std::string address) : address_(std::move(address)), is_seed_(true) {}
+  // A member from a membership record.
+  Peer(std::string address, std::string node_id)
+      : address_(std::move(address)), is_seed_(false), node_id_(std::move(node_id)) {}
+
+  const std::string& address() const { return address_; }
+  bool is_seed() const { return is_seed_; }
+  // Empty until the peer is identified.
+  const std::string& node_id() const { return node_id_; }
+  // For the log: the node id, or the address until the peer is identified.
+  const std::string& name() const { return node_id_.empty() ? address_ : node_id_; }
+  // 0: unknown, or the peer has not decided on its incarnation yet.
+  uint64_t incarnation() const { return incarnation_; }
+  Origin origin() const { return {node_id_, incarnation_}; }
+  void Identify(std::string node_id) { node_id_ = std::move(node_id); }
+  void AdoptIncarnation(uint64_t incarnation) { incarnation_ = incarnation; }
+
+  // A retired peer was removed, or duplicates another peer. It has no link, and nothing waits for it.
+  bool is_retired() const { return is_retired_; }
+  // Ends the link and forgets the peer's report. REQUIRES: !is_retired().
+  void Retire(std::string why);
+  // Makes the peer a member again. REQUIRES: is_retired().
+  void Reinstate();
+
+  // The latest answer since this process started. It outlasts the link.
+  bool has_answered() const { return has_answered_; }
+  const NodeReport& report() const { return report_; }
+  uint64_t last_answer_ms() const { return last_answer_ms_; }
+  Refusal last_refusal() const { return last_refusal_; }
+  // Whether the peer has yet to verify that this process is at the member's address. Until then, the peer
+  // still accepts messages of an earlier process, so its report may be outdated at any moment.
+  bool IsReportPreliminary() const { return last_refusal_ == Refusal::kNotAtAddress; }
+  // Whether the peer has lost part of its data. A refilling peer reports an empty version vector.
+  bool IsRefilling() const { return report_.version_vector.empty() && report_.birth != 0; }
+  // Covers everything that the peer has, complete or partially synced.
+  VersionVector Known() const;
+  // REQUIRES: the link is up, and the answer comes from node_id().
+  void RecordAnswer(const SyncAnswer& answer, uint64_t now_ms);
+  // Forgets which process has answered, so that Membership::CheckSender rejects its messages.
+  void ForgetProcess() { report_.boot_id = 0; }
+
+  const ClockOffset& clock_offset() const { return clock_offset_; }
+  ClockOffset* mutable_clock_offset() { return &clock_offset_; }
+
+  const OutgoingLink& link() const { return link_; }
+  OutgoingLink* mutable_link() { return &link_; }
+  // When this number changes, the driver ends the present connection and opens a new one.
+  uint64_t link_generation() const { return link_generation_; }
+  void RequestReconnect() { ++link_generation_; }
+
+ private:
+  const std::string address_;
+  const bool is_seed_;
+  std::string node_id_;
+  uint64_t incarnation_ = 0;
+  bool is_retired_ = false;    // Implies that the link is down, and that has_answered_ is false.
+  bool has_answered_ = false;  // Implies a node id. While it is false, report_ is empty.
+  NodeReport report_;          // Its unix_ms is at most kUnixMsMax.
+  uint64_t last_answer_ms_ = 0;
+  Refusal last_refusal_ = Refusal::kNone;
+  ClockOffset clock_offset_;
+  OutgoingLink link_;
+  uint64_t link_generation_ = 0;  // Never falls.
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_PEER_H_

@@ -1,0 +1,689 @@
+#include "services/kv/core/replication/replica.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/transaction.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+absl::Status Precondition(absl::string_view reason, absl::string_view message) {
+  return MakeError(absl::StatusCode::kFailedPrecondition, reason, message);
+}
+
+// Whether a replica can have written this state. Counters are only issued or observed below a limit that is
+// already durable, so no counter in the state can exceed it.
+bool IsPossible(const State& state) {
+  const uint64_t greatest =
+      std::max({state.version_vector.Max(), state.gc_watermark.Max(), state.merged.Max(), state.max_write});
+  return greatest <= state.clock_limit && state.clock_limit <= LamportClock::kLimitMax &&
+         state.incarnation >> 32 <= Origin::kGenerationMax &&
+         std::all_of(state.version_vector.begin(), state.version_vector.end(),
+                     [](const auto& entry) { return entry.first.generation() <= Origin::kGenerationMax; });
+}
+
+// Returns why the node needs a new incarnation, or null.
+const char* WhyNotContinue(const Origin& stored, const DataState& data, const Membership::Claims& claims) {
+  if (stored.incarnation == 0)
+    return data.max_write == 0 ? "it has no data yet" : "it was restored from a snapshot";
+  if (data.refilling) return "part of its data is lost";
+  if (claims.is_superseded) return "its peers have writes of the last incarnation that are missing here";
+  if (!claims.is_complete) return "not every peer could be asked about the last incarnation";
+  return nullptr;
+}
+
+// Merges two system records if the winner was written without knowledge of the loser.
+std::optional<std::string> Corrected(const std::string& key, absl::string_view winner,
+                                     absl::string_view loser) {
+  return IsLedgerKey(key) ? CorrectedLedgerRecord(key, winner, loser) : CorrectedMemberRecord(winner, loser);
+}
+
+}  // namespace
+
+Replica::Replica(ReplicaOptions options, const Store* store)
+    : options_(std::move(options)),
+      store_(store),
+      node_(options_, &group_),
+      data_(options_, store, &node_, &group_),
+      members_(options_, &data_, &group_),
+      sender_(options_, &data_, &node_, &members_, &group_),
+      ledger_(options_, data_.table(), &group_),
+      held_replies_(options_.held_replies_max) {}
+
+absl::StatusOr<std::unique_ptr<Replica>> Replica::Open(ReplicaOptions options, const Store* store) {
+  std::unique_ptr<Replica> replica(new Replica(std::move(options), store));
+  if (absl::Status status = replica->Load(); !status.ok()) return status;
+  replica->node_.StartClock();
+  return replica;
+}
+
+absl::Status Replica::Load() {
+  absl::StatusOr<std::optional<std::string>> format = store_->Get(Space::kMeta, kFormatKey);
+  if (!format.ok()) return format.status();
+  if (!*format) {
+    group_.output.batch.Put(Space::kMeta, std::string(kFormatKey), absl::StrCat(kFormatVersion));
+    group_.output.batch.Put(Space::kMeta, std::string(kIdentityKey),
+                            EncodeIdentity({options_.node_id, options_.cluster}));
+    group_.changes_state = true;
+    group_.output.urgency = Urgency::kMustBeStable;
+    return absl::OkStatus();
+  }
+  if (**format != absl::StrCat(kFormatVersion)) {
+    return Precondition(
+        reasons::kFormatUnknown,
+        absl::StrCat("the data has format ", **format, ", but this software reads format ", kFormatVersion));
+  }
+  absl::StatusOr<std::optional<std::string>> identity_bytes = store_->Get(Space::kMeta, kIdentityKey);
+  if (!identity_bytes.ok()) return identity_bytes.status();
+  absl::StatusOr<Identity> identity = DecodeIdentity(identity_bytes->value_or(""));
+  if (!identity.ok()) return identity.status();
+  if (identity->node_id != options_.node_id) {
+    return Precondition(reasons::kNodeIdMismatch, absl::StrCat("the data belongs to node ", identity->node_id,
+                                                               ", not to ", options_.node_id));
+  }
+  if (identity->cluster != options_.cluster) {
+    return Precondition(
+        reasons::kClusterMismatch,
+        absl::StrCat("the data belongs to cluster ", identity->cluster, ", not to ", options_.cluster));
+  }
+  absl::StatusOr<std::optional<std::string>> salvage = store_->Get(Space::kMeta, kSalvageKey);
+  if (!salvage.ok()) return salvage.status();
+  if (*salvage)
+    return Precondition(reasons::kSalvageUnfinished,
+                        "an earlier salvage of this data was interrupted and must run again");
+  absl::StatusOr<std::optional<std::string>> duplicate = store_->Get(Space::kMeta, kDuplicateKey);
+  if (!duplicate.ok()) return duplicate.status();
+  absl::StatusOr<State> state = ReadState(*store_);
+  if (!state.ok()) return state.status();
+  if (!IsPossible(*state)) {
+    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
+                     "the stored state is inconsistent: the data is damaged");
+  }
+  node_.Load(*state, duplicate->has_value());
+  data_.SetState(*state);
+  if (absl::Status status = members_.Load(*store_); !status.ok()) return status;
+  if (absl::Status status = LoadRecords(); !status.ok()) return status;
+  return data_.Load();
+}
+
+absl::Status Replica::LoadRecords() {
+  const std::unique_ptr<Cursor> cursor = store_->Scan(Space::kData, absl::string_view("\0", 1), "\1");
+  RecordDecoder decoder(&data_.state().dictionary);
+  for (; cursor->Valid(); cursor->Next()) {
+    const std::string key(cursor->key());
+    const bool is_known =
+        IsLedgerKey(key) || absl::StartsWith(key, kMemberKeyPrefix) || absl::StartsWith(key, kFloorKeyPrefix);
+    if (!is_known) continue;
+    const absl::StatusOr<Version> version = decoder.Decode(cursor->value());
+    if (!version.ok()) return version.status();
+    if (const auto named = ReadMemberRecord(key, *version)) ApplyRecord(*named, version->timestamp);
+    floors_.OnRecord(key, *version);
+    if (!IsLedgerKey(key)) continue;
+    if (version->IsTombstone()) data_.table()->CountStoredSystemTombstone();
+    ledger_.OnRecordChanged(key, &*version);
+  }
+  return cursor->status();
+}
+
+uint64_t Replica::StartDelayMs(uint64_t unix_us) const {
+  const uint64_t counter = node_.clock()->now();
+  if (!IsHybridCounter(counter) || counter <= unix_us) return 0;
+  return std::min(counter - unix_us, LamportClock::kBlock) / 1000 + 1;
+}
+
+void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
+  group_.unix_us = unix_us;
+  group_.unix_ms = unix_us / 1000;
+  group_.now_ms = std::max(group_.now_ms, now_ms);
+  if (is_first_group_) {
+    is_first_group_ = false;
+    return;
+  }
+  if (!started_ms_) {
+    started_ms_ = group_.now_ms;
+    data_.LoadTombstoneAges();
+  }
+  if (!node_.IsDecided()) DecideIncarnation();
+  data_.BeginGroup();
+  data_.AdvanceIdleVersionVector();
+  sender_.Continue(IsReceiving());
+  // After the functions that combine snapshots with the present state, because the store still has the
+  // collected tombstones.
+  data_.CollectTombstones([this] { return AdvanceHorizon().stable; });
+  // After the catch-ups, because their snapshots must contain every write that the version vector covers.
+  while (node_.IsDecided() && !waiting_.empty()) {
+    Write(std::move(waiting_.front()));
+    waiting_.pop_front();
+  }
+  if (data_.state().filling && member_count() == 1) data_.SetFilling(false);
+  RecordPeers();
+  RaiseFloors();
+  ExpireDue();
+}
+
+// Decides whether the node may continue in its stored incarnation. If the disk may hold an older copy, the
+// node starts a new incarnation, which is always safe. The first row that applies decides:
+//
+// | case                                                                  | decision        |
+// | the store is complete and the latest, and no other process has the id | continue        |
+// | a peer's final answer is missing, and there is time left              | wait            |
+// | there is no stored incarnation, or part of the data is lost           | new incarnation |
+// | a peer may have writes of the incarnation that are missing here       | new incarnation |
+// | a peer's final answer is missing                                      | new incarnation |
+// | otherwise                                                             | continue        |
+void Replica::DecideIncarnation() {
+  const DataState& data = data_.state();
+  const Origin stored = node_.stored_origin();
+  const bool is_latest = options_.continuity == Continuity::kProven;
+  if (is_latest && stored.incarnation != 0 && !data.refilling && !node_.IsDuplicate()) {
+    group_.Note(absl::StrCat("continues as ", ToString(stored), ": its data is as the last process left it"));
+    node_.Decide();
+    return sender_.StartIncarnation();
+  }
+  const Membership::Claims claims = members_.ClaimsAbout(stored);
+  if (!claims.is_complete && group_.now_ms - *started_ms_ < options_.incarnation_wait_ms) return;
+  if (claims.is_duplicate) node_.BecomeDuplicate();
+  const char* const obstacle = WhyNotContinue(stored, data, claims);
+  if (obstacle != nullptr) {
+    StartNewIncarnation(obstacle);
+  } else {
+    group_.Note(absl::StrCat("continues as ", ToString(stored)));
+  }
+  node_.Decide();
+  sender_.StartIncarnation();
+}
+
+void Replica::StartNewIncarnation(const std::string& why) {
+  node_.StartIncarnation(std::max(node_.state().incarnation, members_.NewestIncarnation(options_.node_id)),
+                         why);
+  data_.AddIncarnation(node_.stored_origin());
+  if (node_.IsDecided()) sender_.StartIncarnation();
+}
+
+// If a peer has writes of this incarnation that are unknown here, their timestamps must not be issued again.
+void Replica::CompareOwnWrites(uint64_t known_to_peer) {
+  if (node_.IsDecided() && known_to_peer > data_.version_vector().At(me()))
+    StartNewIncarnation("a peer has writes of the last incarnation that are missing here");
+}
+
+void Replica::Propose(Proposal proposal) {
+  if (node_.IsDecided()) return Write(std::move(proposal));
+  if (waiting_.size() < options_.waiting_proposals_max) {
+    waiting_.push_back(std::move(proposal));
+    return;
+  }
+  group_.output.replies.push_back(
+      {proposal.id, MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kStarting,
+                                       "the node is starting, and too many writes are waiting", 500)});
+}
+
+void Replica::Write(Proposal proposal) {
+  Proposal request;  // The fields that the reply needs.
+  request.id = proposal.id;
+  request.replicas = proposal.replicas;
+  request.replicas_until_ms = proposal.replicas_until_ms;
+  const absl::Status status = held_replies_.Check(request, member_count());
+  absl::StatusOr<WriteResult> result = status.ok() ? WriteNow(std::move(proposal)) : status;
+  const bool has_written = result.ok() && result->version.counter != 0;
+  const bool waits = has_written && request.replicas > 1;
+  if (waits) return held_replies_.Add(request, *std::move(result));
+  if (result.ok()) result->replicas = has_written ? members_.CountHolders(result->version) : 0;
+  group_.output.replies.push_back({request.id, std::move(result)});
+}
+
+absl::StatusOr<WriteResult> Replica::WriteNow(Proposal proposal) {
+  RequestTag tag = RequestTable::TagOf(proposal);
+  if (auto replayed = data_.requests().Replay(tag)) {
+    if (!replayed->ok() || proposal.operations.empty()) return *std::move(replayed);
+    const absl::Status status = data_.ReadForResult(proposal.operations.front(), &**replayed);
+    return status.ok() ? *std::move(replayed) : status;
+  }
+  if (proposal.ReadsKeys() || proposal.resolution_request) {
+    if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
+  }
+  if (proposal.transact) {
+    Transaction transaction(store_, data_.table(), group_.unix_ms);
+    absl::StatusOr<std::vector<Operation>> operations = proposal.transact(&transaction);
+    if (!operations.ok()) return operations.status();
+    if (operations->empty()) return WriteResult();
+    proposal.operations = *std::move(operations);
+  }
+  if (const auto refusal = WriteRefusal()) return *refusal;
+  if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
+  return WriteUnchecked(std::move(proposal), std::move(tag));
+}
+
+absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, RequestTag tag) {
+  const absl::StatusOr<Ledger::PlannedResolution> plan =
+      ledger_.PlanResolution(request, data_.version_vector());
+  if (!plan.ok()) return plan.status();
+  absl::StatusOr<WriteResult> result = WriteUnchecked(plan->proposal, std::move(tag));
+  if (!result.ok()) return result;
+  result->resolved = plan->conflicts;
+  result->has_more = plan->has_more;
+  return result;
+}
+
+absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal proposal, RequestTag tag) {
+  const uint64_t least_counter = options_.clock == ClockKind::kHybrid ? members_.PlausibleUnixUs() : 0;
+  if (floors_.size() > 0 && !proposal.session.IsCoveredBy(data_.version_vector()))
+    proposal.session = floors_.Expand(std::move(proposal.session));
+  absl::StatusOr<DataSet::Written> written = data_.Write(
+      std::move(proposal), std::move(tag), least_counter,
+      [this](const std::string& node_id) { return members_.IsKnown(node_id); },
+      [this](const Timestamp& last) { return members_.MayFold(last); });
+  if (!written.ok()) return written.status();
+  if (written->entries.empty()) return std::move(written->result);
+  if (node_.tracer()->IsOn()) node_.tracer()->Wrote(written->result.version.counter, written->entries);
+  sender_.Add(std::move(written->entries));
+  return std::move(written->result);
+}
+
+void Replica::Receive(LinkId link, const SyncMessage& message) {
+  const std::string& sender = message.clock.origin.node_id;
+  Refusal refusal = members_.CheckSender(message);
+  if (refusal == Refusal::kDuplicateNodeId) receiver_.OnProcessRejected(sender, message.boot_id);
+  if (refusal == Refusal::kNone) refusal = receiver_.CheckLink(link, sender, message.boot_id);
+  members_.LogRejectedProcess(message, refusal);
+  if (refusal == Refusal::kNone && !message.reached_at.empty()) members_.DropOwnEntry(message.reached_at);
+  if (refusal == Refusal::kNone && receiver_.IsBusyFor(message, group_.now_ms)) refusal = Refusal::kBusy;
+  const bool is_greeting = message.IsGreeting();
+  if (refusal == Refusal::kNone && !is_greeting) refusal = Admit(link, message);
+  node_.Received(message, !EntriesOf(message).empty(), refusal);
+  if (refusal == Refusal::kNone && !is_greeting && !receiver_.IsCopy(link, message)) {
+    const std::vector<KeyEvent>* const events = data_.table()->key_events();
+    const size_t first_key_event = events == nullptr ? 0 : events->size();
+    refusal = Merge(link, message);
+    MergeSiblings(first_key_event);
+  }
+  receiver_.Answer(link, message, refusal, data_.PartiallySyncedOf(sender));
+}
+
+// Whether the message can be merged in its present order.
+Refusal Replica::Admit(LinkId link, const SyncMessage& message) const {
+  const bool is_for_this_incarnation = message.receiver_incarnation == node_.state().incarnation;
+  if (!node_.IsDecided() || !is_for_this_incarnation) return Refusal::kOtherIncarnation;
+  if (!node_.CanStore() || node_.state().removed) return Refusal::kStorage;
+  if (Refusal refusal = CheckContent(message, data_.version_vector()); refusal != Refusal::kNone)
+    return refusal;
+  // The version vector does not show which data is lost here, so only a full Sync helps.
+  if (data_.state().refilling && !message.full) return Refusal::kGap;
+  if (!CompletesFloors(message, data_.version_vector())) return Refusal::kGap;
+  const bool fits =
+      receiver_.IsCopy(link, message) || receiver_.Reaches(link, data_.version_vector(), message);
+  return fits ? Refusal::kNone : Refusal::kGap;
+}
+
+Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
+  const auto on_loss = [this](const std::string& key, const Version& winner, const Version& loser) {
+    OnLoss(key, winner, loser);
+  };
+  const auto others_may_know_more = [this] { return members_.OthersMayKnowMore(); };
+  if (message.IsCatchUp()) data_.ExtendFloor(Finished(message.to));
+  const Refusal refusal = data_.Merge(message, others_may_know_more, on_loss);
+  if (refusal != Refusal::kNone) return refusal;
+  if (message.last && (message.full || message.repair_buckets == 0)) {
+    CompareOwnWrites(message.to.At(me()));
+    data_.RaiseVersionVector(message.to);
+  }
+  receiver_.Merged(link, message, group_.now_ms);
+  if (message.full && !message.last) data_.SetFilling(true);
+  if (message.last) EndFillingIfComplete();
+  return refusal;
+}
+
+// A full Sync splits atomic batches. If it was resumed, it has also brought parts of later ones.
+void Replica::EndFillingIfComplete() {
+  if (!data_.state().filling || node_.IsNonmember() || !members_.HasDataOfAllNodes()) return;
+  if (!receiver_.IsReceivingFull() && !members_.CanCompletePartialSync()) data_.SetFilling(false);
+}
+
+void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
+  if (IsSystemKey(key)) return ConsiderRecord(key, winner, loser);
+  ledger_.CountConflict();
+  AddLoss(key, winner, loser);
+}
+
+void Replica::AddLoss(const std::string& key, const Version& winner, const Version& loser,
+                      std::optional<std::string> field) {
+  if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(key, winner, loser);
+  ledger_.AddLoss(key, winner, loser, std::move(field));
+}
+
+// Writes even while client writes are rejected, because the amendments may exist nowhere else. A peer that
+// never receives one of the siblings gets the result in the catch-up that covers that sibling.
+void Replica::MergeSiblings(size_t first_key_event) {
+  const std::map<std::string, DataSet::Siblings> siblings = data_.TakeSiblings();
+  for (const auto& entry : siblings) {
+    const std::string& key = entry.first;
+    const auto& [held, received] = entry.second;
+    bool has_loss = false;
+    Operation merged = MergeAmendments(
+        key, held, received, group_.unix_ms,
+        [&](const Version& winner, const Version& loser) {
+          has_loss = true;
+          AddLoss(key, winner, loser);
+        },
+        [&](absl::string_view field, const Version& winner, const Version& loser) {
+          has_loss = true;
+          AddLoss(key, winner, loser, std::string(field));
+        });
+    if (has_loss) ledger_.CountConflict();
+    const absl::StatusOr<const Version*> kept = data_.table()->Find(key);
+    LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
+    if (merged.amendments == EncodeAmendments(AmendmentsOf(**kept))) continue;
+    Proposal proposal;
+    proposal.operations.push_back(std::move(merged));
+    proposal.session = RaisedBy(held, RaisedBy(received, {}));
+    const absl::Status status = WriteUnchecked(std::move(proposal), RequestTag()).status();
+    LAMPPOST_CHECK(status.ok(), "a key that has just been merged is in the table");
+    ++merges_;
+  }
+  CorrectKeyEvents(first_key_event, siblings);
+}
+
+// Until its merge, a key holds the sibling with the higher timestamp, which no reader ever sees.
+void Replica::CorrectKeyEvents(size_t first, const std::map<std::string, DataSet::Siblings>& siblings) {
+  std::vector<KeyEvent>* const events = data_.table()->key_events();
+  if (events == nullptr || siblings.empty()) return;
+  const auto is_sibling = [&](const KeyEvent& event) { return siblings.contains(event.key); };
+  events->erase(std::remove_if(events->begin() + static_cast<ptrdiff_t>(first), events->end(), is_sibling),
+                events->end());
+  for (const auto& [key, versions] : siblings)
+    AppendKeyEvents(key, &versions.held, data_.table()->Find(key).value_or(nullptr), group_.unix_ms, events);
+}
+
+void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
+  LAMPPOST_CHECK(index < peers().size(), "the index names a peer");
+  const bool is_first_answer = !peers()[index].has_answered();
+  if (!members_.AcceptAnswer(index, answer)) return;
+  node_.Received(answer, /*has_entries=*/false, Refusal::kNone);
+  CompareOwnWrites(std::max(answer.version_vector.At(me()), answer.pending.At(me())));
+  if (ImpliesMembership(answer.refusal)) {
+    const bool needs_incarnation = node_.AcceptedByPeer();
+    if (needs_incarnation) StartNewIncarnation("another process had its node id");
+  }
+  sender_.HandleAnswer(index, answer, IsReceiving());
+  ConsiderRefusal(peers()[index], answer);
+  if (data_.state().filling && members_.IsOutsider()) node_.BecomeNonmember();
+  EndFillingIfComplete();
+  if (node_.IsNonmember() || members_.ShowsMissingData(peers()[index], is_first_answer))
+    data_.SetFilling(true);
+}
+
+// Decides what the refusal of a peer says about this node.
+void Replica::ConsiderRefusal(const Peer& peer, const SyncAnswer& answer) {
+  const uint64_t newest = answer.version_vector.NewestIncarnation(options_.node_id);
+  const Refusal refusal = answer.refusal;
+  // Reacts once, however many messages of the old incarnation are rejected.
+  if (refusal == Refusal::kFenced && node_.IsDecided() && newest > node_.state().incarnation)
+    StartNewIncarnation("a peer knows a newer incarnation");
+  if (refusal == Refusal::kRemoved) {
+    OnReportedRemoved(newest);
+    node_.RemovedByPeers();
+  }
+  // A peer that has not identified all of its own peers may still find this node among them.
+  const bool has_waited = group_.now_ms - peer.link().up_since_ms() >= 3 * options_.incarnation_wait_ms;
+  if (refusal == Refusal::kNotAMember || (refusal == Refusal::kUnknownMember && has_waited))
+    node_.UnknownToPeers();
+  // Right after a restart, the previous process still counts as alive for a moment.
+  const uint64_t duplicate_ms = group_.now_ms - peer.link().duplicate_since_ms();
+  if (refusal == Refusal::kDuplicateNodeId && duplicate_ms >= options_.incarnation_wait_ms / 2)
+    node_.BecomeDuplicate();
+}
+
+// Decides whether the removed node has a new disk, with which it can be added again. newest: its newest
+// incarnation that the peer knows.
+//
+// | the disk                         | reaction                                                     |
+// | was created after `newest`       | none: it is new, and the node waits to be added              |
+// | holds only the node's own writes | it counts as created in an incarnation above `newest`        |
+// | holds writes of other nodes      | removed for good: it may have keys whose tombstones are gone |
+void Replica::OnReportedRemoved(uint64_t newest) {
+  if (node_.state().removed || node_.state().birth > newest) return;
+  if (!data_.HasOnlyOwnWrites()) return BecomeRemoved();
+  if (!node_.IsDecided()) return;
+  if (node_.state().incarnation <= newest) StartNewIncarnation("it was removed, and has a new disk");
+  node_.RenewBirth();
+}
+
+void Replica::BecomeRemoved() {
+  if (node_.state().removed) return;
+  node_.BecomeRemoved();
+  sender_.RestartCatchUps();
+}
+
+void Replica::ProcessChangedRecords() {
+  for (const std::string& key : data_.table()->TakeChangedSystemKeys()) {
+    // The changed version is staged, so this does not read the store.
+    const absl::StatusOr<const Version*> version = data_.table()->Find(key);
+    if (!version.ok()) continue;
+    if (IsLedgerKey(key)) ledger_.OnRecordChanged(key, *version);
+    if (*version == nullptr) continue;
+    floors_.OnRecord(key, **version);
+    const std::optional<NamedRecord> named = ReadMemberRecord(key, **version);
+    if (!named) continue;
+    if (auto extended = members_.ExtendRemoval(*named)) corrections_.push_back(*std::move(extended));
+    ApplyRecord(*named, (*version)->timestamp);
+  }
+}
+
+void Replica::ApplyRecord(const NamedRecord& named, const Timestamp& timestamp) {
+  const auto& [node_id, record] = named;
+  // A member that rejects the node's old disk reports through its version vector which incarnation the new
+  // one must exceed.
+  if (data_.version_vector().NewestIncarnation(node_id) < record.barred_birth)
+    data_.AddIncarnation({node_id, record.barred_birth});
+  members_.Apply(named, timestamp);
+  const bool is_removed = node_id == options_.node_id && record.state == MemberState::kRemoved;
+  if (is_removed && IsBarred(record, node_.state().birth)) BecomeRemoved();
+}
+
+// Detects that a system record has overwritten another one without knowing it, for example a removal. The
+// missing knowledge is then written again.
+void Replica::ConsiderRecord(const std::string& key, const Version& winner, const Version& loser) {
+  if (!winner.value || !loser.value) return;
+  if (Corrected(key, winner.value->bytes, loser.value->bytes)) corrections_.push_back({key, loser.value});
+}
+
+// Runs in the same group, so that the knowledge cannot be lost with the process. Other messages of the group
+// may have corrected the record already.
+void Replica::CorrectRecords() {
+  for (const Operation& known : std::exchange(corrections_, {})) {
+    const absl::StatusOr<const Version*> present = data_.table()->Find(known.key);
+    if (!present.ok() || *present == nullptr || !(*present)->value) continue;
+    auto corrected = Corrected(known.key, (*present)->value->bytes, known.value->bytes);
+    if (!corrected) continue;
+    const std::string name = known.key.substr(1);
+    group_.Note(
+        absl::StrCat("corrects the record ", name, ": its writer did not have the latest information"));
+    Proposal proposal;
+    Operation& record = proposal.operations.emplace_back(
+        Operation{known.key, Value{Value::Kind::kData, *std::move(corrected)}});
+    record.expires_unix_ms = (*present)->expires_unix_ms;
+    const auto written = IsLedgerKey(known.key) ? WriteUnchecked(proposal, RequestTag()) : WriteNow(proposal);
+    if (!written.ok()) {
+      group_.Note(absl::StrCat("cannot correct the record ", name, ": ", written.status().message()));
+    }
+  }
+}
+
+// As soon as the cluster has membership records, writes the missing ones of all known peers, so that nodes
+// that join later learn about every member. Waits while catch-ups are in progress, because they may contain
+// the records, and while the node refills.
+void Replica::RecordPeers() {
+  if (IsReceiving() || members_.records().empty() || !node_.IsDecided()) return;
+  if (data_.state().refilling || WriteRefusal()) return;
+  Proposal missing;
+  members_.AddMissingRecords(&missing);
+  if (missing.operations.empty()) return;
+  if (const auto written = WriteNow(missing); !written.ok()) {
+    group_.Note(absl::StrCat("cannot record the members: ", written.status().message()));
+  }
+}
+
+VersionVector Replica::Finished(const VersionVector& version_vector) const {
+  return FinishedEntries(version_vector,
+                         [this](const std::string& node_id) { return members_.IsRemoved(node_id); });
+}
+
+// Lets stored contexts and sessions omit finished incarnations. A floor record lists only writes that all
+// members have, because the causal context of a write contains the session as the client has sent it.
+void Replica::RaiseFloors() {
+  if (group_.now_ms < floors_due_ms_) return;
+  floors_due_ms_ = group_.now_ms + options_.heartbeat_ms;
+  const VersionVector finished = Finished(data_.version_vector());
+  data_.ExtendFloor(finished);
+  VersionVector unrecorded;
+  for (const auto& [origin, counter] : finished) {
+    const bool is_new = counter > floors_.recorded().At(origin);
+    if (is_new && members_.CountHolders({counter, origin}) == member_count())
+      unrecorded.Raise(origin, counter);
+  }
+  if (unrecorded.size() < options_.floor_entries_min || !node_.IsDecided() || IsFilling()) return;
+  if (!members_.IsFirstResponding() || WriteRefusal()) return;
+  Proposal proposal;
+  proposal.operations.push_back(floors_.NewRecord(me(), unrecorded));
+  (void)WriteNow(std::move(proposal));  // After an error, sessions stay long until the next attempt.
+}
+
+Horizon Replica::AdvanceHorizon() {
+  return horizon_.Advance({Stable(), group_.unix_ms}, data_.version_vector(), peers());
+}
+
+// Removes the expired values of this node, and those of removed nodes, which no other node would remove. The
+// removals of a group are one event.
+void Replica::ExpireDue() {
+  if (!node_.IsDecided() || WriteRefusal()) return;
+  const auto expires_for = [this](const std::string& node_id) {
+    return node_id == options_.node_id || (members_.IsRemoved(node_id) && members_.IsFirstResponding());
+  };
+  Proposal proposal;
+  for (std::string& key : data_.FindExpired([this] { return AdvanceHorizon(); }, expires_for))
+    proposal.operations.push_back({std::move(key), std::nullopt, 0, true});
+  // After an error the values stay, and the next sweep finds them again.
+  if (!proposal.operations.empty()) (void)WriteNow(std::move(proposal));
+}
+
+// Writes the system records that this group requires.
+void Replica::WriteRecords() {
+  const auto write = [this](std::vector<Operation> operations) {
+    Proposal proposal;
+    proposal.operations = std::move(operations);
+    return WriteUnchecked(std::move(proposal), RequestTag()).status();
+  };
+  ledger_.RecordLosses(write);
+  CorrectRecords();
+  ProcessChangedRecords();
+  if (!node_.IsDecided() || node_.state().removed || !node_.CanStore() || data_.state().refilling) return;
+  ledger_.EnforceBounds(members_.IsFirstResponding(), write);
+  ProcessChangedRecords();
+}
+
+Output Replica::TakeOutput() {
+  ProcessChangedRecords();
+  if (!node_.IsClockReleased()) WriteRecords();
+  sender_.PushWrites(/*is_awaited=*/!held_replies_.replies().empty());
+  held_replies_.Release(
+      group_.now_ms, [this](const Timestamp& version) { return members_.CountHolders(version); },
+      &group_.output.replies);
+  CompleteAnswers();
+  if (!node_.IsClockReleased()) node_.RenewReservation(group_.output.replies.size());
+  data_.WriteTo(&group_.output.batch);
+  if (group_.changes_state) {
+    group_.output.batch.Put(Space::kMeta, std::string(kStateKey),
+                            EncodeStateOf(node_.state(), data_.state()));
+    group_.changes_state = false;
+  }
+  group_.output.key_events = data_.table()->TakeKeyEvents();
+  if (node_.tracer()->IsOn()) group_.output.trace = node_.tracer()->Take();
+  return std::exchange(group_.output, Output());
+}
+
+// The answers report the version vector that the batch makes durable.
+void Replica::CompleteAnswers() {
+  const DataState& data = data_.state();
+  group_.output.answers = receiver_.TakeAnswers();
+  for (OutgoingAnswer& outgoing : group_.output.answers) {
+    SyncAnswer& answer = outgoing.answer;
+    node_.Stamp(outgoing.to, /*has_entries=*/false, &answer);
+    answer.unix_ms = group_.unix_ms;
+    answer.content_hash = data.hash.Total();
+    if (answer.buckets) answer.buckets = data.hash.buckets();
+    if (data.refilling) continue;  // An empty version vector asks for a full Sync.
+    answer.version_vector = data.version_vector;
+    answer.durable_version_vector = data_.DurableAfterCommit();
+  }
+}
+
+absl::Status Replica::Commit(const Output& output, Storage* storage, Durability durability) {
+  if (output.urgency == Urgency::kMustBeStable) durability = Durability::kSync;
+  if (!output.batch.empty()) {
+    const absl::Status status = storage->Commit(output.batch, durability);
+    if (!status.ok()) return status;
+  }
+  data_.Committed();
+  node_.Committed();
+  // Until the incarnation is decided, the store may be an older copy.
+  if (node_.IsDecided()) storage->MarkLatest();
+  // A synchronous commit also flushes all earlier ones.
+  if (durability == Durability::kSync) Flushed(version_vector());
+  return absl::OkStatus();
+}
+
+// While writes are rejected, the searches pause or can wait.
+uint64_t Replica::NextTimeoutMs() const {
+  const uint64_t send_ms = sender_.NextTimeoutMs();
+  return data_.NextTimeoutMs() < send_ms && !WriteRefusal() ? data_.NextTimeoutMs() : send_ms;
+}
+
+bool Replica::IsFilling() const {
+  // Own writes may have hidden that the node is new. Then only the first copy of the peers' data shows it.
+  if (data_.HasPartialSync() && !data_.HasCountersOfOthers() && member_count() > 1) return true;
+  return data_.state().refilling || (data_.state().filling && member_count() > 1) ||
+         (data_.IsBehindGcWatermark() && members_.OthersMayKnowMore());
+}
+
+Readiness Replica::readiness() const {
+  if (node_.state().removed || node_.IsNonmember()) return Readiness::kNotAMember;
+  if (IsFilling()) return Readiness::kFilling;
+  const bool may_lack_all = !node_.IsDecided() && data_.state().max_write == 0 && member_count() > 1;
+  return may_lack_all ? Readiness::kStarting : Readiness::kReady;
+}
+
+bool Replica::Converged() const {
+  for (const Peer& peer : peers()) {
+    if (peer.is_retired()) continue;
+    if (!peer.link().IsReplicating() || group_.now_ms - peer.last_answer_ms() > options_.answer_fresh_ms)
+      return false;
+    if (!Agree(peer.report().version_vector, data_.version_vector()) ||
+        peer.report().content_hash != data_.state().hash.Total())
+      return false;
+  }
+  return node_.IsDecided() && !data_.state().refilling;
+}
+
+std::optional<VersionVector> Replica::ClusterWriteBound() const {
+  if (!node_.IsDecided() || IsFilling()) return std::nullopt;
+  VersionVector cluster_write_bound = data_.version_vector();
+  cluster_write_bound.Raise(me(), UINT64_MAX);
+  for (const Peer& peer : peers()) {
+    if (peer.is_retired()) continue;
+    const bool is_known =
+        members_.IsAnswering(peer) && peer.link().state() != LinkState::kRefused && peer.incarnation() != 0;
+    if (!is_known || peer.IsRefilling()) return std::nullopt;
+    cluster_write_bound.RaiseAll(peer.Known());
+    cluster_write_bound.Raise(peer.origin(), UINT64_MAX);
+  }
+  return cluster_write_bound;
+}
+
+}  // namespace lamppost::kv

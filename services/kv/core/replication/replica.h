@@ -1,0 +1,228 @@
+// A replica: the complete logic of a node, as a state machine. Its only I/O is on the store.
+//
+// One thread (or the simulator) drives it in groups:
+//
+//   replica.Begin(now_ms, unix_us);                    // Advances time and catch-ups.
+//   replica.Propose(…); replica.Receive(…); …          // Any number of inputs.
+//   Output output = replica.TakeOutput();
+//   replica.Commit(output, &storage, durability);      // After an error, the process has to restart.
+//   // Send output.messages and output.answers, deliver output.replies, and run output.reads.
+//
+// Every output depends on its batch, so nothing may leave the node before the batch is durable. After a
+// failed commit, the replica must not be used again: the state of the disk is unknown, and only a new
+// replica, opened on it, can continue. The first group takes no inputs; it makes the first counters
+// available.
+//
+// docs/protocol.md describes the replication protocol, ARCHITECTURE.md the parts of this class.
+//
+// Not thread-safe, except for the clock. Times are milliseconds of a monotonic clock with any zero.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_H_
+
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/replication/data_set.h"
+#include "services/kv/core/replication/group.h"
+#include "services/kv/core/replication/held_replies.h"
+#include "services/kv/core/replication/horizon.h"
+#include "services/kv/core/replication/ledger.h"
+#include "services/kv/core/replication/local_node.h"
+#include "services/kv/core/replication/membership.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/replication/peer.h"
+#include "services/kv/core/replication/receiver.h"
+#include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/replication/sender.h"
+#include "services/kv/core/store/proposal.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/session_floors.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+class Replica {
+ public:
+  // Reads the node's state from the store. The first batch initialises an empty store. FAILED_PRECONDITION:
+  // the store belongs to another node or cluster (NODE_ID_MISMATCH, CLUSTER_MISMATCH) or has an unknown
+  // format (FORMAT_UNKNOWN). DATA_LOSS: it is unreadable. The store must outlive the replica.
+  static absl::StatusOr<std::unique_ptr<Replica>> Open(ReplicaOptions options, const Store* store);
+
+  // The clock of this node. It must have observed the counter of a client's request before Propose, and have
+  // followed the counter of a peer's message before Receive or ReceiveAnswer. If the clock needs a
+  // reservation, call ReserveClock.
+  LamportClock* clock() { return node_.clock(); }
+
+  // Returns how long the driver should wait before the first group. After a crash, a hybrid clock continues
+  // up to a second ahead of the wall clock, and its writes would beat later ones until then.
+  uint64_t StartDelayMs(uint64_t unix_us) const;
+  // Starts a group. The store must hold everything committed so far. unix_us: the wall clock in microseconds
+  // since 1970, which may jump.
+  void Begin(uint64_t now_ms, uint64_t unix_us);
+
+  // Applies a client's write. The reply is in the next output. If the write
+  // asks for several replicas, the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
+  // REPLICAS_PENDING; the write stays valid). REQUIRES: it has passed CheckProposal.
+  void Propose(Proposal proposal);
+  // Ends all waits for other members. Their writes are answered with the replicas known so far.
+  void EndReplicaWaits() { held_replies_.EndWaits(); }
+
+  // Events of the link to a peer. Discard an answer that arrives after LinkDown, because it may be meant for
+  // a previous process. REQUIRES: peer < peers().size().
+  void LinkUp(PeerIndex peer) { sender_.LinkUp(peer); }
+  void LinkDown(PeerIndex peer, std::string why) { sender_.LinkDown(peer, std::move(why)); }
+  void ReceiveAnswer(PeerIndex peer, const SyncAnswer& answer);
+
+  // Events of a link from a peer.
+  void Receive(LinkId link, const SyncMessage& message);
+  void InboundDown(LinkId link) { receiver_.LinkDown(link, group_.now_ms); }
+
+  // Makes counters well beyond `counter` available with this group.
+  void ReserveClock(uint64_t counter) { node_.Reserve(counter); }
+  // For an orderly shutdown: gives the unused part of the reservation back, so that the next start continues
+  // without a gap. After this group is committed, no counter may be issued and no input accepted.
+  void ReleaseClock() { node_.ReleaseClock(); }
+  // Reports that everything in the store up to this version vector is on stable storage. Call it after each
+  // flush of the storage, with the version vector of the last commit before the flush.
+  void Flushed(const VersionVector& version_vector) { data_.Flushed(version_vector); }
+  // While a status is set, all proposals and messages are rejected with it.
+  void RefuseWrites(std::optional<absl::Status> why) { node_.RefuseWrites(std::move(why)); }
+
+  // Adds trace events to the outputs. While traced, every incoming message gets a counter of its own, where
+  // several could otherwise share one.
+  void StartTrace() { node_.tracer()->Start(); }
+  void StopTrace() { node_.tracer()->Stop(); }
+  // Switches Output::key_events on or off.
+  void ReportKeyEvents(bool is_on) { data_.table()->ReportKeyEvents(is_on); }
+  // Lets the simulator see the versions that a group writes or receives, even if it replaces them again.
+  void ObserveMerges(Table::MergeObserver observer) { data_.table()->ObserveMerges(std::move(observer)); }
+
+  // Ends the group.
+  Output TakeOutput();
+  // Commits the output's batch to the storage that was passed to Open, synchronously if `durability` or the
+  // output's urgency requires it. The rest of the output may leave the node only after that. Until the next
+  // group begins, version_vector() describes the committed data. After an error, use neither the replica nor
+  // the storage.
+  absl::Status Commit(const Output& output, Storage* storage, Durability durability);
+
+  // Returns how long the next group may wait for inputs: 0 if there is work to continue, such as the next
+  // chunk for a peer, and a few milliseconds while new writes are being collected.
+  uint64_t NextTimeoutMs() const;
+
+  // For status, tests and the driver. Call these between groups.
+  const ReplicaOptions& options() const { return options_; }
+  bool IsIncarnationDecided() const { return node_.IsDecided(); }
+  Origin me() const { return node_.me(); }
+  const LocalState& local_state() const { return node_.state(); }
+  const DataState& data_state() const { return data_.state(); }
+  State state() const { return {node_.state(), data_.state()}; }  // A copy of both.
+  const VersionVector& version_vector() const { return data_.version_vector(); }
+  const VersionVector& durable_version_vector() const { return data_.durable(); }
+  // The version vector with each entry lowered to the last write of its origin that this node has merged or
+  // collected. It covers the same writes, without counters that only this node knows because nothing was
+  // written there. A session with such counters could wait for ever once this node is gone.
+  VersionVector WrittenVersionVector() const { return data_.WrittenVersionVector(); }
+  const Membership& members() const { return members_; }
+  const std::vector<Peer>& peers() const { return members_.peers(); }
+  size_t member_count() const { return members_.count(); }  // Including this node.
+  const std::vector<HeldReplies::HeldReply>& held_replies() const { return held_replies_.replies(); }
+  // Whether the data is known to be incomplete: the node is new, has lost data or is receiving a full Sync,
+  // and some peer may still have more. A restart does not end this.
+  bool IsFilling() const;
+  // Unless the node is ready, it rejects writes that read their keys, and the driver must reject reads.
+  Readiness readiness() const;
+  // The error with which all writes are rejected at present, if any.
+  std::optional<absl::Status> WriteRefusal() const { return node_.WriteRefusal(member_count()); }
+  // The approximate size of all versions that this process has written. A small amendment of a large value
+  // writes all of it, and a group keeps its versions in memory.
+  uint64_t written_bytes() const { return sender_.added_bytes(); }
+  const Ledger& ledger() const { return ledger_; }
+  // The number of versions that this process has written to merge amendments.
+  uint64_t merges() const { return merges_; }
+  // Returns up to which counter the members together have, or will have, the writes of each incarnation. The
+  // present incarnations can still write, so their counters are UINT64_MAX. Unset if a member has not
+  // answered recently or lacks part of its data, because it may have further writes.
+  std::optional<VersionVector> ClusterWriteBound() const;
+  uint64_t Stable() const { return members_.Stable(); }
+  bool Converged() const;
+  // For the sessions in answers, and those of watches.
+  const SessionFloors& floors() const { return floors_; }
+  // No value that this node wrote expires earlier.
+  uint64_t first_expiry_unix_ms() const { return data_.first_expiry_unix_ms(); }
+
+ private:
+  Replica(ReplicaOptions options, const Store* store);
+  absl::Status Load();
+  absl::Status LoadRecords();
+
+  void DecideIncarnation();
+  void StartNewIncarnation(const std::string& why);
+  void CompareOwnWrites(uint64_t known_to_peer);
+  void ConsiderRefusal(const Peer& peer, const SyncAnswer& answer);
+  void OnReportedRemoved(uint64_t newest);
+  void BecomeRemoved();
+
+  void Write(Proposal proposal);
+  absl::StatusOr<WriteResult> WriteNow(Proposal proposal);
+  absl::StatusOr<WriteResult> ResolveConflicts(const Proposal& request, RequestTag tag);
+  // Writes even while client writes are rejected.
+  absl::StatusOr<WriteResult> WriteUnchecked(Proposal proposal, RequestTag tag);
+  Horizon AdvanceHorizon();
+  void ExpireDue();
+  VersionVector Finished(const VersionVector& version_vector) const;
+  void RaiseFloors();
+
+  bool IsReceiving() const { return receiver_.IsReceiving(); }
+  Refusal Admit(LinkId link, const SyncMessage& message) const;
+  Refusal Merge(LinkId link, const SyncMessage& message);
+  void OnLoss(const std::string& key, const Version& winner, const Version& loser);
+  void AddLoss(const std::string& key, const Version& winner, const Version& loser,
+               std::optional<std::string> field = {});
+  void MergeSiblings(size_t first_key_event);
+  void CorrectKeyEvents(size_t first, const std::map<std::string, DataSet::Siblings>& siblings);
+  void EndFillingIfComplete();
+  void CompleteAnswers();
+
+  // System records: memberships, session floors and the conflict ledger.
+  void ProcessChangedRecords();
+  void ApplyRecord(const NamedRecord& named, const Timestamp& timestamp);
+  void ConsiderRecord(const std::string& key, const Version& winner, const Version& loser);
+  void CorrectRecords();
+  void RecordPeers();
+  void WriteRecords();
+
+  const ReplicaOptions options_;
+  const Store* const store_;
+  Group group_;
+  // Each part uses only those above it.
+  LocalNode node_;
+  DataSet data_;
+  Membership members_;
+  Sender sender_;
+  Ledger ledger_;
+  Receiver receiver_;
+  HeldReplies held_replies_;
+  HorizonTracker horizon_;
+  SessionFloors floors_;
+
+  bool is_first_group_ = true;
+  std::optional<uint64_t> started_ms_;
+  std::deque<Proposal> waiting_;  // Until the incarnation is decided.
+  // Records that this group must correct, because a writer did not know an earlier one.
+  std::vector<Operation> corrections_;
+  uint64_t merges_ = 0;
+  uint64_t floors_due_ms_ = 0;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_H_

@@ -1,0 +1,56 @@
+// Writes that concern many keys at once.
+#include <gtest/gtest.h>
+
+#include <string>
+
+#include "services/common/error.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/testing/replica_fixture.h"
+
+namespace lamppost::kv {
+namespace {
+
+using testing::ReplicaTest;
+
+// The event would not fit into a message, and replication would stop.
+TEST_F(ReplicaTest, RejectsABatchThatRenewsTooManyBytes) {
+  Proposal renewal;
+  for (const char* key : {"a", "b", "c"}) {
+    const Value value{Value::Kind::kText, std::string(size_t{1} << 20, 'v')};
+    cluster_.Run(0, [&](Replica* replica) { replica->Propose({1, {{key, value}}, ""}); });
+    renewal.operations.emplace_back(Operation{key, std::nullopt, /*ttl_ms=*/1000}).is_expire = true;
+  }
+  cluster_.Run(0, [&](Replica* replica) { replica->Propose(renewal); });
+  EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
+  renewal.operations.pop_back();
+  cluster_.Run(0, [&](Replica* replica) { replica->Propose(renewal); });
+  EXPECT_TRUE(recorder_.last_reply.ok());
+}
+
+TEST_F(ReplicaTest, KeepingTheLosersOfAPrefixSparesNewerValues) {
+  const auto put = [&](testing::NodeIndex node, const char* key, const char* text, uint64_t ttl_ms = 0) {
+    cluster_.Run(node, [&](Replica* replica) {
+      replica->Propose({1, {{key, Value{Value::Kind::kText, text}, ttl_ms}}, ""});
+    });
+  };
+  const auto value_of = [&](const char* key) {
+    return VersionReader(&cluster_.disk(0)).Get(key).value().value().value.value_or(Value()).bytes;
+  };
+  for (const char* key : {"changed", "plain"}) put(0, key, "loser");
+  put(0, "expired", "loser", /*ttl_ms=*/60000);
+  for (const char* key : {"other", "changed", "plain", "expired"}) put(1, key, "winner");
+  Settle();
+  put(0, "changed", "newer");
+  cluster_.Advance(60000);
+  Proposal request;
+  request.resolution_request = {"", std::nullopt, Resolution::kLoserKept, std::nullopt, /*is_prefix=*/true};
+  cluster_.Run(0, [&](Replica* replica) { replica->Propose(request); });
+  ASSERT_TRUE(recorder_.last_reply.ok());
+  EXPECT_EQ(recorder_.last_reply->resolved, 3u);
+  EXPECT_EQ(value_of("plain"), "loser");
+  EXPECT_EQ(value_of("changed"), "newer");
+  EXPECT_EQ(value_of("expired"), "winner");
+}
+
+}  // namespace
+}  // namespace lamppost::kv

@@ -1,0 +1,86 @@
+// The configuration of a replica.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_OPTIONS_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_OPTIONS_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <vector>
+
+namespace lamppost::kv {
+
+// When a committed batch is on stable storage.
+enum class Stability {
+  kAtFlushes,     // After the next Flushed.
+  kAtEachCommit,  // Before its output leaves, so answers may already report it as durable.
+};
+
+// Whether the store is exactly as the node's last process left it.
+enum class Continuity {
+  kUnknown,  // It may be an older copy, and other nodes may know writes that are missing here.
+  kProven,   // Nothing that ever left the node is missing.
+};
+
+// What the Lamport clock does before a client's write.
+enum class ClockKind {
+  kLogical,  // Nothing: it counts events.
+  // It advances to the wall clock in microseconds (L. Lamport, "Time, Clocks, and the Ordering of Events in a
+  // Distributed System", 1978, section "Physical Clocks").
+  kHybrid,
+};
+
+struct LedgerLimits {
+  size_t entries_max = 10000;
+  uint64_t bytes_max = uint64_t{32} << 20;  // Keys and values.
+  // An entry expires at most this long after it was written or resolved, by its writer's wall clock.
+  uint64_t age_max_ms = uint64_t{30} * 24 * 60 * 60 * 1000;
+};
+
+struct ReplicaOptions {
+  std::string node_id;
+  std::string cluster;
+  std::vector<std::string> peer_addresses;  // The other members.
+  uint64_t boot_id = 0;                     // Random, different at each start.
+  uint64_t incarnation_seed = 0;            // Random, for the low half of new incarnations.
+
+  Continuity continuity = Continuity::kUnknown;
+  ClockKind clock = ClockKind::kLogical;
+
+  // How long to wait for the peers' answers about the stored incarnation.
+  uint64_t incarnation_wait_ms = 2000;
+  uint64_t undecided_retry_ms = 100;  // How often the peers are greeted until then.
+  uint64_t heartbeat_ms = 250;        // A group greets each peer that was sent nothing for this long.
+  uint64_t relay_ms = 1000;           // If a peer lacks writes of another node for this long, relay them.
+  uint64_t refused_retry_ms = 500;    // How often a refused peer is greeted.
+  uint64_t answer_fresh_ms = 2000;    // Older answers do not count for convergence.
+  uint64_t repair_after_ms = 2000;    // If contents differ for this long, repair them.
+  uint64_t window_bytes = 4u << 20;   // Approximate limit of unanswered data for each peer.
+  uint64_t chunk_bytes = 128u << 10;  // Approximate size of a catch-up chunk.
+  // The size of the log of recent keys. A peer or watch that needs older writes has to scan all records.
+  uint64_t log_bytes_max = 32u << 20;
+  // As in CatchUpOptions, for each peer that catches up.
+  size_t search_visits_max = 10000;
+  size_t search_bytes_max = 32u << 20;
+  // With this many keys, a node sends an empty peer a full Sync, which is faster than a catch-up.
+  uint64_t full_sync_keys_min = 10000;
+  size_t floor_entries_min = 3;  // Sessions omit finished incarnations once there are this many new ones.
+  // While a peer still has to answer, or under load, new writes are collected for this long or up to this
+  // size, so that they share a message and an fsync at the peer.
+  uint64_t live_gather_ms = 5;
+  uint64_t live_gather_bytes = 128u << 10;
+  uint64_t expiry_ms = 250;              // How often to search for expired values.
+  size_t expiries_max = 200;             // Values that a group without writes expires.
+  size_t waiting_proposals_max = 10000;  // Writes that wait until the incarnation is decided.
+  size_t requests_max = 200000;          // The number of stored request ids.
+  Stability stability = Stability::kAtFlushes;
+  size_t held_replies_max = 10000;  // Writes that wait for other members.
+  LedgerLimits ledger;
+  // Tombstones are kept for this long after every member has them, so that interrupted watches can resume.
+  uint64_t tombstone_retention_ms = 0;
+  // Beyond this number, the oldest tombstones are collected as soon as every member has them.
+  uint64_t tombstones_max = 200000;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_OPTIONS_H_

@@ -1,0 +1,513 @@
+#include "services/kv/core/replication/sender.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+
+namespace lamppost::kv {
+namespace {
+
+// A push ends after the write that reaches this size.
+constexpr uint64_t kPushBytesMax = uint64_t{1} << 20;
+// After a push with this many writes, the node counts as busy. It then gathers writes even for peers that
+// have answered, because a message costs as much as tens of writes.
+constexpr size_t kBusyPushWrites = 8;
+// The size of a message of a full Sync, as a multiple of `chunk_bytes`. Its receiver serves no reads, so
+// fewer fsyncs matter more than short commits.
+constexpr uint64_t kFullSyncChunks = 4;
+// The limit for the backlog, as a multiple of `window_bytes`.
+constexpr uint64_t kBacklogWindows = 4;
+
+// Moves the entries of a chunk into a message for the peer.
+template <typename Chunk>
+SyncMessage MessageWith(Chunk* chunk, const Peer& peer) {
+  SyncMessage message;
+  message.receiver_incarnation = peer.incarnation();
+  message.entries = std::make_shared<const std::vector<KeyedVersion>>(std::move(chunk->entries));
+  message.last = chunk->last;
+  return message;
+}
+
+}  // namespace
+
+void Sender::LinkUp(PeerIndex index) {
+  Peer& peer = *members_->mutable_peer(index);
+  if (peer.is_retired()) return;
+  peer.mutable_link()->BecomeUp(group_->now_ms);
+  Send(&peer, SyncMessage(), 0);
+}
+
+void Sender::LinkDown(PeerIndex index, std::string why) {
+  Peer& peer = *members_->mutable_peer(index);
+  if (!peer.is_retired()) peer.mutable_link()->BecomeDown(std::move(why));
+}
+
+void Sender::Continue(bool is_receiving) {
+  for (Peer& peer : peers()) {
+    if (node_->IsDecided()) {
+      ConsiderRelay(&peer, is_receiving);
+      ContinueCatchUp(&peer);
+      ConsiderRepair(&peer, is_receiving);
+      ContinueRepair(&peer);
+    }
+    Heartbeat(&peer);
+  }
+}
+
+void Sender::Send(Peer* peer, SyncMessage message, uint64_t bytes) {
+  node_->Stamp(peer->node_id(), !EntriesOf(message).empty(), &message);
+  message.sequence = peer->mutable_link()->RecordMessage(bytes, group_->now_ms);
+  group_->output.messages.push_back({static_cast<PeerIndex>(peer - peers().data()), std::move(message)});
+}
+
+// Sends this node's writes since the previous push.
+void Sender::SendPush(Peer* peer, const Push& push) {
+  const Origin self = node_->me();
+  SyncMessage message;
+  message.receiver_incarnation = peer->incarnation();
+  message.from = {{self, peer->link().own_sent()}};
+  message.to = {{self, push.to}};
+  message.entries = push.entries;
+  Send(peer, std::move(message), push.bytes);
+  peer->mutable_link()->RecordPush(push.to);
+}
+
+// Sends a message of a catch-up, which names its predecessor.
+void Sender::SendChunk(Peer* peer, SyncMessage message, uint64_t bytes) {
+  message.after = peer->link().last_chunk_sequence();
+  Send(peer, std::move(message), bytes);
+  peer->mutable_link()->RecordChunk(bytes);
+}
+
+// Requests an answer from a peer that was sent nothing for a while. If the peer has been sent all writes of
+// this node, also announces its latest counter.
+void Sender::Heartbeat(Peer* peer) {
+  const OutgoingLink& link = peer->link();
+  if (!link.IsUp()) return;
+  uint64_t pause_ms = link.state() == LinkState::kRefused ? options_.refused_retry_ms : options_.heartbeat_ms;
+  if (!node_->IsDecided()) pause_ms = std::min(pause_ms, options_.undecided_retry_ms);
+  if (group_->now_ms - link.window().last_sent_ms() < pause_ms) return;
+  if (!link.IsLive()) return Send(peer, SyncMessage(), 0);
+  const bool has_unsent = !own_writes_.empty() || (!backlog_.empty() && link.own_sent() < backlog_.back().to);
+  SendPush(peer, {nullptr, 0, has_unsent ? link.own_sent() : data_->version_vector().At(node_->me())});
+}
+
+void Sender::Add(std::vector<KeyedVersion> writes) {
+  LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
+  uint64_t bytes = 0;
+  for (const KeyedVersion& write : writes) bytes += ApproximateBytes(write);
+  own_bytes_ += bytes;
+  added_bytes_ += bytes;
+  if (own_writes_.empty()) {
+    own_writes_ = std::move(writes);
+  } else {
+    std::move(writes.begin(), writes.end(), std::back_inserter(own_writes_));
+  }
+  if (own_bytes_ >= kPushBytesMax) CompletePush();
+}
+
+void Sender::CompletePush() {
+  LAMPPOST_CHECK(!own_writes_.empty(), "a push in the backlog has writes");
+  backlog_.push_back({std::make_shared<const std::vector<KeyedVersion>>(std::move(own_writes_)), own_bytes_,
+                      data_->version_vector().At(node_->me())});
+  backlog_bytes_ += own_bytes_;
+  own_writes_.clear();
+  own_bytes_ = 0;
+}
+
+// The peers get the collected writes from the store.
+void Sender::StartIncarnation() {
+  own_writes_.clear();
+  backlog_.clear();
+  own_bytes_ = 0;
+  backlog_bytes_ = 0;
+  backlog_start_ = data_->version_vector().At(node_->me());
+  RestartCatchUps();
+}
+
+bool Sender::HasRoom(const Peer& peer) const {
+  return peer.link().window().bytes() < options_.window_bytes;
+}
+
+bool Sender::IsPushDue(bool is_awaited) const {
+  if (own_writes_.empty()) return false;
+  if (own_bytes_ >= options_.live_gather_bytes) return true;
+  if (group_->now_ms - last_push_ms_ >= options_.live_gather_ms) return true;
+  if (last_push_writes_ >= kBusyPushWrites && !is_awaited) return false;
+  return std::none_of(peers().begin(), peers().end(),
+                      [](const Peer& peer) { return peer.link().IsLive() && !peer.link().window().empty(); });
+}
+
+void Sender::PushWrites(bool is_awaited) {
+  if (IsPushDue(is_awaited)) {
+    last_push_writes_ = own_writes_.size();
+    last_push_ms_ = group_->now_ms;
+    CompletePush();
+  }
+  for (Peer& peer : peers()) {
+    if (!peer.link().IsLive()) continue;
+    auto push = std::partition_point(backlog_.begin(), backlog_.end(), [&](const Push& earlier) {
+      return earlier.to <= peer.link().own_sent();
+    });
+    for (; push != backlog_.end() && HasRoom(peer); ++push) SendPush(&peer, *push);
+  }
+  TrimBacklog();
+  for (Peer& peer : peers()) {
+    if (peer.link().IsLive() && peer.link().own_sent() < backlog_start_) BeginCatchUp(&peer, StartFor(peer));
+  }
+}
+
+// Keeps the pushes that some peer still has to receive. Beyond the limit, the slowest peers get them from the
+// store instead.
+void Sender::TrimBacklog() {
+  uint64_t sent = UINT64_MAX;
+  for (const Peer& peer : peers()) {
+    const bool will_get_pushes = peer.link().IsLive() || peer.link().HasOpenRound();
+    if (will_get_pushes && peer.link().own_sent() >= backlog_start_)
+      sent = std::min(sent, peer.link().own_sent());
+  }
+  const uint64_t bytes_max = kBacklogWindows * options_.window_bytes;
+  while (!backlog_.empty() && (backlog_.front().to <= sent || backlog_bytes_ > bytes_max)) {
+    backlog_start_ = backlog_.front().to;
+    backlog_bytes_ -= backlog_.front().bytes;
+    backlog_.pop_front();
+  }
+  LAMPPOST_CHECK(!backlog_.empty() || backlog_bytes_ == 0, "an empty backlog has no bytes");
+}
+
+uint64_t Sender::NextTimeoutMs() const {
+  const bool can_send = std::any_of(peers().begin(), peers().end(), [&](const Peer& peer) {
+    const OutgoingLink& link = peer.link();
+    const bool has_chunks =
+        link.state() == LinkState::kCatchingUp || (link.IsLive() && link.repair().IsRunning());
+    return has_chunks && !link.IsReading() && HasRoom(peer) && node_->IsDecided();
+  });
+  if (can_send) return 0;
+  if (own_writes_.empty()) return UINT64_MAX;
+  const uint64_t waited_ms = group_->now_ms - last_push_ms_;
+  return options_.live_gather_ms - std::min(waited_ms, options_.live_gather_ms);
+}
+
+// | refusal in the answer     | condition                             | the link                           |
+// | none                      | the peer has no incarnation yet       | stays; a later greeting asks again |
+// | none                      | not replicating, or a new incarnation | begins a catch-up                  |
+// | gap, other incarnation    | the peer has no incarnation yet       | probes                             |
+// | gap, other incarnation    | the first such answer                 | rewinds and begins a catch-up      |
+// | busy                      | the first such answer                 | postpones its catch-up             |
+// | fenced                    |                                       | stays; Replica reacts              |
+// | unknown member or process | the connection is new                 | probes                             |
+// | any other                 |                                       | is refused                         |
+//
+// All messages in flight meet the same gap or the same busy peer, so only the first of these answers counts.
+void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_receiving) {
+  Peer& peer = *members_->mutable_peer(index);
+  OutgoingLink& link = *peer.mutable_link();
+  const bool is_new_incarnation = answer.clock.origin.incarnation != peer.incarnation();
+  peer.AdoptIncarnation(answer.clock.origin.incarnation);
+  if (ImpliesMembership(answer.refusal)) link.ClearDuplicate();
+  switch (answer.refusal) {
+    case Refusal::kNone:
+      if (peer.incarnation() != 0 && (!link.IsReplicating() || is_new_incarnation)) {
+        if (is_new_incarnation) link.ForgetCovered();
+        BeginCatchUp(&peer, StartFor(peer));
+      }
+      if (answer.buckets && IsComparable(peer, is_receiving)) CompareBuckets(&peer, answer);
+      return;
+    case Refusal::kGap:
+    case Refusal::kOtherIncarnation:
+      if (peer.incarnation() == 0) return link.BecomeProbing();
+      if (link.IsStale(answer.sequence) && !is_new_incarnation) return;
+      link.RewindAfterGap();
+      return BeginCatchUp(&peer, StartFor(peer));
+    case Refusal::kBusy:
+      if (link.IsStale(answer.sequence)) return;
+      if (link.detail() != ToString(answer.refusal))
+        group_->Note(absl::StrCat("peer ", peer.node_id(), ": ", ToString(answer.refusal)));
+      link.Postpone(ToString(answer.refusal));
+      link.ForgetCovered();
+      link.IgnoreAnswersInFlight();
+      return;
+    case Refusal::kFenced:
+      return;
+    case Refusal::kUnknownMember:
+    case Refusal::kNotAMember:
+    case Refusal::kNotAtAddress:
+      // A peer learns through its own link which process this is, which takes a moment after a start.
+      if (group_->now_ms - link.up_since_ms() < options_.incarnation_wait_ms) return link.BecomeProbing();
+      return members_->Refuse(&peer, ToString(answer.refusal));
+    case Refusal::kDuplicateNodeId:
+      link.RecordDuplicate(group_->now_ms);
+      [[fallthrough]];
+    default:
+      return members_->Refuse(&peer, ToString(answer.refusal));
+  }
+}
+
+// Returns where a catch-up of this peer begins: after everything that the peer has acknowledged or been sent
+// on this link.
+VersionVector Sender::StartFor(const Peer& peer) const {
+  VersionVector start = peer.report().version_vector;
+  start.RaiseAll(peer.report().progress);
+  start.RaiseAll(peer.link().covered());
+  if (peer.link().IsLive()) start.Raise(node_->me(), peer.link().own_sent());
+  return start;
+}
+
+// Uses a full Sync if the peer may hold deleted keys. A removed node sends nothing: the peer may not know
+// about the removal yet, but the other members would reject this data.
+void Sender::BeginCatchUp(Peer* peer, VersionVector start) {
+  if (node_->state().removed) return peer->mutable_link()->Postpone("this node was removed");
+  if (NeedsFull(*peer)) return peer->mutable_link()->BeginFullSync();
+  peer->mutable_link()->BeginCatchUp(std::move(start));
+}
+
+void Sender::RestartCatchUps() {
+  for (Peer& peer : peers()) {
+    if (peer.link().IsReplicating()) BeginCatchUp(&peer, peer.report().version_vector);
+  }
+}
+
+// Lets the driver read the next chunk while it processes other groups.
+template <typename Scan>
+void Sender::ReadInBackground(ReadAhead<Scan>* scan, uint64_t bytes_max) {
+  group_->output.reads.push_back(scan->ReadNext(bytes_max));
+}
+
+// Sends the next chunk to a peer that catches up, if its window has room.
+//
+// The first chunk of a round is always read here. If it is also the last one, no write can come in between,
+// and the peer becomes live.
+void Sender::ContinueCatchUp(Peer* peer) {
+  OutgoingLink& link = *peer->mutable_link();
+  if (link.state() != LinkState::kCatchingUp || link.IsReading() || !HasRoom(*peer)) return;
+  if (link.IsFullSync()) return ContinueFull(peer);
+  if (!link.HasOpenRound()) {
+    // The GC watermark may have risen since the catch-up was requested.
+    if (NeedsFull(*peer)) return BeginCatchUp(peer, {});
+    if (data_->state().refilling && data_->HasReplacedOwn())
+      return link.Postpone("this node has lost data and is copying it from a peer");
+    // Partially synced versions are included once. Otherwise, with many of them and a steady load, each round
+    // would repeat them and cause another round.
+    const bool has_partial = link.HasJustSentPartial(data_->partial_merged());
+    link.OpenRound({.scan = ScanFrom(link.NextRoundStart(), /*sends_partial=*/!has_partial),
+                    .partial = data_->state().refilling ? 0 : data_->partial_merged(),
+                    .extends_previous = has_partial},
+                   node_->me());
+  }
+  ReadAhead<CatchUp>* const round = link.round_scan();
+  absl::StatusOr<CatchUp::Chunk> chunk = round->Next(options_.chunk_bytes);
+  if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
+  if (!chunk->entries.empty() || chunk->last) {
+    SyncMessage message = MessageWith(&*chunk, *peer);
+    message.from = std::move(chunk->from);
+    message.to = round->scan().to();
+    message.progress = chunk->progress;
+    SendChunk(peer, std::move(message), chunk->bytes);
+  }
+  if (chunk->last) return FinishRound(&link, VersionVector(round->scan().to()));
+  if (link.TakeBackgroundRead()) ReadInBackground(round, options_.chunk_bytes);
+}
+
+// At the start of a group, the store contains exactly what is committed. Only this node's idle counter may
+// have changed, which does not concern any entries. A refilling node can only send its own writes.
+std::unique_ptr<CatchUp> Sender::ScanFrom(VersionVector from, bool sends_partial) const {
+  VersionVector to = data_->version_vector();
+  CatchUpOptions options;
+  options.visits_max = options_.search_visits_max;
+  options.search_bytes_max = options_.search_bytes_max;
+  if (data_->state().refilling) {
+    const Origin self = node_->me();
+    from = {{self, from.At(self)}};
+    to = {{self, to.At(self)}};
+    options.only = self;
+  } else if (!sends_partial) {
+    options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
+  }
+  return std::make_unique<CatchUp>(data_->Snapshot(), std::move(from), std::move(to), std::move(options));
+}
+
+// The peer gets the writes that were committed meanwhile from the backlog or, if it no longer contains all of
+// them, in another round.
+void Sender::FinishRound(OutgoingLink* link, const VersionVector& to) const {
+  if (link->own_sent() < backlog_start_) {
+    link->BeginNextRound(to);
+  } else {
+    link->BecomeLive();
+  }
+}
+
+void Sender::GiveUpReading(Peer* peer, const absl::Status& why) {
+  group_->Note(absl::StrCat("cannot read the data for peer ", peer->node_id(), ": ", why.message()));
+  members_->Refuse(peer, std::string(why.message()));
+}
+
+// Relays writes of other nodes. A peer normally gets them from their origin. If the peer still lacks writes
+// that this node had one period ago, and has received none of that origin since then, the origin may be down
+// or disconnected.
+void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
+  const OutgoingLink& link = peer->link();
+  const RelayCheck& previous = link.relay_check();
+  if (!link.IsLive() || previous.next_ms > group_->now_ms) return;
+  if (data_->state().refilling || link.repair().IsRunning()) return;
+  bool lacks = false;
+  for (const auto& [origin, counter] : previous.own) {
+    if (origin == node_->me()) continue;
+    const uint64_t known = peer->report().version_vector.At(origin);
+    // For this node's own previous incarnations, `pending` also includes partially synced writes, which no
+    // node may be sending.
+    const bool is_catching_up =
+        origin.node_id != options_.node_id && peer->report().pending.At(origin) > known;
+    const bool is_receiving_them = is_catching_up || known > previous.peer.At(origin);
+    lacks |= std::max(known, link.covered().At(origin)) < counter && !is_receiving_them;
+  }
+  // Versions that no version vector covers are invisible in the comparison above. While this node is
+  // filling, they may be parts of atomic batches.
+  const bool has_partial = data_->HasPartialSync() && !data_->state().filling;
+  lacks |= has_partial && link.partial_sent() < data_->partial_merged() && !is_receiving;
+  peer->mutable_link()->RecordRelayCheck(
+      {data_->version_vector(), peer->report().version_vector, group_->now_ms + options_.relay_ms});
+  if (lacks) BeginCatchUp(peer, StartFor(*peer));
+}
+
+// A full Sync splits atomic batches. That is harmless only at a peer without writes of other nodes, which
+// rejects reads until it has all data (Replica::IsFilling).
+bool Sender::IsLargeFirstCopy(const Peer& peer) const {
+  if (data_->state().keys < options_.full_sync_keys_min || !peer.report().progress.empty()) return false;
+  const VersionVector& known = peer.report().version_vector;
+  return !peer.link().HasCompletedRound() &&
+         std::all_of(known.begin(), known.end(), [&](const VersionVector::Entry& entry) {
+           return entry.second == 0 || entry.first.node_id == peer.node_id();
+         });
+}
+
+// The first row that applies decides:
+//
+// | case                                                  | full Sync | why                                |
+// | this node is refilling                                | no        | it can send only its own writes    |
+// | a full Sync on this link covers the GC watermark      | no        | the peer has just been sent all    |
+// | no full Sync yet, and the peer's vector is empty      | yes       | the peer's contents are unreliable |
+// | no full Sync yet, and a large copy to an empty peer   | yes       | it is faster; see IsLargeFirstCopy |
+// | the peer's vector and `covered` miss the GC watermark | yes       | the peer may hold deleted keys     |
+// | otherwise                                             | no        | tombstones carry all deletions     |
+bool Sender::NeedsFull(const Peer& peer) const {
+  if (data_->state().refilling) return false;
+  const VersionVector& covered = peer.link().covered();
+  if (!covered.empty() && data_->CappedGcWatermark().IsCoveredBy(covered)) return false;
+  if (covered.empty() && (peer.report().version_vector.empty() || IsLargeFirstCopy(peer))) return true;
+  VersionVector known = peer.report().version_vector;
+  known.RaiseAll(covered);
+  return !data_->state().gc_watermark.IsCoveredBy(known);
+}
+
+// Whether this node may send a full Sync. A node without data must not tell a peer that there is none if a
+// third node may have some. A node that is receiving a full Sync must not send one either, because only part
+// of its store matches its version vector.
+bool Sender::CanSendFull(const Peer& peer) const {
+  if (data_->IsBehindGcWatermark() && members_->OthersMayKnowMore()) return false;
+  if (!peer.report().version_vector.empty() || members_->count() == 2) return true;
+  const VersionVector& known = data_->version_vector();
+  return std::any_of(known.begin(), known.end(), [&](const VersionVector::Entry& entry) {
+    return entry.first != node_->me() && entry.first != peer.origin();
+  });
+}
+
+void Sender::ContinueFull(Peer* peer) {
+  OutgoingLink& link = *peer->mutable_link();
+  OutgoingFullSync& full = *link.mutable_full_sync();
+  if (!full.IsOpen()) {
+    if (!CanSendFull(*peer)) return link.Postpone("the peer has lost data that this node does not have");
+    // The snapshot still contains all tombstones that are collected from now on.
+    link.OpenFullSync({.snapshot = data_->Snapshot(),
+                       .version_vector = data_->version_vector(),
+                       .gc_watermark = data_->CappedGcWatermark(),
+                       .partial = data_->partial_merged()},
+                      {.boot_id = peer->report().boot_id, .incarnation = peer->incarnation()}, node_->me());
+  }
+  absl::StatusOr<FullSync::Chunk> chunk = full.scan()->Next(options_.chunk_bytes);
+  if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
+  SyncMessage message = MessageWith(&*chunk, *peer);
+  message.to = full.to();
+  message.full = chunk->range;
+  message.gc_watermark = full.gc_watermark();
+  SendChunk(peer, std::move(message), chunk->bytes);
+  full.RecordChunk(link.last_chunk_sequence(), *chunk);
+  if (chunk->last) return FinishRound(&link, full.to());
+  if (link.TakeBackgroundRead()) ReadInBackground(full.scan(), kFullSyncChunks * options_.chunk_bytes);
+}
+
+// Repair of different contents. Nodes with the same version vector must hold the same data. If they do not,
+// something other than replication has failed. Each node first verifies its own buckets against its content
+// hash. If they are intact, it sends them, and the higher version of each key stays. If not, it sends
+// nothing, so that damage does not spread, and reports the damage to the driver.
+
+// Whether the content hash in the peer's latest answer must equal this node's.
+bool Sender::IsComparable(const Peer& peer, bool is_receiving) const {
+  if (!peer.link().IsLive() || is_receiving || !members_->IsAnswering(peer)) return false;
+  for (const auto& [origin, counter] : peer.report().pending) {
+    if (origin.node_id != options_.node_id && peer.report().version_vector.At(origin) < counter) return false;
+  }
+  return Agree(peer.report().version_vector, data_->version_vector());
+}
+
+void Sender::ConsiderRepair(Peer* peer, bool is_receiving) {
+  OutgoingRepair& repair = *peer->mutable_link()->mutable_repair();
+  if (data_->state().refilling || repair.IsRunning() || !IsComparable(*peer, is_receiving)) return;
+  if (peer->report().content_hash == data_->state().hash.Total()) {
+    if (repair.divergent_buckets() > 0)
+      group_->Note(absl::StrCat("has the same data as ", peer->node_id(), " again"));
+    return repair.RecordAgreement();
+  }
+  const bool is_due = repair.RecordDifference(group_->now_ms, options_.repair_after_ms);
+  if (!is_due) return;
+  SyncMessage greeting;
+  greeting.wants_buckets = true;
+  Send(peer, std::move(greeting), 0);
+}
+
+void Sender::CompareBuckets(Peer* peer, const SyncAnswer& answer) {
+  OutgoingRepair& repair = *peer->mutable_link()->mutable_repair();
+  if (repair.IsRunning()) return;
+  uint64_t differing = 0;
+  for (int bucket = 0; bucket < ContentHash::kBuckets; ++bucket) {
+    if ((*answer.buckets)[bucket] != data_->state().hash.buckets()[bucket])
+      differing |= uint64_t{1} << bucket;
+  }
+  const bool is_new = differing != 0 && repair.divergent_buckets() == 0;
+  repair.Begin(differing);
+  if (is_new) {
+    group_->Warn(absl::StrCat("has the same writes as ", peer->node_id(), " but different data in ",
+                              repair.divergent_buckets(), " of ", ContentHash::kBuckets,
+                              " buckets: repairing them"));
+  }
+}
+
+void Sender::ContinueRepair(Peer* peer) {
+  OutgoingRepair& repair = *peer->mutable_link()->mutable_repair();
+  if (!repair.IsRunning() || !peer->link().IsLive() || peer->link().IsReading() || !HasRoom(*peer)) return;
+  // At the start of a group, state and store match.
+  if (!repair.HasScan()) repair.OpenScan(data_->Snapshot(), data_->version_vector(), data_->state().hash);
+  absl::StatusOr<FullSync::Chunk> chunk = repair.scan()->Next(options_.chunk_bytes);
+  if (!chunk.ok()) {
+    group_->Note(absl::StrCat("cannot read the data to be repaired: ", chunk.status().message()));
+    return repair.Interrupt();
+  }
+  if (!chunk->last) ReadInBackground(repair.scan(), options_.chunk_bytes);
+  if (!repair.is_verified()) {
+    if (!chunk->last) return;
+    const absl::Status damage = repair.Verify();
+    if (!damage.ok()) group_->output.damage = damage;
+    return;
+  }
+  if (!chunk->entries.empty() || chunk->last) {
+    SyncMessage message = MessageWith(&*chunk, *peer);
+    message.from = repair.version_vector();
+    message.repair_buckets = repair.buckets();
+    Send(peer, std::move(message), chunk->bytes);
+  }
+  if (chunk->last) repair.Finish();
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,115 @@
+// Sends each peer what it lacks: the sending half of replication.
+//
+// A peer that has everything gets new writes as soon as they are committed (live push). If it is slow, a
+// backlog keeps them for a while. Any other peer first gets a catch-up from the store: the versions that its
+// version vector does not cover or, if it may still hold deleted keys, all versions (full Sync). A catch-up
+// also relays writes of other nodes that cannot send them themselves. If two nodes have the same version
+// vector but different contents, they exchange the differing buckets (repair).
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_SENDER_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_SENDER_H_
+
+#include <cstdint>
+#include <deque>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/types/span.h"
+#include "services/kv/core/replication/data_set.h"
+#include "services/kv/core/replication/group.h"
+#include "services/kv/core/replication/local_node.h"
+#include "services/kv/core/replication/membership.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/replication/peer.h"
+#include "services/kv/core/replication/replica_options.h"
+
+namespace lamppost::kv {
+
+class Sender {
+ public:
+  // All arguments must outlive this object.
+  Sender(const ReplicaOptions& options, const DataSet* data, LocalNode* node, Membership* members,
+         Group* group)
+      : options_(options), data_(data), node_(node), members_(members), group_(group) {}
+
+  void LinkUp(PeerIndex index);
+  void LinkDown(PeerIndex index, std::string why);
+
+  // Continues all transfers, and greets idle peers. Call it at the start of a group, when the store contains
+  // exactly what the version vector covers. is_receiving: whether this node is receiving a catch-up. It may
+  // contain what a comparison with a peer would miss.
+  void Continue(bool is_receiving);
+  // Reacts to an answer that has passed Membership::AcceptAnswer.
+  void HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_receiving);
+  // Call one of these after this node was removed or has started a new incarnation.
+  void RestartCatchUps();
+  void StartIncarnation();
+
+  // Collects new writes of this node. PushWrites sends them to the peers once they are due. is_awaited: a
+  // reply waits for other members. REQUIRES: the incarnation is decided.
+  void Add(std::vector<KeyedVersion> writes);
+  // The approximate size of all writes that were ever added.
+  uint64_t added_bytes() const { return added_bytes_; }
+  void PushWrites(bool is_awaited);
+
+  // Returns how long the next group may wait for inputs; see Replica::NextTimeoutMs.
+  uint64_t NextTimeoutMs() const;
+
+ private:
+  // New writes of this node, for a message to each peer.
+  struct Push {
+    Entries entries;
+    uint64_t bytes;
+    uint64_t to;  // Together with the earlier pushes, it contains all writes up to this counter.
+  };
+
+  absl::Span<Peer> peers() const { return members_->mutable_peers(); }
+  void Send(Peer* peer, SyncMessage message, uint64_t bytes);
+  void SendPush(Peer* peer, const Push& push);
+  void SendChunk(Peer* peer, SyncMessage message, uint64_t bytes);
+  void Heartbeat(Peer* peer);
+  bool HasRoom(const Peer& peer) const;
+  bool IsPushDue(bool is_awaited) const;
+  void CompletePush();
+  void TrimBacklog();
+
+  VersionVector StartFor(const Peer& peer) const;
+  void BeginCatchUp(Peer* peer, VersionVector start);
+  template <typename Scan>
+  void ReadInBackground(ReadAhead<Scan>* scan, uint64_t bytes_max);
+  void ContinueCatchUp(Peer* peer);
+  std::unique_ptr<CatchUp> ScanFrom(VersionVector from, bool sends_partial) const;
+  void FinishRound(OutgoingLink* link, const VersionVector& to) const;
+  void GiveUpReading(Peer* peer, const absl::Status& why);
+  void ConsiderRelay(Peer* peer, bool is_receiving);
+
+  bool IsLargeFirstCopy(const Peer& peer) const;
+  bool NeedsFull(const Peer& peer) const;
+  bool CanSendFull(const Peer& peer) const;
+  void ContinueFull(Peer* peer);
+
+  bool IsComparable(const Peer& peer, bool is_receiving) const;
+  void ConsiderRepair(Peer* peer, bool is_receiving);
+  void CompareBuckets(Peer* peer, const SyncAnswer& answer);
+  void ContinueRepair(Peer* peer);
+
+  const ReplicaOptions& options_;
+  const DataSet* const data_;
+  LocalNode* const node_;
+  Membership* const members_;
+  Group* const group_;
+  std::vector<KeyedVersion> own_writes_;  // Collected for the next push, in this group and earlier ones.
+  uint64_t own_bytes_ = 0;                // The approximate size of own_writes_.
+  uint64_t added_bytes_ = 0;
+  std::deque<Push> backlog_;    // Pushes that some peers have not been sent yet, the oldest first.
+  uint64_t backlog_bytes_ = 0;  // The sum over backlog_.
+  uint64_t backlog_start_ = 0;  // The backlog and own_writes_ contain all writes above this counter.
+  uint64_t last_push_ms_ = 0;
+  size_t last_push_writes_ = 0;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_SENDER_H_

@@ -1,0 +1,144 @@
+#include "services/kv/core/replication/tracer.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+#include "services/common/text.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/counter.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+constexpr size_t kValueShownBytesMax = 40;
+
+// Returns the beginning of the text without splitting a character.
+std::string Shortened(const std::string& text) {
+  if (text.size() <= kValueShownBytesMax) return text;
+  size_t end = kValueShownBytesMax;
+  while (end > 0 && (static_cast<unsigned char>(text[end]) & 0xC0) == 0x80) --end;
+  return absl::StrCat(text.substr(0, end), "…");
+}
+
+std::string ShownOf(const Version& version) {
+  if (IsEmptied(version)) return " has no fields";
+  if (!version.value) return version.replaces_expired ? " expired" : " deleted";
+  if (version.value->kind == Value::Kind::kText) return absl::StrCat(" = ", Shortened(version.value->bytes));
+  if (HasFields(version.value->kind))
+    return absl::StrCat(" = ", Shortened(Printable(ToString(*version.value))));
+  return absl::StrCat(" = ", version.value->bytes.size(), " bytes");
+}
+
+Carries CarriesOf(const SyncMessage& message) {
+  if (message.IsGreeting()) return Carries::kGreeting;
+  if (message.full) return Carries::kFull;
+  if (message.repair_buckets != 0) return Carries::kRepair;
+  if (message.progress != 0) return Carries::kCatchUp;
+  return EntriesOf(message).empty() ? Carries::kHeartbeat : Carries::kPush;
+}
+
+}  // namespace
+
+void Describe(const std::vector<KeyedVersion>& entries, TracePoint* point) {
+  point->entries = entries.size();
+  for (const KeyedVersion& entry : entries) {
+    if (IsSystemKey(entry.key)) continue;
+    if (point->keys.size() == TracePoint::kKeysMax) break;
+    if (point->keys.empty())
+      point->detail =
+          absl::StrCat(entry.key, ShownOf(entry.version), IsMerge(entry.version) ? " (merged)" : "");
+    point->keys.push_back(entry.key);
+  }
+  if (point->entries > 1 && !point->keys.empty()) {
+    absl::StrAppend(&point->detail, " and ", point->entries - 1, " more");
+  }
+}
+
+TracePoint PointOf(const SyncMessage& message) {
+  TracePoint point;
+  point.counter = message.clock.counter;
+  point.carries = CarriesOf(message);
+  // A greeting should have no entries, so they are ignored.
+  if (!EntriesOf(message).empty() && point.carries != Carries::kGreeting) Describe(*message.entries, &point);
+  return point;
+}
+
+TracePoint PointOf(const SyncAnswer& answer) {
+  TracePoint point;
+  point.counter = answer.clock.counter;
+  point.carries = Carries::kAnswer;
+  point.refusal = answer.refusal;
+  return point;
+}
+
+void Tracer::Start() {
+  if (!IsOn()) vector_ = std::make_shared<VectorClock>();
+}
+
+void Tracer::Stop() {
+  vector_ = nullptr;
+  taken_ = {};
+}
+
+void Tracer::Add(TracePoint point) {
+  if (taken_.points.size() >= kPointsMax) {
+    ++taken_.left_out;
+    return;
+  }
+  point.vector = vector_;
+  taken_.points.push_back(std::move(point));
+}
+
+Trace Tracer::Happened(TracePoint point) {
+  LAMPPOST_CHECK(IsOn(), "events are recorded only while the node is traced");
+  auto vector = std::make_shared<VectorClock>(*vector_);
+  ++events_;
+  (*vector)[self_] = events_;
+  vector_ = std::move(vector);
+  latest_ = point.counter;
+  Add(std::move(point));
+  return vector_;
+}
+
+void Tracer::Received(TracePoint point, const Trace& sender_vector) {
+  LAMPPOST_CHECK(IsOn(), "events are recorded only while the node is traced");
+  if (sender_vector != nullptr) {
+    auto vector = std::make_shared<VectorClock>(*vector_);
+    (*vector)[self_] = events_;  // Reserves this process's entry.
+    for (const auto& [process, events] : *sender_vector) {
+      if (process == self_) continue;
+      // Peers ignore longer vectors.
+      if (vector->size() >= kVectorEntriesMax - 1 && vector->count(process) == 0) continue;
+      uint64_t& known = (*vector)[process];
+      known = std::max(known, events);
+    }
+    vector_ = std::move(vector);
+  }
+  Happened(std::move(point));
+}
+
+void Tracer::Mark(TracePoint point) {
+  point.counter = latest_;
+  Add(std::move(point));
+}
+
+void Tracer::Wrote(uint64_t counter, const std::vector<KeyedVersion>& entries) {
+  TracePoint point;
+  point.kind = TraceKind::kWrite;
+  point.counter = counter;
+  Describe(entries, &point);
+  Happened(std::move(point));
+}
+
+void Tracer::MarkConflict(const std::string& key, const Version& winner, const Version& loser) {
+  TracePoint point;
+  point.kind = TraceKind::kConflict;
+  point.keys.push_back(key);
+  point.detail = absl::StrCat(key, ": ", ToString(loser.timestamp), " lost to ", ToString(winner.timestamp));
+  Mark(std::move(point));
+}
+
+}  // namespace lamppost::kv

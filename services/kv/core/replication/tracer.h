@@ -1,0 +1,103 @@
+// Records the events of a node for traces. Each event has its Lamport counter and a vector clock, which shows
+// for any two events whether one could have caused the other.
+//
+// The vector clock travels with the messages between traced nodes and only counts events while they are
+// traced. Causality through an untraced node is lost. Tracing costs nothing while it is off.
+//
+// C. Fidge, "Timestamps in message-passing systems that preserve the partial ordering", 1988; F. Mattern,
+// "Virtual time and global states of distributed systems", 1989.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_TRACER_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_TRACER_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "services/kv/core/replication/messages.h"
+
+namespace lamppost::kv {
+
+enum class TraceKind {
+  kSend,
+  kReceive,
+  kWrite,
+  // Marks, which add information to the previous event.
+  kConflict,
+  kDrop,  // These three are added by the code that carries the messages.
+  kDelay,
+  kDuplicate,
+};
+
+// The contents of a message.
+enum class Carries { kNothing, kGreeting, kHeartbeat, kPush, kCatchUp, kFull, kRepair, kAnswer };
+
+struct TracePoint {
+  static constexpr size_t kKeysMax = 8;
+
+  TraceKind kind = TraceKind::kSend;
+  uint64_t counter = 0;       // The Lamport counter of the event, or of the marked event.
+  std::string peer;           // The other node, or empty if unknown.
+  uint64_t sent_counter = 0;  // For kReceive: the counter of the sending.
+  Carries carries = Carries::kNothing;
+  Refusal refusal = Refusal::kNone;
+  std::vector<std::string> keys;  // Client keys only, at most kKeysMax.
+  uint64_t entries = 0;
+  std::string detail;  // For people; UTF-8.
+  uint64_t delay_ms = 0;
+  Trace vector;  // Never null.
+};
+
+// Fills in keys, entries and detail for versions that are written or sent.
+void Describe(const std::vector<KeyedVersion>& entries, TracePoint* point);
+// Describes the sending of a message, without the peer and the vector.
+TracePoint PointOf(const SyncMessage& message);
+TracePoint PointOf(const SyncAnswer& answer);
+
+class Tracer {
+ public:
+  // The number of points in one group. Further ones are only counted.
+  static constexpr size_t kPointsMax = 20000;
+
+  explicit Tracer(ProcessId self) : self_(std::move(self)) {}
+
+  void Start();
+  void Stop();
+  bool IsOn() const { return vector_ != nullptr; }
+
+  // REQUIRES for all that record or mark an event: IsOn().
+  //
+  // Records an event. Returns the vector to send if the event is a sending.
+  Trace Happened(TracePoint point);
+  // Records the arrival of a message. sender_vector: the vector in the message; null if the sender is not
+  // traced.
+  void Received(TracePoint point, const Trace& sender_vector);
+  // Records a write with this counter as an event.
+  void Wrote(uint64_t counter, const std::vector<KeyedVersion>& entries);
+  // Adds information to the previous event.
+  void Mark(TracePoint point);
+  void MarkConflict(const std::string& key, const Version& winner, const Version& loser);
+
+  struct Points {
+    std::vector<TracePoint> points;
+    uint64_t left_out = 0;
+  };
+  // Returns the points since the last call.
+  Points Take() { return std::exchange(taken_, {}); }
+
+ private:
+  void Add(TracePoint point);
+
+  const ProcessId self_;
+  Trace vector_;         // Null: off.
+  uint64_t events_ = 0;  // Own events. Not reset when tracing is switched on again.
+  uint64_t latest_ = 0;  // The counter of the latest event.
+  Points taken_;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_TRACER_H_

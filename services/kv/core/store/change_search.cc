@@ -1,0 +1,148 @@
+#include "services/kv/core/store/change_search.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "absl/status/statusor.h"
+#include "services/common/check.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/write_log.h"
+
+namespace lamppost::kv {
+
+ChangeSearch::ChangeSearch(VersionVector from, VersionVector to, ChangeFilter filter)
+    : from_(std::move(from)), to_(std::move(to)), filter_(std::move(filter)) {}
+
+absl::Status ChangeSearch::Step(const StoreReader& snapshot, size_t visits_max, size_t bytes_max) {
+  LAMPPOST_CHECK(!HasChange() && !IsDone(), "a search continues only when its changes have been taken");
+  const absl::StatusOr<State> state = ReadState(snapshot);
+  if (!state.ok()) return state.status();
+  if (!is_in_pass_) after_counter_ = through_counter_;
+  // A newer snapshot may have lost segments that this pass has yet to read.
+  if (!is_in_pass_ || (reads_log_ && !LogReachesBack(*state))) BeginPass(*state);
+  bytes_max_ = bytes_max;
+  return reads_log_ ? ReadLog(snapshot, visits_max) : ReadRecords(snapshot, visits_max);
+}
+
+// With Uncovered::kIncluded, the spans include origins that `to` lacks: a version from an unfinished Sync may
+// already have replaced one that `to` covers.
+void ChangeSearch::BeginPass(const DataState& state) {
+  origins_ = state.dictionary.origins;
+  spans_.clear();
+  for (const Origin& origin : origins_) {
+    Span& span = spans_.emplace_back();
+    if (filter_.only && origin != *filter_.only) continue;
+    span.after = std::max(from_.At(origin), after_counter_);
+    span.through = filter_.uncovered == ChangeFilter::Uncovered::kLeftOut
+                       ? to_.At(origin)
+                       : std::max(state.version_vector.At(origin), state.merged.At(origin));
+  }
+  is_in_pass_ = true;
+  through_counter_ = UINT64_MAX;
+  reads_log_ = LogReachesBack(state);
+  log_origin_ = 0;
+  position_ = reads_log_ ? "" : filter_.keys.start;
+  found_.clear();
+  keys_.clear();
+  taken_ = 0;
+}
+
+bool ChangeSearch::LogReachesBack(const DataState& state) const {
+  for (size_t i = 0; i < origins_.size(); ++i) {
+    if (spans_[i].after < std::min(spans_[i].through, state.log_start.At(origins_[i]))) return false;
+  }
+  return true;
+}
+
+// A segment with a high last counter can also hold low ones, so this reads to the end of each origin.
+absl::Status ChangeSearch::ReadLog(const StoreReader& snapshot, size_t visits_max) {
+  size_t visits = 0;
+  const auto visit = [&](uint64_t counter, absl::string_view key) {
+    ++visits;
+    Consider(log_origin_, counter, key);
+  };
+  for (; log_origin_ < spans_.size(); ++log_origin_) {
+    const Span& span = spans_[log_origin_];
+    if (span.after >= span.through) continue;
+    const std::string start = std::max(position_, EncodeSegmentKey({log_origin_, span.after + 1}));
+    const auto cursor = snapshot.Scan(Space::kLog, start, EncodeSegmentKey({log_origin_ + 1}));
+    for (; cursor->Valid(); cursor->Next()) {
+      if (visits >= visits_max) {
+        position_ = std::string(cursor->key());
+        return absl::OkStatus();
+      }
+      if (absl::Status status = ReadSegment(cursor->value(), visit); !status.ok()) return status;
+    }
+    if (!cursor->status().ok()) return cursor->status();
+  }
+  EndPass();
+  return absl::OkStatus();
+}
+
+absl::Status ChangeSearch::ReadRecords(const StoreReader& snapshot, size_t visits_max) {
+  const std::unique_ptr<Cursor> cursor = snapshot.Scan(Space::kData, position_, filter_.keys.end);
+  for (size_t visits = 0; cursor->Valid(); cursor->Next(), ++visits) {
+    if (visits >= visits_max) {
+      position_ = std::string(cursor->key());
+      return absl::OkStatus();
+    }
+    const absl::StatusOr<RecordView> view = ParseRecord(cursor->value());
+    if (!view.ok()) return view.status();
+    // An origin that is newer than the pass has no version that `to` covers.
+    if (view->origin < spans_.size()) Consider(view->origin, view->counter, cursor->key());
+  }
+  if (!cursor->status().ok()) return cursor->status();
+  EndPass();
+  return absl::OkStatus();
+}
+
+void ChangeSearch::Consider(OriginNumber origin, uint64_t counter, absl::string_view key) {
+  const Span& span = spans_[origin];
+  if (counter <= span.after || counter > std::min(span.through, through_counter_)) return;
+  if (filter_.wants && !filter_.wants(key)) return;
+  found_.push_back({counter, keys_.size(), static_cast<uint32_t>(key.size()), origin});
+  keys_.append(key.data(), key.size());
+  if (bytes() > bytes_max_) DropHigherHalf();
+}
+
+// Leaves the higher counters to a later pass.
+void ChangeSearch::DropHigherHalf() {
+  const auto by_counter = [](const Found& a, const Found& b) { return a.counter < b.counter; };
+  const auto middle = found_.begin() + found_.size() / 2;
+  std::nth_element(found_.begin(), middle, found_.end(), by_counter);
+  const uint64_t lowest = std::min_element(found_.begin(), middle + 1, by_counter)->counter;
+  through_counter_ = std::max(lowest, middle->counter - 1);
+  std::erase_if(found_, [this](const Found& found) { return found.counter > through_counter_; });
+  std::string kept;
+  kept.reserve(keys_.size());
+  for (Found& found : found_) {
+    const absl::string_view key = KeyOf(found);
+    found.key_offset = kept.size();
+    kept.append(key.data(), key.size());
+  }
+  keys_ = std::move(kept);
+  bytes_max_ = std::max(bytes_max_, 2 * bytes());  // One event may exceed the limit.
+}
+
+// The log names a version twice if a repair or a full Sync has stored it again.
+void ChangeSearch::EndPass() {
+  std::sort(found_.begin(), found_.end(), [this](const Found& a, const Found& b) {
+    if (a.counter != b.counter) return a.counter < b.counter;
+    if (a.origin != b.origin) return origins_[a.origin] < origins_[b.origin];
+    return KeyOf(a) < KeyOf(b);
+  });
+  const auto is_same = [this](const Found& a, const Found& b) {
+    return a.counter == b.counter && a.origin == b.origin && KeyOf(a) == KeyOf(b);
+  };
+  found_.erase(std::unique(found_.begin(), found_.end(), is_same), found_.end());
+  is_in_pass_ = false;
+}
+
+ChangeSearch::Change ChangeSearch::Peek(size_t index) const {
+  LAMPPOST_CHECK(index < changes(), "a change is left");
+  const Found& found = found_[taken_ + index];
+  return {found.counter, origins_[found.origin], KeyOf(found)};
+}
+
+}  // namespace lamppost::kv

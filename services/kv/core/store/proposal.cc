@@ -1,0 +1,56 @@
+#include "services/kv/core/store/proposal.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/value/version_vector.h"
+
+namespace lamppost::kv {
+
+bool Proposal::ReadsKeys() const {
+  return transact || std::any_of(operations.begin(), operations.end(),
+                                 [](const Operation& operation) { return operation.ReadsKey(); });
+}
+
+absl::Status CheckProposal(const Proposal& proposal, const Limits& limits) {
+  const std::optional<ResolutionRequest>& request = proposal.resolution_request;
+  absl::Status status;
+  if (!request) status = CheckOperations(proposal.operations, limits);
+  if (request && !request->is_prefix) status = CheckKey(request->key);
+  if (request && request->value) status.Update(CheckValue(*request->value, limits.value_bytes_max));
+  status.Update(CheckRequestId(proposal.request_id));
+  return status;
+}
+
+absl::Status CheckReady(Readiness readiness) {
+  const auto unready = [](absl::string_view reason, absl::string_view why, int64_t retry_delay_ms) {
+    return MakeRetryableError(absl::StatusCode::kUnavailable, reason,
+                              absl::StrCat("the node is not ready: ", why), retry_delay_ms);
+  };
+  switch (readiness) {
+    case Readiness::kReady:
+      break;
+    case Readiness::kStarting:
+      return unready(reasons::kStarting, "it has no data and is asking its peers; retry, or use another node",
+                     250);
+    case Readiness::kFilling:
+      return unready(reasons::kRefilling, "it is copying its data from a peer; retry, or use another node",
+                     250);
+    case Readiness::kNotAMember:
+      return unready(reasons::kNotAMember,
+                     "it is no member of its peers' cluster; use another node, or 'member add'", 1000);
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckSession(const Proposal& proposal, const VersionVector& version_vector) {
+  if (MayServe(version_vector, proposal.session) || !proposal.ReadsKeys()) return absl::OkStatus();
+  return MakeRetryableError(
+      absl::StatusCode::kUnavailable, reasons::kSessionAhead,
+      "cannot read the key for this write yet: this node is behind the session; retry, or use another node",
+      100);
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,286 @@
+#include "services/kv/core/store/record.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/storage/coding.h"
+
+namespace lamppost::kv {
+namespace {
+
+// Flags of a state.
+constexpr uint8_t kRemoved = 0x01;
+constexpr uint8_t kRefilling = 0x02;
+constexpr uint8_t kJoined = 0x04;
+constexpr uint8_t kFilling = 0x08;
+constexpr uint8_t kKnownStateFlags = kRemoved | kRefilling | kJoined | kFilling;
+
+void PutTimestamp(const Timestamp& timestamp, std::string* out) {
+  PutVarint(timestamp.counter, out);
+  PutOrigin(timestamp.origin, out);
+}
+
+Timestamp GetTimestamp(Decoder* decoder) {
+  Timestamp timestamp;
+  timestamp.counter = decoder->Varint();
+  timestamp.origin = decoder->GetOrigin();
+  return timestamp;
+}
+
+}  // namespace
+
+KeyRange KeysWithPrefix(absl::string_view prefix) {
+  KeyRange range{std::string(prefix), std::string(prefix)};
+  while (!range.end.empty() && range.end.back() == '\xff') range.end.pop_back();
+  if (!range.end.empty()) range.end.back() = static_cast<char>(static_cast<uint8_t>(range.end.back()) + 1);
+  return range;
+}
+
+void PutRequestTag(const RequestTag& tag, std::string* out) {
+  PutString(tag.id, out);
+  PutBigEndian64(tag.fingerprint, out);
+  out->push_back(static_cast<char>(tag.before));
+}
+
+void PutVersionVector(const VersionVector& version_vector, std::string* out) {
+  PutVarint(version_vector.size(), out);
+  for (const auto& [origin, counter] : version_vector) {
+    PutOrigin(origin, out);
+    PutVarint(counter, out);
+  }
+}
+
+VersionVector GetVersionVector(Decoder* decoder) {
+  VersionVector version_vector;
+  for (uint64_t left = decoder->Count(); left > 0; --left) {
+    const Origin origin = decoder->GetOrigin();
+    version_vector.Raise(origin, decoder->Varint());
+  }
+  return version_vector;
+}
+
+RequestTag GetRequestTag(Decoder* decoder) {
+  RequestTag tag;
+  tag.id = decoder->String();
+  tag.fingerprint = decoder->BigEndian64();
+  tag.before = decoder->Byte() == 0 ? RequestTag::Before::kAbsent : RequestTag::Before::kPresent;
+  return tag;
+}
+
+absl::Status DamagedRecord(absl::string_view kind) {
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
+                   absl::StrCat("a stored ", kind, " record cannot be read: the data is damaged"));
+}
+
+std::string EncodeDictionary(const Dictionary& dictionary) {
+  std::string out;
+  PutVarint(dictionary.origins.size(), &out);
+  for (const Origin& origin : dictionary.origins) PutOrigin(origin, &out);
+  PutVarint(dictionary.floor.size(), &out);
+  for (const Dictionary::FloorEntry& entry : dictionary.floor) {
+    PutVarint(entry.origin, &out);
+    PutVarint(entry.counter, &out);
+  }
+  return out;
+}
+
+absl::StatusOr<Dictionary> DecodeDictionary(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  Dictionary dictionary;
+  dictionary.origins.resize(decoder.Count());
+  for (Origin& origin : dictionary.origins) origin = decoder.GetOrigin();
+  dictionary.floor.resize(decoder.Count());
+  for (Dictionary::FloorEntry& entry : dictionary.floor) {
+    const uint64_t origin = decoder.Varint();
+    if (origin >= dictionary.origins.size()) return DamagedRecord("dictionary");
+    entry = {static_cast<OriginNumber>(origin), decoder.Varint()};
+  }
+  std::vector<Origin> sorted = dictionary.origins;
+  std::sort(sorted.begin(), sorted.end());
+  if (!decoder.Done() || std::adjacent_find(sorted.begin(), sorted.end()) != sorted.end())
+    return DamagedRecord("dictionary");
+  return dictionary;
+}
+
+std::string EncodeIdentity(const Identity& identity) {
+  std::string out;
+  PutString(identity.node_id, &out);
+  PutString(identity.cluster, &out);
+  return out;
+}
+
+absl::StatusOr<Identity> DecodeIdentity(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  Identity identity;
+  identity.node_id = decoder.String();
+  identity.cluster = decoder.String();
+  if (!decoder.Done()) return DamagedRecord("identity");
+  return identity;
+}
+
+std::string EncodeState(const State& state) {
+  return EncodeStateOf(state, state);
+}
+
+std::string EncodeStateOf(const LocalState& node, const DataState& data) {
+  std::string out;
+  PutVarint(node.clock_limit, &out);
+  PutBigEndian64(node.incarnation, &out);
+  PutVarint(data.keys, &out);
+  PutVarint(data.tombstones, &out);
+  PutVarint(data.max_write, &out);
+  PutVersionVector(data.version_vector, &out);
+  PutVersionVector(data.gc_watermark, &out);
+  VersionVector partial;
+  for (const auto& [origin, counter] : data.merged) {
+    if (counter > data.version_vector.At(origin)) partial.Raise(origin, counter);
+  }
+  PutVersionVector(partial, &out);
+  PutVersionVector(data.log_start, &out);
+  PutString(EncodeDictionary(data.dictionary), &out);
+  PutBigEndian64(node.birth, &out);
+  out.push_back(static_cast<char>((node.removed ? kRemoved : 0) | (data.refilling ? kRefilling : 0) |
+                                  (node.joined ? kJoined : 0) | (data.filling ? kFilling : 0)));
+  data.hash.EncodeTo(&out);
+  return out;
+}
+
+absl::StatusOr<State> DecodeState(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  State state;
+  state.clock_limit = decoder.Varint();
+  state.incarnation = decoder.BigEndian64();
+  state.keys = decoder.Varint();
+  state.tombstones = decoder.Varint();
+  state.max_write = decoder.Varint();
+  state.version_vector = GetVersionVector(&decoder);
+  state.gc_watermark = GetVersionVector(&decoder);
+  state.merged = GetVersionVector(&decoder);
+  state.log_start = GetVersionVector(&decoder);
+  absl::StatusOr<Dictionary> dictionary = DecodeDictionary(decoder.StringView());
+  if (!dictionary.ok()) return DamagedRecord("state");
+  state.dictionary = *std::move(dictionary);
+  state.birth = decoder.BigEndian64();
+  const uint8_t flags = decoder.Byte();
+  state.removed = (flags & kRemoved) != 0;
+  state.refilling = (flags & kRefilling) != 0;
+  state.joined = (flags & kJoined) != 0;
+  state.filling = (flags & kFilling) != 0;
+  state.hash.DecodeFrom(&decoder);
+  if (!decoder.Done() || (flags & ~kKnownStateFlags) != 0) return DamagedRecord("state");
+  return state;
+}
+
+absl::StatusOr<State> ReadState(const StoreReader& store) {
+  const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kStateKey);
+  if (!bytes.ok()) return bytes.status();
+  return DecodeState(*bytes ? absl::string_view(**bytes) : "");
+}
+
+std::string EncodeMembers(const std::vector<Member>& members) {
+  std::string out;
+  PutVarint(members.size(), &out);
+  for (const Member& member : members) {
+    PutString(member.address, &out);
+    PutString(member.node_id, &out);
+  }
+  return out;
+}
+
+absl::StatusOr<std::vector<Member>> DecodeMembers(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  std::vector<Member> members(decoder.Count());
+  for (Member& member : members) {
+    member.address = decoder.String();
+    member.node_id = decoder.String();
+  }
+  if (!decoder.Done()) return DamagedRecord("members");
+  return members;
+}
+
+std::string EncodeMemberRecord(const MemberRecord& record) {
+  std::string out;
+  out.push_back(static_cast<char>(record.state));
+  PutString(record.address, &out);
+  PutBigEndian64(record.barred_birth, &out);
+  return out;
+}
+
+absl::StatusOr<MemberRecord> DecodeMemberRecord(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  MemberRecord record;
+  const uint8_t state = decoder.Byte();
+  record.address = decoder.String();
+  record.barred_birth = decoder.BigEndian64();
+  if (!decoder.Done() || state > static_cast<uint8_t>(MemberState::kRemoved)) return DamagedRecord("member");
+  record.state = static_cast<MemberState>(state);
+  return record;
+}
+
+std::string MemberKey(absl::string_view node_id) {
+  return absl::StrCat(kMemberKeyPrefix, node_id);
+}
+
+std::string EncodeRequest(const RequestRecord& request) {
+  std::string out;
+  PutRequestTag(request.tag, &out);
+  PutTimestamp(request.version, &out);
+  PutVarint(request.added, &out);
+  PutVarint(request.removed, &out);
+  if (request.sum) PutBigEndian64(static_cast<uint64_t>(*request.sum), &out);
+  return out;
+}
+
+absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  RequestRecord request;
+  request.tag = GetRequestTag(&decoder);
+  request.version = GetTimestamp(&decoder);
+  request.added = decoder.Varint();
+  request.removed = decoder.Varint();
+  if (!decoder.rest().empty()) request.sum = static_cast<int64_t>(decoder.BigEndian64());
+  if (!decoder.Done()) return DamagedRecord("request");
+  return request;
+}
+
+std::string EncodeTombstoneKey(uint64_t counter, absl::string_view key) {
+  std::string out;
+  out.reserve(sizeof(counter) + key.size());
+  PutBigEndian64(counter, &out);
+  out.append(key.data(), key.size());
+  return out;
+}
+
+absl::StatusOr<TombstoneKey> DecodeTombstoneKey(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  TombstoneKey tombstone;
+  tombstone.counter = decoder.BigEndian64();
+  if (!decoder.ok()) return DamagedRecord("tombstone");
+  tombstone.key = std::string(decoder.rest());
+  return tombstone;
+}
+
+std::string EncodeExpiryKey(absl::string_view node_id, uint64_t expires_unix_ms, absl::string_view key) {
+  std::string out(node_id);
+  out.push_back('\0');  // A node id cannot contain it.
+  PutBigEndian64(expires_unix_ms, &out);
+  out.append(key.data(), key.size());
+  return out;
+}
+
+absl::StatusOr<ExpiryKey> DecodeExpiryKey(absl::string_view bytes) {
+  const size_t end_of_id = bytes.find('\0');
+  if (end_of_id == absl::string_view::npos) return DamagedRecord("expiry");
+  ExpiryKey expiry;
+  expiry.node_id = std::string(bytes.substr(0, end_of_id));
+  Decoder decoder(bytes.substr(end_of_id + 1));
+  expiry.expires_unix_ms = decoder.BigEndian64();
+  if (!decoder.ok()) return DamagedRecord("expiry");
+  expiry.key = std::string(decoder.rest());
+  return expiry;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,176 @@
+// Encodes the replica's records, except for versions (record_codec.h) and the log (write_log.h).
+// docs/on-disk-format.md specifies them. Any change of the bytes requires a new kFormatVersion.
+//
+// Decoding never trusts its input: anything that does not parse to the last byte is DATA_LOSS.
+#ifndef LAMPPOST_SERVICES_KV_CORE_STORE_RECORD_H_
+#define LAMPPOST_SERVICES_KV_CORE_STORE_RECORD_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/kv/core/value/content_hash.h"
+#include "services/kv/core/value/version.h"
+#include "services/kv/core/value/version_vector.h"
+#include "services/storage/coding.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+constexpr uint32_t kFormatVersion = 7;
+
+// Keys in Space::kMeta.
+constexpr absl::string_view kFormatKey = "format";
+constexpr absl::string_view kIdentityKey = "identity";
+constexpr absl::string_view kStateKey = "state";
+constexpr absl::string_view kDictionaryKey = "dictionary";  // A copy of DataState::dictionary for readers.
+constexpr absl::string_view kMembersKey = "members";
+constexpr absl::string_view kStableHistoryKey = "stable";  // See tombstones.h.
+constexpr absl::string_view kSalvageKey = "salvage";       // Present during a salvage; see salvage.h.
+constexpr absl::string_view kDuplicateKey = "duplicate";  // Present while another process uses the node's id.
+
+struct KeyRange {
+  std::string start;  // Inclusive.
+  std::string end;    // Exclusive. Empty: no bound.
+};
+KeyRange KeysWithPrefix(absl::string_view prefix);
+
+// The owner of a data directory.
+struct Identity {
+  std::string node_id;
+  std::string cluster;
+};
+
+// The part of the state that concerns the node itself. Only LocalNode changes it.
+struct LocalState {
+  uint64_t clock_limit = 0;  // No greater counter has been issued.
+  uint64_t incarnation = 0;  // 0: none yet.
+  uint64_t birth = 0;        // The incarnation in which this data directory was created; 0: it is empty.
+  bool removed = false;      // This node was removed from the cluster and writes nothing any more.
+  bool joined = false;       // A peer has accepted this node as a member.
+};
+
+// The position of an origin in a store's dictionary. Each store numbers the origins in its own order.
+using OriginNumber = uint32_t;
+
+// The two lists to which stored versions refer by number (record_codec.h). Both only grow at their ends.
+struct Dictionary {
+  struct FloorEntry {
+    OriginNumber origin = 0;
+    uint64_t counter = 0;
+  };
+
+  std::vector<Origin> origins;  // Distinct.
+  // The final counters of finished incarnations. A later entry of an origin replaces an earlier one.
+  std::vector<FloorEntry> floor;
+};
+
+// The part that describes the stored versions. Only DataSet and its Table change it.
+struct DataState {
+  VersionVector version_vector;
+  uint64_t keys = 0;  // Keys with a value, without system keys.
+  uint64_t tombstones = 0;
+  uint64_t max_write = 0;  // The greatest counter of all known writes.
+  ContentHash hash;
+  // The GC watermark: for each origin, the greatest counter of a collected tombstone. A peer whose version
+  // vector is below it may still hold deleted keys and gets a full Sync. Never falls.
+  VersionVector gc_watermark;
+  // The latest write of each origin that was merged here. Entries that the version vector covers may be
+  // missing. The others belong to partially synced versions.
+  VersionVector merged;
+  VersionVector log_start;  // The log names all stored versions that this vector does not cover.
+  Dictionary dictionary;
+  bool refilling = false;  // Part of the data is lost, and no full Sync has replaced it yet.
+  bool filling = false;    // The node is new or has lost its disk, and has not received its peers' data yet.
+};
+
+// The replica's state, stored in the same batch as the changes that it describes.
+struct State : LocalState, DataState {};
+
+// A member, as known from its answers.
+struct Member {
+  std::string address;
+  std::string node_id;
+};
+
+// A node's membership. Stored under a system key as an ordinary version, which replicates and merges like any
+// other.
+enum class MemberState : uint8_t { kMember = 0, kRemoved = 1 };
+struct MemberRecord {
+  MemberState state = MemberState::kMember;
+  std::string address;  // Where other members reach the node.
+  // Data directories created in this or an earlier incarnation are barred from the cluster; 0: none are.
+  uint64_t barred_birth = 0;
+
+  friend bool operator==(const MemberRecord& a, const MemberRecord& b) {
+    return a.state == b.state && a.address == b.address && a.barred_birth == b.barred_birth;
+  }
+};
+
+// The result of a write with a request id.
+struct RequestRecord {
+  RequestTag tag;
+  Timestamp version;
+  std::optional<int64_t> sum = {};  // This and the rest as in WriteResult.
+  size_t added = 0;
+  size_t removed = 0;
+};
+
+// Returns DATA_LOSS (DATA_CORRUPT) for an invalid record of this kind, such as "state" or "member".
+absl::Status DamagedRecord(absl::string_view kind);
+
+// Parts of records.
+void PutVersionVector(const VersionVector& version_vector, std::string* out);
+VersionVector GetVersionVector(Decoder* decoder);
+void PutRequestTag(const RequestTag& tag, std::string* out);
+RequestTag GetRequestTag(Decoder* decoder);
+
+std::string EncodeDictionary(const Dictionary& dictionary);
+absl::StatusOr<Dictionary> DecodeDictionary(absl::string_view bytes);
+
+std::string EncodeIdentity(const Identity& identity);
+absl::StatusOr<Identity> DecodeIdentity(absl::string_view bytes);
+
+std::string EncodeState(const State& state);
+// The same for two parts that are stored separately.
+std::string EncodeStateOf(const LocalState& node, const DataState& data);
+absl::StatusOr<State> DecodeState(absl::string_view bytes);
+// Also returns the store's errors.
+absl::StatusOr<State> ReadState(const StoreReader& store);
+
+std::string EncodeMembers(const std::vector<Member>& members);
+absl::StatusOr<std::vector<Member>> DecodeMembers(absl::string_view bytes);
+
+std::string EncodeMemberRecord(const MemberRecord& record);
+absl::StatusOr<MemberRecord> DecodeMemberRecord(absl::string_view bytes);
+// The key of a node's membership record in Space::kData, and the common prefix.
+inline constexpr absl::string_view kMemberKeyPrefix("\0member/", 8);
+std::string MemberKey(absl::string_view node_id);
+
+std::string EncodeRequest(const RequestRecord& request);
+absl::StatusOr<RequestRecord> DecodeRequest(absl::string_view bytes);
+
+// Keys of Space::kTombstones, ordered by counter and key.
+struct TombstoneKey {
+  uint64_t counter = 0;
+  std::string key;
+};
+std::string EncodeTombstoneKey(uint64_t counter, absl::string_view key);
+absl::StatusOr<TombstoneKey> DecodeTombstoneKey(absl::string_view bytes);
+
+// Keys of Space::kExpiries, ordered by the node id of the version's origin, its expiry and its key.
+struct ExpiryKey {
+  std::string node_id;
+  uint64_t expires_unix_ms = 0;
+  std::string key;
+};
+std::string EncodeExpiryKey(absl::string_view node_id, uint64_t expires_unix_ms, absl::string_view key);
+absl::StatusOr<ExpiryKey> DecodeExpiryKey(absl::string_view bytes);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_STORE_RECORD_H_

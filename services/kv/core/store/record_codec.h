@@ -1,0 +1,136 @@
+// The stored form of a version, its *record*. docs/on-disk-format.md specifies the bytes.
+//
+// A record names origins by their numbers in the store's dictionary, and replaces the finished incarnations
+// in its causal context by one number, the floor. So its size does not depend on the age of the cluster.
+// Decoding restores a context that covers exactly the same writes.
+//
+// Decoding never trusts its input: a malformed record is DATA_LOSS (DATA_CORRUPT).
+// Pure; the classes are not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_STORE_RECORD_CODEC_H_
+#define LAMPPOST_SERVICES_KV_CORE_STORE_RECORD_CODEC_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/value/content_hash.h"
+#include "services/kv/core/value/version.h"
+#include "services/kv/core/value/version_vector.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// The fields of a record. The views point into the record.
+struct RecordView {
+  uint64_t counter = 0;
+  OriginNumber origin = 0;
+  std::optional<Value::Kind> kind;  // Unset: a tombstone.
+  absl::string_view value;
+  uint64_t expires_unix_ms = 0;  // These three as in Version.
+  bool replaces_expired = false;
+  absl::string_view amendments;
+  // These three are still encoded. The last two may be empty.
+  absl::string_view context;
+  absl::string_view request;
+  absl::string_view arrival;
+
+  // As Version::IsVisible.
+  bool IsVisible(uint64_t now_unix_ms) const {
+    return kind && (expires_unix_ms == 0 || expires_unix_ms > now_unix_ms);
+  }
+};
+
+// Splits a record into its fields without copying. Does not look into the context and the amendments.
+absl::StatusOr<RecordView> ParseRecord(absl::string_view record);
+// Returns the record without its request tag and its arrival, which a snapshot file omits.
+std::string WithoutRequestAndArrival(RecordView view);
+// As ContentHash::PartOf. origin: the one that the view names.
+std::optional<Hash128> HashPartOf(absl::string_view key, const RecordView& view, const Origin& origin);
+
+class RecordEncoder {
+ public:
+  // The dictionary must outlive the encoder. After the first call, only the encoder may change it.
+  explicit RecordEncoder(Dictionary* dictionary) : dictionary_(dictionary) {}
+
+  // Returns the version's record, with `arrival` in place of the version's own. Adds unknown origins to the
+  // dictionary. Consecutive versions of one event share the work for their timestamp, context and tag.
+  std::string Encode(const Version& version, const Arrival& arrival);
+  // Adds the origin to the dictionary if it is new.
+  OriginNumber NumberOf(const Origin& origin);
+  // Lets later records omit these entries of their contexts. Any vector is correct, but only the final
+  // counters of finished incarnations save space.
+  void ExtendFloor(const VersionVector& finished);
+
+ private:
+  void EncodeContext(uint64_t counter, const CausalContext& context);
+
+  Dictionary* const dictionary_;
+  absl::flat_hash_map<Origin, OriginNumber> numbers_;  // Only for lookups; the order is never used.
+
+  // The previous version, and its encoded parts.
+  uint64_t counter_ = 0;
+  OriginNumber origin_ = 0;
+  CausalContext context_;
+  std::vector<OriginNumber> context_origins_;  // Of each entry of context_.
+  std::string context_bytes_;                  // Empty before the first version.
+  RequestTag request_;
+  std::string request_bytes_;
+
+  // Counters by origin number. Members only for their memory.
+  std::vector<uint64_t> known_;
+  std::vector<uint64_t> implied_;
+};
+
+class RecordDecoder {
+ public:
+  // The dictionary must outlive the decoder. It may grow between calls.
+  explicit RecordDecoder(const Dictionary* dictionary) : dictionary_(dictionary) {}
+
+  absl::StatusOr<Version> Decode(absl::string_view record);
+
+ private:
+  std::optional<CausalContext> DecodeContext(const RecordView& view);
+
+  const Dictionary* const dictionary_;
+  std::vector<OriginNumber> sorted_;  // All numbers, in the order of their origins.
+  std::vector<uint64_t> known_;       // Counters by origin number. A member only for its memory.
+};
+
+// Decodes the records of a store. Reads the store's dictionary at the first call, and again if a record needs
+// a newer one. Also returns the store's errors.
+class VersionReader {
+ public:
+  // The store must outlive the reader.
+  explicit VersionReader(const StoreReader* store) : store_(store), decoder_(&dictionary_) {}
+  VersionReader(const VersionReader&) = delete;
+  VersionReader& operator=(const VersionReader&) = delete;
+
+  absl::StatusOr<Version> Decode(absl::string_view record);
+  // Returns the key's version, or nothing.
+  absl::StatusOr<std::optional<Version>> Get(absl::string_view key);
+  absl::StatusOr<Timestamp> TimestampOf(const RecordView& view);
+
+ private:
+  absl::Status Reload();
+
+  const StoreReader* const store_;
+  Dictionary dictionary_;
+  RecordDecoder decoder_;
+};
+
+// A version with a dictionary of its own and without its arrival, so that every node can decode it. Equal
+// versions have equal bytes.
+std::string EncodeVersion(const Version& version);
+absl::StatusOr<Version> DecodeVersion(absl::string_view bytes);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_STORE_RECORD_CODEC_H_

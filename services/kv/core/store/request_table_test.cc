@@ -1,0 +1,106 @@
+#include "services/kv/core/store/request_table.h"
+
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "gtest/gtest.h"
+#include "services/common/error.h"
+#include "services/storage/testing/memory_storage.h"
+
+namespace lamppost::kv {
+namespace {
+
+RequestRecord MakeRequest(const std::string& id, uint64_t counter) {
+  return {{id, counter * 7, RequestTag::Before::kPresent}, {counter, {"A", 1}}};
+}
+
+class RequestTableTest : public ::testing::Test {
+ protected:
+  void Record(RequestTable* table, const std::string& id, uint64_t counter) {
+    WriteBatch batch;
+    table->Record(MakeRequest(id, counter), &batch);
+    ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
+  }
+
+  // Whether the table has the request, as recorded with this counter.
+  static bool Has(const RequestTable& table, const std::string& id, uint64_t counter) {
+    const auto replayed = table.Replay(MakeRequest(id, counter).tag);
+    return replayed && replayed->ok() && (*replayed)->version.counter == counter;
+  }
+
+  size_t Stored() const {
+    size_t count = 0;
+    for (auto cursor = storage_.Scan(Space::kRequests, "", ""); cursor->Valid(); cursor->Next()) ++count;
+    return count;
+  }
+
+  MemoryStorage storage_;
+};
+
+TEST_F(RequestTableTest, ReplaysOnlyRecordedRequests) {
+  RequestTable table("A", 10);
+  Record(&table, "a", 1);
+  EXPECT_TRUE(Has(table, "a", 1));
+  EXPECT_FALSE(Has(table, "b", 1));
+  EXPECT_FALSE(Has(table, "", 1));
+  EXPECT_EQ(ErrorReason(table.Replay(MakeRequest("a", 2).tag)->status()), "REQUEST_ID_REUSED")
+      << "the fingerprint belongs to another write";
+}
+
+TEST_F(RequestTableTest, KeepsTheFirstRecordOfARequestId) {
+  RequestTable table("A", 10);
+  Record(&table, "a", 1);
+  Record(&table, "a", 2);
+  EXPECT_TRUE(Has(table, "a", 1));
+  EXPECT_EQ(table.size(), 1u);
+  EXPECT_EQ(Stored(), 1u);
+}
+
+TEST_F(RequestTableTest, DropsTheOldestRequestsInMemoryAndInTheStore) {
+  RequestTable table("A", 3);
+  for (uint64_t i = 1; i <= 10; ++i) Record(&table, absl::StrCat("r", i), i);
+  EXPECT_EQ(table.size(), 3u);
+  EXPECT_EQ(Stored(), 3u);
+  EXPECT_FALSE(Has(table, "r7", 7));
+  EXPECT_TRUE(Has(table, "r8", 8));
+}
+
+TEST_F(RequestTableTest, KeepsRequestsAndTheirOrderAfterARestart) {
+  {
+    RequestTable table("A", 300);
+    for (uint64_t i = 1; i <= 300; ++i) Record(&table, absl::StrCat("r", i), i);
+  }
+  RequestTable table("A", 300);
+  ASSERT_TRUE(table.Load(storage_).ok());
+  EXPECT_EQ(table.size(), 300u);
+  EXPECT_TRUE(Has(table, "r5", 5));
+  Record(&table, "new", 301);
+  EXPECT_FALSE(Has(table, "r1", 1)) << "the oldest request is dropped, also after a restart";
+  EXPECT_TRUE(Has(table, "r2", 2));
+  EXPECT_EQ(Stored(), 300u);
+}
+
+TEST_F(RequestTableTest, AppliesASmallerLimitAfterARestart) {
+  {
+    RequestTable table("A", 10);
+    for (uint64_t i = 1; i <= 10; ++i) Record(&table, absl::StrCat("r", i), i);
+  }
+  RequestTable table("A", 4);
+  ASSERT_TRUE(table.Load(storage_).ok());
+  Record(&table, "new", 11);
+  EXPECT_EQ(table.size(), 4u);
+  EXPECT_EQ(Stored(), 4u);
+  EXPECT_FALSE(Has(table, "r7", 7));
+  EXPECT_TRUE(Has(table, "r8", 8));
+}
+
+TEST_F(RequestTableTest, ReturnsDataLossForADamagedRecord) {
+  WriteBatch batch;
+  batch.Put(Space::kRequests, "12345678", "garbage");
+  ASSERT_TRUE(storage_.Commit(batch, Durability::kSync).ok());
+  RequestTable table("A", 4);
+  EXPECT_EQ(table.Load(storage_).code(), absl::StatusCode::kDataLoss);
+}
+
+}  // namespace
+}  // namespace lamppost::kv

@@ -1,0 +1,179 @@
+// The versions of all keys: the committed ones in the store, and the staged changes of the present group (the
+// inputs that share a commit).
+//
+// The table encodes a version once, when it is staged. WriteTo moves these records into a batch, and
+// Committed ends the group once the batch is in the store. A batch writes each key at most once. An overwrite
+// needs only a summary of the old version, which is often cached. The table also maintains the log, the
+// dictionary, the indexes of tombstones and expiries, the counts and the content hash.
+//
+// Nothing else may change the store's versions while a table is in use.
+//
+// Not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_STORE_TABLE_H_
+#define LAMPPOST_SERVICES_KV_CORE_STORE_TABLE_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "absl/types/span.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/store/expiry_search.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/version_cache.h"
+#include "services/kv/core/store/write_log.h"
+#include "services/kv/core/value/key_events.h"
+#include "services/kv/core/value/version.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+class Table {
+ public:
+  // `store` and `state` must outlive the table, which updates the state's counts, hash, dictionary and
+  // log_start.
+  Table(const StoreReader* store, DataState* state, uint64_t log_bytes_max);
+  Table(const Table&) = delete;
+  Table& operator=(const Table&) = delete;
+
+  // Call it before any change if the store is not empty. DATA_LOSS if the log is damaged.
+  absl::Status Load();
+
+  // For tests: reports each version before Apply or Repair merges it. held: the key's version until then.
+  using MergeObserver = std::function<void(const std::string& key, const std::optional<Timestamp>& held,
+                                           const Version& version)>;
+  void ObserveMerges(MergeObserver observer) { merge_observer_ = std::move(observer); }
+
+  // Reads the keys together, which makes the following calls for them faster.
+  void Prefetch(absl::Span<const absl::string_view> keys);
+
+  // Returns the key's present version, or null. Valid until the key changes or the group ends. DATA_LOSS if
+  // the stored version is damaged.
+  absl::StatusOr<const Version*> Find(const std::string& key);
+
+  // Whether the key has a value that has not expired. Does not read the store for a cached key. DATA_LOSS as
+  // for Find.
+  absl::StatusOr<bool> HasValue(const std::string& key, uint64_t now_unix_ms);
+
+  // Returns the timestamp of the key's present version, if there is one. DATA_LOSS as for HasValue.
+  absl::StatusOr<std::optional<Timestamp>> TimestampOf(const std::string& key);
+
+  // Whether neither the store nor this group has a version of this key or a greater one. May be false
+  // although they have none.
+  bool IsBeyondAllKeys(absl::string_view key);
+  // Returns the keys in [start, end) that this group has changed, in no particular order. An empty end is no
+  // bound.
+  std::vector<std::string> ChangedKeys(absl::string_view start, absl::string_view end) const;
+
+  // Returns the key's present version if the version vector does not cover it or its causal context;
+  // otherwise null. Validity and DATA_LOSS as for Find.
+  absl::StatusOr<const Version*> FindBeyondVersionVector(const std::string& key);
+
+  // Merges a version into the key (see MergeVersions), and stores it with `arrival`. If the two were
+  // concurrent and `rival` is not null, stores the previous version there. No effect after an error.
+  absl::StatusOr<MergeResult> Apply(const std::string& key, const Version& version, const Arrival& arrival,
+                                    std::optional<Version>* rival = nullptr);
+
+  // Merges a version from a repair. If two versions have the same timestamp but differ, one of them is
+  // damaged, and both nodes keep the one with the greater bytes. Returns whether the key has changed. No
+  // effect after an error.
+  absl::StatusOr<bool> Repair(const std::string& key, const Version& version, const Arrival& arrival);
+
+  // Removes the key's version. No effect after an error. DATA_LOSS as for Find.
+  absl::Status Drop(const std::string& key);
+
+  // See RecordEncoder::ExtendFloor.
+  void ExtendFloor(const VersionVector& finished) { encoder_.ExtendFloor(finished); }
+
+  // Moves all staged changes into the batch. If there are any, the batch must also store the state. Until
+  // Committed, do not read or change any key.
+  void WriteTo(WriteBatch* batch);
+  // Call it when the batch is in the store.
+  void Committed();
+
+  // The number of all tombstones. DataState::tombstones excludes those of system keys.
+  uint64_t tombstones() const { return state_->tombstones + system_tombstones_; }
+  // Call it for each stored tombstone of a system key before using the table.
+  void CountStoredSystemTombstone() { ++system_tombstones_; }
+
+  // Knows the expiries of all committed versions.
+  ExpirySearch* expiries() { return &expiries_; }
+  const ExpirySearch& expiries() const { return expiries_; }
+
+  // Returns the system keys that have changed since the last call.
+  std::vector<std::string> TakeChangedSystemKeys() { return std::exchange(changed_system_keys_, {}); }
+
+  // While it is on, the table collects the events of all changes. TakeKeyEvents returns the new ones.
+  void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
+  std::vector<KeyEvent> TakeKeyEvents() { return std::exchange(key_events_, {}); }
+  // The events so far; null while reporting is off. The caller may correct them.
+  std::vector<KeyEvent>* key_events() { return reports_key_events_ ? &key_events_ : nullptr; }
+
+ private:
+  // A key that this group has read or written.
+  struct Slot {
+    std::string key;
+    std::optional<VersionSummary> stored;  // In the store.
+    std::optional<VersionSummary> now;     // The present version.
+    // These three belong to the present version.
+    std::string record;                // May be empty unless `changed`.
+    std::unique_ptr<Version> decoded;  // Null until it is needed.
+    CausalContext context;             // Only if `changed`.
+    bool changed = false;
+    bool is_copied = false;  // By a full Sync or a restore, so that neither the log nor the cache gains.
+  };
+
+  absl::StatusOr<Slot*> SlotOf(const std::string& key);
+  // Gives the key a slot if that needs no read. Returns null otherwise.
+  Slot* SlotWithoutRead(absl::string_view key);
+  // record: as the store has returned it.
+  absl::StatusOr<Slot*> AddRead(absl::string_view key, std::optional<std::string> record);
+  Slot* AddSlot(absl::string_view key, const std::optional<VersionSummary>& stored);
+  // Returns the slot's present version, or null.
+  absl::StatusOr<const Version*> Decoded(Slot* slot);
+  void AddKeyEvents(Slot* slot, const Version* after, uint64_t now_unix_ms);
+  std::optional<Timestamp> TimestampIn(const Slot& slot) const;
+  void Report(const Slot& slot, Version version, const Arrival& arrival) const;
+  const Origin& OriginOf(const VersionSummary& summary) const {
+    return state_->dictionary.origins[summary.origin];
+  }
+  // Returns the count that includes the slot's present version, or null. REQUIRES: it has a version.
+  uint64_t* CountOf(const Slot& slot);
+  // Removes the slot's present version, also from the counts and the hash.
+  void Clear(Slot* slot);
+  // Makes `version` the present version, and updates the counts and the hash.
+  void Replace(Slot* slot, const Version& version, const Arrival& arrival);
+  void WriteSlot(Slot* slot, WriteBatch* batch);
+
+  const StoreReader* const store_;
+  DataState* const state_;
+  RecordEncoder encoder_;
+  RecordDecoder decoder_;
+  WriteLog log_;
+  ExpirySearch expiries_;
+  VersionCache cache_;
+  MergeObserver merge_observer_;
+  std::vector<std::unique_ptr<Slot>> slots_;               // Of this group.
+  std::vector<std::unique_ptr<Slot>> spare_slots_;         // Of earlier groups, for their memory.
+  absl::flat_hash_map<absl::string_view, Slot*> slot_of_;  // Only for lookups; the order is never used.
+  std::optional<std::string> greatest_key_;  // No key with a version is greater; unset: unknown.
+  size_t stored_dictionary_size_ = 0;
+  uint64_t system_tombstones_ = 0;
+  std::vector<std::string> changed_system_keys_;
+  bool reports_key_events_ = false;
+  std::vector<KeyEvent> key_events_;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_STORE_TABLE_H_

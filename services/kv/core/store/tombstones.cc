@@ -1,0 +1,124 @@
+#include "services/kv/core/store/tombstones.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+namespace lamppost::kv {
+namespace {
+
+constexpr uint64_t kMarksPerRetention = 32;
+// The number of tombstones that a group without writes visits.
+constexpr size_t kVisitedMax = 200;
+
+}  // namespace
+
+bool StableHistory::Note(uint64_t stable, uint64_t now_ms) {
+  if (stable <= newest_ || now_ms < next_mark_ms_) return false;
+  marks_.push_back({stable, now_ms + retention_ms_});
+  newest_ = stable;
+  next_mark_ms_ = now_ms + retention_ms_ / kMarksPerRetention;
+  return retention_ms_ > 0;
+}
+
+uint64_t StableHistory::AgedUpTo(uint64_t now_ms) {
+  for (; !marks_.empty() && marks_.front().aged_at_ms <= now_ms; marks_.pop_front())
+    aged_ = marks_.front().counter;
+  return aged_;
+}
+
+std::string StableHistory::Encode(uint64_t now_ms, uint64_t unix_ms) const {
+  std::string out;
+  PutVarint(marks_.size(), &out);
+  for (const Mark& mark : marks_) {
+    const uint64_t left_ms = mark.aged_at_ms - std::min(mark.aged_at_ms, now_ms);
+    const uint64_t age_ms = retention_ms_ - std::min(retention_ms_, left_ms);
+    PutVarint(mark.counter, &out);
+    PutVarint(unix_ms - std::min(unix_ms, age_ms), &out);
+  }
+  return out;
+}
+
+// If the wall clock was set back, the marks count as new.
+absl::Status StableHistory::Load(absl::string_view bytes, uint64_t now_ms, uint64_t unix_ms) {
+  Decoder decoder(bytes);
+  std::deque<Mark> marks;
+  uint64_t newest = 0;
+  uint64_t aged_at_ms = now_ms;
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    const uint64_t counter = decoder.Varint();
+    const uint64_t since_unix_ms = decoder.Varint();
+    if (counter <= newest) return DamagedRecord("stable history");
+    const uint64_t age_ms = std::min(retention_ms_, unix_ms - std::min(unix_ms, since_unix_ms));
+    aged_at_ms = std::max(aged_at_ms, now_ms + retention_ms_ - age_ms);
+    marks.push_back({counter, aged_at_ms});
+    newest = counter;
+  }
+  if (!decoder.Done()) return DamagedRecord("stable history");
+  marks_ = std::move(marks);
+  newest_ = newest;
+  return absl::OkStatus();
+}
+
+absl::Status TombstoneCollector::Load(const Store& store, uint64_t now_ms, uint64_t unix_ms) {
+  const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kStableHistoryKey);
+  if (!bytes.ok()) return bytes.status();
+  if (!*bytes) return absl::OkStatus();
+  return stable_history_.Load(**bytes, now_ms, unix_ms);
+}
+
+void TombstoneCollector::Stored(uint64_t counter) {
+  from_ = std::min(from_, counter);
+  remaining_ = std::min(remaining_, counter);
+}
+
+std::vector<TombstoneKey> TombstoneCollector::ReadNext(const Store& store, size_t count_max, uint64_t aged,
+                                                       uint64_t excess) {
+  std::vector<TombstoneKey> tombstones;
+  const auto cursor = store.Scan(Space::kTombstones, position_, EncodeTombstoneKey(until_ + 1, ""));
+  position_.clear();
+  for (; cursor->Valid(); cursor->Next()) {
+    const bool last_stays = tombstones.size() > excess && tombstones.back().counter > aged;
+    if (tombstones.size() == count_max || last_stays) {
+      position_ = std::string(cursor->key());
+      break;
+    }
+    absl::StatusOr<TombstoneKey> tombstone = DecodeTombstoneKey(cursor->key());
+    if (!tombstone.ok()) break;
+    tombstones.push_back(*std::move(tombstone));
+  }
+  return tombstones;
+}
+
+void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace& pace, uint64_t now_ms,
+                               uint64_t unix_ms, Stable stable, Collect collect, WriteBatch* batch) {
+  const auto has_too_many = [&] { return table->tombstones() > options_.tombstones_max; };
+  if (position_.empty()) {
+    if (now_ms < due_ms_) return;
+    due_ms_ = now_ms + options_.interval_ms;
+    const uint64_t stable_counter = stable();
+    if (stable_history_.Note(stable_counter, now_ms) && table->tombstones() > 0)
+      batch->Put(Space::kMeta, std::string(kStableHistoryKey), stable_history_.Encode(now_ms, unix_ms));
+    // A new member may lack tombstones that had aged before it joined, so age alone is not enough.
+    until_ = has_too_many() ? stable_counter : std::min(stable_counter, stable_history_.AgedUpTo(now_ms));
+    if (from_ > until_) return;
+    position_ = EncodeTombstoneKey(from_, "");
+    remaining_ = until_ + 1;
+  }
+  const uint64_t aged = stable_history_.AgedUpTo(now_ms);
+  const uint64_t excess = has_too_many() ? table->tombstones() - options_.tombstones_max : 0;
+  const std::vector<TombstoneKey> tombstones = ReadNext(store, pace.VisitsMax(kVisitedMax), aged, excess);
+  std::vector<absl::string_view> keys;
+  for (const TombstoneKey& tombstone : tombstones) keys.push_back(tombstone.key);
+  table->Prefetch(keys);
+  for (const TombstoneKey& tombstone : tombstones) {
+    const bool may_go = tombstone.counter <= aged || has_too_many();
+    if (!may_go || !collect(tombstone)) remaining_ = std::min(remaining_, tombstone.counter);
+    if (may_go) continue;
+    position_.clear();
+    break;
+  }
+  if (position_.empty()) from_ = remaining_;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,186 @@
+#include "services/kv/core/store/transaction.h"
+
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/value/key_events.h"
+#include "services/kv/core/value/limits.h"
+
+namespace lamppost::kv {
+namespace {
+
+class TransactionTest : public testing::ReplicaTest {
+ protected:
+  using Steps = std::function<void(Transaction*)>;
+  static constexpr uint64_t kHourMs = 3'600'000;
+
+  static Transaction::Item Text(std::string text, uint64_t expires_unix_ms = 0) {
+    return {{Value::Kind::kText, std::move(text)}, expires_unix_ms};
+  }
+
+  // Runs the transactions in one group. Peers receive them at the next Settle.
+  void Transact(testing::NodeIndex node, const std::vector<Steps>& transactions) {
+    cluster_.Run(node, [&](Replica* replica) {
+      for (const Steps& steps : transactions) {
+        Proposal proposal;
+        proposal.transact = [&](Transaction* transaction) {
+          steps(transaction);
+          return transaction->TakeOperations(Limits().value_bytes_max);
+        };
+        replica->Propose(std::move(proposal));
+      }
+    });
+  }
+
+  std::string Shown(testing::NodeIndex node, const std::string& key) {
+    Transaction reader(&cluster_.disk(node), /*table=*/nullptr, cluster_.WallMs(node));
+    const Transaction::Item* const item = reader.Find(key);
+    if (item == nullptr) return "absent";
+    return absl::StrCat(ToString(item->value), item->expires_unix_ms != 0 ? " expiring" : "");
+  }
+};
+
+TEST_F(TransactionTest, IncrementsWithChangesOfTheExpiryStillAddUp) {
+  Transact(0, {[](Transaction* t) { t->Put("kept", Text("10", kHourMs)); }});
+  Settle();
+  for (const testing::NodeIndex node : {0, 1}) {
+    Transact(node, {[&](Transaction* t) {
+               for (const char* key : {"new", "new", "kept"}) ASSERT_TRUE(t->Increment(key, 1).ok());
+               t->SetExpiry("new", kHourMs);
+               if (node == 0) t->SetExpiry("kept", 0);
+             }});
+  }
+  Settle();
+  for (const testing::NodeIndex node : {0, 1}) {
+    EXPECT_EQ(Shown(node, "new"), "4 expiring");
+    EXPECT_EQ(Shown(node, "kept"), "12");
+    EXPECT_EQ(cluster_.replica(node).ledger().size(), 0u);
+  }
+}
+
+TEST_F(TransactionTest, ReplacingTheOnlyMemberKeepsAConcurrentOneAndEndsTheExpiry) {
+  const auto add = [](Transaction* t, const char* member) {
+    t->PutField("s", Value::Kind::kSet, member, {});
+  };
+  Transact(0, {[&](Transaction* t) {
+             add(t, "old");
+             t->SetExpiry("s", kHourMs);
+           }});
+  Settle();
+  EXPECT_EQ(Shown(1, "s"), "{old} expiring");
+  Transact(0, {[&](Transaction* t) {
+             EXPECT_TRUE(t->DeleteField("s", "old"));
+             EXPECT_FALSE(t->Exists("s"));
+             add(t, "new");
+           }});
+  Transact(1, {[&](Transaction* t) { add(t, "other"); }});
+  Settle();
+  for (const testing::NodeIndex node : {0, 1}) EXPECT_EQ(Shown(node, "s"), "{new,other}");
+}
+
+TEST_F(TransactionTest, IncrementsOfAFieldAddUpUnlessTheTransactionHasSetIt) {
+  for (const testing::NodeIndex node : {0, 1}) {
+    Transact(node, {[](Transaction* t) {
+               t->PutField("m", Value::Kind::kMap, "set", Text("10").value);
+               for (const char* field : {"n", "n", "set"}) ASSERT_TRUE(t->IncrementField("m", field, 1).ok());
+               EXPECT_EQ(ToString(t->Find("m")->value), "{n=2,set=11}");
+             }});
+  }
+  Settle();
+  EXPECT_EQ(Shown(0, "m"), "{n=4,set=11}");
+}
+
+TEST_F(TransactionTest, ARenewalDoesNotUndoAConcurrentDelete) {
+  Transact(0, {[](Transaction* t) { t->Put("session", Text("alice", kHourMs)); }});
+  Settle();
+  Transact(0, {[](Transaction* t) { t->Delete("session"); }});
+  Transact(1, std::vector<Steps>(5, [](Transaction* t) { t->SetExpiry("session", 2 * kHourMs); }));
+  Settle();
+  EXPECT_EQ(Shown(0, "session"), "absent");
+  EXPECT_EQ(Shown(1, "session"), "absent");
+}
+
+TEST_F(TransactionTest, AMergeReportsOnlyWhatReadersSeeChange) {
+  Transact(0, {[](Transaction* t) {
+             for (const char* key : {"count", "deleted", "renewed"}) t->Put(key, Text("1", kHourMs));
+           }});
+  Settle();
+  Transact(0, {[](Transaction* t) {
+             ASSERT_TRUE(t->Increment("count", 1).ok());
+             t->Delete("deleted");
+             t->SetExpiry("renewed", 2 * kHourMs);
+           }});
+  Transact(1, std::vector<Steps>(5, [](Transaction* t) { t->Put("other", Text("raises the clock")); }));
+  Transact(1, {[](Transaction* t) {
+             ASSERT_TRUE(t->Increment("count", 1).ok());
+             for (const char* key : {"deleted", "renewed"}) t->SetExpiry(key, 3 * kHourMs);
+           }});
+  cluster_.Run(0, [](Replica* replica) { replica->ReportKeyEvents(true); });
+  Settle();
+  std::erase_if(recorder_.key_events, [](const KeyEvent& event) { return event.key == "other"; });
+  const std::vector<KeyEvent> expected = {{"count", KeyEvent::Kind::kIncremented},
+                                          {"renewed", KeyEvent::Kind::kExpirySet}};
+  EXPECT_EQ(recorder_.key_events, expected);
+}
+
+TEST_F(TransactionTest, ScansStoredStagedAndOwnKeysInOrder) {
+  Transact(0, {[](Transaction* t) {
+             for (const char* key : {"a", "c", "e", "g"}) t->Put(key, Text("stored"));
+           }});
+  std::string keys;
+  const Steps earlier = [](Transaction* t) {
+    t->Delete("c");
+    t->Put("d", Text("staged"));
+  };
+  const Steps scan = [&](Transaction* t) {
+    t->Put("b", Text("own"));
+    t->Delete("e");
+    const auto add = [&](absl::string_view key, Value::Kind, uint64_t) {
+      absl::StrAppend(&keys, key);
+      return true;
+    };
+    EXPECT_EQ(t->Scan({"a", ""}, /*visits_max=*/3, add), "d");
+    EXPECT_EQ(t->Scan({"d", ""}, SIZE_MAX, add), std::nullopt);
+  };
+  Transact(0, {earlier, scan});
+  EXPECT_EQ(keys, "abdg");
+}
+
+TEST_F(TransactionTest, HasNoEffectBeyondALimit) {
+  const auto reason_of = [&](const Steps& steps) {
+    Transact(0, {[&](Transaction* t) {
+               t->Put("first", Text("v"));
+               steps(t);
+             }});
+    EXPECT_EQ(Shown(0, "first"), "absent");
+    return ErrorReason(recorder_.last_reply.status());
+  };
+  const std::string megabyte(1 << 20, 'v');
+  EXPECT_EQ(reason_of([&](Transaction* t) { t->Put(megabyte, Text("v")); }), "KEY_TOO_LONG");
+  EXPECT_EQ(reason_of([&](Transaction* t) { t->Put("a", Text(megabyte + "v")); }), "VALUE_TOO_LARGE");
+  EXPECT_EQ(reason_of([&](Transaction* t) {
+              for (const char* key : {"a", "b"}) t->Put(key, Text(megabyte));
+            }),
+            "BATCH_TOO_LARGE");
+  EXPECT_EQ(reason_of([&](Transaction* t) {
+              for (int i = 0; i < 65; ++i) t->Put("a", Text(megabyte));
+            }),
+            "BATCH_TOO_LARGE");
+}
+
+TEST_F(TransactionTest, ReadsWhileWritesAreRefused) {
+  cluster_.Run(0, [](Replica* replica) { replica->RefuseWrites(absl::ResourceExhaustedError("full")); });
+  Transact(0, {[](Transaction* t) { t->Find("a"); }});
+  EXPECT_TRUE(recorder_.last_reply.ok());
+  Transact(0, {[](Transaction* t) { t->Delete("a"); }});
+  EXPECT_FALSE(recorder_.last_reply.ok());
+}
+
+}  // namespace
+}  // namespace lamppost::kv

@@ -1,0 +1,457 @@
+#include "services/kv/core/value/amendments.h"
+
+#include <algorithm>
+#include <optional>
+#include <tuple>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/check.h"
+#include "services/kv/core/value/limits.h"
+#include "services/storage/coding.h"
+
+namespace lamppost::kv {
+namespace {
+
+void PutTimestampOrNone(const Timestamp& timestamp, std::string* out) {
+  PutVarint(timestamp.counter, out);
+  if (timestamp.counter != 0) PutOrigin(timestamp.origin, out);
+}
+
+// Returns nothing if the bytes are invalid, or name a write after the version.
+std::optional<Amendments> DecodeAmendments(const Version& version) {
+  Decoder decoder(version.amendments);
+  bool is_valid = true;
+  const auto get_timestamp = [&] {
+    Timestamp timestamp{decoder.Varint(), {}};
+    if (timestamp.counter == 0) return timestamp;
+    timestamp.origin = decoder.GetOrigin();
+    is_valid &= timestamp.counter <= version.timestamp.counter && CheckNodeId(timestamp.origin.node_id).ok();
+    return timestamp;
+  };
+  Amendments amendments;
+  amendments.base = get_timestamp();
+  amendments.generation = decoder.Varint();
+  amendments.tombstone = get_timestamp();
+  amendments.generation_after_tombstone = decoder.Varint();
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    Timestamp change = get_timestamp();
+    const uint64_t expires_unix_ms = decoder.Varint();
+    is_valid &= change.counter != 0 && expires_unix_ms <= kUnixMsMax;
+    amendments.expiries.emplace(std::move(change), expires_unix_ms);
+  }
+  CounterState& counter = amendments.counter;
+  const uint8_t has_start = decoder.Byte();
+  if (has_start == 1) counter.start = static_cast<int64_t>(decoder.BigEndian64());
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    Timestamp last = get_timestamp();
+    const CounterState::Part part{decoder.Varint(), last.counter, GetSum(&decoder)};
+    is_valid &= part.first != 0 && part.first <= part.last;
+    counter.parts.emplace(std::move(last.origin), part);
+  }
+  counter.folded_at = get_timestamp();
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    const std::string node_id = decoder.String();
+    is_valid &= CheckNodeId(node_id).ok();
+    counter.folded[node_id] = GetSum(&decoder);
+  }
+  if (!decoder.rest().empty()) {
+    for (uint64_t left = decoder.Count(); left > 0; --left)
+      is_valid &= amendments.field_changes.insert(get_timestamp()).first->counter != 0;
+    amendments.fields = decoder.String();
+  }
+  if (!is_valid || has_start > 1 || !decoder.Done()) return std::nullopt;
+  return amendments;
+}
+
+Value SumOf(const CounterState& counter) {
+  return {Value::Kind::kText, absl::StrCat(ClampTo64Bits(counter.Sum()))};
+}
+
+uint64_t ExpiryOf(const Value& value, const Amendments& amendments) {
+  return HasFields(value.kind) && value.bytes.empty() ? kEmptyMapExpiresUnixMs : amendments.ExpiresUnixMs();
+}
+
+// One of two concurrent versions.
+struct Sibling {
+  explicit Sibling(const Version& of) : version(of), state(AmendmentsOf(of)) {}
+
+  std::tuple<const Timestamp&, const uint64_t&> Rank() const {
+    return std::tie(state.base, state.generation);
+  }
+  bool HasBase() const { return state.base.counter != 0; }
+  // Whether the other version knew a write of the present fields, or did not know one.
+  bool HasFieldWrite(const Sibling& other, bool is_known) const {
+    return absl::c_any_of(MapStateOf(version, state).writes(), [&](const FieldWrite& write) {
+      return other.version.Knew(write.timestamp) == is_known;
+    });
+  }
+
+  const Version& version;
+  Amendments state;
+};
+
+// Gives a version that began on a collected tombstone the base and the generation that it would have had
+// without the collection. The other version names that tombstone: no later one is written or collected while
+// a concurrent version can still arrive (horizon.h).
+void RecoverBase(const Sibling& other, Sibling* sibling) {
+  Amendments& state = sibling->state;
+  if (sibling->HasBase() || state.tombstone.counter != 0 || !sibling->version.Knew(other.state.tombstone))
+    return;
+  state.base = other.state.base;
+  state.generation += other.state.generation_after_tombstone;
+}
+
+// Whether `higher` comes from an old disk: `lower` began on an absent key although its node knew the content
+// of `higher`, so that content had been deleted.
+bool WasDeleted(const Sibling& higher, const Sibling& lower) {
+  if (lower.HasBase()) return false;
+  const auto& parts = higher.state.counter.parts;
+  return lower.version.Knew(higher.state.base) || higher.HasFieldWrite(lower, /*is_known=*/true) ||
+         std::any_of(parts.begin(), parts.end(), [&](const auto& part) {
+           return lower.version.Knew({part.second.first, part.first});
+         });
+}
+
+// Whether replacing `loser` removes a write that `winner` did not know.
+//
+// | unknown write of the loser | winner has another base | winner is a later generation of the same base |
+// | its base                   | lost                    | lost                                          |
+// | an increment               | lost                    | lost                                          |
+// | a write of a field         | lost                    | lost                                          |
+// | a deletion of a field      | lost to a value         | lost to a value                               |
+// | a change of the expiry     | replaced with its base  | lost: it would have prevented that generation |
+bool LosesWrites(const Sibling& winner, const Sibling& loser) {
+  const Amendments& state = loser.state;
+  const auto is_unknown = [&](const Timestamp& write) {
+    return write.counter != 0 && !winner.version.Knew(write);
+  };
+  bool loses = is_unknown(state.base);
+  for (const auto& [origin, part] : state.counter.parts) loses |= is_unknown({part.last, origin});
+  loses |= loser.HasFieldWrite(winner, /*is_known=*/false);
+  if (winner.version.value) loses |= absl::c_any_of(state.field_changes, is_unknown);
+  if (state.base != winner.state.base) return loses;
+  for (const auto& [change, expires_unix_ms] : state.expiries) loses |= is_unknown(change);
+  return loses;
+}
+
+// Joins two versions of the same base and generation.
+Amendments Join(const Sibling& a, const Sibling& b, LossCallback on_loss) {
+  Amendments joined;
+  joined.base = a.state.base;
+  joined.generation = a.state.generation;
+  for (const auto& [one, other] : {std::tie(a, b), std::tie(b, a)}) {
+    for (const auto& [change, expires_unix_ms] : one.state.expiries) {
+      const bool is_replaced = other.state.expiries.count(change) == 0 && other.version.Knew(change);
+      if (!is_replaced) joined.expiries.emplace(change, expires_unix_ms);
+    }
+    for (const Timestamp& change : one.state.field_changes) {
+      if (other.state.field_changes.contains(change) || !other.version.Knew(change))
+        joined.field_changes.insert(change);
+    }
+  }
+  // A counter that fields hide has lost before.
+  const auto on_shown_loss = [&](const Version& winner, const Version& loser) {
+    if (!loser.value || !HasFields(loser.value->kind)) on_loss(winner, loser);
+  };
+  joined.counter = JoinCounters({a.version, a.state.counter}, {b.version, b.state.counter}, on_shown_loss);
+  return joined;
+}
+
+// Returns the value of two versions of the same base and generation. The first row that applies decides:
+//
+// | case                                              | value                                             |
+// | both versions are tombstones                      | none                                              |
+// | the joined counter has increments or a start      | its sum                                           |
+// | the version with a value has (removed) increments | none: that value was only their sum               |
+// | otherwise                                         | the base's, also if the other version has expired |
+std::optional<Value> JoinedValue(const Sibling& a, const Sibling& b, const CounterState& joined) {
+  if (a.version.IsTombstone() && b.version.IsTombstone()) return std::nullopt;
+  if (joined.HasIncrements() || joined.start) return SumOf(joined);
+  const Sibling& holder = a.version.value ? a : b;
+  return holder.state.counter.HasIncrements() ? std::nullopt : holder.version.value;
+}
+
+// Whether `side` has shown a set or a counter with writes that `other` did not know, and the joined value of
+// another type hides them.
+bool LosesType(const Sibling& side, const Sibling& other, const Value& joined) {
+  const std::optional<Value>& shown = side.version.value;
+  // A map only gives way to another type when its fields are deleted.
+  if (!shown || shown->kind == joined.kind || shown->kind == Value::Kind::kMap) return false;
+  const auto is_unknown = [&](const auto& part) {
+    return !other.version.Knew({part.second.last, part.first});
+  };
+  return HasFields(shown->kind) ? side.HasFieldWrite(other, /*is_known=*/false)
+                                : absl::c_any_of(side.state.counter.parts, is_unknown);
+}
+
+// Returns the fields that `side` brings to a merge. The tombstone of an expired map has none. They are not
+// deleted if the other version has all their changes, because that version may have extended the expiry.
+MapState FieldsToJoin(const Sibling& side, const Sibling& other) {
+  const auto is_known = [&](const Timestamp& change) { return other.version.Knew(change); };
+  const bool defers = side.version.replaces_expired && absl::c_all_of(side.state.field_changes, is_known);
+  const Sibling& holder = defers ? other : side;
+  return MapStateOf(holder.version, holder.state);
+}
+
+// As JoinedValue, for a key whose fields have been changed. Sets joined->fields.
+//
+// | case                              | value                                 |
+// | both versions are tombstones      | none                                  |
+// | the joined state has fields       | a map or set, which hides the counter |
+// | the joined counter has increments | its sum                               |
+// | otherwise                         | an empty map                          |
+std::optional<Value> JoinedFields(const Sibling& a, const Sibling& b, Amendments* joined,
+                                  LossCallback on_loss, FieldLossCallback on_field_loss) {
+  if (a.version.IsTombstone() && b.version.IsTombstone()) return std::nullopt;
+  const auto with_expiry = [&](absl::string_view field, Version winner, Version loser) {
+    winner.expires_unix_ms = joined->ExpiresUnixMs();
+    loser.expires_unix_ms = winner.expires_unix_ms;
+    on_field_loss(field, winner, loser);
+  };
+  const MapState state =
+      MapState::Join({a.version, FieldsToJoin(a, b)}, {b.version, FieldsToJoin(b, a)}, with_expiry);
+  if (state.writes().empty() && joined->counter.HasIncrements()) return SumOf(joined->counter);
+  Value value = state.Encode(&joined->fields);
+  if (LosesType(a, b, value)) on_loss(b.version, a.version);
+  if (LosesType(b, a, value)) on_loss(a.version, b.version);
+  return value;
+}
+
+// Whether an expiry that `side` did not know ends its new fields before `other` could ever show them.
+bool LosesToExpiry(const Sibling& side, const Sibling& other, const Amendments& joined,
+                   uint64_t now_unix_ms) {
+  const bool has_expired = joined.ExpiresUnixMs() != 0 && joined.ExpiresUnixMs() <= now_unix_ms;
+  return has_expired && side.version.IsVisible(now_unix_ms) && side.HasFieldWrite(other, /*is_known=*/false);
+}
+
+// A change of fields has seen the counter that they hide, and removes it.
+Value ChangeFields(const MapChange& change, const Version* current, const Timestamp& timestamp,
+                   Amendments* amendments) {
+  MapState state = current == nullptr ? MapState() : MapStateOf(*current, *amendments);
+  state.Apply(change, timestamp);
+  std::string fields;
+  Value value = state.Encode(&fields);
+  amendments->fields = std::move(fields);
+  amendments->field_changes = {timestamp};
+  amendments->counter = {};
+  return value;
+}
+
+}  // namespace
+
+uint64_t Amendments::ExpiresUnixMs() const {
+  uint64_t longest = 0;
+  for (const auto& [change, expires_unix_ms] : expiries) {
+    if (expires_unix_ms == 0) return 0;
+    longest = std::max(longest, expires_unix_ms);
+  }
+  return longest;
+}
+
+std::string EncodeAmendments(const Amendments& amendments) {
+  std::string out;
+  PutTimestampOrNone(amendments.base, &out);
+  PutVarint(amendments.generation, &out);
+  PutTimestampOrNone(amendments.tombstone, &out);
+  PutVarint(amendments.generation_after_tombstone, &out);
+  PutVarint(amendments.expiries.size(), &out);
+  for (const auto& [change, expires_unix_ms] : amendments.expiries) {
+    PutTimestampOrNone(change, &out);
+    PutVarint(expires_unix_ms, &out);
+  }
+  const CounterState& counter = amendments.counter;
+  out.push_back(counter.start ? 1 : 0);
+  if (counter.start) PutBigEndian64(static_cast<uint64_t>(*counter.start), &out);
+  PutVarint(counter.parts.size(), &out);
+  for (const auto& [origin, part] : counter.parts) {
+    PutTimestampOrNone({part.last, origin}, &out);
+    PutVarint(part.first, &out);
+    PutSum(part.sum, &out);
+  }
+  PutTimestampOrNone(counter.folded_at, &out);
+  PutVarint(counter.folded.size(), &out);
+  for (const auto& [node_id, sum] : counter.folded) {
+    PutString(node_id, &out);
+    PutSum(sum, &out);
+  }
+  if (!amendments.HasChangedFields()) return out;
+  PutVarint(amendments.field_changes.size(), &out);
+  for (const Timestamp& change : amendments.field_changes) PutTimestampOrNone(change, &out);
+  PutString(amendments.fields, &out);
+  return out;
+}
+
+bool HasValidAmendments(const Version& version) {
+  if (version.IsEmptyMap() && version.expires_unix_ms != kEmptyMapExpiresUnixMs) return false;
+  if (version.amendments.empty()) return true;
+  const std::optional<Amendments> amendments = DecodeAmendments(version);
+  return amendments && MapState::Decode(version, amendments->base, amendments->fields);
+}
+
+Amendments AmendmentsOf(const Version& version) {
+  if (!version.amendments.empty()) {
+    std::optional<Amendments> amendments = DecodeAmendments(version);
+    LAMPPOST_CHECK(amendments.has_value(), "amendments are checked when they are read or received");
+    return *std::move(amendments);
+  }
+  Amendments amendments;
+  amendments.base = version.timestamp;
+  if (version.IsTombstone()) amendments.tombstone = version.timestamp;
+  if (version.value) amendments.counter.start = IntegerOf(*version.value);
+  if (version.expires_unix_ms != 0) amendments.expiries.emplace(version.timestamp, version.expires_unix_ms);
+  return amendments;
+}
+
+MapState MapStateOf(const Version& version, const Amendments& amendments) {
+  std::optional<MapState> state = MapState::Decode(version, amendments.base, amendments.fields);
+  LAMPPOST_CHECK(state.has_value(), "amendments are checked when they are read or received");
+  return *std::move(state);
+}
+
+size_t AmendedBytes(const Version& version) {
+  if (!version.value) return 0;
+  const std::string& bytes = version.value->bytes;
+  if (!HasFields(version.value->kind)) return bytes.size();
+  return std::max(SizeOfMap(bytes), bytes.size() + version.amendments.size());
+}
+
+bool IsEmptied(const Version& version) {
+  if (!version.replaces_expired || version.amendments.empty()) return version.IsEmptyMap();
+  const Amendments amendments = AmendmentsOf(version);
+  return amendments.generation_after_tombstone == amendments.generation;
+}
+
+bool IsMerge(const Version& version) {
+  if (version.amendments.empty()) return false;
+  const Amendments amendments = AmendmentsOf(version);
+  const auto own = amendments.counter.parts.find(version.timestamp.origin);
+  const bool is_increment =
+      own != amendments.counter.parts.end() && own->second.last == version.timestamp.counter;
+  return !is_increment && amendments.expiries.count(version.timestamp) == 0 &&
+         !amendments.field_changes.contains(version.timestamp) && amendments.tombstone != version.timestamp;
+}
+
+Version LatestContent(Version version) {
+  if (version.amendments.empty()) return version;
+  Amendments amendments = AmendmentsOf(version);
+  if (version.IsEmptyMap()) {
+    version.value.reset();
+    version.expires_unix_ms = 0;
+    amendments.fields.clear();
+    version.amendments = EncodeAmendments(amendments);
+  }
+  Timestamp latest = std::max(amendments.base, amendments.counter.folded_at);
+  for (const auto& [origin, part] : amendments.counter.parts) latest = std::max(latest, {part.last, origin});
+  if (!amendments.field_changes.empty()) latest = std::max(latest, *amendments.field_changes.rbegin());
+  if (latest.counter == 0 || latest == version.timestamp) return version;
+  version.timestamp = latest;
+  version.causal_context = {};
+  version.request = {};
+  amendments.tombstone = {};
+  amendments.expiries.clear();
+  version.amendments = latest == amendments.base ? "" : EncodeAmendments(amendments);
+  return version;
+}
+
+// | the key's version              | a write of content starts from | other operations start from |
+// | none                           | nothing                        | nothing                     |
+// | expired, or its tombstone      | an empty next generation       | the version's amendments    |
+// | an empty map, or its tombstone | its generation, without expiry | the version's amendments    |
+// | any other                      | the amendments, after a check  | the version's amendments    |
+absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Version* current,
+                                            uint64_t now_unix_ms) {
+  if (current == nullptr) return Amendments();
+  Amendments amendments = AmendmentsOf(*current);
+  if (!operation.AmendsContent()) return amendments;
+  if (current->replaces_expired || current->IsExpired(now_unix_ms)) {
+    if (!IsEmptied(*current)) {
+      ++amendments.generation;
+      amendments.field_changes.clear();
+    }
+    amendments.expiries.clear();
+    amendments.counter = {};
+    amendments.fields.clear();
+    return amendments;
+  }
+  if (!operation.delta) return amendments;
+  const Value* const value = current->value ? &*current->value : nullptr;
+  const absl::Status status = CheckIncrement(operation.key, value, amendments.counter, *operation.delta);
+  if (!status.ok()) return status;
+  return amendments;
+}
+
+void Amend(const Operation& operation, const Version* current, Amendments amendments,
+           CounterState::IsFinished may_fold, Version* version) {
+  if (operation.replaces_expired) {
+    amendments.tombstone = version->timestamp;
+    amendments.generation_after_tombstone = amendments.generation + (current->IsEmptyMap() ? 0 : 1);
+    amendments.fields.clear();
+    version->amendments = EncodeAmendments(amendments);
+    return;
+  }
+  const bool has_change = operation.is_expire || version->expires_unix_ms != 0;
+  const bool keeps_expiry = operation.if_no_expiry && amendments.ExpiresUnixMs() != 0;
+  if (has_change && !keeps_expiry) amendments.expiries = {{version->timestamp, version->expires_unix_ms}};
+  if (operation.delta) amendments.counter.Add(version->timestamp, *operation.delta, may_fold);
+  LAMPPOST_CHECK(operation.AmendsContent() || current != nullptr, "only content can amend a missing key");
+  if (operation.map) {
+    version->value = ChangeFields(*operation.map, current, version->timestamp, &amendments);
+  } else {
+    version->value = operation.delta ? SumOf(amendments.counter) : current->value;
+  }
+  version->expires_unix_ms = ExpiryOf(*version->value, amendments);
+  version->amendments = EncodeAmendments(amendments);
+}
+
+Version CollectedTombstone(const Origin& node, const VersionVector& version_vector) {
+  Version tombstone;
+  tombstone.timestamp = {version_vector.Max(), node};
+  tombstone.causal_context = CausalContext(version_vector, tombstone.timestamp.counter);
+  tombstone.amendments = EncodeAmendments({});
+  return tombstone;
+}
+
+// | base and generation of the two versions | result                                              |
+// | equal                                   | their amendments, joined                            |
+// | different                               | the higher version                                  |
+// | different, and the higher one is stale  | the lower version, which began after their deletion |
+Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, uint64_t now_unix_ms,
+                          LossCallback on_loss, FieldLossCallback on_field_loss) {
+  Sibling first(a);
+  Sibling second(b);
+  RecoverBase(first, &second);
+  RecoverBase(second, &first);
+  const Sibling* winner = &first;
+  const Sibling* loser = &second;
+  if (winner->Rank() < loser->Rank()) std::swap(winner, loser);
+
+  Operation merged{key};
+  Amendments amendments;
+  if (first.Rank() == second.Rank()) {
+    amendments = Join(first, second, on_loss);
+    merged.value = first.state.HasChangedFields() || second.state.HasChangedFields()
+                       ? JoinedFields(first, second, &amendments, on_loss, on_field_loss)
+                       : JoinedValue(first, second, amendments.counter);
+    merged.replaces_expired = !merged.value && (a.replaces_expired || b.replaces_expired);
+    if (LosesToExpiry(first, second, amendments, now_unix_ms)) on_loss(b, a);
+    if (LosesToExpiry(second, first, amendments, now_unix_ms)) on_loss(a, b);
+  } else {
+    if (WasDeleted(*winner, *loser)) std::swap(winner, loser);
+    if (LosesWrites(*winner, *loser)) on_loss(winner->version, loser->version);
+    amendments = winner->state;
+    merged.value = winner->version.value;
+    merged.replaces_expired = winner->version.replaces_expired;
+  }
+  const bool has_later_tombstone =
+      loser->state.base == amendments.base && winner->state.tombstone < loser->state.tombstone;
+  const Amendments& latest = has_later_tombstone ? loser->state : winner->state;
+  amendments.tombstone = latest.tombstone;
+  amendments.generation_after_tombstone = latest.generation_after_tombstone;
+  if (merged.value) merged.expires_unix_ms = ExpiryOf(*merged.value, amendments);
+  merged.amendments = EncodeAmendments(amendments);
+  return merged;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,167 @@
+#include "services/kv/core/value/limits.h"
+
+#include <algorithm>
+
+#include "absl/container/flat_hash_set.h"
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/common/text.h"
+#include "services/kv/core/value/version_vector.h"
+
+namespace lamppost::kv {
+namespace {
+
+absl::Status Invalid(absl::string_view reason, absl::string_view message) {
+  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
+}
+
+bool IsNameCharacter(char c) {
+  return absl::ascii_isalnum(c) || c == '.' || c == '_' || c == '-';
+}
+
+absl::Status CheckName(absl::string_view name, size_t bytes_max, absl::string_view what,
+                       absl::string_view reason) {
+  if (!name.empty() && name.size() <= bytes_max && std::all_of(name.begin(), name.end(), IsNameCharacter)) {
+    return absl::OkStatus();
+  }
+  return Invalid(reason,
+                 absl::StrCat("a ", what, " is 1 to ", bytes_max, " characters of A-Z a-z 0-9 . _ -"));
+}
+
+absl::Status CheckBytes(Value::Kind kind, absl::string_view bytes, size_t bytes_max) {
+  if (bytes.size() > bytes_max) {
+    return Invalid(reasons::kValueTooLarge,
+                   absl::StrCat("the value has ", bytes.size(), " bytes, more than the allowed ", bytes_max));
+  }
+  if (kind == Value::Kind::kText && !IsUtf8(bytes))
+    return Invalid(reasons::kValueNotUtf8, "a text value is not UTF-8; send it as data");
+  return absl::OkStatus();
+}
+
+absl::Status FieldsMissing() {
+  return Invalid(reasons::kFieldsMissing,
+                 "no field or member is given; name at least one, or delete the key");
+}
+
+absl::Status CheckFieldChanges(const MapChange& change, size_t value_bytes_max) {
+  if (change.fields.empty()) return FieldsMissing();
+  const std::string* previous = nullptr;
+  for (const FieldChange& field : change.fields) {
+    if (previous != nullptr && *previous >= field.name)
+      return Invalid(reasons::kFieldInvalid, "a write can change each field or member only once");
+    previous = &field.name;
+    if (!IsUtf8(field.name)) return Invalid(reasons::kFieldInvalid, "the name of a field is not UTF-8");
+    if (!field.value) continue;
+    if (HasFields(field.value->kind))
+      return Invalid(reasons::kFieldInvalid, "a field holds text or data; maps cannot be nested");
+    if (absl::Status status = CheckValue(*field.value, value_bytes_max); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+size_t ContentBytesOf(const Operation& operation) {
+  if (!operation.map) return operation.value ? operation.value->bytes.size() : 0;
+  size_t bytes = 0;
+  for (const FieldChange& field : operation.map->fields)
+    bytes += Field::kOverheadBytes + field.name.size() + (field.value ? field.value->bytes.size() : 0);
+  return bytes;
+}
+
+}  // namespace
+
+absl::Status CheckValue(const Value& value, size_t bytes_max) {
+  if (!HasFields(value.kind)) return CheckBytes(value.kind, value.bytes, bytes_max);
+  if (value.bytes.empty()) return FieldsMissing();
+  size_t bytes = 0;
+  for (const Field& field : FieldsOf(value.bytes)) {
+    if (absl::Status status = CheckBytes(field.kind, field.bytes, bytes_max); !status.ok()) return status;
+    bytes += field.Size();
+  }
+  if (!IsWellFormed(value)) return Invalid(reasons::kFieldInvalid, "the name of a field is not UTF-8");
+  return CheckMapBytes(bytes);
+}
+
+absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max) {
+  if (operation.map) return CheckFieldChanges(*operation.map, value_bytes_max);
+  return operation.value ? CheckValue(*operation.value, value_bytes_max) : absl::OkStatus();
+}
+
+absl::Status CheckKey(absl::string_view key) {
+  if (key.empty()) return Invalid(reasons::kKeyEmpty, "the key is empty");
+  if (key.size() > kKeyBytesMax) {
+    return Invalid(reasons::kKeyTooLong,
+                   absl::StrCat("the key has ", key.size(), " bytes, more than the allowed ", kKeyBytesMax));
+  }
+  if (key.find('\0') != absl::string_view::npos)
+    return Invalid(reasons::kKeyHasNul, "the key contains a NUL byte");
+  if (!IsUtf8(key)) return Invalid(reasons::kKeyNotUtf8, "the key is not UTF-8");
+  return absl::OkStatus();
+}
+
+bool IsSystemKey(absl::string_view key) {
+  return !key.empty() && key[0] == '\0';
+}
+
+absl::Status CheckStoredKey(absl::string_view key) {
+  if (!IsSystemKey(key)) return CheckKey(key);
+  const absl::string_view name = key.substr(1);
+  if (!name.empty() && key.size() <= kKeyBytesMax &&
+      std::all_of(name.begin(), name.end(), absl::ascii_isprint))
+    return absl::OkStatus();
+  return Invalid(reasons::kKeyInvalid, "the key begins with a NUL byte, but is not a valid system key");
+}
+
+absl::Status CheckOperations(const std::vector<Operation>& operations, const Limits& limits) {
+  const size_t count = operations.size();
+  if (count == 0) return Invalid(reasons::kBatchEmpty, "the batch is empty");
+  if (count > kOperationsMax) {
+    return Invalid(
+        reasons::kBatchTooLarge,
+        absl::StrCat("the batch has ", count, " operations, more than the allowed ", kOperationsMax));
+  }
+  size_t bytes = 0;
+  absl::flat_hash_set<absl::string_view> keys;
+  for (const Operation& operation : operations) {
+    if (absl::Status status = CheckKey(operation.key); !status.ok()) return status;
+    if (!keys.insert(operation.key).second) {
+      return Invalid(reasons::kKeyRepeated, "a batch can write a key only once");
+    }
+    if (absl::Status status = CheckContentOf(operation, limits.value_bytes_max); !status.ok()) return status;
+    bytes += operation.key.size() + ContentBytesOf(operation);
+  }
+  if (count > 1 && bytes > limits.batch_bytes_max) {
+    return Invalid(
+        reasons::kBatchTooLarge,
+        absl::StrCat("the batch has ", bytes, " bytes, more than the allowed ", limits.batch_bytes_max));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CheckRequestId(absl::string_view id) {
+  if (id.size() <= kRequestIdBytesMax && std::all_of(id.begin(), id.end(), absl::ascii_isgraph)) {
+    return absl::OkStatus();
+  }
+  return Invalid(reasons::kRequestIdInvalid, absl::StrCat("a request id is at most ", kRequestIdBytesMax,
+                                                          " printable ASCII characters without spaces"));
+}
+
+absl::Status CheckNodeId(absl::string_view node_id) {
+  return CheckName(node_id, kNodeIdBytesMax, "node id", reasons::kNodeIdInvalid);
+}
+
+absl::Status CheckCluster(absl::string_view cluster) {
+  return CheckName(cluster, kClusterBytesMax, "cluster name", reasons::kClusterInvalid);
+}
+
+bool IsPlausible(const Origin& origin, const VersionVector& known) {
+  constexpr uint32_t kGenerationJumpMax = 1u << 20;
+  if (!CheckNodeId(origin.node_id).ok()) return false;
+  if (origin.generation() <= kGenerationJumpMax) return true;
+  const uint64_t newest = known.NewestIncarnation(origin.node_id);
+  return origin.generation() < Origin::kGenerationMax &&
+         origin.generation() <= (newest >> 32) + kGenerationJumpMax;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,29 @@
+#include "services/kv/core/value/operation.h"
+
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/common/text.h"
+
+namespace lamppost::kv {
+
+absl::Status CheckCondition(const Operation& operation, const Version* visible) {
+  const auto failed = [&](absl::string_view why) {
+    return WithMetadata(
+        MakeError(absl::StatusCode::kFailedPrecondition, reasons::kConditionFailed,
+                  absl::StrCat("the condition does not hold: key ", Printable(operation.key), " ", why)),
+        "key", operation.key);
+  };
+  const auto& [kind, wanted] = operation.condition;
+  if (kind == WriteCondition::Kind::kNone) return absl::OkStatus();
+  if (kind == WriteCondition::Kind::kAbsent) return visible == nullptr ? absl::OkStatus() : failed("exists");
+  if (visible == nullptr) return failed("does not exist");
+  if (kind == WriteCondition::Kind::kPresent) return absl::OkStatus();
+  Timestamp present = visible->timestamp;
+  constexpr uint64_t kRandomHalf = 0xFFFFFFFF;
+  if ((wanted.origin.incarnation & kRandomHalf) == 0) present.origin.incarnation &= ~kRandomHalf;
+  if (present == wanted) return absl::OkStatus();
+  return failed(absl::StrCat("has the version ", ToString(present), "; read it again"));
+}
+
+}  // namespace lamppost::kv

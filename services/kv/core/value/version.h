@@ -1,0 +1,162 @@
+// Versions of keys, and the rule that merges them.
+#ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_VERSION_H_
+#define LAMPPOST_SERVICES_KV_CORE_VALUE_VERSION_H_
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/functional/function_ref.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/value/version_vector.h"
+
+namespace lamppost::kv {
+
+// The latest valid time: the end of the year 9999, in milliseconds since 1970.
+inline constexpr uint64_t kUnixMsMax = 253'402'300'799'999;
+// The expiry of a map without fields. It has always passed, so such a map reads as absent, and is removed
+// once no concurrent field can arrive.
+inline constexpr uint64_t kEmptyMapExpiresUnixMs = 1;
+
+// A client's value. Text and bytes are distinct. map_value.h reads the bytes of a map or a set.
+struct Value {
+  enum class Kind : uint8_t { kText = 0, kData = 1, kMap = 2, kSet = 3 };
+  Kind kind = Kind::kText;
+  std::string bytes;
+
+  friend bool operator==(const Value& a, const Value& b) { return a.kind == b.kind && a.bytes == b.bytes; }
+};
+
+inline bool HasFields(Value::Kind kind) {
+  return kind == Value::Kind::kMap || kind == Value::Kind::kSet;
+}
+
+// The causal context of a version: the writes that its writer knew, as a version vector. Each entry is held
+// as its distance below the version's own counter.
+//
+// It combines the writer's version vector, the client's session and the context of the replaced version. That
+// version may have arrived before the writes that it depends on.
+//
+// Immutable. Copies share their entries, so all versions of an event have one context in memory.
+class CausalContext {
+ public:
+  using Entry = std::pair<Origin, uint64_t>;  // Origin and distance.
+
+  CausalContext() = default;
+  // The context of a write with `counter` on a node with this version vector.
+  CausalContext(const VersionVector& version_vector, uint64_t counter);
+  // REQUIRES: ordered by origin, without repetitions.
+  explicit CausalContext(std::vector<Entry> lags)
+      : lags_(std::make_shared<const std::vector<Entry>>(std::move(lags))) {}
+
+  // Whether the writer of a version with counter `own_counter` knew `other`, a write of the same key.
+  bool Includes(uint64_t own_counter, const Timestamp& other) const;
+
+  const std::vector<Entry>& lags() const;
+  friend bool operator==(const CausalContext& a, const CausalContext& b) {
+    return a.lags_ == b.lags_ || a.lags() == b.lags();
+  }
+
+ private:
+  std::shared_ptr<const std::vector<Entry>> lags_;  // Null: no entries.
+};
+
+// The client's id for a write, which identifies retries.
+struct RequestTag {
+  std::string id;            // Empty: none.
+  uint64_t fingerprint = 0;  // A hash of the write's operations.
+  // Whether the key had a value on the coordinating node before. A replayed Delete returns it.
+  enum class Before : uint8_t { kAbsent = 0, kPresent = 1 };
+  Before before = Before::kAbsent;
+
+  friend bool operator==(const RequestTag& a, const RequestTag& b) {
+    return a.id == b.id && a.fingerprint == b.fingerprint && a.before == b.before;
+  }
+};
+
+// How a version arrived at the node that stores it. Local information: neither part of the version nor
+// replicated.
+struct Arrival {
+  enum class Way : uint8_t {
+    kUnknown = 0,   // Not stored yet, or part of a message or a ledger entry.
+    kWritten = 1,   // Written by this node, for a client or because a value had expired.
+    kLive = 2,      // Sent directly by the node that wrote it.
+    kCatchUp = 3,   // In a catch-up, from the writer or another node.
+    kFull = 4,      // In a full Sync.
+    kRepair = 5,    // In a repair, because the local copy was damaged or missing.
+    kRestored = 6,  // From a snapshot file.
+  };
+  Way way = Way::kUnknown;
+  std::string from;      // The sending node, or empty.
+  uint64_t unix_ms = 0;  // By this node's wall clock, for people; 0: unknown.
+};
+
+struct Version {
+  Timestamp timestamp;
+  std::optional<Value> value;  // Unset: a tombstone.
+  CausalContext causal_context;
+  RequestTag request;
+  // Expiry by wall clocks; 0: never. An expired version reads as absent.
+  uint64_t expires_unix_ms = 0;
+  // True if this tombstone replaced an expired value or an empty map; no client deleted the key.
+  bool replaces_expired = false;
+  Arrival arrival = {};  // Ignored in comparisons.
+  // Empty for a Put or Delete. Otherwise encoded Amendments (amendments.h).
+  std::string amendments = {};
+
+  bool IsTombstone() const { return !value.has_value(); }
+  bool IsEmptyMap() const { return value && HasFields(value->kind) && value->bytes.empty(); }
+  bool IsExpired(uint64_t now_unix_ms) const {
+    return expires_unix_ms != 0 && expires_unix_ms <= now_unix_ms;
+  }
+  // Whether a read at this time returns a value.
+  bool IsVisible(uint64_t now_unix_ms) const;
+  // Whether the write is this version, or its writer knew it. False for the counter 0, which stands for none.
+  bool Knew(const Timestamp& write) const;
+  friend bool operator==(const Version& a, const Version& b) {
+    return a.timestamp == b.timestamp && a.value == b.value && a.causal_context == b.causal_context &&
+           a.request == b.request && a.expires_unix_ms == b.expires_unix_ms &&
+           a.replaces_expired == b.replaces_expired && a.amendments == b.amendments;
+  }
+};
+
+// Whether the version vector covers the version and its causal context.
+bool IsWithin(const VersionVector& version_vector, const Timestamp& timestamp, const CausalContext& context);
+inline bool IsWithin(const VersionVector& version_vector, const Version& version) {
+  return IsWithin(version_vector, version.timestamp, version.causal_context);
+}
+// Returns the vector raised to cover the version and its causal context.
+VersionVector RaisedBy(const Version& version, VersionVector version_vector);
+
+using LossCallback = absl::FunctionRef<void(const Version& winner, const Version& loser)>;
+
+struct KeyedVersion {
+  std::string key;
+  Version version;
+};
+
+// How an incoming version of a key relates to the current one.
+enum class MergeResult {
+  kReplaces,            // The incoming version wins. Its writer knew the current one, or there is none.
+  kReplacesConcurrent,  // The incoming version wins, but its writer did not know the current one.
+  kLoses,               // The current version wins. Its writer knew the incoming one.
+  kLosesConcurrent,     // The current version wins, but its writer did not know the incoming one.
+  kSame,                // Both have the same timestamp.
+};
+
+inline bool AreConcurrent(MergeResult merge) {
+  return merge == MergeResult::kReplacesConcurrent || merge == MergeResult::kLosesConcurrent;
+}
+
+// Merges two versions: the one with the higher timestamp wins. Commutative, associative and idempotent. All
+// writes, local and replicated, are merged by this function. If concurrent versions have amendments, a new
+// version with the result of MergeAmendments follows. current: null if there is none, and optionally if
+// `incoming` is higher and knew it.
+MergeResult MergeVersions(const Version& incoming, const Version* current);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_VALUE_VERSION_H_

@@ -1,0 +1,139 @@
+#include "services/kv/server/admin/explain.h"
+
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/clock_proto.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/server/codec/codec.h"
+
+namespace lamppost::kv {
+namespace {
+
+v1::ArrivalWay WayToProto(Arrival::Way way) {
+  switch (way) {
+    case Arrival::Way::kUnknown:
+      return v1::ARRIVAL_WAY_UNSPECIFIED;
+    case Arrival::Way::kWritten:
+      return v1::ARRIVAL_WAY_WRITTEN;
+    case Arrival::Way::kLive:
+      return v1::ARRIVAL_WAY_LIVE;
+    case Arrival::Way::kCatchUp:
+      return v1::ARRIVAL_WAY_CATCH_UP;
+    case Arrival::Way::kFull:
+      return v1::ARRIVAL_WAY_FULL;
+    case Arrival::Way::kRepair:
+      return v1::ARRIVAL_WAY_REPAIR;
+    case Arrival::Way::kRestored:
+      return v1::ARRIVAL_WAY_RESTORED;
+  }
+  return v1::ARRIVAL_WAY_UNSPECIFIED;
+}
+
+void ExplainFields(const Version& version, const v1::ExplainRequest& request, v1::ExplainResponse* response) {
+  constexpr int kWritesMax = 1000;
+  constexpr size_t kBytesMax = size_t{256} << 10;
+  const Amendments amendments = AmendmentsOf(version);
+  size_t bytes = 0;
+  MapStateOf(version, amendments).ForEachWrite([&](const FieldWrite& write, bool is_hidden) {
+    if (request.has_field() && write.field != request.field()) return;
+    if (response->field_writes_size() == kWritesMax || bytes >= kBytesMax)
+      return response->set_has_more_field_writes(true);
+    bytes += write.field.size() + write.bytes.size();
+    v1::FieldWrite* const message = response->add_field_writes();
+    message->set_field(std::string(write.field));
+    lamppost::ToProto(write.timestamp, message->mutable_version());
+    message->set_hidden(is_hidden);
+    if (write.IsValue()) ToProto(static_cast<Value::Kind>(write.kind), write.bytes, message->mutable_value());
+    if (write.kind == FieldWrite::Kind::kIncrements) message->set_increments(ToDecimal(write.sum));
+  });
+}
+
+absl::Status ExplainCurrent(const Store& store, const v1::ExplainRequest& request,
+                            v1::ExplainResponse* response) {
+  const absl::StatusOr<std::optional<Version>> found = VersionReader(&store).Get(request.key());
+  if (!found.ok() || !*found) return found.status();
+  const std::optional<Version>& version = *found;
+  ToProto(*version, response->mutable_current());
+  response->set_expired(!response->current().deleted() && version->IsExpired(UnixMs()));
+  ExplainFields(*version, request, response);
+  v1::Arrival* const arrival = response->mutable_arrival();
+  arrival->set_way(WayToProto(version->arrival.way));
+  arrival->set_from(version->arrival.from);
+  if (version->arrival.unix_ms != 0) ToProto(version->arrival.unix_ms, arrival->mutable_at());
+  return absl::OkStatus();
+}
+
+// Adds the key's entries of the conflict ledger, the latest losers first.
+absl::Status ExplainRivals(const Store& store, const std::string& key, v1::ExplainResponse* response) {
+  std::string end(kConflictKeyPrefix);
+  ++end.back();
+  const std::unique_ptr<Cursor> cursor = store.ScanReverse(Space::kData, kConflictKeyPrefix, end);
+  const std::string key_end = ConflictKeyEnd(key);
+  uint64_t bytes = 0;
+  VersionReader versions(&store);
+  for (; cursor->Valid(); cursor->Next()) {
+    if (response->rivals_size() >= kRivalsMax || bytes >= kConflictBytesMax) {
+      response->set_has_more_rivals(true);  // The remaining entries may belong to other keys.
+      break;
+    }
+    bytes += cursor->key().size();
+    if (!absl::EndsWith(cursor->key(), key_end)) continue;
+    const absl::StatusOr<Version> version = versions.Decode(cursor->value());
+    if (!version.ok()) return version.status();
+    if (!version->IsVisible(UnixMs())) continue;
+    const absl::StatusOr<Conflict> conflict = ReadConflict(cursor->key(), *version);
+    if (!conflict.ok()) return conflict.status();
+    bytes += cursor->value().size();
+    ToProto(*conflict, response->add_rivals());
+  }
+  return cursor->status();
+}
+
+void AddBlocker(const std::string& node_id, const std::string& address, std::string detail,
+                v1::ExplainResponse* response) {
+  v1::StabilityBlocker* const blocker = response->add_blocked_by();
+  blocker->set_node_id(node_id);
+  blocker->set_address(address);
+  blocker->set_detail(std::move(detail));
+}
+
+}  // namespace
+
+absl::Status ExplainStored(const Store& store, const v1::ExplainRequest& request,
+                           v1::ExplainResponse* response) {
+  if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
+  response->set_key(request.key());
+  if (absl::Status status = ExplainCurrent(store, request, response); !status.ok()) return status;
+  return ExplainRivals(store, request.key(), response);
+}
+
+void ExplainStability(const Replica& replica, v1::ExplainResponse* response) {
+  response->set_members(static_cast<uint32_t>(replica.member_count()));
+  if (!response->has_current()) return;
+  const Timestamp version = lamppost::FromProto(response->current().version());
+  const auto progress = [&](const VersionVector& version_vector) {
+    return absl::StrCat("has ", ToString(version.origin), " up to ", version_vector.At(version.origin),
+                        " only");
+  };
+  if (!replica.durable_version_vector().Covers(version)) {
+    AddBlocker(replica.me().node_id, "", progress(replica.durable_version_vector()), response);
+  }
+  for (const Peer& peer : replica.peers()) {
+    if (peer.is_retired() || (peer.has_answered() && peer.report().durable_version_vector.Covers(version)))
+      continue;
+    AddBlocker(peer.node_id(), peer.address(),
+               peer.has_answered() ? progress(peer.report().durable_version_vector)
+                                   : "has not answered since this node started",
+               response);
+  }
+  response->set_stable(response->blocked_by().empty());
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,238 @@
+#include "services/kv/server/admin/snapshot_calls.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "absl/time/clock.h"
+#include "absl/time/time.h"
+#include "lamppost/kv/v1/admin_service.pb.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/server/calls/session_gate.h"
+#include "services/kv/server/codec/codec.h"
+#include "services/kv/snapshot/snapshot_file.h"
+#include "services/server/call_context.h"
+#include "services/server/stream.h"
+
+namespace lamppost::kv {
+
+// One Snapshot call. It checks the request, waits for the session, takes the snapshot, and sends one message
+// after the other. Each step starts when the previous step has ended, so only Poll runs concurrently with
+// them. A call whose caller has gone ends at its next message.
+class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
+ public:
+  SnapshotStream(SnapshotCalls* calls, grpc::CallbackServerContext* context)
+      : calls_(calls),
+        node_context_(calls->node_context_),
+        context_(context),
+        authorizer_(node_context_->AuthorizerFor(context, security::Right::kAdmin)),
+        lifecycle_([this](const absl::Status& status) {
+          Finish(status.ok() ? grpc::Status::OK : node_context_->Failure(context_, status));
+        }) {}
+
+  void Begin(const grpc::ByteBuffer& bytes) {
+    if (absl::Status status = ParseMessage(bytes, &request_); !status.ok()) return Fail(status);
+    session_ = FromProto(request_.session());
+    // The counters of a session count like the clock. A malformed session is rejected without moving the
+    // clock.
+    const uint64_t counter = request_.clock().counter();
+    node_context_->Admit(
+        session_.ok() ? std::max(counter, session_->Max()) : counter, [this] { AwaitSession(); },
+        [this](const absl::Status& status) { Fail(status); });
+  }
+
+  void OnSendInitialMetadataDone(bool ok) override {
+    if (!ok) return Fail(absl::CancelledError("the caller has gone"));
+    // Flushes first. Otherwise the snapshot could contain writes that a power failure removes from this node,
+    // and a later restore would bring back only some of them.
+    if (absl::Status status = calls_->storage_->Flush(); !status.ok()) return Fail(status);
+    WriteNext();
+  }
+
+  void OnWriteDone(bool ok) override {
+    if (!ok) return Fail(absl::CancelledError("the caller has gone"));
+    WriteNext();
+  }
+
+  void OnDone() override {
+    {
+      absl::MutexLock lock(&mutex_);
+      writer_.reset();
+    }
+    calls_->Remove(this);
+    delete this;
+  }
+
+  // Releases the snapshot if the caller has stalled. Returns true if the call must be cancelled, too: then
+  // call Cancel, and the call does not end before that. Does not block.
+  bool ReleaseIfStalled(uint64_t now_ms) {
+    if (!mutex_.TryLock()) return false;
+    const SnapshotCallsOptions& options = calls_->options_;
+    const uint64_t allowed_ms = options.stall_ms_max + sent_bytes_ * 1000 / options.bytes_per_second_min;
+    const bool is_late = begun_ms_ != 0 && now_ms > begun_ms_ + allowed_ms;
+    if (writer_ != nullptr && (is_late || now_ms > last_message_ms_ + options.stall_ms_max)) {
+      writer_.reset();
+      released_ms_ = now_ms;
+    }
+    const bool is_due = released_ms_ != 0 && now_ms > released_ms_ + options.stall_ms_max;
+    const bool must_cancel = is_due && lifecycle_.BeginLast();
+    if (must_cancel) released_ms_ = 0;  // Cancels only once.
+    mutex_.Unlock();
+    return must_cancel;
+  }
+
+  // May delete this object.
+  void Cancel() {
+    context_->TryCancel();
+    lifecycle_.End();
+  }
+
+ private:
+  // A call in the driver's queue. Shared, because tasks are copied. If a stopping driver drops the task, the
+  // destructor ends the call.
+  struct QueuedCall {
+    explicit QueuedCall(SnapshotStream* waiting) : stream(waiting) {}
+    ~QueuedCall() {
+      if (stream != nullptr) stream->Fail(ShuttingDown());
+    }
+    SnapshotStream* stream;
+  };
+
+  void AwaitSession() {
+    if (!session_.ok()) return Fail(session_.status());
+    const absl::Time deadline =
+        std::min(absl::FromChrono(context_->deadline()), absl::Now() + kStreamSessionWaitMax);
+    node_context_->sessions()->Wait(
+        *session_, deadline, [this] { return context_->IsCancelled(); },
+        [this](const absl::Status& status) {
+          if (!status.ok()) return Fail(status);
+          auto call = std::make_shared<QueuedCall>(this);
+          node_context_->driver()->PostBetweenGroups(
+              [call](Replica* replica) { std::exchange(call->stream, nullptr)->TakeSnapshot(*replica); });
+        });
+  }
+
+  // Takes the snapshot on the driver's thread. gRPC's threads do the rest.
+  void TakeSnapshot(const Replica& replica) {
+    // A removed node may hold writes that exist nowhere else, so it saves them although it is not ready.
+    if (replica.IsFilling()) return Fail(CheckReady(Readiness::kFilling));
+    SnapshotHeader header;
+    header.cluster = calls_->options_.cluster;
+    header.node_id = replica.me().node_id;
+    header.created_unix_ms = static_cast<uint64_t>(absl::ToUnixMillis(absl::Now()));
+    header.state = replica.state();
+    {
+      absl::MutexLock lock(&mutex_);
+      writer_ = std::make_unique<SnapshotWriter>(std::move(header), calls_->storage_->Snapshot());
+      begun_ms_ = MonotonicMs();
+      last_message_ms_ = begun_ms_;
+    }
+    StartSendInitialMetadata();
+  }
+
+  absl::StatusOr<std::string> NextChunk() {
+    absl::MutexLock lock(&mutex_);
+    if (writer_ != nullptr) return writer_->Next(calls_->options_.message_bytes_max);
+    return MakeError(absl::StatusCode::kAborted, reasons::kSnapshotStalled,
+                     "the caller was too slow to receive the snapshot");
+  }
+
+  void WriteNext() {
+    if (ended_) return lifecycle_.Close(absl::OkStatus());
+    if (calls_->IsDraining()) return Fail(ShuttingDown());
+    if (absl::Status denied = authorizer_.Check(absl::Now()); !denied.ok()) return Fail(denied);
+    absl::StatusOr<std::string> chunk = NextChunk();
+    if (!chunk.ok()) return Fail(chunk.status());
+    {
+      absl::MutexLock lock(&mutex_);
+      last_message_ms_ = MonotonicMs();
+      sent_bytes_ += chunk->size();
+    }
+    v1::SnapshotResponse message;
+    node_context_->Stamp(message.mutable_clock());
+    if (!begun_) message.set_estimated_bytes(calls_->options_.estimate_bytes());
+    begun_ = true;
+    ended_ = chunk->empty();
+    message.set_chunk(*std::move(chunk));
+    message_ = node_context_->ResponseBytes(*context_, message);
+    StartWrite(&message_);
+  }
+
+  void Fail(const absl::Status& status) { lifecycle_.Close(status); }
+
+  SnapshotCalls* const calls_;
+  NodeContext* const node_context_;
+  grpc::CallbackServerContext* const context_;
+  v1::SnapshotRequest request_;
+  absl::StatusOr<VersionVector> session_;
+  security::StreamAuthorizer authorizer_;
+  absl::Mutex mutex_;
+  uint64_t begun_ms_ ABSL_GUARDED_BY(mutex_) = 0;         // When the snapshot was taken. 0: not yet.
+  uint64_t last_message_ms_ ABSL_GUARDED_BY(mutex_) = 0;  // When the latest message was started.
+  uint64_t released_ms_ ABSL_GUARDED_BY(mutex_) = 0;      // When a stalled snapshot was released. 0: not yet.
+  uint64_t sent_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::unique_ptr<SnapshotWriter> writer_ ABSL_GUARDED_BY(mutex_);
+  StreamLifecycle lifecycle_;
+  grpc::ByteBuffer message_;  // Of the write in progress.
+  bool begun_ = false;
+  bool ended_ = false;
+};
+
+grpc::ServerWriteReactor<grpc::ByteBuffer>* SnapshotCalls::Start(grpc::CallbackServerContext* context,
+                                                                 const grpc::ByteBuffer* request) {
+  SnapshotStream* stream = nullptr;
+  absl::Status refusal = node_context_->Authorize(*context, security::Right::kAdmin);
+  if (refusal.ok()) {
+    absl::MutexLock lock(&mutex_);
+    if (draining_) {
+      refusal = ShuttingDown();
+    } else if (streams_.size() >= options_.calls_max) {
+      refusal = MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManySnapshots,
+                                   "this node is already sending the maximum number of snapshots", 5000);
+    } else {
+      stream = new SnapshotStream(this, context);
+      streams_.insert(stream);
+    }
+  }
+  if (stream == nullptr)
+    return new RefusedStream<grpc::ServerWriteReactor<grpc::ByteBuffer>>(
+        node_context_->Failure(context, refusal));
+  stream->Begin(*request);
+  return stream;
+}
+
+void SnapshotCalls::Poll(uint64_t now_ms) {
+  std::vector<SnapshotStream*> stalled;
+  {
+    absl::MutexLock lock(&mutex_);
+    for (SnapshotStream* stream : streams_) {
+      if (stream->ReleaseIfStalled(now_ms)) stalled.push_back(stream);
+    }
+  }
+  for (SnapshotStream* stream : stalled) stream->Cancel();
+}
+
+void SnapshotCalls::Drain() {
+  absl::MutexLock lock(&mutex_);
+  draining_ = true;
+}
+
+void SnapshotCalls::AwaitEnd() {
+  const auto ended = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return streams_.empty(); };
+  absl::MutexLock lock(&mutex_);
+  mutex_.Await(absl::Condition(&ended));
+}
+
+void SnapshotCalls::Remove(SnapshotStream* stream) {
+  absl::MutexLock lock(&mutex_);
+  streams_.erase(stream);
+}
+
+bool SnapshotCalls::IsDraining() const {
+  absl::MutexLock lock(&mutex_);
+  return draining_;
+}
+
+}  // namespace lamppost::kv

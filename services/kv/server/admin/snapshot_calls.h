@@ -1,0 +1,74 @@
+// Streams snapshot files to callers of AdminService.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_ADMIN_SNAPSHOT_CALLS_H_
+#define LAMPPOST_SERVICES_KV_SERVER_ADMIN_SNAPSHOT_CALLS_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <string>
+
+#include "absl/container/flat_hash_set.h"
+#include "absl/synchronization/mutex.h"
+#include "grpcpp/grpcpp.h"
+#include "services/kv/server/calls/node_context.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+class SnapshotStream;
+
+struct SnapshotCallsOptions {
+  std::string cluster;
+  std::function<uint64_t()> estimate_bytes;  // Returns the approximate size of a snapshot. Thread-safe.
+  size_t calls_max = 4;  // Concurrent calls. Beyond it: RESOURCE_EXHAUSTED (TOO_MANY_SNAPSHOTS).
+  // If a caller reads nothing for this long, or falls this far behind the minimum rate, the node releases its
+  // snapshot, which occupies disk space, and sends no more data. The caller receives the error if it
+  // continues to read within the same time again. Otherwise the node cancels the call.
+  uint64_t stall_ms_max = 60'000;
+  uint64_t bytes_per_second_min = uint64_t{64} << 10;
+  size_t message_bytes_max = size_t{256} << 10;
+};
+
+// Implements AdminService.Snapshot: sends a snapshot file while reads and writes continue.
+//
+// The driver's thread takes the snapshot between two groups, when the store matches the replica's state
+// exactly. gRPC's threads then read the snapshot message by message, each after the previous message has been
+// sent, so a slow reader costs no memory.
+//
+// Thread-safe.
+class SnapshotCalls {
+ public:
+  // Both must outlive this object.
+  SnapshotCalls(SnapshotCallsOptions options, NodeContext* node_context, Storage* storage)
+      : options_(std::move(options)), node_context_(node_context), storage_(storage) {}
+  // All calls must have ended; see AwaitEnd.
+  ~SnapshotCalls() = default;
+  SnapshotCalls(const SnapshotCalls&) = delete;
+  SnapshotCalls& operator=(const SnapshotCalls&) = delete;
+
+  grpc::ServerWriteReactor<grpc::ByteBuffer>* Start(grpc::CallbackServerContext* context,
+                                                    const grpc::ByteBuffer* request);
+
+  // Ends stalled calls. Call it periodically. Does not block.
+  void Poll(uint64_t now_ms);
+  // Rejects new calls, and ends each running one with its next message.
+  void Drain();
+  // Blocks until all calls have ended and released their snapshots. Call it after the server has stopped.
+  void AwaitEnd();
+
+ private:
+  friend class SnapshotStream;
+  void Remove(SnapshotStream* stream);
+  bool IsDraining() const;
+
+  const SnapshotCallsOptions options_;
+  NodeContext* const node_context_;
+  Storage* const storage_;
+  mutable absl::Mutex mutex_;
+  absl::flat_hash_set<SnapshotStream*> streams_ ABSL_GUARDED_BY(mutex_);
+  bool draining_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_ADMIN_SNAPSHOT_CALLS_H_

@@ -1,0 +1,221 @@
+#include "services/kv/server/admin/trace_calls.h"
+
+#include <deque>
+#include <utility>
+#include <vector>
+
+#include "absl/time/clock.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/server/codec/codec.h"
+#include "services/server/call_context.h"
+#include "services/server/stream.h"
+
+namespace lamppost::kv {
+namespace {
+
+// Well below the size that clients accept.
+constexpr size_t kTraceMessageBytesMax = size_t{1} << 20;
+
+}  // namespace
+
+// One Trace call.
+class TraceStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
+ public:
+  TraceStream(TraceCalls* calls, grpc::CallbackServerContext* context)
+      : calls_(calls),
+        node_context_(calls->node_context_),
+        context_(context),
+        authorizer_(node_context_->AuthorizerFor(context, security::Right::kAdmin)),
+        lifecycle_([this](const absl::Status& status) { Finish(node_context_->Failure(context_, status)); }) {
+  }
+
+  // Call it first.
+  void Begin(const grpc::ByteBuffer& bytes, std::shared_ptr<TraceStream> self) {
+    self_ = std::move(self);
+    v1::TraceRequest request;
+    if (absl::Status status = ParseMessage(bytes, &request); !status.ok()) return Close(status);
+    node_context_->Admit(
+        request.clock().counter(), [this, self = self_] { Open(); },
+        [this, self = self_](const absl::Status& status) { Close(status); });
+  }
+
+  // Queues events. left_out: the number of events that were lost before them.
+  void Offer(const std::vector<v1::TraceEvent>& events, uint64_t left_out) {
+    absl::MutexLock lock(&mutex_);
+    left_out_ += left_out;
+    for (const v1::TraceEvent& event : events) {
+      queue_.push_back(event);
+      queued_bytes_ += event.ByteSizeLong();
+    }
+    while (queued_bytes_ > calls_->options_.queued_bytes_max) {
+      TakeFirst();
+      ++left_out_;
+    }
+  }
+
+  // Sends the queued events, or an empty message after a quiet second.
+  void Flush(uint64_t now_ms) {
+    {
+      absl::MutexLock lock(&mutex_);
+      const bool is_due = !queue_.empty() || now_ms >= last_message_ms_ + calls_->options_.quiet_ms_max;
+      if (!open_ || writing_ || !is_due) return;
+      writing_ = true;
+      last_message_ms_ = now_ms;
+    }
+    WriteNext();
+  }
+
+  void Close(const absl::Status& status) { lifecycle_.Close(status); }
+
+  void OnWriteDone(bool ok) override {
+    if (!ok) Close(absl::CancelledError("the caller has gone"));
+    {
+      absl::MutexLock lock(&mutex_);
+      writing_ = false;
+    }
+    Flush(MonotonicMs());
+    lifecycle_.End();
+  }
+
+  void OnCancel() override { Close(absl::CancelledError("the caller has gone")); }
+
+  void OnDone() override {
+    calls_->Remove(this);
+    self_.reset();  // May delete this object.
+  }
+
+ private:
+  // Sends the first message at once. Events are reported from then on.
+  void Open() {
+    {
+      absl::MutexLock lock(&mutex_);
+      open_ = true;
+      writing_ = true;
+      last_message_ms_ = MonotonicMs();
+    }
+    WriteNext();
+  }
+
+  void WriteNext() {
+    if (!lifecycle_.Begin()) return;
+    if (absl::Status denied = authorizer_.Check(absl::Now()); !denied.ok()) {
+      Close(denied);
+      return lifecycle_.End();
+    }
+    v1::TraceResponse message;
+    node_context_->Stamp(message.mutable_clock());
+    message.set_node_id(calls_->options_.node_id);
+    message.set_boot_id(calls_->options_.boot_id);
+    ToProto(calls_->options_.started_unix_ms, message.mutable_started_at());
+    {
+      absl::MutexLock lock(&mutex_);
+      message.set_left_out(std::exchange(left_out_, 0));
+      size_t bytes = 0;
+      while (!queue_.empty() &&
+             message.events_size() < static_cast<int>(calls_->options_.message_events_max)) {
+        bytes += queue_.front().ByteSizeLong();
+        if (bytes > kTraceMessageBytesMax && message.events_size() > 0) break;
+        *message.add_events() = TakeFirst();
+      }
+    }
+    message_ = node_context_->ResponseBytes(*context_, message);
+    StartWrite(&message_);
+  }
+
+  v1::TraceEvent TakeFirst() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    v1::TraceEvent first = std::move(queue_.front());
+    queue_.pop_front();
+    queued_bytes_ -= first.ByteSizeLong();
+    return first;
+  }
+
+  TraceCalls* const calls_;
+  NodeContext* const node_context_;
+  grpc::CallbackServerContext* const context_;
+  std::shared_ptr<TraceStream> self_;
+  security::StreamAuthorizer authorizer_;  // Only used to start a write.
+  grpc::ByteBuffer message_;               // The message of the write in progress.
+  StreamLifecycle lifecycle_;
+
+  absl::Mutex mutex_;
+  std::deque<v1::TraceEvent> queue_ ABSL_GUARDED_BY(mutex_);
+  size_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
+  uint64_t left_out_ ABSL_GUARDED_BY(mutex_) = 0;         // Events lost before the first event in the queue.
+  uint64_t last_message_ms_ ABSL_GUARDED_BY(mutex_) = 0;  // When the latest message was started.
+  bool open_ ABSL_GUARDED_BY(mutex_) = false;
+  bool writing_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+grpc::ServerWriteReactor<grpc::ByteBuffer>* TraceCalls::Start(grpc::CallbackServerContext* context,
+                                                              const grpc::ByteBuffer* request) {
+  std::shared_ptr<TraceStream> stream;
+  absl::Status refusal = node_context_->Authorize(*context, security::Right::kAdmin);
+  if (refusal.ok()) {
+    absl::MutexLock lock(&mutex_);
+    if (draining_) {
+      refusal = ShuttingDown();
+    } else if (streams_.size() >= options_.calls_max) {
+      refusal = MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManyTraces,
+                                   "this node already has the maximum number of traces", 5000);
+    } else {
+      stream = std::make_shared<TraceStream>(this, context);
+      streams_.emplace(stream.get(), stream);
+    }
+  }
+  if (stream == nullptr)
+    return new RefusedStream<grpc::ServerWriteReactor<grpc::ByteBuffer>>(
+        node_context_->Failure(context, refusal));
+  UpdateTracing();
+  TraceStream* const reactor = stream.get();
+  stream->Begin(*request, stream);
+  return reactor;
+}
+
+TraceCalls::Streams TraceCalls::streams() const {
+  absl::MutexLock lock(&mutex_);
+  return streams_;
+}
+
+void TraceCalls::UpdateTracing() {
+  node_context_->driver()->Post([this](Replica* replica) {
+    if (streams().empty()) {
+      replica->StopTrace();
+    } else {
+      replica->StartTrace();
+    }
+  });
+}
+
+void TraceCalls::Publish(const Tracer::Points& points) {
+  std::vector<v1::TraceEvent> events(points.points.size());
+  const uint64_t now_unix_ms = UnixMs();
+  for (size_t i = 0; i < events.size(); ++i) {
+    ToProto(points.points[i], &events[i]);
+    ToProto(now_unix_ms, events[i].mutable_at());
+  }
+  for (const auto& [raw, stream] : streams()) stream->Offer(events, points.left_out);
+}
+
+void TraceCalls::Poll(uint64_t now_ms) {
+  for (const auto& [raw, stream] : streams()) stream->Flush(now_ms);
+}
+
+void TraceCalls::Drain() {
+  {
+    absl::MutexLock lock(&mutex_);
+    draining_ = true;
+  }
+  for (const auto& [raw, stream] : streams()) stream->Close(ShuttingDown());
+}
+
+void TraceCalls::Remove(TraceStream* stream) {
+  {
+    absl::MutexLock lock(&mutex_);
+    streams_.erase(stream);
+  }
+  UpdateTracing();
+}
+
+}  // namespace lamppost::kv

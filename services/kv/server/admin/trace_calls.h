@@ -1,0 +1,76 @@
+// Streams the replica's trace events to callers of AdminService.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_ADMIN_TRACE_CALLS_H_
+#define LAMPPOST_SERVICES_KV_SERVER_ADMIN_TRACE_CALLS_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <string>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/synchronization/mutex.h"
+#include "grpcpp/grpcpp.h"
+#include "services/kv/core/replication/tracer.h"
+#include "services/kv/server/calls/node_context.h"
+
+namespace lamppost::kv {
+
+class TraceStream;
+
+struct TraceCallsOptions {
+  std::string node_id;
+  uint64_t boot_id = 0;
+  uint64_t started_unix_ms = 0;
+  size_t calls_max = 8;  // Concurrent calls. Beyond it: RESOURCE_EXHAUSTED (TOO_MANY_TRACES).
+  size_t queued_bytes_max = size_t{16} << 20;  // Size of the queued events of each caller.
+  size_t message_events_max = 1000;
+  uint64_t quiet_ms_max = 1000;  // Without events, how often an empty message is sent.
+};
+
+// Implements AdminService.Trace: streams the replica's events as they happen.
+//
+// The replica is traced while there is a caller. Each caller has a bounded queue. A slow reader loses the
+// oldest events; the next message contains their number.
+//
+// Thread-safe.
+class TraceCalls {
+ public:
+  // node_context must outlive this object.
+  TraceCalls(TraceCallsOptions options, NodeContext* node_context)
+      : options_(std::move(options)), node_context_(node_context) {}
+  // All calls must have ended.
+  ~TraceCalls() = default;
+  TraceCalls(const TraceCalls&) = delete;
+  TraceCalls& operator=(const TraceCalls&) = delete;
+
+  grpc::ServerWriteReactor<grpc::ByteBuffer>* Start(grpc::CallbackServerContext* context,
+                                                    const grpc::ByteBuffer* request);
+
+  bool HasCallers() const { return !streams().empty(); }
+  // Queues events for all callers. Driver thread. Does not block.
+  void Publish(const Tracer::Points& points);
+  // Sends queued events to the callers. Call it periodically.
+  void Poll(uint64_t now_ms);
+  // Rejects new calls and ends the running calls.
+  void Drain();
+
+ private:
+  friend class TraceStream;
+  using Streams = absl::flat_hash_map<TraceStream*, std::shared_ptr<TraceStream>>;
+
+  void Remove(TraceStream* stream);
+  // Starts or stops the tracing of the replica on the driver's thread, depending on whether there are
+  // callers.
+  void UpdateTracing();
+  Streams streams() const;
+
+  const TraceCallsOptions options_;
+  NodeContext* const node_context_;
+  mutable absl::Mutex mutex_;
+  Streams streams_ ABSL_GUARDED_BY(mutex_);
+  bool draining_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_ADMIN_TRACE_CALLS_H_

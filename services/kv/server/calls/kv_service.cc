@@ -1,0 +1,301 @@
+#include "services/kv/server/calls/kv_service.h"
+
+#include <algorithm>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/container/flat_hash_set.h"
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/clock_proto.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/server/calls/node_context.h"
+#include "services/kv/server/codec/codec.h"
+#include "services/server/call_context.h"
+
+namespace lamppost::kv {
+namespace {
+
+using grpc::ServerUnaryReactor;
+using security::Right;
+
+constexpr int64_t kScanRetryDelayMs = 100;
+
+absl::Status SelectFields(const v1::GetRequest& request, const RecordView& record, v1::Value* value) {
+  const Value::Kind kind = *record.kind;
+  if (!HasFields(kind)) return WrongType(request.key(), kind, "a map or a set");
+  std::vector<Field> fields = FieldsOf(record.value);
+  const absl::flat_hash_set<absl::string_view> wanted(request.fields().begin(), request.fields().end());
+  std::erase_if(fields, [&](const Field& field) { return !wanted.contains(field.name); });
+  FieldsToProto(kind, fields, value);
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+ServerUnaryReactor* KvServiceImpl::Put(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::PutRequest, v1::PutResponse>(limits_, node_context_, context, in, out,
+                                                      Right::kWrite);
+}
+
+ServerUnaryReactor* KvServiceImpl::Delete(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::DeleteRequest, v1::DeleteResponse>(limits_, node_context_, context, in, out,
+                                                            Right::kWrite);
+}
+
+ServerUnaryReactor* KvServiceImpl::Increment(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::IncrementRequest, v1::IncrementResponse>(limits_, node_context_, context, in, out,
+                                                                  Right::kWrite);
+}
+
+ServerUnaryReactor* KvServiceImpl::Expire(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::ExpireRequest, v1::ExpireResponse>(limits_, node_context_, context, in, out,
+                                                            Right::kWrite);
+}
+
+ServerUnaryReactor* KvServiceImpl::UpdateMap(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::UpdateMapRequest, v1::UpdateMapResponse>(limits_, node_context_, context, in, out,
+                                                                  Right::kWrite);
+}
+
+ServerUnaryReactor* KvServiceImpl::UpdateSet(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::UpdateSetRequest, v1::UpdateSetResponse>(limits_, node_context_, context, in, out,
+                                                                  Right::kWrite);
+}
+
+ServerUnaryReactor* KvServiceImpl::Write(Context* context, const Bytes* in, Bytes* out) {
+  return HandleWrite<v1::WriteRequest, v1::WriteResponse>(limits_, node_context_, context, in, out,
+                                                          Right::kWrite);
+}
+
+ServerUnaryReactor* KvServiceImpl::Get(Context* context, const Bytes* in, Bytes* out) {
+  const auto read = [this](const v1::GetRequest& request, v1::GetResponse* response) {
+    return ReadKey(request, response);
+  };
+  return HandleRead<v1::GetRequest, v1::GetResponse>(node_context_, context, in, out, Right::kRead, read);
+}
+
+ServerUnaryReactor* KvServiceImpl::Scan(Context* context, const Bytes* in, Bytes* out) {
+  const auto queue = [this](std::unique_ptr<ScanCall> call) { QueueScan(std::move(call)); };
+  return AwaitSession<v1::ScanRequest, v1::ScanResponse>(node_context_, context, in, out, Right::kRead,
+                                                         queue);
+}
+
+void KvServiceImpl::QueueScan(std::unique_ptr<ScanCall> call) {
+  if (queued_scans_.fetch_add(1) >= kQueuedScansMax) {
+    --queued_scans_;
+    return ScanCall::Fail(std::move(call),
+                          MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
+                                             "too many scans are waiting; retry", kScanRetryDelayMs));
+  }
+  // std::function must be copyable, so the call travels as a raw pointer.
+  scanner_.Post([this, owned = call.release()] {
+    --queued_scans_;
+    RunScan(std::unique_ptr<ScanCall>(owned));
+  });
+}
+
+void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
+  // Any of these may have changed while the call waited.
+  absl::Status status = node_context_->CheckReadable();
+  if (status.ok() && call->IsCancelled()) status = absl::CancelledError("the caller has gone");
+  if (status.ok()) status = call->CheckReader();
+  if (!status.ok()) return ScanCall::Fail(std::move(call), status);
+  const auto read = [this](const v1::ScanRequest& request, v1::ScanResponse* response) {
+    ReadSession session(node_context_->driver()->published());
+    return ScanPage(*store_, request, &session, response);
+  };
+  AnswerRead(node_context_, std::move(call), read);
+}
+
+absl::Status KvServiceImpl::ReadKey(const v1::GetRequest& request, v1::GetResponse* response) const {
+  if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
+  ReadSession session(node_context_->driver()->published());
+  absl::StatusOr<std::optional<std::string>> bytes = store_->Get(Space::kData, request.key());
+  if (!bytes.ok()) return bytes.status();
+  if (!*bytes) {
+    session.Fill(response->mutable_session());
+    return absl::OkStatus();
+  }
+  const absl::StatusOr<RecordView> record = ParseRecord(**bytes);
+  if (!record.ok()) return record.status();
+  const absl::StatusOr<Timestamp> version = session.AddRead(*record, *store_);
+  if (!version.ok()) return version.status();
+  session.Fill(response->mutable_session());
+  lamppost::ToProto(*version, response->mutable_version());
+  if (!record->IsVisible(UnixMs())) return absl::OkStatus();
+  response->set_found(true);
+  if (record->expires_unix_ms != 0) ToProto(record->expires_unix_ms, response->mutable_expires_at());
+  if (!request.fields().empty()) return SelectFields(request, *record, response->mutable_value());
+  ToProto(*record->kind, record->value, response->mutable_value());
+  return absl::OkStatus();
+}
+
+ServerUnaryReactor* KvServiceImpl::Status(Context* context, const Bytes* in, Bytes* out) {
+  using Call = RawCall<v1::StatusRequest, v1::StatusResponse>;
+  const auto query = [this](std::unique_ptr<Call> call) {
+    auto pending = std::make_shared<PendingCall<Call>>(std::move(call));
+    PostCall(node_context_->driver(), pending,
+             [pending, fill_status = status_(pending->call->request())](Replica* replica) {
+               fill_status(*replica, pending->call->response());
+               Call::Answer(std::move(pending->call));
+             });
+  };
+  return BeginCall<v1::StatusRequest, v1::StatusResponse>(node_context_, context, in, out, Right::kRead,
+                                                          query);
+}
+
+namespace {
+
+// Above the store's own keys, which begin with NUL, and not above any client key.
+constexpr absl::string_view kFirstKey("\x01", 1);
+constexpr size_t kDelimitersMax = 128;
+
+absl::Status Invalid(absl::string_view reason, absl::string_view message) {
+  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
+}
+
+absl::StatusOr<KeyRange> RangeOf(const v1::ScanRequest& request) {
+  const bool bounded = !request.start_key().empty() || !request.end_key().empty();
+  if (bounded && !request.prefix().empty()) {
+    return Invalid(reasons::kScanRangeInvalid, "set either prefix or start_key and end_key, not both");
+  }
+  const std::string& delimiters = request.delimiters();
+  if (!delimiters.empty() && (request.count_only() || delimiters.size() > kDelimitersMax ||
+                              !std::all_of(delimiters.begin(), delimiters.end(), absl::ascii_isascii))) {
+    return Invalid(reasons::kScanRangeInvalid,
+                   absl::StrCat("delimiters are at most ", kDelimitersMax,
+                                " ASCII characters, and cannot be combined with count_only"));
+  }
+  KeyRange range{request.start_key(), request.end_key()};
+  if (!request.prefix().empty()) range = KeysWithPrefix(request.prefix());
+  if (!range.end.empty() && range.end < range.start) {
+    return Invalid(reasons::kScanRangeInvalid, "end_key must not be below start_key");
+  }
+  range.start = std::max(range.start, std::string(kFirstKey));
+  if (request.page_token().empty()) return range;
+  // The token is the last visited key, so it is valid on every node and at any time.
+  std::string last;
+  const bool readable = absl::WebSafeBase64Unescape(request.page_token(), &last) && !last.empty();
+  if (!readable || last < range.start || (!range.end.empty() && last >= range.end)) {
+    return Invalid(
+        reasons::kPageTokenInvalid,
+        "the page token does not belong to this scan; pass next_page_token and keep the other fields");
+  }
+  if (request.reverse()) {
+    range.end = std::move(last);
+  } else {
+    range.start = last + '\0';
+  }
+  return range;
+}
+
+uint32_t Bound(uint32_t requested, uint32_t default_value, uint32_t max_value) {
+  return requested == 0 ? default_value : std::min(requested, max_value);
+}
+
+// Fills a page up to its limits.
+class Page {
+ public:
+  Page(const v1::ScanRequest& request, v1::ScanResponse* response)
+      : request_(request),
+        response_(response),
+        size_max_(Bound(request.page_size(), kPageSizeDefault, kPageSizeMax)),
+        bytes_max_(Bound(request.page_bytes_max(), kPageBytesDefault, kPageBytesMax)) {}
+
+  // Whether the key belongs to this page, and not to the next one.
+  bool HasRoomFor(absl::string_view key, const RecordView& record) const {
+    if (visits_ == kPageVisitsMax) return false;
+    const int taken = response_->entries_size() + response_->groups_size();
+    if (!record.IsVisible(now_unix_ms_) || taken == 0 || ContinuesGroup(key)) return true;
+    return taken < static_cast<int>(size_max_) && bytes_ + SizeOf(key, record) <= bytes_max_;
+  }
+
+  // stored_bytes: of the key and the record.
+  void Add(absl::string_view key, const RecordView& record, size_t stored_bytes, const Timestamp& version) {
+    ++visits_;
+    if (!record.IsVisible(now_unix_ms_))
+      return response_->set_absent_bytes(response_->absent_bytes() + stored_bytes);
+    if (request_.count_only()) return response_->set_count(response_->count() + 1);
+    if (!GroupOf(key).empty()) return AddToGroup(key, stored_bytes);
+    bytes_ += SizeOf(key, record);
+    v1::KeyValue* entry = response_->add_entries();
+    entry->set_key(std::string(key));
+    lamppost::ToProto(version, entry->mutable_version());
+    entry->set_stored_bytes(stored_bytes);
+    if (request_.keys_only()) {
+      entry->set_type(std::string(NameOf(*record.kind)));
+    } else {
+      ToProto(*record.kind, record.value, entry->mutable_value());
+    }
+    if (record.expires_unix_ms != 0) ToProto(record.expires_unix_ms, entry->mutable_expires_at());
+  }
+
+ private:
+  // Returns the prefix of the key's group; empty if it has none.
+  absl::string_view GroupOf(absl::string_view key) const {
+    const size_t delimiter = key.find_first_of(request_.delimiters(), request_.prefix().size());
+    return delimiter == absl::string_view::npos ? "" : key.substr(0, delimiter + 1);
+  }
+  bool ContinuesGroup(absl::string_view key) const {
+    return !response_->groups().empty() && response_->groups().rbegin()->prefix() == GroupOf(key);
+  }
+  void AddToGroup(absl::string_view key, size_t stored_bytes) {
+    if (!ContinuesGroup(key)) {
+      response_->add_groups()->set_prefix(std::string(GroupOf(key)));
+      bytes_ += GroupOf(key).size();
+    }
+    v1::KeyGroup& group = *response_->mutable_groups()->rbegin();
+    group.set_keys(group.keys() + 1);
+    group.set_stored_bytes(group.stored_bytes() + stored_bytes);
+  }
+
+  uint64_t SizeOf(absl::string_view key, const RecordView& record) const {
+    if (request_.keys_only()) return key.size();
+    return key.size() + (HasFields(*record.kind) ? SizeOfMap(record.value) : record.value.size());
+  }
+
+  const v1::ScanRequest& request_;
+  v1::ScanResponse* const response_;
+  const uint32_t size_max_;
+  const uint64_t bytes_max_;
+  const uint64_t now_unix_ms_ = UnixMs();
+  uint64_t bytes_ = 0;
+  uint32_t visits_ = 0;
+};
+
+}  // namespace
+
+absl::Status ScanPage(const Store& store, const v1::ScanRequest& request, ReadSession* session,
+                      v1::ScanResponse* response) {
+  absl::StatusOr<KeyRange> range = RangeOf(request);
+  if (!range.ok()) return range.status();
+  const std::unique_ptr<StoreReader> snapshot = store.Snapshot();
+  const std::unique_ptr<Cursor> cursor = request.reverse()
+                                             ? snapshot->ScanReverse(Space::kData, range->start, range->end)
+                                             : snapshot->Scan(Space::kData, range->start, range->end);
+  Page page(request, response);
+  std::string last;
+  for (; cursor->Valid(); cursor->Next()) {
+    const absl::StatusOr<RecordView> record = ParseRecord(cursor->value());
+    if (!record.ok()) return record.status();
+    if (!page.HasRoomFor(cursor->key(), *record)) {
+      response->set_next_page_token(absl::WebSafeBase64Escape(last));
+      break;
+    }
+    const absl::StatusOr<Timestamp> version = session->AddRead(*record, *snapshot);
+    if (!version.ok()) return version.status();
+    page.Add(cursor->key(), *record, cursor->key().size() + cursor->value().size(), *version);
+    last = std::string(cursor->key());
+  }
+  if (cursor->status().ok()) session->Fill(response->mutable_session());
+  return cursor->status();
+}
+
+}  // namespace lamppost::kv

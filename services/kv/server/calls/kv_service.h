@@ -1,0 +1,306 @@
+// Implements KvService with gRPC's callback API. Writes go to the driver, and Get reads the store on the
+// calling thread. Scans have a thread of their own, because a page can take a thousand times as long as a
+// Get: on gRPC's few threads, they would delay all other calls.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_CALLS_KV_SERVICE_H_
+#define LAMPPOST_SERVICES_KV_SERVER_CALLS_KV_SERVICE_H_
+
+#include <algorithm>
+#include <atomic>
+#include <functional>
+#include <memory>
+#include <utility>
+
+#include "absl/status/status.h"
+#include "absl/time/clock.h"
+#include "absl/time/time.h"
+#include "grpcpp/grpcpp.h"
+#include "lamppost/kv/v1/conflicts.pb.h"
+#include "lamppost/kv/v1/kv_service.grpc.pb.h"
+#include "lamppost/kv/v1/kv_service.pb.h"
+#include "services/common/clock_proto.h"
+#include "services/kv/core/store/proposal.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/server/calls/bulk_write.h"
+#include "services/kv/server/calls/node_context.h"
+#include "services/kv/server/calls/session_gate.h"
+#include "services/kv/server/calls/watch.h"
+#include "services/kv/server/codec/codec.h"
+#include "services/server/call_context.h"
+#include "services/server/worker_thread.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// All methods use raw bytes; see services/server/call_context.h.
+using RawKvService = v1::KvService::WithRawCallbackMethod_Put<v1::KvService::WithRawCallbackMethod_Get<
+    v1::KvService::WithRawCallbackMethod_Delete<v1::KvService::WithRawCallbackMethod_Scan<
+        v1::KvService::WithRawCallbackMethod_Write<v1::KvService::WithRawCallbackMethod_Status<
+            v1::KvService::WithRawCallbackMethod_BulkWrite<v1::KvService::WithRawCallbackMethod_Watch<
+                v1::KvService::WithRawCallbackMethod_Increment<v1::KvService::WithRawCallbackMethod_Expire<
+                    v1::KvService::WithRawCallbackMethod_UpdateMap<
+                        v1::KvService::WithRawCallbackMethod_UpdateSet<v1::KvService::Service>>>>>>>>>>>>;
+
+class KvServiceImpl : public RawKvService {
+ public:
+  // Prepares the answer to a Status call on the call's thread, where it may read the store. The returned
+  // function fills in the answer on the driver's thread, within a group.
+  using StatusFn =
+      std::function<std::function<void(const Replica&, v1::StatusResponse*)>(const v1::StatusRequest&)>;
+  using Context = grpc::CallbackServerContext;
+  using Bytes = grpc::ByteBuffer;
+
+  // Further scans get RESOURCE_EXHAUSTED (OVERLOADED).
+  static constexpr size_t kQueuedScansMax = 1000;
+
+  // All must outlive the service.
+  KvServiceImpl(Limits limits, const BulkLimits& bulk_limits, NodeContext* node_context, const Store* store,
+                StatusFn status)
+      : limits_(limits),
+        node_context_(node_context),
+        store_(store),
+        status_(std::move(status)),
+        bulks_(limits, node_context, bulk_limits),
+        watches_(node_context, store) {}
+
+  grpc::ServerUnaryReactor* Put(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* Get(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* Delete(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* Increment(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* Expire(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* UpdateMap(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* UpdateSet(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* Scan(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* Write(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerUnaryReactor* Status(Context* context, const Bytes* in, Bytes* out) override;
+  grpc::ServerBidiReactor<Bytes, Bytes>* BulkWrite(Context* context) override {
+    return bulks_.BulkWrite(context);
+  }
+  grpc::ServerWriteReactor<Bytes>* Watch(Context* context, const Bytes* in) override {
+    return watches_.Watch(context, in);
+  }
+
+  size_t watches() const { return watches_.watches(); }
+  const BulkBudget& bulk_budget() const { return bulks_.budget(); }
+
+  // Call it when the published version vectors have changed.
+  void VersionVectorChanged() { watches_.VersionVectorChanged(); }
+  // Ends all bulk writes and watches, which would otherwise run for ever.
+  void Drain() {
+    bulks_.Drain();
+    watches_.Drain();
+  }
+
+ private:
+  using ScanCall = RawCall<v1::ScanRequest, v1::ScanResponse>;
+
+  absl::Status ReadKey(const v1::GetRequest& request, v1::GetResponse* response) const;
+  void QueueScan(std::unique_ptr<ScanCall> call);
+  void RunScan(std::unique_ptr<ScanCall> call);
+
+  const Limits limits_;
+  NodeContext* const node_context_;
+  const Store* const store_;
+  const StatusFn status_;
+  BulkService bulks_;
+  WatchService watches_;
+  std::atomic<size_t> queued_scans_{0};
+  WorkerThread scanner_;  // Last, so that it ends first.
+};
+
+// Returns the counter to which a request moves the node's clock: the highest one in its clock and its
+// session. A malformed session is rejected, so it must not move the clock.
+struct HighestCounter {
+  template <typename Request>
+  uint64_t operator()(const Request& request) const {
+    const uint64_t counter = request.clock().counter();
+    if (request.session().version_vector().empty()) return counter;
+    const absl::StatusOr<VersionVector> session = FromProto(request.session());
+    return session.ok() ? std::max(counter, session->Max()) : counter;
+  }
+};
+
+// Calls then(std::unique_ptr<Call>, absl::Status) on any thread when the wait for the session has ended. A
+// node that is not ready does not wait, so that the client moves on.
+template <typename Call, typename Then>
+void WaitForSession(NodeContext* node_context, VersionVector session, std::unique_ptr<Call> call, Then then) {
+  if (absl::Status status = node_context->CheckReadable(); !status.ok()) return then(std::move(call), status);
+  const absl::Time deadline = absl::FromChrono(call->deadline());
+  // std::function must be copyable, so the call travels as a raw pointer.
+  Call* const owned = call.release();
+  node_context->sessions()->Wait(
+      std::move(session), deadline, [owned] { return owned->IsCancelled(); },
+      [owned, then](const absl::Status& status) { then(std::unique_ptr<Call>(owned), status); });
+}
+
+// Handles a unary read with an optional session: passes the call to `then`, as
+// std::unique_ptr<RawCall<Request, Response>>, once the node has caught up with the session. Calls `then` on
+// any thread.
+template <typename Request, typename Response, typename Then>
+grpc::ServerUnaryReactor* AwaitSession(NodeContext* node_context, grpc::CallbackServerContext* context,
+                                       const grpc::ByteBuffer* in, grpc::ByteBuffer* out,
+                                       security::Right right, Then then) {
+  using Call = RawCall<Request, Response>;
+  const auto proceed = [node_context, then](std::unique_ptr<Call> call, absl::Status status) {
+    if (status.ok()) status = node_context->CheckReadable();
+    if (status.ok()) status = call->CheckReader();
+    if (!status.ok()) return Call::Fail(std::move(call), status);
+    then(std::move(call));
+  };
+  const auto wait = [node_context, proceed](std::unique_ptr<Call> call) {
+    if (call->request().session().version_vector().empty()) return proceed(std::move(call), absl::OkStatus());
+    absl::StatusOr<VersionVector> session = FromProto(call->request().session());
+    if (!session.ok()) return Call::Fail(std::move(call), session.status());
+    WaitForSession(node_context, *std::move(session), std::move(call), proceed);
+  };
+  return BeginCall<Request, Response>(node_context, context, in, out, right, wait, HighestCounter());
+}
+
+// Answers a RawCall with the result of absl::Status read(const Request&, Response*).
+template <typename Call, typename Read>
+void AnswerRead(NodeContext* node_context, std::unique_ptr<Call> call, const Read& read) {
+  const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
+  const absl::Status status = read(call->request(), call->response());
+  node_context->driver()->requests()->RecordSince(began);
+  if (!status.ok()) return Call::Fail(std::move(call), status);
+  Call::Answer(std::move(call));
+}
+
+// AwaitSession, followed by AnswerRead.
+template <typename Request, typename Response, typename Read>
+grpc::ServerUnaryReactor* HandleRead(NodeContext* node_context, grpc::CallbackServerContext* context,
+                                     const grpc::ByteBuffer* in, grpc::ByteBuffer* out, security::Right right,
+                                     Read read) {
+  const auto answer = [node_context, read](std::unique_ptr<RawCall<Request, Response>> call) {
+    AnswerRead(node_context, std::move(call), read);
+  };
+  return AwaitSession<Request, Response>(node_context, context, in, out, right, answer);
+}
+
+// Fills in the fields that only some responses to writes have.
+inline void FillExtraFields(const WriteResult&, v1::PutResponse*) {}
+inline void FillExtraFields(const WriteResult&, v1::WriteResponse*) {}
+inline void FillExtraFields(const WriteResult& result, v1::DeleteResponse* response) {
+  response->set_found(result.found);
+}
+inline void FillExtraFields(const WriteResult& result, v1::IncrementResponse* response) {
+  response->set_value(result.sum.value_or(0));
+}
+inline void FillExtraFields(const WriteResult& result, v1::ExpireResponse* response) {
+  response->set_found(result.found);
+  if (result.expires_unix_ms != 0) ToProto(result.expires_unix_ms, response->mutable_expires_at());
+  if (result.value) ToProto(*result.value, response->mutable_value());
+}
+inline void FillExtraFields(const WriteResult& result, v1::UpdateMapResponse* response) {
+  response->set_added(static_cast<uint32_t>(result.added));
+  response->set_removed(static_cast<uint32_t>(result.removed));
+}
+inline void FillExtraFields(const WriteResult& result, v1::UpdateSetResponse* response) {
+  response->set_added(static_cast<uint32_t>(result.added));
+  response->set_removed(static_cast<uint32_t>(result.removed));
+}
+inline void FillExtraFields(const WriteResult& result, v1::ResolveConflictResponse* response) {
+  response->set_resolved(static_cast<uint32_t>(result.resolved));
+  response->set_has_more(result.has_more);
+}
+
+// Answers a call when the driver has applied its write. Deletes itself then.
+template <typename Call>
+class WriteCall : public WriteWaiter {
+ public:
+  WriteCall(std::unique_ptr<Call> call, const PublishedVersionVectors* version_vector)
+      : call_(std::move(call)), version_vector_(version_vector) {}
+
+  void Done(const absl::StatusOr<WriteResult>& result) override {
+    const std::unique_ptr<WriteCall> self(this);
+    if (!result.ok()) return Call::Fail(std::move(call_), result.status());
+    if (result->version.counter != 0)
+      lamppost::ToProto(result->version, call_->response()->mutable_version());
+    call_->response()->set_replayed(result->replayed);
+    call_->response()->set_replicas(static_cast<uint32_t>(result->replicas));
+    FillExtraFields(*result, call_->response());
+    FillSession(result->version);
+    Call::Answer(std::move(call_));
+  }
+
+ private:
+  // After a retry, the version can come from an earlier attempt at another node and belong to an unfinished
+  // Sync. The session includes it anyway, so that the client reads its own write.
+  void FillSession(const Timestamp& version) {
+    const PublishedVersionVectors::View view = version_vector_->Now();
+    v1::Session* const session = call_->response()->mutable_session();
+    if (view.written->Covers(version)) return ToProto(*view.written, *view.floors, session);
+    VersionVector raised = *view.written;
+    raised.Raise(version.origin, version.counter);
+    ToProto(raised, *view.floors, session);
+  }
+
+  std::unique_ptr<Call> call_;
+  const PublishedVersionVectors* const version_vector_;
+};
+
+// Converts a write into a checked proposal. deadline: of the call; may be infinite.
+template <typename Request>
+absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limits, absl::Time deadline) {
+  // The longest time that a write may wait for other members if the caller sets no deadline.
+  constexpr absl::Duration kReplicasWaitMax = absl::Seconds(60);
+  absl::StatusOr<Proposal> proposal = ToProposal(request);
+  if (!proposal.ok()) return proposal;
+  if (absl::Status status = CheckProposal(*proposal, limits); !status.ok()) return status;
+  if (proposal->replicas > 1) {
+    proposal->replicas_until_ms =
+        MonotonicMs() + absl::ToInt64Milliseconds(WaitLimit(deadline - absl::Now(), kReplicasWaitMax));
+  }
+  return proposal;
+}
+
+// Handles a unary write: converts the request into a proposal, and answers the call when the replica has
+// applied it. A write that reads its keys first waits for its session, unless it is large, because the
+// session gate does not limit the bytes of waiting calls.
+template <typename Request, typename Response>
+grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_context,
+                                      grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
+                                      grpc::ByteBuffer* out, security::Right right) {
+  using Call = RawCall<Request, Response>;
+  const auto propose = [node_context](std::unique_ptr<Call> call, Proposal proposal) {
+    const uint64_t bytes = call->request().ByteSizeLong();
+    auto* const waiter = new WriteCall<Call>(std::move(call), node_context->driver()->published());
+    node_context->driver()->Propose(std::move(proposal), bytes, waiter);
+  };
+  const auto handle = [limits, node_context, context, propose](std::unique_ptr<Call> call) {
+    constexpr size_t kWaitingBytesMax = 16 << 10;
+    absl::StatusOr<Proposal> proposal =
+        ReadProposal(call->request(), limits, absl::FromChrono(call->deadline()));
+    if (!proposal.ok()) return Call::Fail(std::move(call), proposal.status());
+    if (!proposal->operations.empty() && proposal->operations.front().returns_value) {
+      const absl::Status status = node_context->Authorize(*context, security::Right::kRead);
+      if (!status.ok()) return Call::Fail(std::move(call), status);
+    }
+    const bool waits = !proposal->session.empty() && proposal->ReadsKeys() &&
+                       call->request().ByteSizeLong() <= kWaitingBytesMax;
+    if (!waits) return propose(std::move(call), *std::move(proposal));
+    WaitForSession(node_context, proposal->session, std::move(call),
+                   [propose, write = *proposal](std::unique_ptr<Call> waited, const absl::Status& status) {
+                     if (!status.ok()) return Call::Fail(std::move(waited), status);
+                     propose(std::move(waited), write);
+                   });
+  };
+  return BeginCall<Request, Response>(node_context, context, in, out, right, handle, HighestCounter());
+}
+
+// Limits of a page of a Scan.
+constexpr uint32_t kPageSizeDefault = 1000;
+constexpr uint32_t kPageSizeMax = 10000;
+constexpr uint32_t kPageBytesDefault = 1u << 20;
+constexpr uint32_t kPageBytesMax = 3u << 20;
+// The number of keys that a page may visit, deleted ones included. Limits the time for a page.
+constexpr uint32_t kPageVisitsMax = 100000;
+
+// Reads the requested page of a Scan. Does not wait for the request's session. `session`: computes the
+// session of the response; must be new. INVALID_ARGUMENT: SCAN_RANGE_INVALID, PAGE_TOKEN_INVALID. DATA_LOSS
+// if the data is damaged. Thread-safe.
+absl::Status ScanPage(const Store& store, const v1::ScanRequest& request, ReadSession* session,
+                      v1::ScanResponse* response);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_CALLS_KV_SERVICE_H_

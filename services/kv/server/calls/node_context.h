@@ -1,0 +1,113 @@
+// The clock, the driver and the session waits that all gRPC services of a node share.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_CALLS_NODE_CONTEXT_H_
+#define LAMPPOST_SERVICES_KV_SERVER_CALLS_NODE_CONTEXT_H_
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/status/status.h"
+#include "lamppost/kv/v1/types.pb.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/version_vector.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/driver/published_version_vectors.h"
+#include "services/kv/server/calls/session_gate.h"
+#include "services/kv/server/codec/codec.h"
+#include "services/server/call_context.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// The state of a node that its gRPC services share. Thread-safe.
+class NodeContext : public CallContext {
+ public:
+  // All must outlive this object.
+  NodeContext(std::string node_id, LamportClock* clock, Driver* driver)
+      : CallContext(std::move(node_id), clock,
+                    [driver](uint64_t counter, std::function<void(absl::Status)> next) {
+                      driver->ReserveThen(counter, std::move(next));
+                    }),
+        driver_(driver),
+        sessions_(driver->published()) {}
+
+  Driver* driver() const { return driver_; }
+  // Errors as for CheckReady.
+  absl::Status CheckReadable() const { return CheckReady(driver_->readiness()); }
+  // Optional. Set it before the driver starts.
+  void set_ingress(Ingress* ingress) { ingress_ = ingress; }
+  // Whether the replica receives the message. Driver thread only.
+  template <typename Message>
+  bool Admits(const Message& message) {
+    return ingress_ == nullptr || ingress_->Admits(message);
+  }
+  // Delays calls until the node has caught up with their session. Drain it before the driver stops.
+  SessionGate* sessions() { return &sessions_; }
+
+ private:
+  Driver* const driver_;
+  SessionGate sessions_;
+  Ingress* ingress_ = nullptr;
+};
+
+// A call that waits for the driver. Shared, because tasks are copied. If a stopping driver drops the task,
+// the destructor fails the call. Move the call out to end it.
+template <typename Call>
+struct PendingCall {
+  explicit PendingCall(std::unique_ptr<Call> pending) : call(std::move(pending)) {}
+  PendingCall(const PendingCall&) = delete;
+  PendingCall& operator=(const PendingCall&) = delete;
+  ~PendingCall() {
+    if (call == nullptr) return;
+    Call::Fail(std::move(call), ShuttingDown());
+  }
+
+  std::unique_ptr<Call> call;
+};
+
+// Runs the task on the driver's thread, or fails the call if the driver rejects it.
+template <typename Call>
+void PostCall(Driver* driver, const std::shared_ptr<PendingCall<Call>>& pending, Driver::Task task) {
+  const absl::Status refusal = driver->PostCall(std::move(task));
+  if (!refusal.ok()) Call::Fail(std::move(pending->call), refusal);
+}
+
+// Computes the session of a read's answer: the committed version vector, raised to the versions that were
+// read (core/version_vector.h explains why).
+//
+//   ReadSession session(published);  // Before the store is accessed.
+//   ...                              // Read a single key, or any number of keys from a snapshot.
+//   session.AddRead(version.timestamp, *snapshot);  // For each version in the answer.
+//   ...
+//   session.Fill(response->mutable_session());
+//
+// Not thread-safe.
+class ReadSession {
+ public:
+  explicit ReadSession(const PublishedVersionVectors* version_vector) : view_(version_vector->Now()) {}
+
+  // Adds a version that was read from `store`. An answer with several keys needs a snapshot: without one, it
+  // could lack writes that its session covers, and a watch that starts from the session would never report
+  // them. Returns the store's errors.
+  absl::Status AddRead(const Timestamp& version, const StoreReader& store);
+
+  // As AddRead, for a record. Returns its timestamp.
+  absl::StatusOr<Timestamp> AddRead(const RecordView& record, const StoreReader& store);
+
+  void Fill(v1::Session* session) const {
+    ToProto(raised_ ? *raised_ : *view_.written, *view_.floors, session);
+  }
+
+ private:
+  const PublishedVersionVectors::View view_;
+  VersionVector stored_;                 // The version vector in the store. Set together with raised_.
+  std::optional<VersionVector> raised_;  // Unset: the committed vector covers everything that was read.
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_CALLS_NODE_CONTEXT_H_

@@ -1,0 +1,113 @@
+#include "services/kv/server/calls/shared_feed.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "services/kv/core/store/conflict.h"
+
+namespace lamppost::kv {
+namespace {
+
+// Returns the prefix of all stored keys in the scope, or nothing if the scope is a single stored key.
+std::optional<std::string> StoredPrefixOf(const WatchScope& scope) {
+  if (scope.subject == WatchScope::Subject::kConflicts) return std::string(kConflictKeyPrefix);
+  if (scope.key) return std::nullopt;
+  return scope.prefix;
+}
+
+}  // namespace
+
+bool SharedFeed::Admits(const VersionVector& reached) const {
+  return reached_.IsCoveredBy(reached) && (!IsInRound() || scan_->to().IsCoveredBy(reached));
+}
+
+void SharedFeed::Join(FollowerId id, WatchScope scope, VersionVector reached) {
+  if (const std::optional<std::string> prefix = StoredPrefixOf(scope)) {
+    by_prefix_[*prefix].push_back(id);
+    ++prefix_lengths_[prefix->size()];
+  } else {
+    by_key_[*scope.key].push_back(id);
+  }
+  followers_[id] = {std::move(scope), std::move(reached)};
+}
+
+void SharedFeed::Leave(FollowerId id) {
+  const WatchScope& scope = followers_.at(id).scope;
+  const std::optional<std::string> prefix = StoredPrefixOf(scope);
+  if (prefix) {
+    --prefix_lengths_[prefix->size()];
+    if (prefix_lengths_[prefix->size()] == 0) prefix_lengths_.erase(prefix->size());
+  }
+  Index& index = prefix ? by_prefix_ : by_key_;
+  const auto entry = index.find(prefix ? *prefix : *scope.key);
+  std::vector<FollowerId>& ids = entry->second;
+  ids.erase(std::find(ids.begin(), ids.end(), id));
+  if (ids.empty()) index.erase(entry);
+  followers_.erase(id);
+}
+
+VersionVector SharedFeed::ReachedBy(FollowerId id) const {
+  VersionVector reached = followers_.at(id).joined_at;
+  reached.RaiseAll(reached_);
+  return reached;
+}
+
+void SharedFeed::Reset(VersionVector reached) {
+  scan_ = nullptr;
+  reached_ = std::move(reached);
+}
+
+void SharedFeed::ForEachFollower(absl::string_view key, absl::FunctionRef<void(FollowerId)> visit) const {
+  const auto look_up = [&](const Index& index, absl::string_view text) {
+    const auto entry = index.find(text);
+    if (entry == index.end()) return;
+    for (const FollowerId id : entry->second) {
+      if (followers_.at(id).scope.Includes(key)) visit(id);
+    }
+  };
+  look_up(by_key_, key);
+  for (const auto& [length, count] : prefix_lengths_) {
+    if (length > key.size()) break;
+    look_up(by_prefix_, key.substr(0, length));
+  }
+}
+
+bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
+                       const VersionVector& gc_watermark) {
+  if (followers_.empty()) {
+    reached_ = to;
+    return true;
+  }
+  if (!gc_watermark.IsCoveredBy(reached_)) return false;
+  CatchUpOptions options;
+  options.wants = [this](absl::string_view key) {
+    bool is_wanted = false;
+    ForEachFollower(key, [&](FollowerId) { is_wanted = true; });
+    return is_wanted;
+  };
+  options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
+  options.entries_max = options_.events_max;
+  options.visits_max = options_.visits_max;
+  options.search_bytes_max = options_.search_bytes_max;
+  scan_ = std::make_unique<CatchUp>(std::move(snapshot), reached_, to, std::move(options));
+  return true;
+}
+
+absl::StatusOr<absl::flat_hash_map<SharedFeed::FollowerId, SharedFeed::Events>> SharedFeed::Next() {
+  absl::StatusOr<CatchUp::Chunk> chunk = scan_->Next(options_.bytes_max);
+  if (!chunk.ok()) return chunk.status();
+  absl::flat_hash_map<FollowerId, Events> events;
+  entries_ = std::move(chunk->entries);
+  for (const KeyedVersion& entry : entries_) {
+    ForEachFollower(entry.key, [&](FollowerId id) {
+      if (!followers_.at(id).joined_at.Covers(entry.version.timestamp)) events[id].versions.push_back(&entry);
+    });
+  }
+  for (auto& [id, of_follower] : events) of_follower.before = ReachedBy(id);
+  reached_.RaiseAll(chunk->last ? scan_->to() : chunk->visited);
+  if (chunk->last) scan_ = nullptr;
+  return events;
+}
+
+}  // namespace lamppost::kv

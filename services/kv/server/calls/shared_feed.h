@@ -1,0 +1,87 @@
+// One scan of new writes for all watches that are up to date, so that a write costs only the watches that it
+// concerns.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_CALLS_SHARED_FEED_H_
+#define LAMPPOST_SERVICES_KV_SERVER_CALLS_SHARED_FEED_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/kv/core/replication/catch_up.h"
+#include "services/kv/core/replication/change_feed.h"
+#include "services/kv/core/value/version.h"
+#include "services/kv/core/value/version_vector.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// Works in rounds like a ChangeFeed, and gives each follower the events that its own ChangeFeed would
+// produce. There is no buffer: a follower that cannot take its events leaves, and continues with a
+// ChangeFeed.
+//
+// Pure; not thread-safe.
+class SharedFeed {
+ public:
+  using FollowerId = uint64_t;
+
+  // The events of one follower in one chunk.
+  struct Events {
+    std::vector<const KeyedVersion*> versions;  // Never empty. Valid until the next call of Next.
+    VersionVector before;                       // What the follower had reached without them.
+  };
+
+  explicit SharedFeed(const ChangeFeedOptions& options) : options_(options) {}
+  SharedFeed(const SharedFeed&) = delete;
+  SharedFeed& operator=(const SharedFeed&) = delete;
+
+  bool IsInRound() const { return scan_ != nullptr; }
+  // Whether there is anything to scan if this is the node's version vector.
+  bool IsBehind(const VersionVector& version_vector) const { return !version_vector.IsCoveredBy(reached_); }
+  // Whether a watch that has reached this vector can follow the next round.
+  bool Admits(const VersionVector& reached) const;
+
+  // REQUIRES: Admits(reached), and no round is in progress.
+  void Join(FollowerId id, WatchScope scope, VersionVector reached);
+  // REQUIRES for both: the follower has joined.
+  void Leave(FollowerId id);
+  VersionVector ReachedBy(FollowerId id) const;
+  // Continues from this vector without a scan. Ends the round. REQUIRES: no followers.
+  void Reset(VersionVector reached);
+
+  // As ChangeFeed::Begin. Without followers, the round ends at once. Returns false if the feed has missed
+  // collected tombstones. After that, and after an error of Next, all followers must leave before a Reset.
+  bool Begin(std::unique_ptr<StoreReader> snapshot, const VersionVector& to,
+             const VersionVector& gc_watermark);
+  // Scans the next chunk. Returns the events of the followers that it concerns. Errors: DATA_LOSS.
+  absl::StatusOr<absl::flat_hash_map<FollowerId, Events>> Next();
+
+ private:
+  struct Follower {
+    WatchScope scope;
+    VersionVector joined_at;  // The follower has reached this vector and reached_.
+  };
+  using Index = absl::flat_hash_map<std::string, std::vector<FollowerId>>;
+
+  // Calls `visit` for the followers whose scopes include the key.
+  void ForEachFollower(absl::string_view key, absl::FunctionRef<void(FollowerId)> visit) const;
+
+  const ChangeFeedOptions options_;
+  absl::flat_hash_map<FollowerId, Follower> followers_;
+  Index by_key_;
+  Index by_prefix_;
+  std::map<size_t, size_t> prefix_lengths_;  // The number of followers in by_prefix_ for each length.
+  VersionVector reached_;
+  std::unique_ptr<CatchUp> scan_;
+  std::vector<KeyedVersion> entries_;  // Of the latest chunk. All followers share them.
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_CALLS_SHARED_FEED_H_

@@ -1,0 +1,477 @@
+#include "services/kv/server/calls/watch.h"
+
+#include <algorithm>
+#include <limits>
+#include <memory>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "absl/time/time.h"
+#include "lamppost/kv/v1/kv_service.pb.h"
+#include "services/common/clock_proto.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/driver/driver.h"
+#include "services/kv/driver/published_version_vectors.h"
+#include "services/kv/server/codec/codec.h"
+#include "services/server/call_context.h"
+
+namespace lamppost::kv {
+
+std::shared_ptr<WatchStream> WatchStream::Make(CallContext* node_context,
+                                               grpc::CallbackServerContext* context,
+                                               std::function<void()> on_change,
+                                               std::function<void()> on_done) {
+  std::shared_ptr<WatchStream> stream(
+      new WatchStream(node_context, context, std::move(on_change), std::move(on_done)));
+  stream->self_ = stream;
+  return stream;
+}
+
+absl::Status WatchStream::Authorize(security::Right right) {
+  authorizer_.emplace(node_context_->AuthorizerFor(context_, right));
+  return authorizer_->Check(absl::Now());
+}
+
+void WatchStream::Send(v1::WatchResponse message) {
+  if (!lifecycle_.Begin()) return;
+  if (absl::Status denied = authorizer_->Check(absl::Now()); !denied.ok()) {
+    lifecycle_.Close(denied);
+    return EndOperation();
+  }
+  node_context_->Stamp(message.mutable_clock());
+  message_ = node_context_->ResponseBytes(*context_, message);
+  StartWrite(&message_);
+}
+
+void WatchStream::OnWriteDone(bool ok) {
+  message_.Clear();
+  if (!ok) lifecycle_.Close(absl::CancelledError("the caller has gone"));
+  EndOperation();
+}
+
+void WatchStream::EndOperation() {
+  const std::shared_ptr<WatchStream> self = shared_from_this();  // Keeps the stream alive beyond Finish.
+  lifecycle_.End();
+  on_change_();
+}
+
+void WatchStream::End(const absl::Status& status) {
+  const std::shared_ptr<WatchStream> self = shared_from_this();  // Keeps the stream alive beyond Finish.
+  lifecycle_.Close(status);
+  on_change_();
+}
+
+void WatchStream::Cancel() {
+  if (cancelled_ || !lifecycle_.BeginLast()) return;
+  cancelled_ = true;
+  context_->TryCancel();
+  lifecycle_.End();
+}
+
+void WatchStream::OnDone() {
+  const std::function<void()> on_done = on_done_;
+  self_.reset();  // May delete this object.
+  on_done();
+}
+
+namespace {
+
+absl::StatusOr<uint64_t> ReadProgressInterval(const google::protobuf::Duration& duration) {
+  constexpr int64_t kMsPerSecond = 1000;
+  constexpr int64_t kNanosPerMs = 1'000'000;
+  const int64_t seconds = duration.seconds();
+  const int64_t nanos = duration.nanos();
+  const bool is_in_range = seconds >= 0 && seconds <= kProgressIntervalMaxMs / kMsPerSecond && nanos >= 0 &&
+                           nanos < kMsPerSecond * kNanosPerMs;
+  const int64_t interval_ms = is_in_range ? seconds * kMsPerSecond + nanos / kNanosPerMs : 0;
+  if (interval_ms < kProgressIntervalMinMs || interval_ms > kProgressIntervalMaxMs) {
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kProgressIntervalInvalid,
+                     absl::StrCat("progress_interval must be from ", kProgressIntervalMinMs, " ms to ",
+                                  kProgressIntervalMaxMs / kMsPerSecond, " s"));
+  }
+  return static_cast<uint64_t>(interval_ms);
+}
+
+// Adds an entry of the conflict ledger to the response. Skips entries that have ended.
+void AddConflict(const std::string& stored_key, const Version& stored, WatchSpec::Content content,
+                 v1::WatchResponse* response) {
+  const absl::StatusOr<Conflict> conflict = ReadConflict(stored_key, stored);
+  if (!conflict.ok() || stored.IsExpired(UnixMs())) return;
+  v1::WatchEvent* event = response->add_events();
+  event->set_key(conflict->key);
+  lamppost::ToProto(stored.timestamp, event->mutable_version());
+  ToProto(*conflict, event->mutable_conflict());
+  if (content == WatchSpec::Content::kKeysAndValues) return;
+  event->mutable_conflict()->mutable_loser()->clear_value();
+  event->mutable_conflict()->mutable_winner()->clear_value();
+}
+
+}  // namespace
+
+absl::StatusOr<WatchSpec> ReadWatch(const v1::WatchRequest& request) {
+  WatchSpec spec;
+  if (!request.prefix().empty() && (!request.key().empty() || request.conflicts())) {
+    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kWatchScopeInvalid,
+                     "set either prefix or key, not both, and no prefix together with conflicts");
+  }
+  if (request.conflicts()) {
+    spec.scope.subject = WatchScope::Subject::kConflicts;
+    if (!request.key().empty()) spec.scope.conflict_key_end = ConflictKeyEnd(request.key());
+  }
+  for (const std::string* text : {&request.prefix(), &request.key()}) {
+    if (text->empty()) continue;
+    if (absl::Status status = CheckKey(*text); !status.ok()) return status;
+  }
+  spec.scope.prefix = request.prefix();
+  if (!request.key().empty()) spec.scope.key = request.key();
+  if (request.has_session()) {
+    absl::StatusOr<VersionVector> from = FromProto(request.session());
+    if (!from.ok()) return from.status();
+    spec.from = *std::move(from);
+  }
+  if (request.has_progress_interval()) {
+    const absl::StatusOr<uint64_t> interval_ms = ReadProgressInterval(request.progress_interval());
+    if (!interval_ms.ok()) return interval_ms.status();
+    spec.progress_interval_ms = *interval_ms;
+  }
+  if (request.keys_only()) spec.content = WatchSpec::Content::kKeysOnly;
+  return spec;
+}
+
+v1::WatchResponse WatchAnswer(const std::vector<KeyedVersion>& versions, const VersionVector& reached,
+                              WatchSpec::Content content) {
+  v1::WatchResponse response;
+  response.mutable_events()->Reserve(static_cast<int>(versions.size()));
+  for (const auto& [key, version] : versions) {
+    if (IsConflictKey(key)) {
+      AddConflict(key, version, content, &response);
+      continue;
+    }
+    v1::WatchEvent* event = response.add_events();
+    event->set_key(key);
+    lamppost::ToProto(version.timestamp, event->mutable_version());
+    if (version.IsTombstone() || version.IsEmptyMap()) {
+      event->set_deleted(true);
+      continue;
+    }
+    if (content == WatchSpec::Content::kKeysAndValues) ToProto(*version.value, event->mutable_value());
+    if (version.expires_unix_ms == 0) continue;
+    ToProto(version.expires_unix_ms, event->mutable_expires_at());
+  }
+  ToProto(reached, response.mutable_session());
+  return response;
+}
+
+namespace {
+
+// The maximum time between two checks of a watch whose caller does not read.
+constexpr uint64_t kCheckIntervalMaxMs = 250;
+// After this time, such a watch leaves the memory of its search to the others.
+constexpr uint64_t kUnreadSearchMaxMs = 5000;
+
+}  // namespace
+
+WatchPump::WatchPump(const Store* store, const PublishedVersionVectors* version_vector,
+                     WatchPumpOptions options)
+    : store_(store),
+      version_vector_(version_vector),
+      options_(options),
+      shared_feed_(options.feed),
+      thread_([this] { Run(); }) {}
+
+WatchPump::~WatchPump() {
+  Drain();
+  {
+    absl::MutexLock lock(&mutex_);
+    ended_ = true;
+  }
+  thread_.join();
+}
+
+void WatchPump::Add(WatchSpec spec, std::shared_ptr<WatchStream> stream) {
+  absl::MutexLock lock(&mutex_);
+  new_.emplace_back(std::move(spec), std::move(stream));
+  woken_ = true;
+}
+
+void WatchPump::Wake() {
+  absl::MutexLock lock(&mutex_);
+  woken_ = true;
+}
+
+void WatchPump::Drain() {
+  absl::MutexLock lock(&mutex_);
+  draining_ = true;
+  woken_ = true;
+}
+
+void WatchPump::AddNewWatches() {
+  std::vector<std::pair<WatchSpec, std::shared_ptr<WatchStream>>> taken;
+  {
+    absl::MutexLock lock(&mutex_);
+    taken.swap(new_);
+    is_draining_ = draining_;
+  }
+  has_watches_.store(!watches_.empty() || !taken.empty(), std::memory_order_relaxed);
+  // A watch with an empty session does not need tombstones that are already collected.
+  const View view = version_vector_->Now();
+  if (watches_.empty()) shared_feed_.Reset(*view.written);
+  for (auto& [spec, stream] : taken) {
+    ++last_id_;
+    Watch& watch = watches_[last_id_];
+    watch.id = last_id_;
+    watch.feed =
+        std::make_unique<ChangeFeed>(spec.scope, spec.from ? view.floors->Expand(*spec.from) : *view.written,
+                                     *view.committed, *view.gc_watermark, options_.feed);
+    watch.spec = std::move(spec);
+    watch.stream = std::move(stream);
+    if (absl::Status status = watch.feed->CheckGcWatermark(*view.gc_watermark); !status.ok()) {
+      watch.stream->End(status);
+    }
+  }
+}
+
+void WatchPump::Unfollow(Watch* watch, VersionVector reached) {
+  shared_feed_.Leave(watch->id);
+  // Without a GC watermark, the feed counts every collected tombstone beyond `reached` as missed.
+  watch->feed = std::make_unique<ChangeFeed>(watch->spec.scope, std::move(reached), VersionVector(),
+                                             VersionVector(), options_.feed);
+}
+
+void WatchPump::ResetSharedFeed(const View& view) {
+  for (auto& [id, watch] : watches_) {
+    if (watch.feed == nullptr) Unfollow(&watch, shared_feed_.ReachedBy(id));
+  }
+  shared_feed_.Reset(*view.written);
+}
+
+void WatchPump::BeginSharedRound(const View& view) {
+  std::unique_ptr<StoreReader> snapshot = store_->Snapshot();
+  // Loaded after the snapshot, so that the GC watermark covers every tombstone that the snapshot lacks.
+  const std::shared_ptr<const VersionVector> gc_watermark = version_vector_->Now().gc_watermark;
+  for (auto& [id, watch] : watches_) {
+    if (watch.feed == nullptr || watch.feed->IsInRound()) continue;
+    const VersionVector& reached = watch.feed->reached();
+    if (!shared_feed_.Admits(reached) || !gc_watermark->IsCoveredBy(reached)) continue;
+    shared_feed_.Join(id, watch.spec.scope, reached);
+    watch.feed = nullptr;
+  }
+  if (!shared_feed_.Begin(std::move(snapshot), *view.written, *gc_watermark)) ResetSharedFeed(view);
+}
+
+WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
+  if (!shared_feed_.IsInRound()) {
+    if (now_ms < shared_round_due_ms_ || !shared_feed_.IsBehind(*view.written)) return Visit::kIdle;
+    BeginSharedRound(view);
+  }
+  shared_round_due_ms_ = now_ms + options_.round_gap_ms;
+  if (!shared_feed_.IsInRound()) return Visit::kIdle;
+  auto events = shared_feed_.Next();
+  if (!events.ok()) {
+    ResetSharedFeed(view);
+    return Visit::kWorked;
+  }
+  for (auto& [id, of_watch] : *events) {
+    Watch* const watch = &watches_.at(id);
+    if (watch->stream->IsReady()) {
+      std::vector<KeyedVersion> versions;
+      for (const KeyedVersion* version : of_watch.versions) versions.push_back(*version);
+      Send(watch, versions, view, now_ms);
+    } else {
+      Unfollow(watch, std::move(of_watch.before));
+    }
+  }
+  return Visit::kWorked;
+}
+
+void WatchPump::Send(Watch* watch, const std::vector<KeyedVersion>& versions, const View& view,
+                     uint64_t now_ms) {
+  const VersionVector reached = watch->feed ? watch->feed->reached() : shared_feed_.ReachedBy(watch->id);
+  watch->stream->Send(WatchAnswer(versions, view.floors->Shorten(reached), watch->spec.content));
+  watch->message_sent_ms = now_ms;
+  watch->message_due_ms = now_ms + watch->spec.progress_interval_ms;
+}
+
+// A watch that the shared feed admits waits for the next shared round.
+bool WatchPump::IsBehind(const Watch& watch, const View& view) const {
+  return watch.feed != nullptr && watch.feed->IsBehind(*view.written) &&
+         !shared_feed_.Admits(watch.feed->reached());
+}
+
+absl::Status WatchPump::BeginRound(Watch* watch, const View& view, uint64_t now_ms) {
+  std::unique_ptr<StoreReader> snapshot = store_->Snapshot();
+  watch->round_began_ms = now_ms;
+  // Loaded after the snapshot, so that the GC watermark covers every tombstone that the snapshot lacks.
+  const View later = version_vector_->Now();
+  return watch->feed->Begin(std::move(snapshot), *view.written, *later.gc_watermark);
+}
+
+// Handles a watch whose caller has not read the previous message or has disconnected.
+WatchPump::Visit WatchPump::ServeUnready(Watch* watch, uint64_t now_ms) {
+  if (watch->stream->IsFinished()) return Visit::kOver;
+  if (watch->feed && watch->feed->IsInRound() &&
+      now_ms >= watch->round_began_ms + options_.snapshot_age_max_ms) {
+    watch->feed->Suspend();
+  }
+  if (watch->feed && now_ms >= watch->message_sent_ms + kUnreadSearchMaxMs) watch->feed->Abandon();
+  if (!watch->stream->IsOver()) return Visit::kIdle;
+  if (watch->cancel_due_ms == 0) watch->cancel_due_ms = now_ms + options_.end_grace_ms;
+  if (now_ms >= watch->cancel_due_ms) watch->stream->Cancel();
+  return Visit::kIdle;
+}
+
+// The watches share the memory for their searches. Each may take half of the rest, and always a little.
+absl::StatusOr<std::vector<KeyedVersion>> WatchPump::NextOf(ChangeFeed* feed) {
+  constexpr size_t kSearchBytesMin = size_t{64} << 10;
+  const size_t total_max = 2 * options_.feed.search_bytes_max;
+  const size_t of_others = search_bytes_ - feed->search_bytes();
+  feed->set_search_bytes_max(std::max(kSearchBytesMin, (total_max - std::min(total_max, of_others)) / 2));
+  absl::StatusOr<std::vector<KeyedVersion>> versions = feed->Next();
+  search_bytes_ = of_others + feed->search_bytes();
+  return versions;
+}
+
+WatchPump::Visit WatchPump::Serve(Watch* watch, const View& view, uint64_t now_ms) {
+  if (is_draining_) watch->stream->End(ShuttingDown());
+  if (!watch->stream->IsReady()) return ServeUnready(watch, now_ms);
+  if (watch->feed == nullptr) {
+    if (now_ms >= watch->message_due_ms) Send(watch, {}, view, now_ms);
+    return Visit::kIdle;
+  }
+  ChangeFeed& feed = *watch->feed;
+  absl::StatusOr<std::vector<KeyedVersion>> versions = std::vector<KeyedVersion>();
+  if (!feed.IsInRound() && now_ms >= watch->round_due_ms && IsBehind(*watch, view)) {
+    if (absl::Status status = BeginRound(watch, view, now_ms); !status.ok()) versions = status;
+  }
+  Visit visit = Visit::kIdle;
+  if (feed.IsInRound()) {
+    visit = Visit::kWorked;
+    versions = NextOf(&feed);
+    if (!feed.IsInRound()) watch->round_due_ms = now_ms + options_.round_gap_ms;
+  }
+  if (!versions.ok()) {
+    watch->stream->End(versions.status());
+    return ServeUnready(watch, now_ms);
+  }
+  if (versions->empty() && now_ms < watch->message_due_ms) return visit;
+  Send(watch, *versions, view, now_ms);
+  return Visit::kWorked;
+}
+
+uint64_t WatchPump::DueMs(const Watch& watch, const View& view, uint64_t now_ms) const {
+  if (!watch.stream->IsReady()) return now_ms + kCheckIntervalMaxMs;
+  if (watch.feed && watch.feed->IsInRound()) return now_ms;
+  return IsBehind(watch, view) ? std::min(watch.message_due_ms, watch.round_due_ms) : watch.message_due_ms;
+}
+
+WatchPump::Visit WatchPump::ServeAll() {
+  const View view = version_vector_->Now();
+  const uint64_t now_ms = MonotonicMs();
+  Visit all = ServeFollowers(view, now_ms);
+  due_ms_ =
+      shared_feed_.IsBehind(*view.written) ? shared_round_due_ms_ : std::numeric_limits<uint64_t>::max();
+  if (shared_feed_.IsInRound()) due_ms_ = now_ms;
+  search_bytes_ = 0;
+  for (const auto& [id, watch] : watches_) search_bytes_ += watch.feed ? watch.feed->search_bytes() : 0;
+  for (auto it = watches_.begin(); it != watches_.end();) {
+    Watch& watch = it->second;
+    const Visit visit = Serve(&watch, view, now_ms);
+    if (visit == Visit::kWorked) all = visit;
+    if (visit == Visit::kOver) {
+      if (watch.feed == nullptr) shared_feed_.Leave(watch.id);
+      it = watches_.erase(it);
+    } else {
+      due_ms_ = std::min(due_ms_, DueMs(watch, view, now_ms));
+      ++it;
+    }
+  }
+  // Releases the snapshot, because the pump now sleeps until the next watch.
+  if (watches_.empty()) shared_feed_.Reset(*view.written);
+  return all;
+}
+
+void WatchPump::AwaitWork() {
+  const auto woken = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return woken_ || ended_; };
+  const uint64_t now_ms = MonotonicMs();
+  if (due_ms_ <= now_ms) return;
+  absl::MutexLock lock(&mutex_);
+  if (watches_.empty()) {
+    mutex_.Await(absl::Condition(&woken));
+  } else {
+    mutex_.AwaitWithTimeout(absl::Condition(&woken), absl::Milliseconds(due_ms_ - now_ms));
+  }
+}
+
+void WatchPump::Run() {
+  while (true) {
+    {
+      absl::MutexLock lock(&mutex_);
+      if (ended_ && watches_.empty() && new_.empty()) return;
+      woken_ = false;
+    }
+    AddNewWatches();
+    if (ServeAll() == Visit::kIdle) absl::SleepFor(absl::Milliseconds(options_.idle_gap_ms));
+    AwaitWork();
+  }
+}
+
+namespace {
+
+// A watch of the conflict ledger requires the right admin, as AdminService does, because the ledger holds
+// overwritten and deleted values.
+absl::Status AuthorizeScope(const v1::WatchRequest& request, WatchStream* stream) {
+  return request.conflicts() ? stream->Authorize(security::Right::kAdmin) : absl::OkStatus();
+}
+
+}  // namespace
+
+grpc::ServerWriteReactor<grpc::ByteBuffer>* WatchService::Watch(grpc::CallbackServerContext* context,
+                                                                const grpc::ByteBuffer* in) {
+  const bool has_room = watches_.fetch_add(1) < kWatchesMax;
+  std::shared_ptr<WatchStream> stream = WatchStream::Make(
+      node_context_, context, [this] { pump_.Wake(); }, [this] { watches_.fetch_sub(1); });
+  grpc::ServerWriteReactor<grpc::ByteBuffer>* const reactor = stream.get();
+  v1::WatchRequest request;
+  if (!has_room) {
+    stream->End(MakeRetryableError(
+        absl::StatusCode::kResourceExhausted, reasons::kWatchesExhausted,
+        absl::StrCat("this node already has the maximum of ", kWatchesMax, " watches"), 5000));
+  } else if (absl::Status denied = stream->Authorize(security::Right::kRead); !denied.ok()) {
+    stream->End(denied);
+  } else if (absl::Status status = ParseMessage(*in, &request); !status.ok()) {
+    stream->End(status);
+  } else if (absl::Status refused = AuthorizeScope(request, stream.get()); !refused.ok()) {
+    stream->End(refused);
+  } else {
+    const absl::Time deadline = absl::FromChrono(context->deadline());
+    const absl::StatusOr<WatchSpec> spec = ReadWatch(request);
+    const auto begin = [this, stream, deadline, spec] {
+      if (!spec.ok()) return stream->End(spec.status());
+      Begin(*spec, deadline, stream);
+    };
+    const auto refuse = [stream](const absl::Status& refusal) { stream->End(refusal); };
+    // The counters of a session count like the clock. A malformed session is rejected without moving the
+    // clock.
+    const uint64_t counter = request.clock().counter();
+    const bool has_session = spec.ok() && spec->from;
+    node_context_->Admit(has_session ? std::max(counter, spec->from->Max()) : counter, begin, refuse);
+  }
+  return reactor;
+}
+
+void WatchService::Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<WatchStream> stream) {
+  if (absl::Status status = node_context_->CheckReadable(); !status.ok()) return stream->End(status);
+  const VersionVector session = spec.from ? *spec.from : VersionVector();
+  const auto next = [this, spec = std::move(spec), stream](const absl::Status& status) {
+    if (!status.ok()) return stream->End(status);
+    pump_.Add(spec, stream);
+  };
+  deadline = std::min(deadline, absl::Now() + kStreamSessionWaitMax);
+  node_context_->sessions()->Wait(
+      session, deadline, [stream] { return stream->IsOver(); }, next);
+}
+
+}  // namespace lamppost::kv

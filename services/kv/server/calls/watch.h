@@ -1,0 +1,250 @@
+// Implements KvService.Watch. Thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_CALLS_WATCH_H_
+#define LAMPPOST_SERVICES_KV_SERVER_CALLS_WATCH_H_
+
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/clock.h"
+#include "grpcpp/grpcpp.h"
+#include "lamppost/kv/v1/kv_service.pb.h"
+#include "services/kv/core/replication/change_feed.h"
+#include "services/kv/core/value/version.h"
+#include "services/kv/core/value/version_vector.h"
+#include "services/kv/driver/published_version_vectors.h"
+#include "services/kv/server/calls/node_context.h"
+#include "services/kv/server/calls/shared_feed.h"
+#include "services/server/call_context.h"
+#include "services/server/stream.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// The gRPC side of one watch. Sends one message at a time and ends the call. Wakes the pump when IsReady or
+// IsOver may have changed.
+//
+// Thread-safe, but only one thread may call Send. Lives until gRPC has finished the call and there is no
+// other owner.
+class WatchStream : public grpc::ServerWriteReactor<grpc::ByteBuffer>,
+                    public std::enable_shared_from_this<WatchStream> {
+ public:
+  // Call Authorize next. on_change: called when the results of IsReady and the other functions may have
+  // changed. on_done: the last function that the stream calls. Neither may block.
+  static std::shared_ptr<WatchStream> Make(CallContext* node_context, grpc::CallbackServerContext* context,
+                                           std::function<void()> on_change, std::function<void()> on_done);
+
+  // True if the stream can send the next message: the previous one has been sent and the call has not ended.
+  bool IsReady() const { return lifecycle_.IsIdle(); }
+  // True once either side has ended the call. A write in progress may still delay the end.
+  bool IsOver() const { return lifecycle_.IsClosing(); }
+  // True once Finish has been called.
+  bool IsFinished() const { return lifecycle_.IsFinished(); }
+
+  // Checks the caller's right now and at every later Send. Call it before the first Send. A second call
+  // replaces the right to check.
+  absl::Status Authorize(security::Right right);
+  // Sends the message with the node's clock. Call it only if IsReady. Ends the call instead if the caller has
+  // lost its right.
+  void Send(v1::WatchResponse message);
+  // Ends the call after the write in progress. The first call determines the status.
+  void End(const absl::Status& status);
+  // Ends the call even if the caller has stopped reading. Only for the thread that calls Send.
+  void Cancel();
+
+  void OnWriteDone(bool ok) override;
+  void OnCancel() override { End(absl::CancelledError("the caller has gone")); }
+  void OnDone() override;
+
+ private:
+  WatchStream(CallContext* node_context, grpc::CallbackServerContext* context,
+              std::function<void()> on_change, std::function<void()> on_done)
+      : node_context_(node_context),
+        context_(context),
+        on_change_(std::move(on_change)),
+        on_done_(std::move(on_done)),
+        lifecycle_([this](const absl::Status& status) { Finish(node_context_->Failure(context_, status)); }) {
+  }
+  void EndOperation();
+
+  CallContext* const node_context_;
+  grpc::CallbackServerContext* const context_;
+  const std::function<void()> on_change_;
+  const std::function<void()> on_done_;
+  std::optional<security::StreamAuthorizer> authorizer_;
+  std::shared_ptr<WatchStream> self_;  // Set until gRPC has finished the call.
+  grpc::ByteBuffer message_;           // The message of the write in progress.
+  StreamLifecycle lifecycle_;
+  bool cancelled_ = false;  // Only for the thread that calls Send.
+};
+
+constexpr int64_t kProgressIntervalDefaultMs = 10'000;
+constexpr int64_t kProgressIntervalMinMs = 100;
+constexpr int64_t kProgressIntervalMaxMs = 3'600'000;
+
+// A checked WatchRequest.
+struct WatchSpec {
+  enum class Content { kKeysAndValues, kKeysOnly };
+
+  WatchScope scope;
+  std::optional<VersionVector> from;  // The session. Unset: only new changes are reported.
+  uint64_t progress_interval_ms = kProgressIntervalDefaultMs;
+  Content content = Content::kKeysAndValues;
+};
+
+// Checks a request. INVALID_ARGUMENT: WATCH_SCOPE_INVALID, PROGRESS_INTERVAL_INVALID, SESSION_INVALID, and
+// errors as for CheckKey if no key can match. Pure.
+absl::StatusOr<WatchSpec> ReadWatch(const v1::WatchRequest& request);
+
+// Builds the response that reports these versions. `reached`: covers everything that has been reported. Does
+// not set the clock. Pure.
+v1::WatchResponse WatchAnswer(const std::vector<KeyedVersion>& versions, const VersionVector& reached,
+                              WatchSpec::Content content);
+
+struct WatchPumpOptions {
+  ChangeFeedOptions feed;
+  uint64_t round_gap_ms = 10;          // Minimum time between two rounds of a feed.
+  uint64_t idle_gap_ms = 1;            // Pause after a visit of all watches with nothing to do.
+  uint64_t snapshot_age_max_ms = 500;  // When the pump releases the snapshot of a caller that does not read.
+  // When the pump cancels a call that should end but whose caller does not read.
+  uint64_t end_grace_ms = 200;
+};
+
+// The thread that serves all watches.
+//
+// A round reports all changes up to the version vector at its start. Between two rounds there is a short
+// pause in which changes gather. Watches that are up to date follow the rounds of one SharedFeed. A watch
+// that begins in the past, or whose caller reads too slowly, has rounds of its own until it has caught up.
+//
+// The pump visits the feeds in turn, and reads one chunk per visit, so that a long catch-up does not delay
+// other watches. A single thread limits all watches to one CPU. A watch without events gets a progress
+// message after its progress_interval.
+//
+// A caller that does not read costs only the one message that gRPC holds: the pump releases the snapshot of
+// its round and continues later from the same position.
+//
+// Thread-safe.
+class WatchPump {
+ public:
+  // All must outlive the pump.
+  WatchPump(const Store* store, const PublishedVersionVectors* version_vector, WatchPumpOptions options = {});
+  // Drains, and waits until all watches have ended.
+  ~WatchPump();
+  WatchPump(const WatchPump&) = delete;
+  WatchPump& operator=(const WatchPump&) = delete;
+
+  // Starts a watch. The published version vector must cover its session.
+  void Add(WatchSpec spec, std::shared_ptr<WatchStream> stream);
+  // Call these when a stream or the version vector has changed. Cheap and non-blocking.
+  void Wake();
+  void VersionVectorChanged() {
+    if (has_watches_.load(std::memory_order_relaxed)) Wake();
+  }
+  // Ends all present and future watches with UNAVAILABLE (SHUTTING_DOWN). Does not block.
+  void Drain();
+
+ private:
+  using View = PublishedVersionVectors::View;
+
+  struct Watch {
+    SharedFeed::FollowerId id = 0;
+    WatchSpec spec;
+    std::shared_ptr<WatchStream> stream;
+    std::unique_ptr<ChangeFeed> feed;  // Null while the watch follows the shared feed.
+    uint64_t round_began_ms = 0;
+    uint64_t round_due_ms = 0;
+    uint64_t message_sent_ms = 0;
+    uint64_t message_due_ms = 0;
+    uint64_t cancel_due_ms = 0;  // When to cancel an ended call whose caller does not read.
+  };
+  // The result of a visit to a watch.
+  enum class Visit {
+    kOver,    // The call has been finished.
+    kIdle,    // There was nothing to do, or the caller has not read the previous message.
+    kWorked,  // The pump has read changes or sent a message.
+  };
+
+  void Run();
+  void AddNewWatches();
+  Visit ServeAll();
+  Visit ServeFollowers(const View& view, uint64_t now_ms);
+  void BeginSharedRound(const View& view);
+  // Gives a follower a feed of its own, which continues from `reached`.
+  void Unfollow(Watch* watch, VersionVector reached);
+  // Lets each follower continue alone, and so find out whether a failure of the shared feed concerns it.
+  void ResetSharedFeed(const View& view);
+  Visit Serve(Watch* watch, const View& view, uint64_t now_ms);
+  Visit ServeUnready(Watch* watch, uint64_t now_ms);
+  absl::Status BeginRound(Watch* watch, const View& view, uint64_t now_ms);
+  absl::StatusOr<std::vector<KeyedVersion>> NextOf(ChangeFeed* feed);
+  void Send(Watch* watch, const std::vector<KeyedVersion>& versions, const View& view, uint64_t now_ms);
+  // Whether the watch needs a new round of its own.
+  bool IsBehind(const Watch& watch, const View& view) const;
+  // Returns when to visit the watch next unless the pump is woken earlier.
+  uint64_t DueMs(const Watch& watch, const View& view, uint64_t now_ms) const;
+  void AwaitWork();
+
+  const Store* const store_;
+  const PublishedVersionVectors* const version_vector_;
+  const WatchPumpOptions options_;
+  std::atomic<bool> has_watches_{false};
+
+  // Pump thread only.
+  std::map<SharedFeed::FollowerId, Watch> watches_;
+  SharedFeed::FollowerId last_id_ = 0;
+  SharedFeed shared_feed_;
+  uint64_t shared_round_due_ms_ = 0;
+  size_t search_bytes_ = 0;  // The sum of ChangeFeed::search_bytes over the watches.
+  uint64_t due_ms_ = 0;
+  bool is_draining_ = false;
+
+  absl::Mutex mutex_;
+  std::vector<std::pair<WatchSpec, std::shared_ptr<WatchStream>>> new_ ABSL_GUARDED_BY(mutex_);
+  bool woken_ ABSL_GUARDED_BY(mutex_) = false;
+  bool draining_ ABSL_GUARDED_BY(mutex_) = false;
+  bool ended_ ABSL_GUARDED_BY(mutex_) = false;
+  std::thread thread_;
+};
+
+// Checks the Watch calls and passes them to the pump.
+class WatchService {
+ public:
+  static constexpr size_t kWatchesMax = 1000;
+
+  // Both must outlive the service and all of its calls.
+  WatchService(NodeContext* node_context, const Store* store)
+      : node_context_(node_context), pump_(store, node_context->driver()->published()) {}
+
+  // Starts a watch. Beyond kWatchesMax: RESOURCE_EXHAUSTED (WATCHES_EXHAUSTED).
+  grpc::ServerWriteReactor<grpc::ByteBuffer>* Watch(grpc::CallbackServerContext* context,
+                                                    const grpc::ByteBuffer* in);
+
+  size_t watches() const { return watches_.load(); }
+
+  // The listener for PublishedVersionVectors.
+  void VersionVectorChanged() { pump_.VersionVectorChanged(); }
+  // Ends all watches; see WatchPump::Drain.
+  void Drain() { pump_.Drain(); }
+
+ private:
+  void Begin(WatchSpec spec, absl::Time deadline, std::shared_ptr<WatchStream> stream);
+
+  NodeContext* const node_context_;
+  std::atomic<size_t> watches_{0};
+  WatchPump pump_;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_CALLS_WATCH_H_

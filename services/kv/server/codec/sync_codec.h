@@ -1,0 +1,41 @@
+// Converts messages between nodes to and from their bytes, the encoded SyncRequest and SyncResponse.
+//
+// Each message ends with a checksum of all bytes before it. Without the checksum, a node could merge and
+// serve a damaged message that still parses: TCP's own checksum misses about one damaged segment in 65,000,
+// and memory on the way may fail, too. The checksum protects against faults, not against forgery.
+//
+// Decoding verifies the checksum first and then the shape of the message (enums are known, origins are
+// listed, texts are UTF-8); the core checks limits and rules. Pure and thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_CODEC_SYNC_CODEC_H_
+#define LAMPPOST_SERVICES_KV_SERVER_CODEC_SYNC_CODEC_H_
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/value/version.h"
+
+namespace lamppost::kv {
+
+// A request consists of two parts. The first one holds the entries and is the same for all peers. The
+// envelope follows it with all other fields. entry_bytes: the first part.
+std::string EncodeEntries(const std::vector<KeyedVersion>& entries);
+std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_bytes);
+std::string EncodeAnswer(const SyncAnswer& answer);
+
+// INVALID_ARGUMENT: MESSAGE_DAMAGED if the checksum is wrong or missing, MESSAGE_INVALID if the message is
+// malformed.
+absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes);
+absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes);
+
+// The seed of the checksum, so that the checksum of a request is never valid for a response.
+enum class SyncDirection : uint64_t { kRequest = 1, kResponse = 2 };
+// Returns the checksum of a message whose other fields have these bytes.
+uint64_t SyncChecksum(SyncDirection direction, absl::string_view first, absl::string_view rest = {});
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_CODEC_SYNC_CODEC_H_

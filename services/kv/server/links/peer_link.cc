@@ -1,0 +1,385 @@
+#include "services/kv/server/links/peer_link.h"
+
+#include <algorithm>
+#include <deque>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "services/common/address.h"
+#include "services/common/grpc_status.h"
+#include "services/common/log.h"
+#include "services/kv/server/codec/sync_codec.h"
+#include "services/kv/server/links/slices.h"
+#include "services/security/tls.h"
+#include "third_party/compat/grpc.h"
+
+namespace lamppost::kv {
+namespace {
+
+// An answer is small, but its version vector grows with the incarnations of the members.
+constexpr int kAnswerBytesMax = 4 << 20;
+constexpr char kSyncMethod[] = "/lamppost.kv.v1.ReplicationService/Sync";
+
+std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std::string& authority,
+                                           const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
+  grpc::ChannelArguments arguments;
+  arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, authority);
+  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
+  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, PeerLink::kKeepaliveTimeMs);
+  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, PeerLink::kKeepaliveTimeoutMs);
+  arguments.SetInt(kGrpcArgPingTimeoutMs, PeerLink::kKeepaliveTimeoutMs);
+  arguments.SetInt(GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, 1);
+  arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
+  arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, PeerLink::kBackoffMinMs);
+  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
+  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, PeerLink::kBackoffMaxMs);
+  arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
+  // Answers are small, so they need no measurement of the bandwidth, which costs an idle link several pings.
+  arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
+  // Uses a connection of its own instead of sharing one with other channels to the same peer.
+  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  arguments.SetMaxReceiveMessageSize(kAnswerBytesMax);
+  return grpc::CreateCustomChannel(
+      target, credentials == nullptr ? grpc::InsecureChannelCredentials() : credentials, arguments);
+}
+
+}  // namespace
+
+// One stream to a peer.
+//
+// gRPC frees a call once it has ended, no operation is in progress and no hold is left. Between two reads
+// there may be no operation in progress, because an answer may wait for the clock, and writes start whenever
+// the driver has something to send. So the hold lasts until a read has failed and no write is in progress.
+class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
+ public:
+  OutboundStream(PeerIndex peer, const std::string& address, PeerCheck check, NodeContext* node_context,
+                 StreamCount* streams)
+      : peer_(peer),
+        check_(check),
+        node_context_(node_context),
+        streams_(streams),
+        authorizer_(node_context->gate(), [gate = node_context->gate(), this] {
+          return gate->VerifyNode(*context_.auth_context());
+        }) {
+    context_.AddMetadata(kReachedAtKey, address);
+  }
+
+  void Begin(grpc::GenericStub* stub, std::shared_ptr<OutboundStream> self) {
+    self_ = std::move(self);
+    streams_->Add();
+    stub->PrepareBidiStreamingCall(&context_, kSyncMethod, grpc::StubOptions(), this);
+    AddHold();
+    StartRead(&response_);
+    StartCall();
+  }
+
+  void Send(grpc::ByteBuffer request) {
+    {
+      absl::MutexLock lock(&mutex_);
+      if (closing_) return;
+      queue_.emplace_back().Swap(&request);
+      if (writing_) return;
+      writing_ = true;
+    }
+    WriteNext();
+  }
+
+  void Cancel() { context_.TryCancel(); }
+
+  // Driver thread only.
+  bool connected() const { return connected_; }
+  bool ended() const { return ended_; }
+
+  void OnReadInitialMetadataDone(bool ok) override {
+    if (!ok) return;
+    node_context_->driver()->Post([this, self = self_](Replica* replica) {
+      connected_ = true;
+      replica->LinkUp(peer_);
+    });
+  }
+
+  void OnReadDone(bool ok) override {
+    if (!ok) return EndReads();
+    absl::StatusOr<SyncAnswer> answer = DecodeAnswer(ViewOf(Flatten(response_)));
+    if (!answer.ok()) return Abort(answer.status());
+    if (absl::Status status = CheckPeer(*answer); !status.ok()) return Abort(status);
+    node_context_->Follow(
+        answer->clock.counter, nullptr,
+        [this, self = self_, answer = *std::move(answer)] {
+          const absl::Status refusal =
+              node_context_->driver()->PostCall([this, self, answer](Replica* replica) {
+                if (connected_ && !ended_ && node_context_->Admits(answer))
+                  replica->ReceiveAnswer(peer_, answer);
+              });
+          if (!refusal.ok()) return Abort(refusal);
+          StartRead(&response_);
+        },
+        [this, self = self_](const absl::Status& status) { Abort(status); });
+  }
+
+  void OnWriteDone(bool ok) override {
+    bool more = false;
+    {
+      absl::MutexLock lock(&mutex_);
+      queue_.pop_front();
+      if (!ok) closing_ = true;
+      more = !closing_ && !queue_.empty();
+      writing_ = more;
+    }
+    if (more) {
+      WriteNext();
+    } else {
+      ReleaseIfIdle();
+    }
+  }
+
+  void OnDone(const grpc::Status& status) override {
+    const absl::Status why = abort_reason_.ok() ? FromGrpcStatus(status) : abort_reason_;
+    node_context_->driver()->Post([this, self = self_, why](Replica* replica) {
+      ended_ = true;
+      replica->LinkDown(peer_, why.ok() ? "the peer ended the link" : std::string(why.message()));
+    });
+    StreamCount* const streams = streams_;
+    self_.reset();  // May delete this object.
+    streams->Remove();
+  }
+
+ private:
+  // With TLS, checks that the answer comes from the node in the peer's certificate.
+  absl::Status CheckPeer(const SyncAnswer& answer) {
+    if (check_ == PeerCheck::kNone) return absl::OkStatus();
+    if (!certified_) {
+      absl::StatusOr<security::Identity> identity = security::PeerIdentity(*context_.auth_context());
+      if (!identity.ok()) return identity.status();
+      certified_ = *std::move(identity);
+    }
+    if (absl::Status denied = authorizer_.Check(absl::Now()); !denied.ok()) return denied;
+    const security::Identity claimed = {security::Identity::Kind::kNode, answer.clock.origin.node_id};
+    if (*certified_ == claimed) return absl::OkStatus();
+    return absl::PermissionDeniedError(absl::StrCat("the peer's certificate belongs to ", certified_->Text(),
+                                                    ", but the peer answers as ", claimed.Text()));
+  }
+
+  // Cancels the call. The next read then fails, which ends the stream.
+  void Abort(const absl::Status& why) {
+    if (abort_reason_.ok()) abort_reason_ = why;
+    Cancel();
+    StartRead(&response_);
+  }
+
+  void EndReads() {
+    {
+      absl::MutexLock lock(&mutex_);
+      closing_ = true;
+      reads_ended_ = true;
+    }
+    ReleaseIfIdle();
+  }
+
+  void ReleaseIfIdle() {
+    {
+      absl::MutexLock lock(&mutex_);
+      if (!reads_ended_ || writing_ || released_) return;
+      released_ = true;
+    }
+    RemoveHold();
+  }
+
+  void WriteNext() {
+    const grpc::ByteBuffer* next = nullptr;
+    {
+      absl::MutexLock lock(&mutex_);
+      next = &queue_.front();  // Stays in place while others are added behind it.
+    }
+    StartWrite(next);
+  }
+
+  const PeerIndex peer_;
+  const PeerCheck check_;
+  NodeContext* const node_context_;
+  StreamCount* const streams_;
+  security::StreamAuthorizer authorizer_;
+  grpc::ClientContext context_;
+  // The next two members are only used when a read has ended.
+  std::optional<security::Identity> certified_;  // The identity in the peer's certificate, once it was read.
+  absl::Status abort_reason_;                    // OK unless this node has cancelled the call.
+  std::shared_ptr<OutboundStream> self_;
+  grpc::ByteBuffer response_;  // The message of the read in progress.
+  bool connected_ = false;     // Driver thread only.
+  bool ended_ = false;         // Driver thread only.
+
+  absl::Mutex mutex_;
+  std::deque<grpc::ByteBuffer> queue_ ABSL_GUARDED_BY(mutex_);
+  bool writing_ ABSL_GUARDED_BY(mutex_) = false;
+  bool closing_ ABSL_GUARDED_BY(mutex_) = false;  // No further write is started.
+  bool reads_ended_ ABSL_GUARDED_BY(mutex_) = false;
+  bool released_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+PeerLink::PeerLink(PeerIndex peer, std::string address_text, const Address& address,
+                   std::shared_ptr<grpc::ChannelCredentials> credentials, NodeContext* node_context,
+                   StreamCount* streams)
+    : peer_(peer),
+      address_text_(std::move(address_text)),
+      authority_(address.HostPort()),
+      credentials_(std::move(credentials)),
+      node_context_(node_context),
+      streams_(streams),
+      resolver_(address),
+      jitter_(peer * 7) {}
+
+PeerLink::~PeerLink() {
+  Shutdown();
+}
+
+void PeerLink::FollowName() {
+  const NameResolver::Targets& targets = resolver_.targets();
+  if (!targets.ok()) {
+    if (!has_warned_) {
+      has_warned_ = true;
+      Log(LogLevel::kWarn, "cannot reach a peer yet; check its name in --peers",
+          {{"error", std::string(targets.status().message())}});
+    }
+    node_context_->driver()->Post([peer = peer_, why = std::string(targets.status().message())](
+                                      Replica* replica) { replica->LinkDown(peer, why); });
+    return;
+  }
+  if (std::find(targets->begin(), targets->end(), target_) != targets->end()) return;
+  target_.clear();
+  backoff_ms_ = kBackoffMinMs;
+  next_attempt_ms_ = 0;
+  std::shared_ptr<OutboundStream> stream;
+  {
+    absl::MutexLock lock(&mutex_);
+    stream = stream_;
+  }
+  if (stream) stream->Cancel();
+}
+
+void PeerLink::UseTarget(const std::string& target) {
+  if (target == target_) return;
+  target_ = target;
+  stub_ = std::make_unique<grpc::GenericStub>(MakeChannel(target, authority_, credentials_));
+}
+
+// Tries all addresses of a name without a pause. If none connects, waits twice as long as before.
+void PeerLink::BackOff(bool was_connected, uint64_t now_ms) {
+  const std::vector<std::string>& targets = *resolver_.targets();
+  const auto tried = std::find(targets.begin(), targets.end(), target_);
+  if (tried == targets.end()) return;
+  if (!was_connected) {
+    const bool is_last = tried + 1 == targets.end();
+    UseTarget(is_last ? targets.front() : *(tried + 1));
+    if (!is_last) return;
+  }
+  backoff_ms_ = was_connected ? kBackoffMinMs : std::min(backoff_ms_ * 2, kBackoffMaxMs);
+  jitter_ = (jitter_ * 31 + now_ms) % (backoff_ms_ / 2 + 1);
+  next_attempt_ms_ = now_ms + backoff_ms_ / 2 + jitter_;
+}
+
+void PeerLink::Poll(uint64_t now_ms) {
+  if (resolver_.Poll(now_ms)) FollowName();
+  std::shared_ptr<OutboundStream> new_stream;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (shutdown_ || !resolver_.targets().ok()) return;
+    if (stream_ && !stream_->ended()) return;
+    if (stream_) {
+      BackOff(stream_->connected(), now_ms);
+      stream_.reset();
+    }
+    if (now_ms < next_attempt_ms_) return;
+    const PeerCheck check = credentials_ == nullptr ? PeerCheck::kNone : PeerCheck::kCertified;
+    new_stream = stream_ =
+        std::make_shared<OutboundStream>(peer_, address_text_, check, node_context_, streams_);
+  }
+  if (target_.empty()) UseTarget(resolver_.targets()->front());
+  new_stream->Begin(stub_.get(), new_stream);
+}
+
+void PeerLink::Send(grpc::ByteBuffer request) {
+  std::shared_ptr<OutboundStream> stream;
+  {
+    absl::MutexLock lock(&mutex_);
+    stream = stream_;
+  }
+  if (stream && stream->connected() && !stream->ended()) stream->Send(std::move(request));
+}
+
+void PeerLink::Shutdown() {
+  std::shared_ptr<OutboundStream> stream;
+  {
+    absl::MutexLock lock(&mutex_);
+    shutdown_ = true;
+    stream = stream_;
+  }
+  if (stream) stream->Cancel();
+}
+
+bool PeerLink::IsOver() {
+  absl::MutexLock lock(&mutex_);
+  return shutdown_ && (stream_ == nullptr || stream_->ended());
+}
+
+// Peers are usually sent the latest entries, so the search begins there.
+grpc::Slice RequestEncoder::BytesOf(const Entries& entries) {
+  if (entries == nullptr) return grpc::Slice();
+  const auto is_same = [&](const Encoded& encoded) { return encoded.entries.lock() == entries; };
+  const auto found = std::find_if(encoded_.rbegin(), encoded_.rend(), is_same);
+  if (found != encoded_.rend()) return found->bytes;
+  encoded_.push_back({entries, SliceOf(EncodeEntries(*entries))});
+  return encoded_.back().bytes;
+}
+
+grpc::ByteBuffer RequestEncoder::Encode(const SyncMessage& message) {
+  constexpr size_t kEncodedMax = 64;
+  std::erase_if(encoded_, [](const Encoded& encoded) { return encoded.entries.expired(); });
+  if (encoded_.size() == kEncodedMax) encoded_.pop_front();
+  const grpc::Slice entries = BytesOf(message.entries);
+  const grpc::Slice parts[] = {entries, SliceOf(EncodeEnvelope(message, ViewOf(entries)))};
+  return entries.size() == 0 ? grpc::ByteBuffer(&parts[1], 1) : grpc::ByteBuffer(parts, 2);
+}
+
+// If a removed member is added again, it gets a new link once the replica has processed the end of the old
+// link. The removal and the addition may both have happened since the last call.
+void PeerLinks::UpdateLink(PeerIndex index, const Peer& peer) {
+  Slot& slot = slots_[index];
+  if (slot.link != nullptr && slot.link_generation != peer.link_generation()) {
+    slot.link->Shutdown();
+    if (slot.link->IsOver()) slot.link.reset();
+  }
+  if (peer.is_retired() || slot.link != nullptr) return;
+  const absl::StatusOr<Address> address = ParseAddress(peer.address());
+  if (!address.ok()) return;
+  slot.link =
+      std::make_unique<PeerLink>(index, peer.address(), *address, credentials_, node_context_, &streams_);
+  slot.link_generation = peer.link_generation();
+}
+
+void PeerLinks::Poll(const std::vector<Peer>& peers, uint64_t now_ms) {
+  absl::MutexLock lock(&mutex_);
+  if (shutdown_) return;
+  slots_.resize(peers.size());
+  for (PeerIndex i = 0; i < peers.size(); ++i) {
+    UpdateLink(i, peers[i]);
+    if (slots_[i].link != nullptr) slots_[i].link->Poll(now_ms);
+  }
+}
+
+void PeerLinks::Send(PeerIndex peer, const SyncMessage& message) {
+  grpc::ByteBuffer request = encoder_.Encode(message);
+  absl::MutexLock lock(&mutex_);
+  if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->Send(std::move(request));
+}
+
+void PeerLinks::Shutdown() {
+  absl::MutexLock lock(&mutex_);
+  shutdown_ = true;
+  for (const Slot& slot : slots_) {
+    if (slot.link != nullptr) slot.link->Shutdown();
+  }
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,172 @@
+// The outgoing replication links: one stream to each peer, reopened with back-off. The replica's window
+// limits the messages in flight, and so the queues here.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_LINKS_PEER_LINK_H_
+#define LAMPPOST_SERVICES_KV_SERVER_LINKS_PEER_LINK_H_
+
+#include <cstdint>
+#include <deque>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/synchronization/mutex.h"
+#include "grpcpp/generic/generic_stub.h"
+#include "grpcpp/grpcpp.h"
+#include "services/common/address.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/replication/peer.h"
+#include "services/kv/server/calls/node_context.h"
+#include "services/kv/server/links/name_resolver.h"
+
+namespace lamppost::kv {
+
+class OutboundStream;
+
+// Counts the streams that gRPC has not finished yet. Thread-safe.
+class StreamCount {
+ public:
+  void Add() {
+    absl::MutexLock lock(&mutex_);
+    ++count_;
+  }
+  void Remove() {
+    absl::MutexLock lock(&mutex_);
+    --count_;
+  }
+  void AwaitNone() {
+    const auto none = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return count_ == 0; };
+    absl::MutexLock lock(&mutex_);
+    mutex_.Await(absl::Condition(&none));
+  }
+
+ private:
+  absl::Mutex mutex_;
+  int count_ ABSL_GUARDED_BY(mutex_) = 0;
+};
+
+// Metadata of a link: the address at which it reaches the other node, from --peers or from the member's
+// record.
+inline constexpr char kReachedAtKey[] = "lamppost-reached-at";
+
+// Whether a link checks the node id of its peer.
+enum class PeerCheck {
+  kNone,      // Plain text: the node id is not checked.
+  kCertified  // TLS: the peer's certificate must contain the node id.
+};
+
+// The link to one peer. If the peer is given by name, the link moves when the name gets another address,
+// whatever answers at the old one.
+//
+// Driver thread only, except for Shutdown.
+class PeerLink {
+ public:
+  // A peer that has silently disappeared is detected after the sum of these two times.
+  static constexpr int kKeepaliveTimeMs = 5000;
+  static constexpr int kKeepaliveTimeoutMs = 3000;
+  static constexpr uint64_t kBackoffMinMs = 100;
+  static constexpr uint64_t kBackoffMaxMs = 2000;
+
+  // address_text: as in --peers or in the peer's member record. address: the same, parsed. credentials: null
+  // for plain text; with TLS, the peer must be the node in its certificate. node_context and `streams` must
+  // outlive the link and its streams.
+  PeerLink(PeerIndex peer, std::string address_text, const Address& address,
+           std::shared_ptr<grpc::ChannelCredentials> credentials, NodeContext* node_context,
+           StreamCount* streams);
+  ~PeerLink();
+
+  // Opens a stream if there is none and the back-off has passed.
+  void Poll(uint64_t now_ms);
+  // Sends the message on the present stream. Drops it if there is none, as the replica expects.
+  void Send(grpc::ByteBuffer request);
+  // Ends the stream and opens no more. Thread-safe.
+  void Shutdown();
+  // True after a Shutdown once the replica has processed the end of the stream. A new link to the peer may
+  // then begin.
+  bool IsOver();
+
+ private:
+  // Leaves an address that the peer's name no longer has.
+  void FollowName();
+  // Chooses the time and the address of the next attempt after a stream has ended.
+  void BackOff(bool was_connected, uint64_t now_ms);
+  void UseTarget(const std::string& target);
+
+  const PeerIndex peer_;
+  const std::string address_text_;
+  const std::string authority_;
+  const std::shared_ptr<grpc::ChannelCredentials> credentials_;
+  NodeContext* const node_context_;
+  StreamCount* const streams_;
+  NameResolver resolver_;
+  bool has_warned_ = false;  // That the name cannot be resolved.
+  std::string target_;       // The one of resolver_.targets() that stub_ calls. Empty: none is chosen.
+  std::unique_ptr<grpc::GenericStub> stub_;
+
+  absl::Mutex mutex_;
+  bool shutdown_ ABSL_GUARDED_BY(mutex_) = false;
+  std::shared_ptr<OutboundStream> stream_ ABSL_GUARDED_BY(mutex_);
+
+  uint64_t next_attempt_ms_ = 0;
+  uint64_t backoff_ms_ = kBackoffMinMs;
+  uint64_t jitter_ = 0;
+};
+
+// Encodes requests. The messages to different peers share the bytes of their entries. Not thread-safe.
+class RequestEncoder {
+ public:
+  grpc::ByteBuffer Encode(const SyncMessage& message);
+
+ private:
+  struct Encoded {
+    std::weak_ptr<const std::vector<KeyedVersion>> entries;
+    grpc::Slice bytes;
+  };
+
+  grpc::Slice BytesOf(const Entries& entries);
+
+  // For entries that still exist, so the backlog of the replica limits the memory. The oldest first.
+  std::deque<Encoded> encoded_;
+};
+
+// The links to all peers. Opens a link when a node becomes a member, and ends it when the node is removed.
+//
+// Driver thread only, except for Shutdown and AwaitEnd.
+class PeerLinks {
+ public:
+  // credentials: see PeerLink. node_context must outlive the links.
+  PeerLinks(NodeContext* node_context, std::shared_ptr<grpc::ChannelCredentials> credentials)
+      : node_context_(node_context), credentials_(std::move(credentials)) {}
+  ~PeerLinks() {
+    Shutdown();
+    AwaitEnd();
+  }
+
+  // Opens links to new peers and ends those to retired ones. The order of the peers never changes.
+  void Poll(const std::vector<Peer>& peers, uint64_t now_ms);
+  // Drops the message if there is no link to the peer, as the replica expects.
+  void Send(PeerIndex peer, const SyncMessage& message);
+  // Ends all links and opens no more. Thread-safe.
+  void Shutdown();
+  // Blocks until gRPC has finished all links. Call it after Shutdown.
+  void AwaitEnd() { streams_.AwaitNone(); }
+
+ private:
+  void UpdateLink(PeerIndex index, const Peer& peer) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  NodeContext* const node_context_;
+  const std::shared_ptr<grpc::ChannelCredentials> credentials_;
+  RequestEncoder encoder_;
+  StreamCount streams_;  // Destroyed after the links.
+  absl::Mutex mutex_;
+  bool shutdown_ ABSL_GUARDED_BY(mutex_) = false;
+  struct Slot {
+    std::unique_ptr<PeerLink> link;  // Null: no link, or an invalid address.
+    uint64_t link_generation = 0;    // Peer::link_generation when the link was created.
+  };
+  std::vector<Slot> slots_ ABSL_GUARDED_BY(mutex_);  // By PeerIndex.
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_LINKS_PEER_LINK_H_

@@ -1,0 +1,222 @@
+#include "services/kv/server/links/replication_service.h"
+
+#include <deque>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/time/clock.h"
+#include "services/common/error.h"
+#include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
+#include "services/kv/server/codec/sync_codec.h"
+#include "services/kv/server/links/peer_link.h"
+#include "services/kv/server/links/slices.h"
+#include "services/server/stream.h"
+
+namespace lamppost::kv {
+
+using SyncReactor = grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>;
+
+// One stream from a peer.
+class InboundStream : public SyncReactor {
+ public:
+  // node_id: from the peer's certificate; unset without TLS.
+  InboundStream(LinkId link, ReplicationServiceImpl* service, NodeContext* node_context,
+                grpc::CallbackServerContext* context, std::optional<std::string> node_id)
+      : link_(link),
+        service_(service),
+        node_context_(node_context),
+        context_(context),
+        node_id_(std::move(node_id)),
+        authorizer_(node_context->gate(), [gate = node_context->gate(),
+                                           context] { return gate->AuthorizeNode(*context).status(); }),
+        lifecycle_([this](const absl::Status& status) { Finish(ToGrpcStatus(status)); }) {
+    const auto reached_at = context->client_metadata().find(kReachedAtKey);
+    if (reached_at != context->client_metadata().end())
+      reached_at_.assign(reached_at->second.data(), reached_at->second.size());
+  }
+
+  // Call it first. Sends the initial metadata at once, so that the peer knows that it is connected.
+  void Begin(std::shared_ptr<InboundStream> self) {
+    self_ = std::move(self);
+    StartSendInitialMetadata();
+    Read();
+  }
+
+  void SendAnswer(const SyncAnswer& answer) {
+    bool is_full = false;
+    {
+      absl::MutexLock lock(&mutex_);
+      is_full = queue_.size() >= ReplicationServiceImpl::kQueuedAnswersMax;
+      if (!is_full) {
+        queue_.push_back(answer);
+        if (writing_) return;
+        writing_ = true;
+      }
+    }
+    if (!is_full) return WriteNext();
+    Close(MakeError(absl::StatusCode::kResourceExhausted, reasons::kAnswersUnread,
+                    "the peer does not read answers"));
+  }
+
+  void Close(const absl::Status& status) { lifecycle_.Close(status); }
+
+  void OnReadDone(bool ok) override {
+    if (ok) {
+      Receive();
+    } else {
+      Close(absl::OkStatus());  // The peer has finished writing.
+    }
+    lifecycle_.End();
+  }
+
+  void OnWriteDone(bool ok) override {
+    bool more = false;
+    {
+      absl::MutexLock lock(&mutex_);
+      queue_.pop_front();
+      more = !queue_.empty();
+      writing_ = more;
+    }
+    if (!ok) Close(absl::CancelledError("the peer has gone"));
+    if (more) WriteNext();
+    lifecycle_.End();
+  }
+
+  void OnCancel() override { Close(absl::CancelledError("the peer has gone")); }
+
+  void OnDone() override {
+    node_context_->driver()->Post([link = link_](Replica* replica) { replica->InboundDown(link); });
+    service_->Remove(link_);
+    self_.reset();  // May delete this object.
+  }
+
+ private:
+  absl::Status CheckSender(const SyncMessage& message) const {
+    if (!node_id_) return absl::OkStatus();
+    return node_context_->gate()->CheckSender(*context_, *node_id_, message.clock.origin.node_id);
+  }
+
+  void Read() {
+    if (!lifecycle_.Begin()) return;
+    request_.Clear();
+    StartRead(&request_);
+  }
+
+  void Receive() {
+    // Decodes first, because a damaged message must not move the clock.
+    absl::StatusOr<SyncMessage> message = DecodeSync(ViewOf(Flatten(request_)));
+    if (!message.ok()) return Close(message.status());
+    if (absl::Status denied = authorizer_.Check(absl::Now()); !denied.ok()) return Close(denied);
+    if (absl::Status status = CheckSender(*message); !status.ok()) return Close(status);
+    node_context_->CountAnswer(*context_);
+    message_ = *std::move(message);
+    message_.reached_at = reached_at_;
+    // The message may have to wait for a reservation of counters. OnDone must not reset self_ in that time.
+    if (!lifecycle_.Begin()) return;
+    node_context_->Follow(
+        message_.clock.counter, &service_->jumps_,
+        [this, self = self_] {
+          PassToDriver();
+          lifecycle_.End();
+        },
+        [this, self = self_](const absl::Status& status) {
+          Close(status);
+          lifecycle_.End();
+        });
+  }
+
+  // Passes the message to the driver. The next one is read once the driver has taken it.
+  void PassToDriver() {
+    node_context_->driver()->Post([this, self = self_](Replica* replica) {
+      if (node_context_->Admits(message_)) replica->Receive(link_, message_);
+      Read();
+    });
+  }
+
+  void WriteNext() {
+    if (!lifecycle_.Begin()) return;
+    const SyncAnswer* next = nullptr;
+    {
+      absl::MutexLock lock(&mutex_);
+      next = &queue_.front();  // Stays in place while others are added behind it.
+    }
+    const grpc::Slice bytes = SliceOf(EncodeAnswer(*next));
+    response_ = grpc::ByteBuffer(&bytes, 1);
+    StartWrite(&response_);
+  }
+
+  const LinkId link_;
+  ReplicationServiceImpl* const service_;
+  NodeContext* const node_context_;
+  grpc::CallbackServerContext* const context_;
+  const std::optional<std::string> node_id_;
+  std::string reached_at_;                 // The address at which the peer has reached this node.
+  security::StreamAuthorizer authorizer_;  // Used by the read in progress.
+  std::shared_ptr<InboundStream> self_;
+  grpc::ByteBuffer request_;   // The message of the read in progress.
+  SyncMessage message_;        // The latest message that was read.
+  grpc::ByteBuffer response_;  // The message of the write in progress.
+  StreamLifecycle lifecycle_;
+
+  absl::Mutex mutex_;
+  std::deque<SyncAnswer> queue_ ABSL_GUARDED_BY(mutex_);
+  bool writing_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+SyncReactor* ReplicationServiceImpl::Sync(grpc::CallbackServerContext* context) {
+  std::optional<std::string> node_id;
+  if (node_context_->gate() != nullptr) {
+    absl::StatusOr<std::string> certified = node_context_->gate()->AuthorizeNode(*context);
+    if (!certified.ok())
+      return new RefusedStream<SyncReactor>(node_context_->Failure(context, certified.status()));
+    node_id = *std::move(certified);
+  }
+  std::shared_ptr<InboundStream> stream;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (draining_) {
+      return new RefusedStream<SyncReactor>(ToGrpcStatus(ShuttingDown()));
+    }
+    if (streams_.size() >= kStreamsMax) {
+      return new RefusedStream<SyncReactor>(
+          ToGrpcStatus(MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kTooManyLinks,
+                                          "too many replication links are open", 5000)));
+    }
+    const LinkId link = next_link_++;
+    stream = std::make_shared<InboundStream>(link, this, node_context_, context, std::move(node_id));
+    streams_.emplace(link, stream);
+  }
+  stream->Begin(stream);
+  return stream.get();
+}
+
+void ReplicationServiceImpl::SendAnswer(LinkId link, const SyncAnswer& answer) {
+  std::shared_ptr<InboundStream> stream;
+  {
+    absl::MutexLock lock(&mutex_);
+    const auto it = streams_.find(link);
+    if (it == streams_.end()) return;
+    stream = it->second;
+  }
+  stream->SendAnswer(answer);
+}
+
+void ReplicationServiceImpl::Drain() {
+  std::vector<std::shared_ptr<InboundStream>> streams;
+  {
+    absl::MutexLock lock(&mutex_);
+    draining_ = true;
+    for (const auto& [link, stream] : streams_) streams.push_back(stream);
+  }
+  for (const auto& stream : streams) stream->Close(ShuttingDown());
+}
+
+void ReplicationServiceImpl::Remove(LinkId link) {
+  absl::MutexLock lock(&mutex_);
+  streams_.erase(link);
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,56 @@
+// The incoming replication links: one stream for each connected peer.
+//
+// A stream reads its next message only when the driver has taken the previous one, so a peer cannot fill this
+// node's memory. HTTP/2 flow control limits the data in flight.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_LINKS_REPLICATION_SERVICE_H_
+#define LAMPPOST_SERVICES_KV_SERVER_LINKS_REPLICATION_SERVICE_H_
+
+#include <cstddef>
+#include <memory>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/synchronization/mutex.h"
+#include "lamppost/kv/v1/replication_service.grpc.pb.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/server/calls/node_context.h"
+
+namespace lamppost::kv {
+
+class InboundStream;
+
+// Implements ReplicationService. Thread-safe.
+class ReplicationServiceImpl
+    : public v1::ReplicationService::WithRawCallbackMethod_Sync<v1::ReplicationService::Service> {
+ public:
+  static constexpr size_t kStreamsMax = 256;
+  // The number of unread answers at which the node disconnects a peer. Each message has at most one answer.
+  static constexpr size_t kQueuedAnswersMax = 4096;
+
+  // node_context must outlive the service.
+  explicit ReplicationServiceImpl(NodeContext* node_context) : node_context_(node_context) {}
+
+  grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Sync(
+      grpc::CallbackServerContext* context) override;
+
+  // Sends an answer on a link, if it still exists.
+  void SendAnswer(LinkId link, const SyncAnswer& answer);
+  // Rejects new streams, and ends each running one at its peer's next message.
+  void Drain();
+
+ private:
+  friend class InboundStream;
+  void Remove(LinkId link);
+
+  NodeContext* const node_context_;
+  // Limits how far callers can move the clock, because without TLS every caller can claim to be a member.
+  // This node follows the clock of a member that is far ahead through its own link to that member.
+  JumpBudget jumps_;
+  absl::Mutex mutex_;
+  absl::flat_hash_map<LinkId, std::shared_ptr<InboundStream>> streams_ ABSL_GUARDED_BY(mutex_);
+  LinkId next_link_ ABSL_GUARDED_BY(mutex_) = 1;
+  bool draining_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_LINKS_REPLICATION_SERVICE_H_

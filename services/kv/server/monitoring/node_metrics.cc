@@ -1,0 +1,370 @@
+#include "services/kv/server/monitoring/node_metrics.h"
+
+#include <algorithm>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/strip.h"
+#include "services/common/reasons.h"
+
+namespace lamppost::kv {
+namespace {
+
+using prometheus::MetricType;
+
+// The maximum number of nodes in the metric of the version vector. A cluster can have any number of former
+// members.
+constexpr size_t kVersionVectorEntriesMax = 64;
+
+// Returns the peer's node id, or its address if it has not identified itself yet.
+std::string NameOf(const v1::PeerStatus& peer) {
+  return peer.node_id().empty() ? peer.address() : peer.node_id();
+}
+
+std::string NameOf(v1::PeerState state) {
+  switch (state) {
+    case v1::PEER_STATE_PROBING:
+      return "probing";
+    case v1::PEER_STATE_LIVE:
+      return "live";
+    case v1::PEER_STATE_CATCHING_UP:
+      return "catching_up";
+    case v1::PEER_STATE_REFUSED:
+      return "refused";
+    case v1::PEER_STATE_SILENT:
+      return "silent";
+    default:
+      return "down";
+  }
+}
+
+double Seconds(uint64_t ms) {
+  return static_cast<double>(ms) / 1000;
+}
+
+// Adds a family with one series for each peer for which `value` returns a number.
+template <typename Value>
+void AddOfPeers(const ReplicaFacts& replica, MetricType type, const char* name, const char* help, Value value,
+                MetricFamilies* families) {
+  MetricFamilyBuilder family(type, name, help);
+  for (int i = 0; i < replica.status.peers_size(); ++i) {
+    const v1::PeerStatus& peer = replica.status.peers(i);
+    const std::optional<double> number = value(peer, replica.peers[static_cast<size_t>(i)]);
+    if (number) family.Add(*number, {{"peer", NameOf(peer)}});
+  }
+  family.MoveTo(families);
+}
+
+using Number = std::optional<double>;
+
+void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
+  MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_state", "1 for the current state of the node.")
+      .AddOneOf(status.state(), {"deciding", "refilling", "serving", "not_a_member", "removed"}, "state")
+      .MoveTo(families);
+  MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_writes_refused",
+                      "1 while all writes are rejected for this reason.")
+      .AddOneOf(status.write_refusal(),
+                {reasons::kDiskFull, reasons::kNodeRemoved, reasons::kNotAMember, reasons::kDuplicateNodeId},
+                "reason")
+      .MoveTo(families);
+  AddGauge(families, "lamppost_kv_converged", "1 if all members are connected and have equal data.",
+           status.converged() ? 1 : 0);
+  AddGauge(families, "lamppost_kv_keys", "Keys with a value.", static_cast<double>(status.keys()));
+  AddGauge(families, "lamppost_kv_tombstones", "Tombstones that have not been collected yet.",
+           static_cast<double>(status.tombstones()));
+  AddGauge(families, "lamppost_kv_link_faults", "Links with injected faults.",
+           static_cast<double>(status.link_faults()));
+}
+
+void AddPeers(const ReplicaFacts& replica, MetricFamilies* families) {
+  MetricFamilyBuilder states(MetricType::Gauge, "lamppost_kv_peer_state",
+                             "1 for the current state of the link to the peer.");
+  for (const v1::PeerStatus& peer : replica.status.peers()) {
+    states.AddOneOf(NameOf(peer.state()), {"down", "probing", "live", "catching_up", "refused", "silent"},
+                    "state", {{"peer", NameOf(peer)}});
+  }
+  states.MoveTo(families);
+  MetricFamilyBuilder health(MetricType::Gauge, "lamppost_kv_peer_health",
+                             "1 for the current health of the node and the peer.");
+  for (const v1::PeerStatus& peer : replica.status.peers()) {
+    const std::string name =
+        absl::AsciiStrToLower(absl::StripPrefix(v1::Health_Name(peer.health()), "HEALTH_"));
+    health.AddOneOf(name, {"in_sync", "behind", "diverged", "unreachable"}, "health",
+                    {{"peer", NameOf(peer)}});
+  }
+  health.MoveTo(families);
+  AddOfPeers(
+      replica, MetricType::Gauge, "lamppost_kv_peer_last_answer_seconds",
+      "Time since the last answer of the peer; missing if it has never answered.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) {
+        return peer.has_last_answer_ms() ? Number(Seconds(peer.last_answer_ms())) : Number();
+      },
+      families);
+  AddOfPeers(
+      replica, MetricType::Gauge, "lamppost_kv_peer_lag_entries",
+      "Keys whose current version the peer lacks, up to 10,000; missing if it has never answered.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) {
+        return peer.has_lag_writes() ? Number(static_cast<double>(peer.lag_writes())) : Number();
+      },
+      families);
+  AddOfPeers(
+      replica, MetricType::Gauge, "lamppost_kv_peer_lag_counters",
+      "Largest difference of counters between this node and the peer; missing if it has never answered.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) {
+        return peer.has_last_answer_ms() ? Number(static_cast<double>(peer.lag())) : Number();
+      },
+      families);
+  AddOfPeers(
+      replica, MetricType::Gauge, "lamppost_kv_peer_lag_seconds",
+      "How long the peer has lacked data that this node has.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) { return Number(Seconds(peer.lag_ms())); }, families);
+  AddOfPeers(
+      replica, MetricType::Gauge, "lamppost_kv_peer_clock_offset_seconds",
+      "How far the peer's wall clock is at least ahead of this node's; negative if it is behind.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) {
+        return Number(static_cast<double>(peer.clock_offset_ms()) / 1000);
+      },
+      families);
+  AddOfPeers(
+      replica, MetricType::Gauge, "lamppost_kv_peer_window_used_bytes",
+      "Data sent to the peer and not acknowledged yet.",
+      [](const v1::PeerStatus&, const PeerFacts& facts) {
+        return Number(static_cast<double>(facts.window_used_bytes));
+      },
+      families);
+  AddGauge(families, "lamppost_kv_peer_window_bytes", "Limit of unacknowledged data.",
+           static_cast<double>(replica.window_bytes));
+}
+
+void AddRepairs(const ReplicaFacts& replica, MetricFamilies* families) {
+  AddOfPeers(
+      replica, MetricType::Counter, "lamppost_kv_catch_up_sent_bytes_total",
+      "Keys and values that the peer had missed and received later.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) {
+        return Number(static_cast<double>(peer.catch_up_bytes_sent()));
+      },
+      families);
+  AddOfPeers(
+      replica, MetricType::Counter, "lamppost_kv_full_syncs_sent_total", "Full Syncs sent to the peer.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) {
+        return Number(static_cast<double>(peer.full_syncs_sent()));
+      },
+      families);
+  AddOfPeers(
+      replica, MetricType::Gauge, "lamppost_kv_divergent_buckets",
+      "Buckets of the content hash, of 64, that differ from the peer's although the version vectors are "
+      "equal.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) {
+        return Number(static_cast<double>(peer.divergent_buckets()));
+      },
+      families);
+  AddOfPeers(
+      replica, MetricType::Counter, "lamppost_kv_repaired_buckets_total",
+      "Buckets sent to the peer for repair.",
+      [](const v1::PeerStatus& peer, const PeerFacts&) {
+        return Number(static_cast<double>(peer.repaired_buckets()));
+      },
+      families);
+}
+
+void AddVersionVector(const v1::StatusResponse& status, MetricFamilies* families) {
+  std::map<std::string, std::pair<uint64_t, uint64_t>> newest;  // Incarnation and counter, by node.
+  for (const auto& entry : status.version_vector()) {
+    auto& known = newest[entry.origin().node_id()];
+    known = std::max(known, {entry.origin().incarnation(), entry.counter()});
+  }
+  MetricFamilyBuilder version_vector(
+      MetricType::Gauge, "lamppost_kv_version_vector",
+      "Entry of this node's version vector for the newest incarnation of a node.");
+  size_t shown = 0;
+  for (const auto& [node, entry] : newest) {
+    if (shown == kVersionVectorEntriesMax) break;
+    ++shown;
+    version_vector.Add(static_cast<double>(entry.second), {{"node", node}});
+  }
+  version_vector.MoveTo(families);
+}
+
+void AddStability(const ReplicaFacts& replica, MetricFamilies* families) {
+  const v1::StatusResponse& status = replica.status;
+  const uint64_t behind = replica.max_write - std::min(replica.max_write, status.stable());
+  AddGauge(families, "lamppost_kv_latest_write", "Highest counter of a write known to this node.",
+           static_cast<double>(replica.max_write));
+  AddGauge(families, "lamppost_kv_stable", "Counter up to which all writes are durable at every member.",
+           static_cast<double>(status.stable()));
+  AddGauge(families, "lamppost_kv_stable_lag_seconds",
+           "How long a member has lacked durable data that this node has.", Seconds(replica.stable_lag_ms));
+  MetricFamilyBuilder blocked_by(
+      MetricType::Gauge, "lamppost_kv_stable_blocked_by",
+      "Counters between the stable counter and the latest write, for the node that blocks it.");
+  for (const v1::StabilityBlocker& blocker : status.blocked_by()) {
+    blocked_by.Add(static_cast<double>(behind),
+                   {{"node", blocker.node_id().empty() ? blocker.address() : blocker.node_id()}});
+  }
+  blocked_by.MoveTo(families);
+  AddGauge(families, "lamppost_kv_gc_watermark", "Highest counter of a collected tombstone.",
+           static_cast<double>(status.gc_watermark()));
+}
+
+void AddConflicts(const ReplicaFacts& replica, MetricFamilies* families) {
+  const v1::StatusResponse& status = replica.status;
+  AddCounter(families, "lamppost_kv_conflicts_total", "Concurrent writes detected by this node.",
+             static_cast<double>(status.conflicts()));
+  AddGauge(families, "lamppost_kv_ledger_entries", "Entries of the conflict ledger.",
+           static_cast<double>(status.ledger_entries()));
+  AddGauge(families, "lamppost_kv_ledger_entries_max", "Limit of entries in the conflict ledger.",
+           static_cast<double>(replica.ledger_entries_max));
+  AddGauge(families, "lamppost_kv_ledger_open", "Unresolved conflicts.",
+           static_cast<double>(status.ledger_open()));
+  AddGauge(families, "lamppost_kv_ledger_dropped",
+           "Estimated number of entries that the full ledger has dropped.",
+           static_cast<double>(status.ledger_dropped()));
+  AddGauge(families, "lamppost_kv_ledger_bytes", "Keys and values in the conflict ledger.",
+           static_cast<double>(replica.ledger_bytes));
+  AddGauge(families, "lamppost_kv_ledger_max_bytes", "Limit of keys and values in the conflict ledger.",
+           static_cast<double>(replica.ledger_bytes_max));
+}
+
+void AddRocksDb(const RocksDbFacts& facts, MetricFamilies* families) {
+  const auto add = [families](const char* name, const char* help, uint64_t value) {
+    AddGauge(families, name, help, static_cast<double>(value));
+  };
+  add("lamppost_kv_rocksdb_block_cache_bytes", "RocksDB's block cache.", facts.block_cache_bytes);
+  add("lamppost_kv_rocksdb_block_cache_max_bytes", "Limit of RocksDB's block cache.",
+      facts.block_cache_bytes_max);
+  add("lamppost_kv_rocksdb_memtable_bytes", "RocksDB's memtables.", facts.memtable_bytes);
+  add("lamppost_kv_rocksdb_table_reader_bytes", "Memory of open tables outside the block cache.",
+      facts.table_reader_bytes);
+  add("lamppost_kv_rocksdb_table_file_bytes", "Table files on disk.", facts.table_file_bytes);
+  add("lamppost_kv_rocksdb_pending_compaction_bytes", "Estimated data that awaits compaction.",
+      facts.pending_compaction_bytes);
+  add("lamppost_kv_rocksdb_running_compactions", "Running compactions.", facts.running_compactions);
+  add("lamppost_kv_rocksdb_running_flushes", "Running memtable flushes.", facts.running_flushes);
+  add("lamppost_kv_rocksdb_writes_stopped", "1 while writes wait for compactions.",
+      facts.writes_stopped ? 1 : 0);
+  add("lamppost_kv_rocksdb_delayed_write_bytes_per_second",
+      "Rate to which RocksDB slows down writes; 0 if it does not.", facts.delayed_write_bytes_per_second);
+}
+
+void AddReplica(const ReplicaFacts& replica, MetricFamilies* families) {
+  AddState(replica.status, families);
+  AddPeers(replica, families);
+  AddRepairs(replica, families);
+  AddVersionVector(replica.status, families);
+  AddStability(replica, families);
+  AddConflicts(replica, families);
+  AddGauge(families, "lamppost_kv_held_replies", "Writes that are done here and wait for other replicas.",
+           static_cast<double>(replica.held_replies));
+  AddGauge(families, "lamppost_kv_held_replies_max", "Limit of writes that wait for other replicas.",
+           static_cast<double>(replica.held_replies_max));
+  AddRocksDb(replica.rocksdb, families);
+}
+
+void AddCommits(const ServerFacts& server, MetricFamilies* families) {
+  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_commit_seconds",
+                      "Duration of commits, including the fsync unless --durability is interval.")
+      .Add(server.commit_seconds)
+      .MoveTo(families);
+  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_flush_seconds",
+                      "Duration of the fsync that runs every second with --durability interval.")
+      .Add(server.flush_seconds)
+      .MoveTo(families);
+  MetricFamilyBuilder(MetricType::Histogram, "lamppost_kv_commit_writes", "Client writes per commit.")
+      .Add(server.commit_writes)
+      .MoveTo(families);
+  AddCounter(families, "lamppost_kv_committed_bytes_total", "Committed keys and values.",
+             static_cast<double>(server.committed_bytes));
+  AddGauge(families, "lamppost_kv_disk_free_bytes", "Free space on the disk of the data directory.",
+           static_cast<double>(server.disk_free_bytes));
+  AddGauge(families, "lamppost_kv_disk_reserve_bytes", "Free space below which writes are rejected.",
+           static_cast<double>(server.disk_reserve_bytes));
+}
+
+void AddQueues(const ServerFacts& server, MetricFamilies* families) {
+  const auto add = [families](const char* name, const char* help, uint64_t value) {
+    AddGauge(families, name, help, static_cast<double>(value));
+  };
+  add("lamppost_kv_queued_writes", "Writes that wait for the next commit.", server.queued_writes);
+  add("lamppost_kv_queued_writes_max", "Limit of waiting writes.", server.queued_writes_max);
+  add("lamppost_kv_queued_bytes", "Keys and values of the writes that wait for the next commit.",
+      server.queued_bytes);
+  add("lamppost_kv_queued_max_bytes", "Limit of waiting keys and values.", server.queued_bytes_max);
+  AddCounter(families, "lamppost_kv_overloaded_writes_total", "Writes rejected because the queue was full.",
+             static_cast<double>(server.overloaded));
+  add("lamppost_kv_watches", "Open watches.", server.watches);
+  add("lamppost_kv_watches_max", "Limit of open watches.", server.watches_max);
+  add("lamppost_kv_bulk_streams", "Open bulk writes.", server.bulk_streams);
+  add("lamppost_kv_bulk_streams_max", "Limit of open bulk writes.", server.bulk_streams_max);
+  add("lamppost_kv_bulk_bytes", "Unanswered batches of bulk writes.", server.bulk_bytes);
+  add("lamppost_kv_bulk_max_bytes", "Limit of unanswered batches.", server.bulk_bytes_max);
+}
+
+}  // namespace
+
+MetricFamilies NodeFamilies(const ReplicaFacts* replica, const ServerFacts& server) {
+  MetricFamilies families;
+  AddGauge(&families, "lamppost_driver_up", "1 if the driver thread responds.", replica != nullptr ? 1 : 0);
+  AddCommits(server, &families);
+  AddQueues(server, &families);
+  if (replica != nullptr) AddReplica(*replica, &families);
+  return families;
+}
+
+NodeMetrics::NodeMetrics(NodeMetricsParts parts, NodeMetricsOptions options)
+    : parts_(std::move(parts)),
+      options_(options),
+      coalesced_request_([this](CoalescedRequest<ReplicaFacts>::AnswerFn answer) {
+        parts_.driver->Post(
+            [this, answer = std::move(answer), fill_status = parts_.status()](Replica* replica) {
+              ReplicaFacts facts = FactsOf(*replica);
+              fill_status(*replica, &facts.status);
+              answer(std::move(facts));
+            });
+      }) {}
+
+ReplicaFacts NodeMetrics::FactsOf(const Replica& replica) const {
+  ReplicaFacts facts;
+  facts.window_bytes = replica.options().window_bytes;
+  facts.max_write = replica.data_state().max_write;
+  facts.stable_lag_ms = parts_.lag->StableLagMs();
+  facts.held_replies = replica.held_replies().size();
+  facts.held_replies_max = replica.options().held_replies_max;
+  facts.ledger_bytes = replica.ledger().bytes();
+  facts.ledger_bytes_max = replica.ledger().limits().bytes_max;
+  facts.ledger_entries_max = replica.ledger().limits().entries_max;
+  facts.rocksdb = parts_.rocksdb();
+  for (const Peer& peer : replica.peers()) {
+    if (!peer.is_retired()) facts.peers.push_back({peer.link().window().bytes()});
+  }
+  return facts;
+}
+
+ServerFacts NodeMetrics::Server() const {
+  const DriverOptions& options = parts_.driver->options();
+  const DriverMeter& meter = parts_.driver->meter();
+  const Driver::Queued queued = parts_.driver->queued();
+  ServerFacts facts;
+  facts.queued_writes = queued.writes;
+  facts.queued_writes_max = options.queued_writes_max;
+  facts.queued_bytes = queued.bytes;
+  facts.queued_bytes_max = options.queued_bytes_max;
+  facts.overloaded = meter.overloaded.load(std::memory_order_relaxed);
+  facts.commit_seconds = meter.commit_seconds.Collect().histogram;
+  facts.flush_seconds = meter.flush_seconds.Collect().histogram;
+  facts.commit_writes = meter.commit_writes.Collect().histogram;
+  facts.committed_bytes = meter.committed_bytes.load(std::memory_order_relaxed);
+  facts.disk_free_bytes = meter.disk_free_bytes.load(std::memory_order_relaxed);
+  facts.disk_reserve_bytes = options.disk_reserve_bytes;
+  parts_.services(&facts);
+  return facts;
+}
+
+MetricFamilies NodeMetrics::Collect() const {
+  const std::optional<ReplicaFacts> facts = coalesced_request_.Await(options_.driver_timeout);
+  return NodeFamilies(facts ? &*facts : nullptr, Server());
+}
+
+}  // namespace lamppost::kv
