@@ -102,11 +102,10 @@ kv::SyncMessage Push(uint64_t counter, const kv::VersionVector& from, uint64_t t
 
 // A push from A of a map that has the key of the local writes.
 kv::SyncMessage PushOfAMap() {
-  kv::Operation operation{"k"};
-  operation.map = kv::MapChange{kv::Value::Kind::kMap, {{"a", Text("v")}, {"n", std::nullopt, 3}}};
+  const kv::MapChange change{kv::Value::Kind::kMap, {{"a", Text("v")}, {"n", std::nullopt, 3}}};
   kv::Version map{{12, kA}, std::nullopt, {}, {}};
   kv::Amend(
-      operation, nullptr, {}, [](const Timestamp&) { return false; }, &map);
+      {"k", kv::action::ChangeFields{change}}, nullptr, {}, 0, [](const Timestamp&) { return false; }, &map);
   kv::SyncMessage message = Push(20, {}, 12);
   message.entries = std::make_shared<std::vector<kv::KeyedVersion>>(1, kv::KeyedVersion{"k", map});
   return message;
@@ -152,7 +151,7 @@ void AddSyncSeeds(std::vector<Seed>* seeds) {
   floor.to.Raise(kC, 2);
   const kv::Operation record = kv::SessionFloors().NewRecord(kA, {{kC, 2}});
   floor.entries = std::make_shared<std::vector<kv::KeyedVersion>>(
-      1, kv::KeyedVersion{record.key, {{12, kA}, record.value, {}, {}}});
+      1, kv::KeyedVersion{record.key, {{12, kA}, record.As<kv::action::Put>()->value, {}, {}}});
   seeds->push_back({"replica_sync", "floor", Meet() + MessageStep(0, floor)});
 }
 

@@ -98,7 +98,7 @@ void ReceiveAnswer(ReplicaDriver* driver, kv::PeerIndex peer, absl::string_view 
 
 void Write(ReplicaDriver* driver, absl::string_view key) {
   kv::Proposal proposal;
-  proposal.operations.push_back({std::string(key), kv::Value{kv::Value::Kind::kText, "v"}});
+  proposal.operations.push_back({std::string(key), kv::action::Put{{kv::Value::Kind::kText, "v"}}});
   if (kv::CheckProposal(proposal, kv::Limits()).ok()) {
     driver->Group([&](kv::Replica* replica) { replica->Propose(proposal); });
   }

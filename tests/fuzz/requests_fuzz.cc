@@ -9,6 +9,7 @@
 #include "grpcpp/grpcpp.h"
 #include "grpcpp/impl/codegen/proto_utils.h"
 #include "services/kv/core/replication/messages.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/server/calls/kv_service.h"
 #include "services/kv/server/codec/codec.h"
@@ -31,10 +32,12 @@ bool Parse(absl::string_view bytes, Request* request) {
 
 // Returns the value that the operation gives an absent key.
 std::optional<kv::Value> ValueAfter(const kv::Operation& operation) {
-  if (operation.delta) return kv::Value{kv::Value::Kind::kText, std::to_string(*operation.delta)};
-  if (!operation.map) return operation.value;
-  kv::Value map{operation.map->kind, ""};
-  for (const kv::FieldChange& field : operation.map->fields) {
+  if (const auto* increment = operation.As<kv::action::Increment>())
+    return kv::Value{kv::Value::Kind::kText, std::to_string(increment->delta)};
+  const auto* change = operation.As<kv::action::ChangeFields>();
+  if (change == nullptr) return kv::testing::ValuePutBy(operation);
+  kv::Value map{change->map.kind, ""};
+  for (const kv::FieldChange& field : change->map.fields) {
     if (field.value) kv::AppendField({field.name, field.value->bytes, field.value->kind}, &map.bytes);
     if (field.delta) kv::AppendField({field.name, std::to_string(*field.delta)}, &map.bytes);
   }
@@ -48,7 +51,7 @@ void CheckWritten(ReplicaDriver* driver, const kv::Proposal& proposal) {
   size_t written = 0;
   for (const kv::Operation& operation : proposal.operations) {
     const std::optional<kv::Value> value = ValueAfter(operation);
-    if (!value && (operation.map || operation.is_expire)) continue;  // It has no effect on an absent key.
+    if (!value && !operation.Is<kv::action::Delete>()) continue;  // It has no effect on an absent key.
     ++written;
     const auto it = dump.find(operation.key);
     FUZZ_CHECK(it != dump.end() && it->second.value == value, "a stored value differs from the request");
@@ -81,10 +84,10 @@ std::unique_ptr<ReplicaDriver> MakeScanned() {
   driver->Group([](kv::Replica* replica) {
     for (const char* key : {"a", "aa", "ab", "b", "b/1", "b/2", "c", "\xC3\xA9", "\xF0\x9F\x98\x80"}) {
       kv::Proposal proposal;
-      proposal.operations.push_back({key, kv::Value{kv::Value::Kind::kText, std::string(40, 'v')}});
+      proposal.operations.push_back({key, kv::action::Put{{kv::Value::Kind::kText, std::string(40, 'v')}}});
       replica->Propose(proposal);
     }
-    replica->Propose({0, {{"gone", std::nullopt}}, ""});
+    replica->Propose({0, {{"gone", kv::action::Delete()}}, ""});
   });
   return driver;
 }

@@ -32,8 +32,8 @@ kv::WriteBatch MakeSound() {
   driver.Group([&](kv::Replica* replica) { replica->ReceiveAnswer(0, answer); });
   driver.Advance(5000);
   driver.Group([](kv::Replica* replica) {
-    replica->Propose({1, {{"k", kv::Value{kv::Value::Kind::kText, "v"}}}, "first"});
-    replica->Propose({2, {{"gone", std::nullopt}}, ""});
+    replica->Propose({1, {{"k", kv::action::Put{{kv::Value::Kind::kText, "v"}}}}, "first"});
+    replica->Propose({2, {{"gone", kv::action::Delete()}}, ""});
   });
   return Everything(*driver.store());
 }

@@ -46,7 +46,10 @@ void Work(ReplicaDriver* driver) {
   driver->Group([&](kv::Replica* replica) { replica->ReceiveAnswer(0, answer); });
   driver->Advance(5000);  // The replica chooses its incarnation, with or without the other peer.
   driver->Group([](kv::Replica* replica) {
-    replica->Propose({1, {{"k", kv::Value{kv::Value::Kind::kText, "new"}}, {"other", std::nullopt}}, "id"});
+    replica->Propose(
+        {1,
+         {{"k", kv::action::Put{{kv::Value::Kind::kText, "new"}}}, {"other", kv::action::Delete()}},
+         "id"});
   });
   for (int i = 0; i < 4; ++i) driver->Advance(300);
   if (driver->replica() == nullptr) return;

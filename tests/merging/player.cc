@@ -11,6 +11,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
 
@@ -54,15 +55,16 @@ kv::MapChange MapChangeOf(const Command& command) {
 
 kv::Operation OperationOf(size_t history, const Command& command) {
   using Kind = kv::WriteCondition::Kind;
-  kv::Operation operation;
-  operation.key = absl::StrCat(history);
-  if (command.verb == Command::Verb::kPut) operation.value = ValueToPut(command);
-  if (command.verb == Command::Verb::kChangeFields) operation.map = MapChangeOf(command);
-  if (command.verb == Command::Verb::kIncrement) operation.delta = command.delta;
-  operation.is_expire = command.verb == Command::Verb::kExpire || command.verb == Command::Verb::kPersist;
-  operation.ttl_ms = command.ttl_ms.value_or(0);
-  if (command.ttl_ms == 0u) operation.expires_unix_ms = 1;
-  operation.if_no_expiry = command.if_no_expiry;
+  using Verb = Command::Verb;
+  kv::Action action = kv::action::Delete();
+  if (command.verb == Verb::kPut) action = kv::action::Put{ValueToPut(command)};
+  if (command.verb == Verb::kChangeFields) action = kv::action::ChangeFields{MapChangeOf(command)};
+  if (command.verb == Verb::kIncrement) action = kv::action::Increment{command.delta};
+  if (command.verb == Verb::kExpire || command.verb == Verb::kPersist) action = kv::action::Expire();
+  const kv::Expiry expiry =
+      command.ttl_ms == 0u ? kv::Expiry::Passed() : kv::Expiry::After(command.ttl_ms.value_or(0));
+  kv::testing::AskForExpiry(expiry, command.if_no_expiry, &action);
+  kv::Operation operation(absl::StrCat(history), std::move(action));
   if (command.if_exists) operation.condition.kind = *command.if_exists ? Kind::kPresent : Kind::kAbsent;
   return operation;
 }

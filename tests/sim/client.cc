@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/value/map_value.h"
 
 namespace lamppost::sim {
@@ -52,12 +53,13 @@ kv::Value WholeMapOf(const kv::MapChange& puts) {
 
 // For a resolution, the operation describes its effect on the key, unless that depends on the ledger.
 kv::ResolutionRequest ResolutionOf(const ClientOperation& planned, kv::Operation* operation) {
-  operation->ttl_ms = 0;
-  kv::ResolutionRequest request{operation->key, std::nullopt, kv::Resolution::kOtherValue, operation->value};
-  if (operation->map) {
-    operation->map->fields.resize(1);
-    request.field = operation->map->fields.front().name;
-    request.value = operation->map->fields.front().value;
+  kv::testing::AskForExpiry({}, /*if_no_expiry=*/false, &operation->action);
+  kv::ResolutionRequest request{operation->key, std::nullopt, kv::Resolution::kOtherValue,
+                                kv::testing::ValuePutBy(*operation)};
+  if (auto* change = std::get_if<kv::action::ChangeFields>(&operation->action)) {
+    change->map.fields.resize(1);
+    request.field = change->map.fields.front().name;
+    request.value = change->map.fields.front().value;
   }
   if (planned.act == Act::kKeepLoser) {
     request.keep = kv::Resolution::kLoserKept;
@@ -107,28 +109,28 @@ kv::WriteCondition Client::ConditionOf(Guard guard, const std::string& key) cons
 
 // name: makes the value unique.
 kv::Operation Client::OperationOf(const ClientOperation& planned, size_t key, const std::string& name) const {
-  kv::Operation operation{KeyName(key), std::nullopt};
+  kv::Operation operation{KeyName(key), kv::action::Delete()};
   operation.condition = ConditionOf(planned.guard, operation.key);
   if (planned.act == Act::kDelete || (planned.act == Act::kWrite && (planned.at_ms + key) % 3 == 0))
     return operation;
-  operation.ttl_ms = planned.ttl_ms;
-  if (planned.until_ms != 0) operation.expires_unix_ms = kStartUnixMs + planned.until_ms;
-  operation.if_no_expiry = planned.if_no_expiry;
   if (planned.act == Act::kIncrement) {
-    operation.delta = DeltaOf(planned);
+    operation.action = kv::action::Increment{DeltaOf(planned)};
   } else if (planned.act == Act::kExpire) {
-    operation.is_expire = true;
+    operation.action = kv::action::Expire();
   } else if (planned.act == Act::kPut && !planned.fields.empty()) {
-    operation.value = WholeMapOf(MapChangeOf(planned, name));
+    operation.action = kv::action::Put{WholeMapOf(MapChangeOf(planned, name))};
   } else if (!planned.fields.empty()) {
-    operation.map = MapChangeOf(planned, name);
+    operation.action = kv::action::ChangeFields{MapChangeOf(planned, name)};
   } else if (planned.is_common) {
-    operation.value = kv::Value{kv::Value::Kind::kText, "7"};
+    operation.action = kv::testing::PutText("7");
   } else {
     const bool is_integer = key >= kFirstCounterKey && planned.at_ms % 8 != 0;
-    operation.value = kv::Value{kv::Value::Kind::kText,
-                                is_integer ? absl::StrCat(planned.at_ms) : absl::StrCat(name, "-", key)};
+    operation.action =
+        kv::testing::PutText(is_integer ? absl::StrCat(planned.at_ms) : absl::StrCat(name, "-", key));
   }
+  const kv::Expiry expiry = planned.until_ms != 0 ? kv::Expiry::At(kStartUnixMs + planned.until_ms)
+                                                  : kv::Expiry::After(planned.ttl_ms);
+  kv::testing::AskForExpiry(expiry, planned.if_no_expiry, &operation.action);
   return operation;
 }
 
@@ -186,14 +188,17 @@ void Client::Record(history::Outcome outcome, const Reply* reply) {
   for (const kv::Operation& change : job_->proposal.operations) {
     history::Item item;
     item.key = change.key;
-    if (change.value) item.value = kv::ToString(*change.value);
-    if (change.delta) item.value = absl::StrCat("(add ", *change.delta, ")");
-    if (change.is_expire) item.value = "(expire)";
-    item.expires = change.ttl_ms > 0 || change.expires_unix_ms > 0;
-    item.amendment = change.delta       ? history::Amendment::kIncrement
-                     : change.is_expire ? history::Amendment::kExpiry
-                                        : history::Amendment::kNone;
-    if (change.map || job_->client_operation.act == Act::kKeepLoser) {
+    item.expires = !kv::testing::ExpiryAskedBy(change).IsNever();
+    if (const auto* put = change.As<kv::action::Put>()) {
+      item.value = kv::ToString(put->value);
+    } else if (const auto* increment = change.As<kv::action::Increment>()) {
+      item.value = absl::StrCat("(add ", increment->delta, ")");
+      item.amendment = history::Amendment::kIncrement;
+    } else if (change.Is<kv::action::Expire>()) {
+      item.value = "(expire)";
+      item.amendment = history::Amendment::kExpiry;
+    }
+    if (change.Is<kv::action::ChangeFields>() || job_->client_operation.act == Act::kKeepLoser) {
       item.value =
           absl::StrCat("(", NameOf(job_->client_operation.act), " ", job_->client_operation.fields, ")");
       item.amendment = history::Amendment::kFields;

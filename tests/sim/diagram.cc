@@ -9,6 +9,7 @@
 #include "playground/views.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/store/record.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::sim {
@@ -170,7 +171,7 @@ DiagramRecorder::Written DiagramRecorder::WrittenBy(NodeIndex node, const kv::Ou
     for (const kv::Operation& operation : proposed.mapped().operations) {
       kv::KeyedVersion& entry = it->second.emplace_back();
       entry.key = operation.key;
-      entry.version.value = operation.value;
+      entry.version.value = kv::testing::ValuePutBy(operation);
     }
   }
   return written;

@@ -9,6 +9,7 @@
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/record.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
 #include "tests/sim/facts.h"
@@ -77,13 +78,13 @@ bool KeepsLoser(const kv::Proposal& proposal) {
 }
 
 void AddFieldEdits(const kv::Operation& operation, Edit* edit) {
-  if (operation.map) {
-    edit->is_set = operation.map->kind == kv::Value::Kind::kSet;
-    for (const kv::FieldChange& field : operation.map->fields)
+  if (const auto* change = operation.As<kv::action::ChangeFields>()) {
+    edit->is_set = change->map.kind == kv::Value::Kind::kSet;
+    for (const kv::FieldChange& field : change->map.fields)
       edit->fields.push_back({field.name, field.value, field.delta});
-  } else if (operation.value && kv::HasFields(operation.value->kind)) {
-    edit->is_set = operation.value->kind == kv::Value::Kind::kSet;
-    for (const kv::Field& field : kv::FieldsOf(operation.value->bytes))
+  } else if (edit->value && kv::HasFields(edit->value->kind)) {
+    edit->is_set = edit->value->kind == kv::Value::Kind::kSet;
+    for (const kv::Field& field : kv::FieldsOf(edit->value->bytes))
       edit->fields.push_back({std::string(field.name), field.ToValue()});
   }
 }
@@ -110,7 +111,8 @@ void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
     for (NodeIndex member = 0; member < size() && kv::IsSystemKey(operation.key); ++member) {
       if (operation.key != kv::MemberKey(NodeId(member))) continue;
       views_[member].was_removed |=
-          kv::DecodeMemberRecord(operation.value->bytes)->state == kv::MemberState::kRemoved;
+          kv::DecodeMemberRecord(kv::testing::ValuePutBy(operation)->bytes)->state ==
+          kv::MemberState::kRemoved;
     }
   }
   views_[node].proposed[proposal.id] = std::move(proposed);
@@ -223,19 +225,21 @@ Edit* Facts::AddEdit(const kv::Operation& operation, const Write& write, uint64_
   Edit edit;
   edit.timestamp = write.timestamp;
   edit.number = edits_.size();
-  edit.value = operation.value;
-  edit.delta = operation.delta.value_or(0);
-  edit.expires_unix_ms = operation.ttl_ms != 0 ? write.unix_ms + operation.ttl_ms : operation.expires_unix_ms;
+  edit.value = kv::testing::ValuePutBy(operation);
+  if (const auto* increment = operation.As<kv::action::Increment>()) edit.delta = increment->delta;
+  edit.expires_unix_ms = kv::testing::ExpiryAskedBy(operation).UnixMs(write.unix_ms);
   AddFieldEdits(operation, &edit);
-  if (operation.delta || operation.map) {
-    edit.kind = operation.map ? Edit::Kind::kFields : Edit::Kind::kIncrement;
-    edit.sets_expiry = edit.expires_unix_ms != 0 && (!operation.if_no_expiry || expires_before_unix_ms == 0);
-  } else if (operation.is_expire && (edit.expires_unix_ms == 0 || edit.expires_unix_ms > write.unix_ms)) {
+  if (operation.AmendsContent()) {
+    edit.kind = operation.Is<kv::action::ChangeFields>() ? Edit::Kind::kFields : Edit::Kind::kIncrement;
+    edit.sets_expiry = edit.expires_unix_ms != 0 &&
+                       (!operation.RequestedExpiry()->if_no_expiry || expires_before_unix_ms == 0);
+  } else if (operation.Is<kv::action::Expire>() &&
+             (edit.expires_unix_ms == 0 || edit.expires_unix_ms > write.unix_ms)) {
     edit.kind = Edit::Kind::kExpire;
     edit.sets_expiry = true;
   } else {
-    edit.kind = operation.value ? Edit::Kind::kPut : Edit::Kind::kDelete;
-    edit.sets_expiry = operation.value.has_value();
+    edit.kind = edit.value ? Edit::Kind::kPut : Edit::Kind::kDelete;
+    edit.sets_expiry = edit.value.has_value();
   }
   return &edits_.emplace_back(std::move(edit));
 }
@@ -246,17 +250,18 @@ kv::Operation Facts::RestorationOf(NodeIndex node, const Merge& merge,
   const KeyState::Ptr state = StateBefore(node, merge);
   const bool has_value =
       held != nullptr && held->value && state->Value() && !state->IsExpired(this->node(node).group_unix_ms());
-  kv::Operation operation{merge.key};
+  kv::Operation operation(merge.key, kv::action::Delete());
+  kv::MapChange map;
   for (const Merge& entry : group) {
     if (entry.timestamp != merge.timestamp || !kv::IsConflictKey(entry.key)) continue;
     const kv::Conflict conflict = kv::DecodeConflict(entry.written->value->bytes).value();
     if (conflict.resolution != kv::Resolution::kLoserKept) continue;
-    operation.expires_unix_ms = conflict.field && has_value ? 0 : conflict.loser.expires_unix_ms;
+    const auto expiry = kv::Expiry::At(conflict.field && has_value ? 0 : conflict.loser.expires_unix_ms);
     if (conflict.field) {
-      if (!operation.map) operation.map.emplace();
-      operation.map->fields.push_back({*conflict.field, conflict.loser.value});
+      map.fields.push_back({*conflict.field, conflict.loser.value});
+      operation.action = kv::action::ChangeFields{map, kv::ChangeIfGiven(expiry)};
     } else {
-      operation.value = conflict.loser.value;
+      operation.action = kv::PutOrDelete(conflict.loser.value, expiry);
     }
   }
   return operation;
@@ -271,14 +276,14 @@ void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation
   change.causal_context = merge.written->causal_context;
   change.expires_unix_ms = merge.written->expires_unix_ms;
   change.operation = operation;
-  if (operation && !operation->delta && !operation->map && !operation->is_expire)
-    change.value = operation->value;
+  if (operation && operation->Is<kv::action::Put, kv::action::Delete>())
+    change.value = kv::testing::ValuePutBy(*operation);
   if (!kv::IsSystemKey(merge.key)) {
     KeyState::Ptr state = StateBefore(write->coordinator, merge);
     const Write::Change* const held = merge.held ? FindChange(*merge.held, merge.key) : nullptr;
     const bool is_over = held == nullptr || !held->value || state->IsExpired(write->unix_ms);
     if (change.operation) {
-      if ((operation->delta || operation->map) && is_over && state->Value()) {
+      if (operation->AmendsContent() && is_over && state->Value()) {
         MarkEnded(*state);
         state = state->NextGeneration();
       }

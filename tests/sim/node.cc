@@ -12,6 +12,7 @@
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/transaction.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
 #include "services/kv/core/value/version.h"
@@ -55,13 +56,12 @@ void PutInSteps(const std::string& key, const kv::Value& value, kv::Transaction*
 
 // Whether steps of a transaction can have exactly the effect of the operation.
 bool HasSteps(const kv::Operation& operation) {
-  const bool is_persist = operation.is_expire && operation.ttl_ms == 0;
+  const auto [expiry, if_no_expiry] = operation.RequestedExpiry().value_or(kv::ExpiryChange());
+  if (operation.condition.kind != kv::WriteCondition::Kind::kNone || if_no_expiry) return false;
+  if (expiry.ttl_ms() == 0) return expiry.IsNever() && !operation.Is<kv::action::Expire>();
   // A transaction sets no expiry on a map that it empties.
-  const bool may_empty =
-      operation.map && absl::c_all_of(operation.map->fields, std::mem_fn(&kv::FieldChange::IsDeletion));
-  return operation.condition.kind == kv::WriteCondition::Kind::kNone && !operation.if_no_expiry &&
-         operation.expires_unix_ms == 0 && !is_persist && !operation.returns_value &&
-         !(may_empty && operation.ttl_ms != 0);
+  const auto* change = operation.As<kv::action::ChangeFields>();
+  return change == nullptr || !absl::c_all_of(change->map.fields, std::mem_fn(&kv::FieldChange::IsDeletion));
 }
 
 // Returns a proposal that reaches the same effect in several steps of a transaction, as Redis clients do. The
@@ -71,22 +71,23 @@ kv::Proposal AsTransaction(kv::Proposal proposal) {
   const bool has_form = !proposal.resolution_request && absl::c_all_of(operations, HasSteps);
   const bool is_sorted = std::is_sorted(operations.begin(), operations.end(),
                                         [](const auto& a, const auto& b) { return a.key < b.key; });
-  if (operations.empty() || !has_form || !is_sorted || operations.front().is_expire) return proposal;
+  if (operations.empty() || !has_form || !is_sorted || operations.front().Is<kv::action::Expire>())
+    return proposal;
   proposal.transact = [operations](kv::Transaction* transaction) {
     for (const kv::Operation& operation : operations) {
-      if (operation.value) {
-        PutInSteps(operation.key, *operation.value, transaction);
-      } else if (operation.map) {
-        ChangeFieldsInSteps(operation.key, *operation.map, transaction);
-      } else if (operation.delta) {
+      if (const auto* put = operation.As<kv::action::Put>()) {
+        PutInSteps(operation.key, put->value, transaction);
+      } else if (const auto* change = operation.As<kv::action::ChangeFields>()) {
+        ChangeFieldsInSteps(operation.key, change->map, transaction);
+      } else if (const auto* increment = operation.As<kv::action::Increment>()) {
         transaction->Fail(transaction->Increment(operation.key, 1).status());
-        transaction->Fail(transaction->Increment(operation.key, *operation.delta - 1).status());
-      } else if (!operation.is_expire) {
+        transaction->Fail(transaction->Increment(operation.key, increment->delta - 1).status());
+      } else if (operation.Is<kv::action::Delete>()) {
         transaction->Put(operation.key, {{kv::Value::Kind::kText, "never visible"}});
         transaction->Delete(operation.key);
       }
-      if (operation.ttl_ms != 0)
-        transaction->SetExpiry(operation.key, transaction->now_unix_ms() + operation.ttl_ms);
+      if (const uint64_t ttl_ms = kv::testing::ExpiryAskedBy(operation).ttl_ms(); ttl_ms != 0)
+        transaction->SetExpiry(operation.key, transaction->now_unix_ms() + ttl_ms);
     }
     return transaction->TakeOperations(kv::Limits().value_bytes_max);
   };

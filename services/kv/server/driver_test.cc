@@ -18,6 +18,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/common/error.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/samples.h"
 #include "services/kv/driver/published_version_vectors.h"
 #include "services/kv/server/testing/driver_parts.h"
@@ -137,7 +138,7 @@ class QuietOutbox : public NoPeers {
 
 Proposal Put(const std::string& key) {
   Proposal proposal;
-  proposal.operations.push_back({key, Value{Value::Kind::kText, "v"}});
+  proposal.operations.push_back({key, action::Put{{Value::Kind::kText, "v"}}});
   return proposal;
 }
 
@@ -286,7 +287,7 @@ TEST_F(DriverTest, SmallAmendmentsOfALargeValueDoNotAllShareAGroup) {
   options.group_bytes_max = 1000;
   Start(options);
   Proposal large = Put("k");
-  large.operations[0].value->bytes.resize(options.group_bytes_max, 'v');
+  large.operations[0].action = testing::PutText(std::string(options.group_bytes_max, 'v'));
   Waiter put;
   driver_->Propose(large, 1, &put);
   ASSERT_TRUE(put.Await().ok());
@@ -294,8 +295,7 @@ TEST_F(DriverTest, SmallAmendmentsOfALargeValueDoNotAllShareAGroup) {
   Block(&blocker);
   const int commits = storage_.commits();
   Proposal renewal;
-  renewal.operations.push_back({"k"});
-  renewal.operations[0].is_expire = true;
+  renewal.operations.emplace_back("k", action::Expire());
   std::vector<Waiter> waiters(10);
   for (Waiter& waiter : waiters) driver_->Propose(renewal, 1, &waiter);
   storage_.SetOpen(true);

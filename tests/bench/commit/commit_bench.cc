@@ -55,7 +55,7 @@ int Run(const std::string& directory, int writes, int group, uint64_t keys) {
       Proposal proposal;
       proposal.id = ++id;
       proposal.operations.push_back({absl::StrCat("key-", Next(&random) % keys, "-padded"),
-                                     Value{Value::Kind::kData, std::string(100, 'v')}});
+                                     action::Put{{Value::Kind::kData, std::string(100, 'v')}}});
       (*replica)->Propose(std::move(proposal));
     }
     return (*replica)->Commit((*replica)->TakeOutput(), storage->get(), Durability::kInterval);

@@ -28,7 +28,7 @@ void UnreadyNodesDoNotRead::OnCommitted(NodeIndex node, const kv::Output&) {
       if (!change.operation) continue;
       Compared();
       const kv::Operation& operation = *change.operation;
-      if (!operation.delta && !operation.map && !operation.is_expire &&
+      if (operation.Is<kv::action::Put, kv::action::Delete>() &&
           operation.condition.kind == kv::WriteCondition::Kind::kNone)
         continue;
       Violated(absl::StrCat(ToString(version), " reads ", change.key, ", although its node is not ready"));

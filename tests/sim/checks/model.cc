@@ -28,13 +28,13 @@ bool IsMet(const kv::WriteCondition& condition, const std::optional<Timestamp>& 
 
 // Whether the operation changes a key. visible: the version that a read returns, or null.
 bool HasEffect(const kv::Operation& operation, const Write::Change* visible) {
-  const bool may_change_expiry =
-      visible != nullptr && (!operation.if_no_expiry || visible->expires_unix_ms == 0);
-  if (!operation.map) return !operation.is_expire || may_change_expiry;
-  if (may_change_expiry && (operation.ttl_ms != 0 || operation.expires_unix_ms != 0)) return true;
+  const std::optional<kv::ExpiryChange> expiry = operation.RequestedExpiry();
+  if (visible != nullptr && expiry && (!expiry->if_no_expiry || visible->expires_unix_ms == 0)) return true;
+  const auto* change = operation.As<kv::action::ChangeFields>();
+  if (change == nullptr) return !operation.Is<kv::action::Expire>();
   const std::vector<kv::Field> fields =
       kv::FieldsOf(visible == nullptr ? absl::string_view() : visible->value->bytes);
-  return absl::c_any_of(operation.map->fields, [&](const kv::FieldChange& field) {
+  return absl::c_any_of(change->map.fields, [&](const kv::FieldChange& field) {
     return !field.IsDeletion() || kv::FindField(fields, field.name) != nullptr;
   });
 }
@@ -110,7 +110,8 @@ void ExpiredValuesAreAbsent::OnReply(NodeIndex node, const Request&, const Reply
 
 void ConditionsHold::CheckApplied(const Write& write, const Write::Change& change) {
   const kv::Operation& operation = *change.operation;
-  if (operation.condition.kind == kv::WriteCondition::Kind::kNone && !operation.is_expire && !operation.map)
+  if (operation.condition.kind == kv::WriteCondition::Kind::kNone &&
+      !operation.Is<kv::action::Expire, kv::action::ChangeFields>())
     return;
   Compared();
   const Write::Change* const before =

@@ -3,16 +3,21 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "services/kv/core/testing/operations.h"
 
 namespace lamppost::sim {
 namespace {
 
 bool Same(const std::vector<kv::Operation>& a, const std::vector<kv::Operation>& b) {
-  return std::equal(a.begin(), a.end(), b.begin(), b.end(), [](const auto& one, const auto& other) {
-    return one.key == other.key && one.value == other.value && one.delta == other.delta &&
-           one.is_expire == other.is_expire && one.map.has_value() == other.map.has_value() &&
-           (!one.map || one.map->fields == other.map->fields);
-  });
+  return std::equal(a.begin(), a.end(), b.begin(), b.end(),
+                    [](const kv::Operation& one, const kv::Operation& other) {
+                      if (one.key != other.key || one.action.index() != other.action.index()) return false;
+                      if (const auto* increment = one.As<kv::action::Increment>())
+                        return increment->delta == other.As<kv::action::Increment>()->delta;
+                      if (const auto* change = one.As<kv::action::ChangeFields>())
+                        return change->map.fields == other.As<kv::action::ChangeFields>()->map.fields;
+                      return kv::testing::ValuePutBy(one) == kv::testing::ValuePutBy(other);
+                    });
 }
 
 // Removes the entries of a node from a map by node and request id.

@@ -21,9 +21,18 @@ constexpr size_t kSessionOriginsMax = 64;
 // message for the rest.
 constexpr size_t kDropsMax = 10000;
 
-uint64_t ExpiryOf(const Operation& operation, uint64_t unix_ms) {
-  if (operation.expires_unix_ms != 0) return operation.expires_unix_ms;
-  return operation.ttl_ms != 0 ? unix_ms + operation.ttl_ms : 0;
+// Moves the content that an action brings along into its version. Amend computes all other content.
+void MoveContent(Action* action, uint64_t unix_ms, Version* version) {
+  version->replaces_expired = std::holds_alternative<action::RemoveExpired>(*action);
+  if (auto* put = std::get_if<action::Put>(action)) {
+    version->value = std::move(put->value);
+    version->expires_unix_ms = put->expiry.UnixMs(unix_ms);
+  } else if (auto* merge = std::get_if<action::StoreMerge>(action)) {
+    version->value = std::move(merge->value);
+    version->expires_unix_ms = merge->expires_unix_ms;
+    version->replaces_expired = merge->replaces_expired;
+    version->amendments = std::move(merge->amendments);
+  }
 }
 
 // Returns the integer of the key or field that the version may have incremented.
@@ -44,8 +53,10 @@ std::optional<int64_t> SumAfter(const Version& version) {
 // Adds what the first operation of a write has led to.
 void CompleteResult(const Operation& first, const MapEffect& effect, const Version& version,
                     WriteResult* result) {
-  if (first.delta || (first.map && first.map->fields.front().delta)) result->sum = SumAfter(version);
-  if (first.is_expire) result->expires_unix_ms = version.expires_unix_ms;
+  const auto* change = first.As<action::ChangeFields>();
+  if (first.Is<action::Increment>() || (change != nullptr && change->map.fields.front().delta))
+    result->sum = SumAfter(version);
+  if (first.Is<action::Expire>()) result->expires_unix_ms = version.expires_unix_ms;
   result->added = effect.added;
   result->removed = effect.removed;
 }
@@ -108,12 +119,12 @@ absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned
   if (!beyond.ok()) return beyond.status();
   if (*beyond != nullptr) step.known = RaisedBy(**beyond, state_.version_vector);
   // A merge accounts for all of its session, also for writes of nodes that are still unknown here.
-  if (!operation.amendments.empty()) {
+  if (operation.Is<action::StoreMerge>()) {
     if (!step.known) step.known = state_.version_vector;
     step.known->RaiseAll(session);
     return step;
   }
-  const bool removes_expired = operation.replaces_expired && !IsSystemKey(operation.key);
+  const bool removes_expired = operation.Is<action::RemoveExpired>() && !IsSystemKey(operation.key);
   if (!operation.ReadsKey() && !removes_expired) return step;
 
   const absl::StatusOr<const Version*> current = table_.Find(operation.key);
@@ -121,20 +132,20 @@ absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned
   const uint64_t unix_ms = group_->unix_ms;
   const Version* const visible = *current != nullptr && (*current)->IsVisible(unix_ms) ? *current : nullptr;
   if (absl::Status status = CheckCondition(operation, visible); !status.ok()) return status;
-  if (!operation.is_expire && !operation.AmendsContent() && !removes_expired) return step;
+  if (operation.Is<action::Put, action::Delete>()) return step;
   step.has_value = visible != nullptr;
-  const bool changes_expiry = visible != nullptr &&
-                              (operation.is_expire || ExpiryOf(operation, unix_ms) != 0) &&
-                              !(operation.if_no_expiry && visible->expires_unix_ms != 0);
-  if (operation.map) {
+  const std::optional<ExpiryChange> expiry = operation.RequestedExpiry();
+  const bool changes_expiry =
+      visible != nullptr && expiry && !(expiry->if_no_expiry && visible->expires_unix_ms != 0);
+  if (const auto* change = operation.As<action::ChangeFields>()) {
     const absl::StatusOr<MapEffect> effect =
-        CheckMapChange(operation.key, visible == nullptr ? nullptr : &*visible->value, *operation.map);
+        CheckMapChange(operation.key, visible == nullptr ? nullptr : &*visible->value, change->map);
     if (!effect.ok()) return effect.status();
     if (!effect->changes_fields && !changes_expiry) return std::nullopt;
     step.map = *effect;
-  } else if (operation.is_expire) {
+  } else if (operation.Is<action::Expire>()) {
     if (!changes_expiry) return std::nullopt;
-    const bool is_deletion = operation.expires_unix_ms != 0 && operation.expires_unix_ms <= unix_ms;
+    const bool is_deletion = !expiry->to.IsNever() && expiry->to.UnixMs(unix_ms) <= unix_ms;
     if (is_deletion) return step;
   }
   absl::StatusOr<Amendments> amendments = PrepareAmendment(operation, *current, unix_ms);
@@ -150,7 +161,7 @@ absl::Status DataSet::CheckAmendedBytes(const std::vector<Step>& steps) {
   size_t bytes = 0;
   size_t values = 0;
   for (const Step& step : steps) {
-    if (!step.has_value || step.operation->replaces_expired) continue;
+    if (!step.has_value || step.operation->Is<action::RemoveExpired>()) continue;
     ++values;
     bytes += AmendedBytes(**table_.Find(step.operation->key));  // Prepare has read it.
   }
@@ -161,12 +172,13 @@ absl::Status DataSet::CheckAmendedBytes(const std::vector<Step>& steps) {
 }
 
 absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* result) {
-  if (!operation.is_expire) return absl::OkStatus();
+  const auto* expire = operation.As<action::Expire>();
+  if (expire == nullptr) return absl::OkStatus();
   const absl::StatusOr<const Version*> current = table_.Find(operation.key);
   if (!current.ok() || *current == nullptr || !(*current)->IsVisible(group_->unix_ms))
     return current.status();
   result->expires_unix_ms = (*current)->expires_unix_ms;
-  if (operation.returns_value) result->value = (*current)->value;
+  if (expire->returns_value) result->value = (*current)->value;
   return absl::OkStatus();
 }
 
@@ -218,14 +230,11 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
     version.timestamp = result.version;
     version.causal_context = step.known ? CausalContext(*step.known, counter) : causal_context;
     version.request = tag;
-    if (operation.value || step.amendments) version.expires_unix_ms = ExpiryOf(operation, group_->unix_ms);
-    version.value = std::move(operation.value);
-    version.replaces_expired = operation.replaces_expired;
-    version.amendments = std::move(operation.amendments);
+    MoveContent(&operation.action, group_->unix_ms, &version);
     if (step.amendments) {
-      const bool starts_empty = operation.map && !step.has_value;
+      const bool starts_empty = operation.Is<action::ChangeFields>() && !step.has_value;
       const Version* const current = starts_empty ? nullptr : *table_.Find(key);  // Prepare has read it.
-      Amend(operation, current, *std::move(step.amendments), may_fold, &version);
+      Amend(operation, current, *std::move(step.amendments), group_->unix_ms, may_fold, &version);
     }
     if (&operation == &first) CompleteResult(operation, step.map, version, &result);
     const absl::StatusOr<MergeResult> merge = table_.Apply(key, version, arrival);
@@ -233,7 +242,7 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
   }
   state_.version_vector.Raise(self, counter);
   written_.Raise(self, counter);
-  if (!first.replaces_expired) pace_.NoteWrites(steps.size(), group_->now_ms);
+  if (!written.entries.front().version.replaces_expired) pace_.NoteWrites(steps.size(), group_->now_ms);
   group_->changes_state = true;
   if (!tag.id.empty())
     requests_.Record({tag, result.version, result.sum, result.added, result.removed}, &group_->output.batch);

@@ -64,15 +64,17 @@ bool MayRestoreLoser(const ResolutionRequest& request, const Conflict& conflict,
 
 // Adds the write that gives the key or field of a conflict a value. The fields of a key share one operation.
 void AddResolvingWrite(const Conflict& conflict, const std::optional<Value>& value, uint64_t expires_unix_ms,
-                       std::map<std::string, Operation>* writes) {
-  Operation& write = writes->try_emplace(conflict.key, Operation{conflict.key}).first->second;
-  write.expires_unix_ms = expires_unix_ms;
+                       std::map<std::string, Action>* writes) {
+  const Expiry expiry = Expiry::At(expires_unix_ms);
+  Action& write = (*writes)[conflict.key];
   if (!conflict.field) {
-    write.value = value;
+    write = PutOrDelete(value, expiry);
     return;
   }
-  if (!write.map) write.map.emplace();
-  std::vector<FieldChange>& fields = write.map->fields;
+  auto* change = std::get_if<action::ChangeFields>(&write);
+  if (change == nullptr) change = &write.emplace<action::ChangeFields>();
+  change->expiry = ChangeIfGiven(expiry);
+  std::vector<FieldChange>& fields = change->map.fields;
   const auto is_before = [&](const FieldChange& field) { return field.name < *conflict.field; };
   fields.insert(std::partition_point(fields.begin(), fields.end(), is_before), {*conflict.field, value});
 }
@@ -162,14 +164,13 @@ void Ledger::AddLoss(const std::string& key, const Version& winner, const Versio
 }
 
 Operation Ledger::EntryOf(const Conflict& conflict) const {
-  Operation entry{ConflictKey(conflict.loser.timestamp, conflict.key, conflict.field),
-                  Value{Value::Kind::kData, EncodeConflict(conflict)}};
   const auto end_of = [](const Version& version) {
     return version.value && version.expires_unix_ms == 0 ? UINT64_MAX : version.expires_unix_ms;
   };
   const uint64_t end_of_both = std::max({end_of(conflict.loser), end_of(conflict.winner), uint64_t{1}});
-  entry.expires_unix_ms = std::min(end_of_both, group_->unix_ms + limits().age_max_ms);
-  return entry;
+  return {ConflictKey(conflict.loser.timestamp, conflict.key, conflict.field),
+          action::Put{{Value::Kind::kData, EncodeConflict(conflict)},
+                      Expiry::At(std::min(end_of_both, group_->unix_ms + limits().age_max_ms))}};
 }
 
 void Ledger::RecordLosses(Write write) {
@@ -201,8 +202,8 @@ void Ledger::EnforceBounds(bool is_first_responding, Write write) {
   if (dropped == 0) return;
   const auto before = dropped_.find(options_.node_id);
   if (before != dropped_.end()) dropped += before->second;
-  const absl::Status status =
-      write({{LedgerDroppedKey(options_.node_id), Value{Value::Kind::kData, EncodeLedgerDropped(dropped)}}});
+  const absl::Status status = write({{LedgerDroppedKey(options_.node_id),
+                                      action::Put{{Value::Kind::kData, EncodeLedgerDropped(dropped)}}}});
   if (!status.ok())
     group_->Note(absl::StrCat("cannot count the dropped entries of the ledger: ", status.message()));
 }
@@ -219,7 +220,7 @@ size_t Ledger::DropSurplus(Write write) const {
   for (auto it = by_counter_.begin(); entries_left > entries_kept || bytes_left > bytes_kept;) {
     std::vector<Operation> deletions;
     for (; deletions.size() < kDeletedMax && (entries_left > entries_kept || bytes_left > bytes_kept); ++it) {
-      deletions.push_back({it->second});
+      deletions.emplace_back(it->second, action::Delete());
       --entries_left;
       bytes_left -= entries_.at(it->second).bytes;
     }
@@ -319,7 +320,7 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
   plan.conflicts = conflicts.size();
   plan.proposal.session = request.session;
   // The winner is not written again: as a new base, it would replace concurrent writes, such as a logout.
-  std::map<std::string, Operation> writes;
+  std::map<std::string, Action> writes;
   if (resolution.keep == Resolution::kOtherValue)
     AddResolvingWrite(conflicts.front(), resolution.value, /*expires_unix_ms=*/0, &writes);
   for (Conflict& conflict : conflicts) {
@@ -336,9 +337,9 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
     }
   }
   for (auto& [key, write] : writes) {
-    if (absl::Status status = write.map ? CheckContentOf(write, SIZE_MAX) : absl::OkStatus(); !status.ok())
-      return status;
-    plan.proposal.operations.push_back(std::move(write));
+    const Operation& operation = plan.proposal.operations.emplace_back(key, std::move(write));
+    if (!operation.Is<action::ChangeFields>()) continue;
+    if (absl::Status status = CheckContentOf(operation, SIZE_MAX); !status.ok()) return status;
   }
   for (const Conflict& conflict : conflicts) {
     plan.proposal.session =

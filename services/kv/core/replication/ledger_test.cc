@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
@@ -35,7 +36,7 @@ class LedgerTest : public ::testing::Test {
       for (const Operation& operation : operations) {
         Version record;
         record.timestamp = {counter_, {"A", 1}};
-        record.value = operation.value;
+        record.value = testing::ValuePutBy(operation);
         EXPECT_TRUE(table_.Apply(operation.key, record, Arrival()).ok());
         keys.push_back(operation.key);
       }
@@ -150,7 +151,7 @@ TEST_F(LedgerTest, ResolutionWritesTheKeyAndItsLedgerEntries) {
   EXPECT_EQ(plan->conflicts, 1u);
   ASSERT_EQ(plan->proposal.operations.size(), 2u);
   EXPECT_EQ(plan->proposal.operations[0].key, "x");
-  EXPECT_EQ(plan->proposal.operations[0].value->bytes, "lost");
+  EXPECT_EQ(testing::ValuePutBy(plan->proposal.operations[0])->bytes, "lost");
   EXPECT_TRUE(plan->proposal.session.Covers({1000, {"A", 1}})) << "both versions are in its causal context";
 
   Lose(2);

@@ -17,7 +17,7 @@ namespace {
 constexpr uint64_t kClockLeadMaxMs = 60'000;
 
 Operation RecordOperation(const std::string& node_id, const MemberRecord& record) {
-  return {MemberKey(node_id), Value{Value::Kind::kData, EncodeMemberRecord(record)}};
+  return {MemberKey(node_id), action::Put{{Value::Kind::kData, EncodeMemberRecord(record)}}};
 }
 
 // For the log. Returns null unless the refusal concerns the sending process itself.
@@ -456,12 +456,12 @@ void Membership::EnsurePeer(const std::string& node_id, const std::string& addre
   peers_.emplace_back(address, node_id);
 }
 
-std::optional<Operation> Membership::ExtendRemoval(NamedRecord named) const {
+std::optional<MemberRecord> Membership::ExtendRemoval(NamedRecord named) const {
   if (named.record.state != MemberState::kRemoved || named.node_id == options_.node_id) return std::nullopt;
   const uint64_t newest = NewestIncarnation(named.node_id);
   if (newest <= named.record.barred_birth) return std::nullopt;
   named.record.barred_birth = newest;
-  return RecordOperation(named.node_id, named.record);
+  return named.record;
 }
 
 absl::StatusOr<Proposal> Membership::PlanAddition(const std::string& node_id,

@@ -130,7 +130,7 @@ class Membership {
   void AddMissingRecords(Proposal* proposal) const;
   // Extends a removal to the newest incarnation that this node knows. The member that wrote the removal may
   // not have known that incarnation, and its writes must not return either.
-  std::optional<Operation> ExtendRemoval(NamedRecord named) const;
+  std::optional<MemberRecord> ExtendRemoval(NamedRecord named) const;
 
   // Returns how many members have the write on stable storage, counting this node as of the next output.
   size_t CountHolders(const Timestamp& version) const;

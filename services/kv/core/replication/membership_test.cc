@@ -4,6 +4,7 @@
 
 #include "gtest/gtest.h"
 #include "services/common/error.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/parts_fixture.h"
 
 namespace lamppost::kv {
@@ -92,7 +93,7 @@ TEST_F(MembershipTest, RemovalBarsAllKnownIncarnations) {
   ASSERT_TRUE(removal.ok());
   const Operation& operation = removal->operations.at(0);
   EXPECT_EQ(operation.key, MemberKey("B"));
-  EXPECT_EQ(DecodeMemberRecord(operation.value->bytes)->barred_birth, uint64_t{3} << 32);
+  EXPECT_EQ(DecodeMemberRecord(testing::ValuePutBy(operation)->bytes)->barred_birth, uint64_t{3} << 32);
 }
 
 TEST_F(MembershipTest, WritesAreStableOnceDurableAtEveryMember) {

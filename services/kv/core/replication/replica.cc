@@ -366,8 +366,8 @@ void Replica::MergeSiblings(size_t first_key_event) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
     bool has_loss = false;
-    Operation merged = MergeAmendments(
-        key, held, received, group_.unix_ms,
+    action::StoreMerge merged = MergeAmendments(
+        held, received, group_.unix_ms,
         [&](const Version& winner, const Version& loser) {
           has_loss = true;
           AddLoss(key, winner, loser);
@@ -381,7 +381,7 @@ void Replica::MergeSiblings(size_t first_key_event) {
     LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
     if (merged.amendments == EncodeAmendments(AmendmentsOf(**kept))) continue;
     Proposal proposal;
-    proposal.operations.push_back(std::move(merged));
+    proposal.operations.emplace_back(key, std::move(merged));
     proposal.session = RaisedBy(held, RaisedBy(received, {}));
     const absl::Status status = WriteUnchecked(std::move(proposal), RequestTag()).status();
     LAMPPOST_CHECK(status.ok(), "a key that has just been merged is in the table");
@@ -471,7 +471,8 @@ void Replica::ProcessChangedRecords() {
     floors_.OnRecord(key, **version);
     const std::optional<NamedRecord> named = ReadMemberRecord(key, **version);
     if (!named) continue;
-    if (auto extended = members_.ExtendRemoval(*named)) corrections_.push_back(*std::move(extended));
+    if (auto extended = members_.ExtendRemoval(*named))
+      corrections_.emplace_back(key, EncodeMemberRecord(*extended));
     ApplyRecord(*named, (*version)->timestamp);
   }
 }
@@ -491,25 +492,25 @@ void Replica::ApplyRecord(const NamedRecord& named, const Timestamp& timestamp) 
 // missing knowledge is then written again.
 void Replica::ConsiderRecord(const std::string& key, const Version& winner, const Version& loser) {
   if (!winner.value || !loser.value) return;
-  if (Corrected(key, winner.value->bytes, loser.value->bytes)) corrections_.push_back({key, loser.value});
+  if (Corrected(key, winner.value->bytes, loser.value->bytes))
+    corrections_.emplace_back(key, loser.value->bytes);
 }
 
 // Runs in the same group, so that the knowledge cannot be lost with the process. Other messages of the group
 // may have corrected the record already.
 void Replica::CorrectRecords() {
-  for (const Operation& known : std::exchange(corrections_, {})) {
-    const absl::StatusOr<const Version*> present = data_.table()->Find(known.key);
+  for (const auto& [key, known] : std::exchange(corrections_, {})) {
+    const absl::StatusOr<const Version*> present = data_.table()->Find(key);
     if (!present.ok() || *present == nullptr || !(*present)->value) continue;
-    auto corrected = Corrected(known.key, (*present)->value->bytes, known.value->bytes);
+    auto corrected = Corrected(key, (*present)->value->bytes, known);
     if (!corrected) continue;
-    const std::string name = known.key.substr(1);
+    const std::string name = key.substr(1);
     group_.Note(
         absl::StrCat("corrects the record ", name, ": its writer did not have the latest information"));
     Proposal proposal;
-    Operation& record = proposal.operations.emplace_back(
-        Operation{known.key, Value{Value::Kind::kData, *std::move(corrected)}});
-    record.expires_unix_ms = (*present)->expires_unix_ms;
-    const auto written = IsLedgerKey(known.key) ? WriteUnchecked(proposal, RequestTag()) : WriteNow(proposal);
+    proposal.operations.emplace_back(key, action::Put{{Value::Kind::kData, *std::move(corrected)},
+                                                      Expiry::At((*present)->expires_unix_ms)});
+    const auto written = IsLedgerKey(key) ? WriteUnchecked(proposal, RequestTag()) : WriteNow(proposal);
     if (!written.ok()) {
       group_.Note(absl::StrCat("cannot correct the record ", name, ": ", written.status().message()));
     }
@@ -568,7 +569,7 @@ void Replica::ExpireDue() {
   };
   Proposal proposal;
   for (std::string& key : data_.FindExpired([this] { return AdvanceHorizon(); }, expires_for))
-    proposal.operations.push_back({std::move(key), std::nullopt, 0, true});
+    proposal.operations.emplace_back(std::move(key), action::RemoveExpired());
   // After an error the values stay, and the next sweep finds them again.
   if (!proposal.operations.empty()) (void)WriteNow(std::move(proposal));
 }

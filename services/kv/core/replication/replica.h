@@ -217,8 +217,9 @@ class Replica {
   bool is_first_group_ = true;
   std::optional<uint64_t> started_ms_;
   std::deque<Proposal> waiting_;  // Until the incarnation is decided.
-  // Records that this group must correct, because a writer did not know an earlier one.
-  std::vector<Operation> corrections_;
+  // Records that this group must correct, because a writer did not know an earlier one: their keys, and the
+  // bytes with the missing information.
+  std::vector<std::pair<std::string, std::string>> corrections_;
   uint64_t merges_ = 0;
   uint64_t floors_due_ms_ = 0;
 };

@@ -17,8 +17,8 @@ TEST_F(ReplicaTest, RejectsABatchThatRenewsTooManyBytes) {
   Proposal renewal;
   for (const char* key : {"a", "b", "c"}) {
     const Value value{Value::Kind::kText, std::string(size_t{1} << 20, 'v')};
-    cluster_.Run(0, [&](Replica* replica) { replica->Propose({1, {{key, value}}, ""}); });
-    renewal.operations.emplace_back(Operation{key, std::nullopt, /*ttl_ms=*/1000}).is_expire = true;
+    cluster_.Run(0, [&](Replica* replica) { replica->Propose({1, {{key, action::Put{value}}}, ""}); });
+    renewal.operations.emplace_back(key, action::Expire{{Expiry::After(1000)}});
   }
   cluster_.Run(0, [&](Replica* replica) { replica->Propose(renewal); });
   EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
@@ -30,7 +30,7 @@ TEST_F(ReplicaTest, RejectsABatchThatRenewsTooManyBytes) {
 TEST_F(ReplicaTest, KeepingTheLosersOfAPrefixSparesNewerValues) {
   const auto put = [&](testing::NodeIndex node, const char* key, const char* text, uint64_t ttl_ms = 0) {
     cluster_.Run(node, [&](Replica* replica) {
-      replica->Propose({1, {{key, Value{Value::Kind::kText, text}, ttl_ms}}, ""});
+      replica->Propose({1, {{key, action::Put{{Value::Kind::kText, text}, Expiry::After(ttl_ms)}}}, ""});
     });
   };
   const auto value_of = [&](const char* key) {

@@ -53,7 +53,7 @@ class ReplicaCommitTest : public ::testing::Test {
 
   absl::Status Write() {
     replica_->Begin(++now_ms_, 0);
-    replica_->Propose({1, {{"x", Value{Value::Kind::kText, "1"}}}, ""});
+    replica_->Propose({1, {{"x", action::Put{{Value::Kind::kText, "1"}}}}, ""});
     return Commit();
   }
 
@@ -126,7 +126,7 @@ TEST_F(ReplicaCommitTest, ReportsNothingAsDurableAfterAFailedCommit) {
     storage_.FailNextCommits(absl::UnavailableError("no disk"));
     replica_->Begin(++now_ms_, 0);
     replica_->ReserveClock(limit + LamportClock::kBlock);
-    replica_->Propose({1, {{"x", Value{Value::Kind::kText, "1"}}}, ""});
+    replica_->Propose({1, {{"x", action::Put{{Value::Kind::kText, "1"}}}}, ""});
     EXPECT_EQ(Commit(), absl::UnavailableError("no disk"));
     EXPECT_EQ(replica_->clock()->limit(), limit);
     EXPECT_EQ(replica_->durable_version_vector(), durable);

@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/replication/replica.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/replica_fixture.h"
 
 namespace lamppost::kv {
@@ -29,7 +30,8 @@ class ReplicaFullSyncTest : public ReplicaTest {
       cluster_.Run(0, [&](Replica* replica) {
         Proposal proposal;
         for (int j = i; j < std::min(keys, i + 1000); ++j) {
-          proposal.operations.push_back({absl::StrCat("k", 100000 + j), Value{Value::Kind::kText, "v"}});
+          proposal.operations.push_back(
+              {absl::StrCat("k", 100000 + j), action::Put{{Value::Kind::kText, "v"}}});
         }
         replica->Propose(std::move(proposal));
       });
@@ -135,10 +137,10 @@ class InterruptedFullSyncTest : public ReplicaTest {
 };
 
 TEST_F(InterruptedFullSyncTest, ResumesWhereItStopped) {
-  const Value value{Value::Kind::kText, "1"};
+  const action::Put value{{Value::Kind::kText, "1"}};
   Write({{"a", value}, {"b", value}, {"c", value}, {"deleted", value}});
   Settle();
-  Write({{"deleted", std::nullopt}});
+  Write({{"deleted", action::Delete()}});
   Settle();
   ASSERT_FALSE(cluster_.replica(0).state().gc_watermark.empty()) << "without it, B gets an ordinary catch-up";
   cluster_.Crash(1, testing::Notice::kAtOnce);
@@ -150,7 +152,7 @@ TEST_F(InterruptedFullSyncTest, ResumesWhereItStopped) {
 
   cluster_.Disconnect(0, 1);
   cluster_.wire().clear();
-  Write({{"a", Value{Value::Kind::kText, "2"}}});  // B gets this write after the full Sync.
+  Write({{"a", testing::PutText("2")}});  // B gets this write after the full Sync.
   cluster_.Connect();
   const auto has_converged = [this] { return cluster_.replica(0).Converged(); };
   EXPECT_EQ(DeliverUntil(has_converged), (std::vector<std::string>{"b", "c"}));
@@ -163,7 +165,7 @@ class LateMessageTest : public ReplicaTest {
   void Write(std::optional<Value> value) {
     cluster_.Run(0, [&](Replica* replica) {
       Proposal proposal;
-      proposal.operations.push_back({"x", std::move(value)});
+      proposal.operations.push_back({"x", PutOrDelete(std::move(value))});
       replica->Propose(std::move(proposal));
     });
     Settle();

@@ -11,6 +11,7 @@
 #include "gtest/gtest.h"
 #include "services/common/error.h"
 #include "services/kv/core/testing/cluster.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/replica_fixture.h"
 #include "services/kv/core/testing/store_audit.h"
 
@@ -76,7 +77,7 @@ class ReplicaAcksTest : public ::testing::Test {
   static Proposal Put(ProposalId id, const std::string& key, size_t replicas) {
     Proposal proposal;
     proposal.id = id;
-    proposal.operations.push_back({key, Value{Value::Kind::kText, "v"}});
+    proposal.operations.push_back({key, action::Put{{Value::Kind::kText, "v"}}});
     proposal.replicas = replicas;
     return proposal;
   }
@@ -451,14 +452,14 @@ TEST_F(ReplicaTest, RejectsMessagesWithAWrongIncarnationOrAGap) {
 TEST_F(ReplicaTest, ReplaysRequestsButWritesNothingWhileWritesAreRefused) {
   const absl::Status full = MakeError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "the disk is full");
   cluster_.Run(0, [&](Replica* replica) {
-    replica->Propose({1, {{"y", Value{Value::Kind::kText, "1"}}}, "r1"});
+    replica->Propose({1, {{"y", action::Put{{Value::Kind::kText, "1"}}}}, "r1"});
     replica->RefuseWrites(full);
   });
   EXPECT_TRUE(recorder_.last_reply.ok());
-  cluster_.Run(0, [&](Replica* replica) { replica->Propose({2, {{"y", std::nullopt}}, ""}); });
+  cluster_.Run(0, [&](Replica* replica) { replica->Propose({2, {{"y", action::Delete()}}, ""}); });
   EXPECT_EQ(recorder_.last_reply.status(), full);
   cluster_.Run(0, [&](Replica* replica) {
-    replica->Propose({3, {{"y", Value{Value::Kind::kText, "1"}}}, "r1"});
+    replica->Propose({3, {{"y", action::Put{{Value::Kind::kText, "1"}}}}, "r1"});
   });
   ASSERT_TRUE(recorder_.last_reply.ok());
   EXPECT_TRUE(recorder_.last_reply->replayed);
@@ -467,7 +468,7 @@ TEST_F(ReplicaTest, ReplaysRequestsButWritesNothingWhileWritesAreRefused) {
   EXPECT_EQ(Dump(cluster_.disk(0), Tombstones::kIncluded).count("x"), 0u);
   cluster_.Run(0, [](Replica* replica) {
     replica->RefuseWrites(std::nullopt);
-    replica->Propose({4, {{"y", std::nullopt}}, ""});
+    replica->Propose({4, {{"y", action::Delete()}}, ""});
   });
   EXPECT_TRUE(recorder_.last_reply.ok());
 }
@@ -491,7 +492,7 @@ TEST(ReplicaUrgencyTest, RequiresDurabilityOnlyForReservationsAndIncarnations) {
   ASSERT_TRUE(cluster.Start(0).ok());
   const auto write = [&] {
     cluster.Run(0, [](Replica* replica) {
-      replica->Propose({1, {{"x", Value{Value::Kind::kText, "1"}}}, ""});
+      replica->Propose({1, {{"x", action::Put{{Value::Kind::kText, "1"}}}}, ""});
     });
   };
   for (int i = 0; i < 10; ++i) write();
@@ -575,7 +576,7 @@ TEST_F(ReplicaTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
   constexpr int kDamaged = 450;  // More than two groups process.
   const auto put = [&](const std::string& key) {
     Proposal proposal;
-    proposal.operations.push_back({key, Value{Value::Kind::kText, "v"}, 100, false});
+    proposal.operations.push_back({key, testing::PutText("v", Expiry::After(100))});
     cluster_.Run(0, [&](Replica* replica) { replica->Propose(proposal); });
   };
   for (int i = 0; i < kDamaged; ++i) put("damaged" + std::to_string(i));
@@ -595,8 +596,7 @@ TEST_F(ReplicaTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
 TEST_F(ReplicaTest, UnfinishedExpiryWaitsWhileWritesAreRejected) {
   Proposal proposal;
   for (int i = 0; i < 300; ++i)  // More than one group expires.
-    proposal.operations.push_back(
-        {"x" + std::to_string(i), Value{Value::Kind::kText, "v"}, /*ttl_ms=*/60000});
+    proposal.operations.push_back({"x" + std::to_string(i), testing::PutText("v", Expiry::After(60000))});
   cluster_.Run(0, [&](Replica* replica) { replica->Propose(proposal); });
   Settle();
   cluster_.Advance(60000);
@@ -617,7 +617,7 @@ TEST_F(ReplicaTest, SendsNoRequestTagWithoutARequestId) {
   for (int i = 0; i < 2; ++i) {
     cluster_.wire().clear();
     cluster_.Run(0, [](Replica* replica) {
-      replica->Propose({1, {{"x", Value{Value::Kind::kText, "v"}}}, ""});
+      replica->Propose({1, {{"x", action::Put{{Value::Kind::kText, "v"}}}}, ""});
     });
     ASSERT_FALSE(cluster_.wire().empty());
     const SyncMessage message = std::get<SyncMessage>(cluster_.wire().back().body);
@@ -632,7 +632,7 @@ TEST_F(ReplicaTest, SendsNoRequestTagWithoutARequestId) {
 // that counter, so a session must not contain it.
 TEST_F(ReplicaTest, WrittenVersionVectorContainsOnlyCountersOfWrites) {
   cluster_.Run(0, [](Replica* replica) {
-    replica->Propose({1, {{"x", Value{Value::Kind::kText, "v"}}}, ""});
+    replica->Propose({1, {{"x", action::Put{{Value::Kind::kText, "v"}}}}, ""});
   });
   Settle();
   const Origin a = cluster_.replica(0).me();
@@ -663,7 +663,7 @@ class TombstoneRetentionTest : public ReplicaTest {
     for (const std::optional<Value>& value : {std::optional<Value>(Value{Value::Kind::kText, "1"}), {}}) {
       Proposal proposal;
       proposal.id = ++proposals_;
-      proposal.operations.push_back({key, value});
+      proposal.operations.push_back({key, PutOrDelete(value)});
       cluster_.Run(0, [&](Replica* replica) { replica->Propose(proposal); });
     }
   }

@@ -84,7 +84,7 @@ class ReplicaTraceTest : public ::testing::Test {
   }
   void Put(NodeIndex node, const std::string& key, const std::string& text) {
     Proposal proposal;
-    proposal.operations.push_back({key, Value{Value::Kind::kText, text}});
+    proposal.operations.push_back({key, action::Put{{Value::Kind::kText, text}}});
     cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
   }
   Packet Take(size_t index) {

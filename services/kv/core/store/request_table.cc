@@ -20,7 +20,7 @@ std::string NumberKey(uint64_t number) {
   return key;
 }
 
-void PutEffect(const std::optional<Value>& value, std::optional<int64_t> delta, std::string* effect) {
+void PutEffect(const Value* value, std::optional<int64_t> delta, std::string* effect) {
   if (delta) absl::StrAppend(effect, "+", *delta, ";");
   effect->push_back(value ? static_cast<char>(value->kind) : '-');
   PutString(value ? absl::string_view(value->bytes) : "", effect);
@@ -30,8 +30,26 @@ void PutEffect(const MapChange& change, std::string* effect) {
   absl::StrAppend(effect, NameOf(change.kind), change.fields.size(), ";");
   for (const FieldChange& field : change.fields) {
     PutString(field.name, effect);
-    PutEffect(field.value, field.delta, effect);
+    PutEffect(field.value ? &*field.value : nullptr, field.delta, effect);
   }
+}
+
+void PutEffect(const Operation& operation, std::string* effect) {
+  const auto [expiry, if_no_expiry] = operation.RequestedExpiry().value_or(ExpiryChange());
+  PutString(operation.key, effect);
+  if (const auto* change = operation.As<action::ChangeFields>()) PutEffect(change->map, effect);
+  if (operation.Is<action::Expire>()) effect->push_back('e');
+  if (if_no_expiry) effect->push_back('n');
+  if (const auto& [kind, version] = operation.condition; kind != WriteCondition::Kind::kNone)
+    absl::StrAppend(effect, "?", static_cast<int>(kind), ToString(version), ";");
+  const auto* put = operation.As<action::Put>();
+  const auto* increment = operation.As<action::Increment>();
+  PutEffect(put ? &put->value : nullptr, increment ? std::make_optional(increment->delta) : std::nullopt,
+            effect);
+  // Hashes the requested expiry, because a retry comes later and would get another expiry time from the
+  // same ttl. The complement of an expiry time never equals a ttl.
+  const bool is_time = !expiry.IsNever() && expiry.ttl_ms() == 0;
+  PutVarint(is_time ? ~expiry.UnixMs(0) : expiry.ttl_ms(), effect);
 }
 
 }  // namespace
@@ -52,18 +70,7 @@ absl::Status RequestTable::Load(const StoreReader& store) {
 RequestTag RequestTable::TagOf(const Proposal& proposal) {
   if (proposal.request_id.empty()) return RequestTag();
   std::string effect;
-  for (const Operation& operation : proposal.operations) {
-    PutString(operation.key, &effect);
-    if (operation.map) PutEffect(*operation.map, &effect);
-    if (operation.is_expire) effect.push_back('e');
-    if (operation.if_no_expiry) effect.push_back('n');
-    if (const auto& [kind, version] = operation.condition; kind != WriteCondition::Kind::kNone)
-      absl::StrAppend(&effect, "?", static_cast<int>(kind), ToString(version), ";");
-    PutEffect(operation.value, operation.delta, &effect);
-    // Hashes the requested expiry, because a retry comes later and would get another expiry time from the
-    // same ttl. The complement of an expiry time never equals a ttl.
-    PutVarint(operation.expires_unix_ms != 0 ? ~operation.expires_unix_ms : operation.ttl_ms, &effect);
-  }
+  for (const Operation& operation : proposal.operations) PutEffect(operation, &effect);
   if (proposal.resolution_request) PutString(EncodeResolutionRequest(*proposal.resolution_request), &effect);
   return {proposal.request_id, XXH3_64bits(effect.data(), effect.size())};
 }

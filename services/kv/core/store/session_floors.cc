@@ -43,7 +43,7 @@ Operation SessionFloors::NewRecord(const Origin& writer, const VersionVector& fi
   PutVersionVector(finished, &value.bytes);
   return {absl::StrCat(kFloorKeyPrefix, writer.node_id, "/", absl::Hex(writer.incarnation, absl::kZeroPad16),
                        "/", size()),
-          std::move(value)};
+          action::Put{std::move(value)}};
 }
 
 VersionVector SessionFloors::Shorten(const VersionVector& session) const {

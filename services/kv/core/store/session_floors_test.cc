@@ -6,6 +6,7 @@
 
 #include "gtest/gtest.h"
 #include "services/kv/core/testing/aging_cluster.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/replica_fixture.h"
 
 namespace lamppost::kv {
@@ -16,7 +17,7 @@ using testing::ReplicaTest;
 KeyedVersion FloorRecordOf(const SessionFloors& floors, const Timestamp& timestamp,
                            const VersionVector& list) {
   Operation operation = floors.NewRecord(timestamp.origin, list);
-  return {std::move(operation.key), {timestamp, std::move(operation.value), {}, {}}};
+  return {std::move(operation.key), {timestamp, testing::ValuePutBy(operation), {}, {}}};
 }
 
 class SessionFloorsTest : public ::testing::Test {

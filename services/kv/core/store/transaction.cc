@@ -274,29 +274,25 @@ void Transaction::SetExpiry(const std::string& key, uint64_t expires_unix_ms) {
 
 // Increments that lead from one end of the 64-bit range to the other do not fit into one delta, and become a
 // Put.
-Operation Transaction::OperationOf(std::string name, Key key) {
-  Operation operation{std::move(name)};
+Action Transaction::ActionOf(Key key) {
+  std::optional<ExpiryChange> expiry;
+  if (key.item && key.changes_expiry) expiry = {Expiry::At(key.item->expires_unix_ms)};
   if (key.HasChangedFields() && !key.is_base) {
-    operation.map = MapChange{key.fields->kind, {}};
+    MapChange map{key.fields->kind, {}};
     for (auto& [field, change] : key.fields->changed) {
       if (change.delta && FitsInto64Bits(*change.delta)) {
-        operation.map->fields.push_back({field, std::nullopt, static_cast<int64_t>(*change.delta)});
+        map.fields.push_back({field, std::nullopt, static_cast<int64_t>(*change.delta)});
       } else {
-        operation.map->fields.push_back({field, std::move(change.value)});
+        map.fields.push_back({field, std::move(change.value)});
       }
     }
+    return action::ChangeFields{std::move(map), expiry};
   }
-  if (!key.item) return operation;
-  if (key.is_base || !FitsInto64Bits(key.delta.value_or(0))) {
-    operation.value = std::move(key.item->value);
-    operation.expires_unix_ms = key.item->expires_unix_ms;
-    return operation;
-  }
-  if (key.delta) operation.delta = static_cast<int64_t>(*key.delta);
-  if (!key.changes_expiry) return operation;
-  operation.expires_unix_ms = key.item->expires_unix_ms;
-  operation.is_expire = !operation.AmendsContent() || operation.expires_unix_ms == 0;
-  return operation;
+  if (!key.item) return action::Delete();
+  if (key.is_base || !FitsInto64Bits(key.delta.value_or(0)))
+    return action::Put{std::move(key.item->value), Expiry::At(key.item->expires_unix_ms)};
+  if (key.delta) return action::Increment{static_cast<int64_t>(*key.delta), expiry};
+  return action::Expire{*expiry};
 }
 
 absl::StatusOr<std::vector<Operation>> Transaction::TakeOperations(size_t value_bytes_max) {
@@ -311,7 +307,7 @@ absl::StatusOr<std::vector<Operation>> Transaction::TakeOperations(size_t value_
     bytes += kBytesForAKey + entry.key().size();
     if (entry.mapped().item) bytes += entry.mapped().item->value.bytes.size();
     const Operation& operation =
-        operations.emplace_back(OperationOf(std::move(entry.key()), std::move(entry.mapped())));
+        operations.emplace_back(std::move(entry.key()), ActionOf(std::move(entry.mapped())));
     if (absl::Status status = CheckContentOf(operation, value_bytes_max); !status.ok()) return status;
   }
   constexpr size_t kBytesMax = Limits().batch_bytes_max;

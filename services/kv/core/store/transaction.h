@@ -141,7 +141,7 @@ class Transaction {
   void UpdateItem(Key* key);
   Key* Load(const std::string& key);
   std::optional<Item> Read(const std::string& key);
-  static Operation OperationOf(std::string name, Key key);
+  static Action ActionOf(Key key);  // REQUIRES: key.IsWritten().
 
   const StoreReader* const store_;
   Table* const table_;

@@ -29,7 +29,7 @@ class AgingCluster {
   void Put(NodeIndex node, const std::string& key) {
     ++writes_;
     Proposal proposal;
-    proposal.operations.push_back({key, Value{Value::Kind::kText, "v"}});
+    proposal.operations.push_back({key, action::Put{{Value::Kind::kText, "v"}}});
     proposal.request_id = absl::StrCat("0123456789abcdef-", writes_);
     cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
     EXPECT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();

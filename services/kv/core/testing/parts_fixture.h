@@ -12,6 +12,7 @@
 #include "services/kv/core/replication/local_node.h"
 #include "services/kv/core/replication/membership.h"
 #include "services/kv/core/replication/replica_options.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/samples.h"
 #include "services/storage/testing/memory_storage.h"
 
@@ -44,8 +45,8 @@ class PartsTest : public ::testing::Test {
   // Writes a text, or deletes the key.
   KeyedVersion Write(const std::string& key, std::optional<std::string> text, uint64_t ttl_ms = 0) {
     Proposal proposal;
-    proposal.operations.push_back({key, std::nullopt, ttl_ms});
-    if (text) proposal.operations[0].value = Value{Value::Kind::kText, *text};
+    proposal.operations.emplace_back(key,
+                                     text ? Action(PutText(*text, Expiry::After(ttl_ms))) : action::Delete());
     return data_
         .Write(
             proposal, RequestTag(), 0, [](const std::string&) { return true; },

@@ -15,6 +15,7 @@
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/testing/lose_version.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
@@ -123,26 +124,37 @@ Direction ParseDirection(const std::string& word) {
   return {ends.first, ends.second};
 }
 
-// "x=1" writes, "-x" deletes.
-Operation ParseOperation(const std::string& word) {
-  if (absl::StartsWith(word, "-")) return {word.substr(1), std::nullopt};
-  const std::pair<std::string, std::string> parts = absl::StrSplit(word, absl::MaxSplits('=', 1));
-  return {parts.first, TextOf(parts.second)};
+std::pair<std::string, std::string> SplitOption(const std::string& word) {
+  return absl::StrSplit(word, absl::MaxSplits('=', 1));
 }
 
-// Applies "id=…" to a write, and "ttl=MS" or "if=absent|present|no-expiry" to its first operation.
-void ApplyOption(const std::string& word, Proposal* proposal) {
-  const std::pair<std::string, std::string> option = absl::StrSplit(word, absl::MaxSplits('=', 1));
-  if (option.first == "id") proposal->request_id = Unescaped(option.second);
+// "x=1" writes, "-x" deletes.
+Operation ParseOperation(const std::string& word) {
+  if (absl::StartsWith(word, "-")) return {word.substr(1), action::Delete()};
+  const auto [key, text] = SplitOption(word);
+  return {key, action::Put{TextOf(text)}};
+}
+
+// Applies the words from `first` on: "id=…" to the write, and "ttl=MS" or "if=absent|present|no-expiry" to
+// its first operation.
+void ApplyOptions(const std::vector<std::string>& words, size_t first, Proposal* proposal) {
+  std::optional<uint64_t> ttl_ms;
+  bool if_no_expiry = false;
+  WriteCondition condition;
+  for (size_t i = first; i < words.size(); ++i) {
+    const auto [name, value] = SplitOption(words[i]);
+    if (name == "id") proposal->request_id = Unescaped(value);
+    if (name == "ttl") ttl_ms = std::min<uint64_t>(NumberOf(value).value_or(0), UINT32_MAX);
+    if (words[i] == "if=absent") condition.kind = WriteCondition::Kind::kAbsent;
+    if (words[i] == "if=present") condition.kind = WriteCondition::Kind::kPresent;
+    if_no_expiry |= words[i] == "if=no-expiry";
+  }
   if (proposal->operations.empty()) return;
   Operation& operation = proposal->operations.front();
-  if (option.first == "ttl") {
-    operation.ttl_ms = std::min<uint64_t>(NumberOf(option.second).value_or(0), UINT32_MAX);
-    if (operation.ttl_ms == 0 && operation.is_expire) operation.expires_unix_ms = 1;
-  }
-  if (word == "if=absent") operation.condition.kind = WriteCondition::Kind::kAbsent;
-  if (word == "if=present") operation.condition.kind = WriteCondition::Kind::kPresent;
-  if (word == "if=no-expiry") operation.if_no_expiry = true;
+  operation.condition = condition;
+  const bool has_passed = ttl_ms == 0u && operation.Is<action::Expire>();
+  AskForExpiry(has_passed ? Expiry::Passed() : Expiry::After(ttl_ms.value_or(0)), if_no_expiry,
+               &operation.action);
 }
 
 }  // namespace
@@ -296,32 +308,31 @@ void Script::AddNode(const Words& words) {
   NodeSpec spec;
   spec.address = spec.node_id = words[1];
   for (size_t i = 2; i < words.size(); ++i) {
-    const Operation option = ParseOperation(words[i]);
-    const std::string& value = option.value->bytes;
-    if (option.key == "id") spec.node_id = value;
-    if (option.key == "cluster") spec.cluster = value;
-    if (option.key == "peers") spec.peers = absl::StrSplit(value, ',', absl::SkipEmpty());
+    const auto [name, value] = SplitOption(words[i]);
+    if (name == "id") spec.node_id = value;
+    if (name == "cluster") spec.cluster = value;
+    if (name == "peers") spec.peers = absl::StrSplit(value, ',', absl::SkipEmpty());
   }
   specs_.push_back(std::move(spec));
 }
 
 void Script::SetTuning(const Words& words) {
   for (size_t i = 1; i < words.size(); ++i) {
-    const Operation option = ParseOperation(words[i]);
-    const uint64_t number = *NumberOf(option.value->bytes);
-    if (option.key == "latency_ms") tuning_.latency_ms = std::max<uint64_t>(1, number);
-    if (option.key == "tombstone_retention_ms") tuning_.tombstone_retention_ms = number;
-    if (option.key == "chunk_bytes") tuning_.chunk_bytes = number;
-    if (option.key == "window_bytes") tuning_.window_bytes = number;
-    if (option.key == "full_sync_keys_min") tuning_.full_sync_keys_min = number;
-    if (option.key == "wall_ms") tuning_.wall_ms = std::min(number, kUnixMsMax);
-    if (option.key == "seed") tuning_.seed = number;
-    if (option.key == "relay_ms") tuning_.relay_ms = number;
-    if (option.key == "live_gather_ms") tuning_.live_gather_ms = number;
-    if (option.key == "repair_after_ms") tuning_.repair_after_ms = number;
-    if (option.key == "live_gather_bytes") tuning_.live_gather_bytes = number;
-    if (option.key == "requests_max") tuning_.requests_max = number;
-    if (option.key == "ledger_entries_max") tuning_.ledger_entries_max = number;
+    const auto [name, value] = SplitOption(words[i]);
+    const uint64_t number = *NumberOf(value);
+    if (name == "latency_ms") tuning_.latency_ms = std::max<uint64_t>(1, number);
+    if (name == "tombstone_retention_ms") tuning_.tombstone_retention_ms = number;
+    if (name == "chunk_bytes") tuning_.chunk_bytes = number;
+    if (name == "window_bytes") tuning_.window_bytes = number;
+    if (name == "full_sync_keys_min") tuning_.full_sync_keys_min = number;
+    if (name == "wall_ms") tuning_.wall_ms = std::min(number, kUnixMsMax);
+    if (name == "seed") tuning_.seed = number;
+    if (name == "relay_ms") tuning_.relay_ms = number;
+    if (name == "live_gather_ms") tuning_.live_gather_ms = number;
+    if (name == "repair_after_ms") tuning_.repair_after_ms = number;
+    if (name == "live_gather_bytes") tuning_.live_gather_bytes = number;
+    if (name == "requests_max") tuning_.requests_max = number;
+    if (name == "ledger_entries_max") tuning_.ledger_entries_max = number;
   }
 }
 
@@ -394,14 +405,16 @@ bool Script::Client(const Words& words, CrashPoint crash) {
   Proposal proposal;
   size_t parsed = 0;
   if (words[0] == "put" || words[0] == "incr") {
-    Operation& operation = proposal.operations.emplace_back(Operation{Unescaped(words[2]), TextOf(words[3])});
-    if (words[0] == "incr") operation.delta = IntegerOf(*std::exchange(operation.value, std::nullopt));
+    const Value value = TextOf(words[3]);
+    proposal.operations.emplace_back(
+        Unescaped(words[2]),
+        words[0] == "put" ? Action(action::Put{value}) : action::Increment{IntegerOf(value).value_or(0)});
     parsed = 4;
   } else if (words[0] == "expire") {
-    proposal.operations.emplace_back(Operation{Unescaped(words[2])}).is_expire = true;
+    proposal.operations.emplace_back(Unescaped(words[2]), action::Expire());
     parsed = 3;
   } else if (words[0] == "del") {
-    proposal.operations.push_back({Unescaped(words[2]), std::nullopt});
+    proposal.operations.push_back({Unescaped(words[2]), action::Delete()});
     parsed = 3;
   } else if (words[0] == "write") {
     for (parsed = 2; parsed < words.size() && !absl::StartsWith(words[parsed], "id="); ++parsed) {
@@ -410,7 +423,7 @@ bool Script::Client(const Words& words, CrashPoint crash) {
   } else {
     return false;
   }
-  for (; parsed < words.size(); ++parsed) ApplyOption(words[parsed], &proposal);
+  ApplyOptions(words, parsed, &proposal);
   Submit(Node(words[1]), std::move(proposal), crash);
   return true;
 }
@@ -423,9 +436,9 @@ bool Script::Fields(const Words& words, CrashPoint crash) {
   if (words[1] == "incr") field.delta = IntegerOf(TextOf(words[parsed++]));
   if (words[1] == "add") field.value = Value();
   Proposal proposal;
-  Operation& operation = proposal.operations.emplace_back(Operation{Unescaped(words[3])});
-  operation.map = MapChange{words[0] == "map" ? Value::Kind::kMap : Value::Kind::kSet, {std::move(field)}};
-  for (; parsed < words.size(); ++parsed) ApplyOption(words[parsed], &proposal);
+  MapChange change{words[0] == "map" ? Value::Kind::kMap : Value::Kind::kSet, {std::move(field)}};
+  proposal.operations.emplace_back(Unescaped(words[3]), action::ChangeFields{std::move(change)});
+  ApplyOptions(words, parsed, &proposal);
   Submit(Node(words[2]), std::move(proposal), crash);
   return true;
 }

@@ -375,31 +375,34 @@ absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Ve
     amendments.fields.clear();
     return amendments;
   }
-  if (!operation.delta) return amendments;
+  const auto* increment = operation.As<action::Increment>();
+  if (increment == nullptr) return amendments;
   const Value* const value = current->value ? &*current->value : nullptr;
-  const absl::Status status = CheckIncrement(operation.key, value, amendments.counter, *operation.delta);
+  const absl::Status status = CheckIncrement(operation.key, value, amendments.counter, increment->delta);
   if (!status.ok()) return status;
   return amendments;
 }
 
-void Amend(const Operation& operation, const Version* current, Amendments amendments,
+void Amend(const Operation& operation, const Version* current, Amendments amendments, uint64_t now_unix_ms,
            CounterState::IsFinished may_fold, Version* version) {
-  if (operation.replaces_expired) {
+  if (operation.Is<action::RemoveExpired>()) {
     amendments.tombstone = version->timestamp;
     amendments.generation_after_tombstone = amendments.generation + (current->IsEmptyMap() ? 0 : 1);
     amendments.fields.clear();
     version->amendments = EncodeAmendments(amendments);
     return;
   }
-  const bool has_change = operation.is_expire || version->expires_unix_ms != 0;
-  const bool keeps_expiry = operation.if_no_expiry && amendments.ExpiresUnixMs() != 0;
-  if (has_change && !keeps_expiry) amendments.expiries = {{version->timestamp, version->expires_unix_ms}};
-  if (operation.delta) amendments.counter.Add(version->timestamp, *operation.delta, may_fold);
-  LAMPPOST_CHECK(operation.AmendsContent() || current != nullptr, "only content can amend a missing key");
-  if (operation.map) {
-    version->value = ChangeFields(*operation.map, current, version->timestamp, &amendments);
+  const std::optional<ExpiryChange> expiry = operation.RequestedExpiry();
+  if (expiry && !(expiry->if_no_expiry && amendments.ExpiresUnixMs() != 0))
+    amendments.expiries = {{version->timestamp, expiry->to.UnixMs(now_unix_ms)}};
+  if (const auto* change = operation.As<action::ChangeFields>()) {
+    version->value = ChangeFields(change->map, current, version->timestamp, &amendments);
+  } else if (const auto* increment = operation.As<action::Increment>()) {
+    amendments.counter.Add(version->timestamp, increment->delta, may_fold);
+    version->value = SumOf(amendments.counter);
   } else {
-    version->value = operation.delta ? SumOf(amendments.counter) : current->value;
+    LAMPPOST_CHECK(current != nullptr, "only content can amend a missing key");
+    version->value = current->value;
   }
   version->expires_unix_ms = ExpiryOf(*version->value, amendments);
   version->amendments = EncodeAmendments(amendments);
@@ -417,8 +420,8 @@ Version CollectedTombstone(const Origin& node, const VersionVector& version_vect
 // | equal                                   | their amendments, joined                            |
 // | different                               | the higher version                                  |
 // | different, and the higher one is stale  | the lower version, which began after their deletion |
-Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, uint64_t now_unix_ms,
-                          LossCallback on_loss, FieldLossCallback on_field_loss) {
+action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t now_unix_ms,
+                                   LossCallback on_loss, FieldLossCallback on_field_loss) {
   Sibling first(a);
   Sibling second(b);
   RecoverBase(first, &second);
@@ -427,7 +430,7 @@ Operation MergeAmendments(const std::string& key, const Version& a, const Versio
   const Sibling* loser = &second;
   if (winner->Rank() < loser->Rank()) std::swap(winner, loser);
 
-  Operation merged{key};
+  action::StoreMerge merged;
   Amendments amendments;
   if (first.Rank() == second.Rank()) {
     amendments = Join(first, second, on_loss);

@@ -68,10 +68,10 @@ Version LatestContent(Version version);
 // of fields. Errors as for CheckIncrement.
 absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Version* current,
                                             uint64_t now_unix_ms);
-// Completes `version`, which already has its timestamp and the operation's expiry. amendments: the result of
+// Completes `version`, which already has its timestamp. amendments: the result of
 // PrepareAmendment for the same operation. current: as there, but null if a change of fields finds no value.
 // REQUIRES: a change of fields has passed CheckMapChange.
-void Amend(const Operation& operation, const Version* current, Amendments amendments,
+void Amend(const Operation& operation, const Version* current, Amendments amendments, uint64_t now_unix_ms,
            CounterState::IsFinished may_fold, Version* version);
 
 // Returns the version that stands for a key whose tombstone a node with this version vector has collected.
@@ -81,8 +81,8 @@ Version CollectedTombstone(const Origin& node, const VersionVector& version_vect
 // Merges two concurrent versions of a key. Commutative. Returns the write that stores the result; its
 // causal context must cover both versions. Calls on_loss if a version loses writes that the other did not
 // know, and on_field_loss if only a field does. REQUIRES: HasValidAmendments for both.
-Operation MergeAmendments(const std::string& key, const Version& a, const Version& b, uint64_t now_unix_ms,
-                          LossCallback on_loss, FieldLossCallback on_field_loss);
+action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t now_unix_ms,
+                                   LossCallback on_loss, FieldLossCallback on_field_loss);
 
 }  // namespace lamppost::kv
 

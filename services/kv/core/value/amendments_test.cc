@@ -19,11 +19,7 @@ class CounterTest : public ::testing::Test {
   static constexpr int64_t kMin = std::numeric_limits<int64_t>::min();
   static constexpr int64_t kMax = std::numeric_limits<int64_t>::max();
 
-  static Operation Increment(int64_t delta) {
-    Operation operation{"x"};
-    operation.delta = delta;
-    return operation;
-  }
+  static Operation Increment(int64_t delta) { return {"x", action::Increment{delta}}; }
 
   // Returns the version of an increment that folds the parts of `finished`.
   static Version Incremented(const Version* current, const Timestamp& timestamp, int64_t delta,
@@ -31,7 +27,7 @@ class CounterTest : public ::testing::Test {
     Version version{timestamp, std::nullopt, {}, {}};
     if (current != nullptr) version.causal_context = {RaisedBy(*current, {}), timestamp.counter};
     const auto may_fold = [&](const Timestamp& last) { return last.origin == finished; };
-    Amend(Increment(delta), current, *PrepareAmendment(Increment(delta), current, 0), may_fold, &version);
+    Amend(Increment(delta), current, *PrepareAmendment(Increment(delta), current, 0), 0, may_fold, &version);
     return version;
   }
 
@@ -39,8 +35,8 @@ class CounterTest : public ::testing::Test {
   static Version Merged(const Version& a, const Version& b, const Timestamp& timestamp) {
     const auto no_loss = [](const Version&, const Version&) { ADD_FAILURE() << "a loss was reported"; };
     const auto no_field_loss = [](absl::string_view, const Version&, const Version&) { ADD_FAILURE(); };
-    const Operation merged = MergeAmendments("x", a, b, 0, no_loss, no_field_loss);
-    EXPECT_EQ(MergeAmendments("x", b, a, 0, no_loss, no_field_loss).amendments, merged.amendments);
+    const action::StoreMerge merged = MergeAmendments(a, b, 0, no_loss, no_field_loss);
+    EXPECT_EQ(MergeAmendments(b, a, 0, no_loss, no_field_loss).amendments, merged.amendments);
     Version version{timestamp, merged.value, {RaisedBy(a, RaisedBy(b, {})), timestamp.counter}, {}};
     version.amendments = merged.amendments;
     return version;

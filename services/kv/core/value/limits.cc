@@ -62,9 +62,11 @@ absl::Status CheckFieldChanges(const MapChange& change, size_t value_bytes_max) 
 }
 
 size_t ContentBytesOf(const Operation& operation) {
-  if (!operation.map) return operation.value ? operation.value->bytes.size() : 0;
+  if (const auto* put = operation.As<action::Put>()) return put->value.bytes.size();
+  const auto* change = operation.As<action::ChangeFields>();
+  if (change == nullptr) return 0;
   size_t bytes = 0;
-  for (const FieldChange& field : operation.map->fields)
+  for (const FieldChange& field : change->map.fields)
     bytes += Field::kOverheadBytes + field.name.size() + (field.value ? field.value->bytes.size() : 0);
   return bytes;
 }
@@ -84,8 +86,10 @@ absl::Status CheckValue(const Value& value, size_t bytes_max) {
 }
 
 absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max) {
-  if (operation.map) return CheckFieldChanges(*operation.map, value_bytes_max);
-  return operation.value ? CheckValue(*operation.value, value_bytes_max) : absl::OkStatus();
+  if (const auto* change = operation.As<action::ChangeFields>())
+    return CheckFieldChanges(change->map, value_bytes_max);
+  const auto* put = operation.As<action::Put>();
+  return put != nullptr ? CheckValue(put->value, value_bytes_max) : absl::OkStatus();
 }
 
 absl::Status CheckKey(absl::string_view key) {

@@ -22,7 +22,7 @@ std::string ReasonFor(const Proposal& proposal, const Limits& limits = Limits())
 }
 
 Operation PutOf(const std::string& key, const std::string& text, Value::Kind kind = Value::Kind::kText) {
-  return {key, Value{kind, text}};
+  return {key, action::Put{{kind, text}}};
 }
 
 TEST(LimitsTest, RejectsInvalidKeys) {
@@ -49,13 +49,14 @@ TEST(LimitsTest, RejectsOversizedValuesAndInvalidUtf8Text) {
 TEST(LimitsTest, RejectsEmptyAndOversizedBatchesAndRepeatedKeys) {
   EXPECT_EQ(ReasonFor({}), "BATCH_EMPTY");
   EXPECT_EQ(ReasonFor({1, {PutOf("x", "1"), PutOf("x", "2")}, ""}), "KEY_REPEATED");
-  EXPECT_EQ(ReasonFor({1, {PutOf("x", "1"), {"x", std::nullopt}}, ""}), "KEY_REPEATED");
+  EXPECT_EQ(ReasonFor({1, {PutOf("x", "1"), {"x", action::Delete()}}, ""}), "KEY_REPEATED");
   EXPECT_EQ(ReasonFor({1, {PutOf("x", "1"), PutOf("", "2")}, ""}), "KEY_EMPTY")
       << "every operation is checked";
   Proposal many;
-  for (size_t i = 0; i < kOperationsMax; ++i) many.operations.push_back({absl::StrCat("k", i), std::nullopt});
+  for (size_t i = 0; i < kOperationsMax; ++i)
+    many.operations.push_back({absl::StrCat("k", i), action::Delete()});
   EXPECT_EQ(ReasonFor(many), "");
-  many.operations.push_back({"one more", std::nullopt});
+  many.operations.push_back({"one more", action::Delete()});
   EXPECT_EQ(ReasonFor(many), "BATCH_TOO_LARGE");
 }
 

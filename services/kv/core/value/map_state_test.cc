@@ -21,20 +21,19 @@ class MapStateTest : public ::testing::Test {
 
   Version Changed(const Version* current, const std::string& node_id, std::vector<FieldChange> fields,
                   Value::Kind kind = Value::Kind::kMap) {
-    Operation operation{"x"};
-    operation.map = MapChange{kind, std::move(fields)};
+    const Operation operation("x", action::ChangeFields{{kind, std::move(fields)}});
     Version version{{++counter_, {node_id, 1}}, std::nullopt, {}, {}};
     if (current != nullptr) version.causal_context = {RaisedBy(*current, {}), counter_};
     const auto never = [](const Timestamp&) { return false; };
     const bool is_visible = current != nullptr && current->IsVisible(kNowUnixMs);
-    Amend(operation, is_visible ? current : nullptr, *PrepareAmendment(operation, current, kNowUnixMs), never,
-          &version);
+    Amend(operation, is_visible ? current : nullptr, *PrepareAmendment(operation, current, kNowUnixMs),
+          kNowUnixMs, never, &version);
     return version;
   }
 
   Version Merged(const Version& a, const Version& b) {
-    const Operation merged = MergeAmendments(
-        "x", a, b, kNowUnixMs,
+    const action::StoreMerge merged = MergeAmendments(
+        a, b, kNowUnixMs,
         [this](const Version&, const Version& loser) { losers_.push_back(ToString(*loser.value)); },
         [](absl::string_view, const Version&, const Version&) {});
     Version version{{++counter_, {"A", 1}}, merged.value, {RaisedBy(a, RaisedBy(b, {})), counter_}, {}};

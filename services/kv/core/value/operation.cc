@@ -7,6 +7,24 @@
 
 namespace lamppost::kv {
 
+std::optional<ExpiryChange> ChangeIfGiven(Expiry to, bool if_no_expiry) {
+  if (to.IsNever()) return std::nullopt;
+  return ExpiryChange{to, if_no_expiry};
+}
+
+Action PutOrDelete(std::optional<Value> value, Expiry expiry) {
+  if (!value) return action::Delete();
+  return action::Put{*std::move(value), expiry};
+}
+
+std::optional<ExpiryChange> Operation::RequestedExpiry() const {
+  if (const auto* put = As<action::Put>()) return ExpiryChange{put->expiry};
+  if (const auto* increment = As<action::Increment>()) return increment->expiry;
+  if (const auto* change = As<action::ChangeFields>()) return change->expiry;
+  if (const auto* expire = As<action::Expire>()) return expire->expiry;
+  return std::nullopt;
+}
+
 absl::Status CheckCondition(const Operation& operation, const Version* visible) {
   const auto failed = [&](absl::string_view why) {
     return WithMetadata(

@@ -7,6 +7,8 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <utility>
+#include <variant>
 
 #include "absl/status/status.h"
 #include "services/clock/clock.h"
@@ -23,30 +25,102 @@ struct WriteCondition {
   Timestamp version = {};
 };
 
-// One part of a client's write. All operations of a write form a single event.
-struct Operation {
-  std::string key;
-  std::optional<Value> value = {};  // Unset: delete the key.
-  uint64_t ttl_ms = 0;              // Time to live. 0: no expiry, unless expires_unix_ms is set.
-  bool replaces_expired = false;    // See Version.
-  uint64_t expires_unix_ms = 0;     // Replaces ttl_ms.
-  // If set, adds it to the key's integer, and `value` is unset. Without a ttl, the expiry stays.
-  std::optional<int64_t> delta = {};
-  std::string amendments = {};  // See Version. Only the replica sets it.
-  // Changes only the expiry, and `value` is unset; without a ttl, the key no longer expires. Has no effect on
-  // a key without a value. An expiry that has passed deletes the key. With `delta` or `map`, both apply.
-  bool is_expire = false;
-  bool if_no_expiry = false;   // With `delta`, `map` or `is_expire`: an existing expiry stays.
-  bool returns_value = false;  // With `is_expire`: see WriteResult::value.
-  WriteCondition condition = {};
-  // If set, changes fields, and `value` and `delta` are unset. Without a ttl, the expiry stays.
-  std::optional<MapChange> map = {};
+// When a value expires. The default is never, and so is a ttl or a time of 0.
+class Expiry {
+ public:
+  Expiry() = default;
+  static Expiry After(uint64_t ttl_ms) { return {ttl_ms, 0}; }
+  static Expiry At(uint64_t unix_ms) { return {0, unix_ms}; }
+  static Expiry Passed() { return At(1); }
 
-  bool AmendsContent() const { return delta || map; }
-  // Whether the effect depends on the key's present version.
-  bool ReadsKey() const {
-    return AmendsContent() || is_expire || condition.kind != WriteCondition::Kind::kNone;
+  bool IsNever() const { return *this == Expiry(); }
+  // Returns Version::expires_unix_ms for a write at this time.
+  uint64_t UnixMs(uint64_t now_unix_ms) const { return ttl_ms_ != 0 ? now_unix_ms + ttl_ms_ : unix_ms_; }
+  uint64_t ttl_ms() const { return ttl_ms_; }  // 0 unless the expiry comes from After.
+  friend bool operator==(const Expiry&, const Expiry&) = default;
+
+ private:
+  Expiry(uint64_t ttl_ms, uint64_t unix_ms) : ttl_ms_(ttl_ms), unix_ms_(unix_ms) {}
+
+  uint64_t ttl_ms_ = 0;
+  uint64_t unix_ms_ = 0;
+};
+
+// A new expiry for a value that keeps its base.
+struct ExpiryChange {
+  Expiry to;
+  bool if_no_expiry = false;  // An existing expiry stays.
+};
+// For requests in which a missing expiry keeps the present one. Returns nothing if `to` is never.
+std::optional<ExpiryChange> ChangeIfGiven(Expiry to, bool if_no_expiry = false);
+
+// The actions of an operation. amendments.h explains bases and amendments.
+namespace action {
+
+// The two bases.
+struct Delete {};
+struct Put {
+  Value value;
+  Expiry expiry = {};
+};
+
+// The amendments of clients.
+struct Increment {
+  int64_t delta = 0;
+  std::optional<ExpiryChange> expiry = {};
+};
+struct ChangeFields {
+  MapChange map;
+  std::optional<ExpiryChange> expiry = {};
+};
+// Has no effect on a key without a value. An expiry that has passed deletes the key.
+struct Expire {
+  ExpiryChange expiry = {};
+  bool returns_value = false;  // See WriteResult::value.
+};
+
+// The writes that a node makes by itself.
+struct RemoveExpired {};
+// Stores the result of MergeAmendments. The fields are those of Version.
+struct StoreMerge {
+  std::optional<Value> value;
+  uint64_t expires_unix_ms = 0;
+  bool replaces_expired = false;
+  std::string amendments;
+};
+
+}  // namespace action
+
+using Action = std::variant<action::Delete, action::Put, action::Increment, action::ChangeFields,
+                            action::Expire, action::RemoveExpired, action::StoreMerge>;
+
+// Returns a Put of the value, or a Delete if there is none.
+Action PutOrDelete(std::optional<Value> value, Expiry expiry = {});
+
+struct Operation {
+  Operation(std::string key, Action action) : key(std::move(key)), action(std::move(action)) {}
+
+  // Whether the action has one of the types.
+  template <typename... Types>
+  bool Is() const {
+    return (std::holds_alternative<Types>(action) || ...);
   }
+  // Returns null if the action has another type.
+  template <typename Type>
+  const Type* As() const {
+    return std::get_if<Type>(&action);
+  }
+  bool AmendsContent() const { return Is<action::Increment, action::ChangeFields>(); }
+  // Whether a client's operation depends on the key's present version.
+  bool ReadsKey() const {
+    return AmendsContent() || Is<action::Expire>() || condition.kind != WriteCondition::Kind::kNone;
+  }
+  // Returns the expiry that a client's operation asks for, if any. A Put always replaces the expiry.
+  std::optional<ExpiryChange> RequestedExpiry() const;
+
+  std::string key;
+  Action action;
+  WriteCondition condition;
 };
 
 // FAILED_PRECONDITION (CONDITION_FAILED). visible: the key's version if it has a value, otherwise null.

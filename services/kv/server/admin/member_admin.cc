@@ -57,7 +57,7 @@ void Write(Driver* driver, absl::StatusOr<Proposal> proposal, std::unique_ptr<Ca
   if (proposal->operations.empty()) return Call::Answer(std::move(call));
   uint64_t bytes = 0;
   for (const Operation& operation : proposal->operations) {
-    bytes += operation.key.size() + operation.value->bytes.size();
+    bytes += operation.key.size() + operation.As<action::Put>()->value.bytes.size();
   }
   driver->Propose(*std::move(proposal), bytes, new RecordWaiter<Call>(std::move(call)));
 }

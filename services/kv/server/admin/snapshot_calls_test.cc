@@ -153,7 +153,7 @@ class SnapshotCallTest : public ::testing::Test {
     for (size_t i = 0; i < kKeys; ++i) {
       Proposal proposal;
       proposal.operations.push_back(
-          {absl::StrCat("k", i), Value{Value::Kind::kText, std::string(kValueBytes, byte)}});
+          {absl::StrCat("k", i), action::Put{{Value::Kind::kText, std::string(kValueBytes, byte)}}});
       Waiter waiter;
       driver_->Propose(std::move(proposal), kValueBytes, &waiter);
       ASSERT_TRUE(waiter.Await().ok());

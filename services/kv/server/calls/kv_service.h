@@ -271,7 +271,9 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
     absl::StatusOr<Proposal> proposal =
         ReadProposal(call->request(), limits, absl::FromChrono(call->deadline()));
     if (!proposal.ok()) return Call::Fail(std::move(call), proposal.status());
-    if (!proposal->operations.empty() && proposal->operations.front().returns_value) {
+    const action::Expire* expire =
+        proposal->operations.empty() ? nullptr : proposal->operations.front().As<action::Expire>();
+    if (expire != nullptr && expire->returns_value) {
       const absl::Status status = node_context->Authorize(*context, security::Right::kRead);
       if (!status.ok()) return Call::Fail(std::move(call), status);
     }

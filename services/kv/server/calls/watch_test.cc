@@ -12,6 +12,7 @@
 #include "gtest/gtest.h"
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/error.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/parts_fixture.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/kv/server/testing/written_store.h"
@@ -143,7 +144,7 @@ class WatchFloorTest : public testing::PartsTest {
     store_.Write({4, testing::kA}, "after");
     SessionFloors floors;
     const Operation record = floors.NewRecord(testing::kA, {{testing::kB, 1}});
-    floors.OnRecord(record.key, {{3, testing::kA}, record.value, {}, {}});
+    floors.OnRecord(record.key, {{3, testing::kA}, testing::ValuePutBy(record), {}, {}});
     published_.SetLists(floors, store_.state().dictionary.origins);
     published_.SetWritten(store_.state().version_vector);
     published_.Publish(store_.state().version_vector);

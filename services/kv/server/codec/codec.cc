@@ -194,7 +194,8 @@ absl::StatusOr<Proposal> Complete(Proposal proposal, const Request& request) {
 }
 
 template <typename Message>
-absl::StatusOr<Operation> WithCondition(Operation operation, const Message& message) {
+absl::StatusOr<Operation> WithCondition(Action action, const Message& message) {
+  Operation operation(message.key(), std::move(action));
   if (!message.has_condition()) return operation;
   using Kind = WriteCondition::Kind;
   const v1::Condition& condition = message.condition();
@@ -210,21 +211,23 @@ absl::StatusOr<Operation> WithCondition(Operation operation, const Message& mess
 }
 
 template <typename Message>
-absl::StatusOr<Operation> WithExpiryAndCondition(Operation operation, const Message& message) {
-  if (message.has_ttl() && message.has_expires_at()) {
+absl::StatusOr<Expiry> ExpiryIn(const Message& message) {
+  if (!message.has_ttl() && !message.has_expires_at()) return Expiry();
+  if (message.has_ttl() && message.has_expires_at())
     return Invalid(reasons::kExpiresAtInvalid, "set either ttl or expires_at, not both");
-  }
-  if (message.has_ttl()) {
-    const absl::StatusOr<uint64_t> ttl_ms = TtlMs(message.ttl());
-    if (!ttl_ms.ok()) return ttl_ms.status();
-    operation.ttl_ms = *ttl_ms;
-  }
-  if (message.has_expires_at()) {
-    const absl::StatusOr<uint64_t> unix_ms = ExpiryUnixMs(message.expires_at());
-    if (!unix_ms.ok()) return unix_ms.status();
-    operation.expires_unix_ms = *unix_ms;
-  }
-  return WithCondition(std::move(operation), message);
+  const absl::StatusOr<uint64_t> ms =
+      message.has_ttl() ? TtlMs(message.ttl()) : ExpiryUnixMs(message.expires_at());
+  if (!ms.ok()) return ms.status();
+  return message.has_ttl() ? Expiry::After(*ms) : Expiry::At(*ms);
+}
+
+// Completes an increment or a change of fields.
+template <typename Amendment, typename Message>
+absl::StatusOr<Operation> WithExpiryAndCondition(Amendment amendment, const Message& message) {
+  const absl::StatusOr<Expiry> expiry = ExpiryIn(message);
+  if (!expiry.ok()) return expiry.status();
+  amendment.expiry = ChangeIfGiven(*expiry, message.if_no_expiry());
+  return WithCondition(std::move(amendment), message);
 }
 
 // Converts a PutRequest or a PutOperation.
@@ -232,21 +235,18 @@ template <typename Put>
 absl::StatusOr<Operation> PutOf(const Put& put) {
   absl::StatusOr<Value> value = FromProto(put.value());
   if (!value.ok()) return value.status();
-  return WithExpiryAndCondition({put.key(), *std::move(value)}, put);
+  const absl::StatusOr<Expiry> expiry = ExpiryIn(put);
+  if (!expiry.ok()) return expiry.status();
+  return WithCondition(action::Put{*std::move(value), *expiry}, put);
 }
 
 // Converts an IncrementRequest or an IncrementOperation.
 template <typename Increment>
 absl::StatusOr<Operation> IncrementOf(const Increment& increment) {
-  Operation operation{increment.key()};
   const int64_t delta = increment.has_delta() ? increment.delta() : 1;
-  if (increment.has_field()) {
-    operation.map = MapChange{Value::Kind::kMap, {{increment.field(), std::nullopt, delta}}};
-  } else {
-    operation.delta = delta;
-  }
-  operation.if_no_expiry = increment.if_no_expiry();
-  return WithExpiryAndCondition(std::move(operation), increment);
+  if (!increment.has_field()) return WithExpiryAndCondition(action::Increment{delta}, increment);
+  MapChange change{Value::Kind::kMap, {{increment.field(), std::nullopt, delta}}};
+  return WithExpiryAndCondition(action::ChangeFields{std::move(change)}, increment);
 }
 
 template <typename Update>
@@ -276,10 +276,7 @@ absl::StatusOr<Operation> UpdateOf(MapChange change, const Update& update) {
   std::sort(fields.begin(), fields.end(),
             [](const FieldChange& a, const FieldChange& b) { return a.name < b.name; });
   fields.erase(std::unique(fields.begin(), fields.end()), fields.end());
-  Operation operation{update.key()};
-  operation.map = std::move(change);
-  operation.if_no_expiry = update.if_no_expiry();
-  return WithExpiryAndCondition(std::move(operation), update);
+  return WithExpiryAndCondition(action::ChangeFields{std::move(change)}, update);
 }
 
 // Converts an UpdateMapRequest or an UpdateMapOperation.
@@ -310,19 +307,16 @@ absl::StatusOr<Operation> ExpireOf(const Expire& expire) {
   if (!expire.has_ttl() && !expire.has_expires_at() && !expire.persist())
     return Invalid(reasons::kExpiryMissing,
                    "the new expiry is missing: set one of ttl, expires_at and persist");
-  Operation operation{expire.key()};
-  operation.is_expire = true;
-  operation.if_no_expiry = expire.if_no_expiry();
   const bool has_passed = expire.has_ttl() && expire.ttl().seconds() <= 0 && expire.ttl().nanos() <= 0;
-  if (!has_passed) return WithExpiryAndCondition(std::move(operation), expire);
-  operation.expires_unix_ms = 1;
-  return WithCondition(std::move(operation), expire);
+  const absl::StatusOr<Expiry> expiry = has_passed ? Expiry::Passed() : ExpiryIn(expire);
+  if (!expiry.ok()) return expiry.status();
+  return WithCondition(action::Expire{{*expiry, expire.if_no_expiry()}}, expire);
 }
 
 absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
   if (operation.has_put()) return PutOf(operation.put());
   if (operation.has_increment()) return IncrementOf(operation.increment());
-  if (operation.has_delete_()) return WithCondition({operation.delete_().key()}, operation.delete_());
+  if (operation.has_delete_()) return WithCondition(action::Delete(), operation.delete_());
   if (operation.has_expire()) return ExpireOf(operation.expire());
   if (operation.has_update_map()) return MapUpdateOf(operation.update_map());
   if (operation.has_update_set()) return SetUpdateOf(operation.update_set());
@@ -345,7 +339,7 @@ absl::StatusOr<Proposal> ToProposal(const v1::PutRequest& request) {
 }
 
 absl::StatusOr<Proposal> ToProposal(const v1::DeleteRequest& request) {
-  return SingleWrite(WithCondition({request.key()}, request), request);
+  return SingleWrite(WithCondition(action::Delete(), request), request);
 }
 
 absl::StatusOr<Proposal> ToProposal(const v1::IncrementRequest& request) {
@@ -354,7 +348,7 @@ absl::StatusOr<Proposal> ToProposal(const v1::IncrementRequest& request) {
 
 absl::StatusOr<Proposal> ToProposal(const v1::ExpireRequest& request) {
   absl::StatusOr<Operation> operation = ExpireOf(request);
-  if (operation.ok()) operation->returns_value = request.return_value();
+  if (operation.ok()) std::get<action::Expire>(operation->action).returns_value = request.return_value();
   return SingleWrite(std::move(operation), request);
 }
 

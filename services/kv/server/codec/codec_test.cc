@@ -10,6 +10,7 @@
 
 #include "lamppost/kv/v1/replication_service.pb.h"
 #include "services/common/error.h"
+#include "services/kv/core/testing/operations.h"
 #include "services/kv/server/codec/sync_codec.h"
 
 namespace lamppost::kv {
@@ -29,8 +30,8 @@ TEST(CodecTest, ConvertsABatchInOrderAndRejectsEmptyOperations) {
   const absl::StatusOr<Proposal> proposal = ToProposal(request);
   ASSERT_TRUE(proposal.ok());
   ASSERT_EQ(proposal->operations.size(), 2u);
-  EXPECT_EQ(proposal->operations[0].value, (Value{Value::Kind::kText, ""}));
-  EXPECT_EQ(proposal->operations[1].value, std::nullopt);
+  EXPECT_EQ(testing::ValuePutBy(proposal->operations[0]), (Value{Value::Kind::kText, ""}));
+  EXPECT_EQ(testing::ValuePutBy(proposal->operations[1]), std::nullopt);
   request.add_operations();
   EXPECT_EQ(ErrorReason(ToProposal(request).status()), "OPERATION_MISSING");
 }
@@ -107,15 +108,15 @@ TEST(CodecTest, ReadsTheTtlOfPutsAndBatches) {
   v1::PutRequest put;
   put.set_key("x");
   put.mutable_value()->set_text("1");
-  EXPECT_EQ(ToProposal(put)->operations[0].ttl_ms, 0u);
+  EXPECT_EQ(testing::ExpiryAskedBy(ToProposal(put)->operations[0]), Expiry::After(0));
   put.mutable_ttl()->set_seconds(2);
-  EXPECT_EQ(ToProposal(put)->operations[0].ttl_ms, 2000u);
+  EXPECT_EQ(testing::ExpiryAskedBy(ToProposal(put)->operations[0]), Expiry::After(2000));
   v1::WriteRequest write;
   v1::PutOperation* operation = write.add_operations()->mutable_put();
   operation->set_key("x");
   operation->mutable_value()->set_text("1");
   operation->mutable_ttl()->set_seconds(3);
-  EXPECT_EQ(ToProposal(write)->operations[0].ttl_ms, 3000u);
+  EXPECT_EQ(testing::ExpiryAskedBy(ToProposal(write)->operations[0]), Expiry::After(3000));
   operation->mutable_ttl()->set_seconds(-3);
   EXPECT_FALSE(ToProposal(write).ok());
 }
@@ -145,7 +146,7 @@ TEST(CodecTest, AcceptsAnExpiryTimeOnlyWithoutATtl) {
   put.set_key("x");
   put.mutable_value()->set_text("1");
   put.mutable_expires_at()->set_seconds(2);
-  EXPECT_EQ(ToProposal(put)->operations[0].expires_unix_ms, 2000u);
+  EXPECT_EQ(testing::ExpiryAskedBy(ToProposal(put)->operations[0]), Expiry::At(2000));
   put.mutable_ttl()->set_seconds(1);
   EXPECT_EQ(ErrorReason(ToProposal(put).status()), "EXPIRES_AT_INVALID")
       << "ttl and expires_at cannot be combined";
@@ -154,7 +155,7 @@ TEST(CodecTest, AcceptsAnExpiryTimeOnlyWithoutATtl) {
   operation->set_key("x");
   operation->mutable_value()->set_text("1");
   operation->mutable_expires_at()->set_seconds(3);
-  EXPECT_EQ(ToProposal(write)->operations[0].expires_unix_ms, 3000u);
+  EXPECT_EQ(testing::ExpiryAskedBy(ToProposal(write)->operations[0]), Expiry::At(3000));
   operation->mutable_ttl()->set_seconds(1);
   EXPECT_EQ(ErrorReason(ToProposal(write).status()), "EXPIRES_AT_INVALID");
 }

@@ -171,7 +171,7 @@ class NodeMetricsTest : public ::testing::Test {
 
   void Put(const std::string& key) {
     Proposal proposal;
-    proposal.operations.push_back({key, Value{Value::Kind::kText, "v"}});
+    proposal.operations.push_back({key, action::Put{{Value::Kind::kText, "v"}}});
     Waiter waiter;
     driver_->Propose(std::move(proposal), 2, &waiter);
     ASSERT_TRUE(waiter.Await().ok());

@@ -1,0 +1,39 @@
+// For tests: short forms for building and reading operations.
+#ifndef LAMPPOST_SERVICES_KV_CORE_TESTING_OPERATIONS_H_
+#define LAMPPOST_SERVICES_KV_CORE_TESTING_OPERATIONS_H_
+
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "services/kv/core/value/operation.h"
+
+namespace lamppost::kv::testing {
+
+inline action::Put PutText(std::string text, Expiry expiry = {}) {
+  return {{Value::Kind::kText, std::move(text)}, expiry};
+}
+
+// Returns the value of a Put, and nothing for other actions.
+inline std::optional<Value> ValuePutBy(const Operation& operation) {
+  const auto* put = operation.As<action::Put>();
+  return put == nullptr ? std::nullopt : std::make_optional(put->value);
+}
+
+// Returns never if the operation asks for no expiry.
+inline Expiry ExpiryAskedBy(const Operation& operation) {
+  return operation.RequestedExpiry().value_or(ExpiryChange()).to;
+}
+
+// Gives the action an expiry as the fields of a request do. A Delete ignores it.
+inline void AskForExpiry(Expiry expiry, bool if_no_expiry, Action* action) {
+  if (auto* put = std::get_if<action::Put>(action)) put->expiry = expiry;
+  if (auto* expire = std::get_if<action::Expire>(action)) expire->expiry = {expiry, if_no_expiry};
+  const std::optional<ExpiryChange> change = ChangeIfGiven(expiry, if_no_expiry);
+  if (auto* increment = std::get_if<action::Increment>(action)) increment->expiry = change;
+  if (auto* fields = std::get_if<action::ChangeFields>(action)) fields->expiry = change;
+}
+
+}  // namespace lamppost::kv::testing
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_TESTING_OPERATIONS_H_
