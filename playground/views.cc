@@ -74,7 +74,7 @@ Json FieldWritesJson(const kv::MapState& state) {
   return writes;
 }
 
-Json CounterJson(const kv::CounterState& state) {
+Json IncrementsJson(const kv::Increments& state) {
   Json counter = {{"start", absl::StrCat(state.start.value_or(0))}};
   for (const auto& [node_id, sum] : state.folded)
     counter["parts"].push_back({{"nodeId", node_id}, {"sum", kv::ToDecimal(sum)}});
@@ -93,8 +93,8 @@ Json EntryJson(const kv::Version& version, uint64_t unix_ms = 0) {
   const kv::Amendments amendments = kv::AmendmentsOf(version);
   if (HasFields(version.value->kind)) {
     entry["fieldWrites"] = FieldWritesJson(kv::MapStateOf(version, amendments));
-  } else if (amendments.counter.HasIncrements()) {
-    entry["counter"] = CounterJson(amendments.counter);
+  } else if (amendments.increments.Any()) {
+    entry["counter"] = IncrementsJson(amendments.increments);
   }
   return entry;
 }
@@ -194,7 +194,7 @@ std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* d
   status["stable"] = replica.Stable();
   status["generation"] = replica.IsIncarnationDecided() ? replica.me().generation() : 0;
   if (const auto refusal = replica.WriteRefusal()) status["writeRefusal"] = ErrorReason(*refusal);
-  for (const auto& [origin, known] : replica.WrittenVersionVector()) {
+  for (const auto& [origin, known] : replica.LastWrites()) {
     status["versionVector"].push_back({{"origin", OriginJson(origin)}, {"counter", absl::StrCat(known)}});
   }
   for (const kv::Peer& peer : replica.peers()) {

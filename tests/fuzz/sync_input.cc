@@ -59,7 +59,7 @@ bool Same(const kv::SyncMessage& a, const kv::SyncMessage& b) {
 bool Same(const kv::SyncAnswer& a, const kv::SyncAnswer& b) {
   return a.clock == b.clock && a.refusal == b.refusal && a.cluster == b.cluster && a.boot_id == b.boot_id &&
          a.version_vector == b.version_vector && a.durable_version_vector == b.durable_version_vector &&
-         a.pending == b.pending && a.progress == b.progress && a.sequence == b.sequence &&
+         a.incoming == b.incoming && a.progress == b.progress && a.sequence == b.sequence &&
          a.content_hash == b.content_hash;
 }
 

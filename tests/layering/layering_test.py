@@ -30,19 +30,19 @@ CLEAN = {
         'cc_library(name = "script", testonly = True, srcs = ["script.cc"], deps = ["@system//:gtest"])\n'
         'cc_test(name = "replica_test", srcs = ["replica_test.cc"], deps = ["@system//:gtest"])\n'
     ),
-    "services/kv/core/replica.h": '#include "services/kv/core/version.h"\n#include "services/clock/clock.h"\n',
-    "services/kv/core/replica.cc": (
-        '#include "services/kv/core/replica.h"\n'
+    "services/kv/core/replication/replica.h": '#include "services/kv/core/value/version.h"\n#include "services/clock/clock.h"\n',
+    "services/kv/core/replication/replica.cc": (
+        '#include "services/kv/core/replication/replica.h"\n'
         "// absl::Now() and std::thread are only mentioned here. #include <thread>\n"
         "/* #include <mutex>\n#include <chrono> */\n"
         'const char* kText = "std::mutex // time(nullptr)";\n'
         'const char* kRaw = R"x(\n#define rand() 4\nrand();)x";\n'
         "const long kBig = 1'000'000; int time_ms(int); int x = operand(3) + a.rand(2) + clock().now();\n"
     ),
-    "services/kv/core/version.h": '#include <map>\n#include "absl/strings/str_cat.h"\n#include "xxhash.h"\n'
+    "services/kv/core/value/version.h": '#include <map>\n#include "absl/strings/str_cat.h"\n#include "xxhash.h"\n'
     '#include "absl/base/internal/raw_logging.h"\nvoid f() { ABSL_RAW_CHECK(true, "x"); }\n',
     "services/kv/core/script.cc": "#include <fstream>\n",
-    "services/kv/core/replica_test.cc": "#include <thread>\n",
+    "services/kv/core/replication/replica_test.cc": "#include <thread>\n",
     "services/rpc/core/BUILD.bazel": (
         'cc_library(name = "engine", srcs = ["engine.cc"], deps = ["@system//:crypto", "@system//:json"])\n'
     ),
@@ -89,8 +89,8 @@ class LayeringTest(unittest.TestCase):
         ).split():
             with self.subTest(header=header):
                 self.assert_caught(
-                    {"services/kv/core/version.h": "#include <map>\n#include <%s>\n" % header},
-                    "services/kv/core/version.h:2: includes " + header,
+                    {"services/kv/core/value/version.h": "#include <map>\n#include <%s>\n" % header},
+                    "services/kv/core/value/version.h:2: includes " + header,
                 )
 
     def test_odd_spellings_of_an_include_are_caught(self):
@@ -102,18 +102,18 @@ class LayeringTest(unittest.TestCase):
 
     def test_a_generated_proto_header_is_caught(self):
         header = "lamppost/kv/v1/types.pb.h"
-        self.assert_caught({"services/kv/core/version.h": '#include "%s"\n' % header}, header)
+        self.assert_caught({"services/kv/core/value/version.h": '#include "%s"\n' % header}, header)
 
     def test_a_header_reached_through_others_is_caught(self):
         self.assert_caught(
-            {"services/kv/core/version.h": '#include "services/common/server.h"\n'},
+            {"services/kv/core/value/version.h": '#include "services/common/server.h"\n'},
             "services/common/server.h:1: includes thread",
         )
 
     def test_the_implementation_of_a_header_that_is_reached_is_checked(self):
         self.assert_caught(
             {
-                "services/kv/core/version.h": '#include "services/common/names.h"\n',
+                "services/kv/core/value/version.h": '#include "services/common/names.h"\n',
                 "services/common/names.h": "#include <string>\n",
                 "services/common/names.cc": "#include <fstream>\n",
             },
@@ -147,7 +147,7 @@ class LayeringTest(unittest.TestCase):
             "grpc::Status()",
         ):
             with self.subTest(call=call):
-                self.assert_caught({"services/kv/core/replica.cc": "\nauto x = 1; %s;\n" % call}, "replica.cc:2: uses")
+                self.assert_caught({"services/kv/core/replication/replica.cc": "\nauto x = 1; %s;\n" % call}, "replica.cc:2: uses")
 
     def test_an_impure_dependency_is_caught(self):
         for dep in ("@system//:grpc", "//services/common:server", "//proto/lamppost/kv/v1:kv", "@system//:rocksdb"):

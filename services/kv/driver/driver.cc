@@ -346,7 +346,7 @@ void Driver::Apply(Input input) {
 
 absl::Status Driver::Commit(const Output& output) {
   published_.SetGcWatermark(replica_->data_state().gc_watermark);
-  const VersionVector written = replica_->WrittenVersionVector();
+  const VersionVector last_writes = replica_->LastWrites();
   const Stopwatch stopwatch;
   if (absl::Status status = replica_->Commit(output, storage_, options_.durability); !status.ok())
     return status;
@@ -356,7 +356,7 @@ absl::Status Driver::Commit(const Output& output) {
   }
   readiness_.store(replica_->readiness(), std::memory_order_release);
   published_.SetLists(replica_->floors(), replica_->data_state().dictionary.origins);
-  published_.SetWritten(written);
+  published_.SetLastWrites(last_writes);
   published_.Publish(replica_->version_vector());
   if (options_.durability == Durability::kSync) return absl::OkStatus();
   absl::MutexLock lock(&mutex_);
@@ -447,7 +447,7 @@ void Driver::RunReader() {
       read = std::move(reads_.front());
       reads_.pop_front();
     }
-    const std::shared_ptr<const VersionVector> written = published_.Now().written;
+    const std::shared_ptr<const VersionVector> last_writes = published_.Now().last_writes;
     const Stopwatch stopwatch;
     const double cpu_seconds = ThreadCpuSeconds();
     read();
@@ -464,7 +464,7 @@ void Driver::RunReader() {
     read_is_taken_ = false;
     const double waited_seconds = stopwatch.Seconds() - (ThreadCpuSeconds() - cpu_seconds);
     const double pause_seconds = std::min(kReaderPauseFactor * waited_seconds, kReaderPauseMaxSeconds);
-    const bool clients_write = published_.Now().written != written;
+    const bool clients_write = published_.Now().last_writes != last_writes;
     if (clients_write)
       reads_mutex_.AwaitWithTimeout(absl::Condition(&reader_stopping_), absl::Seconds(pause_seconds));
   }

@@ -23,9 +23,9 @@ void PublishedVersionVectors::SetLists(const SessionFloors& floors, const std::v
     now_.origins = std::make_shared<const std::vector<Origin>>(origins);
 }
 
-void PublishedVersionVectors::SetWritten(const VersionVector& written) {
+void PublishedVersionVectors::SetLastWrites(const VersionVector& last_writes) {
   absl::MutexLock lock(&mutex_);
-  if (*now_.written != written) now_.written = std::make_shared<const VersionVector>(written);
+  if (*now_.last_writes != last_writes) now_.last_writes = std::make_shared<const VersionVector>(last_writes);
 }
 
 void PublishedVersionVectors::SetClusterWriteBound(std::optional<VersionVector> cluster_write_bound) {

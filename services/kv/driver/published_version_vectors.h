@@ -27,9 +27,9 @@ class PublishedVersionVectors {
     // The store holds all writes that this vector covers.
     std::shared_ptr<const VersionVector> committed = std::make_shared<const VersionVector>();
     uint64_t number = 0;  // Counts the published committed vectors.
-    // Replica::WrittenVersionVector as committed. Sessions use this vector.
-    std::shared_ptr<const VersionVector> written = std::make_shared<const VersionVector>();
-    // Replica::floors. Includes all floor records that `written` covers.
+    // Replica::LastWrites as committed. Sessions use this vector.
+    std::shared_ptr<const VersionVector> last_writes = std::make_shared<const VersionVector>();
+    // Replica::floors. Includes all floor records that `last_writes` covers.
     std::shared_ptr<const SessionFloors> floors = std::make_shared<const SessionFloors>();
     // Dictionary::origins. The store may already have newer ones.
     std::shared_ptr<const std::vector<Origin>> origins = std::make_shared<const std::vector<Origin>>();
@@ -43,7 +43,7 @@ class PublishedVersionVectors {
   void SetGcWatermark(const VersionVector& gc_watermark);
   // Call these after the commit, in this order.
   void SetLists(const SessionFloors& floors, const std::vector<Origin>& origins);
-  void SetWritten(const VersionVector& written);
+  void SetLastWrites(const VersionVector& last_writes);
   void Publish(const VersionVector& version_vector);
   // Call it at any time.
   void SetClusterWriteBound(std::optional<VersionVector> cluster_write_bound);

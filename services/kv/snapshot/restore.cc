@@ -100,7 +100,7 @@ class Builder : public SnapshotSink {
   }
   absl::Status Add(const std::string& key, const Version& version) override {
     if (absl::Status status = restoration_->Add(key, version); !status.ok()) return status;
-    if (restoration_->pending_bytes() < kBatchBytes) return absl::OkStatus();
+    if (restoration_->staged_bytes() < kBatchBytes) return absl::OkStatus();
     return storage_->Commit(restoration_->TakeBatch(), Durability::kInterval);
   }
   absl::Status Finish() {
@@ -270,8 +270,8 @@ absl::Status Restoration::Add(const std::string& key, const Version& version) {
                                         ", but the latest write of its node was ", snapshot_.max_write));
   }
   last_key_ = key;
-  pending_bytes_ += key.size() + (version.value ? version.value->bytes.size() : 0) + sizeof(Version);
-  state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+  staged_bytes_ += key.size() + (version.value ? version.value->bytes.size() : 0) + sizeof(Version);
+  state_.received.Raise(version.timestamp.origin, version.timestamp.counter);
   return table_.Apply(key, version, {Arrival::Way::kRestored, "", 0}).status();
 }
 
@@ -281,7 +281,7 @@ WriteBatch Restoration::TakeBatch() {
   begun_ = true;
   table_.WriteTo(&batch);
   table_.Committed();
-  pending_bytes_ = 0;
+  staged_bytes_ = 0;
   return batch;
 }
 
@@ -303,7 +303,7 @@ absl::StatusOr<WriteBatch> Restoration::Finish() {
 
 namespace {
 
-constexpr size_t kPendingBytesMax = size_t{1} << 20;
+constexpr size_t kStagedBytesMax = size_t{1} << 20;
 
 }  // namespace
 
@@ -323,7 +323,7 @@ absl::Status SnapshotCheck::Add(const std::string& key, const Version& version) 
     if (record.ok() && record->state == MemberState::kRemoved) members_.erase(node_id);
   }
   if (absl::Status status = restoration_->Add(key, version); !status.ok()) return status;
-  if (restoration_->pending_bytes() >= kPendingBytesMax) restoration_->TakeBatch();
+  if (restoration_->staged_bytes() >= kStagedBytesMax) restoration_->TakeBatch();
   return absl::OkStatus();
 }
 

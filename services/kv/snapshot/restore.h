@@ -68,7 +68,7 @@ class Restoration {
   // DATA_LOSS (SNAPSHOT_DAMAGED) if the keys do not ascend or the version contradicts the state.
   absl::Status Add(const std::string& key, const Version& version);
   // Approximate size of the keys and values since the last batch.
-  size_t pending_bytes() const { return pending_bytes_; }
+  size_t staged_bytes() const { return staged_bytes_; }
   // Returns a batch with everything that was added since the last batch.
   WriteBatch TakeBatch();
   // Returns the last batch, which must reach stable storage. DATA_LOSS (SNAPSHOT_DAMAGED) if the counts or
@@ -84,7 +84,7 @@ class Restoration {
   State state_;
   Table table_;
   std::string last_key_;
-  size_t pending_bytes_ = 0;
+  size_t staged_bytes_ = 0;
   bool begun_ = false;  // True once a batch has marked the store as unfinished.
 };
 

@@ -77,9 +77,9 @@ TEST(RestorationTest, RestoresAllVersionsAndIndexes) {
   Restoration restoration({"A", "c"}, source.state());
   for (const KeyedVersion& entry : source.Versions()) {
     ASSERT_TRUE(restoration.Add(entry.key, entry.version).ok());
-    EXPECT_GT(restoration.pending_bytes(), 0u);
+    EXPECT_GT(restoration.staged_bytes(), 0u);
     Commit(&storage, restoration.TakeBatch());
-    EXPECT_EQ(restoration.pending_bytes(), 0u);
+    EXPECT_EQ(restoration.staged_bytes(), 0u);
   }
   const auto last = restoration.Finish();
   ASSERT_TRUE(last.ok()) << last.status();

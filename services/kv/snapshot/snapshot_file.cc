@@ -174,8 +174,8 @@ SnapshotWriter::SnapshotWriter(SnapshotHeader header, std::unique_ptr<StoreReade
     : header_(std::move(header)), snapshot_(std::move(snapshot)) {}
 
 absl::StatusOr<std::string> SnapshotWriter::Next(size_t bytes_max) {
-  while (returned_ == pending_.size() && part_ != Part::kEnded) {
-    pending_.clear();
+  while (returned_ == buffer_.size() && part_ != Part::kEnded) {
+    buffer_.clear();
     returned_ = 0;
     if (part_ == Part::kBeginning) {
       AppendBeginning();
@@ -185,15 +185,15 @@ absl::StatusOr<std::string> SnapshotWriter::Next(size_t bytes_max) {
     if (cursor_ == nullptr) cursor_ = snapshot_->Scan(Space::kData, "", "");
     if (absl::Status status = AppendBlock(); !status.ok()) return status;
   }
-  std::string next = pending_.substr(returned_, bytes_max);
+  std::string next = buffer_.substr(returned_, bytes_max);
   returned_ += next.size();
   return next;
 }
 
 void SnapshotWriter::AppendBeginning() {
-  pending_ = std::string(kSnapshotMagic);
-  PutBigEndian64(kSnapshotFormat, &pending_);
-  checksum_ = SnapshotChecksum(0, pending_);
+  buffer_ = std::string(kSnapshotMagic);
+  PutBigEndian64(kSnapshotFormat, &buffer_);
+  checksum_ = SnapshotChecksum(0, buffer_);
   AppendFrame(SnapshotFrame::kHeader, EncodeSnapshotHeader(header_));
 }
 
@@ -226,12 +226,12 @@ void SnapshotWriter::AppendFooter() {
 }
 
 void SnapshotWriter::AppendFrame(SnapshotFrame kind, absl::string_view payload) {
-  const size_t start = pending_.size();
-  pending_.push_back(static_cast<char>(kind));
-  PutBigEndian64(payload.size(), &pending_);
-  pending_.append(payload.data(), payload.size());
-  checksum_ = SnapshotChecksum(checksum_, absl::string_view(pending_).substr(start));
-  PutBigEndian64(checksum_, &pending_);
+  const size_t start = buffer_.size();
+  buffer_.push_back(static_cast<char>(kind));
+  PutBigEndian64(payload.size(), &buffer_);
+  buffer_.append(payload.data(), payload.size());
+  checksum_ = SnapshotChecksum(checksum_, absl::string_view(buffer_).substr(start));
+  PutBigEndian64(checksum_, &buffer_);
 }
 
 }  // namespace lamppost::kv

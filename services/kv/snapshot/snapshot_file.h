@@ -127,7 +127,7 @@ class SnapshotWriter {
   std::unique_ptr<StoreReader> snapshot_;
   std::unique_ptr<Cursor> cursor_;  // Destroyed before the snapshot that it reads.
   Part part_ = Part::kBeginning;
-  std::string pending_;  // Encoded bytes, of which Next has returned the first returned_.
+  std::string buffer_;  // Encoded bytes, of which Next has returned the first returned_.
   size_t returned_ = 0;
   uint64_t checksum_ = 0;
   uint64_t records_ = 0;

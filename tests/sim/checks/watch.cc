@@ -76,9 +76,9 @@ bool WatchIsComplete::KeepsAllTombstones() const {
 bool WatchIsComplete::Follow(NodeIndex node) {
   const kv::Replica& replica = facts().node(node).replica();
   if (!feed_->IsInRound()) {
-    if (!feed_->IsBehind(replica.WrittenVersionVector())) return true;
-    const absl::Status begun = feed_->Begin(facts().node(node).disk().Snapshot(),
-                                            replica.WrittenVersionVector(), replica.state().gc_watermark);
+    if (!feed_->IsBehind(replica.LastWrites())) return true;
+    const absl::Status begun = feed_->Begin(facts().node(node).disk().Snapshot(), replica.LastWrites(),
+                                            replica.state().gc_watermark);
     if (ErrorReason(begun) == "WATCH_TOO_OLD" && KeepsAllTombstones())
       Violated(absl::StrCat("node ", NodeId(node), " has collected tombstones too early: ", begun.message()));
     if (!begun.ok()) return false;  // Too old, or the data is damaged.
@@ -121,7 +121,7 @@ void WatchIsComplete::OnEnd() {
   for (NodeIndex node = 0; node < facts().size(); ++node) {
     if (!MayMoveTo(node)) continue;  // It has reported writes that were lost with a disk.
     MoveTo(node);
-    while (feed_->IsInRound() || feed_->IsBehind(facts().node(node).replica().WrittenVersionVector())) {
+    while (feed_->IsInRound() || feed_->IsBehind(facts().node(node).replica().LastWrites())) {
       if (!Follow(node)) return;
     }
     const auto contents = kv::testing::Dump(facts().node(node).disk(), kv::testing::Tombstones::kIncluded);

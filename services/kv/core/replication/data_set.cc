@@ -87,11 +87,11 @@ DataSet::DataSet(const ReplicaOptions& options, const Store* store, LocalNode* n
 void DataSet::SetState(const DataState& state) {
   state_ = state;
   durable_ = state_.version_vector;
-  written_ = state_.version_vector;
+  last_writes_ = state_.version_vector;
 }
 
 absl::Status DataSet::Load() {
-  partial_merged_ = HasPartialSync() ? 1 : 0;
+  partially_synced_count_ = HasPartialSync() ? 1 : 0;
   if (absl::Status status = table_.Load(); !status.ok()) return status;
   return requests_.Load(*store_);
 }
@@ -183,7 +183,7 @@ absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* res
 }
 
 absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
-                                                NodePredicate is_node, CounterState::IsFinished may_fold) {
+                                                NodePredicate is_node, Increments::IsFinished may_fold) {
   LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
   LAMPPOST_CHECK(!proposal.operations.empty(), "a write has an operation");
   if (absl::Status status = CheckSession(proposal, state_.version_vector); !status.ok()) return status;
@@ -241,7 +241,7 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
     LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
   }
   state_.version_vector.Raise(self, counter);
-  written_.Raise(self, counter);
+  last_writes_.Raise(self, counter);
   if (!written.entries.front().version.replaces_expired) pace_.NoteWrites(steps.size(), group_->now_ms);
   group_->changes_state = true;
   if (!tag.id.empty())
@@ -377,8 +377,8 @@ Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& messag
   const bool wins = *merge == MergeResult::kReplaces || *merge == MergeResult::kReplacesConcurrent;
   const bool is_covered = (message.last && message.to.Covers(version.timestamp)) ||
                           state_.version_vector.Covers(version.timestamp);
-  if (wins && !is_covered) ++partial_merged_;
-  NoteMerged(version);
+  if (wins && !is_covered) ++partially_synced_count_;
+  NoteReceived(version);
   if (version.IsTombstone()) tombstones_.Stored(version.timestamp.counter);
   const std::optional<Version>& other = IsSystemKey(entry.key) ? record : rival;
   const bool is_sibling = !IsSystemKey(entry.key) && AddSibling(entry, rival ? &*rival : nullptr);
@@ -388,11 +388,11 @@ Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& messag
 }
 
 // All versions of an event have the same timestamp and request id.
-void DataSet::NoteMerged(const Version& version) {
-  if (version.timestamp == last_merged_) return;
-  last_merged_ = version.timestamp;
-  state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
-  written_.Raise(version.timestamp.origin, version.timestamp.counter);
+void DataSet::NoteReceived(const Version& version) {
+  if (version.timestamp == last_received_) return;
+  last_received_ = version.timestamp;
+  state_.received.Raise(version.timestamp.origin, version.timestamp.counter);
+  last_writes_.Raise(version.timestamp.origin, version.timestamp.counter);
   if (version.request.id.empty()) return;
   requests_.Record({version.request, version.timestamp, SumAfter(version)}, &group_->output.batch);
 }
@@ -430,8 +430,8 @@ Refusal DataSet::MergeRepair(const SyncMessage& message, OnLoss on_loss) {
     if (record) on_loss(entry.key, *repaired ? version : *record, *repaired ? *record : version);
     if (!*repaired) continue;
     ++changed;
-    state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
-    if (!state_.version_vector.Covers(version.timestamp)) ++partial_merged_;
+    state_.received.Raise(version.timestamp.origin, version.timestamp.counter);
+    if (!state_.version_vector.Covers(version.timestamp)) ++partially_synced_count_;
     if (version.IsTombstone()) tombstones_.Stored(version.timestamp.counter);
     group_->changes_state = true;
   }
@@ -599,13 +599,13 @@ const VersionVector& DataSet::DurableAfterCommit() const {
   return options_.stability == Stability::kAtEachCommit ? state_.version_vector : durable_;
 }
 
-VersionVector DataSet::WrittenVersionVector() const {
-  VersionVector written;
+VersionVector DataSet::LastWrites() const {
+  VersionVector last_writes;
   for (const auto& [origin, counter] : state_.version_vector) {
-    const uint64_t last = std::max(written_.At(origin), state_.gc_watermark.At(origin));
-    if (last > 0) written.Raise(origin, std::min(counter, last));
+    const uint64_t last = std::max(last_writes_.At(origin), state_.gc_watermark.At(origin));
+    if (last > 0) last_writes.Raise(origin, std::min(counter, last));
   }
-  return written;
+  return last_writes;
 }
 
 VersionVector DataSet::CappedGcWatermark() const {
@@ -639,7 +639,7 @@ void DataSet::SetFilling(bool filling) {
 
 VersionVector DataSet::PartiallySyncedOf(const std::string& node_id) const {
   VersionVector partial;
-  for (const auto& [origin, counter] : state_.merged) {
+  for (const auto& [origin, counter] : state_.received) {
     if (origin.node_id == node_id && counter > state_.version_vector.At(origin))
       partial.Raise(origin, counter);
   }

@@ -56,7 +56,7 @@ class DataSet {
 
   // Applies a write as one event, and moves its keys and values into the result. The event gets a counter of
   // at least `least_counter`. is_node: whether a node may exist; the causal context ignores all others that
-  // the client's session contains. may_fold: see CounterState::Add. Nothing has changed after an error.
+  // the client's session contains. may_fold: see Increments::Add. Nothing has changed after an error.
   // DATA_LOSS: a version is unreadable. Also the errors of CheckSession, CheckCondition, CheckIncrement and
   // CheckMapChange, and INVALID_ARGUMENT (BATCH_TOO_LARGE). REQUIRES: the incarnation is decided, and the
   // proposal has operations.
@@ -65,7 +65,7 @@ class DataSet {
     std::vector<KeyedVersion> entries;  // Empty if no operation had an effect.
   };
   absl::StatusOr<Written> Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
-                                NodePredicate is_node, CounterState::IsFinished may_fold);
+                                NodePredicate is_node, Increments::IsFinished may_fold);
   // If the operation changes an expiry, puts the present expiry and value of its key into the result.
   // DATA_LOSS: the version is unreadable.
   absl::Status ReadForResult(const Operation& operation, WriteResult* result);
@@ -121,15 +121,15 @@ class DataSet {
   // The part of the version vector that is on stable storage, now or when the output of this group leaves.
   const VersionVector& durable() const { return durable_; }
   const VersionVector& DurableAfterCommit() const;
-  VersionVector WrittenVersionVector() const;  // See Replica.
+  VersionVector LastWrites() const;  // See Replica.
   // A node in the middle of a full Sync may still hold the deleted keys between its version vector and its GC
   // watermark. The capped watermark excludes them.
   bool IsBehindGcWatermark() const { return !state_.gc_watermark.IsCoveredBy(state_.version_vector); }
   VersionVector CappedGcWatermark() const;
   // Partially synced versions: a number that rises with each one, whether there are any now, and the writes
   // of a node among them.
-  uint64_t partial_merged() const { return partial_merged_; }
-  bool HasPartialSync() const { return !state_.merged.IsCoveredBy(state_.version_vector); }
+  uint64_t partially_synced_count() const { return partially_synced_count_; }
+  bool HasPartialSync() const { return !state_.received.IsCoveredBy(state_.version_vector); }
   VersionVector PartiallySyncedOf(const std::string& node_id) const;
   // Whether a catch-up has brought the writes of any other node.
   bool HasCountersOfOthers() const;
@@ -162,7 +162,7 @@ class DataSet {
   std::optional<Version> RecordAt(const std::string& key);
   Refusal MergeEntry(const KeyedVersion& entry, const SyncMessage& message, const Arrival& arrival,
                      OnLoss on_loss);
-  void NoteMerged(const Version& version);
+  void NoteReceived(const Version& version);
   Refusal MergeFull(const SyncMessage& message, OnLoss on_loss);
   Refusal MergeRepair(const SyncMessage& message, OnLoss on_loss);
   absl::StatusOr<size_t> DropUnsent(const SyncMessage& message);
@@ -181,10 +181,10 @@ class DataSet {
   SweepPace pace_;
   VersionVector durable_;
   // The latest known write of each origin; for writes before this process, the stored version vector.
-  VersionVector written_;
+  VersionVector last_writes_;
   std::map<std::string, Siblings> siblings_;
-  Timestamp last_merged_;  // The latest argument of NoteMerged.
-  uint64_t partial_merged_ = 0;
+  Timestamp last_received_;  // The latest argument of NoteReceived.
+  uint64_t partially_synced_count_ = 0;
   uint64_t replaced_incarnation_ = 0;  // See HasReplacedOwn.
   std::set<Origin> session_origins_;   // Known only from sessions, and used in causal contexts.
   uint64_t idle_advance_due_ms_ = 0;

@@ -6,20 +6,20 @@ namespace lamppost::kv {
 
 Horizon HorizonTracker::Advance(const Horizon& own, const VersionVector& version_vector,
                                 const std::vector<Peer>& peers) {
-  Pending latest{own, version_vector};
+  Candidate latest{own, version_vector};
   for (const Peer& peer : peers) {
     if (peer.is_retired()) continue;
     latest.horizon.unix_ms = std::min(latest.horizon.unix_ms, peer.report().unix_ms);
     latest.writes.RaiseAll(peer.report().version_vector);
   }
   const auto settle = [&] {
-    if (!pending_ || !pending_->writes.IsCoveredBy(version_vector)) return;
-    reached_ = pending_->horizon;
-    pending_.reset();
+    if (!candidate_ || !candidate_->writes.IsCoveredBy(version_vector)) return;
+    reached_ = candidate_->horizon;
+    candidate_.reset();
   };
   settle();
   // Writes that no member reports any more were lost with a disk, and never arrive.
-  if (!pending_ || !pending_->writes.IsCoveredBy(latest.writes)) pending_ = latest;
+  if (!candidate_ || !candidate_->writes.IsCoveredBy(latest.writes)) candidate_ = latest;
   settle();
   // The latest reports are lower if a member has joined, has lost data, or has set its wall clock back.
   return {std::min(reached_.stable, latest.horizon.stable),

@@ -32,14 +32,14 @@ class HorizonTracker {
   Horizon Advance(const Horizon& own, const VersionVector& version_vector, const std::vector<Peer>& peers);
 
  private:
-  struct Pending {
+  struct Candidate {
     Horizon horizon;
     VersionVector writes;  // The writes of all members when they reported it.
   };
 
   Horizon reached_;
   // Under load, this node never has all writes of the latest reports. So it waits for those of one moment.
-  std::optional<Pending> pending_;
+  std::optional<Candidate> candidate_;
 };
 
 }  // namespace lamppost::kv

@@ -307,7 +307,7 @@ bool Membership::HasDataOfAllNodes() const {
 }
 
 bool Membership::CanCompletePartialSync() const {
-  for (const auto& [origin, counter] : data_->state().merged) {
+  for (const auto& [origin, counter] : data_->state().received) {
     if (counter <= data_->version_vector().At(origin)) continue;
     for (const Peer& peer : peers_) {
       if (peer.is_retired() || !peer.has_answered()) continue;
@@ -336,7 +336,7 @@ bool Membership::CheckIdentity(Peer* peer, const SyncAnswer& answer) {
   }
   bool plausible = IsPlausible(answer.clock.origin, data_->version_vector());
   for (const VersionVector* version_vector :
-       {&answer.version_vector, &answer.durable_version_vector, &answer.pending, &answer.progress}) {
+       {&answer.version_vector, &answer.durable_version_vector, &answer.incoming, &answer.progress}) {
     for (const auto& [origin, counter] : *version_vector)
       plausible = plausible && IsPlausible(origin, data_->version_vector());
   }

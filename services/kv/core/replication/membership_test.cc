@@ -86,7 +86,7 @@ TEST_F(MembershipTest, RecordsAddAndRetirePeers) {
 
 TEST_F(MembershipTest, RemovalBarsAllKnownIncarnations) {
   SyncAnswer answer = AnswerOf("B", {});
-  answer.pending = {{{"B", uint64_t{3} << 32}, 1}};
+  answer.incoming = {{{"B", uint64_t{3} << 32}, 1}};
   ASSERT_TRUE(Answer(0, answer));
   EXPECT_EQ(ErrorReason(members_.PlanRemoval("B", Removal::kIfAway).status()), "MEMBER_IS_LIVE");
   const absl::StatusOr<Proposal> removal = members_.PlanRemoval("B", Removal::kForced);

@@ -119,7 +119,7 @@ struct NodeReport {
   VersionVector durable_version_vector;
   // The targets of catch-ups from third nodes, and the writes of the receiver's incarnations that the node
   // has from unfinished Syncs.
-  VersionVector pending;
+  VersionVector incoming;
   VersionVector progress;  // How far the node has come in a catch-up from the receiver.
   Hash128 content_hash;
   uint64_t birth = 0;    // As in SyncMessage.

@@ -25,7 +25,7 @@ class OutgoingFullSync {
     std::unique_ptr<StoreReader> snapshot;
     VersionVector version_vector;
     VersionVector gc_watermark;  // Covers the collected tombstones that the snapshot lacks.
-    uint64_t partial = 0;        // DataSet::partial_merged.
+    uint64_t partial = 0;        // DataSet::partially_synced_count.
   };
   // The receiving process and its incarnation.
   struct Target {

@@ -44,13 +44,13 @@ void OutgoingLink::ResetConnection() {
   window_ = SendWindow();
   first_current_sequence_ = 0;
   duplicate_since_ms_ = 0;
-  ForgetCovered();
+  ForgetFullySynced();
   partial_sent_ = 0;
   CancelTransfers();
 }
 
-void OutgoingLink::ForgetCovered() {
-  covered_ = VersionVector();
+void OutgoingLink::ForgetFullySynced() {
+  fully_synced_ = VersionVector();
   has_completed_round_ = false;
 }
 
@@ -91,7 +91,7 @@ void OutgoingLink::CloseRound() {
   LAMPPOST_CHECK(state_ == LinkState::kCatchingUp && HasOpenRound(), "only an open round can end");
   if (full_sync_.IsOpen()) {
     full_sync_.Close();
-    covered_ = full_sync_.to();
+    fully_synced_ = full_sync_.to();
     ++full_syncs_sent_;
   }
   catch_up_.scan.reset();
@@ -119,7 +119,7 @@ void OutgoingLink::BecomeProbing() {
 }
 
 void OutgoingLink::RewindAfterGap() {
-  ForgetCovered();
+  ForgetFullySynced();
   full_sync_.RecordGap();
   BecomeProbing();
 }
@@ -162,8 +162,8 @@ void OutgoingLink::RecordRelayCheck(RelayCheck check) {
   relay_check_ = std::move(check);
 }
 
-bool OutgoingLink::HasJustSentPartial(uint64_t partial_merged) const {
-  return !catch_up_.is_first_round && round_partial_ == partial_merged;
+bool OutgoingLink::HasJustSentPartial(uint64_t partially_synced_count) const {
+  return !catch_up_.is_first_round && round_partial_ == partially_synced_count;
 }
 
 const VersionVector& OutgoingLink::NextRoundStart() const {

@@ -127,23 +127,23 @@ class OutgoingLink {
   // The peer has been sent this node's writes up to this counter, or the open round will send them.
   uint64_t own_sent() const { return own_sent_; }
   // A full Sync on this connection has sent everything up to this vector. Empty: there was none.
-  const VersionVector& covered() const { return covered_; }
-  void ForgetCovered();
-  // DataSet::partial_merged as of the latest completed round on this connection.
+  const VersionVector& fully_synced() const { return fully_synced_; }
+  void ForgetFullySynced();
+  // DataSet::partially_synced_count as of the latest completed round on this connection.
   uint64_t partial_sent() const { return partial_sent_; }
 
   // The rounds of a catch-up.
   bool HasOpenRound() const { return catch_up_.scan || full_sync_.IsOpen(); }
-  // Whether a round has been sent completely since the connection opened or ForgetCovered was called.
+  // Whether a round has been sent completely since the connection opened or ForgetFullySynced was called.
   bool HasCompletedRound() const { return has_completed_round_; }
   bool IsFullSync() const { return catch_up_.is_full_sync; }
   // Whether the next round directly follows one that has included this many partially synced versions.
-  bool HasJustSentPartial(uint64_t partial_merged) const;
+  bool HasJustSentPartial(uint64_t partially_synced_count) const;
   // REQUIRES: the state is kCatchingUp, and !HasOpenRound().
   const VersionVector& NextRoundStart() const;
   struct Round {
     std::unique_ptr<CatchUp> scan;
-    uint64_t partial = 0;           // DataSet::partial_merged, if the peer then has all of these versions.
+    uint64_t partial = 0;  // DataSet::partially_synced_count, if the peer then has all of these versions.
     bool extends_previous = false;  // The first chunk builds on the last one of the previous round.
   };
   // REQUIRES for both: as for NextRoundStart, and IsFullSync() selects the function. self: this node.
@@ -196,7 +196,7 @@ class OutgoingLink {
   SendWindow window_;                    // Empty in kDown.
   uint64_t first_current_sequence_ = 0;  // At most window_.last_sequence() + 1.
   uint64_t duplicate_since_ms_ = 0;
-  VersionVector covered_;
+  VersionVector fully_synced_;
   bool has_completed_round_ = false;
   uint64_t partial_sent_ = 0;
 

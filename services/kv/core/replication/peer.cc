@@ -46,7 +46,7 @@ void Peer::Reinstate() {
 
 VersionVector Peer::Known() const {
   VersionVector known = report_.version_vector;
-  known.RaiseAll(report_.pending);
+  known.RaiseAll(report_.incoming);
   return known;
 }
 

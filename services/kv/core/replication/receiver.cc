@@ -221,13 +221,13 @@ VersionVector Receiver::ProgressOf(const std::string& node_id, uint64_t boot_id)
   return it != senders_.end() && it->second.boot_id == boot_id ? it->second.reached : VersionVector();
 }
 
-VersionVector Receiver::PendingExcept(const std::string& node_id) const {
-  VersionVector pending;
-  if (full_ && full_->is_linked && full_->node_id != node_id) pending = full_->to;
+VersionVector Receiver::IncomingExcept(const std::string& node_id) const {
+  VersionVector incoming;
+  if (full_ && full_->is_linked && full_->node_id != node_id) incoming = full_->to;
   for (const auto& [sender_id, sender] : senders_) {
-    if (sender.under_way && sender_id != node_id) pending.RaiseAll(sender.to);
+    if (sender.under_way && sender_id != node_id) incoming.RaiseAll(sender.to);
   }
-  return pending;
+  return incoming;
 }
 
 bool Receiver::IsReceiving() const {
@@ -243,8 +243,8 @@ void Receiver::Answer(LinkId link, const SyncMessage& message, Refusal refusal,
   answer.refusal = refusal;
   answer.sequence = message.sequence;
   answer.progress = ProgressOf(sender, message.boot_id);
-  answer.pending = PendingExcept(sender);
-  answer.pending.RaiseAll(partially_synced);
+  answer.incoming = IncomingExcept(sender);
+  answer.incoming.RaiseAll(partially_synced);
   if (message.wants_buckets) wants_buckets_.insert(link);
   const auto it = answers_.find(link);
   if (it != answers_.end() && it->second.answer.refusal != Refusal::kNone)

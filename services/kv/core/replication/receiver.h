@@ -74,7 +74,7 @@ class Receiver {
   // Returns how far the sender's unfinished catch-up has come, for the answers to the sender.
   VersionVector ProgressOf(const std::string& node_id, uint64_t boot_id) const;
   // Returns the targets of all catch-ups in progress, except for this sender's.
-  VersionVector PendingExcept(const std::string& node_id) const;
+  VersionVector IncomingExcept(const std::string& node_id) const;
   // Whether any catch-up is in progress.
   bool IsReceiving() const;
   bool IsReceivingFull() const { return full_ && full_->is_linked; }

@@ -78,7 +78,7 @@ TEST(ReceiverTest, EndsTheCatchUpAfterItsLastPart) {
   receiver.Merged(1, Part({}, {{kA, 9}}, 4), 0);
   receiver.Merged(1, Part({{kA, 4}}, {{kA, 9}}, 9, true), 0);
   EXPECT_EQ(receiver.ProgressOf("A", kBoot), VersionVector());
-  EXPECT_TRUE(receiver.PendingExcept("B").empty());
+  EXPECT_TRUE(receiver.IncomingExcept("B").empty());
 }
 
 // Once `from` has reached `to`, only the sequence numbers reveal a missing message.
@@ -133,21 +133,21 @@ TEST(ReceiverTest, EndsAPendingCatchUpWhenItsSenderPushesLiveWrites) {
   Receiver receiver;
   receiver.Merged(1, Part({}, {{kA, 9}}, 4), 0);
   receiver.Merged(2, Live({}, {{kA, 1}}), 0);
-  EXPECT_FALSE(receiver.PendingExcept("B").empty()) << "another link";
+  EXPECT_FALSE(receiver.IncomingExcept("B").empty()) << "another link";
   receiver.Merged(1, Live({}, {{kA, 1}}), 0);
-  EXPECT_TRUE(receiver.PendingExcept("B").empty());
+  EXPECT_TRUE(receiver.IncomingExcept("B").empty());
 }
 
 TEST(ReceiverTest, ReportsPendingCatchUpsOfOtherSenders) {
   Receiver receiver;
   receiver.Merged(1, Part({}, {{kA, 9}, {kB, 3}}, 4), 0);
-  EXPECT_EQ(receiver.PendingExcept("C"), (VersionVector{{kA, 9}, {kB, 3}}));
-  EXPECT_TRUE(receiver.PendingExcept("A").empty()) << "the sender knows its own catch-up";
+  EXPECT_EQ(receiver.IncomingExcept("C"), (VersionVector{{kA, 9}, {kB, 3}}));
+  EXPECT_TRUE(receiver.IncomingExcept("A").empty()) << "the sender knows its own catch-up";
   EXPECT_TRUE(receiver.IsReceiving());
   receiver.LinkDown(2, 0);
-  EXPECT_FALSE(receiver.PendingExcept("C").empty()) << "another link";
+  EXPECT_FALSE(receiver.IncomingExcept("C").empty()) << "another link";
   receiver.LinkDown(1, 0);
-  EXPECT_TRUE(receiver.PendingExcept("C").empty());
+  EXPECT_TRUE(receiver.IncomingExcept("C").empty());
   EXPECT_FALSE(receiver.IsReceiving());
   EXPECT_EQ(receiver.ProgressOf("A", kBoot), (VersionVector{{kA, 4}, {kB, 3}}))
       << "the catch-up can still be resumed";
@@ -237,8 +237,8 @@ TEST(ReceiverTest, IsBusyForOtherSendersDuringAFullSync) {
   receiver.Merged(1, Chunk(3, 0, "", "f"), 1000);
   EXPECT_TRUE(receiver.IsBusyFor(GreetingBy(kB), 1000));
   EXPECT_FALSE(receiver.IsBusyFor(GreetingBy(kA), 1000));
-  EXPECT_EQ(receiver.PendingExcept("B"), (VersionVector{{kA, 9}}));
-  EXPECT_TRUE(receiver.PendingExcept("A").empty());
+  EXPECT_EQ(receiver.IncomingExcept("B"), (VersionVector{{kA, 9}}));
+  EXPECT_TRUE(receiver.IncomingExcept("A").empty());
   EXPECT_TRUE(receiver.IsReceiving());
   receiver.Merged(1, Chunk(4, 3, "f", ""), 1001);
   EXPECT_FALSE(receiver.IsBusyFor(GreetingBy(kB), 1001));
@@ -253,7 +253,7 @@ TEST(ReceiverTest, StopsWaitingForAStalledFullSync) {
   receiver.LinkDown(1, 2000);
   EXPECT_TRUE(receiver.IsBusyFor(GreetingBy(kB), 3000)) << "the sender may reconnect";
   EXPECT_FALSE(receiver.IsBusyFor(GreetingBy(kB), 5000));
-  EXPECT_TRUE(receiver.PendingExcept("B").empty());
+  EXPECT_TRUE(receiver.IncomingExcept("B").empty());
 }
 
 // Merges messages number `first` to 50 of a long catch-up.
@@ -325,7 +325,7 @@ TEST(ReceiverTest, AnswersAllMessagesOfALinkTogetherButRejectionsSeparately) {
   EXPECT_EQ(answers[1].answer.sequence, 4u);
   EXPECT_FALSE(answers[1].answer.buckets.has_value());
   EXPECT_TRUE(answers[2].answer.buckets.has_value());
-  EXPECT_EQ(answers[2].answer.pending, (VersionVector{{kA, 7}})) << "partially synced writes of the sender";
+  EXPECT_EQ(answers[2].answer.incoming, (VersionVector{{kA, 7}})) << "partially synced writes of the sender";
   EXPECT_TRUE(receiver.TakeAnswers().empty());
 }
 

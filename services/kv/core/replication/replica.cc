@@ -23,7 +23,7 @@ absl::Status Precondition(absl::string_view reason, absl::string_view message) {
 // already durable, so no counter in the state can exceed it.
 bool IsPossible(const State& state) {
   const uint64_t greatest =
-      std::max({state.version_vector.Max(), state.gc_watermark.Max(), state.merged.Max(), state.max_write});
+      std::max({state.version_vector.Max(), state.gc_watermark.Max(), state.received.Max(), state.max_write});
   return greatest <= state.clock_limit && state.clock_limit <= LamportClock::kLimitMax &&
          state.incarnation >> 32 <= Origin::kGenerationMax &&
          std::all_of(state.version_vector.begin(), state.version_vector.end(),
@@ -406,7 +406,7 @@ void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   const bool is_first_answer = !peers()[index].has_answered();
   if (!members_.AcceptAnswer(index, answer)) return;
   node_.Received(answer, /*has_entries=*/false, Refusal::kNone);
-  CompareOwnWrites(std::max(answer.version_vector.At(me()), answer.pending.At(me())));
+  CompareOwnWrites(std::max(answer.version_vector.At(me()), answer.incoming.At(me())));
   if (ImpliesMembership(answer.refusal)) {
     const bool needs_incarnation = node_.AcceptedByPeer();
     if (needs_incarnation) StartNewIncarnation("another process had its node id");

@@ -127,10 +127,10 @@ class Replica {
   State state() const { return {node_.state(), data_.state()}; }  // A copy of both.
   const VersionVector& version_vector() const { return data_.version_vector(); }
   const VersionVector& durable_version_vector() const { return data_.durable(); }
-  // The version vector with each entry lowered to the last write of its origin that this node has merged or
+  // The version vector with each entry lowered to the last write of its origin that this node has stored or
   // collected. It covers the same writes, without counters that only this node knows because nothing was
   // written there. A session with such counters could wait for ever once this node is gone.
-  VersionVector WrittenVersionVector() const { return data_.WrittenVersionVector(); }
+  VersionVector LastWrites() const { return data_.LastWrites(); }
   const Membership& members() const { return members_; }
   const std::vector<Peer>& peers() const { return members_.peers(); }
   size_t member_count() const { return members_.count(); }  // Including this node.

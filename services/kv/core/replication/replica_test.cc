@@ -564,10 +564,10 @@ TEST_F(ReplicaTest, StartsANewIncarnationIfAPeerHasItsLostWrites) {
   ASSERT_NE(next_answer(), wire.end());
   Packet packet = *next_answer();
   SyncAnswer& answer = std::get<SyncAnswer>(packet.body);
-  answer.pending.Raise(before, cluster_.replica(0).version_vector().At(before));
+  answer.incoming.Raise(before, cluster_.replica(0).version_vector().At(before));
   cluster_.Receive(0, {packet});
   EXPECT_EQ(cluster_.replica(0).me(), before) << "the peer knows no more writes than the node itself";
-  answer.pending.Raise(before, cluster_.replica(0).version_vector().At(before) + 1);
+  answer.incoming.Raise(before, cluster_.replica(0).version_vector().At(before) + 1);
   cluster_.Receive(0, {packet});
   EXPECT_GT(cluster_.replica(0).me().incarnation, before.incarnation);
 }
@@ -630,7 +630,7 @@ TEST_F(ReplicaTest, SendsNoRequestTagWithoutARequestId) {
 
 // B has written nothing, but raises its counter so that it does not block the stable counter. Only B may know
 // that counter, so a session must not contain it.
-TEST_F(ReplicaTest, WrittenVersionVectorContainsOnlyCountersOfWrites) {
+TEST_F(ReplicaTest, LastWritesContainsOnlyCountersOfWrites) {
   cluster_.Run(0, [](Replica* replica) {
     replica->Propose({1, {{"x", action::Put{{Value::Kind::kText, "v"}}}}, ""});
   });
@@ -640,12 +640,12 @@ TEST_F(ReplicaTest, WrittenVersionVectorContainsOnlyCountersOfWrites) {
   const uint64_t write = recorder_.last_reply->version.counter;
   for (testing::NodeIndex node = 0; node < 2; ++node) {
     ASSERT_GT(cluster_.replica(node).version_vector().At(b), write);
-    EXPECT_EQ(cluster_.replica(node).WrittenVersionVector(), (VersionVector{{a, write}}));
+    EXPECT_EQ(cluster_.replica(node).LastWrites(), (VersionVector{{a, write}}));
   }
   // After a restart, the stored version vector is used for earlier writes.
   cluster_.Stop(0);
   ASSERT_TRUE(cluster_.Start(0).ok());
-  EXPECT_TRUE((VersionVector{{a, write}}).IsCoveredBy(cluster_.replica(0).WrittenVersionVector()));
+  EXPECT_TRUE((VersionVector{{a, write}}).IsCoveredBy(cluster_.replica(0).LastWrites()));
 }
 
 class TombstoneRetentionTest : public ReplicaTest {

@@ -211,7 +211,7 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
   switch (answer.refusal) {
     case Refusal::kNone:
       if (peer.incarnation() != 0 && (!link.IsReplicating() || is_new_incarnation)) {
-        if (is_new_incarnation) link.ForgetCovered();
+        if (is_new_incarnation) link.ForgetFullySynced();
         BeginCatchUp(&peer, StartFor(peer));
       }
       if (answer.buckets && IsComparable(peer, is_receiving)) CompareBuckets(&peer, answer);
@@ -227,7 +227,7 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
       if (link.detail() != ToString(answer.refusal))
         group_->Note(absl::StrCat("peer ", peer.node_id(), ": ", ToString(answer.refusal)));
       link.Postpone(ToString(answer.refusal));
-      link.ForgetCovered();
+      link.ForgetFullySynced();
       link.IgnoreAnswersInFlight();
       return;
     case Refusal::kFenced:
@@ -251,7 +251,7 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
 VersionVector Sender::StartFor(const Peer& peer) const {
   VersionVector start = peer.report().version_vector;
   start.RaiseAll(peer.report().progress);
-  start.RaiseAll(peer.link().covered());
+  start.RaiseAll(peer.link().fully_synced());
   if (peer.link().IsLive()) start.Raise(node_->me(), peer.link().own_sent());
   return start;
 }
@@ -291,9 +291,9 @@ void Sender::ContinueCatchUp(Peer* peer) {
       return link.Postpone("this node has lost data and is copying it from a peer");
     // Partially synced versions are included once. Otherwise, with many of them and a steady load, each round
     // would repeat them and cause another round.
-    const bool has_partial = link.HasJustSentPartial(data_->partial_merged());
+    const bool has_partial = link.HasJustSentPartial(data_->partially_synced_count());
     link.OpenRound({.scan = ScanFrom(link.NextRoundStart(), /*sends_partial=*/!has_partial),
-                    .partial = data_->state().refilling ? 0 : data_->partial_merged(),
+                    .partial = data_->state().refilling ? 0 : data_->partially_synced_count(),
                     .extends_previous = has_partial},
                    node_->me());
   }
@@ -356,17 +356,17 @@ void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
   for (const auto& [origin, counter] : previous.own) {
     if (origin == node_->me()) continue;
     const uint64_t known = peer->report().version_vector.At(origin);
-    // For this node's own previous incarnations, `pending` also includes partially synced writes, which no
+    // For this node's own previous incarnations, `incoming` also includes partially synced writes, which no
     // node may be sending.
     const bool is_catching_up =
-        origin.node_id != options_.node_id && peer->report().pending.At(origin) > known;
+        origin.node_id != options_.node_id && peer->report().incoming.At(origin) > known;
     const bool is_receiving_them = is_catching_up || known > previous.peer.At(origin);
-    lacks |= std::max(known, link.covered().At(origin)) < counter && !is_receiving_them;
+    lacks |= std::max(known, link.fully_synced().At(origin)) < counter && !is_receiving_them;
   }
   // Versions that no version vector covers are invisible in the comparison above. While this node is
   // filling, they may be parts of atomic batches.
   const bool has_partial = data_->HasPartialSync() && !data_->state().filling;
-  lacks |= has_partial && link.partial_sent() < data_->partial_merged() && !is_receiving;
+  lacks |= has_partial && link.partial_sent() < data_->partially_synced_count() && !is_receiving;
   peer->mutable_link()->RecordRelayCheck(
       {data_->version_vector(), peer->report().version_vector, group_->now_ms + options_.relay_ms});
   if (lacks) BeginCatchUp(peer, StartFor(*peer));
@@ -390,15 +390,15 @@ bool Sender::IsLargeFirstCopy(const Peer& peer) const {
 // | a full Sync on this link covers the GC watermark      | no        | the peer has just been sent all    |
 // | no full Sync yet, and the peer's vector is empty      | yes       | the peer's contents are unreliable |
 // | no full Sync yet, and a large copy to an empty peer   | yes       | it is faster; see IsLargeFirstCopy |
-// | the peer's vector and `covered` miss the GC watermark | yes       | the peer may hold deleted keys     |
+// | its vector and `fully_synced` miss the GC watermark   | yes       | the peer may hold deleted keys     |
 // | otherwise                                             | no        | tombstones carry all deletions     |
 bool Sender::NeedsFull(const Peer& peer) const {
   if (data_->state().refilling) return false;
-  const VersionVector& covered = peer.link().covered();
-  if (!covered.empty() && data_->CappedGcWatermark().IsCoveredBy(covered)) return false;
-  if (covered.empty() && (peer.report().version_vector.empty() || IsLargeFirstCopy(peer))) return true;
+  const VersionVector& fully_synced = peer.link().fully_synced();
+  if (!fully_synced.empty() && data_->CappedGcWatermark().IsCoveredBy(fully_synced)) return false;
+  if (fully_synced.empty() && (peer.report().version_vector.empty() || IsLargeFirstCopy(peer))) return true;
   VersionVector known = peer.report().version_vector;
-  known.RaiseAll(covered);
+  known.RaiseAll(fully_synced);
   return !data_->state().gc_watermark.IsCoveredBy(known);
 }
 
@@ -423,7 +423,7 @@ void Sender::ContinueFull(Peer* peer) {
     link.OpenFullSync({.snapshot = data_->Snapshot(),
                        .version_vector = data_->version_vector(),
                        .gc_watermark = data_->CappedGcWatermark(),
-                       .partial = data_->partial_merged()},
+                       .partial = data_->partially_synced_count()},
                       {.boot_id = peer->report().boot_id, .incarnation = peer->incarnation()}, node_->me());
   }
   absl::StatusOr<FullSync::Chunk> chunk = full.scan()->Next(options_.chunk_bytes);
@@ -446,7 +446,7 @@ void Sender::ContinueFull(Peer* peer) {
 // Whether the content hash in the peer's latest answer must equal this node's.
 bool Sender::IsComparable(const Peer& peer, bool is_receiving) const {
   if (!peer.link().IsLive() || is_receiving || !members_->IsAnswering(peer)) return false;
-  for (const auto& [origin, counter] : peer.report().pending) {
+  for (const auto& [origin, counter] : peer.report().incoming) {
     if (origin.node_id != options_.node_id && peer.report().version_vector.At(origin) < counter) return false;
   }
   return Agree(peer.report().version_vector, data_->version_vector());

@@ -20,10 +20,10 @@ class SenderTest : public testing::PartsTest {
   SenderTest() { sender_.LinkUp(0); }
 
   void Answer(const VersionVector& version_vector, Refusal refusal = Refusal::kNone,
-              const VersionVector& pending = {}) {
+              const VersionVector& incoming = {}) {
     SyncAnswer answer = AnswerOf("B", version_vector);
     answer.refusal = refusal;
-    answer.pending = pending;
+    answer.incoming = incoming;
     answer.sequence = peer().link().window().last_sequence();
     ASSERT_TRUE(members_.AcceptAnswer(0, answer));
     sender_.HandleAnswer(0, answer, /*is_receiving=*/false);

@@ -7,7 +7,7 @@
 #include "services/common/text.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/value/amendments.h"
-#include "services/kv/core/value/counter.h"
+#include "services/kv/core/value/increments.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {

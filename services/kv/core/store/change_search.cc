@@ -36,7 +36,7 @@ void ChangeSearch::BeginPass(const DataState& state) {
     span.after = std::max(from_.At(origin), after_counter_);
     span.through = filter_.uncovered == ChangeFilter::Uncovered::kLeftOut
                        ? to_.At(origin)
-                       : std::max(state.version_vector.At(origin), state.merged.At(origin));
+                       : std::max(state.version_vector.At(origin), state.received.At(origin));
   }
   is_in_pass_ = true;
   through_counter_ = UINT64_MAX;

@@ -69,7 +69,7 @@ class ChangeSearchTest : public ::testing::Test {
     Result result;
     CatchUp catch_up(
         std::make_unique<testing::CountingReader>(&store.storage, Space::kData, &result.scanned_records),
-        from, store.state.merged, options);
+        from, store.state.received, options);
     VersionVector reached = from;
     uint64_t progress = 0;
     for (int step = 0; step < 100'000; ++step) {

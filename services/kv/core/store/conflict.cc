@@ -126,7 +126,7 @@ std::string EncodeLedgerDropped(uint64_t dropped) {
 absl::StatusOr<uint64_t> DecodeLedgerDropped(absl::string_view bytes) {
   Decoder decoder(bytes);
   const uint64_t dropped = decoder.Varint();
-  if (!decoder.Done()) return DamagedRecord("ledger counter");
+  if (!decoder.Done()) return DamagedRecord("ledger count");
   return dropped;
 }
 

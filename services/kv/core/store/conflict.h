@@ -77,13 +77,13 @@ absl::StatusOr<Conflict> ReadConflict(absl::string_view stored_key, const Versio
 // disconnected nodes drop count twice.
 inline constexpr absl::string_view kLedgerDroppedPrefix("\0ledger-dropped/", 16);
 std::string LedgerDroppedKey(absl::string_view node_id);
-bool IsLedgerKey(absl::string_view key);  // An entry, or one of these counters.
+bool IsLedgerKey(absl::string_view key);  // An entry, or one of these counts.
 std::string EncodeLedgerDropped(uint64_t dropped);
 // DATA_LOSS if the bytes are invalid.
 absl::StatusOr<uint64_t> DecodeLedgerDropped(absl::string_view bytes);
 
 // Merges two records of the ledger if the winner was written without knowledge of the loser: a resolution is
-// kept, and a counter does not fall. Returns nothing if the winner is already correct.
+// kept, and a count does not fall. Returns nothing if the winner is already correct.
 std::optional<std::string> CorrectedLedgerRecord(absl::string_view key, absl::string_view winner,
                                                  absl::string_view loser);
 

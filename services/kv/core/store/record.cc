@@ -135,7 +135,7 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   PutVersionVector(data.version_vector, &out);
   PutVersionVector(data.gc_watermark, &out);
   VersionVector partial;
-  for (const auto& [origin, counter] : data.merged) {
+  for (const auto& [origin, counter] : data.received) {
     if (counter > data.version_vector.At(origin)) partial.Raise(origin, counter);
   }
   PutVersionVector(partial, &out);
@@ -158,7 +158,7 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.max_write = decoder.Varint();
   state.version_vector = GetVersionVector(&decoder);
   state.gc_watermark = GetVersionVector(&decoder);
-  state.merged = GetVersionVector(&decoder);
+  state.received = GetVersionVector(&decoder);
   state.log_start = GetVersionVector(&decoder);
   absl::StatusOr<Dictionary> dictionary = DecodeDictionary(decoder.StringView());
   if (!dictionary.ok()) return DamagedRecord("state");

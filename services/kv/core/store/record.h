@@ -79,9 +79,9 @@ struct DataState {
   // The GC watermark: for each origin, the greatest counter of a collected tombstone. A peer whose version
   // vector is below it may still hold deleted keys and gets a full Sync. Never falls.
   VersionVector gc_watermark;
-  // The latest write of each origin that was merged here. Entries that the version vector covers may be
+  // The latest write of each origin that has arrived here. Entries that the version vector covers may be
   // missing. The others belong to partially synced versions.
-  VersionVector merged;
+  VersionVector received;
   VersionVector log_start;  // The log names all stored versions that this vector does not cover.
   Dictionary dictionary;
   bool refilling = false;  // Part of the data is lost, and no full Sync has replaced it yet.

@@ -46,7 +46,7 @@ State SomeState() {
   state.clock_limit = 1 << 20;
   state.incarnation = kOriginA.incarnation;
   state.version_vector = {{kOriginA, 300}, {kOriginB, 0}};
-  state.merged = {{kOriginB, 7}};
+  state.received = {{kOriginB, 7}};
   state.log_start = {{kOriginA, 100}};
   state.dictionary = {{kOriginB, kOriginA}, {{1, 200}}};
   state.keys = 2;
@@ -101,7 +101,7 @@ TEST(RecordTest, RoundTripsIdentityStateMembersAndRequests) {
   EXPECT_EQ(decoded->clock_limit, state.clock_limit);
   EXPECT_EQ(decoded->incarnation, state.incarnation);
   EXPECT_EQ(decoded->version_vector, state.version_vector);
-  EXPECT_EQ(decoded->merged, state.merged);
+  EXPECT_EQ(decoded->received, state.received);
   EXPECT_EQ(decoded->log_start, state.log_start);
   EXPECT_EQ(EncodeDictionary(decoded->dictionary), EncodeDictionary(state.dictionary));
   EXPECT_EQ(decoded->keys, state.keys);

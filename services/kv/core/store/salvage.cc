@@ -40,7 +40,7 @@ absl::StatusOr<bool> Salvage::Next(WriteBatch* batch) {
         status = Rebuild(batch);
         break;
       case Step::kEnd:
-        state_.log_start = state_.merged;
+        state_.log_start = state_.received;
         batch->Put(Space::kMeta, std::string(kDictionaryKey), EncodeDictionary(state_.dictionary));
         batch->Put(Space::kMeta, std::string(kStateKey), EncodeState(state_));
         batch->Remove(Space::kMeta, std::string(kSalvageKey));
@@ -70,7 +70,7 @@ absl::Status Salvage::Begin(WriteBatch* batch) {
       state_.dictionary = *std::move(copy);
   }
   state_.version_vector = VersionVector();
-  state_.merged = VersionVector();
+  state_.received = VersionVector();
   state_.keys = 0;
   state_.tombstones = 0;
   state_.hash = ContentHash();
@@ -113,7 +113,7 @@ absl::Status Salvage::Rebuild(WriteBatch* batch) {
 
 void Salvage::Count(const std::string& key, const Version& version, WriteBatch* batch) {
   const Timestamp& timestamp = version.timestamp;
-  state_.merged.Raise(timestamp.origin, timestamp.counter);
+  state_.received.Raise(timestamp.origin, timestamp.counter);
   if (version.IsTombstone()) batch->Put(Space::kTombstones, EncodeTombstoneKey(timestamp.counter, key), "");
   if (version.expires_unix_ms != 0) {
     batch->Put(Space::kExpiries, EncodeExpiryKey(timestamp.origin.node_id, version.expires_unix_ms, key), "");

@@ -25,7 +25,7 @@ class TableTest : public ::testing::Test {
   }
 
   MergeResult Apply(const std::string& key, const Version& version) {
-    state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+    state_.received.Raise(version.timestamp.origin, version.timestamp.counter);
     const absl::StatusOr<MergeResult> merge = table_.Apply(key, version, Arrival());
     EXPECT_TRUE(merge.ok()) << merge.status();
     return merge.value_or(MergeResult::kSame);
@@ -207,7 +207,7 @@ TEST_F(TableTest, DoesNotCountSystemKeys) {
 
 TEST_F(TableTest, RepairKeepsTheHigherVersionAndBreaksTiesDeterministically) {
   const auto repair = [this](const std::string& key, const Version& version) {
-    state_.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+    state_.received.Raise(version.timestamp.origin, version.timestamp.counter);
     const absl::StatusOr<bool> changed = table_.Repair(key, version, Arrival());
     EXPECT_TRUE(changed.ok());
     return changed.value_or(false);

@@ -9,7 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record_codec.h"
-#include "services/kv/core/value/counter.h"
+#include "services/kv/core/value/increments.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
@@ -27,10 +27,10 @@ bool FitsInto64Bits(absl::int128 number) {
 
 // value: null if there is none.
 absl::StatusOr<int64_t> Incremented(const std::string& key, const Value* value, int64_t delta) {
-  CounterState counter;
-  if (value != nullptr) counter.start = IntegerOf(*value);
-  if (absl::Status status = CheckIncrement(key, value, counter, delta); !status.ok()) return status;
-  return counter.start.value_or(0) + delta;
+  Increments increments;
+  if (value != nullptr) increments.start = IntegerOf(*value);
+  if (absl::Status status = CheckIncrement(key, value, increments, delta); !status.ok()) return status;
+  return increments.start.value_or(0) + delta;
 }
 
 }  // namespace

@@ -696,7 +696,7 @@ bool Script::Inspect(const Words& words) {
     Print(absl::StrCat(words[1], " is behind the session"));
     return true;
   }
-  if (session_) session_->RaiseAll(cluster().replica(Node(words[1])).WrittenVersionVector());
+  if (session_) session_->RaiseAll(cluster().replica(Node(words[1])).LastWrites());
   const auto contents = Dump(cluster().disk(Node(words[1])), Tombstones::kIncluded);
   const auto it = contents.find(Unescaped(words[2]));
   OnRead(Node(words[1]), Unescaped(words[2]), it == contents.end() ? nullptr : &it->second);

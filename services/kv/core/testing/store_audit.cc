@@ -81,7 +81,7 @@ std::string Audit(const StoreReader& store) {
     counted.max_write = std::max(counted.max_write, version.timestamp.counter);
     if (const auto part = ContentHash::PartOf(key, version)) counted.hash.Add(key, *part);
     if (!state->log_start.Covers(version.timestamp)) unlogged.emplace(version.timestamp, key);
-    if (!state->version_vector.Covers(version.timestamp) && !state->merged.Covers(version.timestamp))
+    if (!state->version_vector.Covers(version.timestamp) && !state->received.Covers(version.timestamp))
       return "the state does not account for a partially synced version";
     if (version.IsTombstone()) tombstones.insert(EncodeTombstoneKey(version.timestamp.counter, key));
   }

@@ -27,7 +27,7 @@ struct TableStore {
 
   void Stage(const std::string& key, const Version& version, const Arrival& arrival = {}) {
     LAMPPOST_CHECK(table.Apply(key, version, arrival).ok(), "the key's version is readable");
-    state.merged.Raise(version.timestamp.origin, version.timestamp.counter);
+    state.received.Raise(version.timestamp.origin, version.timestamp.counter);
   }
   void Commit() {
     WriteBatch batch;

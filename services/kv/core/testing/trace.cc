@@ -69,7 +69,7 @@ std::string DescribeAmendments(const Amendments& amendments) {
   std::string text =
       absl::StrCat("from ", amendments.base.counter == 0 ? "nothing" : ToString(amendments.base));
   if (amendments.generation > 0) absl::StrAppend(&text, ", generation ", amendments.generation);
-  const CounterState& state = amendments.counter;
+  const Increments& state = amendments.increments;
   for (const auto& [node_id, sum] : state.folded)
     absl::StrAppend(&text, ", ", node_id, " folded ", ToDecimal(sum));
   for (const auto& [origin, part] : state.parts)
@@ -127,7 +127,7 @@ std::string Describe(const SyncMessage& message, const std::string& receiver) {
 std::string Describe(const SyncAnswer& answer) {
   std::string text = absl::StrCat("answer ", ToString(answer.clock), " has ", Braced(answer.version_vector));
   if (!answer.progress.empty()) absl::StrAppend(&text, " reached ", Braced(answer.progress));
-  if (!answer.pending.empty()) absl::StrAppend(&text, " pending ", Braced(answer.pending));
+  if (!answer.incoming.empty()) absl::StrAppend(&text, " incoming ", Braced(answer.incoming));
   if (answer.refusal != Refusal::kNone) absl::StrAppend(&text, " REFUSES: ", ToString(answer.refusal));
   return text;
 }

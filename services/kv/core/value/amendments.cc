@@ -41,20 +41,20 @@ std::optional<Amendments> DecodeAmendments(const Version& version) {
     is_valid &= change.counter != 0 && expires_unix_ms <= kUnixMsMax;
     amendments.expiries.emplace(std::move(change), expires_unix_ms);
   }
-  CounterState& counter = amendments.counter;
+  Increments& increments = amendments.increments;
   const uint8_t has_start = decoder.Byte();
-  if (has_start == 1) counter.start = static_cast<int64_t>(decoder.BigEndian64());
+  if (has_start == 1) increments.start = static_cast<int64_t>(decoder.BigEndian64());
   for (uint64_t left = decoder.Count(); left > 0; --left) {
     Timestamp last = get_timestamp();
-    const CounterState::Part part{decoder.Varint(), last.counter, GetSum(&decoder)};
+    const Increments::Part part{decoder.Varint(), last.counter, GetSum(&decoder)};
     is_valid &= part.first != 0 && part.first <= part.last;
-    counter.parts.emplace(std::move(last.origin), part);
+    increments.parts.emplace(std::move(last.origin), part);
   }
-  counter.folded_at = get_timestamp();
+  increments.folded_at = get_timestamp();
   for (uint64_t left = decoder.Count(); left > 0; --left) {
     const std::string node_id = decoder.String();
     is_valid &= CheckNodeId(node_id).ok();
-    counter.folded[node_id] = GetSum(&decoder);
+    increments.folded[node_id] = GetSum(&decoder);
   }
   if (!decoder.rest().empty()) {
     for (uint64_t left = decoder.Count(); left > 0; --left)
@@ -65,8 +65,8 @@ std::optional<Amendments> DecodeAmendments(const Version& version) {
   return amendments;
 }
 
-Value SumOf(const CounterState& counter) {
-  return {Value::Kind::kText, absl::StrCat(ClampTo64Bits(counter.Sum()))};
+Value SumOf(const Increments& increments) {
+  return {Value::Kind::kText, absl::StrCat(ClampTo64Bits(increments.Sum()))};
 }
 
 uint64_t ExpiryOf(const Value& value, const Amendments& amendments) {
@@ -107,7 +107,7 @@ void RecoverBase(const Sibling& other, Sibling* sibling) {
 // of `higher`, so that content had been deleted.
 bool WasDeleted(const Sibling& higher, const Sibling& lower) {
   if (lower.HasBase()) return false;
-  const auto& parts = higher.state.counter.parts;
+  const auto& parts = higher.state.increments.parts;
   return lower.version.Knew(higher.state.base) || higher.HasFieldWrite(lower, /*is_known=*/true) ||
          std::any_of(parts.begin(), parts.end(), [&](const auto& part) {
            return lower.version.Knew({part.second.first, part.first});
@@ -128,7 +128,7 @@ bool LosesWrites(const Sibling& winner, const Sibling& loser) {
     return write.counter != 0 && !winner.version.Knew(write);
   };
   bool loses = is_unknown(state.base);
-  for (const auto& [origin, part] : state.counter.parts) loses |= is_unknown({part.last, origin});
+  for (const auto& [origin, part] : state.increments.parts) loses |= is_unknown({part.last, origin});
   loses |= loser.HasFieldWrite(winner, /*is_known=*/false);
   if (winner.version.value) loses |= absl::c_any_of(state.field_changes, is_unknown);
   if (state.base != winner.state.base) return loses;
@@ -151,11 +151,12 @@ Amendments Join(const Sibling& a, const Sibling& b, LossCallback on_loss) {
         joined.field_changes.insert(change);
     }
   }
-  // A counter that fields hide has lost before.
+  // Increments that fields hide have lost before.
   const auto on_shown_loss = [&](const Version& winner, const Version& loser) {
     if (!loser.value || !HasFields(loser.value->kind)) on_loss(winner, loser);
   };
-  joined.counter = JoinCounters({a.version, a.state.counter}, {b.version, b.state.counter}, on_shown_loss);
+  joined.increments =
+      JoinIncrements({a.version, a.state.increments}, {b.version, b.state.increments}, on_shown_loss);
   return joined;
 }
 
@@ -163,17 +164,17 @@ Amendments Join(const Sibling& a, const Sibling& b, LossCallback on_loss) {
 //
 // | case                                              | value                                             |
 // | both versions are tombstones                      | none                                              |
-// | the joined counter has increments or a start      | its sum                                           |
+// | there are joined increments, or a start           | its sum                                           |
 // | the version with a value has (removed) increments | none: that value was only their sum               |
 // | otherwise                                         | the base's, also if the other version has expired |
-std::optional<Value> JoinedValue(const Sibling& a, const Sibling& b, const CounterState& joined) {
+std::optional<Value> JoinedValue(const Sibling& a, const Sibling& b, const Increments& joined) {
   if (a.version.IsTombstone() && b.version.IsTombstone()) return std::nullopt;
-  if (joined.HasIncrements() || joined.start) return SumOf(joined);
+  if (joined.Any() || joined.start) return SumOf(joined);
   const Sibling& holder = a.version.value ? a : b;
-  return holder.state.counter.HasIncrements() ? std::nullopt : holder.version.value;
+  return holder.state.increments.Any() ? std::nullopt : holder.version.value;
 }
 
-// Whether `side` has shown a set or a counter with writes that `other` did not know, and the joined value of
+// Whether `side` has shown a set or a sum with writes that `other` did not know, and the joined value of
 // another type hides them.
 bool LosesType(const Sibling& side, const Sibling& other, const Value& joined) {
   const std::optional<Value>& shown = side.version.value;
@@ -183,7 +184,7 @@ bool LosesType(const Sibling& side, const Sibling& other, const Value& joined) {
     return !other.version.Knew({part.second.last, part.first});
   };
   return HasFields(shown->kind) ? side.HasFieldWrite(other, /*is_known=*/false)
-                                : absl::c_any_of(side.state.counter.parts, is_unknown);
+                                : absl::c_any_of(side.state.increments.parts, is_unknown);
 }
 
 // Returns the fields that `side` brings to a merge. The tombstone of an expired map has none. They are not
@@ -199,8 +200,8 @@ MapState FieldsToJoin(const Sibling& side, const Sibling& other) {
 //
 // | case                              | value                                 |
 // | both versions are tombstones      | none                                  |
-// | the joined state has fields       | a map or set, which hides the counter |
-// | the joined counter has increments | its sum                               |
+// | the joined state has fields       | a map or set, which hides the sum     |
+// | there are joined increments       | its sum                               |
 // | otherwise                         | an empty map                          |
 std::optional<Value> JoinedFields(const Sibling& a, const Sibling& b, Amendments* joined,
                                   LossCallback on_loss, FieldLossCallback on_field_loss) {
@@ -212,7 +213,7 @@ std::optional<Value> JoinedFields(const Sibling& a, const Sibling& b, Amendments
   };
   const MapState state =
       MapState::Join({a.version, FieldsToJoin(a, b)}, {b.version, FieldsToJoin(b, a)}, with_expiry);
-  if (state.writes().empty() && joined->counter.HasIncrements()) return SumOf(joined->counter);
+  if (state.writes().empty() && joined->increments.Any()) return SumOf(joined->increments);
   Value value = state.Encode(&joined->fields);
   if (LosesType(a, b, value)) on_loss(b.version, a.version);
   if (LosesType(b, a, value)) on_loss(a.version, b.version);
@@ -226,7 +227,7 @@ bool LosesToExpiry(const Sibling& side, const Sibling& other, const Amendments& 
   return has_expired && side.version.IsVisible(now_unix_ms) && side.HasFieldWrite(other, /*is_known=*/false);
 }
 
-// A change of fields has seen the counter that they hide, and removes it.
+// A change of fields has seen the increments that they hide, and removes them.
 Value ChangeFields(const MapChange& change, const Version* current, const Timestamp& timestamp,
                    Amendments* amendments) {
   MapState state = current == nullptr ? MapState() : MapStateOf(*current, *amendments);
@@ -235,7 +236,7 @@ Value ChangeFields(const MapChange& change, const Version* current, const Timest
   Value value = state.Encode(&fields);
   amendments->fields = std::move(fields);
   amendments->field_changes = {timestamp};
-  amendments->counter = {};
+  amendments->increments = {};
   return value;
 }
 
@@ -261,18 +262,18 @@ std::string EncodeAmendments(const Amendments& amendments) {
     PutTimestampOrNone(change, &out);
     PutVarint(expires_unix_ms, &out);
   }
-  const CounterState& counter = amendments.counter;
-  out.push_back(counter.start ? 1 : 0);
-  if (counter.start) PutBigEndian64(static_cast<uint64_t>(*counter.start), &out);
-  PutVarint(counter.parts.size(), &out);
-  for (const auto& [origin, part] : counter.parts) {
+  const Increments& increments = amendments.increments;
+  out.push_back(increments.start ? 1 : 0);
+  if (increments.start) PutBigEndian64(static_cast<uint64_t>(*increments.start), &out);
+  PutVarint(increments.parts.size(), &out);
+  for (const auto& [origin, part] : increments.parts) {
     PutTimestampOrNone({part.last, origin}, &out);
     PutVarint(part.first, &out);
     PutSum(part.sum, &out);
   }
-  PutTimestampOrNone(counter.folded_at, &out);
-  PutVarint(counter.folded.size(), &out);
-  for (const auto& [node_id, sum] : counter.folded) {
+  PutTimestampOrNone(increments.folded_at, &out);
+  PutVarint(increments.folded.size(), &out);
+  for (const auto& [node_id, sum] : increments.folded) {
     PutString(node_id, &out);
     PutSum(sum, &out);
   }
@@ -299,7 +300,7 @@ Amendments AmendmentsOf(const Version& version) {
   Amendments amendments;
   amendments.base = version.timestamp;
   if (version.IsTombstone()) amendments.tombstone = version.timestamp;
-  if (version.value) amendments.counter.start = IntegerOf(*version.value);
+  if (version.value) amendments.increments.start = IntegerOf(*version.value);
   if (version.expires_unix_ms != 0) amendments.expiries.emplace(version.timestamp, version.expires_unix_ms);
   return amendments;
 }
@@ -326,9 +327,9 @@ bool IsEmptied(const Version& version) {
 bool IsMerge(const Version& version) {
   if (version.amendments.empty()) return false;
   const Amendments amendments = AmendmentsOf(version);
-  const auto own = amendments.counter.parts.find(version.timestamp.origin);
+  const auto own = amendments.increments.parts.find(version.timestamp.origin);
   const bool is_increment =
-      own != amendments.counter.parts.end() && own->second.last == version.timestamp.counter;
+      own != amendments.increments.parts.end() && own->second.last == version.timestamp.counter;
   return !is_increment && amendments.expiries.count(version.timestamp) == 0 &&
          !amendments.field_changes.contains(version.timestamp) && amendments.tombstone != version.timestamp;
 }
@@ -342,8 +343,9 @@ Version LatestContent(Version version) {
     amendments.fields.clear();
     version.amendments = EncodeAmendments(amendments);
   }
-  Timestamp latest = std::max(amendments.base, amendments.counter.folded_at);
-  for (const auto& [origin, part] : amendments.counter.parts) latest = std::max(latest, {part.last, origin});
+  Timestamp latest = std::max(amendments.base, amendments.increments.folded_at);
+  for (const auto& [origin, part] : amendments.increments.parts)
+    latest = std::max(latest, {part.last, origin});
   if (!amendments.field_changes.empty()) latest = std::max(latest, *amendments.field_changes.rbegin());
   if (latest.counter == 0 || latest == version.timestamp) return version;
   version.timestamp = latest;
@@ -371,20 +373,20 @@ absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Ve
       amendments.field_changes.clear();
     }
     amendments.expiries.clear();
-    amendments.counter = {};
+    amendments.increments = {};
     amendments.fields.clear();
     return amendments;
   }
   const auto* increment = operation.As<action::Increment>();
   if (increment == nullptr) return amendments;
   const Value* const value = current->value ? &*current->value : nullptr;
-  const absl::Status status = CheckIncrement(operation.key, value, amendments.counter, increment->delta);
+  const absl::Status status = CheckIncrement(operation.key, value, amendments.increments, increment->delta);
   if (!status.ok()) return status;
   return amendments;
 }
 
 void Amend(const Operation& operation, const Version* current, Amendments amendments, uint64_t now_unix_ms,
-           CounterState::IsFinished may_fold, Version* version) {
+           Increments::IsFinished may_fold, Version* version) {
   if (operation.Is<action::RemoveExpired>()) {
     amendments.tombstone = version->timestamp;
     amendments.generation_after_tombstone = amendments.generation + (current->IsEmptyMap() ? 0 : 1);
@@ -398,8 +400,8 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
   if (const auto* change = operation.As<action::ChangeFields>()) {
     version->value = ChangeFields(change->map, current, version->timestamp, &amendments);
   } else if (const auto* increment = operation.As<action::Increment>()) {
-    amendments.counter.Add(version->timestamp, increment->delta, may_fold);
-    version->value = SumOf(amendments.counter);
+    amendments.increments.Add(version->timestamp, increment->delta, may_fold);
+    version->value = SumOf(amendments.increments);
   } else {
     LAMPPOST_CHECK(current != nullptr, "only content can amend a missing key");
     version->value = current->value;
@@ -436,7 +438,7 @@ action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t 
     amendments = Join(first, second, on_loss);
     merged.value = first.state.HasChangedFields() || second.state.HasChangedFields()
                        ? JoinedFields(first, second, &amendments, on_loss, on_field_loss)
-                       : JoinedValue(first, second, amendments.counter);
+                       : JoinedValue(first, second, amendments.increments);
     merged.replaces_expired = !merged.value && (a.replaces_expired || b.replaces_expired);
     if (LosesToExpiry(first, second, amendments, now_unix_ms)) on_loss(b, a);
     if (LosesToExpiry(second, first, amendments, now_unix_ms)) on_loss(a, b);

@@ -15,7 +15,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "services/kv/core/value/counter.h"
+#include "services/kv/core/value/increments.h"
 #include "services/kv/core/value/map_state.h"
 #include "services/kv/core/value/operation.h"
 #include "services/kv/core/value/version.h"
@@ -32,9 +32,9 @@ struct Amendments {
   Timestamp tombstone;
   uint64_t generation_after_tombstone = 0;
   // The changes of the expiry that no other change knew, as Version::expires_unix_ms by their timestamp. This
-  // is a multi-value register (Shapiro et al., see counter.h).
+  // is a multi-value register (Shapiro et al., see increments.h).
   std::map<Timestamp, uint64_t> expiries;
-  CounterState counter;  // Hidden while there are fields.
+  Increments increments;  // Hidden while there are fields.
   // The changes of fields that no other such change knew. They exist for deleted fields, too.
   std::set<Timestamp> field_changes;
   std::string fields;  // An encoded MapState, which belongs to the version's value; see MapStateOf.
@@ -72,7 +72,7 @@ absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Ve
 // PrepareAmendment for the same operation. current: as there, but null if a change of fields finds no value.
 // REQUIRES: a change of fields has passed CheckMapChange.
 void Amend(const Operation& operation, const Version* current, Amendments amendments, uint64_t now_unix_ms,
-           CounterState::IsFinished may_fold, Version* version);
+           Increments::IsFinished may_fold, Version* version);
 
 // Returns the version that stands for a key whose tombstone a node with this version vector has collected.
 // It has no base, and replaces the bases that the vector covers. Only for MergeAmendments.

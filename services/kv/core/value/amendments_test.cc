@@ -14,7 +14,7 @@
 namespace lamppost::kv {
 namespace {
 
-class CounterTest : public ::testing::Test {
+class IncrementsTest : public ::testing::Test {
  protected:
   static constexpr int64_t kMin = std::numeric_limits<int64_t>::min();
   static constexpr int64_t kMax = std::numeric_limits<int64_t>::max();
@@ -45,7 +45,7 @@ class CounterTest : public ::testing::Test {
   const Origin a1_{"A", 1}, a2_{"A", 2}, b1_{"B", 1}, b2_{"B", 2};
 };
 
-TEST_F(CounterTest, AcceptsOnlyTheShortestDecimalForm) {
+TEST_F(IncrementsTest, AcceptsOnlyTheShortestDecimalForm) {
   for (const int64_t number : {kMin, int64_t{-1}, int64_t{0}, int64_t{10}, kMax})
     EXPECT_EQ(IntegerOf({Value::Kind::kText, absl::StrCat(number)}), number);
   for (const char* text :
@@ -54,20 +54,21 @@ TEST_F(CounterTest, AcceptsOnlyTheShortestDecimalForm) {
   EXPECT_EQ(IntegerOf({Value::Kind::kData, "1"}), std::nullopt);
 }
 
-TEST_F(CounterTest, KeepsTheExactSumBeyond64Bits) {
+TEST_F(IncrementsTest, KeepsTheExactSumBeyond64Bits) {
   for (const int64_t limit : {kMin, kMax}) {
     const Version a = Incremented(nullptr, {1, a1_}, limit);
     const int64_t outwards = limit < 0 ? -1 : 1;
     EXPECT_EQ(ErrorReason(PrepareAmendment(Increment(outwards), &a, 0).status()), "COUNTER_OVERFLOW");
     const Version both = Merged(a, Incremented(nullptr, {1, b1_}, limit), {2, a1_});
     EXPECT_EQ(both.value->bytes, absl::StrCat(limit));
-    EXPECT_EQ(AmendmentsOf(both).counter.Sum(), absl::int128(limit) * 2);
+    EXPECT_EQ(AmendmentsOf(both).increments.Sum(), absl::int128(limit) * 2);
     const Version back = Incremented(&both, {3, a2_}, -outwards * kMax);
-    EXPECT_EQ(AmendmentsOf(Incremented(&back, {4, a2_}, -outwards * kMax)).counter.Sum(), limit < 0 ? -2 : 0);
+    EXPECT_EQ(AmendmentsOf(Incremented(&back, {4, a2_}, -outwards * kMax)).increments.Sum(),
+              limit < 0 ? -2 : 0);
   }
 }
 
-TEST_F(CounterTest, ConcurrentFoldsOfDifferentPartsCountEachIncrementOnce) {
+TEST_F(IncrementsTest, ConcurrentFoldsOfDifferentPartsCountEachIncrementOnce) {
   const Version first = Incremented(nullptr, {1, a1_}, 1);
   const Version common = Incremented(&first, {2, b1_}, 10);
   const Version at_a = Incremented(&common, {3, a2_}, 100, a1_);
@@ -77,7 +78,7 @@ TEST_F(CounterTest, ConcurrentFoldsOfDifferentPartsCountEachIncrementOnce) {
   EXPECT_EQ(Merged(merged, Incremented(&at_a, {6, a2_}, 10000), {7, a2_}).value->bytes, "11111");
 }
 
-TEST_F(CounterTest, StoresAndHashesTheParts) {
+TEST_F(IncrementsTest, StoresAndHashesTheParts) {
   const Version one = Incremented(nullptr, {1, a1_}, -3);
   const Version version = Incremented(&one, {2, b1_}, 5, a1_);
   EXPECT_EQ(*DecodeVersion(EncodeVersion(version)), version);
@@ -86,7 +87,7 @@ TEST_F(CounterTest, StoresAndHashesTheParts) {
   EXPECT_NE(ContentHash::PartOf("x", other), ContentHash::PartOf("x", version));
 }
 
-TEST_F(CounterTest, RejectsDamagedAndForgedStates) {
+TEST_F(IncrementsTest, RejectsDamagedAndForgedStates) {
   const Version version = Incremented(nullptr, {5, a1_}, 1);
   for (size_t size = 1; size < version.amendments.size(); ++size) {
     Version cut = version;

@@ -53,7 +53,7 @@ void AppendKeyEvents(const std::string& key, const Version* before, const Versio
   if (HasFields(after->value->kind)) {
     AppendFieldEvents(key, is_new_key ? nullptr : &*before->value, *after->value, events);
   } else if (is_new_value) {
-    add(!is_put && AmendmentsOf(*after).counter.HasIncrements() ? Kind::kIncremented : Kind::kPut);
+    add(!is_put && AmendmentsOf(*after).increments.Any() ? Kind::kIncremented : Kind::kPut);
   }
   const uint64_t old_expiry_unix_ms = is_put || is_new_key ? 0 : before->expires_unix_ms;
   if (after->expires_unix_ms == old_expiry_unix_ms) return;

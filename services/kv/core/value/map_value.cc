@@ -7,7 +7,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
-#include "services/kv/core/value/counter.h"
+#include "services/kv/core/value/increments.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
@@ -31,14 +31,14 @@ bool ForEachField(absl::string_view map_bytes, Visit visit) {
 absl::StatusOr<size_t> SizeAfter(const std::string& key, const Field* old, const FieldChange& change) {
   if (change.value) return Field{change.name, change.value->bytes}.Size();
   const Value value = old == nullptr ? Value{Value::Kind::kText, "0"} : old->ToValue();
-  CounterState counter;
-  counter.start = IntegerOf(value);
+  Increments increments;
+  increments.start = IntegerOf(value);
   constexpr size_t kShownNameBytesMax = 100;
   const std::string place =
       absl::StrCat("field ", Printable(change.name.substr(0, kShownNameBytesMax)), " of ", key);
-  if (absl::Status status = CheckIncrement(place, &value, counter, *change.delta); !status.ok())
+  if (absl::Status status = CheckIncrement(place, &value, increments, *change.delta); !status.ok())
     return status;
-  return Field{change.name, absl::StrCat(*counter.start + *change.delta)}.Size();
+  return Field{change.name, absl::StrCat(*increments.start + *change.delta)}.Size();
 }
 
 }  // namespace

@@ -11,7 +11,7 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/value/counter.h"
+#include "services/kv/core/value/increments.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/calls/kv_service.h"
 #include "services/kv/server/calls/node_context.h"
@@ -209,7 +209,7 @@ void BulkStream::Answer(uint64_t sequence, const WriteResult& result) {
   // After a retry, the version can come from an earlier attempt at another node, and the version vector may
   // not cover it yet.
   const PublishedVersionVectors::View view = node_context_->driver()->published()->Now();
-  VersionVector session = *view.written;
+  VersionVector session = *view.last_writes;
   session.Raise(result.version.origin, result.version.counter);
   ToProto(session, *view.floors, response.mutable_session());
   node_context_->Stamp(response.mutable_clock());

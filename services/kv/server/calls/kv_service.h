@@ -228,8 +228,8 @@ class WriteCall : public WriteWaiter {
   void FillSession(const Timestamp& version) {
     const PublishedVersionVectors::View view = version_vector_->Now();
     v1::Session* const session = call_->response()->mutable_session();
-    if (view.written->Covers(version)) return ToProto(*view.written, *view.floors, session);
-    VersionVector raised = *view.written;
+    if (view.last_writes->Covers(version)) return ToProto(*view.last_writes, *view.floors, session);
+    VersionVector raised = *view.last_writes;
     raised.Raise(version.origin, version.counter);
     ToProto(raised, *view.floors, session);
   }

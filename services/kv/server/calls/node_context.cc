@@ -9,12 +9,12 @@
 namespace lamppost::kv {
 
 absl::Status ReadSession::AddRead(const Timestamp& version, const StoreReader& store) {
-  if (view_.written->Covers(version)) return absl::OkStatus();
+  if (view_.last_writes->Covers(version)) return absl::OkStatus();
   if (!raised_) {
     absl::StatusOr<State> state = ReadState(store);
     if (!state.ok()) return state.status();
     stored_ = std::move(state->version_vector);
-    raised_ = *view_.written;
+    raised_ = *view_.last_writes;
   }
   RaiseByRead(version, stored_, &*raised_);
   return absl::OkStatus();

@@ -99,7 +99,7 @@ class ReadSession {
   absl::StatusOr<Timestamp> AddRead(const RecordView& record, const StoreReader& store);
 
   void Fill(v1::Session* session) const {
-    ToProto(raised_ ? *raised_ : *view_.written, *view_.floors, session);
+    ToProto(raised_ ? *raised_ : *view_.last_writes, *view_.floors, session);
   }
 
  private:

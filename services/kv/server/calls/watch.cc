@@ -218,14 +218,14 @@ void WatchPump::AddNewWatches() {
   has_watches_.store(!watches_.empty() || !taken.empty(), std::memory_order_relaxed);
   // A watch with an empty session does not need tombstones that are already collected.
   const View view = version_vector_->Now();
-  if (watches_.empty()) shared_feed_.Reset(*view.written);
+  if (watches_.empty()) shared_feed_.Reset(*view.last_writes);
   for (auto& [spec, stream] : taken) {
     ++last_id_;
     Watch& watch = watches_[last_id_];
     watch.id = last_id_;
-    watch.feed =
-        std::make_unique<ChangeFeed>(spec.scope, spec.from ? view.floors->Expand(*spec.from) : *view.written,
-                                     *view.committed, *view.gc_watermark, options_.feed);
+    watch.feed = std::make_unique<ChangeFeed>(spec.scope,
+                                              spec.from ? view.floors->Expand(*spec.from) : *view.last_writes,
+                                              *view.committed, *view.gc_watermark, options_.feed);
     watch.spec = std::move(spec);
     watch.stream = std::move(stream);
     if (absl::Status status = watch.feed->CheckGcWatermark(*view.gc_watermark); !status.ok()) {
@@ -245,7 +245,7 @@ void WatchPump::ResetSharedFeed(const View& view) {
   for (auto& [id, watch] : watches_) {
     if (watch.feed == nullptr) Unfollow(&watch, shared_feed_.ReachedBy(id));
   }
-  shared_feed_.Reset(*view.written);
+  shared_feed_.Reset(*view.last_writes);
 }
 
 void WatchPump::BeginSharedRound(const View& view) {
@@ -259,12 +259,12 @@ void WatchPump::BeginSharedRound(const View& view) {
     shared_feed_.Join(id, watch.spec.scope, reached);
     watch.feed = nullptr;
   }
-  if (!shared_feed_.Begin(std::move(snapshot), *view.written, *gc_watermark)) ResetSharedFeed(view);
+  if (!shared_feed_.Begin(std::move(snapshot), *view.last_writes, *gc_watermark)) ResetSharedFeed(view);
 }
 
 WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
   if (!shared_feed_.IsInRound()) {
-    if (now_ms < shared_round_due_ms_ || !shared_feed_.IsBehind(*view.written)) return Visit::kIdle;
+    if (now_ms < shared_round_due_ms_ || !shared_feed_.IsBehind(*view.last_writes)) return Visit::kIdle;
     BeginSharedRound(view);
   }
   shared_round_due_ms_ = now_ms + options_.round_gap_ms;
@@ -297,7 +297,7 @@ void WatchPump::Send(Watch* watch, const std::vector<KeyedVersion>& versions, co
 
 // A watch that the shared feed admits waits for the next shared round.
 bool WatchPump::IsBehind(const Watch& watch, const View& view) const {
-  return watch.feed != nullptr && watch.feed->IsBehind(*view.written) &&
+  return watch.feed != nullptr && watch.feed->IsBehind(*view.last_writes) &&
          !shared_feed_.Admits(watch.feed->reached());
 }
 
@@ -306,7 +306,7 @@ absl::Status WatchPump::BeginRound(Watch* watch, const View& view, uint64_t now_
   watch->round_began_ms = now_ms;
   // Loaded after the snapshot, so that the GC watermark covers every tombstone that the snapshot lacks.
   const View later = version_vector_->Now();
-  return watch->feed->Begin(std::move(snapshot), *view.written, *later.gc_watermark);
+  return watch->feed->Begin(std::move(snapshot), *view.last_writes, *later.gc_watermark);
 }
 
 // Handles a watch whose caller has not read the previous message or has disconnected.
@@ -372,7 +372,7 @@ WatchPump::Visit WatchPump::ServeAll() {
   const uint64_t now_ms = MonotonicMs();
   Visit all = ServeFollowers(view, now_ms);
   due_ms_ =
-      shared_feed_.IsBehind(*view.written) ? shared_round_due_ms_ : std::numeric_limits<uint64_t>::max();
+      shared_feed_.IsBehind(*view.last_writes) ? shared_round_due_ms_ : std::numeric_limits<uint64_t>::max();
   if (shared_feed_.IsInRound()) due_ms_ = now_ms;
   search_bytes_ = 0;
   for (const auto& [id, watch] : watches_) search_bytes_ += watch.feed ? watch.feed->search_bytes() : 0;
@@ -389,7 +389,7 @@ WatchPump::Visit WatchPump::ServeAll() {
     }
   }
   // Releases the snapshot, because the pump now sleeps until the next watch.
-  if (watches_.empty()) shared_feed_.Reset(*view.written);
+  if (watches_.empty()) shared_feed_.Reset(*view.last_writes);
   return all;
 }
 

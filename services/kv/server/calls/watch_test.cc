@@ -146,7 +146,7 @@ class WatchFloorTest : public testing::PartsTest {
     const Operation record = floors.NewRecord(testing::kA, {{testing::kB, 1}});
     floors.OnRecord(record.key, {{3, testing::kA}, testing::ValuePutBy(record), {}, {}});
     published_.SetLists(floors, store_.state().dictionary.origins);
-    published_.SetWritten(store_.state().version_vector);
+    published_.SetLastWrites(store_.state().version_vector);
     published_.Publish(store_.state().version_vector);
   }
 

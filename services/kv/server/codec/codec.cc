@@ -516,7 +516,7 @@ v1::ConflictResolution ResolutionToProto(Resolution resolution) {
   return v1::CONFLICT_RESOLUTION_UNSPECIFIED;
 }
 
-void CounterToProto(const CounterState& state, v1::Counter* message) {
+void IncrementsToProto(const Increments& state, v1::Counter* message) {
   message->set_start(state.start.value_or(0));
   message->set_sum(ToDecimal(state.Sum()));
   const auto add_part = [message](const std::string& node_id, absl::int128 sum) {
@@ -538,8 +538,8 @@ void AmendmentsToProto(const Amendments& amendments, v1::DetailedVersion* messag
     lamppost::ToProto(timestamp, change->mutable_version());
     if (expires_unix_ms != 0) kv::ToProto(expires_unix_ms, change->mutable_expires_at());
   }
-  if (message->deleted() || !amendments.fields.empty() || !amendments.counter.HasIncrements()) return;
-  CounterToProto(amendments.counter, message->mutable_counter());
+  if (message->deleted() || !amendments.fields.empty() || !amendments.increments.Any()) return;
+  IncrementsToProto(amendments.increments, message->mutable_counter());
   if (message->has_base()) *message->mutable_counter()->mutable_base() = message->base();
 }
 

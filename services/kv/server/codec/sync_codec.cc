@@ -381,7 +381,7 @@ absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
   v1::SyncResponse message;
   if (absl::Status status = CheckAndParse(bytes, SyncDirection::kResponse, &message); !status.ok())
     return status;
-  if (HasTooMany({&message.version_vector(), &message.durable_version_vector(), &message.pending(),
+  if (HasTooMany({&message.version_vector(), &message.durable_version_vector(), &message.incoming(),
                   &message.progress()})) {
     return TooManyOrigins();
   }
@@ -392,7 +392,7 @@ absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
   answer.boot_id = message.boot_id();
   answer.version_vector = FromProto(message.version_vector());
   answer.durable_version_vector = FromProto(message.durable_version_vector());
-  answer.pending = FromProto(message.pending());
+  answer.incoming = FromProto(message.incoming());
   answer.progress = FromProto(message.progress());
   answer.sequence = message.sequence();
   Decoder hash(message.content_hash());
@@ -418,7 +418,7 @@ std::string EncodeAnswer(const SyncAnswer& answer) {
   message.set_boot_id(answer.boot_id);
   ToProto(answer.version_vector, message.mutable_version_vector());
   ToProto(answer.durable_version_vector, message.mutable_durable_version_vector());
-  ToProto(answer.pending, message.mutable_pending());
+  ToProto(answer.incoming, message.mutable_incoming());
   ToProto(answer.progress, message.mutable_progress());
   message.set_sequence(answer.sequence);
   PutBigEndian64(answer.content_hash.high, message.mutable_content_hash());

@@ -62,7 +62,7 @@ SyncAnswer FullAnswer() {
   answer.boot_id = 8;
   answer.version_vector = {{kThird, 1}};
   answer.durable_version_vector = {{kThird, 2}};
-  answer.pending = {{kFirst, 3}};
+  answer.incoming = {{kFirst, 3}};
   answer.progress = {{kThird, 4}, {kFirst, 5}};
   answer.sequence = 6;
   answer.content_hash = {1, uint64_t{1} << 63};
@@ -201,7 +201,7 @@ TEST(SyncCodecTest, RoundTripsAnAnswer) {
   EXPECT_EQ(got->boot_id, sent.boot_id);
   EXPECT_EQ(got->version_vector, sent.version_vector);
   EXPECT_EQ(got->durable_version_vector, sent.durable_version_vector);
-  EXPECT_EQ(got->pending, sent.pending);
+  EXPECT_EQ(got->incoming, sent.incoming);
   EXPECT_EQ(got->progress, sent.progress);
   EXPECT_EQ(got->sequence, sent.sequence);
   EXPECT_EQ(got->content_hash, sent.content_hash);
@@ -391,7 +391,7 @@ TEST(SyncCodecTest, RejectsTooManyVersionVectorEntries) {
   EXPECT_EQ(reason(answer, [](auto* wire) { return wire->mutable_version_vector(); }), "MESSAGE_INVALID");
   EXPECT_EQ(reason(answer, [](auto* wire) { return wire->mutable_durable_version_vector(); }),
             "MESSAGE_INVALID");
-  EXPECT_EQ(reason(answer, [](auto* wire) { return wire->mutable_pending(); }), "MESSAGE_INVALID");
+  EXPECT_EQ(reason(answer, [](auto* wire) { return wire->mutable_incoming(); }), "MESSAGE_INVALID");
   EXPECT_EQ(reason(answer, [](auto* wire) { return wire->mutable_progress(); }), "MESSAGE_INVALID");
   EXPECT_EQ(reason(v1::SyncRequest(), [](auto* wire) { return wire->mutable_from(); }), "MESSAGE_INVALID");
   EXPECT_EQ(reason(v1::SyncRequest(), [](auto* wire) { return wire->mutable_to(); }), "MESSAGE_INVALID");

@@ -33,13 +33,13 @@ absl::StatusOr<size_t> CountMissing(const Store& store, const VersionVector& fro
 
 void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
   absl::MutexLock lock(&mutex_);
-  written_ = replica.WrittenVersionVector();
+  last_writes_ = replica.LastWrites();
   const std::vector<Peer>& peers = replica.peers();
   const Hash128 hash = replica.data_state().hash.Total();
   peers_.resize(peers.size());
   for (PeerIndex i = 0; i < peers.size(); ++i) {
     const Peer& peer = peers[i];
-    peers_[i].clock.Update(now_ms, written_, [&peer](const VersionVector& version_vector) {
+    peers_[i].clock.Update(now_ms, last_writes_, [&peer](const VersionVector& version_vector) {
       return version_vector.IsCoveredBy(peer.report().version_vector);
     });
     // The peer's version vector also rises without writes, and equal contents lack nothing.
@@ -57,17 +57,17 @@ void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
 }
 
 std::vector<PeerLag> LagWatch::PeerLags(const Store& store) const {
-  VersionVector written;
+  VersionVector last_writes;
   std::vector<std::optional<VersionVector>> version_vector;
   std::vector<PeerLag> lags = PeerLagTimes();
   {
     absl::MutexLock lock(&mutex_);
-    written = written_;
+    last_writes = last_writes_;
     for (const PeerMark& peer : peers_) version_vector.push_back(peer.version_vector);
   }
   for (size_t i = 0; i < lags.size(); ++i) {
     if (!version_vector[i]) continue;
-    const absl::StatusOr<size_t> writes = CountMissing(store, *version_vector[i], written, kWritesMax);
+    const absl::StatusOr<size_t> writes = CountMissing(store, *version_vector[i], last_writes, kWritesMax);
     if (writes.ok()) lags[i].writes = *writes;
   }
   return lags;

@@ -94,7 +94,7 @@ class LagWatch {
   };
 
   mutable absl::Mutex mutex_;
-  VersionVector written_ ABSL_GUARDED_BY(mutex_);
+  VersionVector last_writes_ ABSL_GUARDED_BY(mutex_);
   std::vector<PeerMark> peers_ ABSL_GUARDED_BY(mutex_);
   LagClock<uint64_t> stable_ ABSL_GUARDED_BY(mutex_);
 };

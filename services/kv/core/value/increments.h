@@ -3,9 +3,9 @@
 // A state-based PN-counter (M. Shapiro et al., "Conflict-free Replicated Data Types", SSS 2011). Its sum, in
 // decimal digits, is the value of the version that holds it.
 //
-// Pure and thread-safe. The field `counter` of a Timestamp is a Lamport counter, as everywhere.
-#ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_COUNTER_H_
-#define LAMPPOST_SERVICES_KV_CORE_VALUE_COUNTER_H_
+// Pure and thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_INCREMENTS_H_
+#define LAMPPOST_SERVICES_KV_CORE_VALUE_INCREMENTS_H_
 
 #include <cstdint>
 #include <map>
@@ -20,7 +20,7 @@
 
 namespace lamppost::kv {
 
-struct CounterState {
+struct Increments {
   // The increments of one incarnation. Only that incarnation changes it.
   struct Part {
     uint64_t first = 0;  // The Lamport counters of its first and its latest increment.
@@ -35,7 +35,7 @@ struct CounterState {
   std::map<std::string, absl::int128> folded;  // The sums of finished incarnations, by node id.
   Timestamp folded_at;  // The increment that has last changed `folded`; none if its Lamport counter is 0.
 
-  bool HasIncrements() const { return !parts.empty() || !folded.empty(); }
+  bool Any() const { return !parts.empty() || !folded.empty(); }
   absl::int128 Sum() const;
 
   // Adds the increment with this timestamp, and folds the parts of finished incarnations.
@@ -55,19 +55,19 @@ absl::int128 GetSum(Decoder* decoder);
 
 // Checks that `delta` may be added to the state. place: the key or field, for errors. value: its value, or
 // null. FAILED_PRECONDITION (VALUE_NOT_INTEGER, WRONG_TYPE), OUT_OF_RANGE (COUNTER_OVERFLOW).
-absl::Status CheckIncrement(const std::string& place, const Value* value, const CounterState& state,
+absl::Status CheckIncrement(const std::string& place, const Value* value, const Increments& state,
                             int64_t delta);
 
-// A counter and the version that holds it. The version accounts for every increment that it knew: it contains
-// the increment, or has replaced or folded it.
-struct VersionedCounter {
+// Increments and the version that holds them. The version accounts for every increment that it knew: it
+// contains the increment, or has replaced or folded it.
+struct VersionedIncrements {
   const Version& version;
-  const CounterState& state;
+  const Increments& state;
 };
 // Joins the increments of two concurrent versions. Commutative. Calls on_loss if a version has removed a part
 // to which the other one has added further increments.
-CounterState JoinCounters(VersionedCounter a, VersionedCounter b, LossCallback on_loss);
+Increments JoinIncrements(VersionedIncrements a, VersionedIncrements b, LossCallback on_loss);
 
 }  // namespace lamppost::kv
 
-#endif  // LAMPPOST_SERVICES_KV_CORE_VALUE_COUNTER_H_
+#endif  // LAMPPOST_SERVICES_KV_CORE_VALUE_INCREMENTS_H_

@@ -1,4 +1,4 @@
-#include "services/kv/core/value/counter.h"
+#include "services/kv/core/value/increments.h"
 
 #include <algorithm>
 #include <limits>
@@ -18,29 +18,29 @@ namespace {
 constexpr int64_t kIntegerMin = std::numeric_limits<int64_t>::min();
 constexpr int64_t kIntegerMax = std::numeric_limits<int64_t>::max();
 
-// Whether the counter has replaced or folded a part of another one: it knew the first increment of the part,
+// Whether the side has replaced or folded a part of another one: it knew the first increment of the part,
 // but has no part of that origin, or only one that began later.
-bool HasRemoved(VersionedCounter counter, const Origin& origin, const CounterState::Part& part) {
-  const auto own = counter.state.parts.find(origin);
-  const bool lacks_part = own == counter.state.parts.end() || own->second.first > part.first;
-  return lacks_part && counter.version.Knew({part.first, origin});
+bool HasRemoved(VersionedIncrements side, const Origin& origin, const Increments::Part& part) {
+  const auto own = side.state.parts.find(origin);
+  const bool lacks_part = own == side.state.parts.end() || own->second.first > part.first;
+  return lacks_part && side.version.Knew({part.first, origin});
 }
 
-// Whether the counter knew the fold, but has neither that fold nor a later one. It has then started again.
-bool HasRemovedFold(VersionedCounter counter, const Timestamp& folded_at) {
-  return counter.state.folded_at < folded_at && counter.version.Knew(folded_at);
+// Whether the side knew the fold, but has neither that fold nor a later one. It has then started again.
+bool HasRemovedFold(VersionedIncrements side, const Timestamp& folded_at) {
+  return side.state.folded_at < folded_at && side.version.Knew(folded_at);
 }
 
 }  // namespace
 
-absl::int128 CounterState::Sum() const {
+absl::int128 Increments::Sum() const {
   absl::int128 sum = start.value_or(0);
   for (const auto& [origin, part] : parts) sum = Plus(sum, part.sum);
   for (const auto& [node_id, folded_sum] : folded) sum = Plus(sum, folded_sum);
   return sum;
 }
 
-void CounterState::Add(const Timestamp& timestamp, int64_t delta, IsFinished is_finished) {
+void Increments::Add(const Timestamp& timestamp, int64_t delta, IsFinished is_finished) {
   for (auto it = parts.begin(); it != parts.end();) {
     const auto& [origin, part] = *it;
     if (!is_finished({part.last, origin})) {
@@ -91,10 +91,10 @@ absl::int128 GetSum(Decoder* decoder) {
   return absl::int128(low % 2 == 0 ? half : ~half);
 }
 
-absl::Status CheckIncrement(const std::string& place, const Value* value, const CounterState& state,
+absl::Status CheckIncrement(const std::string& place, const Value* value, const Increments& state,
                             int64_t delta) {
   if (value != nullptr && HasFields(value->kind)) return WrongType(place, value->kind, "an integer");
-  if (value != nullptr && !state.start && !state.HasIncrements()) {
+  if (value != nullptr && !state.start && !state.Any()) {
     // Shows only what looks like a number, because the caller may lack the right to read.
     const std::string& bytes = value->bytes;
     const bool is_shown = bytes.size() <= 24 && bytes.find_first_not_of("+-0123456789. \r\n") == bytes.npos;
@@ -114,9 +114,9 @@ absl::Status CheckIncrement(const std::string& place, const Value* value, const 
                                 "; put a new value to start again"));
 }
 
-// Looks at each counter (`one`) from the side of the other. Its folded sums:
+// Looks at each side (`one`) from the other. Its folded sums:
 //
-// | the other counter                    | the folded sums of `one`                   |
+// | the other side                       | the folded sums of `one`                   |
 // | has a later fold                     | are dropped; the other's sums include them |
 // | knew this fold and has removed it    | are dropped                                |
 // | has the same fold, or no folded sums | are kept                                   |
@@ -124,7 +124,7 @@ absl::Status CheckIncrement(const std::string& place, const Value* value, const 
 //
 // Each of its parts:
 //
-// | the other counter                       | the part of `one`                             |
+// | the other side                          | the part of `one`                             |
 // | did not know the part                   | is kept                                       |
 // | has the part, too                       | is kept if it has the later last increment    |
 // | has removed it, and its fold is undone  | is kept, because no folded sum counts it now  |
@@ -135,8 +135,8 @@ absl::Status CheckIncrement(const std::string& place, const Value* value, const 
 // 1. The earlier fold needed an answer from every member that it has the folded increments.
 // 2. That answer precedes the later fold, which would otherwise have the lower timestamp.
 // 3. So the later version has these increments, in its parts or in its own folded sums.
-CounterState JoinCounters(VersionedCounter a, VersionedCounter b, LossCallback on_loss) {
-  CounterState joined;
+Increments JoinIncrements(VersionedIncrements a, VersionedIncrements b, LossCallback on_loss) {
+  Increments joined;
   joined.start = std::max(a.state.start, b.state.start);
   for (const auto& [one, other] : {std::tie(a, b), std::tie(b, a)}) {
     const bool keeps_fold =
@@ -153,7 +153,7 @@ CounterState JoinCounters(VersionedCounter a, VersionedCounter b, LossCallback o
         loses_writes |= !other.version.Knew({part.last, origin});
         continue;
       }
-      CounterState::Part& kept = joined.parts[origin];
+      Increments::Part& kept = joined.parts[origin];
       if (kept.last < part.last) kept = part;
     }
     if (loses_writes) on_loss(other.version, one.version);
