@@ -1,8 +1,10 @@
 // Tests of RocksDbStorage with crashes, damage and unusual directories.
 #include "services/storage/rocksdb_storage.h"
 
+#include <linux/capability.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -13,6 +15,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -415,10 +418,15 @@ TEST_F(RocksDbStorageTest, RejectsUnusableDirectories) {
 }
 
 TEST_F(RocksDbStorageTest, RejectsAReadOnlyDirectory) {
-  if (geteuid() == 0) GTEST_SKIP() << "root may write everywhere; run as another user to test this";
   fs::create_directory(directory_);
   fs::permissions(directory_, fs::perms::owner_read | fs::perms::owner_exec);
-  ExpectRefused(TryOpen(), absl::StatusCode::kPermissionDenied, "DATA_DIR_UNUSABLE");
+  // Root may write everywhere, until it drops its capabilities. Each thread has its own.
+  std::thread([this] {
+    __user_cap_header_struct header = {_LINUX_CAPABILITY_VERSION_3, 0};
+    __user_cap_data_struct none[_LINUX_CAPABILITY_U32S_3] = {};
+    ASSERT_EQ(syscall(SYS_capset, &header, none), 0) << std::strerror(errno);
+    ExpectRefused(TryOpen(), absl::StatusCode::kPermissionDenied, "DATA_DIR_UNUSABLE");
+  }).join();
 }
 
 TEST_F(RocksDbStorageTest, RejectsInvalidOptions) {
