@@ -1,14 +1,11 @@
-"""Sends the same random commands to Redis and to a node, and compares every reply.
+"""Sends the same random commands to Redis or Valkey and to a node, and compares every reply.
 
 is_equivalent lists the differences that are allowed. LAMPPOST_FIRST_SEED selects other commands.
 """
 
 import contextlib
 import os
-import shutil
-import subprocess
 import time
-import unittest
 
 from tests.redis.random_commands import DATABASES, FUTURE_MS, Generator, command, reads_of
 from tests.redis.resp import Connection, Error, Other, encode
@@ -35,8 +32,8 @@ def pairs_of(reply):
 
 
 def without_identity(hello):
-    identity = (b"server", b"version", b"id")
-    return [(name, shape(value) if name in identity else value) for name, value in pairs_of(hello)]
+    identity = (b"server", b"version", b"id", b"modules")
+    return [(name, type(value) if name in identity else value) for name, value in pairs_of(hello)]
 
 
 def in_order(name, reply):
@@ -153,22 +150,19 @@ class Comparison:
                              (index, words, expected, actual, history))
 
 
-def has_redis_7():
-    return shutil.which("redis-server") and b" v=7." in subprocess.check_output(["redis-server", "--version"])
-
-
-@unittest.skipUnless(has_redis_7(), "redis-server 7 is not installed")
 class ComparisonTest(ServerTest):
     def setUp(self):
         self.servers = [self.launch(Redis()), self.start_node("--durability", "interval")]
         self.servers[0].wait_until_ready()
+        self.is_redis_7_0 = b"redis_version:7.0." in self.servers[0].call("INFO", "server")
 
     def compare_random_commands(self, protocol):
         failures = []
         for seed in range(FIRST_SEED, FIRST_SEED + SEEDS):
+            generator = Generator(f"{seed}/{protocol}", protocol, self.is_redis_7_0)
             with contextlib.ExitStack() as exit_stack:
                 try:
-                    Comparison(self.servers, Generator(f"{seed}/{protocol}", protocol), exit_stack).run()
+                    Comparison(self.servers, generator, exit_stack).run()
                 except AssertionError as failure:
                     failures.append(f"seed {seed}, {failure}")
             if len(failures) == FAILURES_MAX:
@@ -183,9 +177,10 @@ class ComparisonTest(ServerTest):
         self.compare_random_commands(3)
 
     def test_malformed_requests_get_the_same_error_and_end_the_connection(self):
+        only_7_0 = [b'GET "a"b\r\n'] if self.is_redis_7_0 else []  # Valkey accepts text after a quote.
         for data in [b"*abc\r\n", b"*\r\n", b"*01\r\n", b"*99999999999\r\n", b"*1\r\n:1\r\n", b"*1\r\n$-1\r\n",
                      b"*1\r\n$abc\r\n", b"*1\r\n$99999999999\r\n", b"*1\r\n*1\r\n", b'GET "a\r\n', b"GET 'a\r\n",
-                     b'GET "a"b\r\n']:
+                     *only_7_0]:
             with self.subTest(data):
                 replies = []
                 for server in self.servers:

@@ -2,10 +2,8 @@
 
 import json
 import os
-import shutil
 import subprocess
 import threading
-import unittest
 
 from tests.redis.servers import Redis, ServerTest
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port
@@ -24,7 +22,6 @@ def contents(connection, database):
     return {key: converters[kind](reply) for key, kind, reply in zip(keys, types, replies)}
 
 
-@unittest.skipUnless(shutil.which("redis-server"), "redis-server is not installed")
 class ImportTest(ServerTest):
     def setUp(self):
         self.redis = self.launch(Redis("--databases", 17))

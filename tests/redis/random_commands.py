@@ -9,6 +9,14 @@ way at every server. The commands stay clear of these differences from Redis:
 - SADD adds a new member to a watched set.
 - All expiries after the year 9999 are equal.
 - Channels begin with __key.
+
+A node follows Redis 7.0. For any other server, the commands also stay clear of the cases in which it differs from that:
+
+- A cursor begins with a space, which Redis 8 and Valkey accept.
+- AUTH fails inside a pipeline, where Redis 8 omits the reply.
+- A transaction contains MULTI or WATCH, after which Valkey discards it.
+- GETEX has an invalid expiry, which Valkey checks before the key.
+- WAIT blocks inside a pipeline, after which Valkey can leave a large command unanswered.
 """
 
 import copy
@@ -61,7 +69,8 @@ def reads_of(key):
 class Generator:
     """Equal seeds give equal commands."""
 
-    def __init__(self, seed, protocol):
+    def __init__(self, seed, protocol, is_for_redis_7_0):
+        self.is_for_redis_7_0 = is_for_redis_7_0
         self.random = random.Random(seed)
         self.protocol = protocol
         # With few keys, commands often meet the results of earlier ones.
@@ -72,6 +81,9 @@ class Generator:
 
     def pick(self, *choices):
         return self.random.choice(choices)
+
+    def only_7_0(self, choice):
+        return [choice] if self.is_for_redis_7_0 else []
 
     def chance(self, probability):
         return self.random.random() < probability
@@ -107,23 +119,23 @@ class Generator:
             return self.pick(self.key(), self.field())
         return b"".join(self.some(lambda: [self.pick(*PATTERN_PARTS)], 0, 3))
 
-    def expiry(self, unit):
+    def expiry(self, unit, allows_invalid=True):
         """Returns an argument for the option EX, PX, EXAT or PXAT."""
         unit_ms = 1 if unit.startswith("P") else 1000
-        if self.chance(0.08):
+        if allows_invalid and self.chance(0.08):
             too_large = {"EX": [INT_MAX, INT_MAX // 1000], "EXAT": [INT_MAX, INT_MAX // 1000 + 1], "PX": [INT_MAX],
                          "PXAT": [AFTER_9999_MS]}[unit]
             return self.pick(self.pick(*NO_INTEGERS), self.pick(*too_large), INT_MIN, INT_MIN // 1000)
-        if self.chance(0.08):
+        if allows_invalid and self.chance(0.08):
             return self.pick(0, -1, -1000)
         if unit.endswith("AT"):
             return self.pick(*PAST) if self.chance(0.15) else self.pick(*FUTURE_MS) // unit_ms
         return self.random.randrange(10, 20_000_000) * 3_600_000 // unit_ms
 
-    def option(self, *names):
+    def option(self, *names, allows_invalid_expiry=True):
         name = "BOGUS" if self.chance(0.02) else self.pick(*names)
         if name in ("EX", "PX", "EXAT", "PXAT"):
-            return [self.any_case(name), self.expiry(name)]
+            return [self.any_case(name), self.expiry(name, allows_invalid_expiry)]
         return [self.any_case(name)]
 
     def string_words(self):
@@ -139,7 +151,10 @@ class Generator:
         if name in ("SETNX", "GETSET", "APPEND"):
             return [name, key, self.value()]
         if name == "GETEX":
-            return [name, key, *self.some(lambda: self.option("PERSIST", *expiries), 0, self.pick(1, 1, 2))]
+            def option():
+                return self.option("PERSIST", *expiries, allows_invalid_expiry=self.is_for_redis_7_0)
+
+            return [name, key, *self.some(option, 0, self.pick(1, 1, 2))]
         if name == "MGET":
             return [name, *self.some(lambda: [self.key()], 1, 5)]
         if name in ("MSET", "MSETNX"):
@@ -205,7 +220,7 @@ class Generator:
         words = [*start, 0, "COUNT", 10_000, *self.scan_options(0.5 if start == ("SCAN",) else 0.05)]
         if self.chance(0.7):
             return words
-        return self.pick([*start], [*start, self.pick("abc", "1.5", " 1", 2**64)], words + ["MATCH"],
+        return self.pick([*start], [*start, self.pick("abc", "1.5", *self.only_7_0(" 1"), 2**64)], words + ["MATCH"],
                          words + ["BOGUS", 1], words + ["COUNT", self.pick(0, -1, "abc")])
 
     def data_commands(self):
@@ -232,12 +247,13 @@ class Generator:
             [hello], [command("HELLO")], [command("HELLO", self.pick(1, 4, "abc"))], [command("HELLO", 3, "BOGUS")],
             [command("HELLO", self.pick(2, 3), "SETNAME", name), hello], [command("HELLO", 3, "AUTH", "default")],
             [command("RESET"), command("CLIENT", "GETNAME"), command("GET", self.key()), hello],
-            [command("AUTH", *self.pick([], ["x"], ["default", "x"], ["other", "x"], ["a", "b", "c"]))],
+            [command("AUTH", *self.pick([], ["x"], ["default", "x"], *self.only_7_0(["other", "x"]), ["a", "b", "c"]))],
             [command("CLIENT", "SETNAME", name)], [command("CLIENT", self.pick("GETNAME", "ID", "INFO", "LIST"))],
             [command("CLIENT", *self.pick([], ["SETNAME"], ["GETNAME", "extra"]))],
             [command("CONFIG", "GET", *self.pick([], ["databases"], ["maxmemory-policy"], ["timeout"], ["nosuch"]))],
             [command("COMMAND", "COUNT")], [command("COMMAND", "INFO", "nosuch")], [command("INFO", "server")],
-            [command("ROLE")], [command("WAIT", *self.pick([0, 0], [1, 1], [0, -1], ["abc", 0], [0, "abc"], [0]))],
+            [command("ROLE")],
+            [command("WAIT", *self.pick([0, 0], *self.only_7_0([1, 1]), [0, -1], ["abc", 0], [0, "abc"], [0]))],
             [command(self.pick("EXEC", "DISCARD", "WATCH"))])
 
     def subscription_commands(self):
@@ -266,7 +282,7 @@ class Generator:
     def transaction(self):
         """Returns the commands from MULTI to the end of the transaction."""
         commands = self.some(self.data_commands, 0, self.pick(3, 12))
-        if self.chance(0.05):
+        if self.is_for_redis_7_0 and self.chance(0.05):
             commands.append(self.pick(command("MULTI"), command("WATCH", self.key())))
         end = [command("EXEC")]
         if self.chance(0.1):

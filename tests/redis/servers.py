@@ -1,5 +1,7 @@
 """Nodes with a Redis port, and Redis itself, for the tests."""
 
+import os
+import shutil
 import unittest
 
 from tests.redis.resp import Connection, Error
@@ -24,12 +26,17 @@ class RedisPort:
 
 
 class Redis(RedisPort, Process):
+    """Skips the test if the program is missing. $REDIS_SERVER, if it is set, is the path of Redis or Valkey."""
+
     def __init__(self, *options):
+        self.program = shutil.which(os.environ.get("REDIS_SERVER", "redis-server"))
+        if not self.program:
+            raise unittest.SkipTest("redis-server was not found")
         super().__init__()
         self._options = options
 
     def command(self):
-        return ["redis-server", "--bind", "127.0.0.1", "--port", self.redis_port, "--save", "", *self._options]
+        return [self.program, "--bind", "127.0.0.1", "--port", self.redis_port, "--save", "", *self._options]
 
 
 class RedisNode(RedisPort, Node):
