@@ -28,13 +28,31 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      # Bazel does not notice changes of the compiler and the libraries, so their versions are part of the key. So is
+      # the week, because Bazel never removes anything from this cache. The tests always run.
+      - name: Set up the build cache
+        id: cache
+        shell: bash
+        run: |
+          versions=$(awk '$1 == "libraries" { print $2 }' third_party/packages.txt |
+            xargs apt-get install --simulate --no-install-recommends | grep ^Inst | sha256sum)
+          echo "key=bazel-$(date +%G-%V)-${versions:0:16}" >>"$GITHUB_OUTPUT"
+          printf '%s\n' 'build --disk_cache=/var/cache/bazel' 'test --nocache_test_results' >>~/.bazelrc
+      - uses: actions/cache@v4
+        with:
+          path: /var/cache/bazel
+          key: ${{ steps.cache.outputs.key }}-${{ github.sha }}
+          restore-keys: ${{ steps.cache.outputs.key }}-
       - run: .ci/run
 
   build:
     if: github.ref_type == 'tag'
     needs: test
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     container:
       image: debian:12
       options: --privileged --init
@@ -48,6 +66,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      # Without the cache, so that the released programs come only from the tagged sources.
       - run: ./run release
       - uses: actions/upload-artifact@v4
         with:
