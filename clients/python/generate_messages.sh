@@ -9,7 +9,7 @@
 set -euo pipefail
 
 if [[ $(protoc --version 2>/dev/null) != "libprotoc 3.21."* ]]; then
-  echo "skipped, because protoc 3.21 is not installed; Debian's package protobuf-compiler has it" >&2
+  echo "SKIPPED the generation of messages: protoc 3.21 is not installed; Debian's package protobuf-compiler has it" >&2
   [ "${1:-}" = --check ]
   exit
 fi

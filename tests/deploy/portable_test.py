@@ -1,6 +1,6 @@
 """The tar archive and the Debian package: they need only glibc 2.34, and nothing from the machine that built them.
 
-LAMPPOST_ARCHIVE and LAMPPOST_PACKAGE name the two files. Without LAMPPOST_PACKAGE, only the archive is tested.
+LAMPPOST_ARCHIVE and LAMPPOST_PACKAGE name the two files.
 """
 
 import json
@@ -15,7 +15,7 @@ from pathlib import Path
 from tests.support.nodes import FunctionServer, Node, Programs, reserve_port
 
 ARCHIVE = os.environ["LAMPPOST_ARCHIVE"]
-PACKAGE = os.environ.get("LAMPPOST_PACKAGE")
+PACKAGE = os.environ["LAMPPOST_PACKAGE"]
 CHECKOUT = Path(__file__).resolve().parents[2]
 PROGRAMS = ["lamppost", "lamppost-kv", "lamppost-rpc"]
 GLIBC = re.compile(r"(ld-linux.*|libc|libdl|libm|libpthread|librt)\.so\.\d")
@@ -179,7 +179,6 @@ class ArchiveRunsTest(unittest.TestCase):
         self.assertNotRegex(variables, r"\bLD_")
 
 
-@unittest.skipUnless(PACKAGE, "the Debian package was not built")
 class DebianPackageTest(unittest.TestCase):
     def test_package_has_the_programs_and_libraries_of_the_archive(self):
         tree = unpack_archive(self.addCleanup)

@@ -1,6 +1,10 @@
-"""The files of ./run release: they are complete, match their checksums, and all carry the version of VERSION."""
+"""The files of ./run release: they are complete, match their checksums, and all carry the version of VERSION.
+
+LAMPPOST_RELEASE names their directory.
+"""
 
 import json
+import os
 import re
 import subprocess
 import tarfile
@@ -9,7 +13,7 @@ import zipfile
 from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[2]
-RELEASE = CHECKOUT / "dist/release"
+RELEASE = Path(os.environ["LAMPPOST_RELEASE"])
 VERSION = (CHECKOUT / "VERSION").read_text().strip()
 
 

@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
 # Draws traces and tests the drawings in the browser $CHROMIUM, or `chromium` if the variable is not set.
-# Without a browser, nothing is tested, and in CI the test fails.
 #
 # usage: chromium_test.sh DRAW TRACE.jsonl…
 set -euo pipefail
@@ -20,7 +19,4 @@ for trace in "$@"; do
   "$draw" svg --title "$name, its beginning" --max 12 <"$trace" >"$work/$name-cut.svg"
   drawings+=("$work/$name-quiet.html" "$work/$name-cut.svg")
 done
-status=0
-python3 -B "$tests/chromium_test.py" "${drawings[@]}" || status=$?
-[ "$status" = 77 ] || exit "$status"
-[ -z "${CI:-}" ] || exit 1
+python3 -B "$tests/chromium_test.py" "${drawings[@]}"

@@ -310,4 +310,4 @@ class Speed(InChromium):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1] + sys.argv[2:], defaultTest=["Chromium", "Firefox"])
+    unittest.main(argv=sys.argv[:1] + sys.argv[2:], defaultTest=["Chromium", "Firefox"], verbosity=2)

@@ -9,9 +9,11 @@
 # usage: docs_test.sh [--check-output] LAMPPOST_KV LAMPPOST_RPC LAMPPOST RUN_D PAGE…
 # With --check-output, each command must print the lines that follow it in its console block; … stands for any text.
 # $GRPCURL is the path of grpcurl. If it is empty, the grpcurl calls are skipped. If redis-cli, redis-server or
-# haproxy is not installed, its first command and the rest of that page are skipped.
+# haproxy is not installed, its first command and the rest of that page are skipped. $REDIS_SERVER, if it is set,
+# is the path of redis-server.
 set -euo pipefail
 PATH=$PATH:/usr/sbin
+declare -A path_of=([redis-cli]=redis-cli [redis-server]=${REDIS_SERVER-redis-server} [haproxy]=haproxy)
 
 checks_output=no
 if [ "$1" = --check-output ]; then
@@ -85,7 +87,7 @@ to_local() {
     -e "s|port 8000\b|port $port_a|; s|port 8001\b|port $port_b|; s|--port 8002\b|--port $port_c|" \
     -e "s|\b8100\b|$port_a|; s|\b8101\b|$port_b|" \
     -e "s|\b6379\b|$redis_a|; s|\b6380\b|$redis_b|; s|\b6381\b|$redis_proxy|; s|\b6382\b|$redis_token|" \
-    -e "s|\b6383\b|$redis_source|; s|redis-cli |&--no-raw |" \
+    -e "s|\b6383\b|$redis_source|; s|redis-cli |&--no-raw |; s|^redis-server|${path_of[redis-server]}|" \
     -e "s|^dist/lamppost-kv|$kv|; s|^dist/lamppost-rpc|$rpc|; s|^dist/lamppost|$cli|; s|^! dist/lamppost|! $cli|; s|^lamppost watch .*|& --timeout 1s|; s|^lamppost |$cli --node 127.0.0.1:$port_a |; s|^grpcurl|${GRPCURL:-}|"
 }
 
@@ -107,11 +109,12 @@ check_output() {
   exit 1
 }
 
-ran=0 skipped=0
+ran=0
 ln -s "$PWD/proto" "$work/proto"
 # A copy, because pip builds in the folder of the sources.
 if [ -d clients/python ]; then cp -rL --parents clients/python "$work"; fi
 for page in "$@"; do
+  name=$page
   if [[ $page == *#* ]]; then
     awk -v heading="## ${page#*#}" '/^## / { is_other = $0 != heading } !is_other' "${page%#*}" >"$work/section.md"
     page=$work/section.md
@@ -121,8 +124,8 @@ for page in "$@"; do
   number=0
   while IFS= read -r command; do
     number=$((number + 1))
-    if [[ $command =~ ^(redis-cli|redis-server|haproxy) ]] && ! command -v "${BASH_REMATCH[1]}" >/dev/null; then
-      echo "$page: the rest is skipped, because ${BASH_REMATCH[1]} is not installed"
+    if [[ $command =~ ^(redis-cli|redis-server|haproxy) ]] && ! command -v "${path_of[${BASH_REMATCH[1]}]}" >/dev/null; then
+      echo "SKIPPED $name from command $number on: ${BASH_REMATCH[1]} was not found"
       break
     fi
     local_command=$(to_local <<<"$command")
@@ -138,7 +141,7 @@ for page in "$@"; do
         ;;
       grpcurl*)
         if [ -z "${GRPCURL:-}" ]; then
-          skipped=$((skipped + 1))
+          echo "SKIPPED the grpcurl calls of $name: \$GRPCURL is not set; ./run test --extended installs grpcurl"
           continue
         fi
         run_command "$local_command"
@@ -152,5 +155,5 @@ for page in "$@"; do
   done <<<"$commands"
 done
 for pid in "${pids[@]}"; do kill -0 "$pid" || { echo "a command in the background has ended" >&2; exit 1; }; done
-echo "$ran commands ran, $skipped grpcurl calls were skipped"
+echo "$ran commands ran"
 [ "$ran" -ge 2 ]

@@ -1,22 +1,24 @@
 #!/usr/bin/env bash
 # Nodes of two builds replicate with each other, and each opens the data directory of the other.
 #
-# usage: two_builds_test.sh BIN OTHER_BIN     two directories bazel-bin; ./run test --all passes them
+# usage: two_builds_test.sh DIRECTORY ARCHIVE     the results of ./run build and ./run package
 LAMPPOST_TOP=$PWD
 source tools/run.d/lib/common.sh
 source tools/run.d/lib/demo_cluster.sh
 
-builds=("$1" "$2")
-CLI=$1/clients/cli/lamppost
+CLI=$1/lamppost
 OUT=$(mktemp -d)
 NODES=(A B)
 at_exit rm -rf "$OUT"
 at_exit stop_all
 choose_ports
+mkdir "$OUT/archive"
+tar -xzf "$2" -C "$OUT/archive" --strip-components=1
+builds=("$1" "$OUT/archive/bin")
 
 # start_with NODE BUILD
 start_with() {
-  KV=${builds[$2]}/services/kv/server/lamppost-kv
+  KV=${builds[$2]}/lamppost-kv
   start "$1"
   wait_until 30 "node $1 to start" is_serving "$1"
 }

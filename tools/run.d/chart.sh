@@ -9,6 +9,7 @@
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/steps.sh"
 case ${1:-} in -*) no_options "$0" "$@" ;; esac
 
 skip() {
@@ -31,4 +32,5 @@ at_exit rm -rf "$LAMPPOST_WORK"
 export LAMPPOST_ARCHIVE LAMPPOST_WORK PYTHONPATH=$LAMPPOST_TOP/tests/deploy PYTHONDONTWRITEBYTECODE=1
 [ $# -gt 0 ] || set -- chart_test
 # timeout is process 1, because Python would ignore signals in that place.
-"${isolated[@]}" timeout --foreground 1h python3 -m unittest -v "$@"
+step chart "${isolated[@]}" timeout --foreground 1h python3 -m unittest -v "$@"
+print_summary

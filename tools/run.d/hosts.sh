@@ -9,6 +9,7 @@
 # Exit status 77: this system cannot boot containers.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/steps.sh"
 case ${1:-} in -*) no_options "$0" "$@" ;; esac
 
 [ "$(id -u)" = 0 ] || {
@@ -46,4 +47,5 @@ if [[ $* == *image_test* ]]; then
   LAMPPOST_IMAGE=$(PACKAGE=$LAMPPOST_PACKAGE ./run image)
   export LAMPPOST_IMAGE
 fi
-python3 -m unittest -v "$@"
+step hosts python3 -m unittest -v "$@"
+print_summary

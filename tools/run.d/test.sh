@@ -8,21 +8,23 @@
 #   3. ./run demo
 # --extended adds the other steps that CI runs (about 15 minutes more on 2 cores):
 #   4. the Bazel tests tagged extended, such as TLS, snapshots, watches and rarer faults of real processes; the
-#      tests and examples that use grpcurl; those of the Python client and of docs/clients.md; and those with
-#      Redis clients and frameworks for Python and Node.js
+#      tests and examples that use grpcurl; those of the Python client and of docs/clients.md; those with
+#      Redis clients and frameworks for Python and Node.js; and the comparisons with Redis 8 and Valkey
 #   5. the unit tests of the pure folders, and 200 seeds of each simulator, with AddressSanitizer and
 #      UndefinedBehaviorSanitizer
 # --all also adds, for releases and large changes (about two hours more on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, health under load, diagrams in a
 #      browser, go-redis, and replays of the fuzzing corpus; ./run soak with 1,000 further seeds
-#   7. all Bazel tests with the current libraries, and clusters with nodes of both builds
-#   8. ./run playground, tested in Chromium and Firefox; ./run package, twice, with identical results; ./run release
+#   7. ./run playground, tested in Chromium and Firefox
+#   8. ./run release --all, which runs the Bazel tests with the current libraries and prints a summary of its own;
+#      ./run package again, with identical results; clusters with nodes of both builds
 #   9. a build that compiles each file by itself
 #  10. all unit tests and the main tests with real processes, with the sanitizers in all files
 #  11. every fuzz target for 30 seconds or 20,000 inputs
 # With LAMPPOST_LIBRARIES=current, the tests use the current libraries instead of Debian's (third_party/README.md).
-# Tests that use buf, grpcurl, grpcio or a Redis client are skipped if it is missing. Without an option, only buf is
-# installed. The logs of failed tests are printed and stay in bazel-testlogs/, or .cache/bazel-current/testlogs/.
+# A case that lacks a tool or a permission is skipped, and the summary names it with the reason. With CI=true, a skip
+# is a failure, unless tests/allowed_skips.txt lists it.
+# The logs of failed tests are printed and stay in bazel-testlogs/, or .cache/bazel-current/testlogs/.
 # The last line is "N passed, N failed[, N skipped]".
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
@@ -38,34 +40,19 @@ packages=(lint test demo)
 case $scope in
   '')
     tests="lint, tests and demo: about 15 minutes"
-    skipped_tags=(manual slow extended)
     ;;
   --extended)
     tests="lint, extended tests and demo: about 30 minutes"
-    skipped_tags=(manual slow)
     shift
     ;;
   --all)
     tests="lint, all tests and demo: about two and a half hours"
     [ "$LAMPPOST_LIBRARIES" = debian ] || die "--all starts with Debian's libraries; use --extended for the current ones"
-    skipped_tags=(manual)
-    packages+=(all playground package image fuzz chaos)
+    packages+=(playground package image release fuzz)
     shift
     ;;
 esac
 no_options "$0" "$@"
-
-# need_tool NAME: finds or installs the tool. If this fails, reports why; the tests that use it skip themselves.
-need_tool() {
-  local name=$1 status=0 reason
-  "find_$name" || status=$?
-  reason="WHY_NO_${name^^}"
-  case $status in
-    0) ;;
-    77) note_outcome skipped "tests with $name" "${!reason}" ;;
-    *) note_outcome failed "$name" "${!reason}" ;;
-  esac
-}
 
 # Reports each fuzz target as a step, or a single failed step if the build fails.
 fuzz_briefly() {
@@ -100,37 +87,23 @@ soak_with_sanitizers() {
   ./run soak --sanitize --functions --first 1001 --seeds 200
 }
 
-# A subshell with its own cleanup, because bazel.sh serves one set of libraries.
-test_with_current_libraries() (
-  debian_bin=$(bazel_bin)
-  _at_exit=() LAMPPOST_LIBRARIES=current
-  trap _run_at_exit EXIT
-  source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
-  need_build_tools
-  run_bazel_tests "tests with the current libraries" run_bazel "$(all_targets)" manual --config=opt "${tools[@]}"
-  step "nodes of both builds" tests/integration/two_builds_test.sh "$debian_bin" "$(bazel_bin)"
-)
-
 playground() {
   ./run playground
   run_bazel build --config=opt //tests/sim:sim_mutated
   python3 -B tests/diagram/playground_test.py bazel-bin/tests/sim/sim_mutated
 }
 
-# Builds the archive and the packages twice in different environments, compares the results, and tests them.
-package_twice() {
-  local files checksums
-  files=$(./run package)
-  checksums=$(xargs sha256sum <<<"$files")
-  (umask 077 && TZ=Asia/Tokyo LC_ALL=C ./run package)
-  sha256sum --check --quiet <<<"$checksums" || die "./run package is not reproducible: the second build differs from the first"
-  LAMPPOST_ARCHIVE=$(sed -n '/\.tar\.gz$/p' <<<"$files") LAMPPOST_PACKAGE=$(sed -n '/\.deb$/p' <<<"$files") \
-    PYTHONPATH=tests/deploy python3 -B -m unittest -v portable_test
-}
-
-release() {
-  ./run release
-  PYTHONPATH=tests/deploy python3 -B -m unittest -v release_test
+# Builds the packages again in another environment, and compares them with those of the release. Then mixes their nodes
+# with those of Debian's libraries.
+package_again() {
+  local files file
+  [ -d dist/release ] || die "cannot compare the packages, because ./run release has failed"
+  files=$(umask 077 && TZ=Asia/Tokyo LC_ALL=C ./run package)
+  for file in $files; do
+    cmp "$file" "dist/release/${file##*/}" || die "./run package is not reproducible: the second build differs from the first"
+  done
+  ./run build
+  tests/integration/two_builds_test.sh dist dist/release/*-linux-*.tar.gz
 }
 
 # If the script is interrupted, ends the build that runs in the background. Only jobs that still run are listed.
@@ -148,20 +121,8 @@ run_bazel build --config=opt //services/kv/core/replication //services/server >/
 at_exit end_build
 run_lint_checks check
 wait
-need_tool buf
-[ -z "$scope" ] || need_tool grpc_python
-[ -z "$scope" ] || need_tool oldest_grpc_python
-[ -z "$scope" ] || need_tool redis_python
-[ -z "$scope" ] || need_tool redis_node
-[ "$scope" != --all ] || need_tool redis_go
-# Installing grpcurl can take minutes, so the main tests use it only if it is already there.
-if [ -n "$scope" ] || command -v grpcurl >/dev/null || compgen -G "$LAMPPOST_CACHE/*/grpcurl-*" >/dev/null; then
-  need_tool grpcurl
-fi
-tools=("--test_env=BUF=$BUF" "--test_env=GRPCURL=$GRPCURL" "--test_env=GRPC_PYTHON=$GRPC_PYTHON"
-  "--test_env=OLDEST_GRPC_PYTHON=$OLDEST_GRPC_PYTHON" "--test_env=REDIS_PYTHON=$REDIS_PYTHON"
-  "--test_env=REDIS_NODE=$REDIS_NODE" "--test_env=REDIS_GO=$REDIS_GO")
-run_bazel_tests "tests" run_bazel "$(all_targets)" "${skipped_tags[*]}" --config=opt "${tools[@]}"
+need_test_tools "$scope"
+run_bazel_tests "tests" run_bazel "$(all_targets)" "$(tags_outside "$scope")" --config=opt
 if [ -n "$scope" ]; then
   step "Python example" client_example Python '[ -n "$GRPC_PYTHON" ]'
   step "JavaScript example" client_example JavaScript 'npm view @connectrpc/connect version'
@@ -169,12 +130,11 @@ fi
 step demo ./run demo
 if [ "$scope" = --all ]; then
   step soak ./run soak --first 601 --seeds 1000
-  test_with_current_libraries
   step "Go example" client_example Go 'go mod init x && go get google.golang.org/grpc@v1.62.1'
   step "Java example" client_example Java 'mvn -q dependency:get -Dartifact=io.grpc:grpc-api:1.71.0'
   step playground playground
-  step package package_twice
-  step release release
+  step release ./run release --all
+  step "second package, and nodes of both builds" package_again
   read -r -a targets < <(all_targets)
   step "each file by itself" run_bazel build --config=separate --keep_going -- "${targets[@]}"
   # With the sanitizers, tests take up to ten times as long.

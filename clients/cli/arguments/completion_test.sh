@@ -51,7 +51,7 @@ expect() {
 failed=no
 shells=(bash)
 for shell in zsh fish; do
-  if command -v "$shell" >/dev/null; then shells+=("$shell"); else echo "skipped: $shell is not installed"; fi
+  if command -v "$shell" >/dev/null; then shells+=("$shell"); else echo "SKIPPED $shell: $shell is not installed"; fi
 done
 
 expect "get" lamppost ge

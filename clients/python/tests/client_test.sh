@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
-# Tests the wheel with $GRPC_PYTHON, a Python that has grpcio. Without it, there is nothing to test. The tests of faults
-# on the network mostly wait, so they run at the same time. They use $OLDEST_GRPC_PYTHON too, if it is set.
+# Tests the wheel with $GRPC_PYTHON, a Python that has grpcio. The tests of faults on the network mostly wait, so they
+# run at the same time. They use $OLDEST_GRPC_PYTHON too.
 #
 # usage: client_test.sh WHEEL
 set -euo pipefail
-[ -n "${GRPC_PYTHON:-}" ] || exit 0
+if [ -z "${GRPC_PYTHON:-}" ]; then
+  echo 'SKIPPED all cases: $GRPC_PYTHON is not set; ./run test --extended installs grpcio'
+  exit 0
+fi
+[ -n "${OLDEST_GRPC_PYTHON:-}" ] || echo 'SKIPPED network_test with the oldest grpcio: $OLDEST_GRPC_PYTHON is not set'
 "$GRPC_PYTHON" -m zipfile -e "$1" "$TEST_TMPDIR/package"
 export PYTHONPATH=$TEST_TMPDIR/package:$PWD PYTHONDONTWRITEBYTECODE=1
 tests=clients/python/tests

@@ -1,11 +1,18 @@
 #!/usr/bin/env bash
 # Runs unmodified Redis clients and frameworks against two nodes. tools/run.d/lib/registry_tools.sh installs them and
-# sets $REDIS_PYTHON, $REDIS_NODE and $REDIS_GO. If the software of a suite is missing, there is nothing to test.
+# sets $REDIS_PYTHON, $REDIS_NODE and $REDIS_GO. If the software of a suite is missing, the suite is skipped.
 #
 # usage: apps_test.sh cli|python|javascript|cable|go LAMPPOST_KV LAMPPOST
 set -euo pipefail
 tests=$PWD/tests/redis/apps
 export LAMPPOST_KV=$2 LAMPPOST=$3 PYTHONPATH=$PWD:$tests PYTHONDONTWRITEBYTECODE=1
+
+skip() {
+  echo "SKIPPED all cases: $1"
+  exit 0
+}
+
+need() { [ -n "${!1:-}" ] || skip "\$$1 is not set; ./run test --extended or --all installs the software"; }
 
 with_nodes() { python3 "$tests/cluster.py" "$@"; }
 
@@ -19,25 +26,25 @@ copy_scripts() {
 
 case $1 in
   cli)
-    command -v redis-cli >/dev/null || exit 0
+    command -v redis-cli >/dev/null || skip "redis-cli is not installed"
     with_nodes python3 -m unittest -v redis_cli_test
     ;;
   python)
-    [ -n "${REDIS_PYTHON:-}" ] || exit 0
+    need REDIS_PYTHON
     with_nodes "$REDIS_PYTHON" -m unittest -v redis_py_test django_test flask_test
     ;;
   javascript)
-    [ -n "${REDIS_NODE:-}" ] || exit 0
+    need REDIS_NODE
     copy_scripts
-    with_nodes "$REDIS_NODE" --test-reporter=spec "$SCRIPTS/clients_test.mjs"
+    with_nodes "$REDIS_NODE" --test-reporter=tap "$SCRIPTS/clients_test.mjs"
     ;;
   cable)
-    [ -n "${REDIS_NODE:-}" ] || exit 0
+    need REDIS_NODE
     copy_scripts
     python3 -m unittest -v cable_test
     ;;
   go)
-    [ -n "${REDIS_GO:-}" ] || exit 0
+    need REDIS_GO
     with_nodes "$REDIS_GO" -test.v
     ;;
   *)

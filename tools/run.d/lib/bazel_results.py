@@ -1,4 +1,4 @@
-"""Converts Bazel's build event file into outcome lines (see steps.sh), one for each test target.
+"""Converts Bazel's build event file into outcome lines (see steps.sh), one for each test target and skipped case.
 
 These count as failed, too: an expected test without a result, a target that did not build, a run without
 any test, and a run that Bazel reports as failed although no target has failed.
@@ -10,6 +10,8 @@ import os
 import re
 import sys
 from urllib.parse import unquote, urlparse
+
+import skips
 
 # Bazel's exit status if the build succeeded and some tests failed.
 TESTS_FAILED = 3
@@ -36,6 +38,20 @@ def read_events(path):
         return
 
 
+def path_of(file):
+    return unquote(urlparse(file.get("uri", "")).path)
+
+
+def all_logs(events):
+    """Returns {test label: the logs of all its shards}. Bazel also names them if a result comes from a cache."""
+    logs = {}
+    for event in events:
+        if "testResult" in event:
+            files = {file["name"]: file for file in event["testResult"].get("testActionOutput", [])}
+            logs.setdefault(event["id"]["testResult"]["label"], []).append(path_of(files.get("test.log", {})))
+    return logs
+
+
 def collect(events):
     """Returns ({test label: status}, {labels that did not build}, {test label: logs of its failed runs})."""
     tests, broken, logs = {}, set(), {}
@@ -45,7 +61,7 @@ def collect(events):
             label = event_id["testSummary"]["label"]
             tests[label] = event.get("testSummary", {}).get("overallStatus", "NO_STATUS")
             for failed in event.get("testSummary", {}).get("failed", []):
-                logs.setdefault(label, []).append(unquote(urlparse(failed.get("uri", "")).path))
+                logs.setdefault(label, []).append(path_of(failed))
         elif "targetCompleted" in event_id:
             if not event.get("completed", {}).get("success", False):
                 broken.add(event_id["targetCompleted"]["label"])
@@ -118,6 +134,8 @@ def main():
     for outcome, label, reason in outcomes(expected, tests, broken, reasons, options.exit_status):
         name = "%s: %s" % (options.name, label) if label else options.name
         sys.stdout.write("%s\t%s\t%s\n" % (outcome, name, reason))
+    for label, paths in sorted(all_logs(read_events(options.events)).items()):
+        sys.stdout.writelines(skips.outcome_lines("%s: %s" % (options.name, label), paths))
 
 
 if __name__ == "__main__":

@@ -35,7 +35,7 @@ scenario_redis() {
   local node NODES=(X Y)
   scene 'H. Redis clients at two nodes: a cut, increments on both sides, a logout against a renewal'
   if ! command -v redis-cli >/dev/null; then
-    tell 'Skipped, because redis-cli is not installed.'
+    echo 'SKIPPED the scenario with Redis: redis-cli is not installed'
     return 0
   fi
   start_redis_nodes

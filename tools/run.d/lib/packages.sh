@@ -52,7 +52,7 @@ _apt_install() {
 _mask_service_of() {
   local unit=/etc/systemd/system/$1.service
   case $1 in
-    prometheus | haproxy | redis-server) [ -e "$unit" ] || as_root sh -c "mkdir -p '${unit%/*}' && ln -s /dev/null '$unit'" ;;
+    prometheus | haproxy | nginx | redis-server) [ -e "$unit" ] || as_root sh -c "mkdir -p '${unit%/*}' && ln -s /dev/null '$unit'" ;;
   esac
 }
 

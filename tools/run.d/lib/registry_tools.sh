@@ -1,10 +1,10 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
-# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Helm and
-# Kubernetes from conda-forge; also a Python with grpcio, and the Redis clients and frameworks of tests/redis/apps.
+# PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Helm, Kubernetes,
+# Redis 8 and Valkey from conda-forge; also a Python with grpcio, and the Redis clients and frameworks of tests/redis/apps.
 # The user's configuration determines the registries. Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
-# tool is available, 77 if the tests that need it should be skipped, and 1 if its absence is a failure.
+# tool is available, and otherwise 77, the exit status of a skipped step.
 # shellcheck shell=bash
 
 BUF_VERSION=1.75.0
@@ -18,11 +18,14 @@ GRPC_PYTHON_VERSION=1.86.0
 ACTIONLINT_VERSION=1.7.12
 HELM_VERSION=4.2.0
 KUBERNETES_VERSION=1.34.3
+REDIS_8_VERSION=8.8.0
+VALKEY_VERSION=9.1.0
 
 export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON='' OLDEST_GRPC_PYTHON=''
 export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' WHY_NO_CLANG_FORMAT='' WHY_NO_GRPC_PYTHON=''
 export WHY_NO_OLDEST_GRPC_PYTHON=''
 export REDIS_PYTHON='' REDIS_NODE='' REDIS_GO='' WHY_NO_REDIS_PYTHON='' WHY_NO_REDIS_NODE='' WHY_NO_REDIS_GO=''
+export REDIS_SERVER='' REDIS_8='' VALKEY='' WHY_NO_REDIS_SERVER='' WHY_NO_REDIS_8='' WHY_NO_VALKEY=''
 export ACTIONLINT='' HELM='' KUBE_APISERVER='' KUBECTL=''
 export WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBE_APISERVER='' WHY_NO_KUBECTL=''
 
@@ -58,7 +61,7 @@ _go_tool() {
     if ! _go "$work" "$_install_seconds" install -modcacherw "$module/$package@$version" >"$work/log" 2>&1; then
       tail -n 5 "$work/log" >&2
       echo "Go's module proxy answers, but $name $version could not be built"
-      status=1
+      status=77
     else
       mv "$work/bin/$name" "$path"
       echo "$path"
@@ -92,7 +95,7 @@ _pypi_tool() {
   if ! timeout "$_install_seconds" "$dir/bin/pip" -q install --no-compile --disable-pip-version-check "$package==$version" "${@:4}" >&2; then
     rm -rf "$dir"
     echo "PyPI answers, but $package $version could not be installed"
-    return 1
+    return 77
   fi
   echo "${*:4}" >"$dir/installed"
   echo "$dir/bin/$command"
@@ -149,7 +152,7 @@ _redis_node() {
     cp "$_redis_apps/package.json" "$dir"
     if ! (cd "$dir" && timeout "$_install_seconds" npm install --ignore-scripts --no-audit --loglevel=error >&2); then
       echo "the npm registry answers, but tests/redis/apps/package.json could not be installed"
-      return 1
+      return 77
     fi
   fi
   ln -sf "$(node -p process.execPath)" "$dir/node"
@@ -182,15 +185,21 @@ _redis_go() {
       echo "$path"
     else
       echo "Go's module proxy answers, but tests/redis/apps/go could not be built"
-      status=1
+      status=77
     fi
   fi
   chmod -R u+w "$work" && rm -rf "$work"
   return "$status"
 }
 
-# _find TOOL COMMAND ARG…: stores the command's output in $TOOL or $WHY_NO_TOOL. In CI, a tool that cannot be installed
-# is a failure, unless its registry cannot be reached. Elsewhere, its tests are skipped.
+# _system_tool COMMAND: prints the path of the command, or the reason why it is not available.
+_system_tool() {
+  command -v "$1" && return 0
+  echo "$1 is not on the PATH"
+  return 77
+}
+
+# _find TOOL COMMAND ARG…: stores the command's output in $TOOL or $WHY_NO_TOOL.
 _find() {
   local tool=$1 answer status=0
   shift
@@ -201,7 +210,6 @@ _find() {
     return 0
   fi
   printf -v "WHY_NO_$tool" %s "$answer"
-  if [ "$status" = 1 ] && [ "${CI:-}" = true ]; then return 1; fi
   return 77
 }
 
@@ -229,6 +237,9 @@ find_redis_python() {
   mapfile -t pins <"$_redis_apps/requirements.txt"
   _find REDIS_PYTHON _pypi_tool redis "$(sed -n 's/^redis==//p' "$_redis_apps/requirements.txt")" python "${pins[@]}"
 }
+find_redis_server() { _find REDIS_SERVER _system_tool redis-server; }
+find_redis_8() { _find REDIS_8 _conda_tool redis-server "$REDIS_8_VERSION"; }
+find_valkey() { _find VALKEY _conda_tool valkey-server "$VALKEY_VERSION"; }
 find_redis_node() { _find REDIS_NODE _redis_node; }
 find_redis_go() { _find REDIS_GO _redis_go; }
 find_actionlint() { _find ACTIONLINT _conda_tool actionlint "$ACTIONLINT_VERSION"; }
