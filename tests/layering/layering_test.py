@@ -1,10 +1,10 @@
-"""Tests that the pure layers are pure, and that check.py detects violations."""
+"""Tests that the pure layers are pure and the folders in order, and that both checks detect violations."""
 
 import os
 import tempfile
 import unittest
 
-from tests.layering import check
+from tests.layering import check, order
 
 # The source directory of the project. Bazel runs the test elsewhere, with links to the source files.
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
@@ -30,19 +30,19 @@ CLEAN = {
         'cc_library(name = "script", testonly = True, srcs = ["script.cc"], deps = ["@system//:gtest"])\n'
         'cc_test(name = "replica_test", srcs = ["replica_test.cc"], deps = ["@system//:gtest"])\n'
     ),
-    "services/kv/core/replication/replica.h": '#include "services/kv/core/value/version.h"\n#include "services/clock/clock.h"\n',
-    "services/kv/core/replication/replica.cc": (
-        '#include "services/kv/core/replication/replica.h"\n'
+    "services/kv/core/replica.h": '#include "services/kv/core/version.h"\n#include "services/clock/clock.h"\n',
+    "services/kv/core/replica.cc": (
+        '#include "services/kv/core/replica.h"\n'
         "// absl::Now() and std::thread are only mentioned here. #include <thread>\n"
         "/* #include <mutex>\n#include <chrono> */\n"
         'const char* kText = "std::mutex // time(nullptr)";\n'
         'const char* kRaw = R"x(\n#define rand() 4\nrand();)x";\n'
         "const long kBig = 1'000'000; int time_ms(int); int x = operand(3) + a.rand(2) + clock().now();\n"
     ),
-    "services/kv/core/value/version.h": '#include <map>\n#include "absl/strings/str_cat.h"\n#include "xxhash.h"\n'
+    "services/kv/core/version.h": '#include <map>\n#include "absl/strings/str_cat.h"\n#include "xxhash.h"\n'
     '#include "absl/base/internal/raw_logging.h"\nvoid f() { ABSL_RAW_CHECK(true, "x"); }\n',
     "services/kv/core/script.cc": "#include <fstream>\n",
-    "services/kv/core/replication/replica_test.cc": "#include <thread>\n",
+    "services/kv/core/replica_test.cc": "#include <thread>\n",
     "services/rpc/core/BUILD.bazel": (
         'cc_library(name = "engine", srcs = ["engine.cc"], deps = ["@system//:crypto", "@system//:json"])\n'
     ),
@@ -52,15 +52,20 @@ CLEAN = {
 }
 
 
+def run_on(files, checker):
+    """Returns the result of the checker for a project with these files."""
+    with tempfile.TemporaryDirectory(dir=os.environ.get("TEST_TMPDIR")) as top:
+        for path, text in files.items():
+            os.makedirs(os.path.join(top, os.path.dirname(path)), exist_ok=True)
+            with open(os.path.join(top, path), "w", encoding="utf-8") as file:
+                file.write(text)
+        return checker(top)
+
+
 class LayeringTest(unittest.TestCase):
     def check(self, changes):
         """Returns the offences in a small clean project after these changes."""
-        with tempfile.TemporaryDirectory(dir=os.environ.get("TEST_TMPDIR")) as top:
-            for path, text in {**CLEAN, **changes}.items():
-                os.makedirs(os.path.join(top, os.path.dirname(path)), exist_ok=True)
-                with open(os.path.join(top, path), "w", encoding="utf-8") as file:
-                    file.write(text)
-            return check.Checker(top).run()
+        return run_on({**CLEAN, **changes}, lambda top: check.Checker(top).run())
 
     def assert_caught(self, changes, *parts):
         offences = self.check(changes)
@@ -89,8 +94,8 @@ class LayeringTest(unittest.TestCase):
         ).split():
             with self.subTest(header=header):
                 self.assert_caught(
-                    {"services/kv/core/value/version.h": "#include <map>\n#include <%s>\n" % header},
-                    "services/kv/core/value/version.h:2: includes " + header,
+                    {"services/kv/core/version.h": "#include <map>\n#include <%s>\n" % header},
+                    "services/kv/core/version.h:2: includes " + header,
                 )
 
     def test_odd_spellings_of_an_include_are_caught(self):
@@ -102,18 +107,18 @@ class LayeringTest(unittest.TestCase):
 
     def test_a_generated_proto_header_is_caught(self):
         header = "lamppost/kv/v1/types.pb.h"
-        self.assert_caught({"services/kv/core/value/version.h": '#include "%s"\n' % header}, header)
+        self.assert_caught({"services/kv/core/version.h": '#include "%s"\n' % header}, header)
 
     def test_a_header_reached_through_others_is_caught(self):
         self.assert_caught(
-            {"services/kv/core/value/version.h": '#include "services/common/server.h"\n'},
+            {"services/kv/core/version.h": '#include "services/common/server.h"\n'},
             "services/common/server.h:1: includes thread",
         )
 
     def test_the_implementation_of_a_header_that_is_reached_is_checked(self):
         self.assert_caught(
             {
-                "services/kv/core/value/version.h": '#include "services/common/names.h"\n',
+                "services/kv/core/version.h": '#include "services/common/names.h"\n',
                 "services/common/names.h": "#include <string>\n",
                 "services/common/names.cc": "#include <fstream>\n",
             },
@@ -147,7 +152,7 @@ class LayeringTest(unittest.TestCase):
             "grpc::Status()",
         ):
             with self.subTest(call=call):
-                self.assert_caught({"services/kv/core/replication/replica.cc": "\nauto x = 1; %s;\n" % call}, "replica.cc:2: uses")
+                self.assert_caught({"services/kv/core/replica.cc": "\nauto x = 1; %s;\n" % call}, "replica.cc:2: uses")
 
     def test_an_impure_dependency_is_caught(self):
         for dep in ("@system//:grpc", "//services/common:server", "//proto/lamppost/kv/v1:kv", "@system//:rocksdb"):
@@ -165,6 +170,41 @@ class LayeringTest(unittest.TestCase):
         text = CLEAN["services/common/BUILD.bazel"].replace("system//:absl", "system//:grpc", 1)
         self.assert_caught({"services/common/BUILD.bazel": text}, "pure depends on @system//:grpc")
         self.assert_caught({"services/common/error.cc": "#include <ctime>\n"}, "error.cc:1: includes ctime")
+
+
+class OrderTest(unittest.TestCase):
+    STORE, REPLICATION, SNAPSHOT = "services/kv/core/store", "services/kv/core/replication", "services/kv/snapshot"
+    FOLDERS = (STORE, REPLICATION, SNAPSHOT, "services/rpc", "clients/cli")
+    ORDERED = {
+        "ARCHITECTURE.md": "## Folders\n```\n" + "".join(f"{folder}/ text\n" for folder in FOLDERS) + "```\n",
+        f"{STORE}/table.h": "#include <map>\n",
+        f"{STORE}/table_test.cc": f'#include "{REPLICATION}/peer.h"\n',
+        f"{REPLICATION}/peer.h": f'#include "{STORE}/table.h"\n',
+        f"{SNAPSHOT}/restore.h": "",
+        "services/rpc/engine.h": "",
+        "clients/cli/main.cc": f'#include "{SNAPSHOT}/restore.h"\n',
+        "clients/cli/BUILD.bazel": f'cc_library(name = "cli", deps = ["//{SNAPSHOT}"])',
+    }
+
+    def test_the_project_is_in_order(self):
+        self.assertEqual(order.offences_in(TOP), [])
+
+    def test_each_kind_of_offence_is_caught(self):
+        self.assertEqual(run_on(self.ORDERED, order.offences_in), [])
+        include = f'#include "{self.REPLICATION}/peer.h"\n'
+        target = f'cc_library(name = "snapshot", deps = ["//{self.REPLICATION}"])'
+        for path, text, expected in (
+            (f"{self.STORE}/table.h", include, "not above its own"),
+            (f"{self.STORE}/BUILD.bazel", target, "not above its own"),
+            (f"{self.STORE}/table.h", '#include "tests/sim/node.h"\n', "not above its own"),
+            (f"{self.SNAPSHOT}/restore.h", include, f"clients/cli/main.cc: uses {self.REPLICATION}"),
+            (f"{self.SNAPSHOT}/BUILD.bazel", target, f"//clients/cli:cli: uses {self.REPLICATION}"),
+            ("services/rpc/engine.h", include, "uses services/kv,"),
+            ("services/kv/core/loose.cc", "", "add its folder"),
+        ):
+            with self.subTest(path=path, text=text):
+                (offence,) = run_on({**self.ORDERED, path: text}, order.offences_in)
+                self.assertIn(expected, offence)
 
 
 if __name__ == "__main__":
