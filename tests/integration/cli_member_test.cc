@@ -15,7 +15,6 @@
 #include "gtest/gtest.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/lamppost_command.h"
-#include "tests/integration/testing/ports.h"
 #include "tests/integration/testing/wait.h"
 
 namespace lamppost::testing {
@@ -87,14 +86,7 @@ class CliMember : public ::testing::Test {
 
   // Starts a fourth node, D, and adds it with `member add` at A.
   void AddFourthNode() {
-    NodeOptions options;
-    options.id = "D";
-    options.port = ReservePort().value();
-    options.data_directory = NewTestPath("D");
-    fourth_ = std::make_unique<Node>(std::move(options));
-    std::vector<std::string> peers;
-    for (const std::string& id : cluster_.ids()) peers.push_back("http://" + cluster_.node(id)->address());
-    fourth_->set_peers(peers);
+    fourth_ = cluster_.NewNode({"D"});
     ASSERT_OK(fourth_->Launch());
     ASSERT_OK(WaitFor("D to answer", absl::Seconds(15), [&] { return fourth_->client()->Status().ok(); }));
     const std::string address = "http://" + fourth_->address();

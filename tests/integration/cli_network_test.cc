@@ -37,13 +37,7 @@ class CliNetwork : public ::testing::Test {
   }
 
   NodeOptions OptionsOf(const std::string& id, const std::string& host) const {
-    NodeOptions options;
-    options.id = id;
-    options.host = host;
-    options.port = port_;
-    options.data_directory = NewTestPath("data");
-    options.flags = {"--listen", host};
-    return options;
+    return {.id = id, .host = host, .port = port_, .flags = {"--listen", host}};
   }
 
   // Runs a program until the end of the test. All programs share one output.

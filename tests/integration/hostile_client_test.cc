@@ -286,8 +286,6 @@ class ResourceExhaustionTest : public ::testing::TestWithParam<Transport> {
   void SetUp() override {
     NodeOptions options;
     options.id = "A";
-    options.port = ReservePort().value();
-    options.data_directory = NewTestPath("data");
     options.launcher = {"/usr/bin/prlimit", absl::StrCat("--nofile=", kDescriptors)};
     // Small memtables make the store open files all the time.
     options.flags = {"--memory-bytes-max", absl::StrCat(kMemoryBytes), "--memtable-bytes", "1048576"};

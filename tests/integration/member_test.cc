@@ -33,21 +33,6 @@ class MemberTest : public ::testing::Test {
  protected:
   void SetUp() override { ASSERT_OK(cluster_.StartAll()); }
 
-  // Returns a node that is not yet a member and knows the members' addresses.
-  std::unique_ptr<Node> MakeNode(const std::string& id, std::vector<std::string> flags = {}) {
-    NodeOptions options;
-    options.id = id;
-    options.port = ReservePort().value();
-    options.data_directory = NewTestPath(id);
-    options.flags = std::move(flags);
-    auto node = std::make_unique<Node>(std::move(options));
-    std::vector<std::string> peers;
-    for (const std::string& member : cluster_.ids())
-      peers.push_back("http://" + cluster_.node(member)->address());
-    node->set_peers(peers);
-    return node;
-  }
-
   template <typename Request, typename Response>
   using Method = grpc::Status (kv::v1::AdminService::Stub::*)(grpc::ClientContext*, const Request&,
                                                               Response*);
@@ -144,7 +129,7 @@ TEST_F(MemberTest, NewMemberReceivesAllDataWhileWritesContinue) {
   ASSERT_OK(cluster_.WaitConverged());
   EXPECT_EQ(Members(cluster_.client("A")), "A seed self, B seed, C seed");
   const uint64_t uptime_before = cluster_.client("B")->Status()->uptime_ms();
-  auto d = MakeNode("D");
+  auto d = cluster_.NewNode({"D"});
   ASSERT_OK(d->Launch());
   SteadyWriter writer(cluster_.node("B")->address(), "new");
   ASSERT_OK(WaitFor("D to answer", absl::Seconds(15), [&] { return d->client()->Status().ok(); }));
@@ -187,7 +172,7 @@ TEST_F(MemberTest, NewMemberReceivesAllDataWhileWritesContinue) {
 
 TEST_F(MemberTest, NonMemberReceivesNoData) {
   ASSERT_OK(cluster_.client("A")->Put("x", "1").status());
-  auto d = MakeNode("D");
+  auto d = cluster_.NewNode({"D"});
   ASSERT_OK(d->Launch());
   ASSERT_OK(WaitFor("D to be rejected", absl::Seconds(15), [&] {
     const auto status = d->client()->Status();
@@ -200,7 +185,7 @@ TEST_F(MemberTest, NonMemberReceivesNoData) {
 
 // Its writes would not replicate, and its reads would miss all keys.
 TEST_F(MemberTest, NonMemberRejectsWrites) {
-  auto d = MakeNode("D");
+  auto d = cluster_.NewNode({"D"});
   ASSERT_OK(d->Launch());
   ASSERT_OK(WaitFor("D to learn that it is not a member", absl::Seconds(20), [&] {
     const auto status = d->client()->Status();
@@ -335,7 +320,7 @@ TEST_F(MemberTest, InvalidRequestsLeaveTheMembersUnchanged) {
   expect(Add("A", cluster_.node("A")->address()), absl::StatusCode::kAlreadyExists, "MEMBER_EXISTS");
   expect(Add("A", cluster_.node("B")->address(), "E"), absl::StatusCode::kFailedPrecondition,
          "MEMBER_MISMATCH");
-  auto other = MakeNode("O", {"--cluster", "other"});
+  auto other = cluster_.NewNode({.id = "O", .flags = {"--cluster", "other"}});
   other->set_peers({});
   ASSERT_OK(other->Start());
   expect(Add("A", other->address()), absl::StatusCode::kFailedPrecondition, "MEMBER_MISMATCH");
@@ -384,7 +369,7 @@ TEST_F(MemberTest, ForceRemovesALiveMember) {
 
 // A node can be added by its id before it is running. It joins when it starts.
 TEST_F(MemberTest, NodeCanBeAddedBeforeItStarts) {
-  auto d = MakeNode("D");
+  auto d = cluster_.NewNode({"D"});
   ASSERT_OK(Add("C", d->address(), "D"));
   ASSERT_OK(cluster_.client("A")->Put("x", "1").status());
   ASSERT_OK(WaitFor("D to block stability at A", absl::Seconds(10), [&] {

@@ -105,8 +105,6 @@ TEST(WebProxy, IsNotUsedBetweenNodes) {
   const auto make_node = [&](const std::string& id) {
     NodeOptions options;
     options.id = id;
-    options.port = ReservePort().value();
-    options.data_directory = NewTestPath(id);
     options.launcher = {"/usr/bin/env", "http_proxy=" + proxy, "https_proxy=" + proxy, "no_proxy="};
     return std::make_unique<Node>(options);
   };

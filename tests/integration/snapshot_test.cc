@@ -22,7 +22,6 @@
 #include "services/kv/snapshot/snapshot_file.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/lamppost_command.h"
-#include "tests/integration/testing/ports.h"
 #include "tests/integration/testing/wait.h"
 
 namespace lamppost::testing {
@@ -128,11 +127,7 @@ class Snapshot : public ::testing::Test {
  protected:
   // Returns a single node on a restored directory.
   std::unique_ptr<Node> NodeOn(const std::string& directory, const std::string& id) {
-    NodeOptions options;
-    options.id = id;
-    options.port = ReservePort().value();
-    options.data_directory = directory;
-    return std::make_unique<Node>(options);
+    return std::make_unique<Node>(NodeOptions{.id = id, .data_directory = directory});
   }
 
   Cluster cluster_{{}};

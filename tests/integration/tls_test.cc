@@ -366,8 +366,6 @@ TEST_F(Tls, NewNodeJoinsWithItsCertificate) {
   ASSERT_OK(tls_.Init({"node/D=127.0.0.1"}));
   NodeOptions options;
   options.id = "D";
-  options.port = ReservePort().value();
-  options.data_directory = NewTestPath("data-D");
   options.flags = {"--listen",   "127.0.0.1",
                    "--tls-cert", tls_.Path("node-D.crt"),
                    "--tls-key",  tls_.Path("node-D.key"),

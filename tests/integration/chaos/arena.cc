@@ -58,7 +58,6 @@ absl::StatusOr<std::unique_ptr<Arena>> Arena::Make(const Options& options, std::
     node.id = std::string(1, static_cast<char>('A' + i));
     node.host = place.control_host;
     node.port = place.port;
-    node.data_directory = testing::NewTestPath(absl::StrCat("data-", node.id));
     node.launcher = place.launcher;
     node.tombstone_retention = tombstone_retention;
     // A small memtable causes flushes and compactions during the run.

@@ -3,7 +3,6 @@
 #include <string>
 
 #include "tests/integration/merging/fixture.h"
-#include "tests/integration/testing/ports.h"
 
 namespace lamppost::testing {
 namespace {
@@ -47,13 +46,7 @@ class Readiness : public MergingTest {
   }
 
   // Returns a node that is no member and has no peers.
-  std::unique_ptr<Node> NewNode() {
-    NodeOptions options;
-    options.id = "D";
-    options.port = ReservePort().value();
-    options.data_directory = NewTestPath("data-D");
-    return std::make_unique<Node>(std::move(options));
-  }
+  std::unique_ptr<Node> NewNode() { return std::make_unique<Node>(NodeOptions{"D"}); }
   std::string UrlOf(Node* of) { return "http://" + of->address(); }
 };
 

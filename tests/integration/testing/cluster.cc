@@ -1,24 +1,17 @@
 #include "tests/integration/testing/cluster.h"
 
-#include <signal.h>
-
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
-#include <iostream>
 #include <set>
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "gtest/gtest.h"
-#include "tests/integration/testing/ports.h"
 #include "tests/integration/testing/wait.h"
 
 namespace lamppost::testing {
 namespace {
-
-constexpr size_t kShownLogBytes = 4000;
 
 std::vector<std::string> TlsFlags(const std::string& directory, const std::string& id) {
   const std::string stem = absl::StrCat(directory, "/node-", id);
@@ -38,76 +31,34 @@ void RemoveMark(const std::string& data_directory) {
 }  // namespace
 
 Node::Node(NodeOptions options)
-    : options_(std::move(options)),
-      log_path_(NewTestPath(absl::StrCat("node-", options_.id, ".log"))),
+    : ServerProcess("node-" + options.id, options.host, options.port, options.data_directory),
+      options_(std::move(options)),
       client_(ClientWith(options_.credentials)) {}
 
 Node::~Node() {
   Kill();
   RemoveMark(data_directory());
-  if (!::testing::Test::HasFailure()) return;
-  const std::string log = Log();
-  const size_t begin = log.size() > kShownLogBytes ? log.size() - kShownLogBytes : 0;
-  std::cerr << "---- " << (begin > 0 ? "end of the " : "") << "log of node " << id() << "\n"
-            << log.substr(begin) << "----\n";
 }
 
 std::unique_ptr<KvClient> Node::ClientWith(const KvClient::Credentials& credentials) const {
   return std::make_unique<KvClient>(address(), absl::Seconds(10), credentials);
 }
 
-std::string Node::address() const {
-  return absl::StrCat(options_.host, ":", options_.port);
+std::vector<std::string> Node::Command() const {
+  std::vector<std::string> command = options_.launcher;
+  command.insert(command.end(),
+                 {kNodeProgram, "--id", id(), "--tombstone-retention", options_.tombstone_retention});
+  if (!peers_.empty()) command.insert(command.end(), {"--peers", absl::StrJoin(peers_, ",")});
+  command.insert(command.end(), options_.flags.begin(), options_.flags.end());
+  return command;
 }
 
-absl::Status Node::Launch() {
-  ProcessOptions options;
-  options.command = options_.launcher;
-  options.command.insert(options.command.end(), {kNodeProgram, "--id", id(), "--port", absl::StrCat(port()),
-                                                 "--data-dir", data_directory()});
-  options.command.insert(options.command.end(), {"--tombstone-retention", options_.tombstone_retention});
-  if (!peers_.empty()) options.command.insert(options.command.end(), {"--peers", absl::StrJoin(peers_, ",")});
-  options.command.insert(options.command.end(), options_.flags.begin(), options_.flags.end());
-  options.output_path = log_path_;
-  absl::StatusOr<std::unique_ptr<Process>> process = Process::Start(options);
-  if (!process.ok()) return process.status();
-  process_ = *std::move(process);
-  return absl::OkStatus();
-}
-
-absl::Status Node::Start() {
-  if (absl::Status status = Launch(); !status.ok()) return status;
-  return WaitServing();
-}
-
-absl::Status Node::WaitServing(absl::Duration limit) {
-  absl::Status status = WaitFor(absl::StrCat("node ", id(), " to serve"), limit, [this] {
-    return !process_->IsRunning() || client_->IsServing(kv::v1::KvService::service_full_name());
-  });
-  if (status.ok() && !process_->IsRunning()) {
-    return absl::UnavailableError(absl::StrCat("node ", id(), " exited before it served: ", Log()));
-  }
-  return status;
-}
-
-absl::StatusOr<int> Node::Stop(absl::Duration limit) {
-  return process_->Stop(limit);
+bool Node::IsServing() {
+  return client_->IsServing(kv::v1::KvService::service_full_name());
 }
 
 void Node::RebootHost() {
   RemoveMark(data_directory());
-}
-
-void Node::Kill() {
-  if (process_) process_->Kill();
-}
-
-void Node::Pause() {
-  process_->Signal(SIGSTOP);
-}
-
-void Node::Resume() {
-  process_->Signal(SIGCONT);
 }
 
 void Node::WipeDisk() {
@@ -137,13 +88,7 @@ absl::Status WaitConverged(const std::vector<Node*>& nodes, absl::Duration limit
 
 Cluster::Cluster(const ClusterOptions& options) {
   for (const std::string& id : options.ids) {
-    const int port = ReservePort().value();
-    NodeOptions node;
-    node.id = id;
-    node.port = port;
-    node.data_directory = NewTestPath(absl::StrCat("data-", id));
-    node.flags = options.flags;
-    node.tombstone_retention = options.tombstone_retention;
+    NodeOptions node{.id = id, .flags = options.flags, .tombstone_retention = options.tombstone_retention};
     if (!options.tls_directory.empty()) {
       const std::vector<std::string> tls = TlsFlags(options.tls_directory, id);
       node.flags.insert(node.flags.end(), tls.begin(), tls.end());
@@ -180,6 +125,14 @@ absl::Status Cluster::StartAll() {
     return std::all_of(nodes_.begin(), nodes_.end(),
                        [](const auto& entry) { return entry.second->client()->IsServing(); });
   });
+}
+
+std::unique_ptr<Node> Cluster::NewNode(NodeOptions options) const {
+  std::vector<std::string> peers;
+  for (const auto& [id, member] : nodes_) peers.push_back("http://" + member->address());
+  auto node = std::make_unique<Node>(std::move(options));
+  node->set_peers(std::move(peers));
+  return node;
 }
 
 std::vector<std::string> Cluster::ids() const {

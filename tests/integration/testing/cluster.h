@@ -17,6 +17,7 @@
 #include "tests/integration/testing/kv_client.h"
 #include "tests/integration/testing/link_proxy.h"
 #include "tests/integration/testing/process.h"
+#include "tests/integration/testing/server_process.h"
 
 namespace lamppost::testing {
 
@@ -28,46 +29,30 @@ inline constexpr uint64_t kMemoryBytesMax = uint64_t{300} << 20;
 
 struct NodeOptions {
   std::string id;
-  std::string host = "127.0.0.1";  // The address at which the test reaches the node.
-  int port = 0;
-  std::string data_directory;
-  std::vector<std::string> flags;  // Added to --id, --port, --peers and --data-dir.
+  std::string host = "127.0.0.1";       // The address at which the test reaches the node.
+  int port = 0;                         // 0: a free port.
+  std::string data_directory = {};      // Empty: a new directory.
+  std::vector<std::string> flags = {};  // Added to --id, --port, --peers and --data-dir.
   // Words before the program: a command that replaces itself with it, such as prlimit.
-  std::vector<std::string> launcher;
-  KvClient::Credentials credentials;  // For the node's client. Null: plain text.
+  std::vector<std::string> launcher = {};
+  KvClient::Credentials credentials = {};  // For the node's client. Null: plain text.
   // By default, nodes collect a tombstone as soon as it is causally stable, so that tests cover what follows.
   std::string tombstone_retention = "0s";
 };
 
-// One node. It keeps its port and data directory when it is restarted.
-class Node {
+// A lamppost-kv process and its client.
+class Node : public ServerProcess {
  public:
   explicit Node(NodeOptions options);
-  // Kills the process. Prints the end of its log if the test has failed.
-  ~Node();
+  ~Node() override;
 
-  // Starts the process without waiting for it to serve.
-  absl::Status Launch();
-  // Starts the process and waits until it serves.
-  absl::Status Start();
-  absl::Status WaitServing(absl::Duration limit = absl::Seconds(20));
-  // Sends SIGTERM and returns the exit code.
-  absl::StatusOr<int> Stop(absl::Duration limit = absl::Seconds(20));
   // Simulates a reboot of the machine while the node is down. This removes the proof that the node's data is
   // the latest.
   void RebootHost();
-  void Kill();    // SIGKILL.
-  void Pause();   // SIGSTOP.
-  void Resume();  // SIGCONT.
   // Removes the data directory. The node must not be running.
   void WipeDisk();
 
   const std::string& id() const { return options_.id; }
-  int port() const { return options_.port; }
-  std::string address() const;
-  const std::string& data_directory() const { return options_.data_directory; }
-  std::string Log() const { return ReadFile(log_path_); }
-  Process* process() { return process_.get(); }
   KvClient* client() { return client_.get(); }
   // Returns another client, with these credentials. Null: plain text.
   std::unique_ptr<KvClient> ClientWith(const KvClient::Credentials& credentials) const;
@@ -75,10 +60,11 @@ class Node {
   std::vector<std::string>* flags() { return &options_.flags; }
 
  private:
+  std::vector<std::string> Command() const override;
+  bool IsServing() override;
+
   NodeOptions options_;
-  const std::string log_path_;
   std::vector<std::string> peers_;
-  std::unique_ptr<Process> process_;
   const std::unique_ptr<KvClient> client_;
 };
 
@@ -113,6 +99,9 @@ class Cluster {
 
   // Starts all nodes, and waits until they have converged and are healthy.
   absl::Status StartAll();
+  // Returns another node, which has all nodes of the cluster as its peers but is no member. Does not start
+  // it. REQUIRES: the cluster uses plain text.
+  std::unique_ptr<Node> NewNode(NodeOptions options) const;
   Node* node(const std::string& id) { return nodes_.at(id).get(); }
   KvClient* client(const std::string& id) { return node(id)->client(); }
   std::vector<std::string> ids() const;
