@@ -33,34 +33,14 @@ kv::testing::Tuning TuningOf(const Setting& setting) {
   return tuning;
 }
 
-kv::Value::Kind KindOf(Type type) {
-  return type == Type::kMap ? kv::Value::Kind::kMap : kv::Value::Kind::kSet;
-}
-
-kv::Value ValueToPut(const Command& command) {
-  if (command.type == Type::kText) return {kv::Value::Kind::kText, command.value};
-  std::vector<kv::Field> fields;
-  for (const auto& [name, field] : command.fields) fields.push_back({name, *field.value});
-  return kv::MapOf(KindOf(command.type), std::move(fields));
-}
-
-kv::MapChange MapChangeOf(const Command& command) {
-  kv::MapChange change{KindOf(command.type), {}};
-  for (const auto& [name, field] : command.fields) {
-    change.fields.push_back({name, std::nullopt, field.delta});
-    if (field.value) change.fields.back().value = kv::Value{kv::Value::Kind::kText, *field.value};
-  }
-  return change;
-}
-
 kv::Operation OperationOf(size_t history, const Command& command) {
   using Kind = kv::WriteCondition::Kind;
-  using Verb = Command::Verb;
+  using model::Verb;
   kv::Action action = kv::action::Delete();
-  if (command.verb == Verb::kPut) action = kv::action::Put{ValueToPut(command)};
-  if (command.verb == Verb::kChangeFields) action = kv::action::ChangeFields{MapChangeOf(command)};
+  if (command.verb == Verb::kPut) action = kv::action::Put{command.value};
+  if (command.verb == Verb::kChangeFields) action = kv::action::ChangeFields{command.map};
   if (command.verb == Verb::kIncrement) action = kv::action::Increment{command.delta};
-  if (command.verb == Verb::kExpire || command.verb == Verb::kPersist) action = kv::action::Expire();
+  if (command.verb == Verb::kExpire) action = kv::action::Expire();
   const kv::Expiry expiry =
       command.ttl_ms == 0u ? kv::Expiry::Passed() : kv::Expiry::After(command.ttl_ms.value_or(0));
   kv::testing::AskForExpiry(expiry, command.if_no_expiry, &action);
@@ -69,14 +49,14 @@ kv::Operation OperationOf(size_t history, const Command& command) {
   return operation;
 }
 
-// In the form of Model::Run.
+// In the form of History::Run.
 std::string OutcomeOf(const absl::StatusOr<kv::WriteResult>& result) {
   if (!result.ok()) return ErrorReason(result.status());
   if (result->sum) return absl::StrCat(*result->sum);
   return result->version.counter == 0 ? "unchanged" : "written";
 }
 
-bool Keeps(const kv::Conflict& conflict, const Model::Loser& loser) {
+bool Keeps(const kv::Conflict& conflict, const History::Loser& loser) {
   if (loser.field.empty()) return LoserOf(conflict) == loser.value;
   const std::vector<std::string> fields = absl::StrSplit(LoserOf(conflict), absl::ByAnyChar("{,}"));
   return absl::c_linear_search(fields, loser.field + "=" + loser.value);
@@ -103,7 +83,7 @@ std::vector<Delivery> AllDeliveries() {
 
 Player::Player(const Setting& setting, size_t histories)
     : cluster_(kv::testing::FullMesh({kNames[0], kNames[1], kNames[2]}), TuningOf(setting), this),
-      models_(histories) {
+      histories_(histories) {
   for (NodeIndex node = 0; node < kNodes; ++node) {
     known_[node].resize(histories);
     cluster_.SetClock(node, setting.clock);
@@ -137,8 +117,8 @@ void Player::OnCommitted(NodeIndex node, const kv::Output& output, kv::testing::
   for (const kv::Reply& reply : output.replies) {
     const size_t history = reply.id;
     const Timestamp timestamp = reply.result.ok() ? reply.result->version : Timestamp();
-    const std::string expected = models_[history].Run(*steps_.back().commands[history], timestamp,
-                                                      WallMs(node), &known_[node][history]);
+    const std::string expected = histories_[history].Run(*steps_.back().commands[history], timestamp,
+                                                         WallMs(node), &known_[node][history]);
     const std::string outcome = OutcomeOf(reply.result);
     if (outcome != expected) Fail(history, absl::StrCat("the answer is ", outcome, " instead of ", expected));
   }
@@ -288,7 +268,7 @@ Reading Player::Read(NodeIndex node, size_t history) const {
   if (!bytes) return {};
   const kv::Version version = kv::VersionReader(&cluster_.disk(node)).Decode(*bytes).value();
   if (!version.IsVisible(WallMs(node))) return {};
-  return {kv::ToString(*version.value), version.expires_unix_ms == 0 ? kNever : version.expires_unix_ms};
+  return {version.value, version.expires_unix_ms};
 }
 
 std::map<size_t, std::vector<kv::Conflict>> Player::Ledger(NodeIndex node) const {
@@ -307,8 +287,8 @@ std::map<size_t, std::vector<kv::Conflict>> Player::Ledger(NodeIndex node) const
 
 void Player::Check() {
   for (NodeIndex node = 0; node < kNodes; ++node) {
-    for (size_t history = 0; history < models_.size(); ++history) {
-      const Reading expected = models_[history].Read(Model::kAllWrites, WallMs(node));
+    for (size_t history = 0; history < histories_.size(); ++history) {
+      const Reading expected = histories_[history].Read(History::kAllWrites, WallMs(node));
       const Reading actual = Read(node, history);
       if (actual == expected) continue;
       Fail(history,
@@ -323,21 +303,21 @@ void Player::Check() {
 // The exact entries depend on which versions meet. These rules hold for every delivery.
 void Player::CheckLedger(NodeIndex node) {
   std::map<size_t, std::vector<kv::Conflict>> ledger = Ledger(node);
-  for (size_t history = 0; history < models_.size(); ++history) {
-    const Model& model = models_[history];
+  for (size_t history = 0; history < histories_.size(); ++history) {
+    const History& writes = histories_[history];
     const std::vector<kv::Conflict>& entries = ledger[history];
     for (const kv::Conflict& conflict : entries) {
       const std::string kept = "the ledger keeps " + LoserOf(conflict);
-      if (conflict.loser.value == conflict.winner.value)
-        Fail(history, kept + ", which lost to an equal value");
-      if (conflict.loser.IsExpired(conflict.found_unix_ms)) Fail(history, kept + ", which had expired");
-      if (model.IsSequential()) Fail(history, kept + ", but no writes were concurrent");
+      const Reading loser = {conflict.loser.value, conflict.loser.expires_unix_ms};
+      if (const char* const why = WhyHarmless(loser, {conflict.winner.value}, conflict.found_unix_ms))
+        Fail(history, kept + ", although " + why);
+      if (writes.IsSequential()) Fail(history, kept + ", but no writes were concurrent");
     }
-    for (const Model::Loser& loser : model.UnseenLosers()) {
+    for (const History::Loser& loser : writes.UnseenLosers()) {
       if (absl::c_none_of(entries, [&](const kv::Conflict& conflict) { return Keeps(conflict, loser); }))
         Fail(history, "the ledger lacks " + loser.value);
     }
-    for (const std::string& field : model.HiddenFields()) {
+    for (const std::string& field : writes.HiddenFields()) {
       const auto concerns_field = [&](const kv::Conflict& conflict) {
         return conflict.field.value_or("") == field;
       };

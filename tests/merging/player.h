@@ -15,7 +15,7 @@
 
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/testing/cluster.h"
-#include "tests/merging/model.h"
+#include "tests/merging/history.h"
 
 namespace lamppost::merging {
 
@@ -106,7 +106,7 @@ class Player : private kv::testing::Observer {
   void Fail(size_t history, const std::string& difference);
 
   kv::testing::Cluster cluster_;
-  std::vector<Model> models_;
+  std::vector<History> histories_;
   std::array<Knowledge, kNodes> known_;
   std::map<uint64_t, Knowledge> sent_;  // The sender's knowledge, by the number of the packet.
   std::vector<Step> steps_;

@@ -54,13 +54,14 @@ std::optional<uint64_t> TtlMsIn(const std::string& cell) {
 
 void ExpectResult(const Player& player, NodeIndex node, const Row& row) {
   const Reading reading = player.Read(node, 0);
-  EXPECT_EQ(reading.value ? std::vector{*reading.value} : std::vector<std::string>(), CodeIn(row.result));
+  EXPECT_EQ(reading.value ? std::vector{kv::ToString(*reading.value)} : std::vector<std::string>(),
+            CodeIn(row.result));
   if (const std::optional<uint64_t> ttl_ms = TtlMsIn(row.result)) {
     constexpr uint64_t kPlayMsMax = 15'000;
-    EXPECT_LE(reading.expires_ms, player.WallMs(node) + *ttl_ms);
-    EXPECT_GT(reading.expires_ms, player.WallMs(node) + *ttl_ms - kPlayMsMax);
+    EXPECT_LE(reading.expires_unix_ms, player.WallMs(node) + *ttl_ms);
+    EXPECT_GT(reading.expires_unix_ms, player.WallMs(node) + *ttl_ms - kPlayMsMax);
   } else {
-    EXPECT_EQ(reading.expires_ms, kNever);
+    EXPECT_EQ(reading.expires_unix_ms, 0u);
   }
   std::vector<std::string> losers;
   auto ledger = player.Ledger(node);

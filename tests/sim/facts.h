@@ -20,11 +20,18 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/functional/function_ref.h"
 #include "services/kv/core/value/version.h"
-#include "tests/sim/key_state.h"
+#include "tests/model/model.h"
 #include "tests/sim/node.h"
 #include "tests/sim/timed_observer.h"
 
 namespace lamppost::sim {
+
+using model::Edit;
+using model::FieldEdit;
+using model::KeyState;
+
+// Translates a client's operation for the model.
+model::Command CommandOf(const kv::Operation& operation);
 
 struct Write {
   struct Change {
@@ -43,8 +50,8 @@ struct Write {
     std::optional<kv::Value> Content() const {
       return value && kv::HasFields(value->kind) && value->bytes.empty() ? std::nullopt : value;
     }
-    bool IsVisible(uint64_t unix_ms) const {
-      return value && (expires_unix_ms == 0 || unix_ms < expires_unix_ms);
+    model::Reading ReadAt(uint64_t unix_ms) const {
+      return model::Reading{value, expires_unix_ms}.At(unix_ms);
     }
   };
 
@@ -226,7 +233,6 @@ class Facts : public TimedObserver {
   Write* AddInternal(NodeIndex node, const Timestamp& timestamp);
   Write* AddClientWrite(NodeIndex node, const Proposed& proposed, const Timestamp& timestamp);
   void AddChange(const Merge& merge, std::optional<kv::Operation> operation, Write* write);
-  Edit* AddEdit(const kv::Operation& operation, const Write& write, uint64_t expires_before_unix_ms);
   // Returns the operation that restores the losers of the entries that are written together with `merge`.
   kv::Operation RestorationOf(NodeIndex node, const Merge& merge, const std::vector<Merge>& group) const;
   void AddReceived(NodeIndex node, const Merge& merge);
@@ -251,7 +257,7 @@ class Facts : public TimedObserver {
   std::vector<View> views_;
   std::map<Origin, Writes> writes_;
   std::map<std::string, std::vector<const Write*>> changes_;
-  std::deque<Edit> edits_;
+  model::EditLog edits_;
   std::vector<Stored> stored_;
   std::vector<Removed> removed_;
   std::map<std::string, std::set<Timestamp>> collected_;  // Collected tombstones, by key.

@@ -1,7 +1,6 @@
 // The part of Facts that records the writes of a group, and what each version stands for.
 #include <algorithm>
 
-#include "absl/algorithm/container.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "services/common/check.h"
@@ -30,42 +29,6 @@ std::optional<Timestamp> DoneBy(const kv::Reply& reply) {
   return version;
 }
 
-void MarkEnded(const KeyState& state) {
-  for (const Edit* edit : state.edits()) edit->has_ended = true;
-}
-
-// Marks the increments and fields that a client's amendment has removed.
-void MarkReplaced(const KeyState& before, const Edit& edit, const KeyState& after) {
-  if (edit.kind != Edit::Kind::kFields) return;
-  for (const Edit* earlier : before.edits()) earlier->has_ended |= earlier->kind == Edit::Kind::kIncrement;
-  for (const FieldEdit* field : before.fields())
-    field->has_ended |= !absl::c_linear_search(after.fields(), field);
-}
-
-// Marks the edits of `side` that a merge within their generation hides, if they have expired or lose to an
-// equal value.
-void MarkHarmlessLosses(const KeyState& side, const KeyState& joined, uint64_t unix_ms) {
-  if (!joined.HasChangedFields()) return;
-  const bool is_expired = joined.IsExpired(unix_ms);
-  const bool is_harmless = side.IsExpired(unix_ms) || side.Value() == joined.Value();
-  for (const Edit* edit : side.edits())
-    edit->has_ended |= is_harmless && side.Shows(edit) && !joined.Shows(edit);
-  for (const FieldEdit* field : side.fields()) {
-    if (!side.Shows(field) || joined.Shows(field)) continue;
-    field->has_ended |= field->edit->is_set
-                            ? is_harmless
-                            : is_expired || side.ValueOf(field->field) == joined.ValueOf(field->field);
-  }
-}
-
-// For a state that loses to an absent value, which leaves its fields deleted.
-void MarkDeletionsEnded(const KeyState& lower) {
-  if (!lower.Value() && lower.HasChangedFields()) MarkEnded(lower);
-  for (const Edit* edit : lower.edits()) {
-    for (const FieldEdit& field : edit->fields) field.has_ended |= field.IsDeletion();
-  }
-}
-
 std::optional<kv::Operation> OperationOn(const std::string& key, const kv::Proposal& proposal) {
   for (const kv::Operation& operation : proposal.operations) {
     if (operation.key == key) return operation;
@@ -77,19 +40,30 @@ bool KeepsLoser(const kv::Proposal& proposal) {
   return proposal.resolution_request && proposal.resolution_request->keep == kv::Resolution::kLoserKept;
 }
 
-void AddFieldEdits(const kv::Operation& operation, Edit* edit) {
-  if (const auto* change = operation.As<kv::action::ChangeFields>()) {
-    edit->is_set = change->map.kind == kv::Value::Kind::kSet;
-    for (const kv::FieldChange& field : change->map.fields)
-      edit->fields.push_back({field.name, field.value, field.delta});
-  } else if (edit->value && kv::HasFields(edit->value->kind)) {
-    edit->is_set = edit->value->kind == kv::Value::Kind::kSet;
-    for (const kv::Field& field : kv::FieldsOf(edit->value->bytes))
-      edit->fields.push_back({std::string(field.name), field.ToValue()});
-  }
-}
-
 }  // namespace
+
+model::Command CommandOf(const kv::Operation& operation) {
+  using model::Verb;
+  model::Command command = {operation.Is<kv::action::Expire>() ? Verb::kExpire : Verb::kDelete};
+  if (const auto* put = operation.As<kv::action::Put>()) command = {.verb = Verb::kPut, .value = put->value};
+  if (const auto* increment = operation.As<kv::action::Increment>())
+    command = {.verb = Verb::kIncrement, .delta = increment->delta};
+  if (const auto* change = operation.As<kv::action::ChangeFields>())
+    command = {.verb = Verb::kChangeFields, .map = change->map};
+  if (const std::optional<kv::ExpiryChange> expiry = operation.RequestedExpiry()) {
+    command.if_no_expiry = expiry->if_no_expiry;
+    if (expiry->to.ttl_ms() != 0) {
+      command.ttl_ms = expiry->to.ttl_ms();
+    } else {
+      command.expires_unix_ms = expiry->to.UnixMs(0);
+    }
+  }
+  using Kind = kv::WriteCondition::Kind;
+  const kv::WriteCondition& condition = operation.condition;
+  if (condition.kind != Kind::kNone) command.if_exists = condition.kind != Kind::kAbsent;
+  if (condition.kind == Kind::kVersion) command.if_version = condition.version;
+  return command;
+}
 
 void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
                        const kv::VersionVector& version_vector) {
@@ -221,29 +195,6 @@ Write* Facts::AddClientWrite(NodeIndex node, const Proposed& proposed, const Tim
   return write;
 }
 
-Edit* Facts::AddEdit(const kv::Operation& operation, const Write& write, uint64_t expires_before_unix_ms) {
-  Edit edit;
-  edit.timestamp = write.timestamp;
-  edit.number = edits_.size();
-  edit.value = kv::testing::ValuePutBy(operation);
-  if (const auto* increment = operation.As<kv::action::Increment>()) edit.delta = increment->delta;
-  edit.expires_unix_ms = kv::testing::ExpiryAskedBy(operation).UnixMs(write.unix_ms);
-  AddFieldEdits(operation, &edit);
-  if (operation.AmendsContent()) {
-    edit.kind = operation.Is<kv::action::ChangeFields>() ? Edit::Kind::kFields : Edit::Kind::kIncrement;
-    edit.sets_expiry = edit.expires_unix_ms != 0 &&
-                       (!operation.RequestedExpiry()->if_no_expiry || expires_before_unix_ms == 0);
-  } else if (operation.Is<kv::action::Expire>() &&
-             (edit.expires_unix_ms == 0 || edit.expires_unix_ms > write.unix_ms)) {
-    edit.kind = Edit::Kind::kExpire;
-    edit.sets_expiry = true;
-  } else {
-    edit.kind = edit.value ? Edit::Kind::kPut : Edit::Kind::kDelete;
-    edit.sets_expiry = edit.value.has_value();
-  }
-  return &edits_.emplace_back(std::move(edit));
-}
-
 kv::Operation Facts::RestorationOf(NodeIndex node, const Merge& merge,
                                    const std::vector<Merge>& group) const {
   const Write::Change* const held = merge.held ? FindChange(*merge.held, merge.key) : nullptr;
@@ -281,19 +232,12 @@ void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation
   if (!kv::IsSystemKey(merge.key)) {
     KeyState::Ptr state = StateBefore(write->coordinator, merge);
     const Write::Change* const held = merge.held ? FindChange(*merge.held, merge.key) : nullptr;
-    const bool is_over = held == nullptr || !held->value || state->IsExpired(write->unix_ms);
-    if (change.operation) {
-      if (operation->AmendsContent() && is_over && state->Value()) {
-        MarkEnded(*state);
-        state = state->NextGeneration();
-      }
-      Edit* const edit = AddEdit(*operation, *write, state->ExpiresUnixMs());
-      if (edit->IsBase()) MarkEnded(*state);
-      const KeyState::Ptr before = std::exchange(state, state->After(edit));
-      MarkReplaced(*before, *edit, *state);
-      change.edit = edit;
+    if (operation) {
+      const bool finds_no_value = held == nullptr || !held->value;
+      state =
+          state->After(CommandOf(*operation), {write->timestamp, write->unix_ms, finds_no_value}, &edits_);
+      change.edit = &edits_.back();
     } else if (!change.value && (state->Value() || state->HasChangedFields())) {
-      MarkEnded(*state);
       // A full Sync may have shown that the key was deleted.
       state = KeyState::Join(state->Removed(), StateOf(merge.collected, merge.key));
     }
@@ -307,20 +251,7 @@ void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation
 void Facts::AddReceived(NodeIndex node, const Merge& merge) {
   const KeyState::Ptr held = StateBefore(node, merge);
   const KeyState::Ptr received = StateOf(merge.timestamp, merge.key);
-  const KeyState::Ptr joined = KeyState::Join(held, received);
-  const KeyState& lower = held->IsBelow(*received) ? *held : *received;
-  // A Delete loses nothing to a value that has expired.
-  const KeyState& decisive = lower.Value() ? lower : *joined;
-  const uint64_t unix_ms = this->node(node).group_unix_ms();
-  if (lower.IsBelow(*joined)) {
-    if (decisive.IsExpired(unix_ms)) MarkEnded(lower);
-    const bool leaves_deleted = !joined->Value() || joined->IsExpired(unix_ms);
-    if (leaves_deleted) MarkDeletionsEnded(lower);
-  } else {
-    MarkHarmlessLosses(*held, *joined, unix_ms);
-    MarkHarmlessLosses(*received, *joined, unix_ms);
-  }
-  views_[node].merged[merge.key] = joined;
+  views_[node].merged[merge.key] = KeyState::Receive(held, received, this->node(node).group_unix_ms());
 }
 
 void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {

@@ -348,7 +348,7 @@ std::optional<std::string> World::FindOverdueKey() const {
   for (const std::unique_ptr<Node>& node : nodes_) slowest_ms = std::min(slowest_ms, node->WallMs());
   for (const auto& [key, writes] : facts_.changes()) {
     const Write::Change* const held = facts_.HeldChange(0, key);
-    if (held != nullptr && held->value && !held->IsVisible(slowest_ms - kRemovalMs)) return key;
+    if (held != nullptr && held->value && !held->ReadAt(slowest_ms - kRemovalMs).value) return key;
   }
   return std::nullopt;
 }

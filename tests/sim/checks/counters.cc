@@ -13,7 +13,7 @@ void IncrementsAddUp::OnEnd() {
     std::vector<const Write*> increments;
     for (const Write* write : writes) {
       const Edit* const edit = write->Find(key)->edit;
-      if (edit != nullptr && edit->kind == Edit::Kind::kIncrement) increments.push_back(write);
+      if (edit != nullptr && edit->verb == model::Verb::kIncrement) increments.push_back(write);
     }
     if (increments.empty()) continue;
     CheckRetries(increments);
@@ -40,17 +40,19 @@ void IncrementsAddUp::CheckRetries(const std::vector<const Write*>& increments) 
 void IncrementsAddUp::CheckSum(const std::string& key, const std::vector<const Write*>& increments) {
   const KeyState::Ptr last = facts().StateAt(0, key);
   if (last->HasChangedFields()) return;  // They hide or remove increments; ValuesFollowTheModel checks that.
-  int64_t least = last->Start();
-  int64_t greatest = least;
+  std::vector<const Edit*> of_least;
+  std::vector<const Edit*> of_greatest;
   bool is_counter = false;
   for (const Write* write : increments) {
     const Write::Change& change = *write->Find(key);
     if (change.state->IsBelow(*last) || last->IsBelow(*change.state)) continue;
     const bool must_count = write->committed && !write->gone;
     is_counter |= must_count;
-    if (must_count || change.edit->delta < 0) least += change.edit->delta;
-    if (must_count || change.edit->delta > 0) greatest += change.edit->delta;
+    if (must_count || change.edit->delta < 0) of_least.push_back(change.edit);
+    if (must_count || change.edit->delta > 0) of_greatest.push_back(change.edit);
   }
+  const int64_t least = last->SumWith(of_least);
+  const int64_t greatest = last->SumWith(of_greatest);
   for (NodeIndex node = 0; is_counter && node < facts().size(); ++node) {
     const Write::Change* const held = facts().HeldChange(node, key);
     const bool has_value = held != nullptr && held->value;

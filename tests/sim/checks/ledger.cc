@@ -29,12 +29,8 @@ std::map<std::string, kv::Conflict> EntriesOf(const Node& node) {
   return entries;
 }
 
-bool MayExpireTogether(const std::vector<KeyState::Ptr>& some, const std::vector<KeyState::Ptr>& others,
-                       uint64_t unix_ms) {
-  return absl::c_any_of(some, [&](const KeyState::Ptr& one) {
-    return absl::c_any_of(
-        others, [&](const KeyState::Ptr& other) { return KeyState::Join(one, other)->IsExpired(unix_ms); });
-  });
+model::Reading ReadingOf(const kv::Version& version) {
+  return {version.value, version.expires_unix_ms};
 }
 
 }  // namespace
@@ -115,10 +111,7 @@ std::vector<KeyState::Ptr> LedgerIsCorrect::StatesOf(const std::string& key,
 }
 
 bool LedgerIsCorrect::KnewAll(const Write& winner, const KeyState& loser, const std::string& key) const {
-  // A change of the expiry loses only to a later generation of its base, which it would have prevented.
-  const bool has_same_base = winner.Find(key)->state->base() == loser.base();
-  return std::all_of(loser.edits().begin(), loser.edits().end(), [&](const Edit* edit) {
-    if (edit->kind == Edit::Kind::kExpire && !has_same_base) return true;
+  return absl::c_all_of(EditsAtStake(loser, *winner.Find(key)->state), [&](const Edit* edit) {
     return facts().Knew(winner, edit->timestamp, key).value_or(false);
   });
 }
@@ -128,50 +121,34 @@ const char* LedgerIsCorrect::FlawOfKeyEntry(const kv::Conflict& conflict) const 
   const std::vector<KeyState::Ptr> winners = StatesOf(conflict.key, conflict.winner);
   const Write* const last = facts().Find(conflict.winner.timestamp);
   if (losers.empty() || winners.empty() || last == nullptr) return "no node has had one of the two values";
-  const KeyState& loser = *losers.front();
-  const KeyState& winner = *winners.front();
-  if (winner.IsBelow(loser)) return "the winner has a lower base or generation";
-  if (!loser.IsBelow(winner)) {
-    const bool is_map = conflict.loser.value && conflict.loser.value->kind == kv::Value::Kind::kMap;
-    const bool loses_type = !is_map && winner.HasChangedFields();
-    if (!loses_type &&
-        !(loser.HasChangedFields() && MayExpireTogether(losers, winners, conflict.found_unix_ms)))
-      return "both values belong to one generation, and merge";
-  }
+  const char* const why =
+      WhyKeyCannotLose(ReadingOf(conflict.loser), losers, winners, conflict.found_unix_ms);
+  if (why != nullptr) return why;
   const auto is_known = [&](const KeyState::Ptr& state) { return KnewAll(*last, *state, conflict.key); };
   return absl::c_all_of(losers, is_known) ? "the writer of the winner knew the loser" : nullptr;
 }
 
-// A write that knew the loser would have replaced it, so the winner's version must still hold it.
 const char* LedgerIsCorrect::FlawOfFieldEntry(const kv::Conflict& conflict) const {
-  std::set<const FieldEdit*> shown_by_losers;
-  std::set<const FieldEdit*> hidden_by_winners;
-  for (const Write* write : facts().changes().at(conflict.key)) {
-    const KeyState& state = *write->Find(conflict.key)->state;
-    const std::optional<kv::Value> value = state.ValueOf(*conflict.field);
-    for (const FieldEdit* edit : state.fields()) {
-      if (edit->field != conflict.field) continue;
-      if (value == conflict.loser.value && state.Shows(edit)) shown_by_losers.insert(edit);
-      if (value == conflict.winner.value && !state.Shows(edit)) hidden_by_winners.insert(edit);
-    }
-  }
-  const auto is_hidden = [&](const FieldEdit* edit) { return hidden_by_winners.contains(edit); };
-  return absl::c_any_of(shown_by_losers, is_hidden) ? nullptr : "no node has hidden that value of the field";
+  std::vector<KeyState::Ptr> states;
+  for (const Write* write : facts().changes().at(conflict.key))
+    states.push_back(write->Find(conflict.key)->state);
+  return WhyFieldCannotLose(*conflict.field, ReadingOf(conflict.loser), ReadingOf(conflict.winner), states);
 }
 
 void LedgerIsCorrect::CheckEntry(const Write::Change& entry) {
   Compared();
   const absl::StatusOr<kv::Conflict> conflict = kv::DecodeConflict(entry.value->bytes);
   if (!conflict.ok()) return Violated("a node writes an unreadable entry into the ledger");
-  const auto& [key, loser, winner] = std::tie(conflict->key, conflict->loser, conflict->winner);
+  const std::string& key = conflict->key;
+  const model::Reading loser = ReadingOf(conflict->loser);
+  const model::Reading winner = ReadingOf(conflict->winner);
   const auto violated = [&](const char* why) {
     Violated(absl::StrCat("the ledger has ", ToString(conflict->loser.timestamp), " of ", conflict->key,
                           ", which lost to ", ToString(conflict->winner.timestamp), ", although ", why));
   };
-  if (loser.value == winner.value) return violated("their values are equal");
-  if (loser.IsExpired(conflict->found_unix_ms)) return violated("the loser had expired");
-  const bool both_expire = loser.expires_unix_ms != 0 && winner.expires_unix_ms != 0;
-  if (both_expire && entry.expires_unix_ms > std::max(loser.expires_unix_ms, winner.expires_unix_ms))
+  if (const char* const why = WhyHarmless(loser, winner, conflict->found_unix_ms)) return violated(why);
+  const uint64_t end_unix_ms = EntryExpiresUnixMs(loser, winner);
+  if (end_unix_ms != 0 && entry.expires_unix_ms > end_unix_ms)
     return violated("the entry outlasts both values");
   if (facts().IsRotten(key)) return;
   const char* const why = conflict->field ? FlawOfFieldEntry(*conflict) : FlawOfKeyEntry(*conflict);
@@ -190,7 +167,7 @@ bool LosingWritesAreRecorded::IsRecorded(const std::string& key, const FieldEdit
   const auto [first, end] = entries_.equal_range(key);
   for (const Write* version : facts().changes().at(key)) {
     const KeyState& state = *version->Find(key)->state;
-    if (edit.IsDeletion() ? !state.Contains(edit.edit) : !state.Shows(&edit)) continue;
+    if (HasLost(edit, state)) continue;
     const std::optional<kv::Value> of_field = state.ValueOf(edit.field);
     const auto keeps = [&](const auto& entry) {
       const kv::Conflict& conflict = entry.second;
@@ -220,8 +197,8 @@ bool LosingWritesAreRecorded::HasLostToEqualValue(const Write& loser, const std:
   const std::vector<const Write*>& writes = facts().changes().at(key);
   return std::any_of(writes.begin(), writes.end(), [&](const Write* other) {
     const Write::Change& won = *other->Find(key);
-    return won.Content() == lost.Content() && lost.state->IsBelow(*won.state) &&
-           !other->version_vector.Covers(loser.timestamp);
+    return model::WhyHarmless({lost.Content()}, {won.Content()}, other->unix_ms) != nullptr &&
+           lost.state->IsBelow(*won.state) && !other->version_vector.Covers(loser.timestamp);
   });
 }
 
@@ -248,13 +225,12 @@ bool LosingWritesAreRecorded::WasWrittenAgain(const Write& write, const std::str
 
 void LosingWritesAreRecorded::CheckWrite(const Write& write, const std::string& key, const KeyState& last) {
   const Edit* const edit = write.Find(key)->edit;
-  if (edit == nullptr || edit->kind == Edit::Kind::kExpire) return;
-  if (edit->kind == Edit::Kind::kFields) {
+  if (edit == nullptr) return;
+  if (edit->verb == model::Verb::kChangeFields) {
     for (const FieldEdit& field : edit->fields) CheckField(write, key, field, last);
     return;
   }
-  const bool is_hidden = edit->kind == Edit::Kind::kIncrement && last.Contains(edit) && !last.Shows(edit);
-  if (!is_hidden && !write.Find(key)->state->IsBelow(last)) return;
+  if (!HasLost(*edit, *write.Find(key)->state, last)) return;
   Compared();
   if (edit->has_ended) return;
   for (const Write* version : facts().changes().at(key)) {
@@ -274,8 +250,7 @@ void LosingWritesAreRecorded::CheckWrite(const Write& write, const std::string& 
 void LosingWritesAreRecorded::CheckField(const Write& write, const std::string& key, const FieldEdit& edit,
                                          const KeyState& last) {
   Compared();
-  const bool counts = edit.IsDeletion() ? last.Contains(edit.edit) : last.Shows(&edit);
-  if (counts || edit.has_ended || edit.edit->has_ended || IsRecorded(key, edit)) return;
+  if (!HasLost(edit, last) || edit.has_ended || edit.edit->has_ended || IsRecorded(key, edit)) return;
   if (WasReplacedByAClient(write, key) || facts().HasOrphan(key, *KeyState::Initial())) return;
   Violated(absl::StrCat(ToString(write.timestamp), " has changed the field ", edit.field, " of ", key,
                         ", but the key ends with ", ToString(last),

@@ -1,42 +1,15 @@
 #include "tests/sim/checks/model.h"
 
-#include <algorithm>
-
-#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/value/limits.h"
-#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::sim {
 namespace {
 
-// visible: the version that a read returns, if any.
-bool IsMet(const kv::WriteCondition& condition, const std::optional<Timestamp>& visible) {
-  switch (condition.kind) {
-    case kv::WriteCondition::Kind::kNone:
-      return true;
-    case kv::WriteCondition::Kind::kAbsent:
-      return !visible;
-    case kv::WriteCondition::Kind::kPresent:
-      return visible.has_value();
-    case kv::WriteCondition::Kind::kVersion:
-      return visible == condition.version;
-  }
-  return false;
-}
-
-// Whether the operation changes a key. visible: the version that a read returns, or null.
-bool HasEffect(const kv::Operation& operation, const Write::Change* visible) {
-  const std::optional<kv::ExpiryChange> expiry = operation.RequestedExpiry();
-  if (visible != nullptr && expiry && (!expiry->if_no_expiry || visible->expires_unix_ms == 0)) return true;
-  const auto* change = operation.As<kv::action::ChangeFields>();
-  if (change == nullptr) return !operation.Is<kv::action::Expire>();
-  const std::vector<kv::Field> fields =
-      kv::FieldsOf(visible == nullptr ? absl::string_view() : visible->value->bytes);
-  return absl::c_any_of(change->map.fields, [&](const kv::FieldChange& field) {
-    return !field.IsDeletion() || kv::FindField(fields, field.name) != nullptr;
-  });
+// Returns the result of a read at a node that holds this version, which may be null.
+model::Reading ReadAt(const Write::Change* held, uint64_t unix_ms) {
+  return held == nullptr ? model::Reading() : held->ReadAt(unix_ms);
 }
 
 }  // namespace
@@ -56,10 +29,10 @@ void ValuesFollowTheModel::CheckKey(NodeIndex node, const std::string& key, cons
     return;
   }
   if (facts().IsRotten(key) || facts().HasOrphan(key, expected)) return;
-  Violated(absl::StrCat("node ", NodeId(node), " has ",
-                        held == nullptr ? "no version" : DescribeValue(held->value, held->expires_unix_ms),
-                        " for ", key, " at ", facts().node(node).WallMs(), ", but should have ",
-                        ToString(expected)));
+  Violated(absl::StrCat(
+      "node ", NodeId(node), " has ",
+      held == nullptr ? "no version" : model::ToString({held->value, held->expires_unix_ms}), " for ", key,
+      " at ", facts().node(node).WallMs(), ", but should have ", ToString(expected)));
 }
 
 void ValuesFollowTheModel::CheckWrite(NodeIndex node, const Write& write) {
@@ -116,9 +89,9 @@ void ConditionsHold::CheckApplied(const Write& write, const Write::Change& chang
   Compared();
   const Write::Change* const before =
       change.replaced ? facts().FindChange(*change.replaced, change.key) : nullptr;
-  const bool is_visible = before != nullptr && before->IsVisible(write.unix_ms);
-  if (IsMet(operation.condition, is_visible ? change.replaced : std::nullopt) &&
-      HasEffect(operation, is_visible ? before : nullptr))
+  const model::Command command = CommandOf(operation);
+  const model::Reading visible = ReadAt(before, write.unix_ms);
+  if (MeetsConditions(command, visible, change.replaced.value_or(Timestamp())) && HasEffect(command, visible))
     return;
   Violated(
       absl::StrCat(ToString(write.timestamp), " changes ", change.key, ", although its condition fails"));
@@ -131,10 +104,11 @@ void ConditionsHold::CheckDeclined(NodeIndex node, const Facts::Declined& declin
     // The group has changed the key, before or after the proposal.
     if (facts().MergedBy(node).count(operation.key) > 0) return;
     const Write::Change* const held = facts().HeldChange(node, operation.key);
-    const bool is_visible = held != nullptr && held->IsVisible(facts().node(node).group_unix_ms());
-    are_met &= IsMet(operation.condition,
-                     is_visible ? std::make_optional(facts().HeldBy(node).at(operation.key)) : std::nullopt);
-    has_effect |= HasEffect(operation, is_visible ? held : nullptr);
+    const model::Command command = CommandOf(operation);
+    const model::Reading visible = ReadAt(held, facts().node(node).group_unix_ms());
+    const Timestamp version = held == nullptr ? Timestamp() : facts().HeldBy(node).at(operation.key);
+    are_met &= MeetsConditions(command, visible, version);
+    has_effect |= HasEffect(command, visible);
   }
   Compared();
   if (declined.has_failed ? !are_met : are_met && !has_effect) return;

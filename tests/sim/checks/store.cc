@@ -146,9 +146,9 @@ void StoredValuesWereWritten::OnCommitted(NodeIndex node, const kv::Output&) {
     } else if (!(change->value == stored.version.value) ||
                change->expires_unix_ms != stored.version.expires_unix_ms) {
       Violated(absl::StrCat("node ", NodeId(node), " stores ",
-                            DescribeValue(stored.version.value, stored.version.expires_unix_ms), " as ",
+                            model::ToString({stored.version.value, stored.version.expires_unix_ms}), " as ",
                             ToString(stored.version.timestamp), " of ", stored.key, ", but its writer wrote ",
-                            DescribeValue(change->value, change->expires_unix_ms)));
+                            model::ToString({change->value, change->expires_unix_ms})));
     }
   }
 }

@@ -1,4 +1,4 @@
-// The clients of a long run: they carry out the model's steps over gRPC or the Redis protocol.
+// The clients of a long run: they carry out the workload's steps over gRPC or the Redis protocol.
 #ifndef LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_APPLICATION_H_
 #define LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_APPLICATION_H_
 
@@ -7,7 +7,7 @@
 
 #include "absl/status/statusor.h"
 #include "services/common/address.h"
-#include "tests/integration/chaos/long/model.h"
+#include "tests/integration/chaos/long/workload.h"
 
 namespace lamppost::chaos {
 

@@ -15,7 +15,7 @@
 #include "tests/integration/chaos/environment.h"
 #include "tests/integration/chaos/long/application.h"
 #include "tests/integration/chaos/long/growth.h"
-#include "tests/integration/chaos/long/model.h"
+#include "tests/integration/chaos/long/workload.h"
 #include "tests/integration/chaos/nemesis.h"
 #include "tests/integration/testing/ports.h"
 
@@ -65,7 +65,7 @@ struct Tally {
 class LongRun {
  public:
   explicit LongRun(const LongRunOptions& options)
-      : options_(options), length_(absl::Minutes(options.minutes)), model_(KeyCounts(), options.seed) {}
+      : options_(options), length_(absl::Minutes(options.minutes)), workload_(KeyCounts(), options.seed) {}
 
   RunResult Run() {
     absl::StatusOr<RunEnvironment> environment =
@@ -159,9 +159,9 @@ class LongRun {
     Tally tally;
     absl::Duration due = Elapsed();
     while (!is_over) {
-      const Step step = model_.Next(absl::Now());
+      const Step step = workload_.Next(absl::Now());
       const absl::StatusOr<Answer> answer = worker.application->Perform(step);
-      if (answer.ok()) model_.Acknowledge(step, *answer, absl::Now());
+      if (answer.ok()) workload_.Acknowledge(step, *answer, absl::Now());
       if (!answer.ok()) {
         ++tally.errors;
       } else if (step.verb == Verb::kRead) {
@@ -196,7 +196,7 @@ class LongRun {
     total_.Add(tally);
     if (std::min(tally.grpc_writes, tally.redis_writes) == 0)
       Fail(absl::StrCat("a protocol had no successful write in a whole epoch: ", tally.ToString()));
-    for (const std::string& wrong_read : model_.TakeWrongReads()) Fail(wrong_read);
+    for (const std::string& wrong_read : workload_.TakeWrongReads()) Fail(wrong_read);
     const absl::Duration begin = Elapsed();
     if (absl::Status status = WaitForEqualHashes(); !status.ok()) return Fail(status.ToString());
     const double converged_s = absl::ToDoubleSeconds(Elapsed() - begin);
@@ -207,13 +207,13 @@ class LongRun {
       testing::Node* node = arena_->node(i);
       contents = ReadNodeContents(ParseAddress(node->address()).value());
       if (!contents.ok()) return Fail(contents.status().ToString());
-      for (const std::string& difference : model_.Check(*contents))
+      for (const std::string& difference : workload_.Check(*contents))
         Fail(absl::StrCat("node ", node->id(), ", ", difference));
       absl::StrAppendFormat(&usage, " %s %.0f/%.1f", node->id(), Mebibytes(node->process()->MemoryBytes()),
                             Mebibytes(DirectoryBytes(node->data_directory())));
     }
     if (!failures_.empty()) return;
-    model_.Settle(*contents);
+    workload_.Settle(*contents);
     Log(absl::StrFormat(
         "checkpoint %d: %s; equal hashes after %.1f s; %d keys correct; memory/disk in MiB:%s", epochs_,
         tally.ToString(), converged_s, contents->keys.size(), usage));
@@ -257,7 +257,7 @@ class LongRun {
   const LongRunOptions options_;
   const absl::Duration length_;
   const std::chrono::steady_clock::time_point begin_ = std::chrono::steady_clock::now();
-  Model model_;
+  LongWorkload workload_;
   std::unique_ptr<Arena> arena_;
   std::vector<Worker> workers_;
   std::vector<Usage> usage_;  // By node index.

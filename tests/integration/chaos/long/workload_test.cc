@@ -1,4 +1,4 @@
-#include "tests/integration/chaos/long/model.h"
+#include "tests/integration/chaos/long/workload.h"
 
 #include <functional>
 #include <optional>
@@ -13,7 +13,7 @@ namespace {
 
 using Findings = std::vector<std::string>;
 
-// A model and a single store in memory, in simulated time.
+// A workload and a single store in memory, in simulated time.
 class World {
  public:
   // Carries out a step, or pretends to. Returns the answer, or none for an error.
@@ -59,17 +59,17 @@ class World {
     for (int i = 0; i < 400; ++i) {
       now_ += absl::Milliseconds(100);
       std::erase_if(keys, [this](const auto& entry) { return entry.second.expires_at <= now_; });
-      const Step step = model_.Next(now_);
+      const Step step = workload_.Next(now_);
       const std::optional<Answer> answer = behavior ? behavior(step) : Apply(step);
-      if (answer) model_.Acknowledge(step, *answer, now_);
+      if (answer) workload_.Acknowledge(step, *answer, now_);
     }
-    Findings findings = model_.TakeWrongReads();
+    Findings findings = workload_.TakeWrongReads();
     for (const std::string& difference : Check()) findings.push_back(difference);
-    model_.Settle({keys, now_, now_});
+    workload_.Settle({keys, now_, now_});
     return findings;
   }
 
-  Findings Check() const { return model_.Check({keys, now_, now_}); }
+  Findings Check() const { return workload_.Check({keys, now_, now_}); }
   // Whether the key has a value that lasts beyond the epoch.
   bool Lasts(const std::string& key) const {
     return keys.contains(key) && keys.at(key).expires_at > now_ + absl::Seconds(45);
@@ -79,10 +79,10 @@ class World {
 
  private:
   absl::Time now_ = absl::FromUnixSeconds(1'000'000);
-  Model model_{{.sessions = 200, .counters = 5, .maps = 10}, /*seed=*/1};
+  LongWorkload workload_{{.sessions = 200, .counters = 5, .maps = 10}, /*seed=*/1};
 };
 
-TEST(Model, AcceptsFailedWritesWithAndWithoutAnEffect) {
+TEST(LongWorkload, AcceptsFailedWritesWithAndWithoutAnEffect) {
   World world;
   int steps = 0;
   const World::Behavior unreliable = [&](const Step& step) -> std::optional<Answer> {
@@ -95,7 +95,7 @@ TEST(Model, AcceptsFailedWritesWithAndWithoutAnEffect) {
   for (int epoch = 0; epoch < 20; ++epoch) EXPECT_EQ(world.Epoch(unreliable), Findings());
 }
 
-TEST(Model, FindsOneLostWriteOfEachKind) {
+TEST(LongWorkload, FindsOneLostWriteOfEachKind) {
   for (Verb verb : {Verb::kLogin, Verb::kRenew, Verb::kLogout, Verb::kIncrement, Verb::kPutField,
                     Verb::kDeleteField, Verb::kAdd, Verb::kRemove}) {
     World world;
@@ -114,7 +114,7 @@ TEST(Model, FindsOneLostWriteOfEachKind) {
   }
 }
 
-TEST(Model, FindsALostIncrementThatFailedIncrementsOutweigh) {
+TEST(LongWorkload, FindsALostIncrementThatFailedIncrementsOutweigh) {
   World world;
   const Findings findings = world.Epoch([&](const Step& step) -> std::optional<Answer> {
     if (step.key != "counter:0") return world.Apply(step);
@@ -125,7 +125,7 @@ TEST(Model, FindsALostIncrementThatFailedIncrementsOutweigh) {
   EXPECT_EQ(findings.size(), 1u);
 }
 
-TEST(Model, FindsAnIncrementThatCountsTwice) {
+TEST(LongWorkload, FindsAnIncrementThatCountsTwice) {
   World world;
   const Findings findings = world.Epoch([&](const Step& step) {
     if (step.key == "counter:0" && step.delta == 4) world.Apply(step);
@@ -134,7 +134,7 @@ TEST(Model, FindsAnIncrementThatCountsTwice) {
   EXPECT_EQ(findings.size(), 1u);
 }
 
-TEST(Model, FindsWrongReads) {
+TEST(LongWorkload, FindsWrongReads) {
   for (const Answer& wrong : {Answer{false}, Answer{true, "another session"}}) {
     World world;
     EXPECT_NE(
@@ -143,7 +143,7 @@ TEST(Model, FindsWrongReads) {
   }
 }
 
-TEST(Model, FindsKeysThatVanishOrReturnAfterACheckpoint) {
+TEST(LongWorkload, FindsKeysThatVanishOrReturnAfterACheckpoint) {
   World world;
   const std::map<std::string, StoredValue> old = world.keys;
   ASSERT_EQ(world.Epoch(), Findings());
@@ -165,7 +165,17 @@ TEST(Model, FindsKeysThatVanishOrReturnAfterACheckpoint) {
   EXPECT_GT(returned, 0);
 }
 
-TEST(Model, FindsKeysAndFieldsThatNoClientHasWritten) {
+TEST(LongWorkload, FindsAChangedExpiryOfEachKey) {
+  World world;
+  for (auto& [key, stored] : world.keys) {
+    const absl::Time correct = stored.expires_at;
+    stored.expires_at = absl::FromUnixSeconds(2'000'000);
+    EXPECT_EQ(world.Check().size(), 1u) << key;
+    stored.expires_at = correct;
+  }
+}
+
+TEST(LongWorkload, FindsKeysAndFieldsThatNoClientHasWritten) {
   World world;
   world.keys["stranger"].text = "x";
   world.keys["map:0"].fields["stranger"] = "x";

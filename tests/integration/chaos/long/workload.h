@@ -1,4 +1,4 @@
-// Chooses the operations of a long run, and knows which contents the nodes may have after them.
+// Chooses the operations of a long run, and compares the nodes with the prediction of tests/model for them.
 //
 // The run consists of epochs. Each ends with a checkpoint, at which the nodes have converged. The operations
 // are chosen so that no write hides the loss of another one before the next checkpoint:
@@ -9,12 +9,13 @@
 //   - The increments of a counter within an epoch are different powers of two, so their sum shows which of
 //     them have counted.
 //
-// An acknowledged write must have taken effect. Any other write may have. After a checkpoint the model keeps
-// only the contents, so its size depends on the number of keys alone.
+// An acknowledged write must have taken effect. Any other write may have. The result does not depend on which
+// writes of an epoch knew each other, so the model gets them as concurrent writes. After a checkpoint the
+// workload keeps only the contents, so its size depends on the number of keys alone.
 //
 // Thread-safe. All times are those of the wall clock, which the nodes must share.
-#ifndef LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_MODEL_H_
-#define LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_MODEL_H_
+#ifndef LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_WORKLOAD_H_
+#define LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_WORKLOAD_H_
 
 #include <cstdint>
 #include <map>
@@ -22,7 +23,6 @@
 #include <optional>
 #include <random>
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "absl/time/time.h"
@@ -68,10 +68,10 @@ struct KeyCounts {
   int maps = 200;  // And as many sets. Each has up to 2 to 31 fields, so the smallest are often empty.
 };
 
-class Model {
+class LongWorkload {
  public:
   // The nodes must be empty.
-  Model(const KeyCounts& counts, uint64_t seed);
+  LongWorkload(const KeyCounts& counts, uint64_t seed);
 
   // Returns the next operation. From now on, it may take effect.
   Step Next(absl::Time now);
@@ -80,36 +80,21 @@ class Model {
 
   // Returns one line for each wrong answer of a read since the last call.
   std::vector<std::string> TakeWrongReads();
-  // Returns one line for each difference between the model and a node at a checkpoint.
+  // Returns one line for each key that differs between the model and a node at a checkpoint.
   std::vector<std::string> Check(const NodeContents& contents) const;
   // Begins the next epoch with contents that have passed Check.
   void Settle(const NodeContents& contents);
 
  private:
-  using Text = std::optional<std::string>;  // Unset: absent.
-
-  // A session, a field or a member.
-  struct Cell {
-    Text settled;  // At the last checkpoint.
-    bool is_written = false;
+  struct Write {
+    Step step;
     bool is_acknowledged = false;
-    Text written = {};
+  };
+  struct Key {
+    std::optional<StoredValue> settled;  // At the last checkpoint.
+    std::vector<Write> writes = {};      // Of this epoch.
 
-    void Write(Text text);
-    bool Allows(const Text& text) const;
-    std::string Expectation() const;
-  };
-  struct Session {
-    Cell cell;
-    // The expiry at the last checkpoint, or the earliest one that this epoch's login can set.
-    absl::Time expiry = absl::InfinitePast();
-    bool is_renewed = false;                          // A renewal was sent.
-    absl::Time renewed_until = absl::InfinitePast();  // The earliest expiry after an acknowledged renewal.
-  };
-  struct Counter {
-    int64_t settled = 0;
-    int increments = 0;        // The number sent in this epoch. The deltas are 1, 2, 4 and so on.
-    int64_t acknowledged = 0;  // The sum of the acknowledged deltas.
+    bool HasWrite(Verb verb) const;
   };
 
   // These return no step if the item that they have drawn cannot be written again in this epoch.
@@ -119,21 +104,17 @@ class Model {
   int Below(int limit) { return static_cast<int>(random_() % static_cast<uint64_t>(limit)); }
   std::string NewText(size_t bytes);
 
-  // These return the difference, or an empty string. `stored` is null if the key is absent.
-  static std::string CheckSession(const Session& session, const StoredValue* stored,
-                                  const NodeContents& contents);
-  static std::string CheckCounter(const Counter& counter, const StoredValue* stored);
+  // Returns the difference, or an empty string.
+  static std::string CheckKey(const std::string& name, const Key& key, const NodeContents& contents);
   void CheckRead(const Step& step, const Answer& answer, absl::Time now);
 
   const KeyCounts counts_;
   mutable std::mutex mutex_;
   std::mt19937_64 random_;
-  std::map<std::string, Session> sessions_;
-  std::map<std::string, Counter> counters_;
-  std::map<std::pair<std::string, std::string>, Cell> fields_;  // By key and name; also the members of sets.
+  std::map<std::string, Key> keys_;
   std::vector<std::string> wrong_reads_;
 };
 
 }  // namespace lamppost::chaos
 
-#endif  // LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_MODEL_H_
+#endif  // LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_WORKLOAD_H_
