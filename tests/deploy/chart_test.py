@@ -214,7 +214,7 @@ class ClusterTest(NamespaceTest):
 
         def agree():
             statuses = [self.status(ordinal) for ordinal in range(count)]
-            return all(status and status["converged"] and not status["blocked_by"] and status["conflicts"] == 0
+            return all(status and status["converged"] and not status["blocked_by"] and status["conflicts"] == "0"
                        and {status["node_id"], *[peer["node_id"] for peer in status["peers"]]} == names
                        for status in statuses) and len({status["content_hash"] for status in statuses}) == 1
 
@@ -316,7 +316,7 @@ class ClusterTest(NamespaceTest):
 
         def uptime_ms():
             status = self.attempt("kubectl exec lamppost-1 -- lamppost --timeout 2s -o json status").stdout
-            return json.loads(status or "{}").get("uptime_ms", 0)
+            return int(json.loads(status or "{}").get("uptime_ms", 0))
 
         self.wait_for("several probes", lambda: uptime_ms() > 10000)
         is_ready = self.pod(1).is_ready

@@ -64,7 +64,7 @@ class TlsTest(ClusterTestCase):
             hosts.wait_for("A to reject C", lambda: "TLS handshake failed" in self.journal("A"))
             cluster.put("A", "without-c", "1", "--replicas", "2")
             peers = {peer["node_id"]: peer for peer in cluster.status("A")["peers"]}
-            self.assertNotEqual(peers["C"]["state"], "live")
+            self.assertNotEqual(peers["C"]["state"], "PEER_STATE_LIVE")
         finally:
             host.run(back)
         cluster.await_converged()

@@ -27,13 +27,24 @@ void CheckJson(const std::string& text) {
   FUZZ_CHECK(nlohmann::json::accept(text), "printed invalid JSON");
 }
 
+// Checks JSON for a terminal, which must also escape C1 control characters.
+void CheckShownJson(const Json& json) {
+  const std::string text = TerminalJson(json, -1);
+  CheckJson(text);
+  FUZZ_CHECK(Printable(text) == text, "printed JSON with a control character");
+}
+
+void CheckMessageJson(const google::protobuf::Message& response) {
+  CheckShownJson(AnswerJson(Json::object(), absl::OkStatus(), response));
+}
+
 void CheckStatus(absl::string_view bytes) {
   NodeStatus node;
   node.address = "127.0.0.1:8000";
   if (!node.result.response.ParseFromString(std::string(bytes))) return;
   CheckTable(FormatStatus(node.result.response, node.address, Colour::kOff));
   CheckTable(FormatStatuses({node, node}, Colour::kOff));
-  CheckJson(Line(StatusJson(node.result.response, node.address)));
+  CheckMessageJson(node.result.response);
 }
 
 void CheckScan(absl::string_view bytes) {
@@ -75,13 +86,6 @@ void CheckKeyVerbs(absl::string_view bytes) {
   }
 }
 
-// Checks JSON for a terminal, which must also escape C1 control characters.
-void CheckShownJson(const Json& json) {
-  const std::string text = TerminalJson(json, -1);
-  CheckJson(text);
-  FUZZ_CHECK(Printable(text) == text, "printed JSON with a control character");
-}
-
 void CheckProgress(const rpc::v1::Progress& progress) {
   const std::string line = RenderCallProgress(progress, 1500);
   FUZZ_CHECK(Printable(line) == line && DisplayWidth(line) <= 80,
@@ -121,7 +125,7 @@ void CheckFunctions(absl::string_view bytes) {
   rpc::v1::ListFunctionsResponse response;
   if (!response.ParseFromString(std::string(bytes))) return;
   CheckTable(FormatFunctions(response, Colour::kOff));
-  CheckShownJson(FunctionsJson(response, "127.0.0.1:5000"));
+  CheckMessageJson(response);
 }
 
 void CheckFaults(absl::string_view bytes) {
@@ -129,7 +133,7 @@ void CheckFaults(absl::string_view bytes) {
   answer.server = "127.0.0.1:5000";
   if (!answer.result.response.ParseFromString(std::string(bytes))) return;
   CheckTable(FormatFaults({answer, answer}, Colour::kOff));
-  for (const rpc::v1::Fault& fault : answer.result.response.faults()) CheckShownJson(FaultJson(fault));
+  CheckMessageJson(answer.result.response);
 }
 
 }  // namespace

@@ -67,7 +67,7 @@ TEST_F(CliConflict, ListsAndResolvesConflicts) {
   ASSERT_THAT(list["conflicts"], SizeIs(2));
   EXPECT_EQ(list, Listed("B"));
   EXPECT_THAT(RunAt("B", {"conflicts"}).out, AllOf(StartsWith("KEY"), HasSubstr("open")));
-  const std::string loser = list["conflicts"][0]["loser"]["value"];
+  const std::string loser = list["conflicts"][0]["loser"]["value"]["text"];
   EXPECT_THAT(RunAt("B", {"conflicts", "x"}).out, AllOf(StartsWith("x  found "), HasSubstr("\n  lost  "),
                                                         HasSubstr("did not know"), HasSubstr(" won\n")));
   const Finished resolved = RunAt("B", {"conflicts", "resolve", "x", "--keep", "loser"});
@@ -75,7 +75,7 @@ TEST_F(CliConflict, ListsAndResolvesConflicts) {
   EXPECT_THAT(resolved.out, AllOf(StartsWith("OK "), HasSubstr(", 1 conflict resolved\n")));
   EXPECT_EQ(RunAt("B", {"get", "x"}).out, loser + "\n");
   EXPECT_THAT(Listed("B", {"--open"})["conflicts"], SizeIs(1));
-  EXPECT_EQ(Listed("B", {"x"})["conflicts"][0]["resolution"], "loser");
+  EXPECT_EQ(Listed("B", {"x"})["conflicts"][0]["resolution"], "CONFLICT_RESOLUTION_LOSER");
   EXPECT_EQ(RunAt("B", {"conflicts", "resolve", "y", "--keep", "agreed"}).exit_code, 0);
   EXPECT_EQ(RunAt("B", {"get", "y"}).out, "agreed\n");
 }
@@ -116,7 +116,7 @@ TEST_F(CliConflict, ResolvesAllConflictsUnderAPrefix) {
       RunAt("A", {"conflicts", "resolve", "--prefix", "p/", "--keep", "loser", "--request-id", "r"});
   EXPECT_THAT(resolved.out, HasSubstr(", 130 conflicts resolved\n")) << resolved.err;
   EXPECT_EQ(RunAt("A", {"get", listed.back()["key"], "-o", "raw"}).out,
-            listed.back()["loser"]["value"].get<std::string>());
+            listed.back()["loser"]["value"]["text"].get<std::string>());
   ASSERT_THAT(Listed("A", {"--open"})["conflicts"], SizeIs(1));
 
   const Finished again =

@@ -63,8 +63,8 @@ class CliMember : public ::testing::Test {
                  const std::string& input_path = "") {
     return RunLamppostAt(cluster_.node(id)->address(), words, input_path);
   }
-  // Returns the output of `member list` at the node without timestamps, such as "A seed self, B member at
-  // http://…".
+  // Returns the output of `member list` at the node without timestamps, such as
+  // "A MEMBER_STATE_SEED self, B MEMBER_STATE_MEMBER at http://…".
   std::string ListAt(const std::string& id) {
     const Finished listed = RunAt(id, {"member", "list", "-o", "json"});
     EXPECT_EQ(listed.exit_code, 0) << listed.err;
@@ -93,7 +93,8 @@ class CliMember : public ::testing::Test {
     const Finished added = RunAt("A", {"member", "add", address});
     ASSERT_EQ(added.exit_code, 0) << added.err;
     EXPECT_EQ(added.out, absl::StrCat("OK D at ", address, " is a member\n"));
-    for (const std::string& id : cluster_.ids()) ASSERT_OK(AwaitListed(id, "D member at " + address));
+    for (const std::string& id : cluster_.ids())
+      ASSERT_OK(AwaitListed(id, "D MEMBER_STATE_MEMBER at " + address));
   }
 
   Cluster cluster_{{}};
@@ -101,7 +102,7 @@ class CliMember : public ::testing::Test {
 };
 
 TEST_F(CliMember, AddsAndRemovesAFourthNode) {
-  EXPECT_THAT(ListAt("A"), StartsWith("A seed self, B seed at http://"));
+  EXPECT_THAT(ListAt("A"), StartsWith("A MEMBER_STATE_SEED self, B MEMBER_STATE_SEED at http://"));
   ASSERT_OK(cluster_.client("A")->Put("x", "1").status());
   ASSERT_NO_FATAL_FAILURE(AddFourthNode());
   ASSERT_OK(fourth_->WaitServing());
@@ -114,7 +115,7 @@ TEST_F(CliMember, AddsAndRemovesAFourthNode) {
   EXPECT_THAT(live.err, HasSubstr("MEMBER_IS_LIVE"));
   const Finished removed = RunAt("B", {"member", "remove", "D", "--yes", "--force"});
   EXPECT_EQ(removed.exit_code, 0) << removed.err;
-  for (const std::string& id : cluster_.ids()) EXPECT_OK(AwaitListed(id, "D removed"));
+  for (const std::string& id : cluster_.ids()) EXPECT_OK(AwaitListed(id, "D MEMBER_STATE_REMOVED"));
   EXPECT_EQ(RunAt("B", {"member", "list", "-o", "raw"}).out, "A\nB\nC\n");
   EXPECT_EQ(RunAt("B", {"member", "remove", "D", "--yes"}).exit_code, 0)
       << "removing a removed member must succeed";
@@ -130,7 +131,7 @@ TEST_F(CliMember, RemoveAsksForTheNodeIdOnlyOnATerminal) {
   const Finished removed = RunAt("A", remove, terminal.path());
   EXPECT_EQ(removed.exit_code, 0) << removed.err;
   EXPECT_THAT(removed.err, HasSubstr("Type its id to continue: "));
-  EXPECT_OK(AwaitListed("A", "C removed"));
+  EXPECT_OK(AwaitListed("A", "C MEMBER_STATE_REMOVED"));
 }
 
 }  // namespace

@@ -49,11 +49,11 @@ TEST_F(Cli, StatusShowsAConvergedCluster) {
   ASSERT_EQ(finished.exit_code, 0) << finished.err;
   const json status = json::parse(finished.out);
   EXPECT_EQ(status.at("node_id"), "A");
-  EXPECT_EQ(status.at("keys"), 1);
+  EXPECT_EQ(status.at("keys"), "1");
   EXPECT_EQ(status.at("converged"), true);
   EXPECT_EQ(status.at("content_hash"), cluster_.client("B")->Status()->content_hash());
   ASSERT_EQ(status.at("peers").size(), 2u);
-  for (const json& peer : status.at("peers")) EXPECT_EQ(peer.at("state"), "live");
+  for (const json& peer : status.at("peers")) EXPECT_EQ(peer.at("state"), "PEER_STATE_LIVE");
   const Finished table = RunLamppostAt(cluster_.Addresses(), {"status"});
   EXPECT_EQ(table.exit_code, 0) << table.err;
   EXPECT_FALSE(absl::StrContains(table.out, "\x1b")) << "the output must not be coloured without a terminal";

@@ -47,9 +47,9 @@ class Explain : public ::testing::Test {
 TEST_F(Explain, ShowsHowAKeyArrivedAndWhichMembersHaveIt) {
   ASSERT_OK(cluster_->client("A")->Put("x", "10").status());
   ASSERT_OK(cluster_->WaitText("B", "x", "10", absl::Seconds(20)));
-  EXPECT_EQ(ExplainKey("A", "x")["arrival"]["way"], "written");
+  EXPECT_EQ(ExplainKey("A", "x")["arrival"]["way"], "ARRIVAL_WAY_WRITTEN");
   const json at_b = ExplainKey("B", "x");
-  EXPECT_EQ(at_b["arrival"]["way"], "live");
+  EXPECT_EQ(at_b["arrival"]["way"], "ARRIVAL_WAY_LIVE");
   EXPECT_EQ(at_b["arrival"]["from"], "A");
   EXPECT_EQ(at_b["current"]["version"]["node_id"], "A");
   ASSERT_OK(
@@ -69,7 +69,7 @@ TEST_F(Explain, ShowsMembersThatBlockStability) {
   EXPECT_EQ(waiting["stable"], false);
   ASSERT_OK(cluster_->node("C")->Start());
   ASSERT_OK(cluster_->WaitConverged());
-  EXPECT_EQ(ExplainKey("C", "x")["arrival"]["way"], "catch_up");
+  EXPECT_EQ(ExplainKey("C", "x")["arrival"]["way"], "ARRIVAL_WAY_CATCH_UP");
   ASSERT_OK(
       WaitFor("the write to be causally stable", absl::Seconds(20), [&] { return IsStable("A", "x"); }));
 }
@@ -89,7 +89,7 @@ TEST_F(Explain, ShowsTheConcurrentWriteThatLost) {
 }
 
 TEST_F(Explain, ExitsWithCode1ForAMissingOrDeletedKey) {
-  EXPECT_TRUE(ExplainKey("A", "never", 1)["current"].is_null());
+  EXPECT_FALSE(ExplainKey("A", "never", 1).contains("current"));
   ASSERT_OK(cluster_->client("A")->Put("x", "10").status());
   EXPECT_EQ(cluster_->node("C")->Stop().value(), 0);
   ASSERT_OK(cluster_->client("A")->Delete("x").status());

@@ -50,14 +50,15 @@ class LinkFault : public ::testing::Test {
     ASSERT_EQ(done.exit_code, 0) << absl::StrJoin(words, " ") << ": " << done.err;
   }
 
-  // Returns all faults from `fault list`. Ignores nodes for which it reports an error.
+  // Returns all faults from `fault list`, with their node as "from". Ignores nodes for which it reports an
+  // error.
   std::vector<json> Faults() {
     std::vector<json> faults;
     const Finished list = Fault({"list", "-o", "json"});
     const json listed = json::parse(list.out);
     for (const json& node : listed.at("nodes")) {
       if (!node.contains("faults")) continue;
-      for (const json& fault : node["faults"]) faults.push_back(fault);
+      for (const json& fault : node["faults"]) faults.emplace_back(fault)["from"] = node["node_id"];
     }
     return faults;
   }
@@ -68,9 +69,10 @@ class LinkFault : public ::testing::Test {
     }
     return nullptr;
   }
+  static int64_t Number(const json& digits) { return std::stoll(digits.get<std::string>()); }
   uint64_t Dropped(const std::string& from, const std::string& to) {
     const json fault = FaultOf(from, to);
-    return fault.is_null() ? 0 : fault["dropped"].get<uint64_t>();
+    return fault.is_null() ? 0 : Number(fault["dropped"]);
   }
   // Waits until enough messages are lost to include a value and its retransmission.
   absl::Status WaitLost(const std::string& from, const std::string& to) {
@@ -115,8 +117,8 @@ TEST_F(LinkFault, DelayAffectsOnlyItsLink) {
   // Several clocks with a resolution of milliseconds are involved.
   const absl::Duration grain = absl::Milliseconds(5);
   EXPECT_GE(Arrival("C", "x") - put, delay - grain);
-  EXPECT_GT(FaultOf("A", "C")["delayed"], 0);
-  EXPECT_EQ(FaultOf("C", "A")["delay_ms"], 800) << "the fault must apply in both directions";
+  EXPECT_GT(Number(FaultOf("A", "C")["delayed"]), 0);
+  EXPECT_EQ(Number(FaultOf("C", "A")["delay_ms"]), 800) << "the fault must apply in both directions";
   Must({"clear"});
   EXPECT_OK(cluster_->WaitConverged());
 }
@@ -182,9 +184,9 @@ TEST_F(LinkFault, NodesConvergeDespiteDuplicatedAndReorderedMessages) {
   }
   EXPECT_OK(cluster_->WaitConverged());
   const json fault = FaultOf("A", "B");
-  EXPECT_GT(fault["duplicated"], 0);
-  EXPECT_GT(fault["delayed"], 0);
-  EXPECT_EQ(fault["dropped"], 0);
+  EXPECT_GT(Number(fault["duplicated"]), 0);
+  EXPECT_GT(Number(fault["delayed"]), 0);
+  EXPECT_EQ(Number(fault["dropped"]), 0);
   Must({"clear"});
   EXPECT_OK(cluster_->WaitConverged());
 }
@@ -194,7 +196,7 @@ TEST_F(LinkFault, FaultEndsAfterItsDuration) {
   Must({"cut", "A", "C", "--for", "60s"});
   Must({"drop", "A", "C", "50%"});
   const json fault = FaultOf("A", "C");
-  EXPECT_THAT(fault["left_ms"].get<int>(), AllOf(Gt(0), Le(60'000)))
+  EXPECT_THAT(Number(fault["for_ms"]), AllOf(Gt(0), Le(60'000)))
       << "the second fault must keep the remaining duration";
   EXPECT_TRUE(fault["cut"]);
   EXPECT_EQ(fault["drop"], 0.5);

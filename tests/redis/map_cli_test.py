@@ -83,7 +83,7 @@ class MapCliTest(ServerTest):
         for row in [r"n \+= 2  by \S+@A\.1\n", r"x = early  by \S+@A\.1, hidden", r"x = late  by \S+@B\.1\n"]:
             self.assertRegex(explanation, row)
         writes = a.json("explain", "m", "--field", "y")["field_writes"]
-        self.assertEqual([(each["field"], each["value"], each["hidden"]) for each in writes],
+        self.assertEqual([(each["field"], each["value"]["text"], each["hidden"]) for each in writes],
                          [("y", "early", True), ("y", "late", False)])
         self.assertRegex(self.expect(a, "conflicts"), r"x=early +\S+ +x=late")
         self.expect(a, "conflicts resolve m --field x --keep loser")

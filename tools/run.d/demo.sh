@@ -52,7 +52,7 @@ show_equal_hashes() {
   local node clock hash first=''
   for node in "${NODES[@]}"; do wait_until 30 "node $node to converge" is_converged "$node"; done
   for node in "${NODES[@]}"; do
-    clock=$(status_field "$node" clock)
+    clock=$(status_field "$node" counter)
     hash=$(status_field "$node" content_hash)
     see "node $node: clock $clock, content hash $hash"
     [ "$hash" = "${first:=$hash}" ] || die "the content hashes differ"

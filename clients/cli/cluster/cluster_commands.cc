@@ -13,7 +13,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
-#include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "clients/cli/cluster/commands.h"
 #include "clients/cli/context/context.h"
@@ -47,11 +46,7 @@ std::vector<NodeStatus> QueryEveryNode(Context* context) {
 Json StatusesJson(const std::vector<NodeStatus>& nodes) {
   Json list = Json::array();
   for (const NodeStatus& node : nodes) {
-    if (node.result.ok()) {
-      list.push_back(StatusJson(node.result.response, node.address));
-    } else {
-      list.push_back({{"address", node.address}, {"error", ErrorJson(node.result.status)}});
-    }
+    list.push_back(AnswerJson({{"address", node.address}}, node.result.status, node.result.response));
   }
   return {{"nodes", std::move(list)}};
 }
@@ -59,7 +54,7 @@ Json StatusesJson(const std::vector<NodeStatus>& nodes) {
 int RunStatusOfEveryNode(Context* context) {
   const std::vector<NodeStatus> nodes = QueryEveryNode(context);
   if (context->arguments().format == OutputFormat::kJson) {
-    *context->io().out << Line(StatusesJson(nodes)) << "\n" << std::flush;
+    *context->io().out << TerminalJson(StatusesJson(nodes)) << "\n" << std::flush;
   } else {
     *context->io().out << FormatStatuses(nodes, context->io().out_colour) << std::flush;
   }
@@ -79,10 +74,8 @@ int RunStatus(Context* context) {
   }
   const StatusResult result = context->MakeClient()->Status({context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << (json ? Line(StatusJson(result.response, result.node)) + "\n"
-                              : FormatStatus(result.response, result.node, context->io().out_colour))
-                     << std::flush;
-  return kExitDone;
+  return context->Print(result.response,
+                        FormatStatus(result.response, result.node, context->io().out_colour));
 }
 
 namespace {
@@ -137,7 +130,7 @@ Style StyleOf(kv::v1::Health health) {
 
 // "in sync", "behind", "diverged" or "unreachable".
 Cell HealthWord(kv::v1::Health health) {
-  return Cell(absl::StrReplaceAll(HealthName(health), {{"_", " "}}), StyleOf(health));
+  return Cell(absl::StrReplaceAll(EnumWord(health), {{"_", " "}}), StyleOf(health));
 }
 
 // "in sync", or the peers that are not: "B is behind, C is unreachable".
@@ -218,7 +211,7 @@ std::string Peers(const kv::v1::StatusResponse& status, Colour colour) {
              Title("CLOCK OFFSET"), Title("HASH"), Title("ADDRESS"), Title("DETAIL")});
   for (const kv::v1::PeerStatus& peer : status.peers()) {
     table.Add({peer.node_id().empty() ? "?" : Printable(peer.node_id()), HealthWord(peer.health()),
-               Cell(PeerStateName(peer.state()), StyleOf(peer.state())), Lag(peer),
+               Cell(EnumWord(peer.state()), StyleOf(peer.state())), Lag(peer),
                peer.has_last_answer_ms()
                    ? absl::StrCat(FormatDurationMs(static_cast<int64_t>(peer.last_answer_ms())), " ago")
                    : "never",
@@ -305,18 +298,16 @@ kv::v1::StatusResponse StatusAt(Context* context, const std::string& host_port) 
 int List(Context* context, client::AdminClient* client) {
   const auto result = client->ListMembers({context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatMembers(result, StatusAt(context, result.node), absl::Now(),
-                                      context->arguments().format, context->io().out_colour)
-                     << std::flush;
-  return kExitDone;
+  return context->Print(result.response,
+                        FormatMembers(result, StatusAt(context, result.node), absl::Now(),
+                                      context->arguments().format, context->io().out_colour));
 }
 
 int Add(Context* context, client::AdminClient* client) {
   const MemberArguments& arguments = context->arguments().member;
   const auto result = client->AddMember(arguments.address, arguments.node_id, {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatAdded(result, context->arguments().format) << std::flush;
-  return kExitDone;
+  return context->Print(result.response, FormatAdded(result, context->arguments().format));
 }
 
 // Asks the user to confirm by typing the id. Returns false if standard input is not a terminal.
@@ -341,8 +332,7 @@ int Remove(Context* context, client::AdminClient* client) {
   }
   const auto result = client->RemoveMember(arguments.node_id, arguments.force, {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatRemoved(arguments.node_id, result, context->arguments().format) << std::flush;
-  return kExitDone;
+  return context->Print(result.response, FormatRemoved(arguments.node_id, context->arguments().format));
 }
 
 }  // namespace
@@ -362,12 +352,6 @@ int RunMember(Context* context) {
 
 namespace {
 
-std::string StateName(kv::v1::MemberState state) {
-  const std::string name = kv::v1::MemberState_Name(state);
-  if (name.empty()) return absl::StrCat("state_", static_cast<int>(state));  // From a newer server.
-  return absl::AsciiStrToLower(absl::StripPrefix(name, "MEMBER_STATE_"));
-}
-
 // Returns nullopt for the node itself, and for other members that are not among its peers.
 std::optional<kv::v1::Health> HealthOf(const kv::v1::Member& member, const kv::v1::StatusResponse& status) {
   if (member.self() || member.state() == kv::v1::MEMBER_STATE_REMOVED) return std::nullopt;
@@ -376,15 +360,6 @@ std::optional<kv::v1::Health> HealthOf(const kv::v1::Member& member, const kv::v
       return peer.health();
   }
   return std::nullopt;
-}
-
-Json MemberJson(const kv::v1::Member& member, std::optional<kv::v1::Health> health) {
-  Json object = {
-      {"node_id", member.node_id()}, {"address", member.address()}, {"state", StateName(member.state())},
-      {"self", member.self()},       {"last_answer", nullptr},      {"health", nullptr}};
-  if (health) object["health"] = HealthName(*health);
-  if (member.has_last_answer()) object["last_answer"] = TimeText(member.last_answer());
-  return object;
 }
 
 std::string Answered(const kv::v1::Member& member, absl::Time now) {
@@ -400,14 +375,6 @@ std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& res
                           const kv::v1::StatusResponse& status, absl::Time now, OutputFormat format,
                           Colour colour) {
   const auto& members = result.response.members();
-  if (format == OutputFormat::kJson) {
-    Json list = Json::array();
-    for (const kv::v1::Member& member : members) list.push_back(MemberJson(member, HealthOf(member, status)));
-    return absl::StrCat(Line({{"members", std::move(list)},
-                              {"clock", result.response.clock().counter()},
-                              {"node", result.node}}),
-                        "\n");
-  }
   if (format == OutputFormat::kRaw) {
     std::string text;
     for (const kv::v1::Member& member : members) {
@@ -422,7 +389,7 @@ std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& res
     const bool removed = member.state() == kv::v1::MEMBER_STATE_REMOVED;
     const std::optional<kv::v1::Health> health = HealthOf(member, status);
     table.Add({member.node_id().empty() ? "?" : Printable(member.node_id()),
-               Cell(StateName(member.state()), removed ? Style::kBad : Style::kPlain),
+               Cell(EnumWord(member.state()), removed ? Style::kBad : Style::kPlain),
                health ? HealthWord(*health) : Cell("-"), Answered(member, now), Printable(member.address())});
   }
   return table.Render(colour);
@@ -430,28 +397,12 @@ std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& res
 
 std::string FormatAdded(const client::Result<kv::v1::AddMemberResponse>& result, OutputFormat format) {
   const kv::v1::Member& member = result.response.member();
-  if (format == OutputFormat::kJson) {
-    return absl::StrCat(Line({{"node_id", member.node_id()},
-                              {"address", member.address()},
-                              {"state", StateName(member.state())},
-                              {"clock", result.response.clock().counter()},
-                              {"node", result.node}}),
-                        "\n");
-  }
   if (format == OutputFormat::kRaw) return absl::StrCat(Printable(member.node_id()), "\n");
   return absl::StrCat("OK ", Printable(member.node_id()), " at ", Printable(member.address()),
                       " is a member\n");
 }
 
-std::string FormatRemoved(const std::string& node_id,
-                          const client::Result<kv::v1::RemoveMemberResponse>& result, OutputFormat format) {
-  if (format == OutputFormat::kJson) {
-    return absl::StrCat(Line({{"node_id", node_id},
-                              {"state", "removed"},
-                              {"clock", result.response.clock().counter()},
-                              {"node", result.node}}),
-                        "\n");
-  }
+std::string FormatRemoved(const std::string& node_id, OutputFormat format) {
   if (format == OutputFormat::kRaw) return absl::StrCat(Printable(node_id), "\n");
   return absl::StrCat("OK ", Printable(node_id), " is removed\n");
 }

@@ -1,4 +1,4 @@
-// Formats the output of the status and member commands. Pure.
+// Formats the output of the status and member commands as a table or raw. Pure.
 #ifndef LAMPPOST_CLIENTS_CLI_CLUSTER_CLUSTER_COMMANDS_H_
 #define LAMPPOST_CLIENTS_CLI_CLUSTER_CLUSTER_COMMANDS_H_
 
@@ -32,8 +32,7 @@ std::string FormatMembers(const client::Result<kv::v1::ListMembersResponse>& res
                           const kv::v1::StatusResponse& status, absl::Time now, OutputFormat format,
                           Colour colour);
 std::string FormatAdded(const client::Result<kv::v1::AddMemberResponse>& result, OutputFormat format);
-std::string FormatRemoved(const std::string& node_id,
-                          const client::Result<kv::v1::RemoveMemberResponse>& result, OutputFormat format);
+std::string FormatRemoved(const std::string& node_id, OutputFormat format);
 
 }  // namespace lamppost::cli
 

@@ -2,6 +2,7 @@
 #include "clients/cli/cluster/cluster_commands.h"
 
 #include <gmock/gmock.h>
+#include <google/protobuf/util/json_util.h>
 #include <grpcpp/server.h>
 #include <grpcpp/server_builder.h>
 #include <gtest/gtest.h>
@@ -55,22 +56,13 @@ std::string FormatExampleMembers(OutputFormat format) {
   return FormatMembers(ExampleMembers(), status, absl::FromUnixSeconds(kNowSeconds), format, Colour::kOff);
 }
 
-TEST(MemberFormatTest, ListsMembersInEachFormat) {
+TEST(MemberFormatTest, ListsMembersAsATableAndRaw) {
   EXPECT_EQ(FormatExampleMembers(OutputFormat::kTable),
             "NODE   STATE    HEALTH   ANSWERED   ADDRESS\n"
             "A      seed     -        this node\n"
             "B\\x1b  member   in sync  3s ago     http://h:2\n"
             "C      removed  -        -          http://h:3\n");
   EXPECT_EQ(FormatExampleMembers(OutputFormat::kRaw), "A\nB\\x1b\n");
-  EXPECT_EQ(FormatExampleMembers(OutputFormat::kJson),
-            R"({"members":[{"node_id":"A","address":"","state":"seed","self":true,"last_answer":null,)"
-            R"("health":null},)"
-            R"({"node_id":"B\u001b","address":"http://h:2","state":"member","self":false,)"
-            R"("last_answer":"2027-01-15T07:59:57Z","health":"in_sync"},)"
-            R"({"node_id":"C","address":"http://h:3","state":"removed","self":false,"last_answer":null,)"
-            R"("health":null}],)"
-            R"("clock":19,"node":"h:1"})"
-            "\n");
 }
 
 TEST(MemberFormatTest, FormatsAddedAndRemovedMembers) {
@@ -82,15 +74,8 @@ TEST(MemberFormatTest, FormatsAddedAndRemovedMembers) {
   added.response.mutable_member()->set_state(kv::v1::MEMBER_STATE_MEMBER);
   EXPECT_EQ(FormatAdded(added, OutputFormat::kTable), "OK D at http://h:4 is a member\n");
   EXPECT_EQ(FormatAdded(added, OutputFormat::kRaw), "D\n");
-  EXPECT_EQ(FormatAdded(added, OutputFormat::kJson),
-            R"({"node_id":"D","address":"http://h:4","state":"member","clock":19,"node":"h:1"})"
-            "\n");
-  client::Result<kv::v1::RemoveMemberResponse> removed;
-  removed.node = "h:1";
-  EXPECT_EQ(FormatRemoved("C", removed, OutputFormat::kTable), "OK C is removed\n");
-  EXPECT_EQ(FormatRemoved("C", removed, OutputFormat::kRaw), "C\n");
-  EXPECT_EQ(FormatRemoved("C", removed, OutputFormat::kJson),
-            "{\"node_id\":\"C\",\"state\":\"removed\",\"clock\":0,\"node\":\"h:1\"}\n");
+  EXPECT_EQ(FormatRemoved("C", OutputFormat::kTable), "OK C is removed\n");
+  EXPECT_EQ(FormatRemoved("C", OutputFormat::kRaw), "C\n");
 }
 
 }  // namespace
@@ -244,6 +229,12 @@ TEST_F(MemberCommandTest, ReportsARejectedRequestAsFailed) {
   EXPECT_EQ(added.exit_code, 3);
   EXPECT_EQ(json::parse(added.err)["error"]["reason"], "MEMBER_EXISTS");
   EXPECT_THAT(service_.requests(), ElementsAre("remove C", "add h:1"));
+}
+
+TEST_F(MemberCommandTest, PrintsTheResponsesAsJson) {
+  EXPECT_TRUE(json::parse(Run({"member", "list", "-o", "json"}).out).at("members").is_array());
+  EXPECT_EQ(json::parse(Run({"member", "add", "h:1", "-o", "json"}).out)["member"]["self"], false);
+  EXPECT_TRUE(json::parse(Run({"member", "remove", "C", "--yes", "-o", "json"}).out).is_object());
 }
 
 TEST_F(MemberCommandTest, ListsAndAddsMembers) {
@@ -405,7 +396,6 @@ TEST(StatusFormatTest, ShowsActiveLinkFaults) {
             std::string::npos);
   status.set_link_faults(2);
   EXPECT_NE(FormatStatus(status, "h:1", Colour::kOff).find("in force on 2 links:"), std::string::npos);
-  EXPECT_EQ(StatusJson(status, "h:1")["link_faults"], 2);
 }
 
 TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
@@ -427,32 +417,34 @@ TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
             "h:2: h:2 cannot be reached\n");
 }
 
-TEST(StatusFormatTest, FormatsTheStatusAsJson) {
-  EXPECT_EQ(
-      Line(StatusJson(ExampleStatus(), "h:1")),
-      R"({"node_id":"A","incarnation":"8589934593","clock":120,)"
-      R"("version_vector":[{"node_id":"A","incarnation":"8589934593","counter":119}],"keys":3,"tombstones":1,)"
-      R"("content_hash":"0123456789abcdef0123456789abcdef","stable":100,"peers":[)"
-      R"({"node_id":"B","address":"http://h:2","state":"catching_up","version_vector":[],"lag":19,"detail":"",)"
-      R"("incarnation":"0","content_hash":"","last_answer_ms":40,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":2,"lag_ms":15300,"clock_offset_ms":-250,"health":"behind","lead_ms":0},)"
-      R"({"node_id":"","address":"http://h:3","state":"down","version_vector":[],"lag":0,"detail":"refused\n",)"
-      R"("incarnation":"0","content_hash":"","last_answer_ms":null,"catch_up_bytes_sent":0,"full_syncs_sent":0,"divergent_buckets":0,"repaired_buckets":0,"lag_writes":null,"lag_ms":0,"clock_offset_ms":null,"health":"unreachable","lead_ms":0}],"converged":false,"conflicts":2,"ledger_entries":3,"ledger_open":2,"ledger_dropped":5,)"
-      R"("cluster":"lamppost","version":"0.1.0","durability":"sync","uptime_ms":61000,"write_refusal":"",)"
-      R"("removed":false,"gc_watermark":90,"blocked_by":[)"
-      R"({"node_id":"B","address":"http://h:2","detail":"has A.2 up to 100 only"}],"refilling":false,"link_faults":0,)"
-      R"("clock_kind":"logical","state":"serving","health":"unreachable","store_bytes":1536,)"
-      R"("disk_free_bytes":1073741824,"disk_reserve_bytes":67108864,"disk_nearly_full":false,)"
-      R"("address":"h:1"})");
+TEST(StatusFormatTest, FormatsTheStatusAsProtobufJson) {
+  const Json status = *MessageJson(ExampleStatus());
+  EXPECT_EQ(status.at("gc_watermark"), "90");
+  EXPECT_EQ(status.at("converged"), false);
+  EXPECT_EQ(status.at("link_faults"), 0);
+  const Json& peer = status.at("peers").at(1);
+  EXPECT_EQ(peer.at("state"), "PEER_STATE_DOWN");
+  EXPECT_EQ(peer.at("version_vector"), Json::array());
+  EXPECT_FALSE(peer.contains("lag_writes")) << "an unknown lag must not look like none";
+  kv::v1::StatusResponse parsed;
+  ASSERT_TRUE(google::protobuf::util::JsonStringToMessage(Line(status), &parsed).ok());
+  EXPECT_EQ(parsed.SerializeAsString(), ExampleStatus().SerializeAsString());
+}
+
+TEST(StatusFormatTest, ReportsAnAnswerWithoutAJsonForm) {
+  kv::v1::StatusResponse status;
+  status.mutable_activity()->add_events()->mutable_at()->set_seconds(INT64_MAX);
+  EXPECT_EQ(AnswerJson({{"address", "h:1"}}, absl::OkStatus(), status)["error"]["reason"], "BAD_ANSWER");
 }
 
 TEST(StatusFormatTest, NamesEachPeerState) {
-  EXPECT_EQ(PeerStateName(kv::v1::PEER_STATE_DOWN), "down");
-  EXPECT_EQ(PeerStateName(kv::v1::PEER_STATE_PROBING), "probing");
-  EXPECT_EQ(PeerStateName(kv::v1::PEER_STATE_LIVE), "live");
-  EXPECT_EQ(PeerStateName(kv::v1::PEER_STATE_CATCHING_UP), "catching_up");
-  EXPECT_EQ(PeerStateName(kv::v1::PEER_STATE_REFUSED), "refused");
-  EXPECT_EQ(PeerStateName(kv::v1::PEER_STATE_SILENT), "silent");
-  EXPECT_EQ(PeerStateName(static_cast<kv::v1::PeerState>(99)), "state_99");
+  EXPECT_EQ(EnumWord(kv::v1::PEER_STATE_DOWN), "down");
+  EXPECT_EQ(EnumWord(kv::v1::PEER_STATE_PROBING), "probing");
+  EXPECT_EQ(EnumWord(kv::v1::PEER_STATE_LIVE), "live");
+  EXPECT_EQ(EnumWord(kv::v1::PEER_STATE_CATCHING_UP), "catching_up");
+  EXPECT_EQ(EnumWord(kv::v1::PEER_STATE_REFUSED), "refused");
+  EXPECT_EQ(EnumWord(kv::v1::PEER_STATE_SILENT), "silent");
+  EXPECT_EQ(EnumWord(static_cast<kv::v1::PeerState>(99)), "unknown_99");
 }
 
 }  // namespace

@@ -16,6 +16,7 @@
 #include "absl/time/time.h"
 #include "clients/cli/cluster/commands.h"
 #include "clients/cli/context/context.h"
+#include "clients/cli/io/json_output.h"
 #include "clients/cli/io/text_output.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -324,20 +325,12 @@ Json NodeJson(const std::string& node_id, const std::string& address) {
   return {{"node_id", node_id}, {"address", address}};
 }
 
-// {"nodes":[{"node_id":…,"address":…, and the members of `describe`, or "error"},…]}
-template <typename Response, typename Describe>
-std::string NodesLine(const std::vector<NodeAnswer<Response>>& answers, Describe describe) {
+template <typename Response>
+std::string NodesLine(const std::vector<NodeAnswer<Response>>& answers) {
   Json nodes = Json::array();
-  for (const NodeAnswer<Response>& answer : answers) {
-    Json object = NodeJson(answer.node_id, answer.address);
-    if (answer.result.ok()) {
-      describe(answer, &object);
-    } else {
-      object["error"] = ErrorJson(answer.result.status);
-    }
-    nodes.push_back(std::move(object));
-  }
-  return absl::StrCat(Line({{"nodes", std::move(nodes)}}), "\n");
+  for (const auto& [node_id, address, result] : answers)
+    nodes.push_back(AnswerJson(NodeJson(node_id, address), result.status, result.response));
+  return TerminalJson({{"nodes", std::move(nodes)}}) + "\n";
 }
 
 // Reports that there are no faults. Mentions only nodes that have answered.
@@ -379,32 +372,12 @@ std::string LinkFaultText(const LinkFault& fault) {
   return absl::StrJoin(effects, ", ");
 }
 
-Json LinkFaultJson(const std::string& from, const LinkFault& fault) {
-  Json object = {{"from", from},
-                 {"to", fault.to()},
-                 {"delay_ms", fault.delay_ms()},
-                 {"jitter_ms", fault.jitter_ms()},
-                 {"drop", fault.drop()},
-                 {"duplicate", fault.duplicate()},
-                 {"reorder", fault.reorder()},
-                 {"cut", fault.cut()},
-                 {"pause", fault.pause()},
-                 {"left_ms", nullptr},
-                 {"dropped", fault.dropped()},
-                 {"delayed", fault.delayed()},
-                 {"duplicated", fault.duplicated()}};
-  if (fault.for_ms() > 0) object["left_ms"] = fault.for_ms();
-  return object;
-}
-
 std::string FormatPlacedFaults(const std::vector<PlacedFault>& faults, OutputFormat format) {
   Json nodes = Json::array();
   std::string text;
   for (const PlacedFault& placed : faults) {
     const LinkFault& fault = placed.fault;
-    Json object = NodeJson(placed.node_id, placed.address);
-    object["set"] = LinkFaultJson(placed.node_id, fault);
-    nodes.push_back(std::move(object));
+    nodes.push_back(AnswerJson(NodeJson(placed.node_id, placed.address), absl::OkStatus(), fault));
     if (format == OutputFormat::kRaw) {
       text += RawLine(placed.node_id, fault);
     } else {
@@ -413,21 +386,13 @@ std::string FormatPlacedFaults(const std::vector<PlacedFault>& faults, OutputFor
                       "\n");
     }
   }
-  if (format == OutputFormat::kJson) return absl::StrCat(Line({{"nodes", std::move(nodes)}}), "\n");
+  if (format == OutputFormat::kJson) return TerminalJson({{"nodes", std::move(nodes)}}) + "\n";
   return text;
 }
 
 std::string FormatLinkFaults(const std::vector<NodeAnswer<kv::v1::ListLinkFaultsResponse>>& answers,
                              OutputFormat format, Colour colour) {
-  if (format == OutputFormat::kJson) {
-    return NodesLine(answers, [](const auto& answer, Json* object) {
-      Json faults = Json::array();
-      for (const LinkFault& fault : answer.result.response.faults()) {
-        faults.push_back(LinkFaultJson(answer.node_id, fault));
-      }
-      (*object)["faults"] = std::move(faults);
-    });
-  }
+  if (format == OutputFormat::kJson) return NodesLine(answers);
   if (format == OutputFormat::kRaw) {
     std::string text;
     for (const auto& answer : answers) {
@@ -442,11 +407,7 @@ std::string FormatLinkFaults(const std::vector<NodeAnswer<kv::v1::ListLinkFaults
 
 std::string FormatClearedFaults(const std::vector<NodeAnswer<kv::v1::ClearLinkFaultsResponse>>& answers,
                                 OutputFormat format) {
-  if (format == OutputFormat::kJson) {
-    return NodesLine(answers, [](const auto& answer, Json* object) {
-      (*object)["cleared"] = answer.result.response.cleared();
-    });
-  }
+  if (format == OutputFormat::kJson) return NodesLine(answers);
   std::string text;
   for (const auto& answer : answers) {
     if (!answer.result.ok()) continue;

@@ -6,7 +6,6 @@
 #include <vector>
 
 #include "clients/cli/arguments/arguments.h"
-#include "clients/cli/io/json_output.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/client.h"
 #include "lamppost/kv/v1/faults.pb.h"
@@ -30,8 +29,6 @@ struct NodeAnswer {
 
 // Returns the effects of a fault, such as "delay 5s to 6s, drop 30%", "cut" or "pause".
 std::string LinkFaultText(const kv::v1::LinkFault& fault);
-// `from`: the id of the sending node.
-Json LinkFaultJson(const std::string& from, const kv::v1::LinkFault& fault);
 
 std::string FormatPlacedFaults(const std::vector<PlacedFault>& faults, OutputFormat format);
 // Omits nodes that have not answered, except in JSON, which contains their errors.

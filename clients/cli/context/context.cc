@@ -206,6 +206,17 @@ void Context::PrintAttempt(const client::AttemptReport& report) {
   *io_.err << line << std::flush;  // A single write, because several threads may report at the same time.
 }
 
+int Context::Print(absl::string_view text) {
+  *io_.out << text << std::flush;
+  return kExitDone;
+}
+
+int Context::Print(const google::protobuf::Message& response, absl::string_view text) {
+  if (arguments_.format != OutputFormat::kJson) return Print(text);
+  const absl::StatusOr<Json> json = MessageJson(response);
+  return json.ok() ? Print(TerminalJson(*json) + "\n") : Report(json.status());
+}
+
 std::string Context::Describe(const Failure& failure) const {
   if (arguments_.format == OutputFormat::kJson) return Line(FailureJson(failure)) + "\n";
   const char* const outcome = failure.outcome == client::Outcome::kUnknown ? " outcome unknown: "

@@ -80,6 +80,12 @@ class Context {
   // Restarts the timeout. Call it after waiting for the user.
   void RestartDeadline();
 
+  // Prints the result of the command. Returns kExitDone.
+  int Print(absl::string_view text);
+  // Prints the result of an administrative command: the response with -o json, and otherwise `text`. Returns
+  // the exit code.
+  int Print(const google::protobuf::Message& response, absl::string_view text);
+
   // Formats the failure for stderr in the selected output format.
   std::string Describe(const Failure& failure) const;
   // Reports the failure on stderr in the selected output format. Returns its exit code.

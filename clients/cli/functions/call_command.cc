@@ -7,7 +7,6 @@
 #include <utility>
 #include <vector>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
@@ -64,7 +63,7 @@ client::FunctionCallResult Call(Context* context, const rpc::Json& params) {
 // Prints a result or a function's failure. Returns the exit code.
 int PrintOutcome(Context* context, const rpc::v1::Outcome& outcome, const Json& json) {
   const OutputFormat format = context->arguments().format;
-  if (format == OutputFormat::kJson) *context->io().out << TerminalJson(json, -1) << "\n" << std::flush;
+  if (format == OutputFormat::kJson) *context->io().out << TerminalJson(json) << "\n" << std::flush;
   switch (outcome.kind_case()) {
     case rpc::v1::Outcome::kResult:
       if (format != OutputFormat::kJson)
@@ -160,8 +159,7 @@ StoredCall FindCall(Context* context) {
 
 int ReportUnfinished(Context* context, const StoredCall& stored) {
   if (context->arguments().format == OutputFormat::kJson) {
-    *context->io().out << TerminalJson(StoredCallJson(stored.response, stored.server), -1) << "\n"
-                       << std::flush;
+    *context->io().out << TerminalJson(StoredCallJson(stored.response, stored.server)) << "\n" << std::flush;
     return kExitUnknown;
   }
   *context->io().out << FormatUnfinished(stored.response) << std::flush;
@@ -219,6 +217,11 @@ Json FunctionErrorJson(const rpc::v1::FunctionError& error) {
   return json;
 }
 
+Json ProgressJson(const rpc::v1::Progress& progress) {
+  return {{"fraction", progress.has_fraction() ? Json(progress.fraction()) : Json(nullptr)},
+          {"message", progress.message()}};
+}
+
 // Adds the members that describe the run.
 void AddRun(const rpc::v1::Outcome& outcome, Json* object) {
   (*object)["started"] = TimestampJson(outcome.started());
@@ -235,21 +238,6 @@ std::vector<std::string> ParamsWords(const FunctionArguments& arguments, const r
 }
 
 }  // namespace
-
-std::string TerminalJson(const Json& json, int indent) {
-  const std::string text = json.dump(indent, ' ', false, Json::error_handler_t::replace);
-  std::string safe;
-  for (absl::string_view rest = text; !rest.empty();) {
-    const Utf8Character character = FirstUtf8Character(rest);
-    if (character.code_point >= 0x7f && character.code_point < 0xa0) {
-      absl::StrAppendFormat(&safe, "\\u%04x", static_cast<uint32_t>(character.code_point));
-    } else {
-      absl::StrAppend(&safe, rest.substr(0, character.bytes));
-    }
-    rest.remove_prefix(character.bytes);
-  }
-  return safe;
-}
 
 std::string FormatValue(const google::protobuf::Value& value, OutputFormat format) {
   if (format == OutputFormat::kRaw && value.has_string_value()) return value.string_value();
@@ -269,11 +257,6 @@ Json OutcomeJson(const rpc::v1::Outcome& outcome) {
   }
 }
 
-Json ProgressJson(const rpc::v1::Progress& progress) {
-  return {{"fraction", progress.has_fraction() ? Json(progress.fraction()) : Json(nullptr)},
-          {"message", progress.message()}};
-}
-
 Json CallJson(const client::FunctionCallResult& result) {
   Json object = {{"request_id", result.request_id}, {"outcome", OutcomeJson(result.answer)},
                  {"replayed", result.replayed},     {"attempts", result.attempts},
@@ -283,14 +266,8 @@ Json CallJson(const client::FunctionCallResult& result) {
   return object;
 }
 
-std::string CallStateName(rpc::v1::CallState state) {
-  const std::string name = rpc::v1::CallState_Name(state);
-  if (name.empty()) return absl::StrCat("state_", static_cast<int>(state));  // From a newer server.
-  return absl::AsciiStrToLower(absl::StripPrefix(name, "CALL_STATE_"));
-}
-
 std::string FormatUnfinished(const rpc::v1::GetCallResponse& response) {
-  std::string line = CallStateName(response.state());
+  std::string line = EnumWord(response.state());
   if (!response.method().empty()) absl::StrAppend(&line, " (", Printable(response.method()), ")");
   const rpc::v1::Progress& progress = response.progress();
   if (progress.has_fraction()) {
@@ -304,7 +281,7 @@ std::string FormatUnfinished(const rpc::v1::GetCallResponse& response) {
 
 Json StoredCallJson(const rpc::v1::GetCallResponse& response, absl::string_view server) {
   Json object = {{"request_id", response.request_id()},
-                 {"state", CallStateName(response.state())},
+                 {"state", EnumWord(response.state())},
                  {"method", response.method()},
                  {"outcome", nullptr},
                  {"progress", nullptr},

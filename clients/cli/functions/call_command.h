@@ -27,24 +27,17 @@ std::string FormatValue(const google::protobuf::Value& value, OutputFormat forma
 
 // {"result":…}, {"error":{…}} or {"unknown":{…}}
 Json OutcomeJson(const rpc::v1::Outcome& outcome);
-// {"fraction", "message"}
-Json ProgressJson(const rpc::v1::Progress& progress);
 // Returns the beginning of a message in printable characters, for a line with other texts.
 std::string ShortMessage(absl::string_view message);
 // The object that `call -o json` prints.
 Json CallJson(const client::FunctionCallResult& result);
 // The object that `outcome -o json` prints.
 Json StoredCallJson(const rpc::v1::GetCallResponse& response, absl::string_view server);
-// "queued", "running", "done", "interrupted"
-std::string CallStateName(rpc::v1::CallState state);
 // Describes a call without an outcome on one line: "running (report), 40%, reading".
 std::string FormatUnfinished(const rpc::v1::GetCallResponse& response);
 
 // Describes a function's failure for stderr: reason, message, exit status and the end of its error output.
 std::string FormatFunctionError(const rpc::v1::FunctionError& error, Colour colour);
-
-// Returns JSON on one line, or on several with an indentation. Also escapes DEL and C1 control characters.
-std::string TerminalJson(const Json& json, int indent);
 
 // Returns the shell command that repeats this call with the same request id, so that the function does not
 // run twice. Refers to the file of long params instead of repeating them. Contains --timeout and -o if

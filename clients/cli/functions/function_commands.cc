@@ -10,7 +10,6 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
-#include "absl/strings/strip.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/functions/call_command.h"
 #include "clients/cli/functions/commands.h"
@@ -18,23 +17,6 @@
 #include "clients/cpp/struct_json.h"
 
 namespace lamppost::cli {
-namespace {
-
-std::string Format(Context* context, const client::InquiryResult<rpc::v1::ListFunctionsResponse>& result) {
-  switch (context->arguments().format) {
-    case OutputFormat::kJson:
-      return TerminalJson(FunctionsJson(result.response, result.server), -1) + "\n";
-    case OutputFormat::kTable:
-      return FormatFunctions(result.response, context->io().out_colour);
-    case OutputFormat::kRaw:
-      break;
-  }
-  std::string names;
-  for (const rpc::v1::FunctionInfo& function : result.response.functions()) names += function.name() + "\n";
-  return names;
-}
-
-}  // namespace
 
 int RunFunctions(Context* context) {
   const auto client = context->MakeFunctionClient(context->arguments().functions.servers);
@@ -44,8 +26,12 @@ int RunFunctions(Context* context) {
     failure.server = result.server;
     return context->Report(failure);
   }
-  *context->io().out << Format(context, result) << std::flush;
-  if (context->arguments().format != OutputFormat::kTable) return kExitDone;
+  if (context->arguments().format != OutputFormat::kTable) {
+    std::string names;
+    for (const rpc::v1::FunctionInfo& function : result.response.functions()) names += function.name() + "\n";
+    return context->Print(result.response, names);
+  }
+  context->Print(FormatFunctions(result.response, context->io().out_colour));
   for (const rpc::v1::FunctionProblem& problem : result.response.problems()) {
     *context->io().err << "invalid manifest: " << Printable(problem.file()) << ": "
                        << Printable(problem.message()) << "\n";
@@ -60,20 +46,6 @@ std::string Limits(const rpc::v1::FunctionInfo& function) {
                       function.concurrency_max(), "+", function.queue_max(),
                       function.idempotent() ? ", idempotent" : "",
                       function.cancellable() ? ", cancellable" : "");
-}
-
-Json FunctionJson(const rpc::v1::FunctionInfo& function) {
-  return {{"name", function.name()},
-          {"description", function.description()},
-          {"params", Json(client::JsonFromStruct(function.params()))},
-          {"idempotent", function.idempotent()},
-          {"time_limit_ms", function.time_limit_ms()},
-          {"concurrency_max", function.concurrency_max()},
-          {"queue_max", function.queue_max()},
-          {"cancellable", function.cancellable()},
-          {"source", function.source()},
-          {"running", function.running()},
-          {"waiting", function.waiting()}};
 }
 
 // Returns the "type" of a schema, or "any" if there is none or several.
@@ -113,32 +85,8 @@ std::string FormatFunctions(const rpc::v1::ListFunctionsResponse& response, Colo
   return table.Render(colour);
 }
 
-Json FunctionsJson(const rpc::v1::ListFunctionsResponse& response, absl::string_view server) {
-  Json functions = Json::array();
-  for (const rpc::v1::FunctionInfo& function : response.functions())
-    functions.push_back(FunctionJson(function));
-  Json problems = Json::array();
-  for (const rpc::v1::FunctionProblem& problem : response.problems()) {
-    problems.push_back({{"file", problem.file()}, {"message", problem.message()}});
-  }
-  return {{"functions", std::move(functions)},
-          {"problems", std::move(problems)},
-          {"server", std::string(server)},
-          {"clock", response.clock().counter()}};
-}
-
 std::string FaultKindName(rpc::v1::FaultKind kind) {
-  const std::string name = rpc::v1::FaultKind_Name(kind);
-  if (name.empty()) return absl::StrCat("kind_", static_cast<int>(kind));  // From a newer server.
-  return absl::StrReplaceAll(absl::AsciiStrToLower(absl::StripPrefix(name, "FAULT_KIND_")), {{"_", "-"}});
-}
-
-Json FaultJson(const rpc::v1::Fault& fault) {
-  return {{"kind", FaultKindName(fault.kind())},
-          {"method", fault.method()},
-          {"delay_ms", fault.delay_ms()},
-          {"times", fault.times()},
-          {"probability", fault.probability() == 0 ? 1.0 : fault.probability()}};
+  return absl::StrReplaceAll(EnumWord(kind), {{"_", "-"}});
 }
 
 std::string FormatFaults(const std::vector<ServerAnswer<rpc::v1::ListFaultsResponse>>& answers,
@@ -172,28 +120,20 @@ std::vector<ServerAnswer<Response>> CallEachServer(Context* context, Send send) 
   return answers;
 }
 
-// {"servers":[{"server":…, and the members of `describe`, or "error"},…]}
-template <typename Response, typename Describe>
-Json ServersJson(const std::vector<ServerAnswer<Response>>& answers, Describe describe) {
+template <typename Response>
+Json ServersJson(const std::vector<ServerAnswer<Response>>& answers) {
   Json servers = Json::array();
-  for (const ServerAnswer<Response>& answer : answers) {
-    Json object = {{"server", answer.server}};
-    if (answer.result.ok()) {
-      describe(answer.result.response, &object);
-    } else {
-      object["error"] = ErrorJson(answer.result.status);
-    }
-    servers.push_back(std::move(object));
-  }
+  for (const auto& [server, result] : answers)
+    servers.push_back(AnswerJson({{"server", server}}, result.status, result.response));
   return {{"servers", std::move(servers)}};
 }
 
 // Prints the answers, as JSON or as `text`, and reports failures. Returns the most severe exit code.
-template <typename Response, typename Describe>
-int PrintAnswers(Context* context, const std::vector<ServerAnswer<Response>>& answers, Describe describe,
+template <typename Response>
+int PrintAnswers(Context* context, const std::vector<ServerAnswer<Response>>& answers,
                  const std::string& text) {
   const bool json = context->arguments().format == OutputFormat::kJson;
-  *context->io().out << (json ? TerminalJson(ServersJson(answers, describe), -1) + "\n" : text) << std::flush;
+  *context->io().out << (json ? TerminalJson(ServersJson(answers)) + "\n" : text) << std::flush;
   int exit_code = kExitDone;
   for (const ServerAnswer<Response>& answer : answers) {
     if (answer.result.ok()) continue;
@@ -216,8 +156,7 @@ int AddFault(Context* context) {
   for (const auto& answer : answers) {
     if (answer.result.ok()) text += "OK " + FaultKindName(fault.kind()) + " at " + answer.server + "\n";
   }
-  const auto describe = [&fault](const auto&, Json* object) { (*object)["added"] = FaultJson(fault); };
-  return PrintAnswers(context, answers, describe, text);
+  return PrintAnswers(context, answers, text);
 }
 
 int ClearFaults(Context* context) {
@@ -230,10 +169,7 @@ int ClearFaults(Context* context) {
     if (!answer.result.ok()) continue;
     text += "OK " + std::to_string(answer.result.response.cleared()) + " cleared at " + answer.server + "\n";
   }
-  const auto describe = [](const rpc::v1::ClearFaultsResponse& response, Json* object) {
-    (*object)["cleared"] = response.cleared();
-  };
-  return PrintAnswers(context, answers, describe, text);
+  return PrintAnswers(context, answers, text);
 }
 
 int ListFaults(Context* context) {
@@ -241,12 +177,7 @@ int ListFaults(Context* context) {
       context, [](client::FunctionClient* client, const client::FunctionCallOptions& call) {
         return client->ListFaults(call);
       });
-  const auto describe = [](const rpc::v1::ListFaultsResponse& response, Json* object) {
-    Json faults = Json::array();
-    for (const rpc::v1::Fault& fault : response.faults()) faults.push_back(FaultJson(fault));
-    (*object)["faults"] = std::move(faults);
-  };
-  return PrintAnswers(context, answers, describe, FormatFaults(answers, context->io().out_colour));
+  return PrintAnswers(context, answers, FormatFaults(answers, context->io().out_colour));
 }
 
 }  // namespace
@@ -282,24 +213,8 @@ client::InquiryResult<rpc::v1::ListCallsResponse> ReadCalls(Context* context,
     all.mutable_calls()->MergeFrom(page.response.calls());
     request.set_page_token(page.response.next_page_token());
     if (!request.page_token().empty() && all.calls_size() < arguments.limit) continue;
-    page.response = std::move(all);
+    page.response.mutable_calls()->Swap(all.mutable_calls());
     return page;
-  }
-}
-
-void AddCallsJson(const rpc::v1::ListCallsResponse& list, Json* server) {
-  Json& calls = (*server)["calls"] = Json::array();
-  for (const rpc::v1::ListedCall& call : list.calls()) {
-    calls.push_back({{"request_id", call.request_id()},
-                     {"method", call.method()},
-                     {"state", CallStateName(call.state())},
-                     {"attempts", call.attempts()},
-                     {"received_at", TimeText(call.received_at())},
-                     {"duration_ms", call.duration_ms()},
-                     {"params", call.has_params() ? Json(client::JsonFromStruct(call.params())) : Json()},
-                     {"progress", call.has_progress() ? ProgressJson(call.progress()) : Json()},
-                     {"outcome", call.has_outcome() ? OutcomeJson(call.outcome()) : Json()},
-                     {"abort_reason", call.abort_reason()}});
   }
 }
 
@@ -324,7 +239,7 @@ int RunCalls(Context* context) {
   for (const auto& answer : answers) {
     for (const rpc::v1::ListedCall& call : answer.result.response.calls()) {
       table.Add({answer.server, absl::FormatTime("%FT%TZ", TimeOf(call.received_at()), absl::UTCTimeZone()),
-                 Printable(call.request_id()), Printable(call.method()), CallStateName(call.state()),
+                 Printable(call.request_id()), Printable(call.method()), EnumWord(call.state()),
                  absl::StrCat(call.attempts()), FormatDurationMs(static_cast<int64_t>(call.duration_ms())),
                  ShortMessage(OutcomeSummary(call))});
       absl::StrAppend(&ids, call.request_id(), "\n");
@@ -332,8 +247,7 @@ int RunCalls(Context* context) {
   }
   const bool is_table =
       context->arguments().format == OutputFormat::kTable && (!ids.empty() || answers[0].result.ok());
-  return PrintAnswers(context, answers, AddCallsJson,
-                      is_table ? table.Render(context->io().out_colour) : ids);
+  return PrintAnswers(context, answers, is_table ? table.Render(context->io().out_colour) : ids);
 }
 
 }  // namespace lamppost::cli

@@ -1,11 +1,10 @@
-// Formats functions and their faults in the three output formats. Pure.
+// Formats functions and their faults as tables. Pure.
 #ifndef LAMPPOST_CLIENTS_CLI_FUNCTIONS_FUNCTION_COMMANDS_H_
 #define LAMPPOST_CLIENTS_CLI_FUNCTIONS_FUNCTION_COMMANDS_H_
 
 #include <string>
 #include <vector>
 
-#include "clients/cli/io/json_output.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/function_client.h"
 
@@ -13,7 +12,6 @@ namespace lamppost::cli {
 
 // Shows one row for each function.
 std::string FormatFunctions(const rpc::v1::ListFunctionsResponse& response, Colour colour);
-Json FunctionsJson(const rpc::v1::ListFunctionsResponse& response, absl::string_view server);
 
 // Summarises the JSON Schema of an object as "a:number b?:string", with "?" after optional members. Returns
 // an empty string if the object has no members.
@@ -28,7 +26,6 @@ struct ServerAnswer {
 
 // "delay", "fail-before", …
 std::string FaultKindName(rpc::v1::FaultKind kind);
-Json FaultJson(const rpc::v1::Fault& fault);
 std::string FormatFaults(const std::vector<ServerAnswer<rpc::v1::ListFaultsResponse>>& answers,
                          Colour colour);
 

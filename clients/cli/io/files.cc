@@ -114,8 +114,12 @@ absl::StatusOr<kv::v1::Session> Read(const LockedFile& file, const std::string& 
 }  // namespace
 
 std::string SessionText(const kv::v1::Session& session) {
-  const Json json = {{"lamppost_session", kSessionFormatVersion},
-                     {"version_vector", VersionVectorJson(session.version_vector())}};
+  Json json = {{"lamppost_session", kSessionFormatVersion}, {"version_vector", Json::array()}};
+  for (const clock::v1::VersionVectorEntry& entry : session.version_vector()) {
+    json["version_vector"].push_back({{"node_id", entry.origin().node_id()},
+                                      {"incarnation", absl::StrCat(entry.origin().incarnation())},
+                                      {"counter", entry.counter()}});
+  }
   return absl::StrCat(Line(json), "\n");
 }
 

@@ -12,6 +12,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
 #include "absl/time/civil_time.h"
@@ -23,6 +24,7 @@
 #include "services/common/reasons.h"
 #include "services/common/text.h"
 #include "services/kv/core/value/limits.h"
+#include "third_party/compat/protobuf.h"
 
 namespace lamppost::cli {
 namespace {
@@ -91,6 +93,41 @@ std::string Line(const Json& json) {
   return json.dump(-1, ' ', false, nlohmann::detail::error_handler_t::replace);
 }
 
+std::string TerminalJson(const Json& json, int indent) {
+  const std::string text = json.dump(indent, ' ', false, Json::error_handler_t::replace);
+  std::string safe;
+  for (absl::string_view rest = text; !rest.empty();) {
+    const Utf8Character character = FirstUtf8Character(rest);
+    if (character.code_point >= 0x7f && character.code_point < 0xa0) {
+      absl::StrAppendFormat(&safe, "\\u%04x", static_cast<uint32_t>(character.code_point));
+    } else {
+      absl::StrAppend(&safe, rest.substr(0, character.bytes));
+    }
+    rest.remove_prefix(character.bytes);
+  }
+  return safe;
+}
+
+absl::StatusOr<Json> MessageJson(const google::protobuf::Message& message) {
+  google::protobuf::util::JsonPrintOptions options;
+  options.preserve_proto_field_names = true;
+  PrintDefaultValues(&options);
+  std::string text;
+  const auto status = google::protobuf::util::MessageToJsonString(message, &text, options);
+  const auto sorted = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
+  if (status.ok() && sorted.is_object()) return Json(sorted);
+  return MakeError(
+      absl::StatusCode::kInternal, reasons::kBadAnswer,
+      absl::StrCat("cannot print the answer as JSON: ",
+                   status.ok() ? "a value is invalid" : std::string(status.message()), "; use -o table"));
+}
+
+Json AnswerJson(Json source, const absl::Status& status, const google::protobuf::Message& response) {
+  const absl::StatusOr<Json> json = status.ok() ? MessageJson(response) : status;
+  source.update(json.ok() ? *json : Json{{"error", ErrorJson(json.status())}});
+  return source;
+}
+
 absl::Time TimeOf(const google::protobuf::Timestamp& time) {
   return absl::FromUnixSeconds(time.seconds()) + absl::Nanoseconds(time.nanos());
 }
@@ -103,17 +140,6 @@ Json TimestampJson(const clock::v1::Timestamp& timestamp) {
   return {{"counter", timestamp.counter()},
           {"node_id", timestamp.node_id()},
           {"incarnation", absl::StrCat(timestamp.incarnation())}};
-}
-
-Json VersionVectorJson(
-    const google::protobuf::RepeatedPtrField<clock::v1::VersionVectorEntry>& version_vector) {
-  Json list = Json::array();
-  for (const clock::v1::VersionVectorEntry& entry : version_vector) {
-    list.push_back({{"node_id", entry.origin().node_id()},
-                    {"incarnation", absl::StrCat(entry.origin().incarnation())},
-                    {"counter", entry.counter()}});
-  }
-  return list;
 }
 
 Json FieldsJson(const kv::v1::Value& value) {
@@ -147,88 +173,6 @@ Json EntryJson(const kv::v1::KeyValue& entry) {
   object["version"] = TimestampJson(entry.version());
   if (entry.has_expires_at()) object["expires_at"] = TimeText(entry.expires_at());
   return object;
-}
-
-std::string PeerStateName(kv::v1::PeerState state) {
-  const std::string name = kv::v1::PeerState_Name(state);
-  if (name.empty()) return absl::StrCat("state_", static_cast<int>(state));  // From a newer server.
-  return absl::AsciiStrToLower(absl::StripPrefix(name, "PEER_STATE_"));
-}
-
-std::string HealthName(kv::v1::Health health) {
-  if (health == kv::v1::HEALTH_UNSPECIFIED || !kv::v1::Health_IsValid(health)) return "unknown";
-  return absl::AsciiStrToLower(absl::StripPrefix(kv::v1::Health_Name(health), "HEALTH_"));
-}
-
-namespace {
-
-Json PeerJson(const kv::v1::PeerStatus& peer) {
-  Json object = {{"node_id", peer.node_id()},
-                 {"address", peer.address()},
-                 {"state", PeerStateName(peer.state())},
-                 {"version_vector", VersionVectorJson(peer.version_vector())},
-                 {"lag", peer.lag()},
-                 {"detail", peer.detail()},
-                 {"incarnation", absl::StrCat(peer.incarnation())},
-                 {"content_hash", peer.content_hash()},
-                 {"last_answer_ms", nullptr},
-                 {"catch_up_bytes_sent", peer.catch_up_bytes_sent()},
-                 {"full_syncs_sent", peer.full_syncs_sent()},
-                 {"divergent_buckets", peer.divergent_buckets()},
-                 {"repaired_buckets", peer.repaired_buckets()},
-                 {"lag_writes", nullptr},
-                 {"lag_ms", peer.lag_ms()},
-                 {"clock_offset_ms", nullptr},
-                 {"health", HealthName(peer.health())},
-                 {"lead_ms", peer.lead_ms()}};
-  if (peer.has_clock_offset_ms()) object["clock_offset_ms"] = peer.clock_offset_ms();
-  if (peer.has_last_answer_ms()) object["last_answer_ms"] = peer.last_answer_ms();
-  if (peer.has_lag_writes()) object["lag_writes"] = peer.lag_writes();
-  return object;
-}
-
-}  // namespace
-
-Json StatusJson(const kv::v1::StatusResponse& status, absl::string_view address) {
-  Json peers = Json::array();
-  for (const kv::v1::PeerStatus& peer : status.peers()) peers.push_back(PeerJson(peer));
-  Json blockers = Json::array();
-  for (const kv::v1::StabilityBlocker& blocker : status.blocked_by()) {
-    blockers.push_back(
-        Json{{"node_id", blocker.node_id()}, {"address", blocker.address()}, {"detail", blocker.detail()}});
-  }
-  return {{"node_id", status.node_id()},
-          {"incarnation", absl::StrCat(status.incarnation())},
-          {"clock", status.clock().counter()},
-          {"version_vector", VersionVectorJson(status.version_vector())},
-          {"keys", status.keys()},
-          {"tombstones", status.tombstones()},
-          {"content_hash", status.content_hash()},
-          {"stable", status.stable()},
-          {"peers", std::move(peers)},
-          {"converged", status.converged()},
-          {"conflicts", status.conflicts()},
-          {"ledger_entries", status.ledger_entries()},
-          {"ledger_open", status.ledger_open()},
-          {"ledger_dropped", status.ledger_dropped()},
-          {"cluster", status.cluster()},
-          {"version", status.version()},
-          {"durability", status.durability()},
-          {"uptime_ms", status.uptime_ms()},
-          {"write_refusal", status.write_refusal()},
-          {"removed", status.removed()},
-          {"gc_watermark", status.gc_watermark()},
-          {"blocked_by", std::move(blockers)},
-          {"refilling", status.refilling()},
-          {"link_faults", status.link_faults()},
-          {"clock_kind", status.clock_kind()},
-          {"state", status.state()},
-          {"health", HealthName(status.health())},
-          {"store_bytes", status.store_bytes()},
-          {"disk_free_bytes", status.disk_free_bytes()},
-          {"disk_reserve_bytes", status.disk_reserve_bytes()},
-          {"disk_nearly_full", status.disk_nearly_full()},
-          {"address", std::string(address)}};
 }
 
 namespace {

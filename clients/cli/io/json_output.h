@@ -1,7 +1,8 @@
 // Converts messages to the JSON in docs/cli.md, and parses JSON input. Pure.
 //
-// Counters are numbers, because neither kind of clock reaches 2^53. Incarnations exceed 2^53 and are
-// therefore strings of decimal digits.
+// Administrative commands print protobuf's JSON. The other commands print a shorter form. There, Lamport
+// times are numbers, because neither kind of clock reaches 2^53. Incarnations exceed 2^53 and are therefore
+// strings.
 #ifndef LAMPPOST_CLIENTS_CLI_JSON_OUTPUT_H_
 #define LAMPPOST_CLIENTS_CLI_JSON_OUTPUT_H_
 
@@ -26,13 +27,20 @@ absl::StatusOr<Json> ParseJson(absl::string_view text);
 
 // Returns the JSON on one line, without a newline. Bytes that are not UTF-8 become U+FFFD.
 std::string Line(const Json& json);
+// Returns JSON on one line, or on several with an indentation. Also escapes DEL and C1 control characters.
+std::string TerminalJson(const Json& json, int indent = -1);
+
+// Returns protobuf's JSON of the message, with the field names of the proto and with default values. Sorts
+// the members by name, because their order differs between versions of the library. INTERNAL (BAD_ANSWER) if
+// the message has no JSON form, for example because of a time after the year 9999.
+absl::StatusOr<Json> MessageJson(const google::protobuf::Message& message);
+// Returns one of several answers: the members of `source`, followed by those of the response or by "error".
+Json AnswerJson(Json source, const absl::Status& status, const google::protobuf::Message& response);
 
 // Returns a text such as "2027-01-31T12:00:00.5Z", which absl::ParseTime can parse with RFC3339_full.
 std::string TimeText(const google::protobuf::Timestamp& time);
 absl::Time TimeOf(const google::protobuf::Timestamp& time);
 Json TimestampJson(const clock::v1::Timestamp& timestamp);
-Json VersionVectorJson(
-    const google::protobuf::RepeatedPtrField<clock::v1::VersionVectorEntry>& version_vector);
 // Returns a set as an array of its members, and a map as an object, both in bytewise order. The value of a
 // field is a text, or {"data": base64}.
 Json FieldsJson(const kv::v1::Value& value);
@@ -44,11 +52,6 @@ void AddValue(const kv::v1::Value& value, Json* object);
 Json ErrorJson(const absl::Status& status);
 // {"key", the value as for AddValue, "version", and "expires_at" if the key expires}
 Json EntryJson(const kv::v1::KeyValue& entry);
-Json StatusJson(const kv::v1::StatusResponse& status, absl::string_view address);
-// "live", "catching_up", …
-std::string PeerStateName(kv::v1::PeerState state);
-// "in_sync", "behind", "diverged" or "unreachable"; "unknown" for any other value.
-std::string HealthName(kv::v1::Health health);
 
 // Parses a line of `write`, as described in docs/cli.md: a put, an increment, a deletion, or a change of the
 // expiry, of a map or of a set, with an optional condition.

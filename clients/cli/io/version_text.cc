@@ -37,13 +37,15 @@ std::optional<Timestamp> ParseVersionText(absl::string_view text) {
 std::optional<Timestamp> ParseVersionJson(absl::string_view text) {
   absl::StatusOr<Json> object = ParseJson(text);
   if (!object.ok()) return std::nullopt;
-  const Json counter = std::move((*object)["counter"]);
-  const Json node_id = std::move((*object)["node_id"]);
-  const Json digits = std::move((*object)["incarnation"]);
-  if (!counter.is_number_unsigned() || !node_id.is_string() || !digits.is_string()) return std::nullopt;
-  uint64_t incarnation = 0;
-  if (!absl::SimpleAtoi(digits.get<std::string>(), &incarnation)) return std::nullopt;
-  return Timestamp{counter.get<uint64_t>(), {node_id.get<std::string>(), incarnation}};
+  // Protobuf's JSON, which explain prints, has the counter as a string.
+  if (Json& counter = (*object)["counter"]; counter.is_number_unsigned()) counter = counter.dump();
+  const auto member = [&object](const char* name) {
+    return (*object)[name].is_string() ? (*object)[name].get<std::string>() : "";
+  };
+  Timestamp version{0, {member("node_id"), 0}};
+  if (!absl::SimpleAtoi(member("counter"), &version.counter)) return std::nullopt;
+  if (!absl::SimpleAtoi(member("incarnation"), &version.origin.incarnation)) return std::nullopt;
+  return version;
 }
 
 }  // namespace

@@ -19,7 +19,7 @@ std::string ReadableCounter(uint64_t counter);
 // As VersionText, with a ReadableCounter.
 std::string ReadableVersion(const clock::v1::Timestamp& version);
 
-// Parses a version in any form that the command prints: VersionText, ReadableVersion or TimestampJson. The
+// Parses a version in any form that the command prints: VersionText, ReadableVersion or JSON. The
 // first two omit the random half of the incarnation, which is then 0. INVALID_ARGUMENT for other texts.
 absl::StatusOr<clock::v1::Timestamp> ParseVersion(absl::string_view text);
 

@@ -14,6 +14,7 @@ TEST(VersionTextTest, ParsesEveryFormThatItPrints) {
   for (const uint64_t counter : {uint64_t{17}, uint64_t{1'800'000'000'000'017}}) {
     version.set_counter(counter);
     EXPECT_EQ(ParseVersion(TimestampJson(version).dump(2))->SerializeAsString(), version.SerializeAsString());
+    EXPECT_EQ(ParseVersion(Line(*MessageJson(version)))->SerializeAsString(), version.SerializeAsString());
     for (const std::string& text : {VersionText(version), ReadableVersion(version)}) {
       const auto parsed = ParseVersion(text);
       ASSERT_TRUE(parsed.ok()) << parsed.status();
@@ -26,9 +27,9 @@ TEST(VersionTextTest, ParsesEveryFormThatItPrints) {
 }
 
 TEST(VersionTextTest, RejectsOtherTexts) {
-  for (const char* text :
-       {"", "null", "17", "17.1", "17@A", "17@.1", "17@A.0", "-1@A.1", "1.5@A", "17@\xff.1",
-        "1999-01-01T00:00:00Z@A.1", "{", "{}", R"({"counter":"1","node_id":"A","incarnation":"1"})"}) {
+  for (const char* text : {"", "null", "17", "17.1", "17@A", "17@.1", "17@A.0", "-1@A.1", "1.5@A",
+                           "17@\xff.1", "1999-01-01T00:00:00Z@A.1", "{", "{}",
+                           R"({"counter":"x","node_id":"A","incarnation":"4294967297"})"}) {
     EXPECT_FALSE(ParseVersion(text).ok()) << text;
   }
 }

@@ -3,9 +3,7 @@
 
 #include <string>
 #include <utility>
-#include <vector>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "clients/cli/context/context.h"
@@ -22,12 +20,9 @@
 namespace lamppost::cli {
 namespace {
 
-struct Ledger {
-  std::vector<kv::v1::Conflict> conflicts;
-  uint64_t dropped = 0;
-};
+using Ledger = kv::v1::ListConflictsResponse;
 
-// Reads all pages. On an error, reports it, sets `exit_code` and returns nullopt.
+// Returns all pages as one. On an error, reports it, sets `exit_code` and returns nullopt.
 std::optional<Ledger> ReadLedger(Context* context, client::AdminClient* client,
                                  kv::v1::ListConflictsRequest request, int* exit_code) {
   constexpr uint32_t kPageSizeMax = 1000;
@@ -39,12 +34,10 @@ std::optional<Ledger> ReadLedger(Context* context, client::AdminClient* client,
       *exit_code = context->Report(FailureOf(result));
       return std::nullopt;
     }
-    for (kv::v1::Conflict& conflict : *result.response.mutable_conflicts()) {
-      ledger.conflicts.push_back(std::move(conflict));
-    }
-    ledger.dropped = result.response.dropped();
+    ledger.MergeFrom(result.response);
     request.set_page_token(result.response.next_page_token());
   } while (!request.page_token().empty());
+  ledger.clear_next_page_token();
   return ledger;
 }
 
@@ -61,20 +54,17 @@ int List(Context* context) {
   const OutputFormat format = context->arguments().format;
   const Io& io = context->io();
   if (AbridgesValues(io, format)) {
-    for (kv::v1::Conflict& conflict : ledger->conflicts) Abridge(&conflict);
+    for (kv::v1::Conflict& conflict : *ledger->mutable_conflicts()) Abridge(&conflict);
   }
   const bool is_detailed = format == OutputFormat::kTable && !arguments.key.empty();
-  *io.out << (is_detailed ? DescribeConflicts(ledger->conflicts, ledger->dropped, io.out_colour)
-                          : FormatConflicts(ledger->conflicts, ledger->dropped, format, io.out_colour))
-          << std::flush;
-  return kExitDone;
+  return context->Print(*ledger, is_detailed ? DescribeConflicts(*ledger, io.out_colour)
+                                             : FormatConflicts(*ledger, format, io.out_colour));
 }
 
 // Finds the losing version that the user has typed, such as 25@B.1, among the key's open conflicts. A request
 // needs the complete timestamp, whose incarnation is longer than what users see.
-absl::StatusOr<clock::v1::Timestamp> FindLoser(const std::vector<kv::v1::Conflict>& conflicts,
-                                               const std::string& loser) {
-  for (const kv::v1::Conflict& conflict : conflicts) {
+absl::StatusOr<clock::v1::Timestamp> FindLoser(const Ledger& ledger, const std::string& loser) {
+  for (const kv::v1::Conflict& conflict : ledger.conflicts()) {
     const clock::v1::Timestamp& version = conflict.loser().version();
     if (VersionText(version) == loser || ReadableVersion(version) == loser) return version;
   }
@@ -114,14 +104,14 @@ int Resolve(Context* context) {
     int exit_code = kExitFailed;
     const auto ledger = ReadLedger(context, client.get(), open, &exit_code);
     if (!ledger) return exit_code;
-    const auto loser = FindLoser(ledger->conflicts, arguments.loser);
+    const auto loser = FindLoser(*ledger, arguments.loser);
     if (!loser.ok()) return context->Report(loser.status());
     *request->mutable_loser() = *loser;
   }
   client::CallOptions call;
   call.replicas = all.replicas;
   call.request_id = all.request_id;
-  uint64_t resolved = 0;
+  uint32_t resolved = 0;
   std::optional<client::Result<kv::v1::ResolveConflictResponse>> last;
   do {
     call.timeout_ms = context->RemainingMs();
@@ -138,8 +128,9 @@ int Resolve(Context* context) {
     call.request_id.clear();
     // A replayed answer does not say whether more conflicts are open.
   } while (last->response.has_more() || (last->response.replayed() && arguments.prefix));
-  *context->io().out << FormatResolved(arguments, resolved, *last, all.format) << std::flush;
-  return kExitDone;
+  last->response.set_resolved(resolved);
+  last->response.clear_has_more();
+  return context->Print(last->response, FormatResolved(last->response, all.format));
 }
 
 }  // namespace
@@ -160,16 +151,6 @@ namespace {
 
 using kv::v1::Conflict;
 using kv::v1::DetailedVersion;
-
-std::string RuleName(const Conflict& conflict) {
-  return absl::AsciiStrToLower(
-      absl::StripPrefix(kv::v1::ConflictRule_Name(conflict.decided_by()), "CONFLICT_RULE_"));
-}
-
-std::string ResolutionName(const Conflict& conflict) {
-  return absl::AsciiStrToLower(
-      absl::StripPrefix(kv::v1::ConflictResolution_Name(conflict.resolution()), "CONFLICT_RESOLUTION_"));
-}
 
 // Describes one side of a conflict. The value of a field follows the field's name, as in a=1.
 std::string ValueText(const Conflict& conflict, const DetailedVersion& version) {
@@ -213,19 +194,6 @@ void AddCounter(const DetailedVersion& version, TextTable* table) {
     table->Add({"  overflow", absl::StrCat("the exact sum is ", Printable(counter.sum()))});
 }
 
-Json CounterJson(const kv::v1::Counter& counter) {
-  Json parts = Json::array();
-  for (const kv::v1::CounterPart& part : counter.parts()) {
-    parts.push_back({{"node_id", part.node_id()},
-                     {"sum", part.sum()},
-                     {"last", part.has_last() ? TimestampJson(part.last()) : Json(nullptr)}});
-  }
-  return {{"base", counter.has_base() ? TimestampJson(counter.base()) : Json(nullptr)},
-          {"start", absl::StrCat(counter.start())},
-          {"parts", std::move(parts)},
-          {"sum", counter.sum()}};
-}
-
 std::string RuleText(const Conflict& conflict) {
   switch (conflict.decided_by()) {
     case kv::v1::CONFLICT_RULE_COUNTER:
@@ -258,78 +226,45 @@ std::string DroppedText(uint64_t dropped) {
 
 }  // namespace
 
-Json DetailedVersionJson(const DetailedVersion& version) {
-  Json object = {{"version", TimestampJson(version.version())}, {"deleted", version.deleted()}};
-  AddValue(version.value(), &object);
-  if (version.has_expires_at()) object["expires_at"] = TimeText(version.expires_at());
-  object["causal_context"] = VersionVectorJson(version.causal_context());
-  if (version.merged()) object["merged"] = true;
-  if (version.has_counter()) object["counter"] = CounterJson(version.counter());
-  if (version.has_base()) object["base"] = TimestampJson(version.base());
-  if (version.generation() > 0) object["generation"] = version.generation();
-  for (const kv::v1::ExpiryChange& change : version.expiry_changes()) {
-    object["expiry_changes"].push_back(
-        Json{{"version", TimestampJson(change.version())},
-             {"expires_at", change.has_expires_at() ? Json(TimeText(change.expires_at())) : Json(nullptr)}});
-  }
-  return object;
-}
-
-Json ConflictJson(const Conflict& conflict) {
-  Json object = {{"key", conflict.key()},
-                 {"loser", DetailedVersionJson(conflict.loser())},
-                 {"winner", DetailedVersionJson(conflict.winner())},
-                 {"decided_by", RuleName(conflict)},
-                 {"found_at", TimeText(conflict.found_at())},
-                 {"resolution", ResolutionName(conflict)}};
-  if (conflict.has_field()) object["field"] = conflict.field();
-  return object;
-}
-
 std::string FormatConflict(const Conflict& conflict, OutputFormat format, Colour colour) {
-  if (format == OutputFormat::kJson) return absl::StrCat(Line(ConflictJson(conflict)), "\n");
+  if (format == OutputFormat::kJson)
+    return TerminalJson(AnswerJson(Json::object(), absl::OkStatus(), conflict)) + "\n";
   if (format == OutputFormat::kRaw) {
     return absl::StrCat(conflict.key(), "\t", VersionText(conflict.loser().version()), "\t",
-                        VersionText(conflict.winner().version()), "\t", ResolutionName(conflict),
+                        VersionText(conflict.winner().version()), "\t", EnumWord(conflict.resolution()),
                         conflict.has_field() ? "\t" : "", conflict.field(), "\n");
   }
   const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
-  return absl::StrCat(Printable(conflict.key()), "  ", ReadableVersion(conflict.loser().version()), " ",
-                      ValueText(conflict, conflict.loser()), "  lost to  ",
-                      ReadableVersion(conflict.winner().version()), " ",
-                      ValueText(conflict, conflict.winner()), "  ",
-                      Styled(ResolutionName(conflict), is_open ? Style::kBusy : Style::kGood, colour), "\n");
+  return absl::StrCat(
+      Printable(conflict.key()), "  ", ReadableVersion(conflict.loser().version()), " ",
+      ValueText(conflict, conflict.loser()), "  lost to  ", ReadableVersion(conflict.winner().version()), " ",
+      ValueText(conflict, conflict.winner()), "  ",
+      Styled(EnumWord(conflict.resolution()), is_open ? Style::kBusy : Style::kGood, colour), "\n");
 }
 
-std::string FormatConflicts(const std::vector<Conflict>& conflicts, uint64_t dropped, OutputFormat format,
-                            Colour colour) {
-  if (format == OutputFormat::kJson) {
-    Json list = Json::array();
-    for (const Conflict& conflict : conflicts) list.push_back(ConflictJson(conflict));
-    return absl::StrCat(Line({{"conflicts", std::move(list)}, {"dropped", dropped}}), "\n");
-  }
+std::string FormatConflicts(const kv::v1::ListConflictsResponse& ledger, OutputFormat format, Colour colour) {
   if (format == OutputFormat::kRaw) {
     std::string text;
-    for (const Conflict& conflict : conflicts)
+    for (const Conflict& conflict : ledger.conflicts())
       absl::StrAppend(&text, FormatConflict(conflict, format, colour));
     return text;
   }
   TextTable table;
   table.Add({Title("KEY"), Title("LOSER"), Title("VALUE"), Title("LOST TO"), Title("VALUE"), Title("BY"),
              Title("RESOLVED")});
-  for (const Conflict& conflict : conflicts) {
+  for (const Conflict& conflict : ledger.conflicts()) {
     const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
     table.Add({Printable(conflict.key()), ReadableVersion(conflict.loser().version()),
                ValueText(conflict, conflict.loser()), ReadableVersion(conflict.winner().version()),
-               ValueText(conflict, conflict.winner()), RuleName(conflict),
-               Cell(ResolutionName(conflict), is_open ? Style::kBusy : Style::kPlain)});
+               ValueText(conflict, conflict.winner()), EnumWord(conflict.decided_by()),
+               Cell(EnumWord(conflict.resolution()), is_open ? Style::kBusy : Style::kPlain)});
   }
-  return absl::StrCat(table.Render(colour), DroppedText(dropped));
+  return absl::StrCat(table.Render(colour), DroppedText(ledger.dropped()));
 }
 
-std::string DescribeConflicts(const std::vector<Conflict>& conflicts, uint64_t dropped, Colour colour) {
+std::string DescribeConflicts(const kv::v1::ListConflictsResponse& ledger, Colour colour) {
   std::string text;
-  for (const Conflict& conflict : conflicts) {
+  for (const Conflict& conflict : ledger.conflicts()) {
     const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
     TextTable sides;
     sides.Add({"  lost", ReadableVersion(conflict.loser().version()), ValueText(conflict, conflict.loser()),
@@ -338,7 +273,7 @@ std::string DescribeConflicts(const std::vector<Conflict>& conflicts, uint64_t d
                KnownWritesText(conflict, conflict.winner(), conflict.loser())});
     absl::StrAppend(&text, text.empty() ? "" : "\n", Styled(Printable(conflict.key()), Style::kBold, colour),
                     "  found ", TimeText(conflict.found_at()), ", ",
-                    Styled(is_open ? "open" : absl::StrCat("resolved: ", ResolutionName(conflict)),
+                    Styled(is_open ? "open" : absl::StrCat("resolved: ", EnumWord(conflict.resolution())),
                            is_open ? Style::kBusy : Style::kGood, colour),
                     "\n", sides.Render(colour), "  ", RuleText(conflict), "\n");
     TextTable lost;
@@ -346,28 +281,15 @@ std::string DescribeConflicts(const std::vector<Conflict>& conflicts, uint64_t d
     if (conflict.loser().has_counter())
       absl::StrAppend(&text, "  the losing counter:\n", lost.Render(colour));
   }
-  return absl::StrCat(text.empty() ? "no conflicts\n" : text, DroppedText(dropped));
+  return absl::StrCat(text.empty() ? "no conflicts\n" : text, DroppedText(ledger.dropped()));
 }
 
-std::string FormatResolved(const ConflictArguments& arguments, uint64_t resolved,
-                           const client::Result<kv::v1::ResolveConflictResponse>& result,
-                           OutputFormat format) {
-  const std::string version = VersionText(result.response.version());
+std::string FormatResolved(const kv::v1::ResolveConflictResponse& response, OutputFormat format) {
+  const std::string version = VersionText(response.version());
   if (format == OutputFormat::kRaw) return absl::StrCat(version, "\n");
-  if (format == OutputFormat::kJson) {
-    return absl::StrCat(Line({{arguments.prefix ? "prefix" : "key", arguments.prefix.value_or(arguments.key)},
-                              {"resolved", resolved},
-                              {"version", TimestampJson(result.response.version())},
-                              {"replayed", result.response.replayed()},
-                              {"replicas", result.response.replicas()},
-                              {"request_id", result.request_id},
-                              {"clock", result.response.clock().counter()},
-                              {"node", result.node}}),
-                        "\n");
-  }
-  if (result.response.replayed()) return absl::StrCat("OK ", version, " (already resolved)\n");
-  return absl::StrCat("OK ", version, ", ", resolved, resolved == 1 ? " conflict" : " conflicts",
-                      " resolved\n");
+  if (response.replayed()) return absl::StrCat("OK ", version, " (already resolved)\n");
+  return absl::StrCat("OK ", version, ", ", response.resolved(),
+                      response.resolved() == 1 ? " conflict" : " conflicts", " resolved\n");
 }
 
 // The explain command.
@@ -385,7 +307,9 @@ int RunExplain(Context* context) {
       if (write.has_value()) Abridge(write.mutable_value());
     }
   }
-  *context->io().out << FormatExplanation(result, arguments.format, context->io().out_colour) << std::flush;
+  const int exit_code =
+      context->Print(result.response, FormatExplanation(result, arguments.format, context->io().out_colour));
+  if (exit_code != kExitDone) return exit_code;
   const kv::v1::ExplainResponse& response = result.response;
   const bool exists = response.has_current() && !response.current().deleted() && !response.expired();
   return exists ? kExitDone : kExitKeyNotFound;
@@ -394,53 +318,6 @@ int RunExplain(Context* context) {
 namespace {
 
 using kv::v1::ExplainResponse;
-
-std::string WayName(kv::v1::ArrivalWay way) {
-  if (way == kv::v1::ARRIVAL_WAY_UNSPECIFIED) return "unknown";
-  return absl::AsciiStrToLower(absl::StripPrefix(kv::v1::ArrivalWay_Name(way), "ARRIVAL_WAY_"));
-}
-
-Json ArrivalJson(const kv::v1::Arrival& arrival) {
-  return {{"way", WayName(arrival.way())},
-          {"from", arrival.from()},
-          {"at", arrival.has_at() ? Json(TimeText(arrival.at())) : Json(nullptr)}};
-}
-
-Json BlockerJson(const kv::v1::StabilityBlocker& blocker) {
-  return {{"node_id", blocker.node_id()}, {"address", blocker.address()}, {"detail", blocker.detail()}};
-}
-
-Json FieldWriteJson(const kv::v1::FieldWrite& write) {
-  Json object = {{"field", write.field()}, {"version", TimestampJson(write.version())}};
-  AddValue(write.value(), &object);
-  if (write.has_increments()) object["increments"] = write.increments();
-  object["hidden"] = write.hidden();
-  return object;
-}
-
-Json ExplanationJson(const client::Result<ExplainResponse>& result) {
-  const ExplainResponse& response = result.response;
-  Json object = {{"key", response.key()}, {"current", nullptr}};
-  if (response.has_current()) {
-    object["current"] = DetailedVersionJson(response.current());
-    object["expired"] = response.expired();
-    object["arrival"] = ArrivalJson(response.arrival());
-    object["stable"] = response.stable();
-    object["blocked_by"] = Json::array();
-    for (const kv::v1::StabilityBlocker& blocker : response.blocked_by()) {
-      object["blocked_by"].push_back(BlockerJson(blocker));
-    }
-  }
-  for (const kv::v1::FieldWrite& write : response.field_writes())
-    object["field_writes"].push_back(FieldWriteJson(write));
-  if (!response.field_writes().empty()) object["has_more_field_writes"] = response.has_more_field_writes();
-  object["rivals"] = Json::array();
-  for (const kv::v1::Conflict& rival : response.rivals()) object["rivals"].push_back(ConflictJson(rival));
-  object["has_more_rivals"] = response.has_more_rivals();
-  object["clock"] = response.clock().counter();
-  object["node"] = result.node;
-  return object;
-}
 
 std::string Headline(const ExplainResponse& response) {
   const std::string key = Printable(response.key());
@@ -558,7 +435,6 @@ void AddCurrent(const ExplainResponse& response, TextTable* table) {
 std::string FormatExplanation(const client::Result<ExplainResponse>& result, OutputFormat format,
                               Colour colour) {
   const ExplainResponse& response = result.response;
-  if (format == OutputFormat::kJson) return absl::StrCat(Line(ExplanationJson(result)), "\n");
   if (format == OutputFormat::kRaw) {
     if (!response.has_current()) return "";
     return absl::StrCat(VersionText(response.current().version()), "\n");

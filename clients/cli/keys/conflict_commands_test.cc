@@ -17,6 +17,13 @@ void SetVersion(uint64_t counter, const char* node_id, kv::v1::DetailedVersion* 
   version->mutable_version()->set_incarnation(uint64_t{1} << 32 | 7);
 }
 
+kv::v1::ListConflictsResponse LedgerOf(std::initializer_list<kv::v1::Conflict> conflicts, uint64_t dropped) {
+  kv::v1::ListConflictsResponse ledger;
+  ledger.mutable_conflicts()->Add(conflicts.begin(), conflicts.end());
+  ledger.set_dropped(dropped);
+  return ledger;
+}
+
 kv::v1::Conflict ExampleConflict() {
   kv::v1::Conflict conflict;
   conflict.set_key("x");
@@ -35,7 +42,7 @@ kv::v1::Conflict ExampleConflict() {
 }
 
 TEST(ConflictFormatTest, FormatsConflictsAsATable) {
-  EXPECT_EQ(FormatConflicts({ExampleConflict()}, 2, OutputFormat::kTable, Colour::kOff),
+  EXPECT_EQ(FormatConflicts(LedgerOf({ExampleConflict()}, 2), OutputFormat::kTable, Colour::kOff),
             "KEY  LOSER   VALUE    LOST TO  VALUE      BY       RESOLVED\n"
             "x    25@B.1  from\\nB  26@A.1   (deleted)  counter  open\n"
             "(2 older ones have been dropped, because the ledger was full)\n");
@@ -48,20 +55,19 @@ TEST(ConflictFormatTest, NamesTheFieldInEveryFormat) {
   conflict.mutable_winner()->set_deleted(false);
   conflict.mutable_winner()->mutable_value()->set_text("0");
   conflict.set_decided_by(kv::v1::CONFLICT_RULE_BASE);
-  EXPECT_EQ(DescribeConflicts({conflict}, 0, Colour::kOff),
+  EXPECT_EQ(DescribeConflicts(LedgerOf({conflict}, 0), Colour::kOff),
             "x  found 2027-01-15T08:00:00Z, open\n"
             "  lost  25@B.1  a=from\\nB\n"
             "  won   26@A.1  a=0\n"
             "  a new value of a field replaces concurrent increments of its old value\n");
   EXPECT_EQ(FormatConflict(conflict, OutputFormat::kRaw, Colour::kOff), "x\t25@B.1\t26@A.1\topen\ta\n");
-  EXPECT_EQ(ConflictJson(conflict)["field"], "a");
 }
 
 TEST(ConflictFormatTest, DescribesWhyAWriteLost) {
   kv::v1::Conflict resolved = ExampleConflict();
   resolved.set_resolution(kv::v1::CONFLICT_RESOLUTION_LOSER);
   resolved.set_decided_by(kv::v1::CONFLICT_RULE_NODE_ID);
-  EXPECT_EQ(DescribeConflicts({ExampleConflict(), resolved}, 0, Colour::kOff),
+  EXPECT_EQ(DescribeConflicts(LedgerOf({ExampleConflict(), resolved}, 0), Colour::kOff),
             "x  found 2027-01-15T08:00:00Z, open\n"
             "  lost  25@B.1  from\\nB    knew A.1 up to 3\n"
             "  won   26@A.1  (deleted)  did not know B.1\n"
@@ -71,24 +77,21 @@ TEST(ConflictFormatTest, DescribesWhyAWriteLost) {
             "  lost  25@B.1  from\\nB    knew A.1 up to 3\n"
             "  won   26@A.1  (deleted)  did not know B.1\n"
             "  the counters are equal, so the greater node id won\n");
-  EXPECT_EQ(DescribeConflicts({}, 0, Colour::kOff), "no conflicts\n");
+  EXPECT_EQ(DescribeConflicts(LedgerOf({}, 0), Colour::kOff), "no conflicts\n");
 }
 
 TEST(ConflictFormatTest, FormatsConflictsAsJson) {
-  const json list = json::parse(FormatConflicts({ExampleConflict()}, 2, OutputFormat::kJson, Colour::kOff));
-  EXPECT_EQ(list["dropped"], 2);
-  const json& conflict = list["conflicts"][0];
+  const json conflict = json::parse(FormatConflict(ExampleConflict(), OutputFormat::kJson, Colour::kOff));
   EXPECT_EQ(conflict["key"], "x");
-  EXPECT_EQ(conflict["loser"]["version"]["counter"], 25);
-  EXPECT_EQ(conflict["loser"]["value"], "from\nB");
+  EXPECT_EQ(conflict["loser"]["version"]["counter"], "25");
+  EXPECT_EQ(conflict["loser"]["value"]["text"], "from\nB");
   EXPECT_EQ(conflict["loser"]["deleted"], false);
-  EXPECT_EQ(conflict["loser"]["causal_context"][0]["counter"], 3);
+  EXPECT_EQ(conflict["loser"]["causal_context"][0]["counter"], "3");
   EXPECT_EQ(conflict["winner"]["deleted"], true);
   EXPECT_FALSE(conflict["winner"].contains("value"));
-  EXPECT_EQ(conflict["decided_by"], "counter");
+  EXPECT_EQ(conflict["decided_by"], "CONFLICT_RULE_COUNTER");
   EXPECT_EQ(conflict["found_at"], "2027-01-15T08:00:00Z");
-  EXPECT_EQ(conflict["resolution"], "open");
-  EXPECT_EQ(json::parse(FormatConflict(ExampleConflict(), OutputFormat::kJson, Colour::kOff)), conflict);
+  EXPECT_EQ(conflict["resolution"], "CONFLICT_RESOLUTION_OPEN");
 }
 
 TEST(ConflictFormatTest, FormatsAConflictOnASingleLine) {
@@ -103,7 +106,7 @@ TEST(ConflictFormatTest, ShowsHybridTimestampsAsTimes) {
   SetVersion(1'800'000'005'000'000, "A", conflict.mutable_winner());
   conflict.mutable_loser()->mutable_causal_context(0)->set_counter(1'799'999'999'000'000);
   EXPECT_EQ(
-      DescribeConflicts({conflict}, 0, Colour::kOff),
+      DescribeConflicts(LedgerOf({conflict}, 0), Colour::kOff),
       "x  found 2027-01-15T08:00:00Z, open\n"
       "  lost  2027-01-15T08:00:00.000025Z@B.1  from\\nB    knew A.1 up to 2027-01-15T07:59:59.000000Z\n"
       "  won   2027-01-15T08:00:05.000000Z@A.1  (deleted)  did not know B.1\n"
@@ -112,19 +115,15 @@ TEST(ConflictFormatTest, ShowsHybridTimestampsAsTimes) {
 }
 
 TEST(ConflictFormatTest, FormatsResolutions) {
-  ConflictArguments arguments;
-  client::Result<kv::v1::ResolveConflictResponse> result;
-  result.request_id = "r";
-  result.node = "127.0.0.1:8000";
-  result.response.mutable_version()->set_counter(30);
-  result.response.mutable_version()->set_node_id("C");
-  result.response.mutable_version()->set_incarnation(uint64_t{1} << 32);
-  EXPECT_EQ(FormatResolved(arguments, 2, result, OutputFormat::kTable), "OK 30@C.1, 2 conflicts resolved\n");
-  EXPECT_EQ(FormatResolved(arguments, 1, result, OutputFormat::kTable), "OK 30@C.1, 1 conflict resolved\n");
-  EXPECT_EQ(FormatResolved(arguments, 1, result, OutputFormat::kRaw), "30@C.1\n");
-  EXPECT_EQ(json::parse(FormatResolved(arguments, 2, result, OutputFormat::kJson))["resolved"], 2);
-  result.response.set_replayed(true);
-  EXPECT_THAT(FormatResolved(arguments, 0, result, OutputFormat::kTable), HasSubstr("already resolved"));
+  kv::v1::ResolveConflictResponse response;
+  *response.mutable_version() = ExampleConflict().winner().version();
+  response.set_resolved(2);
+  EXPECT_EQ(FormatResolved(response, OutputFormat::kTable), "OK 26@A.1, 2 conflicts resolved\n");
+  response.set_resolved(1);
+  EXPECT_EQ(FormatResolved(response, OutputFormat::kTable), "OK 26@A.1, 1 conflict resolved\n");
+  EXPECT_EQ(FormatResolved(response, OutputFormat::kRaw), "26@A.1\n");
+  response.set_replayed(true);
+  EXPECT_THAT(FormatResolved(response, OutputFormat::kTable), HasSubstr("already resolved"));
 }
 
 using ::testing::StartsWith;
@@ -189,10 +188,6 @@ TEST(ExplainFormatTest, DescribesAmendments) {
   current->set_generation(2);
   current->mutable_counter()->set_sum("10");
   EXPECT_THAT(AsTable(result), HasSubstr("  generation  2: an increment after the expiry"));
-  const json object = json::parse(FormatExplanation(result, OutputFormat::kJson, Colour::kOff))["current"];
-  EXPECT_EQ(object["base"]["counter"], 5);
-  EXPECT_EQ(object["generation"], 2);
-  EXPECT_EQ(object["expiry_changes"][1]["expires_at"], "2027-01-15T08:01:00Z");
 }
 
 TEST(ExplainFormatTest, DescribesHowTheVersionArrived) {
@@ -233,17 +228,9 @@ TEST(ExplainFormatTest, DescribesDeletedExpiredAndMissingKeys) {
   result.response.set_key("x");
   EXPECT_THAT(AsTable(result), StartsWith("x has no value\n  never written, or deleted"));
   EXPECT_EQ(FormatExplanation(result, OutputFormat::kRaw, Colour::kOff), "");
-  EXPECT_TRUE(json::parse(FormatExplanation(result, OutputFormat::kJson, Colour::kOff))["current"].is_null());
 }
 
-TEST(ExplainFormatTest, FormatsExplanationsAsJson) {
-  const json object = json::parse(FormatExplanation(ExampleExplanation(), OutputFormat::kJson, Colour::kOff));
-  EXPECT_EQ(object["key"], "x");
-  EXPECT_EQ(object["current"]["value"], "10");
-  EXPECT_EQ(object["arrival"]["way"], "catch_up");
-  EXPECT_EQ(object["arrival"]["from"], "C");
-  EXPECT_EQ(object["stable"], true);
-  EXPECT_EQ(object["rivals"][0]["loser"]["value"], "20");
+TEST(ExplainFormatTest, PrintsOnlyTheVersionAsRawText) {
   EXPECT_EQ(FormatExplanation(ExampleExplanation(), OutputFormat::kRaw, Colour::kOff), "26@A.1\n");
 }
 

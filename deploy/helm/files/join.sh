@@ -26,17 +26,20 @@ status_at() {
   lamppost --node "$1" --timeout 5s --output json status 2>/dev/null | grep -F "\"cluster\":\"$LAMPPOST_KV_CLUSTER\""
 }
 
+# id_in STATUS: prints the id of the node that has answered. Reads it from the clock, because peers have ids, too.
+id_in() { [[ $1 =~ \"clock\":\{[^}]*\"node_id\":\"([^\"]+)\" ]] && echo "${BASH_REMATCH[1]}"; }
+
 # has_state POD STATE [PORT]: also compares the id, because a cached name can lead to another pod.
 has_state() {
-  [[ $(status_at "$(host_of "$1"):${3:-$LAMPPOST_KV_PORT}") == "{\"node_id\":\"$1\","*"\"state\":\"$2\""* ]]
+  local status
+  status=$(status_at "$(host_of "$1"):${3:-$LAMPPOST_KV_PORT}") &&
+    [[ $(id_in "$status") == "$1" && $status == *"\"state\":\"$2\""* ]]
 }
 
 own_state_is() { [[ $(status_at "localhost:$LAMPPOST_KV_PORT") == *"\"state\":\"$1\""* ]]; }
 
 # Prints the name of a ready pod. The Service of the clients leads only to those.
-find_ready_pod() {
-  [[ $(status_at "$release:$LAMPPOST_KV_PORT") =~ ^\{\"node_id\":\"([^\"]+)\" ]] && echo "${BASH_REMATCH[1]}"
-}
+find_ready_pod() { id_in "$(status_at "$release:$LAMPPOST_KV_PORT")"; }
 
 # Asks the pods that the chart expects, and any that `kubectl scale` has added.
 others_are_empty() {
@@ -68,7 +71,7 @@ stop_placeholder() {
 has_all_data() {
   local members
   members=$(lamppost --node "localhost:$LAMPPOST_KV_PORT" --timeout 5s --output json member list 2>/dev/null) &&
-    [[ $members != *'"state":"seed"'* ]] && own_state_is serving
+    [[ $members != *'"state":"MEMBER_STATE_SEED"'* ]] && own_state_is serving
 }
 
 # copy_from POD: runs the node until it has all data. Fails if the node ends, or if POD stops serving.
