@@ -11,6 +11,7 @@
 
 #include "clients/diagram/export.h"
 #include "clients/diagram/svg.h"
+#include "clients/diagram/testing/vector_check.h"
 #include "gtest/gtest.h"
 
 namespace lamppost::diagram {

@@ -91,12 +91,6 @@ inline constexpr size_t kSeenMax = 50'000'000;  // Events times lanes; 200 MB.
 // such as heartbeats.
 void OrderByVectors(History* history);
 
-// Compares the recorded vector clocks of all pairs of events with the order given by lanes and arrows.
-// Returns a line for each difference, at most History::kViolationsMax. The processes of a node count as
-// consecutive, because they share a disk. If the trace has gaps or lacks a node, the vectors correctly
-// contain more.
-std::vector<std::string> CheckVectors(const History& history);
-
 // The functions below describe events and messages in words. Each result is one line of printable characters,
 // not yet escaped. Pure.
 

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "clients/diagram/testing/events.h"
+#include "clients/diagram/testing/vector_check.h"
 #include "services/common/error.h"
 
 namespace lamppost::diagram {

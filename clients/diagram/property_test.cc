@@ -10,6 +10,7 @@
 #include "clients/diagram/svg.h"
 #include "clients/diagram/testing/random_trace.h"
 #include "clients/diagram/testing/shiviz_log.h"
+#include "clients/diagram/testing/vector_check.h"
 
 namespace lamppost::diagram {
 namespace {

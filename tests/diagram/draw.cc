@@ -12,6 +12,7 @@
 #include "clients/diagram/export.h"
 #include "clients/diagram/history.h"
 #include "clients/diagram/svg.h"
+#include "clients/diagram/testing/vector_check.h"
 
 namespace lamppost::diagram {
 namespace {

@@ -15,6 +15,7 @@
 #include "absl/time/time.h"
 #include "clients/diagram/export.h"
 #include "clients/diagram/history.h"
+#include "clients/diagram/testing/vector_check.h"
 #include "gmock/gmock.h"
 #include "grpcpp/grpcpp.h"
 #include "gtest/gtest.h"

@@ -15,6 +15,7 @@
 #include "absl/strings/str_cat.h"
 #include "clients/cli/visual/trace_command.h"
 #include "clients/diagram/history.h"
+#include "clients/diagram/testing/vector_check.h"
 #include "services/common/error.h"
 
 namespace lamppost::cli {
