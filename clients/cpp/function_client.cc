@@ -66,10 +66,6 @@ rpc::RequestId UuidV7Minter::Mint() {
   return rpc::RequestId(bytes);
 }
 
-rpc::RequestId MintUuidV7() {
-  return UuidV7Minter().Mint();
-}
-
 namespace {
 
 ConnectionOptions ConnectionOptionsOf(const FunctionClientOptions& options,

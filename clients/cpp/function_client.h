@@ -102,9 +102,6 @@ class UuidV7Minter {
   uint64_t low_ = 0;
 };
 
-// Generates a single id.
-rpc::RequestId MintUuidV7();
-
 // The outcome of a call.
 enum class CallOutcome {
   kResult,          // The function has returned a result.

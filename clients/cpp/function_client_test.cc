@@ -62,7 +62,7 @@ TEST(FunctionClientGrpcTest, SupportsCallGetCallAndListFunctions) {
   const auto known = client.GetCall(echo.request_id);
   ASSERT_TRUE(known.ok()) << known.status;
   EXPECT_EQ(known.response.state(), rpc::v1::CALL_STATE_DONE);
-  EXPECT_EQ(ErrorReason(client.GetCall(rpc::ToString(MintUuidV7())).status), "REQUEST_ID_UNKNOWN");
+  EXPECT_EQ(ErrorReason(client.GetCall(rpc::ToString(UuidV7Minter().Mint())).status), "REQUEST_ID_UNKNOWN");
   EXPECT_EQ(client.ListFunctions().response.functions(0).name(), "add");
   const FunctionCallResult unknown = client.Call("ecko", Json::object());
   EXPECT_EQ(unknown.outcome, CallOutcome::kFailed);
@@ -550,7 +550,7 @@ TEST(UuidV7MinterTest, ReturnsUniqueIdsAcrossThreadsAndMinters) {
     threads.emplace_back([&shared, &mine] {
       for (int i = 0; i < 500; ++i) {
         mine.push_back(shared.Mint());
-        mine.push_back(MintUuidV7());
+        mine.push_back(UuidV7Minter().Mint());
       }
     });
   }

@@ -119,9 +119,7 @@ int Load(Context* context, int fd) {
     return ReportStop(context, end, BadLine(end_of_input, end_of_input.message()),
                       absl::StrCat(place, lines.line_number()));
   }
-  *context->io().out << Summary(end, context->time().NowMs() - started_ms, context->arguments().format)
-                     << std::flush;
-  return kExitDone;
+  return context->Print(Summary(end, context->time().NowMs() - started_ms, context->arguments().format));
 }
 
 }  // namespace

@@ -94,8 +94,7 @@ int RunDiskUsage(Context* context) {
     usage.Add(page.response);
     request.set_page_token(page.response.next_page_token());
   } while (!request.page_token().empty());
-  *context->io().out << usage.Format(arguments.format, context->io().out_colour) << std::flush;
-  return kExitDone;
+  return context->Print(usage.Format(arguments.format, context->io().out_colour));
 }
 
 // The command del --prefix.

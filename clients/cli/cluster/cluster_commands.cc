@@ -6,7 +6,6 @@
 #include <istream>
 #include <optional>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "absl/strings/ascii.h"
@@ -24,22 +23,17 @@
 namespace lamppost::cli {
 namespace {
 
-// Queries all nodes concurrently, so that an unreachable node does not delay the others.
 std::vector<NodeStatus> QueryEveryNode(Context* context) {
   constexpr int kAttemptsMax = 3;
   const std::vector<Address>& nodes = context->arguments().nodes;
   std::vector<NodeStatus> answers(nodes.size());
-  std::vector<std::thread> threads;
-  for (size_t i = 0; i < nodes.size(); ++i) {
-    threads.emplace_back([context, &nodes, &answers, i] {
-      client::CallOptions call;
-      // A few attempts suffice to show that a node does not answer.
-      call.timeout_ms = std::min(context->arguments().attempt_timeout_ms, context->RemainingMs().value_or(0));
-      answers[i].address = nodes[i].HostPort();
-      answers[i].result = context->MakeClientOf(nodes[i], kAttemptsMax)->Status(call);
-    });
-  }
-  for (std::thread& thread : threads) thread.join();
+  AskConcurrently(nodes.size(), [&](size_t i) {
+    client::CallOptions call;
+    // A few attempts suffice to show that a node does not answer.
+    call.timeout_ms = std::min(context->arguments().attempt_timeout_ms, context->RemainingMs().value_or(0));
+    answers[i].address = nodes[i].HostPort();
+    answers[i].result = context->MakeClientOf(nodes[i], kAttemptsMax)->Status(call);
+  });
   return answers;
 }
 
@@ -56,7 +50,7 @@ int RunStatusOfEveryNode(Context* context) {
   if (context->arguments().format == OutputFormat::kJson) {
     *context->io().out << TerminalJson(StatusesJson(nodes)) << "\n" << std::flush;
   } else {
-    *context->io().out << FormatStatuses(nodes, context->io().out_colour) << std::flush;
+    context->Print(FormatStatuses(nodes, context->io().out_colour));
   }
   for (const NodeStatus& node : nodes) {
     if (node.result.ok()) return kExitDone;

@@ -6,7 +6,6 @@
 #include <cstdint>
 #include <optional>
 #include <string>
-#include <thread>
 #include <utility>
 #include <vector>
 
@@ -79,20 +78,15 @@ std::vector<Way> AllOf(const Directory& directory) {
   return ways;
 }
 
-// Sends a request to each sending node. Runs concurrently, so that an unreachable node does not use up the
-// time of the others.
+// Sends a request to each sending node.
 template <typename Response, typename Send>
 std::vector<NodeAnswer<Response>> CallEachNode(Context* context, const std::vector<Way>& ways, Send send) {
   std::vector<NodeAnswer<Response>> answers;
   for (const Way& way : ways) answers.push_back({way.from.node_id, way.from.address.HostPort(), {}});
   const client::CallOptions call{context->RemainingMs()};
-  std::vector<std::thread> threads;
-  for (size_t i = 0; i < ways.size(); ++i) {
-    threads.emplace_back([&, i, client = context->MakeAdminClientOf(ways[i].from.address)] {
-      answers[i].result = send(client.get(), ways[i], call);
-    });
-  }
-  for (std::thread& thread : threads) thread.join();
+  AskConcurrently(ways.size(), [&](size_t i) {
+    answers[i].result = send(context->MakeAdminClientOf(ways[i].from.address).get(), ways[i], call);
+  });
   return answers;
 }
 
@@ -123,8 +117,7 @@ std::vector<FaultList> FetchFaults(Context* context, const std::vector<Way>& way
 int List(Context* context, const Directory& directory) {
   const std::vector<Way> ways = AllOf(directory);
   const std::vector<FaultList> answers = FetchFaults(context, ways);
-  *context->io().out << FormatLinkFaults(answers, context->arguments().format, context->io().out_colour)
-                     << std::flush;
+  context->Print(FormatLinkFaults(answers, context->arguments().format, context->io().out_colour));
   return ReportFailures(context, ways, answers);
 }
 
@@ -133,7 +126,7 @@ int Clear(Context* context, const std::vector<Way>& ways) {
       context, ways, [](client::AdminClient* client, const Way& way, const client::CallOptions& call) {
         return client->ClearLinkFaults(way.to, call);
       });
-  *context->io().out << FormatClearedFaults(answers, context->arguments().format) << std::flush;
+  context->Print(FormatClearedFaults(answers, context->arguments().format));
   return ReportFailures(context, ways, answers);
 }
 
@@ -221,8 +214,7 @@ int Set(Context* context, std::vector<Way> ways) {
     failure.outcome = is_undone ? client::Outcome::kFailed : client::Outcome::kUnknown;
     return context->Report(std::move(failure));
   }
-  *context->io().out << FormatPlacedFaults(placed, context->arguments().format) << std::flush;
-  return kExitDone;
+  return context->Print(FormatPlacedFaults(placed, context->arguments().format));
 }
 
 // Whether the fault holds writes back for so long that a relay can overtake them.

@@ -245,9 +245,7 @@ int Context::Report(Failure failure) {
 }
 
 int Context::Report(const absl::Status& status) {
-  Failure failure;
-  failure.status = status;
-  return Report(std::move(failure));
+  return Report(Failure{status});
 }
 
 int Context::ReportUsage(absl::string_view message) {
@@ -255,6 +253,11 @@ int Context::ReportUsage(absl::string_view message) {
   failure.status = MakeError(absl::StatusCode::kInvalidArgument, reasons::kUsage, message);
   *io_.err << Describe(failure) << std::flush;
   return kExitUsage;
+}
+
+void AskConcurrently(size_t count, const std::function<void(size_t)>& ask) {
+  std::vector<std::jthread> threads;
+  for (size_t i = 0; i < count; ++i) threads.emplace_back(ask, i);
 }
 
 namespace {
@@ -318,19 +321,13 @@ void Directory::Add(const std::string& node_id, const Address& address) {
   entries_.insert(it, {node_id, address});
 }
 
-// Queries the nodes concurrently, so that an unreachable node does not use up the time of the others.
 absl::StatusOr<Directory> Directory::Fetch(Context* context) {
   using List = client::Result<kv::v1::ListMembersResponse>;
   const std::vector<Address>& addresses = context->arguments().nodes;
   std::vector<List> lists(addresses.size());
-  std::vector<std::thread> threads;
-  for (size_t i = 0; i < addresses.size(); ++i) {
-    const client::CallOptions call{context->RemainingMs()};
-    threads.emplace_back([context, call, &address = addresses[i], &list = lists[i]] {
-      list = context->MakeAdminClientOf(address)->ListMembers(call);
-    });
-  }
-  for (std::thread& thread : threads) thread.join();
+  AskConcurrently(addresses.size(), [&](size_t i) {
+    lists[i] = context->MakeAdminClientOf(addresses[i])->ListMembers({context->RemainingMs()});
+  });
 
   Directory directory;
   absl::Status status;

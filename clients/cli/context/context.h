@@ -6,6 +6,7 @@
 #include <signal.h>
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -113,6 +114,10 @@ Failure FailureOf(const client::Result<Response>& result) {
   failure.server = result.node;
   return failure;
 }
+
+// Calls `ask` with 0 to count - 1, each on its own thread, and waits for all. An unreachable node then does
+// not use up the time of the others.
+void AskConcurrently(size_t count, const std::function<void(size_t)>& ask);
 
 // Prints a message if SIGINT or SIGTERM ends the command during a call.
 //

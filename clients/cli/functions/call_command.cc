@@ -44,6 +44,17 @@ std::string InterruptText(const Context& context, const rpc::Json& params, const
   return absl::StrCat(bar ? "\n" : "", context.Describe(failure));
 }
 
+// Shows the progress of a function on stderr: a bar on a terminal, lines with -v.
+void ShowProgress(const Context& context, const rpc::v1::Progress& progress, ProgressLine* bar) {
+  if (context.arguments().verbosity == Verbosity::kNormal)
+    return bar->Draw([&] { return RenderCallProgress(progress, bar->elapsed_ms()); });
+  std::string line = "progress:";
+  if (progress.has_fraction()) absl::StrAppendFormat(&line, " %.1f%%", progress.fraction() * 100);
+  absl::StrAppend(&line, progress.message().empty() ? "" : " ", Printable(progress.message()), " after ",
+                  FormatDurationMs(bar->elapsed_ms()), "\n");
+  *context.io().err << line << std::flush;
+}
+
 client::FunctionCallResult Call(Context* context, const rpc::Json& params) {
   const FunctionArguments& functions = context->arguments().functions;
   std::optional<InterruptNotice> notice;  // Outlives the client, whose destructor may take time.
@@ -54,10 +65,10 @@ client::FunctionCallResult Call(Context* context, const rpc::Json& params) {
     notice.emplace().Arm(InterruptText(*context, params, id), kExitUnknown);
   };
   if (functions.form == CallForm::kUnary) return client->Call(functions.method, params, call);
-  CallProgress progress(context->io(), context->arguments().verbosity, &context->time());
+  ProgressLine bar(context->io(), &context->time());
   return client->CallStream(
-      functions.method, params, [&progress](const rpc::v1::Progress& update) { progress.Update(update); },
-      call);
+      functions.method, params,
+      [&](const rpc::v1::Progress& update) { ShowProgress(*context, update, &bar); }, call);
 }
 
 // Prints a result or a function's failure. Returns the exit code.
@@ -66,8 +77,7 @@ int PrintOutcome(Context* context, const rpc::v1::Outcome& outcome, const Json& 
   if (format == OutputFormat::kJson) *context->io().out << TerminalJson(json) << "\n" << std::flush;
   switch (outcome.kind_case()) {
     case rpc::v1::Outcome::kResult:
-      if (format != OutputFormat::kJson)
-        *context->io().out << FormatValue(outcome.result(), format) << std::flush;
+      if (format != OutputFormat::kJson) context->Print(FormatValue(outcome.result(), format));
       return kExitDone;
     case rpc::v1::Outcome::kError:
       if (format != OutputFormat::kJson) {
@@ -162,7 +172,7 @@ int ReportUnfinished(Context* context, const StoredCall& stored) {
     *context->io().out << TerminalJson(StoredCallJson(stored.response, stored.server)) << "\n" << std::flush;
     return kExitUnknown;
   }
-  *context->io().out << FormatUnfinished(stored.response) << std::flush;
+  context->Print(FormatUnfinished(stored.response));
   return kExitUnknown;
 }
 
@@ -428,31 +438,6 @@ std::string RenderCallProgress(const rpc::v1::Progress& progress, int64_t elapse
   }
   if (!progress.message().empty()) absl::StrAppend(&line, ShortMessage(progress.message()), "  ");
   return absl::StrCat(line, FormatDurationMs(elapsed_ms));
-}
-
-CallProgress::CallProgress(const Io& io, Verbosity verbosity, client::TimeSource* time)
-    : io_(io), verbosity_(verbosity), time_(time), started_ms_(time->NowMs()) {}
-
-void CallProgress::Update(const rpc::v1::Progress& progress) {
-  const int64_t now_ms = time_->NowMs();
-  const int64_t elapsed_ms = now_ms - started_ms_;
-  if (verbosity_ == Verbosity::kEachAttempt) {
-    std::string line = "progress:";
-    if (progress.has_fraction()) absl::StrAppendFormat(&line, " %.1f%%", progress.fraction() * 100);
-    absl::StrAppend(&line, progress.message().empty() ? "" : " ", Printable(progress.message()), " after ",
-                    FormatDurationMs(elapsed_ms), "\n");
-    *io_.err << line << std::flush;
-    return;
-  }
-  if (io_.progress == ProgressBar::kOff || (on_screen_ && now_ms - drawn_ms_ < kProgressIntervalMs)) return;
-  drawn_ms_ = now_ms;
-  on_screen_ = true;
-  *io_.err << "\r" << RenderCallProgress(progress, elapsed_ms) << "\x1b[K" << std::flush;
-}
-
-void CallProgress::Clear() {
-  if (on_screen_) *io_.err << "\r\x1b[K" << std::flush;
-  on_screen_ = false;
 }
 
 }  // namespace lamppost::cli

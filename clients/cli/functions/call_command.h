@@ -16,7 +16,6 @@
 #include "clients/cli/io/json_output.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/function_client.h"
-#include "clients/cpp/retry.h"
 #include "lamppost/rpc/v1/function_service.pb.h"
 #include "services/rpc/core/json.h"
 
@@ -56,30 +55,9 @@ std::string RetryCommand(const FunctionArguments& arguments, const rpc::Json& pa
 // limits of services/rpc/core/json.h.
 absl::StatusOr<rpc::Json> ReadCallParams(const std::vector<std::string>& words, std::istream* in);
 
-// Shows the progress of a function on stderr: a bar on a terminal, lines with -v.
-
 // "[=====>              ]  30%  reading  2s", without the bar if the progress is unknown. Truncates long
 // messages. Pure.
 std::string RenderCallProgress(const rpc::v1::Progress& progress, int64_t elapsed_ms);
-
-// Not thread-safe.
-class CallProgress {
- public:
-  CallProgress(const Io& io, Verbosity verbosity, client::TimeSource* time);
-  ~CallProgress() { Clear(); }
-
-  void Update(const rpc::v1::Progress& progress);
-  // Clears the line for other output.
-  void Clear();
-
- private:
-  const Io io_;
-  const Verbosity verbosity_;
-  client::TimeSource* const time_;
-  const int64_t started_ms_;
-  int64_t drawn_ms_ = 0;
-  bool on_screen_ = false;
-};
 
 }  // namespace lamppost::cli
 

@@ -133,7 +133,7 @@ template <typename Response>
 int PrintAnswers(Context* context, const std::vector<ServerAnswer<Response>>& answers,
                  const std::string& text) {
   const bool json = context->arguments().format == OutputFormat::kJson;
-  *context->io().out << (json ? TerminalJson(ServersJson(answers)) + "\n" : text) << std::flush;
+  context->Print(json ? TerminalJson(ServersJson(answers)) + "\n" : text);
   int exit_code = kExitDone;
   for (const ServerAnswer<Response>& answer : answers) {
     if (answer.result.ok()) continue;

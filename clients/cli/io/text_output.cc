@@ -160,27 +160,16 @@ std::string RenderProgress(const ProgressState& state) {
   return line;
 }
 
-Progress::Progress(const Io& io, client::TimeSource* time, ProgressUnit unit, std::optional<uint64_t> total)
-    : io_(io), time_(time), started_ms_(time->NowMs()) {
-  state_.unit = unit;
-  state_.total = total;
+void ProgressLine::Draw(absl::FunctionRef<std::string()> render) {
+  constexpr int64_t kIntervalMs = 100;
+  if (io_.progress == ProgressBar::kOff || (drawn_ms_ && elapsed_ms() - *drawn_ms_ < kIntervalMs)) return;
+  drawn_ms_ = elapsed_ms();
+  *io_.err << "\r" << render() << "\x1b[K" << std::flush;
 }
 
-void Progress::Update(uint64_t done, uint64_t keys) {
-  if (io_.progress == ProgressBar::kOff) return;
-  const int64_t now_ms = time_->NowMs();
-  if (on_screen_ && now_ms - drawn_ms_ < kProgressIntervalMs) return;
-  state_.done = done;
-  state_.keys = keys;
-  state_.elapsed_ms = now_ms - started_ms_;
-  drawn_ms_ = now_ms;
-  on_screen_ = true;
-  *io_.err << "\r" << RenderProgress(state_) << "\x1b[K" << std::flush;
-}
-
-void Progress::Clear() {
-  if (on_screen_) *io_.err << "\r\x1b[K" << std::flush;
-  on_screen_ = false;
+void ProgressLine::Clear() {
+  if (drawn_ms_) *io_.err << "\r\x1b[K" << std::flush;
+  drawn_ms_.reset();
 }
 
 }  // namespace lamppost::cli

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "clients/cpp/retry.h"
@@ -91,9 +92,6 @@ absl::StatusOr<int64_t> ParseNewTtlMs(absl::string_view text);
 // Returns a rounded duration, such as "850ms", "12s", "3m20s", "2h5m" or "4d3h".
 std::string FormatDurationMs(int64_t duration_ms);
 
-// The minimum time between two updates of a progress bar.
-inline constexpr int64_t kProgressIntervalMs = 100;
-
 // Renders a progress bar, such as "[============>           ]  54%". `part` is from 0 to 1.
 std::string Bar(double part);
 
@@ -110,13 +108,15 @@ struct ProgressState {
 // Returns a line such as "[=====>              ]  30%  3.0 MiB of 10.0 MiB  12.5k keys/s  ETA 7s".
 std::string RenderProgress(const ProgressState& state);
 
-// Shows a progress bar on stderr if io.progress is on. Draws it at most ten times a second. Not thread-safe.
-class Progress {
+// A line on stderr that overwrites itself. Shows nothing unless io.progress is on. Not thread-safe.
+class ProgressLine {
  public:
-  Progress(const Io& io, client::TimeSource* time, ProgressUnit unit, std::optional<uint64_t> total);
-  ~Progress() { Clear(); }
+  ProgressLine(const Io& io, client::TimeSource* time) : io_(io), time_(time), started_ms_(time->NowMs()) {}
+  ~ProgressLine() { Clear(); }
 
-  void Update(uint64_t done, uint64_t keys);
+  int64_t elapsed_ms() const { return time_->NowMs() - started_ms_; }
+  // Shows the result of `render`, at most ten times a second.
+  void Draw(absl::FunctionRef<std::string()> render);
   // Clears the line for other output.
   void Clear();
 
@@ -124,9 +124,22 @@ class Progress {
   const Io io_;
   client::TimeSource* const time_;
   const int64_t started_ms_;
-  ProgressState state_;
-  int64_t drawn_ms_ = 0;
-  bool on_screen_ = false;
+  std::optional<int64_t> drawn_ms_;  // Unset while the line is clear.
+};
+
+// A progress bar of bytes or keys.
+class Progress : public ProgressLine {
+ public:
+  Progress(const Io& io, client::TimeSource* time, ProgressUnit unit, std::optional<uint64_t> total)
+      : ProgressLine(io, time), unit_(unit), total_(total) {}
+
+  void Update(uint64_t done, uint64_t keys) {
+    Draw([&] { return RenderProgress({unit_, done, total_, keys, elapsed_ms()}); });
+  }
+
+ private:
+  const ProgressUnit unit_;
+  const std::optional<uint64_t> total_;
 };
 
 }  // namespace lamppost::cli

@@ -51,8 +51,7 @@ int ReportIfMissing(Context* context, const Response& response) {
 
 int ReportExpire(Context* context, const client::Result<kv::v1::ExpireResponse>& result) {
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatExpire(context->arguments().key, result, context->arguments().format)
-                     << std::flush;
+  context->Print(FormatExpire(context->arguments().key, result, context->arguments().format));
   return ReportIfMissing(context, result.response);
 }
 
@@ -61,8 +60,7 @@ int ReportIncrement(Context* context, const client::Result<kv::v1::IncrementResp
   if (!result.ok()) return context->Report(FailureOf(result));
   if (result.response.replayed() && arguments.format == OutputFormat::kTable)
     *context->io().err << "already counted; this is the value after the first attempt\n";
-  *context->io().out << FormatIncrement(arguments.key, result, arguments.format) << std::flush;
-  return kExitDone;
+  return context->Print(FormatIncrement(arguments.key, result, arguments.format));
 }
 
 // Reads and renews the key in one call. Returns the result as that of a Get.
@@ -130,15 +128,14 @@ int RunPut(Context* context) {
   if (!value.ok()) return context->ReportUsage(value.status().message());
   const auto result = context->MakeClient()->Put(arguments.key, *std::move(value), WriteOptions(context));
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatPut(arguments.key, result, arguments.format) << std::flush;
-  return kExitDone;
+  return context->Print(FormatPut(arguments.key, result, arguments.format));
 }
 
 int RunDelete(Context* context) {
   const Arguments& arguments = context->arguments();
   const auto result = context->MakeClient()->Delete(arguments.key, WriteOptions(context));
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatDelete(arguments.key, result, arguments.format) << std::flush;
+  context->Print(FormatDelete(arguments.key, result, arguments.format));
   const bool is_pattern = !result.response.found() && absl::StrContains(arguments.key, '*');
   if (is_pattern && arguments.format != OutputFormat::kJson) *context->io().err << PatternHint(arguments.key);
   return kExitDone;
@@ -171,15 +168,14 @@ int RunWrite(Context* context) {
   const size_t count = operations->size();
   const auto result = context->MakeClient()->Write(*std::move(operations), WriteOptions(context));
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatWrite(count, result, arguments.format) << std::flush;
-  return kExitDone;
+  return context->Print(FormatWrite(count, result, arguments.format));
 }
 
 int RunTtl(Context* context) {
   const Arguments& arguments = context->arguments();
   const auto result = context->MakeClient()->Get(arguments.key, {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatTtl(arguments.key, result, absl::Now(), arguments.format) << std::flush;
+  context->Print(FormatTtl(arguments.key, result, absl::Now(), arguments.format));
   return ReportIfMissing(context, result.response);
 }
 
@@ -188,7 +184,7 @@ int RunGet(Context* context) {
   const auto result = arguments.ttl_ms ? GetAndRenew(context)
                                        : context->MakeClient()->Get(arguments.key, {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
-  *context->io().out << FormatGet(arguments.key, result, arguments.format) << std::flush;
+  context->Print(FormatGet(arguments.key, result, arguments.format));
   return ReportIfMissing(context, result.response);
 }
 
@@ -470,10 +466,8 @@ int ReportUpdate(Context* context, const client::Result<Response>& result) {
   const Arguments& arguments = context->arguments();
   const Response& response = result.response;
   const Json counts = {{"key", arguments.key}, {"added", response.added()}, {"removed", response.removed()}};
-  *context->io().out << (arguments.format == OutputFormat::kJson ? Line(WriteJson(counts, result)) + "\n"
-                                                                 : Written(response, arguments.format))
-                     << std::flush;
-  return kExitDone;
+  return context->Print(arguments.format == OutputFormat::kJson ? Line(WriteJson(counts, result)) + "\n"
+                                                                : Written(response, arguments.format));
 }
 
 int UpdateMap(Context* context, const client::MapUpdate& update) {
