@@ -12,7 +12,7 @@
 namespace lamppost::cli {
 namespace {
 
-kv::v1::WatchEvent Event() {
+kv::v1::WatchEvent ExampleEvent() {
   kv::v1::WatchEvent event;
   event.set_key("it's");
   event.mutable_version()->set_counter(17);
@@ -42,7 +42,7 @@ class EventCommandTest : public ::testing::Test {
 };
 
 TEST_F(EventCommandTest, PassesTheEventInTheEnvironmentAndTheValueOnStdin) {
-  kv::v1::WatchEvent event = Event();
+  kv::v1::WatchEvent event = ExampleEvent();
   event.mutable_value()->set_data(std::string("a\0b\n", 4));
   ASSERT_TRUE(
       Run("{ echo \"$LAMPPOST_EVENT,$LAMPPOST_KEY,$LAMPPOST_VERSION\"; cat; } >\"$OUT\"", event).ok());
@@ -50,7 +50,7 @@ TEST_F(EventCommandTest, PassesTheEventInTheEnvironmentAndTheValueOnStdin) {
 }
 
 TEST_F(EventCommandTest, ProvidesEmptyStdinForADeletion) {
-  kv::v1::WatchEvent event = Event();
+  kv::v1::WatchEvent event = ExampleEvent();
   event.set_deleted(true);
   ASSERT_TRUE(Run("{ echo \"$LAMPPOST_EVENT\"; cat; } >\"$OUT\"", event).ok());
   EXPECT_EQ(Out(), "delete\n");
@@ -58,7 +58,7 @@ TEST_F(EventCommandTest, ProvidesEmptyStdinForADeletion) {
 
 // The value does not fit into a pipe, so writing it to a pipe would wait for a reader.
 TEST_F(EventCommandTest, SucceedsIfTheCommandDoesNotReadALargeValue) {
-  kv::v1::WatchEvent event = Event();
+  kv::v1::WatchEvent event = ExampleEvent();
   event.mutable_value()->set_text(std::string(1 << 20, 'x'));
   EXPECT_TRUE(Run("sleep 60 & exit 0", event).ok());
   ASSERT_TRUE(Run("wc -c >\"$OUT\"", event).ok());
@@ -66,10 +66,10 @@ TEST_F(EventCommandTest, SucceedsIfTheCommandDoesNotReadALargeValue) {
 }
 
 TEST_F(EventCommandTest, ReportsTheExitCodeOrSignalOfAFailedCommand) {
-  const absl::Status code = Run("exit 7", Event());
+  const absl::Status code = Run("exit 7", ExampleEvent());
   EXPECT_EQ(ErrorReason(code), "COMMAND_FAILED");
   EXPECT_EQ(code.message(), "the command exited with code 7 at put of it's, version 17@A.2");
-  EXPECT_EQ(Run("kill -9 $$", Event()).message(),
+  EXPECT_EQ(Run("kill -9 $$", ExampleEvent()).message(),
             "the command was ended by signal 9 at put of it's, version 17@A.2");
 }
 
@@ -78,7 +78,7 @@ TEST_F(EventCommandTest, ReportsTheExitCodeOrSignalOfAFailedCommand) {
 // Golden outputs of `watch` in the formats that docs/cli.md promises, byte for byte.
 namespace {
 
-kv::v1::WatchEvent Event(const std::string& key) {
+kv::v1::WatchEvent ExampleEvent(const std::string& key) {
   kv::v1::WatchEvent event;
   event.set_key(key);
   event.mutable_version()->set_counter(17);
@@ -92,7 +92,7 @@ std::string Format(const kv::v1::WatchEvent& event, OutputFormat format) {
 }
 
 TEST(WatchFormatTest, FormatsPutEvents) {
-  kv::v1::WatchEvent event = Event("x");
+  kv::v1::WatchEvent event = ExampleEvent("x");
   event.mutable_value()->set_text("1\n0");
   EXPECT_EQ(Format(event, OutputFormat::kTable), "put     x  1\\n0  17@A.2\n");
   EXPECT_EQ(Format(event, OutputFormat::kRaw), "put\tx\t1\n0\n");
@@ -111,7 +111,7 @@ TEST(WatchFormatTest, FormatsPutEvents) {
 }
 
 TEST(WatchFormatTest, FormatsDeletionsAndEventsWithoutValues) {
-  kv::v1::WatchEvent event = Event("x");
+  kv::v1::WatchEvent event = ExampleEvent("x");
   EXPECT_EQ(Format(event, OutputFormat::kTable), "put     x  17@A.2\n");
   EXPECT_EQ(Format(event, OutputFormat::kRaw), "put\tx\n");
   event.set_deleted(true);
