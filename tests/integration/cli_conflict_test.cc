@@ -50,7 +50,9 @@ class CliConflict : public ::testing::Test {
     words.insert(words.end(), more.begin(), more.end());
     const Finished list = RunAt(id, words);
     EXPECT_EQ(list.exit_code, 0) << list.err;
-    return json::parse(list.out);
+    json ledger = json::parse(list.out);
+    ledger.erase("clock");  // Differs between nodes.
+    return ledger;
   }
 
   std::unique_ptr<Cluster> cluster_;
