@@ -11,8 +11,10 @@
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/replication/replica.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/version_vector.h"
+#include "services/kv/driver/outbox.h"
 #include "services/server/metrics.h"
 #include "services/storage/data_directory.h"
 
@@ -61,6 +63,22 @@ uint64_t MonotonicMs() {
   return std::chrono::duration_cast<std::chrono::milliseconds>(
              std::chrono::steady_clock::now().time_since_epoch())
       .count();
+}
+
+size_t PeerCounts::Members() const {
+  return replica_.member_count();
+}
+
+size_t PeerCounts::Answering() const {
+  return std::ranges::count_if(replica_.peers(), [&](const Peer& peer) {
+    return !peer.is_retired() && replica_.members().IsAnswering(peer);
+  });
+}
+
+size_t PeerCounts::Holding(const Timestamp& write) const {
+  return std::ranges::count_if(replica_.peers(), [&](const Peer& peer) {
+    return !peer.is_retired() && peer.report().durable_version_vector.Covers(write);
+  });
 }
 
 DriverMeter::DriverMeter()
@@ -302,6 +320,7 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
     next_disk_check_ms_ = now_ms + kDiskCheckMs;
     CheckDisk();
   }
+  replica_->ReportKeyEvents(reports_key_events_);
   if (!failed_) replica_->Begin(now_ms, UnixUs());
   // The outbox measures how long peers lag behind. So after a long pause, it must see the state before the
   // inputs, too.
@@ -372,7 +391,7 @@ void Driver::Dispatch(Output output) {
   for (const std::string& note : output.notes) Log(LogLevel::kInfo, note);
   for (const std::string& warning : output.warnings) Log(LogLevel::kWarn, warning);
   if (!output.damage.ok() && options_.on_damage) options_.on_damage(output.damage);
-  if (options_.on_trace && !output.trace.points.empty()) options_.on_trace(output.trace);
+  if (options_.on_trace && !output.trace.points.empty()) options_.on_trace(output);
   for (OutgoingMessage& outgoing : output.messages) outbox_->Send(outgoing.peer, std::move(outgoing.message));
   for (const OutgoingAnswer& outgoing : output.answers) outbox_->SendAnswer(outgoing);
   std::vector<WriteWaiter*> waiters;
@@ -394,7 +413,7 @@ void Driver::Dispatch(Output output) {
     reply_to_all();
   }
   for (const auto& reservation : std::exchange(reserving_, {})) reservation->End(absl::OkStatus());
-  if (options_.on_group) options_.on_group(*replica_, std::move(output.key_events));
+  if (options_.on_group) options_.on_group(PeerCounts(replica_), std::move(output.key_events));
 }
 
 // After a failed commit, it is unknown whether the disk has the group, so the node must not continue. Every

@@ -28,15 +28,19 @@
 #include "absl/types/span.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/replication/messages.h"
-#include "services/kv/core/replication/replica.h"
 #include "services/kv/core/store/proposal.h"
+#include "services/kv/core/value/key_events.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/published_version_vectors.h"
 #include "services/kv/driver/request_meter.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
+
+// Only declared, so that a change of replication does not recompile the Redis port.
+class Outbox;
+class Replica;
+struct Output;
 
 // Receives the result of a write. Done is called exactly once, on the driver's thread, and must not block.
 class WriteWaiter {
@@ -47,20 +51,18 @@ class WriteWaiter {
   virtual bool SendsAnswer() const { return true; }
 };
 
-// Sends the replica's messages. Called on the driver's thread. Must not block.
-class Outbox {
+// Counts members as of the latest commit. Driver's thread only.
+class PeerCounts {
  public:
-  virtual ~Outbox() = default;
-  virtual void Send(PeerIndex peer, SyncMessage message) = 0;
-  virtual void SendAnswer(const OutgoingAnswer& outgoing) = 0;
-  // Called about every tick_ms for periodic work such as reconnecting; sooner if NextTimeoutMs asks for it,
-  // and later while IsQuiet allows it.
-  virtual void Poll(uint64_t now_ms) = 0;
-  // The longest time until the next Poll.
-  virtual uint64_t NextTimeoutMs() const { return UINT64_MAX; }
-  // Whether nothing but heartbeats is due within the next `ms` milliseconds, unless an input arrives. Called
-  // at the end of a group, after its Poll.
-  virtual bool IsQuiet(uint64_t /*ms*/) const { return false; }
+  explicit PeerCounts(const Replica* replica) : replica_(*replica) {}
+
+  size_t Members() const;  // Including this node.
+  size_t Answering() const;
+  // The peers that have this write on stable storage.
+  size_t Holding(const Timestamp& write) const;
+
+ private:
+  const Replica& replica_;
 };
 
 struct DriverOptions {
@@ -76,11 +78,11 @@ struct DriverOptions {
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;         // Writes are rejected while less is free.
   std::function<void(const absl::Status&)> on_fatal_error;  // Called after a failed commit: end the process.
   std::function<void(const absl::Status&)> on_damage;       // See Output::damage. Must not block.
-  std::function<void(const Tracer::Points&)> on_trace;      // See Output::trace. Must not block.
+  std::function<void(const Output&)> on_trace;              // For an output with a trace. Must not block.
   // Must call `send`, which sends this many answers. Lets the server combine them. May be empty.
   std::function<void(size_t replies, absl::FunctionRef<void()> send)> send_replies;
   // Called after each group, when its waiters have their results. Must not block. May be empty.
-  std::function<void(const Replica&, std::vector<KeyEvent>)> on_group;
+  std::function<void(const PeerCounts&, std::vector<KeyEvent>)> on_group;
 };
 
 // Measurements of the driver. Thread-safe.
@@ -142,6 +144,8 @@ class Driver {
   // thread when the reservation is durable; otherwise with UNAVAILABLE (SHUTTING_DOWN) or RESOURCE_EXHAUSTED
   // (OVERLOADED) on any thread.
   void ReserveThen(uint64_t counter, std::function<void(absl::Status)> next);
+  // Switches the key events of DriverOptions::on_group on or off, at the latest for the next queued write.
+  void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
 
   // Replica::readiness as of the latest commit.
   Readiness readiness() const { return readiness_.load(std::memory_order_acquire); }
@@ -199,6 +203,7 @@ class Driver {
   Outbox* const outbox_;
   PublishedVersionVectors published_;
   std::atomic<Readiness> readiness_{Readiness::kStarting};
+  std::atomic<bool> reports_key_events_{false};
   DriverMeter meter_;
   RequestMeter requests_;
 
@@ -249,15 +254,6 @@ inline absl::Status ShuttingDown() {
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kShuttingDown,
                             "the node is shutting down", 1000);
 }
-
-// A filter between the links and the replica, for injected faults. Called on the driver's thread.
-class Ingress {
- public:
-  virtual ~Ingress() = default;
-  // Whether the replica receives the message; otherwise it is lost.
-  virtual bool Admits(const SyncMessage& message) = 0;
-  virtual bool Admits(const SyncAnswer& answer) = 0;
-};
 
 }  // namespace lamppost::kv
 

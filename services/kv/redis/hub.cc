@@ -80,18 +80,8 @@ absl::Status Hub::BeginWait(std::shared_ptr<ReplicaWait> wait) {
   return options_.driver->PostCall([this, wait = std::move(wait)](Replica*) { waits_.push_back(wait); });
 }
 
-// A write that follows the client's subscription is queued behind this task, so it has events.
-void Hub::SubscriptionsChanged() {
-  const bool is_on = notifications_.HasSubscribers();
-  if (wants_events_.exchange(is_on) == is_on || is_telling_driver_.exchange(true)) return;
-  options_.driver->Post([this](Replica* replica) {
-    is_telling_driver_ = false;
-    replica->ReportKeyEvents(wants_events_);
-  });
-}
-
-void Hub::OnGroup(const Replica& replica, std::vector<KeyEvent> events) {
-  CountHolders(replica);
+void Hub::OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events) {
+  CountHolders(peers);
   if (events.empty()) return;
   // Subscribers lose their connections rather than events, so that they notice.
   if (unpublished_bytes_ > kUnpublishedBytesMax) return post_(0, [this] { CloseSubscribers(); });
@@ -105,20 +95,14 @@ void Hub::OnGroup(const Replica& replica, std::vector<KeyEvent> events) {
   });
 }
 
-void Hub::CountHolders(const Replica& replica) {
-  const auto count_peers = [&](auto has) {
-    return std::count_if(replica.peers().begin(), replica.peers().end(),
-                         [&](const Peer& peer) { return !peer.is_retired() && has(peer); });
-  };
-  const int64_t answering =
-      count_peers([&](const Peer& peer) { return replica.members().IsAnswering(peer); });
-  statistics_.members.store(replica.member_count(), std::memory_order_relaxed);
-  statistics_.answering_peers.store(static_cast<size_t>(answering), std::memory_order_relaxed);
+void Hub::CountHolders(const PeerCounts& peers) {
+  const size_t answering = peers.Answering();
+  statistics_.members.store(peers.Members(), std::memory_order_relaxed);
+  statistics_.answering_peers.store(answering, std::memory_order_relaxed);
   std::erase_if(waits_, [](const auto& wait) { return wait->is_over.load(); });
   for (const std::shared_ptr<ReplicaWait>& wait : waits_) {
-    const int64_t holders = wait->write.counter == 0 ? answering : count_peers([&](const Peer& peer) {
-      return peer.report().durable_version_vector.Covers(wait->write);
-    });
+    const auto holders =
+        static_cast<int64_t>(wait->write.counter == 0 ? answering : peers.Holding(wait->write));
     if (wait->holders.exchange(holders) == holders) continue;
     post_(0, [this, client = wait->client] {
       if (const auto it = sessions_.find(client); it != sessions_.end()) it->second->Wake();

@@ -18,7 +18,6 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
-#include "services/kv/core/replication/replica.h"
 #include "services/kv/core/value/key_events.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/command.h"
@@ -102,14 +101,14 @@ class Hub {
 
   Notifications* notifications() { return &notifications_; }
   // Call it after a change of the subscriptions, before the client learns of it.
-  void SubscriptionsChanged();
+  void SubscriptionsChanged() { options_.driver->ReportKeyEvents(notifications_.HasSubscribers()); }
 
   // As DriverOptions::on_group. Driver's thread only.
-  void OnGroup(const Replica& replica, std::vector<KeyEvent> events);
+  void OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events);
 
  private:
   void OfferWrites();
-  void CountHolders(const Replica& replica);
+  void CountHolders(const PeerCounts& peers);
   void PublishSome();
   void CloseSubscribers();
 
@@ -121,8 +120,6 @@ class Hub {
   ScanCursors cursors_;
   std::atomic<size_t> batch_work_bytes_{0};
   std::atomic<size_t> unpublished_bytes_{0};  // Of the events on their way to subscribers.
-  std::atomic<bool> wants_events_{false};
-  std::atomic<bool> is_telling_driver_{false};  // A task that reads wants_events_ is queued.
 
   int port_ = 0;
   uint64_t last_id_ = 0;

@@ -225,8 +225,8 @@ void Server::Drain(int64_t timeout_ms) {
   state->thread.join();
 }
 
-void Server::OnGroup(const Replica& replica, std::vector<KeyEvent> events) {
-  state_->hub.OnGroup(replica, std::move(events));
+void Server::OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events) {
+  state_->hub.OnGroup(peers, std::move(events));
 }
 
 MetricFamilies Server::Collect() const {

@@ -12,7 +12,6 @@
 
 #include "absl/status/status.h"
 #include "services/common/address.h"
-#include "services/kv/core/replication/replica.h"
 #include "services/kv/core/value/key_events.h"
 #include "services/kv/redis/options.h"
 #include "services/security/tls.h"
@@ -40,7 +39,7 @@ class Server : public prometheus::Collectable {
   void Drain(int64_t timeout_ms);
 
   // For DriverOptions::on_group.
-  void OnGroup(const Replica& replica, std::vector<KeyEvent> events);
+  void OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events);
 
   MetricFamilies Collect() const override;
 

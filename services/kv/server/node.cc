@@ -262,12 +262,12 @@ absl::Status Node::Open() {
   DriverOptions driver_options = MakeDriverOptions(settings_);
   driver_options.on_fatal_error = environment_.on_fatal_error;
   driver_options.on_damage = environment_.on_damage;
-  driver_options.on_trace = [this](const Tracer::Points& points) { traces_->Publish(points); };
+  driver_options.on_trace = [this](const Output& output) { traces_->Publish(output.trace); };
   // The driver's thread starts after the server has been created.
   driver_options.send_replies = [this](size_t replies, auto send) { server_->SendTogether(replies, send); };
   if (settings_.redis) {
-    driver_options.on_group = [this](const Replica& committed, std::vector<KeyEvent> events) {
-      redis_server_->OnGroup(committed, std::move(events));
+    driver_options.on_group = [this](const PeerCounts& peers, std::vector<KeyEvent> events) {
+      redis_server_->OnGroup(peers, std::move(events));
     };
   }
   Outbox* outbox = this;

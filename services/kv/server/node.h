@@ -18,6 +18,7 @@
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/driver/driver.h"
+#include "services/kv/driver/outbox.h"
 #include "services/kv/redis/server.h"
 #include "services/kv/server/admin/admin_service.h"
 #include "services/kv/server/admin/snapshot_calls.h"

@@ -10,6 +10,7 @@
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/full_sync.h"
+#include "services/kv/core/replication/replica.h"
 
 namespace lamppost::kv {
 namespace {

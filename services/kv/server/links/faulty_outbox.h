@@ -18,6 +18,7 @@
 #include "services/kv/core/replication/link_faults.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/driver/driver.h"
+#include "services/kv/driver/outbox.h"
 
 namespace lamppost::kv {
 

@@ -9,7 +9,9 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "gtest/gtest.h"
+#include "services/kv/core/replication/replica.h"
 #include "services/kv/driver/driver.h"
+#include "services/kv/driver/outbox.h"
 
 namespace lamppost::kv::testing {
 
