@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import os
 import pathlib
 import re
 import resource
@@ -18,6 +19,9 @@ MEMORY_BYTES_MAX = 256 * MIB
 CONNECTIONS_MAX = 1024  # With this much memory.
 LARGE = b"v" * MIB
 TOO_MUCH_WORK = "ERR the transaction handles more"
+
+# By default, AddressSanitizer holds back as much freed memory as the node may use in total.
+os.environ["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"
 
 
 def flood(client, chunks, reads_replies):

@@ -1,7 +1,9 @@
 """Nodes with a Redis port, and Redis itself, for the tests."""
 
 import os
+import re
 import shutil
+import signal
 import unittest
 
 from tests.redis.resp import Connection, Error
@@ -40,6 +42,16 @@ class Redis(RedisPort, Process):
 
 
 class RedisNode(RedisPort, Node):
+    def __exit__(self, *error):
+        """Fails after a crash or a report of a sanitizer. Stops the node cleanly, because leaks show only then."""
+        try:
+            if self.process:
+                if self.process.poll() != -signal.SIGKILL:
+                    self.stop()
+                assert not re.search(r"Sanitizer|runtime error:", self.log()), self.log()
+        finally:
+            super().__exit__(*error)
+
     def command(self):
         return [*super().command(), "--redis-port", self.redis_port]
 

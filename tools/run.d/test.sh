@@ -10,8 +10,8 @@
 #   4. the Bazel tests tagged extended, such as TLS, snapshots, watches and rarer faults of real processes; the
 #      tests and examples that use grpcurl; those of the Python client and of docs/clients.md; those with
 #      Redis clients and frameworks for Python and Node.js; and the comparisons with Redis 8 and Valkey
-#   5. the unit tests of the pure folders, and 200 seeds of each simulator, with AddressSanitizer and
-#      UndefinedBehaviorSanitizer
+#   5. the unit tests of the pure folders, tests/redis, and 200 seeds of each simulator, with AddressSanitizer and
+#      UndefinedBehaviorSanitizer; tests/threads with ThreadSanitizer
 # --all also adds, for releases and large changes (about two hours more on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, health under load, diagrams in a
 #      browser, go-redis, and replays of the fuzzing corpus; ./run soak with 1,000 further seeds
@@ -144,10 +144,11 @@ if [ "$scope" = --all ]; then
 fi
 # Last, because these programs replace those of --config=opt.
 if [ -n "$scope" ]; then
-  run_bazel_tests "pure folders with sanitizers" run_bazel \
-    "//services/clock:all //services/kv/core/... //services/rpc/core:all //clients/diagram:all" manual --config=asan \
-    --test_timeout=1800
+  run_bazel_tests "pure folders and Redis port with sanitizers" run_bazel \
+    "//services/clock:all //services/kv/core/... //services/rpc/core:all //clients/diagram:all //tests/redis:all" \
+    "manual noasan" --config=asan --test_timeout=1800
   step "soak with sanitizers" soak_with_sanitizers
+  run_bazel_tests "threads with ThreadSanitizer" run_bazel //tests/threads:threads_test slow --config=tsan
 fi
 say "total: $((SECONDS - start)) s"
 print_summary

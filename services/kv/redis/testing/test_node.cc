@@ -1,0 +1,211 @@
+#include "services/kv/redis/testing/test_node.h"
+
+#include <deque>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/strip.h"
+#include "services/common/check.h"
+
+namespace lamppost::kv::redis {
+namespace {
+
+// Removes one value of RESP2 or RESP3 from the front. Returns false if it is malformed or incomplete.
+bool SkipValue(absl::string_view* bytes) {
+  const absl::string_view line = bytes->substr(0, bytes->find_first_of("\r\n"));
+  bytes->remove_prefix(line.size());
+  if (line.empty() || !absl::ConsumePrefix(bytes, "\r\n")) return false;
+  const char type = line[0];
+  if (type == '+' || type == '-' || line == "_" || line == "$-1" || line == "*-1") return true;
+  int64_t number = 0;
+  if (!absl::SimpleAtoi(line.substr(1), &number)) return false;
+  if (type == ':') return true;
+  if (static_cast<uint64_t>(number) > bytes->size()) return false;
+  if (type == '$' || type == '=') {
+    bytes->remove_prefix(number);
+    return absl::ConsumePrefix(bytes, "\r\n");
+  }
+  for (int64_t left = type == '%' ? 2 * number : number; left > 0; --left) {
+    if (!SkipValue(bytes)) return false;
+  }
+  return absl::StrContains("*%~>", type);
+}
+
+void Follow(Replica* replica, const Timestamp& clock) {
+  LAMPPOST_CHECK(replica->clock()->Follow(clock.counter) == LamportClock::Observed::kOk,
+                 "the counters of a test stay within the reservation");
+}
+
+DriverOptions DriverOptionsOf(const TestNode::Settings& settings, Hub* hub) {
+  DriverOptions options = settings.driver;
+  options.on_group = [hub, after = settings.after_group](const PeerCounts& peers,
+                                                         std::vector<KeyEvent> events) {
+    hub->OnGroup(peers, std::move(events));
+    if (after) after();
+  };
+  return options;
+}
+
+Options PortOptionsOf(const TestNode::Settings& settings, Driver* driver, const Store* store) {
+  Options options = settings.port;
+  options.driver = driver;
+  options.store = store;
+  return options;
+}
+
+}  // namespace
+
+TestNode::TestNode(Settings settings, Storage* storage)
+    : replica_(Replica::Open(settings.replica, storage).value()),
+      driver_(DriverOptionsOf(settings, &hub_), replica_.get(), storage, this),
+      hub_(PortOptionsOf(settings, &driver_, storage),
+           [this](uint64_t /*delay_ms*/, std::function<void()> work) { Post(std::move(work)); }) {
+  LAMPPOST_CHECK(driver_.Start().ok(), "the first commit succeeds");
+}
+
+TestNode::~TestNode() {
+  while (HasSessions()) LAMPPOST_CHECK(Turn(absl::Minutes(1)), "every batch returns");
+  driver_.Stop();
+}
+
+// Both nodes know their peer before the first message needs an answer.
+void TestNode::Link(TestNode* a, TestNode* b) {
+  a->driver_.Post([a, b](Replica*) { a->peer_ = &b->driver_; });
+  b->driver_.Post([a, b](Replica*) { b->peer_ = &a->driver_; });
+  for (TestNode* const node : {a, b}) node->driver_.Post([](Replica* replica) { replica->LinkUp(0); });
+}
+
+void TestNode::Send(PeerIndex peer, SyncMessage message) {
+  message.reached_at = replica_->options().peer_addresses[peer];
+  peer_->Post([message = std::move(message)](Replica* replica) {
+    Follow(replica, message.clock);
+    replica->Receive(/*link=*/1, message);
+  });
+}
+
+void TestNode::SendAnswer(const OutgoingAnswer& outgoing) {
+  peer_->Post([answer = outgoing.answer](Replica* replica) {
+    Follow(replica, answer.clock);
+    replica->ReceiveAnswer(/*peer=*/0, answer);
+  });
+}
+
+void TestNode::Post(std::function<void()> work) {
+  absl::MutexLock lock(&mutex_);
+  work_.push_back(std::move(work));
+}
+
+bool TestNode::Turn(absl::Duration timeout) {
+  std::vector<std::function<void()>> queued;
+  {
+    const auto has_work = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return !work_.empty(); };
+    absl::MutexLock lock(&mutex_);
+    if (timeout > absl::ZeroDuration()) mutex_.AwaitWithTimeout(absl::Condition(&has_work), timeout);
+    queued.swap(work_);
+  }
+  // Destroys each function at once, because it may be the last owner of a session.
+  for (std::function<void()>& work : queued) std::exchange(work, nullptr)();
+  return !queued.empty();
+}
+
+// Treats its session as Server::Connection does: a read that has begun ends even if the session no longer
+// wants input, and Advance runs only after an event.
+class TestClient::Connection : public Session::Transport, public std::enable_shared_from_this<Connection> {
+ public:
+  explicit Connection(TestNode* node) : node_(node), session_(node->hub(), this, "ipv4:127.0.0.1:1") {
+    ++node_->sessions_;
+  }
+  ~Connection() override { --node_->sessions_; }
+
+  void Wake() override {
+    if (std::exchange(is_woken_, true)) return;
+    node_->Post([self = shared_from_this()] {
+      self->is_woken_ = false;
+      self->Pump();
+      self->Transfer();
+    });
+  }
+  void WakeAt(uint64_t) override {}
+  std::shared_ptr<void> KeepAlive() override { return shared_from_this(); }
+
+  // Ends the reads and writes that can end.
+  void Transfer() {
+    while (!is_closed && (EndWrite() || EndRead())) Pump();
+  }
+
+  void Close() {
+    if (!std::exchange(is_closed, true)) session_.Close();
+  }
+
+  std::deque<std::string> pieces;  // Not received yet. An empty one ends the input.
+  std::vector<std::string> replies;
+  bool client_reads = true;
+  bool is_closed = false;
+
+ private:
+  void Pump() {
+    if (is_closed) return;
+    session_.Advance();
+    if (session_.IsOver()) return Close();
+    if (writing_.empty()) writing_ = session_.BeginWrite();
+    is_reading_ |= session_.WantsInput();
+  }
+
+  bool EndRead() {
+    if (!is_reading_ || pieces.empty()) return false;
+    is_reading_ = false;
+    if (pieces.front().empty()) session_.EndInput();
+    session_.Receive(pieces.front());
+    pieces.pop_front();
+    return true;
+  }
+
+  bool EndWrite() {
+    if (writing_.empty() || !client_reads) return false;
+    while (!writing_.empty()) {
+      const char* const begin = writing_.data();
+      LAMPPOST_CHECK(SkipValue(&writing_), "a session writes whole, well-formed replies");
+      replies.emplace_back(begin, writing_.data());
+    }
+    session_.EndWrite();
+    return true;
+  }
+
+  TestNode* const node_;
+  Session session_;
+  absl::string_view writing_;
+  bool is_reading_ = true;
+  bool is_woken_ = false;
+};
+
+TestClient::TestClient(TestNode* node) : connection_(std::make_shared<Connection>(node)) {}
+
+TestClient::~TestClient() {
+  connection_->Close();
+}
+
+void TestClient::Send(absl::string_view bytes) {
+  if (!bytes.empty()) connection_->pieces.emplace_back(bytes);
+  connection_->Transfer();
+}
+
+void TestClient::EndInput() {
+  connection_->pieces.emplace_back();
+  connection_->Transfer();
+}
+
+void TestClient::SetReading(bool is_reading) {
+  connection_->client_reads = is_reading;
+  connection_->Transfer();
+}
+
+bool TestClient::IsClosed() const {
+  return connection_->is_closed;
+}
+
+const std::vector<std::string>& TestClient::replies() const {
+  return connection_->replies;
+}
+
+}  // namespace lamppost::kv::redis
