@@ -213,7 +213,9 @@ void AddRecordSeeds(std::vector<Seed>* seeds) {
   seeds->push_back({"records", "dictionary", kv::EncodeDictionary(state.dictionary)});
   seeds->push_back({"records", "segment_key", segment_key});
   seeds->push_back({"records", "segment", segment});
-  seeds->push_back({"records", "floor", kv::SessionFloors().NewRecord(kA, {{kA, 5}, {kC, 2}}).value->bytes});
+  seeds->push_back(
+      {"records", "floor",
+       kv::SessionFloors().NewRecord(kA, {{kA, 5}, {kC, 2}}).As<kv::action::Put>()->value.bytes});
   const auto change = [](int space, absl::string_view key, absl::string_view value) {
     return Bytes({space}) + FrameOf(key) + FrameOf(value);
   };
@@ -341,6 +343,46 @@ void AddRedisSeeds(std::vector<Seed>* seeds) {
   seeds->push_back({"redis_requests", "overflow", "4*1\r\n$9223372036854775807\r\n"});
 }
 
+void AddRedisSessionSeeds(std::vector<Seed>* seeds) {
+  const auto add = [&](const char* name, const char* bytes) {
+    seeds->push_back({"redis_sessions", name, bytes});
+  };
+  add("split_pipeline",
+      "00 SET a 1\nGET a\n*2\r\n$4\r\nIN|1 GET a\nKEYS *\n|0t|0 CR\r\n$1\r|0g|0 \na\r\nPING\nQUIT\nGET a\n");
+  add("transactions",
+      "20 WATCH a b\nMULTI\nINCR a\n|1 SET a 5\n|1a|0 EXEC\nMULTI\nSELECT 1\nSET a 1\nDBSIZE\nEXEC\nGET a\n"
+      "|2 MULTI\nGET\nEXEC\nMULTI\nUNWATCH\nDISCARD\nWAIT 0 0\nWAIT 1 0\nPING\n|2a|2e");
+  add("subscriptions",
+      "00 CONFIG SET notify-keyspace-events KEA\nSUBSCRIBE __keyevent@0__:set\nPING\n"
+      "|1 HELLO 3\nPSUBSCRIBE __key*[^x]?\nSET a 1\nDEL a\n|1a|2 SET b 1 EX 99\n|2t|2g|0x|2a"
+      "|1 PUNSUBSCRIBE\nUNSUBSCRIBE x\nRESET\n");
+  add("leaving",
+      "20 SET a 1\nINCR a\nINCR a\n|1 KEYS *\n|2 WAIT 1 0\n|0t|0g|3 DEL a\n|0t|0x|1x|2x|0s|0g|0t"
+      "|0 SET b 1\nDBSIZE\n|0d");
+  add("full_buffers",
+      "10p|0 SETRANGE a 900 x\nGET a\nGET a\nMGET a a\n|0a|1p|1 GET a\nGET a\nGET a\n|2 COMMAND\n|0r");
+  add("large_values", "80p|0 SETRANGE a 999999 x\nGET a\nGET a\nGET a\nDEL a\n|0a|0a|0 PING\n|0r");
+  add("full_disk", "00 SET a 1\n|0a|0f|0 INCR a\nGET a\nMULTI\nSELECT 2\nDEL a\nEXEC\nFLUSHALL\n");
+  add("users",
+      "40 GET a\nAUTH x\nAUTH t\nMULTI\nSET a 1\n|0u0|0 EXEC\n|0u2|1 HELLO 3 AUTH u t SETNAME n\n"
+      "CONFIG SET notify-keyspace-events KA\nPSUBSCRIBE *\n|0u1|0 SET a 2\n|0a");
+  add("strings",
+      "00 SET a 1 NX GET PX 99999\nSET a 2 XX KEEPTTL\nSETEX b 99 v\nSETNX b w\nGETEX a PERSIST\n"
+      "GETSET a 7\nINCRBY a 9223372036854775800\nDECRBY a -9223372036854775808\nMSET c 1 d 2\n"
+      "MSETNX d 1 e 2\nAPPEND c \"\\xff\"\nSTRLEN c\nGETRANGE c -9 1\nGETDEL c\n");
+  add("keys",
+      "00 MSET a 1 b 2\nEXPIRE a 99 NX\nPEXPIREAT b 9223372036854775807 GT\nTTL a\nEXPIRETIME b\n"
+      "PERSIST a\nRENAME a c\nRENAMENX b c\nTYPE c\nEXISTS a c\nSCAN 0 MATCH [a-c]* COUNT 1 TYPE string\n"
+      "UNLINK b\nFLUSHDB ASYNC\n");
+  add("maps",
+      "00 HSET h f 1 g v\nHSETNX h f 2\nHINCRBY h f -3\nHMGET h f x\nHGETALL h\nHSCAN h 0 MATCH f*\n"
+      "HDEL h f g\n|1 HELLO 3\nSADD s a b\nEXPIRE s 99\nSMISMEMBER s a c\nSMEMBERS s\nSSCAN s 0\n"
+      "MULTI\nSREM s a\nRENAME s h\nSCARD h\nHVALS h\nEXEC\n");
+  add("connection",
+      "00 CLIENT SETNAME n\nCLIENT SETINFO lib-ver 1\nCLIENT LIST\nINFO all\nCONFIG GET *a*\n"
+      "COMMAND INFO get x\nROLE\nTIME\nECHO e\n|1 GET / HTTP/1.1\r\n|2 SET a 1\n*x\r\n");
+}
+
 }  // namespace
 
 std::vector<Seed> NodeSeeds() {
@@ -353,6 +395,7 @@ std::vector<Seed> NodeSeeds() {
   AddSnapshotSeeds(&seeds);
   AddHttpSeeds(&seeds);
   AddRedisSeeds(&seeds);
+  AddRedisSessionSeeds(&seeds);
   return seeds;
 }
 
