@@ -188,7 +188,7 @@ std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* d
   status["clock"]["counter"] = absl::StrCat(counter);
   status["keys"] = replica.data_state().keys;
   status["contentHash"] = ToHex(replica.data_state().hash.Total());
-  constexpr const char* kStates[] = {"serving", "deciding", "refilling", "not_a_member"};
+  constexpr const char* kStates[] = {"serving", "deciding", "filling", "not_a_member"};
   status["state"] = kStates[static_cast<int>(replica.readiness())];
   status["clockKind"] = replica.options().clock == kv::ClockKind::kHybrid ? "hybrid" : "logical";
   status["stable"] = replica.Stable();

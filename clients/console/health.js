@@ -80,7 +80,7 @@ export function healthOfMember(state, node) {
     const partners = partnersOf(state, node, word).filter((other) => isCutOff(node) || !isCutOff(other));
     if (partners.length > 0) return { word, detail: detail || `from ${namesOf(partners)}` };
   }
-  return { word: node.status.refilling || backlogMsOf(state, node) >= BEHIND_MS ? 'behind' : 'in sync', detail };
+  return { word: node.status.filling || backlogMsOf(state, node) >= BEHIND_MS ? 'behind' : 'in sync', detail };
 }
 
 function findSilentNodes(state) {
@@ -186,8 +186,10 @@ function findBacklogs(state) {
   const hasFault = state.nodes.some((node) => node.faults.length > 0);
   return answering(state).map((node) => {
     const ms = backlogMsOf(state, node);
-    if (node.status.refilling)
-      return { tone: 'warning', what: `${node.id} is refilling, and rejects reads.`, advice: 'Wait for the catch-up.' };
+    if (node.status.damage || node.status.setAside?.length)
+      return { tone: 'warning', what: `${node.id} has a damaged store.`, advice: 'Check its disk, and see its log.' };
+    if (node.status.filling)
+      return { tone: 'warning', what: `${node.id} is filling, and rejects reads.`, advice: 'Wait for the catch-up.' };
     return (
       ms >= BEHIND_MS && {
         tone: 'warning',

@@ -101,7 +101,7 @@ TEST(BulkWriterTest, ResendsUnansweredBatchesToAnotherNode) {
 TEST(BulkWriterTest, TakesConditionalBatchesFromAnUnreadyNodeToTheNext) {
   FakeNode unready("A");
   FakeNode ready("B");
-  unready.service().RefuseNext(MakeRetryableError(absl::StatusCode::kUnavailable, "REFILLING", "wait", 10));
+  unready.service().RefuseNext(MakeRetryableError(absl::StatusCode::kUnavailable, "FILLING", "wait", 10));
   Client client(OptionsFor({unready.port(), ready.port()}));
   BulkWriter writer(&client, {});
   for (int i = 0; i < 10; ++i) {

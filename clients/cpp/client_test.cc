@@ -486,7 +486,7 @@ TEST_F(ClientTest, AFailedConditionIsFinalOnlyIfNoAttemptWasLost) {
 
 TEST_F(ClientTest, AnIncrementLeavesUnreadyNodesWithoutADelay) {
   Client client(OptionsFor({1, 2, 3, 4}), network_.Environment());
-  for (const char* reason : {"STARTING", "REFILLING", "NOT_A_MEMBER"})
+  for (const char* reason : {"STARTING", "FILLING", "NOT_A_MEMBER"})
     network_.Add(MakeRetryableError(absl::StatusCode::kUnavailable, reason, "wait", 1000));
   EXPECT_TRUE(client.Increment("x", 1).ok());
   EXPECT_EQ(network_.seen.back().port, 4);

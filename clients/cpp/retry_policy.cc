@@ -27,7 +27,7 @@ bool RejectsWrites(const absl::Status& status) {
 // Whether the node cannot answer yet, while others may be able to.
 bool IsUnready(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
-  return reason == reasons::kStarting || reason == reasons::kRefilling || reason == reasons::kNotAMember ||
+  return reason == reasons::kStarting || reason == reasons::kFilling || reason == reasons::kNotAMember ||
          reason == reasons::kSessionAhead;
 }
 

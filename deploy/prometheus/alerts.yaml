@@ -66,6 +66,12 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} and {{ $labels.peer }} have diverged: the same writes, but different data"
+      - alert: LamppostStoreDamaged
+        expr: lamppost_kv_damaged_stores > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged store, which may hold writes that no other node has"
       - alert: LamppostConflictsRising
         expr: increase(lamppost_kv_conflicts_total[1h]) > 100
         labels:

@@ -152,6 +152,22 @@ tests:
       - {series: 'lamppost_kv_divergent_buckets{job="lamppost-kv", instance="a:1", peer="C"}', values: "2x5 0x20"}
     alert_rule_test:
       - {eval_time: 15m, alertname: LamppostPeersDiverged, exp_alerts: []}
+  - name: LamppostStoreDamaged fires
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_damaged_stores{job="lamppost-kv", instance="a:1"}', values: "0 1x5"}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: LamppostStoreDamaged
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
+            exp_annotations: {summary: "a:1 has a damaged store, which may hold writes that no other node has"}
+  - name: LamppostStoreDamaged stays quiet
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_damaged_stores{job="lamppost-kv", instance="a:1"}', values: "1x5 0x20"}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: LamppostStoreDamaged, exp_alerts: []}
   - name: LamppostConflictsRising fires
     interval: 1m
     input_series:

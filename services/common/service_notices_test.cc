@@ -71,19 +71,19 @@ TEST_F(ServiceNoticesTest, RequestsMoreTimeUntilItIsReady) {
   ServiceNotices notices;
   notices.Alive(kNotYet, 1'000, "starting");
   notices.Alive(kNotYet, 1'050, "starting");
-  notices.Alive(kNotYet, 9'000, "refilling");
+  notices.Alive(kNotYet, 9'000, "filling");
   notices.Alive(kReady, 9'050, "serving");
   EXPECT_THAT(Received(), ElementsAre("EXTEND_TIMEOUT_USEC=30000000\nSTATUS=starting\n",
-                                      "EXTEND_TIMEOUT_USEC=30000000\nSTATUS=refilling\n",
+                                      "EXTEND_TIMEOUT_USEC=30000000\nSTATUS=filling\n",
                                       "READY=1\nWATCHDOG=1\nSTATUS=serving\n"));
 }
 
 TEST_F(ServiceNoticesTest, DoesNotRevokeReadiness) {
   ServiceNotices notices;
   notices.Alive(kReady, 1'000, "serving");
-  notices.Alive(kNotYet, 1'050, "refilling");
+  notices.Alive(kNotYet, 1'050, "filling");
   notices.Alive(kReady, 1'100, "serving");
-  EXPECT_THAT(Received(), ElementsAre("READY=1\nSTATUS=serving\n", "STATUS=refilling\n", "STATUS=serving\n"));
+  EXPECT_THAT(Received(), ElementsAre("READY=1\nSTATUS=serving\n", "STATUS=filling\n", "STATUS=serving\n"));
 }
 
 TEST_F(ServiceNoticesTest, SuspendsTheWatchdogUntilTheNextAlive) {
@@ -91,10 +91,10 @@ TEST_F(ServiceNoticesTest, SuspendsTheWatchdogUntilTheNextAlive) {
   ServiceNotices notices;
   notices.Alive(kReady, 1'000, "serving");
   Received();
-  notices.SuspendWatchdog("salvaging");
-  EXPECT_THAT(Received(), ElementsAre("WATCHDOG_USEC=0\nSTATUS=salvaging\n"));
-  notices.Alive(kNotYet, 1'100, "refilling");
-  EXPECT_THAT(Received(), ElementsAre("WATCHDOG_USEC=4000000\nWATCHDOG=1\nSTATUS=refilling\n"));
+  notices.SuspendWatchdog("closing");
+  EXPECT_THAT(Received(), ElementsAre("WATCHDOG_USEC=0\nSTATUS=closing\n"));
+  notices.Alive(kNotYet, 1'100, "filling");
+  EXPECT_THAT(Received(), ElementsAre("WATCHDOG_USEC=4000000\nWATCHDOG=1\nSTATUS=filling\n"));
 }
 
 TEST_F(ServiceNoticesTest, SendsNothingAfterStopping) {

@@ -56,9 +56,9 @@ void SignalWaiter::UnblockSignals() const {
   pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
 }
 
-SignalWaiter::Woken SignalWaiter::WaitOrWake() {
+SignalWaiter::Woken SignalWaiter::WaitOrWake(int timeout_ms) {
   pollfd fds[] = {{signal_fd_, POLLIN, 0}, {wake_fd_, POLLIN, 0}};
-  while (poll(fds, 2, -1) < 0 && errno == EINTR) {
+  while (poll(fds, 2, timeout_ms) < 0 && errno == EINTR) {
   }
   // Consumes the signal, so that unblocking does not deliver it.
   signalfd_siginfo info;

@@ -28,8 +28,9 @@ class SignalWaiter {
   // the process, unless kWaits is set. Call it on the thread that created this object.
   Woken Wait();
 
-  // As Wait, but after a Wake (kByProgram) signals stay queued and the function may be called again.
-  Woken WaitOrWake();
+  // As Wait, but after a Wake (kByProgram) signals stay queued and the function may be called again. A
+  // timeout counts as a Wake; -1: none.
+  Woken WaitOrWake(int timeout_ms = -1);
 
   // Ends a present or future Wait or WaitOrWake without a signal. For a program that cannot continue.
   // Thread-safe.

@@ -34,6 +34,8 @@ class Decoder {
   Origin GetOrigin();
   // Returns the number of items that follow, each of at least one byte. Never more than the remaining bytes.
   uint64_t Count();
+  // Returns the next `size` bytes, or nothing if there are fewer.
+  absl::string_view Take(uint64_t size);
 
   absl::string_view rest() const { return rest_; }
   bool ok() const { return ok_; }
@@ -41,9 +43,6 @@ class Decoder {
   bool Done() const { return ok_ && rest_.empty(); }
 
  private:
-  // Returns the next `size` bytes, or nothing if there are fewer.
-  absl::string_view Take(uint64_t size);
-
   absl::string_view rest_;
   bool ok_ = true;
 };

@@ -1,10 +1,12 @@
-// Tests that damaged tables are found and set aside, while the rest of the store stays usable.
+// Tests that damage is found, that a damaged store is set aside, and that its intact blocks stay readable.
 #include <fcntl.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <chrono>
 #include <filesystem>
+#include <map>
 #include <memory>
 #include <string>
 #include <thread>
@@ -12,9 +14,11 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/time/clock.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
-#include "services/storage/lost_tables.h"
+#include "services/storage/damaged_store.h"
+#include "services/storage/data_directory.h"
 #include "services/storage/rocksdb_storage.h"
 #include "services/storage/table_check.h"
 #include "services/storage/testing/test_files.h"
@@ -60,18 +64,39 @@ class DamagedTablesTest : public ::testing::Test {
     Put(Space::kMeta, absl::StrFormat("identity-%c", part), "of a table");
     Open();
   }
-  TablesReport Check() {
+  absl::Status Check() {
     Pace pace(0);
-    auto report = storage_->CheckTables(&pace);
-    EXPECT_TRUE(report.ok()) << report.status();
-    return *report;
+    return storage_->CheckTables(&pace);
   }
-  int CountOf(Space space) {
-    int count = 0;
-    const auto cursor = storage_->Scan(space, "", "");
-    for (; cursor->Valid(); cursor->Next()) ++count;
-    EXPECT_TRUE(cursor->status().ok()) << cursor->status();
-    return count;
+  static std::vector<std::string> TablesIn(const std::string& directory) {
+    return FilesEndingIn(directory, ".sst");
+  }
+  std::map<std::string, std::string> Files(const std::string& folder = "") const {
+    std::map<std::string, std::string> files;
+    for (const fs::directory_entry& entry : fs::directory_iterator(directory_ + folder)) {
+      if (entry.is_regular_file() && entry.path().filename() != "LOCK")
+        files[entry.path().filename()] = ReadBytes(entry.path());
+    }
+    return files;
+  }
+  // Returns the readable data. A value that may be outdated ends with "?".
+  std::map<std::string, std::string> Readable() {
+    storage_.reset();
+    const auto before = Files();
+    std::map<std::string, std::string> values;
+    const absl::Status status = ReadDamagedStore(directory_, [&](const ReadableEntry& entry) {
+      if (entry.space != Space::kData) return;
+      EXPECT_TRUE(
+          values.emplace(entry.key, absl::StrCat(entry.value, entry.may_be_outdated ? "?" : "")).second);
+    });
+    EXPECT_TRUE(status.ok()) << status;
+    EXPECT_TRUE(Files() == before) << "reading has changed the directory";
+    return values;
+  }
+  static void FlipBitIn(const std::string& file, const std::string& text) {
+    const size_t at = ReadBytes(file).find(text);
+    ASSERT_NE(at, std::string::npos);
+    FlipBit(file, at);
   }
 
   std::string directory_;
@@ -82,10 +107,7 @@ class DamagedTablesTest : public ::testing::Test {
 TEST_F(DamagedTablesTest, ReportsNoDamageInIntactTables) {
   FillTable('a');
   FillTable('b');
-  const TablesReport report = Check();
-  EXPECT_GE(report.tables, 2u);
-  EXPECT_GT(report.bytes, 200'000u);
-  EXPECT_TRUE(report.damaged.empty());
+  EXPECT_TRUE(Check().ok());
   EXPECT_TRUE(damage_.ok());
 }
 
@@ -97,19 +119,17 @@ TEST_F(DamagedTablesTest, FindsAFlippedBitAnywhereInATable) {
   const size_t size = fs::file_size(table);
   for (const size_t at : {size_t{10}, size / 2, size - 1000, size - 50, size - 5}) {
     FlipBit(table, at);
-    const TablesReport report = Check();
-    ASSERT_EQ(report.damaged.size(), 1u) << at << " of " << size;
-    EXPECT_EQ(report.damaged[0].path, table);
-    EXPECT_EQ(ErrorReason(report.damaged[0].why), "DATA_CORRUPT");
+    EXPECT_EQ(ErrorReason(Check()), "DATA_CORRUPT") << at << " of " << size;
+    EXPECT_NE(Check().message().find(table), std::string::npos);
     FlipBit(table, at);
   }
-  EXPECT_TRUE(Check().damaged.empty());
+  EXPECT_TRUE(Check().ok());
 }
 
 // A node with too many connections must not treat its tables as damaged.
 TEST_F(DamagedTablesTest, ReportsATableThatCannotBeOpenedAsUnchecked) {
   FillTable('a');
-  ASSERT_EQ(Check().unchecked, 0u);
+  ASSERT_TRUE(Check().ok());
   rlimit before{};
   ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &before), 0);
   const int next = open("/dev/null", O_RDONLY | O_CLOEXEC);
@@ -117,12 +137,10 @@ TEST_F(DamagedTablesTest, ReportsATableThatCannotBeOpenedAsUnchecked) {
   close(next);
   const rlimit none_left{static_cast<rlim_t>(next), before.rlim_max};
   ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &none_left), 0);
-  const TablesReport report = Check();
+  const absl::Status status = Check();
   ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &before), 0);
-  EXPECT_TRUE(report.damaged.empty());
-  EXPECT_EQ(report.unchecked, report.tables);
-  EXPECT_EQ(ErrorReason(report.why_unchecked), "STORAGE_FAILED") << report.why_unchecked;
-  EXPECT_EQ(Check().unchecked, 0u);
+  EXPECT_EQ(ErrorReason(status), "STORAGE_FAILED") << status;
+  EXPECT_TRUE(Check().ok());
 }
 
 TEST_F(DamagedTablesTest, ReadingADamagedTableReportsTheDamage) {
@@ -141,51 +159,146 @@ TEST_F(DamagedTablesTest, ReadingADamagedTableReportsTheDamage) {
   }
 }
 
-TEST_F(DamagedTablesTest, KeepsTheOtherDataWhenATableIsSetAside) {
+TEST_F(DamagedTablesTest, FindsATableThatWasTruncatedOrDeletedWhileTheStoreIsOpen) {
   FillTable('a');
   FillTable('b');
-  Put(Space::kData, "in the log", "1");
-  const std::string first = TablesIn(directory_).front();
-  FlipBit(first, fs::file_size(first) / 3);
-  ASSERT_EQ(Check().damaged.size(), 1u);
-  ASSERT_EQ(Check().damaged[0].path, first);
-  EXPECT_EQ(ErrorReason(SetTablesAside(directory_, {first})), "DATA_DIR_IN_USE");
-  EXPECT_FALSE(IsSalvageMarked(directory_));
-  storage_.reset();
-
-  ASSERT_TRUE(SetTablesAside(directory_, {first}).ok());
-  EXPECT_TRUE(IsSalvageMarked(directory_));
-  EXPECT_EQ(FilesEndingIn(directory_ + "/lost", ".sst").size(), 1u);
-  Open();
-  EXPECT_TRUE(Check().damaged.empty());
-  EXPECT_EQ(**storage_->Get(Space::kData, "b50"), RandomBytes(1000, 50));
-  EXPECT_EQ(**storage_->Get(Space::kData, "in the log"), "1");
-  EXPECT_FALSE(storage_->Get(Space::kData, "a50")->has_value());
-  EXPECT_EQ(CountOf(Space::kLog), 100);
-
-  ASSERT_TRUE(storage_->PrepareSalvage().ok());
-  EXPECT_EQ(CountOf(Space::kLog), 0);
-  EXPECT_EQ(**storage_->Get(Space::kMeta, "identity-a"), "of a table");
-  Put(Space::kLog, "b50", "");
-  WriteBatch batch;
-  batch.Remove(Space::kLog, "b50");
-  ASSERT_TRUE(storage_->Commit(batch, Durability::kSync).ok());
-  Open();
-  EXPECT_EQ(CountOf(Space::kLog), 0);
-  ASSERT_TRUE(UnmarkSalvage(directory_).ok());
-  EXPECT_FALSE(IsSalvageMarked(directory_));
+  fs::resize_file(TablesIn(directory_).back(), 5000);
+  EXPECT_TRUE(absl::IsDataLoss(Check()));
+  fs::remove(TablesIn(directory_).back());
+  EXPECT_TRUE(absl::IsDataLoss(Check()));
 }
 
-TEST_F(DamagedTablesTest, KeepsOnlyTheTablesOfTheLatestSalvage) {
+TEST_F(DamagedTablesTest, AcceptsWritesAfterACompactionHasMetDamage) {
   FillTable('a');
-  FillTable('b');
   storage_.reset();
-  const std::vector<std::string> tables = TablesIn(directory_);
-  ASSERT_GE(tables.size(), 2u);
-  ASSERT_TRUE(SetTablesAside(directory_, {tables[0]}).ok());
-  ASSERT_TRUE(SetTablesAside(directory_, {tables[1]}).ok());
-  EXPECT_EQ(FilesEndingIn(directory_ + "/lost", ".sst"),
-            std::vector<std::string>{directory_ + "/lost/" + fs::path(tables[1]).filename().string()});
+  FlipBit(TablesIn(directory_).front(), 50'000);
+  std::atomic<bool> is_damaged = false;
+  RocksDbOptions options;
+  options.memtable_bytes = 64 << 10;
+  options.on_damage = [&](const absl::Status&) { is_damaged = true; };
+  storage_ = RocksDbStorage::Open(directory_, options).value();
+  for (int i = 0; i < 1000 && !is_damaged; ++i) Put(Space::kData, "a50", RandomBytes(70'000, i));
+  EXPECT_TRUE(is_damaged);
+  storage_->StopCompactions();
+  // More tables than RocksDB accepts while it waits for a compaction.
+  for (int i = 0; i < 60; ++i) Put(Space::kData, "a50", RandomBytes(70'000, i));
+  storage_.reset();
+}
+
+TEST_F(DamagedTablesTest, KeepsEveryStoreThatIsSetAside) {
+  std::map<std::string, std::map<std::string, std::string>> stores;
+  for (const std::string folder : {"/damaged-1", "/damaged-2"}) {
+    FillTable('a');
+    EXPECT_EQ(ErrorReason(WithLock(directory_, SetStoreAside)), "DATA_DIR_IN_USE");
+    storage_.reset();
+    WriteBytes(directory_ + "/notes", "of the operator");
+    stores[folder] = Files();
+    stores[folder].erase("notes");
+    ASSERT_TRUE(WithLock(directory_, SetStoreAside).ok());
+    Open();
+    EXPECT_FALSE(storage_->Scan(Space::kData, "", "")->Valid());
+  }
+  EXPECT_EQ(SetAsideStores(directory_).size(), 2u);
+  for (const auto& [folder, files] : stores) EXPECT_TRUE(Files(folder) == files);
+}
+
+TEST_F(DamagedTablesTest, CompletesAMoveThatACrashHasInterruptedAtAnyFile) {
+  for (size_t moved = 0, count = 0; moved <= count; ++moved) {
+    FillTable('a');
+    storage_.reset();
+    const auto files = Files();
+    count = files.size();
+    fs::create_directory(directory_ + "/setting-aside");
+    for (auto it = files.begin(); it != std::next(files.begin(), moved); ++it)
+      fs::rename(directory_ + "/" + it->first, directory_ + "/setting-aside/" + it->first);
+    Open();
+    EXPECT_FALSE(storage_->Scan(Space::kData, "", "")->Valid());
+    EXPECT_TRUE(Files("/damaged-1") == files) << moved;
+    TearDown();
+  }
+}
+
+TEST_F(DamagedTablesTest, ReadsTheLatestValuesOfAnIntactStore) {
+  FillTable('a');
+  Put(Space::kData, "a01", "in a later table");
+  FillTable('b');
+  Put(Space::kData, "a02", std::string(100'000, 'l'));
+  WriteBatch batch;
+  batch.Remove(Space::kData, "a03");
+  ASSERT_TRUE(storage_->Commit(batch, Durability::kSync).ok());
+  auto values = Readable();
+  EXPECT_EQ(values.size(), 199u);
+  EXPECT_EQ(values["a00"], RandomBytes(1000, 0));
+  EXPECT_EQ(values["a01"], "in a later table");
+  EXPECT_EQ(values["a02"], std::string(100'000, 'l'));
+}
+
+TEST_F(DamagedTablesTest, MarksExactlyTheValuesThatTheDamageMayHaveReplaced) {
+  Open();
+  for (const char* key : {"0", "a10", "a10+", "a50+", "a90+"}) Put(Space::kData, key, "old");
+  FillTable('a');
+  Put(Space::kData, "a11", "new");
+  const std::string table = TablesIn(directory_).back();
+  FlipBitIn(table, RandomBytes(1000, 10));
+  auto values = Readable();
+  EXPECT_GE(values.size(), 100u);
+  EXPECT_EQ(values["a10"], "old?");
+  EXPECT_EQ(values["a90+"], "old");
+  fs::resize_file(table, 70'000);
+  values = Readable();
+  EXPECT_EQ(values["a60"], RandomBytes(1000, 60));
+  EXPECT_EQ(values["a50+"], "old");
+  EXPECT_EQ(values["a90+"], "old?");
+  fs::remove(table);
+  values = Readable();
+  EXPECT_EQ(values["0"], "old");
+  EXPECT_EQ(values["a50+"], "old?");
+  EXPECT_EQ(values["a11"], "new");
+  fs::remove(directory_ + "/CURRENT");
+  EXPECT_EQ(Readable()["0"], "old?");
+}
+
+TEST_F(DamagedTablesTest, ReadsALogBehindItsDamage) {
+  Open();
+  Put(Space::kData, "before", "1");
+  Put(Space::kData, "damaged", std::string(100'000, '2'));
+  Put(Space::kData, "behind", "3");
+  FlipBitIn(FilesEndingIn(directory_, ".log").back(), "damaged");
+  EXPECT_EQ(Readable(), (std::map<std::string, std::string>{{"before", "1?"}, {"behind", "3"}}));
+}
+
+TEST_F(DamagedTablesTest, LosesOnlyTheDamagedBlocksOfACompressedTable) {
+  Open();
+  std::map<std::string, std::string> written;
+  WriteBatch batch;
+  for (int i = 0; i < 1000; ++i)
+    written[absl::StrCat(i)] = RandomBytes(i % 40, i) + std::string(i % 300, 'v');
+  for (const auto& [key, value] : written) batch.Put(Space::kData, key, value);
+  ASSERT_TRUE(storage_->Commit(batch, Durability::kSync).ok());
+  // Each start writes a table, until RocksDB compacts them.
+  for (int i = 0;
+       i < 1000 && (TablesIn(directory_).empty() || fs::file_size(TablesIn(directory_).front()) > 100'000);
+       ++i) {
+    Open();
+    Put(Space::kData, "5", written["5"]);
+    absl::SleepFor(absl::Milliseconds(10 * i));
+    storage_.reset();
+  }
+  ASSERT_TRUE(Readable() == written);
+  std::string table;
+  for (const std::string& path : TablesIn(directory_)) {
+    if (table.empty() || fs::file_size(path) > fs::file_size(table)) table = path;
+  }
+  const std::string intact = ReadBytes(table);
+  ASSERT_LT(intact.size(), 100'000u);
+  for (size_t at = 0; at < intact.size(); at += 397) {
+    WriteBytes(table, std::string(intact).replace(at, 8, RandomBytes(8, at)));
+    const auto values = Readable();
+    EXPECT_GT(values.size(), 800u) << at;
+    for (const auto& [key, value] : values) ASSERT_EQ(value, written[key]) << at;
+  }
+  WriteBytes(table, intact.substr(0, intact.size() / 2));
+  EXPECT_GT(Readable().size(), 400u);
 }
 
 TEST_F(DamagedTablesTest, CheckObeysItsRateLimitAndCanBeStopped) {
@@ -197,7 +310,7 @@ TEST_F(DamagedTablesTest, CheckObeysItsRateLimitAndCanBeStopped) {
   EXPECT_GT(std::chrono::steady_clock::now() - begun, std::chrono::milliseconds(300));
   Pace slow(10);
   std::thread stopper([&slow] { slow.Stop(); });
-  EXPECT_TRUE(absl::IsCancelled(storage_->CheckTables(&slow).status()));
+  EXPECT_TRUE(absl::IsCancelled(storage_->CheckTables(&slow)));
   stopper.join();
 }
 

@@ -1,5 +1,6 @@
 #include "services/storage/data_directory.h"
 
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -12,17 +13,24 @@
 #include <filesystem>
 #include <fstream>
 #include <system_error>
+#include <utility>
 #include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "rocksdb/env.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/storage/rocksdb_status.h"
 
 namespace lamppost::kv {
 namespace {
 
 namespace fs = std::filesystem;
+
+constexpr char kSetAsidePrefix[] = "damaged-";
+// Collects the files of a store that is being set aside. While it exists, the rest of the store never opens.
+constexpr char kUnfinishedFolder[] = "setting-aside";
 
 absl::Status DirectoryError(const std::string& directory, absl::string_view what, std::error_code error) {
   absl::StatusCode code = absl::StatusCode::kUnavailable;
@@ -56,7 +64,8 @@ struct DataFiles {
   bool current = false;
   bool used = false;  // A table or an options file exists, so a database has been open here.
   std::vector<std::string> write_ahead_logs;
-  std::string foreign;  // A file that is not RocksDB's, or empty.
+  std::vector<std::string> names;  // Of all files of the store, without its lock.
+  std::string foreign;             // A file that is not RocksDB's, or empty.
 };
 
 absl::StatusOr<DataFiles> ListDataFiles(const std::string& directory) {
@@ -65,17 +74,19 @@ absl::StatusOr<DataFiles> ListDataFiles(const std::string& directory) {
   fs::directory_iterator entries(directory, error);
   for (; !error && entries != fs::directory_iterator(); entries.increment(error)) {
     const std::string name = entries->path().filename().string();
+    if (name == "LOCK" || name == "lost+found") continue;
     if (name == "CURRENT") {
       files.current = true;
     } else if (absl::EndsWith(name, ".log")) {
       files.write_ahead_logs.push_back(entries->path().string());
     } else if (absl::EndsWith(name, ".sst") || absl::StartsWith(name, "OPTIONS-")) {
       files.used = files.used || !absl::EndsWith(name, ".dbtmp");
-    } else if (name != "LOCK" && name != "IDENTITY" && name != "LOG" && name != "lost+found" &&
-               !absl::StartsWith(name, "LOG.old") && !absl::StartsWith(name, "MANIFEST-") &&
-               !absl::EndsWith(name, ".dbtmp")) {
+    } else if (name != "IDENTITY" && name != "LOG" && !absl::StartsWith(name, "LOG.old") &&
+               !absl::StartsWith(name, "MANIFEST-") && !absl::EndsWith(name, ".dbtmp")) {
       files.foreign = name;
+      continue;
     }
+    files.names.push_back(name);
   }
   if (error) return DirectoryError(directory, "list", error);
   std::sort(files.write_ahead_logs.begin(), files.write_ahead_logs.end());
@@ -93,6 +104,13 @@ absl::Status CheckManifest(const std::string& directory) {
   std::error_code error;
   if (!fs::exists(path, error) && !error) return Damaged(directory, absl::StrCat(name, " is missing"));
   return CheckLogFile(path);
+}
+
+std::error_code SyncDirectory(const fs::path& directory) {
+  const int fd = open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  const std::error_code error = fd >= 0 && fsync(fd) == 0 ? std::error_code() : LastError();
+  if (fd >= 0) close(fd);
+  return error;
 }
 
 }  // namespace
@@ -118,13 +136,55 @@ absl::StatusOr<std::string> PrepareDataDirectory(const std::string& directory) {
   return canonical.string();
 }
 
+absl::Status WithLock(const std::string& directory, absl::Status (*function)(const std::string&)) {
+  rocksdb::Env* const env = rocksdb::Env::Default();
+  rocksdb::FileLock* lock = nullptr;
+  rocksdb::Status status = env->LockFile(directory + "/LOCK", &lock);
+  if (!status.ok()) return FromRocksDb(status, directory);
+  const absl::Status result = function(directory);
+  status = env->UnlockFile(lock);
+  return result.ok() ? FromRocksDb(status, directory) : result;
+}
+
+absl::Status SetStoreAside(const std::string& directory) {
+  const absl::StatusOr<DataFiles> files = ListDataFiles(directory);
+  if (!files.ok()) return files.status();
+  const fs::path top = directory;
+  const fs::path folder = top / kUnfinishedFolder;
+  std::error_code error;
+  int number = 1;
+  while (fs::exists(top / absl::StrCat(kSetAsidePrefix, number), error)) ++number;
+  if (!error) fs::create_directory(folder, error);
+  if (!error) error = SyncDirectory(top);
+  for (const std::string& name : files->names) {
+    if (!error) fs::rename(top / name, folder / name, error);
+  }
+  if (!error) error = SyncDirectory(folder);
+  if (!error) error = SyncDirectory(top);
+  if (!error) fs::rename(folder, top / absl::StrCat(kSetAsidePrefix, number), error);
+  if (!error) error = SyncDirectory(top);
+  return error ? DirectoryError(directory, "set aside the store in", error) : absl::OkStatus();
+}
+
+std::vector<std::string> SetAsideStores(const std::string& directory) {
+  std::vector<std::string> paths;
+  std::error_code error;
+  for (fs::directory_iterator it(directory, error); it != fs::directory_iterator(); it.increment(error)) {
+    if (absl::StartsWith(it->path().filename().string(), kSetAsidePrefix)) paths.push_back(it->path());
+  }
+  std::sort(paths.begin(), paths.end());
+  return paths;
+}
+
 absl::Status CheckDataFiles(const std::string& directory) {
+  if (std::error_code error; fs::exists(fs::path(directory) / kUnfinishedFolder, error))
+    return SetStoreAside(directory);
   const absl::StatusOr<DataFiles> files = ListDataFiles(directory);
   if (!files.ok()) return files.status();
   if (!files->current) {
     // A crash during the database's creation leaves neither tables nor logs.
     if (files->used || !files->write_ahead_logs.empty()) return Damaged(directory, "CURRENT is missing");
-    if (files->foreign.empty()) return absl::OkStatus();
+    if (files->foreign.empty() || !SetAsideStores(directory).empty()) return absl::OkStatus();
     return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kDataDirUnusable,
                      absl::StrCat("the data directory ", directory, " contains other files (", files->foreign,
                                   ") but no database; use an empty or missing directory"));
@@ -149,6 +209,7 @@ namespace {
 constexpr size_t kBlockBytes = 32768;
 constexpr size_t kHeaderBytes = 7;
 constexpr size_t kTypeOffset = 6;
+enum LogRecordType : char { kWhole = 1, kFirstPart = 2, kLastPart = 4 };
 
 // Debian 12's Abseil has no CRC-32C.
 std::array<uint32_t, 256> MakeCrc32cTable() {
@@ -168,12 +229,6 @@ uint32_t MaskedCrc32c(absl::string_view data) {
   crc ^= 0xffffffffu;
   // Logs store masked checksums, so that the checksum of data that itself contains checksums stays strong.
   return ((crc >> 15) | (crc << 17)) + 0xa282ead8u;
-}
-
-uint32_t ReadLittleEndian(absl::string_view bytes) {
-  uint32_t number = 0;
-  for (size_t i = bytes.size(); i > 0; --i) number = (number << 8) | static_cast<uint8_t>(bytes[i - 1]);
-  return number;
 }
 
 size_t PayloadBytes(absl::string_view record) {
@@ -230,7 +285,17 @@ absl::Status ReadFile(const std::string& path, std::string& content) {
 
 }  // namespace
 
-absl::Status CheckLogContent(absl::string_view content, absl::string_view file_name) {
+uint64_t ReadLittleEndian(absl::string_view bytes) {
+  uint64_t number = 0;
+  for (size_t i = bytes.size(); i > 0; --i) number = (number << 8) | static_cast<uint8_t>(bytes[i - 1]);
+  return number;
+}
+
+absl::Status CheckLogContent(absl::string_view content, absl::string_view file_name,
+                             const std::function<void(absl::string_view)>& visit) {
+  absl::Status status;
+  std::string record;
+  bool is_in_damage = false;  // Until the next record begins.
   size_t at = 0;
   while (at < content.size()) {
     const size_t block_end = std::min((at / kBlockBytes + 1) * kBlockBytes, content.size());
@@ -241,17 +306,30 @@ absl::Status CheckLogContent(absl::string_view content, absl::string_view file_n
       continue;
     }
     const size_t payload_bytes = rest_of_block.size() < kHeaderBytes ? 0 : PayloadBytes(rest_of_block);
-    const bool empty = rest_of_block.size() < kHeaderBytes || rest_of_block[kTypeOffset] == 0;
-    if (!empty && IsIntact(rest_of_block, payload_bytes)) {
+    const char type = rest_of_block.size() < kHeaderBytes ? '\0' : rest_of_block[kTypeOffset];
+    if (type != 0 && (!is_in_damage || (type >= kWhole && type <= kLastPart)) &&
+        IsIntact(rest_of_block, payload_bytes)) {
       at += kHeaderBytes + payload_bytes;
+      if (!visit) continue;
+      if (type == kWhole || type == kFirstPart) {
+        record.clear();
+        is_in_damage = false;
+      }
+      absl::StrAppend(&record, rest_of_block.substr(kHeaderBytes, payload_bytes));
+      if (!is_in_damage && (type == kWhole || type == kLastPart)) visit(record);
       continue;
     }
-    if (IsTornTail(content.substr(at), rest_of_block, block_is_full)) return absl::OkStatus();
-    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
-                     absl::StrCat("the log ", file_name, " is damaged at byte ", at, " of ", content.size(),
-                                  "; an interrupted write cannot have caused this"));
+    if (!std::exchange(is_in_damage, true)) {
+      if (IsTornTail(content.substr(at), rest_of_block, block_is_full)) break;
+      status = MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
+                         absl::StrCat("the log ", file_name, " is damaged at byte ", at, " of ",
+                                      content.size(), "; an interrupted write cannot have caused this"));
+      if (!visit) break;
+      visit({});
+    }
+    ++at;
   }
-  return absl::OkStatus();
+  return status;
 }
 
 absl::Status CheckLogFile(const std::string& path) {

@@ -1,9 +1,11 @@
-// Checks a RocksDB directory before RocksDB opens it.
+// Checks a RocksDB directory before RocksDB opens it, and sets a damaged store aside.
 #ifndef LAMPPOST_SERVICES_STORAGE_DATA_DIRECTORY_H_
 #define LAMPPOST_SERVICES_STORAGE_DATA_DIRECTORY_H_
 
 #include <cstdint>
+#include <functional>
 #include <string>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -19,9 +21,19 @@ absl::StatusOr<std::string> PrepareDataDirectory(const std::string& directory);
 
 // Rejects directories that RocksDB would open with some or all data missing. DATA_LOSS (DATA_CORRUPT):
 // CURRENT, its MANIFEST or every log is missing although there was a database, or a log is damaged.
-// FAILED_PRECONDITION (DATA_DIR_UNUSABLE): there is no database, but there are foreign files. The caller must
-// hold the directory's lock.
+// FAILED_PRECONDITION (DATA_DIR_UNUSABLE): there is no database, but there are foreign files. First completes
+// an interrupted SetStoreAside. The caller must hold the directory's lock.
 absl::Status CheckDataFiles(const std::string& directory);
+
+// Moves all files of the store into the new folder damaged-N, so that the directory opens as an empty store.
+// The folder is inside the directory, which may be a mount point or the only writable place. Deletes nothing.
+// Errors as for PrepareDataDirectory. The caller must hold the directory's lock.
+absl::Status SetStoreAside(const std::string& directory);
+// Returns the sorted paths of the folders that SetStoreAside has created.
+std::vector<std::string> SetAsideStores(const std::string& directory);
+
+// Runs one of the functions above with the directory's lock. FAILED_PRECONDITION (DATA_DIR_IN_USE).
+absl::Status WithLock(const std::string& directory, absl::Status (*function)(const std::string&));
 
 // Finds damage in RocksDB's log files that RocksDB would take for the end of the log.
 //
@@ -31,8 +43,13 @@ absl::Status CheckDataFiles(const std::string& directory);
 // everything but a torn tail.
 
 // DATA_LOSS (DATA_CORRUPT) if the log has other damage than a torn tail, which is an unfinished record or
-// nothing but zeros up to the end. file_name appears in the message. Pure.
-absl::Status CheckLogContent(absl::string_view content, absl::string_view file_name);
+// nothing but zeros up to the end. file_name appears in the message. `visit` receives each intact record,
+// also behind damage, and an empty view in place of damaged ones. Pure.
+absl::Status CheckLogContent(absl::string_view content, absl::string_view file_name,
+                             const std::function<void(absl::string_view)>& visit = {});
+
+// REQUIRES: at most 8 bytes.
+uint64_t ReadLittleEndian(absl::string_view bytes);
 
 // As CheckLogContent, for a write-ahead log or a MANIFEST that no process has open. UNAVAILABLE
 // (STORAGE_FAILED) if it cannot be read. Reads the whole file into memory; the size of the memtable bounds

@@ -17,6 +17,7 @@
 #include "rocksdb/convenience.h"
 #include "rocksdb/env.h"
 #include "rocksdb/filter_policy.h"
+#include "rocksdb/listener.h"
 #include "rocksdb/options.h"
 #include "rocksdb/table.h"
 #include "rocksdb/utilities/table_properties_collectors.h"
@@ -26,34 +27,21 @@
 #include "services/storage/compactor.h"
 #include "services/storage/data_directory.h"
 #include "services/storage/hash_memtable.h"
-#include "services/storage/lost_tables.h"
 #include "services/storage/rocksdb_log.h"
 #include "services/storage/rocksdb_status.h"
 #include "services/storage/table_check.h"
 #include "third_party/compat/rocksdb.h"
 
 namespace lamppost::kv {
-namespace {
-
-constexpr size_t kSequenceBytes = 8;
-
-// The first bytes of the batch, little-endian.
-uint64_t SequenceOf(const rocksdb::WriteBatch& batch) {
-  const std::string& data = batch.Data();
-  uint64_t sequence = 0;
-  for (size_t i = kSequenceBytes; i > 0; --i) sequence = (sequence << 8) | static_cast<uint8_t>(data[i - 1]);
-  return sequence;
-}
-
-}  // namespace
 
 rocksdb::WalFilter::WalProcessingOption WalContinuity::LogRecordFound(unsigned long long /*log_number*/,
                                                                       const std::string& /*log_file_name*/,
                                                                       const rocksdb::WriteBatch& batch,
                                                                       rocksdb::WriteBatch* /*new_batch*/,
                                                                       bool* /*batch_changed*/) {
+  constexpr size_t kSequenceBytes = 8;
   if (batch.Data().size() < kSequenceBytes) return WalProcessingOption::kCorruptedRecord;
-  const uint64_t sequence = SequenceOf(batch);
+  const uint64_t sequence = ReadLittleEndian(absl::string_view(batch.Data()).substr(0, kSequenceBytes));
   if (next_sequence_ != 0 && sequence != next_sequence_) return WalProcessingOption::kCorruptedRecord;
   next_sequence_ = sequence + batch.Count();
   return WalProcessingOption::kContinueProcessing;
@@ -126,10 +114,29 @@ rocksdb::CompressionType BestCompression() {
   return lz4 ? rocksdb::kLZ4Compression : rocksdb::kNoCompression;
 }
 
+// Reports the damage that a compaction meets. The failed compaction has changed nothing, so writes continue.
+class DamageListener : public rocksdb::EventListener {
+ public:
+  DamageListener(std::string directory, std::function<void(const absl::Status&)> on_damage)
+      : directory_(std::move(directory)), on_damage_(std::move(on_damage)) {}
+
+  void OnBackgroundError(rocksdb::BackgroundErrorReason reason, rocksdb::Status* error) override {
+    const absl::Status status = FromRocksDb(*error, directory_);
+    if (reason != rocksdb::BackgroundErrorReason::kCompaction || !absl::IsDataLoss(status)) return;
+    *error = rocksdb::Status::OK();
+    on_damage_(status);
+  }
+
+ private:
+  const std::string directory_;
+  const std::function<void(const absl::Status&)> on_damage_;
+};
+
 rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& options,
                            const std::shared_ptr<rocksdb::Cache>& cache, rocksdb::WalFilter* wal_filter) {
   rocksdb::BlockBasedTableOptions table;
   table.format_version = 5;  // The latest that RocksDB 7.8 reads, so that every build opens the directory.
+  table.checksum = rocksdb::kXXH3;  // damaged_store.cc depends on the format, the checksum and LZ4.
   table.block_cache = cache;
   table.cache_index_and_filter_blocks = true;
   table.pin_l0_filter_and_index_blocks_in_cache = true;
@@ -146,6 +153,7 @@ rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& o
   rocksdb::Options db;
   db.create_if_missing = true;
   db.paranoid_checks = true;
+  if (options.on_damage) db.listeners = {std::make_shared<DamageListener>(directory, options.on_damage)};
   // RocksDB's default, point-in-time recovery, silently drops acknowledged writes behind damage.
   // WalContinuity and CheckDataFiles reject what this mode still accepts.
   db.wal_recovery_mode = rocksdb::WALRecoveryMode::kTolerateCorruptedTailRecords;
@@ -181,17 +189,6 @@ absl::Status CheckOptions(const RocksDbOptions& options) {
   }
   return MakeError(absl::StatusCode::kInvalidArgument, reasons::kStorageOptionsInvalid,
                    "the minimum is 1 MiB for the block cache, 64 KiB for a memtable and 16 open files");
-}
-
-// Checks the files while this process holds the lock.
-absl::Status CheckDataFilesLocked(const std::string& directory) {
-  rocksdb::Env* const env = rocksdb::Env::Default();
-  rocksdb::FileLock* lock = nullptr;
-  rocksdb::Status status = env->LockFile(directory + "/LOCK", &lock);
-  if (!status.ok()) return FromRocksDb(status, directory);
-  const absl::Status result = CheckDataFiles(directory);
-  status = env->UnlockFile(lock);
-  return result.ok() ? FromRocksDb(status, directory) : result;
 }
 
 }  // namespace
@@ -287,7 +284,7 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   if (absl::Status status = CheckOptions(options); !status.ok()) return status;
   absl::StatusOr<std::string> canonical = PrepareDataDirectory(directory);
   if (!canonical.ok()) return canonical.status();
-  if (absl::Status status = CheckDataFilesLocked(*canonical); !status.ok()) return status;
+  if (absl::Status status = WithLock(*canonical, CheckDataFiles); !status.ok()) return status;
 
   std::unique_ptr<RocksDbStorage> storage(new RocksDbStorage(*std::move(canonical), options.on_damage));
   storage->block_cache_ = rocksdb::NewLRUCache(options.block_cache_bytes);
@@ -471,47 +468,28 @@ absl::Status RocksDbStorage::Translate(const rocksdb::Status& status) const {
   return translated;
 }
 
-absl::StatusOr<TablesReport> RocksDbStorage::CheckTables(Pace* pace) const {
-  TablesReport report;
+absl::Status RocksDbStorage::CheckTables(Pace* pace) const {
+  absl::Status result;
   std::vector<rocksdb::LiveFileMetaData> tables;
   db_->GetLiveFilesMetaData(&tables);
   for (const rocksdb::LiveFileMetaData& table : tables) {
     const std::string path = directory_ + table.name;  // Begins with a slash.
     const absl::Status status = CheckTableFile(path, pace);
-    if (absl::IsCancelled(status)) return status;
-    ++report.tables;
-    report.bytes += table.size;
-    // A compaction may have deleted the file in the meantime. If the file was lost instead, the next read of
-    // the table reports the damage.
-    if (absl::IsDataLoss(status)) {
-      report.damaged.push_back({path, status});
-    } else if (!status.ok() && access(path.c_str(), F_OK) == 0) {
-      ++report.unchecked;
-      report.why_unchecked = status;
-    }
+    if (status.ok()) continue;
+    // A compaction may have replaced the table in the meantime.
+    const bool is_missing = access(path.c_str(), F_OK) != 0 && errno == ENOENT;
+    std::vector<rocksdb::LiveFileMetaData> now;
+    db_->GetLiveFilesMetaData(&now);
+    if (std::none_of(now.begin(), now.end(), [&](const auto& live) { return live.name == table.name; }))
+      continue;
+    result = is_missing ? FromRocksDb(rocksdb::Status::PathNotFound(path), directory_) : status;
+    if (absl::IsCancelled(result) || absl::IsDataLoss(result)) break;
   }
-  return report;
+  return result;
 }
 
-// Deletes the derived entries with a range deletion. Single deletions would not work: the entries may be put
-// twice now, and a single deletion removes only one of the two.
-absl::Status RocksDbStorage::PrepareSalvage() {
-  rocksdb::WriteBatch batch;
-  for (const Space space : {Space::kLog, Space::kTombstones, Space::kExpiries}) {
-    batch.DeleteRange(DbKey(space, ""), DbEnd(space));
-  }
-  for (const auto& [key, value] : ReadLostTables(directory_, DbKey(Space::kMeta, ""))) {
-    std::string present;
-    const rocksdb::Status status = db_->Get(Reading(nullptr), key, &present);
-    if (status.IsNotFound()) {
-      batch.Put(key, value);
-    } else if (!status.ok()) {
-      return Translate(status);
-    }
-  }
-  rocksdb::WriteOptions options;
-  options.sync = true;
-  return FinishWrite(db_->Write(options, &batch));
+void RocksDbStorage::StopCompactions() {
+  db_->SetOptions({{"disable_auto_compactions", "true"}}).PermitUncheckedError();
 }
 
 }  // namespace lamppost::kv

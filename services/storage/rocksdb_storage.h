@@ -96,23 +96,9 @@ struct RocksDbOptions {
   uint64_t garbage_check_interval_ms = 3000;  // See Compactor.
   // A tmpfs for the number of the latest commit (CommitMark). Empty: no mark.
   std::string mark_directory = {};
-  // Called for every damaged read or write, from any thread and possibly often. Must not call back. May be
-  // empty.
+  // Called for every damaged read, write or compaction, from any thread and possibly often. Must not call
+  // back. Empty: a compaction that meets damage makes all later writes fail.
   std::function<void(const absl::Status&)> on_damage = {};
-};
-
-// The result of CheckTables.
-struct TablesReport {
-  struct Damaged {
-    std::string path;
-    absl::Status why;
-  };
-  size_t tables = 0;
-  uint64_t bytes = 0;
-  std::vector<Damaged> damaged;
-  // Not readable at the moment, for example because the process is out of file descriptors.
-  size_t unchecked = 0;
-  absl::Status why_unchecked;
 };
 
 // RocksDB's current use of resources.
@@ -163,14 +149,13 @@ class RocksDbStorage : public Storage {
   absl::Status Flush() override;
   void MarkLatest() override;
 
-  // Verifies all tables of the store (CheckTableFile) while reads and writes continue. CANCELLED if the pace
-  // is stopped. Thread-safe.
-  absl::StatusOr<TablesReport> CheckTables(Pace* pace) const;
+  // Verifies all tables of the store (CheckTableFile) while reads and writes continue. Errors as there, but a
+  // missing table is DATA_LOSS, and DATA_LOSS takes precedence. Thread-safe.
+  absl::Status CheckTables(Pace* pace) const;
 
-  // Prepares a store whose damaged tables have been removed. Call it before any other function. Clears the
-  // spaces that are derived from the versions, so that the replica can rebuild them. Restores the node's
-  // identity and state (kMeta) from the removed tables if they are missing in the others.
-  absl::Status PrepareSalvage();
+  // Keeps a damaged store usable. Otherwise, compactions would fail again and again, and writes would wait
+  // for them. Thread-safe.
+  void StopCompactions();
 
   // Cheap, but may block while RocksDB holds its mutex. Thread-safe.
   RocksDbFacts Facts() const;

@@ -96,11 +96,6 @@ bool Pace::Take(uint64_t bytes) {
   return !stopped_;
 }
 
-bool Pace::Sleep(absl::Duration duration) {
-  absl::MutexLock lock(&mutex_);
-  return !mutex_.AwaitWithTimeout(absl::Condition(&stopped_), duration);
-}
-
 void Pace::Stop() {
   absl::MutexLock lock(&mutex_);
   stopped_ = true;

@@ -21,8 +21,6 @@ class Pace {
 
   // Blocks until this many more bytes may be read. After Stop, returns false at once.
   bool Take(uint64_t bytes);
-  // Blocks for the duration. Returns false if stopped.
-  bool Sleep(absl::Duration duration);
   void Stop();
   bool IsStopped() const;
 

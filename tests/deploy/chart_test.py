@@ -366,7 +366,7 @@ class ClusterTest(NamespaceTest):
         self.wait_for("the node to learn of its removal", lambda: self.status(2).get("state") == "removed")
         self.wait_for("the pod to be unready", lambda: not self.pod(2).is_ready)
         self.assert_converges(2)
-        # Like a node that refills, this node is unready but alive.
+        # Like a filling node, this node is unready but alive.
         container = self.pod(2).container
         self.assertFalse(container.passes(container.spec["readinessProbe"]))
         self.assertTrue(container.passes(container.spec["livenessProbe"]))

@@ -1,10 +1,11 @@
-// Flips bits on a node's disk. The node detects the damage, never serves damaged data, and heals from the
-// other nodes.
+// Damages the files of real nodes. A node never serves damaged data, sets its store aside only if a peer can
+// fill it, and `lamppost rescue` finds the writes that only that store has.
 #include <rocksdb/db.h>
 
 #include <atomic>
 #include <filesystem>
 #include <fstream>
+#include <map>
 #include <memory>
 #include <string>
 #include <system_error>
@@ -16,10 +17,12 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/testing/lose_version.h"
-#include "services/storage/lost_tables.h"
+#include "services/storage/data_directory.h"
 #include "services/storage/rocksdb_storage.h"
 #include "tests/integration/testing/cluster.h"
 #include "tests/integration/testing/compact_store.h"
+#include "tests/integration/testing/lamppost_command.h"
+#include "tests/integration/testing/tls_files.h"
 #include "tests/integration/testing/wait.h"
 #include "third_party/compat/rocksdb.h"
 
@@ -27,10 +30,11 @@ namespace lamppost::testing {
 namespace {
 
 namespace fs = std::filesystem;
-using ::testing::ContainsRegex;
 using ::testing::HasSubstr;
 using ::testing::Not;
 
+constexpr char kSetAside[] = "a damaged store was set aside";
+constexpr char kKeepsStore[] = "keeps its damaged store";
 constexpr int kFills = 12;
 constexpr int kKeysPerFill = 1000;
 constexpr int kDeleted = 500;  // The index of the deleted key in the first fill.
@@ -163,9 +167,7 @@ class StoreDamageTest : public ::testing::Test {
       ASSERT_OK(everything.status());
       EXPECT_TRUE(*everything == *expected) << id;
     }
-    EXPECT_FALSE(cluster_->client("C")->Status()->refilling());
-    EXPECT_THAT(c()->Log(), Not(HasSubstr("cannot start")));
-    EXPECT_FALSE(fs::exists(fs::path(c()->data_directory()) / "SALVAGE"));
+    EXPECT_FALSE(cluster_->client("C")->Status()->filling());
   }
 
   std::unique_ptr<Cluster> cluster_;
@@ -174,9 +176,8 @@ class StoreDamageTest : public ::testing::Test {
 
 TEST_F(StoreDamageTest, ScrubDetectsDamageAndTheNodeRecovers) {
   Start(OptionsFor("1s"));
-  // The scrub reads the tables first and then the contents. It may find the damage in either step.
-  ASSERT_OK(DamageUntilLogged(c(), "the scrub has found"));
-  WaitForLog("moved a damaged table aside");
+  ASSERT_OK(DamageUntilLogged(c(), "the scrub has found damage"));
+  WaitForLog(kSetAside);
   ExpectHealed();
 }
 
@@ -186,7 +187,7 @@ TEST_F(StoreDamageTest, RunningNodeNeverServesDamagedData) {
   const pid_t process = c()->process()->pid();
   Reader reader(c()->address());
   ASSERT_OK(WaitFor("some reads", absl::Seconds(20), [&] { return reader.right() > 100; }));
-  ASSERT_OK(DamageUntilLogged(c(), "moved a damaged table aside"));
+  ASSERT_OK(DamageUntilLogged(c(), kSetAside));
   ASSERT_OK(cluster_->client("A")->Put("meanwhile", "1").status());
   more_keys_ = 1;
   ExpectHealed();
@@ -197,9 +198,7 @@ TEST_F(StoreDamageTest, RunningNodeNeverServesDamagedData) {
   EXPECT_EQ(c()->port(), port);
   EXPECT_EQ(c()->process()->pid(), process);
   EXPECT_TRUE(c()->process()->IsRunning());
-  int kept = 0;
-  for ([[maybe_unused]] const auto& entry : fs::directory_iterator(c()->data_directory() + "/lost")) ++kept;
-  EXPECT_GE(kept, 1);
+  EXPECT_GE(c()->client()->Status()->set_aside_size(), 1);
   EXPECT_EQ(c()->Stop().value(), 0);  // Signals are still handled.
 }
 
@@ -211,7 +210,7 @@ TEST_F(StoreDamageTest, ReadDetectsDamageAndTheNodeRecovers) {
   ASSERT_TRUE(FlipBit(LargestTable(c())));
   ASSERT_OK(c()->Start());
   ReadEverythingAt("C");
-  WaitForLog("moved a damaged table aside");
+  WaitForLog(kSetAside);
   ExpectHealed();
 }
 
@@ -219,7 +218,7 @@ TEST_F(StoreDamageTest, ReadDetectsDamageAndTheNodeRecovers) {
 TEST_F(StoreDamageTest, NodeWithoutPeersOptionRecoversFromTheLossOfAllTables) {
   Start(OptionsFor("0"));
   ASSERT_EQ(c()->Stop().value(), 0);
-  ASSERT_OK(kv::SetTablesAside(c()->data_directory(), kv::TablesIn(c()->data_directory())));
+  for (const fs::path& table : TablesOf(c())) fs::remove(table);
   c()->set_peers({});
   ASSERT_OK(c()->Start());
   ExpectHealed();
@@ -239,8 +238,8 @@ TEST_F(StoreDamageTest, ScrubDetectsAWrongValueInAnIntactTable) {
     ASSERT_TRUE(db->Put(rocksdb::WriteOptions(), "d" + key, record).ok());
   }
   ASSERT_OK(c()->Start());
-  WaitForLog("the scrub has found damaged contents");
-  WaitForLog("salvaged");
+  WaitForLog("CONTENT_DAMAGED");
+  WaitForLog(kSetAside);
   ExpectHealed();
   EXPECT_EQ(cluster_->client("C")->Text(key), ValueOf(3));
 }
@@ -279,52 +278,40 @@ TEST_F(StoreDamageTest, RepairRestoresAMissingVersionFromAPeer) {
     }
     return repaired >= 1;
   }));
-  EXPECT_THAT(c()->Log(), Not(HasSubstr("salvaging")));
+  EXPECT_THAT(c()->Log(), Not(HasSubstr(kSetAside)));
 }
 
-// While no peer is reachable, the damaged node cannot heal. It rejects reads, accepts writes, and loses
-// nothing that was readable.
-TEST_F(StoreDamageTest, RejectsReadsButAcceptsWritesUntilAPeerIsReachable) {
+TEST_F(StoreDamageTest, ServesUntilAPeerIsReachableAndHandsOverItsWrites) {
   Start(OptionsFor("1s", Links::kProxied));
   for (const std::string id : {"A", "B"}) cluster_->SetBoth("C", id, LinkProxy::Mode::kCut);
   ASSERT_OK(cluster_->client("C")->Put("own unsent", "1").status());
-  ASSERT_OK(DamageUntilLogged(c(), "moved a damaged table aside"));
-  WaitForLog("salvaged");
-  ASSERT_OK(WaitFor("C to refill", absl::Seconds(30), [&] {
-    const auto status = cluster_->client("C")->Status();
-    return status.ok() && status->refilling();
-  }));
-  EXPECT_EQ(ReasonOf(cluster_->client("C")->Get("own unsent").status()), "REFILLING");
-  EXPECT_EQ(ReasonOf(cluster_->client("C")->Everything().status()), "REFILLING");
-  {
-    grpc::ClientContext context;
-    context.set_deadline(absl::ToChronoTime(absl::Now() + absl::Seconds(10)));
-    const auto watch = cluster_->client("C")->stub()->Watch(&context, {});
-    kv::v1::WatchResponse message;
-    EXPECT_FALSE(watch->Read(&message));
-    EXPECT_THAT(watch->Finish().error_details(), HasSubstr("REFILLING"));
-  }
-  EXPECT_FALSE(c()->client()->IsServing("lamppost.kv.v1.KvService"));
-  ASSERT_OK(WaitFor("C to accept a write", absl::Seconds(20),
-                    [&] { return cluster_->client("C")->Put("own later", "2").ok(); }));
-  // A crash during the salvage changes nothing.
-  c()->Kill();
-  ASSERT_OK(c()->Launch());
+  ASSERT_OK(DamageUntilLogged(c(), kKeepsStore));
+  EXPECT_EQ(cluster_->client("C")->Text("own unsent"), "1");
+  EXPECT_THAT(RunLamppostAt(c()->address(), {"status"}).out, HasSubstr("is damaged"));
+  ASSERT_OK(cluster_->client("C")->Put("own later", "2").status());
+  EXPECT_TRUE(kv::SetAsideStores(c()->data_directory()).empty());
   for (const std::string id : {"A", "B"}) cluster_->SetBoth("C", id, LinkProxy::Mode::kOpen);
+  WaitForLog(kSetAside);
   more_keys_ = 2;
   ExpectHealed();
   EXPECT_EQ(cluster_->client("A")->Text("own unsent"), "1");
   EXPECT_EQ(cluster_->client("B")->Text("own later"), "2");
 }
 
-TEST_F(StoreDamageTest, RestartsAnInterruptedSalvage) {
-  Start(OptionsFor("0"));
-  c()->Kill();
-  // Simulates a crash right after the tables were set aside.
-  std::ofstream(fs::path(c()->data_directory()) / "SALVAGE").close();
-  ASSERT_OK(c()->Launch());
-  WaitForLog("salvaged");
-  ExpectHealed();
+TEST_F(StoreDamageTest, RecoversRepeatedlyWithTlsAndKeepsEveryStore) {
+  TlsDirectory tls;
+  ASSERT_OK(tls.Init({"node/A=127.0.0.1", "node/B=127.0.0.1", "node/C=127.0.0.1", "user/ops=admin"}));
+  ClusterOptions options = OptionsFor("0");
+  options.tls_directory = tls.path();
+  options.credentials = tls.WithCertificate("user-ops");
+  Start(options);
+  for (const int stores : {1, 2}) {
+    c()->Kill();
+    fs::remove(fs::path(c()->data_directory()) / "CURRENT");
+    ASSERT_OK(c()->Launch());
+    ExpectHealed();
+    EXPECT_EQ(c()->client()->Status()->set_aside_size(), stores);
+  }
 }
 
 TEST_F(StoreDamageTest, SingleNodeReportsDamageAndKeepsItsData) {
@@ -339,9 +326,8 @@ TEST_F(StoreDamageTest, SingleNodeReportsDamageAndKeepsItsData) {
   ASSERT_EQ(node->Stop().value(), 0);
   ASSERT_OK(CompactStore(node->data_directory()));
   ASSERT_OK(node->Start());
-  ASSERT_OK(DamageUntilLogged(node, "there is no other node to copy it from"));
+  ASSERT_OK(DamageUntilLogged(node, kKeepsStore));
   ASSERT_EQ(node->Stop().value(), 0);
-  EXPECT_THAT(node->Log(), Not(ContainsRegex("damaged_tables=[1-9][^\n]* contents=intact")));
   ASSERT_OK(node->Start());
   const auto everything = node->client()->Everything();
   EXPECT_EQ(everything.status().code(), absl::StatusCode::kDataLoss);
@@ -358,9 +344,186 @@ TEST_F(StoreDamageTest, SingleNodeReportsDamageAndKeepsItsData) {
   }
   EXPECT_GT(right, 100);
   EXPECT_OK(node->client()->Put("x", "10").status());
-  EXPECT_FALSE(fs::exists(fs::path(node->data_directory()) / "lost"));
-  EXPECT_FALSE(fs::exists(fs::path(node->data_directory()) / "SALVAGE"));
+  EXPECT_TRUE(kv::SetAsideStores(node->data_directory()).empty());
+
+  ASSERT_EQ(node->Stop().value(), 0);
+  const std::string dump = NewTestPath("all");
+  const Finished rescue = RunLamppost({"rescue", "--all", node->data_directory(), dump});
+  ASSERT_EQ(rescue.exit_code, 0) << rescue.err;
+  node->WipeDisk();
+  ASSERT_OK(node->Start());
+  ASSERT_EQ(RunLamppostAt(node->address(), {"load", dump}).exit_code, 0);
+  EXPECT_GT(node->client()->Status()->keys(), kFills * kKeysPerFill - 20u) << "only one block is lost";
+  EXPECT_EQ(node->client()->Text("x"), "10");
 }
+
+// Two nodes. The parameter says what happens to a table.
+class RescueTest : public ::testing::TestWithParam<std::string> {
+ protected:
+  void SetUp() override {
+    ClusterOptions options;
+    options.ids = {"A", "B"};
+    options.links = Links::kProxied;
+    cluster_ = std::make_unique<Cluster>(options);
+    a_ = cluster_->node("A");
+    b_ = cluster_->node("B");
+    *a_->flags() = {"--scrub-interval", "1s"};
+    *b_->flags() = {"--scrub-interval", "0"};
+    ASSERT_OK(cluster_->StartAll());
+    ASSERT_OK(a_->client()->Fill("k", 1000, ValueOf(0)));
+    ASSERT_OK(cluster_->WaitConverged());
+  }
+  // A start turns the write-ahead log into a table. The first table is compacted, because RocksDB would
+  // otherwise rewrite it while the test damages it.
+  static void WriteTable(Node* node) {
+    node->Kill();
+    if (TablesOf(node).empty()) ASSERT_OK(CompactStore(node->data_directory()));
+    ASSERT_OK(kv::RocksDbStorage::Open(node->data_directory(), {}).status());
+  }
+  // Destroys at least the block with this text, or else the middle of the largest table.
+  static void Harm(Node* node, const std::string& text = "") {
+    for (const fs::path& table : TablesOf(node)) {
+      const std::string bytes = ReadFile(table);
+      const size_t at = text.empty() ? bytes.size() / 2 : bytes.find(text);
+      if (at == bytes.npos || (text.empty() && table != LargestTable(node))) continue;
+      if (GetParam() == "deleted") fs::remove(table);
+      if (GetParam() == "truncated") fs::resize_file(table, at);
+      if (GetParam() == "flipped") std::fstream(table).seekp(at).put(static_cast<char>(bytes[at] ^ 1));
+      return;
+    }
+    FAIL() << "no table has " << text;
+  }
+  static absl::Status WaitLog(Node* node, const std::string& text) {
+    return WaitFor(text, absl::Seconds(90), [&] { return absl::StrContains(node->Log(), text); });
+  }
+  static void Do(Node* node, const std::vector<std::string>& words) {
+    const Finished finished = RunLamppostAt(node->address(), words);
+    ASSERT_EQ(finished.exit_code, 0) << words[0] << ": " << finished.err;
+  }
+  // Starts A, which must fill from B. B rejects the writes of A's damaged store, because it cannot reach A.
+  void Recover() {
+    cluster_->link("B", "A")->SetMode(LinkProxy::Mode::kCut);
+    ASSERT_OK(b_->Start());
+    if (!a_->process()->IsRunning()) ASSERT_OK(a_->Launch());
+    ASSERT_OK(WaitLog(a_, kSetAside));
+    cluster_->link("B", "A")->SetMode(LinkProxy::Mode::kOpen);
+    ASSERT_OK(a_->WaitServing());
+    ASSERT_OK(cluster_->WaitConverged());
+  }
+  void Rescue() { Do(a_, {"rescue", a_->data_directory() + "/damaged-1", dump_}); }
+  void ExpectNoneEmptied() {
+    for (Node* node : {a_, b_}) {
+      EXPECT_TRUE(node->process()->IsRunning());
+      EXPECT_EQ(node->Stop().value(), 0);
+      EXPECT_TRUE(kv::SetAsideStores(node->data_directory()).empty());
+    }
+  }
+
+  std::unique_ptr<Cluster> cluster_;
+  Node* a_ = nullptr;
+  Node* b_ = nullptr;
+  const std::string dump_ = NewTestPath("rescued");
+};
+
+TEST_P(RescueTest, WaitsForItsPeerThenFillsAndItsOwnWritesAreRescued) {
+  b_->Kill();
+  Do(a_, {"put", "a: in the damaged table", "1"});
+  Do(a_, {"del", "k000900"});
+  WriteTable(a_);
+  ASSERT_OK(a_->Start());
+  Do(a_, {"map", "put", "map", "in", "another table"});
+  WriteTable(a_);
+  ASSERT_OK(a_->Start());
+  Do(a_, {"put", "k000001", "in the log", "--ttl", "1h"});
+  Do(a_, {"del", "k000002"});
+  const uint64_t incarnation = a_->client()->Status()->incarnation();
+  a_->Kill();
+  Harm(a_);
+  ASSERT_OK(a_->Launch());
+  ASSERT_OK(WaitLog(a_, kKeepsStore));
+  EXPECT_TRUE(kv::SetAsideStores(a_->data_directory()).empty());
+
+  ASSERT_NO_FATAL_FAILURE(Recover());
+  EXPECT_EQ(a_->client()->Everything()->size(), 1000u);
+  EXPECT_NE(a_->client()->Status()->incarnation(), incarnation);
+  for (const std::string& text : {a_->Log(), RunLamppostAt(a_->address(), {"status"}).out})
+    EXPECT_THAT(text, HasSubstr("/damaged-1 rescued.jsonl"));
+  Rescue();
+  EXPECT_THAT(ReadFile(dump_), HasSubstr("expires_at"));
+  EXPECT_THAT(ReadFile(dump_), Not(HasSubstr(ValueOf(0))));
+  Do(a_, {"load", dump_});
+  Do(a_, {"write", dump_ + ".doubtful"});
+  ASSERT_OK(cluster_->WaitConverged());
+  EXPECT_EQ(b_->client()->Text("a: in the damaged table").has_value(), GetParam() != "deleted");
+  EXPECT_THAT(ReadFile(dump_), HasSubstr(R"("map":{"in":"another table"})"));
+  EXPECT_EQ(absl::StrContains(ReadFile(dump_), "damaged table"), GetParam() != "deleted");
+  EXPECT_EQ(b_->client()->Text("k000001"), "in the log");
+  EXPECT_FALSE(b_->client()->Get("k000002")->found());
+  Rescue();
+  EXPECT_EQ(ReadFile(dump_), "");
+}
+
+TEST_P(RescueTest, DumpRevivesNoKeyAndOverwritesNoLaterValue) {
+  b_->Kill();
+  Do(a_, {"put", "tombstone is lost", "old"});
+  WriteTable(a_);
+  ASSERT_OK(a_->Start());
+  Do(a_, {"put", "tombstone is lost nearby", "target"});
+  Do(a_, {"del", "tombstone is lost"});
+  WriteTable(a_);
+  ASSERT_OK(a_->Start());
+  for (const char* key : {"deleted", "rewritten", "k000001"}) Do(a_, {"put", key, "old"});
+  a_->Kill();
+  Harm(a_, "target");
+  ASSERT_NO_FATAL_FAILURE(Recover());
+  Rescue();
+  EXPECT_THAT(ReadFile(dump_), Not(HasSubstr("tombstone is lost")));
+  Do(b_, {"put", "rewritten", "new"});
+  EXPECT_THAT(RunLamppostAt(b_->address(), {"load", dump_}).err, HasSubstr("condition does not hold"));
+
+  for (const char* key : {"deleted", "k000002"}) Do(b_, {"del", key});
+  ASSERT_OK(cluster_->WaitConverged());
+  ASSERT_OK(WaitFor("the collection", kPatience, [&] { return a_->client()->Status()->tombstones() == 0; }));
+  auto expected = a_->client()->Everything().value();
+  expected["k000001"] = "old";
+  Rescue();
+  Do(a_, {"load", dump_});
+  EXPECT_TRUE(a_->client()->Everything().value() == expected) << ReadFile(dump_);
+  for (const char* key : {"deleted", "rewritten", "tombstone is lost"})
+    EXPECT_THAT(ReadFile(dump_ + ".doubtful"), HasSubstr(key));
+}
+
+TEST_P(RescueTest, NoNodeEmptiesItselfIfBothAreDamaged) {
+  *b_->flags() = *a_->flags();
+  for (Node* node : {a_, b_}) WriteTable(node);
+  for (Node* node : {a_, b_}) Harm(node);
+  for (Node* node : {a_, b_}) ASSERT_OK(node->Launch());
+  for (Node* node : {a_, b_}) ASSERT_OK(WaitLog(node, kKeepsStore));
+  ExpectNoneEmptied();
+}
+
+TEST_P(RescueTest, NoNodeEmptiesItselfIfThePeerHasNotNoticedItsDamage) {
+  for (Node* node : {a_, b_}) WriteTable(node);
+  ASSERT_OK(b_->Start());
+  ASSERT_OK(b_->client()->Everything().status());  // Its cache now hides the damage.
+  for (Node* node : {a_, b_}) Harm(node);
+  ASSERT_OK(a_->Launch());
+  for (Node* node : {a_, b_}) ASSERT_OK(WaitLog(node, kKeepsStore));
+  ExpectNoneEmptied();
+}
+
+TEST_P(RescueTest, NoNodeEmptiesItselfIfThePeerHasLostItsDisk) {
+  for (Node* node : {a_, b_}) WriteTable(node);
+  b_->WipeDisk();
+  ASSERT_OK(b_->Start());
+  Harm(a_);
+  ASSERT_OK(a_->Launch());
+  ASSERT_OK(WaitLog(a_, kKeepsStore));
+  ExpectNoneEmptied();
+}
+
+INSTANTIATE_TEST_SUITE_P(Table, RescueTest, ::testing::Values("truncated", "deleted", "flipped"),
+                         [](const auto& test) { return test.param; });
 
 }  // namespace
 }  // namespace lamppost::testing

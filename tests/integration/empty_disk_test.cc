@@ -36,7 +36,7 @@ class DataLossTest : public ::testing::Test {
   Cluster cluster_{{}};
 };
 
-TEST_F(DataLossTest, WipedNodeRefillsInANewIncarnation) {
+TEST_F(DataLossTest, WipedNodeFillsInANewIncarnation) {
   const uint64_t incarnation_before = IncarnationOf(&cluster_, "C");
   cluster_.node("C")->Kill();
   cluster_.node("C")->WipeDisk();

@@ -405,8 +405,8 @@ TEST_F(Snapshot, FailsUntilAWipedNodeHasAllData) {
     const auto status = c->client()->Status();
     return status.ok() && status->incarnation() != 0;
   }));
-  EXPECT_EQ(ReasonOf(SnapshotCall(c).End()), "REFILLING");
-  EXPECT_OK(c->client()->Put("mine", "1").status()) << "a refilling node must accept writes";
+  EXPECT_EQ(ReasonOf(SnapshotCall(c).End()), "FILLING");
+  EXPECT_OK(c->client()->Put("mine", "1").status()) << "a filling node must accept writes";
 
   for (const std::string id : {"A", "B"}) cluster.link(id, "C")->SetMode(LinkProxy::Mode::kOpen);
   ASSERT_OK(cluster.WaitConverged());
@@ -414,8 +414,7 @@ TEST_F(Snapshot, FailsUntilAWipedNodeHasAllData) {
   EXPECT_EQ(Content(ReadFile(file_)).values().size(), 101u);
 }
 
-// The remaining data of a damaged disk is not the state of any single moment.
-TEST_F(Snapshot, FailsUntilADamagedNodeHasAllData) {
+TEST_F(Snapshot, FailsUntilAReplacedStoreIsFilled) {
   ClusterOptions options;
   options.links = Links::kProxied;
   Cluster cluster(options);
@@ -425,17 +424,17 @@ TEST_F(Snapshot, FailsUntilADamagedNodeHasAllData) {
   Node* const c = cluster.node("C");
   c->Kill();
   for (const std::string id : {"A", "B"}) cluster.SetBoth("C", id, LinkProxy::Mode::kCut);
-  // Simulates a crash right after the damaged tables were set aside.
-  std::ofstream(fs::path(c->data_directory()) / "SALVAGE").close();
+  // Simulates a crash right after the node has begun to set its store aside.
+  fs::create_directory(fs::path(c->data_directory()) / "setting-aside");
   ASSERT_OK(c->Launch());
-  ASSERT_OK(WaitFor("C to refill", absl::Seconds(30), [&] {
+  ASSERT_OK(WaitFor("C to fill", absl::Seconds(30), [&] {
     const auto status = c->client()->Status();
-    return status.ok() && status->refilling();
+    return status.ok() && status->filling();
   }));
   SnapshotCall refused(c);
   const absl::Status status = refused.End();
   EXPECT_EQ(status.code(), absl::StatusCode::kUnavailable);
-  EXPECT_EQ(ReasonOf(status), "REFILLING");
+  EXPECT_EQ(ReasonOf(status), "FILLING");
   EXPECT_TRUE(RetryDelayMs(status).has_value());
   EXPECT_EQ(refused.bytes(), "");
   // The command tries the next node.

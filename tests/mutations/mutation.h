@@ -67,7 +67,7 @@ enum class Mutation {
   kReplicasNotDurable,
   kReplicasIgnored,
   kPartialSyncKept,
-  kOwnReplaced,
+  kRescueRevives,
   kCatchUpNotReconsidered,
   kFullSyncHalfway,
   kLoserNotRecorded,

@@ -203,17 +203,10 @@ std::unique_ptr<Disk> Disk::DurableCopy() const {
   return copy;
 }
 
-std::unique_ptr<Disk> Disk::WithoutDamage() const {
-  std::unique_ptr<Disk> rest = Copy();
-  rest->damaged_.clear();
-  kv::WriteBatch batch;
-  for (const auto& [space, key] : damaged_) {
-    const auto there = content_.Get(static_cast<kv::Space>(space), key);
-    if (there.ok() && *there) batch.Remove(static_cast<kv::Space>(space), key);
-  }
-  LAMPPOST_CHECK(rest->content_.Commit(batch, kv::Durability::kSync).ok(),
-                 "the damaged records could not be removed");
-  return rest;
+std::unique_ptr<Disk> Disk::Replacement() {
+  auto disk = std::make_unique<Disk>();
+  disk->is_replacement_ = true;
+  return disk;
 }
 
 void Disk::LoseVersion(const std::string& key) {

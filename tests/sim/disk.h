@@ -28,6 +28,9 @@ class Disk : public kv::Storage {
   enum class Failure { kNone, kNotWritten, kWritten };
 
   Disk() = default;
+  // Returns the empty store that takes the place of one that was set aside.
+  static std::unique_ptr<Disk> Replacement();
+  bool is_replacement() const { return is_replacement_; }
 
   // DATA_LOSS: the record is damaged.
   absl::StatusOr<std::optional<std::string>> Get(kv::Space space, absl::string_view key) const override;
@@ -70,8 +73,6 @@ class Disk : public kv::Storage {
   // Copies the present contents, or only their durable part, to a new disk.
   std::unique_ptr<Disk> Copy() const;
   std::unique_ptr<Disk> DurableCopy() const;
-  // Returns a copy without the damaged records.
-  std::unique_ptr<Disk> WithoutDamage() const;
   // Removes a key's version without a trace, so that the store itself shows no damage. The key must have one.
   void LoseVersion(const std::string& key);
 
@@ -89,6 +90,7 @@ class Disk : public kv::Storage {
   Failure failure_ = Failure::kNone;
   bool write_failed_ = false;
   bool is_latest_ = false;
+  bool is_replacement_ = false;
   uint64_t batches_rejected_ = 0;
   std::set<Record> damaged_;
 };

@@ -56,6 +56,8 @@ bool Damage(World* world, const Strike& strike) {
   const kv::Space spaces[] = {kv::Space::kData, kv::Space::kData, kv::Space::kLog, kv::Space::kMeta};
   if (!world->node(strike.node)->disk()->DamageOne(spaces[strike.amount % 4], world->random())) return false;
   world->Note(absl::StrCat("a record on the disk of ", NodeId(strike.node), " is damaged"));
+  // Other damage stays unnoticed until a start fails or the faults end.
+  if (strike.amount % 4 == 1) world->ScrubAfter(strike.node, strike.for_ms);
   world->Struck(strike.fault);
   return true;
 }

@@ -162,6 +162,7 @@ absl::Status Node::Start() {
   for (NodeIndex peer = 0; peer < plan_.nodes; ++peer) {
     if (peer != index_) options.peer_addresses.push_back(NodeId(peer));
   }
+  options.replaces_store = disk_->is_replacement();
   options.boot_id = random_.Next();
   options.incarnation_seed = random_.Next();
   options.clock = starts_hybrid_ ? kv::ClockKind::kHybrid : kv::ClockKind::kLogical;

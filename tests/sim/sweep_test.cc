@@ -45,7 +45,7 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
                                        {"full Syncs", 50},
                                        {"values removed by a full Sync", 1},
                                        {"repairs", 1},
-                                       {"disks salvaged", 5}}) {
+                                       {"stores set aside", 5}}) {
     const auto counted = summary.tally.other.find(what);
     EXPECT_TRUE(counted != summary.tally.other.end() && counted->second >= at_least) << "too few " << what;
   }
@@ -53,11 +53,13 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   const auto idle = summary.tally.other.find("planned faults without effect");
   EXPECT_TRUE(idle == summary.tally.other.end() || idle->second <= kSeeds / 50);
   for (const char* invariant :
-       {"I1",    "I2",     "I3",      "I4",       "I5",    "I6",         "I7",     "I8",        "I10",
-        "I11",   "I12",    "I13",     "I14",      "I15",   "I16",        "I17",    "fences",    "replicas",
-        "watch", "expiry", "members", "counters", "model", "conditions", "hybrid", "readiness", "maps"}) {
-    // These are checked only when a commit fails, or when a request meets a node that is not ready.
-    const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness");
+       {"I1",       "I2",    "I3",         "I4",       "I5",        "I6",     "I7",
+        "I8",       "I10",   "I11",        "I12",      "I13",       "I14",    "I15",
+        "I16",      "I17",   "fences",     "replicas", "watch",     "expiry", "members",
+        "counters", "model", "conditions", "hybrid",   "readiness", "maps",   "rescue"}) {
+    // These are checked only when a commit fails, a request meets an unready node, or a store is damaged.
+    const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness") ||
+                         invariant == std::string("rescue");
     const uint64_t at_least = is_rare ? kSeeds / 10 : kSeeds;
     const auto checked = summary.tally.checked.find(invariant);
     EXPECT_TRUE(checked != summary.tally.checked.end() && checked->second >= at_least)

@@ -9,7 +9,6 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
-#include "services/kv/core/store/salvage.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/value/limits.h"
 #include "tests/history/checks.h"
@@ -23,6 +22,8 @@ constexpr uint64_t kNoEffectMs = 2500;
 // How long the fault phase may be extended until every fault has taken effect.
 constexpr uint64_t kOvertimeMs = 60000;
 constexpr uint64_t kRoundMs = 250;
+// How long after the faults the operator lets a damaged node wait for a peer.
+constexpr uint64_t kOperatorMs = 15000;
 // A run does not end while it stores a value that expired this long ago.
 constexpr uint64_t kRemovalMs = 3000;
 
@@ -120,34 +121,33 @@ void World::StartNode(NodeIndex index) {
   Node* node = nodes_[index].get();
   if (node->IsUp()) return;
   absl::Status status = node->Start();
-  if (status.code() == absl::StatusCode::kDataLoss) {
-    SalvageDisk(index);
-    status = node->Start();
-  }
+  if (absl::IsDataLoss(status) && node->disk()->IsDamaged()) return Supervise(index);
   if (!status.ok())
     findings_.Violated("I14", absl::StrCat("node ", NodeId(index), " does not start: ", status.message()));
 }
 
-void World::ReplaceDisk(NodeIndex index) {
-  Note(absl::StrCat("the damaged disk of ", NodeId(index), " is replaced"));
-  nodes_[index]->ExchangeDisk(std::make_unique<Disk>());
+void World::ScrubAfter(NodeIndex node, uint64_t ms) {
+  scheduler_.AfterMs(ms, [this, node] { Supervise(node); });
 }
 
-// Acts like an operator: replaces a damaged disk, or salvages the rest of its data.
-void World::SalvageDisk(NodeIndex node) {
-  if (random_.Percent(50)) return ReplaceDisk(node);
-  std::unique_ptr<Disk> rest = nodes_[node]->disk()->WithoutDamage();
-  kv::Salvage salvage(rest.get());
-  while (true) {
-    kv::WriteBatch batch;
-    const absl::StatusOr<bool> more = salvage.Next(&batch);
-    if (!more.ok()) return ReplaceDisk(node);
-    if (!*more) break;
-    LAMPPOST_CHECK(rest->Commit(batch, kv::Durability::kSync).ok(), "the salvaged data could not be written");
+// Acts like the supervisor of a damaged node. It ignores cut links and hands over no writes, which is the
+// worst case: a link can break right after a peer has vouched.
+void World::Supervise(NodeIndex node) {
+  if (!nodes_[node]->disk()->IsDamaged()) return;
+  const bool is_vouched = std::any_of(nodes_.begin(), nodes_.end(), [&](const std::unique_ptr<Node>& peer) {
+    return peer->IsServing() && !peer->disk()->IsDamaged() &&
+           peer->replica().CheckCanFill({NodeId(node), "sim"}).ok();
+  });
+  if (is_vouched) {
+    ++tally_.other["stores set aside"];
+    Note(absl::StrCat(NodeId(node), " sets its damaged store aside"));
+    observers_.OnSetAside(node);
+    return ExchangeDisk(node, Disk::Replacement(), 1);
   }
-  ++tally_.other["disks salvaged"];
-  Note(absl::StrCat("the readable data of the disk of ", NodeId(node), " is salvaged"));
-  nodes_[node]->ExchangeDisk(std::move(rest));
+  if (!healed_ || scheduler_.now_ms() < healed_ms_ + kOperatorMs) return ScrubAfter(node, kRoundMs);
+  ++tally_.other["damaged disks that no peer could fill"];
+  Note(absl::StrCat("the damaged disk of ", NodeId(node), " is replaced"));
+  ExchangeDisk(node, std::make_unique<Disk>(), 1);
 }
 
 void World::StartAfter(NodeIndex node, uint64_t down_ms) {
@@ -246,6 +246,7 @@ void World::CauseCommit(NodeIndex node) {
 
 void World::Heal() {
   healed_ = true;
+  healed_ms_ = scheduler_.now_ms();
   for (const std::unique_ptr<Client>& client : clients_) client->Retire();
   Note("all faults end");
   observers_.OnHealed();
@@ -259,10 +260,7 @@ void World::Heal() {
     node->SetDiskFull(std::nullopt);
     node->disk()->FailNext(Disk::Failure::kNone);
     node->Disarm();
-    if (node->disk()->IsDamaged()) {
-      node->Crash(Loss::kProcess, Notice::kSoon);
-      SalvageDisk(i);
-    }
+    if (node->disk()->IsDamaged()) ScrubAfter(i, 1);
     StartNode(i);
   }
 }
@@ -334,7 +332,7 @@ void World::AwaitChange(NodeIndex at, NodeIndex other, Node::Change change, cons
 
 bool World::IsSettled() const {
   for (const std::unique_ptr<Node>& node : nodes_) {
-    if (!node->IsSettled()) return false;
+    if (!node->IsSettled() || node->disk()->IsDamaged()) return false;
   }
   for (const std::unique_ptr<Client>& client : clients_) {
     if (!client->IsIdle()) return false;
@@ -443,10 +441,9 @@ Result World::Run() {
   RunFaultPhase();
   result.idle_faults = IdleFaults();
   tally_.other["planned faults without effect"] += result.idle_faults.size();
-  const uint64_t healed_ms = scheduler_.now_ms();
   Heal();
   bool settled = Settle();
-  result.settle_ms = scheduler_.now_ms() - healed_ms;
+  result.settle_ms = scheduler_.now_ms() - healed_ms_;
   if (settled) {
     network_->ReleaseLate();
     scheduler_.RunUntil(scheduler_.now_us() + 1500000);

@@ -70,6 +70,8 @@ class World {
   void StartAfter(NodeIndex node, uint64_t down_ms);
   // Replaces the node's disk, after ending its process if there is one, and starts the node after down_ms.
   void ExchangeDisk(NodeIndex node, std::unique_ptr<Disk> disk, uint64_t down_ms);
+  // Lets the node find its damage after this time.
+  void ScrubAfter(NodeIndex node, uint64_t ms);
   // Returns a running member that can change this node's membership, preferably one without refused links.
   // Returns `node` if there is none.
   NodeIndex MemberBeside(NodeIndex node) const;
@@ -93,8 +95,7 @@ class World {
   };
 
   void StartNode(NodeIndex node);
-  void SalvageDisk(NodeIndex node);
-  void ReplaceDisk(NodeIndex node);
+  void Supervise(NodeIndex node);
   void Strike(const sim::Strike& strike);
   void RunFaultPhase();
   void Heal();
@@ -125,6 +126,7 @@ class World {
   std::vector<std::unique_ptr<Client>> clients_;  // The plan's clients, then the additional ones.
   std::map<NodeIndex, Stop> stops_;
   bool healed_ = false;
+  uint64_t healed_ms_ = 0;
   uint64_t acknowledged_deletes_ = 0;
   history::History history_;
 };

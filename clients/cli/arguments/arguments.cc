@@ -381,6 +381,14 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
   dump->add_option("FILE", arguments->file, "The file to create or replace; - writes to stdout")->required();
   dump->add_option("--prefix", arguments->prefix, "Export only keys with PREFIX")->type_name("PREFIX");
   AddSessionOption(dump, raw);
+  CLI::App* rescue = app->add_subcommand("rescue", "Export the writes of a damaged store that --node lacks");
+  rescue
+      ->add_option("DIR", arguments->rescue.directory,
+                   "A folder damaged-N, or a stopped node's data directory")
+      ->required();
+  rescue->add_option("FILE", arguments->file, "The file for load; lines to review go to FILE.doubtful")
+      ->required();
+  rescue->add_flag("--all", arguments->rescue.all, "Export all readable keys, without asking a node");
 }
 
 void AddImportVerb(CLI::App* app, RawArguments* raw) {
@@ -562,7 +570,8 @@ absl::Status CheckTimes(const RawArguments& raw, Arguments* arguments) {
                     arguments->verb == Verb::kWatch || arguments->verb == Verb::kSnapshot ||
                     arguments->verb == Verb::kTrace || arguments->verb == Verb::kScenario ||
                     arguments->verb == Verb::kConsole || arguments->verb == Verb::kImport ||
-                    arguments->verb == Verb::kDiskUsage || arguments->verb == Verb::kDeletePrefix;
+                    arguments->verb == Verb::kRescue || arguments->verb == Verb::kDiskUsage ||
+                    arguments->verb == Verb::kDeletePrefix;
   if (!raw.timeout.empty()) {
     const auto timeout_ms = ParseDurationMs(raw.timeout);
     if (!timeout_ms.ok()) {
@@ -654,6 +663,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
                                                                        {"fault", Verb::kFaultLink},
                                                                        {"fault rpc", Verb::kFaultRpc},
                                                                        {"snapshot", Verb::kSnapshot},
+                                                                       {"rescue", Verb::kRescue},
                                                                        {"conflicts", Verb::kConflicts},
                                                                        {"explain", Verb::kExplain},
                                                                        {"trace", Verb::kTrace},

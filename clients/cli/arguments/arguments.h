@@ -79,6 +79,12 @@ struct SnapshotArguments {
 // Adds the commands. `arguments` must outlive the app.
 void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments);
 
+// Arguments of the rescue command.
+struct RescueArguments {
+  std::string directory;
+  bool all = false;
+};
+
 // Arguments of the import command.
 struct ImportArguments {
   std::string url;  // As typed.
@@ -117,6 +123,7 @@ enum class Verb {
   kFaultRpc,
   kFaultLink,
   kSnapshot,
+  kRescue,
   kConflicts,
   kExplain,
   kTrace,
@@ -190,6 +197,7 @@ struct Arguments {
 
   ImportArguments redis;          // For import.
   SnapshotArguments snapshot;     // For snapshot.
+  RescueArguments rescue;         // For rescue.
   ConflictArguments conflicts;    // For conflicts.
   LinkFaultArguments link_fault;  // For fault, except fault rpc.
   TraceArguments trace;           // For trace.

@@ -19,7 +19,7 @@ struct HelpTopic {
 constexpr HelpTopic kCommandTopics[] = {
     {"Commands for keys", "put get del incr write expire persist ttl map set"},
     {"Commands for many keys", "scan du load dump import watch"},
-    {"Commands for the cluster", "status member snapshot console tls"},
+    {"Commands for the cluster", "status member snapshot rescue console tls"},
     {"Commands for conflicts", "explain conflicts"},
     {"Commands for experiments", "trace scenario fault"},
     {"Commands for functions", "call calls functions outcome"},
@@ -55,6 +55,7 @@ constexpr HelpExamples kHelpExamples[] = {
     {"status", "--node 127.0.0.1:8000,127.0.0.1:8001 status"},
     {"member", "member list\nmember add http://10.0.0.4:8003"},
     {"snapshot", "snapshot save backup.snap"},
+    {"rescue", "rescue data-A/damaged-1 rescued.jsonl\nrescue --all data-A rescued.jsonl"},
     {"console", "console --open"},
     {"tls", "tls init tls node/A=10.0.0.1 user/alice=read,write"},
     {"explain", "explain greeting"},

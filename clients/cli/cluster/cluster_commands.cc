@@ -193,7 +193,7 @@ Cell NodeState(const kv::v1::StatusResponse& status) {
 // Returns why a node in this state rejects reads, or an empty text.
 absl::string_view WhyUnready(absl::string_view state) {
   if (state == "deciding") return "the node is starting and waits for its peers";
-  if (state == "refilling") return "the node is copying its data from a peer";
+  if (state == "filling") return "the node is copying its data from a peer";
   if (state == "not_a_member") return "the node is no member yet; add it with lamppost member add";
   if (state == "removed") return "the node was removed from the cluster";
   return "";
@@ -241,6 +241,11 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   table.Add({Title("cluster"), Printable(status.cluster())});
   table.Add({Title("version"), Printable(status.version())});
   table.Add({Title("up"), FormatDurationMs(static_cast<int64_t>(status.uptime_ms()))});
+  if (!status.damage().empty()) table.Add({Title("damage"), Cell(Printable(status.damage()), Style::kBad)});
+  for (const std::string& store : status.set_aside()) {
+    table.Add({Title("set aside"), absl::StrCat("a damaged store; at the node's host, run: lamppost --node ",
+                                                address, " rescue ", Printable(store), " rescued.jsonl")});
+  }
   if (!status.write_refusal().empty()) {
     table.Add({Title("writes"), Cell("rejected: " + Printable(status.write_refusal()), Style::kBad)});
   }
@@ -265,6 +270,8 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
       continue;
     }
     const kv::v1::StatusResponse& status = node.result.response;
+    if (!status.damage().empty() || !status.set_aside().empty())
+      absl::StrAppend(&notes, node.address, ": has a damaged store; see the status of this node alone\n");
     if (status.disk_nearly_full())
       absl::StrAppend(&notes, node.address, ": the disk is ", DiskSpace(status).text, "\n");
     table.Add({Printable(status.node_id()), NodeState(status), HealthSummary(status),

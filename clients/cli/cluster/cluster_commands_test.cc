@@ -381,7 +381,7 @@ TEST(StatusFormatTest, ShowsWhyANodeRejectsWrites) {
 
 TEST(StatusFormatTest, ShowsLostAndDivergentData) {
   kv::v1::StatusResponse status = ExampleStatus();
-  status.set_state("refilling");
+  status.set_state("filling");
   status.mutable_peers(0)->set_divergent_buckets(3);
   const std::string text = FormatStatus(status, "h:1", Colour::kOff);
   EXPECT_NE(text.find("reads           rejected: the node is copying"), std::string::npos) << text;

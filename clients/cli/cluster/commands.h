@@ -10,6 +10,7 @@ int RunStatus(Context* context);
 int RunMember(Context* context);
 int RunFaultLink(Context* context);
 int RunSnapshot(Context* context);
+int RunRescue(Context* context);
 int RunTls(Context* context);
 
 }  // namespace lamppost::cli

@@ -20,7 +20,7 @@ REPLICAS_PENDING = "REPLICAS_PENDING"
 # gRPC has not sent a request that fails with one of these messages.
 _NOT_SENT = ("failed to connect", "DNS resolution failed", "errors resolving")
 # These reasons concern one server, so that another one can help at once.
-_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED", "STARTING", "REFILLING", "NOT_A_MEMBER")
+_ONLY_HERE = ("SESSION_AHEAD", "DISK_FULL", "NODE_REMOVED", "STARTING", "FILLING", "NOT_A_MEMBER")
 # A request that fails with one of these codes had no effect. The same holds for UNAVAILABLE with a reason, except those
 # in _REASONS_WITH_EFFECT.
 _REJECTED = (

@@ -84,7 +84,7 @@ readinessProbe:
   httpGet: {path: /healthz, port: api}
   periodSeconds: 2
   timeoutSeconds: 2
-# Fails only if the server hangs. A node that repairs damage closes its ports and then refills, which is no failure.
+# Fails only if the server hangs. A node with a damaged store closes its ports and then fills, which is no failure.
 livenessProbe:
   exec:
     command:

@@ -445,12 +445,12 @@ void Driver::CheckDisk() {
         full ? "the disk is full: rejecting writes" : "the disk has free space again: accepting writes",
         {{"free_bytes", *free_bytes}, {"reserve_bytes", options_.disk_reserve_bytes}});
   }
-  disk_full_ = full;
   if (full) {
     replica_->RefuseWrites(DiskFull(*free_bytes, options_.disk_reserve_bytes));
-  } else {
+  } else if (disk_full_) {
     replica_->RefuseWrites(std::nullopt);
   }
+  disk_full_ = full;
 }
 
 void Driver::RunReader() {

@@ -41,7 +41,7 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, ScanCu
 std::string ErrorText(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
   absl::string_view code = "ERR";
-  if (reason == reasons::kStarting || reason == reasons::kRefilling || reason == reasons::kNotAMember)
+  if (reason == reasons::kStarting || reason == reasons::kFilling || reason == reasons::kNotAMember)
     code = "LOADING";
   if (reason == reasons::kDiskFull) code = "MISCONF";
   return absl::StrCat(code, " ", status.message());

@@ -5,17 +5,17 @@
 #include <string>
 #include <utility>
 
+#include "absl/strings/escaping.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/version.h"
-#include "services/kv/core/store/salvage.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/kv/server/peer_file.h"
 #include "services/server/metrics.h"
 #include "services/server/process_metrics.h"
-#include "services/storage/lost_tables.h"
+#include "services/storage/data_directory.h"
 #include "services/storage/rocksdb_storage.h"
 
 namespace lamppost::kv {
@@ -41,8 +41,8 @@ const char* NameOf(NodeState state) {
   switch (state) {
     case NodeState::kDecidingIncarnation:
       return "deciding";
-    case NodeState::kRefilling:
-      return "refilling";
+    case NodeState::kFilling:
+      return "filling";
     case NodeState::kServing:
       return "serving";
     case NodeState::kNotAMember:
@@ -122,7 +122,7 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
     message->set_address(blocker.address);
     message->set_detail(blocker.detail);
   }
-  response->set_refilling(replica.IsFilling());
+  response->set_filling(replica.IsFilling());
   response->set_clock_kind(replica.options().clock == ClockKind::kHybrid ? "hybrid" : "logical");
   response->set_removed(replica.local_state().removed);
   response->set_ledger_entries(replica.ledger().size());
@@ -158,20 +158,20 @@ bool IsWorthWaitingFor(const Peer& peer, const Replica& replica) {
 // On Linux, a directory in memory that every process can use.
 constexpr char kMemoryDirectory[] = "/dev/shm";
 
-// Returns the addresses that the replica needs in addition to its membership records. After a salvage, these
-// records may be missing until the node has been filled again.
-std::vector<Address> SeedsOf(const Settings& settings, const RocksDbStorage& storage) {
-  if (!settings.peers.empty()) return settings.peers;
+// Whether the store replaces one that was set aside, and has not been filled yet.
+bool IsUnfilledReplacement(const RocksDbStorage& storage) {
+  if (SetAsideStores(storage.directory()).empty()) return false;
   const absl::StatusOr<State> state = ReadState(storage);
-  if (!state.ok() || !state->refilling) return {};
-  return ReadPeerFile(storage.directory());
+  return !state.ok() || state->filling;
 }
 
 ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage& storage, uint64_t boot_id) {
   ReplicaOptions options;
   options.node_id = settings.node_id;
   options.cluster = settings.cluster;
-  for (const Address& peer : SeedsOf(settings, storage))
+  options.replaces_store = IsUnfilledReplacement(storage);
+  for (const Address& peer :
+       options.replaces_store ? ReadPeerFile(storage.directory(), settings.peers) : settings.peers)
     options.peer_addresses.push_back(
         peer.Url(settings.tls.empty() ? Transport::kPlainText : Transport::kTls));
   options.boot_id = boot_id;
@@ -237,14 +237,13 @@ absl::Status Node::OpenStorage() {
   RocksDbOptions storage_options;
   storage_options.block_cache_bytes = settings_.block_cache_bytes;
   storage_options.memtable_bytes = settings_.memtable_bytes;
-  storage_options.on_damage = environment_.on_damage;
+  storage_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   storage_options.mark_directory = kMemoryDirectory;
   absl::StatusOr<std::unique_ptr<RocksDbStorage>> storage =
       RocksDbStorage::Open(settings_.data_directory, storage_options);
   if (!storage.ok()) return storage.status();
   storage_ = *std::move(storage);
-  if (!IsSalvageMarked(storage_->directory())) return absl::OkStatus();
-  return RunSalvage(storage_.get(), environment_.owner);
+  return absl::OkStatus();
 }
 
 absl::Status Node::Open() {
@@ -261,8 +260,8 @@ absl::Status Node::Open() {
   facts_.started_ms = MonotonicMs();
   DriverOptions driver_options = MakeDriverOptions(settings_);
   driver_options.on_fatal_error = environment_.on_fatal_error;
-  driver_options.on_damage = environment_.on_damage;
   driver_options.on_trace = [this](const Output& output) { traces_->Publish(output.trace); };
+  driver_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   // The driver's thread starts after the server has been created.
   driver_options.send_replies = [this](size_t replies, auto send) { server_->SendTogether(replies, send); };
   if (settings_.redis) {
@@ -282,7 +281,7 @@ absl::Status Node::Open() {
   node_context_ = std::make_unique<NodeContext>(settings_.node_id, replica_->clock(), driver_.get());
   node_context_->set_ingress(faults_.get());
   if (tls_ != nullptr) node_context_->set_gate(tls_->gate());
-  has_peers_ = replica_->member_count() > 1;
+  scrubber_ = std::make_unique<Scrubber>(settings_.scrub_interval_ms, storage_.get(), driver_.get());
   return absl::OkStatus();
 }
 
@@ -297,7 +296,8 @@ absl::Status Node::Serve() {
       limits, bulk_limits, node_context_.get(), storage_.get(),
       [this](const v1::StatusRequest& request) { return PrepareStatus(request); });
   driver_->SetVersionVectorListener([this] { kv_service_->VersionVectorChanged(); });
-  replication_service_ = std::make_unique<ReplicationServiceImpl>(node_context_.get());
+  replication_service_ = std::make_unique<ReplicationServiceImpl>(
+      node_context_.get(), [this](Scrubber::Done done) { scrubber_->Request(std::move(done)); });
   SnapshotCallsOptions snapshots;
   snapshots.cluster = settings_.cluster;
   snapshots.estimate_bytes = [this] { return storage_->EstimatedDataBytes(); };
@@ -358,13 +358,7 @@ absl::Status Node::Serve() {
   if (redis_server_ != nullptr) {
     if (absl::Status status = redis_server_->Start(*settings_.redis); !status.ok()) return status;
   }
-  if (absl::Status status = ServeMetrics(); !status.ok()) return status;
-  if (settings_.scrub_interval_ms == 0) return absl::OkStatus();
-  ScrubberOptions scrub;
-  scrub.interval_ms = settings_.scrub_interval_ms;
-  scrub.on_damage = environment_.on_damage;
-  scrubber_ = std::make_unique<Scrubber>(std::move(scrub), storage_.get(), driver_.get());
-  return absl::OkStatus();
+  return ServeMetrics();
 }
 
 void Node::CreateRedisServer() {
@@ -413,7 +407,7 @@ absl::Status Node::ServeMetrics() {
 void Node::Drain() {
   if (is_draining_.exchange(true)) return;
   metrics_server_.reset();
-  scrubber_.reset();
+  if (scrubber_) scrubber_->Stop();
   // The driver stops last, because calls in progress need it.
   if (redis_server_) redis_server_->Drain(static_cast<int64_t>(settings_.drain_ms));
   if (server_) server_->Drain(static_cast<int64_t>(settings_.drain_ms));
@@ -441,7 +435,7 @@ void Node::SendAnswer(const OutgoingAnswer& outgoing) {
 
 void Node::Poll(uint64_t now_ms) {
   node_context_->set_incarnation(replica_->me().incarnation);
-  has_peers_.store(replica_->member_count() > 1, std::memory_order_relaxed);
+  PollDamage(now_ms);
   lag_watch_.Update(*replica_, now_ms);
   ObserveActivity(now_ms);
   const uint64_t counter = replica_->clock()->now();
@@ -452,6 +446,35 @@ void Node::Poll(uint64_t now_ms) {
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
   links_->Poll(replica_->peers(), now_ms);
+}
+
+void Node::SuspectDamage(const absl::Status& why) {
+  if (suspects_damage_.exchange(true)) return;
+  Log(LogLevel::kError, "the store reports damage",
+      {{"reason", ErrorReason(why)}, {"error", std::string(why.message())}});
+}
+
+void Node::PollDamage(uint64_t now_ms) {
+  constexpr uint64_t kScrubPauseMs = 10'000;
+  constexpr uint64_t kLinkWaitMs = 3000;    // Enough for a link to begin a catch-up.
+  constexpr uint64_t kLiveWaitMs = 30'000;  // For the writes that are still on their way after a catch-up.
+  if (now_ms >= next_scrub_ms_ && suspects_damage_.exchange(false)) {
+    next_scrub_ms_ = now_ms + kScrubPauseMs;
+    scrubber_->Request([](const absl::Status&) {});
+  }
+  const auto any_peer = [this](auto holds) { return std::ranges::any_of(replica_->peers(), holds); };
+  reaches_peer_ = any_peer([this](const Peer& peer) { return replica_->members().IsAnswering(peer); });
+  if (!is_handing_over_) return;
+  replica_->RefuseWrites(ShuttingDown());
+  if (!hand_over_ms_) hand_over_ms_ = catching_up_ms_ = now_ms;
+  const auto has_all = [this](const Peer& peer) {
+    return replica_->version_vector().IsCoveredBy(peer.report().version_vector);
+  };
+  const auto catches_up = [](const Peer& peer) { return peer.link().state() == LinkState::kCatchingUp; };
+  const auto replicates = [](const Peer& peer) { return peer.link().IsReplicating(); };
+  if (any_peer(catches_up)) catching_up_ms_ = now_ms;
+  const uint64_t end_ms = any_peer(replicates) ? catching_up_ms_ + kLiveWaitMs : *hand_over_ms_ + kLinkWaitMs;
+  if (any_peer(has_all) || now_ms >= end_ms) has_handed_over_ = true;
 }
 
 // A node is quiet if no client is active and all members have the same data on stable storage.
@@ -470,9 +493,12 @@ bool Node::IsQuiet(uint64_t ms) const {
 std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
     const v1::StatusRequest& request) const {
   return [this, lags = lag_watch_.PeerLags(*storage_), store_bytes = StoreBytes(*storage_),
+          set_aside = SetAsideStores(storage_->directory()),
           with_activity = request.with_activity()](const Replica&, v1::StatusResponse* response) {
     FillWholeStatus(lags, response);
     response->set_store_bytes(store_bytes);
+    response->set_damage(absl::CHexEscape(damage().message()));
+    for (const std::string& path : set_aside) response->add_set_aside(path);
     if (with_activity) activity_->Fill(response->mutable_activity());
   };
 }
@@ -509,10 +535,10 @@ NodeState Node::State() const {
   if (replica_->local_state().removed) return NodeState::kRemoved;
   if (!replica_->IsIncarnationDecided()) return NodeState::kDecidingIncarnation;
   if (replica_->readiness() == Readiness::kNotAMember) return NodeState::kNotAMember;
-  if (replica_->IsFilling()) return NodeState::kRefilling;
+  if (replica_->IsFilling()) return NodeState::kFilling;
   // Reads succeed only when the group that has made the node ready is committed.
   if (driver_->readiness() == Readiness::kStarting) return NodeState::kDecidingIncarnation;
-  return driver_->readiness() == Readiness::kReady ? NodeState::kServing : NodeState::kRefilling;
+  return driver_->readiness() == Readiness::kReady ? NodeState::kServing : NodeState::kFilling;
 }
 
 // A node serves its peers from the moment its incarnation is decided until it is removed. It serves clients
@@ -530,7 +556,7 @@ void Node::UpdateHealth(NodeState state, uint64_t now_ms) {
         now_ms >= facts_.started_ms + kCatchUpWaitMs || std::none_of(peers.begin(), peers.end(), is_awaited);
   }
   SetHealth(v1::ReplicationService::service_full_name(), serves_peers);
-  SetHealth("", serves && has_caught_up_);
+  SetHealth("", serves && has_caught_up_ && !is_handing_over_);
   SetHealth(v1::KvService::service_full_name(), serves);
   SetHealth(v1::AdminService::service_full_name(), serves);
 }
@@ -540,39 +566,6 @@ void Node::SetHealth(absl::string_view service, bool serves) {
   if (it->second == serves) return;
   it->second = serves;
   server_->health().Set(service, serves ? ServingState::kServing : ServingState::kNotServing);
-}
-
-namespace {
-
-absl::Status EnsureIdentity(RocksDbStorage* storage, const Identity& owner) {
-  const absl::StatusOr<std::optional<std::string>> present = storage->Get(Space::kMeta, kIdentityKey);
-  if (!present.ok()) return present.status();
-  if (*present) return absl::OkStatus();
-  WriteBatch batch;
-  batch.Put(Space::kMeta, std::string(kIdentityKey), EncodeIdentity(owner));
-  return storage->Commit(batch, Durability::kSync);
-}
-
-}  // namespace
-
-absl::Status RunSalvage(RocksDbStorage* storage, const std::optional<Identity>& owner) {
-  Log(LogLevel::kWarn, "salvaging the remaining data");
-  if (absl::Status status = storage->PrepareSalvage(); !status.ok()) return status;
-  if (owner) {
-    if (absl::Status status = EnsureIdentity(storage, *owner); !status.ok()) return status;
-  }
-  Salvage salvage(storage);
-  while (true) {
-    WriteBatch batch;
-    const absl::StatusOr<bool> more = salvage.Next(&batch);
-    if (!more.ok()) return more.status();
-    if (!*more) break;
-    if (absl::Status status = storage->Commit(batch, Durability::kInterval); !status.ok()) return status;
-  }
-  if (absl::Status status = storage->Flush(); !status.ok()) return status;
-  Log(LogLevel::kWarn, "salvaged; rejecting reads until a peer has sent all data",
-      {{"records_removed", salvage.removed()}});
-  return UnmarkSalvage(storage->directory());
 }
 
 }  // namespace lamppost::kv

@@ -57,13 +57,13 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
 // The phases of a node. It serves clients only in kServing.
 enum class NodeState {
   kDecidingIncarnation,  // Asks the other members about its stored incarnation.
-  kRefilling,            // Accepts writes while a peer sends it the complete data.
+  kFilling,              // Accepts writes while a peer sends it the complete data.
   kServing,
   kNotAMember,  // Waits for 'member add'.
   kRemoved,     // Permanently removed from the cluster.
 };
 
-// Callbacks and facts from the owner of the node. The functions are called on any thread and must not call
+// Callbacks of the owner of the node. The functions are called on any thread and must not call
 // back.
 struct NodeEnvironment {
   // Called at least once per second by the driver's thread, so the calls stop if that thread is stuck. May be
@@ -71,17 +71,12 @@ struct NodeEnvironment {
   std::function<void(NodeState, uint64_t now_ms)> on_alive;
   // Called when the node can no longer store anything. The owner should then stop it.
   std::function<void(const absl::Status&)> on_fatal_error;
-  // Called when stored data is damaged: DATA_LOSS with DATA_CORRUPT or CONTENT_DAMAGED (scrubber.h). May be
-  // called often.
-  std::function<void(const absl::Status&)> on_damage;
-  // The owner of the data directory, if known beforehand; see RunSalvage.
-  std::optional<Identity> owner;
 };
 
 class Node : private Outbox {
  public:
-  // Opens the storage, salvages it if it is marked, opens the replica, and starts to serve. Errors as for
-  // RocksDbStorage::Open, RunSalvage, Replica::Open and Server::Start.
+  // Opens the storage and the replica, and starts to serve. Errors as for RocksDbStorage::Open, Replica::Open
+  // and Server::Start.
   static absl::StatusOr<std::unique_ptr<Node>> Start(const Settings& settings, NodeEnvironment environment);
 
   ~Node() override;
@@ -95,12 +90,20 @@ class Node : private Outbox {
   int metrics_port() const { return metrics_server_ == nullptr ? 0 : metrics_server_->port(); }
   // The Redis port; 0 if there is none.
   int redis_port() const { return redis_server_ == nullptr ? 0 : redis_server_->port(); }
-  // The canonical path of the data directory.
-  const std::string& data_directory() const { return storage_->directory(); }
-  // Whether there are other members. Thread-safe.
-  bool HasPeers() const { return has_peers_.load(std::memory_order_relaxed); }
-  // As RocksDbStorage::CheckTables. Thread-safe. Not after Drain.
-  absl::StatusOr<TablesReport> CheckTables(Pace* pace) const { return storage_->CheckTables(pace); }
+
+  // The following functions are thread-safe.
+
+  // Starts a scrub soon, which confirms the damage or shows that it was a read error.
+  void SuspectDamage(const absl::Status& why);
+  // As Scrubber::damage.
+  absl::Status damage() const { return scrubber_->damage(); }
+  bool ReachesPeer() const { return reaches_peer_; }
+  // Rejects writes from the first call on. Returns true once a peer has all writes, or none is receiving
+  // them.
+  bool HandOver() {
+    is_handing_over_ = true;
+    return has_handed_over_;
+  }
 
  private:
   Node(const Settings& settings, NodeEnvironment environment)
@@ -119,6 +122,7 @@ class Node : private Outbox {
       const v1::StatusRequest& request) const;
   // Driver thread only.
   void FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const;
+  void PollDamage(uint64_t now_ms);
   void ObserveActivity(uint64_t now_ms);
   void SavePeers(const v1::StatusResponse& status);
 
@@ -133,6 +137,7 @@ class Node : private Outbox {
   std::unique_ptr<security::TokenGate> token_gate_;  // Null unless the Redis port has users without TLS.
   NodeFacts facts_;
   uint64_t boot_id_ = 0;
+  std::atomic<bool> suspects_damage_{false};  // Before the storage, whose threads set it.
   std::unique_ptr<RocksDbStorage> storage_;
   std::unique_ptr<Replica> replica_;
   std::unique_ptr<FaultyOutbox> faults_;  // Null unless faults are enabled.
@@ -157,21 +162,20 @@ class Node : private Outbox {
   uint64_t next_observation_ms_ = 0;
   // The addresses of the latest call of WritePeerFile.
   std::optional<std::vector<std::string>> saved_peers_;
-  std::map<std::string, bool> serving_;  // By service.
-  bool has_caught_up_ = false;           // Once since the start; see UpdateHealth.
-  uint64_t polled_counter_ = 0;          // Of the clock, at the latest poll.
-  bool had_events_ = false;              // Between the latest two polls.
-  uint64_t last_refusal_ms_ = 0;         // When this node last rejected a message of another node.
-  // These two for any thread.
+  std::map<std::string, bool> serving_;   // By service.
+  bool has_caught_up_ = false;            // Once since the start; see UpdateHealth.
+  uint64_t polled_counter_ = 0;           // Of the clock, at the latest poll.
+  bool had_events_ = false;               // Between the latest two polls.
+  uint64_t last_refusal_ms_ = 0;          // When this node last rejected a message of another node.
+  uint64_t next_scrub_ms_ = 0;            // Limits the scrubs after suspicions.
+  std::optional<uint64_t> hand_over_ms_;  // When the hand-over began.
+  uint64_t catching_up_ms_ = 0;           // When a peer was last catching up since then.
+  // These for any thread.
   std::atomic<bool> is_draining_{false};
-  std::atomic<bool> has_peers_{false};
+  std::atomic<bool> reaches_peer_{false};
+  std::atomic<bool> is_handing_over_{false};
+  std::atomic<bool> has_handed_over_{false};
 };
-
-// Repairs a data directory from which damaged tables were removed, so that a node can open it. Runs the
-// salvage of core/salvage.h and finally removes the directory's mark. The next call repeats an interrupted
-// salvage. `owner`: the node and cluster to which the directory belongs, if known, in case the directory has
-// lost that record. Errors are those of the storage and of Salvage.
-absl::Status RunSalvage(RocksDbStorage* storage, const std::optional<Identity>& owner);
 
 }  // namespace lamppost::kv
 

@@ -1,7 +1,7 @@
 // The file PEERS in a data directory: the addresses of the node's peers, outside of the store.
 //
-// A node without --peers knows its peers only from membership records, and a damaged table can contain these
-// records. The file then tells the node where to copy its data from.
+// A node without --peers knows its peers only from membership records, which a damaged store may have
+// lost. The file then tells the node where to copy its data from.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_PEER_FILE_H_
 #define LAMPPOST_SERVICES_KV_SERVER_PEER_FILE_H_
 
@@ -13,11 +13,10 @@
 
 namespace lamppost::kv {
 
-// Returns no address if the file is missing or unreadable.
-std::vector<Address> ReadPeerFile(const std::string& directory);
+// Returns `known`, and the other addresses in the file if it is readable.
+std::vector<Address> ReadPeerFile(const std::string& directory, std::vector<Address> known = {});
 
-// Replaces the file in one step. Does not wait for the disk, because a node writes the file at every start.
-// UNAVAILABLE (STORAGE_FAILED).
+// Replaces the file in one step. UNAVAILABLE (STORAGE_FAILED).
 absl::Status WritePeerFile(const std::string& directory, const std::vector<std::string>& addresses);
 
 }  // namespace lamppost::kv

@@ -16,6 +16,9 @@ namespace lamppost::kv {
 namespace {
 
 constexpr size_t kStepBytes = size_t{256} << 10;
+constexpr uint64_t kSlowBytesPerSecond = uint64_t{16} << 20;
+constexpr uint64_t kFirstPauseMsMax = 300'000;
+constexpr size_t kScrubRequestsMax = 64;
 
 }  // namespace
 
@@ -28,20 +31,34 @@ struct Scrubber::PendingSnapshot {
   std::unique_ptr<StoreReader> snapshot ABSL_GUARDED_BY(mutex);
 };
 
-Scrubber::Scrubber(ScrubberOptions options, const RocksDbStorage* storage, Driver* driver)
-    : options_(std::move(options)),
-      storage_(storage),
-      driver_(driver),
-      pace_(options_.bytes_per_second),
-      thread_([this] { Run(); }) {}
+Scrubber::Scrubber(uint64_t interval_ms, RocksDbStorage* storage, Driver* driver)
+    : interval_ms_(interval_ms), storage_(storage), driver_(driver), thread_([this] { Run(); }) {}
 
-Scrubber::~Scrubber() {
-  pace_.Stop();
+void Scrubber::Stop() {
   {
     absl::MutexLock lock(&mutex_);
     stopped_ = true;
+    pace_->Stop();
   }
-  thread_.join();
+  if (thread_.joinable()) thread_.join();
+}
+
+void Scrubber::Request(Done done) {
+  absl::ReleasableMutexLock lock(&mutex_);
+  if (!stopped_ && requests_.size() < kScrubRequestsMax) {
+    if (is_slow_) pace_->Stop();
+    return requests_.push_back(std::move(done));
+  }
+  const absl::Status refusal = stopped_ ? ShuttingDown()
+                                        : MakeError(absl::StatusCode::kResourceExhausted,
+                                                    reasons::kOverloaded, "too many calls wait for a scrub");
+  lock.Release();
+  done(refusal);
+}
+
+absl::Status Scrubber::damage() const {
+  absl::MutexLock lock(&mutex_);
+  return damage_;
 }
 
 bool Scrubber::Sleep(uint64_t duration_ms) {
@@ -51,43 +68,40 @@ bool Scrubber::Sleep(uint64_t duration_ms) {
 }
 
 void Scrubber::Run() {
-  if (!Sleep(std::min(options_.interval_ms, options_.first_ms_max))) return;
-  do {
-    RunPass();
-  } while (Sleep(options_.interval_ms));
+  const auto is_called = [this]()
+                             ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return stopped_ || !requests_.empty(); };
+  uint64_t pause_ms = std::min(interval_ms_, kFirstPauseMsMax);
+  for (bool is_last = false; !is_last; pause_ms = interval_ms_) {
+    absl::ReleasableMutexLock lock(&mutex_);
+    is_slow_ = !mutex_.AwaitWithTimeout(
+        absl::Condition(&is_called), pause_ms == 0 ? absl::InfiniteDuration() : absl::Milliseconds(pause_ms));
+    pace_.emplace(is_slow_ ? kSlowBytesPerSecond : 0);
+    const std::vector<Done> requests = std::exchange(requests_, {});
+    is_last = stopped_;
+    absl::Status result = is_last ? ShuttingDown() : damage_;
+    lock.Release();
+    if (result.ok()) result = RunPass();
+    for (const Done& done : requests) done(absl::IsCancelled(result) ? ShuttingDown() : result);
+  }
 }
 
-void Scrubber::RunPass() {
+absl::Status Scrubber::RunPass() {
   const uint64_t begun_ms = MonotonicMs();
-  const absl::StatusOr<TablesReport> tables = storage_->CheckTables(&pace_);
-  if (!tables.ok()) return;  // Stopped.
-  for (const TablesReport::Damaged& damaged : tables->damaged) {
-    Log(LogLevel::kError, "the scrub has found a damaged table",
-        {{"table", damaged.path}, {"error", std::string(damaged.why.message())}});
-    options_.on_damage(damaged.why);
+  absl::Status status = storage_->CheckTables(&*pace_);
+  if (status.ok()) status = CheckContent();
+  if (status.ok()) {
+    Log(LogLevel::kInfo, "the scrub has found all data intact", {{"elapsed_ms", MonotonicMs() - begun_ms}});
+  } else if (absl::IsDataLoss(status)) {
+    Log(LogLevel::kError, "the scrub has found damage; check the disk",
+        {{"reason", ErrorReason(status)}, {"error", std::string(status.message())}});
+    storage_->StopCompactions();
+    absl::MutexLock lock(&mutex_);
+    damage_ = status;
+  } else if (!absl::IsCancelled(status)) {
+    // The node may lack memory or file handles, which says nothing about the data.
+    Log(LogLevel::kWarn, "the scrub could not read all data", {{"error", std::string(status.message())}});
   }
-  absl::Status content;
-  if (tables->damaged.empty()) content = CheckContent();
-  if (absl::IsCancelled(content)) return;
-  if (absl::IsDataLoss(content)) {
-    Log(LogLevel::kError, "the scrub has found damaged contents",
-        {{"error", std::string(content.message())}});
-    options_.on_damage(content);
-  }
-  // The node may lack memory or file handles, which says nothing about the data.
-  const absl::Status& read_error = tables->unchecked > 0 ? tables->why_unchecked : content;
-  if (!read_error.ok() && !absl::IsDataLoss(read_error)) {
-    Log(LogLevel::kWarn, "the scrub could not read all data", {{"error", std::string(read_error.message())}});
-  }
-  Log(LogLevel::kInfo, "scrub finished",
-      {{"tables", tables->tables},
-       {"bytes", tables->bytes},
-       {"damaged_tables", tables->damaged.size()},
-       {"unchecked_tables", tables->unchecked},
-       {"contents", absl::IsDataLoss(content)                 ? "damaged"
-                    : content.ok() && tables->damaged.empty() ? "intact"
-                                                              : "unknown"},
-       {"elapsed_ms", MonotonicMs() - begun_ms}});
+  return status;
 }
 
 absl::Status Scrubber::CheckContent() {
@@ -119,7 +133,7 @@ absl::Status Scrubber::CheckContent() {
     if (!chunk.ok()) {
       return MakeError(absl::StatusCode::kDataLoss, reasons::kContentDamaged, chunk.status().message());
     }
-    if (!pace_.Take(chunk->bytes)) return absl::CancelledError("stopped");
+    if (!pace_->Take(chunk->bytes)) return absl::CancelledError("stopped");
     if (chunk->last) return all->Verify(expected);
   }
 }

@@ -1,10 +1,12 @@
-// Reads all stored data periodically and slowly, to find damage before clients do.
+// Reads all stored data to find damage: periodically and slowly, and at full speed on request.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_SCRUBBER_H_
 #define LAMPPOST_SERVICES_KV_SERVER_SCRUBBER_H_
 
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <thread>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
@@ -14,42 +16,46 @@
 
 namespace lamppost::kv {
 
-struct ScrubberOptions {
-  // The pause between two passes. The first pass starts sooner.
-  uint64_t interval_ms = 0;
-  uint64_t first_ms_max = 300'000;
-  uint64_t bytes_per_second = uint64_t{16} << 20;
-  // Reports damage on the scrubber's thread: DATA_CORRUPT for a table, CONTENT_DAMAGED for versions in intact
-  // tables that contradict the replica's state. Must not call back.
-  std::function<void(const absl::Status&)> on_damage;
-};
-
 // Starts its own thread. Thread-safe.
 class Scrubber {
  public:
-  // Both must outlive the scrubber.
-  Scrubber(ScrubberOptions options, const RocksDbStorage* storage, Driver* driver);
-  // Aborts a pass in progress.
-  ~Scrubber();
+  using Done = std::function<void(const absl::Status&)>;
+
+  // interval_ms: the pause between two slow passes; 0: there are none. Both pointers must outlive the
+  // scrubber.
+  Scrubber(uint64_t interval_ms, RocksDbStorage* storage, Driver* driver);
+  ~Scrubber() { Stop(); }
   Scrubber(const Scrubber&) = delete;
   Scrubber& operator=(const Scrubber&) = delete;
+
+  // Calls `done` once, on any thread: with OK if a pass that begins after this call finds all data intact.
+  // Otherwise with damage(), a read error, OVERLOADED or SHUTTING_DOWN.
+  void Request(Done done);
+  // The first damage that a pass has found, after which no pass runs; or OK. DATA_LOSS: DATA_CORRUPT for a
+  // table, CONTENT_DAMAGED for versions in intact tables that contradict the replica's state.
+  absl::Status damage() const;
+  // Aborts a pass in progress, and fails all requests. Only the owner may call it.
+  void Stop();
 
  private:
   struct PendingSnapshot;
 
   void Run();
-  // Returns false once the scrubber is being destroyed.
+  // Returns false once the scrubber is stopped.
   bool Sleep(uint64_t duration_ms);
   // Checks all data once.
-  void RunPass();
+  absl::Status RunPass();
   // Compares the stored versions with the replica's content hash.
   absl::Status CheckContent();
 
-  const ScrubberOptions options_;
-  const RocksDbStorage* const storage_;
+  const uint64_t interval_ms_;
+  RocksDbStorage* const storage_;
   Driver* const driver_;
-  Pace pace_;
-  absl::Mutex mutex_;
+  mutable absl::Mutex mutex_;
+  std::optional<Pace> pace_{std::in_place, 0};  // Of the latest pass. Only thread_ replaces it, with mutex_.
+  bool is_slow_ ABSL_GUARDED_BY(mutex_) = false;
+  std::vector<Done> requests_ ABSL_GUARDED_BY(mutex_);
+  absl::Status damage_ ABSL_GUARDED_BY(mutex_);
   bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread thread_;
 };

@@ -1,9 +1,11 @@
-// The lamppost-kv program: runs a node and repairs it when its data is damaged.
+// The lamppost-kv program: runs a node, and replaces its store when that is damaged.
 //
-// If the cluster has other members, the supervisor confirms reported damage by checking every table. Then it
-// drains and closes the node, removes the damaged tables, and restarts the node in the same process at the
-// same port. The node accepts writes and rejects reads until a peer has sent it the complete data. A node
-// without peers continues: reads of damaged keys fail, and the node serves everything else.
+// | the damaged store | a peer vouches | action                                                       |
+// | is open           | no             | serves the readable data, and asks again                     |
+// | is open           | yes            | hands over its writes, closes the store, and asks again      |
+// | is closed         | yes            | sets the store aside, and starts with an empty one           |
+// | was just closed   | no             | opens it again                                               |
+// | does not open     | no             | waits with closed ports; exits if the node has no peer       |
 #ifndef LAMPPOST_SERVICES_KV_SERVER_SUPERVISOR_H_
 #define LAMPPOST_SERVICES_KV_SERVER_SUPERVISOR_H_
 

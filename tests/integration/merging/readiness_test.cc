@@ -55,19 +55,19 @@ TEST_F(Readiness, FillingNodeStaysUnreadyUntilItHasAllData) {
   // C learns over its own links that its peers have data, but that data travels over their links.
   for (const char* peer : {"A", "B"}) cluster_->link(peer, "C")->SetMode(LinkProxy::Mode::kCut);
   ASSERT_OK(node("C")->Launch());
-  ASSERT_OK(WaitState(node("C"), "refilling"));
-  ExpectUnready(node("C"), "REFILLING");
+  ASSERT_OK(WaitState(node("C"), "filling"));
+  ExpectUnready(node("C"), "FILLING");
   Put("C", "plain", "accepted");
 
   Isolate("C");
   absl::SleepFor(absl::Seconds(3));  // Longer than a node waits for silent peers.
-  ExpectUnready(node("C"), "REFILLING");
+  ExpectUnready(node("C"), "FILLING");
 
   node("C")->Kill();
   ASSERT_OK(node("C")->Launch());
-  ASSERT_OK(WaitState(node("C"), "refilling"));
+  ASSERT_OK(WaitState(node("C"), "filling"));
   absl::SleepFor(absl::Seconds(3));
-  ExpectUnready(node("C"), "REFILLING");
+  ExpectUnready(node("C"), "FILLING");
 
   Heal();
   ASSERT_OK(WaitState(node("C"), "serving"));

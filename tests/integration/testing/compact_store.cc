@@ -4,6 +4,7 @@
 
 #include "rocksdb/db.h"
 #include "rocksdb/options.h"
+#include "rocksdb/table.h"
 #include "third_party/compat/rocksdb.h"
 
 namespace lamppost::testing {
@@ -12,6 +13,9 @@ absl::Status CompactStore(const std::string& directory) {
   rocksdb::Options options;
   options.compression = rocksdb::kNoCompression;
   options.level_compaction_dynamic_level_bytes = true;  // As in the node.
+  rocksdb::BlockBasedTableOptions table;
+  table.format_version = 5;  // As in the node.
+  options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   std::unique_ptr<rocksdb::DB> db;
   rocksdb::Status status = OpenRocksDb(options, directory, &db);
   rocksdb::CompactRangeOptions all;

@@ -9,7 +9,7 @@
 namespace lamppost::testing {
 
 // Compacts the store of a stopped node into one table. RocksDB then starts no compaction for a while, which
-// would find the damage and stop the node.
+// would replace the table or find the damage.
 absl::Status CompactStore(const std::string& directory);
 
 }  // namespace lamppost::testing

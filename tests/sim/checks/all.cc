@@ -9,6 +9,7 @@
 #include "tests/sim/checks/model.h"
 #include "tests/sim/checks/order.h"
 #include "tests/sim/checks/requests.h"
+#include "tests/sim/checks/rescue.h"
 #include "tests/sim/checks/sessions.h"
 #include "tests/sim/checks/store.h"
 #include "tests/sim/checks/watch.h"
@@ -60,6 +61,7 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    OtherIncarnationsAreFenced,     // fences
                    WatchIsComplete,                // watch
                    ExpiredValuesAreAbsent,         // expiry
+                   RescueUndoesNothing,            // rescue
                    RemovedMembersAreRejected>(facts, findings);
 }
 

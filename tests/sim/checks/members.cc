@@ -9,7 +9,7 @@ namespace lamppost::sim {
 
 bool UnreadyNodesDoNotRead::IsUnready(NodeIndex node) const {
   const kv::Replica& replica = facts().node(node).replica();
-  if (replica.local_state().removed || replica.data_state().refilling) return true;
+  if (replica.local_state().removed) return true;
   const std::string id = NodeId(node);
   for (const auto& [origin, counter] : replica.version_vector()) {
     if (origin.node_id != id && counter != 0) return false;

@@ -14,8 +14,8 @@ namespace lamppost::sim {
 
 // A node that lacks part of the data, or has been removed, answers no read and applies no write that reads.
 //
-// A node lacks data if it has been salvaged and not refilled, or if it has received versions from its peers
-// and its version vector covers none of their writes yet.
+// A node lacks data if it has received versions from its peers and its version vector covers none
+// of their writes yet.
 class UnreadyNodesDoNotRead : public Check {
  public:
   UnreadyNodesDoNotRead(const Facts* facts, Findings* findings)

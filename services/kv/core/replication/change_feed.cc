@@ -37,7 +37,7 @@ ChangeFeed::ChangeFeed(WatchScope scope, VersionVector from, const VersionVector
 absl::Status ChangeFeed::CheckGcWatermark(const VersionVector& gc_watermark) const {
   if (is_filling_) {
     return MakeRetryableError(
-        absl::StatusCode::kUnavailable, reasons::kRefilling,
+        absl::StatusCode::kUnavailable, reasons::kFilling,
         "this node is still receiving a full Sync: retry later, or watch at another node", 1000);
   }
   for (const auto& [origin, counter] : gc_watermark) {

@@ -70,7 +70,7 @@ class ChangeFeed {
   const VersionVector& reached() const { return reached_; }
 
   // OUT_OF_RANGE (WATCH_TOO_OLD) if a deletion that the watcher has not seen has been collected. UNAVAILABLE
-  // (REFILLING) if the watch starts from the beginning while the node is behind its own GC watermark.
+  // (FILLING) if the watch starts from the beginning while the node is behind its own GC watermark.
   // gc_watermark: State::gc_watermark as of the snapshot or later.
   absl::Status CheckGcWatermark(const VersionVector& gc_watermark) const;
 

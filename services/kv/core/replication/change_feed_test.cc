@@ -212,12 +212,12 @@ TEST(ChangeFeed, NewWatchFailsOnlyForTombstonesCollectedLater) {
 }
 
 // The node may hold keys that are deleted elsewhere, and drop them later without an event.
-TEST(ChangeFeed, RejectsANewWatchWhileTheNodeIsRefilling) {
+TEST(ChangeFeed, RejectsANewWatchWhileTheNodeIsFilling) {
   WatchedReplica replica;
   replica.ApplyAndCover(Write("a", 2, kA));
   replica.gc_watermark = {{kA, 2}, {kB, 4}};
   ChangeFeed feed({}, {}, replica.version_vector, replica.gc_watermark);
-  EXPECT_EQ(Round(&feed, replica), "REFILLING");
+  EXPECT_EQ(Round(&feed, replica), "FILLING");
   replica.version_vector.Raise(kB, 4);
   ChangeFeed later({}, {}, replica.version_vector, replica.gc_watermark);
   EXPECT_EQ(Round(&later, replica), "a2A");

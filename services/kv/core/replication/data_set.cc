@@ -91,7 +91,7 @@ void DataSet::SetState(const DataState& state) {
 }
 
 absl::Status DataSet::Load() {
-  partially_synced_count_ = HasPartialSync() ? 1 : 0;
+  partially_synced_count_ = HasPartiallySynced() ? 1 : 0;
   if (absl::Status status = table_.Load(); !status.ok()) return status;
   return requests_.Load(*store_);
 }
@@ -362,10 +362,6 @@ Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& messag
                             OnLoss on_loss) {
   const Version& version = entry.version;
   const std::optional<Version> record = RecordAt(entry.key);
-  if (state_.refilling) {
-    const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(entry.key);
-    if (held.ok() && *held && **held < version.timestamp) NoteReplaced(**held);
-  }
   std::optional<Version> rival;
   if (!message.full && MayAmendCollectedKey(entry))
     rival = CollectedTombstone(node_->me(), state_.version_vector);
@@ -464,11 +460,6 @@ Refusal DataSet::MergeFull(const SyncMessage& message, OnLoss on_loss) {
     if (Refusal refusal = MergeEntry(entry, message, arrival, on_loss); refusal != Refusal::kNone)
       return refusal;
   }
-  if (message.last && state_.refilling) {
-    state_.refilling = false;
-    group_->changes_state = true;
-    group_->Note(absl::StrCat("has received all data from ", message.clock.origin.node_id));
-  }
   return Refusal::kNone;
 }
 
@@ -499,7 +490,6 @@ absl::StatusOr<size_t> DataSet::DropUnsent(const SyncMessage& message) {
     const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(key);
     if (!held.ok()) return held.status();
     if (!*held || !message.to.Covers(**held)) return absl::OkStatus();
-    NoteReplaced(**held);
     ++dropped;
     group_->changes_state = true;
     return table_.Drop(key);
@@ -528,30 +518,21 @@ absl::StatusOr<size_t> DataSet::DropUnsent(const SyncMessage& message) {
 // Removes the present version of a key if the one in a full Sync must replace it, although MergeVersions
 // would not. Returns whether a version was removed.
 //
-// | the present version    | removed         | why                                                  |
-// | is lower               | no              | the merge replaces it                                |
-// | is not covered by `to` | no              | the sender does not know it yet                      |
-// | has the same timestamp | while refilling | it may be a leftover of a damaged disk               |
-// | is higher              | yes             | it was deleted, and its tombstone has been collected |
+// | the present version    | removed | why                                                  |
+// | is lower or the same   | no      | the merge handles it                                 |
+// | is not covered by `to` | no      | the sender does not know it yet                      |
+// | is higher              | yes     | it was deleted, and its tombstone has been collected |
 absl::StatusOr<bool> DataSet::ReplaceUnsent(const KeyedVersion& entry, const VersionVector& to) {
   const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(entry.key);
   if (!held.ok()) return held.status();
-  if (!*held || **held < entry.version.timestamp || !to.Covers(**held)) return false;
-  if (**held == entry.version.timestamp && !state_.refilling) return false;
-  if (**held != entry.version.timestamp) NoteReplaced(**held);
+  if (!*held || **held <= entry.version.timestamp || !to.Covers(**held)) return false;
   if (absl::Status status = table_.Drop(entry.key); !status.ok()) return status;
   return true;
 }
 
-// While refilling, a node only sends its own writes. If writes of other nodes have replaced some of them, a
-// catch-up would lack these, so the node begins none until it has refilled.
-void DataSet::NoteReplaced(const Timestamp& held) {
-  if (state_.refilling && held.origin == node_->me()) replaced_incarnation_ = held.origin.incarnation;
-}
-
 // A removed node does not hear of new members, so it cannot know what is stable.
 void DataSet::CollectTombstones(TombstoneCollector::Stable stable) {
-  if (!node_->IsDecided() || node_->state().removed || !node_->CanStore() || state_.refilling) return;
+  if (!node_->IsDecided() || node_->state().removed || !node_->CanStore()) return;
   tombstones_.Sweep(
       *store_, &table_, pace_, group_->now_ms, group_->unix_ms, stable,
       [this](const TombstoneKey& tombstone) { return CollectTombstone(tombstone); }, &group_->output.batch);
@@ -624,7 +605,7 @@ bool DataSet::HasCountersOfOthers() const {
 
 bool DataSet::HasOnlyOwnWrites() const {
   if (state_.max_write == 0) return true;
-  return !state_.refilling && !HasPartialSync() &&
+  return !HasPartiallySynced() &&
          std::all_of(state_.version_vector.begin(), state_.version_vector.end(),
                      [&](const auto& entry) { return entry.first.node_id == options_.node_id; });
 }

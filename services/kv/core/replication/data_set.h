@@ -129,15 +129,13 @@ class DataSet {
   // Partially synced versions: a number that rises with each one, whether there are any now, and the writes
   // of a node among them.
   uint64_t partially_synced_count() const { return partially_synced_count_; }
-  bool HasPartialSync() const { return !state_.received.IsCoveredBy(state_.version_vector); }
+  bool HasPartiallySynced() const { return !state_.received.IsCoveredBy(state_.version_vector); }
   VersionVector PartiallySyncedOf(const std::string& node_id) const;
   // Whether a catch-up has brought the writes of any other node.
   bool HasCountersOfOthers() const;
   // Whether no other node has ever sent data, so that the store has no key that the cluster may have deleted.
   bool HasOnlyOwnWrites() const;
   void SetFilling(bool filling);
-  // While refilling: whether others have replaced some writes of the present incarnation.
-  bool HasReplacedOwn() const { return replaced_incarnation_ == node_->state().incarnation; }
 
  private:
   // An operation that will have an effect.
@@ -167,7 +165,6 @@ class DataSet {
   Refusal MergeRepair(const SyncMessage& message, OnLoss on_loss);
   absl::StatusOr<size_t> DropUnsent(const SyncMessage& message);
   absl::StatusOr<bool> ReplaceUnsent(const KeyedVersion& entry, const VersionVector& to);
-  void NoteReplaced(const Timestamp& held);
   bool CollectTombstone(const TombstoneKey& tombstone);
 
   const ReplicaOptions& options_;
@@ -185,8 +182,7 @@ class DataSet {
   std::map<std::string, Siblings> siblings_;
   Timestamp last_received_;  // The latest argument of NoteReceived.
   uint64_t partially_synced_count_ = 0;
-  uint64_t replaced_incarnation_ = 0;  // See HasReplacedOwn.
-  std::set<Origin> session_origins_;   // Known only from sessions, and used in causal contexts.
+  std::set<Origin> session_origins_;  // Known only from sessions, and used in causal contexts.
   uint64_t idle_advance_due_ms_ = 0;
   uint64_t expiry_due_ms_ = 0;
 };

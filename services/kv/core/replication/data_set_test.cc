@@ -53,10 +53,10 @@ TEST_F(DataSetTest, ReportsConcurrentVersionsThatLose) {
 
 TEST_F(DataSetTest, EntriesArePartiallySyncedUntilTheVersionVectorCoversThem) {
   Merge({{"x", 500}});
-  EXPECT_TRUE(data_.HasPartialSync());
+  EXPECT_TRUE(data_.HasPartiallySynced());
   EXPECT_EQ(data_.PartiallySyncedOf("B"), (VersionVector{{kB, 500}}));
   data_.RaiseVersionVector({{kB, 500}});
-  EXPECT_FALSE(data_.HasPartialSync());
+  EXPECT_FALSE(data_.HasPartiallySynced());
 }
 
 // A key may have been deleted since, and its tombstone collected.

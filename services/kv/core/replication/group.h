@@ -39,7 +39,7 @@ struct Output {
   Tracer::Points trace;               // While the replica is traced.
   std::vector<KeyEvent> key_events;   // See Replica::ReportKeyEvents.
   // Not OK: the store returns readable data that differs from what was written (DATA_LOSS, CONTENT_DAMAGED).
-  // The replica continues, but its contents should be restored from peers (salvage.h).
+  // The replica continues, but its store should be set aside.
   absl::Status damage;
 };
 

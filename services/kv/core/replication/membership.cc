@@ -108,11 +108,6 @@ bool Membership::IsKnown(const std::string& node_id) const {
          });
 }
 
-bool Membership::IsRefilling(const std::string& node_id) const {
-  return std::any_of(peers_.begin(), peers_.end(),
-                     [&](const Peer& peer) { return peer.node_id() == node_id && peer.IsRefilling(); });
-}
-
 const Peer* Membership::FindMember(const std::string& node_id) const {
   for (const Peer& peer : peers_) {
     if (!peer.is_retired() && peer.node_id() == node_id) return &peer;
@@ -306,7 +301,7 @@ bool Membership::HasDataOfAllNodes() const {
   return has_all_writes || has_all_nodes;
 }
 
-bool Membership::CanCompletePartialSync() const {
+bool Membership::CanCompletePartiallySynced() const {
   for (const auto& [origin, counter] : data_->state().received) {
     if (counter <= data_->version_vector().At(origin)) continue;
     for (const Peer& peer : peers_) {
@@ -394,8 +389,8 @@ Membership::Claims Membership::ClaimsAbout(const Origin& stored) const {
   for (const Peer& peer : peers_) {
     claims.is_duplicate |= peer.link().duplicate_since_ms() != 0;
     if (peer.is_retired()) continue;
-    claims.is_complete &= peer.has_answered() && !peer.IsReportPreliminary() && !peer.IsRefilling() &&
-                          peer.link().duplicate_since_ms() == 0;
+    claims.is_complete &=
+        peer.has_answered() && !peer.IsReportPreliminary() && peer.link().duplicate_since_ms() == 0;
     const VersionVector known = peer.Known();
     claims.is_superseded |= known.At(stored) > data_->version_vector().At(stored) ||
                             known.NewestIncarnation(stored.node_id) > stored.incarnation ||

@@ -66,8 +66,6 @@ class Membership {
   size_t count() const;  // Including this node.
   // Whether this node or a peer, even a retired one, has the node id.
   bool IsKnown(const std::string& node_id) const;
-  // Whether the node has lost part of its data.
-  bool IsRefilling(const std::string& node_id) const;
   // Whether the peer is connected and has answered recently.
   bool IsAnswering(const Peer& peer) const;
   // Whether this node has the lowest id of all responding members, and so does the work for all of them.
@@ -99,7 +97,7 @@ class Membership {
   // Whether filling is over: this node has been sent the data of every node that a peer has reported.
   bool HasDataOfAllNodes() const;
   // Whether a member can still complete a Sync of which this node has merged only a part.
-  bool CanCompletePartialSync() const;
+  bool CanCompletePartiallySynced() const;
   // Whether a peer denies that this node is a member, and no peer that knows that one accepts it. Two new
   // nodes that list each other accept each other, but that makes neither a member.
   bool IsOutsider() const;

@@ -64,14 +64,12 @@ TEST_F(MembershipTest, UnknownAddressDoesNotTakeTheIdOfAKnownMember) {
   EXPECT_EQ(members_.peers()[0].node_id(), "");
 }
 
-// Otherwise a node that has received all data from D would still report that it lacks some.
-TEST_F(MembershipTest, RetiredDuplicateDoesNotCountAsRefilling) {
+TEST_F(MembershipTest, RetiresARecordedAddressOfASeed) {
   members_.Apply({"D", {MemberState::kMember, "d", 0}}, {1, kB});
   const SyncAnswer answer = AnswerOf("D", {{kB, 1}});
   ASSERT_TRUE(Answer(2, answer));
   ASSERT_TRUE(Answer(1, answer)) << "an address from --peers takes precedence";
   ASSERT_TRUE(members_.peers()[2].is_retired());
-  EXPECT_FALSE(members_.IsRefilling("D"));
 }
 
 TEST_F(MembershipTest, RecordsAddAndRetirePeers) {

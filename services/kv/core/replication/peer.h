@@ -66,8 +66,6 @@ class Peer {
   // Whether the peer has yet to verify that this process is at the member's address. Until then, the peer
   // still accepts messages of an earlier process, so its report may be outdated at any moment.
   bool IsReportPreliminary() const { return last_refusal_ == Refusal::kNotAtAddress; }
-  // Whether the peer has lost part of its data. A refilling peer reports an empty version vector.
-  bool IsRefilling() const { return report_.version_vector.empty() && report_.birth != 0; }
   // Covers everything that the peer has, complete or partially synced.
   VersionVector Known() const;
   // REQUIRES: the link is up, and the answer comes from node_id().

@@ -34,7 +34,6 @@ bool IsPossible(const State& state) {
 const char* WhyNotContinue(const Origin& stored, const DataState& data, const Membership::Claims& claims) {
   if (stored.incarnation == 0)
     return data.max_write == 0 ? "it has no data yet" : "it was restored from a snapshot";
-  if (data.refilling) return "part of its data is lost";
   if (claims.is_superseded) return "its peers have writes of the last incarnation that are missing here";
   if (!claims.is_complete) return "not every peer could be asked about the last incarnation";
   return nullptr;
@@ -72,6 +71,7 @@ absl::Status Replica::Load() {
     group_.output.batch.Put(Space::kMeta, std::string(kFormatKey), absl::StrCat(kFormatVersion));
     group_.output.batch.Put(Space::kMeta, std::string(kIdentityKey),
                             EncodeIdentity({options_.node_id, options_.cluster}));
+    data_.SetFilling(options_.replaces_store);
     group_.changes_state = true;
     group_.output.urgency = Urgency::kMustBeStable;
     return absl::OkStatus();
@@ -94,11 +94,6 @@ absl::Status Replica::Load() {
         reasons::kClusterMismatch,
         absl::StrCat("the data belongs to cluster ", identity->cluster, ", not to ", options_.cluster));
   }
-  absl::StatusOr<std::optional<std::string>> salvage = store_->Get(Space::kMeta, kSalvageKey);
-  if (!salvage.ok()) return salvage.status();
-  if (*salvage)
-    return Precondition(reasons::kSalvageUnfinished,
-                        "an earlier salvage of this data was interrupted and must run again");
   absl::StatusOr<std::optional<std::string>> duplicate = store_->Get(Space::kMeta, kDuplicateKey);
   if (!duplicate.ok()) return duplicate.status();
   absl::StatusOr<State> state = ReadState(*store_);
@@ -173,9 +168,9 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
 // node starts a new incarnation, which is always safe. The first row that applies decides:
 //
 // | case                                                                  | decision        |
-// | the store is complete and the latest, and no other process has the id | continue        |
+// | the store is the latest, and no other process has the id              | continue        |
 // | a peer's final answer is missing, and there is time left              | wait            |
-// | there is no stored incarnation, or part of the data is lost           | new incarnation |
+// | there is no stored incarnation                                        | new incarnation |
 // | a peer may have writes of the incarnation that are missing here       | new incarnation |
 // | a peer's final answer is missing                                      | new incarnation |
 // | otherwise                                                             | continue        |
@@ -183,7 +178,7 @@ void Replica::DecideIncarnation() {
   const DataState& data = data_.state();
   const Origin stored = node_.stored_origin();
   const bool is_latest = options_.continuity == Continuity::kProven;
-  if (is_latest && stored.incarnation != 0 && !data.refilling && !node_.IsDuplicate()) {
+  if (is_latest && stored.incarnation != 0 && !node_.IsDuplicate()) {
     group_.Note(absl::StrCat("continues as ", ToString(stored), ": its data is as the last process left it"));
     node_.Decide();
     return sender_.StartIncarnation();
@@ -314,8 +309,6 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) const {
   if (!node_.CanStore() || node_.state().removed) return Refusal::kStorage;
   if (Refusal refusal = CheckContent(message, data_.version_vector()); refusal != Refusal::kNone)
     return refusal;
-  // The version vector does not show which data is lost here, so only a full Sync helps.
-  if (data_.state().refilling && !message.full) return Refusal::kGap;
   if (!CompletesFloors(message, data_.version_vector())) return Refusal::kGap;
   const bool fits =
       receiver_.IsCopy(link, message) || receiver_.Reaches(link, data_.version_vector(), message);
@@ -343,7 +336,7 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
 // A full Sync splits atomic batches. If it was resumed, it has also brought parts of later ones.
 void Replica::EndFillingIfComplete() {
   if (!data_.state().filling || node_.IsNonmember() || !members_.HasDataOfAllNodes()) return;
-  if (!receiver_.IsReceivingFull() && !members_.CanCompletePartialSync()) data_.SetFilling(false);
+  if (!receiver_.IsReceivingFull() && !members_.CanCompletePartiallySynced()) data_.SetFilling(false);
 }
 
 void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
@@ -519,10 +512,10 @@ void Replica::CorrectRecords() {
 
 // As soon as the cluster has membership records, writes the missing ones of all known peers, so that nodes
 // that join later learn about every member. Waits while catch-ups are in progress, because they may contain
-// the records, and while the node refills.
+// the records.
 void Replica::RecordPeers() {
   if (IsReceiving() || members_.records().empty() || !node_.IsDecided()) return;
-  if (data_.state().refilling || WriteRefusal()) return;
+  if (WriteRefusal()) return;
   Proposal missing;
   members_.AddMissingRecords(&missing);
   if (missing.operations.empty()) return;
@@ -584,7 +577,7 @@ void Replica::WriteRecords() {
   ledger_.RecordLosses(write);
   CorrectRecords();
   ProcessChangedRecords();
-  if (!node_.IsDecided() || node_.state().removed || !node_.CanStore() || data_.state().refilling) return;
+  if (!node_.IsDecided() || node_.state().removed || !node_.CanStore()) return;
   ledger_.EnforceBounds(members_.IsFirstResponding(), write);
   ProcessChangedRecords();
 }
@@ -619,7 +612,6 @@ void Replica::CompleteAnswers() {
     answer.unix_ms = group_.unix_ms;
     answer.content_hash = data.hash.Total();
     if (answer.buckets) answer.buckets = data.hash.buckets();
-    if (data.refilling) continue;  // An empty version vector asks for a full Sync.
     answer.version_vector = data.version_vector;
     answer.durable_version_vector = data_.DurableAfterCommit();
   }
@@ -648,8 +640,8 @@ uint64_t Replica::NextTimeoutMs() const {
 
 bool Replica::IsFilling() const {
   // Own writes may have hidden that the node is new. Then only the first copy of the peers' data shows it.
-  if (data_.HasPartialSync() && !data_.HasCountersOfOthers() && member_count() > 1) return true;
-  return data_.state().refilling || (data_.state().filling && member_count() > 1) ||
+  if (data_.HasPartiallySynced() && !data_.HasCountersOfOthers() && member_count() > 1) return true;
+  return (data_.state().filling && member_count() > 1) ||
          (data_.IsBehindGcWatermark() && members_.OthersMayKnowMore());
 }
 
@@ -658,6 +650,17 @@ Readiness Replica::readiness() const {
   if (IsFilling()) return Readiness::kFilling;
   const bool may_lack_all = !node_.IsDecided() && data_.state().max_write == 0 && member_count() > 1;
   return may_lack_all ? Readiness::kStarting : Readiness::kReady;
+}
+
+// A node with a new disk is ready while it reaches no peer. Its version vector lacks the member then.
+absl::Status Replica::CheckCanFill(const Identity& member) const {
+  if (member.cluster != options_.cluster)
+    return Precondition(reasons::kClusterMismatch, absl::StrCat("it belongs to cluster ", options_.cluster));
+  if (!members_.IsKnown(member.node_id) || members_.IsRemoved(member.node_id) ||
+      version_vector().NewestIncarnation(member.node_id) == 0)
+    return Precondition(reasons::kMemberUnknown,
+                        "it has never received the caller's data, or has removed it");
+  return CheckReady(readiness());
 }
 
 bool Replica::Converged() const {
@@ -669,7 +672,7 @@ bool Replica::Converged() const {
         peer.report().content_hash != data_.state().hash.Total())
       return false;
   }
-  return node_.IsDecided() && !data_.state().refilling;
+  return node_.IsDecided();
 }
 
 std::optional<VersionVector> Replica::ClusterWriteBound() const {
@@ -680,7 +683,7 @@ std::optional<VersionVector> Replica::ClusterWriteBound() const {
     if (peer.is_retired()) continue;
     const bool is_known =
         members_.IsAnswering(peer) && peer.link().state() != LinkState::kRefused && peer.incarnation() != 0;
-    if (!is_known || peer.IsRefilling()) return std::nullopt;
+    if (!is_known) return std::nullopt;
     cluster_write_bound.RaiseAll(peer.Known());
     cluster_write_bound.Raise(peer.origin(), UINT64_MAX);
   }

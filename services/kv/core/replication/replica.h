@@ -138,6 +138,9 @@ class Replica {
   // Whether the data is known to be incomplete: the node is new, has lost data or is receiving a full Sync,
   // and some peer may still have more. A restart does not end this.
   bool IsFilling() const;
+  // Whether a damaged member may rely on this node's data, provided that it is intact. Errors as for
+  // CheckReady; FAILED_PRECONDITION (CLUSTER_MISMATCH, MEMBER_UNKNOWN).
+  absl::Status CheckCanFill(const Identity& member) const;
   // Unless the node is ready, it rejects writes that read their keys, and the driver must reject reads.
   Readiness readiness() const;
   // The error with which all writes are rejected at present, if any.

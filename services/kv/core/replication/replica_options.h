@@ -40,8 +40,11 @@ struct ReplicaOptions {
   std::string node_id;
   std::string cluster;
   std::vector<std::string> peer_addresses;  // The other members.
-  uint64_t boot_id = 0;                     // Random, different at each start.
-  uint64_t incarnation_seed = 0;            // Random, for the low half of new incarnations.
+  // The store takes the place of a damaged one. If it is empty, the node is filling even before a peer
+  // answers.
+  bool replaces_store = false;
+  uint64_t boot_id = 0;           // Random, different at each start.
+  uint64_t incarnation_seed = 0;  // Random, for the low half of new incarnations.
 
   Continuity continuity = Continuity::kUnknown;
   ClockKind clock = ClockKind::kLogical;

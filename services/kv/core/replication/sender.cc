@@ -287,13 +287,11 @@ void Sender::ContinueCatchUp(Peer* peer) {
   if (!link.HasOpenRound()) {
     // The GC watermark may have risen since the catch-up was requested.
     if (NeedsFull(*peer)) return BeginCatchUp(peer, {});
-    if (data_->state().refilling && data_->HasReplacedOwn())
-      return link.Postpone("this node has lost data and is copying it from a peer");
     // Partially synced versions are included once. Otherwise, with many of them and a steady load, each round
     // would repeat them and cause another round.
     const bool has_partial = link.HasJustSentPartial(data_->partially_synced_count());
     link.OpenRound({.scan = ScanFrom(link.NextRoundStart(), /*sends_partial=*/!has_partial),
-                    .partial = data_->state().refilling ? 0 : data_->partially_synced_count(),
+                    .partial = data_->partially_synced_count(),
                     .extends_previous = has_partial},
                    node_->me());
   }
@@ -312,18 +310,13 @@ void Sender::ContinueCatchUp(Peer* peer) {
 }
 
 // At the start of a group, the store contains exactly what is committed. Only this node's idle counter may
-// have changed, which does not concern any entries. A refilling node can only send its own writes.
+// have changed, which does not concern any entries.
 std::unique_ptr<CatchUp> Sender::ScanFrom(VersionVector from, bool sends_partial) const {
   VersionVector to = data_->version_vector();
   CatchUpOptions options;
   options.visits_max = options_.search_visits_max;
   options.search_bytes_max = options_.search_bytes_max;
-  if (data_->state().refilling) {
-    const Origin self = node_->me();
-    from = {{self, from.At(self)}};
-    to = {{self, to.At(self)}};
-    options.only = self;
-  } else if (!sends_partial) {
+  if (!sends_partial) {
     options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
   }
   return std::make_unique<CatchUp>(data_->Snapshot(), std::move(from), std::move(to), std::move(options));
@@ -351,7 +344,7 @@ void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
   const OutgoingLink& link = peer->link();
   const RelayCheck& previous = link.relay_check();
   if (!link.IsLive() || previous.next_ms > group_->now_ms) return;
-  if (data_->state().refilling || link.repair().IsRunning()) return;
+  if (link.repair().IsRunning()) return;
   bool lacks = false;
   for (const auto& [origin, counter] : previous.own) {
     if (origin == node_->me()) continue;
@@ -365,7 +358,7 @@ void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
   }
   // Versions that no version vector covers are invisible in the comparison above. While this node is
   // filling, they may be parts of atomic batches.
-  const bool has_partial = data_->HasPartialSync() && !data_->state().filling;
+  const bool has_partial = data_->HasPartiallySynced() && !data_->state().filling;
   lacks |= has_partial && link.partial_sent() < data_->partially_synced_count() && !is_receiving;
   peer->mutable_link()->RecordRelayCheck(
       {data_->version_vector(), peer->report().version_vector, group_->now_ms + options_.relay_ms});
@@ -386,39 +379,26 @@ bool Sender::IsLargeFirstCopy(const Peer& peer) const {
 // The first row that applies decides:
 //
 // | case                                                  | full Sync | why                                |
-// | this node is refilling                                | no        | it can send only its own writes    |
 // | a full Sync on this link covers the GC watermark      | no        | the peer has just been sent all    |
-// | no full Sync yet, and the peer's vector is empty      | yes       | the peer's contents are unreliable |
 // | no full Sync yet, and a large copy to an empty peer   | yes       | it is faster; see IsLargeFirstCopy |
 // | its vector and `fully_synced` miss the GC watermark   | yes       | the peer may hold deleted keys     |
 // | otherwise                                             | no        | tombstones carry all deletions     |
 bool Sender::NeedsFull(const Peer& peer) const {
-  if (data_->state().refilling) return false;
   const VersionVector& fully_synced = peer.link().fully_synced();
   if (!fully_synced.empty() && data_->CappedGcWatermark().IsCoveredBy(fully_synced)) return false;
-  if (fully_synced.empty() && (peer.report().version_vector.empty() || IsLargeFirstCopy(peer))) return true;
+  if (fully_synced.empty() && IsLargeFirstCopy(peer)) return true;
   VersionVector known = peer.report().version_vector;
   known.RaiseAll(fully_synced);
   return !data_->state().gc_watermark.IsCoveredBy(known);
-}
-
-// Whether this node may send a full Sync. A node without data must not tell a peer that there is none if a
-// third node may have some. A node that is receiving a full Sync must not send one either, because only part
-// of its store matches its version vector.
-bool Sender::CanSendFull(const Peer& peer) const {
-  if (data_->IsBehindGcWatermark() && members_->OthersMayKnowMore()) return false;
-  if (!peer.report().version_vector.empty() || members_->count() == 2) return true;
-  const VersionVector& known = data_->version_vector();
-  return std::any_of(known.begin(), known.end(), [&](const VersionVector::Entry& entry) {
-    return entry.first != node_->me() && entry.first != peer.origin();
-  });
 }
 
 void Sender::ContinueFull(Peer* peer) {
   OutgoingLink& link = *peer->mutable_link();
   OutgoingFullSync& full = *link.mutable_full_sync();
   if (!full.IsOpen()) {
-    if (!CanSendFull(*peer)) return link.Postpone("the peer has lost data that this node does not have");
+    // While this node receives a full Sync, only part of its store matches its version vector.
+    if (data_->IsBehindGcWatermark() && members_->OthersMayKnowMore())
+      return link.Postpone("the peer has lost data that this node does not have");
     // The snapshot still contains all tombstones that are collected from now on.
     link.OpenFullSync({.snapshot = data_->Snapshot(),
                        .version_vector = data_->version_vector(),
@@ -454,7 +434,7 @@ bool Sender::IsComparable(const Peer& peer, bool is_receiving) const {
 
 void Sender::ConsiderRepair(Peer* peer, bool is_receiving) {
   OutgoingRepair& repair = *peer->mutable_link()->mutable_repair();
-  if (data_->state().refilling || repair.IsRunning() || !IsComparable(*peer, is_receiving)) return;
+  if (repair.IsRunning() || !IsComparable(*peer, is_receiving)) return;
   if (peer->report().content_hash == data_->state().hash.Total()) {
     if (repair.divergent_buckets() > 0)
       group_->Note(absl::StrCat("has the same data as ", peer->node_id(), " again"));

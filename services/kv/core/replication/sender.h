@@ -87,7 +87,6 @@ class Sender {
 
   bool IsLargeFirstCopy(const Peer& peer) const;
   bool NeedsFull(const Peer& peer) const;
-  bool CanSendFull(const Peer& peer) const;
   void ContinueFull(Peer* peer);
 
   bool IsComparable(const Peer& peer, bool is_receiving) const;

@@ -32,7 +32,6 @@ void ChangeSearch::BeginPass(const DataState& state) {
   spans_.clear();
   for (const Origin& origin : origins_) {
     Span& span = spans_.emplace_back();
-    if (filter_.only && origin != *filter_.only) continue;
     span.after = std::max(from_.At(origin), after_counter_);
     span.through = filter_.uncovered == ChangeFilter::Uncovered::kLeftOut
                        ? to_.At(origin)

@@ -30,8 +30,6 @@ struct ChangeFilter {
   std::function<bool(absl::string_view key)> wants;
   // Contains all keys that `wants` selects. A narrow range shortens the scan of the records.
   KeyRange keys;
-  // Only versions that this origin wrote.
-  std::optional<Origin> only;
   // Whether to find versions that `to` does not cover.
   enum class Uncovered { kIncluded, kLeftOut };
   Uncovered uncovered = Uncovered::kIncluded;

@@ -198,17 +198,16 @@ TEST_F(ChangeSearchTest, ReportsAVersionOnceThatWasStoredTwice) {
   EXPECT_EQ(CatchUpFrom(store, {}).entries.size(), 1u);
 }
 
-TEST_F(ChangeSearchTest, RestrictsTheScanToAnOriginAndARangeOfKeys) {
+TEST_F(ChangeSearchTest, RestrictsTheScanToARangeOfKeys) {
   testing::TableStore store(0);
   uint64_t counter = 0;
   for (const char* key : {"a", "b1", "b2", "c"}) store.Stage(key, VersionAt(++counter, kA));
   store.Stage("b3", VersionAt(9, kB));
   store.Commit();
   CatchUpOptions options;
-  options.only = kA;
   options.keys = KeysWithPrefix("b");
   const Result result = CatchUpFrom(store, {}, options);
-  EXPECT_EQ(result.entries, (Texts{Format("b1", {2, kA}), Format("b2", {3, kA})}));
+  EXPECT_EQ(result.entries, (Texts{Format("b1", {2, kA}), Format("b2", {3, kA}), Format("b3", {9, kB})}));
   EXPECT_EQ(result.scanned_records, 3u);
 }
 

@@ -36,7 +36,7 @@ absl::Status CheckReady(Readiness readiness) {
       return unready(reasons::kStarting, "it has no data and is asking its peers; retry, or use another node",
                      250);
     case Readiness::kFilling:
-      return unready(reasons::kRefilling, "it is copying its data from a peer; retry, or use another node",
+      return unready(reasons::kFilling, "it is copying its data from a peer; retry, or use another node",
                      250);
     case Readiness::kNotAMember:
       return unready(reasons::kNotAMember,

@@ -69,7 +69,7 @@ enum class Readiness : uint8_t {
   kFilling,     // It is new or has lost data, and no peer has sent it everything yet.
   kNotAMember,  // Its peers send it nothing, because it has not been added or was removed.
 };
-// UNAVAILABLE (STARTING, REFILLING, NOT_A_MEMBER) with a retry delay, unless the node is ready.
+// UNAVAILABLE (STARTING, FILLING, NOT_A_MEMBER) with a retry delay, unless the node is ready.
 absl::Status CheckReady(Readiness readiness);
 // UNAVAILABLE (SESSION_AHEAD) if the proposal reads keys and the version vector does not cover its session.
 // It could then amend a base that the client has already replaced.

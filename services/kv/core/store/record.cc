@@ -13,10 +13,9 @@ namespace {
 
 // Flags of a state.
 constexpr uint8_t kRemoved = 0x01;
-constexpr uint8_t kRefilling = 0x02;
 constexpr uint8_t kJoined = 0x04;
 constexpr uint8_t kFilling = 0x08;
-constexpr uint8_t kKnownStateFlags = kRemoved | kRefilling | kJoined | kFilling;
+constexpr uint8_t kKnownStateFlags = kRemoved | kJoined | kFilling;
 
 void PutTimestamp(const Timestamp& timestamp, std::string* out) {
   PutVarint(timestamp.counter, out);
@@ -142,8 +141,8 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   PutVersionVector(data.log_start, &out);
   PutString(EncodeDictionary(data.dictionary), &out);
   PutBigEndian64(node.birth, &out);
-  out.push_back(static_cast<char>((node.removed ? kRemoved : 0) | (data.refilling ? kRefilling : 0) |
-                                  (node.joined ? kJoined : 0) | (data.filling ? kFilling : 0)));
+  out.push_back(static_cast<char>((node.removed ? kRemoved : 0) | (node.joined ? kJoined : 0) |
+                                  (data.filling ? kFilling : 0)));
   data.hash.EncodeTo(&out);
   return out;
 }
@@ -166,7 +165,6 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.birth = decoder.BigEndian64();
   const uint8_t flags = decoder.Byte();
   state.removed = (flags & kRemoved) != 0;
-  state.refilling = (flags & kRefilling) != 0;
   state.joined = (flags & kJoined) != 0;
   state.filling = (flags & kFilling) != 0;
   state.hash.DecodeFrom(&decoder);

@@ -30,7 +30,6 @@ constexpr absl::string_view kStateKey = "state";
 constexpr absl::string_view kDictionaryKey = "dictionary";  // A copy of DataState::dictionary for readers.
 constexpr absl::string_view kMembersKey = "members";
 constexpr absl::string_view kStableHistoryKey = "stable";  // See tombstones.h.
-constexpr absl::string_view kSalvageKey = "salvage";       // Present during a salvage; see salvage.h.
 constexpr absl::string_view kDuplicateKey = "duplicate";  // Present while another process uses the node's id.
 
 struct KeyRange {
@@ -84,8 +83,7 @@ struct DataState {
   VersionVector received;
   VersionVector log_start;  // The log names all stored versions that this vector does not cover.
   Dictionary dictionary;
-  bool refilling = false;  // Part of the data is lost, and no full Sync has replaced it yet.
-  bool filling = false;    // The node is new or has lost its disk, and has not received its peers' data yet.
+  bool filling = false;  // The node is new or has lost its disk, and has not received its peers' data yet.
 };
 
 // The replica's state, stored in the same batch as the changes that it describes.

@@ -4,7 +4,6 @@
 
 #include "services/common/check.h"
 #include "services/kv/core/replication/random.h"
-#include "services/kv/core/store/salvage.h"
 
 namespace lamppost::kv::testing {
 
@@ -111,19 +110,6 @@ std::unique_ptr<MemoryStorage> Cluster::CopyDisk(NodeIndex index) const {
 void Cluster::ExchangeDisk(NodeIndex index, std::unique_ptr<MemoryStorage> disk) {
   LAMPPOST_CHECK(nodes_[index].replica == nullptr, "the node must be down while its disk is exchanged");
   nodes_[index].disk = std::move(disk);
-}
-
-void Cluster::SalvageDisk(NodeIndex index) {
-  Node& node = nodes_[index];
-  LAMPPOST_CHECK(node.replica == nullptr, "the node must be down while its disk is salvaged");
-  Salvage salvage(node.disk.get());
-  for (;;) {
-    WriteBatch batch;
-    const absl::StatusOr<bool> more = salvage.Next(&batch);
-    LAMPPOST_CHECK(more.ok(), "the disk cannot be salvaged");
-    if (!*more) return;
-    LAMPPOST_CHECK(node.disk->Commit(batch, Durability::kSync).ok(), "a commit failed");
-  }
 }
 
 void Cluster::Tamper(NodeIndex index, const WriteBatch& batch) {

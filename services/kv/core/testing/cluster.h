@@ -137,8 +137,6 @@ class Cluster {
   MemoryStorage* mutable_disk(NodeIndex node) { return nodes_[node].disk.get(); }
   std::unique_ptr<MemoryStorage> CopyDisk(NodeIndex node) const;
   void ExchangeDisk(NodeIndex node, std::unique_ptr<MemoryStorage> disk);
-  // Makes the readable rest of a damaged disk usable. The node must be down.
-  void SalvageDisk(NodeIndex node);
   // Changes the disk without the node's knowledge, like an undetected disk fault.
   void Tamper(NodeIndex node, const WriteBatch& batch);
 

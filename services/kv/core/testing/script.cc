@@ -46,7 +46,7 @@ constexpr absl::string_view kUsages[] = {"cluster NEW_NODE …",
                                          "wipe STOPPED_NODE",
                                          "save NODE",
                                          "restore STOPPED_NODE [NODE]",
-                                         "salvage STOPPED_NODE",
+
                                          "tamper NODE KEY [VALUE]",
                                          "put RUNNING_NODE KEY VALUE [NAME=VALUE] …",
                                          "incr RUNNING_NODE KEY DELTA [NAME=VALUE] …",
@@ -376,8 +376,6 @@ bool Script::Disk(const Words& words) {
     LAMPPOST_CHECK(copy != nullptr, "there is no copy of this disk; save it first");
     cluster().ExchangeDisk(Node(words[1]), std::move(copy));
     copy = cluster().CopyDisk(Node(words[1]));
-  } else if (words[0] == "salvage") {
-    cluster().SalvageDisk(Node(words[1]));
   } else if (words[0] == "tamper" && words[2][0] == '-') {
     const NodeIndex node = Node(words[1]);
     cluster().Tamper(node, LoseVersion(cluster().disk(node), words[2].substr(1)));

@@ -201,9 +201,7 @@ std::string DescribeNode(const Cluster& cluster, NodeIndex node) {
                    " tombstones, stable ", replica.Stable(), replica.Converged() ? ", converged" : "");
   if (state.removed) absl::StrAppend(&text, ", removed");
   if (!state.gc_watermark.empty()) absl::StrAppend(&text, ", collected up to ", Braced(state.gc_watermark));
-  if (state.refilling) {
-    absl::StrAppend(&text, ", refilling");
-  } else if (replica.IsFilling()) {
+  if (replica.IsFilling()) {
     absl::StrAppend(&text, ", filling");
   }
   for (const StabilityBlocker& blocker :

@@ -119,6 +119,8 @@ bool HasDataOfOthers(const v1::StatusResponse& status) {
          std::any_of(status.version_vector().begin(), status.version_vector().end(), is_of_other);
 }
 
+}  // namespace
+
 absl::Status CheckCertified(const grpc::ClientContext& context, const std::string& node_id) {
   const absl::StatusOr<security::Identity> identity = security::PeerIdentity(*context.auth_context());
   if (!identity.ok()) return identity.status();
@@ -128,19 +130,24 @@ absl::Status CheckCertified(const grpc::ClientContext& context, const std::strin
       absl::StrCat("it claims to be node ", node_id, ", but its certificate belongs to ", identity->Text()));
 }
 
-}  // namespace
-
-void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
-                       absl::Time deadline, std::function<void(absl::StatusOr<NodeIdentity>)> done) {
-  auto probe = std::make_shared<Probe>();
+std::shared_ptr<grpc::Channel> NewProbeChannel(const Address& address,
+                                               const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
   grpc::ChannelArguments arguments;
   // Uses a separate connection, because gRPC would delay a retry on one that has failed before.
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  probe->stub = v1::KvService::NewStub(grpc::CreateCustomChannel(
-      address.Target(), credentials == nullptr ? grpc::InsecureChannelCredentials() : credentials,
-      arguments));
+  // Ends a long call if the other node freezes.
+  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, 10'000);
+  arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
+  return grpc::CreateCustomChannel(
+      address.Target(), credentials == nullptr ? grpc::InsecureChannelCredentials() : credentials, arguments);
+}
+
+void FetchNodeIdentity(const Address& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
+                       absl::Time deadline, std::function<void(absl::StatusOr<NodeIdentity>)> done) {
+  auto probe = std::make_shared<Probe>();
+  probe->stub = v1::KvService::NewStub(NewProbeChannel(address, credentials));
   probe->context.set_deadline(absl::ToChronoTime(deadline));
   probe->done = std::move(done);
   probe->stub->async()->Status(

@@ -25,6 +25,12 @@ struct NodeIdentity {
   bool has_data_of_others = false;  // It holds keys that other nodes may have written.
 };
 
+// Returns a channel for one call to another node. credentials: null for plain text.
+std::shared_ptr<grpc::Channel> NewProbeChannel(const Address& address,
+                                               const std::shared_ptr<grpc::ChannelCredentials>& credentials);
+// After a successful call with TLS: PERMISSION_DENIED (NODE_MISMATCH) unless the callee is this node.
+absl::Status CheckCertified(const grpc::ClientContext& context, const std::string& node_id);
+
 // Asks the node at an address for its identity. Calls `done` exactly once, on another thread and no later
 // than the deadline, with the answer or an error. Does not block. credentials: null for plain text. With TLS,
 // the answer must match the node's certificate: PERMISSION_DENIED (NODE_MISMATCH).

@@ -193,6 +193,32 @@ SyncReactor* ReplicationServiceImpl::Sync(grpc::CallbackServerContext* context) 
   return stream.get();
 }
 
+grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerContext* context,
+                                                        const grpc::ByteBuffer* in, grpc::ByteBuffer* out) {
+  using Call = RawCall<v1::VouchRequest, v1::VouchResponse>;
+  security::Gate* const gate = node_context_->gate();
+  if (const absl::Status denial = gate ? gate->AuthorizeNode(*context).status() : absl::OkStatus();
+      !denial.ok()) {
+    grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+    reactor->Finish(node_context_->Failure(context, denial));
+    return reactor;
+  }
+  const auto vouch = [this](std::unique_ptr<Call> call) {
+    auto pending = std::make_shared<PendingCall<Call>>(std::move(call));
+    const auto finish = [this, pending](absl::Status status) {
+      status.Update(node_context_->CheckReadable());
+      status.ok() ? Call::Answer(std::move(pending->call)) : Call::Fail(std::move(pending->call), status);
+    };
+    PostCall(node_context_->driver(), pending, [this, pending, finish](Replica* replica) {
+      const v1::VouchRequest& request = pending->call->request();
+      const absl::Status status = replica->CheckCanFill({request.clock().node_id(), request.cluster()});
+      status.ok() ? scrub_(finish) : finish(status);
+    });
+  };
+  return BeginCall<v1::VouchRequest, v1::VouchResponse>(node_context_, context, in, out,
+                                                        security::Right::kRead, vouch);
+}
+
 void ReplicationServiceImpl::SendAnswer(LinkId link, const SyncAnswer& answer) {
   std::shared_ptr<InboundStream> stream;
   {

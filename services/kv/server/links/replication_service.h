@@ -6,6 +6,7 @@
 #define LAMPPOST_SERVICES_KV_SERVER_LINKS_REPLICATION_SERVICE_H_
 
 #include <cstddef>
+#include <functional>
 #include <memory>
 
 #include "absl/container/flat_hash_map.h"
@@ -20,17 +21,24 @@ class InboundStream;
 
 // Implements ReplicationService. Thread-safe.
 class ReplicationServiceImpl
-    : public v1::ReplicationService::WithRawCallbackMethod_Sync<v1::ReplicationService::Service> {
+    : public v1::ReplicationService::WithRawCallbackMethod_Sync<
+          v1::ReplicationService::WithRawCallbackMethod_Vouch<v1::ReplicationService::Service>> {
  public:
   static constexpr size_t kStreamsMax = 256;
   // The number of unread answers at which the node disconnects a peer. Each message has at most one answer.
   static constexpr size_t kQueuedAnswersMax = 4096;
 
+  // As Scrubber::Request.
+  using Scrub = std::function<void(std::function<void(const absl::Status&)> done)>;
+
   // node_context must outlive the service.
-  explicit ReplicationServiceImpl(NodeContext* node_context) : node_context_(node_context) {}
+  ReplicationServiceImpl(NodeContext* node_context, Scrub scrub)
+      : node_context_(node_context), scrub_(std::move(scrub)) {}
 
   grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Sync(
       grpc::CallbackServerContext* context) override;
+  grpc::ServerUnaryReactor* Vouch(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
+                                  grpc::ByteBuffer* out) override;
 
   // Sends an answer on a link, if it still exists.
   void SendAnswer(LinkId link, const SyncAnswer& answer);
@@ -42,6 +50,7 @@ class ReplicationServiceImpl
   void Remove(LinkId link);
 
   NodeContext* const node_context_;
+  const Scrub scrub_;
   // Limits how far callers can move the clock, because without TLS every caller can claim to be a member.
   // This node follows the clock of a member that is far ahead through its own link to that member.
   JumpBudget jumps_;

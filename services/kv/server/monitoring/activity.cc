@@ -66,7 +66,7 @@ void PushBounded(Item item, size_t size_max, std::deque<Item>* items) {
 }  // namespace
 
 void JudgeHealth(v1::StatusResponse* status) {
-  v1::Health worst = status->refilling() ? v1::HEALTH_BEHIND : v1::HEALTH_IN_SYNC;
+  v1::Health worst = status->filling() ? v1::HEALTH_BEHIND : v1::HEALTH_IN_SYNC;
   for (v1::PeerStatus& peer : *status->mutable_peers()) {
     peer.set_health(HealthOf(peer));
     worst = std::max(worst, peer.health());

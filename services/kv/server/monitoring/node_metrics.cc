@@ -62,7 +62,7 @@ using Number = std::optional<double>;
 
 void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
   MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_state", "1 for the current state of the node.")
-      .AddOneOf(status.state(), {"deciding", "refilling", "serving", "not_a_member", "removed"}, "state")
+      .AddOneOf(status.state(), {"deciding", "filling", "serving", "not_a_member", "removed"}, "state")
       .MoveTo(families);
   MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_writes_refused",
                       "1 while all writes are rejected for this reason.")
@@ -72,6 +72,8 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
       .MoveTo(families);
   AddGauge(families, "lamppost_kv_converged", "1 if all members are connected and have equal data.",
            status.converged() ? 1 : 0);
+  AddGauge(families, "lamppost_kv_damaged_stores", "Damaged stores in the data directory, open or set aside.",
+           status.set_aside_size() + (status.damage().empty() ? 0 : 1));
   AddGauge(families, "lamppost_kv_keys", "Keys with a value.", static_cast<double>(status.keys()));
   AddGauge(families, "lamppost_kv_tombstones", "Tombstones that have not been collected yet.",
            static_cast<double>(status.tombstones()));

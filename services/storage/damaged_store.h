@@ -1,0 +1,32 @@
+// Reads all intact blocks of a RocksDbStorage's files.
+//
+// RocksDB itself reads no block of a table whose index or footer is lost, and stops at the first damage.
+#ifndef LAMPPOST_SERVICES_STORAGE_DAMAGED_STORE_H_
+#define LAMPPOST_SERVICES_STORAGE_DAMAGED_STORE_H_
+
+#include <string>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// The latest readable value of a key. The views are valid during the visit.
+struct ReadableEntry {
+  Space space;
+  absl::string_view key;
+  absl::string_view value;
+  bool may_be_outdated;  // An unreadable part of the store may hold a later value or a removal.
+};
+
+// Visits the keys of Space::kMeta, and then those of Space::kData, each once and in no particular order.
+// Changes no file. Holds all keys and one file in memory. No process may write to the directory.
+// INVALID_ARGUMENT (FILE_UNREADABLE): the directory has no store, or a file cannot be opened.
+absl::Status ReadDamagedStore(const std::string& directory,
+                              absl::FunctionRef<void(const ReadableEntry&)> visit);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_STORAGE_DAMAGED_STORE_H_
