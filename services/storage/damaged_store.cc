@@ -14,6 +14,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/strings/str_cat.h"
+#include "rocksdb/wal_filter.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/storage/coding.h"
@@ -163,6 +164,10 @@ absl::StatusOr<std::string> ReadPages(const fs::path& path) {
   return bytes;
 }
 
+uint64_t NumberOf(const fs::path& file) {
+  return std::strtoull(file.stem().c_str(), nullptr, 10);
+}
+
 // Returns the logs and the tables, including missing tables, with their bounds as far as the MANIFEST has
 // them.
 absl::StatusOr<std::map<fs::path, Gap>> ListStoreFiles(const fs::path& directory, std::vector<Gap>* gaps) {
@@ -182,9 +187,9 @@ absl::StatusOr<std::map<fs::path, Gap>> ListStoreFiles(const fs::path& directory
   std::error_code error;
   for (fs::directory_iterator it(directory, error); it != fs::directory_iterator(); it.increment(error)) {
     const fs::path& path = it->path();
+    if (NumberOf(path) == 0) continue;
     // Earlier unlisted tables were replaced. Later ones repeat other files, unless the MANIFEST is damaged.
-    const bool is_later =
-        path.extension() == ".sst" && std::strtoull(path.stem().c_str(), nullptr, 10) > last_number;
+    const bool is_later = path.extension() == ".sst" && NumberOf(path) > last_number;
     if (is_later || path.extension() == ".log") files[path].last_sequence = 0;
     has_log |= path.extension() == ".log";
   }
@@ -202,7 +207,46 @@ absl::Status VisitFiles(const std::map<fs::path, Gap>& files, RawVisitor visit, 
   return absl::OkStatus();
 }
 
+// Finds the first sequence number of the write-ahead logs, and replays nothing.
+struct LogStart : rocksdb::WalFilter {
+  WalProcessingOption LogRecordFound(unsigned long long, const std::string&, const rocksdb::WriteBatch& batch,
+                                     rocksdb::WriteBatch*, bool*) override {
+    sequence = std::min(sequence, ReadLittleEndian(absl::string_view(batch.Data()).substr(0, 8)));
+    return WalProcessingOption::kStopReplay;
+  }
+  const char* Name() const override { return "LogStart"; }
+
+  uint64_t sequence = UINT64_MAX;
+};
+
 }  // namespace
+
+// RocksDB deletes a log only after the MANIFEST lists its table. So no table has a write that is later than
+// all listed ones and earlier than the logs. A gap alone proves nothing, because a flush can drop its last
+// writes.
+bool HasTruncatedManifest(const std::string& directory) {
+  LogStart log;
+  rocksdb::Options options;
+  options.wal_filter = &log;
+  options.max_open_files = 20;
+  const std::unique_ptr<rocksdb::DB> db = OpenRocksDbReadOnly(options, directory);
+  if (db == nullptr) return false;
+  const uint64_t listed = db->GetLatestSequenceNumber();
+  std::vector<rocksdb::LiveFileMetaData> tables;
+  db->GetLiveFilesMetaData(&tables);
+  bool is_truncated = false;
+  std::error_code error;
+  for (fs::directory_iterator it(directory, error); it != fs::directory_iterator(); it.increment(error)) {
+    const auto is_it = [&](const auto& table) { return table.file_number == NumberOf(*it); };
+    if (it->path().extension() != ".sst" || std::any_of(tables.begin(), tables.end(), is_it)) continue;
+    const std::string bytes = ReadPages(*it).value_or("");
+    if (bytes.empty()) continue;
+    VisitBlock(bytes, [&](const RawEntry& entry) {  // A compaction can reset sequence numbers to 0.
+      is_truncated |= (entry.sequence > listed || listed == 0) && entry.sequence < log.sequence;
+    });
+  }
+  return is_truncated;
+}
 
 absl::Status ReadDamagedStore(const std::string& directory,
                               absl::FunctionRef<void(const ReadableEntry&)> visit) {

@@ -27,6 +27,10 @@ struct ReadableEntry {
 absl::Status ReadDamagedStore(const std::string& directory,
                               absl::FunctionRef<void(const ReadableEntry&)> visit);
 
+// Whether the MANIFEST lacks tables whose writes are in no log. RocksDB would open the store, and delete
+// them.
+bool HasTruncatedManifest(const std::string& directory);
+
 }  // namespace lamppost::kv
 
 #endif  // LAMPPOST_SERVICES_STORAGE_DAMAGED_STORE_H_

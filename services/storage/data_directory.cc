@@ -21,6 +21,7 @@
 #include "rocksdb/env.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/storage/damaged_store.h"
 #include "services/storage/rocksdb_status.h"
 
 namespace lamppost::kv {
@@ -197,7 +198,9 @@ absl::Status CheckDataFiles(const std::string& directory) {
   for (const std::string& log : files->write_ahead_logs) {
     if (absl::Status status = CheckLogFile(log); !status.ok()) return status;
   }
-  return absl::OkStatus();
+  return HasTruncatedManifest(directory)
+             ? Damaged(directory, "the MANIFEST is truncated, or a log is missing")
+             : absl::OkStatus();
 }
 
 namespace {

@@ -22,6 +22,7 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
+#include "services/storage/damaged_store.h"
 #include "services/storage/testing/test_files.h"
 
 namespace lamppost::kv {
@@ -363,6 +364,32 @@ TEST_F(RocksDbStorageTest, RejectsAMissingCurrentFile) {
   fs::remove(directory_ + "/CURRENT");
   ExpectOpenFindsDamage();
   EXPECT_EQ(FilesEndingIn(directory_, ".sst").size(), 1u);
+}
+
+TEST_F(RocksDbStorageTest, LosesNoTableToATruncatedManifest) {
+  for (const bool has_logged_write : {false, true}) {
+    const std::string sound = absl::StrCat(directory_, "-sound-", has_logged_write);
+    for (const std::string key : {"a", "b", "logged"}) {  // Each start turns the log into a table.
+      WriteBatch batch;
+      batch.Put(Space::kData, key, "v");
+      const auto storage = RocksDbStorage::Open(sound, {}).value();
+      if (key == "logged" && !has_logged_write) break;
+      ASSERT_TRUE(storage->Commit(batch, Durability::kSync).ok());
+    }
+    std::string manifest = "/" + ReadBytes(sound + "/CURRENT");
+    manifest.pop_back();
+    for (size_t bytes = 0; bytes < fs::file_size(sound + manifest); bytes += 13) {
+      SCOPED_TRACE(absl::StrCat(sound, " with ", bytes, " bytes"));
+      fs::remove_all(directory_);
+      fs::copy(sound, directory_);
+      fs::resize_file(directory_ + manifest, bytes);
+      const absl::Status status = RocksDbStorage::Open(directory_, {}).status();
+      EXPECT_TRUE(status.ok() || absl::IsDataLoss(status)) << status;
+      size_t keys = 0;
+      ASSERT_TRUE(ReadDamagedStore(directory_, [&](const ReadableEntry&) { ++keys; }).ok());
+      ASSERT_EQ(keys, has_logged_write ? 3u : 2u);
+    }
+  }
 }
 
 TEST_F(RocksDbStorageTest, RejectsAMissingOrDamagedManifest) {
