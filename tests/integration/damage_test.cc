@@ -410,7 +410,18 @@ class RescueTest : public ::testing::TestWithParam<std::string> {
     ASSERT_OK(a_->WaitServing());
     ASSERT_OK(cluster_->WaitConverged());
   }
-  void Rescue() { Do(a_, {"rescue", a_->data_directory() + "/damaged-1", dump_}); }
+  absl::Status WaitHealth(kv::v1::Health health) {
+    return WaitFor("A's health", kPatience, [&] { return a_->client()->Status()->health() == health; });
+  }
+  void Rescue() {
+    for (const char* suffix : {"", ".doubtful"}) fs::remove(dump_ + suffix);
+    ASSERT_OK(WaitHealth(kv::v1::HEALTH_IN_SYNC));
+    Do(a_, {"rescue", a_->data_directory() + "/damaged-1", dump_});
+  }
+  std::string RefusalOfRescue(const std::string& folder, const std::string& file) {
+    const Finished finished = RunLamppostAt(a_->address(), {"rescue", a_->data_directory() + folder, file});
+    return finished.exit_code == 0 ? "" : finished.err;
+  }
   void ExpectNoneEmptied() {
     for (Node* node : {a_, b_}) {
       EXPECT_TRUE(node->process()->IsRunning());
@@ -461,6 +472,12 @@ TEST_P(RescueTest, WaitsForItsPeerThenFillsAndItsOwnWritesAreRescued) {
   EXPECT_FALSE(b_->client()->Get("k000002")->found());
   Rescue();
   EXPECT_EQ(ReadFile(dump_), "");
+
+  EXPECT_THAT(RefusalOfRescue("/damaged-1", dump_), HasSubstr("name a new file"));
+  EXPECT_THAT(RefusalOfRescue("", dump_ + "2"), HasSubstr("/damaged-1"));
+  b_->Kill();  // It may have later writes of the rescued keys.
+  ASSERT_OK(WaitHealth(kv::v1::HEALTH_UNREACHABLE));
+  EXPECT_THAT(RefusalOfRescue("/damaged-1", dump_ + "2"), HasSubstr("not in sync"));
 }
 
 TEST_P(RescueTest, DumpRevivesNoKeyAndOverwritesNoLaterValue) {

@@ -4,6 +4,7 @@
 #include <optional>
 #include <string>
 
+#include <unistd.h>
 #include "absl/strings/str_cat.h"
 #include "clients/cli/cluster/commands.h"
 #include "clients/cli/context/context.h"
@@ -18,6 +19,7 @@
 #include "services/kv/core/value/map_value.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/damaged_store.h"
+#include "services/storage/data_directory.h"
 
 namespace lamppost::cli {
 namespace {
@@ -60,6 +62,11 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     if (!arguments_.all) {
       const auto answer = context_->MakeClient()->Status({.timeout_ms = kDefaultTimeoutMs});
       if (!answer.ok()) return context_->Report(FailureOf(answer));
+      if (answer.response.health() != kv::v1::HEALTH_IN_SYNC) {
+        return context_->ReportUsage(
+            "cannot rescue yet: the node is not in sync with every member, which may have later writes; wait "
+            "until 'status' says so, or remove a lost member");
+      }
       for (const auto& entry : answer.response.version_vector())
         node_.version_vector.Raise({entry.origin().node_id(), entry.origin().incarnation()}, entry.counter());
     }
@@ -75,6 +82,9 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     if (status.ok() && doubtful_.lines > 0) status = doubtful_.Commit();
     if (status.ok()) status = dump_.Commit();
     if (!status.ok()) return context_->Report(status);
+    if (!arguments_.all && !store_.gc_watermark.IsCoveredBy(node_.version_vector))
+      *context_->io().err
+          << "lamppost: the node has older data than the store, so deleted keys may be back\n";
     return context_->Print(Summary() + "\n");
   }
 
@@ -164,13 +174,18 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
                    {"readable_keys", readable_keys_},
                    {"stored_keys", has_latest_state_ ? Json(store_.keys) : Json()}});
     }
-    return absl::StrCat(
-        "read ", readable_keys_, has_latest_state_ ? absl::StrCat(" of ", store_.keys) : "",
-        " keys, and rescued ", dump_.lines, " to ", dump_.path,
-        doubtful_.lines == 0
-            ? ""
-            : absl::StrCat("\nreview ", doubtful_.lines, " more in ", doubtful_.path,
-                           ": deletions, and values that may undo a later write or deletion"));
+    std::string text = absl::StrCat("read ", readable_keys_, " keys, and rescued ", dump_.lines, " to ",
+                                    dump_.path, " for 'load'");
+    if (!has_latest_state_ || readable_keys_ < store_.keys) {
+      absl::StrAppend(&text, "\nunreadable, and lost unless a peer has them: ",
+                      has_latest_state_ ? absl::StrCat(store_.keys - readable_keys_) : "an unknown number of",
+                      " keys");
+    }
+    if (doubtful_.lines > 0) {
+      absl::StrAppend(&text, "\nreview ", doubtful_.lines, " more in ", doubtful_.path,
+                      ": deletions, and values that may undo a later write or deletion");
+    }
+    return text;
   }
 
   Context* const context_;
@@ -194,8 +209,12 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
 }  // namespace
 
 int RunRescue(Context* context) {
-  if (context->arguments().file == "-")
-    return context->ReportUsage("rescue may write two files; name a FILE");
+  const std::string& file = context->arguments().file;
+  if (file == "-" || access(file.c_str(), F_OK) == 0 || access((file + ".doubtful").c_str(), F_OK) == 0)
+    return context->ReportUsage("rescue overwrites neither FILE nor FILE.doubtful; name a new file");
+  const RescueArguments& rescue = context->arguments().rescue;
+  if (const auto stores = kv::SetAsideStores(rescue.directory); !rescue.all && !stores.empty())
+    return context->ReportUsage(absl::StrCat("DIR holds the node's new store; name ", stores.back()));
   return Rescue(context).Run();
 }
 

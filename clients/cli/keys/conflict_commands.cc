@@ -175,23 +175,24 @@ std::string KnownWritesText(const Conflict& conflict, const DetailedVersion& ver
 }
 
 // Adds rows for the base, the generation and the parts of a counter.
-void AddCounter(const DetailedVersion& version, TextTable* table) {
+void AddIncrements(const DetailedVersion& version, TextTable* table) {
   if (!version.has_counter()) return;
-  const kv::v1::Counter& counter = version.counter();
-  table->Add({"  base", absl::StrCat(counter.start(),
-                                     counter.has_base() ? " from " + ReadableVersion(counter.base()) : "")});
+  const kv::v1::Counter& increments = version.counter();
+  table->Add(
+      {"  base", absl::StrCat(increments.start(),
+                              increments.has_base() ? " from " + ReadableVersion(increments.base()) : "")});
   if (version.generation() > 0) {
     table->Add(
         {"  generation", absl::StrCat(version.generation(),
                                       ": an increment after the expiry has started the key again from 0")});
   }
-  for (const kv::v1::CounterPart& part : counter.parts()) {
+  for (const kv::v1::CounterPart& part : increments.parts()) {
     table->Add({"  added", absl::StrCat(Printable(part.sum()), " at ", Printable(part.node_id()),
                                         part.has_last() ? ", last in " + ReadableVersion(part.last())
                                                         : ", in finished incarnations")});
   }
-  if (counter.sum() != version.value().text())
-    table->Add({"  overflow", absl::StrCat("the exact sum is ", Printable(counter.sum()))});
+  if (increments.sum() != version.value().text())
+    table->Add({"  overflow", absl::StrCat("the exact sum is ", Printable(increments.sum()))});
 }
 
 std::string RuleText(const Conflict& conflict) {
@@ -277,7 +278,7 @@ std::string DescribeConflicts(const kv::v1::ListConflictsResponse& ledger, Colou
                            is_open ? Style::kBusy : Style::kGood, colour),
                     "\n", sides.Render(colour), "  ", RuleText(conflict), "\n");
     TextTable lost;
-    AddCounter(conflict.loser(), &lost);
+    AddIncrements(conflict.loser(), &lost);
     if (conflict.loser().has_counter())
       absl::StrAppend(&text, "  the losing counter:\n", lost.Render(colour));
   }
@@ -418,7 +419,7 @@ void AddCurrent(const ExplainResponse& response, TextTable* table) {
   if (current.has_base() && !current.has_counter()) {
     table->Add({"  base", absl::StrCat(ReadableVersion(current.base()), ", the last put or delete")});
   }
-  AddCounter(current, table);
+  AddIncrements(current, table);
   AddFieldWrites(response, table);
   table->Add({"  arrived", ArrivalText(response.arrival())});
   AddExpiry(current, table);

@@ -85,6 +85,7 @@ class Supervisor {
   // Returns whether one of the peers vouches that it can fill this node. Otherwise logs why not.
   bool AskPeers(const std::vector<Address>& peers);
   absl::Status Ask(const Address& peer);
+  std::vector<Address> Peers() const { return ReadPeerFile(settings_.data_directory, settings_.peers); }
   int Fail(absl::string_view what, const absl::Status& why);
 
   Settings settings_;
@@ -102,11 +103,11 @@ int Supervisor::Run() {
   while (true) {
     bool is_vouched = false;
     if (started.ok()) {
-      is_vouched = Serve() && AskPeers(ReadPeerFile(directory));
+      is_vouched = Serve() && AskPeers(Peers());
     } else {
       const int code = Fail("cannot start", started);
       if (!absl::IsDataLoss(started)) return code;
-      const std::vector<Address> peers = ReadPeerFile(directory, settings_.peers);
+      const std::vector<Address> peers = Peers();
       do {
         is_vouched = AskPeers(peers);
         if (peers.empty()) return code;
@@ -115,6 +116,7 @@ int Supervisor::Run() {
     if (!Wait(0)) break;
     notices_->SuspendWatchdog("opening the store");
     if (is_vouched) {
+      Log(LogLevel::kWarn, "a peer vouches for its data, so the node replaces its damaged store");
       const absl::Status status = WithLock(directory, SetStoreAside);
       if (!status.ok()) return Fail("cannot set the damaged store aside", status);
     }
@@ -166,8 +168,7 @@ absl::Status Supervisor::Start() {
 bool Supervisor::Serve() {
   while (Wait(kSupervisionMs)) {
     if (node_->damage().ok()) continue;
-    if (AskPeers(node_->ReachesPeer() ? ReadPeerFile(settings_.data_directory) : std::vector<Address>()))
-      break;
+    if (AskPeers(node_->ReachesPeer() ? Peers() : std::vector<Address>())) break;
   }
   while (Wait(20) && !node_->HandOver()) {
   }
@@ -202,7 +203,7 @@ bool Supervisor::AskPeers(const std::vector<Address>& peers) {
   Log(LogLevel::kError,
       "keeps its damaged store until it reaches a ready, undamaged peer; if there will be none, stop the "
       "node and save the readable data",
-      {{"peers", answers},
+      {{"peers", answers.empty() ? "none is reachable" : answers},
        {"run",
         absl::StrCat("lamppost rescue --all ", std::filesystem::absolute(settings_.data_directory).string(),
                      " rescued.jsonl")}});
