@@ -20,6 +20,7 @@
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/text.h"
 
 namespace lamppost {
 namespace {
@@ -66,15 +67,11 @@ std::optional<in6_addr> ParseIpv6(const std::string& host) {
   return address;
 }
 
-bool IsNameCharacter(char c) {
-  return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '-' || c == '_' || c == '.';
-}
-
 // Returns why `host` is neither a host name nor an IPv4 address, or an empty string if it is one of them.
 std::string HostProblem(const std::string& host) {
   if (host.empty()) return "the host is missing";
   for (const char c : host) {
-    if (!IsNameCharacter(c)) {
+    if (!IsName({&c, 1}, 1)) {
       return absl::StrCat("the host contains '", absl::CEscape(absl::string_view(&c, 1)), "'");
     }
   }

@@ -87,6 +87,11 @@ bool StartsWithAsciiWord(absl::string_view text) {
 
 }  // namespace
 
+bool IsName(absl::string_view text, size_t bytes_max) {
+  const auto is_allowed = [](char c) { return absl::ascii_isalnum(c) || c == '.' || c == '_' || c == '-'; };
+  return !text.empty() && text.size() <= bytes_max && std::all_of(text.begin(), text.end(), is_allowed);
+}
+
 bool IsUtf8(absl::string_view text) {
   while (!text.empty()) {
     const size_t bytes = StartsWithAsciiWord(text) ? sizeof(uint64_t) : FirstUtf8Character(text).bytes;

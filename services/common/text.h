@@ -20,6 +20,9 @@ std::string Printable(absl::string_view text);
 // line separators, zero-width characters and direction marks.
 bool IsHidden(char32_t c);
 
+// True for 1 to bytes_max characters of A-Z a-z 0-9 . _ -
+bool IsName(absl::string_view text, size_t bytes_max);
+
 // UTF-8 decoding. Pure and thread-safe.
 
 struct Utf8Character {

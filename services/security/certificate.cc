@@ -15,11 +15,11 @@
 #include <utility>
 
 #include "absl/status/status.h"
-#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/text.h"
 
 namespace lamppost::security {
 namespace {
@@ -47,11 +47,7 @@ std::string Identity::Uri() const {
 }
 
 absl::Status CheckIdentityName(absl::string_view name) {
-  const bool fits =
-      !name.empty() && name.size() <= kNameBytesMax && std::all_of(name.begin(), name.end(), [](char c) {
-        return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '.' || c == '_' || c == '-';
-      });
-  if (fits) return absl::OkStatus();
+  if (IsName(name, kNameBytesMax)) return absl::OkStatus();
   return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadIdentity,
                    absl::StrCat("a name must have 1 to ", kNameBytesMax, " characters of A-Z a-z 0-9 . _ -"));
 }

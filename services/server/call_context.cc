@@ -1,12 +1,10 @@
 #include "services/server/call_context.h"
 
-#include <chrono>
-
 #include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 
 namespace lamppost {
@@ -37,10 +35,8 @@ grpc::ServerUnaryReactor* CallContext::CountingReactor(grpc::CallbackServerConte
 }
 
 absl::Status CallContext::CheckJump(uint64_t counter, JumpBudget* budget) const {
-  const auto since_start = std::chrono::steady_clock::now().time_since_epoch();
-  const uint64_t now_ms = std::chrono::duration_cast<std::chrono::milliseconds>(since_start).count();
   const uint64_t now = clock_->now();
-  if (budget->Allows(counter, now, now_ms, absl::ToUnixMicros(absl::Now()))) return absl::OkStatus();
+  if (budget->Allows(counter, now, MonotonicMs(), UnixUs())) return absl::OkStatus();
   return MakeError(
       absl::StatusCode::kOutOfRange, reasons::kClockTooFarAhead,
       absl::StrCat("the counter ", counter, " in the message is too far ahead of this server's counter ", now,

@@ -14,7 +14,6 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <chrono>
 #include <cstring>
 #include <memory>
 #include <utility>
@@ -24,6 +23,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 
 namespace lamppost {
@@ -36,12 +36,6 @@ constexpr int64_t kHeldRetryMs = 100;
 constexpr char kHandshake = 22;               // The first byte of a TLS connection (RFC 8446, section 5.1).
 constexpr absl::string_view kHttp2 = "PRI ";  // The beginning of HTTP/2 (RFC 9113, section 3.4).
 constexpr size_t kFirstBytesMax = size_t{16} << 10;  // Longer greetings are taken for gRPC.
-
-int64_t NowMs() {
-  return std::chrono::duration_cast<std::chrono::milliseconds>(
-             std::chrono::steady_clock::now().time_since_epoch())
-      .count();
-}
 
 absl::Status Failed(const char* what) {
   return MakeError(absl::StatusCode::kUnavailable, reasons::kListenFailed,
@@ -213,8 +207,8 @@ void Listener::Loop() {
   std::array<epoll_event, 256> events = {};
   while (true) {
     const int count = epoll_wait(epoll_fd_, events.data(), static_cast<int>(events.size()),
-                                 static_cast<int>(WaitMs(NowMs())));
-    const int64_t now_ms = NowMs();
+                                 static_cast<int>(WaitMs(MonotonicMs())));
+    const int64_t now_ms = MonotonicMs();
     for (int i = 0; i < count; ++i) {
       const int fd = events[static_cast<size_t>(i)].data.fd;
       if (fd == stop_fd_) return;
@@ -242,7 +236,7 @@ bool Listener::IsListener(int fd) const {
 }
 
 void Listener::SetAccepting(uint32_t events) {
-  paused_until_ms_ = events != 0 ? 0 : NowMs() + kPauseMs;
+  paused_until_ms_ = events != 0 ? 0 : MonotonicMs() + kPauseMs;
   for (const int fd : listeners_) Watch(epoll_fd_, fd, events, EPOLL_CTL_MOD);
 }
 

@@ -1,24 +1,11 @@
 #include "services/server/request_origin.h"
 
-#include <unistd.h>
-
-#include <array>
-#include <climits>
-
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/address.h"
+#include "services/common/host.h"
 
 namespace lamppost {
-namespace {
-
-std::string HostName() {
-  std::array<char, HOST_NAME_MAX + 1> name = {};
-  gethostname(name.data(), name.size() - 1);
-  return name.data();
-}
-
-}  // namespace
 
 bool IsLocalName(const std::string& host) {
   const bool has_port = host.find(':', host.rfind(']') + 1) != std::string::npos;

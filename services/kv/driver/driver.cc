@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/replica.h"
@@ -58,12 +59,6 @@ double ThreadCpuSeconds() {
 }
 
 }  // namespace
-
-uint64_t MonotonicMs() {
-  return std::chrono::duration_cast<std::chrono::milliseconds>(
-             std::chrono::steady_clock::now().time_since_epoch())
-      .count();
-}
 
 size_t PeerCounts::Members() const {
   return replica_.member_count();

@@ -27,6 +27,7 @@
 #include "absl/time/clock.h"
 #include "absl/types/span.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/key_events.h"
@@ -237,17 +238,6 @@ class Driver {
   std::thread flusher_;
   std::thread reader_;
 };
-
-// Milliseconds of a monotonic clock.
-uint64_t MonotonicMs();
-
-// The time since 1970 by the wall clock, which may jump.
-inline uint64_t UnixUs() {
-  return static_cast<uint64_t>(absl::ToUnixMicros(absl::Now()));
-}
-inline uint64_t UnixMs() {
-  return UnixUs() / 1000;
-}
 
 // The status of calls that are rejected or cut short during shutdown.
 inline absl::Status ShuttingDown() {

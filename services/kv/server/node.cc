@@ -1,13 +1,13 @@
 #include "services/kv/server/node.h"
 
 #include <algorithm>
-#include <random>
 #include <string>
 #include <utility>
 
 #include "absl/strings/escaping.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/log.h"
 #include "services/common/version.h"
 #include "services/kv/driver/driver.h"
@@ -135,11 +135,6 @@ namespace {
 
 // Enough for the largest Sync, which never splits the writes of one event.
 constexpr int kMessageBytesMax = 16 << 20;
-
-uint64_t RandomNumber() {
-  std::random_device device;
-  return uint64_t{device()} << 32 | device();
-}
 
 // How long after its start a node waits for missed writes before it attracts clients anyway. Longer than the
 // 30 s for which a DNS cache may hide the node's new address from its peers.

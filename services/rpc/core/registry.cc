@@ -14,6 +14,7 @@
 #include "absl/strings/string_view.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/text.h"
 #include "services/rpc/core/function.h"
 
 namespace lamppost::rpc {
@@ -31,13 +32,6 @@ absl::Status Invalid(absl::string_view message) {
   return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFunctionInvalid, message);
 }
 
-bool IsName(absl::string_view name) {
-  return !name.empty() && name.size() <= kFunctionNameBytesMax &&
-         std::all_of(name.begin(), name.end(), [](char c) {
-           return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '.' || c == '_' || c == '-';
-         });
-}
-
 template <typename T>
 absl::Status CheckRange(absl::string_view name, T value, T min, T max) {
   if (value >= min && value <= max) return absl::OkStatus();
@@ -45,7 +39,7 @@ absl::Status CheckRange(absl::string_view name, T value, T min, T max) {
 }
 
 absl::Status CheckSpec(const FunctionSpec& spec) {
-  if (!IsName(spec.name))
+  if (!IsName(spec.name, kFunctionNameBytesMax))
     return Invalid("a function's name must have 1 to 64 characters of A-Z a-z 0-9 . _ -");
   if (spec.description.size() > kDescriptionBytesMax)
     return Invalid(absl::StrCat("description must be at most ", kDescriptionBytesMax, " bytes"));

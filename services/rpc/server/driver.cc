@@ -1,7 +1,6 @@
 #include "services/rpc/server/driver.h"
 
 #include <algorithm>
-#include <chrono>
 #include <functional>
 #include <memory>
 #include <thread>
@@ -17,6 +16,7 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/call_errors.h"
@@ -35,14 +35,8 @@ namespace {
 constexpr uint64_t kProbeNumbers = uint64_t{1} << 63;
 constexpr uint64_t kWaitMsMax = 1000;
 
-uint64_t MonotonicMs() {
-  return std::chrono::duration_cast<std::chrono::milliseconds>(
-             std::chrono::steady_clock::now().time_since_epoch())
-      .count();
-}
-
 Times Now() {
-  return {MonotonicMs(), static_cast<uint64_t>(std::max<int64_t>(0, absl::ToUnixMillis(absl::Now())))};
+  return {MonotonicMs(), UnixMs()};
 }
 
 // The functions may run or have run, so the reason must not imply that nothing has happened.

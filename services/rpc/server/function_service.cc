@@ -9,6 +9,7 @@
 #include "absl/time/time.h"
 #include "lamppost/rpc/v1/function_service.pb.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/engine.h"
@@ -59,7 +60,7 @@ void CallFlow::Admitted() {
 // The engine sees this attempt late or never, but ListCalls must show it from its arrival.
 void CallFlow::LogHeld() {
   const absl::Status posted = parts_.driver->PostBounded([caller = caller_, input = *input_](Engine* engine) {
-    if (engine != nullptr) engine->LogHeld(caller, input, absl::ToUnixMillis(absl::Now()));
+    if (engine != nullptr) engine->LogHeld(caller, input, UnixMs());
   });
   is_logged_as_held_ = posted.ok();
 }
@@ -67,7 +68,7 @@ void CallFlow::LogHeld() {
 void CallFlow::TurnAway(const absl::Status& status) {
   if (is_logged_as_held_) {
     parts_.driver->Post([caller = caller_, status](Engine* engine) {
-      if (engine != nullptr) engine->LogTurnedAway(caller, status, absl::ToUnixMillis(absl::Now()));
+      if (engine != nullptr) engine->LogTurnedAway(caller, status, UnixMs());
     });
   }
   Fail(status);
@@ -187,7 +188,7 @@ grpc::ServerUnaryReactor* FunctionServiceImpl::ListCalls(Context* context, const
   using Call = RawCall<v1::ListCallsRequest, v1::ListCallsResponse>;
   const auto list = [this](std::unique_ptr<Call> call) {
     AnswerFromEngine(parts_.driver, std::move(call), [](const Engine& engine, Call* call) {
-      return ToProto(engine.call_log(), call->request(), absl::ToUnixMillis(absl::Now()), call->response());
+      return ToProto(engine.call_log(), call->request(), UnixMs(), call->response());
     });
   };
   return BeginCall<v1::ListCallsRequest, v1::ListCallsResponse>(parts_.call_context, context, in, out,

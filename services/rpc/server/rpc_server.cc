@@ -7,7 +7,6 @@
 #include <cstring>
 #include <functional>
 #include <memory>
-#include <random>
 #include <string>
 #include <utility>
 
@@ -49,11 +48,6 @@ constexpr HealthLimits kHealthLimits = {10'000, 2500};
 // etcd accepts requests of at most 1.5 MiB, and a result can double in size when it is written into its
 // record.
 constexpr size_t kEtcdResultBytesMax = size_t{512} << 10;
-
-uint64_t RandomNumber() {
-  std::random_device device;
-  return uint64_t{device()} << 32 | device();
-}
 
 // Returns a random incarnation for this server process. Only a store in memory relies on it for unique
 // timestamps. The high half is a positive 31-bit number, as for nodes.

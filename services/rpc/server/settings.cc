@@ -1,7 +1,5 @@
 #include "services/rpc/server/settings.h"
 
-#include <unistd.h>
-
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <limits>
@@ -11,6 +9,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "absl/time/time.h"
+#include "services/common/host.h"
+#include "services/common/text.h"
 #include "services/rpc/storage/etcd_address.h"
 #include "services/rpc/storage/etcd_store.h"
 #include "services/rpc/storage/local_store.h"
@@ -91,18 +91,6 @@ void Declare(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Experiments");
   app->add_flag("--enable-faults", flags->enable_faults, "Allow clients to inject faults into calls");
   DeclareServerFlags(app, "loopback alone, or every interface with TLS", &flags->server);
-}
-
-bool IsName(absl::string_view text, size_t bytes_max) {
-  return !text.empty() && text.size() <= bytes_max && std::all_of(text.begin(), text.end(), [](char c) {
-    return absl::ascii_isalnum(c) || c == '.' || c == '_' || c == '-';
-  });
-}
-
-std::string HostName() {
-  char name[256] = "";
-  if (gethostname(name, sizeof(name) - 1) != 0) return "";
-  return name;
 }
 
 absl::StatusOr<uint64_t> ParseRetention(const std::string& text) {

@@ -1,13 +1,11 @@
 #include "services/rpc/storage/etcd_address.h"
 
-#include <algorithm>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
@@ -15,6 +13,7 @@
 #include "services/common/address.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/text.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -26,10 +25,6 @@ absl::Status Bad(absl::string_view problem) {
   return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress,
                    absl::StrCat("request store: ", problem,
                                 "; expected etcd://host:2379,host2:2379, optionally with /NAME"));
-}
-
-bool IsNameCharacter(char c) {
-  return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '-' || c == '_' || c == '.';
 }
 
 }  // namespace
@@ -47,8 +42,7 @@ absl::StatusOr<EtcdAddress> ParseEtcdEndpoints(absl::string_view text) {
     if (!name.empty()) address.name = std::string(name);
     text = text.substr(0, slash);
   }
-  if (address.name.size() > kNameBytesMax ||
-      !std::all_of(address.name.begin(), address.name.end(), IsNameCharacter)) {
+  if (!IsName(address.name, kNameBytesMax)) {
     return Bad("the name must have up to 63 letters, digits, '-', '_' and '.'");
   }
   absl::StatusOr<std::vector<Address>> endpoints = ParseAddresses(text);

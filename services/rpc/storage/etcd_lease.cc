@@ -13,9 +13,9 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/rpc/storage/etcd_channels.h"
-#include "services/rpc/storage/owner_name.h"
 
 namespace lamppost::rpc {
 namespace {
@@ -66,7 +66,7 @@ absl::Status EtcdLease::TakeName() {
         return endpoint.lease->LeaseGrant(context, request, &granted);
       });
   if (!status.ok()) return status;
-  const std::string name = MakeOwnerName();
+  const std::string name = RandomName();
   const auto added = channels_->Txn(kCallTimeout, codec_->EncodeAddOwner(name, granted.id()));
   if (!added.ok()) return added.status();
   if (!added->succeeded()) {

@@ -11,9 +11,9 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
+#include "services/common/host.h"
 #include "services/common/reasons.h"
 #include "services/rpc/core/request_store.h"
-#include "services/rpc/storage/owner_name.h"
 #include "services/rpc/storage/staged_records.h"
 #include "services/storage/data_directory.h"
 #include "services/storage/rocksdb_storage.h"
@@ -44,7 +44,7 @@ absl::Status LocalRequestStore::Start(AnswerFn on_answers) {
   absl::StatusOr<std::unique_ptr<kv::Storage>> storage = open_();
   if (!storage.ok()) return storage.status();
   storage_ = *std::move(storage);
-  owner_ = MakeOwnerName();
+  owner_ = RandomName();
   records_ = std::make_unique<StagedRecords>(storage_.get(), owner_);
   if (absl::Status status = records_->Load(); !status.ok()) {
     records_.reset();

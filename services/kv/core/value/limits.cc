@@ -17,15 +17,9 @@ absl::Status Invalid(absl::string_view reason, absl::string_view message) {
   return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
 }
 
-bool IsNameCharacter(char c) {
-  return absl::ascii_isalnum(c) || c == '.' || c == '_' || c == '-';
-}
-
 absl::Status CheckName(absl::string_view name, size_t bytes_max, absl::string_view what,
                        absl::string_view reason) {
-  if (!name.empty() && name.size() <= bytes_max && std::all_of(name.begin(), name.end(), IsNameCharacter)) {
-    return absl::OkStatus();
-  }
+  if (IsName(name, bytes_max)) return absl::OkStatus();
   return Invalid(reason,
                  absl::StrCat("a ", what, " is 1 to ", bytes_max, " characters of A-Z a-z 0-9 . _ -"));
 }

@@ -121,7 +121,7 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
     SnapshotHeader header;
     header.cluster = calls_->options_.cluster;
     header.node_id = replica.me().node_id;
-    header.created_unix_ms = static_cast<uint64_t>(absl::ToUnixMillis(absl::Now()));
+    header.created_unix_ms = UnixMs();
     header.state = replica.state();
     {
       absl::MutexLock lock(&mutex_);

@@ -1,0 +1,41 @@
+#include "services/common/host.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <chrono>
+#include <random>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+
+namespace lamppost {
+
+uint64_t MonotonicMs() {
+  return std::chrono::steady_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
+}
+
+uint64_t UnixUs() {
+  return std::max<int64_t>(0, absl::ToUnixMicros(absl::Now()));
+}
+
+uint64_t UnixMs() {
+  return UnixUs() / 1000;
+}
+
+uint64_t RandomNumber() {
+  std::random_device device;
+  return uint64_t{device()} << 32 | device();
+}
+
+std::string RandomName() {
+  return absl::StrCat(absl::Hex(RandomNumber(), absl::kZeroPad16),
+                      absl::Hex(RandomNumber(), absl::kZeroPad16));
+}
+
+std::string HostName() {
+  char name[256] = "";
+  return gethostname(name, sizeof(name) - 1) == 0 ? name : "";
+}
+
+}  // namespace lamppost
