@@ -1,7 +1,6 @@
 #include "clients/diagram/svg_parts.h"
 
 #include <algorithm>
-#include <array>
 #include <cmath>
 #include <vector>
 

@@ -11,7 +11,6 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "clients/cli/io/text_output.h"
-#include "services/common/error.h"
 #include "services/security/access.h"
 
 namespace lamppost::cli {

@@ -7,7 +7,6 @@
 
 #include "absl/strings/string_view.h"
 #include "services/common/check.h"
-#include "services/common/error.h"
 #include "services/rpc/core/request_id.h"
 
 namespace lamppost::rpc {

@@ -6,7 +6,6 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "services/common/check.h"
-#include "services/common/error.h"
 #include "services/rpc/core/call_errors.h"
 #include "services/rpc/core/engine.h"
 #include "services/rpc/core/engine_request.h"

@@ -11,7 +11,6 @@
 #include <optional>
 #include <set>
 
-#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
@@ -142,15 +141,6 @@ std::vector<pid_t> DescendantsOf(pid_t pid) {
 
 std::string NameOf(pid_t pid) {
   return std::string(absl::StripSuffix(ReadProcFile(pid, "comm"), "\n"));
-}
-
-std::string EnvironmentVariable(pid_t pid, absl::string_view name) {
-  const std::string text = ReadProcFile(pid, "environ");
-  const std::string start = absl::StrCat(name, "=");
-  for (const absl::string_view variable : absl::StrSplit(text, '\0')) {
-    if (absl::StartsWith(variable, start)) return std::string(variable.substr(start.size()));
-  }
-  return "";
 }
 
 uint64_t CpuMsOf(const std::vector<pid_t>& processes) {

@@ -22,9 +22,6 @@ std::vector<pid_t> DescendantsOf(pid_t pid);
 // Returns the name of a process (PR_SET_NAME). Empty if the process is gone.
 std::string NameOf(pid_t pid);
 
-// Returns a variable from the initial environment of a process. Empty if it is missing or inaccessible.
-std::string EnvironmentVariable(pid_t pid, absl::string_view name);
-
 // Returns the processor time of the processes and of the children that they have reaped. REQUIRES: each
 // process comes after its parent, so that a process that is reaped meanwhile does not count twice.
 uint64_t CpuMsOf(const std::vector<pid_t>& processes);

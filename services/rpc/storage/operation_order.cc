@@ -8,7 +8,6 @@
 #include <vector>
 
 #include "services/common/check.h"
-#include "services/common/error.h"
 #include "services/rpc/core/request_id.h"
 #include "services/rpc/core/request_store.h"
 

@@ -32,6 +32,15 @@
 
 namespace lamppost::rpc {
 
+// Returns a variable of the environment with which the process has started, or an empty string.
+inline std::string EnvironmentVariable(pid_t pid, absl::string_view name) {
+  std::ifstream file(absl::StrCat("/proc/", pid, "/environ"));
+  for (std::string entry; std::getline(file, entry, '\0');) {
+    if (absl::StartsWith(entry, absl::StrCat(name, "="))) return entry.substr(name.size() + 1);
+  }
+  return "";
+}
+
 // Waits until the condition holds. Returns false if it does not hold within a minute.
 inline bool Eventually(const std::function<bool()>& holds) {
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(60);
