@@ -170,8 +170,8 @@ void SetRequestId(const std::string& request_id, Request* request) {
 template <typename Request>
 absl::Status SetCondition(const v1::Condition& condition, Request* request) {
   if constexpr (std::is_same_v<Request, v1::WriteRequest>) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kConditionInvalid,
-                     "a batch has no condition of its own; set the conditions of its operations");
+    return InvalidInput(reasons::kConditionInvalid,
+                        "a batch has no condition of its own; set the conditions of its operations");
   } else {
     *request->mutable_condition() = condition;
     return CheckText("the node id of the version", condition.version().node_id(), reasons::kConditionInvalid);
@@ -186,10 +186,11 @@ absl::StatusOr<size_t> NodeOfRetry(const std::vector<Address>& nodes, const Call
     const std::string node = nodes[i].HostPort();
     if (call.node.empty() ? RequestIdAt(plain_id, node) == call.request_id : node == call.node) return i;
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kNodeUnknown,
-                   call.node.empty() ? "the request id belongs to a node that is not in the list; list the "
-                                       "nodes with the same addresses as in the first call"
-                                     : absl::StrCat(call.node, " is not among the nodes of this client"));
+  return InvalidInput(reasons::kNodeUnknown,
+                      call.node.empty()
+                          ? "the request id belongs to a node that is not in the list; list the "
+                            "nodes with the same addresses as in the first call"
+                          : absl::StrCat(call.node, " is not among the nodes of this client"));
 }
 
 // Status describes a single node and has no session.
@@ -524,7 +525,7 @@ constexpr size_t kRequestIdBytesMax = 64;
 
 absl::Status CheckText(absl::string_view what, absl::string_view text, absl::string_view reason) {
   if (IsUtf8(text)) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, reason, absl::StrCat(what, " is not valid UTF-8"));
+  return InvalidInput(reason, absl::StrCat(what, " is not valid UTF-8"));
 }
 
 absl::Status CheckKey(const std::string& key) {
@@ -545,9 +546,9 @@ absl::Status CheckValue(const kv::v1::Value& value) {
 absl::Status CheckRequestId(absl::string_view id) {
   const bool printable = std::all_of(id.begin(), id.end(), absl::ascii_isgraph);
   if (printable && !id.empty() && id.size() <= kRequestIdBytesMax) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdInvalid,
-                   absl::StrCat("a request id must have 1 to ", kRequestIdBytesMax,
-                                " printable ASCII characters without spaces"));
+  return InvalidInput(reasons::kRequestIdInvalid,
+                      absl::StrCat("a request id must have 1 to ", kRequestIdBytesMax,
+                                   " printable ASCII characters without spaces"));
 }
 
 }  // namespace lamppost::client

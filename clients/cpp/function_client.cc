@@ -136,8 +136,7 @@ absl::Status FunctionClient::Begin(absl::string_view method, google::protobuf::S
                                    const FunctionCallOptions& call, Request* request, Started* started) {
   if (!servers_status_.ok()) return servers_status_;
   if (!IsUtf8(method)) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMethodInvalid,
-                     "the method is not valid UTF-8");
+    return InvalidInput(reasons::kMethodInvalid, "the method is not valid UTF-8");
   }
   if (absl::Status status = CheckStruct(params); !status.ok()) return status;
   if (call.request_id.empty()) {

@@ -179,7 +179,7 @@ absl::Status CheckServers(const std::vector<Address>& servers) {
     }
   }
   if (wrong.empty()) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress, wrong);
+  return InvalidInput(reasons::kBadAddress, wrong);
 }
 
 std::string ServerOfPeer(absl::string_view peer) {

@@ -15,25 +15,21 @@ using google::protobuf::Struct;
 using google::protobuf::Value;
 using rpc::Json;
 
-absl::Status Refuse(absl::string_view reason, absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
-}
-
 absl::Status TooLong(absl::string_view number) {
   constexpr size_t kShownMax = 40;
-  return Refuse(
+  return InvalidInput(
       reasons::kParamsInvalid,
       absl::StrCat("the whole number ", number.substr(0, kShownMax), number.size() > kShownMax ? "…" : "",
                    " exceeds 2^53 and would be rounded, because numbers are doubles; send it as text"));
 }
 
 absl::Status NotUtf8() {
-  return Refuse(reasons::kNotJson, "a string in the params is not valid UTF-8");
+  return InvalidInput(reasons::kNotJson, "a string in the params is not valid UTF-8");
 }
 
 absl::Status TooDeep() {
-  return Refuse(reasons::kJsonTooDeep,
-                absl::StrCat("JSON is nested more than ", rpc::kJsonDepthMax, " levels deep"));
+  return InvalidInput(reasons::kJsonTooDeep,
+                      absl::StrCat("JSON is nested more than ", rpc::kJsonDepthMax, " levels deep"));
 }
 
 void Fill(const Json& object, Struct* value);
@@ -68,7 +64,7 @@ absl::Status CheckValueAt(const Value& value, size_t depth) {
       return IsUtf8(value.string_value()) ? absl::OkStatus() : NotUtf8();
     case Value::kNumberValue:
       if (std::isfinite(value.number_value())) return absl::OkStatus();
-      return Refuse(reasons::kNotJson, "a number in the params is not finite");
+      return InvalidInput(reasons::kNotJson, "a number in the params is not finite");
     case Value::kStructValue:
       return CheckStructAt(value.struct_value(), depth + 1);
     case Value::kListValue:
@@ -156,7 +152,7 @@ class IntegerCheck final : public nlohmann::json_sax<Json> {
 }  // namespace
 
 absl::StatusOr<Struct> StructFromJson(const Json& json) {
-  if (!json.is_object()) return Refuse(reasons::kParamsInvalid, "the params are not a JSON object");
+  if (!json.is_object()) return InvalidInput(reasons::kParamsInvalid, "the params are not a JSON object");
   if (rpc::DepthOf(json) > rpc::kJsonDepthMax) return TooDeep();
   if (!rpc::IsExact(json)) return CheckIntegers(json.dump(-1, ' ', false, Json::error_handler_t::replace));
   Struct value;

@@ -103,8 +103,7 @@ class Members {
 };
 
 absl::Status Invalid(size_t line, absl::string_view why) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kTraceInvalid,
-                   absl::StrCat("line ", line, ": ", why));
+  return InvalidInput(reasons::kTraceInvalid, absl::StrCat("line ", line, ": ", why));
 }
 
 absl::StatusOr<Event> ParseLine(absl::string_view text, size_t line) {

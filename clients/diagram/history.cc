@@ -19,9 +19,8 @@ namespace lamppost::diagram {
 namespace {
 
 absl::Status Invalid(const Event& event, absl::string_view why) {
-  return MakeError(
-      absl::StatusCode::kInvalidArgument, reasons::kTraceInvalid,
-      Printable(absl::StrCat(NameOf(event.kind), " ", event.counter, " of node '", event.node, "': ", why)));
+  return InvalidInput(reasons::kTraceInvalid, Printable(absl::StrCat(NameOf(event.kind), " ", event.counter,
+                                                                     " of node '", event.node, "': ", why)));
 }
 
 bool IsOfMessage(Event::Kind kind) {

@@ -46,8 +46,8 @@ constexpr Grammar kToListen = {kAcceptedToListen, 0};
 absl::Status BadAddress(absl::string_view text, absl::string_view problem, const Grammar& grammar) {
   const std::string shown = absl::CEscape(text.substr(0, kShownBytesMax));
   const absl::string_view more = text.size() > kShownBytesMax ? "…" : "";
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress,
-                   absl::StrCat("address \"", shown, more, "\": ", problem, "; expected ", grammar.accepted));
+  return InvalidInput(reasons::kBadAddress, absl::StrCat("address \"", shown, more, "\": ", problem,
+                                                         "; expected ", grammar.accepted));
 }
 
 // inet_pton stops at a NUL, so it would accept such text.
@@ -258,8 +258,8 @@ absl::Status Explain(int error_number, const Address& address) {
                        absl::StrCat(where, " is not permitted for this user"));
     case EADDRNOTAVAIL:
     case EAFNOSUPPORT:
-      return MakeError(absl::StatusCode::kInvalidArgument, reasons::kAddressNotHere,
-                       absl::StrCat("no interface of this host has the address ", address.host));
+      return InvalidInput(reasons::kAddressNotHere,
+                          absl::StrCat("no interface of this host has the address ", address.host));
     default:
       return MakeError(absl::StatusCode::kUnavailable, reasons::kListenFailed,
                        absl::StrCat("cannot listen on ", where, ": ", std::strerror(error_number)));

@@ -22,6 +22,10 @@ absl::Status MakeError(absl::StatusCode code, absl::string_view reason, absl::st
   return status;
 }
 
+absl::Status InvalidInput(absl::string_view reason, absl::string_view message) {
+  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
+}
+
 absl::Status MakeRetryableError(absl::StatusCode code, absl::string_view reason, absl::string_view message,
                                 int64_t retry_delay_ms) {
   absl::Status status = MakeError(code, reason, message);

@@ -15,6 +15,8 @@ namespace lamppost {
 
 // Creates an error with a message for people and a reason for programs (UPPER_SNAKE).
 absl::Status MakeError(absl::StatusCode code, absl::string_view reason, absl::string_view message);
+// As MakeError, with INVALID_ARGUMENT.
+absl::Status InvalidInput(absl::string_view reason, absl::string_view message);
 
 // As MakeError, for a temporary error: the caller should wait retry_delay_ms before it tries again.
 absl::Status MakeRetryableError(absl::StatusCode code, absl::string_view reason, absl::string_view message,

@@ -121,15 +121,15 @@ absl::StatusOr<LogLevel> ParseLogLevel(absl::string_view text) {
   for (size_t i = 0; i < kLevelNames.size(); ++i) {
     if (text == kLevelNames[i]) return static_cast<LogLevel>(i);
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadLogLevel,
-                   absl::StrCat("log level \"", text, "\" is not one of debug, info, warn, error"));
+  return InvalidInput(reasons::kBadLogLevel,
+                      absl::StrCat("log level \"", text, "\" is not one of debug, info, warn, error"));
 }
 
 absl::StatusOr<LogFormat> ParseLogFormat(absl::string_view text) {
   if (text == "logfmt") return LogFormat::kLogfmt;
   if (text == "json") return LogFormat::kJson;
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadLogFormat,
-                   absl::StrCat("log format \"", text, "\" is not one of logfmt, json"));
+  return InvalidInput(reasons::kBadLogFormat,
+                      absl::StrCat("log format \"", text, "\" is not one of logfmt, json"));
 }
 
 void SetLogOptions(const LogOptions& options) {

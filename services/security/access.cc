@@ -46,8 +46,8 @@ absl::StatusOr<Roles> Roles::Parse(absl::string_view text) {
     } else if (absl::ConsumePrefix(&method, "call:") && IsWord(method)) {
       roles.methods_.insert(std::string(method));
     } else {
-      return MakeError(
-          absl::StatusCode::kInvalidArgument, reasons::kBadRole,
+      return InvalidInput(
+          reasons::kBadRole,
           absl::StrCat("'", word, "' is not a role: use read, write, admin, call:METHOD or call:*"));
     }
   }
@@ -122,8 +122,7 @@ absl::StatusOr<TokenHash> TokenHash::Parse(absl::string_view text) {
                                  [](char c) { return absl::ascii_isxdigit(static_cast<unsigned char>(c)); });
   if (!known) {
     // The message omits the text, which could be the token itself.
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadTokenHash,
-                     "a token's hash must be sha256: and 64 hexadecimal digits");
+    return InvalidInput(reasons::kBadTokenHash, "a token's hash must be sha256: and 64 hexadecimal digits");
   }
   const std::string bytes = absl::HexStringToBytes(text);
   std::memcpy(hash.bytes_.data(), bytes.data(), hash.bytes_.size());
@@ -142,7 +141,7 @@ bool TokenHash::Equals(const TokenHash& other) const {
 namespace {
 
 absl::Status BadFile(absl::string_view what) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAccessFile, what);
+  return InvalidInput(reasons::kBadAccessFile, what);
 }
 
 absl::StatusOr<AccessList::User> ParseUser(const std::vector<absl::string_view>& words) {

@@ -48,8 +48,8 @@ std::string Identity::Uri() const {
 
 absl::Status CheckIdentityName(absl::string_view name) {
   if (IsName(name, kNameBytesMax)) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadIdentity,
-                   absl::StrCat("a name must have 1 to ", kNameBytesMax, " characters of A-Z a-z 0-9 . _ -"));
+  return InvalidInput(reasons::kBadIdentity, absl::StrCat("a name must have 1 to ", kNameBytesMax,
+                                                          " characters of A-Z a-z 0-9 . _ -"));
 }
 
 absl::StatusOr<Identity> ParseIdentityUri(absl::string_view uri) {
@@ -60,8 +60,9 @@ absl::StatusOr<Identity> ParseIdentityUri(absl::string_view uri) {
       if (CheckIdentityName(rest).ok()) return Identity{kind, std::string(rest)};
     }
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadIdentity,
-                   "an identity must be lamppost://node/ID, lamppost://server/NAME or lamppost://user/NAME");
+  return InvalidInput(
+      reasons::kBadIdentity,
+      "an identity must be lamppost://node/ID, lamppost://server/NAME or lamppost://user/NAME");
 }
 
 namespace {
@@ -73,7 +74,7 @@ using NamesPtr = std::unique_ptr<GENERAL_NAMES, Freer<GENERAL_NAMES_free>>;
 constexpr size_t kChainMax = 8;  // The longest chain of certificates up to an authority.
 
 absl::Status BadCertificate(absl::string_view what) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadCertificate, what);
+  return InvalidInput(reasons::kBadCertificate, what);
 }
 
 absl::Status Refused(absl::string_view why) {
@@ -248,8 +249,8 @@ absl::StatusOr<std::string> AlternativeNames(const CertificateRequest& request) 
   for (const std::string& host : request.hosts) {
     const bool is_address = IsIpAddress(host);
     if (!is_address && !IsHostName(host)) {
-      return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress,
-                       absl::StrCat("'", host, "' is neither a host name nor an IP address"));
+      return InvalidInput(reasons::kBadAddress,
+                          absl::StrCat("'", host, "' is neither a host name nor an IP address"));
     }
     absl::StrAppend(&names, is_address ? ",IP:" : ",DNS:", host);
   }

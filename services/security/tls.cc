@@ -28,8 +28,7 @@ namespace {
 constexpr size_t kFileBytesMax = size_t{4} << 20;
 
 absl::Status Unusable(const std::string& path, absl::string_view why) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kTlsFileUnusable,
-                   absl::StrCat(path, ": ", why));
+  return InvalidInput(reasons::kTlsFileUnusable, absl::StrCat(path, ": ", why));
 }
 
 struct CertifiedKey {

@@ -107,7 +107,7 @@ std::string Envelope(char flags, const std::string& message) {
 }
 
 absl::Status Unreadable(absl::string_view why) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestUnreadable, why);
+  return InvalidInput(reasons::kRequestUnreadable, why);
 }
 
 // Lists the fields of a message in JSON, for example "key, value {text, data}, ttl".

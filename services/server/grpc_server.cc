@@ -185,7 +185,7 @@ HttpGatewayOptions Server::GatewayOptions() {
 
 absl::Status Server::Start() {
   if (options_.listen.empty()) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress, "no address to listen on");
+    return InvalidInput(reasons::kBadAddress, "no address to listen on");
   }
   absl::StatusOr<std::unique_ptr<Listener>> listener = Listener::Open(options_.listen, &guard_);
   if (!listener.ok()) return listener.status();

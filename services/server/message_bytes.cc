@@ -32,8 +32,9 @@ absl::Status ParseMessage(const grpc::ByteBuffer& bytes, google::protobuf::Messa
     return absl::OkStatus();
   }
   if (Parse(&own, message)) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestUnreadable,
-                   "the request is not a valid message of its type, or contains a string that is not UTF-8");
+  return InvalidInput(
+      reasons::kRequestUnreadable,
+      "the request is not a valid message of its type, or contains a string that is not UTF-8");
 }
 
 grpc::ByteBuffer MessageBytes(const google::protobuf::MessageLite& message) {

@@ -287,7 +287,7 @@ absl::Status CheckServerFlags(const ServerFlags& flags, PlainText plain_text, ab
 }
 
 absl::Status UsageError(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kUsage, message);
+  return InvalidInput(reasons::kUsage, message);
 }
 
 ExitNow WrongUsage(absl::string_view program, const absl::Status& error) {

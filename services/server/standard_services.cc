@@ -21,8 +21,8 @@ constexpr int64_t kRetryDelayMs = 1000;
 
 grpc::Status CheckName(const std::string& service) {
   if (service.size() <= HealthService::kServiceNameBytesMax) return grpc::Status::OK;
-  return ToGrpcStatus(MakeError(
-      absl::StatusCode::kInvalidArgument, reasons::kServiceNameTooLong,
+  return ToGrpcStatus(InvalidInput(
+      reasons::kServiceNameTooLong,
       absl::StrCat("the name of the service exceeds ", HealthService::kServiceNameBytesMax, " bytes")));
 }
 

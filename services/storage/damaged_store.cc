@@ -147,8 +147,7 @@ void VisitLog(absl::string_view bytes, RawVisitor visit, std::vector<Gap>* gaps)
 }
 
 absl::Status CannotRead(const fs::path& path, absl::string_view why) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFileUnreadable,
-                   absl::StrCat("cannot read ", path.string(), ": ", why));
+  return InvalidInput(reasons::kFileUnreadable, absl::StrCat("cannot read ", path.string(), ": ", why));
 }
 
 // A missing file is empty. Pages that the disk cannot read keep a byte that begins neither block nor record.

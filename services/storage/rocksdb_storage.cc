@@ -187,8 +187,8 @@ absl::Status CheckOptions(const RocksDbOptions& options) {
       options.open_files_max >= 16) {
     return absl::OkStatus();
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kStorageOptionsInvalid,
-                   "the minimum is 1 MiB for the block cache, 64 KiB for a memtable and 16 open files");
+  return InvalidInput(reasons::kStorageOptionsInvalid,
+                      "the minimum is 1 MiB for the block cache, 64 KiB for a memtable and 16 open files");
 }
 
 }  // namespace

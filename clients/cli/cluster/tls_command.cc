@@ -236,14 +236,14 @@ absl::StatusOr<std::vector<std::string>> RenewTlsDirectory(const std::string& di
       stems.push_back(absl::StrCat(directory, "/", stem));
   }
   if (error) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kTlsFileUnusable,
-                     absl::StrCat("cannot read ", directory, ": ", error.message()));
+    return InvalidInput(reasons::kTlsFileUnusable,
+                        absl::StrCat("cannot read ", directory, ": ", error.message()));
   }
   std::sort(stems.begin(), stems.end());
   // Checked here, because OpenAuthority would create a new authority.
   if (!std::filesystem::exists(directory + "/ca.key")) {
-    return MakeError(
-        absl::StatusCode::kInvalidArgument, reasons::kTlsFileUnusable,
+    return InvalidInput(
+        reasons::kTlsFileUnusable,
         absl::StrCat(directory,
                      "/ca.key does not exist; only the original authority can renew certificates"));
   }

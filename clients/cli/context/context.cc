@@ -250,7 +250,7 @@ int Context::Report(const absl::Status& status) {
 
 int Context::ReportUsage(absl::string_view message) {
   Failure failure;
-  failure.status = MakeError(absl::StatusCode::kInvalidArgument, reasons::kUsage, message);
+  failure.status = InvalidInput(reasons::kUsage, message);
   *io_.err << Describe(failure) << std::flush;
   return kExitUsage;
 }

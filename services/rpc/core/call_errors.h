@@ -52,8 +52,8 @@ inline absl::Status AllCallersLeft() {
 }
 
 inline absl::Status RequestIdReused() {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdReused,
-                   "the request id was used with another method or other params; choose a new one");
+  return InvalidInput(reasons::kRequestIdReused,
+                      "the request id was used with another method or other params; choose a new one");
 }
 
 inline absl::Status StoreUnavailable() {

@@ -16,10 +16,6 @@ namespace {
 
 constexpr double kExactIntegerMax = 9007199254740992.0;  // 2^53
 
-absl::Status Refuse(absl::string_view reason, absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
-}
-
 // The nesting depth of brackets outside of strings. Meaningless if the text is not JSON.
 size_t DepthOfText(absl::string_view text) {
   size_t depth = 0;
@@ -45,17 +41,17 @@ size_t DepthOfText(absl::string_view text) {
 
 absl::StatusOr<Json> ParseJson(absl::string_view text, size_t bytes_max) {
   if (text.size() > bytes_max) {
-    return Refuse(reasons::kJsonTooLarge, absl::StrCat("the JSON text exceeds ", bytes_max, " bytes"));
+    return InvalidInput(reasons::kJsonTooLarge, absl::StrCat("the JSON text exceeds ", bytes_max, " bytes"));
   }
   if (DepthOfText(text) > kJsonDepthMax) {
-    return Refuse(reasons::kJsonTooDeep,
-                  absl::StrCat("JSON is nested more than ", kJsonDepthMax, " levels deep"));
+    return InvalidInput(reasons::kJsonTooDeep,
+                        absl::StrCat("JSON is nested more than ", kJsonDepthMax, " levels deep"));
   }
   // The parser would treat a NUL between values as the end of the text.
   if (absl::StrContains(text, '\0'))
-    return Refuse(reasons::kNotJson, "not JSON text: it contains a NUL byte");
+    return InvalidInput(reasons::kNotJson, "not JSON text: it contains a NUL byte");
   Json value = Json::parse(text.begin(), text.end(), nullptr, /*allow_exceptions=*/false);
-  if (value.is_discarded()) return Refuse(reasons::kNotJson, "not JSON text");
+  if (value.is_discarded()) return InvalidInput(reasons::kNotJson, "not JSON text");
   return value;
 }
 

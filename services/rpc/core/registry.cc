@@ -29,7 +29,7 @@ constexpr size_t kResultBytesMax = size_t{3} << 20;  // A gRPC message has at mo
 constexpr size_t kNearestMax = 3;
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFunctionInvalid, message);
+  return InvalidInput(reasons::kFunctionInvalid, message);
 }
 
 template <typename T>

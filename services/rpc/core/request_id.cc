@@ -31,7 +31,7 @@ bool IsUuid(absl::string_view text) {
 }
 
 absl::Status InvalidId(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdInvalid, message);
+  return InvalidInput(reasons::kRequestIdInvalid, message);
 }
 
 RequestId UuidForName(absl::string_view name) {
@@ -67,9 +67,9 @@ std::string ToString(const RequestId& id) {
 
 absl::StatusOr<RequestId> ParseRequestId(absl::string_view text) {
   if (text.empty()) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdMissing,
-                     "the request id is missing; choose one, such as a random UUID, and repeat it "
-                     "for each retry");
+    return InvalidInput(reasons::kRequestIdMissing,
+                        "the request id is missing; choose one, such as a random UUID, and repeat it "
+                        "for each retry");
   }
   if (text.size() > kRequestIdBytesMax || !std::all_of(text.begin(), text.end(), absl::ascii_isgraph)) {
     return InvalidId(absl::StrCat("a request id must have 1 to ", kRequestIdBytesMax,

@@ -49,8 +49,7 @@ bool IsAnnotation(absl::string_view name) {
 }
 
 absl::Status Invalid(absl::string_view where, absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kSchemaInvalid,
-                   absl::StrCat(where, ": ", message));
+  return InvalidInput(reasons::kSchemaInvalid, absl::StrCat(where, ": ", message));
 }
 
 // True if the value is a non-negative integer in any notation.
@@ -488,8 +487,7 @@ absl::StatusOr<std::shared_ptr<const ParamsSchema>> ParamsSchema::Compile(Json s
 absl::Status ParamsSchema::Check(const Json& params) const {
   std::string error;
   if (Matches(expanded_, params, &error)) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kParamsInvalid,
-                   absl::StrCat("params", error));
+  return InvalidInput(reasons::kParamsInvalid, absl::StrCat("params", error));
 }
 
 }  // namespace lamppost::rpc

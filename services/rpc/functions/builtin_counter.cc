@@ -68,8 +68,8 @@ absl::StatusOr<Json> Append(int fd, const std::string& line) {
 
 absl::StatusOr<Json> Count(const std::string& directory, const RequestId& id, const std::string& name) {
   if (!IsName(name)) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kNameInvalid,
-                     "a counter's name must have 1 to 64 characters of a-z 0-9 _ -");
+    return InvalidInput(reasons::kNameInvalid,
+                        "a counter's name must have 1 to 64 characters of a-z 0-9 _ -");
   }
   if (directory.empty()) return Unavailable("this server has no counter directory", 0);
   std::error_code error;

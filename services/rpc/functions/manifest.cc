@@ -41,7 +41,7 @@ constexpr uint64_t kMemoryBytesMin = uint64_t{8} << 20;
 constexpr uint64_t kNumberMax = uint64_t{1} << 50;
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kManifestInvalid, message);
+  return InvalidInput(reasons::kManifestInvalid, message);
 }
 
 // Reads the members of the manifest one by one and keeps the first error.

@@ -18,20 +18,16 @@ namespace {
 
 namespace pb = google::protobuf;
 
-absl::Status InvalidRequest(absl::string_view reason, absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
-}
-
 absl::Status CheckMethod(absl::string_view method) {
-  if (method.empty()) return InvalidRequest(reasons::kMethodMissing, "the request has no method");
+  if (method.empty()) return InvalidInput(reasons::kMethodMissing, "the request has no method");
   if (method.size() <= kFunctionNameBytesMax) return absl::OkStatus();
-  return InvalidRequest(reasons::kMethodInvalid, absl::StrCat("a function's name must have at most ",
-                                                              kFunctionNameBytesMax, " characters"));
+  return InvalidInput(reasons::kMethodInvalid, absl::StrCat("a function's name must have at most ",
+                                                            kFunctionNameBytesMax, " characters"));
 }
 
 absl::Status TooDeep() {
-  return InvalidRequest(reasons::kParamsTooDeep,
-                        absl::StrCat("params are nested more than ", kJsonDepthMax, " levels deep"));
+  return InvalidInput(reasons::kParamsTooDeep,
+                      absl::StrCat("params are nested more than ", kJsonDepthMax, " levels deep"));
 }
 
 absl::StatusOr<Json> FromProto(const pb::Value& message, size_t depth_left);
@@ -64,7 +60,7 @@ absl::StatusOr<Json> FromProto(const pb::Value& message, size_t depth_left) {
       return Json(nullptr);
     case pb::Value::kNumberValue:
       if (std::isfinite(message.number_value())) return Normalised(message.number_value());
-      return InvalidRequest(reasons::kParamsNotJson, "params contain a number that is NaN or infinite");
+      return InvalidInput(reasons::kParamsNotJson, "params contain a number that is NaN or infinite");
     case pb::Value::kStringValue:
       return Json(message.string_value());
     case pb::Value::kBoolValue:
@@ -76,7 +72,7 @@ absl::StatusOr<Json> FromProto(const pb::Value& message, size_t depth_left) {
     case pb::Value::KIND_NOT_SET:
       break;
   }
-  return InvalidRequest(reasons::kParamsNotJson, "params contain a value without a kind");
+  return InvalidInput(reasons::kParamsNotJson, "params contain a value without a kind");
 }
 
 void Write(const Json& value, size_t depth_left, pb::Value* message);
@@ -168,8 +164,8 @@ absl::StatusOr<Json> ParamsFromProto(const pb::Struct& params) {
   absl::StatusOr<Json> value = FromProto(params, kJsonDepthMax);
   if (!value.ok()) return value;
   if (CanonicalText(*value).size() > kParamsBytesMax) {
-    return InvalidRequest(reasons::kParamsTooLarge,
-                          absl::StrCat("params exceed ", kParamsBytesMax, " bytes of JSON"));
+    return InvalidInput(reasons::kParamsTooLarge,
+                        absl::StrCat("params exceed ", kParamsBytesMax, " bytes of JSON"));
   }
   return value;
 }
@@ -254,8 +250,8 @@ absl::Status ToProto(const CallLog& log, const v1::ListCallsRequest& request, ui
   constexpr uint32_t kPageSizeMax = 100;
   CallLog::Number first = UINT64_MAX;
   if (!request.page_token().empty() && !absl::SimpleAtoi(request.page_token(), &first)) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kPageTokenInvalid,
-                     "page_token does not come from ListCalls; leave it empty for the first page");
+    return InvalidInput(reasons::kPageTokenInvalid,
+                        "page_token does not come from ListCalls; leave it empty for the first page");
   }
   uint32_t room = request.page_size() == 0 ? kPageSizeMax : std::min(request.page_size(), kPageSizeMax);
   for (auto entry = log.calls().lower_bound(first); entry != log.calls().end(); ++entry) {

@@ -19,7 +19,7 @@ namespace lamppost::rpc {
 namespace {
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFaultInvalid, message);
+  return InvalidInput(reasons::kFaultInvalid, message);
 }
 
 void Add(const Fault& fault, CallFaults* call_faults) {

@@ -23,7 +23,7 @@ namespace {
 constexpr size_t kEchoedIdBytesMax = 64;  // Longer ids are invalid.
 
 absl::Status UnreadableMessage(absl::string_view why) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestUnreadable, why);
+  return InvalidInput(reasons::kRequestUnreadable, why);
 }
 
 absl::StatusOr<Json> ParseShortMessage(absl::string_view text) {
@@ -38,8 +38,8 @@ absl::StatusOr<Json> ParseShortMessage(absl::string_view text) {
 absl::Status ExpandRequestId(Json* id) {
   // The parser has rounded such a number, so two requests could get the same id.
   if (id->is_number_float() && std::abs(id->get<double>()) >= 0x1p53) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdInvalid,
-                     "request_id is too large for a number; send it as a string");
+    return InvalidInput(reasons::kRequestIdInvalid,
+                        "request_id is too large for a number; send it as a string");
   }
   if (id->is_number()) *id = id->dump();
   return absl::OkStatus();
@@ -55,9 +55,9 @@ absl::Status NameParams(const Registry& registry, const std::string& method, Jso
   if (params->size() > names.size()) {
     const std::string order =
         names.empty() ? "no params" : absl::StrCat("only [", absl::StrJoin(names, ", "), "]");
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kParamsInvalid,
-                     absl::StrCat("params: ", method, " takes ", order,
-                                  " by position; send an object with the names of the params"));
+    return InvalidInput(reasons::kParamsInvalid,
+                        absl::StrCat("params: ", method, " takes ", order,
+                                     " by position; send an object with the names of the params"));
   }
   Json named = Json::object();
   for (size_t i = 0; i < params->size(); ++i) named[names[i]] = std::move((*params)[i]);

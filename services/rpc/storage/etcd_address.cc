@@ -22,9 +22,9 @@ constexpr char kScheme[] = "etcd://";
 constexpr size_t kNameBytesMax = 63;
 
 absl::Status Bad(absl::string_view problem) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBadAddress,
-                   absl::StrCat("request store: ", problem,
-                                "; expected etcd://host:2379,host2:2379, optionally with /NAME"));
+  return InvalidInput(reasons::kBadAddress,
+                      absl::StrCat("request store: ", problem,
+                                   "; expected etcd://host:2379,host2:2379, optionally with /NAME"));
 }
 
 }  // namespace

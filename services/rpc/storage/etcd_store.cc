@@ -33,9 +33,9 @@ absl::Status CheckOptions(const EtcdOptions& options) {
       options.lease_ttl_s <= kLeaseTtlMaxS && options.call_timeout_ms > 0 && options.calls_max > 0) {
     return absl::OkStatus();
   }
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestStoreOptionsInvalid,
-                   absl::StrCat("the etcd options need an endpoint, a lease_ttl_s from 1 to ", kLeaseTtlMaxS,
-                                ", and a call_timeout_ms and a calls_max above 0"));
+  return InvalidInput(reasons::kRequestStoreOptionsInvalid,
+                      absl::StrCat("the etcd options need an endpoint, a lease_ttl_s from 1 to ",
+                                   kLeaseTtlMaxS, ", and a call_timeout_ms and a calls_max above 0"));
 }
 
 }  // namespace

@@ -166,9 +166,9 @@ absl::Status DataSet::CheckAmendedBytes(const std::vector<Step>& steps) {
     bytes += AmendedBytes(**table_.Find(step.operation->key));  // Prepare has read it.
   }
   if (values <= 1 || bytes <= kBytesMax) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBatchTooLarge,
-                   absl::StrCat("the batch changes fields or expiries of values with ", bytes,
-                                " bytes, more than the allowed ", kBytesMax, "; split it"));
+  return InvalidInput(reasons::kBatchTooLarge,
+                      absl::StrCat("the batch changes fields or expiries of values with ", bytes,
+                                   " bytes, more than the allowed ", kBytesMax, "; split it"));
 }
 
 absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* result) {

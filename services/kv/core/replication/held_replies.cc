@@ -28,9 +28,9 @@ absl::Status Pending(const WriteResult& result, size_t wanted, absl::string_view
 
 absl::Status HeldReplies::Check(const Proposal& proposal, size_t members) const {
   if (proposal.replicas > members) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kReplicasTooMany,
-                     absl::StrCat(proposal.replicas, " replicas were requested, but the cluster has ",
-                                  members, members == 1 ? " member" : " members"));
+    return InvalidInput(reasons::kReplicasTooMany,
+                        absl::StrCat(proposal.replicas, " replicas were requested, but the cluster has ",
+                                     members, members == 1 ? " member" : " members"));
   }
   if (proposal.replicas > 1 && replies_.size() >= replies_max_) {
     return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,

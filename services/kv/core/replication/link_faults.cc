@@ -11,7 +11,7 @@ namespace lamppost::kv {
 namespace {
 
 absl::Status Invalid(absl::string_view what) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFaultInvalid, what);
+  return InvalidInput(reasons::kFaultInvalid, what);
 }
 
 }  // namespace

@@ -486,8 +486,7 @@ absl::StatusOr<Proposal> Membership::PlanAddition(const std::string& node_id,
 
 absl::StatusOr<Proposal> Membership::PlanRemoval(const std::string& node_id, Removal removal) const {
   if (node_id == options_.node_id) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMemberIsSelf,
-                     "a node cannot remove itself: use another node");
+    return InvalidInput(reasons::kMemberIsSelf, "a node cannot remove itself: use another node");
   }
   const MemberRecord* before = RecordOf(node_id);
   const Peer* peer = FindMember(node_id);

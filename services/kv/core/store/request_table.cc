@@ -80,8 +80,8 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag
   if (before == by_id_.end()) return std::nullopt;
   const RequestRecord& record = before->second;
   if (record.tag.fingerprint != tag.fingerprint) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kRequestIdReused,
-                     absl::StrCat("request id ", tag.id, " has been used for another write"));
+    return InvalidInput(reasons::kRequestIdReused,
+                        absl::StrCat("request id ", tag.id, " has been used for another write"));
   }
   WriteResult result;
   result.version = record.version;

@@ -16,9 +16,9 @@ namespace lamppost::kv {
 namespace {
 
 absl::Status TransactionTooLarge(absl::string_view verb, size_t max, absl::string_view unit) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kBatchTooLarge,
-                   absl::StrCat("the transaction ", verb, " more than the allowed ", max, " ", unit,
-                                " and has no effect; split it"));
+  return InvalidInput(reasons::kBatchTooLarge,
+                      absl::StrCat("the transaction ", verb, " more than the allowed ", max, " ", unit,
+                                   " and has no effect; split it"));
 }
 
 bool FitsInto64Bits(absl::int128 number) {

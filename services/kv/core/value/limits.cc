@@ -13,30 +13,26 @@
 namespace lamppost::kv {
 namespace {
 
-absl::Status Invalid(absl::string_view reason, absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
-}
-
 absl::Status CheckName(absl::string_view name, size_t bytes_max, absl::string_view what,
                        absl::string_view reason) {
   if (IsName(name, bytes_max)) return absl::OkStatus();
-  return Invalid(reason,
-                 absl::StrCat("a ", what, " is 1 to ", bytes_max, " characters of A-Z a-z 0-9 . _ -"));
+  return InvalidInput(reason,
+                      absl::StrCat("a ", what, " is 1 to ", bytes_max, " characters of A-Z a-z 0-9 . _ -"));
 }
 
 absl::Status CheckBytes(Value::Kind kind, absl::string_view bytes, size_t bytes_max) {
   if (bytes.size() > bytes_max) {
-    return Invalid(reasons::kValueTooLarge,
-                   absl::StrCat("the value has ", bytes.size(), " bytes, more than the allowed ", bytes_max));
+    return InvalidInput(reasons::kValueTooLarge, absl::StrCat("the value has ", bytes.size(),
+                                                              " bytes, more than the allowed ", bytes_max));
   }
   if (kind == Value::Kind::kText && !IsUtf8(bytes))
-    return Invalid(reasons::kValueNotUtf8, "a text value is not UTF-8; send it as data");
+    return InvalidInput(reasons::kValueNotUtf8, "a text value is not UTF-8; send it as data");
   return absl::OkStatus();
 }
 
 absl::Status FieldsMissing() {
-  return Invalid(reasons::kFieldsMissing,
-                 "no field or member is given; name at least one, or delete the key");
+  return InvalidInput(reasons::kFieldsMissing,
+                      "no field or member is given; name at least one, or delete the key");
 }
 
 absl::Status CheckFieldChanges(const MapChange& change, size_t value_bytes_max) {
@@ -44,12 +40,12 @@ absl::Status CheckFieldChanges(const MapChange& change, size_t value_bytes_max) 
   const std::string* previous = nullptr;
   for (const FieldChange& field : change.fields) {
     if (previous != nullptr && *previous >= field.name)
-      return Invalid(reasons::kFieldInvalid, "a write can change each field or member only once");
+      return InvalidInput(reasons::kFieldInvalid, "a write can change each field or member only once");
     previous = &field.name;
-    if (!IsUtf8(field.name)) return Invalid(reasons::kFieldInvalid, "the name of a field is not UTF-8");
+    if (!IsUtf8(field.name)) return InvalidInput(reasons::kFieldInvalid, "the name of a field is not UTF-8");
     if (!field.value) continue;
     if (HasFields(field.value->kind))
-      return Invalid(reasons::kFieldInvalid, "a field holds text or data; maps cannot be nested");
+      return InvalidInput(reasons::kFieldInvalid, "a field holds text or data; maps cannot be nested");
     if (absl::Status status = CheckValue(*field.value, value_bytes_max); !status.ok()) return status;
   }
   return absl::OkStatus();
@@ -75,7 +71,7 @@ absl::Status CheckValue(const Value& value, size_t bytes_max) {
     if (absl::Status status = CheckBytes(field.kind, field.bytes, bytes_max); !status.ok()) return status;
     bytes += field.Size();
   }
-  if (!IsWellFormed(value)) return Invalid(reasons::kFieldInvalid, "the name of a field is not UTF-8");
+  if (!IsWellFormed(value)) return InvalidInput(reasons::kFieldInvalid, "the name of a field is not UTF-8");
   return CheckMapBytes(bytes);
 }
 
@@ -87,14 +83,14 @@ absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max) 
 }
 
 absl::Status CheckKey(absl::string_view key) {
-  if (key.empty()) return Invalid(reasons::kKeyEmpty, "the key is empty");
+  if (key.empty()) return InvalidInput(reasons::kKeyEmpty, "the key is empty");
   if (key.size() > kKeyBytesMax) {
-    return Invalid(reasons::kKeyTooLong,
-                   absl::StrCat("the key has ", key.size(), " bytes, more than the allowed ", kKeyBytesMax));
+    return InvalidInput(reasons::kKeyTooLong, absl::StrCat("the key has ", key.size(),
+                                                           " bytes, more than the allowed ", kKeyBytesMax));
   }
   if (key.find('\0') != absl::string_view::npos)
-    return Invalid(reasons::kKeyHasNul, "the key contains a NUL byte");
-  if (!IsUtf8(key)) return Invalid(reasons::kKeyNotUtf8, "the key is not UTF-8");
+    return InvalidInput(reasons::kKeyHasNul, "the key contains a NUL byte");
+  if (!IsUtf8(key)) return InvalidInput(reasons::kKeyNotUtf8, "the key is not UTF-8");
   return absl::OkStatus();
 }
 
@@ -108,14 +104,14 @@ absl::Status CheckStoredKey(absl::string_view key) {
   if (!name.empty() && key.size() <= kKeyBytesMax &&
       std::all_of(name.begin(), name.end(), absl::ascii_isprint))
     return absl::OkStatus();
-  return Invalid(reasons::kKeyInvalid, "the key begins with a NUL byte, but is not a valid system key");
+  return InvalidInput(reasons::kKeyInvalid, "the key begins with a NUL byte, but is not a valid system key");
 }
 
 absl::Status CheckOperations(const std::vector<Operation>& operations, const Limits& limits) {
   const size_t count = operations.size();
-  if (count == 0) return Invalid(reasons::kBatchEmpty, "the batch is empty");
+  if (count == 0) return InvalidInput(reasons::kBatchEmpty, "the batch is empty");
   if (count > kOperationsMax) {
-    return Invalid(
+    return InvalidInput(
         reasons::kBatchTooLarge,
         absl::StrCat("the batch has ", count, " operations, more than the allowed ", kOperationsMax));
   }
@@ -124,13 +120,13 @@ absl::Status CheckOperations(const std::vector<Operation>& operations, const Lim
   for (const Operation& operation : operations) {
     if (absl::Status status = CheckKey(operation.key); !status.ok()) return status;
     if (!keys.insert(operation.key).second) {
-      return Invalid(reasons::kKeyRepeated, "a batch can write a key only once");
+      return InvalidInput(reasons::kKeyRepeated, "a batch can write a key only once");
     }
     if (absl::Status status = CheckContentOf(operation, limits.value_bytes_max); !status.ok()) return status;
     bytes += operation.key.size() + ContentBytesOf(operation);
   }
   if (count > 1 && bytes > limits.batch_bytes_max) {
-    return Invalid(
+    return InvalidInput(
         reasons::kBatchTooLarge,
         absl::StrCat("the batch has ", bytes, " bytes, more than the allowed ", limits.batch_bytes_max));
   }
@@ -141,8 +137,8 @@ absl::Status CheckRequestId(absl::string_view id) {
   if (id.size() <= kRequestIdBytesMax && std::all_of(id.begin(), id.end(), absl::ascii_isgraph)) {
     return absl::OkStatus();
   }
-  return Invalid(reasons::kRequestIdInvalid, absl::StrCat("a request id is at most ", kRequestIdBytesMax,
-                                                          " printable ASCII characters without spaces"));
+  return InvalidInput(reasons::kRequestIdInvalid, absl::StrCat("a request id is at most ", kRequestIdBytesMax,
+                                                               " printable ASCII characters without spaces"));
 }
 
 absl::Status CheckNodeId(absl::string_view node_id) {

@@ -138,10 +138,10 @@ absl::StatusOr<MapEffect> CheckMapChange(const std::string& key, const Value* vi
 
 absl::Status CheckMapBytes(size_t bytes) {
   if (bytes <= kMapBytesMax) return absl::OkStatus();
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMapTooLarge,
-                   absl::StrCat("the map or set would have ", bytes, " bytes, counting ",
-                                Field::kOverheadBytes, " more for each field, but at most ", kMapBytesMax,
-                                " are allowed; remove fields, or spread them over several keys"));
+  return InvalidInput(reasons::kMapTooLarge,
+                      absl::StrCat("the map or set would have ", bytes, " bytes, counting ",
+                                   Field::kOverheadBytes, " more for each field, but at most ", kMapBytesMax,
+                                   " are allowed; remove fields, or spread them over several keys"));
 }
 
 absl::Status WrongType(absl::string_view key, Value::Kind found, absl::string_view wanted) {

@@ -23,7 +23,7 @@ absl::Status Disabled() {
 }
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kFaultInvalid, message);
+  return InvalidInput(reasons::kFaultInvalid, message);
 }
 
 LinkFault FaultFromProto(const v1::LinkFault& message) {
@@ -71,8 +71,7 @@ absl::Status CheckShape(const v1::LinkFault& message) {
 // Checks that this node has a link to the other node.
 absl::Status CheckLink(const Replica& replica, const std::string& to) {
   if (to == replica.me().node_id) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kLinkToSelf,
-                     absl::StrCat("node ", to, " has no link to itself"));
+    return InvalidInput(reasons::kLinkToSelf, absl::StrCat("node ", to, " has no link to itself"));
   }
   const bool is_peer = std::any_of(replica.peers().begin(), replica.peers().end(), [&](const Peer& peer) {
     return !peer.is_retired() && !to.empty() && peer.node_id() == to;

@@ -204,8 +204,7 @@ void MemberAdmin::Add(std::unique_ptr<AddCall> call, absl::Time deadline) {
   const absl::StatusOr<Address> address = ParseAddress(call->request().address());
   absl::Status status;
   if (!address.ok()) {
-    status =
-        MakeError(absl::StatusCode::kInvalidArgument, reasons::kAddressInvalid, address.status().message());
+    status = InvalidInput(reasons::kAddressInvalid, address.status().message());
   } else if (!wanted_id.empty()) {
     status = CheckNodeId(wanted_id);
   }

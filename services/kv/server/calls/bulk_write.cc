@@ -74,9 +74,9 @@ void BulkStream::OnReadDone(bool ok) {
 absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
   const uint64_t sequence = request_.sequence();
   if (last_sequence_ && sequence != *last_sequence_ + 1) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kSequenceInvalid,
-                     absl::StrCat("batch ", sequence, " came after batch ", *last_sequence_,
-                                  "; the sequence must increase by 1"));
+    return InvalidInput(reasons::kSequenceInvalid,
+                        absl::StrCat("batch ", sequence, " came after batch ", *last_sequence_,
+                                     "; the sequence must increase by 1"));
   }
   last_sequence_ = sequence;
   Slot slot;

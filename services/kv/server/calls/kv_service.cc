@@ -157,26 +157,22 @@ namespace {
 constexpr absl::string_view kFirstKey("\x01", 1);
 constexpr size_t kDelimitersMax = 128;
 
-absl::Status Invalid(absl::string_view reason, absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
-}
-
 absl::StatusOr<KeyRange> RangeOf(const v1::ScanRequest& request) {
   const bool bounded = !request.start_key().empty() || !request.end_key().empty();
   if (bounded && !request.prefix().empty()) {
-    return Invalid(reasons::kScanRangeInvalid, "set either prefix or start_key and end_key, not both");
+    return InvalidInput(reasons::kScanRangeInvalid, "set either prefix or start_key and end_key, not both");
   }
   const std::string& delimiters = request.delimiters();
   if (!delimiters.empty() && (request.count_only() || delimiters.size() > kDelimitersMax ||
                               !std::all_of(delimiters.begin(), delimiters.end(), absl::ascii_isascii))) {
-    return Invalid(reasons::kScanRangeInvalid,
-                   absl::StrCat("delimiters are at most ", kDelimitersMax,
-                                " ASCII characters, and cannot be combined with count_only"));
+    return InvalidInput(reasons::kScanRangeInvalid,
+                        absl::StrCat("delimiters are at most ", kDelimitersMax,
+                                     " ASCII characters, and cannot be combined with count_only"));
   }
   KeyRange range{request.start_key(), request.end_key()};
   if (!request.prefix().empty()) range = KeysWithPrefix(request.prefix());
   if (!range.end.empty() && range.end < range.start) {
-    return Invalid(reasons::kScanRangeInvalid, "end_key must not be below start_key");
+    return InvalidInput(reasons::kScanRangeInvalid, "end_key must not be below start_key");
   }
   range.start = std::max(range.start, std::string(kFirstKey));
   if (request.page_token().empty()) return range;
@@ -184,7 +180,7 @@ absl::StatusOr<KeyRange> RangeOf(const v1::ScanRequest& request) {
   std::string last;
   const bool readable = absl::WebSafeBase64Unescape(request.page_token(), &last) && !last.empty();
   if (!readable || last < range.start || (!range.end.empty() && last >= range.end)) {
-    return Invalid(
+    return InvalidInput(
         reasons::kPageTokenInvalid,
         "the page token does not belong to this scan; pass next_page_token and keep the other fields");
   }

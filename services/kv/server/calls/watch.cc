@@ -88,9 +88,9 @@ absl::StatusOr<uint64_t> ReadProgressInterval(const google::protobuf::Duration& 
                            nanos < kMsPerSecond * kNanosPerMs;
   const int64_t interval_ms = is_in_range ? seconds * kMsPerSecond + nanos / kNanosPerMs : 0;
   if (interval_ms < kProgressIntervalMinMs || interval_ms > kProgressIntervalMaxMs) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kProgressIntervalInvalid,
-                     absl::StrCat("progress_interval must be from ", kProgressIntervalMinMs, " ms to ",
-                                  kProgressIntervalMaxMs / kMsPerSecond, " s"));
+    return InvalidInput(reasons::kProgressIntervalInvalid,
+                        absl::StrCat("progress_interval must be from ", kProgressIntervalMinMs, " ms to ",
+                                     kProgressIntervalMaxMs / kMsPerSecond, " s"));
   }
   return static_cast<uint64_t>(interval_ms);
 }
@@ -114,8 +114,8 @@ void AddConflict(const std::string& stored_key, const Version& stored, WatchSpec
 absl::StatusOr<WatchSpec> ReadWatch(const v1::WatchRequest& request) {
   WatchSpec spec;
   if (!request.prefix().empty() && (!request.key().empty() || request.conflicts())) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kWatchScopeInvalid,
-                     "set either prefix or key, not both, and no prefix together with conflicts");
+    return InvalidInput(reasons::kWatchScopeInvalid,
+                        "set either prefix or key, not both, and no prefix together with conflicts");
   }
   if (request.conflicts()) {
     spec.scope.subject = WatchScope::Subject::kConflicts;

@@ -26,12 +26,8 @@ using lamppost::ToProto;
 
 namespace {
 
-absl::Status Invalid(absl::string_view reason, absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reason, message);
-}
-
 absl::Status ValueMissing() {
-  return Invalid(reasons::kValueMissing, "a value needs one of text, data, map and set");
+  return InvalidInput(reasons::kValueMissing, "a value needs one of text, data, map and set");
 }
 
 // The result points into the arguments.
@@ -39,7 +35,7 @@ absl::StatusOr<Field> FieldOf(const std::string& name, const v1::Value& value) {
   if (value.has_text()) return Field{name, value.text(), Value::Kind::kText};
   if (value.has_data()) return Field{name, value.data(), Value::Kind::kData};
   if (value.kind_case() == v1::Value::KIND_NOT_SET) return ValueMissing();
-  return Invalid(reasons::kFieldInvalid, "a field holds text or data; maps cannot be nested");
+  return InvalidInput(reasons::kFieldInvalid, "a field holds text or data; maps cannot be nested");
 }
 
 absl::StatusOr<Value> MapFromProto(const v1::Map& message) {
@@ -115,19 +111,19 @@ void ToProto(const VersionVector& version_vector, VersionVectorField* field) {
 absl::StatusOr<VersionVector> FromProto(const v1::Session& message) {
   constexpr int kSessionEntriesMax = 10000;  // The same maximum as for a node's version vector.
   if (message.version_vector_size() > kSessionEntriesMax) {
-    return Invalid(reasons::kSessionInvalid,
-                   absl::StrCat("a session has at most ", kSessionEntriesMax, " entries"));
+    return InvalidInput(reasons::kSessionInvalid,
+                        absl::StrCat("a session has at most ", kSessionEntriesMax, " entries"));
   }
   for (const clock::v1::VersionVectorEntry& entry : message.version_vector()) {
     const Origin origin = FromProto(entry.origin());
     const bool possible = CheckNodeId(origin.node_id).ok() && origin.incarnation != 0 && entry.counter() != 0;
     if (!possible)
-      return Invalid(reasons::kSessionInvalid,
-                     "the session contains an invalid node id, incarnation or counter");
+      return InvalidInput(reasons::kSessionInvalid,
+                          "the session contains an invalid node id, incarnation or counter");
   }
   VersionVector version_vector = FromProto(message.version_vector());
   if (version_vector.size() != static_cast<size_t>(message.version_vector_size())) {
-    return Invalid(reasons::kSessionInvalid, "the session names an origin twice");
+    return InvalidInput(reasons::kSessionInvalid, "the session names an origin twice");
   }
   return version_vector;
 }
@@ -151,13 +147,13 @@ absl::StatusOr<uint64_t> TtlMs(const google::protobuf::Duration& ttl) {
   constexpr int32_t kNanosPerMs = 1'000'000;
   const bool is_too_short = ttl.seconds() < 0 || (ttl.seconds() == 0 && ttl.nanos() < kNanosPerMs);
   if (is_too_short || ttl.seconds() > kSecondsMax || (ttl.seconds() == kSecondsMax && ttl.nanos() > 0)) {
-    return Invalid(reasons::kTtlInvalid,
-                   absl::StrCat("ttl must be 1 ms to 10 years (3650 days), not ", ttl.seconds(), " s and ",
-                                ttl.nanos(), " ns; omit it for a value that does not expire"));
+    return InvalidInput(reasons::kTtlInvalid, absl::StrCat("ttl must be 1 ms to 10 years (3650 days), not ",
+                                                           ttl.seconds(), " s and ", ttl.nanos(),
+                                                           " ns; omit it for a value that does not expire"));
   }
   if (ttl.nanos() < 0 || ttl.nanos() >= 1000 * kNanosPerMs) {
-    return Invalid(reasons::kTtlInvalid,
-                   absl::StrCat("the nanos of ttl must be 0 to 999,999,999, not ", ttl.nanos()));
+    return InvalidInput(reasons::kTtlInvalid,
+                        absl::StrCat("the nanos of ttl must be 0 to 999,999,999, not ", ttl.nanos()));
   }
   return static_cast<uint64_t>(ttl.seconds() * 1000 + ttl.nanos() / kNanosPerMs);
 }
@@ -166,10 +162,10 @@ absl::StatusOr<uint64_t> ExpiryUnixMs(const google::protobuf::Timestamp& time) {
   constexpr int64_t kSecondsMax = 253'402'300'799;  // 9999-12-31T23:59:59Z.
   constexpr int32_t kNanosPerMs = 1'000'000;
   if (time.nanos() < 0 || time.nanos() >= 1000 * kNanosPerMs) {
-    return Invalid(reasons::kExpiresAtInvalid, "expires_at has nanos below 0 or above 999,999,999");
+    return InvalidInput(reasons::kExpiresAtInvalid, "expires_at has nanos below 0 or above 999,999,999");
   }
   if (time.seconds() < 0 || time.seconds() > kSecondsMax) {
-    return Invalid(reasons::kExpiresAtInvalid, "expires_at is not within the years 1970 to 9999");
+    return InvalidInput(reasons::kExpiresAtInvalid, "expires_at is not within the years 1970 to 9999");
   }
   // At least 1, because 0 means no expiry.
   return std::max<uint64_t>(1, static_cast<uint64_t>(time.seconds() * 1000 + time.nanos() / kNanosPerMs));
@@ -204,8 +200,8 @@ absl::StatusOr<Operation> WithCondition(Action action, const Message& message) {
   } else if (condition.has_exists()) {
     operation.condition.kind = condition.exists() ? Kind::kPresent : Kind::kAbsent;
   } else {
-    return Invalid(reasons::kConditionInvalid,
-                   "the condition is empty: set exists or version, or omit the condition");
+    return InvalidInput(reasons::kConditionInvalid,
+                        "the condition is empty: set exists or version, or omit the condition");
   }
   return operation;
 }
@@ -214,7 +210,7 @@ template <typename Message>
 absl::StatusOr<Expiry> ExpiryIn(const Message& message) {
   if (!message.has_ttl() && !message.has_expires_at()) return Expiry();
   if (message.has_ttl() && message.has_expires_at())
-    return Invalid(reasons::kExpiresAtInvalid, "set either ttl or expires_at, not both");
+    return InvalidInput(reasons::kExpiresAtInvalid, "set either ttl or expires_at, not both");
   const absl::StatusOr<uint64_t> ms =
       message.has_ttl() ? TtlMs(message.ttl()) : ExpiryUnixMs(message.expires_at());
   if (!ms.ok()) return ms.status();
@@ -263,7 +259,7 @@ size_t NamesInSet(const Update& update) {
 absl::Status CheckNames(size_t names) {
   constexpr size_t kNamesMax = Limits().batch_bytes_max / Field::kOverheadBytes;
   if (names <= kNamesMax) return absl::OkStatus();
-  return Invalid(
+  return InvalidInput(
       reasons::kBatchTooLarge,
       absl::StrCat("the write names ", names, " fields, more than the allowed ", kNamesMax, "; split it"));
 }
@@ -305,8 +301,8 @@ absl::StatusOr<Operation> SetUpdateOf(const Update& update) {
 template <typename Expire>
 absl::StatusOr<Operation> ExpireOf(const Expire& expire) {
   if (!expire.has_ttl() && !expire.has_expires_at() && !expire.persist())
-    return Invalid(reasons::kExpiryMissing,
-                   "the new expiry is missing: set one of ttl, expires_at and persist");
+    return InvalidInput(reasons::kExpiryMissing,
+                        "the new expiry is missing: set one of ttl, expires_at and persist");
   const bool has_passed = expire.has_ttl() && expire.ttl().seconds() <= 0 && expire.ttl().nanos() <= 0;
   const absl::StatusOr<Expiry> expiry = has_passed ? Expiry::Passed() : ExpiryIn(expire);
   if (!expiry.ok()) return expiry.status();
@@ -320,8 +316,8 @@ absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
   if (operation.has_expire()) return ExpireOf(operation.expire());
   if (operation.has_update_map()) return MapUpdateOf(operation.update_map());
   if (operation.has_update_set()) return SetUpdateOf(operation.update_set());
-  return Invalid(reasons::kOperationMissing,
-                 "each operation needs put, delete, increment, expire, update_map or update_set");
+  return InvalidInput(reasons::kOperationMissing,
+                      "each operation needs put, delete, increment, expire, update_map or update_set");
 }
 
 template <typename Request>
@@ -380,8 +376,8 @@ absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request) {
   ResolutionRequest resolution_request;
   if (request.has_prefix() &&
       (!request.key().empty() || request.has_loser() || request.has_field() || request.has_value()))
-    return Invalid(reasons::kConflictScopeInvalid,
-                   "prefix cannot be combined with key, loser, field or value");
+    return InvalidInput(reasons::kConflictScopeInvalid,
+                        "prefix cannot be combined with key, loser, field or value");
   resolution_request.is_prefix = request.has_prefix();
   resolution_request.key = request.has_prefix() ? request.prefix() : request.key();
   if (request.has_loser()) resolution_request.loser = FromProto(request.loser());
@@ -396,7 +392,7 @@ absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request) {
   } else if (request.keep_winner()) {
     resolution_request.keep = Resolution::kWinnerKept;
   } else {
-    return Invalid(reasons::kResolutionMissing, "set one of keep_loser, keep_winner and value");
+    return InvalidInput(reasons::kResolutionMissing, "set one of keep_loser, keep_winner and value");
   }
   Proposal proposal;
   proposal.resolution_request = std::move(resolution_request);
@@ -552,8 +548,8 @@ absl::StatusOr<std::string> StartOf(const v1::ListConflictsRequest& request) {
   if (request.page_token().empty()) return std::string(kConflictKeyPrefix);
   std::string last;
   if (!absl::WebSafeBase64Unescape(request.page_token(), &last) || !IsConflictKey(last)) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kPageTokenInvalid,
-                     "the page token does not belong to a list of conflicts; pass next_page_token");
+    return InvalidInput(reasons::kPageTokenInvalid,
+                        "the page token does not belong to a list of conflicts; pass next_page_token");
   }
   return last + '\0';
 }
@@ -615,7 +611,7 @@ absl::Status ConflictPage(const Store& store, const v1::ListConflictsRequest& re
                           v1::ListConflictsResponse* response) {
   if (!request.key().empty()) {
     if (!request.prefix().empty())
-      return Invalid(reasons::kConflictScopeInvalid, "set either key or prefix, not both");
+      return InvalidInput(reasons::kConflictScopeInvalid, "set either key or prefix, not both");
     if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
   }
   const absl::StatusOr<std::string> start = StartOf(request);

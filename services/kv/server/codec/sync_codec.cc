@@ -26,7 +26,7 @@ using lamppost::ToProto;
 namespace {
 
 absl::Status Invalid(absl::string_view message) {
-  return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMessageInvalid, message);
+  return InvalidInput(reasons::kMessageInvalid, message);
 }
 
 // The arena owns the message.
@@ -57,8 +57,8 @@ absl::Status CheckAndParse(absl::string_view bytes, SyncDirection direction, Mes
   const absl::string_view checked =
       bytes.substr(0, bytes.size() - std::min(bytes.size(), kChecksumFieldBytes));
   if (bytes.substr(checked.size()) != ChecksumField<Message>(SyncChecksum(direction, checked))) {
-    return MakeError(absl::StatusCode::kInvalidArgument, reasons::kMessageDamaged,
-                     "the checksum of a message is wrong: it was damaged in transit");
+    return InvalidInput(reasons::kMessageDamaged,
+                        "the checksum of a message is wrong: it was damaged in transit");
   }
   const bool is_parsed = message->ParseFromArray(checked.data(), static_cast<int>(checked.size()));
   return is_parsed ? absl::OkStatus() : Invalid("a message cannot be parsed");
