@@ -3,6 +3,7 @@
 #include <grpcpp/security/tls_certificate_provider.h>
 #include <grpcpp/security/tls_certificate_verifier.h>
 #include <grpcpp/security/tls_credentials_options.h>
+#include <openssl/crypto.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <sys/stat.h>
@@ -24,6 +25,10 @@
 
 namespace lamppost::security {
 namespace {
+
+// gRPC's threads can still end while the process exits, and OpenSSL's cleanup would then free their memory
+// twice (gRPC issue 38539). The option only works before the first use of OpenSSL.
+[[maybe_unused]] const int kNoCleanupAtExit = OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
 
 constexpr size_t kFileBytesMax = size_t{4} << 20;
 

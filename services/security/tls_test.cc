@@ -2,6 +2,8 @@
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <openssl/crypto.h>
+#include <cstdlib>
 
 #include <filesystem>
 #include <fstream>
@@ -152,6 +154,15 @@ TEST_F(TlsFilesTest, ClientFilesAreOptionalButMustBeValid) {
   EXPECT_EQ(ReadClientFiles(files_)->key, node_.key);
   authorities.authorities = Write("none", "x");
   EXPECT_EQ(ErrorReason(ReadClientFiles(authorities).status()), "TLS_FILE_UNUSABLE");
+}
+
+TEST(OpenSslDeathTest, DoesNotCleanUpWhileOtherThreadsMayRun) {
+  const auto use_and_exit = [] {
+    OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CRYPTO_STRINGS, nullptr);
+    OPENSSL_atexit([] { std::_Exit(1); });
+    std::exit(0);
+  };
+  EXPECT_EXIT(use_and_exit(), ::testing::ExitedWithCode(0), "");
 }
 
 }  // namespace
