@@ -662,8 +662,9 @@ struct HttpServer::State {
 
   void ForAll(void (HttpConnection::*action)()) {
     absl::MutexLock lock(&mutex);
-    for (const auto& [number, connection] : connections)
-      asio::post(context, [connection = connection, action] { ((*connection).*action)(); });
+    asio::post(context, [all = connections, action] {
+      for (const auto& [number, connection] : all) ((*connection).*action)();
+    });
   }
 
   bool IsIdle() const ABSL_SHARED_LOCKS_REQUIRED(mutex) { return connections.empty(); }
