@@ -153,7 +153,10 @@ TEST_F(AccessRevocationTest, EndsASnapshotInProgress) {
   for (char key = 'a'; key <= 'p'; ++key)
     ASSERT_OK(cluster_->client("A")->Put(std::string(1, key), std::string(900'000, key)).status());
   Caller auditor(node(), Token("auditor"));
-  const auto admin = v1::AdminService::NewStub(auditor.client->channel());
+  grpc::ChannelArguments arguments;
+  arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);  // Otherwise the buffers grow with the measured speed.
+  const auto admin = v1::AdminService::NewStub(
+      grpc::CreateCustomChannel("ipv4:" + node()->address(), Token("auditor"), arguments));
   const auto snapshot = admin->Snapshot(&auditor.context, {});
   v1::SnapshotResponse message;
   ASSERT_TRUE(snapshot->Read(&message)) << snapshot->Finish().error_message();
