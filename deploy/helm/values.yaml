@@ -1,5 +1,13 @@
 # docs/kubernetes.md explains how to install, secure and scale a cluster.
 
+# False: the chart creates nothing. For the `condition` of a dependency.
+enabled: true
+
+# The objects are named RELEASE-lamppost. These replace "lamppost", or the whole name of at most 29 characters.
+# Another name is another cluster, with new volumes.
+nameOverride: ""
+fullnameOverride: ""
+
 image:
   repository: lamppost
   tag: ""          # Empty: the chart's appVersion.
@@ -30,6 +38,22 @@ podMonitor: false
 
 # A pod waits rather than share a host while another host has none. Turn this off if local volumes already share a host.
 spreadStrictly: true
+
+# Any ids work. Set the three ids to null if the platform assigns them, as OpenShift does.
+podSecurityContext:
+  runAsUser: 800
+  runAsGroup: 800
+  fsGroup: 800
+  fsGroupChangePolicy: OnRootMismatch
+  runAsNonRoot: true
+  seccompProfile: {type: RuntimeDefault}
+
+# Apply to all pods.
+podLabels: {}
+podAnnotations:
+  prometheus.io/scrape: "true"
+  prometheus.io/port: "9100"
+priorityClassName: ""
 
 # Restrict the hosts of all pods.
 nodeSelector: {}

@@ -25,6 +25,8 @@ from chart_dns import DOMAIN, resolv_conf
 
 TICK_S = 0.5
 PROGRAMS = "/opt/lamppost"
+# For pods that name no ids, as on OpenShift.
+ASSIGNED_IDS = {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680000}
 with open(os.path.join(os.environ["LAMPPOST_TOP"], "deploy/image/config.json"), encoding="utf-8") as _file:
     IMAGE = json.load(_file)
 
@@ -133,6 +135,7 @@ class Pod(threading.Thread):
         self.name = manifest["metadata"]["name"]
         self.uid = manifest["metadata"]["uid"]
         self.spec = manifest["spec"]
+        self.spec["securityContext"] = ASSIGNED_IDS | self.spec["securityContext"]
         self.address = address
         self.fields = {"metadata.name": self.name, "status.podIP": address}
         self.link = "pod" + self.uid[:8]
@@ -206,7 +209,8 @@ class Pod(threading.Thread):
             else:
                 continue
             if "items" in source:
-                files = {item["path"]: files[item["key"]] for item in source["items"]}
+                files = {item["path"]: files[item["key"]] for item in source["items"]
+                         if item["key"] in files or not source.get("optional")}
             for name, text in files.items():
                 path = f"{self.volumes[volume['name']]}/{name}"
                 write(path, text)

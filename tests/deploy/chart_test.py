@@ -12,7 +12,7 @@ import urllib.request
 import hosts
 from chart_control_plane import ETCD, ApiError, ControlPlane, write
 from chart_dns import Dns, resolv_conf
-from chart_kubelet import Kubelet
+from chart_kubelet import ASSIGNED_IDS, Kubelet
 
 TOP = os.environ["LAMPPOST_TOP"]
 WORK = os.environ["LAMPPOST_WORK"]
@@ -22,7 +22,13 @@ LIMIT_S = 300
 # The API server cannot reach a kubelet, so `kubectl exec POD -- COMMAND` enters the container directly.
 SHELL = """set -euo pipefail
 helm() { "$HELM" "$@"; }
-kubectl() { if [ "$1" = exec ]; then sh "exec-$2" "${@:4}"; else "$KUBECTL" "$@"; fi; }
+kubectl() {
+  case "$1 $2" in
+    "exec -i") sh "exec-$3" "${@:5}" ;;
+    exec*) sh "exec-$2" "${@:4}" ;;
+    *) "$KUBECTL" "$@" ;;
+  esac
+}
 """
 api = None
 dns = None
@@ -111,11 +117,12 @@ class ManifestTest(NamespaceTest):
         everything = {
             "image": {"repository": "example/kv", "tag": "1", "pullSecrets": ["registry"]}, "replicas": 5,
             "env": {"LAMPPOST_KV_VALUE_BYTES_MAX": 2000000}, "tlsSecret": "tls", "podMonitor": True,
-            "spreadStrictly": False,
+            "spreadStrictly": False, "podLabels": {"team": "a"}, "podAnnotations": {"note": "b"},
+            "priorityClassName": "system-cluster-critical", "podSecurityContext": {"runAsUser": 1000680000},
             "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "storage", "operator": "Exists"}],
             "functions": functions | {"configMap": "f", "image": "example/f:2", "env": {"LAMPPOST_RPC_DRAIN_MS": 10}},
         }
-        release = "a-name-with-all-29-characters"
+        release = "a-lamppost-with-29-characters"
         for values, images in [({}, {f"lamppost:{VERSION}"}),
                                ({"replicas": 1, "functions": functions}, {f"lamppost:{VERSION}"}),
                                (everything, {"example/kv:1", "example/f:2"})]:
@@ -131,6 +138,9 @@ class ManifestTest(NamespaceTest):
         self.sh(f"kubectl get podmonitor {release}")
 
         template = owners[0]["spec"]["template"]
+        self.assertEqual([template["metadata"]["labels"]["team"], template["metadata"]["annotations"]["note"],
+                          template["spec"]["priorityClassName"], template["spec"]["securityContext"]["runAsUser"]],
+                         ["a", "b", "system-cluster-critical", 1000680000])
         del template["spec"]["securityContext"]["runAsNonRoot"]
         with self.assertRaisesRegex(ApiError, "violates PodSecurity"):
             self.admit(template)
@@ -142,11 +152,34 @@ class ManifestTest(NamespaceTest):
         self.wait_for("the service account", lambda: api.items(f"{self.path}/serviceaccounts"))
         return api.call("POST", f"{self.path}/pods?dryRun=All", {"metadata": {"name": "probe"}, "spec": spec})
 
+    def test_dependencies_share_no_names_or_pods(self):
+        dependencies = [{"name": "lamppost", "version": VERSION} | more
+                        for more in ({"condition": "lamppost.enabled"}, {"alias": "pageCache"})]
+        self.sh('helm create shop; cp "$CHART" shop/charts\n'
+                f"echo 'dependencies: {json.dumps(dependencies)}' >>shop/Chart.yaml")
+        for release, setting, expected in [
+            ("shop", "lamppost.enabled=true,global.team=a", "shop-lamppost shop-pagecache"),
+            ("shop", "lamppost.enabled=false", "shop-pagecache"),
+            ("shop", "pageCache.enabled=false", "shop-lamppost"),
+            ("shop", "lamppost.nameOverride=shop,pageCache.fullnameOverride=pages", "pages shop-shop"),
+            ("a" * 40, "global.team=a", r"a{22}-\w{6} a{22}-\w{6}"),
+        ]:
+            objects = self.sh(f"helm template {release} shop --skip-tests --set {setting} |"
+                              "kubectl create --dry-run=server -f - --output jsonpath='{@}{\"\\n\"}'").splitlines()
+            by_name = {(each["kind"], each["metadata"]["name"]): each for each in map(json.loads, objects)}
+            self.assertEqual(len(by_name), len(objects), setting)
+            clusters = sorted(name for kind, name in by_name if kind == "StatefulSet")
+            self.assertRegex(" ".join(clusters), f"^{expected}$")
+            labels = {name: by_name["StatefulSet", name]["spec"]["template"]["metadata"]["labels"] for name in clusters}
+            for name in clusters:
+                selector = by_name["Service", name]["spec"]["selector"]
+                self.assertEqual([other for other in clusters if selector.items() <= labels[other].items()], [name])
+
     def test_mistakes_are_rejected(self):
         for arguments, message in [("a --set replica=3", "replica"),
                                    ("a --set functions.replicas=2", "requestStore"),
                                    ("a --set env.LAMPPOST_KV_PEERS=b:8000", "LAMPPOST_KV_PEERS"),
-                                   ("a" * 30, "at most 29")]:
+                                   ("a --set fullnameOverride=" + "a" * 30, "at most 29")]:
             result = self.attempt(f'helm template {arguments} "$CHART"')
             self.assertNotEqual(result.returncode, 0, arguments)
             self.assertIn(message, result.stderr)
@@ -280,6 +313,18 @@ class ClusterTest(NamespaceTest):
         self.check_upgrade()
         self.check_function_servers()
 
+    def test_dependency_with_assigned_ids_hides_the_admin_token(self):
+        self.sh("helm create shop; rm -r shop/templates")
+        values = {"tlsSecret": "shop-lamppost-tls", "podSecurityContext": dict.fromkeys(ASSIGNED_IDS)}
+        write(f"{self.work}/shop/values.yaml", json.dumps({"lamppost": values}))
+        self.sh(re.sub("lamppost(?=[-,])", "shop-lamppost", documented("TLS and tokens")[0]))
+        self.assertIn("shop-lamppost-1", self.sh(documented("As a dependency")[0]))
+        inside = "kubectl exec shop-lamppost-1 --"
+        self.assertEqual(int(self.sh(f"{inside} id -u")), ASSIGNED_IDS["runAsUser"])
+        self.assertIn("ROLE_MISSING", self.attempt(f"{inside} lamppost member list").stderr)
+        search = self.attempt(f'{inside} grep -rlF "$(cat tls/user-admin.token)" /etc /proc/1/environ')
+        self.assertEqual((search.returncode, search.stdout), (1, ""), search.stderr)
+
     def test_liveness_fails_only_for_a_node_that_hangs(self):
         self.sh('helm install lamppost "$CHART" --set replicas=1')
         self.assert_converges(1)
@@ -358,7 +403,7 @@ class ClusterTest(NamespaceTest):
         self.assert_converges(3)
 
     def check_removed_node_stays_removed(self):
-        *removal, deletion = documented("Remove a node")[0].splitlines()
+        *removal, deletion = documented("Remove a node")[0].replace("tls/user-admin.token", "/dev/null").splitlines()
         self.assertIn("delete pvc", deletion)
         # kubectl has scaled this StatefulSet before.
         self.sh("\n".join(removal).replace("--reuse-values", "--reuse-values --force-conflicts"))

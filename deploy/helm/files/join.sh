@@ -12,14 +12,14 @@ set -euo pipefail
 # Process 1 ignores a signal without a handler.
 trap 'exit 143' TERM
 
-release=${LAMPPOST_KV_ID%-*}
+name=${LAMPPOST_KV_ID%-*}
 ordinal=${LAMPPOST_KV_ID##*-}
 volume=${LAMPPOST_KV_DATA_DIR%/*}
 copy=$volume/copy  # Becomes the data directory when it is complete.
 empty_port=8001    # A pod answers here only while its volume has no data. Clients never use this port.
 placeholder=''     # The process that answers there.
 
-host_of() { echo "$1.$release-nodes"; }
+host_of() { echo "$1.$name-nodes"; }
 
 # status_at ADDRESS: prints the status of the node there as JSON. Fails unless the node belongs to this cluster.
 status_at() {
@@ -39,15 +39,15 @@ has_state() {
 own_state_is() { [[ $(status_at "localhost:$LAMPPOST_KV_PORT") == *"\"state\":\"$1\""* ]]; }
 
 # Prints the name of a ready pod. The Service of the clients leads only to those.
-find_ready_pod() { id_in "$(status_at "$release:$LAMPPOST_KV_PORT")"; }
+find_ready_pod() { id_in "$(status_at "$name:$LAMPPOST_KV_PORT")"; }
 
 # Asks the pods that the chart expects, and any that `kubectl scale` has added.
 others_are_empty() {
   local replicas other
   replicas=$(<"${0%/*}/replicas")
   for ((other = 1; ; other++)); do
-    if ((other >= replicas)) && ! getent hosts "$(host_of "$release-$other")" >/dev/null; then return 0; fi
-    has_state "$release-$other" serving "$empty_port" || return 1
+    if ((other >= replicas)) && ! getent hosts "$(host_of "$name-$other")" >/dev/null; then return 0; fi
+    has_state "$name-$other" serving "$empty_port" || return 1
   done
 }
 

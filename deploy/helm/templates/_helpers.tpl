@@ -1,8 +1,30 @@
+{{/*
+The name of the cluster, with which the names of all objects and the ids of the nodes begin. A dependency always adds
+its own name to that of the release, because the application's objects may be named after the release.
+*/}}
+{{- define "lamppost.fullname" -}}
+{{- $chart := .Values.nameOverride | default .Chart.Name }}
+{{- $name := .Release.Name }}
+{{- if or (contains "/charts/" .Template.BasePath) (not (contains $chart $name)) }}
+{{- $name = printf "%s-%s" $name $chart }}
+{{- end }}
+{{- $name = $name | lower | replace "_" "-" | replace "." "-" }}
+{{- if gt (len $name) 29 }}
+{{- $name = printf "%s-%s" (trunc 22 $name | trimSuffix "-") (sha256sum $name | trunc 6) }}
+{{- end }}
+{{- $name = .Values.fullnameOverride | default $name }}
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,27}[a-z0-9])?$" $name) }}
+{{- fail (printf "cannot name nodes after %q: set fullnameOverride to at most 29 of a-z 0-9 -, first a letter" $name) }}
+{{- end }}
+{{- $name }}
+{{- end }}
+
 {{/* Templates that describe one of the two programs take the list (ROOT "kv") or (ROOT "rpc"). */}}
 
 {{- define "lamppost.selector" -}}
 app.kubernetes.io/name: lamppost-{{ index . 1 }}
 app.kubernetes.io/instance: {{ (index . 0).Release.Name | quote }}
+lamppost/cluster: {{ include "lamppost.fullname" (index . 0) | quote }}
 {{- end }}
 
 {{- define "lamppost.labels" -}}
@@ -15,12 +37,19 @@ app.kubernetes.io/managed-by: {{ (index . 0).Release.Service }}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
+{{/* Prints a map as JSON. Null removes a default, but Helm can pass it on to a dependency. */}}
+{{- define "lamppost.withoutNulls" -}}
+{{- $kept := dict }}
+{{- range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $kept $key $value }}{{ end }}
+{{- end }}
+{{- toJson $kept }}
+{{- end }}
+
 {{- define "lamppost.podMetadata" -}}
-labels:
-  {{- include "lamppost.selector" . | nindent 2 }}
-annotations:
-  prometheus.io/scrape: "true"
-  prometheus.io/port: "9100"
+{{- $values := (index . 0).Values -}}
+labels: {{ merge (include "lamppost.selector" . | fromYaml) ($values.podLabels | default dict) | toJson }}
+annotations: {{ include "lamppost.withoutNulls" $values.podAnnotations }}
 {{- end }}
 
 {{- define "lamppost.podSettings" -}}
@@ -30,13 +59,7 @@ automountServiceAccountToken: false
 enableServiceLinks: false
 # Covers the preStop hook, the calls in progress, and closing the store.
 terminationGracePeriodSeconds: 75
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 800
-  runAsGroup: 800
-  fsGroup: 800
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
+securityContext: {{ include "lamppost.withoutNulls" $values.podSecurityContext }}
 topologySpreadConstraints:
   - topologyKey: kubernetes.io/hostname
     maxSkew: 1
@@ -56,6 +79,9 @@ imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
   {{- end }}
+{{- end }}
+{{- with $values.priorityClassName }}
+priorityClassName: {{ quote . }}
 {{- end }}
 {{- with $values.nodeSelector }}
 nodeSelector: {{ toJson . }}
@@ -114,8 +140,9 @@ lifecycle:
 {{- define "lamppost.nodeEnv" -}}
 - name: LAMPPOST_KV_ID
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
-# Pods of another release can get the address of a peer. The name keeps the two clusters apart.
-- {name: LAMPPOST_KV_CLUSTER, value: {{ printf "%s.%s" .Release.Name .Release.Namespace | trunc 64 | quote }}}
+{{- $name := include "lamppost.fullname" . }}
+# Pods of another cluster can get the address of a peer. The name keeps the two clusters apart.
+- {name: LAMPPOST_KV_CLUSTER, value: {{ printf "%s.%s" $name .Release.Namespace | trunc 64 | quote }}}
 - {name: LAMPPOST_KV_PORT, value: "8000"}
 - {name: LAMPPOST_KV_DATA_DIR, value: /var/lib/lamppost/data}
 {{- if .Values.tlsSecret }}
@@ -125,7 +152,9 @@ lifecycle:
 - {name: LAMPPOST_KV_ACCESS_FILE, value: /etc/lamppost/tls/access}
 - {name: LAMPPOST_NODE, value: "localhost:8000"}
 - {name: LAMPPOST_TLS_CA, value: /etc/lamppost/tls/ca.crt}
-- {name: LAMPPOST_TOKEN_FILE, value: /etc/lamppost/tls/user-admin.token}
+# The certificate of a node has the role read.
+- {name: LAMPPOST_TLS_CERT, value: $(LAMPPOST_KV_TLS_CERT)}
+- {name: LAMPPOST_TLS_KEY, value: $(LAMPPOST_KV_TLS_KEY)}
 {{- else }}
 - {name: LAMPPOST_KV_INSECURE, value: "true"}
 {{- end }}

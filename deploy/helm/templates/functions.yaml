@@ -1,10 +1,11 @@
-{{- if .Values.functions.replicas }}
+{{- if and .Values.enabled .Values.functions.replicas }}
+{{- $name := include "lamppost.fullname" . }}
 {{- $rpc := list . "rpc" }}
 {{- $functions := .Values.functions }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ .Release.Name }}-functions
+  name: {{ $name }}-functions
   labels:
     {{- include "lamppost.labels" $rpc | nindent 4 }}
 spec:
@@ -69,7 +70,6 @@ spec:
         - name: tls
           secret:
             secretName: {{ quote . }}
-            defaultMode: 0440
             items:
               {{- range list "ca.crt" "access" "server-functions.crt" "server-functions.key" }}
               - {key: {{ . }}, path: {{ . }}}
@@ -79,7 +79,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-functions
+  name: {{ $name }}-functions
   labels:
     {{- include "lamppost.labels" $rpc | nindent 4 }}
 spec:
@@ -91,7 +91,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}-functions
+  name: {{ $name }}-functions
   labels:
     {{- include "lamppost.labels" $rpc | nindent 4 }}
 spec:

@@ -1,16 +1,15 @@
+{{- if .Values.enabled }}
 {{- $kv := list . "kv" }}
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,28}$" .Release.Name) }}
-{{- fail "the release name is part of the node ids: use at most 29 of a-z 0-9 -, and begin with a letter" }}
-{{- end }}
+{{- $name := include "lamppost.fullname" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote $name }}
   labels:
     {{- include "lamppost.labels" $kv | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
-  serviceName: {{ .Release.Name }}-nodes
+  serviceName: {{ $name }}-nodes
   # A pod without data waits for the others, so no pod may wait for its turn.
   podManagementPolicy: Parallel
   selector:
@@ -27,6 +26,9 @@ spec:
           command: [bash, /etc/lamppost/join/join.sh]
           env:
             {{- include "lamppost.nodeEnv" . | nindent 12 }}
+            {{- if .Values.tlsSecret }}
+            - {name: LAMPPOST_TOKEN_FILE, value: /etc/lamppost/admin/user-admin.token}
+            {{- end }}
           resources: {{ toJson .Values.resources }}
           {{- include "lamppost.containerSecurity" . | nindent 10 }}
           volumeMounts:
@@ -34,6 +36,7 @@ spec:
             - {name: join, mountPath: /etc/lamppost/join, readOnly: true}
             {{- if .Values.tlsSecret }}
             - {name: tls, mountPath: /etc/lamppost/tls, readOnly: true}
+            - {name: admin, mountPath: /etc/lamppost/admin, readOnly: true}
             {{- end }}
       containers:
         - name: node
@@ -60,10 +63,24 @@ spec:
             {{- end }}
       volumes:
         - name: join
-          configMap: {name: {{ .Release.Name }}-join}
+          configMap: {name: {{ $name }}-join}
         {{- with .Values.tlsSecret }}
+        - name: admin
+          secret:
+            secretName: {{ quote . }}
+            items: [{key: user-admin.token, path: user-admin.token}]
+        # The list keeps all tokens out. It includes nodes that do not exist yet, so that scaling restarts no pod.
         - name: tls
-          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+          secret:
+            secretName: {{ quote . }}
+            optional: true
+            items:
+              - {key: ca.crt, path: ca.crt}
+              - {key: access, path: access}
+              {{- range until (int (max 16 $.Values.replicas)) }}
+              - {key: node-{{ $name }}-{{ . }}.crt, path: node-{{ $name }}-{{ . }}.crt}
+              - {key: node-{{ $name }}-{{ . }}.key, path: node-{{ $name }}-{{ . }}.key}
+              {{- end }}
         {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1
@@ -82,7 +99,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}-join
+  name: {{ $name }}-join
   labels:
     {{- include "lamppost.labels" $kv | nindent 4 }}
 data:
@@ -94,7 +111,7 @@ data:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ $name }}-nodes
   labels:
     {{- include "lamppost.labels" $kv | nindent 4 }}
 spec:
@@ -109,7 +126,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote $name }}
   labels:
     {{- include "lamppost.labels" $kv | nindent 4 }}
 spec:
@@ -125,7 +142,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote $name }}
   labels:
     {{- include "lamppost.labels" $kv | nindent 4 }}
 spec:
@@ -133,3 +150,4 @@ spec:
   selector:
     matchLabels:
       {{- include "lamppost.selector" $kv | nindent 6 }}
+{{- end }}

@@ -1,8 +1,9 @@
-{{- if .Values.podMonitor }}
+{{- if and .Values.enabled .Values.podMonitor }}
+{{- $name := include "lamppost.fullname" . }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote $name }}
   labels:
     {{- include "lamppost.labels" (list . "kv") | nindent 4 }}
 spec:
@@ -10,9 +11,7 @@ spec:
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:
-      app.kubernetes.io/instance: {{ quote .Release.Name }}
-    matchExpressions:
-      - {key: app.kubernetes.io/name, operator: In, values: [lamppost-kv, lamppost-rpc]}
+      lamppost/cluster: {{ quote $name }}
   podMetricsEndpoints:
     - port: metrics
 {{- end }}
