@@ -17,6 +17,7 @@
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/codec/codec.h"
+#include "services/security/gate.h"
 #include "services/server/call_context.h"
 
 namespace lamppost::kv {
@@ -82,23 +83,19 @@ ServerUnaryReactor* KvServiceImpl::Get(Context* context, const Bytes* in, Bytes*
 }
 
 ServerUnaryReactor* KvServiceImpl::Scan(Context* context, const Bytes* in, Bytes* out) {
-  const auto queue = [this](std::unique_ptr<ScanCall> call) { QueueScan(std::move(call)); };
+  const auto queue = [this, context](std::unique_ptr<ScanCall> call) {
+    QueueScan(security::PeerOf(*context), std::move(call));
+  };
   return AwaitSession<v1::ScanRequest, v1::ScanResponse>(node_context_, context, in, out, Right::kRead,
                                                          queue);
 }
 
-void KvServiceImpl::QueueScan(std::unique_ptr<ScanCall> call) {
-  if (queued_scans_.fetch_add(1) >= kQueuedScansMax) {
-    --queued_scans_;
-    return ScanCall::Fail(std::move(call),
-                          MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
-                                             "too many scans are waiting; retry", kScanRetryDelayMs));
-  }
-  // std::function must be copyable, so the call travels as a raw pointer.
-  scanner_.Post([this, owned = call.release()] {
-    --queued_scans_;
-    RunScan(std::unique_ptr<ScanCall>(owned));
-  });
+void KvServiceImpl::QueueScan(const std::string& peer, std::unique_ptr<ScanCall> call) {
+  std::optional<std::unique_ptr<ScanCall>> rejected = scans_.Push(peer, std::move(call));
+  if (!rejected) return scanner_.Post([this] { RunScan(scans_.Pop()); });
+  ScanCall::Fail(*std::move(rejected),
+                 MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
+                                    "too many scans are waiting; retry", kScanRetryDelayMs));
 }
 
 void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
@@ -207,7 +204,7 @@ class Page {
 
   // Whether the key belongs to this page, and not to the next one.
   bool HasRoomFor(absl::string_view key, const RecordView& record) const {
-    if (visits_ == kPageVisitsMax) return false;
+    if (visits_ == kPageVisitsMax || visited_bytes_ >= kPageVisitedBytesMax) return false;
     const int taken = response_->entries_size() + response_->groups_size();
     if (!record.IsVisible(now_unix_ms_) || taken == 0 || ContinuesGroup(key)) return true;
     return taken < static_cast<int>(size_max_) && bytes_ + SizeOf(key, record) <= bytes_max_;
@@ -216,6 +213,7 @@ class Page {
   // stored_bytes: of the key and the record.
   void Add(absl::string_view key, const RecordView& record, size_t stored_bytes, const Timestamp& version) {
     ++visits_;
+    visited_bytes_ += stored_bytes;
     if (!record.IsVisible(now_unix_ms_))
       return response_->set_absent_bytes(response_->absent_bytes() + stored_bytes);
     if (request_.count_only()) return response_->set_count(response_->count() + 1);
@@ -264,6 +262,7 @@ class Page {
   const uint64_t now_unix_ms_ = UnixMs();
   uint64_t bytes_ = 0;
   uint32_t visits_ = 0;
+  uint64_t visited_bytes_ = 0;
 };
 
 }  // namespace

@@ -1,13 +1,13 @@
 // Implements KvService with gRPC's callback API. Writes go to the driver, and Get reads the store on the
 // calling thread. Scans have a thread of their own, because a page can take a thousand times as long as a
-// Get: on gRPC's few threads, they would delay all other calls.
+// Get: on gRPC's few threads, they would delay all other calls. Connections take turns there, page by page.
 #ifndef LAMPPOST_SERVICES_KV_SERVER_CALLS_KV_SERVICE_H_
 #define LAMPPOST_SERVICES_KV_SERVER_CALLS_KV_SERVICE_H_
 
 #include <algorithm>
-#include <atomic>
 #include <functional>
 #include <memory>
+#include <string>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -21,6 +21,7 @@
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/server/calls/bulk_write.h"
+#include "services/kv/server/calls/fair_queue.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/calls/session_gate.h"
 #include "services/kv/server/calls/watch.h"
@@ -49,7 +50,7 @@ class KvServiceImpl : public RawKvService {
   using Context = grpc::CallbackServerContext;
   using Bytes = grpc::ByteBuffer;
 
-  // Further scans get RESOURCE_EXHAUSTED (OVERLOADED).
+  // Beyond it, the newest scan of the connection with the most gets RESOURCE_EXHAUSTED (OVERLOADED).
   static constexpr size_t kQueuedScansMax = 1000;
 
   // All must outlive the service.
@@ -94,7 +95,7 @@ class KvServiceImpl : public RawKvService {
   using ScanCall = RawCall<v1::ScanRequest, v1::ScanResponse>;
 
   absl::Status ReadKey(const v1::GetRequest& request, v1::GetResponse* response) const;
-  void QueueScan(std::unique_ptr<ScanCall> call);
+  void QueueScan(const std::string& peer, std::unique_ptr<ScanCall> call);
   void RunScan(std::unique_ptr<ScanCall> call);
 
   const Limits limits_;
@@ -103,7 +104,7 @@ class KvServiceImpl : public RawKvService {
   const StatusFn status_;
   BulkService bulks_;
   WatchService watches_;
-  std::atomic<size_t> queued_scans_{0};
+  FairQueue<std::unique_ptr<ScanCall>> scans_{kQueuedScansMax};
   WorkerThread scanner_;  // Last, so that it ends first.
 };
 
@@ -294,8 +295,9 @@ constexpr uint32_t kPageSizeDefault = 1000;
 constexpr uint32_t kPageSizeMax = 10000;
 constexpr uint32_t kPageBytesDefault = 1u << 20;
 constexpr uint32_t kPageBytesMax = 3u << 20;
-// The number of keys that a page may visit, deleted ones included. Limits the time for a page.
+// The keys that a page may visit, deleted ones included, and their stored size. These limit its time.
 constexpr uint32_t kPageVisitsMax = 100000;
+constexpr uint32_t kPageVisitedBytesMax = 16u << 20;
 
 // Reads the requested page of a Scan. Does not wait for the request's session. `session`: computes the
 // session of the response; must be new. INVALID_ARGUMENT: SCAN_RANGE_INVALID, PAGE_TOKEN_INVALID. DATA_LOSS

@@ -322,6 +322,22 @@ TEST_F(ScanTest, SessionCoversNoWriteThatThePageLacks) {
   EXPECT_EQ(response.session().version_vector_size(), 0);
 }
 
+TEST(FairQueue, ServesAnotherClientSoonEvenIfItIsFull) {
+  FairQueue<int> queue(4);
+  for (int item = 1; item <= 4; ++item) EXPECT_EQ(queue.Push("greedy", item), std::nullopt);
+  EXPECT_EQ(queue.Push("greedy", 5), 5);
+  EXPECT_EQ(queue.Push("modest", 10), 4);
+  for (const int item : {1, 10, 2, 3}) EXPECT_EQ(queue.Pop(), item);
+}
+
+TEST_F(ScanTest, EndsAPageAfterLargeValuesEvenIfItOmitsThem) {
+  for (char key = 'a'; key <= 'z'; ++key) Put({key}, std::string(1 << 20, 'v'));
+  v1::ScanRequest request;
+  request.set_keys_only(true);
+  EXPECT_EQ(Keys(request).size(), 16u);
+  EXPECT_EQ(AllKeys(request, 100).size(), 26u);
+}
+
 // Begins with one scan that is stuck in the store, a full queue behind it, and one scan too many.
 class QueuedScansTest : public ::testing::Test {
  protected:
