@@ -1,7 +1,7 @@
 #include "services/kv/redis/batch.h"
 
 #include <algorithm>
-#include <memory>
+#include <chrono>
 
 #include "services/common/check.h"
 
@@ -11,6 +11,8 @@ namespace {
 constexpr size_t kBatchJobsMax = 1024;
 constexpr size_t kBatchBytesMax = size_t{1} << 20;  // Of the requests.
 constexpr size_t kBatchWorkBytesMax = size_t{4} << 20;
+constexpr uint64_t kTurnMs = 2;
+constexpr std::chrono::seconds kLongScan{1};
 
 }  // namespace
 
@@ -43,7 +45,10 @@ void Batch::Start(std::function<void()> on_done) {
   for (Entry& entry : entries_) {
     if (entry.is_finished) continue;
     Proposal proposal;
-    proposal.transact = [&entry](Transaction* transaction) { return entry.Transact(transaction); };
+    proposal.transact = [this, &entry](Transaction* transaction) {
+      return entry.Transact(transaction,
+                            {hub_->options().store, hub_->cursors(), hub_->options().value_bytes_max});
+    };
     hub_->Propose({std::move(proposal), entry.job.bytes, &entry});
   }
 }
@@ -55,33 +60,43 @@ void Batch::RunScans() {
     if (!entry.is_finished) unfinished.push_back(&entry);
   }
   for (Entry* const entry : unfinished) {
-    absl::Status status =
-        is_cancelled_ ? absl::CancelledError() : CheckReady(hub_->options().driver->readiness());
-    if (status.ok()) {
-      const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
-      const std::unique_ptr<StoreReader> snapshot = hub_->options().store->Snapshot();
-      Transaction transaction(snapshot.get(), /*table=*/nullptr, UnixMs());
-      status = entry->Transact(&transaction).status();
-      hub_->options().driver->requests()->RecordSince(began);
-    }
+    const absl::Status status = is_paused_ ? absl::OkStatus() : RunTurn(entry);
+    if (!status.ok() || entry->is_finished) view_.reset();
     entry->Done(status.ok() ? absl::StatusOr<WriteResult>(WriteResult()) : status);
   }
 }
 
-absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* transaction) {
+absl::Status Batch::RunTurn(Entry* entry) {
+  const Options& options = hub_->options();
+  if (is_cancelled_) return absl::CancelledError();
+  if (absl::Status status = CheckReady(options.driver->readiness()); !status.ok()) return status;
+  const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
+  if (entry->job.pause == nullptr) view_ = {options.store->Snapshot(), UnixMs(), now};
+  if (ends_long_scans_ && now - view_->began > kLongScan) {
+    return absl::CancelledError(
+        "the scan was stopped, because the client has closed its side of the connection; keep it open");
+  }
+  Transaction transaction(view_->snapshot.get(), /*table=*/nullptr, view_->unix_ms);
+  const Turn turn = {view_->snapshot.get(), hub_->cursors(), options.value_bytes_max,
+                     MonotonicMs() + kTurnMs};
+  const absl::Status status = entry->Transact(&transaction, turn).status();
+  if (entry->is_finished) options.driver->requests()->RecordSince(view_->began);
+  return status;
+}
+
+absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* transaction, const Turn& turn) {
   Hub* const hub = batch_->hub_;
   const Options& options = hub->options();
   batch_->is_paused_ |=
       batch_->work_bytes_ >= kBatchWorkBytesMax || hub->batch_work_bytes() >= options.RequestBytesMax();
   if (batch_->is_paused_) return std::vector<Operation>();
-  Reply writer(&reply, version_, options.ReplyBytesMax());
-  absl::StatusOr<std::vector<Operation>> operations =
-      job.Run(transaction, hub->cursors(), options.value_bytes_max, &writer);
-  if (writer.errors() > 0) hub->statistics().errors += writer.errors();
-  const size_t work_bytes = reply.size() + transaction->work_bytes();
+  const size_t earlier_bytes = reply.size();
+  absl::StatusOr<std::vector<Operation>> operations = job.Run(transaction, turn, &writer_);
+  const size_t work_bytes = reply.size() - earlier_bytes + transaction->work_bytes();
   batch_->work_bytes_ += work_bytes;
   hub->batch_work_bytes() += work_bytes;
-  is_finished = job.continue_at.empty();
+  is_finished = job.continue_at.empty() && job.pause == nullptr;
+  if (is_finished && writer_.errors() > 0) hub->statistics().errors += writer_.errors();
   batch_->is_paused_ = !is_finished;
   return operations;
 }
@@ -111,6 +126,8 @@ void Batch::TakeReplies(std::string* out, int* database, Timestamp* last_write) 
     if (entry.job.database != entry.first_database) *database = entry.job.database;
     if (entry.written.counter != 0) *last_write = std::move(entry.written);
   }
+  const Job::Pause* const pause = empty() ? nullptr : entries_.front().job.pause.get();
+  paused_bytes_ = pause == nullptr ? 0 : entries_.front().reply.capacity() + pause->scan.matches.capacity();
 }
 
 }  // namespace lamppost::kv::redis

@@ -2,7 +2,8 @@
 //
 // Each job is a transaction of its own, so the effect of a pipeline does not depend on how TCP has split it.
 // The jobs reach the driver together, so they share a commit. A batch pauses when its values become large or
-// a command needs another step; the remaining jobs then run after the next Start.
+// a command needs another step; the remaining jobs then run after the next Start. A long scan pauses after
+// each turn of a few milliseconds, so all connections share the thread for scans.
 //
 // Belongs to the server's thread. While it is running, call only IsRunning, IsCommitting, bytes and Cancel.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_BATCH_H_
@@ -12,6 +13,8 @@
 #include <cstddef>
 #include <functional>
 #include <list>
+#include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -32,7 +35,7 @@ class Batch {
   bool IsCommitting() const { return IsRunning() && writes_; }
   // Whether the next command may join. Not after an EXEC that may select another database.
   bool IsOpen() const;
-  size_t bytes() const { return bytes_; }
+  size_t bytes() const { return bytes_ + paused_bytes_; }
 
   // REQUIRES: empty or IsOpen.
   void Add(Job job, Resp version);
@@ -45,6 +48,9 @@ class Batch {
 
   // Skips the scans that have not begun, because the client is gone.
   void Cancel() { is_cancelled_ = true; }
+  // From now on, a scan fails after a second. A client that has closed its connection looks the same as one
+  // that has only finished sending, and the latter still expects replies.
+  void EndLongScans() { ends_long_scans_ = true; }
 
   // Removes the finished jobs at the front, and appends their replies. Updates *database after a SELECT, and
   // *last_write after a write.
@@ -53,9 +59,13 @@ class Batch {
  private:
   class Entry : public WriteWaiter {
    public:
-    Entry(Batch* batch, Job job, Resp version) : job(std::move(job)), batch_(batch), version_(version) {}
+    Entry(Batch* batch, Job job, Resp version)
+        : job(std::move(job)),
+          batch_(batch),
+          version_(version),
+          writer_(&reply, version, batch->hub_->options().ReplyBytesMax()) {}
 
-    absl::StatusOr<std::vector<Operation>> Transact(Transaction* transaction);
+    absl::StatusOr<std::vector<Operation>> Transact(Transaction* transaction, const Turn& turn);
     void Done(const absl::StatusOr<WriteResult>& result) override;
     bool SendsAnswer() const override { return false; }
 
@@ -69,14 +79,24 @@ class Batch {
    private:
     Batch* const batch_;
     const Resp version_;
+    Reply writer_;
+  };
+  // The moment that a job on the thread for scans sees in all its turns.
+  struct View {
+    std::unique_ptr<StoreReader> snapshot;
+    uint64_t unix_ms;
+    RequestMeter::Clock::time_point began;
   };
 
   void RunScans();
+  absl::Status RunTurn(Entry* entry);
   void Finish();
 
   Hub* const hub_;
   std::list<Entry> entries_;
-  size_t bytes_ = 0;  // Of the jobs and later_replies.
+  size_t bytes_ = 0;         // Of the jobs and later_replies.
+  size_t paused_bytes_ = 0;  // Of the results that a paused job has collected.
+  bool ends_long_scans_ = false;
   bool is_closed_ = false;
   bool writes_ = false;
   std::atomic<bool> is_cancelled_{false};
@@ -86,6 +106,7 @@ class Batch {
   size_t unanswered_ = 0;
   size_t work_bytes_ = 0;
   bool is_paused_ = false;
+  std::optional<View> view_;  // Of the first unfinished job.
 };
 
 }  // namespace lamppost::kv::redis

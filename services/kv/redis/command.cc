@@ -2,16 +2,21 @@
 
 #include <algorithm>
 #include <limits>
+#include <utility>
 
 #include "absl/numeric/int128.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/host.h"
 #include "services/common/text.h"
-#include "services/kv/redis/glob.h"
 
 namespace lamppost::kv::redis {
+
+bool Turn::IsOver() const {
+  return end_ms && MonotonicMs() >= *end_ms;
+}
 
 std::optional<int64_t> Call::Integer(size_t index) const {
   const std::optional<int64_t> number = ParseInteger(request[index]);
@@ -110,13 +115,19 @@ bool CheckPattern(const Call& call, absl::string_view pattern) {
   return false;
 }
 
-bool Matches(const Call& call, absl::string_view pattern, absl::string_view name) {
-  const bool is_key = call.Is(0, "scan") || call.Is(0, "keys");
-  // A field can be far longer than a key.
-  if (call.continue_at == nullptr || !is_key) call.transaction.AddWork(pattern.size() * name.size() / 4);
-  // In Redis, the empty name does not match "**".
-  return call.transaction.status().ok() && MatchesGlob(pattern, name) &&
-         !(name.empty() && pattern.size() > 1);
+NameFilter::NameFilter(const Call& call, absl::string_view pattern)
+    : transaction_(&call.transaction),
+      counts_matches_(!call.turn.end_ms || !(call.Is(0, "scan") || call.Is(0, "keys"))),
+      rejects_empty_(pattern.size() > 1),
+      glob_(pattern, &work_) {
+  transaction_->AddWork(std::exchange(work_, 0));
+}
+
+bool NameFilter::Matches(absl::string_view name) {
+  if (!transaction_->status().ok() || (name.empty() && rejects_empty_)) return false;
+  const bool matches = glob_.Matches(name, &work_);
+  if (counts_matches_) transaction_->AddWork(std::exchange(work_, 0));
+  return matches;
 }
 
 }  // namespace lamppost::kv::redis

@@ -14,11 +14,42 @@
 #include "absl/types/span.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/redis/databases.h"
+#include "services/kv/redis/glob.h"
 #include "services/kv/redis/reply.h"
 #include "services/kv/redis/request_parser.h"
 #include "services/kv/redis/scan_cursors.h"
 
 namespace lamppost::kv::redis {
+
+// The keys of a database that have a value.
+struct KeyCounts {
+  size_t keys = 0;
+  size_t expiring = 0;
+  double ttl_sum_ms = 0;
+};
+
+// The progress of a command that scans. When its turn is over, the command sets is_paused and does not reply.
+// It is then called again with this state, in a new transaction on the same snapshot.
+struct ScanState {
+  bool is_paused = false;
+  std::string position;  // The stored key at which to continue.
+  KeyCounts counts;      // Of the keys before the position.
+  std::string matches;   // Their names that match, as elements of a reply.
+  size_t match_count = 0;
+  std::optional<CursorSearch> search;  // For SCAN, until it knows its position.
+  int database = 0;                    // For INFO, which counts one after the other.
+};
+
+// The surroundings of a job's transaction.
+struct Turn {
+  const StoreReader* store;  // The committed data.
+  ScanCursors* cursors;
+  size_t value_bytes_max;
+  // By MonotonicMs. Unset: the job cannot pause, so only the limits of the transaction bound it.
+  std::optional<uint64_t> end_ms = std::nullopt;
+
+  bool IsOver() const;
+};
 
 // One execution of a command, which appends one value to the reply.
 struct Call {
@@ -26,8 +57,8 @@ struct Call {
   Transaction& transaction;
   Reply& reply;
   int& database;
-  ScanCursors& cursors;
-  size_t value_bytes_max;
+  const Turn& turn;
+  ScanState& scan;
   // Null within MULTI. Otherwise a command may work in steps: it stores where to continue and does not reply,
   // and is called again in a new transaction. Empty at the first call and after the last one.
   std::string* continue_at;
@@ -91,16 +122,25 @@ struct ScanOptions {
 std::optional<uint64_t> ParseCursor(const Call& call, size_t index);
 std::optional<ScanOptions> ParseScanOptions(const Call& call, size_t cursor_index);
 bool CheckPattern(const Call& call, absl::string_view pattern);
-// Whether a key or field matches. Counts as work of the transaction if other writes may be waiting.
-bool Matches(const Call& call, absl::string_view pattern, absl::string_view name);
 
-// The keys of a database that have a value.
-struct KeyCounts {
-  size_t keys = 0;
-  size_t expiring = 0;
-  double ttl_sum_ms = 0;
+// Matches keys or fields. That counts as work of the transaction, except for keys in a job that can pause.
+class NameFilter {
+ public:
+  // REQUIRES: CheckPattern. The call must outlive the filter.
+  NameFilter(const Call& call, absl::string_view pattern);
+
+  bool Matches(absl::string_view name);
+
+ private:
+  Transaction* const transaction_;
+  const bool counts_matches_;
+  const bool rejects_empty_;  // In Redis, the empty name does not match "**".
+  size_t work_ = 0;           // Not added to the transaction yet.
+  const Glob glob_;
 };
-KeyCounts CountKeys(int database, Transaction* transaction);
+
+// Adds the keys of a database to ScanState::counts. Returns false if the command has paused.
+bool CountKeys(const Call& call, int database);
 
 inline constexpr absl::string_view kSyntaxError = "ERR syntax error";
 inline constexpr absl::string_view kNotAnInteger = "ERR value is not an integer or out of range";

@@ -1,61 +1,81 @@
 #include "services/kv/redis/glob.h"
 
 #include <algorithm>
-#include <optional>
-#include <utility>
 
 #include "absl/strings/strip.h"
+#include "services/common/check.h"
 
 namespace lamppost::kv::redis {
 namespace {
 
-// Consumes a set behind its opening bracket. The end of the pattern closes it, too. As in Redis on x86, bytes
-// are signed in ranges.
-bool TakeSet(absl::string_view* pattern, signed char byte) {
-  const bool is_negated = absl::ConsumePrefix(pattern, "^");
-  bool matches = false;
+constexpr size_t kWordBits = 64;
+
+// Consumes the members of a set and its closing bracket, and calls `add` for each byte of the set. The end of
+// the pattern closes it, too. As in Redis on x86, bytes are signed in ranges.
+template <typename Add>
+void TakeSet(absl::string_view* pattern, Add add) {
   while (!pattern->empty() && !absl::ConsumePrefix(pattern, "]")) {
     const bool is_escaped = pattern->size() >= 2 && absl::ConsumePrefix(pattern, "\\");
     const bool is_range = !is_escaped && pattern->size() >= 3 && (*pattern)[1] == '-';
-    const auto first = static_cast<signed char>(pattern->front());
-    const auto last = static_cast<signed char>((*pattern)[is_range ? 2 : 0]);
-    matches |= byte >= std::min(first, last) && byte <= std::max(first, last);
+    const int first = static_cast<signed char>(pattern->front());
+    const int last = static_cast<signed char>((*pattern)[is_range ? 2 : 0]);
+    for (int byte = std::min(first, last); byte <= std::max(first, last); ++byte) add(byte);
     pattern->remove_prefix(is_range ? 3 : 1);
   }
-  return matches != is_negated;
-}
-
-// Consumes an element other than a star, and returns whether it matches the byte.
-bool TakeElement(absl::string_view* pattern, char byte) {
-  if (absl::ConsumePrefix(pattern, "?")) return true;
-  if (absl::ConsumePrefix(pattern, "[")) return TakeSet(pattern, static_cast<signed char>(byte));
-  if (pattern->size() >= 2) absl::ConsumePrefix(pattern, "\\");
-  const char literal = pattern->front();
-  pattern->remove_prefix(1);
-  return literal == byte;
 }
 
 }  // namespace
 
-// After a mismatch, only the latest star takes another byte, so there is no exponential backtracking
-// (R. Cox, "Glob Matching Can Be Simple And Fast Too", 2017).
-bool MatchesGlob(absl::string_view pattern, absl::string_view text) {
-  std::optional<std::pair<absl::string_view, absl::string_view>> retry;  // The pattern and the text.
-  while (!text.empty()) {
+Glob::Glob(absl::string_view pattern, size_t* work) {
+  LAMPPOST_CHECK(pattern.size() <= kPatternBytesMax, "commands reject long patterns");
+  *work += sizeof(Word) + pattern.size() * 256 / 3;  // A range of three bytes can list all bytes.
+  while (!pattern.empty()) {
+    Word& word = words_.back();
+    const uint64_t bit = uint64_t{1} << (elements_ % kWordBits);
+    const auto add = [&](int byte) { word.lists[static_cast<uint8_t>(byte)] |= bit; };
     if (absl::ConsumePrefix(&pattern, "*")) {
-      if (pattern.empty()) return true;
-      retry = {pattern, text};
-    } else if (!pattern.empty() && TakeElement(&pattern, text.front())) {
-      text.remove_prefix(1);
-    } else if (retry) {
-      retry->second.remove_prefix(1);
-      pattern = retry->first;
-      text = retry->second;
+      word.follows_star |= bit;
+      continue;
+    }
+    if (absl::ConsumePrefix(&pattern, "?")) {
+      word.is_negated |= bit;
+    } else if (absl::ConsumePrefix(&pattern, "[")) {
+      if (absl::ConsumePrefix(&pattern, "^")) word.is_negated |= bit;
+      TakeSet(&pattern, add);
     } else {
-      return false;
+      if (pattern.size() >= 2) absl::ConsumePrefix(&pattern, "\\");
+      add(pattern.front());
+      pattern.remove_prefix(1);
+    }
+    if (++elements_ % kWordBits == 0) words_.emplace_back();
+  }
+}
+
+// Shift-And (R. Baeza-Yates and G. Gonnet, "A new approach to text searching", 1992). Bit N of `reached` says
+// that the first N elements can match the text so far. A star keeps its bit set.
+bool Glob::Matches(absl::string_view text, size_t* work) const {
+  constexpr size_t kWorkForACall = 16;
+  constexpr size_t kWorkForAWord = 2;
+  *work += kWorkForACall;
+  if (text.size() < elements_) return false;
+  const size_t last = words_.size() - 1;
+  const uint64_t end = uint64_t{1} << (elements_ % kWordBits);
+  const uint64_t final_star = end & words_[last].follows_star;
+  uint64_t reached[kPatternBytesMax / kWordBits + 1] = {1};
+  size_t read = 0;
+  for (uint64_t any = 1; any != 0 && read < text.size() && (reached[last] & final_star) == 0; ++read) {
+    any = 0;
+    uint64_t carry = 0;
+    for (size_t i = 0; i <= last; ++i) {
+      const Word& word = words_[i];
+      const uint64_t matched = reached[i] & (word.lists[static_cast<uint8_t>(text[read])] ^ word.is_negated);
+      reached[i] = matched << 1 | carry | (reached[i] & word.follows_star);
+      carry = matched >> (kWordBits - 1);
+      any |= reached[i];
     }
   }
-  return pattern.find_first_not_of('*') == absl::string_view::npos;
+  *work += read * words_.size() * kWorkForAWord;
+  return (reached[last] & end) != 0;
 }
 
 }  // namespace lamppost::kv::redis

@@ -15,6 +15,7 @@ constexpr uint64_t kOfferBytesMax = uint64_t{1} << 20;
 constexpr uint64_t kOfferRetryMs = 2;
 constexpr size_t kUnpublishedBytesMax = size_t{16} << 20;
 constexpr size_t kEventsInATurn = 500;
+constexpr size_t kEventWorkInATurn = size_t{2} << 20;
 
 size_t BytesOfEvent(const KeyEvent& event) {
   return sizeof(event) + event.key.size();
@@ -112,12 +113,19 @@ void Hub::CountHolders(const PeerCounts& peers) {
 
 // Between two turns, the subscribers' connections send, and other clients are served.
 void Hub::PublishSome() {
-  for (size_t i = 0; i < kEventsInATurn && !events_.empty(); ++i) {
-    notifications_.Publish(events_.front(), [this](uint64_t client, const Notifications::Message& message) {
-      sessions_.at(client)->Deliver(message);
-    });
+  size_t work = 0;
+  for (size_t i = 0; i < kEventsInATurn && work < kEventWorkInATurn && !events_.empty(); ++i) {
+    work += notifications_.Publish(events_.front(),
+                                   [this](uint64_t client, const Notifications::Message& message) {
+                                     sessions_.at(client)->Deliver(message);
+                                   });
     unpublished_bytes_ -= BytesOfEvent(events_.front());
     events_.pop_front();
+  }
+  // Otherwise the patterns of one client could cost all subscribers their connections.
+  if (work >= kEventWorkInATurn && unpublished_bytes_ > kUnpublishedBytesMax / 4) {
+    if (const std::optional<uint64_t> client = notifications_.CostliestClient())
+      sessions_.at(*client)->Abort("notifications fall behind, and this connection has the most patterns");
   }
   if (!events_.empty()) post_(0, [this] { PublishSome(); });
 }

@@ -117,7 +117,7 @@ class Hub {
   const uint64_t started_ms_ = MonotonicMs();
   Commands commands_;
   Statistics statistics_;
-  ScanCursors cursors_;
+  ScanCursors cursors_{std::hash<std::string>()(options_.node_id) + started_ms_};
   std::atomic<size_t> batch_work_bytes_{0};
   std::atomic<size_t> unpublished_bytes_{0};  // Of the events on their way to subscribers.
 

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 
@@ -15,26 +16,40 @@ void Job::Add(const Command* command, Request request) {
   invocations.push_back({command, std::move(request)});
 }
 
-absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, ScanCursors* cursors,
-                                                size_t value_bytes_max, Reply* reply) {
-  const bool is_aborted = std::any_of(watched.begin(), watched.end(), [&](const WatchedKey& each) {
-    return transaction->VersionOf(each.key) != each.version;
-  });
+absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const Turn& turn, Reply* reply) {
+  LAMPPOST_CHECK(!turn.end_ms || (flags & Command::kWrites) == 0, "a job that writes does not pause");
+  const bool is_aborted =
+      pause == nullptr && std::any_of(watched.begin(), watched.end(), [&](const WatchedKey& each) {
+        return transaction->VersionOf(each.key) != each.version;
+      });
   if (is_aborted) {
     reply->NullArray();
-    return transaction->TakeOperations(value_bytes_max);
+    return transaction->TakeOperations(turn.value_bytes_max);
   }
-  if (is_exec) reply->Array(invocations.size());
-  for (auto& [command, request] : invocations) {
-    command->run({request, *transaction, *reply, database, *cursors, value_bytes_max,
-                  is_exec ? nullptr : &continue_at});
+  if (is_exec && pause == nullptr) reply->Array(invocations.size());
+  Pause state = pause == nullptr ? Pause() : std::move(*std::exchange(pause, nullptr));
+  for (const size_t first = state.invocation; state.invocation < invocations.size(); ++state.invocation) {
+    auto& [command, request] = invocations[state.invocation];
+    state.scan.is_paused = state.invocation > first && turn.IsOver();
+    if (!state.scan.is_paused)
+      command->run(
+          {request, *transaction, *reply, database, turn, state.scan, is_exec ? nullptr : &continue_at});
+    // All turns of an EXEC share the limit of one transaction.
+    if (state.work_bytes + transaction->work_bytes() > Transaction::kWorkBytesMax)
+      transaction->AddWork(state.work_bytes);
     if (!transaction->status().ok()) break;
+    if (state.scan.is_paused) {
+      if (is_exec) state.work_bytes += transaction->work_bytes();
+      pause = std::make_unique<Pause>(std::move(state));
+      break;
+    }
+    if ((command->flags & Command::kScans) != 0) state.scan = {};
     if (!reply->IsTooLarge()) continue;
     return absl::InvalidArgumentError(
         absl::StrCat("the reply would have more than the allowed ", reply->bytes_max(),
                      " bytes, so nothing was changed; read fewer keys at once"));
   }
-  return transaction->TakeOperations(value_bytes_max);
+  return transaction->TakeOperations(turn.value_bytes_max);
 }
 
 // Clients retry after LOADING. MISCONF is the error of Redis for a disk that it cannot write to.

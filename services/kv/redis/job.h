@@ -1,8 +1,9 @@
-// The work of one transaction: a single command, or the commands between MULTI and EXEC. A plain value.
+// The work of one transaction: a single command, or the commands between MULTI and EXEC.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_JOB_H_
 #define LAMPPOST_SERVICES_KV_REDIS_JOB_H_
 
 #include <cstddef>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -26,6 +27,13 @@ struct Job {
     Timestamp version;  // Transaction::VersionOf at the time of WATCH.
   };
 
+  // The state of a job between two turns.
+  struct Pause {
+    size_t invocation = 0;  // The first one without a reply.
+    size_t work_bytes = 0;  // Of the earlier transactions of an EXEC.
+    ScanState scan;
+  };
+
   absl::InlinedVector<Invocation, 1> invocations;
   bool is_exec = false;  // The reply is an array, or null if a watched key has changed.
   std::vector<WatchedKey> watched;
@@ -33,13 +41,15 @@ struct Job {
   size_t bytes = 0;         // Of all requests.
   int database = 0;         // SELECT changes it.
   std::string continue_at;  // See Call. While it is not empty, there is no reply, and Run must be repeated.
+  // While it is set, the reply is incomplete, and Run must be repeated with the same snapshot and time.
+  std::unique_ptr<Pause> pause;
 
   void Add(const Command* command, Request request);
   bool UsesKeys() const { return (flags & (Command::kReads | Command::kWrites)) != 0 || !watched.empty(); }
 
   // Runs the commands, and returns their writes. After an error, the caller must replace the reply.
-  absl::StatusOr<std::vector<Operation>> Run(Transaction* transaction, ScanCursors* cursors,
-                                             size_t value_bytes_max, Reply* reply);
+  // REQUIRES: a job that writes has a turn without an end.
+  absl::StatusOr<std::vector<Operation>> Run(Transaction* transaction, const Turn& turn, Reply* reply);
 };
 
 // Returns the text of the Redis error for an error of the node.

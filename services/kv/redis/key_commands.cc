@@ -18,6 +18,7 @@ namespace {
 constexpr absl::string_view kFirstClientKey = "\x01";
 // A step of SCAN or FLUSHDB skips at most this many deleted and expired keys.
 constexpr size_t kSkipsMax = 4000;
+constexpr size_t kTurnVisitsMax = 10'000;
 
 // Applications delete any number of keys at once. So outside of MULTI, keys that do not fit into one event
 // are deleted in further ones. The position is the next argument and the count so far.
@@ -124,12 +125,16 @@ void Persist(const Call& call) {
   call.transaction.SetExpiry(key, 0);
 }
 
+KeyRange KeysOfDatabase(int database) {
+  return database == 0 ? KeyRange{std::string(kFirstClientKey), ""}
+                       : KeysWithPrefix(DatabasePrefix(database));
+}
+
 // As Transaction::Scan, for the keys of a database from the stored key `start` on. `visit` gets their names.
 // The keys of the other databases lie between those of database 0, whose scan jumps over them.
 std::optional<std::string> ScanDatabase(Transaction* transaction, int database, const std::string& start,
                                         size_t visits_max, Transaction::Visit visit) {
-  KeyRange range =
-      database == 0 ? KeyRange{std::string(kFirstClientKey), ""} : KeysWithPrefix(DatabasePrefix(database));
+  KeyRange range = KeysOfDatabase(database);
   if (range.end.empty() || start < range.end) range.start = std::max(range.start, start);
   while (true) {
     std::optional<int> other;
@@ -146,41 +151,66 @@ std::optional<std::string> ScanDatabase(Transaction* transaction, int database, 
   }
 }
 
-// Collects the names that match a pattern, as long as they fit into the reply.
-class MatchingKeys {
- public:
-  MatchingKeys(const Call& call, absl::string_view pattern) : call_(call), pattern_(pattern) {}
+// As ScanDatabase, from ScanState::position on, which it advances; it is empty at the end of the database.
+// Pauses the command when the turn is over, but not before it has made progress.
+void ScanInTurn(const Call& call, int database, size_t visits_max, Transaction::Visit visit) {
+  constexpr size_t kKeysForAClockReading = 8;
+  ScanState& scan = call.scan;
+  size_t keys = 0;
+  const auto visit_in_turn = [&](absl::string_view name, Value::Kind kind, uint64_t expires_unix_ms) {
+    scan.is_paused = ++keys % kKeysForAClockReading == 0 && call.turn.IsOver();
+    return !scan.is_paused && visit(name, kind, expires_unix_ms);
+  };
+  scan.position =
+      ScanDatabase(&call.transaction, database, scan.position, visits_max, visit_in_turn).value_or("");
+}
 
-  bool IsFull() const { return bytes_ > call_.reply.bytes_max(); }
-  void Add(absl::string_view name) {
-    if (!Matches(call_, pattern_, name)) return;
-    bytes_ += name.size() + kLeastBytesForAName;
-    names_.emplace_back(name);
-  }
-  void Send() const {
-    call_.reply.Array(names_.size());
-    for (const std::string& name : names_) call_.reply.Bulk(name);
-  }
+// The same until the end of the database. Deleted keys end a turn, too. Returns false after a pause.
+bool ScanToEnd(const Call& call, int database, Transaction::Visit visit) {
+  ScanInTurn(call, database, call.turn.end_ms ? kTurnVisitsMax : SIZE_MAX, visit);
+  call.scan.is_paused = !call.scan.position.empty();
+  return !call.scan.is_paused;
+}
 
- private:
-  static constexpr size_t kLeastBytesForAName = 6;  // In a reply, so that a full list makes it too large.
-
-  const Call& call_;
-  const absl::string_view pattern_;
-  std::vector<std::string> names_;
-  size_t bytes_ = 0;
-};
+// Returns whether the matches still fit into a reply.
+bool AddMatch(const Call& call, absl::string_view name) {
+  Reply(&call.scan.matches, Resp::k2).Bulk(name);
+  ++call.scan.match_count;
+  return call.scan.matches.size() <= call.reply.bytes_max();
+}
 
 void Keys(const Call& call) {
   if (!CheckPattern(call, call.request[1])) return;
-  MatchingKeys matches(call, call.request[1]);
-  ScanDatabase(&call.transaction, call.database, "", SIZE_MAX,
-               [&](absl::string_view name, Value::Kind, uint64_t) {
-                 matches.Add(name);
-                 return !matches.IsFull();
-               });
-  if (matches.IsFull()) return call.reply.Error("ERR too many keys match for one reply; use SCAN");
-  matches.Send();
+  NameFilter filter(call, call.request[1]);
+  bool fits = true;
+  const auto visit = [&](absl::string_view name, Value::Kind, uint64_t) {
+    if (filter.Matches(name)) fits = AddMatch(call, name);
+    return fits;
+  };
+  if (ScanToEnd(call, call.database, visit))
+    return call.reply.Array(call.scan.match_count, call.scan.matches);
+  if (fits) return;
+  call.scan.is_paused = false;
+  call.reply.Error("ERR too many keys match for one reply; use SCAN");
+}
+
+// Sets ScanState::position to the key of the cursor. Returns false after a pause or an error.
+bool FindCursor(const Call& call, uint64_t cursor) {
+  constexpr size_t kWorkForAKey = Transaction::kWorkBytesMax / Transaction::kVisitsMax;
+  ScanState& scan = call.scan;
+  if (cursor == 0 || !scan.position.empty()) return true;
+  if (!scan.search)
+    scan.search = call.turn.cursors->Search(cursor, call.database, KeysOfDatabase(call.database));
+  const auto may_continue = [&](size_t bytes) {
+    if (!call.turn.end_ms) call.transaction.AddWork(kWorkForAKey + bytes);
+    return call.transaction.status().ok() && !call.turn.IsOver();
+  };
+  call.transaction.Fail(scan.search->Continue(*call.turn.store, may_continue));
+  scan.position = scan.search->key();
+  scan.is_paused = !scan.search->IsOver();
+  if (!scan.is_paused && scan.position.empty())
+    call.reply.Error("ERR invalid cursor: this node does not have its key; start again with cursor 0");
+  return !scan.position.empty();
 }
 
 void Scan(const Call& call) {
@@ -188,22 +218,24 @@ void Scan(const Call& call) {
   if (!cursor) return;
   const std::optional<ScanOptions> options = ParseScanOptions(call, 1);
   if (!options) return;
-  MatchingKeys matches(call, options->pattern);
-  size_t left = options->count;
+  NameFilter filter(call, options->pattern);
+  if (!FindCursor(call, *cursor)) return;
+  ScanState& scan = call.scan;
   const auto visit = [&](absl::string_view name, Value::Kind kind, uint64_t) {
-    if (left-- == 0) return false;
-    if (!options->type || absl::EqualsIgnoreCase(*options->type, TypeOf(kind))) matches.Add(name);
-    return true;
+    if (scan.counts.keys++ == options->count) return false;
+    const bool has_type = !options->type || absl::EqualsIgnoreCase(*options->type, TypeOf(kind));
+    return !has_type || !filter.Matches(name) || AddMatch(call, name);
   };
-  std::optional<std::string> next = ScanDatabase(&call.transaction, call.database, call.cursors.Find(*cursor),
-                                                 options->count + kSkipsMax, visit);
+  ScanInTurn(call, call.database, options->count + kSkipsMax, visit);
+  if (scan.is_paused) return;
   call.reply.Array(2);
-  call.reply.Bulk(absl::StrCat(next ? call.cursors.Remember(*std::move(next)) : 0));
-  matches.Send();
+  call.reply.Bulk(absl::StrCat(
+      scan.position.empty() ? 0 : call.turn.cursors->Next(*cursor, call.database, scan.position)));
+  call.reply.Array(scan.match_count, scan.matches);
 }
 
 void DbSize(const Call& call) {
-  call.reply.Integer(static_cast<int64_t>(CountKeys(call.database, &call.transaction).keys));
+  if (CountKeys(call, call.database)) call.reply.Integer(static_cast<int64_t>(call.scan.counts.keys));
 }
 
 // Deletes the keys that this node has. Outside of MULTI, each step is an event of its own.
@@ -259,17 +291,15 @@ void Time(const Call& call) {
 
 }  // namespace
 
-KeyCounts CountKeys(int database, Transaction* transaction) {
-  KeyCounts counts;
-  ScanDatabase(transaction, database, "", SIZE_MAX,
-               [&](absl::string_view, Value::Kind, uint64_t expires_unix_ms) {
-                 ++counts.keys;
-                 if (expires_unix_ms == 0) return true;
-                 ++counts.expiring;
-                 counts.ttl_sum_ms += static_cast<double>(expires_unix_ms - transaction->now_unix_ms());
-                 return true;
-               });
-  return counts;
+bool CountKeys(const Call& call, int database) {
+  KeyCounts& counts = call.scan.counts;
+  return ScanToEnd(call, database, [&](absl::string_view, Value::Kind, uint64_t expires_unix_ms) {
+    ++counts.keys;
+    if (expires_unix_ms == 0) return true;
+    ++counts.expiring;
+    counts.ttl_sum_ms += static_cast<double>(expires_unix_ms - call.transaction.now_unix_ms());
+    return true;
+  });
 }
 
 absl::Span<const Command> KeyCommands() {

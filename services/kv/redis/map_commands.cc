@@ -150,8 +150,16 @@ void ReadAll(const Call& call, const Collection& collection) {
   ReplyParts(call, fields, kParts);
 }
 
-// As in Redis, a small hash or set comes in one step, whatever the cursor and COUNT. A step does not end
-// before a long name, because the node remembers the name of each cursor.
+// Returns the cursor behind the `count` lowest positions from `cursor` on, or 0 if these are the last.
+uint64_t NextFieldCursor(std::vector<uint64_t> positions, uint64_t cursor, size_t count) {
+  std::erase_if(positions, [&](uint64_t position) { return position < cursor; });
+  if (positions.size() <= count) return 0;
+  const auto last = positions.begin() + static_cast<ptrdiff_t>(count - 1);
+  std::nth_element(positions.begin(), last, positions.end());
+  return *last + 1;
+}
+
+// As in Redis, a small hash or set comes in one step, whatever the cursor and COUNT.
 template <Kind kKind>
 void ScanFields(const Call& call) {
   constexpr size_t kSmallSizeMax = 128;
@@ -163,18 +171,20 @@ void ScanFields(const Call& call) {
   const std::optional<ScanOptions> options = all.empty() ? ScanOptions() : ParseScanOptions(call, 2);
   if (!options) return;
   const bool is_small = all.size() <= kSmallSizeMax;
-  const std::string start = is_small ? "" : call.cursors.Find(*cursor);
-  auto next =
-      std::partition_point(all.begin(), all.end(), [&](const Field& field) { return field.name < start; });
+  const uint64_t start = is_small ? 0 : *cursor;
   // Each step reads the whole value, so it covers at least a hundredth of it.
   const size_t count = is_small ? all.size() : std::max(options->count, all.size() / 100);
+  std::vector<uint64_t> positions;
+  for (const Field& field : all) positions.push_back(FieldPosition(field.name));
+  const uint64_t next = NextFieldCursor(positions, start, count);
+  NameFilter filter(call, options->pattern);
   std::vector<Field> matches;
-  for (size_t visits = 0; next != all.end() && (visits < count || next->name.size() > kKeyBytesMax);
-       ++next, ++visits) {
-    if (Matches(call, options->pattern, ParseStoredField(next->name))) matches.push_back(*next);
+  for (size_t i = 0; i < all.size(); ++i) {
+    const bool is_in_step = positions[i] >= start && (next == 0 || positions[i] < next);
+    if (is_in_step && filter.Matches(ParseStoredField(all[i].name))) matches.push_back(all[i]);
   }
   call.reply.Array(2);
-  call.reply.Bulk(absl::StrCat(next == all.end() ? 0 : call.cursors.Remember(std::string(next->name))));
+  call.reply.Bulk(absl::StrCat(next));
   call.reply.Array(matches.size() * (kKind == Kind::kMap ? 2 : 1));
   ReplyParts(call, matches, kKind == Kind::kMap ? Parts::kBoth : Parts::kNames);
 }

@@ -5,16 +5,19 @@
 #ifndef LAMPPOST_SERVICES_KV_REDIS_NOTIFICATIONS_H_
 #define LAMPPOST_SERVICES_KV_REDIS_NOTIFICATIONS_H_
 
-#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 
 #include "absl/functional/function_ref.h"
+#include "absl/status/status.h"
 #include "absl/strings/string_view.h"
+#include "absl/types/span.h"
 #include "services/kv/core/value/key_events.h"
+#include "services/kv/redis/glob.h"
 
 namespace lamppost::kv::redis {
 
@@ -35,26 +38,37 @@ class Notifications {
   bool Configure(absl::string_view letters);
   std::string configuration() const;
 
-  void Subscribe(ClientId client, Topic topic, const std::string& name);
+  // Each event is compared with all patterns. So this fails, with a text for the client, if subscribing to
+  // these patterns would exceed a limit for all clients together.
+  absl::Status CheckRoom(ClientId client, absl::Span<const std::string> patterns) const;
+  // Adds its cost to *work, as Glob does. REQUIRES: the name has at most kPatternBytesMax bytes.
+  void Subscribe(ClientId client, Topic topic, const std::string& name, size_t* work);
   // REQUIRES: the client has subscribed to it.
   void Unsubscribe(ClientId client, Topic topic, const std::string& name);
-  // The size of all distinct patterns, with which each event is compared.
-  size_t pattern_bytes() const { return pattern_bytes_; }
-  bool HasPattern(const std::string& pattern) const { return subscribers_[1].contains(pattern); }
-  bool HasSubscribers() const { return !subscribers_[0].empty() || !subscribers_[1].empty(); }
+  bool HasSubscribers() const { return !channels_.empty() || !patterns_.empty(); }
+  // Returns the client with the largest share of the patterns, unless all patterns together are cheap.
+  std::optional<ClientId> CostliestClient() const;
 
-  // `deliver` must not change the subscriptions.
-  void Publish(const KeyEvent& event, Deliver deliver) const;
+  // Returns the work of matching and delivering. `deliver` must not change the subscriptions.
+  size_t Publish(const KeyEvent& event, Deliver deliver) const;
 
  private:
+  struct Pattern {
+    Pattern(absl::string_view text, size_t* work) : glob(text, work) {}
+    Glob glob;
+    std::set<ClientId> clients;
+  };
+
   bool Has(char letter) const { return letters_.find(letter) != std::string::npos; }
-  void Send(const std::string& channel, absl::string_view payload, Deliver deliver) const;
+  size_t Send(const std::string& channel, absl::string_view payload, Deliver deliver) const;
 
   static constexpr absl::string_view kAllClasses = "g$lshzxetd";  // What the letter A stands for.
 
-  std::string letters_ = std::string(kAllClasses) + "KE";                 // Without A.
-  std::array<std::map<std::string, std::set<ClientId>>, 2> subscribers_;  // By Topic and name.
-  size_t pattern_bytes_ = 0;
+  std::string letters_ = std::string(kAllClasses) + "KE";  // Without A.
+  std::map<std::string, std::set<ClientId>> channels_;
+  std::map<std::string, Pattern> patterns_;
+  size_t pattern_bytes_ = 0;  // Of all distinct patterns.
+  size_t pattern_subscriptions_ = 0;
 };
 
 }  // namespace lamppost::kv::redis

@@ -61,11 +61,30 @@ TEST(Databases, GiveEachKeyAValidNameOfItsOwn) {
   EXPECT_FALSE(ParseStoredKey("@db0/plain"));
 }
 
-TEST(Glob, DoesNotBacktrackExponentially) {
-  std::string pattern;
-  for (int i = 0; i < 100; ++i) pattern += "a*";
-  EXPECT_FALSE(MatchesGlob(pattern + "b", std::string(1000, 'a')));
-  EXPECT_TRUE(MatchesGlob(pattern + "[^a]", std::string(1000, 'a') + "b"));
+TEST(Glob, DoesNotBacktrack) {
+  std::string stars;
+  for (int i = 0; i < 100; ++i) stars += "a*";
+  const std::string text(1000, 'a');
+  for (const std::string& pattern : {stars, "*" + text.substr(500), "*[" + text + text + "]"}) {
+    size_t work = 0;
+    const Glob glob(pattern + "[^a]", &work);
+    EXPECT_TRUE(glob.Matches(text + "b", &work));
+    work = 0;
+    EXPECT_FALSE(glob.Matches(text, &work));
+    EXPECT_LT(work, 20 * text.size());
+  }
+}
+
+TEST(Glob, MatchesPatternsOfEveryLength) {
+  size_t work = 0;
+  for (size_t size = 0; size + 2 <= kPatternBytesMax; ++size) {
+    const std::string start(size, 'a');
+    EXPECT_TRUE(Glob(start + "?c", &work).Matches(start + "bc", &work)) << size;
+    EXPECT_TRUE(Glob(start + "*c", &work).Matches(start + "cbc", &work)) << size;
+    EXPECT_TRUE(Glob(start + "*", &work).Matches(start, &work)) << size;
+    EXPECT_FALSE(Glob(start + "*c", &work).Matches(start + "cb", &work)) << size;
+    EXPECT_FALSE(Glob(start, &work).Matches(start + "a", &work)) << size;
+  }
 }
 
 }  // namespace

@@ -41,6 +41,13 @@ void Reply::Verbatim(absl::string_view text) {
   absl::StrAppend(out_, kFormat, text, "\r\n");
 }
 
+void Reply::Array(size_t size, absl::string_view elements) {
+  is_too_large_ |= out_->size() - start_ + elements.size() > bytes_max_;
+  if (is_too_large_) return;
+  Array(size);
+  out_->append(elements.data(), elements.size());
+}
+
 void Reply::Map(size_t pairs) {
   if (version_ == Resp::k2) return Array(2 * pairs);
   Header('%', static_cast<int64_t>(pairs));

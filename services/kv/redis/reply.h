@@ -33,6 +33,8 @@ class Reply {
   void NullArray() { out_->append(version_ == Resp::k3 ? "_\r\n" : "*-1\r\n"); }
 
   void Array(size_t size) { Header('*', static_cast<int64_t>(size)); }
+  // A whole array, from elements that are already encoded. They count like a bulk string.
+  void Array(size_t size, absl::string_view elements);
   void Set(size_t size) { Header(version_ == Resp::k3 ? '~' : '*', static_cast<int64_t>(size)); }
   void Push(size_t size) { Header(version_ == Resp::k3 ? '>' : '*', static_cast<int64_t>(size)); }
   void Map(size_t pairs);

@@ -2,24 +2,66 @@
 
 #include <xxhash.h>
 
+#include <algorithm>
+#include <memory>
 #include <utility>
 
 namespace lamppost::kv::redis {
+namespace {
 
-uint64_t ScanCursors::Remember(std::string key) {
-  const uint64_t cursor = XXH3_64bits(key.data(), key.size()) >> 11 | 1;
-  absl::MutexLock lock(&mutex_);
-  if (young_.size() >= kRememberedMin) old_ = std::exchange(young_, {});
-  young_.insert_or_assign(cursor, std::move(key));
-  return cursor;
+uint64_t CursorHash(int database, absl::string_view key) {
+  return std::max<uint64_t>(XXH3_64bits_withSeed(key.data(), key.size(), database) >> 19, 1);
 }
 
-std::string ScanCursors::Find(uint64_t cursor) const {
+}  // namespace
+
+uint64_t FieldPosition(absl::string_view name) {
+  return XXH3_64bits(name.data(), name.size()) >> 12;
+}
+
+bool CursorSearch::Accept(absl::string_view key) {
+  if (CursorHash(database_, key) == cursor_ / ScanCursors::kTags) key_ = std::string(key);
+  return !key_.empty();
+}
+
+absl::Status CursorSearch::Continue(const StoreReader& store, absl::FunctionRef<bool(size_t)> may_continue) {
+  for (; !IsOver(); ranges_.pop_back()) {
+    const KeyRange range = ranges_.back();
+    const std::unique_ptr<Cursor> stored = store.Scan(Space::kData, range.start, range.end);
+    for (; stored->Valid() && !Accept(stored->key()); stored->Next()) {
+      if (may_continue(stored->key().size() + stored->value().size())) continue;
+      ranges_.back().start = std::string(stored->key()) + '\0';
+      return absl::OkStatus();
+    }
+    if (!stored->status().ok()) return stored->status();
+  }
+  return absl::OkStatus();
+}
+
+uint64_t ScanCursors::Next(uint64_t previous, int database, const std::string& key) {
+  absl::MutexLock lock(&mutex_);
+  const uint64_t tag = (previous == 0 ? ++scans_ : previous) % kTags;
+  const uint64_t hash = CursorHash(database, key);
+  if (young_.size() >= kRememberedMin) old_ = std::exchange(young_, {});
+  young_[hash] = key;
+  latest_keys_[tag] = key;
+  return hash * kTags + tag;
+}
+
+CursorSearch ScanCursors::Search(uint64_t cursor, int database, const KeyRange& range) const {
+  CursorSearch search(cursor, database);
   absl::MutexLock lock(&mutex_);
   for (const Generation* generation : {&young_, &old_}) {
-    if (const auto it = generation->find(cursor); it != generation->end()) return it->second;
+    const auto it = generation->find(cursor / kTags);
+    if (it != generation->end() && search.Accept(it->second)) return search;
   }
-  return "";
+  const std::string& latest = latest_keys_[cursor % kTags];
+  if (latest > range.start && (range.end.empty() || latest < range.end)) {
+    search.ranges_ = {KeyRange{range.start, latest}, KeyRange{latest, range.end}};
+  } else {
+    search.ranges_ = {range};
+  }
+  return search;
 }
 
 }  // namespace lamppost::kv::redis

@@ -269,7 +269,7 @@ void Session::Run(Job job, Reply* reply) {
     const bool reads_several = job.UsesKeys() && (job.is_exec || job.invocations[0].request.size() > 2);
     const std::unique_ptr<StoreReader> snapshot = reads_several ? options.store->Snapshot() : nullptr;
     Transaction transaction(reads_several ? snapshot.get() : options.store, /*table=*/nullptr, UnixMs());
-    status = job.Run(&transaction, hub_->cursors(), options.value_bytes_max, reply).status();
+    status = job.Run(&transaction, {options.store, hub_->cursors(), options.value_bytes_max}, reply).status();
     turn_work_bytes_ += transaction.work_bytes();
     if (job.UsesKeys()) options.driver->requests()->RecordSince(began);
   }
@@ -282,6 +282,7 @@ void Session::Run(Job job, Reply* reply) {
 }
 
 void Session::StartBatch() {
+  if (has_input_ended_) batch_.EndLongScans();
   batch_.Start([this, owner = transport_->KeepAlive()] {
     batch_.TakeReplies(&output_, &database_, &last_write_);
     CountBytes();

@@ -62,7 +62,7 @@ class Session {
   // For the transport. Call Advance after each of these events.
   void SetCertificates(std::string certificates);
   void Receive(absl::string_view bytes);
-  // No more input follows. The complete requests are still answered.
+  // No more input follows. The complete requests are still answered, but long scans with an error.
   void EndInput() { has_input_ended_ = true; }
   // Takes no further requests, but answers those that have begun.
   void Drain() { is_ending_ = true; }
@@ -148,7 +148,7 @@ class Session {
 
   std::string input_;
   size_t parsed_bytes_ = 0;     // Of input_.
-  size_t turn_work_bytes_ = 0;  // Of the reads since Advance began.
+  size_t turn_work_bytes_ = 0;  // Of the reads and patterns since Advance began.
   std::optional<char> first_byte_;
   bool has_requests_ = false;
   RequestParser parser_;

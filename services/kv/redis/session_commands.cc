@@ -20,8 +20,6 @@ namespace {
 // The version whose replies this port gives. Clients choose their commands by it.
 constexpr absl::string_view kRedisVersion = "7.0.15";
 constexpr size_t kAttributeBytesMax = 256;
-// Each event is compared with all patterns.
-constexpr size_t kAllPatternsBytesMax = size_t{32} << 10;
 constexpr size_t kSettingPatternsMax = 64;
 constexpr size_t kBytesForATopic = 256;  // The memory of a subscription beyond its name.
 
@@ -78,12 +76,12 @@ void Role(const Call& call) {
   call.reply.Array(0);
 }
 
-// The rest of INFO if it includes the keyspace. The argument is the text of the other sections.
+// The rest of INFO if it includes the keyspace. The argument is the text up to the first database.
 void InfoWithKeyspace(const Call& call) {
   std::string& text = call.request[1];
-  absl::StrAppend(&text, text.empty() ? "" : "\r\n", "# Keyspace\r\n");
-  for (int database = 0; database < kDatabases; ++database) {
-    const KeyCounts counts = CountKeys(database, &call.transaction);
+  for (int& database = call.scan.database; database < kDatabases; ++database) {
+    if (!CountKeys(call, database)) return;
+    const KeyCounts counts = std::exchange(call.scan.counts, {});
     if (counts.keys == 0) continue;
     const double average_ms = counts.ttl_sum_ms / static_cast<double>(std::max<size_t>(counts.expiring, 1));
     absl::StrAppend(&text, "db", database, ":keys=", counts.keys, ",expires=", counts.expiring,
@@ -130,13 +128,15 @@ std::vector<std::pair<absl::string_view, std::string>> Settings(Hub* hub) {
           {"timeout", "0"}};
 }
 
-void GetSettings(Hub* hub, const Request& request, Reply* reply) {
+void GetSettings(Hub* hub, const Request& request, Reply* reply, size_t* work) {
   if (request.size() > 2 + kSettingPatternsMax) return reply->Error(WrongArity("config|get"));
+  std::vector<Glob> globs;
+  for (size_t i = 2; i < request.size(); ++i) {
+    if (request[i].size() <= kPatternBytesMax) globs.emplace_back(absl::AsciiStrToLower(request[i]), work);
+  }
   auto settings = Settings(hub);
   std::erase_if(settings, [&](const auto& setting) {
-    return std::none_of(request.begin() + 2, request.end(), [&](const std::string& pattern) {
-      return pattern.size() <= kPatternBytesMax && MatchesGlob(absl::AsciiStrToLower(pattern), setting.first);
-    });
+    return std::ranges::none_of(globs, [&](const Glob& glob) { return glob.Matches(setting.first, work); });
   });
   reply->Map(settings.size());
   for (const auto& [name, value] : settings) {
@@ -232,7 +232,6 @@ void Session::Wait(const Request& request, Reply* reply) {
 template <Topic kTopic>
 void Session::Subscribe(const Request& request, Reply* reply) {
   std::set<std::string>& names = topics_[static_cast<size_t>(kTopic)];
-  size_t pattern_bytes = hub_->notifications()->pattern_bytes();
   for (size_t i = 1; i < request.size(); ++i) {
     const std::string& name = request[i];
     const size_t literal_bytes = kTopic == Topic::kPattern ? name.find_first_of("*?[\\") : std::string::npos;
@@ -245,15 +244,14 @@ void Session::Subscribe(const Request& request, Reply* reply) {
     if (name.size() > kPatternBytesMax)
       return reply->Error(
           absl::StrCat("ERR the name has more than the allowed ", kPatternBytesMax, " bytes"));
-    if (kTopic == Topic::kPattern && !hub_->notifications()->HasPattern(name)) pattern_bytes += name.size();
   }
-  if (pattern_bytes > kAllPatternsBytesMax) {
-    return reply->Error(absl::StrCat("ERR the patterns of all clients would exceed ", kAllPatternsBytesMax,
-                                     " bytes; subscribe to channels instead"));
+  if (kTopic == Topic::kPattern) {
+    const absl::Status room = hub_->notifications()->CheckRoom(id_, absl::MakeConstSpan(request).subspan(1));
+    if (!room.ok()) return reply->Error(ErrorText(room));
   }
   for (size_t i = 1; i < request.size(); ++i) {
     if (names.insert(request[i]).second) topic_bytes_ += kBytesForATopic + 2 * request[i].size();
-    hub_->notifications()->Subscribe(id_, kTopic, request[i]);
+    hub_->notifications()->Subscribe(id_, kTopic, request[i], &turn_work_bytes_);
     ReplySubscription("subscribe", kTopic, &request[i], subscriptions(), reply);
   }
   hub_->SubscriptionsChanged();
@@ -435,6 +433,7 @@ void Session::Info(const Request& request, Reply* reply) {
       hub_->options().driver->readiness() == Readiness::kReady && !MissingRight("info", Command::kReads);
   if (!can_count || (!wants_all && !names("keyspace"))) return reply->Verbatim(text);
   static constexpr Command kKeyspace = {"info", 2, Command::kReads | Command::kScans, {}, InfoWithKeyspace};
+  absl::StrAppend(&text, text.empty() ? "" : "\r\n", "# Keyspace\r\n");
   Job job;
   job.Add(&kKeyspace, {"info", std::move(text)});
   Run(std::move(job), reply);
@@ -442,7 +441,8 @@ void Session::Info(const Request& request, Reply* reply) {
 
 void Session::Config(const Request& request, Reply* reply) {
   bool has_wrong_arity = false;
-  if (IsSubcommand(request, "get", -3, &has_wrong_arity)) return GetSettings(hub_, request, reply);
+  if (IsSubcommand(request, "get", -3, &has_wrong_arity))
+    return GetSettings(hub_, request, reply, &turn_work_bytes_);
   if (!IsSubcommand(request, "set", -4, &has_wrong_arity))
     return ReplyBadSubcommand(request, has_wrong_arity, reply);
   // Frameworks switch notifications on when they start. Without a change, that needs no admin.

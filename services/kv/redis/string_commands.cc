@@ -173,7 +173,7 @@ size_t SizeOf(const Item* item) {
 
 // Overwrites a part of the value, after padding it with NUL bytes. Replies with the new size.
 void WriteAt(const Call& call, const std::string& key, uint64_t offset, const std::string& part) {
-  if (offset + part.size() > call.value_bytes_max)
+  if (offset + part.size() > call.turn.value_bytes_max)
     return call.reply.Error("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
   const Item* const old = call.transaction.Find(key);
   Item item = old == nullptr ? Item() : *old;
