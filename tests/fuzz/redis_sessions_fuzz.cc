@@ -3,7 +3,8 @@
 //
 // The first byte of an input selects the settings (RedisSetting). Steps follow, separated by '|'. The first
 // byte of a step names a client, and the second an action (RedisSessions::Step). The driver and the thread
-// for scans run only when a step says so. An input therefore fixes the order of all events except expiries.
+// for scans run only when a step says so. An input therefore fixes the order of all events except expiries
+// and the pauses of long scans.
 #include <array>
 #include <memory>
 #include <optional>

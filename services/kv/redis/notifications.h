@@ -46,6 +46,7 @@ class Notifications {
   // REQUIRES: the client has subscribed to it.
   void Unsubscribe(ClientId client, Topic topic, const std::string& name);
   bool HasSubscribers() const { return !channels_.empty() || !patterns_.empty(); }
+  size_t pattern_bytes() const { return pattern_bytes_; }
   // Returns the client with the largest share of the patterns, unless all patterns together are cheap.
   std::optional<ClientId> CostliestClient() const;
 
