@@ -208,7 +208,7 @@ export function reasonOf({ winner, loser, decidedBy }) {
       : `its counter ${high} is higher than ${low}`,
     CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} comes after ${loser.version.nodeId}`,
     CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
-    CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${hasFields(loser.value) ? 'changes of fields' : 'increments'}, even those with a higher version`,
+    CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${hasFields(loser.value) ? 'changes of fields' : 'increments and renewals'}, even those with a higher version`,
     CONFLICT_RULE_GENERATION: 'its node saw the value expire, and has then started the key again',
     CONFLICT_RULE_TYPE: 'a map wins over a set, and both win over a counter',
   }[decidedBy];

@@ -120,7 +120,7 @@ void CheckScan(absl::string_view bytes) {
     FUZZ_CHECK(page <= 20, "a scan does not end");
     kv::v1::ScanResponse response;
     kv::ReadSession session(&version_vector);
-    if (!kv::ScanPage(*scanned->store(), request, &session, &response).ok()) {
+    if (!kv::ScanPage({scanned->store()->Snapshot(), UnixMs()}, request, &session, &response).ok()) {
       FUZZ_CHECK(page == 0, "rejected a page token that the scan has returned");
       return;
     }

@@ -69,7 +69,7 @@ void Read(const kv::Store& store) {
   kv::v1::ScanResponse response;
   const kv::PublishedVersionVectors version_vector;
   kv::ReadSession session(&version_vector);
-  const absl::Status status = kv::ScanPage(store, request, &session, &response);
+  const absl::Status status = kv::ScanPage({store.Snapshot(), UnixMs()}, request, &session, &response);
   FUZZ_CHECK(status.ok() || status.code() == absl::StatusCode::kDataLoss,
              "damaged data is not reported as DATA_LOSS");
 }

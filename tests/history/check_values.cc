@@ -48,8 +48,8 @@ class ReadCheck {
       return;
     }
     const Effect* const effect = index_.FindEffect(item.version, item.key);
-    const bool is_of_base = effect != nullptr && effect->item->amendment == Amendment::kNone;
-    if (!is_of_base && index_.MayBeAmended(item, end_us)) {
+    const bool is_given = effect != nullptr && HasOwnValue(*effect->item);
+    if (!is_given && index_.MayBeAmended(item, end_us)) {
       CheckUnchanged(item, reader);
     } else if (effect != nullptr) {
       if (effect->item->value != item.value &&

@@ -19,7 +19,8 @@ namespace lamppost::history {
 // How a write changes the value that its key has at the node. Nodes merge amendments in versions of their
 // own.
 enum class Amendment {
-  kNone,  // It is a Put or Delete.
+  kNone,     // It is a Put or Delete.
+  kRenewal,  // A Put that only changes the expiry if the key already has its value.
   kIncrement,
   kExpiry,  // It changes the expiry. It may also delete the key, or have no effect.
   kFields,  // It changes fields, or restores a loser. The key may then have any value, or none.
@@ -33,7 +34,7 @@ struct Item {
   // absent keys and for writes.
   Timestamp version;
   bool expires = false;                    // Of a write: the value has a TTL.
-  Amendment amendment = Amendment::kNone;  // Of a write. `value` then only describes it.
+  Amendment amendment = Amendment::kNone;  // Of a write. `value` only describes it, except for kRenewal.
 };
 
 enum class Kind { kWrite, kRead };

@@ -58,7 +58,7 @@ void HistoryIndex::AddAmendedKeys() {
   });
   for_each_write([this](const Item& item, uint64_t start_us) {
     const auto writes = amended_.find(item.key);
-    if (writes == amended_.end() || item.amendment != Amendment::kNone || !item.value) return;
+    if (writes == amended_.end() || !HasOwnValue(item) || !item.value) return;
     uint64_t& first_us = writes->second.put_us.try_emplace(*item.value, start_us).first->second;
     first_us = std::min(first_us, start_us);
   });

@@ -23,6 +23,11 @@ inline bool IsCertain(const Item& item) {
   return item.amendment != Amendment::kExpiry && item.amendment != Amendment::kFields;
 }
 
+// Whether the item of a write has the value that its version stores.
+inline bool HasOwnValue(const Item& item) {
+  return item.amendment == Amendment::kNone || item.amendment == Amendment::kRenewal;
+}
+
 // The effect of an acknowledged write on one key.
 struct Effect {
   const Timestamp* version;

@@ -17,8 +17,10 @@ using Json = nlohmann::ordered_json;
 constexpr std::pair<Kind, const char*> kKinds[] = {{Kind::kWrite, "write"}, {Kind::kRead, "read"}};
 constexpr std::pair<Outcome, const char*> kOutcomes[] = {
     {Outcome::kOk, "ok"}, {Outcome::kFailed, "failed"}, {Outcome::kUnknown, "unknown"}};
-constexpr std::pair<Amendment, const char*> kAmendments[] = {
-    {Amendment::kIncrement, "increment"}, {Amendment::kExpiry, "expiry"}, {Amendment::kFields, "fields"}};
+constexpr std::pair<Amendment, const char*> kAmendments[] = {{Amendment::kIncrement, "increment"},
+                                                             {Amendment::kExpiry, "expiry"},
+                                                             {Amendment::kFields, "fields"},
+                                                             {Amendment::kRenewal, "renewal"}};
 
 template <typename Enum, size_t kCount>
 const char* NameOf(const std::pair<Enum, const char*> (&names)[kCount], Enum value) {

@@ -89,6 +89,14 @@ const Repertoire& Fields() {
   return repertoire;
 }
 
+// Commands that often write the value that the key already has.
+const Repertoire& Renewals() {
+  static const Repertoire repertoire(
+      {{"put 7"}, {"put 7 --ttl 90s"}, {"put 6", "incr 1"}, {"put 7 --ttl 1s"}},
+      {"SET 7", "SET 7 EX 60", "SET 7 EX 3600", "SET VALUE", "put 7", "delete", "incr DELTA", "expire 60s"});
+  return repertoire;
+}
+
 // The nodes that still have the tombstone of the start state.
 enum class Keepers { kNone, kB, kBAndC, kAll };
 constexpr size_t kKeepersCount = 4;
@@ -183,6 +191,11 @@ TEST(AllPairsWithMaps, AroundAnExpiryWithTheHigherTimestampFirst) {
   PlayAllPairs(MixedTypes(), ThirdOfDeliveries(2), kPastShortExpiryMs, /*busy=*/0);
 }
 
+TEST(AllPairsWithRenewals, AtTheSameTimeAndAroundAnExpiry) {
+  PlayAllPairs(Renewals(), ThirdOfDeliveries(0), 0, /*busy=*/1);
+  PlayAllPairs(Renewals(), ThirdOfDeliveries(1), kPastShortExpiryMs, /*busy=*/0);
+}
+
 class Sample : public ::testing::TestWithParam<int> {
  protected:
   static constexpr size_t kHistoriesPerSchedule = 140;
@@ -251,6 +264,10 @@ TEST_P(Sample, OfMixedTypes) {
 
 TEST_P(Sample, OfFields) {
   PlaySchedules(Fields(), 30);
+}
+
+TEST_P(Sample, OfRenewals) {
+  PlaySchedules(Renewals(), 30);
 }
 
 INSTANTIATE_TEST_SUITE_P(Seeds, Sample, ::testing::Range(0, 4));

@@ -58,10 +58,10 @@ uint64_t ParseDurationMs(absl::string_view text) {
 }
 
 Command ParseCommand(absl::string_view text) {
-  const std::map<std::string, Verb> verbs = {{"put", Verb::kPut},         {"delete", Verb::kDelete},
-                                             {"incr", Verb::kIncrement},  {"expire", Verb::kExpire},
-                                             {"persist", Verb::kExpire},  {"map", Verb::kChangeFields},
-                                             {"set", Verb::kChangeFields}};
+  const std::map<std::string, Verb> verbs = {{"put", Verb::kPut},          {"delete", Verb::kDelete},
+                                             {"incr", Verb::kIncrement},   {"expire", Verb::kExpire},
+                                             {"persist", Verb::kExpire},   {"map", Verb::kChangeFields},
+                                             {"set", Verb::kChangeFields}, {"SET", Verb::kPut}};
   const std::vector<std::string> all = absl::StrSplit(text, ' ');
   Command command;
   command.text = std::string(text);
@@ -69,6 +69,8 @@ Command ParseCommand(absl::string_view text) {
   for (size_t i = 0; i < all.size(); ++i) {
     if (all[i] == "--ttl") {
       command.ttl_ms = ParseDurationMs(all.at(++i));
+    } else if (all[i] == "EX") {
+      command.ttl_ms = ParseDurationMs(all.at(++i) + "s");
     } else if (all[i] == "--if-no-expiry") {
       command.if_no_expiry = true;
     } else if (all[i] == "--if-absent" || all[i] == "--if-present") {
@@ -78,6 +80,7 @@ Command ParseCommand(absl::string_view text) {
     }
   }
   command.verb = verbs.at(words[0]);
+  command.may_renew = words[0] == "SET";
   if (command.verb == Verb::kPut) command.value = ParseValue(words.at(1));
   if (command.verb == Verb::kIncrement) command.delta = NumberOf(words.at(1)).value();
   if (words[0] == "expire") command.ttl_ms = ParseDurationMs(words.at(1));
@@ -139,7 +142,14 @@ std::vector<History::Loser> History::UnseenLosers() const {
   for (size_t i = 0; i < writes_.size(); ++i) {
     const model::Edit& edit = edits_[i];
     if (Contains(seen, i)) continue;
-    if (HasLost(edit, *writes_[i].state, *last)) add("", {edit.value, edit.expires_unix_ms}, last->Content());
+    // A concurrent increment turns a renewed value into a sum, which the ledger keeps instead.
+    const auto makes_entry_needless = [&](const Write& other) {
+      const std::optional<kv::Value>& value = other.state->Value();
+      if (writes_[i].state->IsBelow(*other.state)) return value == edit.value || (edit.IsRenewal() && !value);
+      return edit.IsRenewal() && other.state->base() == writes_[i].state->base() && value != edit.value;
+    };
+    if (HasLost(edit, *writes_[i].state, *last) && absl::c_none_of(writes_, makes_entry_needless))
+      add("", {edit.value, edit.expires_unix_ms}, last->Content());
     if (edit.IsBase() || edit.is_set || HasExpiry()) continue;
     for (const model::FieldEdit& field : edit.fields) {
       if (HasLost(field, *last)) add(field.field, {field.value}, {last->ValueOf(field.field)});

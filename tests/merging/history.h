@@ -52,8 +52,8 @@ class History {
     std::string field;  // Empty: the value of the key. A losing map that includes the field keeps it, too.
     std::string value;
   };
-  // Returns the losing Puts and values of fields that never expire and that no other write has seen.
-  // REQUIRES: no two of them are equal.
+  // Returns the losing Puts, renewals and values of fields that never expire and that no other write has
+  // seen. REQUIRES: no two values of fields are equal.
   std::vector<Loser> UnseenLosers() const;
   // Returns the hidden fields of the final state, or nothing if the key has ever had an expiry.
   std::set<std::string> HiddenFields() const;

@@ -106,6 +106,7 @@ void Player::Run(NodeIndex node, const Commands& commands) {
       kv::Proposal proposal;
       proposal.id = history;
       proposal.operations.push_back(OperationOf(history, *commands[history]));
+      if (commands[history]->may_renew) kv::testing::RunAsSet(&proposal);
       replica->Propose(std::move(proposal));
     }
   });

@@ -46,6 +46,13 @@ bool ChangesExpiry(const Command& command, uint64_t expires_unix_ms) {
   return command.verb == Verb::kExpire || command.ttl_ms || command.expires_unix_ms != 0;
 }
 
+bool OnlyRenews(const Edit& put, const Event& event, const KeyState& before) {
+  const Reading visible = before.Content().At(event.unix_ms);
+  if (event.finds_no_value || visible.value != put.value) return false;
+  if (absl::c_any_of(before.edits(), [&](const Edit* edit) { return before.Shows(edit); })) return false;
+  return put.expires_unix_ms == 0 || visible.IsExpired(put.expires_unix_ms);
+}
+
 // Decides whether a command is a base or an amendment, and whether it sets the expiry.
 Edit* AddEdit(const Command& command, const Event& event, const KeyState& before, EditLog* log) {
   Edit& edit = log->emplace_back();
@@ -57,6 +64,7 @@ Edit* AddEdit(const Command& command, const Event& event, const KeyState& before
     case Verb::kPut:
       edit.value = command.value;
       edit.sets_expiry = true;
+      if (command.may_renew && OnlyRenews(edit, event, before)) edit.verb = Verb::kExpire;
       if (!kv::HasFields(command.value.kind)) break;
       edit.is_set = command.value.kind == kv::Value::Kind::kSet;
       for (const kv::Field& field : kv::FieldsOf(command.value.bytes))
@@ -300,6 +308,7 @@ KeyState::Ptr KeyState::Receive(const Ptr& held, const Ptr& received, uint64_t u
     if (decisive.IsExpired(unix_ms)) MarkEnded(lower);
     const bool leaves_deleted = !joined->Value() || joined->IsExpired(unix_ms);
     if (leaves_deleted) MarkDeletionsEnded(lower);
+    for (const Edit* edit : lower.edits()) edit->has_ended |= edit->IsRenewal() && leaves_deleted;
   } else {
     MarkHarmlessLosses(*held, *joined, unix_ms);
     MarkHarmlessLosses(*received, *joined, unix_ms);
@@ -403,7 +412,8 @@ uint64_t KeyState::ExpiresUnixMs() const {
 Timestamp KeyState::LastContentWrite() const {
   const Edit* last = nullptr;
   for (const Edit* edit : edits_) {
-    const bool is_content = edit->IsBase() || edit->verb == Verb::kChangeFields || Counts(edit);
+    const bool is_content =
+        edit->IsBase() || edit->IsRenewal() || edit->verb == Verb::kChangeFields || Counts(edit);
     if (is_content && (last == nullptr || last->timestamp < edit->timestamp)) last = edit;
   }
   return last == nullptr ? Timestamp() : last->timestamp;
@@ -418,7 +428,7 @@ bool KeyState::HasChangedFields() const {
 }
 
 bool HasLost(const Edit& edit, const KeyState& written, const KeyState& last) {
-  if (edit.verb == Verb::kExpire || edit.verb == Verb::kChangeFields) return false;
+  if ((edit.verb == Verb::kExpire && !edit.IsRenewal()) || edit.verb == Verb::kChangeFields) return false;
   const bool is_hidden = edit.verb == Verb::kIncrement && last.Contains(&edit) && !last.Shows(&edit);
   return is_hidden || written.IsBelow(last);
 }
@@ -427,11 +437,14 @@ bool HasLost(const FieldEdit& edit, const KeyState& last) {
   return edit.IsDeletion() ? !last.Contains(edit.edit) : !last.Shows(&edit);
 }
 
-// A change of the expiry loses only to a later generation of its base, which it would have prevented.
-std::vector<const Edit*> EditsAtStake(const KeyState& loser, const KeyState& winner) {
+// A change of the expiry loses only to a later generation of its base, which it would have prevented. A
+// renewal also loses to the value of another base.
+std::vector<const Edit*> EditsAtStake(const KeyState& loser, const KeyState& winner, bool loses_to_value) {
   std::vector<const Edit*> edits = loser.edits();
-  if (winner.base() != loser.base())
-    std::erase_if(edits, [](const Edit* edit) { return edit->verb == Verb::kExpire; });
+  if (winner.base() == loser.base()) return edits;
+  std::erase_if(edits, [&](const Edit* edit) {
+    return edit->verb == Verb::kExpire && !(edit->IsRenewal() && loses_to_value);
+  });
   return edits;
 }
 

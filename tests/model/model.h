@@ -46,6 +46,7 @@ struct Command {
   std::optional<uint64_t> ttl_ms = {};
   uint64_t expires_unix_ms = 0;
   bool if_no_expiry = false;  // An existing expiry stays.
+  bool may_renew = false;     // Of kPut: it is a SET of the Redis port.
   std::optional<bool> if_exists = {};
   std::optional<Timestamp> if_version = {};
 };
@@ -87,7 +88,7 @@ struct Edit {
   Verb verb = Verb::kPut;  // Can differ from the verb of the command.
   Timestamp timestamp;
   uint64_t number = 0;             // The position in the order of all edits.
-  std::optional<kv::Value> value;  // Of a Put.
+  std::optional<kv::Value> value;  // Of a Put or a renewal.
   int64_t delta = 0;
   const Edit* first_increment = nullptr;  // Of its origin's sum.
   std::vector<FieldEdit> fields;          // Also of a Put of a map or a set.
@@ -97,6 +98,7 @@ struct Edit {
   // A node that had the edit has replaced it, or has seen it expire or lose to an expired value.
   mutable bool has_ended = false;
 
+  bool IsRenewal() const { return verb == Verb::kExpire && value; }
   bool IsBase() const { return verb == Verb::kPut || verb == Verb::kDelete; }
 };
 
@@ -134,7 +136,7 @@ class KeyState {
   Reading Content() const { return {value_, ExpiresUnixMs()}; }
   // Returns the counter's value if exactly these increments of its generation count.
   int64_t SumWith(const std::vector<const Edit*>& increments) const;
-  // Returns the highest timestamp of the base, the increments and the changes of fields.
+  // Returns the highest timestamp of the base, the renewals, the increments and the changes of fields.
   Timestamp LastContentWrite() const;
   bool Contains(const Edit* edit) const;
   bool HasChangedFields() const;
@@ -183,7 +185,7 @@ class KeyState {
 bool HasLost(const Edit& edit, const KeyState& written, const KeyState& last);
 bool HasLost(const FieldEdit& edit, const KeyState& last);
 // Returns the edits of the loser that justify an entry if the writer of the winner did not know one of them.
-std::vector<const Edit*> EditsAtStake(const KeyState& loser, const KeyState& winner);
+std::vector<const Edit*> EditsAtStake(const KeyState& loser, const KeyState& winner, bool loses_to_value);
 // Returns the time by which an entry must end because of its two values; 0: none.
 uint64_t EntryExpiresUnixMs(const Reading& loser, const Reading& winner);
 

@@ -88,6 +88,8 @@ enum class Mutation {
   kExpiryByOwnClock,
   kHorizonTooEarly,
   kShortestExpiryWins,
+  kRenewalIsBase,
+  kRenewalNotRecorded,
   kReplacedExpiryKept,
   kAmendmentBeatsDelete,
   kGenerationIgnored,

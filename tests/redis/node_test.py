@@ -23,6 +23,21 @@ def fields_of(client, key):
 
 
 class OneNodeTest(ServerTest):
+    def test_a_value_that_a_read_has_missed_does_not_return(self):
+        node = self.start_node()
+        writer, reader = self.connect(node), self.connect(node)
+        for i in range(200):
+            expires_ms = int(time.time() * 1000) + 8
+            writer.call("SET", i, "v", "PXAT", expires_ms)
+            while time.time() * 1000 < expires_ms - (1 + i % 10) / 10:
+                pass
+            writer.send(encode("EXPIRE", i, HOUR_S))
+            while time.time() * 1000 < expires_ms:
+                pass
+            was_present = reader.call("EXISTS", *[i] * (1 + i % 2))
+            was_extended = writer.read()
+            self.assertTrue(was_present or not was_extended, i)
+
     def test_both_ports_serve_the_same_keys(self):
         node = self.start_node()
         client = self.connect(node)
@@ -233,6 +248,60 @@ class TwoNodesTest(ServerTest):
         self.assertEqual(self.nodes[0].call("GET", "k"), b"2")
         self.heal()
         self.assertEqual([self.a.read(), self.a.read(), self.b.call("GET", "k")], [1, "PONG", b"2"])
+
+    def test_wait_covers_the_writes_of_other_connections(self):
+        self.replicate("SET earlier 1")
+        self.cut()
+        self.nodes[0].call("SET", "order", "x", "NX")
+        for client in self.a, self.connect(self.nodes[0]):
+            self.assertEqual(client.pipeline("SET order x NX", "WAIT 1 50"), [None, 0])
+
+    def test_wait_does_not_count_a_node_that_is_gone(self):
+        self.replicate("SET k 1")
+        self.nodes[1].kill()
+        wait_for("WAIT to count no node", lambda: self.a.call("WAIT", 1, 50) == 0)
+
+    def test_only_a_set_that_renews_loses_to_an_earlier_deletion(self):
+        longer_s = 2 * HOUR_S
+        renewals = [f"SET KEY 7 EX {longer_s}", f"SETEX KEY {longer_s} 7", "SET KEY 7", "SET KEY 7 XX KEEPTTL",
+                    "GETSET KEY 7", "MSET KEY 7", f"MULTI; GET KEY; SET KEY 7; EXPIRE KEY {longer_s}; EXEC"]
+        bases = [f"SET KEY 7 EX {HOUR_S // 2}", "SET KEY 8; SET KEY 7", "INCRBY KEY 0; SET KEY 7",
+                 "MULTI; PERSIST KEY; SET KEY 7; EXEC", "SET other 7; RENAME other KEY"]
+        keys = {case: f"k{i}" for i, case in enumerate(renewals + bases)}
+        self.replicate(*[f"SET {key} 7 EX {HOUR_S}" for key in [*keys.values(), "put"]])
+        self.cut()
+        self.a.call("DEL", *keys.values(), "put")
+        self.nodes[1].cli("put", "put", "7")
+        for case, key in keys.items():
+            self.b.pipeline(*case.replace("KEY", key).split("; "))
+        self.heal()
+        for client in self.a, self.b:
+            self.assertEqual([case for case, key in keys.items() if client.call("EXISTS", key)], bases)
+            self.assertEqual(client.call("GET", "put"), b"7")
+
+    def test_the_ledger_keeps_a_renewal_that_loses_to_a_value(self):
+        self.replicate("MSET cart book session ada")
+        self.cut()
+        self.a.pipeline("SET cart book,pen", "DEL session")
+        self.b.pipeline("SET cart book", f"EXPIRE cart {HOUR_S}", "SET session ada")
+        self.heal()
+        self.assertEqual(self.b.call("MGET", "cart", "session"), [b"book,pen", None])
+        conflicts = self.nodes[0].json("conflicts")["conflicts"]
+        self.assertEqual([(each["key"], each["loser"]["value"]["text"]) for each in conflicts], [("cart", "book")])
+
+    def test_watchers_and_subscribers_see_a_renewal_as_a_set(self):
+        self.replicate("SET k v")
+        watchers = list(map(self.connect, self.nodes))
+        subscribers = list(map(self.connect, self.nodes))
+        for watcher, subscriber in zip(watchers, subscribers):
+            watcher.call("WATCH", "k")
+            subscriber.call("SUBSCRIBE", "__keyspace@0__:k")
+        self.replicate("SET k v")
+        self.assertEqual([watcher.transaction("GET k") for watcher in watchers], [NULL_ARRAY] * 2)
+        for words in f"EXPIRE k {HOUR_S}", f"SET k v EX {2 * HOUR_S}", "SET k v", "DEL k":
+            self.replicate(words)
+        for subscriber in subscribers:
+            self.assertEqual([subscriber.read()[2] for _ in range(6)], b"set expire set expire set del".split())
 
     def test_subscribers_hear_of_writes_at_the_other_node(self):
         self.b.call("HELLO", 3)

@@ -148,6 +148,7 @@ Client::Job Client::Prepare(const ClientOperation& client_operation) {
   }
   if (client_operation.act == Act::kResolve || client_operation.act == Act::kKeepLoser)
     job.proposal.resolution_request = ResolutionOf(client_operation, &job.proposal.operations.front());
+  if (client_operation.may_renew) kv::testing::RunAsSet(&job.proposal);
   if (client_operation.named) job.proposal.request_id = name;
   job.proposal.replicas = client_operation.replicas;
   if (client_operation.act == Act::kReuse && !last_id_.empty()) {
@@ -191,6 +192,7 @@ void Client::Record(history::Outcome outcome, const Reply* reply) {
     item.expires = !kv::testing::ExpiryAskedBy(change).IsNever();
     if (const auto* put = change.As<kv::action::Put>()) {
       item.value = kv::ToString(put->value);
+      if (job_->client_operation.may_renew) item.amendment = history::Amendment::kRenewal;
     } else if (const auto* increment = change.As<kv::action::Increment>()) {
       item.value = absl::StrCat("(add ", increment->delta, ")");
       item.amendment = history::Amendment::kIncrement;

@@ -198,6 +198,7 @@ void DrawAmendments(Plan* plan, Random random) {
     if (random.Percent(amendments)) operation.act = random.Percent(75) ? Act::kExpire : Act::kIncrement;
     if (random.Percent(operation.act == Act::kExpire ? 85 : expiries)) DrawExpiry(&operation, &random);
     operation.is_common = operation.act == Act::kPut && random.Percent(common);
+    operation.may_renew = operation.is_common && operation.guard == Guard::kNone && operation.at_ms % 4 != 0;
   }
 }
 

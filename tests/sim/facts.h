@@ -66,6 +66,7 @@ struct Write {
   std::string request_id;               // The client's; may be empty.
   uint64_t unix_ms = 0;                 // The coordinator's wall clock.
   uint64_t number = 0;                  // The position in the order of all writes.
+  bool may_renew = false;               // See model::Command.
   bool internal = false;                // Made by the node itself: an expiry, a merge or a record.
 
   const Change* Find(const std::string& key) const {

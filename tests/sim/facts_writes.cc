@@ -190,6 +190,7 @@ Write* Facts::AddClientWrite(NodeIndex node, const Proposed& proposed, const Tim
   write->version_vector = proposed.version_vector;
   write->unapplied_session = proposed.unapplied_session;
   write->request_id = proposed.proposal.request_id;
+  write->may_renew = proposed.proposal.transact != nullptr;
   // A resolution also knows the versions of the conflict, which only the replica has.
   write->exact = proposed.exact && !proposed.waits && !proposed.proposal.resolution_request;
   return write;
@@ -220,6 +221,9 @@ kv::Operation Facts::RestorationOf(NodeIndex node, const Merge& merge,
 
 // operation: unset if no client has requested the change.
 void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation, Write* write) {
+  // On the Redis port, an expiry that has passed deletes the key.
+  if (write->may_renew && model::Reading{{}, CommandOf(*operation).expires_unix_ms}.IsExpired(write->unix_ms))
+    operation->action = kv::action::Delete();
   Write::Change change;
   change.key = merge.key;
   change.value = merge.written->value;
@@ -234,8 +238,9 @@ void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation
     const Write::Change* const held = merge.held ? FindChange(*merge.held, merge.key) : nullptr;
     if (operation) {
       const bool finds_no_value = held == nullptr || !held->value;
-      state =
-          state->After(CommandOf(*operation), {write->timestamp, write->unix_ms, finds_no_value}, &edits_);
+      model::Command command = CommandOf(*operation);
+      command.may_renew = write->may_renew;
+      state = state->After(command, {write->timestamp, write->unix_ms, finds_no_value}, &edits_);
       change.edit = &edits_.back();
     } else if (!change.value && (state->Value() || state->HasChangedFields())) {
       // A full Sync may have shown that the key was deleted.

@@ -33,10 +33,10 @@ MutationTable StoreMutations(const std::string& plans) {
     if (!plan.ok()) return plan.status();
     return FailedChecks(Play(*plan));
   };
-  table.checks = {"I1",      "I2",       "I3",    "I4",         "I5",       "I6",        "I7",
-                  "I8",      "I9",       "I10",   "I11",        "I12",      "I13",       "I14",
-                  "I15",     "I16",      "I17",   "fences",     "replicas", "watch",     "expiry",
-                  "members", "counters", "model", "conditions", "hybrid",   "readiness", "maps"};
+  table.checks = {"I1",         "I2",     "I3",        "I4",    "I5",     "I6",      "I7",       "I8",
+                  "I9",         "I10",    "I11",       "I12",   "I13",    "I14",     "I15",      "I16",
+                  "I17",        "fences", "replicas",  "watch", "expiry", "members", "counters", "model",
+                  "conditions", "hybrid", "readiness", "maps",  "batches"};
   table.expectations = {
       {"no-tie-break", {"I3", "I4"}},
       {"last-arrival-wins", {"I3"}},
@@ -64,7 +64,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"gap-ignored", {"I14"}},
       {"clock-follows-time", {"I16"}},
       {"durable-too-early", {"I7"}},
-      {"batch-torn", {"I5"}},
+      {"batch-torn", {"I5", "batches"}},
       {"catch-up-within-to", {"I5"}},
       {"stale-snapshot", {"I5"}},
       {"live-gap", {"I5"}},
@@ -108,6 +108,8 @@ MutationTable StoreMutations(const std::string& plans) {
       {"expiry-by-own-clock", {"model"}},
       {"horizon-too-early", {"model"}, 1, "increment_behind_a_slow_link.plan"},
       {"shortest-expiry-wins", {"model"}},
+      {"renewal-is-base", {"model"}},
+      {"renewal-not-recorded", {"I17"}},
       {"replaced-expiry-kept", {"model"}},
       {"amendment-beats-delete", {"model"}},
       {"generation-ignored", {"model", "counters"}, 1, "increments_around_an_expiry.plan"},

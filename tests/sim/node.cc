@@ -56,7 +56,7 @@ void PutInSteps(const std::string& key, const kv::Value& value, kv::Transaction*
 
 // Whether steps of a transaction can have exactly the effect of the operation.
 bool HasSteps(const kv::Operation& operation) {
-  const auto [expiry, if_no_expiry] = operation.RequestedExpiry().value_or(kv::ExpiryChange());
+  const auto [expiry, if_no_expiry, is_renewal] = operation.RequestedExpiry().value_or(kv::ExpiryChange());
   if (operation.condition.kind != kv::WriteCondition::Kind::kNone || if_no_expiry) return false;
   if (expiry.ttl_ms() == 0) return expiry.IsNever() && !operation.Is<kv::action::Expire>();
   // A transaction sets no expiry on a map that it empties.
@@ -68,7 +68,8 @@ bool HasSteps(const kv::Operation& operation) {
 // checks still expect the effect of the original. Leaves proposals as they are that have no such form.
 kv::Proposal AsTransaction(kv::Proposal proposal) {
   const std::vector<kv::Operation>& operations = proposal.operations;
-  const bool has_form = !proposal.resolution_request && absl::c_all_of(operations, HasSteps);
+  const bool has_form =
+      !proposal.resolution_request && !proposal.transact && absl::c_all_of(operations, HasSteps);
   const bool is_sorted = std::is_sorted(operations.begin(), operations.end(),
                                         [](const auto& a, const auto& b) { return a.key < b.key; });
   if (operations.empty() || !has_form || !is_sorted || operations.front().Is<kv::action::Expire>())

@@ -98,6 +98,7 @@ struct ClientOperation {
   bool if_no_expiry = false;  // An amendment sets the expiry only if the key has none.
   Guard guard = Guard::kNone;
   bool is_common = false;  // A Put writes a value that other Puts write, too.
+  bool may_renew = false;  // A Put of one string without a guard is a SET of the Redis port.
   // Each letter is the name of a field. With fields, a Put writes a whole map, and a resolution concerns only
   // the first field.
   std::string fields;

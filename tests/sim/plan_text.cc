@@ -67,6 +67,7 @@ std::string ToText(const ClientOperation& client_operation) {
   if (client_operation.guard != Guard::kNone) absl::StrAppend(&text, " if=", NameOf(client_operation.guard));
   if (client_operation.if_no_expiry) absl::StrAppend(&text, " if-no-expiry");
   if (client_operation.is_common) absl::StrAppend(&text, " common");
+  if (client_operation.may_renew) absl::StrAppend(&text, " may-renew");
   return client_operation.named ? text + " named" : text;
 }
 
@@ -119,6 +120,8 @@ bool ReadClientOperation(const Words& words, Plan* plan) {
       is_valid = client_operation.if_no_expiry = true;
     } else if (words[i] == "common") {
       is_valid = client_operation.is_common = true;
+    } else if (words[i] == "may-renew") {
+      is_valid = client_operation.may_renew = client_operation.act == Act::kPut;
     } else if (words[i] == "named") {
       is_valid = client_operation.named = true;
     } else if (words[i][0] == 'k' && absl::SimpleAtoi(words[i].substr(1), &key)) {

@@ -209,6 +209,8 @@ std::string RuleText(const Conflict& conflict) {
         return "a new value of a field replaces concurrent increments of its old value";
       if (conflict.loser().value().has_map() || conflict.loser().value().has_set())
         return "a put or delete replaces concurrent changes of fields, even those with a higher version";
+      if (!conflict.loser().has_counter())
+        return "the last put or delete won; a SET that only renews the same value does not count as one";
       return "a put or delete replaces concurrent increments, even those with a higher version";
     case kv::v1::CONFLICT_RULE_GENERATION:
       return "the winner's node saw the value expire, and then started the key again";

@@ -70,9 +70,22 @@ size_t PeerCounts::Answering() const {
   });
 }
 
-size_t PeerCounts::Holding(const Timestamp& write) const {
+VersionVector PeerCounts::LastWrites() const {
+  return replica_.LastWrites();
+}
+
+// A report from before the present link may come from a process with another disk.
+size_t PeerCounts::Holding(const VersionVector& writes) const {
+  const auto answers = [&](const Peer& peer) {
+    return replica_.members().IsAnswering(peer) && peer.last_answer_ms() >= peer.link().up_since_ms();
+  };
+  VersionVector required;
+  for (const auto& entry : writes) {
+    const auto is_writer = [&](const Peer& peer) { return answers(peer) && peer.origin() == entry.first; };
+    if (std::ranges::none_of(replica_.peers(), is_writer)) required.Raise(entry.first, entry.second);
+  }
   return std::ranges::count_if(replica_.peers(), [&](const Peer& peer) {
-    return !peer.is_retired() && peer.report().durable_version_vector.Covers(write);
+    return answers(peer) && required.IsCoveredBy(peer.report().durable_version_vector);
   });
 }
 
@@ -316,7 +329,7 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
     CheckDisk();
   }
   replica_->ReportKeyEvents(reports_key_events_);
-  if (!failed_) replica_->Begin(now_ms, UnixUs());
+  if (!failed_) replica_->Begin(now_ms, read_clock_.BeginGroup());
   // The outbox measures how long peers lag behind. So after a long pause, it must see the state before the
   // inputs, too.
   bool has_polled = std::exchange(is_quiet_, false);
@@ -334,7 +347,9 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
     has_polled = true;
   }
   Output output = replica_->TakeOutput();
+  read_clock_.StayBefore(output.next_expiry_unix_ms);
   if (absl::Status status = Commit(output); !status.ok()) return Fail(status);
+  read_clock_.EndGroup();
   if (writes > 0) meter_.commit_writes.Observe(static_cast<double>(writes));
   Dispatch(std::move(output));
   is_quiet_ = has_polled && outbox_->IsQuiet(QuietTickMs());

@@ -33,6 +33,7 @@
 #include "services/kv/core/value/key_events.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/published_version_vectors.h"
+#include "services/kv/driver/read_clock.h"
 #include "services/kv/driver/request_meter.h"
 #include "services/storage/storage.h"
 
@@ -59,8 +60,11 @@ class PeerCounts {
 
   size_t Members() const;  // Including this node.
   size_t Answering() const;
-  // The peers that have this write on stable storage.
-  size_t Holding(const Timestamp& write) const;
+  // Covers every write that a client may have seen at this node.
+  VersionVector LastWrites() const;
+  // The answering peers that have these writes on stable storage. Ignores the writes of answering peers,
+  // which replicate them themselves.
+  size_t Holding(const VersionVector& writes) const;
 
  private:
   const Replica& replica_;
@@ -151,6 +155,7 @@ class Driver {
   // Replica::readiness as of the latest commit.
   Readiness readiness() const { return readiness_.load(std::memory_order_acquire); }
   const DriverOptions& options() const { return options_; }
+  const ReadClock& read_clock() const { return read_clock_; }
   const DriverMeter& meter() const { return meter_; }
   // Has all writes. Readers add their own requests.
   RequestMeter* requests() { return &requests_; }
@@ -203,6 +208,7 @@ class Driver {
   Storage* const storage_;
   Outbox* const outbox_;
   PublishedVersionVectors published_;
+  ReadClock read_clock_;
   std::atomic<Readiness> readiness_{Readiness::kStarting};
   std::atomic<bool> reports_key_events_{false};
   DriverMeter meter_;

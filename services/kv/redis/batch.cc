@@ -71,7 +71,10 @@ absl::Status Batch::RunTurn(Entry* entry) {
   if (is_cancelled_) return absl::CancelledError();
   if (absl::Status status = CheckReady(options.driver->readiness()); !status.ok()) return status;
   const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
-  if (entry->job.pause == nullptr) view_ = {options.store->Snapshot(), UnixMs(), now};
+  if (entry->job.pause == nullptr) {
+    auto [snapshot, unix_ms] = options.driver->read_clock().Snapshot(*options.store);
+    view_ = {std::move(snapshot), unix_ms, now};
+  }
   if (ends_long_scans_ && now - view_->began > kLongScan) {
     return absl::CancelledError(
         "the scan was stopped, because the client has closed its side of the connection; keep it open");
@@ -102,7 +105,6 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
 }
 
 void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
-  if (result.ok() && result->version.counter != 0) written = result->version;
   if (!result.ok()) {
     std::string().swap(reply);
     Reply(&reply, version_).Error(ErrorText(result.status()));
@@ -118,13 +120,12 @@ void Batch::Finish() {
   std::exchange(on_done_, nullptr)();
 }
 
-void Batch::TakeReplies(std::string* out, int* database, Timestamp* last_write) {
+void Batch::TakeReplies(std::string* out, int* database) {
   for (; !entries_.empty() && entries_.front().is_finished; entries_.pop_front()) {
     Entry& entry = entries_.front();
     out->append(entry.reply).append(entry.later_replies);
     bytes_ -= entry.job.bytes + entry.later_replies.size();
     if (entry.job.database != entry.first_database) *database = entry.job.database;
-    if (entry.written.counter != 0) *last_write = std::move(entry.written);
   }
   const Job::Pause* const pause = empty() ? nullptr : entries_.front().job.pause.get();
   paused_bytes_ = pause == nullptr ? 0 : entries_.front().reply.capacity() + pause->scan.matches.capacity();

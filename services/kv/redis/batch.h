@@ -18,7 +18,6 @@
 #include <string>
 #include <utility>
 
-#include "services/clock/clock.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/hub.h"
 #include "services/kv/redis/job.h"
@@ -52,9 +51,8 @@ class Batch {
   // that has only finished sending, and the latter still expects replies.
   void EndLongScans() { ends_long_scans_ = true; }
 
-  // Removes the finished jobs at the front, and appends their replies. Updates *database after a SELECT, and
-  // *last_write after a write.
-  void TakeReplies(std::string* out, int* database, Timestamp* last_write);
+  // Removes the finished jobs at the front, and appends their replies. Updates *database after a SELECT.
+  void TakeReplies(std::string* out, int* database);
 
  private:
   class Entry : public WriteWaiter {
@@ -74,7 +72,6 @@ class Batch {
     bool is_finished = false;
     std::string reply;
     std::string later_replies;
-    Timestamp written;  // Its counter is 0 if the job has not written.
 
    private:
     Batch* const batch_;

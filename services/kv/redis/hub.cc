@@ -97,13 +97,12 @@ void Hub::OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events) {
 }
 
 void Hub::CountHolders(const PeerCounts& peers) {
-  const size_t answering = peers.Answering();
   statistics_.members.store(peers.Members(), std::memory_order_relaxed);
-  statistics_.answering_peers.store(answering, std::memory_order_relaxed);
+  statistics_.answering_peers.store(peers.Answering(), std::memory_order_relaxed);
   std::erase_if(waits_, [](const auto& wait) { return wait->is_over.load(); });
   for (const std::shared_ptr<ReplicaWait>& wait : waits_) {
-    const auto holders =
-        static_cast<int64_t>(wait->write.counter == 0 ? answering : peers.Holding(wait->write));
+    if (!wait->writes) wait->writes = peers.LastWrites();
+    const auto holders = static_cast<int64_t>(peers.Holding(*wait->writes));
     if (wait->holders.exchange(holders) == holders) continue;
     post_(0, [this, client = wait->client] {
       if (const auto it = sessions_.find(client); it != sessions_.end()) it->second->Wake();

@@ -11,6 +11,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -39,9 +40,9 @@ struct SessionCommand {
 // The wait of a client for other members. Shared with the driver's thread.
 struct ReplicaWait {
   uint64_t client = 0;
-  Timestamp write;  // Its counter is 0 if the client has not written: then all answering members count.
+  std::optional<VersionVector> writes;  // The node's writes at the first count. Driver's thread only.
   int64_t wanted = 0;
-  std::atomic<int64_t> holders{-1};  // The other members that have the write; -1: not counted yet.
+  std::atomic<int64_t> holders{-1};  // The other members that have the writes; -1: not counted yet.
   std::atomic<bool> is_over{false};
 };
 

@@ -267,8 +267,10 @@ void Session::Run(Job job, Reply* reply) {
   if (status.ok()) {
     const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
     const bool reads_several = job.UsesKeys() && (job.is_exec || job.invocations[0].request.size() > 2);
-    const std::unique_ptr<StoreReader> snapshot = reads_several ? options.store->Snapshot() : nullptr;
-    Transaction transaction(reads_several ? snapshot.get() : options.store, /*table=*/nullptr, UnixMs());
+    const ReadClock& clock = options.driver->read_clock();
+    const auto [snapshot, unix_ms] =
+        reads_several ? clock.Snapshot(*options.store) : TimedSnapshot{nullptr, clock.UnixMs()};
+    Transaction transaction(reads_several ? snapshot.get() : options.store, /*table=*/nullptr, unix_ms);
     status = job.Run(&transaction, {options.store, hub_->cursors(), options.value_bytes_max}, reply).status();
     turn_work_bytes_ += transaction.work_bytes();
     if (job.UsesKeys()) options.driver->requests()->RecordSince(began);
@@ -284,7 +286,7 @@ void Session::Run(Job job, Reply* reply) {
 void Session::StartBatch() {
   if (has_input_ended_) batch_.EndLongScans();
   batch_.Start([this, owner = transport_->KeepAlive()] {
-    batch_.TakeReplies(&output_, &database_, &last_write_);
+    batch_.TakeReplies(&output_, &database_);
     CountBytes();
     hub_->EnforceBufferLimit();
     Wake();

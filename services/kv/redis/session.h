@@ -176,7 +176,6 @@ class Session {
   std::optional<Queue> queue_;
   std::vector<Job::WatchedKey> watched_;
   size_t watched_bytes_ = 0;
-  Timestamp last_write_;
   std::array<std::set<std::string>, 2> topics_;  // By Topic.
   size_t topic_bytes_ = 0;
 };

@@ -193,7 +193,7 @@ void Session::Discard(const Request&, Reply* reply) {
 void Session::Watch(const Request& request, Reply* reply) {
   if (queue_) return reply->Error("ERR WATCH inside MULTI is not allowed");
   const Options& options = hub_->options();
-  Transaction transaction(options.store, /*table=*/nullptr, UnixMs());
+  Transaction transaction(options.store, /*table=*/nullptr, options.driver->read_clock().UnixMs());
   transaction.Fail(CheckReady(options.driver->readiness()));
   for (size_t i = 1; i < request.size() && transaction.status().ok(); ++i) {
     std::string key = StoredKey(database_, request[i]);
@@ -219,7 +219,6 @@ void Session::Wait(const Request& request, Reply* reply) {
   if (*timeout_ms < 0) return reply->Error("ERR timeout is negative");
   auto wait = std::make_shared<ReplicaWait>();
   wait->client = id_;
-  wait->write = last_write_;
   wait->wanted = *wanted;
   if (absl::Status status = hub_->BeginWait(wait); !status.ok()) return reply->Error(ErrorText(status));
   wait_ = std::move(wait);

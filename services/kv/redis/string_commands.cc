@@ -17,7 +17,7 @@ bool IsString(const Call& call, const std::string& key) {
 }
 
 void PutArgument(const Call& call, const std::string& key, size_t index, uint64_t expires_unix_ms) {
-  call.transaction.Put(key, {ValueOf(std::move(call.request[index])), expires_unix_ms});
+  call.transaction.PutOrRenew(key, {ValueOf(std::move(call.request[index])), expires_unix_ms});
 }
 
 void ReplyValue(const Call& call, const Item* item) {

@@ -7,8 +7,8 @@ import flask
 import flask_session
 import redis
 
-from cluster import url
-from tests.support.nodes import TIMEOUT_S, wait_for
+from tests.redis.servers import two_nodes
+from tests.support.nodes import TIMEOUT_S, wait_for, wait_until_converged
 
 
 def make_app(store):
@@ -36,7 +36,8 @@ def make_app(store):
 
 class FlaskSessionTest(unittest.TestCase):
     def setUp(self):
-        self.stores = {node: redis.Redis.from_url(url(node)) for node in "AB"}
+        self.nodes = self.enterContext(two_nodes())
+        self.stores = {node.id: redis.Redis(host="127.0.0.1", port=node.redis_port) for node in self.nodes}
         self.apps = {node: make_app(store) for node, store in self.stores.items()}
         for store in self.stores.values():
             self.addCleanup(store.close)
@@ -51,12 +52,15 @@ class FlaskSessionTest(unittest.TestCase):
         browser.post(f"/login/{user}")
         return browser.get_cookie("session").value
 
-    def test_a_user_logs_in_at_one_node_and_out_at_the_other(self):
+    def test_page_views_during_a_cut_do_not_undo_a_logout(self):
         session_id = self.log_in("A", "ada")
         wait_for("B to have the session", lambda: self.browser("B", session_id).get("/me").text == "ada")
+        self.nodes[0].cli("fault", "cut", "A", "B")
         self.browser("B", session_id).post("/logout")
-        # Flask-Session renews with SET, so a page view at A before the logout arrives would undo it.
-        wait_for("A to have the logout", lambda: not self.stores["A"].exists(f"session:{session_id}"))
+        for _ in range(3):
+            self.assertEqual(self.browser("A", session_id).get("/me").text, "ada")
+        self.nodes[0].cli("fault", "clear")
+        wait_until_converged(self.nodes)
         for node in "AB":
             self.assertEqual(self.browser(node, session_id).get("/me").text, "anonymous")
 

@@ -52,6 +52,7 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    LedgerIsCorrect,                // I17
                    LosingWritesAreRecorded,        // I17
                    ValuesFollowTheModel,           // model
+                   BatchesAreWhole,                // batches
                    ConditionsHold,                 // conditions
                    LaterBasesWin,                  // hybrid
                    UnreadyNodesDoNotRead,          // readiness

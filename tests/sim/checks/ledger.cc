@@ -110,8 +110,11 @@ std::vector<KeyState::Ptr> LedgerIsCorrect::StatesOf(const std::string& key,
   return states;
 }
 
-bool LedgerIsCorrect::KnewAll(const Write& winner, const KeyState& loser, const std::string& key) const {
-  return absl::c_all_of(EditsAtStake(loser, *winner.Find(key)->state), [&](const Edit* edit) {
+bool LedgerIsCorrect::KnewAll(const Write& winner, const KeyState& loser,
+                              const kv::Conflict& conflict) const {
+  const std::string& key = conflict.key;
+  const bool loses_to_value = conflict.winner.value.has_value();
+  return absl::c_all_of(EditsAtStake(loser, *winner.Find(key)->state, loses_to_value), [&](const Edit* edit) {
     return facts().Knew(winner, edit->timestamp, key).value_or(false);
   });
 }
@@ -124,7 +127,7 @@ const char* LedgerIsCorrect::FlawOfKeyEntry(const kv::Conflict& conflict) const 
   const char* const why =
       WhyKeyCannotLose(ReadingOf(conflict.loser), losers, winners, conflict.found_unix_ms);
   if (why != nullptr) return why;
-  const auto is_known = [&](const KeyState::Ptr& state) { return KnewAll(*last, *state, conflict.key); };
+  const auto is_known = [&](const KeyState::Ptr& state) { return KnewAll(*last, *state, conflict); };
   return absl::c_all_of(losers, is_known) ? "the writer of the winner knew the loser" : nullptr;
 }
 

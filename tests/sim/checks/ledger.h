@@ -32,7 +32,7 @@ class LedgerIsCorrect : public Check {
   // Returns the states of the real versions that match a version in an entry.
   std::vector<KeyState::Ptr> StatesOf(const std::string& key, const kv::Version& version) const;
   // Whether the writer of the winner knew all edits of the loser that can be lost.
-  bool KnewAll(const Write& winner, const KeyState& loser, const std::string& key) const;
+  bool KnewAll(const Write& winner, const KeyState& loser, const kv::Conflict& conflict) const;
 };
 
 // If an acknowledged Put, Delete, increment or change of a field does not count in the end, it is in the

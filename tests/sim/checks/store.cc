@@ -1,6 +1,7 @@
 #include "tests/sim/checks/store.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
 
@@ -62,6 +63,50 @@ void AcknowledgedWritesSurvive::OnEnd() {
         }
       }
     }
+  }
+}
+
+void BatchesAreWhole::OnStarted(NodeIndex node) {
+  for (const auto& [key, version] : facts().HeldBy(node)) unchecked_[node].insert(key);
+}
+
+void BatchesAreWhole::OnCommitted(NodeIndex node, const kv::Output&) {
+  for (const Facts::Stored& stored : facts().stored()) {
+    unchecked_[node].insert(stored.key);
+    const Write* const batch = facts().Find(stored.version.timestamp);
+    if (batch == nullptr || batch->internal || stored.version.arrival.way != kv::Arrival::Way::kFull)
+      continue;
+    for (const std::string& key : MissingKeys(node, *batch)) split_at_[{batch->timestamp, key}].insert(node);
+  }
+  if (facts().node(node).replica().readiness() != kv::Readiness::kReady) return;
+  for (const std::string& key : std::exchange(unchecked_[node], {})) {
+    const auto held = facts().HeldBy(node).find(key);
+    const Write* const write = held == facts().HeldBy(node).end() ? nullptr : facts().Find(held->second);
+    if (write != nullptr && write->changes.size() > 1 && !write->internal) CheckBatch(node, *write);
+  }
+}
+
+std::vector<std::string> BatchesAreWhole::MissingKeys(NodeIndex node, const Write& batch) const {
+  std::vector<std::string> keys;
+  for (const Write::Change& change : batch.changes) {
+    const std::string& key = change.key;
+    if (facts().Holds(node, key, batch.timestamp) || facts().IsRotten(key)) continue;
+    if (!facts().IsCollectedBy(node, key, batch.timestamp)) keys.push_back(key);
+  }
+  return keys;
+}
+
+void BatchesAreWhole::CheckBatch(NodeIndex node, const Write& batch) {
+  Compared();
+  const bool is_covered = facts().node(node).replica().version_vector().Covers(batch.timestamp);
+  const auto is_higher = [&](const Write* other) { return batch.timestamp < other->timestamp; };
+  for (const std::string& key : MissingKeys(node, batch)) {
+    const std::set<NodeIndex>& split_at = split_at_[{batch.timestamp, key}];
+    const bool was_split_elsewhere = split_at.size() > split_at.count(node);
+    if (!is_covered && (was_split_elsewhere || std::ranges::any_of(facts().changes().at(key), is_higher)))
+      continue;
+    Violated(absl::StrCat("node ", NodeId(node), " shows the batch ", ToString(batch.timestamp), " without ",
+                          key));
   }
 }
 

@@ -3,7 +3,9 @@
 #define LAMPPOST_TESTS_SIM_CHECKS_STORE_H_
 
 #include <map>
+#include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "tests/sim/check.h"
@@ -30,6 +32,26 @@ class AcknowledgedWritesSurvive : public Check {
   AcknowledgedWritesSurvive(const Facts* facts, Findings* findings) : Check("I5", facts, findings) {}
   void OnStarted(NodeIndex node) override;
   void OnEnd() override;
+};
+
+// Batches are whole (docs/protocol.md): a node that serves reads and has one version of a batch also has the
+// others, or higher ones. Until its version vector covers the batch, it may lack a key that a higher version
+// has replaced, or that a full Sync had not yet brought to the node that passed the batch on.
+class BatchesAreWhole : public Check {
+ public:
+  BatchesAreWhole(const Facts* facts, Findings* findings)
+      : Check("batches", facts, findings), unchecked_(facts->size()) {}
+  void OnStarted(NodeIndex node) override;
+  void OnCommitted(NodeIndex node, const kv::Output& output) override;
+
+ private:
+  // Returns the keys of the batch that the node lacks.
+  std::vector<std::string> MissingKeys(NodeIndex node, const Write& batch) const;
+  void CheckBatch(NodeIndex node, const Write& batch);
+
+  std::vector<std::set<std::string>> unchecked_;  // By node: the keys stored since it last served reads.
+  // By batch and key: the nodes that have lacked this part during a full Sync.
+  std::map<std::pair<Timestamp, std::string>, std::set<NodeIndex>> split_at_;
 };
 
 // I7: deleted keys do not come back.

@@ -292,6 +292,12 @@ Refusal DataSet::Merge(const SyncMessage& message, Condition others_may_know_mor
   if (message.repair_buckets != 0) return MergeRepair(message, on_loss);
   pace_.NoteWrites(EntriesOf(message).size(), group_->now_ms);
   PrefetchUncovered(message);
+  // Reads everything first, so that a damaged record does not leave half of a batch.
+  for (const auto& [key, version] : EntriesOf(message)) {
+    if (state_.version_vector.Covers(version.timestamp)) continue;
+    if (absl::Status status = table_.PrepareApply(key, version); !status.ok())
+      return CannotMerge(key, status);
+  }
   const Arrival arrival = ArrivalOf(message, group_->unix_ms);
   for (const KeyedVersion& entry : EntriesOf(message)) {
     // The version is already here, or was replaced or deleted, and its tombstone collected.
@@ -300,6 +306,11 @@ Refusal DataSet::Merge(const SyncMessage& message, Condition others_may_know_mor
       return refusal;
   }
   return Refusal::kNone;
+}
+
+Refusal DataSet::CannotMerge(const std::string& key, const absl::Status& why) {
+  group_->Note(absl::StrCat("cannot merge key ", key, ": ", why.message()));
+  return Refusal::kStorage;
 }
 
 void DataSet::PrefetchUncovered(const SyncMessage& message) {
@@ -366,10 +377,7 @@ Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& messag
   if (!message.full && MayAmendCollectedKey(entry))
     rival = CollectedTombstone(node_->me(), state_.version_vector);
   const absl::StatusOr<MergeResult> merge = table_.Apply(entry.key, version, arrival, &rival);
-  if (!merge.ok()) {
-    group_->Note(absl::StrCat("cannot merge key ", entry.key, ": ", merge.status().message()));
-    return Refusal::kStorage;
-  }
+  if (!merge.ok()) return CannotMerge(entry.key, merge.status());
   const bool wins = *merge == MergeResult::kReplaces || *merge == MergeResult::kReplacesConcurrent;
   const bool is_covered = (message.last && message.to.Covers(version.timestamp)) ||
                           state_.version_vector.Covers(version.timestamp);

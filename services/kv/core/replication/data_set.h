@@ -153,6 +153,7 @@ class DataSet {
                                 NodePredicate is_node);
   bool HasRoomFor(const Origin& incarnation);
   bool MayRestoreDeletedKeys(const SyncMessage& message, Condition others_may_know_more) const;
+  Refusal CannotMerge(const std::string& key, const absl::Status& why);
   void PrefetchUncovered(const SyncMessage& message);
   bool MayAmendCollectedKey(const KeyedVersion& entry);
   void ConsiderUnsentAmendment(const std::string& key, const SyncMessage& message);

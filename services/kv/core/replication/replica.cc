@@ -597,6 +597,7 @@ Output Replica::TakeOutput() {
                             EncodeStateOf(node_.state(), data_.state()));
     group_.changes_state = false;
   }
+  group_.output.next_expiry_unix_ms = data_.table()->NextExpiryInGroup(group_.unix_ms);
   group_.output.key_events = data_.table()->TakeKeyEvents();
   if (node_.tracer()->IsOn()) group_.output.trace = node_.tracer()->Take();
   return std::exchange(group_.output, Output());

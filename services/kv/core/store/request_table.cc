@@ -35,7 +35,7 @@ void PutEffect(const MapChange& change, std::string* effect) {
 }
 
 void PutEffect(const Operation& operation, std::string* effect) {
-  const auto [expiry, if_no_expiry] = operation.RequestedExpiry().value_or(ExpiryChange());
+  const auto [expiry, if_no_expiry, is_renewal] = operation.RequestedExpiry().value_or(ExpiryChange());
   PutString(operation.key, effect);
   if (const auto* change = operation.As<action::ChangeFields>()) PutEffect(change->map, effect);
   if (operation.Is<action::Expire>()) effect->push_back('e');

@@ -1,5 +1,7 @@
 #include "services/kv/core/store/table.h"
 
+#include <xxhash.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -10,6 +12,13 @@
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
+namespace {
+
+uint16_t ValueHashOf(absl::string_view bytes) {
+  return static_cast<uint16_t>(XXH3_64bits(bytes.data(), bytes.size()));
+}
+
+}  // namespace
 
 Table::Table(const StoreReader* store, DataState* state, uint64_t log_bytes_max)
     : store_(store),
@@ -68,6 +77,7 @@ absl::StatusOr<Table::Slot*> Table::AddRead(absl::string_view key, std::optional
                                   .expires_unix_ms = view->expires_unix_ms,
                                   .part = HashPartOf(key, *view, origins[view->origin]).value_or(Hash128()),
                                   .origin = view->origin,
+                                  .value_hash = ValueHashOf(view->value),
                                   .is_tombstone = !view->kind});
   // Most writes need only the summary, and a group may overwrite thousands of large values.
   constexpr size_t kKeptBytesMax = 4096;
@@ -119,6 +129,16 @@ absl::StatusOr<const Version*> Table::Find(const std::string& key) {
   return Decoded(*slot);
 }
 
+absl::StatusOr<const Version*> Table::FindWithBytes(const std::string& key, absl::string_view bytes) {
+  const absl::StatusOr<Slot*> slot = SlotOf(key);
+  if (!slot.ok()) return slot.status();
+  const std::optional<VersionSummary>& now = (*slot)->now;
+  if (!now || now->is_tombstone || now->value_hash != ValueHashOf(bytes)) return nullptr;
+  const absl::StatusOr<const Version*> version = Decoded(*slot);
+  if (!version.ok()) return version;
+  return (*version)->value && (*version)->value->bytes == bytes ? *version : nullptr;
+}
+
 absl::StatusOr<bool> Table::HasValue(const std::string& key, uint64_t now_unix_ms) {
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   if (!slot.ok()) return slot.status();
@@ -145,6 +165,15 @@ std::vector<std::string> Table::ChangedKeys(absl::string_view start, absl::strin
   return keys;
 }
 
+uint64_t Table::NextExpiryInGroup(uint64_t now_unix_ms) const {
+  uint64_t next = UINT64_MAX;
+  for (const auto& slot : slots_) {
+    if (slot->stored && slot->stored->expires_unix_ms > now_unix_ms)
+      next = std::min(next, slot->stored->expires_unix_ms);
+  }
+  return next;
+}
+
 absl::StatusOr<const Version*> Table::FindBeyondVersionVector(const std::string& key) {
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   if (!slot.ok()) return slot.status();
@@ -160,18 +189,25 @@ void Table::Report(const Slot& slot, Version version, const Arrival& arrival) co
 }
 
 // Usually the incoming version knew the present one, whose timestamp then suffices.
+absl::StatusOr<const Version*> Table::CurrentFor(const Version& incoming, Slot* slot) {
+  const std::optional<Timestamp> held = TimestampIn(*slot);
+  if (!held || (*held < incoming.timestamp && incoming.Knew(*held))) return nullptr;
+  return Decoded(slot);
+}
+
+absl::Status Table::PrepareApply(const std::string& key, const Version& version) {
+  const absl::StatusOr<Slot*> slot = SlotOf(key);
+  return slot.ok() ? CurrentFor(version, *slot).status() : slot.status();
+}
+
 absl::StatusOr<MergeResult> Table::Apply(const std::string& key, const Version& version,
                                          const Arrival& arrival, std::optional<Version>* rival) {
   const absl::StatusOr<Slot*> found = SlotOf(key);
   if (!found.ok()) return found.status();
   Slot* const slot = *found;
-  const std::optional<Timestamp> held = TimestampIn(*slot);
-  const Version* current = nullptr;
-  if (held && !(*held < version.timestamp && version.Knew(*held))) {
-    const absl::StatusOr<const Version*> decoded = Decoded(slot);
-    if (!decoded.ok()) return decoded.status();
-    current = *decoded;
-  }
+  const absl::StatusOr<const Version*> read = CurrentFor(version, slot);
+  if (!read.ok()) return read.status();
+  const Version* current = *read;
   const MergeResult merge = MergeVersions(version, current);
   if (AreConcurrent(merge) && rival != nullptr) *rival = *current;
   if (merge_observer_) Report(*slot, version, arrival);
@@ -237,6 +273,7 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
                .expires_unix_ms = version.expires_unix_ms,
                .part = part.value_or(Hash128()),
                .origin = encoder_.NumberOf(version.timestamp.origin),
+               .value_hash = version.value ? ValueHashOf(version.value->bytes) : uint16_t{0},
                .is_tombstone = version.IsTombstone()};
   if (part) state_->hash.Add(slot->key, *part);
   if (uint64_t* const count = CountOf(*slot)) ++*count;

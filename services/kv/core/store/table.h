@@ -61,6 +61,9 @@ class Table {
   // the stored version is damaged.
   absl::StatusOr<const Version*> Find(const std::string& key);
 
+  // As Find, but null unless the version has a value with these bytes. Rarely reads other values.
+  absl::StatusOr<const Version*> FindWithBytes(const std::string& key, absl::string_view bytes);
+
   // Whether the key has a value that has not expired. Does not read the store for a cached key. DATA_LOSS as
   // for Find.
   absl::StatusOr<bool> HasValue(const std::string& key, uint64_t now_unix_ms);
@@ -75,10 +78,16 @@ class Table {
   // bound.
   std::vector<std::string> ChangedKeys(absl::string_view start, absl::string_view end) const;
 
+  // Returns the first time after now_unix_ms at which a committed value expires that this group has read or
+  // replaced, or UINT64_MAX.
+  uint64_t NextExpiryInGroup(uint64_t now_unix_ms) const;
+
   // Returns the key's present version if the version vector does not cover it or its causal context;
   // otherwise null. Validity and DATA_LOSS as for Find.
   absl::StatusOr<const Version*> FindBeyondVersionVector(const std::string& key);
 
+  // Reads all that Apply needs for this version, so that Apply cannot fail in this group.
+  absl::Status PrepareApply(const std::string& key, const Version& version);
   // Merges a version into the key (see MergeVersions), and stores it with `arrival`. If the two were
   // concurrent and `rival` is not null, stores the previous version there. No effect after an error.
   absl::StatusOr<MergeResult> Apply(const std::string& key, const Version& version, const Arrival& arrival,
@@ -141,6 +150,8 @@ class Table {
   Slot* AddSlot(absl::string_view key, const std::optional<VersionSummary>& stored);
   // Returns the slot's present version, or null.
   absl::StatusOr<const Version*> Decoded(Slot* slot);
+  // Returns the argument `current` of MergeVersions.
+  absl::StatusOr<const Version*> CurrentFor(const Version& incoming, Slot* slot);
   void AddKeyEvents(Slot* slot, const Version* after, uint64_t now_unix_ms);
   std::optional<Timestamp> TimestampIn(const Slot& slot) const;
   void Report(const Slot& slot, Version version, const Arrival& arrival) const;

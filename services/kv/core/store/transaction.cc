@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/increments.h"
 #include "services/kv/core/value/limits.h"
 
@@ -242,6 +243,30 @@ void Transaction::Put(const std::string& key, Item item) {
   written.is_base = true;
 }
 
+bool Transaction::IsRenewal(const std::string& key, const Item& item) {
+  const auto known = keys_.find(key);
+  if (table_ == nullptr || (known != keys_.end() && known->second.IsWritten()) || !CheckKey(key).ok())
+    return false;
+  const absl::StatusOr<const Version*> found = table_->FindWithBytes(key, item.value.bytes);
+  Fail(found.status());
+  const Version* const present = found.value_or(nullptr);
+  if (present == nullptr || present->IsExpired(now_unix_ms_) || HasFields(present->value->kind)) return false;
+  const auto end_of = [](uint64_t expires_unix_ms) {
+    return expires_unix_ms == 0 ? UINT64_MAX : expires_unix_ms;
+  };
+  return end_of(item.expires_unix_ms) >= end_of(present->expires_unix_ms) &&
+         !AmendmentsOf(*present).increments.Any();
+}
+
+void Transaction::PutOrRenew(const std::string& key, Item item) {
+  if (!IsRenewal(key, item)) return Put(key, std::move(item));
+  AddWork(item.value.bytes.size());
+  Key& written = keys_[key];
+  written.item = std::move(item);
+  written.changes_expiry = true;
+  written.is_renewed = true;
+}
+
 void Transaction::Delete(const std::string& key) {
   if (!CheckKey(key).ok()) return;
   Key& written = keys_[key];
@@ -269,14 +294,15 @@ void Transaction::SetExpiry(const std::string& key, uint64_t expires_unix_ms) {
   if (!written->item) return;
   if (expires_unix_ms != 0 && expires_unix_ms <= now_unix_ms_) return Delete(key);
   written->item->expires_unix_ms = expires_unix_ms;
-  written->changes_expiry = expires_unix_ms != 0 || written->had_expiry;
+  written->changes_expiry = expires_unix_ms != 0 || written->had_expiry || written->is_renewed;
 }
 
 // Increments that lead from one end of the 64-bit range to the other do not fit into one delta, and become a
 // Put.
 Action Transaction::ActionOf(Key key) {
   std::optional<ExpiryChange> expiry;
-  if (key.item && key.changes_expiry) expiry = {Expiry::At(key.item->expires_unix_ms)};
+  if (key.item && key.changes_expiry)
+    expiry = {.to = Expiry::At(key.item->expires_unix_ms), .is_renewal = key.is_renewed};
   if (key.HasChangedFields() && !key.is_base) {
     MapChange map{key.fields->kind, {}};
     for (auto& [field, change] : key.fields->changed) {

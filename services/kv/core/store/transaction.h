@@ -6,7 +6,7 @@
 // | the writes of a key                    | become                                            |
 // | include a Put or Delete                | a Put of the final value and expiry, or a Delete  |
 // | are increments                         | one increment                                     |
-// | are changes of the expiry              | the last of them                                  |
+// | are changes of the expiry, or renewals | the last of them                                  |
 // | are changes of fields                  | one change, with the net effect on each field     |
 // | are several of these                   | one operation that also changes the expiry        |
 // | empty a map, and then change its type  | a Put                                             |
@@ -89,6 +89,10 @@ class Transaction {
 
   // An expiry that has passed deletes the key. REQUIRES: it is at most kUnixMsMax.
   void Put(const std::string& key, Item item);
+  // As Put, unless the write is a renewal: the key has an unexpired string with the same bytes and without
+  // increments, the new expiry is no earlier, and the transaction has not written the key. A renewal only
+  // changes the expiry, so a concurrent Put or Delete wins against it. REQUIRES: the value is a string.
+  void PutOrRenew(const std::string& key, Item item);
   // Also writes a tombstone if the key has no value here, because another node may have one.
   void Delete(const std::string& key);
   // Returns the new value, or without any effect FAILED_PRECONDITION (VALUE_NOT_INTEGER, WRONG_TYPE) or
@@ -127,9 +131,10 @@ class Transaction {
     std::optional<Item> item;
     std::unique_ptr<Fields> fields;
     bool had_expiry = false;  // Before the transaction.
-    bool is_base = false;     // Put or deleted, which makes the next two irrelevant.
+    bool is_base = false;     // Put or deleted, which makes the next three irrelevant.
     std::optional<absl::int128> delta;
     bool changes_expiry = false;
+    bool is_renewed = false;  // Implies changes_expiry.
 
     bool HasChangedFields() const { return fields != nullptr && !fields->changed.empty(); }
     bool IsWritten() const { return is_base || delta || changes_expiry || HasChangedFields(); }
@@ -139,6 +144,7 @@ class Transaction {
   Fields* OpenFields(Key* key, Value::Kind kind);
   void ChangeField(Key* key, const std::string& name, ChangedField change, bool existed);
   void UpdateItem(Key* key);
+  bool IsRenewal(const std::string& key, const Item& item);
   Key* Load(const std::string& key);
   std::optional<Item> Read(const std::string& key);
   static Action ActionOf(Key key);  // REQUIRES: key.IsWritten().

@@ -27,6 +27,7 @@ struct VersionSummary {
   uint64_t expires_unix_ms = 0;  // 0: never.
   Hash128 part = {};             // The version's part of the content hash, unless it is a tombstone.
   OriginNumber origin = 0;
+  uint16_t value_hash = 0;  // Tells most different values apart without reading them.
   bool is_tombstone = false;
   // The version vector is known to cover the version and its causal context. Once it does, it always will.
   bool is_covered = false;

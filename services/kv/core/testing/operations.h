@@ -6,6 +6,8 @@
 #include <string>
 #include <utility>
 
+#include "services/kv/core/store/proposal.h"
+#include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/operation.h"
 
 namespace lamppost::kv::testing {
@@ -32,6 +34,15 @@ inline void AskForExpiry(Expiry expiry, bool if_no_expiry, Action* action) {
   const std::optional<ExpiryChange> change = ChangeIfGiven(expiry, if_no_expiry);
   if (auto* increment = std::get_if<action::Increment>(action)) increment->expiry = change;
   if (auto* fields = std::get_if<action::ChangeFields>(action)) fields->expiry = change;
+}
+
+// Lets the proposal run as a SET of the Redis port. REQUIRES: its only operation is a Put of a string.
+inline void RunAsSet(Proposal* proposal) {
+  proposal->transact = [operation = proposal->operations.front()](Transaction* transaction) {
+    const auto& put = std::get<action::Put>(operation.action);
+    transaction->PutOrRenew(operation.key, {put.value, put.expiry.UnixMs(transaction->now_unix_ms())});
+    return transaction->TakeOperations(SIZE_MAX);
+  };
 }
 
 }  // namespace lamppost::kv::testing

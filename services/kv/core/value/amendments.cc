@@ -19,6 +19,11 @@ void PutTimestampOrNone(const Timestamp& timestamp, std::string* out) {
   if (timestamp.counter != 0) PutOrigin(timestamp.origin, out);
 }
 
+void PutTimestamps(const std::set<Timestamp>& timestamps, std::string* out) {
+  PutVarint(timestamps.size(), out);
+  for (const Timestamp& timestamp : timestamps) PutTimestampOrNone(timestamp, out);
+}
+
 // Returns nothing if the bytes are invalid, or name a write after the version.
 std::optional<Amendments> DecodeAmendments(const Version& version) {
   Decoder decoder(version.amendments);
@@ -29,6 +34,10 @@ std::optional<Amendments> DecodeAmendments(const Version& version) {
     timestamp.origin = decoder.GetOrigin();
     is_valid &= timestamp.counter <= version.timestamp.counter && CheckNodeId(timestamp.origin.node_id).ok();
     return timestamp;
+  };
+  const auto get_timestamps = [&](std::set<Timestamp>* timestamps) {
+    for (uint64_t left = decoder.Count(); left > 0; --left)
+      is_valid &= timestamps->insert(get_timestamp()).first->counter != 0;
   };
   Amendments amendments;
   amendments.base = get_timestamp();
@@ -57,10 +66,10 @@ std::optional<Amendments> DecodeAmendments(const Version& version) {
     increments.folded[node_id] = GetSum(&decoder);
   }
   if (!decoder.rest().empty()) {
-    for (uint64_t left = decoder.Count(); left > 0; --left)
-      is_valid &= amendments.field_changes.insert(get_timestamp()).first->counter != 0;
+    get_timestamps(&amendments.field_changes);
     amendments.fields = decoder.String();
   }
+  if (!decoder.rest().empty()) get_timestamps(&amendments.renewals);
   if (!is_valid || has_start > 1 || !decoder.Done()) return std::nullopt;
   return amendments;
 }
@@ -121,6 +130,7 @@ bool WasDeleted(const Sibling& higher, const Sibling& lower) {
 // | an increment               | lost                    | lost                                          |
 // | a write of a field         | lost                    | lost                                          |
 // | a deletion of a field      | lost to a value         | lost to a value                               |
+// | a renewal                  | lost to a value         | lost, as a change of the expiry               |
 // | a change of the expiry     | replaced with its base  | lost: it would have prevented that generation |
 bool LosesWrites(const Sibling& winner, const Sibling& loser) {
   const Amendments& state = loser.state;
@@ -131,6 +141,8 @@ bool LosesWrites(const Sibling& winner, const Sibling& loser) {
   for (const auto& [origin, part] : state.increments.parts) loses |= is_unknown({part.last, origin});
   loses |= loser.HasFieldWrite(winner, /*is_known=*/false);
   if (winner.version.value) loses |= absl::c_any_of(state.field_changes, is_unknown);
+  if (winner.version.value && !winner.version.IsEmptyMap())
+    loses |= absl::c_any_of(state.renewals, is_unknown);
   if (state.base != winner.state.base) return loses;
   for (const auto& [change, expires_unix_ms] : state.expiries) loses |= is_unknown(change);
   return loses;
@@ -146,9 +158,11 @@ Amendments Join(const Sibling& a, const Sibling& b, LossCallback on_loss) {
       const bool is_replaced = other.state.expiries.count(change) == 0 && other.version.Knew(change);
       if (!is_replaced) joined.expiries.emplace(change, expires_unix_ms);
     }
-    for (const Timestamp& change : one.state.field_changes) {
-      if (other.state.field_changes.contains(change) || !other.version.Knew(change))
-        joined.field_changes.insert(change);
+    for (const auto writes : {&Amendments::field_changes, &Amendments::renewals}) {
+      for (const Timestamp& write : one.state.*writes) {
+        if ((other.state.*writes).contains(write) || !other.version.Knew(write))
+          (joined.*writes).insert(write);
+      }
     }
   }
   // Increments that fields hide have lost before.
@@ -277,10 +291,10 @@ std::string EncodeAmendments(const Amendments& amendments) {
     PutString(node_id, &out);
     PutSum(sum, &out);
   }
-  if (!amendments.HasChangedFields()) return out;
-  PutVarint(amendments.field_changes.size(), &out);
-  for (const Timestamp& change : amendments.field_changes) PutTimestampOrNone(change, &out);
+  if (!amendments.HasChangedFields() && amendments.renewals.empty()) return out;
+  PutTimestamps(amendments.field_changes, &out);
   PutString(amendments.fields, &out);
+  if (!amendments.renewals.empty()) PutTimestamps(amendments.renewals, &out);
   return out;
 }
 
@@ -347,6 +361,7 @@ Version LatestContent(Version version) {
   for (const auto& [origin, part] : amendments.increments.parts)
     latest = std::max(latest, {part.last, origin});
   if (!amendments.field_changes.empty()) latest = std::max(latest, *amendments.field_changes.rbegin());
+  if (!amendments.renewals.empty()) latest = std::max(latest, *amendments.renewals.rbegin());
   if (latest.counter == 0 || latest == version.timestamp) return version;
   version.timestamp = latest;
   version.causal_context = {};
@@ -375,6 +390,7 @@ absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Ve
     amendments.expiries.clear();
     amendments.increments = {};
     amendments.fields.clear();
+    amendments.renewals.clear();
     return amendments;
   }
   const auto* increment = operation.As<action::Increment>();
@@ -397,6 +413,7 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
   const std::optional<ExpiryChange> expiry = operation.RequestedExpiry();
   if (expiry && !(expiry->if_no_expiry && amendments.ExpiresUnixMs() != 0))
     amendments.expiries = {{version->timestamp, expiry->to.UnixMs(now_unix_ms)}};
+  if (expiry && expiry->is_renewal) amendments.renewals = {version->timestamp};
   if (const auto* change = operation.As<action::ChangeFields>()) {
     version->value = ChangeFields(change->map, current, version->timestamp, &amendments);
   } else if (const auto* increment = operation.As<action::Increment>()) {

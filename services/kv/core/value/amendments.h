@@ -34,6 +34,9 @@ struct Amendments {
   // The changes of the expiry that no other change knew, as Version::expires_unix_ms by their timestamp. This
   // is a multi-value register (Shapiro et al., see increments.h).
   std::map<Timestamp, uint64_t> expiries;
+  // The renewals that no other renewal knew. They merge as changes of the expiry, but the ledger and key
+  // events treat them as writes of the value.
+  std::set<Timestamp> renewals;
   Increments increments;  // Hidden while there are fields.
   // The changes of fields that no other such change knew. They exist for deleted fields, too.
   std::set<Timestamp> field_changes;
@@ -59,9 +62,9 @@ bool IsEmptied(const Version& version);
 
 // Whether a node has written the valid version by itself, as the result of MergeAmendments.
 bool IsMerge(const Version& version);
-// Returns the valid version as the latest Put, Delete, increment or change of fields in it, with the present
-// expiry. The result has the same timestamp however often the version was merged or its expiry changed. An
-// empty map becomes a tombstone.
+// Returns the valid version as the latest Put, Delete, renewal, increment or change of fields in it, with the
+// present expiry. The result has the same timestamp however often the version was merged or its expiry
+// changed. An empty map becomes a tombstone.
 Version LatestContent(Version version);
 
 // Returns what an amendment starts from. current: the key's version; null only for an increment or a change

@@ -1,5 +1,6 @@
 #include "services/kv/core/value/key_events.h"
 
+#include "absl/algorithm/container.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/limits.h"
 
@@ -44,7 +45,8 @@ void AppendKeyEvents(const std::string& key, const Version* before, const Versio
     return;
   }
   // Compares the contents, because a catch-up skips replaced versions, and a merge may change nothing.
-  const bool is_put = after->amendments.empty();
+  const auto is_new = [&](const Timestamp& renewal) { return had_value && !before->Knew(renewal); };
+  const bool is_put = after->amendments.empty() || absl::c_any_of(AmendmentsOf(*after).renewals, is_new);
   const bool is_new_value =
       is_put || !had_value || before->value != after->value ||
       (had_expired && AmendmentsOf(*before).generation != AmendmentsOf(*after).generation);

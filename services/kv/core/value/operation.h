@@ -50,6 +50,7 @@ class Expiry {
 struct ExpiryChange {
   Expiry to;
   bool if_no_expiry = false;  // An existing expiry stays.
+  bool is_renewal = false;    // The client has sent the same value again; see Transaction::PutOrRenew.
 };
 // For requests in which a missing expiry keeps the present one. Returns nothing if `to` is never.
 std::optional<ExpiryChange> ChangeIfGiven(Expiry to, bool if_no_expiry = false);

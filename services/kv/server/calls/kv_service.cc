@@ -106,7 +106,7 @@ void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
   if (!status.ok()) return ScanCall::Fail(std::move(call), status);
   const auto read = [this](const v1::ScanRequest& request, v1::ScanResponse* response) {
     ReadSession session(node_context_->driver()->published());
-    return ScanPage(*store_, request, &session, response);
+    return ScanPage(node_context_->driver()->read_clock().Snapshot(*store_), request, &session, response);
   };
   AnswerRead(node_context_, std::move(call), read);
 }
@@ -114,6 +114,7 @@ void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
 absl::Status KvServiceImpl::ReadKey(const v1::GetRequest& request, v1::GetResponse* response) const {
   if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
   ReadSession session(node_context_->driver()->published());
+  const uint64_t unix_ms = node_context_->driver()->read_clock().UnixMs();
   absl::StatusOr<std::optional<std::string>> bytes = store_->Get(Space::kData, request.key());
   if (!bytes.ok()) return bytes.status();
   if (!*bytes) {
@@ -126,7 +127,7 @@ absl::Status KvServiceImpl::ReadKey(const v1::GetRequest& request, v1::GetRespon
   if (!version.ok()) return version.status();
   session.Fill(response->mutable_session());
   lamppost::ToProto(*version, response->mutable_version());
-  if (!record->IsVisible(UnixMs())) return absl::OkStatus();
+  if (!record->IsVisible(unix_ms)) return absl::OkStatus();
   response->set_found(true);
   if (record->expires_unix_ms != 0) ToProto(record->expires_unix_ms, response->mutable_expires_at());
   if (!request.fields().empty()) return SelectFields(request, *record, response->mutable_value());
@@ -196,11 +197,12 @@ uint32_t Bound(uint32_t requested, uint32_t default_value, uint32_t max_value) {
 // Fills a page up to its limits.
 class Page {
  public:
-  Page(const v1::ScanRequest& request, v1::ScanResponse* response)
+  Page(const v1::ScanRequest& request, uint64_t now_unix_ms, v1::ScanResponse* response)
       : request_(request),
         response_(response),
         size_max_(Bound(request.page_size(), kPageSizeDefault, kPageSizeMax)),
-        bytes_max_(Bound(request.page_bytes_max(), kPageBytesDefault, kPageBytesMax)) {}
+        bytes_max_(Bound(request.page_bytes_max(), kPageBytesDefault, kPageBytesMax)),
+        now_unix_ms_(now_unix_ms) {}
 
   // Whether the key belongs to this page, and not to the next one.
   bool HasRoomFor(absl::string_view key, const RecordView& record) const {
@@ -259,7 +261,7 @@ class Page {
   v1::ScanResponse* const response_;
   const uint32_t size_max_;
   const uint64_t bytes_max_;
-  const uint64_t now_unix_ms_ = UnixMs();
+  const uint64_t now_unix_ms_;
   uint64_t bytes_ = 0;
   uint32_t visits_ = 0;
   uint64_t visited_bytes_ = 0;
@@ -267,15 +269,15 @@ class Page {
 
 }  // namespace
 
-absl::Status ScanPage(const Store& store, const v1::ScanRequest& request, ReadSession* session,
+absl::Status ScanPage(const TimedSnapshot& view, const v1::ScanRequest& request, ReadSession* session,
                       v1::ScanResponse* response) {
   absl::StatusOr<KeyRange> range = RangeOf(request);
   if (!range.ok()) return range.status();
-  const std::unique_ptr<StoreReader> snapshot = store.Snapshot();
+  const StoreReader* const snapshot = view.store.get();
   const std::unique_ptr<Cursor> cursor = request.reverse()
                                              ? snapshot->ScanReverse(Space::kData, range->start, range->end)
                                              : snapshot->Scan(Space::kData, range->start, range->end);
-  Page page(request, response);
+  Page page(request, view.unix_ms, response);
   std::string last;
   for (; cursor->Valid(); cursor->Next()) {
     const absl::StatusOr<RecordView> record = ParseRecord(cursor->value());

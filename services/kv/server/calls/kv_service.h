@@ -300,9 +300,9 @@ constexpr uint32_t kPageVisitsMax = 100000;
 constexpr uint32_t kPageVisitedBytesMax = 16u << 20;
 
 // Reads the requested page of a Scan. Does not wait for the request's session. `session`: computes the
-// session of the response; must be new. INVALID_ARGUMENT: SCAN_RANGE_INVALID, PAGE_TOKEN_INVALID. DATA_LOSS
-// if the data is damaged. Thread-safe.
-absl::Status ScanPage(const Store& store, const v1::ScanRequest& request, ReadSession* session,
+// session of the response; must be unused, and older than the view. INVALID_ARGUMENT: SCAN_RANGE_INVALID,
+// PAGE_TOKEN_INVALID. DATA_LOSS if the data is damaged. Thread-safe.
+absl::Status ScanPage(const TimedSnapshot& view, const v1::ScanRequest& request, ReadSession* session,
                       v1::ScanResponse* response);
 
 }  // namespace lamppost::kv

@@ -68,7 +68,7 @@ class ScanTest : public ::testing::Test {
 
   absl::Status Page(const v1::ScanRequest& request, v1::ScanResponse* response) {
     ReadSession session(&published_);
-    return ScanPage(storage_, request, &session, response);
+    return ScanPage({storage_.Snapshot(), UnixMs()}, request, &session, response);
   }
 
   // Scans all keys in pages of this size.
@@ -109,7 +109,7 @@ TEST_F(ScanTest, GroupsKeysByTheirNextDelimiter) {
     const PublishedVersionVectors published;
     ReadSession session(&published);
     v1::ScanResponse page;
-    EXPECT_TRUE(ScanPage(storage_, request, &session, &page).ok());
+    EXPECT_TRUE(ScanPage({storage_.Snapshot(), UnixMs()}, request, &session, &page).ok());
     request.set_page_token(page.next_page_token());
     return page;
   };

@@ -1,0 +1,31 @@
+#include "services/kv/driver/read_clock.h"
+
+#include <algorithm>
+
+#include "services/common/host.h"
+
+namespace lamppost::kv {
+
+uint64_t ReadClock::UnixMs() const {
+  absl::ReaderMutexLock lock(&mutex_);
+  return std::min(lamppost::UnixMs(), unix_ms_max_);
+}
+
+TimedSnapshot ReadClock::Snapshot(const Store& store) const {
+  absl::ReaderMutexLock lock(&mutex_);
+  return {store.Snapshot(), std::min(lamppost::UnixMs(), unix_ms_max_)};
+}
+
+uint64_t ReadClock::BeginGroup() {
+  absl::MutexLock lock(&mutex_);
+  const uint64_t unix_us = UnixUs();
+  unix_ms_max_ = unix_us / 1000;
+  return unix_us;
+}
+
+void ReadClock::StayBefore(uint64_t unix_ms) {
+  absl::MutexLock lock(&mutex_);
+  unix_ms_max_ = unix_ms - 1;
+}
+
+}  // namespace lamppost::kv
