@@ -266,10 +266,8 @@ absl::Status Explain(int error_number, const Address& address) {
   }
 }
 
-}  // namespace
-
 // Sets SO_REUSEADDR, as gRPC does, so that closing connections of an earlier process do not block the port.
-absl::StatusOr<int> BindPort(const Address& address) {
+absl::StatusOr<int> BindSocket(const Address& address) {
   const SocketAddress at = SocketAddressOf(address);
   if (at.bytes == 0) return Explain(EADDRNOTAVAIL, address);
   const int fd = socket(at.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -287,10 +285,43 @@ absl::StatusOr<int> BindPort(const Address& address) {
   return fd;
 }
 
-absl::Status ProbePort(const Address& address) {
-  const absl::StatusOr<int> fd = BindPort(address);
+// Fails if another process has the port at ::1, because some clients of localhost would reach that process.
+absl::StatusOr<std::vector<int>> BindLoopback(int port) {
+  constexpr int kAttemptsMax =
+      16;  // The system selects a port that is free for IPv4, but maybe not for IPv6.
+  for (int attempt = 1;; ++attempt) {
+    const absl::StatusOr<int> v4 = BindSocket({AddressScheme::kNone, "127.0.0.1", port});
+    if (!v4.ok()) return v4.status();
+    const absl::StatusOr<int> v6 = BindSocket({AddressScheme::kNone, "::1", PortOf(*v4)});
+    if (v6.ok()) return std::vector<int>{*v4, *v6};
+    if (ErrorReason(v6.status()) != reasons::kPortInUse) return std::vector<int>{*v4};
+    close(*v4);
+    if (port != 0 || attempt == kAttemptsMax) return v6.status();
+  }
+}
+
+}  // namespace
+
+absl::StatusOr<std::vector<int>> BindPort(const Address& address) {
+  if (absl::EqualsIgnoreCase(address.host, "localhost")) return BindLoopback(address.port);
+  const bool is_everywhere = address.host == "0.0.0.0" || address.host == "::";
+  absl::StatusOr<int> fd = BindSocket({address.scheme, is_everywhere ? "::" : address.host, address.port});
+  if (!fd.ok() && is_everywhere) fd = BindSocket({address.scheme, "0.0.0.0", address.port});
   if (!fd.ok()) return fd.status();
-  close(*fd);
+  return std::vector<int>{*fd};
+}
+
+int PortOf(int fd) {
+  sockaddr_storage local = {};
+  socklen_t size = sizeof(local);
+  if (getsockname(fd, reinterpret_cast<sockaddr*>(&local), &size) != 0) return 0;
+  return ntohs(reinterpret_cast<const sockaddr_in&>(local).sin_port);  // At the same place in both families.
+}
+
+absl::Status ProbePort(const Address& address) {
+  const absl::StatusOr<std::vector<int>> fds = BindPort(address);
+  if (!fds.ok()) return fds.status();
+  for (const int fd : *fds) close(fd);
   return absl::OkStatus();
 }
 

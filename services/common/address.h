@@ -52,15 +52,19 @@ bool IsLoopback(absl::string_view host);
 
 // The following functions report why a server cannot listen on an address. gRPC only reports that it cannot.
 
-// Returns OK if a socket can be bound to the address. Closes the socket again, so another process may still
+// Returns OK if BindPort succeeds for the address. Closes the sockets again, so another process may still
 // take the port. Errors: PORT_IN_USE (FAILED_PRECONDITION), PORT_NOT_PERMITTED (PERMISSION_DENIED),
 // ADDRESS_NOT_HERE (INVALID_ARGUMENT: no interface of this machine has the address), LISTEN_FAILED
 // (UNAVAILABLE). Thread-safe.
 absl::Status ProbePort(const Address& address);
 
-// Returns a TCP socket that is bound to the address; the caller closes it. [::] is bound for both IP
-// versions. Errors as for ProbePort. Thread-safe.
-absl::StatusOr<int> BindPort(const Address& address);
+// Returns one or two TCP sockets that are bound to the address, with the same port; the caller closes them.
+// localhost means 127.0.0.1 and ::1. 0.0.0.0 and [::] both mean every interface, of either IP version. On a
+// host without IPv6, all three use only IPv4. Errors as for ProbePort. Thread-safe.
+absl::StatusOr<std::vector<int>> BindPort(const Address& address);
+
+// Returns the local port of a socket, or 0.
+int PortOf(int fd);
 
 }  // namespace lamppost
 

@@ -52,13 +52,6 @@ absl::Duration ProcessorTime() {
   return absl::DurationFromTimespec(used);
 }
 
-int PortOf(int fd) {
-  sockaddr_storage local = {};
-  socklen_t size = sizeof(local);
-  if (getsockname(fd, reinterpret_cast<sockaddr*>(&local), &size) != 0) return 0;
-  return ntohs(reinterpret_cast<const sockaddr_in&>(local).sin_port);  // At the same place in both families.
-}
-
 namespace {
 
 struct Client {

@@ -45,8 +45,6 @@
 
 namespace lamppost {
 
-// Returns the local port of a socket, or 0.
-int PortOf(int fd);
 // Returns the address of the other end as gRPC writes it: "ipv4:10.0.0.5:51234". Empty after an error.
 std::string PeerOf(int fd);
 

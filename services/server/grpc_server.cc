@@ -10,7 +10,6 @@
 #include <string>
 #include <utility>
 
-#include "absl/strings/match.h"
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/clock.h"
@@ -34,13 +33,6 @@ constexpr int kReadBytesMax = 256 << 10;  // Read from a connection at once.
 constexpr uint64_t kLittleMemoryBytes = uint64_t{1} << 30;
 constexpr int kHandshakeMs = 10'000;
 constexpr int64_t kSendMs = 500;
-
-ServerOptions WithoutNames(ServerOptions options) {
-  for (Address& address : options.listen) {
-    if (absl::EqualsIgnoreCase(address.host, "localhost")) address.host = "127.0.0.1";
-  }
-  return options;
-}
 
 void SetLimits(const ServerOptions& options, grpc::ServerBuilder* builder) {
   builder->SetMaxReceiveMessageSize(options.message_bytes_max);
@@ -125,7 +117,7 @@ std::vector<std::string> ServiceNames(const ServerOptions& options) {
 }
 
 Server::Server(ServerOptions options)
-    : options_(WithoutNames(std::move(options))),
+    : options_(std::move(options)),
       health_(options_.health),
       guard_(GuardOptions(options_)),
       unread_answers_(std::make_shared<UnreadAnswers>(

@@ -608,18 +608,23 @@ struct HttpServer::State {
       : common({std::move(handler), limits, std::make_shared<std::atomic<size_t>>(0),
                 [this] { CloseLargest(); }}) {}
 
-  void Accept() {
-    acceptor.async_accept([this](error_code error, asio::ip::tcp::socket socket) {
-      if (!acceptor.is_open()) return;
+  struct Port {
+    asio::ip::tcp::acceptor acceptor;
+    asio::steady_timer retry_timer;
+  };
+
+  void Accept(Port* port) {
+    port->acceptor.async_accept([this, port](error_code error, asio::ip::tcp::socket socket) {
+      if (!port->acceptor.is_open()) return;
       if (error) {
-        accept_timer.expires_after(std::chrono::milliseconds(kAcceptRetryMs));
-        return accept_timer.async_wait([this](error_code aborted) {
-          if (!aborted) Accept();
+        port->retry_timer.expires_after(std::chrono::milliseconds(kAcceptRetryMs));
+        return port->retry_timer.async_wait([this, port](error_code aborted) {
+          if (!aborted) Accept(port);
         });
       }
       MakeRoom();
       Add(std::move(socket), nullptr, "");
-      Accept();
+      Accept(port);
     });
   }
 
@@ -672,8 +677,7 @@ struct HttpServer::State {
   const HttpConnection::Common common;
   asio::io_context context{1};
   asio::executor_work_guard<asio::io_context::executor_type> work = asio::make_work_guard(context);
-  asio::ip::tcp::acceptor acceptor{context};
-  asio::steady_timer accept_timer{context};
+  std::vector<Port> ports;  // Fixed once connections are accepted.
   absl::Mutex mutex;
   uint64_t last_connection ABSL_GUARDED_BY(mutex) = 0;
   std::map<uint64_t, std::shared_ptr<HttpConnection>> connections
@@ -692,12 +696,20 @@ HttpServer::~HttpServer() {
   state_->thread.join();
 }
 
-bool HttpServer::Listen(int fd) {
-  error_code error;
-  state_->acceptor.assign(asio::ip::tcp::v6(), fd, error);
-  if (!error) state_->acceptor.listen(asio::socket_base::max_listen_connections, error);
-  if (error) return false;
-  asio::post(state_->context, [this] { state_->Accept(); });
+bool HttpServer::Listen(const std::vector<int>& fds) {
+  bool listens = true;
+  for (const int fd : fds) {
+    asio::ip::tcp::acceptor acceptor(state_->context);
+    error_code error;
+    acceptor.assign(asio::ip::tcp::v6(), fd, error);
+    if (!error) acceptor.listen(asio::socket_base::max_listen_connections, error);
+    if (error) listens = false;
+    state_->ports.push_back({std::move(acceptor), asio::steady_timer(state_->context)});
+  }
+  if (!listens) return false;
+  asio::post(state_->context, [this] {
+    for (State::Port& port : state_->ports) state_->Accept(&port);
+  });
   return true;
 }
 
@@ -723,8 +735,10 @@ void HttpServer::Close() {
   absl::Notification has_stopped;
   asio::post(state_->context, [this, &has_stopped] {
     error_code ignored;
-    state_->acceptor.close(ignored);
-    state_->accept_timer.cancel();
+    for (State::Port& port : state_->ports) {
+      port.acceptor.close(ignored);
+      port.retry_timer.cancel();
+    }
     has_stopped.Notify();
   });
   has_stopped.WaitForNotification();

@@ -105,10 +105,10 @@ class HttpServer {
   HttpServer(const HttpServer&) = delete;
   HttpServer& operator=(const HttpServer&) = delete;
 
-  // Accepts connections from this bound TCP socket and owns it. If there are too many, disconnects the oldest
-  // client that waits for no answer. Returns false if the system does not allow to listen. Call it at most
-  // once.
-  bool Listen(int fd);
+  // Accepts connections from these bound TCP sockets and owns them. If there are too many, disconnects the
+  // oldest client that waits for no answer. Returns false if the system does not allow to listen. Call it at
+  // most once.
+  bool Listen(const std::vector<int>& fds);
 
   // Serves an accepted connection and owns it. peer: the client's address, for HttpRequest. With a context,
   // the connection uses TLS.

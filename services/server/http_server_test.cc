@@ -42,7 +42,7 @@ class HttpServerTest : public ::testing::Test {
   void Start(HttpHandler handler = Repeat) {
     server_.emplace(std::move(handler), limits_);
     const int listener = testing::ListenOnLoopback(&port_);
-    ASSERT_TRUE(server_->Listen(listener));
+    ASSERT_TRUE(server_->Listen({listener}));
   }
   static std::function<void()> Repeat(const HttpRequest& request, const HttpExchange& exchange) {
     exchange.Send(

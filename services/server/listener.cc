@@ -163,19 +163,14 @@ absl::StatusOr<std::unique_ptr<Listener>> Listener::Open(const std::vector<Addre
 }
 
 absl::Status Listener::Listen(const Address& address) {
-  Address at = address;
-  const bool is_everywhere = at.host == "0.0.0.0" || at.host == "::";
-  if (is_everywhere) at.host = "::";
-  absl::StatusOr<int> fd = BindPort(at);
-  if (!fd.ok() && is_everywhere) {
-    at.host = "0.0.0.0";  // The machine has no IPv6.
-    fd = BindPort(at);
+  const absl::StatusOr<std::vector<int>> fds = BindPort(address);
+  if (!fds.ok()) return fds.status();
+  listeners_.insert(listeners_.end(), fds->begin(), fds->end());
+  for (const int fd : *fds) {
+    if (listen(fd, kBacklog) != 0) return Failed("listen");
+    if (!Watch(epoll_fd_, fd, EPOLLIN, EPOLL_CTL_ADD)) return Failed("epoll");
   }
-  if (!fd.ok()) return fd.status();
-  listeners_.push_back(*fd);
-  if (listen(*fd, kBacklog) != 0) return Failed("listen");
-  if (!Watch(epoll_fd_, *fd, EPOLLIN, EPOLL_CTL_ADD)) return Failed("epoll");
-  ports_.push_back(PortOf(*fd));
+  ports_.push_back(PortOf(fds->front()));
   return absl::OkStatus();
 }
 

@@ -59,8 +59,8 @@ class Listener {
   // So is a connection whose first bytes have been read this often, since each attempt reads all of them.
   static constexpr int kAttemptsMax = 64;
 
-  // Listens at all addresses or, after an error, at none. 0.0.0.0 and [::] both mean every interface, of
-  // either IP version. The guard sees every connection and must outlive the listener. Errors as for BindPort.
+  // Listens at all addresses or, after an error, at none. The guard sees every connection and must outlive
+  // the listener. Addresses and errors as for BindPort.
   static absl::StatusOr<std::unique_ptr<Listener>> Open(const std::vector<Address>& addresses,
                                                         ConnectionGuard* guard);
   ~Listener();  // Stops.

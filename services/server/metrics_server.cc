@@ -10,7 +10,6 @@
 #include "services/common/error.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
-#include "services/server/connection_guard.h"
 
 namespace lamppost {
 namespace {
@@ -35,11 +34,11 @@ MetricsServer::MetricsServer(Collectables collectables)
 
 absl::StatusOr<std::unique_ptr<MetricsServer>> MetricsServer::Start(const Address& address,
                                                                     Collectables collectables) {
-  const absl::StatusOr<int> fd = BindPort(address);
-  if (!fd.ok()) return fd.status();
+  const absl::StatusOr<std::vector<int>> fds = BindPort(address);
+  if (!fds.ok()) return fds.status();
   std::unique_ptr<MetricsServer> server(new MetricsServer(std::move(collectables)));
-  server->port_ = PortOf(*fd);
-  if (!server->server_.Listen(*fd)) {
+  server->port_ = PortOf(fds->front());
+  if (!server->server_.Listen(*fds)) {
     return MakeError(absl::StatusCode::kUnavailable, reasons::kListenFailed,
                      absl::StrCat("cannot serve metrics on ", address.HostPort()));
   }

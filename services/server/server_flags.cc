@@ -38,10 +38,9 @@ absl::Status CheckMetricsFlags(const ServerFlags& flags, ServerSettings* setting
   if (flags.metrics_port != 0 && flags.metrics_port == flags.port) {
     return UsageError(absl::StrCat("--metrics-port: --port already uses port ", flags.port));
   }
-  const std::string host = flags.metrics_listen.empty() ? "127.0.0.1" : flags.metrics_listen;
+  const std::string host = flags.metrics_listen.empty() ? "localhost" : flags.metrics_listen;
   absl::StatusOr<Address> address = ListenAddressOf("--metrics-listen", host, flags.metrics_port);
   if (!address.ok()) return address.status();
-  if (absl::EqualsIgnoreCase(address->host, "localhost")) address->host = "127.0.0.1";
   if (!IsLoopback(address->host)) {
     settings->warnings.push_back(absl::StrCat("serves metrics as plain text on ", address->HostPort(),
                                               ": everyone who can reach this port can read them"));
@@ -55,7 +54,7 @@ absl::Status CheckListenFlags(const ServerFlags& flags, PlainText plain_text, ab
   std::string host = flags.listen;
   const bool is_tls = !flags.tls.empty();
   const bool is_remote = is_tls || flags.insecure || plain_text == PlainText::kRequested;
-  if (host.empty()) host = is_remote ? "0.0.0.0" : "127.0.0.1";
+  if (host.empty()) host = is_remote ? "0.0.0.0" : "localhost";
   absl::StatusOr<Address> address = ListenAddressOf("--listen", host, flags.port);
   if (!address.ok()) return address.status();
   if (!is_tls && !IsLoopback(address->host)) {

@@ -56,7 +56,7 @@ TEST(ServerFlagsTest, ReadsASizeFromTheEnvironment) {
 
 TEST(ServerFlagsTest, AcceptsFalseForAFlagInTheEnvironment) {
   const Variable insecure("LAMPPOST_TEST_INSECURE", "false");
-  EXPECT_EQ(std::get<ServerSettings>(Parse({"--port", "1"})).listen[0].host, "127.0.0.1");
+  EXPECT_EQ(std::get<ServerSettings>(Parse({"--port", "1"})).listen[0].host, "localhost");
 }
 
 TEST(ServerFlagsTest, ErrorNamesTheInvalidEnvironmentVariable) {
@@ -149,7 +149,7 @@ TEST(ServerFlagsTest, ListensOnLoopbackUnlessPlainTextIsRequested) {
     arguments.insert(arguments.end(), {"--port", "1"});
     return std::get<ServerSettings>(Parse(arguments, plain_text)).listen[0].host;
   };
-  EXPECT_EQ(host({}), "127.0.0.1");
+  EXPECT_EQ(host({}), "localhost");
   EXPECT_EQ(host({}, PlainText::kRequested), "0.0.0.0");
   EXPECT_EQ(host({"--insecure"}), "0.0.0.0");
   EXPECT_EQ(host({"--listen", "::1"}), "::1");
@@ -176,7 +176,7 @@ TEST(ServerFlagsTest, AllowsOnlyCompleteOrigins) {
 TEST(ServerFlagsTest, ServesMetricsOnRequestAndOnLoopbackByDefault) {
   EXPECT_FALSE(std::get<ServerSettings>(Parse({"--port", "1"})).metrics.has_value());
   const auto settings = std::get<ServerSettings>(Parse({"--port", "1", "--metrics-port", "0"}));
-  EXPECT_EQ(settings.metrics->HostPort(), "127.0.0.1:0");
+  EXPECT_EQ(settings.metrics->HostPort(), "localhost:0");
   EXPECT_TRUE(settings.warnings.empty());
   const Variable port("LAMPPOST_TEST_METRICS_PORT", "9100");
   const auto open = std::get<ServerSettings>(Parse({"--port", "1", "--metrics-listen", "0.0.0.0"}));

@@ -55,7 +55,7 @@ void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments);
 enum class ConsoleAccess { kFull, kReadOnly };
 
 struct ConsoleArguments {
-  std::string listen = "127.0.0.1:8080";
+  std::string listen = "localhost:8080";
   ConsoleAccess access = ConsoleAccess::kFull;
   bool opens_browser = false;
   std::vector<std::string> metrics;  // As typed: ID=HOST:PORT.

@@ -430,16 +430,15 @@ int RunConsole(Context* context) {
   absl::StatusOr<Address> listen = ParseListenAddress(context->arguments().console.listen);
   if (!listen.ok() || listen->port == 0)
     return context->ReportUsage("--listen needs an IP address and a port, such as 127.0.0.1:8081");
-  if (absl::EqualsIgnoreCase(listen->host, "localhost")) listen->host = "127.0.0.1";
   const auto metrics = ParseMetricsAddresses(context->arguments().console.metrics);
   if (!metrics.ok()) return context->ReportUsage(absl::StrCat("--metrics: ", metrics.status().message()));
   const absl::StatusOr<Directory> directory = Directory::Fetch(context);
   if (!directory.ok()) return context->Report(directory.status());
-  const absl::StatusOr<int> port = BindPort(*listen);
+  const absl::StatusOr<std::vector<int>> port = BindPort(*listen);
   if (!port.ok()) {
     Failure failure;
     failure.status = port.status();
-    failure.hint = "choose another address, such as --listen 127.0.0.1:8081";
+    failure.hint = "choose another address, such as --listen localhost:8081";
     return context->Report(failure);
   }
   const std::string url = absl::StrCat("http://", listen->HostPort(), "/#");

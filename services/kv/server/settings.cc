@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "absl/status/status.h"
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "services/common/byte_size.h"
@@ -214,10 +213,9 @@ absl::Status TakeRedisPort(const Flags& flags, Settings* settings) {
     return UsageError(absl::StrCat("--redis-port: another option already uses port ", flags.redis_port));
   const bool has_credentials = !settings->tls.empty() || !settings->redis_access_file.empty();
   std::string host = server.listen.empty() ? "0.0.0.0" : server.listen;
-  if (!has_credentials && !server.insecure && !IsLoopback(host)) host = "127.0.0.1";
+  if (!has_credentials && !server.insecure && !IsLoopback(host)) host = "localhost";
   absl::StatusOr<Address> address = ListenAddressOf("--listen", host, flags.redis_port);
   if (!address.ok()) return address.status();
-  if (absl::EqualsIgnoreCase(address->host, "localhost")) address->host = "127.0.0.1";
   if (!has_credentials && !IsLoopback(address->host)) {
     settings->warnings.push_back(
         absl::StrCat("serves Redis clients without a password on ", address->HostPort(),

@@ -49,7 +49,7 @@ TEST(SettingsTest, ParsesTheCommandFromTheReadme) {
   EXPECT_EQ(settings.node_id, "A");
   ASSERT_EQ(settings.peers.size(), 2u);
   EXPECT_EQ(settings.peers[1].HostPort(), "127.0.0.1:8002");
-  EXPECT_EQ(settings.listen[0].HostPort(), "127.0.0.1:8000");
+  EXPECT_EQ(settings.listen[0].HostPort(), "localhost:8000");
   EXPECT_EQ(settings.durability, Durability::kSync);
   EXPECT_EQ(settings.tombstone_retention_ms, 3'600'000u);
   EXPECT_EQ(settings.data_directory, "A.lamppost");
@@ -62,8 +62,8 @@ TEST(SettingsTest, DerivesTheListenAddressFromPeersAndOptions) {
     arguments.insert(arguments.end(), more.begin(), more.end());
     return ParseValid(arguments).listen[0].host;
   };
-  EXPECT_EQ(host({}), "127.0.0.1");
-  EXPECT_EQ(host({"--peers", "http://127.0.0.1:8001,localhost:8002,[::1]:8003"}), "127.0.0.1");
+  EXPECT_EQ(host({}), "localhost");
+  EXPECT_EQ(host({"--peers", "http://127.0.0.1:8001,localhost:8002,[::1]:8003"}), "localhost");
   for (const char* peers : {"http://10.0.0.2:8001", "10.0.0.2:8001", "node2:8001", "dns:///node2:8001",
                             "http://[fd00::2]:8001", "[fd00::2]:8001", "127.0.0.1:8001,10.0.0.2:8001"}) {
     EXPECT_EQ(host({"--peers", peers}), "0.0.0.0") << peers;
@@ -81,12 +81,12 @@ TEST(SettingsTest, ListensOnFurtherLoopbackAddressesIfAPeerHasOne) {
     return joined;
   };
   const std::string nine =
-      "127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.4 127.0.0.5 127.0.0.6 127.0.0.7 127.0.0.8 127.0.0.9 ";
+      "localhost 127.0.0.2 127.0.0.3 127.0.0.4 127.0.0.5 127.0.0.6 127.0.0.7 127.0.0.8 127.0.0.9 ";
   EXPECT_EQ(hosts("127.0.0.1:8000,127.0.0.3:8002"), nine);
   EXPECT_EQ(hosts("127.0.0.1:8000,127.0.0.2:8001,127.0.0.3:8002"), nine);
-  EXPECT_EQ(hosts("127.0.0.1:8000,127.0.0.1:8002"), "127.0.0.1 ");
-  EXPECT_EQ(hosts("127.0.0.2:8001"), "127.0.0.1 ");
-  EXPECT_EQ(hosts("127.0.0.2:8001,127.0.0.3:8001"), "127.0.0.1 ");
+  EXPECT_EQ(hosts("127.0.0.1:8000,127.0.0.1:8002"), "localhost ");
+  EXPECT_EQ(hosts("127.0.0.2:8001"), "localhost ");
+  EXPECT_EQ(hosts("127.0.0.2:8001,127.0.0.3:8001"), "localhost ");
   EXPECT_EQ(hosts("127.0.0.3:8002,10.0.0.1:8000"), "0.0.0.0 ");
   EXPECT_EQ(hosts("127.0.0.3:8002", {"--listen", "127.0.0.2"}), "127.0.0.2 ");
 }
@@ -162,9 +162,9 @@ TEST(RedisPort, StaysOnLoopbackWithoutCredentials) {
     more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2"});
     return ParseValid(more).redis.value_or(Address()).host;
   };
-  EXPECT_EQ(host_with({}), "127.0.0.1");
-  EXPECT_EQ(host_with({"--peers", "http://10.0.0.2:1"}), "127.0.0.1");
-  EXPECT_EQ(host_with({"--listen", "10.0.0.1"}), "127.0.0.1");
+  EXPECT_EQ(host_with({}), "localhost");
+  EXPECT_EQ(host_with({"--peers", "http://10.0.0.2:1"}), "localhost");
+  EXPECT_EQ(host_with({"--listen", "10.0.0.1"}), "localhost");
   EXPECT_EQ(host_with({"--insecure"}), "0.0.0.0");
   EXPECT_EQ(host_with({"--access-file", "users", "--listen", "10.0.0.1"}), "10.0.0.1");
   EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", "--access-file", "users"}), "");

@@ -25,7 +25,7 @@ Settings ParseValid(std::vector<const char*> arguments) {
 
 TEST(SettingsTest, ParsesTheCommandInTheReadme) {
   const Settings settings = ParseValid({"--port", "5000", "--functions-dir", "f", "--data-dir", "d"});
-  EXPECT_EQ(settings.listen[0].HostPort(), "127.0.0.1:5000");
+  EXPECT_EQ(settings.listen[0].HostPort(), "localhost:5000");
   EXPECT_EQ(settings.functions_directory, "f");
   EXPECT_EQ(settings.data_directory, "d");
   EXPECT_EQ(settings.store.kind, StoreChoice::Kind::kRocksDb);
