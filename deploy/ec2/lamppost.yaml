@@ -140,7 +140,8 @@ Mappings:
           [ "$CLOCK" = auto ] || settings+=("CLOCK=$CLOCK")
           if [ -n "$REDIS_SHA256" ]; then
             echo "app read,write sha256:$REDIS_SHA256" >/etc/lamppost/access
-            settings+=(REDIS_PORT=6379 ACCESS_FILE=/etc/lamppost/access)
+            # Without TLS, only the security group protects the other port.
+            settings+=(REDIS_PORT=6379 ACCESS_FILE=/etc/lamppost/access INSECURE=true)
           fi
           printf 'LAMPPOST_KV_%s\n' "${settings[@]}" >"/etc/lamppost/kv-$NODE_ID.env"
           systemctl enable --now "lamppost-kv@$NODE_ID"

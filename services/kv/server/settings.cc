@@ -229,6 +229,19 @@ absl::Status TakeRedisPort(const Flags& flags, Settings* settings) {
   return absl::OkStatus();
 }
 
+// An operator who lists users expects protection. The address decides, whichever option has selected it.
+// Members that join later never change the address.
+absl::Status CheckAccessFileIsEnforced(const Flags& flags, const Settings& settings) {
+  const Address& address = settings.listen[0];
+  if (settings.redis_access_file.empty() || IsLoopback(address.host) || flags.server.insecure)
+    return absl::OkStatus();
+  return UsageError(absl::StrCat("--access-file protects only the Redis port without TLS, but ",
+                                 flags.server.listen.empty() ? "a peer on another host" : "--listen",
+                                 " opens ", address.HostPort(),
+                                 " with full access for everyone: set --tls-cert, --tls-key and --tls-ca, or "
+                                 "block that port for clients and add --insecure"));
+}
+
 absl::StatusOr<Settings> Check(Flags flags) {
   Settings settings;
   security::TlsFiles& files = flags.server.tls;
@@ -245,6 +258,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   if (!status.ok()) return status;
   AddLoopbackAddresses(flags, &settings);
   if (absl::Status schemes = CheckSchemes(settings); !schemes.ok()) return schemes;
+  if (absl::Status access = CheckAccessFileIsEnforced(flags, settings); !access.ok()) return access;
   if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
   settings.node_id = flags.id;
   settings.cluster = flags.cluster;

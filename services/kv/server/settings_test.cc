@@ -166,7 +166,7 @@ TEST(RedisPort, StaysOnLoopbackWithoutCredentials) {
   EXPECT_EQ(host_with({"--peers", "http://10.0.0.2:1"}), "localhost");
   EXPECT_EQ(host_with({"--listen", "10.0.0.1"}), "localhost");
   EXPECT_EQ(host_with({"--insecure"}), "0.0.0.0");
-  EXPECT_EQ(host_with({"--access-file", "users", "--listen", "10.0.0.1"}), "10.0.0.1");
+  EXPECT_EQ(host_with({"--access-file", "users", "--insecure", "--listen", "10.0.0.1"}), "10.0.0.1");
   EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", "--access-file", "users"}), "");
 }
 
