@@ -145,18 +145,19 @@ absl::Status BadFile(absl::string_view what) {
 }
 
 absl::StatusOr<AccessList::User> ParseUser(const std::vector<absl::string_view>& words) {
-  if (words.size() < 2 || words.size() > 3)
-    return BadFile("a line must have a name, roles and optionally a token's hash");
+  if (words.size() < 2 || words.size() > 4)
+    return BadFile("a line must have a name, roles and the hashes of at most two tokens");
   AccessList::User user;
   user.name = std::string(words[0]);
   if (absl::Status status = CheckIdentityName(words[0]); !status.ok()) return status;
   absl::StatusOr<Roles> roles = Roles::Parse(words[1]);
   if (!roles.ok()) return roles.status();
   user.roles = *std::move(roles);
-  if (words.size() < 3) return user;
-  absl::StatusOr<TokenHash> token = TokenHash::Parse(words[2]);
-  if (!token.ok()) return token.status();
-  user.token = *token;
+  for (size_t i = 2; i < words.size(); ++i) {
+    const absl::StatusOr<TokenHash> token = TokenHash::Parse(words[i]);
+    if (!token.ok()) return token.status();
+    user.tokens.push_back(*token);
+  }
   return user;
 }
 
@@ -193,7 +194,9 @@ const AccessList::User* AccessList::FindByToken(absl::string_view token) const {
   const TokenHash hash = TokenHash::Of(token);
   const User* found = nullptr;
   for (const auto& [name, user] : users_) {
-    if (user.token && user.token->Equals(hash)) found = &user;
+    for (const TokenHash& own : user.tokens) {
+      if (own.Equals(hash)) found = &user;
+    }
   }
   return found;
 }

@@ -3,9 +3,10 @@
 //   # name  roles            hash of the token; users without a token need a certificate
 //   ops     admin
 //   alice   read,write       sha256:fb0ff18772956ab05eab61b5a6c03c4ccb57676b91824de300fa4211dd5fb50b
-//   jobs    read,call:add    sha256:…
+//   jobs    read,call:add    sha256:… sha256:…
 //
 // Each line describes one user. A # begins a comment. Users who are not in the file have no access.
+// A user can have two tokens, so that clients can move from one to the other without an outage.
 #ifndef LAMPPOST_SERVICES_SECURITY_ACCESS_H_
 #define LAMPPOST_SERVICES_SECURITY_ACCESS_H_
 
@@ -17,6 +18,7 @@
 #include <set>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/container/flat_hash_map.h"
@@ -88,7 +90,7 @@ class AccessList {
   struct User {
     std::string name;
     Roles roles;
-    std::optional<TokenHash> token;
+    std::vector<TokenHash> tokens;  // At most two.
   };
 
   // INVALID_ARGUMENT (BAD_ACCESS_FILE): the message names the line and the error, and contains no token.
