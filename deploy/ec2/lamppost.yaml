@@ -169,11 +169,11 @@ Resources:
       GroupDescription: Lamppost, from its own instances and from ClientCidr
       VpcId: !Ref VpcId
       SecurityGroupIngress:
-        - {IpProtocol: tcp, FromPort: 8000, ToPort: 8002, CidrIp: !Ref ClientCidr, Description: the store}
+        # The ports of the store ask for no password, so they would let clients bypass that of the Redis port.
         - !If
           - HasRedis
           - {IpProtocol: tcp, FromPort: 6379, ToPort: 6379, CidrIp: !Ref ClientCidr, Description: Redis clients}
-          - !Ref AWS::NoValue
+          - {IpProtocol: tcp, FromPort: 8000, ToPort: 8002, CidrIp: !Ref ClientCidr, Description: the store}
         - !If
           - HasFunctions
           - {IpProtocol: tcp, FromPort: 5000, ToPort: 5000, CidrIp: !Ref ClientCidr, Description: functions}

@@ -142,7 +142,7 @@ class Ec2Test(unittest.TestCase):
 
     def test_two_nodes_with_a_redis_password(self):
         stack = Stack(RedisPasswordSha256=sha256(PASSWORD.encode()), Functions="false", ClientCidr="10.1.0.0/16")
-        self.assertEqual(stack.open_ports(), {8000: "10.1.0.0/16", 6379: "10.1.0.0/16"})
+        self.assertEqual(stack.open_ports(), {6379: "10.1.0.0/16"})
         instances = self.deploy(stack)
         self.assertEqual(list(instances), ["NodeA", "NodeB"])
         client = instances["NodeB"]
