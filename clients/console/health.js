@@ -211,6 +211,17 @@ function findWrongClocks(state) {
   );
 }
 
+function findLeadingClocks(state) {
+  const ms = Math.max(0, ...answering(state).map(({ status }) => status.clockLeadMs ?? 0));
+  return (
+    ms > CLOCK_OFFSET_MS_MAX && {
+      tone: 'warning',
+      what: `The hybrid clock is ${durationOf(ms)} ahead of the wall clock, so an earlier write can win.`,
+      advice: 'Check the time synchronization of all hosts.',
+    }
+  );
+}
+
 // Returns {word, findings}: the worst health in the cluster, and at least one finding, the most urgent first.
 export function judgeHealth(state) {
   const words = state.nodes.map((node) => (node.error ? 'unreachable' : wordOf(node.status)));
@@ -227,6 +238,7 @@ export function judgeHealth(state) {
     findFullDisks,
     findBacklogs,
     findWrongClocks,
+    findLeadingClocks,
   ]
     .flatMap((find) => find(state))
     .filter(Boolean)

@@ -52,6 +52,13 @@ groups:
           severity: warning
         annotations:
           summary: "the wall clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ $value | humanizeDuration }}"
+      - alert: LamppostClockAhead
+        # A lead that a client has caused ends within a minute.
+        expr: max_over_time(lamppost_kv_clock_lead_seconds[5m]) > 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "the hybrid clock of {{ $labels.instance }} has led its wall clock by {{ $value | humanizeDuration }}"
       - alert: LamppostStabilityBlocked
         expr: lamppost_kv_stable_blocked_by > 0 and on (job, instance) lamppost_kv_stable_lag_seconds > 3600
         for: 10m

@@ -118,6 +118,17 @@ tests:
       - {series: 'lamppost_kv_peer_clock_offset_seconds{job="lamppost-kv", instance="a:1", peer="C"}', values: "0.5x20"}
     alert_rule_test:
       - {eval_time: 10m, alertname: LamppostClocksDiffer, exp_alerts: []}
+  - name: LamppostClockAhead fires after a short lead, and ends
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_clock_lead_seconds{job="lamppost-kv", instance="a:1"}', values: "0 0 45 0.5x20"}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: LamppostClockAhead
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
+            exp_annotations: {summary: "the hybrid clock of a:1 has led its wall clock by 45s"}
+      - {eval_time: 10m, alertname: LamppostClockAhead, exp_alerts: []}
   - name: LamppostStabilityBlocked fires
     interval: 1m
     input_series:

@@ -29,6 +29,11 @@ class SampledCall final : public grpc::ServerUnaryReactor {
 
 }  // namespace
 
+bool LeadsTooFar(uint64_t counter) {
+  constexpr uint64_t kLeadMaxUs = 60'000'000;
+  return IsHybridCounter(counter) && counter >= UnixUs() + kLeadMaxUs;
+}
+
 grpc::ServerUnaryReactor* CallContext::CountingReactor(grpc::CallbackServerContext* context) const {
   const uint64_t count = guard_ == nullptr ? 0 : guard_->SampleCall();
   return count == 0 ? context->DefaultReactor() : new SampledCall(guard_, context, count);
@@ -64,6 +69,7 @@ void CallContext::Observe(Observation observation, uint64_t counter, std::functi
 
 void CallContext::Admit(uint64_t counter, std::function<void()> on_admitted,
                         std::function<void(absl::Status)> on_refused) {
+  if (LeadsTooFar(counter)) counter = 0;
   if (absl::Status status = CheckJump(counter, &client_jumps_); !status.ok()) return on_refused(status);
   Observe(&LamportClock::Observe, counter, std::move(on_admitted), std::move(on_refused));
 }

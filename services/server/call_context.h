@@ -25,6 +25,11 @@
 
 namespace lamppost {
 
+// Whether the counter is a hybrid one that leads this host's wall clock by a minute or more. Only members may
+// raise a clock that far. The limit depends on neither the present counter nor a budget, so repeated calls
+// and calls at several servers do not add up.
+bool LeadsTooFar(uint64_t counter);
+
 // The server's clock and access control, as gRPC services use them. Thread-safe.
 class CallContext {
  public:
@@ -67,11 +72,14 @@ class CallContext {
   // Observes a client's counter if it is not ahead of the server's, which is the usual case. If it returns
   // false, nothing has changed: call Admit.
   bool AdmitNow(uint64_t counter) {
-    return counter <= clock_->now() && clock_->Observe(counter) == LamportClock::Observed::kOk;
+    return HasReached(counter) && clock_->Observe(counter) == LamportClock::Observed::kOk;
   }
   // Observes a client's counter. Calls on_admitted once the clock is above the counter, at once or on the
   // thread of ReserveFn. Otherwise calls on_refused with OUT_OF_RANGE (CLOCK_TOO_FAR_AHEAD) or the error of
   // ReserveFn.
+  //
+  // Ignores a counter that LeadsTooFar, and admits the call: an honest client can have such a counter from a
+  // server whose wall clock is wrong, and has no way to lower it.
   void Admit(uint64_t counter, std::function<void()> on_admitted,
              std::function<void(absl::Status)> on_refused);
 
@@ -79,6 +87,9 @@ class CallContext {
   // have not proved that they are members; null for a member that this server has contacted itself.
   void Follow(uint64_t counter, JumpBudget* budget, std::function<void()> on_followed,
               std::function<void(absl::Status)> on_refused);
+
+  // Whether all future events get a higher counter.
+  bool HasReached(uint64_t counter) const { return counter <= clock_->now(); }
 
   // Sets the timestamp of an outgoing message.
   void Stamp(clock::v1::Timestamp* message);

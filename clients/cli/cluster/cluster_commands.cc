@@ -181,9 +181,13 @@ std::string ClockOffset(const kv::v1::PeerStatus& peer) {
   return absl::StrCat(offset_ms > 0 ? "+" : "-", FormatDurationMs(std::abs(offset_ms)));
 }
 
-// "120 (logical)".
-std::string ClockText(const kv::v1::StatusResponse& status) {
-  return absl::StrCat(status.clock().counter(), " (", Printable(status.clock_kind()), ")");
+// "120 (logical)", or "1798387200000000 (hybrid, 50s ahead of the wall clock)".
+Cell ClockText(const kv::v1::StatusResponse& status) {
+  constexpr int64_t kHarmlessLeadMs = 1000;  // As for the offset between two wall clocks.
+  const std::string text = absl::StrCat(status.clock().counter(), " (", Printable(status.clock_kind()));
+  const auto lead_ms = static_cast<int64_t>(status.clock_lead_ms());
+  if (lead_ms <= kHarmlessLeadMs) return text + ")";
+  return Cell(absl::StrCat(text, ", ", FormatDurationMs(lead_ms), " ahead of the wall clock)"), Style::kBad);
 }
 
 Cell NodeState(const kv::v1::StatusResponse& status) {

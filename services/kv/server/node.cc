@@ -503,6 +503,10 @@ void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse*
   response->set_state(NameOf(State()));
   if (faults_) response->set_link_faults(faults_->count());
   response->set_disk_free_bytes(driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));
+  if (settings_.clock == ClockKind::kHybrid) {
+    const uint64_t counter = replica_->clock()->now();
+    response->set_clock_lead_ms((counter - std::min(counter, UnixUs())) / 1000);
+  }
   response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);
   JudgeHealth(response);
 }

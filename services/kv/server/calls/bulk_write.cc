@@ -90,6 +90,7 @@ absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
   if (request_.has_session()) write.mutable_session()->Swap(request_.mutable_session());
   absl::StatusOr<Proposal> proposal = ReadProposal(write, limits_, deadline_);
   if (!proposal.ok()) return proposal.status();
+  if (absl::Status status = node_context_->CheckWritableAfter(proposal->session); !status.ok()) return status;
   // The replica would reject it too late to keep the following batches from overtaking it.
   const auto committed = node_context_->driver()->published()->Now().committed;
   if (absl::Status status = CheckSession(*proposal, *committed); !status.ok()) return status;

@@ -116,7 +116,9 @@ struct HighestCounter {
     const uint64_t counter = request.clock().counter();
     if (request.session().version_vector().empty()) return counter;
     const absl::StatusOr<VersionVector> session = FromProto(request.session());
-    return session.ok() ? std::max(counter, session->Max()) : counter;
+    if (!session.ok()) return counter;
+    // A clock that the node ignores must not hide the session.
+    return std::max(LeadsTooFar(counter) ? 0 : counter, session->Max());
   }
 };
 
@@ -255,14 +257,16 @@ absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limi
 }
 
 // Handles a unary write: converts the request into a proposal, and answers the call when the replica has
-// applied it. A write that reads its keys first waits for its session, unless it is large, because the
-// session gate does not limit the bytes of waiting calls.
+// applied it. A write first waits for its session if it reads its keys, or if the clock has not followed the
+// session. A large write fails instead, because the session gate does not limit the bytes of waiting calls.
 template <typename Request, typename Response>
 grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_context,
                                       grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
                                       grpc::ByteBuffer* out, security::Right right) {
   using Call = RawCall<Request, Response>;
   const auto propose = [node_context](std::unique_ptr<Call> call, Proposal proposal) {
+    if (absl::Status status = node_context->CheckWritableAfter(proposal.session); !status.ok())
+      return Call::Fail(std::move(call), status);
     const uint64_t bytes = call->request().ByteSizeLong();
     auto* const waiter = new WriteCall<Call>(std::move(call), node_context->driver()->published());
     node_context->driver()->Propose(std::move(proposal), bytes, waiter);
@@ -278,7 +282,8 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
       const absl::Status status = node_context->Authorize(*context, security::Right::kRead);
       if (!status.ok()) return Call::Fail(std::move(call), status);
     }
-    const bool waits = !proposal->session.empty() && proposal->ReadsKeys() &&
+    const bool waits = !proposal->session.empty() &&
+                       (proposal->ReadsKeys() || !node_context->HasReached(proposal->session.Max())) &&
                        call->request().ByteSizeLong() <= kWaitingBytesMax;
     if (!waits) return propose(std::move(call), *std::move(proposal));
     WaitForSession(node_context, proposal->session, std::move(call),

@@ -3,10 +3,21 @@
 #include <utility>
 
 #include "absl/status/statusor.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
+
+absl::Status NodeContext::CheckWritableAfter(const VersionVector& session) const {
+  constexpr int kRetryMs = 100;
+  if (HasReached(session.Max())) return absl::OkStatus();
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kSessionAhead,
+                            "this node lacks a write of the session that is more than a minute ahead of its "
+                            "wall clock: try another node, and check the wall clocks",
+                            kRetryMs);
+}
 
 absl::Status ReadSession::AddRead(const Timestamp& version, const StoreReader& store) {
   if (view_.last_writes->Covers(version)) return absl::OkStatus();

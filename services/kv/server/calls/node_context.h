@@ -40,6 +40,9 @@ class NodeContext : public CallContext {
   Driver* driver() const { return driver_; }
   // Errors as for CheckReady.
   absl::Status CheckReadable() const { return CheckReady(driver_->readiness()); }
+  // Returns OK if a new write gets a higher timestamp than all writes of the session. Admit ensures this
+  // unless the session LeadsTooFar; then UNAVAILABLE (SESSION_AHEAD) until a member has raised the clock.
+  absl::Status CheckWritableAfter(const VersionVector& session) const;
   // Optional. Set it before the driver starts.
   void set_ingress(Ingress* ingress) { ingress_ = ingress; }
   // Whether the replica receives the message. Driver thread only.

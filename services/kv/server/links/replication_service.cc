@@ -114,6 +114,15 @@ class InboundStream : public SyncReactor {
     node_context_->CountAnswer(*context_);
     message_ = *std::move(message);
     message_.reached_at = reached_at_;
+    if (!LeadsTooFar(message_.clock.counter)) return FollowSender();
+    // Without TLS, a client can open this stream, too. The replica rejects its message.
+    node_context_->driver()->Post([this, self = self_](Replica* replica) {
+      if (replica->members().CheckSender(message_) == Refusal::kNone) return FollowSender();
+      Deliver(replica);
+    });
+  }
+
+  void FollowSender() {
     // The message may have to wait for a reservation of counters. OnDone must not reset self_ in that time.
     if (!lifecycle_.Begin()) return;
     node_context_->Follow(
@@ -130,10 +139,12 @@ class InboundStream : public SyncReactor {
 
   // Passes the message to the driver. The next one is read once the driver has taken it.
   void PassToDriver() {
-    node_context_->driver()->Post([this, self = self_](Replica* replica) {
-      if (node_context_->Admits(message_)) replica->Receive(link_, message_);
-      Read();
-    });
+    node_context_->driver()->Post([this, self = self_](Replica* replica) { Deliver(replica); });
+  }
+
+  void Deliver(Replica* replica) {
+    if (node_context_->Admits(message_)) replica->Receive(link_, message_);
+    Read();
   }
 
   void WriteNext() {
