@@ -182,7 +182,8 @@ absl::StatusOr<std::map<fs::path, Gap>> ListStoreFiles(const fs::path& directory
     files[directory / table.relative_filename] = {table.smallestkey, table.largestkey, table.largest_seqno};
     last_number = std::max(last_number, table.file_number);
   }
-  bool has_log = false;
+  const LogPosition end = LogEnd::Read(directory, LogEnd::kCommitted);
+  bool has_log = false;  // The latest one, in its full length.
   std::error_code error;
   for (fs::directory_iterator it(directory, error); it != fs::directory_iterator(); it.increment(error)) {
     const fs::path& path = it->path();
@@ -190,7 +191,8 @@ absl::StatusOr<std::map<fs::path, Gap>> ListStoreFiles(const fs::path& directory
     // Earlier unlisted tables were replaced. Later ones repeat other files, unless the MANIFEST is damaged.
     const bool is_later = path.extension() == ".sst" && NumberOf(path) > last_number;
     if (is_later || path.extension() == ".log") files[path].last_sequence = 0;
-    has_log |= path.extension() == ".log";
+    if (path.extension() != ".log" || NumberOf(path) < end.log_number) continue;
+    has_log |= NumberOf(path) > end.log_number || fs::file_size(path, error) >= end.bytes;
   }
   if (error || files.empty()) return CannotRead(directory, error ? error.message() : "it contains no store");
   if (db == nullptr || !has_log) gaps->emplace_back();

@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <cstddef>
 #include <cstdint>
+#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <system_error>
@@ -63,7 +64,7 @@ absl::Status Damaged(const std::string& directory, absl::string_view what) {
 // The files of a database directory.
 struct DataFiles {
   bool current = false;
-  bool used = false;  // A table or an options file exists, so a database has been open here.
+  bool used = false;  // A table, an options file or LOG_END exists, so a database has been open here.
   std::vector<std::string> write_ahead_logs;
   std::vector<std::string> names;  // Of all files of the store, without its lock.
   std::string foreign;             // A file that is not RocksDB's, or empty.
@@ -80,7 +81,8 @@ absl::StatusOr<DataFiles> ListDataFiles(const std::string& directory) {
       files.current = true;
     } else if (absl::EndsWith(name, ".log")) {
       files.write_ahead_logs.push_back(entries->path().string());
-    } else if (absl::EndsWith(name, ".sst") || absl::StartsWith(name, "OPTIONS-")) {
+    } else if (absl::EndsWith(name, ".sst") || absl::StartsWith(name, "OPTIONS-") ||
+               name == LogEnd::kFileName) {
       files.used = files.used || !absl::EndsWith(name, ".dbtmp");
     } else if (name != "IDENTITY" && name != "LOG" && !absl::StartsWith(name, "LOG.old") &&
                !absl::StartsWith(name, "MANIFEST-") && !absl::EndsWith(name, ".dbtmp")) {
@@ -137,7 +139,8 @@ absl::StatusOr<std::string> PrepareDataDirectory(const std::string& directory) {
   return canonical.string();
 }
 
-absl::Status WithLock(const std::string& directory, absl::Status (*function)(const std::string&)) {
+absl::Status WithLock(const std::string& directory,
+                      absl::FunctionRef<absl::Status(const std::string&)> function) {
   rocksdb::Env* const env = rocksdb::Env::Default();
   rocksdb::FileLock* lock = nullptr;
   rocksdb::Status status = env->LockFile(directory + "/LOCK", &lock);
@@ -177,7 +180,7 @@ std::vector<std::string> SetAsideStores(const std::string& directory) {
   return paths;
 }
 
-absl::Status CheckDataFiles(const std::string& directory) {
+absl::Status CheckDataFiles(const std::string& directory, LogEnd::Kind end) {
   if (std::error_code error; fs::exists(fs::path(directory) / kUnfinishedFolder, error))
     return SetStoreAside(directory);
   const absl::StatusOr<DataFiles> files = ListDataFiles(directory);
@@ -191,13 +194,16 @@ absl::Status CheckDataFiles(const std::string& directory) {
                                   ") but no database; use an empty or missing directory"));
   }
   if (absl::Status status = CheckManifest(directory); !status.ok()) return status;
-  // A database with a table or an options file always has a log.
-  if (files->used && files->write_ahead_logs.empty()) {
-    return Damaged(directory, "the write-ahead log is missing");
-  }
+  const LogPosition position = LogEnd::Read(directory, end);
+  bool has_latest_log = false;
   for (const std::string& log : files->write_ahead_logs) {
-    if (absl::Status status = CheckLogFile(log); !status.ok()) return status;
+    const uint64_t number = std::strtoull(fs::path(log).filename().c_str(), nullptr, 10);
+    const absl::Status status = CheckLogFile(log, number == position.log_number ? position.bytes : 0);
+    if (!status.ok()) return status;
+    has_latest_log |= number >= position.log_number;
   }
+  // RocksDB deletes a log only after it has created a later one.
+  if (files->used && !has_latest_log) return Damaged(directory, "the write-ahead log is missing");
   return HasTruncatedManifest(directory)
              ? Damaged(directory, "the MANIFEST is truncated, or a log is missing")
              : absl::OkStatus();
@@ -295,7 +301,7 @@ uint64_t ReadLittleEndian(absl::string_view bytes) {
 }
 
 absl::Status CheckLogContent(absl::string_view content, absl::string_view file_name,
-                             const std::function<void(absl::string_view)>& visit) {
+                             const std::function<void(absl::string_view)>& visit, uint64_t bytes_min) {
   absl::Status status;
   std::string record;
   bool is_in_damage = false;  // Until the next record begins.
@@ -332,13 +338,17 @@ absl::Status CheckLogContent(absl::string_view content, absl::string_view file_n
     }
     ++at;
   }
-  return status;
+  if (!status.ok() || at >= bytes_min) return status;
+  return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt,
+                   absl::StrCat("the log ", file_name, " has lost acknowledged writes: it is truncated to ",
+                                at, " of ", bytes_min, " bytes; restore a backup, or delete the file ",
+                                LogEnd::kFileName, " beside it to start without these writes"));
 }
 
-absl::Status CheckLogFile(const std::string& path) {
+absl::Status CheckLogFile(const std::string& path, uint64_t bytes_min) {
   std::string content;
   if (absl::Status status = ReadFile(path, content); !status.ok()) return status;
-  return CheckLogContent(content, path);
+  return CheckLogContent(content, path, {}, bytes_min);
 }
 
 absl::StatusOr<uint64_t> FreeBytes(const std::string& directory) {

@@ -7,9 +7,11 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "services/storage/log_end.h"
 
 namespace lamppost::kv {
 
@@ -20,10 +22,10 @@ namespace lamppost::kv {
 absl::StatusOr<std::string> PrepareDataDirectory(const std::string& directory);
 
 // Rejects directories that RocksDB would open with some or all data missing. DATA_LOSS (DATA_CORRUPT):
-// CURRENT, its MANIFEST or every log is missing although there was a database, or a log is damaged.
-// FAILED_PRECONDITION (DATA_DIR_UNUSABLE): there is no database, but there are foreign files. First completes
-// an interrupted SetStoreAside. The caller must hold the directory's lock.
-absl::Status CheckDataFiles(const std::string& directory);
+// CURRENT, its MANIFEST or every log is missing although there was a database, or a log is damaged or ends
+// before the position `end`. FAILED_PRECONDITION (DATA_DIR_UNUSABLE): there is no database, but there are
+// foreign files. First completes an interrupted SetStoreAside. The caller must hold the directory's lock.
+absl::Status CheckDataFiles(const std::string& directory, LogEnd::Kind end = LogEnd::kDurable);
 
 // Moves all files of the store into the new folder damaged-N, so that the directory opens as an empty store.
 // The folder is inside the directory, which may be a mount point or the only writable place. Deletes nothing.
@@ -33,7 +35,8 @@ absl::Status SetStoreAside(const std::string& directory);
 std::vector<std::string> SetAsideStores(const std::string& directory);
 
 // Runs one of the functions above with the directory's lock. FAILED_PRECONDITION (DATA_DIR_IN_USE).
-absl::Status WithLock(const std::string& directory, absl::Status (*function)(const std::string&));
+absl::Status WithLock(const std::string& directory,
+                      absl::FunctionRef<absl::Status(const std::string&)> function);
 
 // Finds damage in RocksDB's log files that RocksDB would take for the end of the log.
 //
@@ -44,9 +47,11 @@ absl::Status WithLock(const std::string& directory, absl::Status (*function)(con
 
 // DATA_LOSS (DATA_CORRUPT) if the log has other damage than a torn tail, which is an unfinished record or
 // nothing but zeros up to the end. file_name appears in the message. `visit` receives each intact record,
-// also behind damage, and an empty view in place of damaged ones. Pure.
+// also behind damage, and an empty view in place of damaged ones. The intact records must fill at least
+// `bytes_min` (LogEnd). Pure.
 absl::Status CheckLogContent(absl::string_view content, absl::string_view file_name,
-                             const std::function<void(absl::string_view)>& visit = {});
+                             const std::function<void(absl::string_view)>& visit = {},
+                             uint64_t bytes_min = 0);
 
 // REQUIRES: at most 8 bytes.
 uint64_t ReadLittleEndian(absl::string_view bytes);
@@ -54,7 +59,7 @@ uint64_t ReadLittleEndian(absl::string_view bytes);
 // As CheckLogContent, for a write-ahead log or a MANIFEST that no process has open. UNAVAILABLE
 // (STORAGE_FAILED) if it cannot be read. Reads the whole file into memory; the size of the memtable bounds
 // it.
-absl::Status CheckLogFile(const std::string& path);
+absl::Status CheckLogFile(const std::string& path, uint64_t bytes_min = 0);
 
 // Returns the free disk space of the directory's file system in bytes, without the blocks reserved for root.
 // NOT_FOUND if the directory is missing, UNAVAILABLE (STORAGE_FAILED) on system errors. Thread-safe.

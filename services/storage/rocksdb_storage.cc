@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <array>
 #include <cstddef>
+#include <fstream>
 #include <utility>
 #include <vector>
 
@@ -27,12 +28,29 @@
 #include "services/storage/compactor.h"
 #include "services/storage/data_directory.h"
 #include "services/storage/hash_memtable.h"
+#include "services/storage/log_end.h"
 #include "services/storage/rocksdb_log.h"
 #include "services/storage/rocksdb_status.h"
 #include "services/storage/table_check.h"
 #include "third_party/compat/rocksdb.h"
 
 namespace lamppost::kv {
+namespace {
+
+std::string CommitMarkPath(const std::string& directory, absl::string_view store_id) {
+  return absl::StrCat(directory, "/lamppost-", store_id);
+}
+
+// A reboot deletes the store's CommitMark. While it exists, even commits without an fsync must be in the log.
+LogEnd::Kind ExpectedLogEnd(const std::string& directory, const std::string& mark_directory) {
+  std::string id;
+  std::getline(std::ifstream(directory + "/IDENTITY"), id);
+  const bool has_mark =
+      !mark_directory.empty() && access(CommitMarkPath(mark_directory, id).c_str(), F_OK) == 0;
+  return has_mark ? LogEnd::kCommitted : LogEnd::kDurable;
+}
+
+}  // namespace
 
 rocksdb::WalFilter::WalProcessingOption WalContinuity::LogRecordFound(unsigned long long /*log_number*/,
                                                                       const std::string& /*log_file_name*/,
@@ -49,7 +67,7 @@ rocksdb::WalFilter::WalProcessingOption WalContinuity::LogRecordFound(unsigned l
 
 std::unique_ptr<CommitMark> CommitMark::Open(const std::string& directory, absl::string_view store_id,
                                              uint64_t committed) {
-  const std::string path = absl::StrCat(directory, "/lamppost-", store_id);
+  const std::string path = CommitMarkPath(directory, store_id);
   const int fd = open(path.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
   if (fd < 0) return nullptr;
   std::unique_ptr<CommitMark> mark(new CommitMark(fd));
@@ -284,7 +302,10 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   if (absl::Status status = CheckOptions(options); !status.ok()) return status;
   absl::StatusOr<std::string> canonical = PrepareDataDirectory(directory);
   if (!canonical.ok()) return canonical.status();
-  if (absl::Status status = WithLock(*canonical, CheckDataFiles); !status.ok()) return status;
+  const auto check = [&](const std::string& path) {
+    return CheckDataFiles(path, ExpectedLogEnd(path, options.mark_directory));
+  };
+  if (absl::Status status = WithLock(*canonical, check); !status.ok()) return status;
 
   std::unique_ptr<RocksDbStorage> storage(new RocksDbStorage(*std::move(canonical), options.on_damage));
   storage->block_cache_ = rocksdb::NewLRUCache(options.block_cache_bytes);
@@ -293,6 +314,7 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
                   storage->directory_, &storage->db_);
   if (!status.ok()) return FromRocksDb(status, storage->directory_);
   rocksdb::DB* const db = storage->db_.get();
+  storage->log_end_ = std::make_unique<LogEnd>(storage->directory_);
   storage->compactor_ = std::make_unique<Compactor>(db, storage->directory_,
                                                     absl::Milliseconds(options.garbage_check_interval_ms));
   std::string id;
@@ -404,14 +426,27 @@ absl::Status RocksDbStorage::Commit(const WriteBatch& batch, Durability durabili
   }
   const rocksdb::Status status = db_->Write(options, &write_batch_);
   if (is_marked_ && status.ok()) mark_->End(db_->GetLatestSequenceNumber());
+  if (status.ok()) RecordLogEnd(durability);
   compactor_->NoteCommit();
   if (write_batch_.GetDataSize() > kKeptBatchBytesMax) write_batch_ = rocksdb::WriteBatch();
   return FinishWrite(status);
 }
 
+void RocksDbStorage::RecordLogEnd(Durability durability) {
+  std::unique_ptr<rocksdb::LogFile> log;
+  // An empty log was created after the commit, and may not survive a power failure.
+  if (!db_->GetCurrentWalFile(&log).ok() || log->SizeFileBytes() == 0) return;
+  const LogPosition end = {log->LogNumber(), log->SizeFileBytes()};
+  log_end_->Set(LogEnd::kCommitted, end);
+  if (durability == Durability::kSync) log_end_->Set(LogEnd::kDurable, end);
+}
+
 absl::Status RocksDbStorage::Flush() {
   if (absl::Status status = CheckWritable(); !status.ok()) return status;
-  return FinishWrite(db_->FlushWAL(/*sync=*/true));
+  const LogPosition end = log_end_->Get(LogEnd::kCommitted);
+  const rocksdb::Status status = db_->FlushWAL(/*sync=*/true);
+  if (status.ok() && end > log_end_->Get(LogEnd::kDurable)) log_end_->Set(LogEnd::kDurable, end);
+  return FinishWrite(status);
 }
 
 void RocksDbStorage::MarkLatest() {

@@ -27,6 +27,7 @@
 namespace lamppost::kv {
 
 class Compactor;
+class LogEnd;
 
 // Rejects gaps between RocksDB's write-ahead logs.
 //
@@ -175,6 +176,8 @@ class RocksDbStorage : public Storage {
                                                      absl::string_view key) const;
   void GetManyWith(rocksdb::ReadOptions options, Space space, absl::Span<const absl::string_view> keys,
                    size_t bytes_max, OnRead on_read) const;
+  // Call it after a successful commit, before the commit is acknowledged.
+  void RecordLogEnd(Durability durability);
   absl::Status CheckWritable() const;
   // Translates the result of a write. After an error, the store rejects all further writes.
   absl::Status FinishWrite(const rocksdb::Status& status);
@@ -185,6 +188,7 @@ class RocksDbStorage : public Storage {
   WalContinuity wal_continuity_;
   std::unique_ptr<rocksdb::DB> db_;
   std::unique_ptr<Compactor> compactor_;
+  std::unique_ptr<LogEnd> log_end_;
   std::unique_ptr<CommitMark> mark_;  // May be null.
   bool is_latest_ = false;
   bool is_marked_ = false;           // True if every commit updates the mark.

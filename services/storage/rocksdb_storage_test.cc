@@ -252,7 +252,13 @@ TEST_F(RocksDbStorageTest, RejectsASecondProcess) {
 }
 
 TEST_F(RocksDbStorageTest, TornLogTailLosesOnlyTheUnfinishedBatch) {
-  const std::string log = WriteOneLog();
+  Open();
+  Put("key98", RandomBytes(1000, 98), Durability::kSync);
+  const std::string end_before_the_crash = ReadBytes(directory_ + "/LOG_END");
+  Put("key99", RandomBytes(1000, 99));
+  storage_.reset();
+  WriteBytes(directory_ + "/LOG_END", end_before_the_crash);
+  const std::string log = FilesEndingIn(directory_, ".log").back();
   fs::resize_file(log, fs::file_size(log) - 100);
   Open();
   EXPECT_EQ(Get("key98"), RandomBytes(1000, 98));
@@ -260,6 +266,30 @@ TEST_F(RocksDbStorageTest, TornLogTailLosesOnlyTheUnfinishedBatch) {
   Put("key99", "again");
   Open();
   EXPECT_EQ(Get("key99"), "again");
+}
+
+TEST_F(RocksDbStorageTest, PowerFailureMayLoseOnlyCommitsAfterTheLastFlush) {
+  Open();
+  Put("flushed", "1");
+  ASSERT_TRUE(storage_->Flush().ok());
+  const std::string log = FilesEndingIn(directory_, ".log").back();
+  const std::string flushed = ReadBytes(log);
+  Put("later", "2");
+  const std::string end_before_the_crash = ReadBytes(directory_ + "/LOG_END");
+  storage_.reset();
+  WriteBytes(directory_ + "/LOG_END", end_before_the_crash);
+  WriteBytes(log, flushed.substr(0, flushed.size() - 1));
+  ExpectOpenFindsDamage();
+  WriteBytes(log, flushed);
+  Open();
+  EXPECT_EQ(Get("flushed"), "1");
+}
+
+TEST_F(RocksDbStorageTest, IgnoresADamagedLogEnd) {
+  WriteOneLog();
+  WriteBytes(directory_ + "/LOG_END", RandomBytes(48, 1));
+  Open();
+  EXPECT_EQ(Get("key99"), RandomBytes(1000, 99));
 }
 
 TEST_F(RocksDbStorageTest, IgnoresZerosAfterTheEndOfTheLog) {
@@ -316,6 +346,7 @@ TEST_F(RocksDbStorageTest, RejectsAGapBetweenLogs) {
   fs::copy_file(next_log, fs::path(directory_) / fs::path(next_log).filename());
   fs::remove_all(second_directory);
 
+  fs::remove(directory_ + "/LOG_END");  // The gap alone must show the damage.
   WriteBytes(log, first_log.substr(0, first_log.size() - 100));
   ExpectOpenFindsDamage();
   WriteBytes(log, first_log);

@@ -92,7 +92,7 @@ def restart(server):
 def pack(server, path):
     """Ends the server, and packs its data without RocksDB's text log, which describes the host."""
     server.cut_power()
-    files = sorted(file for file in server.data.rglob("*") if file.is_file() and not file.name.startswith("LOG"))
+    files = sorted(file for file in server.data.rglob("*") if file.is_file() and file.name.split(".")[0] != "LOG")
     assert {".sst", ".log"} <= {file.suffix for file in files if file.stat().st_size > 0}, files
     with tarfile.open(path, "w:gz") as archive:
         for file in files:

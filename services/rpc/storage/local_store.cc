@@ -113,6 +113,12 @@ constexpr int64_t kRetryDelayMs = 1000;
 absl::StatusOr<std::unique_ptr<kv::Storage>> OpenRocksDb(const std::string& directory,
                                                          const kv::RocksDbOptions& options) {
   absl::StatusOr<std::unique_ptr<kv::RocksDbStorage>> storage = kv::RocksDbStorage::Open(directory, options);
+  if (absl::IsDataLoss(storage.status())) {
+    return WithMessage(storage.status(),
+                       absl::StrCat(storage.status().message(),
+                                    "; to start without any records, move the directory away. A call whose "
+                                    "record is lost runs again if it is retried"));
+  }
   if (!storage.ok()) return storage.status();
   return std::unique_ptr<kv::Storage>(*std::move(storage));
 }
