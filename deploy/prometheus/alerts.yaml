@@ -79,6 +79,13 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has a damaged store, which may hold writes that no other node has"
+      - alert: LamppostBackupMissing
+        expr: time() - lamppost_kv_last_backup_seconds > 25 * 3600
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "the daily backup of {{ $labels.instance }} has failed or has not run"
       - alert: LamppostConflictsRising
         expr: increase(lamppost_kv_conflicts_total[1h]) > 100
         labels:

@@ -179,6 +179,21 @@ tests:
       - {series: 'lamppost_kv_damaged_stores{job="lamppost-kv", instance="a:1"}', values: "1x5 0x20"}
     alert_rule_test:
       - {eval_time: 15m, alertname: LamppostStoreDamaged, exp_alerts: []}
+  - name: LamppostBackupMissing fires for a missed day and without any backup
+    interval: 5m
+    input_series:
+      - {series: 'lamppost_kv_last_backup_seconds{job="lamppost-kv", instance="a:1"}', values: "60x320"}
+      - {series: 'lamppost_kv_last_backup_seconds{job="lamppost-kv", instance="b:1"}', values: "0x320"}
+      - {series: 'lamppost_kv_last_backup_seconds{job="lamppost-kv", instance="c:1"}', values: "60x305 91800x15"}
+    alert_rule_test:
+      - {eval_time: 25h20m, alertname: LamppostBackupMissing, exp_alerts: []}
+      - eval_time: 26h10m
+        alertname: LamppostBackupMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
+            exp_annotations: {summary: "the daily backup of a:1 has failed or has not run"}
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "b:1"}
+            exp_annotations: {summary: "the daily backup of b:1 has failed or has not run"}
   - name: LamppostConflictsRising fires
     interval: 1m
     input_series:

@@ -12,6 +12,7 @@
 #include "services/common/version.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/codec/codec.h"
+#include "services/kv/server/monitoring/backup_metrics.h"
 #include "services/kv/server/peer_file.h"
 #include "services/server/metrics.h"
 #include "services/server/process_metrics.h"
@@ -391,6 +392,7 @@ absl::Status Node::ServeMetrics() {
   auto certificate = std::make_shared<CertificateMetrics>(std::move(not_after));
   std::vector<std::shared_ptr<prometheus::Collectable>> sources = {std::move(process), std::move(certificate),
                                                                    request_metrics_, node_metrics_};
+  sources.push_back(std::make_shared<BackupMetrics>(settings_.backup_directory));
   if (redis_server_ != nullptr) sources.push_back(redis_server_);
   absl::StatusOr<std::unique_ptr<MetricsServer>> server =
       MetricsServer::Start(*settings_.metrics, std::move(sources));

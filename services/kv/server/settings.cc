@@ -32,6 +32,7 @@ struct Flags {
   std::string id;
   std::string peers;
   std::string data_dir;
+  std::string backup_dir;
   std::string cluster = "lamppost";
   std::string durability = "sync";
   int redis_port = -1;  // -1: not given.
@@ -49,6 +50,9 @@ void DeclareStorage(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Storage");
   app->add_option("--data-dir", flags->data_dir,
                   "The data directory; if not given, $STATE_DIRECTORY or else ./ID.lamppost")
+      ->type_name("DIR");
+  app->add_option("--backup-dir", flags->backup_dir,
+                  "Report the time of the newest DIR/*.snapshot as a metric")
       ->type_name("DIR");
   app->add_option(
          "--durability", flags->durability,
@@ -262,6 +266,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
   settings.node_id = flags.id;
   settings.cluster = flags.cluster;
+  settings.backup_directory = flags.backup_dir;
   settings.data_directory =
       flags.data_dir.empty() ? DefaultDataDirectory(absl::StrCat(flags.id, ".lamppost")) : flags.data_dir;
   settings.durability = flags.durability == "sync" ? Durability::kSync : Durability::kInterval;

@@ -23,6 +23,7 @@ struct Settings : ServerSettings {
   std::string cluster;
   std::vector<Address> peers;
   std::string data_directory;
+  std::string backup_directory;  // For BackupMetrics. May be empty.
   Durability durability = Durability::kSync;
   ClockKind clock = ClockKind::kLogical;
   uint64_t value_bytes_max = 0;
