@@ -11,7 +11,8 @@
 
 namespace {
 
-// Returns whether the reader of standard output has closed it, which is not an error.
+// Returns whether the reader of standard output has closed it, as `head` does. That is an error only for
+// commands that write a file there, and they report it themselves.
 bool IsStdoutClosed() {
   pollfd out{STDOUT_FILENO, POLLOUT, 0};
   return poll(&out, 1, 0) == 1 && (out.revents & (POLLERR | POLLHUP)) != 0;

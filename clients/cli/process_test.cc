@@ -47,7 +47,7 @@ TEST(ProcessTest, SucceedsIfTheReaderClosesThePipe) {
       "echo \"{\\\"key\\\":\\\"k$i\\\",\\\"value\\\":\\\"0123456789012345678901234567890123456789\\\"}\"; "
       "done | lamppost load -");
   EXPECT_EQ(load.exit_code, 0) << load.err;
-  for (const char* command : {"scan -o raw", "scan", "scan -o json", "dump -"}) {
+  for (const char* command : {"scan -o raw", "scan", "scan -o json"}) {
     const Finished result =
         Shell(node, "{ lamppost " + std::string(command) + "; echo code $? >&2; } | head -n 1 >/dev/null");
     EXPECT_EQ(result.err, "code 0\n") << command;

@@ -11,6 +11,7 @@
 #include <cerrno>
 #include <cstring>
 #include <fstream>
+#include <iostream>
 #include <utility>
 #include <vector>
 
@@ -97,14 +98,16 @@ absl::StatusOr<std::optional<AccessList>> ReadAccess(const std::string& path) {
 
 absl::StatusOr<std::string> ReadTextFile(const std::string& path) {
   errno = 0;
-  std::ifstream file(path, std::ios::binary);
+  std::ifstream named;
+  if (path != "-") named.open(path, std::ios::binary);
+  std::istream& file = path == "-" ? std::cin : named;
   std::string text;
   if (file) {
     text.resize(kFileBytesMax + 1);
     file.read(&text[0], static_cast<std::streamsize>(text.size()));
     text.resize(static_cast<size_t>(file.gcount()));
   }
-  if (!file.is_open() || file.bad() || (text.empty() && errno != 0))
+  if (file.bad() || (text.empty() && errno != 0))
     return Unusable(path, errno != 0 ? std::strerror(errno) : "the file cannot be read");
   if (text.size() > kFileBytesMax)
     return Unusable(path, absl::StrCat("the file is larger than ", kFileBytesMax, " bytes"));

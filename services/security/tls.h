@@ -58,7 +58,7 @@ struct ClientMaterial {
 // Errors as for ReadServerFiles.
 absl::StatusOr<ClientMaterial> ReadClientFiles(const TlsFiles& files);
 
-// Reads a file of at most 4 MiB. INVALID_ARGUMENT (TLS_FILE_UNUSABLE): the message names the path.
+// Reads at most 4 MiB; "-" is stdin. INVALID_ARGUMENT (TLS_FILE_UNUSABLE): the message names the path.
 absl::StatusOr<std::string> ReadTextFile(const std::string& path);
 
 // Uses TLS 1.2 or later. Requests a certificate from clients, but accepts every connection, with any

@@ -126,6 +126,16 @@ std::vector<std::string> BindVariables(CLI::App* app, absl::string_view program)
   return warnings;
 }
 
+// Makes "-" invalid for all options that name a file or a directory.
+void RejectStandardStreams(CLI::App* app) {
+  for (CLI::Option* option : app->get_options()) {
+    if (option->get_type_name() != "FILE" && option->get_type_name() != "DIR") continue;
+    option->check([](const std::string& path) -> std::string {
+      return path == "-" ? "cannot be -, because a server opens its files more than once; name a path" : "";
+    });
+  }
+}
+
 // Names the environment variable that an invalid value came from. Empty if the value was on the command line.
 std::string Source(const CLI::App& app, absl::string_view error, int argc, const char* const* argv) {
   const std::string name(error.substr(0, error.find(':')));
@@ -234,6 +244,7 @@ std::optional<ExitNow> ParseFlags(CLI::App* app, absl::string_view program, int 
   app->name(std::string(program));  // Otherwise the help shows the path in argv[0].
   app->footer(
       absl::StrCat(kHelpLegend, " A SIZE is a number of bytes, or has a unit such as KiB, MiB or GiB."));
+  RejectStandardStreams(app);
   flags->warnings = BindVariables(app, program);
   std::vector<const char*> arguments(argv, argv + argc);
   const auto parse = [&]() -> std::optional<ExitNow> {

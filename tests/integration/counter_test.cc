@@ -165,7 +165,7 @@ TEST_F(Counters, WorkInBatchesAndLoads) {
   EXPECT_EQ(At("A", {"dump", "-"}), R"({"key":"x","value":"2010"})"
                                     "\n"
                                     R"({"key":"y","value":"-1"})"
-                                    "\n");
+                                    "\ndumped 2 keys to -\n");
 }
 
 TEST_F(Counters, SurviveRestoresAndFullSyncs) {

@@ -1,14 +1,21 @@
 """Tests `lamppost import` with a real Redis and a real node."""
 
+import contextlib
 import json
 import os
+import re
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
+from tests.redis.resp import encode
 from tests.redis.servers import Redis, ServerTest
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, wait_for
 
 MIB = 1 << 20
+KEYS_BEYOND_THE_WINDOW = 7000  # More than an import reads before a node has answered.
+SLOW_LOADING = ["--key-load-delay", 50, "--loading-process-events-interval-bytes", 1024]
 
 
 def contents(connection, database):
@@ -24,16 +31,16 @@ def contents(connection, database):
 
 class ImportTest(ServerTest):
     def setUp(self):
-        self.redis = self.launch(Redis("--databases", 17))
+        self.redis = self.launch(Redis("--databases", 17, *SLOW_LOADING))
         self.node = self.start_node()
         self.redis.wait_until_ready()
         self.source, self.target = self.connect(self.redis), self.connect(self.node)
 
-    def run_import(self, *options, login="", path="", port=None, password=None):
+    def run_import(self, *options, scheme="redis", login="", host="127.0.0.1", path="", port=None, password=None):
         environment = {name: value for name, value in os.environ.items() if name != "REDISCLI_AUTH"}
         if password:
             environment["REDISCLI_AUTH"] = password
-        url = f"redis://{login}127.0.0.1:{port or self.redis.redis_port}{path}"
+        url = f"{scheme}://{login}{host}:{port or self.redis.redis_port}{path}"
         words = [PROGRAMS.cli, "--node", self.node.address, "-o", "json", "import", url, *options]
         return subprocess.run(words, capture_output=True, text=True, env=environment, timeout=2 * TIMEOUT_S)
 
@@ -111,7 +118,7 @@ class ImportTest(ServerTest):
             self.assertEqual(self.target.call("TTL", key) > 0, copy[key] == b"expires")
 
     def test_logs_in_and_explains_failures(self):
-        self.source.pipeline("HSET hash a 1", "ACL SETUSER reader on >p@ss ~* +@read +@connection +@transaction",
+        self.source.pipeline("HSET hash a 1", "ACL SETUSER reader on >p@ss ~* +@read +@connection",
                              "ACL SETUSER limited on >word ~* +@all -memory", "CONFIG SET requirepass secret")
         for url in [{"password": "secret"}, {"login": ":secret@", "password": "wrong"}, {"login": "reader:p%40ss@"},
                     {"login": "limited@", "password": "word"}]:
@@ -124,3 +131,97 @@ class ImportTest(ServerTest):
             self.assertIn(message, json.loads(result.stderr)["error"]["message"])
         self.node.kill()
         self.assertEqual(self.run_import(password="secret").returncode, 3)
+
+    def fill(self, keys, size):
+        self.source.pipeline(*[("SET", f"{size}:{i}", "x" * size, "EX", 3600) for i in range(keys)])
+
+    def statistic(self, name):
+        return int(re.search(rf"\n{name}:(\d+)", self.source.call("INFO").decode())[1])
+
+    def test_copies_a_redis_that_rejects_writes_for_lack_of_memory(self):
+        self.fill(100, 1000)
+        self.source.pipeline("HSET hash a 1", "SADD set a", "CONFIG SET maxmemory 1")
+        self.assert_error(self.source.call("SET", "x", 1), "OOM")
+        self.imported()
+        self.assertEqual(contents(self.target, 0), contents(self.source, 0))
+
+    def test_makes_a_full_cache_evict_nothing_for_its_replies(self):
+        self.fill(1000, 4000)
+        self.fill(3, MIB)
+        self.source.close()  # Frees its large buffers.
+        self.source = self.connect(self.redis)
+        wait_for("one client", lambda: self.statistic("connected_clients") == 1)
+        # The room is for one more client, and for the statistics of its commands.
+        self.source.pipeline("CONFIG SET maxmemory-policy allkeys-lfu", "CONFIG SET lfu-decay-time 0", "SET cold 1",
+                             ("CONFIG", "SET", "maxmemory", self.statistic("used_memory") + MIB // 2))
+        frequency = self.source.call("OBJECT", "FREQ", "cold")
+        self.assertEqual(self.imported()["keys_written"], 1004)
+        self.assertEqual(self.statistic("evicted_keys"), 0)
+        if self.source.call("CLIENT", "NO-TOUCH", "ON") == "OK":
+            self.assertEqual(self.source.call("OBJECT", "FREQ", "cold"), frequency)
+
+    @contextlib.contextmanager
+    def interrupted_import(self):
+        """Yields the future result of an import from database 1 that cannot end before the node thaws."""
+        self.source.call("SELECT", 1)
+        self.fill(KEYS_BEYOND_THE_WINDOW, 10)
+        self.node.freeze()
+        with ThreadPoolExecutor() as pool:
+            try:
+                result = pool.submit(self.run_import, "--attempt-timeout", f"{TIMEOUT_S}s")
+                wait_for("the import to read", lambda: b"cmdstat_get:" in self.source.call("INFO", "commandstats"))
+                yield result
+            finally:
+                self.node.thaw()
+
+    def assert_complete(self, result):
+        self.assertEqual(result.returncode, 0, result.stderr + result.stdout[:1000])
+        self.assertEqual(json.loads(result.stdout)["keys_written"], KEYS_BEYOND_THE_WINDOW)
+        self.assertEqual(self.target.pipeline("SELECT 1", "DBSIZE")[1], KEYS_BEYOND_THE_WINDOW)
+
+    def test_outlasts_a_script_and_a_closed_connection(self):
+        with self.interrupted_import() as running:
+            self.source.pipeline("CONFIG SET lua-time-limit 1", "CLIENT KILL TYPE normal")
+            self.source.send(encode("EVAL", "repeat until redis.call('INFO', 'errorstats'):find('BUSY')", 0))
+        self.assert_complete(running.result())
+
+    def test_scans_again_after_redis_has_restarted_and_loaded(self):
+        with self.interrupted_import() as running:
+            self.source.call("SAVE")
+            self.redis.kill()
+            self.redis.start()
+        self.assert_complete(running.result())
+
+    def test_fails_if_redis_restarts_without_its_keys(self):
+        with self.interrupted_import() as running:
+            self.redis.kill()
+            self.redis.start()
+        self.assertEqual(running.result().returncode, 3)
+        self.assertIn("restarted without its keys", running.result().stderr)
+
+    def test_verifies_redis_with_tls(self):
+        tls, port = self.folder(), reserve_port()
+        PROGRAMS.run("tls", "init", tls, "node/R=127.0.0.1", "user/ops=admin")
+        redis = self.launch(Redis("--tls-port", port, "--tls-cert-file", tls / "node-R.crt", "--tls-key-file",
+                                  tls / "node-R.key", "--tls-ca-cert-file", tls / "ca.crt",
+                                  "--bind", "127.0.0.1", "127.0.0.2"))
+        redis.wait_until_ready()
+        redis.call("SET", "x", "x" * MIB)
+        trust = ["--redis-ca", tls / "ca.crt"]
+        identity = ["--redis-cert", tls / "user-ops.crt", "--redis-key", tls / "user-ops.key"]
+        for options, url, message in [(identity, {}, "not trusted"), (trust, {}, "--redis-cert"),
+                                      (trust + identity, {"host": "127.0.0.2"}, "mismatch"),
+                                      ([], {"scheme": "redis"}, "rediss://"), (trust, {"scheme": "redis"}, "need TLS")]:
+            result = self.run_import(*options, port=port, **{"scheme": "rediss", **url})
+            self.assertNotEqual(result.returncode, 0)
+            self.assertIn(message, result.stderr)
+        self.imported(*trust, *identity, scheme="rediss", port=port)
+        self.assertEqual(self.target.call("STRLEN", "x"), MIB)
+        with mock.patch.dict(os.environ, SSL_CERT_FILE=str(tls / "ca.crt")):
+            self.imported(*identity, scheme="rediss", host="localhost", port=port)
+        other = tls / "other.pem"
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=other",
+                        "-keyout", other, "-out", other], capture_output=True, check=True)
+        self.assertEqual(redis.call("CONFIG", "SET", "tls-cert-file", other, "tls-key-file", other), "OK")
+        result = self.run_import("--redis-ca", other, *identity, scheme="rediss", host="localhost", port=port)
+        self.assertIn("hostname mismatch", result.stderr)

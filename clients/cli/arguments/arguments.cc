@@ -12,6 +12,7 @@
 #include "absl/strings/str_join.h"
 #include "clients/cli/arguments/completion.h"
 #include "clients/cli/arguments/help_pages.h"
+#include "clients/cli/arguments/stream_arguments.h"
 #include "clients/cli/io/exit_code.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cli/io/version_text.h"
@@ -109,13 +110,13 @@ void AddSnapshotVerbs(CLI::App* app, SnapshotArguments* arguments) {
   };
   CLI::App* save = add("save", "Save a consistent copy of a node's data to a file", SnapshotAction::kSave);
   save->add_option("FILE", arguments->file,
-                   "The new file; an existing one is replaced once the snapshot is complete and verified")
+                   "The file to create, or to replace once the snapshot is verified; - writes to stdout")
       ->required();
   CLI::App* verify = add("verify", "Verify a snapshot file and show its contents", SnapshotAction::kVerify);
-  verify->add_option("FILE", arguments->file)->required();
+  verify->add_option("FILE", arguments->file, "The snapshot; - reads stdin")->required();
   CLI::App* restore =
       add("restore", "Create a node's data directory from a snapshot file", SnapshotAction::kRestore);
-  restore->add_option("FILE", arguments->file)->required();
+  restore->add_option("FILE", arguments->file, "The snapshot; - reads stdin")->required();
   restore->add_option("--data-dir", arguments->data_directory, "The new directory; must be missing or empty")
       ->required()
       ->type_name("DIR");
@@ -386,7 +387,9 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
       ->add_option("DIR", arguments->rescue.directory,
                    "A folder damaged-N, or a stopped node's data directory")
       ->required();
-  rescue->add_option("FILE", arguments->file, "The file for load; lines to review go to FILE.doubtful")
+  rescue
+      ->add_option("FILE", arguments->file,
+                   "The file for load; lines to review go to FILE.doubtful; - writes to stdout and stderr")
       ->required();
   rescue->add_flag("--all", arguments->rescue.all, "Export all readable keys, without asking a node");
 }
@@ -394,7 +397,18 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
 void AddImportVerb(CLI::App* app, RawArguments* raw) {
   ImportArguments* arguments = &raw->arguments.redis;
   CLI::App* verb = app->add_subcommand("import", "Copy the strings, hashes and sets of a running Redis");
-  verb->add_option("URL", arguments->url, "redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]")->required();
+  verb->add_option("URL", arguments->url,
+                   "redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS")
+      ->required();
+  verb->add_option("--redis-ca", arguments->tls.authorities,
+                   "Verify Redis with the authorities in FILE (PEM) [those of the system]")
+      ->type_name("FILE");
+  CLI::Option* certificate =
+      verb->add_option("--redis-cert", arguments->tls.certificate, "Show Redis this certificate (PEM)");
+  CLI::Option* key =
+      verb->add_option("--redis-key", arguments->tls.key, "Use this private key for --redis-cert (PEM)");
+  certificate->type_name("FILE")->needs(key);
+  key->type_name("FILE")->needs(certificate);
   AddSizeOption(verb, "--value-bytes-max", &arguments->value_bytes_max, {.bytes_min = 1},
                 "Leave out values larger than SIZE; use the setting of the nodes");
   AddReplicasOption(verb, raw);
@@ -736,6 +750,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
   }
   if (raw.one_key && arguments.prefix.empty()) return UsageError("watch --key needs the key as PREFIX");
   if (limited) arguments.limit = raw.limit;
+  if (const auto status = CheckStreamArguments(arguments); !status.ok()) return UsageError(status.message());
   ParsedArguments parsed;
   parsed.arguments = std::move(arguments);
   return parsed;

@@ -88,6 +88,7 @@ struct RescueArguments {
 // Arguments of the import command.
 struct ImportArguments {
   std::string url;  // As typed.
+  security::TlsFiles tls;
   uint64_t value_bytes_max = uint64_t{1} << 20;
 };
 

@@ -48,9 +48,6 @@ absl::Status CheckMapPutArguments(const MapArguments& arguments) {
     return absl::InvalidArgumentError(absl::StrCat(
         "the field '", Printable(words.back()), "' has no value: map put KEY FIELD VALUE [FIELD VALUE]..."));
   }
-  int from_stdin = 0;
-  for (size_t i = 1; i < words.size(); i += 2) from_stdin += words[i] == "-";
-  if (from_stdin > 1) return absl::InvalidArgumentError("only one value can be read from stdin; use @FILE");
   return absl::OkStatus();
 }
 

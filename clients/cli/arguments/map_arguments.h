@@ -23,7 +23,7 @@ struct MapArguments {
 // number of `map incr` and the options. `key` and `arguments` must outlive the app.
 void AddMapVerbs(CLI::App* app, std::string* key, MapArguments* arguments);
 
-// INVALID_ARGUMENT unless each field of `map put` has a value, and at most one value is standard input.
+// INVALID_ARGUMENT unless each field of `map put` has a value.
 absl::Status CheckMapPutArguments(const MapArguments& arguments);
 
 }  // namespace lamppost::cli

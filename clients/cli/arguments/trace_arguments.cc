@@ -16,7 +16,7 @@ absl::StatusOr<TraceOutput> ParseTraceOutput(const std::string& text) {
                                                                          {"shiviz", TraceForm::kShiviz},
                                                                          {"log", TraceForm::kShiviz},
                                                                          {"jsonl", TraceForm::kJsonl}};
-  const auto alone = kForms->find(text);
+  const auto alone = kForms->find(text == "-" ? "jsonl" : text);
   if (alone != kForms->end() && text != "log") return TraceOutput{alone->second, ""};
   const size_t dot = text.rfind('.');
   const auto form = dot == std::string::npos ? kForms->end() : kForms->find(text.substr(dot + 1));
@@ -46,7 +46,7 @@ void AddTraceVerb(CLI::App* app, RawTraceArguments* raw) {
   trace
       ->add_option("-o,--output", raw->outputs,
                    "Write to FILE.svg, FILE.html, FILE.shiviz or FILE.jsonl; svg, html, shiviz or jsonl "
-                   "alone write to stdout; can be repeated")
+                   "alone write to stdout, and - means jsonl; can be repeated")
       ->required()
       ->allow_extra_args(false)
       ->type_name("OUTPUT");

@@ -154,9 +154,8 @@ struct DumpEnd {
   uint64_t bytes = 0;
 };
 
-// Calls `write` with the line of each key, until it fails.
-template <typename Write>
-DumpEnd Dump(Context* context, Write write) {
+// Appends the line of each key to the file.
+DumpEnd Dump(Context* context, AtomicFile* file) {
   const auto client = context->MakeClient();
   Progress progress(context->io(), &context->time(), ProgressUnit::kKeys, CountKeys(context, client.get()));
   kv::v1::ScanRequest request;
@@ -166,7 +165,7 @@ DumpEnd Dump(Context* context, Write write) {
   DumpEnd end;
   while (scan.Next()) {
     const std::string line = EntryLine(scan.entry());
-    end.failure.status = write(line);
+    end.failure.status = file->Append(line);
     if (!end.failure.status.ok()) return end;
     ++end.keys;
     end.bytes += line.size();
@@ -176,43 +175,21 @@ DumpEnd Dump(Context* context, Write write) {
   return end;
 }
 
-int DumpToStdout(Context* context) {
-  std::ostream& out = *context->io().out;
-  // A reader that closes the pipe early is not an error. main() reports all other write errors.
-  bool is_closed = false;
-  const DumpEnd end = Dump(context, [&out, &is_closed](const std::string& line) {
-    out << line;
-    is_closed = !out.good();
-    return is_closed ? absl::CancelledError("") : absl::OkStatus();
-  });
-  out << std::flush;
-  if (is_closed || end.failure.status.ok()) return kExitDone;
-  return context->Report(end.failure);
-}
-
-int DumpToFile(Context* context) {
-  const Arguments& arguments = context->arguments();
-  auto file = AtomicFile::Create(arguments.file);
-  if (!file.ok()) return context->ReportUsage(file.status().message());
-  DumpEnd end = Dump(context, [&file](const std::string& line) { return (*file)->Append(line); });
-  if (end.failure.status.ok()) end.failure = Failure{(*file)->Commit()};
-  if (!end.failure.status.ok()) return context->Report(end.failure);
-  std::ostream& out = *context->io().out;
-  if (arguments.format == OutputFormat::kJson) {
-    out << Line({{"keys", end.keys}, {"bytes", end.bytes}, {"file", arguments.file}}) << "\n";
-  } else if (arguments.format == OutputFormat::kRaw) {
-    out << end.keys << "\n";
-  } else {
-    out << "dumped " << end.keys << (end.keys == 1 ? " key" : " keys") << " to " << arguments.file << "\n";
-  }
-  out << std::flush;
-  return kExitDone;
-}
-
 }  // namespace
 
 int RunDump(Context* context) {
-  return context->arguments().file == "-" ? DumpToStdout(context) : DumpToFile(context);
+  const Arguments& arguments = context->arguments();
+  auto file = AtomicFile::Create(arguments.file);
+  if (!file.ok()) return context->ReportUsage(file.status().message());
+  DumpEnd end = Dump(context, file->get());
+  if (end.failure.status.ok()) end.failure = Failure{(*file)->Commit()};
+  if (!end.failure.status.ok()) return context->Report(end.failure);
+  std::string summary =
+      absl::StrCat("dumped ", end.keys, end.keys == 1 ? " key" : " keys", " to ", arguments.file);
+  if (arguments.format == OutputFormat::kRaw) summary = absl::StrCat(end.keys);
+  if (arguments.format == OutputFormat::kJson)
+    summary = Line({{"keys", end.keys}, {"bytes", end.bytes}, {"file", arguments.file}});
+  return context->PrintSummary(arguments.file, summary + "\n");
 }
 
 namespace {

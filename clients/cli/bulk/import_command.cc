@@ -1,8 +1,9 @@
 // The import command: copies the keys of a running Redis.
-#include <algorithm>
 #include <cstdint>
 #include <cstdlib>
 #include <limits>
+#include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -10,6 +11,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/time/clock.h"
 #include "clients/cli/bulk/bulk_commands.h"
 #include "clients/cli/bulk/commands.h"
 #include "clients/cli/bulk/redis_connection.h"
@@ -21,7 +23,7 @@
 namespace lamppost::cli {
 namespace {
 
-constexpr int64_t kRedisSilenceMsMax = 30'000;
+constexpr int kScansPerDatabaseMax = 5;
 
 struct RedisDatabases {
   std::vector<int> numbers;  // Of those that have keys.
@@ -32,7 +34,7 @@ struct RedisDatabases {
 absl::StatusOr<RedisDatabases> FindDatabases(RedisConnection* redis, std::optional<int> only) {
   RedisDatabases databases;
   for (int number = only.value_or(0); number < std::numeric_limits<int>::max(); ++number) {
-    const absl::Status selected = redis->Call({"SELECT", absl::StrCat(number)}).status();
+    const absl::Status selected = redis->Select(number);
     if (!only && absl::StrContains(selected.message(), "DB index")) break;  // Is out of range.
     if (!selected.ok()) return selected;
     const absl::StatusOr<RedisReply> size = redis->Call({"DBSIZE"});
@@ -66,17 +68,36 @@ class Importer {
     progress_.Clear();
     if (!end.status.ok()) return ReportFailure({end.status, end.outcome}, end.lines_written);
     if (!read.ok()) return ReportFailure({read}, end.lines_written);
-    *context_->io().out << Summary(end.lines_written) << std::flush;
+    *context_->io().out << Summary(end.lines_written - repeated_) << std::flush;
     return left_out_ == 0 ? kExitDone : kExitKeysLeftOut;
   }
 
  private:
   // Returns CANCELLED if a batch has failed: Loader::Finish has the cause.
   absl::Status CopyDatabase(int database) {
-    if (const auto selected = redis_->Call({"SELECT", absl::StrCat(database)}); !selected.ok())
-      return selected.status();
+    if (absl::Status status = redis_->Select(database); !status.ok()) return status;
+    for (int scans = 0; scans < kScansPerDatabaseMax; ++scans) {
+      const int generation = redis_->generation();
+      if (generation != first_generation_) {
+        const absl::StatusOr<RedisReply> size = redis_->Call({"DBSIZE"});
+        if (!size.ok()) return size.status();
+        if (size->integer == 0)
+          return MakeError(absl::StatusCode::kDataLoss, reasons::kBadAnswer,
+                           "Redis has restarted without its keys");
+      }
+      const uint64_t sent_before = sent_;
+      const absl::Status status = ScanDatabase(database, generation);
+      if (!status.ok() || redis_->generation() == generation) return status;
+      repeated_ += sent_ - sent_before;
+    }
+    return MakeError(absl::StatusCode::kUnavailable, reasons::kNoAnswer,
+                     "Redis keeps restarting or closing the connection");
+  }
+
+  // Ends early if Redis leaves this generation.
+  absl::Status ScanDatabase(int database, int generation) {
     RedisReader reader(redis_, database, context_->arguments().redis.value_bytes_max);
-    while (!reader.IsDone()) {
+    while (!reader.IsDone() && redis_->generation() == generation) {
       if (context_->RemainingMs() == 0)
         return MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kTimeout, "--timeout has passed");
       absl::StatusOr<std::vector<RedisEntry>> entries = reader.Next();
@@ -133,11 +154,13 @@ class Importer {
 
   Context* const context_;
   RedisConnection* const redis_;
+  const int first_generation_ = redis_->generation();
   const OutputFormat format_;
   const int64_t started_ms_;
   Loader loader_;
   Progress progress_;
   uint64_t sent_ = 0;
+  uint64_t repeated_ = 0;  // Sent by scans that had to start again.
   uint64_t left_out_ = 0;
 };
 
@@ -148,13 +171,20 @@ int RunImport(Context* context) {
   if (!url.ok()) return context->ReportUsage(url.status().message());
   if (const char* password = std::getenv("REDISCLI_AUTH"); password != nullptr && url->password.empty())
     url->password = password;
-  absl::StatusOr<RedisConnection> redis = RedisConnection::Open(
-      *url, std::min(context->RemainingMs().value_or(kRedisSilenceMsMax), kRedisSilenceMsMax));
-  if (!redis.ok()) return context->Report(redis.status());
-  const absl::StatusOr<RedisDatabases> databases = FindDatabases(&*redis, url->database);
+  const security::TlsFiles& files = context->arguments().redis.tls;
+  const bool is_tls = url->transport == Transport::kTls;
+  if (!is_tls && !files.empty())
+    return context->ReportUsage("--redis-ca and --redis-cert need TLS; use rediss://");
+  const absl::StatusOr<std::shared_ptr<SSL_CTX>> tls =
+      is_tls ? MakeRedisTls(files) : std::shared_ptr<SSL_CTX>();
+  if (!tls.ok()) return context->ReportUsage(tls.status().message());
+  const std::optional<int64_t> remaining_ms = context->RemainingMs();
+  RedisConnection redis(
+      *url, *tls, remaining_ms ? absl::Now() + absl::Milliseconds(*remaining_ms) : absl::InfiniteFuture());
+  const absl::StatusOr<RedisDatabases> databases = FindDatabases(&redis, url->database);
   if (!databases.ok()) return context->Report(databases.status());
   const auto client = context->MakeClient();
-  return Importer(context, &*redis, client.get(), databases->keys).Run(databases->numbers);
+  return Importer(context, &redis, client.get(), databases->keys).Run(databases->numbers);
 }
 
 }  // namespace lamppost::cli

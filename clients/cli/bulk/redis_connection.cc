@@ -1,9 +1,6 @@
 #include "clients/cli/bulk/redis_connection.h"
 
-#include <hiredis/hiredis.h>
-
 #include <algorithm>
-#include <cerrno>
 #include <utility>
 
 #include "absl/strings/ascii.h"
@@ -13,13 +10,17 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
-#include "absl/time/time.h"
+#include "absl/time/clock.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 
 namespace lamppost::cli {
 namespace {
+
+constexpr absl::Duration kRedisSilenceMax = absl::Seconds(30);
+constexpr absl::Duration kRedisOutageMax = absl::Minutes(1);
+constexpr absl::Duration kRedisRetryDelay = absl::Milliseconds(100);
 
 std::string PercentDecoded(absl::string_view text) {
   std::string decoded;
@@ -32,26 +33,29 @@ std::string PercentDecoded(absl::string_view text) {
   return decoded;
 }
 
-RedisReply CopyOf(const redisReply& reply) {
-  RedisReply copy;
-  copy.is_error = reply.type == REDIS_REPLY_ERROR;
-  if (reply.str != nullptr) copy.text.assign(reply.str, reply.len);
-  copy.integer = reply.integer;
-  for (size_t i = 0; i < reply.elements; ++i) copy.elements.push_back(CopyOf(*reply.element[i]));
-  return copy;
+bool IsTemporaryError(const RedisReply& reply) {
+  if (!reply.is_error) return false;
+  const std::string code = reply.text.substr(0, reply.text.find(' '));
+  return code == "BUSY" || code == "LOADING" || code == "MASTERDOWN" || code == "CLUSTERDOWN";
+}
+
+std::string RunIdOf(const RedisReply& info) {
+  for (absl::string_view line : absl::StrSplit(info.text, "\r\n")) {
+    if (absl::ConsumePrefix(&line, "run_id:")) return std::string(line);
+  }
+  return "";
 }
 
 }  // namespace
 
 absl::StatusOr<RedisUrl> ParseRedisUrl(absl::string_view text) {
-  if (absl::StartsWith(text, "rediss://")) {
-    return absl::InvalidArgumentError(
-        "import cannot use TLS to Redis; use redis:// through a tunnel, such as stunnel or ssh -L");
-  }
-  constexpr char kExpected[] = "expected redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]";
-  if (!absl::ConsumePrefix(&text, "redis://"))
-    return absl::InvalidArgumentError(absl::StrCat(kExpected, "; for a file, use load"));
+  constexpr char kExpected[] = "expected redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE]";
   RedisUrl url;
+  if (absl::ConsumePrefix(&text, "rediss://")) {
+    url.transport = Transport::kTls;
+  } else if (!absl::ConsumePrefix(&text, "redis://")) {
+    return absl::InvalidArgumentError(absl::StrCat(kExpected, "; for a file, use load"));
+  }
   if (const size_t at = text.rfind('@'); at != absl::string_view::npos) {
     const std::pair<absl::string_view, absl::string_view> login =
         absl::StrSplit(text.substr(0, at), absl::MaxSplits(':', 1));
@@ -71,64 +75,85 @@ absl::StatusOr<RedisUrl> ParseRedisUrl(absl::string_view text) {
   return url;
 }
 
-RedisConnection::RedisConnection(redisContext* context, std::string server)
-    : context_(context, redisFree), server_(std::move(server)) {
-  LAMPPOST_CHECK(context != nullptr, "hiredis is out of memory");
-}
-
-absl::StatusOr<RedisConnection> RedisConnection::Open(const RedisUrl& url, int64_t timeout_ms) {
-  // For a socket, 0 would mean no limit.
-  const timeval timeout = absl::ToTimeval(absl::Milliseconds(std::max<int64_t>(1, timeout_ms)));
-  RedisConnection connection(redisConnectWithTimeout(url.address.host.c_str(), url.address.port, timeout),
-                             url.address.HostPort());
-  if (connection.context_->err != 0 || redisSetTimeout(connection.context_.get(), timeout) != REDIS_OK)
-    return connection.NoAnswer();
-  if (url.user.empty() && url.password.empty()) return connection;
-  // Before version 6, Redis has no users.
-  const auto reply = connection.Call(url.user.empty() ? RedisCommand{"AUTH", url.password}
-                                                      : RedisCommand{"AUTH", url.user, url.password});
-  if (!reply.ok()) return reply.status();
-  return connection;
-}
-
 absl::StatusOr<std::vector<RedisReply>> RedisConnection::Pipeline(const std::vector<RedisCommand>& commands) {
-  for (const RedisCommand& command : commands) {
-    std::vector<const char*> words;
-    std::vector<size_t> sizes;
-    for (const std::string& word : command) {
-      words.push_back(word.data());
-      sizes.push_back(word.size());
+  const absl::Time give_up = std::min(deadline_, absl::Now() + kRedisOutageMax);
+  while (true) {
+    const absl::Status connected = socket_ ? absl::OkStatus() : Connect();
+    if (!connected.ok()) socket_.reset();
+    absl::StatusOr<std::vector<RedisReply>> replies = connected.ok() ? Exchange(commands) : connected;
+    if (!has_answered_) {
+      const char* const advice =
+          tls_ ? "check the URL, --redis-ca and --redis-cert" : "check the URL (rediss:// for TLS)";
+      return WithMessage(replies.status(), absl::StrCat(replies.status().message(), "; ", advice));
     }
-    if (redisAppendCommandArgv(context_.get(), static_cast<int>(words.size()), words.data(), sizes.data()) !=
-        REDIS_OK)
-      return NoAnswer();
+    // The last attempt needs time, too. Otherwise its timeout would hide the reason of the outage.
+    const bool has_time = absl::Now() + 2 * kRedisRetryDelay < give_up;
+    if (!absl::IsUnavailable(replies.status()) || !has_time) return replies;
+    absl::SleepFor(kRedisRetryDelay);
   }
-  std::vector<RedisReply> replies;
-  while (replies.size() < commands.size()) {
-    void* reply = nullptr;
-    if (redisGetReply(context_.get(), &reply) != REDIS_OK) return NoAnswer();
-    replies.push_back(CopyOf(*static_cast<const redisReply*>(reply)));
-    freeReplyObject(reply);
-  }
-  return replies;
 }
 
 absl::StatusOr<RedisReply> RedisConnection::Call(const RedisCommand& command) {
   absl::StatusOr<std::vector<RedisReply>> replies = Pipeline({command});
   if (!replies.ok()) return replies.status();
-  RedisReply& reply = replies->front();
-  if (!reply.is_error) return std::move(reply);
-  const bool needs_password = absl::StartsWith(reply.text, "NOAUTH");
-  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kBadAnswer,
-                   absl::StrCat("Redis at ", server_, " has rejected ", command[0], ": ", reply.text,
-                                needs_password ? " Set REDISCLI_AUTH to the password." : ""));
+  if (replies->front().is_error) return Rejection(command, replies->front());
+  return std::move(replies->front());
 }
 
-absl::Status RedisConnection::NoAnswer() const {
-  const bool is_timeout = context_->err == REDIS_ERR_IO && errno == EAGAIN;
-  return MakeError(
-      absl::StatusCode::kUnavailable, reasons::kNoAnswer,
-      absl::StrCat("no answer from Redis at ", server_, ": ", is_timeout ? "timed out" : context_->errstr));
+absl::Status RedisConnection::Select(int database) {
+  const absl::Status status = Call({"SELECT", absl::StrCat(database)}).status();
+  if (status.ok()) database_ = database;
+  return status;
+}
+
+absl::Status RedisConnection::Connect() {
+  absl::StatusOr<RedisSocket> socket = RedisSocket::Open(url_.address, tls_.get(), Timeout());
+  if (!socket.ok()) return socket.status();
+  socket_.emplace(*std::move(socket));
+  std::vector<RedisCommand> commands;
+  if (!url_.user.empty()) {
+    commands.push_back({"AUTH", url_.user, url_.password});
+  } else if (!url_.password.empty()) {
+    commands.push_back({"AUTH", url_.password});  // Before version 6, Redis has no users.
+  }
+  commands.push_back({"SELECT", absl::StrCat(database_)});
+  const size_t required = commands.size();
+  commands.push_back({"CLIENT", "NO-TOUCH", "ON"});  // Keeps the order of eviction. Needs Redis 7.2.
+  commands.push_back({"INFO", "server"});            // Needs more rights than reading does.
+  const absl::StatusOr<std::vector<RedisReply>> replies = Exchange(commands);
+  if (!replies.ok()) return replies.status();
+  for (size_t i = 0; i < required; ++i) {
+    if ((*replies)[i].is_error) return Rejection(commands[i], (*replies)[i]);
+  }
+  const std::string earlier = std::exchange(run_id_, RunIdOf(replies->back()));
+  if (run_id_.empty() || run_id_ != earlier) ++generation_;
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::vector<RedisReply>> RedisConnection::Exchange(const std::vector<RedisCommand>& commands) {
+  LAMPPOST_CHECK(socket_.has_value(), "not connected");
+  last_sent_ = absl::Now();
+  absl::StatusOr<std::vector<RedisReply>> replies = socket_->Exchange(commands, Timeout());
+  if (!replies.ok()) {
+    socket_.reset();
+    return replies;
+  }
+  has_answered_ = true;
+  const auto error = std::ranges::find_if(*replies, IsTemporaryError);
+  if (error == replies->end()) return replies;
+  return MakeError(absl::StatusCode::kUnavailable, reasons::kNoAnswer,
+                   absl::StrCat("Redis at ", url_.address.HostPort(), " is still not ready: ", error->text));
+}
+
+absl::Status RedisConnection::Rejection(const RedisCommand& command, const RedisReply& reply) const {
+  const bool needs_password = absl::StartsWith(reply.text, "NOAUTH");
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kBadAnswer,
+                   absl::StrCat("Redis at ", url_.address.HostPort(), " has rejected ", command[0], ": ",
+                                reply.text, needs_password ? " Set REDISCLI_AUTH to the password." : ""));
+}
+
+absl::Duration RedisConnection::Timeout() const {
+  return std::min(kRedisSilenceMax, deadline_ - absl::Now());
 }
 
 }  // namespace lamppost::cli

@@ -1,62 +1,71 @@
-// A blocking connection to a Redis server, and the URL that names it. Wraps hiredis.
+// A blocking connection to a Redis server that outlasts brief outages, and the URL that names it.
 #ifndef LAMPPOST_CLIENTS_CLI_REDIS_CONNECTION_H_
 #define LAMPPOST_CLIENTS_CLI_REDIS_CONNECTION_H_
 
-#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+#include "clients/cli/bulk/redis_socket.h"
 #include "services/common/address.h"
-
-struct redisContext;
 
 namespace lamppost::cli {
 
 struct RedisUrl {
   Address address;
+  Transport transport = Transport::kPlainText;
   std::string user;  // Empty: the default user.
   std::string password;
   std::optional<int> database;
 };
 
-// Parses redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]. USER and PASSWORD may contain %XX. The message of
-// INVALID_ARGUMENT never repeats the text, because of the password.
+// Parses redis[s]://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]. USER and PASSWORD may contain %XX. The message
+// of INVALID_ARGUMENT never repeats the text, because of the password.
 absl::StatusOr<RedisUrl> ParseRedisUrl(absl::string_view text);
 
-using RedisCommand = std::vector<std::string>;
-
-// Only the members for the type of the reply are set, and none for nil.
-struct RedisReply {
-  bool is_error = false;
-  std::string text;  // Of a string, a status or an error.
-  int64_t integer = 0;
-  std::vector<RedisReply> elements;
-};
-
-// Not thread-safe.
+// Connects and logs in when necessary. Once Redis has answered, a call repeats its commands for up to a
+// minute while Redis is busy, loading or unreachable. So use it only for commands that read. Not thread-safe.
 class RedisConnection {
  public:
-  // Connects and logs in, but selects no database. `timeout_ms` limits each wait for the server, also in
-  // later calls. Errors as for Call.
-  static absl::StatusOr<RedisConnection> Open(const RedisUrl& url, int64_t timeout_ms);
+  // `tls`: null for plain text. No call waits beyond the deadline.
+  RedisConnection(RedisUrl url, std::shared_ptr<SSL_CTX> tls, absl::Time deadline)
+      : url_(std::move(url)), tls_(std::move(tls)), deadline_(deadline) {}
 
-  // Sends all commands at once, and returns one reply for each. UNAVAILABLE (NO_ANSWER) if the connection
-  // fails; it is then unusable.
+  // Sends all commands at once, and returns one reply for each. UNAVAILABLE (NO_ANSWER) if the outage lasts.
+  // FAILED_PRECONDITION (BAD_ANSWER) if Redis rejects the login.
   absl::StatusOr<std::vector<RedisReply>> Pipeline(const std::vector<RedisCommand>& commands);
   // As Pipeline, and FAILED_PRECONDITION (BAD_ANSWER) if the reply is an error.
   absl::StatusOr<RedisReply> Call(const RedisCommand& command);
+  // Selects the database, also for later connections. Errors as for Call.
+  absl::Status Select(int database);
+
+  // When the commands of the latest replies were sent, which may be after an outage.
+  absl::Time last_sent() const { return last_sent_; }
+  // Rises whenever another process of Redis may be answering. A cursor of SCAN is valid only in its process.
+  int generation() const { return generation_; }
 
  private:
-  RedisConnection(redisContext* context, std::string server);
-  absl::Status NoAnswer() const;
+  absl::Status Connect();
+  // One attempt. UNAVAILABLE if another one may succeed. REQUIRES: there is a socket.
+  absl::StatusOr<std::vector<RedisReply>> Exchange(const std::vector<RedisCommand>& commands);
+  absl::Status Rejection(const RedisCommand& command, const RedisReply& reply) const;
+  absl::Duration Timeout() const;
 
-  std::unique_ptr<redisContext, void (*)(redisContext*)> context_;
-  std::string server_;  // host:port
+  const RedisUrl url_;
+  const std::shared_ptr<SSL_CTX> tls_;
+  const absl::Time deadline_;
+  std::optional<RedisSocket> socket_;
+  int database_ = 0;
+  bool has_answered_ = false;
+  absl::Time last_sent_;
+  std::string run_id_;  // Identifies the process of Redis. Empty: unknown.
+  int generation_ = 0;
 };
 
 }  // namespace lamppost::cli

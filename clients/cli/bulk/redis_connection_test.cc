@@ -22,7 +22,7 @@ TEST(RedisUrlTest, ParsesAllParts) {
 }
 
 TEST(RedisUrlTest, RejectsOtherTextsWithoutRepeatingThePassword) {
-  for (const char* text : {"secret.jsonl", "rediss://:secret@cache", "redis://:secret@", "redis://app:secret",
+  for (const char* text : {"secret.jsonl", "https://:secret@cache", "redis://:secret@", "redis://app:secret",
                            "redis://:secret@cache/x", "redis://:secret@cache/-1"}) {
     const absl::Status status = ParseRedisUrl(text).status();
     EXPECT_TRUE(absl::IsInvalidArgument(status)) << text;

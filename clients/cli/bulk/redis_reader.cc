@@ -20,12 +20,17 @@
 namespace lamppost::cli {
 namespace {
 
-// The values that one pipeline fetches. Redis buffers them all until they are read.
-constexpr size_t kFetchBytesMax = size_t{4} << 20;
+// The replies of one pipeline. They fit into the buffer that Redis has for each client anyway.
+constexpr size_t kFetchBytesMax = size_t{16} << 10;
+// More than the protocol adds to a value with its expiries, and to a field.
+constexpr size_t kKeyFramingBytes = 48;
+constexpr size_t kFieldFramingBytes = 32;
+// The fields that Redis visits for one pipeline, while its other clients wait.
+constexpr size_t kVisitedFieldsMax = 10'000;
 // More than Redis needs for a field besides its bytes, even in a sparse hash table.
 constexpr size_t kRedisFieldOverheadBytesMax = 256;
-// MULTI, the value, PTTL and EXEC.
-constexpr size_t kCommandsPerFetch = 4;
+// PTTL, the value, and PTTL again.
+constexpr size_t kCommandsPerFetch = 3;
 
 std::string Rejected(const RedisReply& error) {
   return absl::StrCat("Redis has answered: ", error.text);
@@ -70,6 +75,12 @@ std::string SizeProblem(const std::string& type, const kv::v1::Value& value, siz
   return "";
 }
 
+// Whether two replies of PTTL, at most `elapsed` apart, show the same expiry.
+bool IsSameExpiry(int64_t first_ms, int64_t second_ms, absl::Duration elapsed) {
+  if (first_ms < 0 || second_ms < 0) return first_ms == second_ms;
+  return second_ms <= first_ms && first_ms - second_ms <= absl::ToInt64Milliseconds(elapsed) + 1;
+}
+
 // Converts the replies of one fetch. Returns nothing if the key has been deleted or has expired since the
 // scan.
 std::optional<RedisEntry> EntryOfReplies(const std::string& type, absl::Span<const RedisReply> replies,
@@ -79,13 +90,11 @@ std::optional<RedisEntry> EntryOfReplies(const std::string& type, absl::Span<con
   for (const RedisReply& reply : replies) {
     if (reply.is_error) return RedisEntry{{}, Rejected(reply)};
   }
-  const std::vector<RedisReply>& results = replies.back().elements;
-  if (results.size() != 2) return RedisEntry{{}, "Redis has not executed the transaction that reads it"};
-  if (results[0].is_error) return RedisEntry{{}, Rejected(results[0])};  // The key has another type by now.
-  const int64_t ttl_ms = results[1].integer;
-  if (ttl_ms == kNoKey) return std::nullopt;
+  const int64_t ttl_ms = replies[0].integer;
+  const RedisReply& value = replies[1];
+  if (ttl_ms == kNoKey || (type == "string" ? value.is_nil : value.elements.empty())) return std::nullopt;
   RedisEntry entry;
-  *entry.put.mutable_value() = ValueOfReply(type, results[0]);
+  *entry.put.mutable_value() = ValueOfReply(type, value);
   entry.problem = SizeProblem(type, entry.put.value(), value_bytes_max);
   // An absolute time, so that a slow node or a retry does not extend the life of the key.
   if (ttl_ms >= 0)
@@ -106,8 +115,10 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::Next() {
     if (!status.ok()) return status;
   }
   std::vector<Key> keys;
-  for (size_t bytes = 0; !keys_.empty() && bytes < kFetchBytesMax; keys_.pop_front()) {
-    if (keys_.front().problem.empty()) bytes += keys_.front().bytes;
+  for (size_t bytes = 0; !keys_.empty(); keys_.pop_front()) {
+    const Key& key = keys_.front();
+    bytes += kKeyFramingBytes + (key.problem.empty() ? key.bytes + key.fields * kFieldFramingBytes : 0);
+    if (bytes > kFetchBytesMax && !keys.empty()) break;
     keys.push_back(std::move(keys_.front()));
   }
   return Fetch(keys);
@@ -187,28 +198,40 @@ absl::Status RedisReader::ReadMemoryUsage() {
       });
 }
 
+// Redis runs the commands that arrive together without a pause. A long pipeline can arrive in parts, so
+// another client may write between a key's PTTL and its value.
+//
+//   several keys  A second PTTL follows each value. If it differs, the key is fetched again, alone.
+//   one key       Both commands arrive together. Nothing follows the value, because Redis would evict keys
+//                 before the next command to make up for a large reply.
 absl::StatusOr<std::vector<RedisEntry>> RedisReader::Fetch(const std::vector<Key>& keys) {
+  const bool is_alone = keys.size() == 1;
   std::vector<RedisCommand> commands;
   for (const Key& key : keys) {
     if (!key.problem.empty()) continue;
-    commands.push_back({"MULTI"});
+    commands.push_back({"PTTL", key.name});
     commands.push_back({key.type == "string" ? "GET"
                         : key.type == "hash" ? "HGETALL"
                                              : "SMEMBERS",
                         key.name});
-    commands.push_back({"PTTL", key.name});
-    commands.push_back({"EXEC"});
+    if (!is_alone) commands.push_back({"PTTL", key.name});
   }
-  const absl::Time now = absl::Now();
   const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline(commands);
   if (!replies.ok()) return replies.status();
+  const absl::Time now = redis_->last_sent();
+  const absl::Duration elapsed = absl::Now() - now;
   absl::Span<const RedisReply> rest = *replies;
   std::vector<RedisEntry> entries;
   for (const Key& key : keys) {
     std::optional<RedisEntry> entry = RedisEntry{{}, key.problem};
     if (key.problem.empty()) {
-      entry = EntryOfReplies(key.type, rest.first(kCommandsPerFetch), now, value_bytes_max_);
-      rest.remove_prefix(kCommandsPerFetch);
+      const absl::Span<const RedisReply> own = rest.subspan(0, kCommandsPerFetch);
+      rest.remove_prefix(own.size());
+      if (!is_alone && !IsSameExpiry(own.front().integer, own.back().integer, elapsed)) {
+        keys_.emplace_back(key).bytes = kFetchBytesMax;  // Fills a pipeline.
+        continue;
+      }
+      entry = EntryOfReplies(key.type, own, now, value_bytes_max_);
     }
     if (!entry) continue;
     entry->put.set_key(kv::redis::StoredKey(database_, key.name));
@@ -219,17 +242,20 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::Fetch(const std::vector<Key
 
 absl::Status RedisReader::AskForEachKey(const std::function<RedisCommand(const Key&)>& command_for,
                                         const std::function<void(const RedisReply&, Key*)>& take) {
-  std::vector<Key*> asked;
-  std::vector<RedisCommand> commands;
-  for (Key& key : keys_) {
-    RedisCommand command = key.problem.empty() ? command_for(key) : RedisCommand();
-    if (command.empty()) continue;
-    asked.push_back(&key);
-    commands.push_back(std::move(command));
+  for (auto key = keys_.begin(); key != keys_.end();) {
+    std::vector<Key*> asked;
+    std::vector<RedisCommand> commands;
+    for (size_t fields = 0; key != keys_.end() && fields < kVisitedFieldsMax; ++key) {
+      RedisCommand command = key->problem.empty() ? command_for(*key) : RedisCommand();
+      if (command.empty()) continue;
+      fields += key->fields;
+      asked.push_back(&*key);
+      commands.push_back(std::move(command));
+    }
+    const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline(commands);
+    if (!replies.ok()) return replies.status();
+    for (size_t i = 0; i < asked.size(); ++i) take((*replies)[i], asked[i]);
   }
-  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline(commands);
-  if (!replies.ok()) return replies.status();
-  for (size_t i = 0; i < asked.size(); ++i) take((*replies)[i], asked[i]);
   return absl::OkStatus();
 }
 

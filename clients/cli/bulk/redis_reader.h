@@ -2,10 +2,11 @@
 // port of a node would store (services/kv/redis/databases.h).
 //
 // Redis may be written meanwhile. As with SCAN, every key that exists throughout is returned, and a key may
-// be returned twice. The value and the expiry of a key are from the same moment.
+// be returned twice. Each value comes with its own expiry.
 //
-// The reader measures values before it fetches them. So it never fetches a huge one, and holds only a few
-// MiB.
+// Redis may be at its maxmemory. It then rejects MULTI, or evicts keys to make room for buffered replies. So
+// the reader uses no transactions, and measures values first. It fetches a few KiB at a time, a larger value
+// alone, and never a huge one.
 #ifndef LAMPPOST_CLIENTS_CLI_BULK_REDIS_READER_H_
 #define LAMPPOST_CLIENTS_CLI_BULK_REDIS_READER_H_
 
@@ -55,7 +56,7 @@ class RedisReader {
   absl::Status ReadLengths();
   absl::Status ReadMemoryUsage();
   absl::StatusOr<std::vector<RedisEntry>> Fetch(const std::vector<Key>& keys);
-  // Sends the commands for all keys without a problem in one pipeline, and passes each reply to `take`. Skips
+  // Sends the commands for all keys without a problem in pipelines, and passes each reply to `take`. Skips
   // the keys whose command is empty.
   absl::Status AskForEachKey(const std::function<RedisCommand(const Key&)>& command_for,
                              const std::function<void(const RedisReply&, Key*)>& take);

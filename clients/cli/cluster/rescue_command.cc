@@ -41,15 +41,18 @@ kv::v1::Value RescuedValue(kv::Value::Kind kind, absl::string_view bytes) {
 // A file of lines for `load` or `write`.
 struct RescueFile {
   std::string path;
-  absl::StatusOr<std::unique_ptr<AtomicFile>> file = AtomicFile::Create(path);
+  std::ostream* stream = nullptr;  // If set, it takes the place of the file.
+  absl::StatusOr<std::unique_ptr<AtomicFile>> file =
+      stream ? std::unique_ptr<AtomicFile>() : AtomicFile::Create(path);
   absl::Status status = file.status();  // The first error.
   uint64_t lines = 0;
 
   void Add(const Json& line) {
-    if (status.ok()) status = (*file)->Append(Line(line) + "\n");
+    if (stream) *stream << Line(line) << std::endl;
+    if (!stream && status.ok()) status = (*file)->Append(Line(line) + "\n");
     ++lines;
   }
-  absl::Status Commit() { return status.ok() ? (*file)->Commit() : status; }
+  absl::Status Commit() { return !stream && status.ok() ? (*file)->Commit() : status; }
 };
 
 // Reads a damaged store, and compares the versions that a node does not cover with a snapshot of that node.
@@ -85,7 +88,7 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     if (!arguments_.all && !store_.gc_watermark.IsCoveredBy(node_.version_vector))
       *context_->io().err
           << "lamppost: the node has older data than the store, so deleted keys may be back\n";
-    return context_->Print(Summary() + "\n");
+    return context_->PrintSummary(dump_.path, Summary() + "\n");
   }
 
  private:
@@ -192,7 +195,8 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
   const RescueArguments& arguments_ = context_->arguments().rescue;
   const uint64_t now_ms_ = absl::ToUnixMillis(absl::Now());
   RescueFile dump_{context_->arguments().file};
-  RescueFile doubtful_{dump_.path + ".doubtful"};
+  RescueFile doubtful_ = IsStandardOutput(dump_.path) ? RescueFile{"standard error", context_->io().err}
+                                                      : RescueFile{dump_.path + ".doubtful"};
   // Of the damaged store.
   std::string cluster_;  // Empty: unreadable.
   kv::State store_;
@@ -210,7 +214,8 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
 
 int RunRescue(Context* context) {
   const std::string& file = context->arguments().file;
-  if (file == "-" || access(file.c_str(), F_OK) == 0 || access((file + ".doubtful").c_str(), F_OK) == 0)
+  if (!IsStandardOutput(file) &&
+      (access(file.c_str(), F_OK) == 0 || access((file + ".doubtful").c_str(), F_OK) == 0))
     return context->ReportUsage("rescue overwrites neither FILE nor FILE.doubtful; name a new file");
   const RescueArguments& rescue = context->arguments().rescue;
   if (const auto stores = kv::SetAsideStores(rescue.directory); !rescue.all && !stores.empty())

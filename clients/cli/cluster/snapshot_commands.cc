@@ -21,16 +21,12 @@ namespace {
 // Writes a snapshot to a file atomically, and verifies it while it arrives.
 class FileReceiver : public client::SnapshotReceiver {
  public:
-  explicit FileReceiver(Context* context) : context_(context) {}
+  FileReceiver(Context* context, AtomicFile* file) : context_(context), file_(file) {}
 
   absl::Status Begin() override {
-    absl::StatusOr<std::unique_ptr<AtomicFile>> file =
-        AtomicFile::Create(context_->arguments().snapshot.file);
-    if (!file.ok()) return file.status();
-    file_ = *std::move(file);
     check_ = std::make_unique<kv::SnapshotCheck>();
     progress_.reset();
-    return absl::OkStatus();
+    return file_->Restart();
   }
 
   absl::Status Take(absl::string_view bytes, uint64_t) override {
@@ -53,7 +49,7 @@ class FileReceiver : public client::SnapshotReceiver {
 
  private:
   Context* const context_;
-  std::unique_ptr<AtomicFile> file_;
+  AtomicFile* const file_;
   std::unique_ptr<kv::SnapshotCheck> check_;
   std::unique_ptr<Progress> progress_;
 };
@@ -104,11 +100,12 @@ std::string FactsTable(const kv::SnapshotFacts& facts, const std::string& file, 
 // contains only the number of keys.
 int PrintFacts(Context* context, const kv::SnapshotFacts& facts, const Json& json, const std::string& text) {
   const OutputFormat format = context->arguments().format;
-  *context->io().out << (format == OutputFormat::kJson  ? absl::StrCat(Line(json), "\n")
-                         : format == OutputFormat::kRaw ? absl::StrCat(facts.header.state.keys, "\n")
-                                                        : text)
-                     << std::flush;
-  return kExitDone;
+  const std::string result = format == OutputFormat::kJson  ? absl::StrCat(Line(json), "\n")
+                             : format == OutputFormat::kRaw ? absl::StrCat(facts.header.state.keys, "\n")
+                                                            : text;
+  const SnapshotArguments& arguments = context->arguments().snapshot;
+  return arguments.action == SnapshotAction::kSave ? context->PrintSummary(arguments.file, result)
+                                                   : context->Print(result);
 }
 
 // Returns "1 key" or "17 keys".
@@ -118,11 +115,12 @@ std::string KeysText(const kv::SnapshotFacts& facts) {
 
 int RunSave(Context* context) {
   const std::string& file = context->arguments().snapshot.file;
-  // Checks whether the file can be written before the transfer starts.
-  if (auto probe = AtomicFile::Create(file); !probe.ok()) {
-    return context->ReportUsage(probe.status().message());
-  }
-  FileReceiver receiver(context);
+  if (IsStandardOutput(file) && context->io().out_kind == OutputKind::kTerminal)
+    return context->ReportUsage(
+        "a snapshot is binary, but stdout is a terminal; redirect it, or name a file");
+  const auto output = AtomicFile::Create(file);
+  if (!output.ok()) return context->ReportUsage(output.status().message());
+  FileReceiver receiver(context, output->get());
   const auto result =
       context->MakeSnapshotClient()->Fetch(context->session(), &receiver, {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
@@ -140,6 +138,7 @@ class FileProgress {
  public:
   explicit FileProgress(Context* context) : context_(context) {}
   void operator()(uint64_t done, uint64_t total) {
+    if (total == 0) return;  // A pipe.
     if (!progress_) {
       progress_ = std::make_shared<Progress>(context_->io(), &context_->time(), ProgressUnit::kBytes, total);
     }

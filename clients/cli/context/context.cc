@@ -211,6 +211,11 @@ int Context::Print(absl::string_view text) {
   return kExitDone;
 }
 
+int Context::PrintSummary(const std::string& file, absl::string_view text) {
+  *(IsStandardOutput(file) ? io_.err : io_.out) << text << std::flush;
+  return kExitDone;
+}
+
 int Context::Print(const google::protobuf::Message& response, absl::string_view text) {
   if (arguments_.format != OutputFormat::kJson) return Print(text);
   const absl::StatusOr<Json> json = MessageJson(response);

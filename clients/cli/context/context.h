@@ -83,6 +83,8 @@ class Context {
 
   // Prints the result of the command. Returns kExitDone.
   int Print(absl::string_view text);
+  // As Print, for a command that has written `file`. If that is standard output, prints to standard error.
+  int PrintSummary(const std::string& file, absl::string_view text);
   // Prints the result of an administrative command: the response with -o json, and otherwise `text`. Returns
   // the exit code.
   int Print(const google::protobuf::Message& response, absl::string_view text);

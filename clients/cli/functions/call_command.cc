@@ -371,9 +371,9 @@ absl::StatusOr<rpc::Json> ReadText(absl::string_view name, absl::StatusOr<std::s
   return rpc::Json(*std::move(text));
 }
 
-absl::StatusOr<rpc::Json> ReadMember(absl::string_view name, absl::string_view value) {
+absl::StatusOr<rpc::Json> ReadMember(absl::string_view name, absl::string_view value, std::istream* in) {
   if (absl::StartsWith(value, "@@")) return ReadText(name, std::string(value.substr(1)));
-  if (absl::StartsWith(value, "@")) return ReadText(name, ReadFile(std::string(value.substr(1))));
+  if (absl::StartsWith(value, "@")) return ReadText(name, ReadInput(std::string(value.substr(1)), in));
   if (absl::Status status = client::CheckIntegers(value); !status.ok()) {
     return WrongParam(name, absl::StrCat(status.message(), ": ", name, "='\"…\"'"));
   }
@@ -392,7 +392,7 @@ absl::StatusOr<rpc::Json> ReadMember(absl::string_view name, absl::string_view v
 absl::StatusOr<rpc::Json> ReadCallParams(const std::vector<std::string>& words, std::istream* in) {
   if (words.size() == 1) {
     const std::string& word = words[0];
-    if (word == "-") {
+    if (word == "-" || word == "@-") {
       absl::StatusOr<std::string> text = ReadStream("standard input", in);
       return text.ok() ? ParseObject("standard input", *text) : text.status();
     }
@@ -412,7 +412,7 @@ absl::StatusOr<rpc::Json> ReadCallParams(const std::vector<std::string>& words, 
     const std::string name = word.substr(0, equals);
     if (!IsUtf8(name)) return WrongParam(name, "the name is not UTF-8 text");
     if (params.contains(name)) return WrongParam(name, "the name is given twice");
-    absl::StatusOr<rpc::Json> value = ReadMember(name, absl::string_view(word).substr(equals + 1));
+    absl::StatusOr<rpc::Json> value = ReadMember(name, absl::string_view(word).substr(equals + 1), in);
     if (!value.ok()) return value.status();
     params[name] = *std::move(value);
   }

@@ -193,7 +193,18 @@ std::string Link(int fd, const std::string& target) {
 
 }  // namespace
 
+bool IsStandardOutput(const std::string& path) {
+  struct stat file = {}, out = {};
+  return path == "-" || (stat(path.c_str(), &file) == 0 && fstat(STDOUT_FILENO, &out) == 0 &&
+                         file.st_dev == out.st_dev && file.st_ino == out.st_ino);
+}
+
 absl::StatusOr<std::unique_ptr<AtomicFile>> AtomicFile::Create(const std::string& path) {
+  if (IsStandardOutput(path)) {
+    FILE* file = fdopen(fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1), "w");
+    if (file == nullptr) return OpenError("standard output");
+    return std::unique_ptr<AtomicFile>(new AtomicFile("standard output", "", file, Kind::kInPlace));
+  }
   std::string target = path;
   char resolved[PATH_MAX];
   if (realpath(path.c_str(), resolved) != nullptr) target = resolved;
@@ -229,13 +240,27 @@ absl::Status AtomicFile::Error(absl::string_view what) const {
 }
 
 absl::Status AtomicFile::Append(absl::string_view bytes) {
+  is_empty_ = is_empty_ && bytes.empty();
   if (fwrite(bytes.data(), 1, bytes.size(), file_) != bytes.size()) return Error("write");
+  return absl::OkStatus();
+}
+
+absl::Status AtomicFile::Restart() {
+  if (is_empty_) return absl::OkStatus();
+  if (kind_ == Kind::kInPlace) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
+                     absl::StrCat("the transfer was interrupted, and ", path_,
+                                  " has received only a part; discard it, and run the command again"));
+  }
+  if (fseek(file_, 0, SEEK_SET) != 0 || ftruncate(fileno(file_), 0) != 0) return Error("write");
   return absl::OkStatus();
 }
 
 absl::Status AtomicFile::Commit() {
   if (fflush(file_) != 0) return Error("write");
   if (kind_ == Kind::kInPlace) {
+    // Standard output may be a file on a disk. Pipes and terminals have no fsync.
+    if (fsync(fileno(file_)) != 0 && errno != EINVAL && errno != EROFS) return Error("write");
     committed_ = true;
     return absl::OkStatus();
   }
@@ -270,6 +295,10 @@ absl::StatusOr<std::string> ReadFile(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
   if (!file) return absl::InvalidArgumentError(absl::StrCat("cannot read ", path, ": ", strerror(errno)));
   return ReadStream(path, &file);
+}
+
+absl::StatusOr<std::string> ReadInput(const std::string& path, std::istream* in) {
+  return path == "-" ? ReadStream("standard input", in) : ReadFile(path);
 }
 
 absl::Status OpenFile(const std::string& path, std::ifstream* file) {

@@ -38,12 +38,15 @@ absl::StatusOr<kv::v1::Session> OpenSessionFile(const std::string& path);
 // if the file cannot be written.
 absl::Status AddToSessionFile(const std::string& path, const kv::v1::Session& session);
 
+// Whether `path` is "-" or another name of standard output, such as /dev/stdout.
+bool IsStandardOutput(const std::string& path);
+
 // Creates or replaces a file atomically: nothing is visible under `path` before Commit, and without Commit
 // the new contents are discarded.
 //
-// Follows symbolic links. Writes directly to a `path` that is not a regular file, such as a device or pipe.
-// Create returns INVALID_ARGUMENT if the file cannot be opened. Append and Commit return FAILED_PRECONDITION
-// (FILE_NOT_WRITTEN). Messages contain the path and the reason. Not thread-safe.
+// Follows symbolic links. Writes directly to standard output, and to a `path` that is not a regular file,
+// such as a device or pipe. Create returns INVALID_ARGUMENT if the file cannot be opened. Append and Commit
+// return FAILED_PRECONDITION (FILE_NOT_WRITTEN). Messages contain the path and the reason. Not thread-safe.
 class AtomicFile {
  public:
   static absl::StatusOr<std::unique_ptr<AtomicFile>> Create(const std::string& path);
@@ -54,6 +57,8 @@ class AtomicFile {
   absl::Status Append(absl::string_view bytes);
   // The file is on disk under its final name if this returns OK.
   absl::Status Commit();
+  // Discards the appended bytes. Fails as Append does if they were written directly.
+  absl::Status Restart();
 
  private:
   enum class Kind { kInPlace, kTemporary, kUnnamed };
@@ -65,6 +70,7 @@ class AtomicFile {
   const std::string path_;
   std::string temporary_path_;  // Empty: none.
   FILE* file_;
+  bool is_empty_ = true;
   bool committed_ = false;
 };
 
@@ -75,6 +81,8 @@ inline constexpr size_t kInputBytesMax = 16 << 20;
 // appears in the error message.
 absl::StatusOr<std::string> ReadStream(const std::string& name, std::istream* in);
 absl::StatusOr<std::string> ReadFile(const std::string& path);
+// As ReadFile, but reads `in` if the path is "-".
+absl::StatusOr<std::string> ReadInput(const std::string& path, std::istream* in);
 
 // Opens a file for reading. INVALID_ARGUMENT if it is unreadable.
 absl::Status OpenFile(const std::string& path, std::ifstream* file);

@@ -442,7 +442,7 @@ absl::StatusOr<kv::v1::Value> ReadValueArgument(const std::string& argument, Val
   } else if (absl::StartsWith(argument, "@@")) {
     bytes = argument.substr(1);
   } else if (absl::StartsWith(argument, "@")) {
-    bytes = ReadFile(argument.substr(1));
+    bytes = ReadInput(argument.substr(1), in);
   }
   if (!bytes.ok()) return bytes.status();
   kv::v1::Value value;

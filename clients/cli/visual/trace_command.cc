@@ -79,8 +79,7 @@ absl::StatusOr<std::vector<diagram::Event>> TraceNodes(Context* context) {
 
 absl::StatusOr<std::vector<diagram::Event>> ReadTrace(Context* context) {
   const std::string& path = context->arguments().trace.from_file;
-  const absl::StatusOr<std::string> text =
-      path == "-" ? ReadStream("standard input", context->io().in) : ReadFile(path);
+  const absl::StatusOr<std::string> text = ReadInput(path, context->io().in);
   if (!text.ok()) return text.status();
   absl::StatusOr<std::vector<diagram::Event>> events = diagram::ParseJsonl(*text);
   if (events.ok()) return events;
@@ -132,8 +131,9 @@ absl::StatusOr<TraceSummary> TraceWriter::Write(const std::vector<diagram::Event
   for (const Target& target : targets_) {
     const std::string text = RenderTrace(events, *history, target.output.form, options);
     if (target.file == nullptr) {
-      *out << text << std::flush;
-      continue;
+      if (*out << text << std::flush) continue;
+      return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kFileNotWritten,
+                       "standard output has not taken the whole trace");
     }
     if (absl::Status status = target.file->Append(text); !status.ok()) return status;
     if (absl::Status status = target.file->Commit(); !status.ok()) return status;

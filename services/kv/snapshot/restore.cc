@@ -36,17 +36,17 @@ absl::Status Unreadable(absl::StatusCode code, const std::string& file, absl::st
   return MakeError(code, reasons::kFileUnreadable, absl::StrCat("cannot read ", file, ": ", why));
 }
 
-// A regular file that can be read several times.
+// A file, a pipe or standard input, which is read once.
 class InputFile {
  public:
   static absl::StatusOr<std::unique_ptr<InputFile>> Open(const std::string& path) {
-    const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC);
+    const int fd =
+        path == "-" ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0) : open(path.c_str(), O_RDONLY | O_CLOEXEC);
     if (fd < 0) return Unreadable(absl::StatusCode::kInvalidArgument, path, std::strerror(errno));
     std::unique_ptr<InputFile> file(new InputFile(path, fd));
     struct stat info {};
-    // A restore reads the file twice, so it must be a regular file.
-    if (fstat(fd, &info) != 0 || !S_ISREG(info.st_mode)) {
-      return Unreadable(absl::StatusCode::kInvalidArgument, path, "not a regular file");
+    if (fstat(fd, &info) != 0 || S_ISDIR(info.st_mode)) {
+      return Unreadable(absl::StatusCode::kInvalidArgument, path, "not a file");
     }
     file->size_ = static_cast<uint64_t>(info.st_size);
     return file;
@@ -61,7 +61,7 @@ class InputFile {
     std::vector<char> buffer(kReadBytes);
     uint64_t done = 0;
     while (true) {
-      const ssize_t size = pread(fd_, buffer.data(), buffer.size(), static_cast<off_t>(done));
+      const ssize_t size = read(fd_, buffer.data(), buffer.size());
       if (size < 0 && errno == EINTR) continue;
       if (size < 0) return Unreadable(absl::StatusCode::kUnavailable, path_, std::strerror(errno));
       if (size == 0) return absl::OkStatus();
@@ -80,10 +80,13 @@ class InputFile {
   uint64_t size_ = 0;
 };
 
-absl::StatusOr<SnapshotFacts> Verify(InputFile* file, const ProgressFn& on_progress) {
+// Also passes the checked bytes to `next`, unless it is null.
+absl::StatusOr<SnapshotFacts> Verify(InputFile* file, const ProgressFn& on_progress, SnapshotReader* next) {
   SnapshotCheck check;
-  absl::Status status =
-      file->ReadAll(on_progress, [&check](absl::string_view bytes) { return check.Read(bytes); });
+  absl::Status status = file->ReadAll(on_progress, [&](absl::string_view bytes) {
+    const absl::Status checked = check.Read(bytes);
+    return checked.ok() && next != nullptr ? next->Read(bytes) : checked;
+  });
   if (status.ok()) status = check.Finish();
   if (!status.ok()) return status;
   return SnapshotFacts{*check.header(), check.members(), check.records(), check.bytes()};
@@ -95,6 +98,7 @@ class Builder : public SnapshotSink {
   Builder(Identity identity, RocksDbStorage* storage) : identity_(std::move(identity)), storage_(storage) {}
 
   absl::Status Begin(const SnapshotHeader& header) override {
+    if (identity_.cluster.empty()) identity_.cluster = header.cluster;
     restoration_ = std::make_unique<Restoration>(identity_, header.state);
     return storage_->Commit(restoration_->TakeBatch(), Durability::kSync);
   }
@@ -110,18 +114,18 @@ class Builder : public SnapshotSink {
   }
 
  private:
-  const Identity identity_;
+  Identity identity_;
   RocksDbStorage* const storage_;
   std::unique_ptr<Restoration> restoration_;
 };
 
-absl::Status Build(InputFile* file, RocksDbStorage* storage, Identity identity) {
-  Builder builder(std::move(identity), storage);
+absl::StatusOr<SnapshotFacts> Build(const RestorePlan& plan, InputFile* file, RocksDbStorage* storage) {
+  Builder builder({plan.node_id, plan.cluster}, storage);
   SnapshotReader reader(&builder);
-  absl::Status status = file->ReadAll({}, [&reader](absl::string_view bytes) { return reader.Read(bytes); });
-  // Checks the file again, because it may have changed since Verify.
-  if (status.ok()) status = reader.Finish();
-  return status.ok() ? builder.Finish() : status;
+  absl::StatusOr<SnapshotFacts> facts = Verify(file, plan.on_progress, &reader);
+  if (!facts.ok()) return facts;
+  if (absl::Status status = builder.Finish(); !status.ok()) return status;
+  return facts;
 }
 
 // Whether the entry counts as a content of its directory. Every new ext4 file system has the folder
@@ -174,9 +178,10 @@ void RemoveAll(const std::string& directory, const fs::path& first_missing) {
   for (const fs::path& path : created) fs::remove_all(path, ignored);
 }
 
-// Creates the store in `directory`. After an error, removes only the files of this function: a node may have
-// been started on the directory while the file was checked.
-absl::Status BuildIn(const std::string& directory, InputFile* file, Identity identity) {
+// Creates the store. After an error, removes only the files of this function: a node may be starting on the
+// same directory.
+absl::StatusOr<SnapshotFacts> BuildDirectory(const RestorePlan& plan, InputFile* file) {
+  const std::string& directory = plan.data_directory;
   if (absl::Status status = CheckEmpty(directory); !status.ok()) return status;
   const fs::path first_missing = FirstMissing(directory);
   absl::StatusOr<std::unique_ptr<RocksDbStorage>> storage = RocksDbStorage::Open(directory, {});
@@ -185,10 +190,10 @@ absl::Status BuildIn(const std::string& directory, InputFile* file, Identity ide
     return storage.status();
   }
   if ((*storage)->Scan(Space::kMeta, "", "")->Valid()) return NotEmpty(directory, "a node's data");
-  absl::Status status = Build(file, storage->get(), std::move(identity));
+  absl::StatusOr<SnapshotFacts> facts = Build(plan, file, storage->get());
   storage->reset();
-  if (!status.ok()) RemoveAll(directory, first_missing);
-  return status;
+  if (!facts.ok()) RemoveAll(directory, first_missing);
+  return facts;
 }
 
 }  // namespace
@@ -196,7 +201,7 @@ absl::Status BuildIn(const std::string& directory, InputFile* file, Identity ide
 absl::StatusOr<SnapshotFacts> VerifySnapshotFile(const std::string& file, const ProgressFn& on_progress) {
   absl::StatusOr<std::unique_ptr<InputFile>> input = InputFile::Open(file);
   if (!input.ok()) return input.status();
-  return Verify(input->get(), on_progress);
+  return Verify(input->get(), on_progress, nullptr);
 }
 
 absl::StatusOr<SnapshotFacts> RestoreDirectory(const RestorePlan& plan) {
@@ -204,15 +209,9 @@ absl::StatusOr<SnapshotFacts> RestoreDirectory(const RestorePlan& plan) {
   if (!plan.cluster.empty()) {
     if (absl::Status status = CheckCluster(plan.cluster); !status.ok()) return status;
   }
-  if (absl::Status status = CheckEmpty(plan.data_directory); !status.ok()) return status;
   absl::StatusOr<std::unique_ptr<InputFile>> input = InputFile::Open(plan.file);
   if (!input.ok()) return input.status();
-  absl::StatusOr<SnapshotFacts> facts = Verify(input->get(), plan.on_progress);
-  if (!facts.ok()) return facts.status();
-  const std::string cluster = plan.cluster.empty() ? facts->header.cluster : plan.cluster;
-  const absl::Status status = BuildIn(plan.data_directory, input->get(), {plan.node_id, cluster});
-  if (!status.ok()) return status;
-  return facts;
+  return BuildDirectory(plan, input->get());
 }
 
 namespace {

@@ -21,11 +21,11 @@ namespace lamppost::kv {
 
 // The arguments of RestoreDirectory.
 struct RestorePlan {
-  std::string file;
+  std::string file;  // May be a pipe. "-": standard input.
   std::string data_directory;
   std::string node_id;
   std::string cluster;  // Empty: the cluster of the snapshot.
-  // Called with the bytes read so far and the size of the file. May be empty.
+  // Called with the bytes read so far and the size of the file, which is 0 for a pipe. May be empty.
   std::function<void(uint64_t done, uint64_t total)> on_progress = {};
 };
 
@@ -36,12 +36,12 @@ struct SnapshotFacts {
   uint64_t bytes = 0;
 };
 
-// Reads and checks the whole file; errors as for SnapshotCheck. INVALID_ARGUMENT (FILE_UNREADABLE) if it
-// cannot be opened or is not a regular file; UNAVAILABLE (FILE_UNREADABLE) if reading fails.
+// Reads and checks the whole file, as named in RestorePlan; errors as for SnapshotCheck. INVALID_ARGUMENT
+// (FILE_UNREADABLE) if it cannot be opened or is a directory; UNAVAILABLE (FILE_UNREADABLE) if reading fails.
 absl::StatusOr<SnapshotFacts> VerifySnapshotFile(
     const std::string& file, const std::function<void(uint64_t done, uint64_t total)>& on_progress = {});
 
-// Creates a node's data directory from a snapshot file. Checks the whole file first. After an error, the
+// Creates a node's data directory from a snapshot file. Checks the file while reading it. After an error, the
 // directory is as before. FAILED_PRECONDITION (DATA_DIR_NOT_EMPTY) unless the directory is missing or empty;
 // INVALID_ARGUMENT (NODE_ID_INVALID, CLUSTER_INVALID); otherwise errors as for VerifySnapshotFile and
 // RocksDbStorage.

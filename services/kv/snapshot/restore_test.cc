@@ -240,23 +240,11 @@ TEST_F(RestoreDirectoryTest, RejectsANonEmptyOrUnusableDirectory) {
   ExpectRefused("DATA_DIR_UNUSABLE");
 }
 
-// While the file is being checked, a service manager starts the node on the directory, which is still empty.
-TEST_F(RestoreDirectoryTest, KeepsTheDataOfANodeStartedDuringTheRestore) {
-  for (const bool keeps_running : {true, false}) {
-    plan_.data_directory = root_ / (keeps_running ? "running" : "stopped");
-    std::unique_ptr<RocksDbStorage> node;
-    plan_.on_progress = [&](uint64_t, uint64_t) {
-      if (node != nullptr || fs::exists(plan_.data_directory)) return;
-      node = *RocksDbStorage::Open(plan_.data_directory, {});
-      WriteBatch batch;
-      batch.Put(Space::kData, "k", "of the node");
-      ASSERT_TRUE(node->Commit(batch, Durability::kSync).ok());
-      if (!keeps_running) node.reset();
-    };
-    ExpectRefused("DATA_DIR_NOT_EMPTY");
-    if (node == nullptr) node = *RocksDbStorage::Open(plan_.data_directory, {});
-    EXPECT_EQ(*node->Get(Space::kData, "k"), "of the node");
-  }
+TEST_F(RestoreDirectoryTest, NoNodeStartsDuringTheRestore) {
+  plan_.on_progress = [&](uint64_t, uint64_t) {
+    EXPECT_EQ(ErrorReason(RocksDbStorage::Open(plan_.data_directory, {}).status()), "DATA_DIR_IN_USE");
+  };
+  EXPECT_TRUE(RestoreDirectory(plan_).ok());
 }
 
 TEST_F(RestoreDirectoryTest, DamagedFileCreatesNoDirectory) {
@@ -268,16 +256,9 @@ TEST_F(RestoreDirectoryTest, DamagedFileCreatesNoDirectory) {
   EXPECT_EQ(ErrorReason(VerifySnapshotFile(plan_.file).status()), "SNAPSHOT_DAMAGED");
 }
 
-// Simulates a file that changes between the first and the second reading.
-TEST_F(RestoreDirectoryTest, LeavesNoDataIfTheFileChangesDuringTheRestore) {
-  std::string file = store_.File();
-  const std::string damaged = file.substr(0, file.size() / 2);
-  plan_.on_progress = [&](uint64_t done, uint64_t total) {
-    if (done == total) WriteFile(damaged);
-  };
-  ExpectRefused("SNAPSHOT_DAMAGED");
-  EXPECT_FALSE(fs::exists(root_ / "parent"));
-  WriteFile(file);
+TEST_F(RestoreDirectoryTest, TruncatedFileLeavesTheDirectoryEmpty) {
+  const std::string file = store_.File();
+  WriteFile(file.substr(0, file.size() - 1));
   fs::create_directories(plan_.data_directory);
   ExpectRefused("SNAPSHOT_DAMAGED");
   EXPECT_TRUE(fs::is_empty(plan_.data_directory));
