@@ -88,6 +88,16 @@ void CallContext::Stamp(clock::v1::Timestamp* message) {
   message->set_incarnation(incarnation());
 }
 
+absl::Status CallContext::Authorize(const grpc::CallbackServerContext& context, security::Right right) const {
+  const absl::Status status = gate_ == nullptr ? absl::OkStatus() : gate_->Authorize(context, right);
+  if (status.ok()) Trust(context);
+  return status;
+}
+
+void CallContext::Trust(const grpc::CallbackServerContext& context) const {
+  if (guard_ != nullptr) guard_->Trust([&context] { return security::PeerOf(context); });
+}
+
 void CallContext::CountAnswer(const grpc::CallbackServerContext& context) const {
   if (guard_ != nullptr && !context.IsCancelled())
     guard_->CountAnswers(1, [&context] { return context.peer(); });

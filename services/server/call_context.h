@@ -49,24 +49,31 @@ class CallContext {
   // call.
   void set_unread_answers(std::shared_ptr<UnreadAnswers> answers) { unread_answers_ = std::move(answers); }
   // Returns OK if the caller's connection may get another response. Errors as for UnreadAnswers::Check.
-  absl::Status CheckReader(const grpc::CallbackServerContext& context) const {
-    return unread_answers_ == nullptr ? absl::OkStatus() : unread_answers_->Check(context);
+  absl::Status CheckReader(const grpc::CallbackServerContext& context, uint64_t response_bytes = 0) const {
+    return unread_answers_ == nullptr ? absl::OkStatus() : unread_answers_->Check(context, response_bytes);
   }
+  // As BufferBudget::HasRoom. While it is false, a stream should delay its next message.
+  bool HasRoom() const { return unread_answers_ == nullptr || unread_answers_->budget()->HasRoom(); }
   // Lets the guard tell honest connections from floods. Set it before the first call; it must outlive all
   // calls.
   void set_guard(ConnectionGuard* guard) { guard_ = guard; }
   // Tells the guard that an authorised call has made progress. ResponseBytes and Failure do so
   // themselves.
   void CountAnswer(const grpc::CallbackServerContext& context) const;
+  // Tells the guard that the caller is no stranger. Authorize and AuthorizerFor do so themselves.
+  void Trust(const grpc::CallbackServerContext& context) const;
+  // As ConnectionGuard::ProtectLink.
+  std::shared_ptr<void> ProtectLink(const grpc::CallbackServerContext& context) const {
+    return guard_ == nullptr ? nullptr : guard_->ProtectLink(context.peer());
+  }
 
   // Returns OK if the caller has the right. Errors as for Gate. Call it before parsing the request.
-  absl::Status Authorize(const grpc::CallbackServerContext& context, security::Right right) const {
-    return gate_ == nullptr ? absl::OkStatus() : gate_->Authorize(context, right);
-  }
+  absl::Status Authorize(const grpc::CallbackServerContext& context, security::Right right) const;
   // As Authorize, for streams. The context must outlive the result.
   security::StreamAuthorizer AuthorizerFor(const grpc::CallbackServerContext* context,
                                            security::Right right) const {
-    return {gate_, [gate = gate_, context, right] { return gate->Authorize(*context, right); }};
+    if (gate_ == nullptr) Trust(*context);
+    return {gate_, [this, context, right] { return Authorize(*context, right); }};
   }
 
   // Observes a client's counter if it is not ahead of the server's, which is the usual case. If it returns
@@ -151,6 +158,11 @@ class RawCall {
   Response* response() { return &response_; }
   // As CallContext::CheckReader. The client may have left many responses unread since this call began.
   absl::Status CheckReader() const { return call_context_->CheckReader(*context_); }
+  // The same for the finished response, if memory is short. Only for calls that have changed nothing.
+  absl::Status CheckRoom() const {
+    return call_context_->HasRoom() ? absl::OkStatus()
+                                    : call_context_->CheckReader(*context_, response_.ByteSizeLong());
+  }
   // True once the caller has cancelled or the deadline has passed. Thread-safe.
   bool IsCancelled() const { return context_->IsCancelled(); }
   std::chrono::system_clock::time_point deadline() const { return context_->deadline(); }

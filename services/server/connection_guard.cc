@@ -17,7 +17,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "services/common/log.h"
 #include "services/common/resources.h"
 
 // gperftools' malloc, if linked, keeps freed memory. glibc returns it through malloc_trim.
@@ -153,11 +152,49 @@ bool ConnectionGuard::HasCapacity() const {
   return connections_.size() < options_.connections_max;
 }
 
-void ConnectionGuard::Add(int fd) {
-  Client client = ClientOf(fd);
+std::string ConnectionGuard::Add(int fd, absl::string_view prefix) {
+  const Client client = ClientOf(fd);
+  const std::string name = absl::StrCat(prefix, client.peer);
   absl::MutexLock lock(&mutex_);
   has_new_ = true;
-  connections_[std::move(client.peer)] = {fd, CookieOf(fd), client.network};
+  has_strangers_ = true;
+  Connection& connection = connections_[name];
+  // A client can use one port for two addresses of this server. One of its connections would have no limits.
+  if (IsOpen(connection.fd, connection.cookie) && !PeerOf(connection.fd).empty()) {
+    ResetSocket(fd);
+    return "";
+  }
+  connection = {fd, CookieOf(fd), client.network};
+  return name;
+}
+
+void ConnectionGuard::SetCloser(absl::string_view peer, Closer closer) {
+  absl::MutexLock lock(&mutex_);
+  if (const auto it = connections_.find(peer); it != connections_.end())
+    it->second.closer = std::move(closer);
+}
+
+void ConnectionGuard::DropClosers() {
+  absl::MutexLock lock(&mutex_);
+  for (auto& [peer, connection] : connections_) connection.closer = nullptr;
+}
+
+void ConnectionGuard::Trust(absl::FunctionRef<std::string()> peer) {
+  if (!has_strangers_) return;
+  const std::string name = peer();
+  absl::MutexLock lock(&mutex_);
+  const auto it = connections_.find(name);
+  if (it != connections_.end() && std::exchange(it->second.is_stranger, false)) has_new_ = true;
+}
+
+std::shared_ptr<void> ConnectionGuard::ProtectLink(absl::string_view peer) {
+  absl::MutexLock lock(&mutex_);
+  const auto it = connections_.find(peer);
+  if (it == connections_.end()) return nullptr;
+  it->second.is_stranger = false;
+  std::shared_ptr<void> link = it->second.link.lock();
+  if (link == nullptr) it->second.link = link = std::make_shared<char>();
+  return link;
 }
 
 bool ConnectionGuard::AdmitToGrpc(int fd) {
@@ -189,11 +226,9 @@ void ConnectionGuard::CountAnswers(uint64_t count, absl::FunctionRef<std::string
   it->second.excess_bytes = 0;
 }
 
-void ConnectionGuard::Reset(absl::string_view peer) {
+void ConnectionGuard::Close(absl::string_view peer, const std::string& why) {
   absl::MutexLock lock(&mutex_);
-  const auto it = connections_.find(peer);
-  Resets resets;
-  if (it != connections_.end()) Reset(it->first, &it->second, &resets);
+  if (const auto it = connections_.find(peer); it != connections_.end()) Close(&*it, why);
 }
 
 // A connection may be closed in the meantime. Its descriptor can then belong to a new socket, for which the
@@ -213,43 +248,23 @@ void ConnectionGuard::SendTogether(size_t messages, absl::FunctionRef<void()> se
   for (const int fd : corked) SetCork(fd, 0);
 }
 
-void ConnectionGuard::Reset(const std::string& peer, Connection* connection, Resets* resets) {
-  if (!IsOpen(connection->fd, connection->cookie)) return;
-  connection->is_reset = true;
-  ResetSocket(connection->fd);
-  if (resets->count++ == 0) resets->peer = peer;
+void ConnectionGuard::Close(Entry* entry, const std::string& why) {
+  auto& [peer, connection] = *entry;
+  if (!IsOpen(connection.fd, connection.cookie) || std::exchange(connection.is_reset, true)) return;
+  if (connection.closer) return connection.closer(why);
+  log_.Add(peer, why);
+  ResetSocket(connection.fd);
 }
 
 void ConnectionGuard::Run() {
-  // Logs at most one line a minute for each reason.
-  struct Reason {
-    absl::string_view message;
-    size_t resets = 0;  // Since the last line.
-    absl::Time logged = absl::InfinitePast();
-
-    void Add(const Resets& more, uint64_t bound) {
-      resets += more.count;
-      if (more.count == 0 || absl::Now() < logged + absl::Minutes(1)) return;
-      Log(LogLevel::kWarn, message,
-          {{"reset", std::exchange(resets, 0)}, {"peer", more.peer}, {"bound", bound}});
-      logged = absl::Now();
-    }
-  };
-  Reason connections{
-      "too many connections: closing the most idle ones of the addresses with the most connections"};
-  Reason memory{"memory is low: closing the connections that send the most"};
-  Reason floods{
-      "flood of frames: closing the connections that cause much work and complete no authorised call"};
   while (true) {
-    Resets idle;
     {
       absl::MutexLock lock(&mutex_);
       if (!AwaitCheck()) return;
-      idle = CheckNumber();
+      CheckNumber();
     }
-    connections.Add(idle, options_.connections_max);
-    memory.Add(CheckMemory(), options_.process_bytes_max);
-    floods.Add(CheckFloods(), options_.floods.strikes_max);
+    CheckMemory();
+    CheckFloods();
   }
 }
 
@@ -281,27 +296,37 @@ void ConnectionGuard::DropClosed() {
     if (connection.strikes > 0 && !connection.is_reset) ChargeNetwork(connection.network, connection.strikes);
     connections_.erase(each);
   }
+  has_strangers_ = std::any_of(connections_.begin(), connections_.end(),
+                               [](const Entry& entry) { return entry.second.is_stranger; });
 }
 
-// Keeps a quarter of the allowed connections free for new clients. No address keeps more than half of them.
-ConnectionGuard::Resets ConnectionGuard::CheckNumber() {
-  const size_t keep = options_.connections_max - options_.connections_max / 4;
-  const size_t keep_of_network = options_.connections_max / 2;
+void ConnectionGuard::CheckNumber() {
   const bool is_due = std::exchange(has_new_, false) || connections_.size() >= options_.connections_max;
-  if (!is_due || connections_.size() <= keep_of_network) return {};
+  if (!is_due || connections_.size() <= options_.connections_max / 2) return;
   DropClosed();
+  size_t keep = options_.connections_max - options_.connections_max / 4;
+  std::vector<Entry*> clients;
+  std::vector<Entry*> strangers;
+  for (Entry& entry : connections_) {
+    if (entry.second.MayBeClosed()) (entry.second.is_stranger ? strangers : clients).push_back(&entry);
+    if (!entry.second.link.expired() && keep > 0) --keep;
+  }
+  Trim(clients, keep);
+  Trim(strangers, std::max(keep - std::min(keep, clients.size()), options_.connections_max / 8));
+}
 
+void ConnectionGuard::Trim(const std::vector<Entry*>& group, size_t keep) {
+  const size_t keep_of_network = options_.connections_max / 2;
+  if (group.size() <= std::min(keep, keep_of_network)) return;
   struct Candidate {
     uint64_t network;
     uint32_t idle_ms;
-    decltype(&*connections_.begin()) entry;
+    Entry* entry;
     size_t rank = 0;  // Within its network; the most active first.
   };
   std::vector<Candidate> candidates;
-  for (auto& entry : connections_) {
-    if (entry.second.is_reset) continue;
-    candidates.push_back({entry.second.network, IdleMs(entry.second.fd), &entry});
-  }
+  for (Entry* const entry : group)
+    candidates.push_back({entry->second.network, IdleMs(entry->second.fd), entry});
   std::sort(candidates.begin(), candidates.end(), [](const Candidate& a, const Candidate& b) {
     return std::tie(a.network, a.idle_ms) < std::tie(b.network, b.idle_ms);
   });
@@ -313,44 +338,66 @@ ConnectionGuard::Resets ConnectionGuard::CheckNumber() {
   });
   // Resets a few more than necessary, so that not every new connection triggers a full check.
   const size_t excess = candidates.size() > keep ? candidates.size() - keep + keep / 8 : 0;
-  Resets resets;
+  const std::string why = absl::StrCat(
+      "too many connections: the server allows ", options_.connections_max,
+      ", and one address half of them; use fewer, or raise --memory-bytes-max and the limit of open files");
   for (size_t i = 0; i < candidates.size() && (i < excess || candidates[i].rank >= keep_of_network); ++i)
-    Reset(candidates[i].entry->first, &candidates[i].entry->second, &resets);
-  return resets;
+    Close(candidates[i].entry, why);
 }
 
-ConnectionGuard::Resets ConnectionGuard::CheckMemory() {
-  uint64_t resident_bytes = ResidentBytes();
-  if (resident_bytes > options_.process_bytes_max) {
+void ConnectionGuard::CheckMemory() {
+  const uint64_t bytes_max = options_.process_bytes_max;
+  // Memory that grows goes on growing until the next check, and until the owners have noticed the resets.
+  const auto expect = [&] {
+    const uint64_t bytes = ResidentBytes();
+    usual_bytes_ = std::min(bytes, (15 * usual_bytes_ + bytes) / 16);
+    return bytes + std::min(bytes - usual_bytes_, bytes_max / 6);
+  };
+  uint64_t expected_bytes = expect();
+  if (expected_bytes > bytes_max) {
     ReleaseFreeMemory();  // Freed memory may be the only excess.
-    resident_bytes = ResidentBytes();
+    expected_bytes = expect();
   }
-  const bool is_short = resident_bytes > options_.process_bytes_max;
-  const uint64_t free_bytes = is_short ? 0 : options_.process_bytes_max - resident_bytes;
-  pause_ms_ = std::min(free_bytes / kGrowthBytesPerMs, options_.recent_ms);
+  const bool is_short = expected_bytes > bytes_max;
+  pause_ms_ = is_short ? 0 : std::min((bytes_max - expected_bytes) / kGrowthBytesPerMs, options_.recent_ms);
   const absl::Time now = absl::Now();
-  if (!is_short && now < sent_bytes_taken_ + absl::Milliseconds(options_.recent_ms)) return {};
+  if (!is_short && now < sent_bytes_taken_ + absl::Milliseconds(options_.recent_ms)) return;
 
   absl::MutexLock lock(&mutex_);
   DropClosed();
-  if (!is_short) {
-    sent_bytes_taken_ = now;
-    for (auto& [peer, connection] : connections_)
-      connection.sent_bytes_before = InfoOf(connection.fd).tcpi_bytes_received;
-    return {};
+  if (is_short) return CloseSenders(expected_bytes - bytes_max, now);
+  sent_bytes_taken_ = now;
+  // All bytes of a stranger count, because it can fill the memory slowly, too.
+  for (auto& [peer, connection] : connections_) {
+    if (!connection.is_stranger) connection.sent_bytes_before = InfoOf(connection.fd).tcpi_bytes_received;
   }
-  std::vector<std::pair<uint64_t, decltype(&*connections_.begin())>> senders;
-  for (auto& entry : connections_) {
+}
+
+void ConnectionGuard::CloseSenders(uint64_t excess_bytes, absl::Time now) {
+  std::vector<std::tuple<bool, uint64_t, Entry*>> senders;
+  for (Entry& entry : connections_) {
     const Connection& connection = entry.second;
     const uint64_t sent_bytes = InfoOf(connection.fd).tcpi_bytes_received - connection.sent_bytes_before;
-    if (!connection.is_reset && sent_bytes >= options_.sent_bytes_min)
-      senders.emplace_back(sent_bytes, &entry);
+    if (connection.MayBeClosed() && sent_bytes >= options_.sent_bytes_min)
+      senders.emplace_back(connection.is_stranger, sent_bytes, &entry);
   }
   std::sort(senders.begin(), senders.end(), std::greater<>());
-  senders.resize(std::min(senders.size(), options_.senders_max));
-  Resets resets;
-  for (const auto& [sent_bytes, entry] : senders) Reset(entry->first, &entry->second, &resets);
-  return resets;
+  const std::string why =
+      absl::StrCat("memory is low: the process is reaching --memory-bytes-max, ", options_.process_bytes_max,
+                   " bytes; send less at once, or raise that option");
+  // The memory of closed strangers takes time to return, so the other clients are spared for a while. That
+  // ends far above the limit, or a few strangers could shield a client that fills the memory.
+  const bool is_far_above = excess_bytes > options_.process_bytes_max / 2;
+  size_t closed = 0;
+  for (const auto& [is_stranger, sent_bytes, entry] : senders) {
+    // The requests of the other protocols have limits of their own, so they are hardly the cause.
+    if (!is_stranger && !entry->second.is_grpc && !is_far_above) continue;
+    if (closed++ >= options_.senders_min && excess_bytes == 0) return;
+    if (is_stranger) strangers_blamed_until_ = now + absl::Milliseconds(options_.recent_ms);
+    if (!is_stranger && now < strangers_blamed_until_ && !is_far_above) return;
+    excess_bytes -= std::min(excess_bytes, sent_bytes);
+    Close(entry, why);
+  }
 }
 
 bool ConnectionGuard::Observe(Connection* connection, absl::Duration* explained) const {
@@ -366,7 +413,7 @@ bool ConnectionGuard::Observe(Connection* connection, absl::Duration* explained)
   connection->sent_bytes = sent_bytes;
   if (was_read) connection->read_bytes = sent_bytes - waiting_bytes;
   *explained += new_bytes * options_.floods.byte_cost;
-  if (!connection->is_grpc) return false;
+  if (!connection->is_grpc || !connection->link.expired()) return false;
 
   const uint64_t excess_bytes =
       std::max(connection->excess_bytes + new_bytes, kSteadyBytesForACheck) - kSteadyBytesForACheck;
@@ -380,13 +427,13 @@ bool ConnectionGuard::Observe(Connection* connection, absl::Duration* explained)
 
 // Checks are spaced by processor time, so a machine that is slow or busy with other programs gives no
 // strikes.
-ConnectionGuard::Resets ConnectionGuard::CheckFloods() {
+void ConnectionGuard::CheckFloods() {
   const FloodLimits& limits = options_.floods;
   const absl::Duration used = limits.processor_time() - processor_time_;
   const absl::Time now = absl::Now();
   absl::MutexLock lock(&mutex_);
   absl::erase_if(offences_, [now](const auto& each) { return each.second.until <= now; });
-  if (used < std::max(kFloodCheckTime, connections_.size() * kFloodCheckTimeForAConnection)) return {};
+  if (used < std::max(kFloodCheckTime, connections_.size() * kFloodCheckTimeForAConnection)) return;
   processor_time_ += used;
   DropClosed();
 
@@ -400,20 +447,19 @@ ConnectionGuard::Resets ConnectionGuard::CheckFloods() {
   }
   credit_ = std::clamp(explained - used, absl::ZeroDuration(), kCreditMax);
 
-  Resets resets;
   bool has_suspects = false;
-  for (auto& [peer, connection] : connections_) {
-    if (connection.is_reset || (connection.strikes == 0 && connection.excess_bytes == 0)) continue;
+  for (Entry& entry : connections_) {
+    const Connection& connection = entry.second;
+    if (!connection.MayBeClosed() || (connection.strikes == 0 && connection.excess_bytes == 0)) continue;
     has_suspects = true;
     alert_until_ = now + 2 * limits.hold;  // A flood is likely to resume after the hold.
     if (connection.strikes >= limits.strikes_max ||
         connection.excess_bytes > options_.process_bytes_max / 4) {
-      Reset(peer, &connection, &resets);
+      Close(&entry, "flood of frames: the connection causes much work and completes no authorised call");
       ChargeNetwork(connection.network, limits.strikes_max);
     }
   }
   has_suspects_.store(has_suspects, std::memory_order_relaxed);
-  return resets;
 }
 
 }  // namespace lamppost

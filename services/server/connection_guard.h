@@ -1,14 +1,18 @@
 // Keeps client connections from exhausting the descriptors, the memory and the processor time of a server.
 //
 // gRPC does not limit them, so a few hostile clients could stop a server before it has authenticated
-// them. The guard resets connections that exceed a limit. An honest client that loses its connection connects
-// again.
+// them. The guard closes connections that exceed a limit, and logs why. An honest client that loses its
+// connection connects again. A connection is a stranger's until it has authenticated. The guard's checks
+// never close a link from another member.
 //
-// Number: when three quarters of the allowed connections are in use, the address with the most connections
-// loses its most idle ones. So the server can always accept a new client, and no address uses up the limit.
+// Number: authenticated clients keep up to three quarters of the allowed connections. Strangers keep the rest
+// of that share, and at least an eighth of all. Beyond that, the address with the most connections in the
+// group loses its most idle ones. So the server can always accept a new client, and no address uses up the
+// limit.
 //
-// Memory: while the process uses too much, the connections that send the most are reset. This limits what a
-// client makes gRPC keep, for example by opening streams and resetting them at once (CVE-2023-44487).
+// Memory: when the process is about to use too much, the connections that send the most are closed, those of
+// strangers first. This limits the memory that BufferBudget cannot see, because it is inside gRPC: unfinished
+// requests, or streams that a client opens and resets at once (CVE-2023-44487).
 //
 // Floods: a gRPC connection is reset if it keeps the server busy and completes no authorised call. gRPC does
 // not tell what a connection costs, so the guard compares the processor time of the whole process with the
@@ -33,8 +37,11 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <string>
 #include <thread>
+#include <utility>
+#include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/container/flat_hash_map.h"
@@ -42,6 +49,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "services/server/closing_log.h"
 
 namespace lamppost {
 
@@ -66,7 +74,7 @@ struct ConnectionGuardOptions {
   uint64_t process_bytes_max = UINT64_MAX;  // Resident memory.
   uint64_t interval_ms = 20;                // Between two checks while connections or memory may run short.
   uint64_t recent_ms = 1000;       // Data sent longer than this before memory ran short does not count.
-  size_t senders_max = 16;         // Connections that one check of memory resets.
+  size_t senders_min = 16;         // Connections that one check of memory resets, if there are as many.
   uint64_t sent_bytes_min = 4096;  // Connections that have sent less are not reset for lack of memory.
   FloodLimits floods;
 };
@@ -74,6 +82,10 @@ struct ConnectionGuardOptions {
 // Thread-safe. Has a thread of its own.
 class ConnectionGuard {
  public:
+  // Logs `why`, sends it to the client, and closes its connection soon. Called on any thread. Must neither
+  // block nor use the guard.
+  using Closer = std::function<void(const std::string& why)>;
+
   explicit ConnectionGuard(ConnectionGuardOptions options);
   ~ConnectionGuard();
   ConnectionGuard(const ConnectionGuard&) = delete;
@@ -81,8 +93,19 @@ class ConnectionGuard {
 
   // False while the number of connections is at the limit. The next check resets some of them.
   bool HasCapacity() const;
-  // Guards an accepted TCP connection until its owner closes the descriptor.
-  void Add(int fd);
+  // Guards an accepted TCP connection until its owner closes the descriptor. Returns its name, which the
+  // other functions take as `peer`: the prefix, followed by PeerOf. Resets it if an open connection has that
+  // name.
+  std::string Add(int fd, absl::string_view prefix = "");
+  // Without a closer, the guard resets the connection, which tells the client no reason.
+  void SetCloser(absl::string_view peer, Closer closer);
+  // Call it before anything that a closer uses is destroyed.
+  void DropClosers();
+  // Reports that a client has authenticated. Unless there are strangers, it takes no lock and does not call
+  // `peer`.
+  void Trust(absl::FunctionRef<std::string()> peer);
+  // The connection counts as a link from another member while the result exists.
+  std::shared_ptr<void> ProtectLink(absl::string_view peer);
   // Call it before gRPC gets an added connection. Returns false while the connection has to wait, because its
   // address has flooded the server. Only admitted connections count as floods.
   bool AdmitToGrpc(int fd);
@@ -90,10 +113,12 @@ class ConnectionGuard {
   // stands; 0: it need not be counted. While there are suspects, every call counts.
   uint64_t SampleCall();
   // Reports answers to authorised calls that their client has not cancelled. Unless there are
-  // suspects, it takes no lock and does not call `peer`, which returns the client's address as for Reset.
+  // suspects, it takes no lock and does not call `peer`.
   void CountAnswers(uint64_t count, absl::FunctionRef<std::string()> peer);
-  // Resets a client's connection. `peer` is the client's address as gRPC writes it: "ipv4:10.0.0.5:51234".
-  void Reset(absl::string_view peer);
+  // Closes a client's connection. `why` names the limit, as for ClosingLog.
+  void Close(absl::string_view peer, const std::string& why);
+  // For owners that close a connection themselves.
+  ClosingLog* log() { return &log_; }
   // Calls `send`, which sends about this many messages to clients. The kernel collects the messages of each
   // connection and sends them in few packets. While other threads use the guard, `send` runs without this.
   void SendTogether(size_t messages, absl::FunctionRef<void()> send);
@@ -106,6 +131,9 @@ class ConnectionGuard {
     uint64_t sent_bytes_before = 0;  // By the client, when the process last had enough memory.
     bool is_reset = false;           // The owner still has to close the descriptor.
     bool is_grpc = false;
+    bool is_stranger = true;
+    std::weak_ptr<void> link = {};  // See ProtectLink.
+    Closer closer = nullptr;
     absl::Time added_at = absl::Now();
     // By the client and by the owner, at the last check for floods.
     uint64_t sent_bytes = 0;
@@ -113,7 +141,10 @@ class ConnectionGuard {
     // Since the last answer. The connection is a suspect while one of them is not 0.
     int strikes = 0;
     uint64_t excess_bytes = 0;  // Sent beyond a steady rate.
+
+    bool MayBeClosed() const { return !is_reset && link.expired(); }
   };
+  using Entry = std::pair<const std::string, Connection>;
 
   // The strikes of the connections of one network that have ended lately.
   struct Offences {
@@ -121,36 +152,37 @@ class ConnectionGuard {
     absl::Time until;
   };
 
-  // The connections that a check has reset.
-  struct Resets {
-    size_t count = 0;
-    std::string peer;  // The client of one of them.
-  };
-
   void Run();
   // Waits for the next check. Returns false if the guard stops.
   bool AwaitCheck() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  Resets CheckNumber() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  Resets CheckMemory() ABSL_LOCKS_EXCLUDED(mutex_);
-  Resets CheckFloods() ABSL_LOCKS_EXCLUDED(mutex_);
+  void CheckNumber() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Closes idle connections of a group that has more than `keep`, or too many from one address.
+  void Trim(const std::vector<Entry*>& group, size_t keep);
+  void CheckMemory() ABSL_LOCKS_EXCLUDED(mutex_);
+  void CloseSenders(uint64_t excess_bytes, absl::Time now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void CheckFloods() ABSL_LOCKS_EXCLUDED(mutex_);
   // Updates the record of a connection for a check, and adds the cost of its new bytes to *explained. Returns
   // whether it has kept gRPC busy.
   bool Observe(Connection* connection, absl::Duration* explained) const;
-  static void Reset(const std::string& peer, Connection* connection, Resets* resets);
+  void Close(Entry* entry, const std::string& why);
   void ChargeNetwork(uint64_t network, int strikes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void DropClosed() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const ConnectionGuardOptions options_;
+  ClosingLog log_;
   mutable absl::Mutex mutex_;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
-  // By the client's address. Some may have been closed since the last check.
+  // By name. Some may have been closed since the last check.
   absl::flat_hash_map<std::string, Connection> connections_ ABSL_GUARDED_BY(mutex_);
   bool has_new_ ABSL_GUARDED_BY(mutex_) = false;  // Since the last check of their number.
   absl::flat_hash_map<uint64_t, Offences> offences_ ABSL_GUARDED_BY(mutex_);  // By network.
   std::atomic<uint64_t> calls_{0};                                            // For SampleCall.
-  std::atomic<uint64_t> answers_{0};       // Since the last check for floods.
-  std::atomic<bool> has_suspects_{false};  // After that check.
+  std::atomic<uint64_t> answers_{0};        // Since the last check for floods.
+  std::atomic<bool> has_suspects_{false};   // After that check.
+  std::atomic<bool> has_strangers_{false};  // Written under the mutex. May be true without a stranger.
   // Guard thread only.
+  uint64_t usual_bytes_ = 0;                                  // A moving average of the resident memory.
+  absl::Time strangers_blamed_until_ = absl::InfinitePast();  // For a lack of memory.
   absl::Duration processor_time_ = options_.floods.processor_time();  // At the last check for floods.
   absl::Duration credit_;                          // The explained time that earlier checks have not used up.
   absl::Time alert_until_ = absl::InfinitePast();  // Until then, checks follow each other without a pause.

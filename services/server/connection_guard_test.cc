@@ -130,6 +130,32 @@ TEST(ConnectionGuardTest, ResetsAConnectionThatSendsMuchWhileMemoryIsShort) {
   EXPECT_TRUE(pair.IsResetWhileItSends(16 << 10, kLong));
 }
 
+TEST(ConnectionGuardTest, KeepsALinkFromAMemberWhileMemoryIsShort) {
+  TcpPair pair;
+  ConnectionGuard guard(ShortOfMemory());
+  std::shared_ptr<void> link = guard.ProtectLink(guard.Add(pair.server()));
+  EXPECT_FALSE(pair.IsResetWhileItSends(16 << 10, kSome));
+  link.reset();
+  EXPECT_TRUE(pair.IsResetWhileItSends(16 << 10, kLong));
+}
+
+TEST(ConnectionGuardTest, KeepsAnIdleLinkAmongTooManyAuthenticatedClients) {
+  const TcpPair member;
+  absl::SleepFor(absl::Milliseconds(20));
+  const TcpPair idle;
+  absl::SleepFor(absl::Milliseconds(20));
+  const std::vector<TcpPair> others(8);
+  ConnectionGuard guard(WithConnectionLimit(16));
+  const std::shared_ptr<void> link = guard.ProtectLink(guard.Add(member.server()));
+  const auto add = [&guard](const TcpPair& pair) {
+    guard.Trust([name = guard.Add(pair.server())] { return name; });
+  };
+  add(idle);
+  absl::c_for_each(others, add);
+  EXPECT_TRUE(idle.IsReset(kLong));
+  EXPECT_FALSE(member.IsReset());
+}
+
 TEST(ConnectionGuardTest, KeepsAConnectionThatSendsLittleWhileMemoryIsShort) {
   TcpPair pair;
   ConnectionGuard guard(ShortOfMemory());
@@ -200,7 +226,7 @@ TEST(ConnectionGuardTest, ResetsAClientByItsGrpcPeerName) {
     TcpPair other(address);
     guard.Add(pair.server());
     guard.Add(other.server());
-    guard.Reset(pair.peer());
+    guard.Close(pair.peer(), "a limit");
     EXPECT_TRUE(pair.IsReset(kLong)) << pair.peer();
     EXPECT_FALSE(other.IsReset());
   }

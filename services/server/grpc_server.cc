@@ -58,7 +58,8 @@ void SetLimits(const ServerOptions& options, grpc::ServerBuilder* builder) {
                                 static_cast<int>(options.process_bytes_max / 1024));
   }
   grpc::ResourceQuota quota("server");
-  quota.Resize(static_cast<size_t>(options.memory_bytes_max));
+  // At its quota, gRPC cancels any stream, even that of a member. So the guard must act long before.
+  quota.Resize(4 * options.process_bytes_max);
   quota.SetMaxThreads(kThreadsMax);
   builder->SetResourceQuota(quota);
   builder->SetSyncServerOption(grpc::ServerBuilder::NUM_CQS, 1);
@@ -121,7 +122,8 @@ Server::Server(ServerOptions options)
       health_(options_.health),
       guard_(GuardOptions(options_)),
       unread_answers_(std::make_shared<UnreadAnswers>(
-          options_.process_bytes_max / 4, [this](const std::string& peer) { guard_.Reset(peer); })) {
+          std::make_shared<BufferBudget>(options_.process_bytes_max / 4),
+          [this](const std::string& peer, const std::string& why) { guard_.Close(peer, why); })) {
   // Set here and not in Start, so that changes that the owner makes in between are kept.
   for (const std::string& name : ServiceNames(options_)) health_.Set(name, ServingState::kServing);
   health_.Set("", options_.initial_state);
@@ -158,7 +160,9 @@ void Server::Build() {
   arguments.SetMaxReceiveMessageSize(-1);
   http_ = std::make_unique<HttpGateway>(GatewayOptions(), server_->InProcessChannel(arguments));
   acceptors.http = [this](int fd, Protocol protocol) {
-    http_->server()->Serve(fd, PeerOf(fd), protocol == Protocol::kHttpTls ? options_.tls->https() : nullptr);
+    const std::string peer = PeerOf(fd);
+    const auto tls = protocol == Protocol::kHttpTls ? options_.tls->https() : nullptr;
+    guard_.SetCloser(peer, http_->server()->Serve(fd, peer, tls));
   };
   listener_->Start(std::move(acceptors));
 }
@@ -172,6 +176,13 @@ HttpGatewayOptions Server::GatewayOptions() {
   gateway.page = options_.page;
   gateway.allowed_origins = options_.allowed_origins;
   gateway.is_serving = [this] { return health_.IsServing(); };
+  gateway.hooks.hold = std::bind_front(&UnreadAnswers::Hold, unread_answers_);
+  gateway.hooks.on_limit = std::bind_front(&ClosingLog::Add, guard_.log());
+  gateway.hooks.authenticate = [this, gate = gateway.gate](const HttpRequest& head) {
+    if (gate != nullptr && !gate->Recognizes(head.Header("authorization"), head.certificates)) return false;
+    guard_.Trust([&head] { return head.peer; });
+    return true;
+  };
   return gateway;
 }
 
@@ -211,6 +222,7 @@ void Server::Drain(int64_t deadline_ms) {
   http_->StopCalling();
   server_->Shutdown(deadline);
   http_->server()->Drain(kSendMs);
+  guard_.DropClosers();
   http_.reset();
   server_.reset();
   listener_.reset();

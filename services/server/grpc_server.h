@@ -53,7 +53,6 @@ struct ServerOptions {
   std::function<void()> on_drain;
 
   int message_bytes_max = 4 << 20;                 // Of a received message.
-  int64_t memory_bytes_max = 512 << 20;            // Of gRPC's buffers, over all connections.
   uint64_t process_bytes_max = uint64_t{1} << 40;  // Resident memory; see connection_guard.h.
   int streams_per_connection_max = 1024;           // Concurrent calls. Further ones wait at the client.
   HealthLimits health;

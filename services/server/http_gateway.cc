@@ -36,7 +36,7 @@ HttpGateway::HttpGateway(HttpGatewayOptions options, std::shared_ptr<grpc::Chann
       caller_(options_.services),
       server_([this](HttpRequest request,
                      const HttpExchange& exchange) { return Handle(std::move(request), exchange); },
-              LimitsFor(options_)) {}
+              LimitsFor(options_), options_.hooks) {}
 
 HttpGateway::~HttpGateway() {
   server_.Close();

@@ -34,6 +34,7 @@
 #include "absl/synchronization/notification.h"
 #include "absl/time/time.h"
 #include "services/server/byte_stream.h"
+#include "services/server/object_scanner.h"
 
 namespace lamppost {
 
@@ -73,44 +74,6 @@ class InputBuffer : public boost::beast::flat_buffer {
  private:
   const size_t bytes_max_;
   std::string parsed_;
-};
-
-// Finds the end of a JSON object that arrives in pieces. Leaves the syntax to the parser.
-class ObjectScanner {
- public:
-  enum class State { kOpen, kClosed, kInvalid };
-
-  // Returns how many of these bytes belong to the object.
-  size_t Scan(absl::string_view bytes) {
-    size_t count = 0;
-    while (count < bytes.size() && state_ == State::kOpen) Take(bytes[count++]);
-    return count;
-  }
-  State state() const { return state_; }
-
- private:
-  void Take(char c) {
-    if (std::exchange(is_escaped_, false)) return;
-    if (is_in_string_) {
-      is_escaped_ = c == '\\';
-      is_in_string_ = c != '"';
-      if (c == '\n') state_ = State::kInvalid;  // A quote is missing, so the end would never be found.
-    } else if (c == '{') {
-      ++depth_;
-    } else if (depth_ == 0) {
-      state_ = State::kInvalid;
-    } else if (c == '"') {
-      is_in_string_ = true;
-    } else if (c == '}') {
-      --depth_;
-      if (depth_ == 0) state_ = State::kClosed;
-    }
-  }
-
-  State state_ = State::kOpen;
-  size_t depth_ = 0;
-  bool is_in_string_ = false;
-  bool is_escaped_ = false;
 };
 
 // Without a length, the body consists of chunks or, for HTTP/1.0, ends with the connection.
@@ -193,6 +156,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   struct Common {
     HttpHandler handler;
     HttpLimits limits;
+    HttpHooks hooks;
     std::shared_ptr<std::atomic<size_t>> body_bytes;  // Of all large bodies.
     std::function<void()> close_largest;              // Closes the connection that has sent the largest body.
   };
@@ -215,14 +179,34 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     stream_.Handshake([self = shared_from_this()](error_code error) {
       if (error) return self->Close();
       self->certificates_ = self->stream_.Certificates();
+      self->has_handshake_ = true;
       self->Await();
     });
   }
 
   bool IsReading() const { return state_ == State::kReading; }
-  // Of a large request that is still arriving, otherwise 0.
-  size_t BodyBytesReceived() const {
-    return IsReading() && body_bytes_ != nullptr ? body_bytes_->bytes() : 0;
+  // If the large bodies exceed their limit, the connection with the highest rank is closed.
+  std::pair<bool, size_t> BodyRank() const {
+    const size_t bytes = IsReading() && body_bytes_ != nullptr ? body_bytes_->bytes() : 0;
+    return {is_stranger_ && bytes > 0, bytes};
+  }
+
+  // Closes the connection at once. The client learns why, unless an answer has begun or its socket is full.
+  // `why` must need no escapes in JSON.
+  void CloseForLimit(int status, const std::string& why) {
+    if (state_ == State::kClosed) return;
+    common_->hooks.on_limit(peer_, why);
+    if (has_handshake_ && state_ != State::kLingering && progress_ != Progress::kHead && unsent_.empty()) {
+      keeps_alive_ = false;
+      std::string code = status == 408 ? "deadline_exceeded" : "resource_exhausted";
+      if (framing_ == Framing::kBareJson) absl::AsciiStrToUpper(&code);
+      const std::string error = absl::StrCat(R"({"code":")", code, R"(","message":")", why, R"("})");
+      Write(framing_ == Framing::kBareJson
+                ? absl::StrCat(R"({"error":)", error, "}\n")
+                : TakeHead({status, "application/json", "", {}}, error.size()) + error,
+            [] {});
+    }
+    Close();
   }
 
   // Closes the connection now, or when the client has its answer.
@@ -252,7 +236,9 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     Post(exchange, std::move(next), [this, answer = std::move(answer)](Next next) {
       if (framing_ == Framing::kBareJson) return WriteLast(answer.body, std::move(next));
       const bool has_body = method_ != "HEAD";
-      WriteLast(TakeHead(answer, answer.body.size()) + (has_body ? answer.body : ""), std::move(next));
+      WriteLast(
+          absl::StrCat(TakeHead(answer, answer.body.size()), has_body ? absl::string_view(answer.body) : ""),
+          std::move(next));
     });
   }
 
@@ -285,6 +271,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   struct Part {
     std::shared_ptr<const std::string> bytes;
     Next next;
+    std::shared_ptr<void> hold;  // See HttpHooks.
   };
 
   bool KeepsAlive() const { return keeps_alive_ && !is_draining_; }
@@ -314,8 +301,16 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
     timer_.expires_after(std::chrono::milliseconds(ms));
     timer_.async_wait([self = shared_from_this()](error_code error) {
       // The limit may have changed after the timer had expired, but before this call.
-      if (!error && self->timer_.expiry() <= asio::steady_timer::clock_type::now()) self->Close();
+      if (!error && self->timer_.expiry() <= asio::steady_timer::clock_type::now()) self->OnTimeout();
     });
+  }
+
+  void OnTimeout() {
+    if (!unsent_.empty())
+      return CloseForLimit(408, absl::StrCat("the client has not read its answer for ", WriteMs(), " ms"));
+    if (!IsReading() || !has_begun_) return Close();
+    CloseForLimit(408,
+                  absl::StrCat("the request has not arrived within ", common_->limits.request_ms, " ms"));
   }
 
   void RemoveLimit() { timer_.expires_at(asio::steady_timer::time_point::max()); }
@@ -478,39 +473,57 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
 
   // Returns false if this connection has been closed to make room.
   bool CountBody(size_t bytes) {
-    if (body_bytes_->Set(bytes) > common_->limits.large_bodies_bytes_max) common_->close_largest();
+    if (bytes > kLargeBodyBytes && body_bytes_->bytes() == 0) {
+      AddOrigin();
+      is_stranger_ = !common_->hooks.authenticate(request_);
+    }
+    while (IsReading() && body_bytes_->Set(bytes) > common_->limits.large_bodies_bytes_max)
+      common_->close_largest();
     return IsReading();
+  }
+
+  void AddOrigin() {
+    request_.peer = peer_;
+    request_.certificates = certificates_;
+    request_.is_encrypted = stream_.is_encrypted();
   }
 
   void Handle() {
     state_ = State::kAnswering;
     RemoveLimit();  // The handler decides how long the answer may take.
     request_.body_bytes = std::move(body_bytes_);
-    request_.peer = peer_;
-    request_.certificates = certificates_;
-    request_.is_encrypted = stream_.is_encrypted();
+    AddOrigin();
     on_disconnect_ =
         common_->handler(std::exchange(request_, {}), HttpExchange(shared_from_this(), exchange_));
     ReadAhead();
   }
 
   void Refuse(error_code error) {
-    Refuse(error == http::error::body_limit     ? 413
-           : error == http::error::header_limit ? 431
-                                                : 400,
-           absl::StrCat("invalid HTTP request: ", error.message()));
+    const bool is_body = error == http::error::body_limit;
+    if (!is_body && error != http::error::header_limit)
+      return Refuse(400, absl::StrCat("invalid HTTP request: ", error.message()));
+    const std::string why =
+        absl::StrCat("the ", is_body ? "body" : "head", " of the request has more than the allowed ",
+                     is_body ? common_->limits.body_bytes_max : common_->limits.header_bytes_max, " bytes");
+    common_->hooks.on_limit(peer_, why);
+    Refuse(is_body ? 413 : 431, why);
   }
 
   void Refuse(int status, const std::string& why) {
     state_ = State::kAnswering;
     keeps_alive_ = false;
+    parser_.reset();
+    body_bytes_.reset();
     const HttpAnswer answer = TextAnswer(status, why + "\n");
     WriteLast(TakeHead(answer, answer.body.size()) + answer.body, [] {});
   }
 
   // Parts can follow each other at once, but Asio writes one buffer at a time.
   void Write(std::string bytes, Next next) {
-    unsent_.push_back({std::make_shared<const std::string>(std::move(bytes)), std::move(next)});
+    std::shared_ptr<void> hold =
+        bytes.size() > kWriteBytes ? common_->hooks.hold(peer_, bytes.size()) : nullptr;
+    unsent_.push_back(
+        {std::make_shared<const std::string>(std::move(bytes)), std::move(next), std::move(hold)});
     if (unsent_.size() == 1) WriteFirst(0);
   }
 
@@ -572,6 +585,8 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   HttpRequest request_;                    // The request that is arriving.
   std::shared_ptr<BodyBytes> body_bytes_;  // Of the request that is arriving.
   Progress progress_ = Progress::kNothing;
+  bool has_handshake_ = false;
+  bool is_stranger_ = false;  // Known while a large body arrives.
   bool is_reading_ahead_ = false;
   bool has_input_ended_ = false;  // The client has closed its sending side, or the whole connection.
   bool awaits_reset_ = false;
@@ -604,8 +619,8 @@ void HttpExchange::End(std::string last_part, Next next) const {
 }
 
 struct HttpServer::State {
-  State(HttpHandler handler, const HttpLimits& limits)
-      : common({std::move(handler), limits, std::make_shared<std::atomic<size_t>>(0),
+  State(HttpHandler handler, const HttpLimits& limits, HttpHooks hooks)
+      : common({std::move(handler), limits, std::move(hooks), std::make_shared<std::atomic<size_t>>(0),
                 [this] { CloseLargest(); }}) {}
 
   struct Port {
@@ -645,14 +660,15 @@ struct HttpServer::State {
     {
       absl::MutexLock lock(&mutex);
       for (const auto& [number, connection] : connections) {
-        if (largest == nullptr || connection->BodyBytesReceived() > largest->BodyBytesReceived())
-          largest = connection;
+        if (largest == nullptr || connection->BodyRank() > largest->BodyRank()) largest = connection;
       }
     }
-    largest->Close();
+    largest->CloseForLimit(
+        429, absl::StrCat("the HTTP requests of all clients exceed ", common.limits.large_bodies_bytes_max,
+                          " bytes, their share of --memory-bytes-max; send fewer large requests at once"));
   }
 
-  void Add(asio::ip::tcp::socket socket, SSL_CTX* tls, std::string peer) {
+  std::weak_ptr<HttpConnection> Add(asio::ip::tcp::socket socket, SSL_CTX* tls, std::string peer) {
     SetKeepalive(socket.native_handle());
     absl::MutexLock lock(&mutex);
     const uint64_t number = ++last_connection;
@@ -663,6 +679,7 @@ struct HttpServer::State {
         });
     connections[number] = connection;
     asio::post(context, [connection] { connection->Start(); });
+    return connection;
   }
 
   void ForAll(void (HttpConnection::*action)()) {
@@ -685,8 +702,8 @@ struct HttpServer::State {
   std::thread thread;
 };
 
-HttpServer::HttpServer(HttpHandler handler, const HttpLimits& limits)
-    : state_(std::make_unique<State>(std::move(handler), limits)) {
+HttpServer::HttpServer(HttpHandler handler, const HttpLimits& limits, HttpHooks hooks)
+    : state_(std::make_unique<State>(std::move(handler), limits, std::move(hooks))) {
   state_->thread = std::thread([this] { state_->context.run(); });
 }
 
@@ -713,15 +730,21 @@ bool HttpServer::Listen(const std::vector<int>& fds) {
   return true;
 }
 
-void HttpServer::Serve(int fd, std::string peer, std::shared_ptr<SSL_CTX> context) {
+std::function<void(const std::string&)> HttpServer::Serve(int fd, std::string peer,
+                                                          std::shared_ptr<SSL_CTX> context) {
   asio::ip::tcp::socket socket(state_->context);
   error_code error;
   socket.assign(asio::ip::tcp::v6(), fd, error);
   if (error) {
     close(fd);
-    return;
+    return nullptr;
   }
-  state_->Add(std::move(socket), context.get(), std::move(peer));
+  return
+      [this, weak = state_->Add(std::move(socket), context.get(), std::move(peer))](const std::string& why) {
+        asio::post(state_->context, [weak, why] {
+          if (const auto connection = weak.lock()) connection->CloseForLimit(429, why);
+        });
+      };
 }
 
 void HttpServer::Drain(int64_t timeout_ms) {

@@ -84,7 +84,8 @@ using HttpHandler = std::function<std::function<void()>(HttpRequest request, con
 struct HttpLimits {
   size_t header_bytes_max = 16 << 10;
   size_t body_bytes_max = 64 << 10;
-  // Of all bodies above 4 KiB. Beyond it, the client that has sent the most of its request is disconnected.
+  // Of all bodies above 4 KiB. Beyond it, the client that has sent the most of its request is disconnected,
+  // but strangers go first.
   size_t large_bodies_bytes_max = 64 << 20;
   int64_t idle_ms = 60'000;     // Between two requests.
   int64_t request_ms = 20'000;  // For the TLS handshake, and from the first to the last byte of a request.
@@ -96,10 +97,23 @@ struct HttpLimits {
   bool accepts_bare_json = false;  // If set, the handler must answer each POST to "/" with Send.
 };
 
+// Ties the server to limits that it shares with other protocols. Called on the server's thread; must not
+// block.
+struct HttpHooks {
+  // Counts a large part of an answer as unread while the result exists.
+  std::function<std::shared_ptr<void>(const std::string& peer, size_t bytes)> hold =
+      [](const std::string&, size_t) { return nullptr; };
+  // Returns false for a stranger. Called once for each request with a large body, while that body arrives.
+  std::function<bool(const HttpRequest& head)> authenticate = [](const HttpRequest&) { return true; };
+  // Reports a connection that is closed for a limit.
+  std::function<void(const std::string& peer, const std::string& why)> on_limit = [](const std::string&,
+                                                                                     const std::string&) {};
+};
+
 // Thread-safe. Has a thread of its own.
 class HttpServer {
  public:
-  HttpServer(HttpHandler handler, const HttpLimits& limits);
+  HttpServer(HttpHandler handler, const HttpLimits& limits, HttpHooks hooks = {});
   // Disconnects all clients. No handler runs afterwards.
   ~HttpServer();
   HttpServer(const HttpServer&) = delete;
@@ -111,8 +125,10 @@ class HttpServer {
   bool Listen(const std::vector<int>& fds);
 
   // Serves an accepted connection and owns it. peer: the client's address, for HttpRequest. With a context,
-  // the connection uses TLS.
-  void Serve(int fd, std::string peer, std::shared_ptr<SSL_CTX> context);
+  // the connection uses TLS. The result closes the connection for a limit; the client gets the reason with
+  // the status 429, unless an answer has begun. It is thread-safe, and must not outlive the server.
+  std::function<void(const std::string& why)> Serve(int fd, std::string peer,
+                                                    std::shared_ptr<SSL_CTX> context);
 
   // Disconnects idle clients at once, and the others when they have their answers. Returns when all are
   // disconnected, or after timeout_ms.

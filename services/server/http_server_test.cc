@@ -139,17 +139,14 @@ TEST_F(HttpServerTest, ClosesAConnectionWhoseBareJsonTakesTooLong) {
   Start();
   const int fd = Connect();
   Send(fd, R"({"a":)");
-  char byte = 0;
-  const ssize_t got = recv(fd, &byte, 1, 0);
-  EXPECT_TRUE(got == 0 || (got < 0 && errno == ECONNRESET));
-  close(fd);
+  EXPECT_THAT(ReadAll(fd), AllOf(StartsWith(R"({"error":)"), HasSubstr("within 50 ms")));
 }
 
 TEST_F(HttpServerTest, CountsBareJsonInTheSumOfLargeBodies) {
   limits_.accepts_bare_json = true;
   limits_.large_bodies_bytes_max = 10'000;
   Start();
-  EXPECT_EQ(Ask(absl::StrCat("{", std::string(30'000, ' '), "}x")), "");
+  EXPECT_THAT(Ask(absl::StrCat("{", std::string(30'000, ' '), "}x")), HasSubstr("exceed 10000 bytes"));
 }
 
 TEST_F(HttpServerTest, AnswersSeveralRequestsOnOneConnectionInOrder) {
@@ -387,7 +384,7 @@ TEST_F(HttpServerTest, DisconnectsTheClientOfTheLargestRequestIfAllTogetherAreTo
   const int small = Connect();
   Send(large, head + std::string(200'000, 'x'));
   Send(small, head + std::string(150'000, 'x'));
-  EXPECT_EQ(ReadAll(large), "");
+  EXPECT_THAT(ReadAll(large), AllOf(StartsWith("HTTP/1.1 429"), HasSubstr("exceed 300000 bytes")));
   Send(small, std::string(100'000, 'x'));
   EXPECT_THAT(ReadAll(small), StartsWith("HTTP/1.1 200 OK"));
 }
@@ -421,7 +418,7 @@ TEST_F(HttpServerTest, DisconnectsSlowClients) {
     const int fd = Connect();
     ASSERT_TRUE(Send(fd, begin));
     const std::string answer = ReadAll(fd);  // Returns once the server has closed the connection.
-    EXPECT_EQ(answer.empty(), begin != kGet);
+    EXPECT_EQ(answer.substr(0, 12), begin.empty() ? "" : begin == kGet ? "HTTP/1.1 200" : "HTTP/1.1 408");
   }
 }
 

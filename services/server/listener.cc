@@ -248,11 +248,11 @@ void Listener::Accept(int listener_fd, int64_t now_ms) {
     }
     const int one = 1;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
-    guard_->Add(fd);
     if (acceptors_.all) {
       acceptors_.all(fd);
       continue;
     }
+    guard_->Add(fd);
     // The bytes stay in the socket, so only new ones must wake the thread.
     if (!Watch(epoll_fd_, fd, EPOLLIN | EPOLLRDHUP | EPOLLET, EPOLL_CTL_ADD)) {
       close(fd);

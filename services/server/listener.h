@@ -50,7 +50,7 @@ class Listener {
     Acceptor plain_text;
     // Takes over a connection with HTTP/1.1.
     std::function<void(int fd, Protocol protocol)> http;
-    // If set, takes over every connection at once, and the others are not used.
+    // If set, takes over every connection at once, and must add it to the guard. The others are not used.
     std::function<void(int fd)> all;
   };
 

@@ -197,8 +197,8 @@ void DeclareServerFlags(CLI::App* app, absl::string_view listen_default, ServerF
 
   app->option_defaults()->group("Limits");
   AddSizeOption(app, "--memory-bytes-max", &flags->memory_bytes_max, {kMemoryBytesMin, uint64_t{1} << 50},
-                "Close the connections that send the most data while the process uses more memory than "
-                "this; if not given, half of the memory available to it");
+                "Keep the process within this much memory, if necessary by closing connections of clients; "
+                "if not given, half of the memory available to it");
 
   app->option_defaults()->group("Security");
   app->add_flag("--insecure", flags->insecure, "Serve plain text on every interface");

@@ -1,8 +1,8 @@
-// Limits the responses that clients request but do not read.
+// Limits the responses that clients of gRPC and HTTP request but do not read.
 //
-// gRPC keeps a response in memory until its client reads it, without a limit. This class counts the unread
-// bytes of each connection. A connection with too many of them gets no further responses. If all connections
-// together have too many, the one with the oldest unread response is reset.
+// gRPC keeps a response in memory until its client reads it, without a limit. This class charges the unread
+// bytes of each connection to a BufferBudget, and closes the connections that the budget evicts. A connection
+// with too many unread bytes gets no further responses.
 //
 // Thread-safe.
 #ifndef LAMPPOST_SERVICES_SERVER_UNREAD_ANSWERS_H_
@@ -11,55 +11,49 @@
 #include <grpcpp/server_context.h>
 #include <grpcpp/support/byte_buffer.h>
 
-#include <atomic>
 #include <cstdint>
 #include <functional>
-#include <list>
 #include <memory>
 #include <string>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
-#include "absl/container/flat_hash_map.h"
+#include "absl/container/node_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
+#include "services/server/buffer_budget.h"
 
 namespace lamppost {
 
 class UnreadAnswers : public std::enable_shared_from_this<UnreadAnswers> {
  public:
-  // Resets a client's connection; see ConnectionGuard::Reset.
-  using ResetFn = std::function<void(const std::string& peer)>;
+  // Closes a client's connection; see ConnectionGuard::Close.
+  using CloseFn = std::function<void(const std::string& peer, const std::string& why)>;
 
   // Create it as a shared pointer, because gRPC can free responses after the server has stopped.
-  UnreadAnswers(uint64_t bytes_max, ResetFn reset) : bytes_max_(bytes_max), reset_(std::move(reset)) {}
+  UnreadAnswers(std::shared_ptr<BufferBudget> budget, CloseFn close)
+      : budget_(std::move(budget)), close_(std::move(close)) {}
 
+  const std::shared_ptr<BufferBudget>& budget() const { return budget_; }
+
+  // Counts the bytes as unread while the result exists. REQUIRES: bytes > 0.
+  std::shared_ptr<void> Hold(const std::string& peer, uint64_t bytes);
   // Returns the same response, which counts as unread until gRPC has sent or dropped it. It must consist of
   // one slice. Small responses do not count: gRPC itself needs more memory for each open call.
   grpc::ByteBuffer Count(const grpc::ServerContextBase& caller, grpc::ByteBuffer response);
 
   // Returns OK if the caller's connection may get another response, otherwise RESOURCE_EXHAUSTED
-  // (ANSWERS_UNREAD) with a retry delay.
-  absl::Status Check(const grpc::ServerContextBase& caller) const;
+  // (ANSWERS_UNREAD) with a retry delay. response_bytes: 0 if the size is not known yet.
+  absl::Status Check(const grpc::ServerContextBase& caller, uint64_t response_bytes) const;
 
  private:
-  struct Response;
-  struct Connection {
-    uint64_t bytes = 0;
-    bool is_reset = false;
-  };
-
-  void Remove(const Response& response);
   uint64_t ConnectionBytesMax() const;
 
-  const uint64_t bytes_max_;
-  const ResetFn reset_;
-  // Sum over all connections that have not been reset. Written under the mutex.
-  std::atomic<uint64_t> bytes_{0};
+  const std::shared_ptr<BufferBudget> budget_;
+  const CloseFn close_;
   mutable absl::Mutex mutex_;
   // Connections with unread responses, by the client's address.
-  absl::flat_hash_map<std::string, Connection> connections_ ABSL_GUARDED_BY(mutex_);
-  std::list<std::string> peers_ ABSL_GUARDED_BY(mutex_);  // Of each unread response, the oldest first.
+  absl::node_hash_map<std::string, BufferBudget::Account> accounts_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace lamppost

@@ -176,7 +176,7 @@ class RedisSessions {
     settings.replica.node_id = "A";
     settings.replica.cluster = "c";
     settings.after_group = [this] { groups_.Wait(); };
-    if ((bits & kSmallBuffers) != 0) settings.port.buffer_bytes_max = 4096;
+    if ((bits & kSmallBuffers) != 0) settings.port.budget = std::make_shared<BufferBudget>(4096);
     if ((bits & kSmallGroups) != 0) {
       settings.driver.group_inputs_max = 2;
       settings.driver.queued_bytes_max = 1;

@@ -24,14 +24,14 @@ TOO_MUCH_WORK = "ERR the transaction handles more"
 os.environ["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"
 
 
-def flood(client, chunks, reads_replies):
+def flood(client, chunks):
     """Sends chunks until the node answers with an error or closes the connection. Fails if it takes too many bytes."""
     sent_bytes, tail = 0, b"\n"
     with contextlib.suppress(ConnectionError):
         for chunk in chunks:
             rest = memoryview(chunk)
             while rest:
-                readable, writable, _ = select.select([client.socket] * reads_replies, [client.socket], [], TIMEOUT_S)
+                readable, writable, _ = select.select([client.socket], [client.socket], [], TIMEOUT_S)
                 assert readable or writable, "the node neither reads nor closes the connection"
                 if readable:
                     tail = tail[-1:] + client.socket.recv(MIB)
@@ -77,7 +77,7 @@ class AbuseTest(ServerTest):
     def test_requests_without_an_end_are_rejected(self):
         for start, chunk in [(b"", b"a" * MIB), (b"*", b"1" * MIB), (b"*1\r\n$", b"1" * MIB),
                              (b"*1000000\r\n", b"$1000\r\n%b\r\n" % (b"v" * 1000) * 1000)]:
-            flood(self.connect(self.node), itertools.chain([start], itertools.repeat(chunk)), reads_replies=True)
+            flood(self.connect(self.node), itertools.chain([start], itertools.repeat(chunk)))
 
     def test_many_unfinished_requests_share_one_limit(self):
         for _ in range(40):
@@ -120,8 +120,14 @@ class AbuseTest(ServerTest):
         self.assertIn(b"name=served", [client.read() for _ in range(101)][-1])
 
     def test_an_endless_pipeline_with_unread_replies_is_closed(self):
-        flood(self.connect(self.node), itertools.repeat(encode("GET", "large") * 10_000), reads_replies=False)
-        self.wait_for_closed(1)
+        client = self.connect(self.node)
+        chunk = encode("GET", "large") * 10_000
+        for _ in range(MEMORY_BYTES_MAX // len(chunk)):
+            client.send(chunk)
+        *replies, last = client.read_until_closed()
+        self.assertTrue(set(replies) == {LARGE})
+        self.assert_error(last, "ERR closing the connection: .* a quarter of --memory-bytes-max")
+        self.assertIn("a quarter of --memory-bytes-max", self.node.log())
 
     def test_unread_replies_wait_for_their_client(self):
         client = self.connect(self.node)
@@ -184,7 +190,7 @@ class AbuseTest(ServerTest):
         for words in ("SET", "queued", "v" * 1000), ("PING",):
             client = self.connect(self.node)
             client.call("MULTI")
-            flood(client, itertools.repeat(encode(*words) * 1000), reads_replies=True)
+            flood(client, itertools.repeat(encode(*words) * 1000))
         self.assertIsNone(self.bystander.call("GET", "queued"))
 
     def test_endless_watches_and_subscriptions_are_refused(self):
@@ -192,7 +198,7 @@ class AbuseTest(ServerTest):
             with self.subTest(name):
                 chunks = (encode(name, *[b"__keyspace@0__:%0900d" % (i + j) for j in range(100)])
                           for i in itertools.count(step=100))
-                flood(self.connect(self.node), chunks, reads_replies=True)
+                flood(self.connect(self.node), chunks)
 
     def test_a_subscriber_that_does_not_read_is_closed(self):
         subscriber = self.connect(self.node)
@@ -201,7 +207,7 @@ class AbuseTest(ServerTest):
         for i in range(400):
             self.assertEqual(self.bystander.call("SET", b"%01000d" % i, 1), "OK")
         self.wait_for_closed(1)
-        subscriber.read_until_closed()
+        self.assert_error(subscriber.read_until_closed()[-1], "ERR closing .* 8388608 bytes of notifications")
 
     def test_a_pattern_with_many_stars_ends(self):
         self.bystander.call("SET", "a" * 1000, 1)

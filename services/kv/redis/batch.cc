@@ -123,6 +123,7 @@ void Batch::Finish() {
 void Batch::TakeReplies(std::string* out, int* database) {
   for (; !entries_.empty() && entries_.front().is_finished; entries_.pop_front()) {
     Entry& entry = entries_.front();
+    if (out->empty() && entry.reply.size() > out->capacity()) out->swap(entry.reply);  // Avoids a large copy.
     out->append(entry.reply).append(entry.later_replies);
     bytes_ -= entry.job.bytes + entry.later_replies.size();
     if (entry.job.database != entry.first_database) *database = entry.job.database;

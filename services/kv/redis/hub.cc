@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
 #include "services/kv/redis/session.h"
 
 namespace lamppost::kv::redis {
@@ -13,6 +14,8 @@ namespace {
 constexpr size_t kOfferWritesMax = 2048;
 constexpr uint64_t kOfferBytesMax = uint64_t{1} << 20;
 constexpr uint64_t kOfferRetryMs = 2;
+constexpr uint64_t kRoomPollMs = 1;
+constexpr uint64_t kRushMs = 1000;
 constexpr size_t kUnpublishedBytesMax = size_t{16} << 20;
 constexpr size_t kEventsInATurn = 500;
 constexpr size_t kEventWorkInATurn = size_t{2} << 20;
@@ -45,16 +48,41 @@ uint64_t Hub::Add(Session* session) {
 
 void Hub::Remove(uint64_t id) {
   sessions_.erase(id);
+  // The session may be the caller, so it must not be destroyed here.
+  if (auto waiting = awaiting_room_.extract(id)) post_(0, [owner = std::move(waiting.mapped())] {});
   statistics_.connections = sessions_.size();
 }
 
-void Hub::EnforceBufferLimit() {
-  while (statistics_.buffer_bytes > options_.buffer_bytes_max) {
-    const auto largest = std::max_element(
-        sessions_.begin(), sessions_.end(),
-        [](const auto& a, const auto& b) { return a.second->ClosingRank() < b.second->ClosingRank(); });
-    largest->second->Abort("the buffers of all connections are full, and this one has the largest");
+void Hub::Wake(uint64_t id) {
+  post_(0, [this, id] {
+    if (const auto it = sessions_.find(id); it != sessions_.end()) it->second->Wake();
+  });
+}
+
+void Hub::AwaitRoom(uint64_t id, std::shared_ptr<void> owner) {
+  if (!std::exchange(is_polling_room_, true)) post_(kRoomPollMs, [this] { PollRoom(); });
+  awaiting_room_[id] = std::move(owner);
+}
+
+bool Hub::IsInRush() {
+  if (options_.budget->bytes() < options_.budget->bytes_max() / 4 * 3) {
+    rush_ends_ms_ = 0;
+  } else if (rush_ends_ms_ == 0) {
+    rush_ends_ms_ = MonotonicMs() + kRushMs;
   }
+  return MonotonicMs() < rush_ends_ms_;
+}
+
+// The first session may take all the room, so the sessions take turns at being first.
+void Hub::PollRoom() {
+  if (!options_.budget->HasRoom()) return post_(kRoomPollMs, [this] { PollRoom(); });
+  is_polling_room_ = false;
+  std::vector<uint64_t> ids;
+  for (const auto& [id, owner] : awaiting_room_) ids.push_back(id);
+  std::rotate(ids.begin(), std::upper_bound(ids.begin(), ids.end(), first_woken_), ids.end());
+  if (!ids.empty()) first_woken_ = ids.front();
+  for (const uint64_t id : ids) sessions_.at(id)->Wake();
+  awaiting_room_.clear();
 }
 
 void Hub::Propose(Driver::QueuedWrite write) {
@@ -124,14 +152,18 @@ void Hub::PublishSome() {
   // Otherwise the patterns of one client could cost all subscribers their connections.
   if (work >= kEventWorkInATurn && unpublished_bytes_ > kUnpublishedBytesMax / 4) {
     if (const std::optional<uint64_t> client = notifications_.CostliestClient())
-      sessions_.at(*client)->Abort("notifications fall behind, and this connection has the most patterns");
+      sessions_.at(*client)->Abort(
+          absl::StrCat("more than ", kUnpublishedBytesMax / 4,
+                       " bytes of notifications wait, and this connection has the most patterns"));
   }
   if (!events_.empty()) post_(0, [this] { PublishSome(); });
 }
 
 void Hub::CloseSubscribers() {
   for (const auto& [id, session] : sessions_) {
-    if (session->subscriptions() > 0) session->Abort("keys change faster than notifications can be sent");
+    if (session->subscriptions() > 0)
+      session->Abort(absl::StrCat("keys change so fast that more than ", kUnpublishedBytesMax,
+                                  " bytes of notifications wait"));
   }
 }
 

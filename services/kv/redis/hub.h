@@ -25,6 +25,7 @@
 #include "services/kv/redis/notifications.h"
 #include "services/kv/redis/options.h"
 #include "services/kv/redis/scan_cursors.h"
+#include "services/server/closing_log.h"
 #include "services/server/worker_thread.h"
 
 namespace lamppost::kv::redis {
@@ -88,8 +89,14 @@ class Hub {
   void Remove(uint64_t id);
   uint64_t last_id() const { return last_id_; }
   const std::map<uint64_t, Session*>& sessions() const { return sessions_; }
-  // Closes the largest sessions while all buffers together exceed their limit.
-  void EnforceBufferLimit();
+  // Wakes the session if it still exists. Thread-safe.
+  void Wake(uint64_t id);
+  // Wakes the session once the budget has room, and keeps its owner until then.
+  void AwaitRoom(uint64_t id, std::shared_ptr<void> owner);
+  // Whether the budget has become nearly full within the last second. Large replies then wait, because
+  // clients that read will make room without losing their connections.
+  bool IsInRush();
+  ClosingLog* closing_log() { return &closing_log_; }
 
   // Passes the write to the driver, together with those of all sessions that are ready now, and after all
   // earlier ones. While the driver is overloaded, the writes wait here.
@@ -108,6 +115,7 @@ class Hub {
   void OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events);
 
  private:
+  void PollRoom();
   void OfferWrites();
   void CountHolders(const PeerCounts& peers);
   void PublishSome();
@@ -125,6 +133,11 @@ class Hub {
   int port_ = 0;
   uint64_t last_id_ = 0;
   std::map<uint64_t, Session*> sessions_;
+  std::map<uint64_t, std::shared_ptr<void>> awaiting_room_;
+  bool is_polling_room_ = false;
+  uint64_t first_woken_ = 0;   // By the last PollRoom.
+  uint64_t rush_ends_ms_ = 0;  // 0: the budget was not nearly full at the last call of IsInRush.
+  ClosingLog closing_log_;
   std::vector<Driver::QueuedWrite> writes_;  // Bounded, because each session has at most one batch.
   Notifications notifications_;
   std::deque<KeyEvent> events_;  // Not published yet.

@@ -4,10 +4,12 @@
 
 #include <algorithm>
 #include <cstddef>
+#include <memory>
 #include <string>
 
 #include "services/kv/driver/driver.h"
 #include "services/security/gate.h"
+#include "services/server/buffer_budget.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv::redis {
@@ -20,13 +22,13 @@ struct Options {
   security::Gate* gate = nullptr;  // Null: every client has full access.
 
   size_t value_bytes_max = size_t{1} << 20;
-  // The requests and replies of all connections. Beyond it, the connection with the most is closed.
-  size_t buffer_bytes_max = size_t{256} << 20;
+  // For the requests and replies of all connections.
+  std::shared_ptr<BufferBudget> budget = std::make_shared<BufferBudget>(size_t{256} << 20);
 
   // Of a request, and of the commands between MULTI and EXEC.
-  size_t RequestBytesMax() const { return std::min(size_t{16} << 20, buffer_bytes_max / 4); }
-  // Of one reply, and of the requests that wait while a client does not read its replies.
-  size_t ReplyBytesMax() const { return std::min(size_t{64} << 20, buffer_bytes_max / 4); }
+  size_t RequestBytesMax() const { return std::min<size_t>(size_t{16} << 20, budget->bytes_max() / 4); }
+  // Of one reply.
+  size_t ReplyBytesMax() const { return std::min<size_t>(size_t{64} << 20, budget->bytes_max() / 4); }
 };
 
 }  // namespace lamppost::kv::redis

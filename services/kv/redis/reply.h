@@ -40,6 +40,7 @@ class Reply {
   void Map(size_t pairs);
 
   void set_version(Resp version) { version_ = version; }
+  size_t bytes() const { return out_->size() - start_; }
   size_t bytes_max() const { return bytes_max_; }
   // Whether something was left out. Then call Clear.
   bool IsTooLarge() const { return is_too_large_; }

@@ -108,8 +108,11 @@ absl::Status RequestParser::ParseLine(absl::string_view line, const RequestLimit
       return ProtocolError(absl::StrCat("expected '$', got '", line.empty() ? " " : line.substr(0, 1), "'"));
     const int64_t length = ParseInteger(line).value_or(-1);
     bytes_ += kBytesForAnArgument;
-    if (length < 0 || bytes_ + static_cast<uint64_t>(length) > limits.bytes_max)
-      return ProtocolError("invalid bulk length");
+    constexpr int64_t kLengthMax = 512 << 20;  // As in Redis.
+    if (length < 0 || length > kLengthMax) return ProtocolError("invalid bulk length");
+    if (bytes_ + static_cast<uint64_t>(length) > limits.bytes_max)
+      return ProtocolError(
+          absl::StrCat("the request has more than the allowed ", limits.bytes_max, " bytes"));
     --arguments_left_;
     request_.emplace_back();
     bytes_left_ = static_cast<size_t>(length) + kLineEndBytes;
@@ -117,8 +120,10 @@ absl::Status RequestParser::ParseLine(absl::string_view line, const RequestLimit
   }
   if (absl::ConsumePrefix(&line, "*")) {
     const std::optional<int64_t> count = ParseInteger(line);
-    if (!count || *count > static_cast<int64_t>(limits.arguments_max))
-      return ProtocolError("invalid multibulk length");
+    if (!count || *count > INT32_MAX) return ProtocolError("invalid multibulk length");
+    if (*count > static_cast<int64_t>(limits.arguments_max))
+      return ProtocolError(
+          absl::StrCat("the request has more than the allowed ", limits.arguments_max, " arguments"));
     arguments_left_ = static_cast<size_t>(std::max<int64_t>(*count, 0));
     request_.reserve(std::min<size_t>(arguments_left_, 8));
     return absl::OkStatus();

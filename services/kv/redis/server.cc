@@ -7,6 +7,7 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <chrono>
+#include <optional>
 #include <set>
 #include <thread>
 #include <utility>
@@ -53,11 +54,12 @@ struct Server::State {
 // it.
 class Server::Connection : public Session::Transport, public std::enable_shared_from_this<Connection> {
  public:
-  Connection(State* server, asio::ip::tcp::socket socket, const std::string& peer)
+  // name: from ConnectionGuard::Add.
+  Connection(State* server, asio::ip::tcp::socket socket, const std::string& peer, std::string name)
       : server_(server),
         stream_(std::move(socket), nullptr),
         timer_(server->context),
-        peer_(peer),
+        name_(std::move(name)),
         session_(&server->hub, this, peer) {
     server_->connections.insert(this);
   }
@@ -70,6 +72,11 @@ class Server::Connection : public Session::Transport, public std::enable_shared_
 
   // The first byte shows whether the client uses TLS.
   void Start() {
+    server_->guard->SetCloser(name_, [server = server_, weak = weak_from_this()](const std::string& why) {
+      server->Post(0, [weak, why] {
+        if (const auto self = weak.lock()) self->CloseForLimit(why);
+      });
+    });
     if (server_->tls == nullptr) return Pump();
     is_reading_ = true;
     stream_.socket().async_receive(asio::buffer(buffer_.data(), 1), asio::socket_base::message_peek,
@@ -90,6 +97,7 @@ class Server::Connection : public Session::Transport, public std::enable_shared_
     error_code ignored;
     stream_.socket().close(ignored);
     timer_.cancel();
+    linger_timer_.reset();
   }
 
   void Wake() override {
@@ -113,14 +121,31 @@ class Server::Connection : public Session::Transport, public std::enable_shared_
   // An idle connection needs little memory, and a busy one few system calls.
   static constexpr size_t kReadBytesMin = size_t{2} << 10;
   static constexpr size_t kReadBytesMax = size_t{64} << 10;
+  // The time in which a client can read the error that ends its session.
+  static constexpr std::chrono::seconds kLingerTime{30};
 
   void Handshake() {
+    is_in_handshake_ = true;
     if (buffer_[0] == kTlsHandshake) stream_.UseTls(server_->tls->https().get());
     stream_.Handshake([self = shared_from_this()](error_code error) {
       if (error) return self->Close();
       self->is_reading_ = false;
+      self->is_in_handshake_ = false;
       self->session_.SetCertificates(self->stream_.Certificates());
       self->Pump();
+    });
+  }
+
+  // Does not wait for the client, because the server needs the descriptor or the memory now.
+  void CloseForLimit(const std::string& why) {
+    session_.Abort(why);
+    if (!is_in_handshake_) Pump();
+    Close();
+  }
+
+  void LimitLingering() {
+    linger_timer_.emplace(server_->context, kLingerTime).async_wait([self = shared_from_this()](error_code) {
+      self->Close();
     });
   }
 
@@ -128,8 +153,16 @@ class Server::Connection : public Session::Transport, public std::enable_shared_
     if (is_closed_) return;
     // Otherwise the guard would blame gRPC's connections for the processor time of these commands.
     if (const size_t commands = session_.Advance())
-      server_->guard->CountAnswers(commands, [this] { return peer_; });
-    if (session_.IsOver()) return Close();
+      server_->guard->CountAnswers(commands, [this] { return name_; });
+    if (session_.IsKnown() && !std::exchange(is_trusted_, true))
+      server_->guard->Trust([this] { return name_; });
+    if (session_.EndsWithError() && !linger_timer_) LimitLingering();
+    if (session_.IsOver()) {
+      if (!session_.EndsWithError() || !session_.WantsInput() || server_->is_draining) return Close();
+      // Closing now would fail the client's writes, and it would never read the error.
+      error_code ignored;
+      stream_.socket().shutdown(asio::socket_base::shutdown_send, ignored);
+    }
     if (const absl::string_view bytes = session_.BeginWrite(); !bytes.empty()) {
       Write(bytes);
       // A read begins with a system call, which can only succeed once the client has had time to react.
@@ -165,10 +198,13 @@ class Server::Connection : public Session::Transport, public std::enable_shared_
   State* const server_;
   ByteStream stream_;
   asio::steady_timer timer_;
-  const std::string peer_;
+  std::optional<asio::steady_timer> linger_timer_;
+  const std::string name_;
   Session session_;
   std::vector<char> buffer_ = std::vector<char>(kReadBytesMin);
   bool is_reading_ = false;
+  bool is_in_handshake_ = false;
+  bool is_trusted_ = false;
   bool is_woken_ = false;
   bool is_closed_ = false;
 };
@@ -190,7 +226,8 @@ absl::Status Server::Start(const Address& address) {
   });
   Listener::Acceptors acceptors;
   acceptors.all = [state](int fd) {
-    asio::post(state->context, [state, fd] {
+    // A client can have the same address at the gRPC port.
+    asio::post(state->context, [state, fd, name = state->guard->Add(fd, "redis:")] {
       asio::ip::tcp::socket socket(state->context);
       error_code error;
       socket.assign(asio::ip::tcp::v6(), fd, error);
@@ -199,7 +236,7 @@ absl::Status Server::Start(const Address& address) {
         return;
       }
       SetKeepalive(fd);
-      std::make_shared<Connection>(state, std::move(socket), PeerOf(fd))->Start();
+      std::make_shared<Connection>(state, std::move(socket), PeerOf(fd), name)->Start();
     });
   };
   state->listener->Start(std::move(acceptors));
@@ -223,6 +260,7 @@ void Server::Drain(int64_t timeout_ms) {
     state->StopIfDrained();
   });
   state->thread.join();
+  state->guard->DropClosers();
 }
 
 void Server::OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events) {

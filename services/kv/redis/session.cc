@@ -1,14 +1,12 @@
 #include "services/kv/redis/session.h"
 
 #include <algorithm>
-#include <bit>
 #include <utility>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
-#include "services/common/log.h"
 #include "services/security/gate.h"
 
 namespace lamppost::kv::redis {
@@ -20,12 +18,16 @@ constexpr size_t kTurnWorkBytesMax = size_t{4} << 20;
 // While this much is unsent, no further command runs.
 constexpr size_t kOutputBytesMax = size_t{1} << 20;
 constexpr size_t kSubscriberBytesMax = size_t{8} << 20;
+constexpr size_t kLargeOutputBytes = size_t{64} << 10;
+constexpr uint64_t kRushPollMs = 10;
+constexpr uint64_t kDelayMaxMs = 5000;  // Of a large reply, while one rush follows another.
 // While the session is busy, it reads this far ahead.
 constexpr size_t kReadAheadBytes = size_t{256} << 10;
 constexpr uint64_t kFirstCountPollMs = 100;
 constexpr size_t kKeptBufferBytesMax = size_t{16} << 10;  // Larger buffers are freed when they are empty.
 // The limits of Redis for clients that have not authenticated.
 constexpr RequestLimits kStrangerLimits = {.arguments_max = 10, .bytes_max = size_t{16} << 10};
+constexpr size_t kStrangerInputBytesMax = 2 * kLineBytesMax;
 
 void ClearBuffer(std::string* buffer) {
   buffer->clear();
@@ -63,9 +65,18 @@ bool ControlsTransaction(absl::string_view name) {
 }  // namespace
 
 Session::Session(Hub* hub, Transport* transport, std::string peer)
-    : hub_(hub), transport_(transport), peer_(std::move(peer)), id_(hub->Add(this)), batch_(hub) {
+    : hub_(hub),
+      transport_(transport),
+      peer_(std::move(peer)),
+      id_(hub->Add(this)),
+      account_(hub->options().budget.get(), [hub, id = id_] { hub->Wake(id); }),
+      batch_(hub) {
   if (hub->options().gate == nullptr)
     caller_ = {{security::Identity::Kind::kUser, "default"}, security::Roles::All()};
+}
+
+Session::~Session() {
+  hub_->statistics().buffer_bytes -= account_.bytes();
 }
 
 void Session::SetCertificates(std::string certificates) {
@@ -91,11 +102,10 @@ void Session::RefreshCaller() {
 void Session::Receive(absl::string_view bytes) {
   if (is_ending_ || bytes.empty()) return;
   if (!first_byte_) first_byte_ = bytes.front();
-  if (*first_byte_ == kTlsHandshake) return Abort("it uses TLS, but the node has no certificate");
-  if (parsed_bytes_ > input_.size() / 2) input_.erase(0, std::exchange(parsed_bytes_, 0));
-  input_.append(bytes.data(), bytes.size());
-  const size_t bytes_max = caller_ ? hub_->options().ReplyBytesMax() : 2 * kLineBytesMax;
-  if (input_.size() - parsed_bytes_ > bytes_max) Abort("it sends requests without reading the replies");
+  if (*first_byte_ == kTlsHandshake) return Disconnect("it uses TLS, but the node has no certificate");
+  input_.Append(bytes);
+  if (!caller_ && input_.size() > kStrangerInputBytesMax)
+    Abort(absl::StrCat("more than ", kStrangerInputBytesMax, " bytes of requests wait; authenticate first"));
 }
 
 bool Session::IsOutputFull() const {
@@ -105,14 +115,15 @@ bool Session::IsOutputFull() const {
 // Many clients send a whole pipeline before they read, so a full output must not stop the input. Most clients
 // send nothing while they wait for a commit, so a read would be in vain. During a scan, it notices a reset.
 bool Session::WantsInput() const {
-  if (batch_.IsCommitting()) return false;
+  if (ends_with_error_) return !has_input_ended_;
+  if (batch_.IsCommitting() || awaits_room_) return false;
   return !has_input_ended_ && !is_ending_ &&
-         (input_.size() - parsed_bytes_ < kReadAheadBytes || IsOutputFull() || wait_ != nullptr);
+         (input_.size() < kReadAheadBytes || IsOutputFull() || wait_ != nullptr);
 }
 
 bool Session::IsOver() const {
-  return is_aborted_ ||
-         (is_ending_ && !batch_.IsRunning() && batch_.empty() && output_.empty() && writing_.empty());
+  return is_aborted_ || (is_ending_ && !batch_.IsRunning() && batch_.empty() && last_error_.empty() &&
+                         output_.empty() && writing_.empty());
 }
 
 absl::string_view Session::BeginWrite() {
@@ -126,57 +137,62 @@ void Session::EndWrite() {
 }
 
 size_t Session::Advance() {
+  AnswerEviction();
   if (is_aborted_) return 0;
+  awaits_room_ = !hub_->options().budget->HasRoom();
+  if (awaits_room_) hub_->AwaitRoom(id_, transport_->KeepAlive());
   RefreshCaller();
   if (wait_ != nullptr) FinishWait();
   size_t commands = 0;
   turn_work_bytes_ = 0;
+  if (delayed_ && !awaits_room_ && !is_ending_) ResumeDelayed();
   std::string later_reply;
   while (!batch_.IsRunning() && (batch_.empty() || batch_.IsOpen()) && wait_ == nullptr && !IsOutputFull() &&
-         !is_ending_ && ParseNext()) {
+         !is_ending_ && !awaits_room_ && !delayed_ && ParseNext()) {
     const Hub::Entry* const entry = hub_->Find(next_->front());
     if (MustAwaitBatch(entry)) break;
     const bool is_later = !batch_.empty();
     Reply reply(is_later ? &later_reply : &output_, version_, hub_->options().ReplyBytesMax());
     Execute(entry, *std::exchange(next_, std::nullopt), &reply);
-    if (reply.IsTooLarge()) Abort("a reply is too large");
+    if (reply.IsTooLarge()) {
+      reply.Clear();
+      Abort(absl::StrCat("a reply has more than the allowed ", reply.bytes_max(), " bytes"));
+    }
     if (reply.errors() > 0) hub_->statistics().errors += reply.errors();
     if (!later_reply.empty()) batch_.AddReply(std::exchange(later_reply, {}));
     if (++commands < kTurnCommandsMax && turn_work_bytes_ < kTurnWorkBytesMax) continue;
     Wake();
     break;
   }
-  if (!is_aborted_ && !batch_.IsRunning() && !batch_.empty() && !IsOutputFull()) StartBatch();
+  if (!is_aborted_ && !batch_.IsRunning() && !batch_.empty() && !IsOutputFull() && !awaits_room_)
+    StartBatch();
+  if (ends_with_error_) DropRequests();
+  if (!last_error_.empty() && !batch_.IsRunning() && batch_.empty() && wait_ == nullptr)
+    Reply(&output_, version_).Error(std::exchange(last_error_, {}));
   CountBytes();
-  hub_->EnforceBufferLimit();
   return caller_ ? commands : 0;
 }
 
 // Returns whether next_ is set.
 bool Session::ParseNext() {
   if (next_) return true;
-  absl::string_view rest = absl::string_view(input_).substr(parsed_bytes_);
   const RequestLimits limits =
       caller_ ? RequestLimits{.bytes_max = hub_->options().RequestBytesMax()} : kStrangerLimits;
-  absl::StatusOr<std::optional<Request>> parsed = parser_.Parse(&rest, limits);
-  parsed_bytes_ = rest.empty() ? 0 : input_.size() - rest.size();
-  if (rest.empty()) ClearBuffer(&input_);
+  absl::StatusOr<std::optional<Request>> parsed = std::optional<Request>();
+  while (input_.size() > 0 && parsed.ok() && !*parsed) {
+    absl::string_view rest = input_.Front();
+    parsed = parser_.Parse(&rest, limits);
+    input_.Skip(input_.Front().size() - rest.size());
+  }
   if (!parsed.ok()) {
-    std::string error;
-    Reply(&error, version_).Error(ErrorText(parsed.status()));
-    if (batch_.empty()) {
-      output_ += error;
-    } else {
-      batch_.AddReply(error);
-    }
     ++hub_->statistics().errors;
-    LogClosing(parsed.status().message());
+    EndWithError(parsed.status().message(), ErrorText(parsed.status()));
   }
   is_ending_ = !parsed.ok() || (!*parsed && has_input_ended_);
   if (is_ending_ || !*parsed) return false;
   const bool is_first = !std::exchange(has_requests_, true);
   if (IsHttp(**parsed, is_first && *first_byte_ != '*')) {
-    Abort("it speaks HTTP");
+    Disconnect("it speaks HTTP");
     return false;
   }
   next_ = *std::move(parsed);
@@ -275,12 +291,30 @@ void Session::Run(Job job, Reply* reply) {
     turn_work_bytes_ += transaction.work_bytes();
     if (job.UsesKeys()) options.driver->requests()->RecordSince(began);
   }
+  if (status.ok() && reply->bytes() > kLargeOutputBytes && job.UsesKeys() && delayed_until_ms_ == 0 &&
+      hub_->IsInRush()) {
+    reply->Clear();
+    output_.shrink_to_fit();
+    delayed_ = std::move(job);
+    delayed_until_ms_ = MonotonicMs() + kDelayMaxMs;
+    return Wake();
+  }
   if (status.ok()) {
     database_ = job.database;
     return;
   }
   reply->Clear();
+  if (output_.capacity() > 2 * kOutputBytesMax) output_.shrink_to_fit();  // The reply was too large.
   reply->Error(ErrorText(status));
+}
+
+void Session::ResumeDelayed() {
+  if (MonotonicMs() < delayed_until_ms_ && hub_->IsInRush())
+    return transport_->WakeAt(MonotonicMs() + kRushPollMs);
+  Reply reply(&output_, version_, hub_->options().ReplyBytesMax());
+  Run(*std::exchange(delayed_, std::nullopt), &reply);
+  hub_->statistics().errors += reply.errors();
+  delayed_until_ms_ = 0;
 }
 
 void Session::StartBatch() {
@@ -288,7 +322,6 @@ void Session::StartBatch() {
   batch_.Start([this, owner = transport_->KeepAlive()] {
     batch_.TakeReplies(&output_, &database_);
     CountBytes();
-    hub_->EnforceBufferLimit();
     Wake();
   });
 }
@@ -307,47 +340,70 @@ void Session::FinishWait() {
 void Session::Deliver(const Notifications::Message& message) {
   if (is_ending_) return;
   RefreshCaller();
-  if (MissingRight("subscribe", Command::kReads)) return Abort("its user may no longer read");
+  if (MissingRight("subscribe", Command::kReads)) return Disconnect("its user may no longer read");
+  if (account_.IsEvicted()) return Abort(hub_->options().budget->DescribeLimit());
   Reply reply(&output_, version_);
   reply.Push(message.pattern == nullptr ? 3 : 4);
   reply.Bulk(message.pattern == nullptr ? "message" : "pmessage");
   if (message.pattern != nullptr) reply.Bulk(*message.pattern);
   reply.Bulk(message.channel);
   reply.Bulk(message.payload);
-  if (output_.size() > kSubscriberBytesMax) return Abort("it does not read its notifications");
+  if (output_.size() > kSubscriberBytesMax)
+    Abort(absl::StrCat("more than ", kSubscriberBytesMax, " bytes of notifications are unread"));
   CountBytes();
-  hub_->EnforceBufferLimit();
   Wake();
 }
 
-// An aborted session counts as empty, because its connection is about to close.
 void Session::CountBytes() {
-  size_t bytes = 0;
-  if (!is_aborted_) {
-    bytes = input_.capacity() + parser_.bytes() + batch_.bytes() + output_.capacity() + writing_.capacity() +
-            watched_bytes_ + topic_bytes_;
-    if (next_) bytes += BytesOf(*next_);
-    if (queue_ && !queue_->job.invocations.empty()) bytes += queue_->job.bytes;
-  }
-  if (bytes != counted_bytes_)
-    hub_->statistics().buffer_bytes += bytes - std::exchange(counted_bytes_, bytes);
+  size_t bytes = input_.size() + parser_.bytes() + batch_.bytes() + output_.capacity() + writing_.capacity() +
+                 watched_bytes_ + topic_bytes_;
+  if (delayed_) bytes += delayed_->bytes;
+  if (next_) bytes += BytesOf(*next_);
+  if (queue_ && !queue_->job.invocations.empty()) bytes += queue_->job.bytes;
+  account_.set_is_stranger(!caller_);
+  account_.set_is_behind(subscriptions() > 0 && output_.size() + writing_.size() > kLargeOutputBytes);
+  if (bytes == account_.bytes()) return;
+  hub_->statistics().buffer_bytes += bytes - account_.bytes();
+  account_.Set(bytes);
 }
 
-void Session::LogClosing(absl::string_view why) {
-  // The first times and then ever more rarely, so that a hostile client cannot fill the log.
-  const uint64_t closed = ++hub_->statistics().closed;
-  if (std::has_single_bit(closed) || closed < 16)
-    Log(LogLevel::kWarn, "closing a Redis connection", {{"peer", peer_}, {"why", why}, {"closed", closed}});
+// An error can only follow whole replies. If even they are too much for the budget, the client gets no error.
+void Session::AnswerEviction() {
+  if (!account_.IsEvicted() || is_aborted_) return;
+  const std::string why = hub_->options().budget->DescribeLimit();
+  Abort(why);
+  if (IsSubscriber()) ClearBuffer(&output_);
+  DropRequests();
+  CountBytes();
+  account_.Readmit();
+  if (account_.IsEvicted()) Disconnect(why);
+}
+
+void Session::DropRequests() {
+  input_ = {};
+  std::exchange(parser_, {});  // An assignment would keep the memory of its strings.
+  next_.reset();
+  delayed_.reset();
+  EndTransaction();
+  RemoveAllSubscriptions();
+}
+
+void Session::EndWithError(absl::string_view why, std::string error) {
+  if (is_aborted_ || std::exchange(ends_with_error_, true)) return;
+  ++hub_->statistics().closed;
+  hub_->closing_log()->Add(peer_, why);
+  last_error_ = std::move(error);
+  is_ending_ = true;
+  Wake();
 }
 
 void Session::Abort(absl::string_view why) {
-  if (is_aborted_) return;
-  LogClosing(why);
-  is_ending_ = true;
+  EndWithError(why, absl::StrCat("ERR closing the connection: ", why));
+}
+
+void Session::Disconnect(absl::string_view why) {
+  Abort(why);
   is_aborted_ = true;
-  std::string().swap(output_);
-  CountBytes();
-  Wake();
 }
 
 void Session::Close() {
@@ -355,7 +411,8 @@ void Session::Close() {
   is_aborted_ = true;
   if (wait_ != nullptr) wait_->is_over = true;
   batch_.Cancel();
-  RemoveAllSubscriptions();
+  DropRequests();
+  ClearBuffer(&output_);
   CountBytes();
   hub_->Remove(id_);
 }

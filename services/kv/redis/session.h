@@ -28,6 +28,7 @@
 #include "absl/types/span.h"
 #include "services/kv/redis/batch.h"
 #include "services/kv/redis/hub.h"
+#include "services/kv/redis/input_queue.h"
 #include "services/kv/redis/job.h"
 #include "services/kv/redis/notifications.h"
 #include "services/kv/redis/request_parser.h"
@@ -54,6 +55,7 @@ class Session {
 
   // peer: the client's address as gRPC writes it. Both pointers must outlive the session.
   Session(Hub* hub, Transport* transport, std::string peer);
+  ~Session();
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
 
@@ -75,17 +77,20 @@ class Session {
   bool WantsInput() const;
   // Whether the transport should disconnect now.
   bool IsOver() const;
+  // Whether the last reply is an error that says why the session ends. The session discards further input, so
+  // that a client which is still sending gets to read that error.
+  bool EndsWithError() const { return ends_with_error_ && !is_aborted_; }
+  // Whether the client has authenticated or, if it need not, has sent a request.
+  bool IsKnown() const { return caller_ && (has_requests_ || hub_->options().gate != nullptr); }
   // Call it once, when the client is disconnected.
   void Close();
 
   // For the hub.
   void Wake() { transport_->Wake(); }
   void Deliver(const Notifications::Message& message);
-  // Disconnects the client without further replies, because it has exceeded a limit.
+  // Ends the session for a limit, which `why` names as for ClosingLog. The client gets the replies to the
+  // commands that have begun, and then an error.
   void Abort(absl::string_view why);
-  // While the buffers are full, the session with the highest rank is closed: the one with the largest
-  // buffers, but first those that fill them without having authenticated.
-  std::pair<bool, size_t> ClosingRank() const { return {!caller_ && counted_bytes_ > 1024, counted_bytes_}; }
   bool IsWaiting() const { return wait_ != nullptr; }
   size_t subscriptions() const { return topics_[0].size() + topics_[1].size(); }
 
@@ -105,12 +110,18 @@ class Session {
   std::optional<std::string> MissingRight(absl::string_view name, int flags) const;
   void Enqueue(const Command* command, Request request, Reply* reply);
   void Run(Job job, Reply* reply);
+  void ResumeDelayed();
   void StartBatch();
   void FinishWait();
   void RefreshCaller();
   bool IsSubscriber() const { return version_ == Resp::k2 && subscriptions() > 0; }
   void CountBytes();
-  void LogClosing(absl::string_view why);
+  void EndWithError(absl::string_view why, std::string error);
+  // Ends the session without further replies.
+  void Disconnect(absl::string_view why);
+  // Frees everything that only further commands would need.
+  void DropRequests();
+  void AnswerEviction();
 
   // The commands, in session_commands.cc.
   void Multi(const Request& request, Reply* reply);
@@ -146,19 +157,23 @@ class Session {
   const uint64_t id_;
   const uint64_t started_ms_ = MonotonicMs();
 
-  std::string input_;
-  size_t parsed_bytes_ = 0;     // Of input_.
+  BufferBudget::Account account_;  // Its bytes also count in Statistics::buffer_bytes.
+  InputQueue input_;
   size_t turn_work_bytes_ = 0;  // Of the reads and patterns since Advance began.
   std::optional<char> first_byte_;
   bool has_requests_ = false;
   RequestParser parser_;
-  std::optional<Request> next_;  // Parsed, but waiting for the batch.
+  std::optional<Request> next_;    // Parsed, but waiting for the batch.
+  std::optional<Job> delayed_;     // A read whose large reply waits for the end of a rush; see Hub::IsInRush.
+  uint64_t delayed_until_ms_ = 0;  // 0: the present job has not been delayed.
   Batch batch_;
   std::shared_ptr<ReplicaWait> wait_;  // Set while WAIT blocks.
   uint64_t wait_until_ms_ = 0;
   std::string output_;
   std::string writing_;
-  size_t counted_bytes_ = 0;  // Its part of Statistics::buffer_bytes.
+  std::string last_error_;  // Waits for the earlier replies.
+  bool ends_with_error_ = false;
+  bool awaits_room_ = false;  // In the budget. Until then, the session neither reads nor runs commands.
   bool has_input_ended_ = false;
   bool is_ending_ = false;   // No further request runs.
   bool is_aborted_ = false;  // No further reply is sent, either.

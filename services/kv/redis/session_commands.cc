@@ -200,7 +200,9 @@ void Session::Watch(const Request& request, Reply* reply) {
     const Timestamp version = transaction.VersionOf(key);
     watched_bytes_ += sizeof(Job::WatchedKey) + key.size();
     watched_.push_back({std::move(key), version});
-    if (watched_bytes_ > options.RequestBytesMax()) return Abort("it watches too many keys");
+    if (watched_bytes_ > options.RequestBytesMax())
+      return Abort(
+          absl::StrCat("the watched keys take more than the allowed ", options.RequestBytesMax(), " bytes"));
   }
   if (!transaction.status().ok()) return reply->Error(ErrorText(transaction.status()));
   reply->Ok();
@@ -248,8 +250,10 @@ void Session::Subscribe(const Request& request, Reply* reply) {
     const absl::Status room = hub_->notifications()->CheckRoom(id_, absl::MakeConstSpan(request).subspan(1));
     if (!room.ok()) return reply->Error(ErrorText(room));
   }
-  for (size_t i = 1; i < request.size(); ++i) {
+  for (size_t i = 1; i < request.size() && !is_ending_; ++i) {
     if (names.insert(request[i]).second) topic_bytes_ += kBytesForATopic + 2 * request[i].size();
+    if (const size_t bytes_max = hub_->options().RequestBytesMax(); topic_bytes_ > bytes_max)
+      Abort(absl::StrCat("the subscriptions take more than the allowed ", bytes_max, " bytes"));
     hub_->notifications()->Subscribe(id_, kTopic, request[i], &turn_work_bytes_);
     ReplySubscription("subscribe", kTopic, &request[i], subscriptions(), reply);
   }
@@ -382,7 +386,7 @@ std::string Session::Describe() const {
       "id=", id_, " addr=", address, " name=", name_, " age=", (MonotonicMs() - started_ms_) / 1000,
       " db=", database_, " sub=", topics_[0].size(), " psub=", topics_[1].size(),
       " multi=", queue_ ? static_cast<int64_t>(queue_->job.invocations.size()) : -1,
-      " tot-mem=", counted_bytes_, " user=", caller_ ? caller_->identity.name : "",
+      " tot-mem=", account_.bytes(), " user=", caller_ ? caller_->identity.name : "",
       " resp=", static_cast<int>(version_), " lib-name=", library_name_, " lib-ver=", library_version_, "\n");
 }
 

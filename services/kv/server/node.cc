@@ -363,7 +363,7 @@ void Node::CreateRedisServer() {
   options.driver = driver_.get();
   options.store = storage_.get();
   options.value_bytes_max = settings_.value_bytes_max;
-  options.buffer_bytes_max = settings_.memory_bytes_max / 4;
+  options.budget = server_->unread_answers()->budget();
   if (token_gate_ != nullptr) options.gate = token_gate_->gate();
   if (tls_ != nullptr) options.gate = tls_->gate();
   redis_server_ = std::make_shared<redis::Server>(std::move(options), tls_.get(), server_->guard());

@@ -162,8 +162,9 @@ grpc::ServerUnaryReactor* AwaitSession(NodeContext* node_context, grpc::Callback
 template <typename Call, typename Read>
 void AnswerRead(NodeContext* node_context, std::unique_ptr<Call> call, const Read& read) {
   const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
-  const absl::Status status = read(call->request(), call->response());
+  absl::Status status = read(call->request(), call->response());
   node_context->driver()->requests()->RecordSince(began);
+  if (status.ok()) status = call->CheckRoom();
   if (!status.ok()) return Call::Fail(std::move(call), status);
   Call::Answer(std::move(call));
 }

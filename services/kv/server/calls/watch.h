@@ -45,8 +45,9 @@ class WatchStream : public grpc::ServerWriteReactor<grpc::ByteBuffer>,
   static std::shared_ptr<WatchStream> Make(CallContext* node_context, grpc::CallbackServerContext* context,
                                            std::function<void()> on_change, std::function<void()> on_done);
 
-  // True if the stream can send the next message: the previous one has been sent and the call has not ended.
-  bool IsReady() const { return lifecycle_.IsIdle(); }
+  // True if the stream can send the next message: the previous one has been sent, the call has not ended,
+  // and the server has room for it. The return of room does not wake the pump.
+  bool IsReady() const { return lifecycle_.IsIdle() && node_context_->HasRoom(); }
   // True once either side has ended the call. A write in progress may still delay the end.
   bool IsOver() const { return lifecycle_.IsClosing(); }
   // True once Finish has been called.

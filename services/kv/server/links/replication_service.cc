@@ -41,6 +41,7 @@ class InboundStream : public SyncReactor {
   // Call it first. Sends the initial metadata at once, so that the peer knows that it is connected.
   void Begin(std::shared_ptr<InboundStream> self) {
     self_ = std::move(self);
+    if (node_id_) protection_ = node_context_->ProtectLink(*context_);
     StartSendInitialMetadata();
     Read();
   }
@@ -111,6 +112,7 @@ class InboundStream : public SyncReactor {
     if (!message.ok()) return Close(message.status());
     if (absl::Status denied = authorizer_.Check(absl::Now()); !denied.ok()) return Close(denied);
     if (absl::Status status = CheckSender(*message); !status.ok()) return Close(status);
+    if (protection_ == nullptr) protection_ = node_context_->ProtectLink(*context_);
     node_context_->CountAnswer(*context_);
     message_ = *std::move(message);
     message_.reached_at = reached_at_;
@@ -167,9 +169,10 @@ class InboundStream : public SyncReactor {
   std::string reached_at_;                 // The address at which the peer has reached this node.
   security::StreamAuthorizer authorizer_;  // Used by the read in progress.
   std::shared_ptr<InboundStream> self_;
-  grpc::ByteBuffer request_;   // The message of the read in progress.
-  SyncMessage message_;        // The latest message that was read.
-  grpc::ByteBuffer response_;  // The message of the write in progress.
+  std::shared_ptr<void> protection_;  // Without a certificate, it begins with the first valid message.
+  grpc::ByteBuffer request_;          // The message of the read in progress.
+  SyncMessage message_;               // The latest message that was read.
+  grpc::ByteBuffer response_;         // The message of the write in progress.
   StreamLifecycle lifecycle_;
 
   absl::Mutex mutex_;
