@@ -1,6 +1,7 @@
 #include "services/storage/compactor.h"
 
 #include <algorithm>
+#include <memory>
 #include <utility>
 #include <vector>
 
@@ -18,9 +19,8 @@ constexpr uint64_t kDeletionBytes = 256;
 constexpr uint64_t kMeasuredWrites = 256;
 constexpr uint64_t kWritesPerSampleMax = 256;
 constexpr int kPauseFactor = 9;
-// RocksDB compacts at most 25 files of 64 MiB at once, before it deletes the old files.
-constexpr uint64_t kCompactionBytesMax = uint64_t{2} << 30;
-constexpr uint64_t kSpareDiskBytes = uint64_t{64} << 20;
+// Stays free for the commits during a compaction.
+constexpr uint64_t kCommitRoomBytes = uint64_t{1} << 20;
 
 uint64_t PropertyOf(rocksdb::DB* db, const std::string& name) {
   uint64_t value = 0;
@@ -34,6 +34,31 @@ std::vector<uint64_t> TableNumbers(rocksdb::DB* db) {
   std::vector<uint64_t> numbers;
   for (const rocksdb::LiveFileMetaData& table : tables) numbers.push_back(table.file_number);
   return numbers;
+}
+
+// The most that a flush (kMemtableTier) or a compaction (kReadAllTier) writes before it deletes old files.
+uint64_t RoomFor(rocksdb::DB* db, rocksdb::ReadTier tier) {
+  const uint64_t memtable_bytes = PropertyOf(db, rocksdb::DB::Properties::kCurSizeAllMemTables);
+  if (tier == rocksdb::kMemtableTier) return memtable_bytes;
+  return std::min(memtable_bytes + PropertyOf(db, rocksdb::DB::Properties::kLiveSstFilesSize),
+                  Compactor::kRoomBytesMax);
+}
+
+// A flush or compaction that fills the disk would stop all writes. If other files have taken its room, it
+// still fits once enough is deleted, because it copies only the data that can be read.
+bool HasRoom(rocksdb::DB* db, const std::string& directory, rocksdb::ReadTier tier) {
+  constexpr uint64_t kEntryBytes = 24;  // Its header, and its share of the index and the filter.
+  const uint64_t free_bytes = FreeBytes(directory).value_or(0);
+  if (free_bytes > kCommitRoomBytes + RoomFor(db, tier)) return true;
+  if (PropertyOf(db, rocksdb::DB::Properties::kNumSnapshots) > 0) return false;
+  rocksdb::ReadOptions options;
+  options.read_tier = tier;
+  options.fill_cache = false;
+  const std::unique_ptr<rocksdb::Iterator> entry(db->NewIterator(options));
+  uint64_t bytes = kCommitRoomBytes;
+  for (entry->SeekToFirst(); entry->Valid() && bytes < free_bytes; entry->Next())
+    bytes += kEntryBytes + entry->key().size() + entry->value().size();
+  return entry->status().ok() && bytes < free_bytes;
 }
 
 }  // namespace
@@ -65,14 +90,38 @@ void Compactor::NoteWrite(const rocksdb::SliceParts& key, std::optional<size_t> 
   if (old.size() > 2 * value_bytes.value_or(0)) uncommitted_bytes_ += writes_per_sample * old.size();
 }
 
-void Compactor::NoteCommit() {
+void Compactor::NoteCommit(uint64_t bytes) {
+  changed_bytes_ += bytes + uncommitted_bytes_;
   garbage_bytes_ += std::exchange(uncommitted_bytes_, 0);
   new_bytes_ += std::exchange(uncommitted_new_bytes_, 0);
+  if (!is_full_) return;
+  absl::MutexLock lock(&mutex_);
+  is_urgent_ = changed_bytes_ >= kGarbageBytesMin;
+  const auto is_idle = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return !is_reclaiming_; };
+  // Lets about 1 MB per second pass.
+  mutex_.AwaitWithTimeout(absl::Condition(&is_idle),
+                          std::min(absl::Microseconds(bytes), absl::Milliseconds(500)));
+}
+
+// A running compaction has already taken an unknown part of its room, so the previous result stays if it can.
+uint64_t Compactor::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
+  using Properties = rocksdb::DB::Properties;
+  const uint64_t least_bytes = free_bytes - std::min(free_bytes, RoomFor(db_, rocksdb::kReadAllTier));
+  const bool is_busy =
+      PropertyOf(db_, Properties::kNumRunningCompactions) + PropertyOf(db_, Properties::kNumRunningFlushes) >
+      0;
+  spare_bytes_ = is_busy ? std::clamp(spare_bytes_, least_bytes, free_bytes) : least_bytes;
+  const uint64_t usable_bytes = spare_bytes_ - std::min(spare_bytes_, is_full_ ? reserve_bytes / 16 : 0);
+  is_full_ = usable_bytes < reserve_bytes;
+  return usable_bytes;
 }
 
 bool Compactor::Sleep(absl::Duration duration) {
   absl::MutexLock lock(&mutex_);
-  return !mutex_.AwaitWithTimeout(absl::Condition(&stopped_), duration);
+  const auto is_called = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return stopped_ || is_urgent_; };
+  mutex_.AwaitWithTimeout(absl::Condition(&is_called), duration);
+  is_urgent_ = false;
+  return !stopped_;
 }
 
 bool Compactor::ShouldCompact(uint64_t garbage_bytes) const {
@@ -82,10 +131,7 @@ bool Compactor::ShouldCompact(uint64_t garbage_bytes) const {
   // A compaction keeps everything that an open snapshot can read, such as that of a backup.
   const auto snapshot_unix_s = static_cast<int64_t>(PropertyOf(db_, Properties::kOldestSnapshotTime));
   if (snapshot_unix_s != 0 && snapshot_unix_s + 1 < absl::ToUnixSeconds(absl::Now())) return false;
-  // A compaction that fills the disk would stop all writes.
-  const uint64_t needed_bytes = std::min(table_bytes, kCompactionBytesMax) +
-                                PropertyOf(db_, Properties::kCurSizeAllMemTables) + kSpareDiskBytes;
-  return FreeBytes(directory_).value_or(0) > needed_bytes;
+  return HasRoom(db_, directory_, rocksdb::kReadAllTier);
 }
 
 // CompactRange first finds the lowest level with data. If RocksDB then moves a table further down by itself,
@@ -100,6 +146,23 @@ void Compactor::CompactAll() {
   const std::vector<uint64_t> after = TableNumbers(db_);
   if (absl::c_find_first_of(after, before) == after.end()) return;
   db_->CompactRange(options, nullptr, nullptr).PermitUncheckedError();
+}
+
+// Does not rely on the estimate of the garbage, which omits small values and all before the latest start.
+void Compactor::Reclaim() {
+  if (changed_bytes_.exchange(0) == 0) return;
+  const auto set_reclaiming = [this](bool is_reclaiming) {
+    absl::MutexLock lock(&mutex_);
+    is_reclaiming_ = is_reclaiming;
+  };
+  set_reclaiming(true);
+  const bool has_snapshot = PropertyOf(db_, rocksdb::DB::Properties::kNumSnapshots) > 0;
+  const bool has_room = HasRoom(db_, directory_, rocksdb::kMemtableTier) &&
+                        db_->Flush(rocksdb::FlushOptions()).ok() &&
+                        HasRoom(db_, directory_, rocksdb::kReadAllTier);
+  if (has_room) CompactAll();
+  if (!has_room || has_snapshot) ++changed_bytes_;  // Tries again after the pause.
+  set_reclaiming(false);
 }
 
 // Ignores errors, because the next commit reports them.
@@ -118,7 +181,9 @@ void Compactor::Run() {
     if (growth_bytes == 0) garbage_bytes_ += std::exchange(postponed_bytes, 0);
     const uint64_t bytes = garbage_bytes_;
     const bool is_growing = bytes != std::exchange(previous_bytes, bytes);
-    if (bytes >= kGarbageBytesMin && ShouldCompact(bytes)) {
+    if (is_full_) {
+      Reclaim();
+    } else if (bytes >= kGarbageBytesMin && ShouldCompact(bytes)) {
       CompactAll();
       garbage_bytes_ -= bytes;
       previous_bytes = flushed_bytes = 0;

@@ -29,9 +29,13 @@ namespace lamppost::kv {
 // New keys make RocksDB compact by itself. So garbage that comes with a steady flow of new keys, such as
 // expired sessions, counts only once that flow ends.
 //
-// Ignores less than 4 MiB, and works at most a tenth of the time. Has a thread of its own.
+// Ignores less than 4 MiB, and works at most a tenth of the time. On a full disk, however, it compacts after
+// any write, and without a pause after many. Has a thread of its own.
 class Compactor {
  public:
+  // A compaction needs room for a copy of the store, or of a part of this size.
+  static constexpr uint64_t kRoomBytesMax = 500'000'000;
+
   // The database must outlive the compactor. interval: between two checks of the garbage.
   Compactor(rocksdb::DB* db, std::string directory, absl::Duration interval);
   // Aborts a compaction in progress.
@@ -41,13 +45,19 @@ class Compactor {
 
   // Call it before a key of the data is written. value_bytes: unset for a deletion. Committing thread only.
   void NoteWrite(const rocksdb::SliceParts& key, std::optional<size_t> value_bytes);
-  // Call it after the noted writes have been committed. Committing thread only.
-  void NoteCommit();
+  // Call it after the noted writes have been committed. While a full disk is being compacted, it blocks for
+  // up to half a second, so that deletions do not use up the room. Committing thread only.
+  void NoteCommit(uint64_t bytes);
+  // Returns how many of the free bytes compactions do not need. The disk counts as full while that is less
+  // than reserve_bytes. The result is then lower by a 16th of the reserve, so that the state does not flap.
+  // Committing thread only.
+  uint64_t CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes);
 
  private:
   void Run();
   void CompactAll();
-  // Returns false once the compactor is being destroyed.
+  void Reclaim();
+  // Returns false once the compactor is being destroyed. Ends early if a full disk is worth compacting.
   bool Sleep(absl::Duration duration);
   bool ShouldCompact(uint64_t garbage_bytes) const;
 
@@ -60,7 +70,12 @@ class Compactor {
   std::atomic<uint64_t> new_bytes_{0};  // Of new keys, since the latest check.
   std::atomic<uint64_t> writes_{0};     // Since the latest check.
   std::atomic<uint64_t> garbage_bytes_{0};
+  uint64_t spare_bytes_ = 0;  // At the latest CheckSpace. Committing thread only.
+  std::atomic<bool> is_full_{false};
+  std::atomic<uint64_t> changed_bytes_{0};  // Written or deleted since the latest Reclaim.
   absl::Mutex mutex_;
+  bool is_urgent_ ABSL_GUARDED_BY(mutex_) = false;  // The disk is full, and much has changed.
+  bool is_reclaiming_ ABSL_GUARDED_BY(mutex_) = false;
   bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread thread_;
 };

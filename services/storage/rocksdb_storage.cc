@@ -191,6 +191,7 @@ rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& o
       /*sliding_window_size=*/16384, /*deletion_trigger=*/15000));
   // The tables of a flush are soon compacted, so compressing them would only cost time.
   db.compression_per_level = {rocksdb::kNoCompression, BestCompression()};
+  db.max_compaction_bytes = Compactor::kRoomBytesMax / 4 * 3;  // RocksDB may exceed it by a table or two.
   db.max_background_jobs = 2;
   db.max_open_files = std::min(options.open_files_max, static_cast<int>(DescriptorsMax() / 8));
   db.bytes_per_sync = uint64_t{1} << 20;  // Avoids one large burst of writes at the end of a flush.
@@ -427,7 +428,7 @@ absl::Status RocksDbStorage::Commit(const WriteBatch& batch, Durability durabili
   const rocksdb::Status status = db_->Write(options, &write_batch_);
   if (is_marked_ && status.ok()) mark_->End(db_->GetLatestSequenceNumber());
   if (status.ok()) RecordLogEnd(durability);
-  compactor_->NoteCommit();
+  compactor_->NoteCommit(write_batch_.GetDataSize());
   if (write_batch_.GetDataSize() > kKeptBatchBytesMax) write_batch_ = rocksdb::WriteBatch();
   return FinishWrite(status);
 }
@@ -521,6 +522,10 @@ absl::Status RocksDbStorage::CheckTables(Pace* pace) const {
     if (absl::IsCancelled(result) || absl::IsDataLoss(result)) break;
   }
   return result;
+}
+
+uint64_t RocksDbStorage::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
+  return compactor_->CheckSpace(free_bytes, reserve_bytes);
 }
 
 void RocksDbStorage::StopCompactions() {

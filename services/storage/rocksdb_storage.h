@@ -158,6 +158,9 @@ class RocksDbStorage : public Storage {
   // for them. Thread-safe.
   void StopCompactions();
 
+  // As Compactor::CheckSpace. Committing thread only.
+  uint64_t CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes);
+
   // Cheap, but may block while RocksDB holds its mutex. Thread-safe.
   RocksDbFacts Facts() const;
   // Estimates the size of keys and values on disk. Cheap. Thread-safe.
