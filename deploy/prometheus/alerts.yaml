@@ -30,7 +30,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} rejects all writes: {{ $labels.reason }}"
+          summary: "{{ $labels.instance }} rejects writes: {{ $labels.reason }}"
       - alert: LamppostPeerUnreachable
         expr: lamppost_kv_peer_health{health="unreachable"} == 1
         for: 2m

@@ -62,7 +62,7 @@ tests:
         alertname: LamppostWritesRefused
         exp_alerts:
           - exp_labels: {severity: critical, job: lamppost-kv, instance: "a:1", reason: DISK_FULL}
-            exp_annotations: {summary: "a:1 rejects all writes: DISK_FULL"}
+            exp_annotations: {summary: "a:1 rejects writes: DISK_FULL"}
   - name: LamppostWritesRefused stays quiet
     interval: 1m
     input_series:

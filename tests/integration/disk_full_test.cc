@@ -1,5 +1,5 @@
 // A full disk: the node rejects writes with a reason, reads continue, and replication waits. Everything
-// recovers when there is room again.
+// recovers when there is room again. tests/redis/health_test.py tests deletions and the health checks.
 #include <sys/stat.h>
 
 #include <filesystem>
@@ -64,16 +64,16 @@ class DiskFull : public ::testing::Test {
 absl::Status* DiskFull::mounts_ = nullptr;
 
 TEST_F(DiskFull, RejectsWritesButServesReadsUntilThereIsSpace) {
-  FillDiskLeaving(kReserveBytes / 2);
+  FillDiskLeaving(kReserveBytes / 8);
   ASSERT_OK(WaitRefusal("DISK_FULL"));
   const auto before = cluster_->client("C")->Status();
   const absl::Status refused = cluster_->client("C")->Put("x", "10").status();
   EXPECT_EQ(refused.code(), absl::StatusCode::kResourceExhausted) << refused;
   EXPECT_EQ(ReasonOf(refused), "DISK_FULL");
   EXPECT_TRUE(RetryDelayMs(refused).has_value());
-  EXPECT_EQ(cluster_->client("C")->Delete("before").status().code(), absl::StatusCode::kResourceExhausted);
   EXPECT_EQ(cluster_->client("C")->Text("before"), "1");
-  EXPECT_TRUE(cluster_->client("C")->IsServing());
+  EXPECT_OK(
+      WaitFor("C to be unhealthy", absl::Seconds(20), [&] { return !cluster_->client("C")->IsServing(); }));
 
   // The other nodes continue, keep nothing in memory for C, and know that it lags.
   ASSERT_OK(cluster_->client("A")->Fill("missed", 5000, std::string(200, 'v')));
@@ -123,7 +123,7 @@ TEST_F(DiskFull, ServesReadsAfterARestart) {
   ASSERT_OK(WaitRefusal("DISK_FULL"));
   cluster_->node("C")->Kill();
   ASSERT_OK(cluster_->node("C")->Start());
-  EXPECT_EQ(cluster_->client("C")->Text("before"), "1");
+  EXPECT_OK(cluster_->WaitText("C", "before", "1", absl::Seconds(20)));
   ASSERT_OK(WaitRefusal("DISK_FULL"));
   EXPECT_EQ(ReasonOf(cluster_->client("C")->Put("x", "10").status()), "DISK_FULL");
   FreeDisk();

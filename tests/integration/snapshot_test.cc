@@ -35,6 +35,13 @@ Finished Save(Node* node, const std::string& file) {
   return RunLamppost({"--node", node->address(), "-o", "json", "snapshot", "save", file});
 }
 
+// Leaves only A running. It saves snapshots because it has once reached its peers.
+absl::Status StartAsSurvivor(Cluster* cluster) {
+  const absl::Status status = cluster->StartAll();
+  for (const char* id : {"B", "C"}) cluster->node(id)->Kill();
+  return status;
+}
+
 // The values in a snapshot file, by key.
 class Content : public kv::SnapshotSink {
  public:
@@ -267,7 +274,7 @@ TEST_F(Snapshot, CopyOfARunningNodeRejectsWrites) {
 }
 
 TEST_F(Snapshot, RestoresIntoASeparateCluster) {
-  ASSERT_OK(cluster_.node("A")->Start());
+  ASSERT_OK(StartAsSurvivor(&cluster_));
   ASSERT_OK(cluster_.client("A")->Put("x", "10").status());
   ASSERT_EQ(Save(cluster_.node("A"), file_).exit_code, 0);
   const std::string directory = NewTestPath("copy");
@@ -285,7 +292,7 @@ TEST_F(Snapshot, RestoresIntoASeparateCluster) {
 }
 
 TEST_F(Snapshot, RejectsDamagedFilesWithoutCreatingData) {
-  ASSERT_OK(cluster_.node("A")->Start());
+  ASSERT_OK(StartAsSurvivor(&cluster_));
   ASSERT_OK(cluster_.client("A")->Fill("key", 2000, std::string(300, 'v')));
   ASSERT_EQ(Save(cluster_.node("A"), file_).exit_code, 0);
   const std::string sound = ReadFile(file_);
@@ -315,7 +322,7 @@ TEST_F(Snapshot, RejectsDamagedFilesWithoutCreatingData) {
 }
 
 TEST_F(Snapshot, SaveAndRestoreDoNotOverwriteExistingData) {
-  ASSERT_OK(cluster_.node("A")->Start());
+  ASSERT_OK(StartAsSurvivor(&cluster_));
   ASSERT_OK(cluster_.client("A")->Put("x", "10").status());
   ASSERT_EQ(Save(cluster_.node("A"), file_).exit_code, 0);
   const Finished refused = RunLamppost(
@@ -334,7 +341,7 @@ TEST_F(Snapshot, SaveAndRestoreDoNotOverwriteExistingData) {
 }
 
 TEST_F(Snapshot, FailsIfTheNodeIsBehindTheSession) {
-  ASSERT_OK(cluster_.node("A")->Start());
+  ASSERT_OK(StartAsSurvivor(&cluster_));
   kv::v1::SnapshotRequest request;
   auto* entry = request.mutable_session()->add_version_vector();
   entry->mutable_origin()->set_node_id("Z");
@@ -351,7 +358,7 @@ TEST_F(Snapshot, FailsIfTheNodeIsBehindTheSession) {
 TEST_F(Snapshot, RejectsCallsOverTheLimit) {
   constexpr int kCallsMax = 4;
   constexpr size_t kKeys = 16'000;
-  ASSERT_OK(cluster_.node("A")->Start());
+  ASSERT_OK(StartAsSurvivor(&cluster_));
   // Far more than can be in transit to a client that does not read.
   ASSERT_OK(cluster_.client("A")->Fill("key", kKeys, std::string(2000, 'v')));
   std::vector<std::unique_ptr<SnapshotCall>> snapshots;

@@ -37,9 +37,13 @@ bool FillDisk(World* world, const Strike& strike) {
   if (!world->node(strike.node)->IsUp()) return false;
   world->Struck(strike.fault);
   world->Note(absl::StrCat("the disk of ", NodeId(strike.node), " is full"));
+  // The random duration also chooses how much of the reserve is left.
+  constexpr kv::Exempt kExempt[] = {kv::Exempt::kDeletions, kv::Exempt::kNothing,
+                                    kv::Exempt::kDeletionsAndPeers};
   world->node(strike.node)
       ->SetDiskFull(
-          MakeRetryableError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "the disk is full", 1000));
+          MakeRetryableError(absl::StatusCode::kResourceExhausted, "DISK_FULL", "the disk is full", 1000),
+          kExempt[strike.for_ms % 3]);
   world->scheduler()->AfterMs(strike.for_ms,
                               [world, strike] { world->node(strike.node)->SetDiskFull(std::nullopt); });
   return true;

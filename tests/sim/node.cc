@@ -195,7 +195,7 @@ absl::Status Node::Start() {
   peer_jumps_.emplace();
   links_.clear();
   wake_us_ = UINT64_MAX;
-  if (disk_full_) replica_->RefuseWrites(disk_full_);
+  if (disk_full_) replica_->RefuseWrites(disk_full_, exempt_);
   env_.observer->OnStarted(index_);
   const uint64_t delay_ms = replica_->StartDelayMs(WallUs());
   first_group_us_ = env_.scheduler->now_us() + 1000 * delay_ms;
@@ -279,9 +279,11 @@ void Node::ExchangeDisk(std::unique_ptr<Disk> disk) {
   env_.observer->OnDiskExchanged(index_);
 }
 
-void Node::SetDiskFull(std::optional<absl::Status> refusal) {
+void Node::SetDiskFull(std::optional<absl::Status> refusal, kv::Exempt exempt) {
+  exempt_ = exempt;
   disk_full_ = std::move(refusal);
-  WhenRunning([this] { Enqueue([this](kv::Replica* replica) { replica->RefuseWrites(disk_full_); }); });
+  WhenRunning(
+      [this] { Enqueue([this](kv::Replica* replica) { replica->RefuseWrites(disk_full_, exempt_); }); });
 }
 
 // ---- Inputs

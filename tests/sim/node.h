@@ -98,7 +98,7 @@ class Node : public Endpoint {
   void SlowDisk(uint64_t extra_us) { slow_disk_us_ = extra_us; }
   // Makes the replica reject all writes with this status, like the server when disk space runs low.
   // std::nullopt ends this.
-  void SetDiskFull(std::optional<absl::Status> refusal);
+  void SetDiskFull(std::optional<absl::Status> refusal, kv::Exempt exempt = kv::Exempt::kNothing);
 
   // Handles a client's request.
   void OnRequest(Request request);
@@ -220,6 +220,7 @@ class Node : public Endpoint {
   std::vector<PeerLink> links_;  // By peer.
   std::optional<Trap> trap_;
   std::optional<absl::Status> disk_full_;
+  kv::Exempt exempt_ = kv::Exempt::kNothing;  // While the disk is full.
 };
 
 // Whether the disk contains a record of this node as a member.

@@ -13,6 +13,7 @@
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/state_judge.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/kv/driver/outbox.h"
@@ -23,6 +24,7 @@ namespace lamppost::kv {
 namespace {
 
 constexpr uint64_t kDiskCheckMs = 200;
+constexpr uint64_t kDiskCheckBytes = uint64_t{256} << 10;
 // While clients write, the reader pauses for this many times as long as its latest read had to wait for the
 // processor or the disk, and its data for the driver's thread. So it uses what the clients leave over.
 constexpr double kReaderPauseFactor = 10;
@@ -36,7 +38,8 @@ absl::Status Overloaded() {
 absl::Status DiskFull(uint64_t free_bytes, uint64_t reserve_bytes) {
   return MakeRetryableError(
       absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
-      absl::StrCat("the disk is full: ", free_bytes, " bytes are free, ", reserve_bytes, " are reserved"),
+      absl::StrCat("the disk is full: ", free_bytes, " bytes are free, but the node needs ", reserve_bytes,
+                   " and room to compact; delete keys, or enlarge the volume"),
       1000);
 }
 
@@ -103,6 +106,7 @@ Driver::~Driver() {
 
 absl::Status Driver::Start() {
   absl::SleepFor(absl::Milliseconds(replica_->StartDelayMs(UnixUs())));
+  judge_ = std::make_unique<StateJudge>(replica_, MonotonicMs());
   replica_->Begin(MonotonicMs(), UnixUs());
   if (absl::Status status = Commit(replica_->TakeOutput()); !status.ok()) return status;
   thread_ = std::thread([this] { Run(); });
@@ -179,6 +183,10 @@ absl::Status Driver::PostCall(Task task) {
 void Driver::PostBetweenGroups(Task task) {
   absl::MutexLock lock(&mutex_);
   if (!stopping_) between_groups_.push_back(std::move(task));
+}
+
+void Driver::ReportDamage() {
+  Post([this](Replica*) { judge_->ReportDamage(); });
 }
 
 void Driver::RunBetweenGroups() {
@@ -324,7 +332,8 @@ void Driver::Finish() {
 void Driver::RunGroup(absl::Span<Input>* inputs) {
   RunBetweenGroups();
   const uint64_t now_ms = MonotonicMs();
-  if (now_ms >= next_disk_check_ms_) {
+  if (now_ms >= next_disk_check_ms_ || meter_.committed_bytes >= next_disk_check_bytes_) {
+    next_disk_check_bytes_ = meter_.committed_bytes + kDiskCheckBytes;
     next_disk_check_ms_ = now_ms + kDiskCheckMs;
     CheckDisk();
   }
@@ -384,6 +393,7 @@ absl::Status Driver::Commit(const Output& output) {
     meter_.committed_bytes.fetch_add(output.batch.bytes(), std::memory_order_relaxed);
   }
   readiness_.store(replica_->readiness(), std::memory_order_release);
+  state_.store(judge_->Update(MonotonicMs(), output.answers), std::memory_order_release);
   published_.SetLists(replica_->floors(), replica_->data_state().dictionary.origins);
   published_.SetLastWrites(last_writes);
   published_.Publish(replica_->version_vector());
@@ -403,7 +413,10 @@ void Driver::Dispatch(Output output) {
   if (!output.damage.ok() && options_.on_damage) options_.on_damage(output.damage);
   if (options_.on_trace && !output.trace.points.empty()) options_.on_trace(output);
   for (OutgoingMessage& outgoing : output.messages) outbox_->Send(outgoing.peer, std::move(outgoing.message));
-  for (const OutgoingAnswer& outgoing : output.answers) outbox_->SendAnswer(outgoing);
+  for (OutgoingAnswer& outgoing : output.answers) {
+    outgoing.answer.fitness = judge_->fitness();
+    outbox_->SendAnswer(outgoing);
+  }
   std::vector<WriteWaiter*> waiters;
   waiters.reserve(output.replies.size());
   const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
@@ -444,19 +457,30 @@ void Driver::FailWaiters(const absl::Status& why) {
   waiters_.clear();
 }
 
+// | less than                          | the node stores only                              |
+// | the reserve is spare               | deletions, and the writes of its peers            |
+// | a quarter of the reserve is spare  | deletions                                         |
+// | a 32nd of the reserve is even free | nothing, because a failed commit ends the process |
 void Driver::CheckDisk() {
   if (options_.data_directory.empty() || failed_) return;
   const absl::StatusOr<uint64_t> free_bytes = FreeBytes(options_.data_directory);
   if (!free_bytes.ok()) return;  // Keeps the result of the previous check.
   meter_.disk_free_bytes.store(*free_bytes, std::memory_order_relaxed);
-  const bool full = *free_bytes < options_.disk_reserve_bytes;
+  const std::optional<absl::Status> refusal = replica_->WriteRefusal();
+  if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
+  const uint64_t spare_bytes = options_.spare_bytes ? options_.spare_bytes(*free_bytes) : *free_bytes;
+  const bool full = spare_bytes < options_.disk_reserve_bytes;
   if (full != disk_full_) {
     Log(full ? LogLevel::kError : LogLevel::kInfo,
-        full ? "the disk is full: rejecting writes" : "the disk has free space again: accepting writes",
+        full ? "the disk is full: rejecting writes except deletions"
+             : "the disk has free space again: accepting writes",
         {{"free_bytes", *free_bytes}, {"reserve_bytes", options_.disk_reserve_bytes}});
   }
   if (full) {
-    replica_->RefuseWrites(DiskFull(*free_bytes, options_.disk_reserve_bytes));
+    Exempt exempt = Exempt::kDeletionsAndPeers;
+    if (spare_bytes < options_.disk_reserve_bytes / 4) exempt = Exempt::kDeletions;
+    if (*free_bytes < options_.disk_reserve_bytes / 32) exempt = Exempt::kNothing;
+    replica_->RefuseWrites(DiskFull(*free_bytes, options_.disk_reserve_bytes), exempt);
   } else if (disk_full_) {
     replica_->RefuseWrites(std::nullopt);
   }

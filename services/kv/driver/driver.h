@@ -29,6 +29,7 @@
 #include "services/common/error.h"
 #include "services/common/host.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/key_events.h"
 #include "services/kv/core/value/version_vector.h"
@@ -42,6 +43,7 @@ namespace lamppost::kv {
 // Only declared, so that a change of replication does not recompile the Redis port.
 class Outbox;
 class Replica;
+class StateJudge;
 struct Output;
 
 // Receives the result of a write. Done is called exactly once, on the driver's thread, and must not block.
@@ -80,10 +82,12 @@ struct DriverOptions {
   size_t group_inputs_max = 4096;                           // The maximum number of inputs in one commit.
   uint64_t group_bytes_max = uint64_t{4} << 20;             // Of its requests, and of its versions.
   std::string data_directory;                               // Monitored for free space. Empty: not monitored.
-  uint64_t disk_reserve_bytes = uint64_t{64} << 20;         // Writes are rejected while less is free.
+  uint64_t disk_reserve_bytes = uint64_t{64} << 20;         // Writes are rejected while less is spare.
   std::function<void(const absl::Status&)> on_fatal_error;  // Called after a failed commit: end the process.
   std::function<void(const absl::Status&)> on_damage;       // See Output::damage. Must not block.
   std::function<void(const Output&)> on_trace;              // For an output with a trace. Must not block.
+  // Returns how many of the free bytes the store does not need for itself. Empty: all.
+  std::function<uint64_t(uint64_t free_bytes)> spare_bytes;
   // Must call `send`, which sends this many answers. Lets the server combine them. May be empty.
   std::function<void(size_t replies, absl::FunctionRef<void()> send)> send_replies;
   // Called after each group, when its waiters have their results. Must not block. May be empty.
@@ -152,6 +156,11 @@ class Driver {
   // Switches the key events of DriverOptions::on_group on or off, at the latest for the next queued write.
   void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
 
+  // Reports that the store is damaged.
+  void ReportDamage();
+
+  // Whether clients should come to this node, as of the latest commit.
+  NodeState state() const { return state_.load(std::memory_order_acquire); }
   // Replica::readiness as of the latest commit.
   Readiness readiness() const { return readiness_.load(std::memory_order_acquire); }
   const DriverOptions& options() const { return options_; }
@@ -210,6 +219,7 @@ class Driver {
   PublishedVersionVectors published_;
   ReadClock read_clock_;
   std::atomic<Readiness> readiness_{Readiness::kStarting};
+  std::atomic<NodeState> state_{NodeState::kDecidingIncarnation};
   std::atomic<bool> reports_key_events_{false};
   DriverMeter meter_;
   RequestMeter requests_;
@@ -231,12 +241,14 @@ class Driver {
   bool reader_stopping_ ABSL_GUARDED_BY(reads_mutex_) = false;
 
   // Driver thread only.
+  std::unique_ptr<StateJudge> judge_;  // Set by Start.
   absl::flat_hash_map<ProposalId, AppliedWrite> waiters_;
   ProposalId next_proposal_ = 1;
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.
   uint64_t next_poll_ms_ = 0;
   uint64_t next_disk_check_ms_ = 0;
-  bool is_quiet_ = false;  // The outbox was quiet at the end of the latest group.
+  uint64_t next_disk_check_bytes_ = 0;  // Of DriverMeter::committed_bytes.
+  bool is_quiet_ = false;               // The outbox was quiet at the end of the latest group.
   bool disk_full_ = false;
   bool failed_ = false;
 

@@ -69,7 +69,7 @@ void Batch::RunScans() {
 absl::Status Batch::RunTurn(Entry* entry) {
   const Options& options = hub_->options();
   if (is_cancelled_) return absl::CancelledError();
-  if (absl::Status status = CheckReady(options.driver->readiness()); !status.ok()) return status;
+  if (absl::Status status = CheckState(options.driver->state(), Need::kKeys); !status.ok()) return status;
   const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
   if (entry->job.pause == nullptr) {
     auto [snapshot, unix_ms] = options.driver->read_clock().Snapshot(*options.store);

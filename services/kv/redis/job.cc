@@ -16,6 +16,16 @@ void Job::Add(const Command* command, Request request) {
   invocations.push_back({command, std::move(request)});
 }
 
+absl::Status Job::CheckAllowed(NodeState state) const {
+  if (state == NodeState::kServing) return absl::OkStatus();
+  if (!is_exec && invocations[0].command->name == "ping") return CheckState(state, Need::kHealth);
+  if (!UsesKeys()) return absl::OkStatus();
+  const bool reads_values = std::any_of(invocations.begin(), invocations.end(), [](const Invocation& each) {
+    return (each.command->FlagsFor(each.request) & Command::kReads) != 0 && each.command->keys.first != 0;
+  });
+  return CheckState(state, reads_values ? Need::kValues : Need::kKeys);
+}
+
 absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const Turn& turn, Reply* reply) {
   LAMPPOST_CHECK(!turn.end_ms || (flags & Command::kWrites) == 0, "a job that writes does not pause");
   const bool is_aborted =

@@ -11,6 +11,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "services/clock/clock.h"
+#include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/redis/command.h"
@@ -45,6 +46,8 @@ struct Job {
   std::unique_ptr<Pause> pause;
 
   void Add(const Command* command, Request request);
+  // Whether a node in this state runs the job. Errors as for CheckState.
+  absl::Status CheckAllowed(NodeState state) const;
   bool UsesKeys() const { return (flags & (Command::kReads | Command::kWrites)) != 0 || !watched.empty(); }
 
   // Runs the commands, and returns their writes. After an error, the caller must replace the reply.

@@ -268,6 +268,8 @@ void Session::Enqueue(const Command* command, Request request, Reply* reply) {
 }
 
 void Session::Run(Job job, Reply* reply) {
+  if (const absl::Status status = job.CheckAllowed(hub_->options().driver->state()); !status.ok())
+    return reply->Error(ErrorText(status));
   job.database = database_;
   const bool is_slow = (job.flags & (Command::kWrites | Command::kScans)) != 0;
   if (is_slow || (job.UsesKeys() && !batch_.empty())) {
@@ -277,20 +279,16 @@ void Session::Run(Job job, Reply* reply) {
     return;
   }
   const Options& options = hub_->options();
-  // Health checks use PING.
-  const bool needs_data = job.UsesKeys() || (!job.is_exec && job.invocations[0].command->name == "ping");
-  absl::Status status = needs_data ? CheckReady(options.driver->readiness()) : absl::OkStatus();
-  if (status.ok()) {
-    const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
-    const bool reads_several = job.UsesKeys() && (job.is_exec || job.invocations[0].request.size() > 2);
-    const ReadClock& clock = options.driver->read_clock();
-    const auto [snapshot, unix_ms] =
-        reads_several ? clock.Snapshot(*options.store) : TimedSnapshot{nullptr, clock.UnixMs()};
-    Transaction transaction(reads_several ? snapshot.get() : options.store, /*table=*/nullptr, unix_ms);
-    status = job.Run(&transaction, {options.store, hub_->cursors(), options.value_bytes_max}, reply).status();
-    turn_work_bytes_ += transaction.work_bytes();
-    if (job.UsesKeys()) options.driver->requests()->RecordSince(began);
-  }
+  const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
+  const bool reads_several = job.UsesKeys() && (job.is_exec || job.invocations[0].request.size() > 2);
+  const ReadClock& clock = options.driver->read_clock();
+  const auto [snapshot, unix_ms] =
+      reads_several ? clock.Snapshot(*options.store) : TimedSnapshot{nullptr, clock.UnixMs()};
+  Transaction transaction(reads_several ? snapshot.get() : options.store, /*table=*/nullptr, unix_ms);
+  const absl::Status status =
+      job.Run(&transaction, {options.store, hub_->cursors(), options.value_bytes_max}, reply).status();
+  turn_work_bytes_ += transaction.work_bytes();
+  if (job.UsesKeys()) options.driver->requests()->RecordSince(began);
   if (status.ok() && reply->bytes() > kLargeOutputBytes && job.UsesKeys() && delayed_until_ms_ == 0 &&
       hub_->IsInRush()) {
     reply->Clear();

@@ -97,7 +97,7 @@ std::vector<std::pair<absl::string_view, std::string>> InfoSections(const Hub& h
   for (const auto& [name, entry] : hub.commands()) calls += entry.calls;
   const auto blocked = std::count_if(hub.sessions().begin(), hub.sessions().end(),
                                      [](const auto& each) { return each.second->IsWaiting(); });
-  const bool is_loading = hub.options().driver->readiness() != Readiness::kReady;
+  const bool is_loading = hub.options().driver->state() != NodeState::kServing;
   return {
       {"Server", absl::StrCat("redis_version:", kRedisVersion,
                               "\nredis_mode:standalone\nprocess_id:", getpid(), "\ntcp_port:", hub.port(),
@@ -111,6 +111,7 @@ std::vector<std::pair<absl::string_view, std::string>> InfoSections(const Hub& h
       {"Replication", absl::StrCat("role:master\nconnected_slaves:", statistics.answering_peers.load())},
       {"Cluster", "cluster_enabled:0"},
       {"Lamppost", absl::StrCat("lamppost_version:", kVersion, "\nnode_id:", hub.options().node_id,
+                                "\nnode_state:", NameOf(hub.options().driver->state()),
                                 "\nmembers:", statistics.members.load())},
   };
 }
@@ -194,7 +195,7 @@ void Session::Watch(const Request& request, Reply* reply) {
   if (queue_) return reply->Error("ERR WATCH inside MULTI is not allowed");
   const Options& options = hub_->options();
   Transaction transaction(options.store, /*table=*/nullptr, options.driver->read_clock().UnixMs());
-  transaction.Fail(CheckReady(options.driver->readiness()));
+  transaction.Fail(CheckState(options.driver->state(), Need::kKeys));
   for (size_t i = 1; i < request.size() && transaction.status().ok(); ++i) {
     std::string key = StoredKey(database_, request[i]);
     const Timestamp version = transaction.VersionOf(key);
@@ -433,7 +434,7 @@ void Session::Info(const Request& request, Reply* reply) {
                     absl::StrReplaceAll(lines, {{"\n", "\r\n"}}), "\r\n");
   }
   const bool can_count =
-      hub_->options().driver->readiness() == Readiness::kReady && !MissingRight("info", Command::kReads);
+      CheckState(hub_->options().driver->state(), Need::kKeys).ok() && !MissingRight("info", Command::kReads);
   if (!can_count || (!wants_all && !names("keyspace"))) return reply->Verbatim(text);
   static constexpr Command kKeyspace = {"info", 2, Command::kReads | Command::kScans, {}, InfoWithKeyspace};
   absl::StrAppend(&text, text.empty() ? "" : "\r\n", "# Keyspace\r\n");

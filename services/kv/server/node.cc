@@ -1,7 +1,9 @@
 #include "services/kv/server/node.h"
 
 #include <algorithm>
+#include <filesystem>
 #include <string>
+#include <system_error>
 #include <utility>
 
 #include "absl/strings/escaping.h"
@@ -36,22 +38,6 @@ v1::PeerState ToProto(LinkState state) {
       return v1::PEER_STATE_REFUSED;
   }
   return v1::PEER_STATE_UNSPECIFIED;
-}
-
-const char* NameOf(NodeState state) {
-  switch (state) {
-    case NodeState::kDecidingIncarnation:
-      return "deciding";
-    case NodeState::kFilling:
-      return "filling";
-    case NodeState::kServing:
-      return "serving";
-    case NodeState::kNotAMember:
-      return "not_a_member";
-    case NodeState::kRemoved:
-      return "removed";
-  }
-  return "";
 }
 
 // The table files include replaced versions, and the estimate includes the latest writes.
@@ -137,20 +123,6 @@ namespace {
 // Enough for the largest Sync, which never splits the writes of one event.
 constexpr int kMessageBytesMax = 16 << 20;
 
-// How long after its start a node waits for missed writes before it attracts clients anyway. Longer than the
-// 30 s for which a DNS cache may hide the node's new address from its peers.
-constexpr uint64_t kCatchUpWaitMs = 45'000;
-
-// Whether the peer may have writes that this node lacks, and can be expected to send them.
-bool IsWorthWaitingFor(const Peer& peer, const Replica& replica) {
-  if (peer.is_retired()) return false;
-  // A link has no detail until its first attempt to connect has failed.
-  if (peer.link().state() == LinkState::kDown) return peer.link().detail().empty();
-  if (!peer.has_answered() || peer.last_refusal() != Refusal::kNone) return true;
-  return peer.report().content_hash != replica.data_state().hash.Total() &&
-         !peer.report().version_vector.IsCoveredBy(replica.version_vector());
-}
-
 // On Linux, a directory in memory that every process can use.
 constexpr char kMemoryDirectory[] = "/dev/shm";
 
@@ -177,6 +149,10 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage
   options.stability =
       settings.durability == Durability::kSync ? Stability::kAtEachCommit : Stability::kAtFlushes;
   options.tombstone_retention_ms = settings.tombstone_retention_ms;
+  // Deletions do not shrink the log, so it must not fill a small disk.
+  std::error_code error;
+  const uint64_t disk_bytes = std::filesystem::space(storage.directory(), error).capacity;
+  if (!error && disk_bytes > 0) options.log_bytes_max = std::min(options.log_bytes_max, disk_bytes / 64);
   // The node keeps several windows of new writes for slow peers.
   options.search_bytes_max = std::min<size_t>(options.search_bytes_max, settings.queued_bytes_max);
   options.window_bytes = std::min(options.window_bytes, settings.queued_bytes_max / 4);
@@ -260,11 +236,13 @@ absl::Status Node::Open() {
   driver_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   // The driver's thread starts after the server has been created.
   driver_options.send_replies = [this](size_t replies, auto send) { server_->SendTogether(replies, send); };
-  if (settings_.redis) {
-    driver_options.on_group = [this](const PeerCounts& peers, std::vector<KeyEvent> events) {
-      redis_server_->OnGroup(peers, std::move(events));
-    };
-  }
+  driver_options.spare_bytes = [this](uint64_t free_bytes) {
+    return storage_->CheckSpace(free_bytes, settings_.disk_reserve_bytes);
+  };
+  driver_options.on_group = [this](const PeerCounts& peers, std::vector<KeyEvent> events) {
+    UpdateHealth();
+    if (redis_server_ != nullptr) redis_server_->OnGroup(peers, std::move(events));
+  };
   Outbox* outbox = this;
   if (settings_.faults == FaultMode::kEnabled) {
     faults_ = std::make_unique<FaultyOutbox>(RandomNumber(), replica_.get(), outbox, [this](TracePoint mark) {
@@ -437,9 +415,7 @@ void Node::Poll(uint64_t now_ms) {
   ObserveActivity(now_ms);
   const uint64_t counter = replica_->clock()->now();
   had_events_ = counter != std::exchange(polled_counter_, counter);
-  const NodeState state = State();
-  UpdateHealth(state, now_ms);
-  if (environment_.on_alive) environment_.on_alive(state, now_ms);
+  if (environment_.on_alive) environment_.on_alive(driver_->state(), now_ms);
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
   links_->Poll(replica_->peers(), now_ms);
@@ -476,7 +452,7 @@ void Node::PollDamage(uint64_t now_ms) {
 
 // A node is quiet if no client is active and all members have the same data on stable storage.
 bool Node::IsQuiet(uint64_t ms) const {
-  const bool is_settled = State() == NodeState::kServing && replica_->Converged() &&
+  const bool is_settled = driver_->state() == NodeState::kServing && replica_->Converged() &&
                           replica_->Stable() >= replica_->data_state().max_write;
   const bool has_events = had_events_ || replica_->clock()->now() != polled_counter_;
   if (!is_settled || has_events || !replica_->held_replies().empty() || traces_->HasCallers()) return false;
@@ -502,7 +478,7 @@ std::function<void(const Replica&, v1::StatusResponse*)> Node::PrepareStatus(
 
 void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse* response) const {
   FillStatus(facts_, MonotonicMs(), *replica_, lags, response);
-  response->set_state(NameOf(State()));
+  response->set_state(NameOf(driver_->state()));
   if (faults_) response->set_link_faults(faults_->count());
   response->set_disk_free_bytes(driver_->meter().disk_free_bytes.load(std::memory_order_relaxed));
   if (settings_.clock == ClockKind::kHybrid) {
@@ -532,41 +508,19 @@ void Node::SavePeers(const v1::StatusResponse& status) {
   saved_peers_ = std::move(addresses);
 }
 
-NodeState Node::State() const {
-  if (replica_->local_state().removed) return NodeState::kRemoved;
-  if (!replica_->IsIncarnationDecided()) return NodeState::kDecidingIncarnation;
-  if (replica_->readiness() == Readiness::kNotAMember) return NodeState::kNotAMember;
-  if (replica_->IsFilling()) return NodeState::kFilling;
-  // Reads succeed only when the group that has made the node ready is committed.
-  if (driver_->readiness() == Readiness::kStarting) return NodeState::kDecidingIncarnation;
-  return driver_->readiness() == Readiness::kReady ? NodeState::kServing : NodeState::kFilling;
-}
-
-// A node serves its peers from the moment its incarnation is decided until it is removed. It serves clients
-// while it is ready, even if the disk is full, because it still answers reads.
-//
-// Load balancers ask for the health of the whole server. After a start, it also waits for the writes that the
-// node has missed. Otherwise an application would read an old session there, and write it back.
-void Node::UpdateHealth(NodeState state, uint64_t now_ms) {
-  const bool serves = state == NodeState::kServing;
+// Operators and peers also need a node that clients should avoid.
+void Node::UpdateHealth() {
+  const NodeState state = driver_->state();
+  if (std::exchange(health_state_, state) == state) return;
+  node_context_->set_incarnation(replica_->me().incarnation);
+  const auto set = [this](absl::string_view service, bool serves) {
+    server_->health().Set(service, serves ? ServingState::kServing : ServingState::kNotServing);
+  };
   const bool serves_peers = state != NodeState::kDecidingIncarnation && state != NodeState::kRemoved;
-  if (serves && !has_caught_up_) {
-    const std::vector<Peer>& peers = replica_->peers();
-    const auto is_awaited = [this](const Peer& peer) { return IsWorthWaitingFor(peer, *replica_); };
-    has_caught_up_ =
-        now_ms >= facts_.started_ms + kCatchUpWaitMs || std::none_of(peers.begin(), peers.end(), is_awaited);
-  }
-  SetHealth(v1::ReplicationService::service_full_name(), serves_peers);
-  SetHealth("", serves && has_caught_up_ && !is_handing_over_);
-  SetHealth(v1::KvService::service_full_name(), serves);
-  SetHealth(v1::AdminService::service_full_name(), serves);
-}
-
-void Node::SetHealth(absl::string_view service, bool serves) {
-  const auto [it, is_first] = serving_.try_emplace(std::string(service), false);
-  if (it->second == serves) return;
-  it->second = serves;
-  server_->health().Set(service, serves ? ServingState::kServing : ServingState::kNotServing);
+  set("", state == NodeState::kServing);
+  set(v1::KvService::service_full_name(), state == NodeState::kServing);
+  set(v1::ReplicationService::service_full_name(), serves_peers);
+  set(v1::AdminService::service_full_name(), serves_peers && driver_->readiness() == Readiness::kReady);
 }
 
 }  // namespace lamppost::kv

@@ -5,7 +5,6 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -15,6 +14,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
+#include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/driver/driver.h"
@@ -53,15 +53,6 @@ struct NodeFacts {
 // replica.peers() in order; the last ones may be missing.
 void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
                 const std::vector<PeerLag>& lags, v1::StatusResponse* response);
-
-// The phases of a node. It serves clients only in kServing.
-enum class NodeState {
-  kDecidingIncarnation,  // Asks the other members about its stored incarnation.
-  kFilling,              // Accepts writes while a peer sends it the complete data.
-  kServing,
-  kNotAMember,  // Waits for 'member add'.
-  kRemoved,     // Permanently removed from the cluster.
-};
 
 // Callbacks of the owner of the node. The functions are called on any thread and must not call
 // back.
@@ -114,9 +105,7 @@ class Node : private Outbox {
   absl::Status Serve();
   void CreateRedisServer();
   absl::Status ServeMetrics();
-  NodeState State() const;
-  void UpdateHealth(NodeState state, uint64_t now_ms);
-  void SetHealth(absl::string_view service, bool serves);
+  void UpdateHealth();
   // See KvServiceImpl::StatusFn.
   std::function<void(const Replica&, v1::StatusResponse*)> PrepareStatus(
       const v1::StatusRequest& request) const;
@@ -162,14 +151,13 @@ class Node : private Outbox {
   uint64_t next_observation_ms_ = 0;
   // The addresses of the latest call of WritePeerFile.
   std::optional<std::vector<std::string>> saved_peers_;
-  std::map<std::string, bool> serving_;   // By service.
-  bool has_caught_up_ = false;            // Once since the start; see UpdateHealth.
-  uint64_t polled_counter_ = 0;           // Of the clock, at the latest poll.
-  bool had_events_ = false;               // Between the latest two polls.
-  uint64_t last_refusal_ms_ = 0;          // When this node last rejected a message of another node.
-  uint64_t next_scrub_ms_ = 0;            // Limits the scrubs after suspicions.
-  std::optional<uint64_t> hand_over_ms_;  // When the hand-over began.
-  uint64_t catching_up_ms_ = 0;           // When a peer was last catching up since then.
+  std::optional<NodeState> health_state_;  // The state that the health service shows.
+  uint64_t polled_counter_ = 0;            // Of the clock, at the latest poll.
+  bool had_events_ = false;                // Between the latest two polls.
+  uint64_t last_refusal_ms_ = 0;           // When this node last rejected a message of another node.
+  uint64_t next_scrub_ms_ = 0;             // Limits the scrubs after suspicions.
+  std::optional<uint64_t> hand_over_ms_;   // When the hand-over began.
+  uint64_t catching_up_ms_ = 0;            // When a peer was last catching up since then.
   // These for any thread.
   std::atomic<bool> is_draining_{false};
   std::atomic<bool> reaches_peer_{false};

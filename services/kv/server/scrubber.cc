@@ -95,6 +95,7 @@ absl::Status Scrubber::RunPass() {
     Log(LogLevel::kError, "the scrub has found damage; check the disk",
         {{"reason", ErrorReason(status)}, {"error", std::string(status.message())}});
     storage_->StopCompactions();
+    driver_->ReportDamage();
     absl::MutexLock lock(&mutex_);
     damage_ = status;
   } else if (!absl::IsCancelled(status)) {

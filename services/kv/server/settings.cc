@@ -75,7 +75,7 @@ void DeclareLimits(CLI::App* app, Flags* flags) {
   AddSizeOption(app, "--value-bytes-max", &flags->value_bytes_max, {1, kValueBytesMaxMax},
                 "Reject values that are larger than this; at most " + ExactByteSize(kValueBytesMaxMax));
   AddSizeOption(app, "--disk-reserve-bytes", &flags->disk_reserve_bytes, {},
-                "Reject writes while the disk has less free space than this");
+                "Accept only deletions while less than this is free, besides the room for compactions");
   AddSizeOption(
       app, "--block-cache-bytes", &flags->block_cache_bytes, {uint64_t{1} << 20, uint64_t{1} << 40},
       "Cache this much data from disk; if not given, an eighth of --memory-bytes-max, at most 64MiB");

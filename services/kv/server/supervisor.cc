@@ -48,8 +48,14 @@ void ReportState(NodeState state, uint64_t now_ms, ServiceNotices* notices) {
     case NodeState::kFilling:
       return notices->Alive(Readiness::kNotYet, now_ms,
                             "copying all data from a peer; accepting only writes");
+    case NodeState::kCatchingUp:
+      return notices->Alive(Readiness::kNotYet, now_ms, "catching up with the writes of its peers");
     case NodeState::kServing:
-      return notices->Alive(Readiness::kReady, now_ms, "serving");
+    case NodeState::kDiskFull:
+    case NodeState::kDiskFullAndBehind:
+    case NodeState::kDamaged:
+    case NodeState::kDuplicate:
+      return notices->Alive(Readiness::kReady, now_ms, NameOf(state));
     case NodeState::kNotAMember:
       return notices->Alive(Readiness::kReady, now_ms,
                             "no member of its peers' cluster; waiting for 'member add'");

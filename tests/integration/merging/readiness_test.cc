@@ -99,10 +99,9 @@ TEST_F(Readiness, NodeThatIsBehindAndAloneServes) {
   Put("A", "stock", "900");
   Isolate("C");
   ASSERT_OK(node("C")->Start());
-  EXPECT_EQ(Call("C", &Kv::Status).state(), "serving");
   EXPECT_EQ(client("C")->Text("stock"), "1000");
   EXPECT_EQ(Call("C", &Kv::Increment, "key: 'visits'").value(), 1);
-  EXPECT_OK(WaitFor("C to be healthy", absl::Seconds(30), [&] { return client("C")->IsServing(); }));
+  EXPECT_OK(WaitState(node("C"), "serving"));
 }
 
 TEST_F(Readiness, LoadBalancerAvoidsARestartedNodeUntilItHasTheMissedWrites) {
@@ -111,6 +110,7 @@ TEST_F(Readiness, LoadBalancerAvoidsARestartedNodeUntilItHasTheMissedWrites) {
   for (const char* peer : {"A", "B"}) cluster_->link(peer, "C")->SetMode(LinkProxy::Mode::kCut);
   ASSERT_OK(node("C")->Start());
   EXPECT_FALSE(client("C")->IsServing());
+  EXPECT_FALSE(client("C")->IsServing(kv::v1::KvService::service_full_name()));
 
   Heal();
   ASSERT_OK(WaitFor("C to be healthy", absl::Seconds(30), [&] { return client("C")->IsServing(); }));

@@ -54,7 +54,7 @@ std::vector<std::string> Node::Command() const {
 }
 
 bool Node::IsServing() {
-  return client_->IsServing(kv::v1::KvService::service_full_name());
+  return client_->IsServing("lamppost.kv.v1.AdminService");
 }
 
 void Node::RebootHost() {
@@ -120,7 +120,6 @@ absl::Status Cluster::StartAll() {
     if (absl::Status status = node->WaitServing(); !status.ok()) return status;
   }
   if (absl::Status status = WaitConverged(); !status.ok()) return status;
-  // The overall health follows the catch-up at a node's next poll.
   return WaitFor("all nodes to be healthy", absl::Seconds(30), [this] {
     return std::all_of(nodes_.begin(), nodes_.end(),
                        [](const auto& entry) { return entry.second->client()->IsServing(); });

@@ -61,7 +61,7 @@ class Node : public ServerProcess {
 
  private:
   std::vector<std::string> Command() const override;
-  bool IsServing() override;
+  bool IsServing() override;  // The node is ready, but may still be catching up.
 
   NodeOptions options_;
   std::vector<std::string> peers_;

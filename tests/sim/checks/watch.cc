@@ -64,13 +64,13 @@ void WatchIsComplete::OnCommitted(NodeIndex node, const kv::Output&) {
   if (at_ == node && !Follow(node)) Restart();
 }
 
-// Clock jumps make tombstones look older than they are.
+// Clock jumps make tombstones look older than they are, and a node with a full disk collects them early.
 bool WatchIsComplete::KeepsAllTombstones() const {
   const Plan& plan = facts().plan();
-  const bool has_jumps = std::any_of(plan.strikes.begin(), plan.strikes.end(), [](const Strike& strike) {
-    return strike.fault == "wall-jump" || strike.fault == "clock-leap";
+  const bool collects_early = std::any_of(plan.strikes.begin(), plan.strikes.end(), [](const Strike& strike) {
+    return strike.fault == "wall-jump" || strike.fault == "clock-leap" || strike.fault == "disk-full";
   });
-  return plan.tombstone_retention_ms >= 3'600'000 && plan.tombstones_max >= 200000 && !has_jumps;
+  return plan.tombstone_retention_ms >= 3'600'000 && plan.tombstones_max >= 200000 && !collects_early;
 }
 
 bool WatchIsComplete::Follow(NodeIndex node) {

@@ -541,6 +541,8 @@ absl::StatusOr<bool> DataSet::ReplaceUnsent(const KeyedVersion& entry, const Ver
 // A removed node does not hear of new members, so it cannot know what is stable.
 void DataSet::CollectTombstones(TombstoneCollector::Stable stable) {
   if (!node_->IsDecided() || node_->state().removed || !node_->CanStore()) return;
+  // Deleting small values frees no space while their tombstones stay.
+  tombstones_.set_tombstones_max(node_->CanStoreAll() ? options_.tombstones_max : 0);
   tombstones_.Sweep(
       *store_, &table_, pace_, group_->now_ms, group_->unix_ms, stable,
       [this](const TombstoneKey& tombstone) { return CollectTombstone(tombstone); }, &group_->output.batch);

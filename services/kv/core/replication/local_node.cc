@@ -160,6 +160,11 @@ void LocalNode::BecomeRemoved() {
 }
 
 std::optional<absl::Status> LocalNode::WriteRefusal(size_t members) const {
+  const std::optional<absl::Status> refusal = DeletionRefusal(members);
+  return refusal ? refusal : write_refusal_;
+}
+
+std::optional<absl::Status> LocalNode::DeletionRefusal(size_t members) const {
   if (state_.removed) {
     return MakeError(
         absl::StatusCode::kFailedPrecondition, reasons::kNodeRemoved,
@@ -176,7 +181,7 @@ std::optional<absl::Status> LocalNode::WriteRefusal(size_t members) const {
   }
   // These writes would not replicate until the node is added.
   if (is_nonmember_) return CheckReady(Readiness::kNotAMember);
-  return write_refusal_;
+  return CanStore() ? std::nullopt : write_refusal_;
 }
 
 }  // namespace lamppost::kv

@@ -25,6 +25,15 @@
 
 namespace lamppost::kv {
 
+// The writes that a node still stores while it rejects others.
+enum class Exempt {
+  kNothing,
+  // Deletions of keys and fields, expiry, messages that shrink the data, and changes of the members, because
+  // an absent member blocks expiry.
+  kDeletions,
+  kDeletionsAndPeers,  // Also all other messages. Expiry needs them, because they may extend a value.
+};
+
 class LocalNode {
  public:
   // Both must outlive this object.
@@ -84,11 +93,19 @@ class LocalNode {
   bool IsDuplicate() const { return is_duplicate_; }
   void BecomeRemoved();
 
-  // While a status is set, the node stores nothing.
-  void RefuseWrites(std::optional<absl::Status> why) { write_refusal_ = std::move(why); }
-  bool CanStore() const { return !write_refusal_; }
-  // Returns the error with which all writes are rejected at present, if any. `members`: including this node.
+  // While a status is set, the node stores only the exempt writes.
+  void RefuseWrites(std::optional<absl::Status> why, Exempt exempt) {
+    write_refusal_ = std::move(why);
+    exempt_ = exempt;
+  }
+  // Whether the node can store at least deletions and its own records.
+  bool CanStore() const { return !write_refusal_ || exempt_ != Exempt::kNothing; }
+  bool CanStoreAll() const { return !write_refusal_; }
+  bool CanStoreValuesOfPeers() const { return !write_refusal_ || exempt_ == Exempt::kDeletionsAndPeers; }
+  // Returns the error with which writes are rejected at present, if any. `members`: including this node.
   std::optional<absl::Status> WriteRefusal(size_t members) const;
+  // The same for deletions.
+  std::optional<absl::Status> DeletionRefusal(size_t members) const;
 
  private:
   void AdaptBlock();
@@ -110,6 +127,7 @@ class LocalNode {
   bool is_duplicate_ = false;  // Peers know another process with this node's id. Also stored on disk.
   bool is_nonmember_ = false;  // The peers reject this node, and it has to wait until it is added.
   std::optional<absl::Status> write_refusal_;
+  Exempt exempt_ = Exempt::kNothing;
 };
 
 }  // namespace lamppost::kv

@@ -112,6 +112,9 @@ const char* ToString(Refusal refusal);
 // Whether a node that answers with this refusal considers the sender a member.
 bool ImpliesMembership(Refusal refusal);
 
+// How well a node can serve clients, from worst to best; see StateJudge.
+enum class Fitness : uint8_t { kUnready, kBehind, kImpaired, kFit };
+
 // What a node reports about itself in each answer.
 struct NodeReport {
   uint64_t boot_id = 0;
@@ -124,6 +127,7 @@ struct NodeReport {
   Hash128 content_hash;
   uint64_t birth = 0;    // As in SyncMessage.
   uint64_t unix_ms = 0;  // The wall clock. The version vector covers all earlier writes of the node.
+  Fitness fitness = Fitness::kUnready;
 };
 
 struct SyncAnswer : NodeReport {

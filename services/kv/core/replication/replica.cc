@@ -45,6 +45,40 @@ std::optional<std::string> Corrected(const std::string& key, absl::string_view w
   return IsLedgerKey(key) ? CorrectedLedgerRecord(key, winner, loser) : CorrectedMemberRecord(winner, loser);
 }
 
+// See Exempt::kDeletions.
+bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
+  const auto makes_room = [unix_ms](const Operation& operation) {
+    if (const auto* change = operation.As<action::ChangeFields>()) {
+      const std::vector<FieldChange>& fields = change->map.fields;
+      return std::all_of(fields.begin(), fields.end(),
+                         [](const FieldChange& field) { return field.IsDeletion(); });
+    }
+    if (const auto* expire = operation.As<action::Expire>())
+      return !expire->expiry.to.IsNever() && expire->expiry.to.UnixMs(unix_ms) <= unix_ms;
+    return operation.Is<action::Delete, action::RemoveExpired>() ||
+           absl::StartsWith(operation.key, kMemberKeyPrefix);
+  };
+  return !proposal.resolution_request &&
+         std::all_of(proposal.operations.begin(), proposal.operations.end(), makes_room);
+}
+
+// Whether the message brings no values, or fewer bytes than the present values of its keys have.
+bool MakesRoom(const SyncMessage& message, Table* table) {
+  size_t added_bytes = 0;
+  for (const auto& [key, version] : EntriesOf(message)) {
+    if (version.value && !absl::StartsWith(key, kMemberKeyPrefix))
+      added_bytes += key.size() + version.value->bytes.size();
+  }
+  if (added_bytes == 0) return true;
+  size_t held_bytes = 0;
+  for (const KeyedVersion& entry : EntriesOf(message)) {
+    const Version* const held = table->Find(entry.key).value_or(nullptr);
+    if (held != nullptr && held->value) held_bytes += entry.key.size() + held->value->bytes.size();
+    if (held_bytes > added_bytes) return true;
+  }
+  return false;
+}
+
 }  // namespace
 
 Replica::Replica(ReplicaOptions options, const Store* store)
@@ -251,7 +285,9 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal proposal) {
     if (operations->empty()) return WriteResult();
     proposal.operations = *std::move(operations);
   }
-  if (const auto refusal = WriteRefusal()) return *refusal;
+  std::optional<absl::Status> refusal = WriteRefusal();
+  if (refusal && MakesRoom(proposal, group_.unix_ms)) refusal = DeletionRefusal();
+  if (refusal) return *refusal;
   if (proposal.resolution_request) return ResolveConflicts(proposal, std::move(tag));
   return WriteUnchecked(std::move(proposal), std::move(tag));
 }
@@ -316,6 +352,7 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) const {
 }
 
 Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
+  if (!node_.CanStoreValuesOfPeers() && !MakesRoom(message, data_.table())) return Refusal::kStorage;
   const auto on_loss = [this](const std::string& key, const Version& winner, const Version& loser) {
     OnLoss(key, winner, loser);
   };
@@ -556,7 +593,7 @@ Horizon Replica::AdvanceHorizon() {
 // Removes the expired values of this node, and those of removed nodes, which no other node would remove. The
 // removals of a group are one event.
 void Replica::ExpireDue() {
-  if (!node_.IsDecided() || WriteRefusal()) return;
+  if (!node_.IsDecided() || DeletionRefusal()) return;
   const auto expires_for = [this](const std::string& node_id) {
     return node_id == options_.node_id || (members_.IsRemoved(node_id) && members_.IsFirstResponding());
   };
@@ -633,10 +670,10 @@ absl::Status Replica::Commit(const Output& output, Storage* storage, Durability 
   return absl::OkStatus();
 }
 
-// While writes are rejected, the searches pause or can wait.
+// While deletions are rejected, the searches pause or can wait.
 uint64_t Replica::NextTimeoutMs() const {
   const uint64_t send_ms = sender_.NextTimeoutMs();
-  return data_.NextTimeoutMs() < send_ms && !WriteRefusal() ? data_.NextTimeoutMs() : send_ms;
+  return data_.NextTimeoutMs() < send_ms && !DeletionRefusal() ? data_.NextTimeoutMs() : send_ms;
 }
 
 bool Replica::IsFilling() const {

@@ -94,8 +94,10 @@ class Replica {
   // Reports that everything in the store up to this version vector is on stable storage. Call it after each
   // flush of the storage, with the version vector of the last commit before the flush.
   void Flushed(const VersionVector& version_vector) { data_.Flushed(version_vector); }
-  // While a status is set, all proposals and messages are rejected with it.
-  void RefuseWrites(std::optional<absl::Status> why) { node_.RefuseWrites(std::move(why)); }
+  // While a status is set, proposals and messages are rejected with it, unless they are exempt.
+  void RefuseWrites(std::optional<absl::Status> why, Exempt exempt = Exempt::kNothing) {
+    node_.RefuseWrites(std::move(why), exempt);
+  }
 
   // Adds trace events to the outputs. While traced, every incoming message gets a counter of its own, where
   // several could otherwise share one.
@@ -143,7 +145,7 @@ class Replica {
   absl::Status CheckCanFill(const Identity& member) const;
   // Unless the node is ready, it rejects writes that read their keys, and the driver must reject reads.
   Readiness readiness() const;
-  // The error with which all writes are rejected at present, if any.
+  // The error with which writes are rejected at present, if any. Deletions may be exempt.
   std::optional<absl::Status> WriteRefusal() const { return node_.WriteRefusal(member_count()); }
   // The approximate size of all versions that this process has written. A small amendment of a large value
   // writes all of it, and a group keeps its versions in memory.
@@ -174,6 +176,7 @@ class Replica {
   void OnReportedRemoved(uint64_t newest);
   void BecomeRemoved();
 
+  std::optional<absl::Status> DeletionRefusal() const { return node_.DeletionRefusal(member_count()); }
   void Write(Proposal proposal);
   absl::StatusOr<WriteResult> WriteNow(Proposal proposal);
   absl::StatusOr<WriteResult> ResolveConflicts(const Proposal& request, RequestTag tag);

@@ -77,6 +77,7 @@ class TombstoneCollector {
   // Call it when a tombstone with this counter was stored. The counter can be lower than those that the sweep
   // has visited.
   void Stored(uint64_t counter);
+  void set_tombstones_max(uint64_t count) { options_.tombstones_max = count; }
   // Whether a sweep is in progress, so that the next group should not wait for inputs.
   bool IsSweeping() const { return !position_.empty(); }
   // Continues the sweep, or starts one if it is due. Saves the ages of the tombstones in `batch`.
@@ -88,7 +89,7 @@ class TombstoneCollector {
   // probably stay: it is above `aged`, and `excess` others precede it.
   std::vector<TombstoneKey> ReadNext(const Store& store, size_t count_max, uint64_t aged, uint64_t excess);
 
-  const Options options_;
+  Options options_;
   StableHistory stable_history_;
   uint64_t from_ = 0;       // Where the next sweep starts.
   uint64_t due_ms_ = 0;     // When the next sweep may begin.

@@ -221,7 +221,7 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
     } else if (!IsSystemKey(key)) {
       const absl::StatusOr<RecordView> record = ParseRecord(stored->value());
       Fail(record.status());
-      if (record.ok() && record->IsVisible(now_unix_ms_)) kind = record->kind;
+      if (record.ok() && (scans_expired_ || record->IsVisible(now_unix_ms_))) kind = record->kind;
       if (kind) expires_unix_ms = record->expires_unix_ms;
     }
     if (kind && !visit(key, *kind, expires_unix_ms)) return std::string(key);

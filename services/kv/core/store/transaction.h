@@ -86,6 +86,8 @@ class Transaction {
   // keys, including those without a value, have been visited. Returns the key at which to continue, which is
   // the rejected one, or nothing at the end of the range. `visit` must not read or write keys.
   std::optional<std::string> Scan(const KeyRange& range, size_t visits_max, Visit visit);
+  // Lets further scans also visit stored values that have expired, but still take up space.
+  void ScanExpiredValues() { scans_expired_ = true; }
 
   // An expiry that has passed deletes the key. REQUIRES: it is at most kUnixMsMax.
   void Put(const std::string& key, Item item);
@@ -153,6 +155,7 @@ class Transaction {
   Table* const table_;
   const uint64_t now_unix_ms_;
   std::map<std::string, Key> keys_;
+  bool scans_expired_ = false;
   size_t work_bytes_ = 0;
   size_t visits_ = 0;
   absl::Status status_;

@@ -17,6 +17,26 @@
 #include "services/server/stream.h"
 
 namespace lamppost::kv {
+namespace {
+
+// A restore takes the newest backup, so a node must not save data that it has reason to doubt.
+absl::Status CheckWorthSaving(const Replica& replica, NodeState state) {
+  if (replica.IsFilling()) return CheckReady(Readiness::kFilling);
+  // These nodes may hold writes that exist nowhere else.
+  if (state == NodeState::kRemoved || state == NodeState::kDuplicate) return absl::OkStatus();
+  if (absl::Status status = CheckState(state, Need::kValues); !status.ok()) return status;
+  const VersionVector& known = replica.version_vector();
+  const bool knows_others = std::any_of(known.begin(), known.end(), [&](const auto& entry) {
+    return entry.first.node_id != replica.options().node_id;
+  });
+  if (knows_others || replica.member_count() == 1 || replica.Converged()) return absl::OkStatus();
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFilling,
+                            "the node saves no snapshot: it has never received the data of its peers; use "
+                            "another node, or 'dump' for the keys of this one",
+                            1000);
+}
+
+}  // namespace
 
 // One Snapshot call. It checks the request, waits for the session, takes the snapshot, and sends one message
 // after the other. Each step starts when the previous step has ended, so only Poll runs concurrently with
@@ -116,8 +136,8 @@ class SnapshotStream : public grpc::ServerWriteReactor<grpc::ByteBuffer> {
 
   // Takes the snapshot on the driver's thread. gRPC's threads do the rest.
   void TakeSnapshot(const Replica& replica) {
-    // A removed node may hold writes that exist nowhere else, so it saves them although it is not ready.
-    if (replica.IsFilling()) return Fail(CheckReady(Readiness::kFilling));
+    if (absl::Status status = CheckWorthSaving(replica, node_context_->driver()->state()); !status.ok())
+      return Fail(status);
     SnapshotHeader header;
     header.cluster = calls_->options_.cluster;
     header.node_id = replica.me().node_id;

@@ -94,7 +94,7 @@ absl::StatusOr<BulkStream::Slot> BulkStream::ToSlot() {
   // The replica would reject it too late to keep the following batches from overtaking it.
   const auto committed = node_context_->driver()->published()->Now().committed;
   if (absl::Status status = CheckSession(*proposal, *committed); !status.ok()) return status;
-  if (absl::Status status = node_context_->CheckReadable(); !status.ok() && proposal->ReadsKeys())
+  if (absl::Status status = node_context_->CheckReadable(Need::kKeys); !status.ok() && proposal->ReadsKeys())
     return status;
   slot.proposal = *std::move(proposal);
   return slot;

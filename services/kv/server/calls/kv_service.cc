@@ -100,7 +100,7 @@ void KvServiceImpl::QueueScan(const std::string& peer, std::unique_ptr<ScanCall>
 
 void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
   // Any of these may have changed while the call waited.
-  absl::Status status = node_context_->CheckReadable();
+  absl::Status status = node_context_->CheckReadable(NeedOf(call->request()));
   if (status.ok() && call->IsCancelled()) status = absl::CancelledError("the caller has gone");
   if (status.ok()) status = call->CheckReader();
   if (!status.ok()) return ScanCall::Fail(std::move(call), status);

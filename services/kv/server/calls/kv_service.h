@@ -122,11 +122,20 @@ struct HighestCounter {
   }
 };
 
+template <typename Request>
+Need NeedOf(const Request&) {
+  return Need::kValues;
+}
+inline Need NeedOf(const v1::ScanRequest& request) {
+  return request.keys_only() || request.count_only() ? Need::kKeys : Need::kValues;
+}
+
 // Calls then(std::unique_ptr<Call>, absl::Status) on any thread when the wait for the session has ended. A
 // node that is not ready does not wait, so that the client moves on.
 template <typename Call, typename Then>
 void WaitForSession(NodeContext* node_context, VersionVector session, std::unique_ptr<Call> call, Then then) {
-  if (absl::Status status = node_context->CheckReadable(); !status.ok()) return then(std::move(call), status);
+  if (absl::Status status = node_context->CheckReadable(NeedOf(call->request())); !status.ok())
+    return then(std::move(call), status);
   const absl::Time deadline = absl::FromChrono(call->deadline());
   // std::function must be copyable, so the call travels as a raw pointer.
   Call* const owned = call.release();
@@ -144,7 +153,7 @@ grpc::ServerUnaryReactor* AwaitSession(NodeContext* node_context, grpc::Callback
                                        security::Right right, Then then) {
   using Call = RawCall<Request, Response>;
   const auto proceed = [node_context, then](std::unique_ptr<Call> call, absl::Status status) {
-    if (status.ok()) status = node_context->CheckReadable();
+    if (status.ok()) status = node_context->CheckReadable(NeedOf(call->request()));
     if (status.ok()) status = call->CheckReader();
     if (!status.ok()) return Call::Fail(std::move(call), status);
     then(std::move(call));

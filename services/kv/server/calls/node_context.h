@@ -38,8 +38,13 @@ class NodeContext : public CallContext {
         sessions_(driver->published()) {}
 
   Driver* driver() const { return driver_; }
-  // Errors as for CheckReady.
-  absl::Status CheckReadable() const { return CheckReady(driver_->readiness()); }
+  // Errors as for CheckState. A node that is behind answers gRPC clients, which have sessions for that case,
+  // unless its full disk keeps it from catching up.
+  absl::Status CheckReadable(Need need = Need::kValues) const {
+    const NodeState state = driver_->state();
+    return state == NodeState::kDiskFullAndBehind ? CheckState(state, need)
+                                                  : CheckReady(driver_->readiness());
+  }
   // Returns OK if a new write gets a higher timestamp than all writes of the session. Admit ensures this
   // unless the session LeadsTooFar; then UNAVAILABLE (SESSION_AHEAD) until a member has raised the clock.
   absl::Status CheckWritableAfter(const VersionVector& session) const;

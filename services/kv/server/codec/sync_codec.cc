@@ -284,6 +284,7 @@ absl::StatusOr<Entries> TakeEntries(v1::SyncRequest* message) {
 }
 
 // The enumerators of core and protocol have the same numbers.
+static_assert(static_cast<int>(Fitness::kFit) == v1::FITNESS_FIT);
 static_assert(static_cast<int>(Refusal::kGap) == v1::SYNC_REFUSAL_GAP);
 static_assert(static_cast<int>(Refusal::kOtherIncarnation) == v1::SYNC_REFUSAL_OTHER_INCARNATION);
 static_assert(static_cast<int>(Refusal::kFenced) == v1::SYNC_REFUSAL_FENCED);
@@ -400,6 +401,7 @@ absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
   if (!hash.Done()) return Invalid("the content hash does not have 16 bytes");
   answer.birth = message.birth();
   answer.unix_ms = message.unix_ms();
+  if (v1::Fitness_IsValid(message.fitness())) answer.fitness = static_cast<Fitness>(message.fitness());
   answer.trace = TraceFromProto(message.trace());
   if (message.buckets().empty()) return answer;
   Decoder buckets(message.buckets());
@@ -424,6 +426,7 @@ std::string EncodeAnswer(const SyncAnswer& answer) {
   PutBigEndian64(answer.content_hash.low, message.mutable_content_hash());
   message.set_birth(answer.birth);
   message.set_unix_ms(answer.unix_ms);
+  message.set_fitness(static_cast<v1::Fitness>(answer.fitness));
   if (answer.trace) ToProto(*answer.trace, message.mutable_trace());
   if (answer.buckets) {
     for (const Hash128& bucket : *answer.buckets) {

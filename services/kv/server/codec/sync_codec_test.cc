@@ -68,6 +68,7 @@ SyncAnswer FullAnswer() {
   answer.content_hash = {1, uint64_t{1} << 63};
   answer.birth = kFirst.incarnation;
   answer.unix_ms = 9;
+  answer.fitness = Fitness::kImpaired;
   answer.buckets.emplace();
   (*answer.buckets)[63] = {2, 3};
   return answer;
@@ -207,6 +208,7 @@ TEST(SyncCodecTest, RoundTripsAnAnswer) {
   EXPECT_EQ(got->content_hash, sent.content_hash);
   EXPECT_EQ(got->birth, sent.birth);
   EXPECT_EQ(got->unix_ms, sent.unix_ms);
+  EXPECT_EQ(got->fitness, sent.fitness);
   EXPECT_EQ(got->buckets, sent.buckets);
 }
 

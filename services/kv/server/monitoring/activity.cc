@@ -154,13 +154,13 @@ void ActivityLog::ObserveNode(const v1::StatusResponse& status) {
     Keep(v1::SEVERITY_INFO, absl::StrCat("the node has started, version ", status.version()));
   const std::string previous_state = std::exchange(state_, status.state());
   if (state_ != previous_state && state_ != "deciding" && !(previous_state.empty() && state_ == "serving"))
-    Keep(state_ == "serving" ? v1::SEVERITY_INFO : v1::SEVERITY_WARNING,
+    Keep(state_ == "serving" || state_ == "catching_up" ? v1::SEVERITY_INFO : v1::SEVERITY_WARNING,
          absl::StrCat("the node's state is ", state_));
   if (status.write_refusal() != std::exchange(write_refusal_, status.write_refusal())) {
     if (write_refusal_.empty()) {
       Keep(v1::SEVERITY_INFO, "the node accepts writes again");
     } else {
-      Keep(v1::SEVERITY_WARNING, absl::StrCat("the node rejects all writes: ", write_refusal_));
+      Keep(v1::SEVERITY_WARNING, absl::StrCat("the node rejects writes: ", write_refusal_));
     }
   }
   // The free space may waver around the limit, so it is compared only once for each sample.

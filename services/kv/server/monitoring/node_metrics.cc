@@ -62,10 +62,13 @@ using Number = std::optional<double>;
 
 void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
   MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_state", "1 for the current state of the node.")
-      .AddOneOf(status.state(), {"deciding", "filling", "serving", "not_a_member", "removed"}, "state")
+      .AddOneOf(status.state(),
+                {"deciding", "filling", "catching_up", "serving", "disk_full", "damaged", "duplicate",
+                 "not_a_member", "removed"},
+                "state")
       .MoveTo(families);
   MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_writes_refused",
-                      "1 while all writes are rejected for this reason.")
+                      "1 while writes are rejected for this reason.")
       .AddOneOf(status.write_refusal(),
                 {reasons::kDiskFull, reasons::kNodeRemoved, reasons::kNotAMember, reasons::kDuplicateNodeId},
                 "reason")

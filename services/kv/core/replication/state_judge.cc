@@ -1,0 +1,122 @@
+#include "services/kv/core/replication/state_judge.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+
+namespace lamppost::kv {
+
+StateJudge::StateJudge(const Replica* replica, uint64_t now_ms) : replica_(*replica), now_ms_(now_ms) {
+  for (PeerIndex i = 0; i < replica_.peers().size(); ++i) goals_[i] = {now_ms, now_ms};
+}
+
+// The first row that applies decides:
+//
+// | the node                               | fitness   | state                                      |
+// | is not ready                           | kUnready  | the reason                                 |
+// | awaits a peer since its start          | kUnready  | its impairment, or else kCatchingUp        |
+// | lacks the writes of an awaited peer    | kBehind   | the same, or kServing if no peer is fitter |
+// | is full, damaged or a duplicate        | kImpaired | the same                                   |
+// | otherwise                              | kFit      | kServing                                   |
+NodeState StateJudge::Update(uint64_t now_ms, const std::vector<OutgoingAnswer>& answers) {
+  now_ms_ = now_ms;
+  NoteAnswers(answers);
+  for (auto it = goals_.begin(); it != goals_.end();)
+    it = Pursue(replica_.peers()[it->first], &it->second) ? goals_.erase(it) : std::next(it);
+  fitness_ = Fitness::kUnready;
+  if (const std::optional<NodeState> unready = WhyUnready()) return *unready;
+
+  bool awaits_peer = false;
+  bool is_behind = false;
+  for (const auto& [index, goal] : goals_) {
+    if (!IsAwaited(replica_.peers()[index], goal)) continue;
+    awaits_peer = true;
+    is_behind |= goal.is_missing;
+  }
+  is_starting_ &= awaits_peer;
+  const std::optional<NodeState> impairment = WhyImpaired(is_starting_ || is_behind);
+  if (!is_starting_)
+    fitness_ = is_behind ? Fitness::kBehind : impairment ? Fitness::kImpaired : Fitness::kFit;
+  return is_starting_ || HasFitterPeer() ? impairment.value_or(NodeState::kCatchingUp) : NodeState::kServing;
+}
+
+// A peer sends only greetings while it searches a large store, or waits for another sender. They count as
+// progress while writes arrive from any peer, or while that peer serves the clients.
+void StateJudge::NoteAnswers(const std::vector<OutgoingAnswer>& answers) {
+  const std::vector<Peer>& peers = replica_.peers();
+  const VersionVector& received = replica_.data_state().received;
+  if (!goals_.empty() && std::exchange(received_, received) != received) received_ms_ = now_ms_;
+  for (const OutgoingAnswer& outgoing : answers) {
+    const auto peer = std::find_if(peers.begin(), peers.end(), [&](const Peer& each) {
+      return !each.is_retired() && each.node_id() == outgoing.to;
+    });
+    if (peer == peers.end() || !ImpliesMembership(outgoing.answer.refusal)) continue;
+    const auto index = static_cast<PeerIndex>(peer - peers.begin());
+    if (outgoing.answer.refusal == Refusal::kStorage) {
+      goals_[index] = {now_ms_, now_ms_, /*is_missing=*/true};
+      is_starting_ = false;  // Waiting does not help.
+    } else if (goals_.contains(index)) {
+      uint64_t& progress_ms = goals_[index].progress_ms;
+      progress_ms = peer->report().fitness == Fitness::kFit ? now_ms_ : std::max(progress_ms, received_ms_);
+    }
+  }
+}
+
+// Clients go on writing at the peer during a long catch-up. Further rounds wait for those writes, too, as
+// long as each round is clearly shorter than the previous one.
+bool StateJudge::Pursue(const Peer& peer, Goal* goal) const {
+  constexpr uint64_t kShortRoundMs = 1000;
+  if (peer.is_retired()) return true;
+  if (!peer.has_answered() || peer.last_answer_ms() < goal->since_ms) return false;
+  const NodeReport& report = peer.report();
+  // A version vector also rises without writes.
+  goal->is_missing = !report.version_vector.IsCoveredBy(replica_.version_vector()) &&
+                     report.content_hash != replica_.data_state().hash.Total();
+  if (!ImpliesMembership(peer.last_refusal())) return false;
+  if (!goal->is_missing) return true;
+  if (goal->writes) {
+    if (!goal->writes->IsCoveredBy(replica_.version_vector())) return false;
+    const uint64_t round_ms = now_ms_ - goal->since_ms;
+    if (round_ms <= kShortRoundMs || round_ms > goal->previous_round_ms / 4 * 3) return true;
+    goal->previous_round_ms = round_ms;
+  }
+  goal->writes = report.version_vector;
+  goal->since_ms = goal->progress_ms = peer.last_answer_ms();
+  return false;
+}
+
+bool StateJudge::IsAwaited(const Peer& peer, const Goal& goal) const {
+  // A link has no detail until an attempt to connect has failed, or has reached a stranger.
+  if (!peer.has_answered()) return peer.link().detail().empty() && now_ms_ - goal.since_ms < kSilenceMs;
+  return now_ms_ - peer.last_answer_ms() < kSilenceMs && now_ms_ - goal.progress_ms < kStallMs;
+}
+
+bool StateJudge::HasFitterPeer() const {
+  return std::any_of(replica_.peers().begin(), replica_.peers().end(), [this](const Peer& peer) {
+    return peer.report().fitness > fitness_ && now_ms_ - peer.last_answer_ms() < kSilenceMs;
+  });
+}
+
+std::optional<NodeState> StateJudge::WhyUnready() const {
+  if (replica_.local_state().removed) return NodeState::kRemoved;
+  // A node without peers decides before it handles its first write.
+  if (!replica_.IsIncarnationDecided() && replica_.member_count() > 1) return NodeState::kDecidingIncarnation;
+  if (replica_.readiness() == Readiness::kNotAMember) return NodeState::kNotAMember;
+  if (replica_.IsFilling()) return NodeState::kFilling;
+  const std::optional<absl::Status> refusal = replica_.WriteRefusal();
+  const bool replaces_store = refusal && ErrorReason(*refusal) == reasons::kShuttingDown;
+  return replaces_store ? std::make_optional(NodeState::kDamaged) : std::nullopt;
+}
+
+std::optional<NodeState> StateJudge::WhyImpaired(bool is_behind) const {
+  if (is_damaged_) return NodeState::kDamaged;
+  const std::optional<absl::Status> refusal = replica_.WriteRefusal();
+  if (!refusal) return std::nullopt;
+  if (ErrorReason(*refusal) == reasons::kDuplicateNodeId) return NodeState::kDuplicate;
+  return is_behind ? NodeState::kDiskFullAndBehind : NodeState::kDiskFull;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,203 @@
+"""Tests that a node is healthy only if clients should come to it, and that deletions free a full disk."""
+
+import ctypes
+import os
+import pathlib
+import shutil
+import subprocess
+import unittest
+
+from tests.redis.resp import Error
+from tests.redis.servers import RedisNode, ServerTest
+from tests.support.nodes import PROGRAMS, Node, cluster, wait_for, wait_until_converged
+
+MIB = 1 << 20
+DISK_BYTES = 48 * MIB
+RESERVE_BYTES = 16 * MIB
+LIBC = ctypes.CDLL(None)
+
+
+def enter_mount_namespace():
+    new_mounts, new_user, all_private = 0x20000, 0x10000000, 0x44000
+    maps = {"setgroups": "deny", "uid_map": f"0 {os.geteuid()} 1", "gid_map": f"0 {os.getegid()} 1"}
+    if LIBC.unshare(new_mounts) != 0:
+        if LIBC.unshare(new_user | new_mounts) != 0:
+            raise unittest.SkipTest("cannot create namespaces (run as root)")
+        for name, text in maps.items():
+            pathlib.Path("/proc/self", name).write_text(text)
+    assert LIBC.mount(b"none", b"/", None, all_private, None) == 0
+
+
+class SmallDiskNode(RedisNode):
+    def __init__(self, *arguments):
+        super().__init__(*arguments, "--disk-reserve-bytes", RESERVE_BYTES)
+        self.data.mkdir()
+        assert LIBC.mount(b"test", bytes(self.data), b"tmpfs", 0, b"mode=700,size=%d" % DISK_BYTES) == 0
+        self.ballast = self.data / "lost+found"
+
+    def cut_power(self):
+        super().cut_power()
+        LIBC.umount(bytes(self.data))
+
+    def is_full(self):
+        return self.json("status").get("write_refusal") == "DISK_FULL"
+
+    def add_ballast(self, free_bytes):
+        self.ballast.write_bytes(bytes(shutil.disk_usage(self.data).free - free_bytes))
+        wait_for("the disk to be full", self.is_full)
+
+
+class HealthTest(ServerTest):
+    def await_state(self, node, state):
+        """Waits until all health checks agree with the state."""
+        def agree():
+            checks = {Node.is_ready(node), node.call("PING") == "PONG", b"loading:0" in node.call("INFO")}
+            return checks == {state == "serving"} and node.json("status")["state"] == state
+
+        wait_for(f"{node.id} to be {state}", agree)
+
+    def assert_no_backup(self, node, why):
+        file = self.folder() / "backup"
+        words = [PROGRAMS.cli, "--node", node.address, "--timeout", "2s", "snapshot", "save", file]
+        result = subprocess.run(words, capture_output=True, text=True, check=False)
+        self.assertNotEqual(result.returncode, 0)
+        self.assertIn(why, result.stderr)
+        self.assertFalse(file.exists())
+
+
+class RestartTest(HealthTest):
+    def test_a_restarted_node_is_loading_until_it_has_the_missed_writes(self):
+        a, b = self.start_pair()
+        b.call("SET", "session", "alice")
+        wait_until_converged([a, b])
+        a.kill()
+        b.call("DEL", "session")
+        b.stop()
+        at = b.options.index("--peers") + 1
+        peers, b.options[at] = b.options[at], "127.0.0.1:1"  # B answers A, but cannot send its writes.
+        b.start().wait_until_ready()
+
+        a.start()
+        self.await_state(a, "catching_up")
+        for reply in self.connect(a).pipeline("PING", "GET session", "SET session bob", "SCAN 0", "WATCH session"):
+            self.assert_error(reply, "LOADING ")
+        self.assert_no_backup(a, "catching up")
+
+        b.stop()
+        b.options[at] = peers
+        b.start()
+        wait_until_converged([a, b])
+        self.await_state(a, "serving")
+        self.assertIsNone(a.call("GET", "session"))
+
+    def test_a_node_that_has_never_reached_its_peers_saves_no_backup(self):
+        a, b = self.start_pair()
+        a.call("SET", "stock", 1000)
+        wait_until_converged([a, b])
+        a.cut_power()
+        b.cli("snapshot", "save", self.folder() / "of-the-survivor")
+        b.kill()
+        shutil.rmtree(a.data)
+        a.start().wait_until_ready()
+        a.call("SET", "session", "alice")
+        self.assert_no_backup(a, "never received the data of its peers")
+        b.start()
+        wait_until_converged([a, b])
+        a.cli("snapshot", "save", self.folder() / "complete")
+
+
+class FullDiskTest(HealthTest):
+    @classmethod
+    def setUpClass(cls):
+        enter_mount_namespace()
+
+    def start(self, node_ids):
+        return self.enterContext(cluster(node_ids, kind=SmallDiskNode))
+
+    def write(self, node, prefix, mebibytes, *options):
+        """Writes values that cannot be compressed. Returns the first error."""
+        client = self.connect(node)
+        for i in range(mebibytes * 8):
+            if isinstance(reply := client.call("SET", f"{prefix}{i}", os.urandom(MIB // 8), *options), Error):
+                return reply
+        return None
+
+    def await_room(self, node):
+        wait_for(f"{node.id} to accept writes", lambda: node.call("SET", "new", 1) == "OK")
+
+    def test_a_full_node_is_unhealthy_while_a_healthy_peer_is_reachable(self):
+        a, b = self.start("AB")
+        a.add_ballast(RESERVE_BYTES - MIB)
+        self.await_state(a, "disk_full")
+        self.assert_error(a.call("SET", "k", 1), "MISCONF ")
+        b.call("SET", "k", 2)
+        wait_for("A to store the write of B in its reserve", lambda: a.call("GET", "k") == b"2")
+        b.add_ballast(RESERVE_BYTES - MIB)
+        self.await_state(a, "serving")
+        self.await_state(b, "serving")
+
+    def test_a_full_node_accepts_every_form_of_deletion(self):
+        a, b = self.start("AB")
+        client = self.connect(a)
+        client.pipeline(*(f"SET k{i} v" for i in range(9)), "HSET h a 1 b 2 c 3", "SADD s a b", "SET p:1 v")
+        wait_until_converged([a, b])
+        for node in a, b:
+            node.add_ballast(RESERVE_BYTES // 8)
+        self.assertEqual(client.pipeline("DEL k0", "UNLINK k1", "GETDEL k2", "EXPIRE k3 0", "HDEL h a", "SREM s a"),
+                         [1, 1, b"v", 1, 1, 1])
+        self.assertEqual(client.pipeline("MULTI", "DEL k4", "HDEL h b", "EXEC")[-1], [1, 1])
+        self.assert_error(client.pipeline("MULTI", "DEL k5", "SET new v", "EXEC")[-1], "MISCONF ")
+        a.cli("del", "k6")
+        a.cli("del", "--prefix", "p:", "--yes")
+        wait_until_converged([a, b])
+        self.assertCountEqual(b.call("KEYS", "*"), [b"k5", b"k7", b"k8", b"h", b"s"])
+        self.assertEqual(client.pipeline("FLUSHDB", "DBSIZE"), ["OK", 0])
+        wait_for("the tombstones to be collected", lambda: int(a.json("status")["tombstones"]) == 0)
+        b.kill()
+        a.cli("member", "remove", "B", "--yes", "--force")
+
+    def test_a_node_without_room_for_the_writes_of_its_peer_serves_no_deleted_key(self):
+        a, b = self.start("AB")
+        a.call("MSET", "session", "alice", "p:1", "v")
+        wait_until_converged([a, b])
+        a.add_ballast(RESERVE_BYTES // 8)
+        self.write(b, "k", 1)
+        b.call("DEL", "session")
+        wait_for("A to reject reads", lambda: a.call("GET", "session") != b"alice")
+        self.assert_error(a.call("GET", "session"), "MISCONF ")
+        self.assertEqual(PROGRAMS.run("--node", f"{a.address},{b.address}", "-o", "raw", "get", "session",
+                                      exit_codes=(1,)), "")
+        a.cli("del", "--prefix", "p:", "--yes")
+        a.ballast.unlink()
+        a.wait_until_ready()
+        self.assertIsNone(a.call("GET", "session"))
+
+    def test_deletions_free_disks_that_the_data_has_filled(self):
+        a, b = self.start("AB")
+        self.write(a, "old:", 6)
+        self.assert_error(self.write(a, "k", DISK_BYTES // MIB), "MISCONF ")
+        a.cli("del", "--prefix", "old:", "--yes")
+        for node in a, b:
+            wait_for("the space to come back", lambda node=node: shutil.disk_usage(node.data).used < 12 * MIB)
+            self.await_room(node)
+
+    def test_expiry_frees_a_full_disk(self):
+        a, b = self.start("AB")
+        b.kill()  # Keeps the expired values until the disk is full.
+        self.assert_error(self.write(a, "k", DISK_BYTES // MIB, "PX", 100), "MISCONF ")
+        b.start()
+        for node in a, b:
+            wait_for("the space to come back", lambda node=node: shutil.disk_usage(node.data).used < 6 * MIB)
+            self.await_room(node)
+
+    def test_flushall_frees_expired_values_without_the_peer_and_without_room_for_a_copy(self):
+        a, b = self.start("AB")
+        b.kill()
+        a.stop()
+        a.options[a.options.index("--disk-reserve-bytes") + 1] = 4 * MIB
+        a.start().wait_until_ready()
+        self.assertIsNone(self.write(a, "k", 12, "PX", 100))
+        a.add_ballast(3 * MIB)
+        wait_for("the values to expire", lambda: a.call("DBSIZE") == 0)
+        self.assertEqual(a.call("FLUSHALL"), "OK")
+        self.await_room(a)
