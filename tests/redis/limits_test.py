@@ -1,5 +1,6 @@
 """Tests the limits that gRPC, HTTP and the Redis port share: memory, and the number of connections."""
 
+import concurrent.futures
 import contextlib
 import http.client
 import json
@@ -160,6 +161,34 @@ class MemoryTest(LimitTest):
             client.send(encode("GET", "large"))
         self.node.thaw()
         self.assertTrue(all(client.read() == LARGE for client in clients))
+
+    def test_pipelines_wait_for_clients_that_read_late(self):
+        page = LARGE[:60_000]
+        self.honest.call("SET", "page", page)
+        clients = [self.connect(self.node) for _ in range(60)]
+        self.node.freeze()
+        for client in clients:
+            client.send(encode("GET", "page") * 200)
+        self.node.thaw()
+        wait_for("the node to answer", lambda: count_readable(client.socket for client in clients) == len(clients))
+        self.assertTrue(all(client.read() == page for client in clients for _ in range(200)))
+
+    def test_clients_can_send_more_than_the_limit_at_once(self):
+        clients, request = [self.connect(self.node) for _ in range(100)], encode("SET", "large", LARGE)
+        with concurrent.futures.ThreadPoolExecutor(len(clients)) as pool:
+            self.node.freeze()
+            for client in clients:
+                pool.submit(client.send, request)
+            self.node.thaw()
+            self.assertEqual([client.read() for client in clients], ["OK"] * len(clients))
+
+    def test_a_transaction_that_waits_for_memory_begins_in_its_own_database(self):
+        for _ in range(5):
+            self.connect(self.node).call("WATCH", *[b"%01000d" % i for i in range(10_000)])
+        self.assertGreater(self.node.metric("lamppost_kv_redis_buffer_bytes"), 48 * MIB)
+        replies = self.connect(self.node).pipeline("MULTI", "GET large", "SELECT 1", "GET large", "ECHO word", "EXEC",
+                                                   "GET large")
+        self.assertTrue(replies[-2:] == [[LARGE, "OK", None, b"word"], None])
 
     def test_a_client_can_send_a_long_pipeline_before_it_reads(self):
         page = b"p" * 20_000

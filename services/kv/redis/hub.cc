@@ -16,6 +16,7 @@ constexpr uint64_t kOfferBytesMax = uint64_t{1} << 20;
 constexpr uint64_t kOfferRetryMs = 2;
 constexpr uint64_t kRoomPollMs = 1;
 constexpr uint64_t kRushMs = 1000;
+constexpr uint64_t kUploadWaitMaxMs = 5000;
 constexpr size_t kUnpublishedBytesMax = size_t{16} << 20;
 constexpr size_t kEventsInATurn = 500;
 constexpr size_t kEventWorkInATurn = size_t{2} << 20;
@@ -48,6 +49,7 @@ uint64_t Hub::Add(Session* session) {
 
 void Hub::Remove(uint64_t id) {
   sessions_.erase(id);
+  EndUpload(id);
   // The session may be the caller, so it must not be destroyed here.
   if (auto waiting = awaiting_room_.extract(id)) post_(0, [owner = std::move(waiting.mapped())] {});
   statistics_.connections = sessions_.size();
@@ -71,6 +73,23 @@ bool Hub::IsInRush() {
     rush_ends_ms_ = MonotonicMs() + kRushMs;
   }
   return MonotonicMs() < rush_ends_ms_;
+}
+
+bool Hub::MayUpload(uint64_t id) {
+  if (!IsMemoryTight()) {
+    uploads_.clear();
+    return true;
+  }
+  const uint64_t now_ms = MonotonicMs();
+  if (std::ranges::find(uploads_, id, &Upload::session) == uploads_.end()) uploads_.push_back({id, now_ms});
+  return uploads_.front().session == id || now_ms >= uploads_.front().since_ms + kUploadWaitMaxMs;
+}
+
+void Hub::EndUpload(uint64_t id) {
+  const auto it = std::ranges::find(uploads_, id, &Upload::session);
+  if (it == uploads_.end()) return;
+  uploads_.erase(it);
+  if (!uploads_.empty()) Wake(uploads_.front().session);
 }
 
 // The first session may take all the room, so the sessions take turns at being first.

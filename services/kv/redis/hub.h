@@ -96,6 +96,14 @@ class Hub {
   // Whether the budget has become nearly full within the last second. Large replies then wait, because
   // clients that read will make room without losing their connections.
   bool IsInRush();
+  // Whether half of the budget is in use. Sessions then keep their buffers small.
+  bool IsMemoryTight() const { return options_.budget->bytes() >= options_.budget->bytes_max() / 2; }
+  // Whether a session that holds many bytes of requests may read more. While memory is tight, such sessions
+  // line up and only the first reads, because only a complete request frees its memory. If it has been in the
+  // line for seconds, all read, and the budget evicts those that have stalled.
+  bool MayUpload(uint64_t id);
+  // Takes the session out of that line, if it is in it.
+  void EndUpload(uint64_t id);
   ClosingLog* closing_log() { return &closing_log_; }
 
   // Passes the write to the driver, together with those of all sessions that are ready now, and after all
@@ -115,6 +123,11 @@ class Hub {
   void OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events);
 
  private:
+  struct Upload {
+    uint64_t session;
+    uint64_t since_ms;
+  };
+
   void PollRoom();
   void OfferWrites();
   void CountHolders(const PeerCounts& peers);
@@ -135,8 +148,9 @@ class Hub {
   std::map<uint64_t, Session*> sessions_;
   std::map<uint64_t, std::shared_ptr<void>> awaiting_room_;
   bool is_polling_room_ = false;
-  uint64_t first_woken_ = 0;   // By the last PollRoom.
-  uint64_t rush_ends_ms_ = 0;  // 0: the budget was not nearly full at the last call of IsInRush.
+  uint64_t first_woken_ = 0;     // By the last PollRoom.
+  uint64_t rush_ends_ms_ = 0;    // 0: the budget was not nearly full at the last call of IsInRush.
+  std::vector<Upload> uploads_;  // The line of MayUpload. Has each session at most once.
   ClosingLog closing_log_;
   std::vector<Driver::QueuedWrite> writes_;  // Bounded, because each session has at most one batch.
   Notifications notifications_;

@@ -17,8 +17,10 @@ constexpr size_t kTurnCommandsMax = 1024;
 constexpr size_t kTurnWorkBytesMax = size_t{4} << 20;
 // While this much is unsent, no further command runs.
 constexpr size_t kOutputBytesMax = size_t{1} << 20;
+constexpr size_t kTightOutputBytesMax = size_t{16} << 10;  // For strangers, and while memory is tight.
 constexpr size_t kSubscriberBytesMax = size_t{8} << 20;
 constexpr size_t kLargeOutputBytes = size_t{64} << 10;
+constexpr size_t kLargeInputBytes = size_t{64} << 10;
 constexpr uint64_t kRushPollMs = 10;
 constexpr uint64_t kDelayMaxMs = 5000;  // Of a large reply, while one rush follows another.
 // While the session is busy, it reads this far ahead.
@@ -109,14 +111,15 @@ void Session::Receive(absl::string_view bytes) {
 }
 
 bool Session::IsOutputFull() const {
-  return output_.size() + writing_.size() >= (caller_ ? kOutputBytesMax : kStrangerLimits.bytes_max);
+  return output_.size() + writing_.size() >=
+         (caller_ && !hub_->IsMemoryTight() ? kOutputBytesMax : kTightOutputBytesMax);
 }
 
 // Many clients send a whole pipeline before they read, so a full output must not stop the input. Most clients
 // send nothing while they wait for a commit, so a read would be in vain. During a scan, it notices a reset.
 bool Session::WantsInput() const {
   if (ends_with_error_) return !has_input_ended_;
-  if (batch_.IsCommitting() || awaits_room_) return false;
+  if (batch_.IsCommitting() || awaits_room_ || awaits_upload_) return false;
   return !has_input_ended_ && !is_ending_ &&
          (input_.size() < kReadAheadBytes || IsOutputFull() || wait_ != nullptr);
 }
@@ -170,6 +173,7 @@ size_t Session::Advance() {
   if (!last_error_.empty() && !batch_.IsRunning() && batch_.empty() && wait_ == nullptr)
     Reply(&output_, version_).Error(std::exchange(last_error_, {}));
   CountBytes();
+  PaceInput();
   return caller_ ? commands : 0;
 }
 
@@ -319,6 +323,7 @@ void Session::StartBatch() {
   if (has_input_ended_) batch_.EndLongScans();
   batch_.Start([this, owner = transport_->KeepAlive()] {
     batch_.TakeReplies(&output_, &database_);
+    hub_->EndUpload(id_);
     CountBytes();
     Wake();
   });
@@ -352,12 +357,24 @@ void Session::Deliver(const Notifications::Message& message) {
   Wake();
 }
 
-void Session::CountBytes() {
-  size_t bytes = input_.size() + parser_.bytes() + batch_.bytes() + output_.capacity() + writing_.capacity() +
-                 watched_bytes_ + topic_bytes_;
+size_t Session::RequestBytes() const {
+  size_t bytes = input_.size() + parser_.bytes() + batch_.bytes();
   if (delayed_) bytes += delayed_->bytes;
   if (next_) bytes += BytesOf(*next_);
   if (queue_ && !queue_->job.invocations.empty()) bytes += queue_->job.bytes;
+  return bytes;
+}
+
+void Session::PaceInput() {
+  const bool is_upload = caller_ && !is_ending_ && RequestBytes() > kLargeInputBytes;
+  if (!is_upload) hub_->EndUpload(id_);
+  awaits_upload_ = is_upload && !hub_->MayUpload(id_);
+  if (awaits_upload_) transport_->WakeAt(MonotonicMs() + kRushPollMs);
+}
+
+void Session::CountBytes() {
+  const size_t bytes =
+      RequestBytes() + output_.capacity() + writing_.capacity() + watched_bytes_ + topic_bytes_;
   account_.set_is_stranger(!caller_);
   account_.set_is_behind(subscriptions() > 0 && output_.size() + writing_.size() > kLargeOutputBytes);
   if (bytes == account_.bytes()) return;
@@ -373,6 +390,7 @@ void Session::AnswerEviction() {
   if (IsSubscriber()) ClearBuffer(&output_);
   DropRequests();
   CountBytes();
+  if (batch_.IsRunning()) return;  // Disconnecting would not free its memory sooner.
   account_.Readmit();
   if (account_.IsEvicted()) Disconnect(why);
 }

@@ -115,6 +115,8 @@ class Session {
   void FinishWait();
   void RefreshCaller();
   bool IsSubscriber() const { return version_ == Resp::k2 && subscriptions() > 0; }
+  size_t RequestBytes() const;
+  void PaceInput();
   void CountBytes();
   void EndWithError(absl::string_view why, std::string error);
   // Ends the session without further replies.
@@ -173,7 +175,8 @@ class Session {
   std::string writing_;
   std::string last_error_;  // Waits for the earlier replies.
   bool ends_with_error_ = false;
-  bool awaits_room_ = false;  // In the budget. Until then, the session neither reads nor runs commands.
+  bool awaits_room_ = false;    // In the budget. Until then, the session neither reads nor runs commands.
+  bool awaits_upload_ = false;  // See Hub::MayUpload.
   bool has_input_ended_ = false;
   bool is_ending_ = false;   // No further request runs.
   bool is_aborted_ = false;  // No further reply is sent, either.
