@@ -29,6 +29,9 @@ constexpr uint64_t kDiskCheckBytes = uint64_t{256} << 10;
 // processor or the disk, and its data for the driver's thread. So it uses what the clients leave over.
 constexpr double kReaderPauseFactor = 10;
 constexpr double kReaderPauseMaxSeconds = 0.15;
+// Nor does it pause longer than this many times the duration of the commits since its previous pause began.
+// So a light load hardly slows down a peer, which turns its own clients away until it has caught up.
+constexpr double kReaderPausePerCommitTime = 2;
 
 absl::Status Overloaded() {
   return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kOverloaded,
@@ -491,6 +494,7 @@ void Driver::RunReader() {
   const auto ready = [this]() ABSL_SHARED_LOCKS_REQUIRED(reads_mutex_) {
     return reader_stopping_ || !reads_.empty();
   };
+  double commit_seconds = 0;
   while (true) {
     std::function<void()> read;
     {
@@ -516,7 +520,10 @@ void Driver::RunReader() {
     reads_mutex_.Await(absl::Condition(&taken));
     read_is_taken_ = false;
     const double waited_seconds = stopwatch.Seconds() - (ThreadCpuSeconds() - cpu_seconds);
-    const double pause_seconds = std::min(kReaderPauseFactor * waited_seconds, kReaderPauseMaxSeconds);
+    const double earlier_seconds =
+        std::exchange(commit_seconds, meter_.commit_seconds.Collect().histogram.sample_sum);
+    const double pause_seconds = std::min({kReaderPauseFactor * waited_seconds, kReaderPauseMaxSeconds,
+                                           kReaderPausePerCommitTime * (commit_seconds - earlier_seconds)});
     const bool clients_write = published_.Now().last_writes != last_writes;
     if (clients_write)
       reads_mutex_.AwaitWithTimeout(absl::Condition(&reader_stopping_), absl::Seconds(pause_seconds));
