@@ -68,6 +68,9 @@ absl::Status CheckListenFlags(const ServerFlags& flags, PlainText plain_text, ab
 absl::Status CheckTlsFlags(const ServerFlags& flags, ServerSettings* settings) {
   const security::TlsFiles& files = flags.tls;
   if (files.empty()) return absl::OkStatus();
+  if (files.certificate.empty() && files.key.empty() && files.authorities.empty() && !files.access.empty())
+    return UsageError(
+        "--access-file protects gRPC and HTTP only with TLS: set --tls-cert, --tls-key and --tls-ca");
   if (files.certificate.empty() || files.key.empty() || files.authorities.empty())
     return UsageError("TLS needs all three of --tls-cert, --tls-key and --tls-ca");
   if (flags.insecure)

@@ -7,6 +7,7 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/integration/testing/cluster.h"
+#include "tests/integration/testing/lamppost_command.h"
 #include "tests/integration/testing/wait.h"
 
 namespace lamppost::testing {
@@ -66,7 +67,8 @@ TEST_F(CliPrefix, MeasuresAndDumpsKeysByPrefix) {
   const json below = json::parse(Run({"du", "log/", "-o", "json"}).out);
   EXPECT_EQ(below.at("keys"), 10'001);
   EXPECT_EQ(below.at("largest").size(), 20u);
-  EXPECT_EQ(Run({"dump", "-", "--prefix", "tmp0"}).out, "{\"key\":\"tmp0\",\"value\":\"2\"}\n");
+  EXPECT_EQ(RunLamppost({"--node", cluster_.Addresses(), "dump", "-", "--prefix", "tmp0"}).out,
+            "{\"key\":\"tmp0\",\"value\":\"2\"}\n");
 }
 
 }  // namespace

@@ -96,7 +96,7 @@ constexpr char kRestoreFooter[] =
     "Works without a running node. Verifies the whole file before it creates anything. The restored\n"
     "node starts a new incarnation and joins its cluster like a node that was offline: it receives the\n"
     "writes that it lacks, and keys that were deleted in the meantime stay deleted. To return a whole\n"
-    "cluster to a snapshot, stop all nodes and restore the snapshot at each of them.";
+    "cluster to a snapshot, stop all nodes, restore the snapshot at one, and start the others empty.";
 
 }  // namespace
 

@@ -116,7 +116,9 @@ absl::Status RedisSocket::StartTls(SSL_CTX* tls, const std::string& host) {
   ClearStreamError();
   if (expects_host && BIO_do_handshake(stream_.get()) == 1) return absl::OkStatus();
   const auto verified = SSL_get_verify_result(ssl);
-  if (verified == X509_V_OK) return NoAnswer(absl::StrCat("the TLS handshake has failed: ", StreamError()));
+  if (verified == X509_V_OK)
+    return NoAnswer(
+        absl::StrCat("the TLS handshake has failed: ", StreamError(), " (without TLS, use redis://)"));
   return NoAnswer(absl::StrCat("its certificate is not trusted: ", X509_verify_cert_error_string(verified)));
 }
 

@@ -146,10 +146,10 @@ Cell HealthSummary(const kv::v1::StatusResponse& status) {
 Cell DiskSpace(const kv::v1::StatusResponse& status) {
   const std::string free = RoundedByteSize(status.disk_free_bytes()) + " free";
   if (!status.disk_nearly_full()) return free;
-  return Cell(
-      absl::StrCat("nearly full: ", free, ", and writes need ", RoundedByteSize(status.disk_reserve_bytes()),
-                   " and room to compact; enlarge the volume"),
-      Style::kBad);
+  return Cell(absl::StrCat(status.write_refusal() == "DISK_FULL" ? "full: " : "nearly full: ", free,
+                           ", and writes need ", RoundedByteSize(status.disk_reserve_bytes()),
+                           " and room to compact; delete keys, or enlarge the volume"),
+              Style::kBad);
 }
 
 // "C: has not answered since this node started".

@@ -414,7 +414,7 @@ TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
             "?     no answer  unreachable  -            -              -     -           -        -         "
             "-       h:2\n"
             "h:1: the disk is nearly full: 1.0 GiB free, and writes need 64.0 MiB and room to compact; "
-            "enlarge the volume\n"
+            "delete keys, or enlarge the volume\n"
             "h:2: h:2 cannot be reached\n");
 }
 

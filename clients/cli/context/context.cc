@@ -161,6 +161,13 @@ std::unique_ptr<client::AdminClient> Context::MakeAdminClientOf(const Address& n
 std::unique_ptr<client::SnapshotClient> Context::MakeSnapshotClient() {
   client::ClientOptions options = MakeOptions();
   options.timeout_ms = arguments_.timeout_ms;
+  // A node that refuses is asked for a minute, which must not look like a hang.
+  const auto say_why_waiting = [this](const client::AttemptReport& report) {
+    constexpr int kQuietAttempts = 4;
+    if (report.number == kQuietAttempts && report.retry_after_ms && report.reach == client::Reach::kSent)
+      *io_.err << "retrying: " << Printable(report.status.message()) << std::endl;
+  };
+  if (!options.observer) options.observer = say_why_waiting;
   return std::make_unique<client::SnapshotClient>(options, environment_);
 }
 

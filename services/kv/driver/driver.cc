@@ -38,11 +38,12 @@ absl::Status Overloaded() {
                             "too many requests are waiting for the storage engine", 100);
 }
 
-absl::Status DiskFull(uint64_t free_bytes, uint64_t reserve_bytes) {
+absl::Status DiskFull(uint64_t free_bytes, uint64_t spare_bytes, uint64_t reserve_bytes) {
   return MakeRetryableError(
       absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
-      absl::StrCat("the disk is full: ", free_bytes, " bytes are free, but the node needs ", reserve_bytes,
-                   " and room to compact; delete keys, or enlarge the volume"),
+      absl::StrCat("the disk is full: ", free_bytes >> 20, " MiB are free, but the node needs ",
+                   reserve_bytes >> 20, " MiB in reserve and ", (free_bytes - spare_bytes) >> 20,
+                   " MiB to compact; delete keys, or enlarge the volume"),
       1000);
 }
 
@@ -477,13 +478,15 @@ void Driver::CheckDisk() {
     Log(full ? LogLevel::kError : LogLevel::kInfo,
         full ? "the disk is full: rejecting writes except deletions"
              : "the disk has free space again: accepting writes",
-        {{"free_bytes", *free_bytes}, {"reserve_bytes", options_.disk_reserve_bytes}});
+        {{"free_bytes", *free_bytes},
+         {"compaction_bytes", *free_bytes - spare_bytes},
+         {"reserve_bytes", options_.disk_reserve_bytes}});
   }
   if (full) {
     Exempt exempt = Exempt::kDeletionsAndPeers;
     if (spare_bytes < options_.disk_reserve_bytes / 4) exempt = Exempt::kDeletions;
     if (*free_bytes < options_.disk_reserve_bytes / 32) exempt = Exempt::kNothing;
-    replica_->RefuseWrites(DiskFull(*free_bytes, options_.disk_reserve_bytes), exempt);
+    replica_->RefuseWrites(DiskFull(*free_bytes, spare_bytes, options_.disk_reserve_bytes), exempt);
   } else if (disk_full_) {
     replica_->RefuseWrites(std::nullopt);
   }

@@ -72,6 +72,11 @@ std::string RescueCommand(const Settings& settings, const std::string& store) {
                       std::filesystem::absolute(store).string(), " rescued.jsonl");
 }
 
+std::string RescueAllCommand(const Settings& settings) {
+  return absl::StrCat("lamppost rescue --all ", std::filesystem::absolute(settings.data_directory).string(),
+                      " rescued.jsonl");
+}
+
 // Not thread-safe. Use it on the thread that created the SignalWaiter.
 class Supervisor {
  public:
@@ -114,9 +119,13 @@ int Supervisor::Run() {
       const int code = Fail("cannot start", started);
       if (!absl::IsDataLoss(started)) return code;
       const std::vector<Address> peers = Peers();
+      if (peers.empty()) {
+        Log(LogLevel::kError, "keeps its damaged store and exits; you can save the readable data",
+            {{"run", RescueAllCommand(settings_)}});
+        return code;
+      }
       do {
         is_vouched = AskPeers(peers);
-        if (peers.empty()) return code;
       } while (!is_vouched && Wait(kSupervisionMs));
     }
     if (!Wait(0)) break;
@@ -209,10 +218,7 @@ bool Supervisor::AskPeers(const std::vector<Address>& peers) {
   Log(LogLevel::kError,
       "keeps its damaged store until it reaches a ready, undamaged peer; if there will be none, stop the "
       "node and save the readable data",
-      {{"peers", answers.empty() ? "none is reachable" : answers},
-       {"run",
-        absl::StrCat("lamppost rescue --all ", std::filesystem::absolute(settings_.data_directory).string(),
-                     " rescued.jsonl")}});
+      {{"peers", answers.empty() ? "none is reachable" : answers}, {"run", RescueAllCommand(settings_)}});
   return false;
 }
 
