@@ -5,6 +5,7 @@ import os
 import pathlib
 import shutil
 import subprocess
+import time
 import unittest
 
 from tests.redis.resp import Error
@@ -100,10 +101,22 @@ class RestartTest(HealthTest):
         shutil.rmtree(a.data)
         a.start().wait_until_ready()
         a.call("SET", "session", "alice")
-        self.assert_no_backup(a, "never received the data of its peers")
+        self.assert_no_backup(a, "never received the data of all peers")
         b.start()
         wait_until_converged([a, b])
         a.cli("snapshot", "save", self.folder() / "complete")
+
+    def test_two_empty_nodes_save_no_backup_while_the_third_is_away(self):
+        a, b, c = nodes = self.enterContext(cluster("ABC", kind=RedisNode))
+        c.call("SET", "stock", 1000)
+        for node in nodes:
+            node.cut_power()
+        for node in a, b:
+            shutil.rmtree(node.data)
+            node.start()
+        wait_for("B to accept a write", lambda: b.call("SET", "session", "alice") == "OK")
+        wait_for("A to have the write", lambda: a.call("GET", "session") == b"alice")
+        self.assert_no_backup(a, "never received the data of all peers")
 
 
 class FullDiskTest(HealthTest):
@@ -180,6 +193,49 @@ class FullDiskTest(HealthTest):
         for node in a, b:
             wait_for("the space to come back", lambda node=node: shutil.disk_usage(node.data).used < 12 * MIB)
             self.await_room(node)
+
+    def start_with_a_large_peer(self):
+        a, b = self.start("AB")
+        remount = 32
+        assert LIBC.mount(b"test", bytes(b.data), b"tmpfs", remount, b"size=%d" % (8 * DISK_BYTES)) == 0
+        a.call("SET", "kept", 1)
+        wait_until_converged([a, b])
+        return a, b
+
+    def await_behind(self, node):
+        wait_for(f"{node.id} to be behind", lambda: isinstance(node.call("GET", "kept"), Error))
+
+    def test_deletions_at_the_peer_free_a_node_that_is_too_full_to_catch_up(self):
+        a, b = self.start_with_a_large_peer()
+        self.assertIsNone(self.write(b, "old:", 30))
+        self.await_behind(a)
+        self.assertIsNone(self.write(b, "new:", 4))
+        b.cli("del", "--prefix", "old:", "--yes")
+        wait_until_converged([a, b])
+        self.await_room(a)
+        self.assertEqual(a.call("DBSIZE"), 4 * 8 + 2)
+
+    def test_expiry_frees_a_node_that_is_too_full_to_catch_up(self):
+        a, b = self.start_with_a_large_peer()
+        # On a slow machine, the values expire earlier, and the test only checks less.
+        expiry = "EXAT", int(time.time()) + 8
+        self.write(a, "of-a:", DISK_BYTES // MIB, *expiry)
+        self.assertIsNone(self.write(b, "of-b:", 60, *expiry))
+        self.assertIsNone(self.write(b, "new:", 10))
+        wait_until_converged([a, b])
+        self.await_room(a)
+
+    def test_new_nodes_that_fill_up_during_a_cut_still_accept_deletions(self):
+        a, b = nodes = self.enterContext(cluster("AB", "--enable-faults", kind=SmallDiskNode))
+        a.cli("fault", "cut", "A", "B")
+        for node in nodes:
+            self.write(node, node.id, 10)
+            node.add_ballast(RESERVE_BYTES + 4 * MIB)
+        a.cli("fault", "clear")
+        for node in nodes:
+            wait_for("a refused catch-up", lambda node=node: "cannot store" in node.log())
+        for node in nodes:
+            self.assertEqual(node.call("DEL", f"{node.id}0"), 1)
 
     def test_expiry_frees_a_full_disk(self):
         a, b = self.start("AB")

@@ -266,7 +266,7 @@ class TwoNodesTest(ServerTest):
         renewals = [f"SET KEY 7 EX {longer_s}", f"SETEX KEY {longer_s} 7", "SET KEY 7", "SET KEY 7 XX KEEPTTL",
                     "GETSET KEY 7", "MSET KEY 7", f"MULTI; GET KEY; SET KEY 7; EXPIRE KEY {longer_s}; EXEC"]
         bases = [f"SET KEY 7 EX {HOUR_S // 2}", "SET KEY 8; SET KEY 7", "INCRBY KEY 0; SET KEY 7",
-                 "MULTI; PERSIST KEY; SET KEY 7; EXEC", "SET other 7; RENAME other KEY"]
+                 "MULTI; PERSIST KEY; SET KEY 7; EXEC", "SET other 7; RENAME other KEY", "MSET KEY 7 changed 1"]
         keys = {case: f"k{i}" for i, case in enumerate(renewals + bases)}
         self.replicate(*[f"SET {key} 7 EX {HOUR_S}" for key in [*keys.values(), "put"]])
         self.cut()

@@ -74,8 +74,12 @@ void BatchesAreWhole::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const Facts::Stored& stored : facts().stored()) {
     unchecked_[node].insert(stored.key);
     const Write* const batch = facts().Find(stored.version.timestamp);
-    if (batch == nullptr || batch->internal || stored.version.arrival.way != kv::Arrival::Way::kFull)
-      continue;
+    if (batch == nullptr || batch->internal) continue;
+    const kv::Arrival::Way way = stored.version.arrival.way;
+    const bool is_covered = facts().node(node).replica().version_vector().Covers(batch->timestamp);
+    if (way == kv::Arrival::Way::kLive && stored.version.IsTombstone() && !is_covered)
+      with_early_tombstone_.insert(batch->timestamp);
+    if (way != kv::Arrival::Way::kFull) continue;
     for (const std::string& key : MissingKeys(node, *batch)) split_at_[{batch->timestamp, key}].insert(node);
   }
   if (facts().node(node).replica().readiness() != kv::Readiness::kReady) return;
@@ -102,9 +106,9 @@ void BatchesAreWhole::CheckBatch(NodeIndex node, const Write& batch) {
   const auto is_higher = [&](const Write* other) { return batch.timestamp < other->timestamp; };
   for (const std::string& key : MissingKeys(node, batch)) {
     const std::set<NodeIndex>& split_at = split_at_[{batch.timestamp, key}];
-    const bool was_split_elsewhere = split_at.size() > split_at.count(node);
-    if (!is_covered && (was_split_elsewhere || std::ranges::any_of(facts().changes().at(key), is_higher)))
-      continue;
+    const bool was_split =
+        split_at.size() > split_at.count(node) || with_early_tombstone_.contains(batch.timestamp);
+    if (!is_covered && (was_split || std::ranges::any_of(facts().changes().at(key), is_higher))) continue;
     Violated(absl::StrCat("node ", NodeId(node), " shows the batch ", ToString(batch.timestamp), " without ",
                           key));
   }

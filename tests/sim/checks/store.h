@@ -36,7 +36,8 @@ class AcknowledgedWritesSurvive : public Check {
 
 // Batches are whole (docs/protocol.md): a node that serves reads and has one version of a batch also has the
 // others, or higher ones. Until its version vector covers the batch, it may lack a key that a higher version
-// has replaced, or that a full Sync had not yet brought to the node that passed the batch on.
+// has replaced, or that a full Sync had not yet brought to the node that passed the batch on. It may also
+// have only the tombstones that went ahead to a full node.
 class BatchesAreWhole : public Check {
  public:
   BatchesAreWhole(const Facts* facts, Findings* findings)
@@ -52,6 +53,7 @@ class BatchesAreWhole : public Check {
   std::vector<std::set<std::string>> unchecked_;  // By node: the keys stored since it last served reads.
   // By batch and key: the nodes that have lacked this part during a full Sync.
   std::map<std::pair<Timestamp, std::string>, std::set<NodeIndex>> split_at_;
+  std::set<Timestamp> with_early_tombstone_;
 };
 
 // I7: deleted keys do not come back.

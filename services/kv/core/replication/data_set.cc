@@ -576,7 +576,10 @@ std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_h
                   // This group may have changed the key.
                   if (*version == nullptr || (*version)->expires_unix_ms != entry.expires_unix_ms)
                     return false;
-                  if ((*version)->timestamp.counter <= horizon.stable) keys.push_back(std::move(entry.key));
+                  // A member that lacks a Put cannot amend it.
+                  const bool is_put = (*version)->amendments.empty() && !IsSystemKey(entry.key);
+                  if (is_put || (*version)->timestamp.counter <= horizon.stable)
+                    keys.push_back(std::move(entry.key));
                   return true;
                 });
   if (!search->IsSweeping()) expiry_due_ms_ = group_->now_ms + options_.expiry_ms;

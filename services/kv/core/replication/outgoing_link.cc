@@ -46,6 +46,7 @@ void OutgoingLink::ResetConnection() {
   duplicate_since_ms_ = 0;
   ForgetFullySynced();
   partial_sent_ = 0;
+  early_tombstones_ = EarlyTombstones();
   CancelTransfers();
 }
 

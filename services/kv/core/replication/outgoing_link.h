@@ -28,6 +28,7 @@
 
 #include "services/clock/clock.h"
 #include "services/kv/core/replication/catch_up.h"
+#include "services/kv/core/replication/early_tombstones.h"
 #include "services/kv/core/replication/outgoing_full_sync.h"
 #include "services/kv/core/replication/outgoing_repair.h"
 #include "services/kv/core/replication/read_ahead.h"
@@ -162,6 +163,8 @@ class OutgoingLink {
   OutgoingFullSync* mutable_full_sync() { return &full_sync_; }
   const OutgoingRepair& repair() const { return repair_; }
   OutgoingRepair* mutable_repair() { return &repair_; }
+  const EarlyTombstones& early_tombstones() const { return early_tombstones_; }
+  EarlyTombstones* mutable_early_tombstones() { return &early_tombstones_; }
   const RelayCheck& relay_check() const { return relay_check_; }
   // REQUIRES: IsLive().
   void RecordRelayCheck(RelayCheck check);
@@ -199,6 +202,7 @@ class OutgoingLink {
   VersionVector fully_synced_;
   bool has_completed_round_ = false;
   uint64_t partial_sent_ = 0;
+  EarlyTombstones early_tombstones_;  // Sent only in kRefused.
 
   // Valid from the opening of a round until the link leaves kCatchingUp and kLive.
   uint64_t own_sent_ = 0;

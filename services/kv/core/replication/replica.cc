@@ -353,6 +353,10 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) const {
 
 Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   if (!node_.CanStoreValuesOfPeers() && !MakesRoom(message, data_.table())) return Refusal::kStorage;
+  // A part of its first copy would make a full node reject even deletions; see IsFilling.
+  if (!node_.CanStoreAll() && !data_.HasCountersOfOthers() && !IsFilling() && !EntriesOf(message).empty() &&
+      (!message.last || message.to.IsCoveredBy(version_vector())))
+    return Refusal::kStorage;
   const auto on_loss = [this](const std::string& key, const Version& winner, const Version& loser) {
     OnLoss(key, winner, loser);
   };
@@ -590,12 +594,16 @@ Horizon Replica::AdvanceHorizon() {
   return horizon_.Advance({Stable(), group_.unix_ms}, data_.version_vector(), peers());
 }
 
-// Removes the expired values of this node, and those of removed nodes, which no other node would remove. The
-// removals of a group are one event.
+// Removes the expired values of this node, and those of nodes that cannot: removed ones, and full ones, which
+// lack the writes that might extend a value. The removals of a group are one event.
 void Replica::ExpireDue() {
   if (!node_.IsDecided() || DeletionRefusal()) return;
   const auto expires_for = [this](const std::string& node_id) {
-    return node_id == options_.node_id || (members_.IsRemoved(node_id) && members_.IsFirstResponding());
+    const auto is_full = [&](const Peer& peer) {
+      return peer.node_id() == node_id && peer.link().early_tombstones().IsPeerFull(group_.now_ms);
+    };
+    return node_id == options_.node_id || std::ranges::any_of(peers(), is_full) ||
+           (members_.IsRemoved(node_id) && members_.IsFirstResponding());
   };
   Proposal proposal;
   for (std::string& key : data_.FindExpired([this] { return AdvanceHorizon(); }, expires_for))

@@ -52,6 +52,7 @@ void Sender::Continue(bool is_receiving) {
       ContinueCatchUp(&peer);
       ConsiderRepair(&peer, is_receiving);
       ContinueRepair(&peer);
+      if (AreEarlyTombstonesDue(peer)) SendEarlyTombstones(&peer);
     }
     Heartbeat(&peer);
   }
@@ -183,7 +184,8 @@ uint64_t Sender::NextTimeoutMs() const {
     const OutgoingLink& link = peer.link();
     const bool has_chunks =
         link.state() == LinkState::kCatchingUp || (link.IsLive() && link.repair().IsRunning());
-    return has_chunks && !link.IsReading() && HasRoom(peer) && node_->IsDecided();
+    return ((has_chunks && !link.IsReading() && HasRoom(peer)) || AreEarlyTombstonesDue(peer)) &&
+           node_->IsDecided();
   });
   if (can_send) return 0;
   if (own_writes_.empty()) return UINT64_MAX;
@@ -199,6 +201,7 @@ uint64_t Sender::NextTimeoutMs() const {
 // | busy                      | the first such answer                 | postpones its catch-up             |
 // | fenced                    |                                       | stays; Replica reacts              |
 // | unknown member or process | the connection is new                 | probes                             |
+// | storage                   |                                       | is refused, but gets tombstones    |
 // | any other                 |                                       | is refused                         |
 //
 // All messages in flight meet the same gap or the same busy peer, so only the first of these answers counts.
@@ -208,6 +211,7 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
   const bool is_new_incarnation = answer.clock.origin.incarnation != peer.incarnation();
   peer.AdoptIncarnation(answer.clock.origin.incarnation);
   if (ImpliesMembership(answer.refusal)) link.ClearDuplicate();
+  if (link.mutable_early_tombstones()->RecordAnswer(answer, group_->now_ms) && !is_new_incarnation) return;
   switch (answer.refusal) {
     case Refusal::kNone:
       if (peer.incarnation() != 0 && (!link.IsReplicating() || is_new_incarnation)) {
@@ -237,6 +241,9 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
     case Refusal::kNotAtAddress:
       // A peer learns through its own link which process this is, which takes a moment after a start.
       if (group_->now_ms - link.up_since_ms() < options_.incarnation_wait_ms) return link.BecomeProbing();
+      return members_->Refuse(&peer, ToString(answer.refusal));
+    case Refusal::kStorage:
+      link.IgnoreAnswersInFlight();  // They report the gap that this message has left.
       return members_->Refuse(&peer, ToString(answer.refusal));
     case Refusal::kDuplicateNodeId:
       link.RecordDuplicate(group_->now_ms);
@@ -363,6 +370,29 @@ void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
   peer->mutable_link()->RecordRelayCheck(
       {data_->version_vector(), peer->report().version_vector, group_->now_ms + options_.relay_ms});
   if (lacks) BeginCatchUp(peer, StartFor(*peer));
+}
+
+bool Sender::AreEarlyTombstonesDue(const Peer& peer) const {
+  const OutgoingLink& link = peer.link();
+  return link.state() == LinkState::kRefused && link.early_tombstones().IsDue() && link.window().empty() &&
+         !node_->state().removed && !NeedsFull(peer);
+}
+
+// Each message is complete by itself, and leads from the peer's version vector to the same one.
+void Sender::SendEarlyTombstones(Peer* peer) {
+  EarlyTombstones* const tombstones = peer->mutable_link()->mutable_early_tombstones();
+  const VersionVector& known = peer->report().version_vector;
+  absl::StatusOr<EarlyTombstones::Chunk> chunk = tombstones->Next(
+      *data_->Snapshot(), members_->Stable(), options_.chunk_bytes,
+      [&](const Timestamp& write) { return !known.Covers(write) && data_->version_vector().Covers(write); });
+  if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
+  if (chunk->entries.empty() && chunk->last) return;
+  SyncMessage message = MessageWith(&*chunk, *peer);
+  message.last = true;
+  message.from = known;
+  message.to = known;
+  Send(peer, std::move(message), chunk->bytes);
+  tombstones->RecordSent(peer->link().window().last_sequence());
 }
 
 // A full Sync splits atomic batches. That is harmless only at a peer without writes of other nodes, which

@@ -85,6 +85,9 @@ class Sender {
   void GiveUpReading(Peer* peer, const absl::Status& why);
   void ConsiderRelay(Peer* peer, bool is_receiving);
 
+  bool AreEarlyTombstonesDue(const Peer& peer) const;
+  void SendEarlyTombstones(Peer* peer);
+
   bool IsLargeFirstCopy(const Peer& peer) const;
   bool NeedsFull(const Peer& peer) const;
   void ContinueFull(Peer* peer);

@@ -95,6 +95,7 @@ class Transaction {
   // increments, the new expiry is no earlier, and the transaction has not written the key. A renewal only
   // changes the expiry, so a concurrent Put or Delete wins against it. REQUIRES: the value is a string.
   void PutOrRenew(const std::string& key, Item item);
+  bool IsRenewal(const std::string& key, const Item& item);
   // Also writes a tombstone if the key has no value here, because another node may have one.
   void Delete(const std::string& key);
   // Returns the new value, or without any effect FAILED_PRECONDITION (VALUE_NOT_INTEGER, WRONG_TYPE) or
@@ -146,7 +147,6 @@ class Transaction {
   Fields* OpenFields(Key* key, Value::Kind kind);
   void ChangeField(Key* key, const std::string& name, ChangedField change, bool existed);
   void UpdateItem(Key* key);
-  bool IsRenewal(const std::string& key, const Item& item);
   Key* Load(const std::string& key);
   std::optional<Item> Read(const std::string& key);
   static Action ActionOf(Key key);  // REQUIRES: key.IsWritten().

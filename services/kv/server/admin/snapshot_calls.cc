@@ -1,6 +1,7 @@
 #include "services/kv/server/admin/snapshot_calls.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -25,13 +26,14 @@ absl::Status CheckWorthSaving(const Replica& replica, NodeState state) {
   // These nodes may hold writes that exist nowhere else.
   if (state == NodeState::kRemoved || state == NodeState::kDuplicate) return absl::OkStatus();
   if (absl::Status status = CheckState(state, Need::kValues); !status.ok()) return status;
-  const VersionVector& known = replica.version_vector();
-  const bool knows_others = std::any_of(known.begin(), known.end(), [&](const auto& entry) {
-    return entry.first.node_id != replica.options().node_id;
-  });
-  if (knows_others || replica.member_count() == 1 || replica.Converged()) return absl::OkStatus();
+  // Knowing one peer is not enough, because it may be just as empty.
+  std::set<std::string> known = {replica.options().node_id};
+  for (const auto& [origin, counter] : replica.version_vector()) {
+    if (!replica.members().IsRemoved(origin.node_id)) known.insert(origin.node_id);
+  }
+  if (known.size() >= replica.member_count() || replica.Converged()) return absl::OkStatus();
   return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFilling,
-                            "the node saves no snapshot: it has never received the data of its peers; use "
+                            "the node saves no snapshot: it has never received the data of all peers; use "
                             "another node, or 'dump' for the keys of this one",
                             1000);
 }
