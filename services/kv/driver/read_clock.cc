@@ -11,9 +11,15 @@ uint64_t ReadClock::UnixMs() const {
   return std::min(lamppost::UnixMs(), unix_ms_max_);
 }
 
+// Holds no lock, because the store may block. A snapshot takes microseconds, so the clock rarely moves
+// meanwhile. If it always does, the earlier time at least hides no value that can return.
 TimedSnapshot ReadClock::Snapshot(const Store& store) const {
-  absl::ReaderMutexLock lock(&mutex_);
-  return {store.Snapshot(), std::min(lamppost::UnixMs(), unix_ms_max_)};
+  constexpr int kAttemptsMax = 8;
+  for (int attempt = 1;; ++attempt) {
+    const uint64_t unix_ms = UnixMs();
+    TimedSnapshot snapshot = {store.Snapshot(), unix_ms};
+    if (UnixMs() == unix_ms || attempt == kAttemptsMax) return snapshot;
+  }
 }
 
 uint64_t ReadClock::BeginGroup() {
