@@ -66,6 +66,8 @@ absl::Status* DiskFull::mounts_ = nullptr;
 TEST_F(DiskFull, RejectsWritesButServesReadsUntilThereIsSpace) {
   FillDiskLeaving(kReserveBytes / 8);
   ASSERT_OK(WaitRefusal("DISK_FULL"));
+  ASSERT_OK(WaitFor("C to notice how full it is", absl::Seconds(20),
+                    [&] { return cluster_->client("C")->Status()->disk_free_bytes() < kReserveBytes / 4; }));
   const auto before = cluster_->client("C")->Status();
   const absl::Status refused = cluster_->client("C")->Put("x", "10").status();
   EXPECT_EQ(refused.code(), absl::StatusCode::kResourceExhausted) << refused;

@@ -45,6 +45,7 @@ class SmallDiskNode(RedisNode):
 
     def add_ballast(self, free_bytes):
         self.ballast.write_bytes(bytes(shutil.disk_usage(self.data).free - free_bytes))
+        wait_for("all ballast to be noticed", lambda: int(self.json("status")["disk_free_bytes"]) < free_bytes + MIB)
         wait_for("the disk to be full", self.is_full)
 
 

@@ -337,16 +337,15 @@ TEST_F(DriverTest, CommitsWritesWhileItReadsForAPeer) {
 
 TEST_F(DriverTest, PausesBetweenReadsForAPeerWhileClientsWrite) {
   StartWithBlockedCatchUp();
-  const absl::Time blocked = absl::Now();
-  while (absl::Now() - blocked < absl::Milliseconds(20)) {
-    Waiter write;
-    driver_->Propose(Put("k"), 1, &write);
-    ASSERT_TRUE(write.Await().ok());
-  }
+  Waiter write;
+  Block(&write);
+  absl::SleepFor(absl::Milliseconds(60));
+  storage_.SetOpen(true);
+  ASSERT_TRUE(write.Await().ok());
   const absl::Time released = absl::Now();
   storage_.snapshot_reads()->Allow(1);
   storage_.snapshot_reads()->AwaitBlockedRead();
-  EXPECT_GE(absl::Now() - released, absl::Milliseconds(100)) << "the read waited for at least 20 ms";
+  EXPECT_GE(absl::Now() - released, absl::Milliseconds(100)) << "the read and a commit took 60 ms";
   storage_.snapshot_reads()->Allow(1000);
 }
 
@@ -355,7 +354,7 @@ TEST_F(DriverTest, PausesBetweenReadsForAPeerWhileTheDriverIsBusy) {
   Waiter write;
   Block(&write);
   storage_.snapshot_reads()->Allow(1);
-  absl::SleepFor(absl::Milliseconds(20));  // The data waits for the driver at least this long.
+  absl::SleepFor(absl::Milliseconds(60));  // The data waits for the driver at least this long.
   const absl::Time released = absl::Now();
   storage_.SetOpen(true);
   EXPECT_TRUE(write.Await().ok());

@@ -161,13 +161,18 @@ TEST_F(FindExpiredTest, FindsValuesThatExpireAfterASearchFoundNone) {
   EXPECT_EQ(FindAt(1000, 1000), Keys{"a"});
 }
 
-TEST_F(FindExpiredTest, WaitsUntilAllMembersHaveTheValueAndHavePassedItsExpiry) {
-  const uint64_t counter = Write("a", "1", /*ttl_ms=*/10).version.timestamp.counter;
+TEST_F(FindExpiredTest, WaitsUntilAllMembersHaveTheAmendmentsAndHavePassedTheExpiry) {
+  Write("put", "1", /*ttl_ms=*/10);
+  Proposal proposal;
+  proposal.operations.emplace_back("amended", action::Increment{1, ChangeIfGiven(Expiry::After(10))});
+  const auto never = [](const auto&) { return false; };
+  const uint64_t counter = data_.Write(proposal, RequestTag(), 0, never, never)->result.version.counter;
   Commit();
   group_.unix_ms = 5000;
   EXPECT_EQ(FindAt(1000, 9, counter), Keys{});
-  EXPECT_EQ(FindAt(2000, 10, counter - 1), Keys{});
-  EXPECT_EQ(FindAt(3000, 10, counter), Keys{"a"});
+  EXPECT_EQ(FindAt(2000, 10, counter - 1), Keys{"put"});
+  EXPECT_EQ(FindAt(3000, 10, /*stable=*/0), Keys{"put"});
+  EXPECT_EQ(FindAt(4000, 10, counter), (Keys{"amended", "put"}));
 }
 
 }  // namespace
