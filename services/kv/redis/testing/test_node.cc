@@ -113,7 +113,8 @@ bool TestNode::Turn(absl::Duration timeout) {
 // wants input, and Advance runs only after an event.
 class TestClient::Connection : public Session::Transport, public std::enable_shared_from_this<Connection> {
  public:
-  explicit Connection(TestNode* node) : node_(node), session_(node->hub(), this, "ipv4:127.0.0.1:1") {
+  explicit Connection(TestNode* node)
+      : node_(node), session_(std::make_shared<Session>(node->hub(), this, "ipv4:127.0.0.1:1")) {
     ++node_->sessions_;
   }
   ~Connection() override { --node_->sessions_; }
@@ -127,7 +128,10 @@ class TestClient::Connection : public Session::Transport, public std::enable_sha
     });
   }
   void WakeAt(uint64_t) override {}
-  std::shared_ptr<void> KeepAlive() override { return shared_from_this(); }
+  std::shared_ptr<void> KeepAlive() override {
+    return std::make_shared<std::pair<std::shared_ptr<void>, std::shared_ptr<void>>>(shared_from_this(),
+                                                                                     session_);
+  }
 
   // Ends the reads and writes that can end.
   void Transfer() {
@@ -135,7 +139,7 @@ class TestClient::Connection : public Session::Transport, public std::enable_sha
   }
 
   void Close() {
-    if (!std::exchange(is_closed, true)) session_.Close();
+    if (!std::exchange(is_closed, true)) std::exchange(session_, nullptr)->Close();
   }
 
   std::deque<std::string> pieces;  // Not received yet. An empty one ends the input.
@@ -146,17 +150,17 @@ class TestClient::Connection : public Session::Transport, public std::enable_sha
  private:
   void Pump() {
     if (is_closed) return;
-    session_.Advance();
-    if (session_.IsOver()) return Close();
-    if (writing_.empty()) writing_ = session_.BeginWrite();
-    is_reading_ |= session_.WantsInput();
+    session_->Advance();
+    if (session_->IsOver()) return Close();
+    if (writing_.empty()) writing_ = session_->BeginWrite();
+    is_reading_ |= session_->WantsInput();
   }
 
   bool EndRead() {
     if (!is_reading_ || pieces.empty()) return false;
     is_reading_ = false;
-    if (pieces.front().empty()) session_.EndInput();
-    session_.Receive(pieces.front());
+    if (pieces.front().empty()) session_->EndInput();
+    session_->Receive(pieces.front());
     pieces.pop_front();
     return true;
   }
@@ -168,12 +172,14 @@ class TestClient::Connection : public Session::Transport, public std::enable_sha
       LAMPPOST_CHECK(SkipValue(&writing_), "a session writes whole, well-formed replies");
       replies.emplace_back(begin, writing_.data());
     }
-    session_.EndWrite();
+    session_->EndWrite();
     return true;
   }
 
   TestNode* const node_;
-  Session session_;
+  // Null after Close, because the test may keep its client, and a session counts in the budget while it
+  // exists.
+  std::shared_ptr<Session> session_;
   absl::string_view writing_;
   bool is_reading_ = true;
   bool is_woken_ = false;
