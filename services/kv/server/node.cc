@@ -329,10 +329,13 @@ absl::Status Node::Serve() {
   // The driver starts before the server, because the first call may need it.
   if (absl::Status status = driver_->Start(); !status.ok()) return status;
   if (absl::Status status = server_->Start(); !status.ok()) return status;
+  if (absl::Status status = ServeMetrics(); !status.ok()) return status;
+  // The Redis port opens last, because its PING reports health, too.
   if (redis_server_ != nullptr) {
     if (absl::Status status = redis_server_->Start(*settings_.redis); !status.ok()) return status;
   }
-  return ServeMetrics();
+  driver_->Post([this](Replica*) { has_open_ports_ = true; });
+  return absl::OkStatus();
 }
 
 void Node::CreateRedisServer() {
@@ -415,7 +418,7 @@ void Node::Poll(uint64_t now_ms) {
   ObserveActivity(now_ms);
   const uint64_t counter = replica_->clock()->now();
   had_events_ = counter != std::exchange(polled_counter_, counter);
-  if (environment_.on_alive) environment_.on_alive(driver_->state(), now_ms);
+  if (environment_.on_alive && has_open_ports_) environment_.on_alive(driver_->state(), now_ms);
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
   links_->Poll(replica_->peers(), now_ms);
@@ -510,6 +513,7 @@ void Node::SavePeers(const v1::StatusResponse& status) {
 
 // Operators and peers also need a node that clients should avoid.
 void Node::UpdateHealth() {
+  if (!has_open_ports_) return;
   const NodeState state = driver_->state();
   if (std::exchange(health_state_, state) == state) return;
   node_context_->set_incarnation(replica_->me().incarnation);

@@ -152,6 +152,7 @@ class Node : private Outbox {
   // The addresses of the latest call of WritePeerFile.
   std::optional<std::vector<std::string>> saved_peers_;
   std::optional<NodeState> health_state_;  // The state that the health service shows.
+  bool has_open_ports_ = false;            // Until then, the node reports no health.
   uint64_t polled_counter_ = 0;            // Of the clock, at the latest poll.
   bool had_events_ = false;                // Between the latest two polls.
   uint64_t last_refusal_ms_ = 0;           // When this node last rejected a message of another node.
