@@ -1,4 +1,5 @@
 // Watches of real nodes: the reported events, resuming, and the cost of a client that does not read.
+#include <atomic>
 #include <csignal>
 #include <ctime>
 #include <memory>
@@ -173,10 +174,12 @@ TEST_F(Watch, SendsProgressMessagesWithoutChanges) {
 TEST_F(Watch, ContinuesAtAnotherNodeAfterACrash) {
   Start();
   const auto log = Follow({"A", "B", "C"});
+  // A watch skips replaced versions, so no fixed number of writes guarantees a number of events.
+  std::atomic<bool> has_crashed{false};
   std::vector<std::thread> writers;
   for (const char* id : {"B", "C"}) {
-    writers.emplace_back([this, id] {
-      for (int i = 0; i < 1500; ++i) {
+    writers.emplace_back([this, id, &has_crashed] {
+      for (int i = 0, after_crash = 0; after_crash < 500; ++i, after_crash += has_crashed) {
         const std::string key = absl::StrCat("k", i % 50);
         if (i % 7 == 3) {
           EXPECT_OK(client(id)->Delete(key).status());
@@ -186,8 +189,9 @@ TEST_F(Watch, ContinuesAtAnotherNodeAfterACrash) {
       }
     });
   }
-  ASSERT_OK(WaitFor("some events", kDelivery, [&] { return log->events() > 100; }));
+  EXPECT_OK(WaitFor("some events", absl::Seconds(60), [&] { return log->events() > 100; }));
   cluster_->node("A")->Kill();
+  has_crashed = true;
   for (std::thread& writer : writers) writer.join();
   ASSERT_OK(WaitFor("B and C to have equal data", absl::Seconds(20),
                     [&] { return *client("B")->Everything() == *client("C")->Everything(); }));
