@@ -210,6 +210,7 @@ export function reasonOf({ winner, loser, decidedBy }) {
     CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
     CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${hasFields(loser.value) ? 'changes of fields' : 'increments and renewals'}, even those with a higher version`,
     CONFLICT_RULE_GENERATION: 'its node saw the value expire, and has then started the key again',
+    CONFLICT_RULE_UNDO: 'a former primary undid this write, which it had not acknowledged',
     CONFLICT_RULE_TYPE: 'a map wins over a set, and both win over a counter',
   }[decidedBy];
 }

@@ -216,6 +216,8 @@ std::string RuleText(const Conflict& conflict) {
       return "the winner's node saw the value expire, and then started the key again";
     case kv::v1::CONFLICT_RULE_TYPE:
       return "both nodes created the key; a map wins over a set, and both win over a counter";
+    case kv::v1::CONFLICT_RULE_UNDO:
+      return "a former primary undid this write, which it had neither replicated nor acknowledged";
     default:
       return "the greater timestamp won";
   }

@@ -12,6 +12,7 @@
 #include "services/common/host.h"
 #include "services/common/log.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/failover/failover.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/core/replication/state_judge.h"
 #include "services/kv/core/store/proposal.h"
@@ -189,6 +190,25 @@ void Driver::PostBetweenGroups(Task task) {
   if (!stopping_) between_groups_.push_back(std::move(task));
 }
 
+absl::Status Driver::PostToFailover(std::function<void(Failover*)> task) {
+  absl::MutexLock lock(&mutex_);
+  if (stopping_) return ShuttingDown();
+  if (failover_tasks_.size() >= options_.queued_tasks_max) return Overloaded();
+  failover_tasks_.push_back(std::move(task));
+  return absl::OkStatus();
+}
+
+void Driver::StepFailover() {
+  std::vector<std::function<void(Failover*)>> tasks;
+  {
+    absl::MutexLock lock(&mutex_);
+    tasks.swap(failover_tasks_);
+  }
+  if (failed_) return;
+  for (const auto& task : tasks) task(options_.failover);
+  options_.failover->Step(MonotonicMs(), judge_->fitness());
+}
+
 void Driver::ReportDamage() {
   Post([this](Replica*) { judge_->ReportDamage(); });
 }
@@ -261,11 +281,12 @@ uint64_t Driver::QuietTickMs() const {
 
 void Driver::AwaitInputs() {
   const uint64_t tick_ms = is_quiet_ ? QuietTickMs() : options_.tick_ms;
+  const uint64_t failover_ms = options_.failover == nullptr ? UINT64_MAX : options_.failover->NextTimeoutMs();
   const uint64_t timeout_ms =
-      failed_ ? tick_ms : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs()});
+      failed_ ? tick_ms : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs(), failover_ms});
   if (timeout_ms == 0) return;
   const auto ready = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
-    return !queue_.empty() || !between_groups_.empty() || !reservations_.empty() || stopping_;
+    return !queue_.empty() || !between_groups_.empty() || !reservations_.empty() || !failover_tasks_.empty() || stopping_;
   };
   mutex_.AwaitWithTimeout(absl::Condition(&ready), absl::Milliseconds(timeout_ms));
 }
@@ -354,12 +375,17 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
     Apply(std::move(inputs->front()));
   }
   ReserveCounters();
+  if (options_.failover != nullptr) StepFailover();
   if (failed_) return;
   if (now_ms >= next_poll_ms_ || outbox_->NextTimeoutMs() == 0) {
     Poll(now_ms);
     has_polled = true;
   }
   Output output = replica_->TakeOutput();
+  if (options_.failover != nullptr) {
+    options_.failover->WriteTo(&output);
+    route_.RaiseTicket(options_.failover->ticket());
+  }
   read_clock_.StayBefore(output.next_expiry_unix_ms);
   if (absl::Status status = Commit(output); !status.ok()) return Fail(status);
   read_clock_.EndGroup();
@@ -397,7 +423,11 @@ absl::Status Driver::Commit(const Output& output) {
     meter_.committed_bytes.fetch_add(output.batch.bytes(), std::memory_order_relaxed);
   }
   readiness_.store(replica_->readiness(), std::memory_order_release);
-  state_.store(judge_->Update(MonotonicMs(), output.answers), std::memory_order_release);
+  const Failover* const failover = options_.failover;
+  NodeState state = judge_->Update(MonotonicMs(), output.answers);
+  if (state == NodeState::kServing && failover != nullptr && !failover->status().is_ready) state = NodeState::kJoining;
+  state_.store(state, std::memory_order_release);
+  if (failover != nullptr) route_.Publish(failover->route(), failover->release(), failover->status());
   published_.SetLists(replica_->floors(), replica_->data_state().dictionary.origins);
   published_.SetLastWrites(last_writes);
   published_.Publish(replica_->version_vector());
@@ -416,6 +446,10 @@ void Driver::Dispatch(Output output) {
   for (const std::string& warning : output.warnings) Log(LogLevel::kWarn, warning);
   if (!output.damage.ok() && options_.on_damage) options_.on_damage(output.damage);
   if (options_.on_trace && !output.trace.points.empty()) options_.on_trace(output);
+  if (options_.failover != nullptr) {
+    for (OutgoingHeartbeat& outgoing : options_.failover->TakeHeartbeats())
+      outbox_->SendHeartbeat(outgoing.peer, std::move(outgoing.heartbeat));
+  }
   for (OutgoingMessage& outgoing : output.messages) outbox_->Send(outgoing.peer, std::move(outgoing.message));
   for (OutgoingAnswer& outgoing : output.answers) {
     outgoing.answer.fitness = judge_->fitness();

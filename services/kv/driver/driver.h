@@ -33,6 +33,7 @@
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/value/key_events.h"
 #include "services/kv/core/value/version_vector.h"
+#include "services/kv/driver/published_route.h"
 #include "services/kv/driver/published_version_vectors.h"
 #include "services/kv/driver/read_clock.h"
 #include "services/kv/driver/request_meter.h"
@@ -41,6 +42,7 @@
 namespace lamppost::kv {
 
 // Only declared, so that a change of replication does not recompile the Redis port.
+class Failover;
 class Outbox;
 class Replica;
 class StateJudge;
@@ -73,6 +75,8 @@ class PeerCounts {
 };
 
 struct DriverOptions {
+  // Runs beside the replica, and must outlive the driver. Null: the node has no primary.
+  Failover* failover = nullptr;
   Durability durability = Durability::kSync;
   uint64_t flush_interval_ms = 1000;  // With Durability::kInterval.
   uint64_t tick_ms = 50;              // The maximum time between two groups, unless the outbox is quiet.
@@ -149,6 +153,9 @@ class Driver {
   // Runs the task on the driver's thread between two groups, when nothing is staged and the store matches the
   // replica's state exactly. The task must not change the replica. Drops it after Stop.
   void PostBetweenGroups(Task task);
+  // Runs the task within the next group, ahead of the queued inputs, so that a load does not delay heartbeats.
+  // Errors as for PostCall. REQUIRES: there is a Failover.
+  absl::Status PostToFailover(std::function<void(Failover*)> task);
   // Reserves counters up to `counter` and many more. Calls `next` exactly once: with OK on the driver's
   // thread when the reservation is durable; otherwise with UNAVAILABLE (SHUTTING_DOWN) or RESOURCE_EXHAUSTED
   // (OVERLOADED) on any thread.
@@ -165,6 +172,7 @@ class Driver {
   Readiness readiness() const { return readiness_.load(std::memory_order_acquire); }
   const DriverOptions& options() const { return options_; }
   const ReadClock& read_clock() const { return read_clock_; }
+  const PublishedRoute& route() const { return route_; }
   const DriverMeter& meter() const { return meter_; }
   // Has all writes. Readers add their own requests.
   RequestMeter* requests() { return &requests_; }
@@ -203,6 +211,7 @@ class Driver {
   void RunGroup(absl::Span<Input>* inputs);
   void Poll(uint64_t now_ms);
   void RunBetweenGroups() ABSL_LOCKS_EXCLUDED(mutex_);
+  void StepFailover() ABSL_LOCKS_EXCLUDED(mutex_);
   void ReserveCounters() ABSL_LOCKS_EXCLUDED(mutex_);
   void Apply(Input input);
   absl::Status Commit(const Output& output);
@@ -217,6 +226,7 @@ class Driver {
   Storage* const storage_;
   Outbox* const outbox_;
   PublishedVersionVectors published_;
+  PublishedRoute route_;
   ReadClock read_clock_;
   std::atomic<Readiness> readiness_{Readiness::kStarting};
   std::atomic<NodeState> state_{NodeState::kDecidingIncarnation};
@@ -227,6 +237,7 @@ class Driver {
   mutable absl::Mutex mutex_;
   std::vector<Input> queue_ ABSL_GUARDED_BY(mutex_);
   std::vector<Task> between_groups_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::function<void(Failover*)>> failover_tasks_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::unique_ptr<Reservation>> reservations_ ABSL_GUARDED_BY(mutex_);
   size_t queued_writes_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;

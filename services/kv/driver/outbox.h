@@ -4,6 +4,7 @@
 
 #include <cstdint>
 
+#include "services/kv/core/failover/heartbeat.h"
 #include "services/kv/core/replication/messages.h"
 
 namespace lamppost::kv {
@@ -14,6 +15,8 @@ class Outbox {
   virtual ~Outbox() = default;
   virtual void Send(PeerIndex peer, SyncMessage message) = 0;
   virtual void SendAnswer(const OutgoingAnswer& outgoing) = 0;
+  // Only if the driver has a Failover.
+  virtual void SendHeartbeat(PeerIndex /*peer*/, Heartbeat /*heartbeat*/) {}
   // Called about every tick_ms for periodic work such as reconnecting; sooner if NextTimeoutMs asks for it,
   // and later while IsQuiet allows it.
   virtual void Poll(uint64_t now_ms) = 0;

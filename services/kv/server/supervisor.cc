@@ -50,6 +50,8 @@ void ReportState(NodeState state, uint64_t now_ms, ServiceNotices* notices) {
                             "copying all data from a peer; accepting only writes");
     case NodeState::kCatchingUp:
       return notices->Alive(Readiness::kNotYet, now_ms, "catching up with the writes of its peers");
+    case NodeState::kJoining:
+      return notices->Alive(Readiness::kNotYet, now_ms, "waiting for a primary, or to be in sync with it");
     case NodeState::kServing:
     case NodeState::kDiskFull:
     case NodeState::kDiskFullAndBehind:

@@ -93,7 +93,13 @@ void DataSet::SetState(const DataState& state) {
 absl::Status DataSet::Load() {
   partially_synced_count_ = HasPartiallySynced() ? 1 : 0;
   if (absl::Status status = table_.Load(); !status.ok()) return status;
+  if (absl::Status status = undo_log_.Load(*store_); !status.ok()) return status;
   return requests_.Load(*store_);
+}
+
+void DataSet::WriteTo(WriteBatch* batch) {
+  table_.WriteTo(batch);
+  undo_log_.WriteTo(batch);
 }
 
 void DataSet::LoadTombstoneAges() {
@@ -203,7 +209,11 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
   if (absl::Status status = ReadForResult(first, &result); !status.ok()) return status;
   std::vector<Step> steps;
   steps.reserve(proposal.operations.size());
+  const bool is_logged = proposal.is_undoable && logs_undoable_;
   for (Operation& operation : proposal.operations) {
+    if (is_logged) {
+      if (absl::Status status = table_.RecordOf(operation.key).status(); !status.ok()) return status;
+    }
     absl::StatusOr<std::optional<Step>> step = Prepare(&operation, proposal.session);
     if (!step.ok()) return step.status();
     if (*step) steps.push_back(**std::move(step));
@@ -237,11 +247,17 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
       Amend(operation, current, *std::move(step.amendments), group_->unix_ms, may_fold, &version);
     }
     if (&operation == &first) CompleteResult(operation, step.map, version, &result);
+    if (is_logged) {
+      undo_log_.AddWrite(key, counter, *table_.RecordOf(key));
+    } else if (!operation.Is<action::StoreMerge>()) {
+      undo_log_.AddFinalWrite(key);
+    }
     const absl::StatusOr<MergeResult> merge = table_.Apply(key, version, arrival);
     LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
   }
   state_.version_vector.Raise(self, counter);
   last_writes_.Raise(self, counter);
+  if (proposal.is_undoable) last_undoable_counter_ = counter;
   if (!written.entries.front().version.replaces_expired) pace_.NoteWrites(steps.size(), group_->now_ms);
   group_->changes_state = true;
   if (!tag.id.empty())
@@ -383,6 +399,7 @@ Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& messag
                           state_.version_vector.Covers(version.timestamp);
   if (wins && !is_covered) ++partially_synced_count_;
   NoteReceived(version);
+  undo_log_.AddReceived(entry.key, version);
   if (version.IsTombstone()) tombstones_.Stored(version.timestamp.counter);
   const std::optional<Version>& other = IsSystemKey(entry.key) ? record : rival;
   const bool is_sibling = !IsSystemKey(entry.key) && AddSibling(entry, rival ? &*rival : nullptr);
@@ -538,6 +555,30 @@ absl::StatusOr<bool> DataSet::ReplaceUnsent(const KeyedVersion& entry, const Ver
   return true;
 }
 
+absl::StatusOr<std::map<std::string, UndoLog::Step>> DataSet::PlanUndo(uint64_t kept_counter) {
+  absl::StatusOr<std::map<std::string, UndoLog::Step>> steps =
+      undo_log_.Plan(*store_, state_.dictionary, kept_counter);
+  if (!steps.ok()) return steps;
+  for (const auto& [key, step] : *steps) {
+    if (absl::Status status = table_.Find(key).status(); !status.ok()) return status;
+  }
+  return steps;
+}
+
+void DataSet::Restore(const std::string& key, const std::optional<Version>& before) {
+  absl::Status status = table_.Drop(key);
+  if (before) status.Update(table_.Apply(key, *before, before->arrival).status());
+  LAMPPOST_CHECK(status.ok(), "a key that has just been read is in the table");
+  if (before && before->IsTombstone()) tombstones_.Stored(before->timestamp.counter);
+  group_->changes_state = true;
+}
+
+void DataSet::MergeAgain(const KeyedVersion& entry, OnLoss on_loss) {
+  const Arrival arrival = {Arrival::Way::kLive, entry.version.timestamp.origin.node_id, group_->unix_ms};
+  const Refusal refusal = MergeEntry(entry, SyncMessage(), arrival, on_loss);
+  LAMPPOST_CHECK(refusal == Refusal::kNone, "a key that has just been restored is in the table");
+}
+
 // A removed node does not hear of new members, so it cannot know what is stable.
 void DataSet::CollectTombstones(TombstoneCollector::Stable stable) {
   if (!node_->IsDecided() || node_->state().removed || !node_->CanStore()) return;
@@ -572,7 +613,7 @@ std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_h
   search->Sweep(*store_, horizon.unix_ms, pace_.VisitsMax(options_.expiries_max), expires_for,
                 [&](ExpiryKey entry) {
                   const absl::StatusOr<const Version*> version = table_.Find(entry.key);
-                  if (!version.ok()) return true;
+                  if (!version.ok() || undo_log_.Contains(entry.key)) return true;
                   // This group may have changed the key.
                   if (*version == nullptr || (*version)->expires_unix_ms != entry.expires_unix_ms)
                     return false;

@@ -32,6 +32,7 @@
 #include "services/kv/core/store/sweep_pace.h"
 #include "services/kv/core/store/table.h"
 #include "services/kv/core/store/tombstones.h"
+#include "services/kv/core/store/undo_log.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/version.h"
 #include "services/kv/core/value/version_vector.h"
@@ -94,6 +95,18 @@ class DataSet {
   // Makes a new incarnation of this or another node known.
   void AddIncarnation(const Origin& incarnation);
 
+  // The writes of a primary; see Replica::Undo.
+  void LogUndoableWrites(bool is_on) { logs_undoable_ = is_on; }
+  uint64_t last_undoable_counter() const { return last_undoable_counter_; }
+  bool HasUnconfirmed() const { return !undo_log_.empty(); }
+  void Confirm(uint64_t counter) { undo_log_.Confirm(counter); }
+  // Also reads the keys of the steps, so that Restore cannot fail in this group. DATA_LOSS: a record is damaged.
+  absl::StatusOr<std::map<std::string, UndoLog::Step>> PlanUndo(uint64_t kept_counter);
+  // Puts an earlier version, or none, in the place of the present one. REQUIRES: PlanUndo has named the key.
+  void Restore(const std::string& key, const std::optional<Version>& before);
+  // Merges a received version into a restored key. Otherwise as Merge.
+  void MergeAgain(const KeyedVersion& entry, OnLoss on_loss);
+
   // Removes tombstones for good that have been stable for long enough. `stable`: as for TombstoneCollector.
   void CollectTombstones(TombstoneCollector::Stable stable);
   // No version of this node expires earlier.
@@ -108,7 +121,7 @@ class DataSet {
     return tombstones_.IsSweeping() || table_.expiries().IsSweeping() ? pace_.PauseMs() : UINT64_MAX;
   }
 
-  void WriteTo(WriteBatch* batch) { table_.WriteTo(batch); }
+  void WriteTo(WriteBatch* batch);
   void Committed() { table_.Committed(); }
   // Everything that this version vector covers is on stable storage.
   void Flushed(const VersionVector& version_vector) { durable_.RaiseAll(version_vector); }
@@ -175,6 +188,9 @@ class DataSet {
   DataState state_;
   Table table_;
   RequestTable requests_;
+  UndoLog undo_log_;
+  bool logs_undoable_ = false;
+  uint64_t last_undoable_counter_ = 0;
   TombstoneCollector tombstones_;
   SweepPace pace_;
   VersionVector durable_;

@@ -144,13 +144,25 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
 
 void Ledger::AddLoss(const std::string& key, const Version& winner, const Version& loser,
                      std::optional<std::string> field) {
+  Add({.key = key, .loser = {}, .winner = {}, .field = std::move(field)}, winner, loser);
+}
+
+void Ledger::AddUndone(const std::string& key, const Version* restored, const Version& undone) {
+  Version absent;
+  absent.timestamp = undone.timestamp;
+  Add({.key = key, .loser = {}, .winner = {}, .is_undone = true}, restored == nullptr ? absent : *restored, undone);
+}
+
+// Completes the conflict with its versions and its time.
+void Ledger::Add(Conflict conflict, const Version& winner, const Version& loser) {
   const uint64_t unix_ms = group_->unix_ms;
   const bool is_deletion = loser.IsTombstone() || loser.IsEmptyMap();
   if (loser.replaces_expired || loser.value == winner.value) return;
   if (is_deletion ? !winner.IsVisible(unix_ms) : loser.IsExpired(unix_ms)) return;
-  Conflict conflict{key,     LostContent(loser), LatestContent(winner),
-                    unix_ms, Resolution::kOpen,  std::move(field)};
-  const std::string entry_key = ConflictKey(conflict.loser.timestamp, key, conflict.field);
+  conflict.loser = LostContent(loser);
+  conflict.winner = LatestContent(winner);
+  conflict.found_unix_ms = unix_ms;
+  const std::string entry_key = ConflictKey(conflict.loser.timestamp, conflict.key, conflict.field);
   if (IsRecorded(entry_key)) return;  // Another node, or another path, was faster.
   if (losses_keys_.contains(entry_key)) return;
   losses_keys_.insert(entry_key);

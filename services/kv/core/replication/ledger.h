@@ -55,6 +55,8 @@ class Ledger {
   // as they would be a moment later. field: as in Conflict.
   void AddLoss(const std::string& key, const Version& winner, const Version& loser,
                std::optional<std::string> field = {});
+  // The same for a write that was undone. restored: the key's version now, or null.
+  void AddUndone(const std::string& key, const Version* restored, const Version& undone);
   // Notes that two concurrent versions have met with a loss, however many of their fields lose.
   void CountConflict() { ++conflicts_; }
   // Writes the queued entries that have not been recorded in the meantime. Call it in the group that drops
@@ -97,6 +99,7 @@ class Ledger {
 
   bool IsOver() const { return entries_.size() > limits().entries_max || bytes_ > limits().bytes_max; }
   bool IsRecorded(const std::string& entry_key) const;
+  void Add(Conflict conflict, const Version& winner, const Version& loser);
   Operation EntryOf(const Conflict& conflict) const;
   absl::StatusOr<const Version*> FindVisible(const std::string& key) const;
   absl::StatusOr<std::vector<std::string>> SelectOpen(const ResolutionRequest& request) const;

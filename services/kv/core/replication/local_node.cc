@@ -71,6 +71,7 @@ void LocalNode::Stamp(const std::string& receiver, bool has_entries, Message* me
   message->cluster = options_.cluster;
   message->boot_id = options_.boot_id;
   message->birth = state_.birth;
+  message->fence = fence_;
   if (!tracer_.IsOn()) return;
   TracePoint point = PointOf(*message);
   point.kind = TraceKind::kSend;

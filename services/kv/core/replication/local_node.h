@@ -93,6 +93,11 @@ class LocalNode {
   bool IsDuplicate() const { return is_duplicate_; }
   void BecomeRemoved();
 
+  // See Replica::SetFence.
+  uint64_t fence() const { return fence_; }
+  void SetFence(uint64_t fence) { fence_ = fence; }
+  bool IsFencedFrom(uint64_t other_fence) const { return fence_ != other_fence && fence_ != 0 && other_fence != 0; }
+
   // While a status is set, the node stores only the exempt writes.
   void RefuseWrites(std::optional<absl::Status> why, Exempt exempt) {
     write_refusal_ = std::move(why);
@@ -123,6 +128,7 @@ class LocalNode {
   uint64_t period_counter_ = 0;
   uint64_t period_reservations_ = 0;
   Tracer tracer_;
+  uint64_t fence_ = 0;
   bool is_decided_ = false;
   bool is_duplicate_ = false;  // Peers know another process with this node's id. Also stored on disk.
   bool is_nonmember_ = false;  // The peers reject this node, and it has to wait until it is added.

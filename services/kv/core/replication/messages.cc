@@ -47,13 +47,16 @@ const char* ToString(Refusal refusal) {
       return "this node was removed: it can return with an empty data directory after 'member add'";
     case Refusal::kNotAtAddress:
       return "the peer reaches another process at this node's address";
+    case Refusal::kOtherFence:
+      return "only one of the two nodes knows of the latest election of a primary";
   }
   return "unknown";
 }
 
 bool ImpliesMembership(Refusal refusal) {
   return refusal == Refusal::kNone || refusal == Refusal::kGap || refusal == Refusal::kOtherIncarnation ||
-         refusal == Refusal::kFenced || refusal == Refusal::kStorage || refusal == Refusal::kBusy;
+         refusal == Refusal::kFenced || refusal == Refusal::kStorage || refusal == Refusal::kBusy ||
+         refusal == Refusal::kOtherFence;
 }
 
 }  // namespace lamppost::kv

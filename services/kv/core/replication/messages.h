@@ -76,6 +76,7 @@ struct SyncMessage {
   VersionVector gc_watermark;   // Of a full Sync: the sender's GC watermark.
   uint64_t repair_buckets = 0;  // Bit i selects bucket i of the content hash.
   bool wants_buckets = false;
+  uint64_t fence = 0;  // See Replica::SetFence.
   Trace trace;  // Null: the sender is not traced.
   // The receiver's address as the sender knows it, or empty. Sent as metadata of the link.
   std::string reached_at;
@@ -105,6 +106,7 @@ enum class Refusal {
   kRemoved,  // The sender was removed, and its disk is not a new one.
   kNotAtAddress,  // The sender is not the process that answers at that member's address.
   kNotAMember,    // As kUnknownMember, but certain: the receiver knows the ids of all its peers.
+  kOtherFence,    // Only one of the two nodes knows of the latest election; see Replica::SetFence.
 };
 
 // For people: "the peer belongs to another cluster".
@@ -128,6 +130,7 @@ struct NodeReport {
   uint64_t birth = 0;    // As in SyncMessage.
   uint64_t unix_ms = 0;  // The wall clock. The version vector covers all earlier writes of the node.
   Fitness fitness = Fitness::kUnready;
+  uint64_t fence = 0;  // As in SyncMessage.
 };
 
 struct SyncAnswer : NodeReport {

@@ -21,6 +21,8 @@ const char* NameOf(NodeState state) {
       return "removed";
     case NodeState::kCatchingUp:
       return "catching_up";
+    case NodeState::kJoining:
+      return "joining";
     case NodeState::kDiskFull:
     case NodeState::kDiskFullAndBehind:
       return "disk_full";
@@ -52,6 +54,8 @@ absl::Status CheckState(NodeState state, Need need) {
       return CheckReady(Readiness::kNotAMember);
     case NodeState::kCatchingUp:
       return fails_from(Need::kKeys, reasons::kStarting, "it is catching up with the writes of its peers");
+    case NodeState::kJoining:
+      return fails_from(Need::kHealth, reasons::kStarting, "it is not yet in sync with a primary");
     case NodeState::kDiskFull:
       return fails_from(Need::kHealth, reasons::kDiskFull, "its disk is full");
     case NodeState::kDiskFullAndBehind:

@@ -174,6 +174,7 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
   group_.now_ms = std::max(group_.now_ms, now_ms);
   if (is_first_group_) {
     is_first_group_ = false;
+    if (node_.fence() == 0) Confirm(UINT64_MAX);
     return;
   }
   if (!started_ms_) {
@@ -342,6 +343,7 @@ void Replica::Receive(LinkId link, const SyncMessage& message) {
 Refusal Replica::Admit(LinkId link, const SyncMessage& message) const {
   const bool is_for_this_incarnation = message.receiver_incarnation == node_.state().incarnation;
   if (!node_.IsDecided() || !is_for_this_incarnation) return Refusal::kOtherIncarnation;
+  if (node_.IsFencedFrom(message.fence)) return Refusal::kOtherFence;
   if (!node_.CanStore() || node_.state().removed) return Refusal::kStorage;
   if (Refusal refusal = CheckContent(message, data_.version_vector()); refusal != Refusal::kNone)
     return refusal;
@@ -433,6 +435,35 @@ void Replica::CorrectKeyEvents(size_t first, const std::map<std::string, DataSet
                 events->end());
   for (const auto& [key, versions] : siblings)
     AppendKeyEvents(key, &versions.held, data_.table()->Find(key).value_or(nullptr), group_.unix_ms, events);
+}
+
+void Replica::SetFence(uint64_t fence) {
+  node_.SetFence(fence);
+  sender_.Renegotiate();
+}
+
+absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
+  LAMPPOST_CHECK(node_.IsDecided(), "a node undoes writes only after it has decided on its incarnation");
+  absl::StatusOr<std::map<std::string, UndoLog::Step>> steps = data_.PlanUndo(kept_counter);
+  if (!steps.ok()) return steps.status();
+  Confirm(UINT64_MAX);
+  sender_.StartIncarnation();  // Forgets the unsent copies of the writes.
+  for (auto& [key, step] : *steps) {
+    const Version* const present = *data_.table()->Find(key);
+    const std::optional<Version> undone = present == nullptr ? std::nullopt : std::make_optional(*present);
+    data_.Restore(key, step.before);
+    for (Version& received : step.received) {
+      const std::vector<KeyEvent>* const events = data_.table()->key_events();
+      const size_t first_key_event = events == nullptr ? 0 : events->size();
+      data_.MergeAgain({key, std::move(received)},
+                       [this](const std::string& key, const Version& winner, const Version& loser) {
+                         OnLoss(key, winner, loser);
+                       });
+      MergeSiblings(first_key_event);
+    }
+    if (undone) ledger_.AddUndone(key, *data_.table()->Find(key), *undone);
+  }
+  return steps->size();
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
@@ -630,7 +661,7 @@ void Replica::WriteRecords() {
 Output Replica::TakeOutput() {
   ProcessChangedRecords();
   if (!node_.IsClockReleased()) WriteRecords();
-  sender_.PushWrites(/*is_awaited=*/!held_replies_.replies().empty());
+  sender_.PushWrites(/*is_awaited=*/!held_replies_.replies().empty() || data_.HasUnconfirmed());
   held_replies_.Release(
       group_.now_ms, [this](const Timestamp& version) { return members_.CountHolders(version); },
       &group_.output.replies);

@@ -89,7 +89,8 @@ void Sender::Heartbeat(Peer* peer) {
   const OutgoingLink& link = peer->link();
   if (!link.IsUp()) return;
   uint64_t pause_ms = link.state() == LinkState::kRefused ? options_.refused_retry_ms : options_.heartbeat_ms;
-  if (!node_->IsDecided()) pause_ms = std::min(pause_ms, options_.undecided_retry_ms);
+  if (!node_->IsDecided() || node_->IsFencedFrom(peer->report().fence))
+    pause_ms = std::min(pause_ms, options_.undecided_retry_ms);
   if (group_->now_ms - link.window().last_sent_ms() < pause_ms) return;
   if (!link.IsLive()) return Send(peer, SyncMessage(), 0);
   const bool has_unsent = !own_writes_.empty() || (!backlog_.empty() && link.own_sent() < backlog_.back().to);
@@ -127,6 +128,21 @@ void Sender::StartIncarnation() {
   backlog_bytes_ = 0;
   backlog_start_ = data_->version_vector().At(node_->me());
   RestartCatchUps();
+}
+
+void Sender::Renegotiate() {
+  for (Peer& peer : peers()) {
+    if (!peer.link().IsUp() || peer.link().state() == LinkState::kRefused) continue;
+    AwaitFence(&peer);
+    Send(&peer, SyncMessage(), 0);
+  }
+}
+
+void Sender::AwaitFence(Peer* peer) {
+  OutgoingLink& link = *peer->mutable_link();
+  link.Postpone(ToString(Refusal::kOtherFence));
+  link.ForgetFullySynced();
+  link.IgnoreAnswersInFlight();
 }
 
 bool Sender::HasRoom(const Peer& peer) const {
@@ -194,6 +210,8 @@ uint64_t Sender::NextTimeoutMs() const {
 }
 
 // | refusal in the answer     | condition                             | the link                           |
+// | any from a member         | the peer has another fence            | probes                             |
+// | other fence               | the fences have become equal          | as for a gap                       |
 // | none                      | the peer has no incarnation yet       | stays; a later greeting asks again |
 // | none                      | not replicating, or a new incarnation | begins a catch-up                  |
 // | gap, other incarnation    | the peer has no incarnation yet       | probes                             |
@@ -212,6 +230,7 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
   peer.AdoptIncarnation(answer.clock.origin.incarnation);
   if (ImpliesMembership(answer.refusal)) link.ClearDuplicate();
   if (link.mutable_early_tombstones()->RecordAnswer(answer, group_->now_ms) && !is_new_incarnation) return;
+  if (ImpliesMembership(answer.refusal) && node_->IsFencedFrom(answer.fence)) return AwaitFence(&peer);
   switch (answer.refusal) {
     case Refusal::kNone:
       if (peer.incarnation() != 0 && (!link.IsReplicating() || is_new_incarnation)) {
@@ -220,6 +239,9 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
       }
       if (answer.buckets && IsComparable(peer, is_receiving)) CompareBuckets(&peer, answer);
       return;
+    case Refusal::kOtherFence:
+      if (!link.IsStale(answer.sequence)) link.ForgetFullySynced();
+      [[fallthrough]];
     case Refusal::kGap:
     case Refusal::kOtherIncarnation:
       if (peer.incarnation() == 0) return link.BecomeProbing();

@@ -46,6 +46,8 @@ class Sender {
   // Call one of these after this node was removed or has started a new incarnation.
   void RestartCatchUps();
   void StartIncarnation();
+  // Call it after a change of the fence. Asks each peer for its fence before it sends further writes.
+  void Renegotiate();
 
   // Collects new writes of this node. PushWrites sends them to the peers once they are due. is_awaited: a
   // reply waits for other members. REQUIRES: the incarnation is decided.
@@ -70,6 +72,7 @@ class Sender {
   void SendPush(Peer* peer, const Push& push);
   void SendChunk(Peer* peer, SyncMessage message, uint64_t bytes);
   void Heartbeat(Peer* peer);
+  void AwaitFence(Peer* peer);
   bool HasRoom(const Peer& peer) const;
   bool IsPushDue(bool is_awaited) const;
   void CompletePush();

@@ -16,6 +16,8 @@
 namespace lamppost::kv {
 namespace {
 
+constexpr uint8_t kUndoneBit = 0x80;  // In the byte of the resolution.
+
 bool HasAmendments(const Conflict& conflict) {
   return !conflict.winner.amendments.empty() || !conflict.loser.amendments.empty();
 }
@@ -23,6 +25,7 @@ bool HasAmendments(const Conflict& conflict) {
 }  // namespace
 
 DecidedBy RuleOf(const Conflict& conflict) {
+  if (conflict.is_undone) return DecidedBy::kUndo;
   if (HasAmendments(conflict)) {
     const Amendments won = AmendmentsOf(conflict.winner);
     const Amendments lost = AmendmentsOf(conflict.loser);
@@ -72,7 +75,7 @@ std::string ConflictKeyEnd(absl::string_view key) {
 
 std::string EncodeConflict(const Conflict& conflict) {
   std::string out;
-  out.push_back(static_cast<char>(conflict.resolution));
+  out.push_back(static_cast<char>(static_cast<uint8_t>(conflict.resolution) | (conflict.is_undone ? kUndoneBit : 0)));
   PutVarint(conflict.found_unix_ms, &out);
   PutString(conflict.key, &out);
   PutString(EncodeVersion(conflict.loser), &out);
@@ -84,7 +87,9 @@ std::string EncodeConflict(const Conflict& conflict) {
 absl::StatusOr<Conflict> DecodeConflict(absl::string_view bytes) {
   Decoder decoder(bytes);
   Conflict conflict;
-  const uint8_t resolution = decoder.Byte();
+  const uint8_t first = decoder.Byte();
+  const uint8_t resolution = first & ~kUndoneBit;
+  conflict.is_undone = first != resolution;
   conflict.found_unix_ms = decoder.Varint();
   conflict.key = decoder.String();
   const std::string loser_bytes = decoder.String();
@@ -99,7 +104,8 @@ absl::StatusOr<Conflict> DecodeConflict(absl::string_view bytes) {
   conflict.resolution = static_cast<Resolution>(resolution);
   conflict.loser = *std::move(loser);
   conflict.winner = *std::move(winner);
-  if (!conflict.field && !HasAmendments(conflict) && !(conflict.loser.timestamp < conflict.winner.timestamp))
+  const bool is_by_timestamp = !conflict.field && !conflict.is_undone && !HasAmendments(conflict);
+  if (is_by_timestamp && !(conflict.loser.timestamp < conflict.winner.timestamp))
     return DamagedRecord("conflict");
   return conflict;
 }

@@ -30,10 +30,13 @@ struct Conflict {
   Resolution resolution = Resolution::kOpen;
   // If set, the two versions are values of this field, with the expiry of the key and without a context.
   std::optional<std::string> field = {};
+  // A former primary has undone the loser. The winner is the version that it has restored, or a tombstone with
+  // the loser's timestamp if the key had none.
+  bool is_undone = false;
 
   friend bool operator==(const Conflict& a, const Conflict& b) {
     return a.key == b.key && a.loser == b.loser && a.winner == b.winner &&
-           a.found_unix_ms == b.found_unix_ms && a.resolution == b.resolution && a.field == b.field;
+           a.found_unix_ms == b.found_unix_ms && a.resolution == b.resolution && a.field == b.field && a.is_undone == b.is_undone;
   }
 };
 
@@ -52,7 +55,7 @@ std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request)
 
 // The first part in which the two timestamps differ. It decides which version wins. kBase, kGeneration,
 // kType: the key has amendments, so these decide (amendments.h), and the loser may have the higher timestamp.
-enum class DecidedBy { kCounter, kNodeId, kIncarnation, kBase, kGeneration, kType };
+enum class DecidedBy { kCounter, kNodeId, kIncarnation, kBase, kGeneration, kType, kUndo };
 DecidedBy RuleOf(const Conflict& conflict);
 
 // Common prefix of the keys of all entries. They are ordered by the loser's timestamp.

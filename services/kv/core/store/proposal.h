@@ -39,6 +39,8 @@ struct Proposal {
   // If set, the replica calls it at most once, when it is this proposal's turn, and replaces `operations` by
   // the result of Transaction::TakeOperations. No other write comes in between.
   std::function<absl::StatusOr<std::vector<Operation>>(Transaction*)> transact = {};
+  // Its reply waits until the in-sync replicas have it, so a former primary may undo it; see Replica::Undo.
+  bool is_undoable = false;
 
   bool ReadsKeys() const;
 };

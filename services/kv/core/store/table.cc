@@ -107,16 +107,28 @@ void Table::Prefetch(absl::Span<const absl::string_view> keys) {
   });
 }
 
+absl::Status Table::ReadRecord(Slot* slot) {
+  if (!slot->record.empty()) return absl::OkStatus();
+  LAMPPOST_CHECK(!slot->changed, "no key is read between WriteTo and Committed");
+  absl::StatusOr<std::optional<std::string>> record = store_->Get(Space::kData, slot->key);
+  if (!record.ok()) return record.status();
+  if (!*record)
+    return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt, "a stored version is missing");
+  slot->record = **std::move(record);
+  return absl::OkStatus();
+}
+
+absl::StatusOr<absl::string_view> Table::RecordOf(const std::string& key) {
+  const absl::StatusOr<Slot*> slot = SlotOf(key);
+  if (!slot.ok()) return slot.status();
+  if (!(*slot)->now) return absl::string_view();
+  if (absl::Status status = ReadRecord(*slot); !status.ok()) return status;
+  return (*slot)->record;
+}
+
 absl::StatusOr<const Version*> Table::Decoded(Slot* slot) {
   if (!slot->now || slot->decoded) return slot->decoded.get();
-  if (slot->record.empty()) {
-    LAMPPOST_CHECK(!slot->changed, "no key is read between WriteTo and Committed");
-    absl::StatusOr<std::optional<std::string>> record = store_->Get(Space::kData, slot->key);
-    if (!record.ok()) return record.status();
-    if (!*record)
-      return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt, "a stored version is missing");
-    slot->record = **std::move(record);
-  }
+  if (absl::Status status = ReadRecord(slot); !status.ok()) return status;
   absl::StatusOr<Version> version = decoder_.Decode(slot->record);
   if (!version.ok()) return version.status();
   slot->decoded = std::make_unique<Version>(*std::move(version));

@@ -61,6 +61,9 @@ class Table {
   // the stored version is damaged.
   absl::StatusOr<const Version*> Find(const std::string& key);
 
+  // Returns the record of the key's present version, or an empty view. Validity and DATA_LOSS as for Find.
+  absl::StatusOr<absl::string_view> RecordOf(const std::string& key);
+
   // As Find, but null unless the version has a value with these bytes. Rarely reads other values.
   absl::StatusOr<const Version*> FindWithBytes(const std::string& key, absl::string_view bytes);
 
@@ -148,6 +151,8 @@ class Table {
   // record: as the store has returned it.
   absl::StatusOr<Slot*> AddRead(absl::string_view key, std::optional<std::string> record);
   Slot* AddSlot(absl::string_view key, const std::optional<VersionSummary>& stored);
+  // REQUIRES: the slot has a version.
+  absl::Status ReadRecord(Slot* slot);
   // Returns the slot's present version, or null.
   absl::StatusOr<const Version*> Decoded(Slot* slot);
   // Returns the argument `current` of MergeVersions.

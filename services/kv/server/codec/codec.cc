@@ -494,6 +494,8 @@ v1::ConflictRule RuleToProto(DecidedBy rule) {
       return v1::CONFLICT_RULE_GENERATION;
     case DecidedBy::kType:
       return v1::CONFLICT_RULE_TYPE;
+    case DecidedBy::kUndo:
+      return v1::CONFLICT_RULE_UNDO;
   }
   return v1::CONFLICT_RULE_UNSPECIFIED;
 }

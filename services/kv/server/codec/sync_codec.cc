@@ -298,6 +298,7 @@ static_assert(static_cast<int>(Refusal::kInvalid) == v1::SYNC_REFUSAL_INVALID);
 static_assert(static_cast<int>(Refusal::kBusy) == v1::SYNC_REFUSAL_BUSY);
 static_assert(static_cast<int>(Refusal::kRemoved) == v1::SYNC_REFUSAL_REMOVED);
 static_assert(static_cast<int>(Refusal::kNotAMember) == v1::SYNC_REFUSAL_NOT_A_MEMBER);
+static_assert(static_cast<int>(Refusal::kOtherFence) == v1::SYNC_REFUSAL_OTHER_FENCE);
 static_assert(static_cast<int>(Refusal::kNotAtAddress) == v1::SYNC_REFUSAL_NOT_AT_ADDRESS);
 
 // Treats a refusal that this version does not know as kInvalid.
@@ -337,6 +338,7 @@ absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes) {
   sync.after = message.after();
   sync.sequence = message.sequence();
   sync.birth = message.birth();
+  sync.fence = message.fence();
   if (message.has_full()) sync.full = KeyRange{message.full().start(), message.full().end()};
   sync.gc_watermark = FromProto(message.gc_watermark());
   sync.repair_buckets = message.repair_buckets();
@@ -366,6 +368,7 @@ std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_byte
   message.set_after(sync.after);
   message.set_sequence(sync.sequence);
   message.set_birth(sync.birth);
+  message.set_fence(sync.fence);
   if (sync.full) {
     message.mutable_full()->set_start(sync.full->start);
     message.mutable_full()->set_end(sync.full->end);
@@ -400,6 +403,7 @@ absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
   answer.content_hash.low = hash.BigEndian64();
   if (!hash.Done()) return Invalid("the content hash does not have 16 bytes");
   answer.birth = message.birth();
+  answer.fence = message.fence();
   answer.unix_ms = message.unix_ms();
   if (v1::Fitness_IsValid(message.fitness())) answer.fitness = static_cast<Fitness>(message.fitness());
   answer.trace = TraceFromProto(message.trace());
@@ -425,6 +429,7 @@ std::string EncodeAnswer(const SyncAnswer& answer) {
   PutBigEndian64(answer.content_hash.high, message.mutable_content_hash());
   PutBigEndian64(answer.content_hash.low, message.mutable_content_hash());
   message.set_birth(answer.birth);
+  message.set_fence(answer.fence);
   message.set_unix_ms(answer.unix_ms);
   message.set_fitness(static_cast<v1::Fitness>(answer.fitness));
   if (answer.trace) ToProto(*answer.trace, message.mutable_trace());

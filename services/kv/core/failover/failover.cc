@@ -1,0 +1,541 @@
+#include "services/kv/core/failover/failover.h"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/store/record.h"
+#include "services/storage/coding.h"
+
+namespace lamppost::kv {
+namespace {
+
+// Of two primaries, the one with the lower id yields only if it has been behind for this long. By then, the
+// other one no longer considers it close.
+constexpr uint64_t kFarBehindMs = 1200;
+
+std::string EncodeEpochRecord(const Stance& stance) {
+  std::string out;
+  PutVarint(stance.fence, &out);
+  PutVarint(stance.epoch.number, &out);
+  PutVarint(stance.epoch.in_sync.size(), &out);
+  for (const Origin& member : stance.epoch.in_sync) PutOrigin(member, &out);
+  if (!stance.epoch.in_sync.empty()) PutOrigin(stance.epoch.primary, &out);
+  return out;
+}
+
+absl::Status DecodeEpochRecord(absl::string_view bytes, Stance* stance) {
+  Decoder decoder(bytes);
+  stance->fence = decoder.Varint();
+  stance->epoch.number = decoder.Varint();
+  for (uint64_t i = decoder.Count(); i > 0; --i) stance->epoch.in_sync.push_back(decoder.GetOrigin());
+  if (!stance->epoch.in_sync.empty()) stance->epoch.primary = decoder.GetOrigin();
+  return decoder.Done() && stance->fence > 0 ? absl::OkStatus() : DamagedRecord("epoch");
+}
+
+std::vector<std::string> NodeIdsOf(const std::vector<Origin>& nodes) {
+  std::vector<std::string> ids;
+  for (const Origin& node : nodes) ids.push_back(node.node_id);
+  return ids;
+}
+
+std::string DescribeEpoch(const Epoch& epoch) {
+  return absl::StrCat("epoch ", epoch.number, " has the primary ", epoch.primary.node_id,
+                      " and the in-sync set ", absl::StrJoin(NodeIdsOf(epoch.in_sync), ","));
+}
+
+bool MayStand(const Stance& stance) {
+  return stance.fitness != Fitness::kUnready && !stance.is_stopping;
+}
+
+// A candidate collects the writes of all voters, so its rank only makes an election short.
+auto RankOf(const Origin& node, const Stance& stance, bool is_successor) {
+  return std::make_tuple(MayStand(stance), is_successor, stance.is_in_sync, stance.fitness,
+                         stance.epoch.Includes(node) ? stance.epoch.number : 0);
+}
+
+}  // namespace
+
+Failover::Failover(const FailoverOptions& options, Replica* replica)
+    : options_(options), replica_(replica), contacts_(&options_, replica) {}
+
+absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& options, Replica* replica,
+                                                         const StoreReader& store) {
+  std::unique_ptr<Failover> failover(new Failover(options, replica));
+  Stance& stance = failover->stance_;
+  const absl::StatusOr<std::optional<std::string>> record = store.Get(Space::kMeta, kEpochKey);
+  if (!record.ok()) return record.status();
+  if (*record) {
+    if (absl::Status status = DecodeEpochRecord(**record, &stance); !status.ok()) return status;
+  }
+  failover->stored_epoch_ = stance.epoch;
+  failover->stored_fence_ = stance.fence;
+  replica->SetFence(stance.fence);
+  failover->status_.detail = "the node has started, and asks the other members for their primary";
+  failover->UpdateStatus();
+  return failover;
+}
+
+void Failover::Receive(Heartbeat heartbeat) {
+  is_heartbeat_due_ |= contacts_.Receive(std::move(heartbeat));
+}
+
+void Failover::Drained(uint64_t generation) {
+  if (resignation_ && generation == route_.generation) resignation_->is_drained = true;
+}
+
+absl::Status Failover::HandOver(const std::string& node_id) {
+  if (stance_.role != Role::kPrimary) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
+                     "cannot hand over: this node is not the primary; ask the primary");
+  }
+  if (node_id == stance_.leader.node_id) return absl::OkStatus();
+  if (std::ranges::count(stance_.epoch.in_sync, node_id, &Origin::node_id) == 0) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberNotInSync,
+                     "cannot hand over: that node is not in sync; wait until the status lists it");
+  }
+  Resign(node_id, "an operator has asked for it");
+  return absl::OkStatus();
+}
+
+void Failover::Step(uint64_t now_ms, Fitness fitness) {
+  now_ms_ = now_ms;
+  contacts_.Update(now_ms);
+  stance_.fitness = fitness;
+  if (replica_->IsIncarnationDecided()) Decide();
+  stance_.may_undo = stance_.role != Role::kPrimary && replica_->HasUnconfirmed();
+  const bool is_needed = stance_.is_in_sync && std::ranges::any_of(contacts_.reached(), [](const Contact* each) {
+    return !each->stance().is_stopping;
+  });
+  has_stopped_ = stance_.is_stopping && !is_needed;
+  UpdateRoute();
+  UpdateStatus();
+}
+
+void Failover::Decide() {
+  const Peer* const outsider = MemberWithoutMode();
+  const bool is_independent = stance_.role == Role::kIndependent;
+  if (outsider != nullptr && !is_independent) {
+    Become(Role::kIndependent, {});
+    stance_.epoch = {stance_.epoch.number, {}, {}};
+    stance_.is_in_sync = false;
+    Report(absl::StrCat("runs Redis commands independently, because ", outsider->node_id(),
+                        " has no Redis port or another --redis-mode"),
+           Severity::kWarning);
+  } else if (outsider == nullptr && is_independent) {
+    Wait("all members use one primary now");
+  } else if (stance_.role == Role::kPrimary && stance_.leader != replica_->me()) {
+    stance_.is_in_sync = false;
+    replica_->Confirm(UINT64_MAX);
+    Wait("it has started a new incarnation");
+  }
+  if (!SettleUnconfirmed()) return;
+  for (const Contact* const contact : contacts_.reached()) RaiseFence(contact->stance().fence);
+  if (stance_.role == Role::kIndependent) return;
+  if (stance_.role == Role::kPrimary) StepPrimary();
+  if (stance_.role != Role::kPrimary && !FollowPrimary()) Elect();
+}
+
+const Peer* Failover::MemberWithoutMode() const {
+  for (const Peer& peer : replica_->peers()) {
+    if (peer.has_answered() && peer.report().fence == 0) return &peer;
+  }
+  return nullptr;
+}
+
+// The end of a primary that did not hand over.
+
+// Returns a peer that knows of a later election of a member of this node's in-sync set. That member has all
+// writes that this node has acknowledged. Any other primary was elected during a cut, and its data merges.
+const Contact* Failover::Deposer() const {
+  for (const Contact* const contact : contacts_.reached()) {
+    const Stance& other = contact->stance();
+    const bool has_leader = !other.leader.node_id.empty();
+    if (other.fence <= stance_.fence || (!has_leader && other.epoch.number <= stance_.fence)) continue;
+    const Origin& elected = has_leader ? other.leader : other.epoch.primary;
+    if (elected.node_id != replica_->me().node_id && stance_.epoch.Includes(elected)) return contact;
+  }
+  return nullptr;
+}
+
+// Returns false while the node has to keep its fence, so that it neither sends nor receives writes.
+//
+// | a primary, or a former one with unconfirmed writes, sees | it                                        |
+// | no election within its in-sync set                       | keeps its writes                          |
+// | that the elected node still collects writes              | waits, because that node may get more     |
+// | that the elected node has served, or it has waited long  | undoes the writes that no reached node has |
+bool Failover::SettleUnconfirmed() {
+  const bool may_be_deposed = stance_.role == Role::kPrimary || replica_->HasUnconfirmed();
+  const Contact* const deposer = may_be_deposed ? Deposer() : nullptr;
+  if (deposer == nullptr) {
+    deposed_since_ms_.reset();
+    return true;
+  }
+  if (!deposed_since_ms_) deposed_since_ms_ = contacts_.running_ms();
+  stance_.is_in_sync = false;
+  if (stance_.role == Role::kPrimary) Wait(absl::StrCat(deposer->node_id(), " knows of a later election"));
+  if (!replica_->HasUnconfirmed()) return true;
+  bool has_served = false;
+  bool has_witness = false;
+  uint64_t kept = 0;
+  for (const Contact* const contact : contacts_.reached()) {
+    kept = std::max(kept, contacts_.CounterAt(*contact, stance_.epoch.primary));
+    const Stance& other = contact->stance();
+    if (other.fence <= stance_.fence || !stance_.epoch.Includes(contact->origin())) continue;
+    has_witness = true;
+    has_served |= other.epoch.primary == contact->origin() && other.epoch.number > stance_.fence &&
+                  other.role != Role::kCandidate;
+  }
+  if (!has_served && contacts_.running_ms() - *deposed_since_ms_ < 2 * options_.timeout_ms) return false;
+  if (has_witness) Undo(kept);
+  return true;
+}
+
+void Failover::Undo(uint64_t kept_counter) {
+  const absl::StatusOr<size_t> keys = replica_->Undo(kept_counter);
+  if (!keys.ok()) {
+    warnings_.push_back(absl::StrCat("cannot undo its unconfirmed writes, so they merge: ", keys.status().message()));
+  } else if (*keys > 0) {
+    status_.undone_keys += *keys;
+    warnings_.push_back(absl::StrCat("undoes its unacknowledged writes of ", *keys, *keys == 1 ? " key" : " keys",
+                                     ", because the new primary lacks them; see 'lamppost conflicts'"));
+  }
+}
+
+// From now on, unconfirmed writes of a former primary can reach the others.
+void Failover::RaiseFence(uint64_t fence) {
+  if (fence <= stance_.fence) return;
+  if (stance_.role != Role::kPrimary) replica_->Confirm(UINT64_MAX);
+  stance_.fence = fence;
+  replica_->SetFence(fence);
+  votes_.clear();
+}
+
+// The primary.
+
+void Failover::StepPrimary() {
+  if (const std::string why = replicas_->Update(); !why.empty()) BeginEpoch(NextNumber(), why);
+  replica_->LogUndoableWrites(replicas_->AwaitsReplicas());
+  replica_->Confirm(replicas_->confirmed_counter());
+  if (resignation_) return ContinueResignation();
+  std::erase_if(other_primaries_, [this](const auto& entry) {
+    const Contact* const contact = contacts_.Find(entry.first);
+    return contact == nullptr || contact->stance().role != Role::kPrimary;
+  });
+  for (const Contact* const contact : contacts_.reached()) {
+    const Stance& other = contact->stance();
+    if (other.role == Role::kPrimary) {
+      // A primary whose set includes this node has just been deposed, and will notice.
+      if (!other.epoch.Includes(replica_->me())) ConsiderOtherPrimary(*contact);
+    } else if (stance_.is_stopping && !other.is_stopping) {
+      Resign("", "it is stopping");
+    } else if (other.fitness > stance_.fitness && !other.is_stopping &&
+               (stance_.epoch.Includes(contact->origin()) || stance_.fitness == Fitness::kUnready)) {
+      Resign(contact->node_id(), "its disk is full or damaged");
+    }
+  }
+}
+
+// A primary yields once the other one nearly has its writes. If that holds for both, the higher id yields.
+// If both yield all the same, an election follows.
+void Failover::ConsiderOtherPrimary(const Contact& other) {
+  const uint64_t now_ms = contacts_.running_ms();
+  const auto [it, is_new] = other_primaries_.try_emplace(other.node_id());
+  if (is_new) {
+    ++status_.primaries_met;
+    Report(absl::StrCat("has met the primary ", other.node_id(), " after a cut; their writes merge now"),
+           Severity::kWarning);
+  }
+  Chase& own = it->second;
+  own.Update(now_ms, own.target().IsCoveredBy(replica_->version_vector()), other.latest.version_vector);
+  const bool has_higher_id = other.node_id() < replica_->me().node_id;
+  const bool should_yield = has_higher_id || own.RoundMs(now_ms) >= kFarBehindMs || !MayStand(stance_);
+  if (should_yield && replicas_->IsClose(other) && MayStand(other.stance()))
+    Resign(other.node_id(), "that node is a primary, too, and nearly has all writes");
+}
+
+void Failover::Resign(std::string successor, std::string why) {
+  if (resignation_) return;
+  resignation_ = {.successor = std::move(successor), .why = std::move(why), .since_ms = contacts_.running_ms()};
+}
+
+// The primary steps down once its clients have their replies and its successor has its writes. An ordinary
+// election follows, unless the successor is a primary already.
+void Failover::ContinueResignation() {
+  Resignation& resignation = *resignation_;
+  const uint64_t elapsed_ms = contacts_.running_ms() - resignation.since_ms;
+  if (!resignation.writes) {
+    if (!resignation.is_drained && elapsed_ms < options_.drain_ms) return;
+    resignation.writes = {{replica_->me(), replicas_->ticket() - 1}};
+    ++route_.generation;
+  }
+  const Contact* const successor = contacts_.Find(resignation.successor);
+  const bool has_successor = !resignation.successor.empty();
+  if (has_successor && (successor == nullptr || elapsed_ms > 5 * options_.timeout_ms)) {
+    Report(absl::StrCat("stays the primary, because ", resignation.successor, " has not received its writes"));
+    resignation_.reset();
+    ++route_.generation;
+    return;
+  }
+  if (replica_->HasUnconfirmed() || (has_successor && !contacts_.Has(*successor, *resignation.writes))) return;
+  const Resignation done = resignation;
+  Become(Role::kWaiting, {});
+  stance_.successor = done.successor;
+  election_reason_ = "its hand-over has found no other primary";
+  Report(absl::StrCat("hands over", has_successor ? " to " : "", done.successor, ": ", done.why));
+}
+
+// Replicas.
+
+// Returns whether the node has a primary: its present one, or else one that it reaches directly, or else the
+// primary of a neighbour.
+bool Failover::FollowPrimary() {
+  const Contact* through = nullptr;
+  int best = 0;
+  for (const Contact* const contact : contacts_.reached()) {
+    const Stance& other = contact->stance();
+    const bool relays = other.role == Role::kReplica && !other.is_stopping &&
+                        other.leader.node_id != replica_->me().node_id &&
+                        contacts_.Find(other.leader.node_id) == nullptr;
+    if (other.role != Role::kPrimary && !relays) continue;
+    const int preference = (relays ? 1 : 3) + (contact->node_id() == next_hop_ ? 1 : 0);
+    if (preference <= best) continue;
+    best = preference;
+    through = contact;
+  }
+  if (through != nullptr) Follow(*through);
+  return through != nullptr;
+}
+
+// A primary drops a node that has restarted before it echoes the new process. So only its own heartbeats
+// prove that this process is in sync.
+void Failover::Follow(const Contact& through) {
+  const Stance& other = through.stance();
+  const bool is_direct = other.role == Role::kPrimary;
+  const Role role = is_direct ? Role::kReplica : Role::kRelayed;
+  const bool is_new = stance_.role != role || stance_.leader != other.leader || next_hop_ != through.node_id();
+  if (is_new) {
+    Become(role, other.leader);
+    next_hop_ = through.node_id();
+  }
+  const bool is_outdated =
+      other.epoch.primary == stance_.epoch.primary && other.epoch.number < stance_.epoch.number;
+  const bool has_changed = !is_outdated && std::exchange(stance_.epoch, other.epoch) != other.epoch;
+  stance_.is_in_sync = stance_.epoch.Includes(replica_->me()) && (is_direct || stance_.is_in_sync);
+  if (is_new || has_changed)
+    Report(absl::StrCat(DescribeEpoch(stance_.epoch), ": as ", next_hop_, " reports"));
+}
+
+// Elections.
+
+// | a node without a primary                                | it                                |
+// | reaches a candidate, and is none with a lower id itself | votes for the lowest such id      |
+// | is a candidate                                          | collects votes and writes         |
+// | has the best rank, and need not wait for other members  | raises the fence and stands       |
+// | otherwise                                               | waits                             |
+void Failover::Elect() {
+  if (stance_.role == Role::kReplica || stance_.role == Role::kRelayed) {
+    const bool is_reached = contacts_.Find(stance_.leader.node_id) != nullptr;
+    Wait(absl::StrCat(stance_.leader.node_id, is_reached ? " has stepped down" : " is silent or has restarted"));
+  }
+  const bool is_candidate = stance_.role == Role::kCandidate && MayStand(stance_) && stance_.leader == replica_->me();
+  for (const Contact* const contact : contacts_.reached()) {
+    if (contact->stance().role != Role::kCandidate) continue;
+    if (is_candidate && replica_->me().node_id < contact->node_id()) break;
+    if (stance_.role != Role::kVoter || stance_.leader != contact->origin()) Become(Role::kVoter, contact->origin());
+    return;
+  }
+  if (is_candidate) return StepCandidate();
+  if (stance_.role != Role::kWaiting) Become(Role::kWaiting, {});
+  if (!MayStand(stance_) || !HasBestRank() || !WhyMayServe()) return;
+  Become(Role::kCandidate, replica_->me());
+  RaiseFence(NextNumber());
+  collected_ms_ = contacts_.running_ms();
+  StepCandidate();
+}
+
+// A node that stays relayed has a primary that is out of this node's reach.
+bool Failover::TakesPart(const Contact& contact) const {
+  const bool has_waited = contacts_.running_ms() - leaderless_since_ms_ >= 2 * options_.timeout_ms;
+  return contact.stance().role != Role::kRelayed || !has_waited;
+}
+
+bool Failover::HasBestRank() const {
+  const auto is_successor = [this](const std::string& node_id) {
+    return stance_.successor == node_id || std::ranges::any_of(contacts_.reached(), [&](const Contact* each) {
+             return each->stance().successor == node_id;
+           });
+  };
+  const Origin self = replica_->me();
+  const auto own = RankOf(self, stance_, is_successor(self.node_id));
+  return std::ranges::none_of(contacts_.reached(), [&](const Contact* contact) {
+    const auto rank = RankOf(contact->origin(), contact->stance(), is_successor(contact->node_id()));
+    return TakesPart(*contact) && (rank > own || (rank == own && contact->node_id() < self.node_id));
+  });
+}
+
+// Returns nothing while a member that is out of reach may have acknowledged writes that all others lack.
+std::optional<Failover::Mandate> Failover::WhyMayServe() const {
+  if (contacts_.ReachesAll()) return Mandate::kAllMembers;
+  bool has_in_sync = stance_.is_in_sync;
+  const Epoch* newest = &stance_.epoch;
+  for (const Contact* const contact : contacts_.reached()) {
+    has_in_sync |= contact->stance().is_in_sync;
+    if (contact->stance().epoch.number > newest->number) newest = &contact->stance().epoch;
+  }
+  if (has_in_sync) return Mandate::kInSync;
+  const uint64_t waited_ms = contacts_.running_ms() - leaderless_since_ms_;
+  // A member that answers Syncs will send a heartbeat in a moment, and may have a primary.
+  const bool expects_heartbeat = std::ranges::any_of(replica_->peers(), [this](const Peer& peer) {
+    return replica_->members().IsAnswering(peer) && contacts_.Find(peer.node_id()) == nullptr;
+  });
+  if (expects_heartbeat && waited_ms < options_.timeout_ms) return std::nullopt;
+  const auto is_present = [this](const Origin& node) {
+    return node == replica_->me() || contacts_.Find(node) != nullptr;
+  };
+  if (!newest->in_sync.empty() && std::ranges::all_of(newest->in_sync, is_present)) return Mandate::kInSync;
+  return waited_ms >= options_.wait_ms ? std::make_optional(Mandate::kWaitIsOver) : std::nullopt;
+}
+
+// A voter has raised its fence, so it gets no further writes of the former primary. That primary itself does
+// not vote if it has to undo writes.
+void Failover::StepCandidate() {
+  const uint64_t now_ms = contacts_.running_ms();
+  const Origin self = replica_->me();
+  const std::optional<Mandate> mandate = WhyMayServe();
+  if (!mandate) return Become(Role::kWaiting, {});
+  bool is_complete = true;
+  for (const Contact* const contact : contacts_.reached()) {
+    const Stance& other = contact->stance();
+    if (!TakesPart(*contact) || (other.may_undo && other.epoch.Includes(self))) continue;
+    if (other.role != Role::kVoter || other.leader != self || other.fence != stance_.fence) return;
+    const VersionVector& writes = votes_.try_emplace(contact->node_id(), contact->latest.version_vector).first->second;
+    is_complete &= writes.IsCoveredBy(replica_->version_vector());
+  }
+  const VersionVector& received = replica_->data_state().received;
+  if (std::exchange(collected_, received) != received) collected_ms_ = now_ms;
+  if (!is_complete && now_ms - collected_ms_ < 5 * options_.timeout_ms) return;
+
+  Become(Role::kPrimary, self);
+  stance_.is_in_sync = true;
+  replicas_.emplace(&options_, replica_, &contacts_);
+  replica_->LogUndoableWrites(replicas_->AwaitsReplicas());
+  const uint64_t number = std::max(stance_.fence, stance_.epoch.number + 1);
+  if (is_complete && mandate != Mandate::kWaitIsOver) return BeginEpoch(number, election_reason_);
+  BeginEpoch(number,
+             absl::StrCat(is_complete ? "it has waited in vain for other members" : "it cannot get the writes of a voter",
+                          ", so acknowledged writes may be missing until they merge"),
+             Severity::kWarning);
+}
+
+// Transitions and outputs.
+
+void Failover::Become(Role role, Origin leader) {
+  const auto is_electing = [](Role each) {
+    return each == Role::kWaiting || each == Role::kCandidate || each == Role::kVoter;
+  };
+  if (!is_electing(stance_.role)) leaderless_since_ms_ = contacts_.running_ms();
+  if (!is_electing(role)) stance_.successor.clear();
+  if (role != Role::kWaiting) replica_->Confirm(UINT64_MAX);
+  replica_->LogUndoableWrites(false);
+  stance_.role = role;
+  stance_.leader = std::move(leader);
+  ++route_.generation;
+  replicas_.reset();
+  resignation_.reset();
+  other_primaries_.clear();
+  votes_.clear();
+  next_hop_.clear();
+}
+
+void Failover::Wait(std::string why) {
+  Become(Role::kWaiting, {});
+  Report(absl::StrCat("has no primary: ", why));
+  election_reason_ = std::move(why);
+}
+
+void Failover::BeginEpoch(uint64_t number, const std::string& why, Severity severity) {
+  stance_.epoch = {number, replica_->me(), replicas_->members()};
+  Report(absl::StrCat(DescribeEpoch(stance_.epoch), ": ", why), severity);
+}
+
+uint64_t Failover::NextNumber() const {
+  uint64_t number = std::max(stance_.epoch.number, stance_.fence);
+  for (const Contact* const contact : contacts_.reached()) number = std::max(number, contact->stance().epoch.number);
+  return number + 1;
+}
+
+void Failover::Report(std::string line, Severity severity) {
+  status_.detail = line;
+  (severity == Severity::kWarning ? warnings_ : notes_).push_back(std::move(line));
+}
+
+void Failover::UpdateRoute() {
+  const Contact* const next_hop = contacts_.Find(next_hop_);
+  if (next_hop != nullptr) {
+    route_.kind = Route::Kind::kTunnel;
+  } else if (resignation_) {
+    route_.kind = resignation_->writes ? Route::Kind::kWait : Route::Kind::kDrain;
+  } else {
+    const bool executes = stance_.role == Role::kPrimary || stance_.role == Role::kIndependent;
+    route_.kind = executes ? Route::Kind::kExecute : Route::Kind::kWait;
+  }
+  route_.node_id = next_hop_;
+  route_.address = next_hop == nullptr ? "" : replica_->peers()[next_hop->index].address();
+  route_.is_direct = stance_.role == Role::kReplica;
+  route_.reached.clear();
+  for (const Contact* const contact : contacts_.reached()) route_.reached.push_back(contact->node_id());
+}
+
+void Failover::UpdateStatus() {
+  const bool has_primary = stance_.role == Role::kPrimary || !next_hop_.empty();
+  status_.primary = has_primary ? stance_.leader.node_id : "";
+  status_.epoch = stance_.epoch.number;
+  status_.in_sync = NodeIdsOf(stance_.epoch.in_sync);
+  status_.is_independent = stance_.role == Role::kIndependent;
+  // A relayed node can serve its clients, although it cannot get in sync.
+  status_.is_ready |= stance_.is_in_sync || status_.is_independent || stance_.role == Role::kRelayed;
+}
+
+void Failover::WriteTo(Output* output) {
+  for (std::string& note : std::exchange(notes_, {})) output->notes.push_back(std::move(note));
+  for (std::string& warning : std::exchange(warnings_, {})) output->warnings.push_back(std::move(warning));
+  if (stance_.epoch == stored_epoch_ && stance_.fence == stored_fence_) return;
+  stored_epoch_ = stance_.epoch;
+  stored_fence_ = stance_.fence;
+  output->batch.Put(Space::kMeta, std::string(kEpochKey), EncodeEpochRecord(stance_));
+  output->urgency = Urgency::kMustBeStable;
+}
+
+std::vector<OutgoingHeartbeat> Failover::TakeHeartbeats() {
+  std::vector<OutgoingHeartbeat> heartbeats;
+  if (!is_heartbeat_due_ && stance_ == sent_stance_ && now_ms_ - sent_ms_ < options_.heartbeat_ms) return heartbeats;
+  is_heartbeat_due_ = false;
+  sent_stance_ = stance_;
+  sent_ms_ = now_ms_;
+  const std::vector<Peer>& peers = replica_->peers();
+  for (PeerIndex i = 0; i < peers.size(); ++i) {
+    if (!peers[i].has_answered() || peers[i].report().fence == 0) continue;
+    Heartbeat& heartbeat = heartbeats.emplace_back(OutgoingHeartbeat{i, {}}).heartbeat;
+    heartbeat.sender = replica_->me();
+    heartbeat.cluster = replica_->options().cluster;
+    heartbeat.boot_id = replica_->options().boot_id;
+    heartbeat.sequence = ++sequence_;
+    heartbeat.sent_ms = now_ms_;
+    heartbeat.stance = stance_;
+    heartbeat.version_vector = replica_->version_vector();
+    contacts_.AddEcho(i, &heartbeat);
+  }
+  return heartbeats;
+}
+
+uint64_t Failover::NextTimeoutMs() const {
+  if (replica_->member_count() == 1 && route_.kind == Route::Kind::kExecute) return UINT64_MAX;
+  return options_.heartbeat_ms - std::min(options_.heartbeat_ms, now_ms_ - sent_ms_);
+}
+
+}  // namespace lamppost::kv

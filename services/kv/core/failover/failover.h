@@ -1,0 +1,155 @@
+// Makes the nodes that reach each other act as one Redis: elects their primary, fences and undoes the writes
+// of a former one, and hands over. docs/failover.md has the promises, and explains the protocol.
+//
+// The thread that drives the replica drives this state machine, too:
+//
+//   replica.Begin(…);
+//   replica.Propose(…); failover.Receive(…); …   // Any number of inputs.
+//   failover.Step(now_ms, fitness);
+//   Output output = replica.TakeOutput();
+//   failover.WriteTo(&output);
+//   // Publish failover.ticket(), because reads can see the writes as soon as the commit begins.
+//   replica.Commit(output, …);
+//   // Publish route(), release() and status(). Send TakeHeartbeats().
+//
+// A Redis command may run only while the generation of its connection is that of the published route. Its
+// proposal must be `is_undoable`.
+//
+// Pure; not thread-safe. Times are milliseconds of a monotonic clock that is above 0.
+#ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILOVER_H_
+#define LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILOVER_H_
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "services/kv/core/failover/contacts.h"
+#include "services/kv/core/failover/heartbeat.h"
+#include "services/kv/core/failover/in_sync_set.h"
+#include "services/kv/core/failover/options.h"
+#include "services/kv/core/failover/route.h"
+#include "services/kv/core/replication/replica.h"
+
+namespace lamppost::kv {
+
+class Failover {
+ public:
+  // Reads the stored epoch. Call it before the replica's first group. DATA_LOSS: the record is damaged. The
+  // replica must outlive the result.
+  static absl::StatusOr<std::unique_ptr<Failover>> Open(const FailoverOptions& options, Replica* replica,
+                                                        const StoreReader& store);
+
+  // Inputs, within a group. They take effect with its Step.
+  void Receive(Heartbeat heartbeat);
+  // The Redis port has closed all connections of this generation; see Route::Kind::kDrain.
+  void Drained(uint64_t generation);
+  // Asks this node, the primary, to hand over. status() shows the result. Succeeds without an effect if the
+  // node names itself. FAILED_PRECONDITION: NOT_PRIMARY, MEMBER_NOT_IN_SYNC.
+  absl::Status HandOver(const std::string& node_id);
+  // Begins an orderly shutdown: a primary hands over, and a replica leaves the in-sync set.
+  void Stop() { stance_.is_stopping = true; }
+
+  // Call it once in each group except the first, after the inputs. fitness: from StateJudge.
+  void Step(uint64_t now_ms, Fitness fitness);
+  // Adds the stored state and the lines for the log.
+  void WriteTo(Output* output);
+  // Call it after the commit.
+  std::vector<OutgoingHeartbeat> TakeHeartbeats();
+  // How long the next group may wait for inputs.
+  uint64_t NextTimeoutMs() const;
+
+  // Covers all writes so far that Redis clients can see; see Release. Never falls within a generation.
+  uint64_t ticket() const { return replicas_ ? replicas_->ticket() : 0; }
+  Release release() const { return replicas_ ? replicas_->release() : Release(); }
+  const Route& route() const { return route_; }
+  const FailoverStatus& status() const { return status_; }
+  const Stance& stance() const { return stance_; }
+  // After Stop: whether the peers no longer need this node. That may never happen, so limit the wait.
+  bool HasStopped() const { return has_stopped_; }
+
+ private:
+  enum class Severity { kNote, kWarning };
+  // Why a candidate need not wait for further members.
+  enum class Mandate { kAllMembers, kInSync, kWaitIsOver };
+  // A primary's way out.
+  struct Resignation {
+    std::string successor;  // Empty: any node.
+    std::string why;
+    uint64_t since_ms = 0;
+    bool is_drained = false;
+    std::optional<VersionVector> writes = {};  // Set once no command can run any more.
+  };
+
+  Failover(const FailoverOptions& options, Replica* replica);
+
+  void Decide();
+  const Peer* MemberWithoutMode() const;
+  const Contact* Deposer() const;
+  bool SettleUnconfirmed();
+  void Undo(uint64_t kept_counter);
+  void RaiseFence(uint64_t fence);
+
+  void StepPrimary();
+  void ConsiderOtherPrimary(const Contact& other);
+  void Resign(std::string successor, std::string why);
+  void ContinueResignation();
+
+  bool FollowPrimary();
+  void Follow(const Contact& through);
+  void Elect();
+  bool TakesPart(const Contact& contact) const;
+  bool HasBestRank() const;
+  std::optional<Mandate> WhyMayServe() const;
+  void StepCandidate();
+
+  // Every change of the role ends here.
+  void Become(Role role, Origin leader);
+  void Wait(std::string why);
+  void BeginEpoch(uint64_t number, const std::string& why, Severity severity = Severity::kNote);
+  uint64_t NextNumber() const;
+  void Report(std::string line, Severity severity = Severity::kNote);
+  void UpdateRoute();
+  void UpdateStatus();
+
+  const FailoverOptions options_;
+  Replica* const replica_;
+  Contacts contacts_;
+  Stance stance_;
+  uint64_t now_ms_ = 0;
+  bool has_stopped_ = false;
+  std::string election_reason_ = "no member had a primary";
+
+  // These times are running times.
+  uint64_t leaderless_since_ms_ = 0;
+  std::optional<uint64_t> deposed_since_ms_;
+
+  // Only for a primary.
+  std::optional<InSyncSet> replicas_;
+  std::optional<Resignation> resignation_;
+  std::map<std::string, Chase> other_primaries_;  // How far this node is behind each of them.
+  // Only for a candidate.
+  std::map<std::string, VersionVector> votes_;  // The writes of each voter when it voted.
+  VersionVector collected_;                     // DataState::received, unchanged since collected_ms_.
+  uint64_t collected_ms_ = 0;
+  std::string next_hop_;  // Only for kReplica and kRelayed.
+
+  Route route_;
+  FailoverStatus status_;
+  std::vector<std::string> notes_;
+  std::vector<std::string> warnings_;
+  Epoch stored_epoch_;
+  uint64_t stored_fence_ = 1;
+  Stance sent_stance_;
+  uint64_t sent_ms_ = 0;
+  uint64_t sequence_ = 0;
+  bool is_heartbeat_due_ = true;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_FAILOVER_FAILOVER_H_

@@ -1,0 +1,79 @@
+// The only message of the fail-over protocol. Each heartbeat has the complete state of its sender, so it may
+// be lost, repeated or overtaken. It has no answer, and is no event of the Lamport clock.
+#ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_HEARTBEAT_H_
+#define LAMPPOST_SERVICES_KV_CORE_FAILOVER_HEARTBEAT_H_
+
+#include <algorithm>
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "services/clock/clock.h"
+#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/value/version_vector.h"
+
+namespace lamppost::kv {
+
+// A primary and the nodes that have all writes that it has acknowledged. A node with a new incarnation may
+// have lost data, so it is not the node that an epoch names.
+struct Epoch {
+  uint64_t number = 0;  // 0: none yet. Both sides of a cut can use the same number.
+  Origin primary;
+  std::vector<Origin> in_sync;  // Sorted. Includes the primary.
+
+  bool Includes(const Origin& node) const { return std::ranges::find(in_sync, node) != in_sync.end(); }
+  friend bool operator==(const Epoch&, const Epoch&) = default;
+};
+
+enum class Role : uint8_t {
+  kWaiting,      // It has no primary.
+  kCandidate,    // It wants to become the primary, and collects the writes of its voters.
+  kVoter,        // It supports the candidate `leader`.
+  kPrimary,      // Also while it hands over.
+  kReplica,      // It reaches the primary `leader`.
+  kRelayed,      // It reaches only a replica of the primary `leader`.
+  kIndependent,  // A member lacks this mode.
+};
+
+// The part of a heartbeat that is the same for all receivers. A change is sent at once.
+struct Stance {
+  Role role = Role::kWaiting;
+  Origin leader;       // The node itself for a candidate or primary. Empty if it has none.
+  Epoch epoch;         // Stored.
+  uint64_t fence = 1;  // Stored; see Replica::SetFence.
+  Fitness fitness = Fitness::kUnready;
+  bool is_in_sync = false;   // This process has learned from a primary that it is in sync.
+  bool may_undo = false;     // It is not a primary any more, but still has unconfirmed writes.
+  bool is_stopping = false;  // It leaves the in-sync set, and does not stand for election.
+  std::string successor;     // It has stepped down in favour of this node. Usually empty.
+
+  friend bool operator==(const Stance&, const Stance&) = default;
+};
+
+// Identifies a heartbeat to its sender.
+struct Echo {
+  uint64_t boot_id = 0;
+  uint64_t sent_ms = 0;
+};
+
+struct Heartbeat {
+  Origin sender;  // Its incarnation is 0 until it is decided.
+  std::string cluster;
+  uint64_t boot_id = 0;
+  uint64_t sequence = 0;  // Rises with each heartbeat of the process.
+  uint64_t sent_ms = 0;   // On the sender's monotonic clock.
+  Echo heard;             // The latest heartbeat that the sender has received from the receiver.
+  // The sent_ms of the latest of them that has restarted the sender's timeout. 0: none.
+  uint64_t lease_ms = 0;
+  Stance stance;
+  VersionVector version_vector;  // Committed.
+};
+
+struct OutgoingHeartbeat {
+  PeerIndex peer;
+  Heartbeat heartbeat;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_FAILOVER_HEARTBEAT_H_

@@ -1,0 +1,184 @@
+#include "services/kv/core/failover/in_sync_set.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+
+namespace lamppost::kv {
+namespace {
+
+constexpr uint64_t kCloseRoundMs = 1000;
+constexpr uint64_t kLongRoundMs = 3000;
+// The delay before a dropped replica may join again doubles from the first to the second of these. A replica
+// that has stayed in sync for the second one starts without a delay again.
+constexpr uint64_t kRejoinDelayMinMs = 2000;
+constexpr uint64_t kRejoinDelayMaxMs = 60'000;
+// Writes on the way to a replica extend its timeout as if the link had 8 Mbit/s.
+constexpr uint64_t kSlowLinkBytesPerMs = 1024;
+// While a peer cannot catch up, replies leave only in the first quarter of each period.
+constexpr uint64_t kThrottlePeriodMs = 200;
+
+}  // namespace
+
+void Chase::Update(uint64_t now_ms, bool has_target, const VersionVector& leader) {
+  if (began_ms_ && !has_target) return;
+  if (began_ms_) {
+    const uint64_t round_ms = RoundMs(now_ms);
+    is_losing_ |= round_ms > kLongRoundMs && round_ms > previous_round_ms_ / 4 * 3;
+    is_losing_ &= round_ms >= kCloseRoundMs;
+    previous_round_ms_ = round_ms;
+  }
+  began_ms_ = now_ms;
+  target_ = leader;
+}
+
+bool Chase::IsClose(uint64_t now_ms) const {
+  return std::max(previous_round_ms_, RoundMs(now_ms)) < kCloseRoundMs;
+}
+
+InSyncSet::InSyncSet(const FailoverOptions* options, const Replica* replica, const Contacts* contacts)
+    : options_(*options),
+      replica_(*replica),
+      contacts_(*contacts),
+      first_counter_(replica->version_vector().At(replica->me())) {
+  for (const Contact* const contact : contacts_.reached()) {
+    const Stance& stance = contact->stance();
+    if (stance.leader == replica_.me() && stance.is_in_sync && !stance.is_stopping)
+      Join(/*confirmed=*/0, FollowerOf(*contact));
+  }
+  UpdateRelease();
+}
+
+// A counter of 0 also needs a ticket that is not confirmed from the start.
+uint64_t InSyncSet::ticket() const {
+  return std::max(first_counter_, replica_.last_undoable_counter()) + 1;
+}
+
+InSyncSet::Follower* InSyncSet::FollowerOf(const Contact& contact) {
+  Follower& follower = followers_[contact.node_id()];
+  if (follower.boot_id != contact.latest.boot_id || follower.origin != contact.origin()) {
+    follower = Follower();
+    follower.boot_id = contact.latest.boot_id;
+    follower.origin = contact.origin();
+  }
+  return &follower;
+}
+
+bool InSyncSet::Follows(const Contact& contact) const {
+  return contact.stance().role == Role::kReplica && contact.stance().leader == replica_.me();
+}
+
+std::string InSyncSet::Update() {
+  const uint64_t now_ms = contacts_.running_ms();
+  std::string why;
+  const auto add = [&why](const std::string& node_id, absl::string_view change) {
+    absl::StrAppend(&why, why.empty() ? "" : "; ", node_id, " ", change);
+  };
+  for (auto& [node_id, follower] : followers_) {
+    const Contact* const contact = contacts_.Find(follower.origin);
+    const bool is_reached = contact != nullptr && contact->latest.boot_id == follower.boot_id;
+    if (is_reached) Observe(*contact, &follower);
+    if (follower.state == State::kOut) continue;
+    const char* const reason = is_reached ? WhyDrop(follower) : "is silent or has restarted";
+    if (reason == nullptr) continue;
+    if (follower.state == State::kInSync) add(node_id, reason);
+    Drop(&follower);
+  }
+  for (const Contact* const contact : contacts_.reached()) {
+    Follower& follower = *FollowerOf(*contact);
+    const Stance& stance = contact->stance();
+    if (!Follows(*contact) || stance.is_stopping || stance.fitness == Fitness::kUnready) continue;
+    const bool may_join = !follower.delay_ms || now_ms >= follower.dropped_ms + *follower.delay_ms;
+    if (follower.state == State::kOut && may_join && follower.chase.IsClose(now_ms)) {
+      Join(std::min(release_.confirmed, ticket()), &follower);
+    } else if (follower.state == State::kJoining && contacts_.Has(*contact, follower.base)) {
+      follower.state = State::kInSync;
+      add(contact->node_id(), "has caught up");
+    }
+  }
+  UpdateRelease();
+  return why;
+}
+
+void InSyncSet::Observe(const Contact& contact, Follower* follower) {
+  const uint64_t now_ms = contacts_.running_ms();
+  follower->chase.Update(now_ms, contacts_.Has(contact, follower->chase.target()), replica_.version_vector());
+  if (Follows(contact) && contact.latest.lease_ms > follower->lease_ms) {
+    follower->lease_ms = contact.latest.lease_ms;
+    follower->followed_ms = now_ms;
+  }
+  if (follower->state == State::kOut) return;
+  if (follower->state == State::kJoining && !contacts_.Has(contact, follower->base)) return;
+  const uint64_t confirmed = contacts_.CounterAt(contact, replica_.me()) + 1;
+  if (confirmed > follower->confirmed || confirmed >= ticket()) follower->progress_ms = now_ms;
+  follower->confirmed = std::max(follower->confirmed, confirmed);
+}
+
+// REQUIRES: the follower is reached.
+const char* InSyncSet::WhyDrop(const Follower& follower) const {
+  const uint64_t now_ms = contacts_.running_ms();
+  const Contact& contact = *contacts_.Find(follower.origin);
+  if (contact.stance().is_stopping) return "is stopping";
+  if (contact.stance().fitness == Fitness::kUnready && follower.state == State::kInSync) return "lacks data";
+  if (now_ms - follower.followed_ms >= options_.timeout_ms) return "is silent or has restarted";
+  const uint64_t sending_ms = replica_.peers()[contact.index].link().window().bytes() / kSlowLinkBytesPerMs;
+  if (now_ms - follower.progress_ms >= options_.timeout_ms + sending_ms) return "does not confirm the writes";
+  return nullptr;
+}
+
+// confirmed: the greatest ticket that need not wait for this replica.
+void InSyncSet::Join(uint64_t confirmed, Follower* follower) {
+  follower->state = State::kJoining;
+  follower->base = replica_.version_vector();
+  follower->confirmed = confirmed;
+  follower->progress_ms = follower->followed_ms = contacts_.running_ms();
+}
+
+void InSyncSet::Drop(Follower* follower) {
+  const uint64_t now_ms = contacts_.running_ms();
+  const bool is_repeated =
+      follower->delay_ms && now_ms < follower->dropped_ms + *follower->delay_ms + kRejoinDelayMaxMs;
+  follower->delay_ms =
+      is_repeated ? std::clamp(2 * *follower->delay_ms, kRejoinDelayMinMs, kRejoinDelayMaxMs) : 0;
+  follower->dropped_ms = now_ms;
+  follower->state = State::kOut;
+  follower->chase = Chase();
+}
+
+void InSyncSet::UpdateRelease() {
+  Release release;
+  bool throttles = false;
+  for (const auto& [node_id, follower] : followers_) {
+    if (follower.state != State::kOut) release.confirmed = std::min(release.confirmed, follower.confirmed);
+    if (follower.state == State::kInSync)
+      release.lease_ends_ms = std::min(release.lease_ends_ms, follower.lease_ms + options_.lease_ms);
+    const Contact* const contact = follower.chase.IsLosing() ? contacts_.Find(follower.origin) : nullptr;
+    throttles |= contact != nullptr && replica_.peers()[contact->index].link().IsReplicating();
+  }
+  confirmed_counter_ = release.confirmed - std::min<uint64_t>(release.confirmed, 1);
+  if (throttles) {
+    const bool is_open = contacts_.running_ms() % kThrottlePeriodMs < kThrottlePeriodMs / 4;
+    release.confirmed = std::min({release.confirmed, ticket(), is_open ? UINT64_MAX : release_.confirmed});
+  }
+  release_ = release;
+}
+
+std::vector<Origin> InSyncSet::members() const {
+  std::vector<Origin> members = {replica_.me()};
+  for (const auto& [node_id, follower] : followers_) {
+    if (follower.state == State::kInSync) members.push_back(follower.origin);
+  }
+  std::sort(members.begin(), members.end());
+  return members;
+}
+
+bool InSyncSet::AwaitsReplicas() const {
+  return std::ranges::any_of(followers_, [](const auto& entry) { return entry.second.state != State::kOut; });
+}
+
+bool InSyncSet::IsClose(const Contact& contact) const {
+  const auto it = followers_.find(contact.node_id());
+  return it != followers_.end() && it->second.chase.IsClose(contacts_.running_ms());
+}
+
+}  // namespace lamppost::kv

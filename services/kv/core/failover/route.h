@@ -1,0 +1,67 @@
+// What Failover tells the Redis port and the operator.
+//
+// Plain values.
+#ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_ROUTE_H_
+#define LAMPPOST_SERVICES_KV_CORE_FAILOVER_ROUTE_H_
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+namespace lamppost::kv {
+
+// What the Redis port does with its connections.
+struct Route {
+  enum class Kind : uint8_t {
+    kWait,     // There is no primary. New connections wait unread.
+    kExecute,  // This node runs the commands.
+    // The primary reads no further requests, delivers the outstanding replies, closes its connections, and
+    // then calls Failover::Drained. New connections wait unread.
+    kDrain,
+    kTunnel,  // Connections are passed on to `node_id`.
+  };
+
+  Kind kind = Kind::kWait;
+  // A connection belongs to the generation in which it stopped waiting. When the number changes, the
+  // connection must close, and none of its commands may run any more. kDrain keeps the number of kExecute.
+  uint64_t generation = 0;
+  // For kTunnel: the primary, or a neighbour that reaches it.
+  std::string node_id;
+  std::string address;
+  bool is_direct = false;  // It is the primary. Only then are tunnels of other nodes passed on, too.
+  // The members that this node reaches. It refuses and closes the tunnels of all others.
+  std::vector<std::string> reached;
+
+  friend bool operator==(const Route&, const Route&) = default;
+};
+
+// Which output of a primary may leave. Output gets the ticket that Failover::ticket returns after the output
+// was produced.
+struct Release {
+  uint64_t confirmed = UINT64_MAX;      // The greatest ticket that all in-sync replicas have confirmed.
+  uint64_t lease_ends_ms = UINT64_MAX;  // From then on, another node may be the primary.
+
+  bool Allows(uint64_t ticket, uint64_t now_ms) const { return ticket <= confirmed && now_ms < lease_ends_ms; }
+  friend bool operator==(const Release&, const Release&) = default;
+};
+
+struct FailoverStatus {
+  std::string primary;  // The node that runs the commands of this node's clients. Empty: none.
+  // The newest epoch that this node knows, and its in-sync set. The set includes the primary, and is sorted.
+  uint64_t epoch = 0;
+  std::vector<std::string> in_sync;
+  // Since its start, the node has been in sync, the primary or independent.
+  bool is_ready = false;
+  // A member lacks this mode, so this node runs the commands of its own clients.
+  bool is_independent = false;
+  std::string detail;  // For people: the reason for the latest change.
+  // Counted since the start of the process.
+  uint64_t primaries_met = 0;
+  uint64_t undone_keys = 0;
+
+  friend bool operator==(const FailoverStatus&, const FailoverStatus&) = default;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_FAILOVER_ROUTE_H_

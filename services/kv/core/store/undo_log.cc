@@ -1,0 +1,138 @@
+#include "services/kv/core/store/undo_log.h"
+
+#include <utility>
+
+#include "absl/functional/function_ref.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/storage/coding.h"
+
+namespace lamppost::kv {
+namespace {
+
+// A record is a sequence of entries: kind (byte), key (string), counter (varint), version (string).
+struct UndoEntry {
+  enum Kind : uint8_t { kWrite = 0, kFinalWrite = 1, kReceived = 2 };
+
+  Kind kind;
+  absl::string_view key;
+  uint64_t counter = 0;            // Only of kWrite.
+  absl::string_view version = {};  // kWrite: as in the table. kReceived: from EncodeVersion.
+};
+
+void PutUndoEntry(const UndoEntry& entry, std::string* out) {
+  out->push_back(static_cast<char>(entry.kind));
+  PutString(entry.key, out);
+  PutVarint(entry.counter, out);
+  PutString(entry.version, out);
+}
+
+absl::Status ForEachUndoEntry(absl::string_view record, absl::FunctionRef<void(const UndoEntry&)> visit) {
+  for (Decoder decoder(record); !decoder.Done();) {
+    const UndoEntry entry = {static_cast<UndoEntry::Kind>(decoder.Byte()), decoder.StringView(),
+                             decoder.Varint(), decoder.StringView()};
+    if (!decoder.ok() || entry.kind > UndoEntry::kReceived) return DamagedRecord("undo");
+    visit(entry);
+  }
+  return absl::OkStatus();
+}
+
+std::string UndoKey(uint64_t number) {
+  std::string key(kUndoKeyPrefix);
+  PutBigEndian64(number, &key);
+  return key;
+}
+
+}  // namespace
+
+absl::Status UndoLog::Load(const StoreReader& store) {
+  const KeyRange range = KeysWithPrefix(kUndoKeyPrefix);
+  const std::unique_ptr<Cursor> cursor = store.Scan(Space::kMeta, range.start, range.end);
+  for (; cursor->Valid(); cursor->Next()) {
+    Decoder number(cursor->key().substr(kUndoKeyPrefix.size()));
+    staged_.number = number.BigEndian64();
+    const absl::Status status = ForEachUndoEntry(cursor->value(), [this](const UndoEntry& entry) {
+      if (entry.kind == UndoEntry::kWrite) NoteWrite(std::string(entry.key), entry.counter);
+    });
+    if (!status.ok() || !number.Done()) return DamagedRecord("undo");
+    stored_.push_back(std::exchange(staged_, {staged_.number + 1, staged_.counter, {}}));
+  }
+  return cursor->status();
+}
+
+void UndoLog::NoteWrite(std::string key, uint64_t counter) {
+  ++keys_[key];
+  staged_.keys.push_back(std::move(key));
+  staged_.counter = counter;
+}
+
+void UndoLog::AddWrite(const std::string& key, uint64_t counter, absl::string_view before) {
+  PutUndoEntry({UndoEntry::kWrite, key, counter, before}, &staged_bytes_);
+  NoteWrite(key, counter);
+}
+
+void UndoLog::AddFinalWrite(const std::string& key) {
+  if (Contains(key)) PutUndoEntry({UndoEntry::kFinalWrite, key}, &staged_bytes_);
+}
+
+void UndoLog::AddReceived(const std::string& key, const Version& version) {
+  if (Contains(key)) PutUndoEntry({UndoEntry::kReceived, key, 0, EncodeVersion(version)}, &staged_bytes_);
+}
+
+void UndoLog::Forget(const Record& record) {
+  for (const std::string& key : record.keys) {
+    const auto it = keys_.find(key);
+    if (--it->second == 0) keys_.erase(it);
+  }
+}
+
+void UndoLog::Confirm(uint64_t counter) {
+  for (; !stored_.empty() && stored_.front().counter <= counter; stored_.pop_front()) {
+    Forget(stored_.front());
+    removed_.push_back(stored_.front().number);
+  }
+  if (staged_.counter > counter) return;
+  Forget(staged_);
+  staged_.keys.clear();
+  staged_bytes_.clear();
+}
+
+absl::StatusOr<std::map<std::string, UndoLog::Step>> UndoLog::Plan(const StoreReader& store,
+                                                                   const Dictionary& dictionary,
+                                                                   uint64_t counter) const {
+  std::map<std::string, Step> steps;
+  RecordDecoder decoder(&dictionary);
+  absl::Status status;
+  const auto checked = [&status](absl::StatusOr<Version> version) {
+    status.Update(version.status());
+    return std::move(version).value_or(Version());
+  };
+  const auto visit = [&](const UndoEntry& entry) {
+    const std::string key(entry.key);
+    if (entry.kind == UndoEntry::kFinalWrite) {
+      steps.erase(key);
+    } else if (steps.contains(key)) {
+      if (entry.kind == UndoEntry::kReceived) steps[key].received.push_back(checked(DecodeVersion(entry.version)));
+    } else if (entry.kind == UndoEntry::kWrite && entry.counter > counter) {
+      Step& step = steps[key];
+      if (!entry.version.empty()) step.before = checked(decoder.Decode(entry.version));
+    }
+  };
+  for (const Record& record : stored_) {
+    const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, UndoKey(record.number));
+    if (!bytes.ok()) return bytes.status();
+    status.Update(*bytes ? ForEachUndoEntry(**bytes, visit) : DamagedRecord("undo"));
+  }
+  status.Update(ForEachUndoEntry(staged_bytes_, visit));
+  if (!status.ok()) return status;
+  return steps;
+}
+
+void UndoLog::WriteTo(WriteBatch* batch) {
+  for (const uint64_t number : removed_) batch->Remove(Space::kMeta, UndoKey(number));
+  removed_.clear();
+  if (staged_bytes_.empty()) return;
+  batch->Put(Space::kMeta, UndoKey(staged_.number), std::exchange(staged_bytes_, {}));
+  stored_.push_back(std::exchange(staged_, {staged_.number + 1, staged_.counter, {}}));
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,78 @@
+// The earlier versions of the keys that a primary has written, until its replicas have confirmed the writes.
+//
+// A former primary uses the log to take back writes that nobody has received. Each commit adds at most one
+// record, and removes the confirmed ones. The log is short, because clients wait for the confirmations.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_STORE_UNDO_LOG_H_
+#define LAMPPOST_SERVICES_KV_CORE_STORE_UNDO_LOG_H_
+
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/value/version.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+class UndoLog {
+ public:
+  // How to take back the writes of one key.
+  struct Step {
+    std::optional<Version> before;  // Unset: the key had no version.
+    std::vector<Version> received;  // From peers since then. They must be merged again.
+  };
+
+  // DATA_LOSS: a record is damaged.
+  absl::Status Load(const StoreReader& store);
+
+  bool empty() const { return keys_.empty(); }
+  // Whether the key has an unconfirmed write.
+  bool Contains(const std::string& key) const { return !keys_.empty() && keys_.contains(key); }
+
+  // Call one of these before each change of a key. `before`: its record, or empty if it has none. The other
+  // two do nothing unless the log contains the key. REQUIRES: the counters of writes do not fall.
+  void AddWrite(const std::string& key, uint64_t counter, absl::string_view before);
+  // A write that is acknowledged at once. The earlier writes of the key can no longer be undone.
+  void AddFinalWrite(const std::string& key);
+  void AddReceived(const std::string& key, const Version& version);
+
+  // Forgets the writes up to this counter, or only the records that have no later one.
+  void Confirm(uint64_t counter);
+  // Returns the steps that take back all writes above the counter. DATA_LOSS: a record is damaged.
+  absl::StatusOr<std::map<std::string, Step>> Plan(const StoreReader& store, const Dictionary& dictionary,
+                                                   uint64_t counter) const;
+
+  // Adds the changes since the last call.
+  void WriteTo(WriteBatch* batch);
+
+ private:
+  struct Record {
+    uint64_t number = 0;
+    uint64_t counter = 0;           // Of the latest write in this record or an earlier one.
+    std::vector<std::string> keys;  // Of its writes.
+  };
+
+  void NoteWrite(std::string key, uint64_t counter);
+  void Forget(const Record& record);
+
+  std::deque<Record> stored_;
+  Record staged_;
+  std::string staged_bytes_;
+  std::vector<uint64_t> removed_;
+  // The number of each key's writes in the log. Only for lookups; the order is never used.
+  absl::flat_hash_map<std::string, size_t> keys_;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_STORE_UNDO_LOG_H_
