@@ -283,10 +283,12 @@ void Driver::AwaitInputs() {
   const uint64_t tick_ms = is_quiet_ ? QuietTickMs() : options_.tick_ms;
   const uint64_t failover_ms = options_.failover == nullptr ? UINT64_MAX : options_.failover->NextTimeoutMs();
   const uint64_t timeout_ms =
-      failed_ ? tick_ms : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs(), failover_ms});
+      failed_ ? tick_ms
+              : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs(), failover_ms});
   if (timeout_ms == 0) return;
   const auto ready = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
-    return !queue_.empty() || !between_groups_.empty() || !reservations_.empty() || !failover_tasks_.empty() || stopping_;
+    return !queue_.empty() || !between_groups_.empty() || !reservations_.empty() ||
+           !failover_tasks_.empty() || stopping_;
   };
   mutex_.AwaitWithTimeout(absl::Condition(&ready), absl::Milliseconds(timeout_ms));
 }
@@ -425,7 +427,8 @@ absl::Status Driver::Commit(const Output& output) {
   readiness_.store(replica_->readiness(), std::memory_order_release);
   const Failover* const failover = options_.failover;
   NodeState state = judge_->Update(MonotonicMs(), output.answers);
-  if (state == NodeState::kServing && failover != nullptr && !failover->status().is_ready) state = NodeState::kJoining;
+  if (state == NodeState::kServing && failover != nullptr && !failover->status().is_ready)
+    state = NodeState::kJoining;
   state_.store(state, std::memory_order_release);
   if (failover != nullptr) route_.Publish(failover->route(), failover->release(), failover->status());
   published_.SetLists(replica_->floors(), replica_->data_state().dictionary.origins);

@@ -153,8 +153,8 @@ class Driver {
   // Runs the task on the driver's thread between two groups, when nothing is staged and the store matches the
   // replica's state exactly. The task must not change the replica. Drops it after Stop.
   void PostBetweenGroups(Task task);
-  // Runs the task within the next group, ahead of the queued inputs, so that a load does not delay heartbeats.
-  // Errors as for PostCall. REQUIRES: there is a Failover.
+  // Runs the task within the next group, ahead of the queued inputs, so that a load does not delay
+  // heartbeats. Errors as for PostCall. REQUIRES: there is a Failover.
   absl::Status PostToFailover(std::function<void(Failover*)> task);
   // Reserves counters up to `counter` and many more. Calls `next` exactly once: with OK on the driver's
   // thread when the reservation is durable; otherwise with UNAVAILABLE (SHUTTING_DOWN) or RESOURCE_EXHAUSTED

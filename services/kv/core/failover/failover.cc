@@ -108,9 +108,9 @@ void Failover::Step(uint64_t now_ms, Fitness fitness) {
   stance_.fitness = fitness;
   if (replica_->IsIncarnationDecided()) Decide();
   stance_.may_undo = stance_.role != Role::kPrimary && replica_->HasUnconfirmed();
-  const bool is_needed = stance_.is_in_sync && std::ranges::any_of(contacts_.reached(), [](const Contact* each) {
-    return !each->stance().is_stopping;
-  });
+  const bool is_needed = stance_.is_in_sync &&
+                         std::ranges::any_of(contacts_.reached(),
+                                             [](const Contact* each) { return !each->stance().is_stopping; });
   has_stopped_ = stance_.is_stopping && !is_needed;
   UpdateRoute();
   UpdateStatus();
@@ -198,10 +198,12 @@ bool Failover::SettleUnconfirmed() {
 void Failover::Undo(uint64_t kept_counter) {
   const absl::StatusOr<size_t> keys = replica_->Undo(kept_counter);
   if (!keys.ok()) {
-    warnings_.push_back(absl::StrCat("cannot undo its unconfirmed writes, so they merge: ", keys.status().message()));
+    warnings_.push_back(
+        absl::StrCat("cannot undo its unconfirmed writes, so they merge: ", keys.status().message()));
   } else if (*keys > 0) {
     status_.undone_keys += *keys;
-    warnings_.push_back(absl::StrCat("undoes its unacknowledged writes of ", *keys, *keys == 1 ? " key" : " keys",
+    warnings_.push_back(absl::StrCat("undoes its unacknowledged writes of ", *keys,
+                                     *keys == 1 ? " key" : " keys",
                                      ", because the new primary lacks them; see 'lamppost conflicts'"));
   }
 }
@@ -260,7 +262,8 @@ void Failover::ConsiderOtherPrimary(const Contact& other) {
 
 void Failover::Resign(std::string successor, std::string why) {
   if (resignation_) return;
-  resignation_ = {.successor = std::move(successor), .why = std::move(why), .since_ms = contacts_.running_ms()};
+  resignation_ = {
+      .successor = std::move(successor), .why = std::move(why), .since_ms = contacts_.running_ms()};
 }
 
 // The primary steps down once its clients have their replies and its successor has its writes. An ordinary
@@ -276,12 +279,14 @@ void Failover::ContinueResignation() {
   const Contact* const successor = contacts_.Find(resignation.successor);
   const bool has_successor = !resignation.successor.empty();
   if (has_successor && (successor == nullptr || elapsed_ms > 5 * options_.timeout_ms)) {
-    Report(absl::StrCat("stays the primary, because ", resignation.successor, " has not received its writes"));
+    Report(
+        absl::StrCat("stays the primary, because ", resignation.successor, " has not received its writes"));
     resignation_.reset();
     ++route_.generation;
     return;
   }
-  if (replica_->HasUnconfirmed() || (has_successor && !contacts_.Has(*successor, *resignation.writes))) return;
+  if (replica_->HasUnconfirmed() || (has_successor && !contacts_.Has(*successor, *resignation.writes)))
+    return;
   const Resignation done = resignation;
   Become(Role::kWaiting, {});
   stance_.successor = done.successor;
@@ -317,7 +322,8 @@ void Failover::Follow(const Contact& through) {
   const Stance& other = through.stance();
   const bool is_direct = other.role == Role::kPrimary;
   const Role role = is_direct ? Role::kReplica : Role::kRelayed;
-  const bool is_new = stance_.role != role || stance_.leader != other.leader || next_hop_ != through.node_id();
+  const bool is_new =
+      stance_.role != role || stance_.leader != other.leader || next_hop_ != through.node_id();
   if (is_new) {
     Become(role, other.leader);
     next_hop_ = through.node_id();
@@ -340,13 +346,16 @@ void Failover::Follow(const Contact& through) {
 void Failover::Elect() {
   if (stance_.role == Role::kReplica || stance_.role == Role::kRelayed) {
     const bool is_reached = contacts_.Find(stance_.leader.node_id) != nullptr;
-    Wait(absl::StrCat(stance_.leader.node_id, is_reached ? " has stepped down" : " is silent or has restarted"));
+    Wait(absl::StrCat(stance_.leader.node_id,
+                      is_reached ? " has stepped down" : " is silent or has restarted"));
   }
-  const bool is_candidate = stance_.role == Role::kCandidate && MayStand(stance_) && stance_.leader == replica_->me();
+  const bool is_candidate =
+      stance_.role == Role::kCandidate && MayStand(stance_) && stance_.leader == replica_->me();
   for (const Contact* const contact : contacts_.reached()) {
     if (contact->stance().role != Role::kCandidate) continue;
     if (is_candidate && replica_->me().node_id < contact->node_id()) break;
-    if (stance_.role != Role::kVoter || stance_.leader != contact->origin()) Become(Role::kVoter, contact->origin());
+    if (stance_.role != Role::kVoter || stance_.leader != contact->origin())
+      Become(Role::kVoter, contact->origin());
     return;
   }
   if (is_candidate) return StepCandidate();
@@ -413,7 +422,8 @@ void Failover::StepCandidate() {
     const Stance& other = contact->stance();
     if (!TakesPart(*contact) || (other.may_undo && other.epoch.Includes(self))) continue;
     if (other.role != Role::kVoter || other.leader != self || other.fence != stance_.fence) return;
-    const VersionVector& writes = votes_.try_emplace(contact->node_id(), contact->latest.version_vector).first->second;
+    const VersionVector& writes =
+        votes_.try_emplace(contact->node_id(), contact->latest.version_vector).first->second;
     is_complete &= writes.IsCoveredBy(replica_->version_vector());
   }
   const VersionVector& received = replica_->data_state().received;
@@ -427,7 +437,8 @@ void Failover::StepCandidate() {
   const uint64_t number = std::max(stance_.fence, stance_.epoch.number + 1);
   if (is_complete && mandate != Mandate::kWaitIsOver) return BeginEpoch(number, election_reason_);
   BeginEpoch(number,
-             absl::StrCat(is_complete ? "it has waited in vain for other members" : "it cannot get the writes of a voter",
+             absl::StrCat(is_complete ? "it has waited in vain for other members"
+                                      : "it cannot get the writes of a voter",
                           ", so acknowledged writes may be missing until they merge"),
              Severity::kWarning);
 }
@@ -465,7 +476,8 @@ void Failover::BeginEpoch(uint64_t number, const std::string& why, Severity seve
 
 uint64_t Failover::NextNumber() const {
   uint64_t number = std::max(stance_.epoch.number, stance_.fence);
-  for (const Contact* const contact : contacts_.reached()) number = std::max(number, contact->stance().epoch.number);
+  for (const Contact* const contact : contacts_.reached())
+    number = std::max(number, contact->stance().epoch.number);
   return number + 1;
 }
 
@@ -513,7 +525,8 @@ void Failover::WriteTo(Output* output) {
 
 std::vector<OutgoingHeartbeat> Failover::TakeHeartbeats() {
   std::vector<OutgoingHeartbeat> heartbeats;
-  if (!is_heartbeat_due_ && stance_ == sent_stance_ && now_ms_ - sent_ms_ < options_.heartbeat_ms) return heartbeats;
+  if (!is_heartbeat_due_ && stance_ == sent_stance_ && now_ms_ - sent_ms_ < options_.heartbeat_ms)
+    return heartbeats;
   is_heartbeat_due_ = false;
   sent_stance_ = stance_;
   sent_ms_ = now_ms_;

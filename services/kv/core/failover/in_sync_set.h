@@ -1,10 +1,10 @@
 // The primary's view of its replicas: which of them confirm its writes, and which are dropped or admitted.
 //
-// | transition | from              | to       | when                                                         |
-// | Join       | kOut              | kJoining | it follows the primary, is less than a second behind, and    |
-// |            |                   |          | its delay after the latest drop is over                      |
-// | Admit      | kJoining          | kInSync  | it has all writes from before it joined                      |
-// | Drop       | kJoining, kInSync | kOut     | it stops, restarts, is silent, or leaves a write unconfirmed |
+// | transition | from              | to       | when | | Join       | kOut              | kJoining | it
+// follows the primary, is less than a second behind, and    | |            |                   |          |
+// its delay after the latest drop is over                      | | Admit      | kJoining          | kInSync
+// | it has all writes from before it joined                      | | Drop       | kJoining, kInSync | kOut |
+// it stops, restarts, is silent, or leaves a write unconfirmed |
 //
 // New writes wait for joining replicas, too, so that those can catch up under any load. The idea is that of
 // Kafka's in-sync replicas and of W. Lin et al., "PacificA: Replication in Log-Based Distributed Storage
@@ -76,8 +76,8 @@ class InSyncSet {
     Origin origin;
     State state = State::kOut;
     Chase chase;
-    VersionVector base;       // In kJoining: the writes from before it joined.
-    uint64_t confirmed = 0;   // Unless kOut: its latest ticket.
+    VersionVector base;        // In kJoining: the writes from before it joined.
+    uint64_t confirmed = 0;    // Unless kOut: its latest ticket.
     uint64_t progress_ms = 0;  // When it last confirmed something, or had nothing to confirm.
     uint64_t lease_ms = 0;     // Its latest Heartbeat::lease_ms as a replica of this node.
     uint64_t followed_ms = 0;  // When it was last known to follow this node.

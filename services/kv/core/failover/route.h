@@ -41,7 +41,9 @@ struct Release {
   uint64_t confirmed = UINT64_MAX;      // The greatest ticket that all in-sync replicas have confirmed.
   uint64_t lease_ends_ms = UINT64_MAX;  // From then on, another node may be the primary.
 
-  bool Allows(uint64_t ticket, uint64_t now_ms) const { return ticket <= confirmed && now_ms < lease_ends_ms; }
+  bool Allows(uint64_t ticket, uint64_t now_ms) const {
+    return ticket <= confirmed && now_ms < lease_ends_ms;
+  }
   friend bool operator==(const Release&, const Release&) = default;
 };
 

@@ -100,7 +100,8 @@ class DataSet {
   uint64_t last_undoable_counter() const { return last_undoable_counter_; }
   bool HasUnconfirmed() const { return !undo_log_.empty(); }
   void Confirm(uint64_t counter) { undo_log_.Confirm(counter); }
-  // Also reads the keys of the steps, so that Restore cannot fail in this group. DATA_LOSS: a record is damaged.
+  // Also reads the keys of the steps, so that Restore cannot fail in this group. DATA_LOSS: a record is
+  // damaged.
   absl::StatusOr<std::map<std::string, UndoLog::Step>> PlanUndo(uint64_t kept_counter);
   // Puts an earlier version, or none, in the place of the present one. REQUIRES: PlanUndo has named the key.
   void Restore(const std::string& key, const std::optional<Version>& before);

@@ -150,7 +150,8 @@ void Ledger::AddLoss(const std::string& key, const Version& winner, const Versio
 void Ledger::AddUndone(const std::string& key, const Version* restored, const Version& undone) {
   Version absent;
   absent.timestamp = undone.timestamp;
-  Add({.key = key, .loser = {}, .winner = {}, .is_undone = true}, restored == nullptr ? absent : *restored, undone);
+  Add({.key = key, .loser = {}, .winner = {}, .is_undone = true}, restored == nullptr ? absent : *restored,
+      undone);
 }
 
 // Completes the conflict with its versions and its time.

@@ -96,7 +96,9 @@ class LocalNode {
   // See Replica::SetFence.
   uint64_t fence() const { return fence_; }
   void SetFence(uint64_t fence) { fence_ = fence; }
-  bool IsFencedFrom(uint64_t other_fence) const { return fence_ != other_fence && fence_ != 0 && other_fence != 0; }
+  bool IsFencedFrom(uint64_t other_fence) const {
+    return fence_ != other_fence && fence_ != 0 && other_fence != 0;
+  }
 
   // While a status is set, the node stores only the exempt writes.
   void RefuseWrites(std::optional<absl::Status> why, Exempt exempt) {

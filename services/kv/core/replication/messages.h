@@ -77,7 +77,7 @@ struct SyncMessage {
   uint64_t repair_buckets = 0;  // Bit i selects bucket i of the content hash.
   bool wants_buckets = false;
   uint64_t fence = 0;  // See Replica::SetFence.
-  Trace trace;  // Null: the sender is not traced.
+  Trace trace;         // Null: the sender is not traced.
   // The receiver's address as the sender knows it, or empty. Sent as metadata of the link.
   std::string reached_at;
 

@@ -100,10 +100,11 @@ class Replica {
   }
 
   // For Failover. The node exchanges writes only with peers that have the same fence, so it gets none of a
-  // former primary. The fence 0, with which a replica opens, matches all others. Set the stored fence before the
-  // first group; otherwise that group confirms all writes.
+  // former primary. The fence 0, with which a replica opens, matches all others. Set the stored fence before
+  // the first group; otherwise that group confirms all writes.
   void SetFence(uint64_t fence);
-  // While it is on, the replica keeps the earlier versions of undoable writes, and sends these writes at once.
+  // While it is on, the replica keeps the earlier versions of undoable writes, and sends these writes at
+  // once.
   void LogUndoableWrites(bool is_on) { data_.LogUndoableWrites(is_on); }
   // The counter of this process's latest undoable write, whether it was logged or not; 0: none.
   uint64_t last_undoable_counter() const { return data_.last_undoable_counter(); }
@@ -111,10 +112,10 @@ class Replica {
   bool HasUnconfirmed() const { return data_.HasUnconfirmed(); }
   // Makes the logged writes up to this counter final.
   void Confirm(uint64_t counter) { data_.Confirm(counter); }
-  // Takes back the logged writes above this counter as if they had never happened, except for keys that another
-  // write of this node has changed since. The ledger keeps their values. Confirms all other writes, and returns
-  // the number of restored keys. No effect after DATA_LOSS. REQUIRES: the incarnation is decided. No peer
-  // should have these writes, or accept them later; otherwise a repair brings them back.
+  // Takes back the logged writes above this counter as if they had never happened, except for keys that
+  // another write of this node has changed since. The ledger keeps their values. Confirms all other writes,
+  // and returns the number of restored keys. No effect after DATA_LOSS. REQUIRES: the incarnation is decided.
+  // No peer should have these writes, or accept them later; otherwise a repair brings them back.
   absl::StatusOr<size_t> Undo(uint64_t kept_counter);
 
   // Adds trace events to the outputs. While traced, every incoming message gets a counter of its own, where

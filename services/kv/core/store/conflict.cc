@@ -75,7 +75,8 @@ std::string ConflictKeyEnd(absl::string_view key) {
 
 std::string EncodeConflict(const Conflict& conflict) {
   std::string out;
-  out.push_back(static_cast<char>(static_cast<uint8_t>(conflict.resolution) | (conflict.is_undone ? kUndoneBit : 0)));
+  out.push_back(
+      static_cast<char>(static_cast<uint8_t>(conflict.resolution) | (conflict.is_undone ? kUndoneBit : 0)));
   PutVarint(conflict.found_unix_ms, &out);
   PutString(conflict.key, &out);
   PutString(EncodeVersion(conflict.loser), &out);

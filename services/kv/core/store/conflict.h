@@ -30,13 +30,14 @@ struct Conflict {
   Resolution resolution = Resolution::kOpen;
   // If set, the two versions are values of this field, with the expiry of the key and without a context.
   std::optional<std::string> field = {};
-  // A former primary has undone the loser. The winner is the version that it has restored, or a tombstone with
-  // the loser's timestamp if the key had none.
+  // A former primary has undone the loser. The winner is the version that it has restored, or a tombstone
+  // with the loser's timestamp if the key had none.
   bool is_undone = false;
 
   friend bool operator==(const Conflict& a, const Conflict& b) {
     return a.key == b.key && a.loser == b.loser && a.winner == b.winner &&
-           a.found_unix_ms == b.found_unix_ms && a.resolution == b.resolution && a.field == b.field && a.is_undone == b.is_undone;
+           a.found_unix_ms == b.found_unix_ms && a.resolution == b.resolution && a.field == b.field &&
+           a.is_undone == b.is_undone;
   }
 };
 

@@ -111,7 +111,8 @@ absl::StatusOr<std::map<std::string, UndoLog::Step>> UndoLog::Plan(const StoreRe
     if (entry.kind == UndoEntry::kFinalWrite) {
       steps.erase(key);
     } else if (steps.contains(key)) {
-      if (entry.kind == UndoEntry::kReceived) steps[key].received.push_back(checked(DecodeVersion(entry.version)));
+      if (entry.kind == UndoEntry::kReceived)
+        steps[key].received.push_back(checked(DecodeVersion(entry.version)));
     } else if (entry.kind == UndoEntry::kWrite && entry.counter > counter) {
       Step& step = steps[key];
       if (!entry.version.empty()) step.before = checked(decoder.Decode(entry.version));
