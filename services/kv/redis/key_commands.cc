@@ -250,7 +250,10 @@ void Flush(const Call& call) {
   const size_t visits_max = has_steps ? kSkipsMax : SIZE_MAX;
   std::vector<std::string> keys;
   const auto add = [&](absl::string_view key, Value::Kind, uint64_t) {
-    if (has_steps && keys.size() == kOperationsMax) return false;
+    // A primary copies the deleted values into its undo log.
+    constexpr size_t kStepBytesMax = size_t{4} << 20;
+    const bool is_full = keys.size() == kOperationsMax || call.transaction.scanned_bytes() > kStepBytesMax;
+    if (has_steps && is_full && !keys.empty()) return false;
     keys.emplace_back(key);
     return true;
   };

@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
@@ -177,6 +178,21 @@ absl::Status DataSet::CheckAmendedBytes(const std::vector<Step>& steps) {
                                    " bytes, more than the allowed ", kBytesMax, "; split it"));
 }
 
+// The undo log needs the present records, which are in memory until the commit.
+absl::Status DataSet::ReadReplaced(const std::vector<Step>& steps) {
+  const uint64_t end = replaced_bytes_ + Transaction::kWorkBytesMax;
+  for (const Step& step : steps) {
+    const absl::StatusOr<absl::string_view> record = table_.RecordOf(step.operation->key);
+    if (!record.ok()) return record.status();
+    replaced_bytes_ += record->size();
+    if (replaced_bytes_ <= end) continue;
+    return InvalidInput(reasons::kBatchTooLarge,
+                        absl::StrCat("the transaction replaces or deletes more than the allowed ",
+                                     Transaction::kWorkBytesMax, " bytes and has no effect; split it"));
+  }
+  return absl::OkStatus();
+}
+
 absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* result) {
   const auto* expire = operation.As<action::Expire>();
   if (expire == nullptr) return absl::OkStatus();
@@ -209,17 +225,17 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
   if (absl::Status status = ReadForResult(first, &result); !status.ok()) return status;
   std::vector<Step> steps;
   steps.reserve(proposal.operations.size());
-  const bool is_logged = proposal.is_undoable && logs_undoable_;
   for (Operation& operation : proposal.operations) {
-    if (is_logged) {
-      if (absl::Status status = table_.RecordOf(operation.key).status(); !status.ok()) return status;
-    }
     absl::StatusOr<std::optional<Step>> step = Prepare(&operation, proposal.session);
     if (!step.ok()) return step.status();
     if (*step) steps.push_back(**std::move(step));
   }
   if (absl::Status status = CheckAmendedBytes(steps); !status.ok()) return status;
   if (steps.empty()) return written;
+  const bool is_logged = proposal.is_undoable && logs_undoable_;
+  if (is_logged) {
+    if (absl::Status status = ReadReplaced(steps); !status.ok()) return status;
+  }
   const bool is_session_ahead = !proposal.session.IsCoveredBy(state_.version_vector);
   if (is_session_ahead) {
     for (Step& step : steps) {

@@ -98,6 +98,7 @@ class DataSet {
   // The writes of a primary; see Replica::Undo.
   void LogUndoableWrites(bool is_on) { logs_undoable_ = is_on; }
   uint64_t last_undoable_counter() const { return last_undoable_counter_; }
+  uint64_t replaced_bytes() const { return replaced_bytes_; }  // All that were ever read for the undo log.
   bool HasUnconfirmed() const { return !undo_log_.empty(); }
   void Confirm(uint64_t counter) { undo_log_.Confirm(counter); }
   // Also reads the keys of the steps, so that Restore cannot fail in this group. DATA_LOSS: a record is
@@ -162,6 +163,7 @@ class DataSet {
   };
 
   absl::StatusOr<std::optional<Step>> Prepare(Operation* operation, const VersionVector& session);
+  absl::Status ReadReplaced(const std::vector<Step>& steps);
   absl::Status CheckAmendedBytes(const std::vector<Step>& steps);
   VersionVector RaisedBySession(const VersionVector& session, VersionVector version_vector,
                                 NodePredicate is_node);
@@ -191,6 +193,7 @@ class DataSet {
   RequestTable requests_;
   UndoLog undo_log_;
   bool logs_undoable_ = false;
+  uint64_t replaced_bytes_ = 0;
   uint64_t last_undoable_counter_ = 0;
   TombstoneCollector tombstones_;
   SweepPace pace_;

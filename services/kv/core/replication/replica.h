@@ -167,8 +167,8 @@ class Replica {
   // The error with which writes are rejected at present, if any. Deletions may be exempt.
   std::optional<absl::Status> WriteRefusal() const { return node_.WriteRefusal(member_count()); }
   // The approximate size of all versions that this process has written. A small amendment of a large value
-  // writes all of it, and a group keeps its versions in memory.
-  uint64_t written_bytes() const { return sender_.added_bytes(); }
+  // writes all of it, and a group keeps its versions in memory. Includes the undo log.
+  uint64_t written_bytes() const { return sender_.added_bytes() + data_.replaced_bytes(); }
   const Ledger& ledger() const { return ledger_; }
   // The number of versions that this process has written to merge amendments.
   uint64_t merges() const { return merges_; }

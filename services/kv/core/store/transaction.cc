@@ -225,7 +225,10 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
       if (kind) expires_unix_ms = record->expires_unix_ms;
     }
     if (kind && !visit(key, *kind, expires_unix_ms)) return std::string(key);
-    if (stored->Valid() && stored->key() == key) stored->Next();
+    if (stored->Valid() && stored->key() == key) {
+      scanned_bytes_ += stored->value().size();
+      stored->Next();
+    }
     if (is_changed) ++next;
   }
   Fail(stored->status());

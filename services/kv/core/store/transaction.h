@@ -86,6 +86,8 @@ class Transaction {
   // keys, including those without a value, have been visited. Returns the key at which to continue, which is
   // the rejected one, or nothing at the end of the range. `visit` must not read or write keys.
   std::optional<std::string> Scan(const KeyRange& range, size_t visits_max, Visit visit);
+  // The size of the stored records that scans have passed.
+  size_t scanned_bytes() const { return scanned_bytes_; }
   // Lets further scans also visit stored values that have expired, but still take up space.
   void ScanExpiredValues() { scans_expired_ = true; }
 
@@ -158,6 +160,7 @@ class Transaction {
   bool scans_expired_ = false;
   size_t work_bytes_ = 0;
   size_t visits_ = 0;
+  size_t scanned_bytes_ = 0;
   absl::Status status_;
 };
 

@@ -1,0 +1,172 @@
+// The fence between two nodes, and the undo of a former primary's writes.
+#include <gtest/gtest.h>
+
+#include <map>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/error.h"
+#include "services/kv/core/store/conflict.h"
+#include "services/kv/core/testing/operations.h"
+#include "services/kv/core/testing/replica_fixture.h"
+
+namespace lamppost::kv {
+namespace {
+
+// A is the primary, and B its replica.
+class UndoTest : public testing::ReplicaTest {
+ protected:
+  using Values = std::map<std::string, std::string>;
+  static constexpr testing::NodeIndex kA = 0, kB = 1;
+
+  UndoTest() {
+    SetFence(kA, 1);
+    SetFence(kB, 1);
+    cluster_.Run(kA, [](Replica* replica) { replica->LogUndoableWrites(true); });
+    Settle();
+  }
+
+  void SetFence(testing::NodeIndex node, uint64_t fence) {
+    cluster_.Run(node, [&](Replica* replica) { replica->SetFence(fence); });
+  }
+  void Write(testing::NodeIndex node, std::string key, Action action, bool is_undoable = true) {
+    Proposal proposal;
+    proposal.operations.emplace_back(std::move(key), std::move(action));
+    proposal.is_undoable = is_undoable;
+    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    ASSERT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();
+  }
+  void Put(testing::NodeIndex node, std::string key, std::string text) {
+    Write(node, std::move(key), testing::PutText(std::move(text)));
+  }
+  // Undoes the writes that B lacks, and ends the fence. Returns the number of keys.
+  size_t UndoAndRejoin() {
+    absl::StatusOr<size_t> keys;
+    cluster_.Run(kA, [&](Replica* replica) {
+      keys = replica->Undo(cluster_.replica(kB).version_vector().At(replica->me()));
+      replica->SetFence(2);
+    });
+    EXPECT_EQ(testing::Audit(cluster_.disk(kA)), "");
+    EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+    EXPECT_FALSE(cluster_.disk(kA).Scan(Space::kMeta, "undo/", "undo0")->Valid());
+    Settle();
+    EXPECT_TRUE(cluster_.replica(kA).Converged());
+    for (const auto node : {kA, kB})
+      EXPECT_EQ(cluster_.replica(node).peers()[0].link().repair().repaired_buckets(), 0);
+    return keys.value();
+  }
+  Values ValuesAt(testing::NodeIndex node) const {
+    Values values;
+    for (const auto& [key, version] : testing::Dump(cluster_.disk(node), testing::Tombstones::kLeftOut)) {
+      if (!IsSystemKey(key)) values[key] = version.value->bytes;
+    }
+    return values;
+  }
+  Values UndoneAt(testing::NodeIndex node) const {
+    Values values;
+    for (const auto& [key, version] : testing::Dump(cluster_.disk(node), testing::Tombstones::kLeftOut)) {
+      if (!IsConflictKey(key)) continue;
+      const Conflict conflict = ReadConflict(key, version).value();
+      if (RuleOf(conflict) == DecidedBy::kUndo)
+        values[conflict.key] = conflict.loser.value ? conflict.loser.value->bytes : "(deleted)";
+    }
+    return values;
+  }
+};
+
+TEST_F(UndoTest, NodesWithDifferentFencesExchangeNoWrites) {
+  SetFence(kB, 2);
+  Put(kA, "a", "1");
+  Put(kB, "b", "1");
+  Settle();
+  EXPECT_EQ(ValuesAt(kA), (Values{{"a", "1"}}));
+  EXPECT_EQ(ValuesAt(kB), (Values{{"b", "1"}}));
+  SetFence(kA, 2);
+  Settle();
+  for (const auto node : {kA, kB}) EXPECT_EQ(ValuesAt(node), (Values{{"a", "1"}, {"b", "1"}}));
+}
+
+TEST_F(UndoTest, LeavesExactlyTheValuesOfTheNewPrimary) {
+  Put(kA, "deleted", "kept");
+  Put(kA, "replaced", "kept");
+  Write(kA, "count", action::Increment{1});
+  Settle();
+  SetFence(kB, 2);
+  Write(kA, "deleted", action::Delete());
+  Put(kA, "replaced", "first");
+  Put(kA, "replaced", "second");
+  Put(kA, "new", "lost");
+  Write(kA, "count", action::Increment{10});
+  Write(kB, "count", action::Increment{100});
+
+  EXPECT_EQ(UndoAndRejoin(), 4);
+  for (const auto node : {kA, kB}) {
+    EXPECT_EQ(ValuesAt(node), (Values{{"count", "101"}, {"deleted", "kept"}, {"replaced", "kept"}}));
+    EXPECT_EQ(UndoneAt(node),
+              (Values{{"count", "11"}, {"deleted", "(deleted)"}, {"new", "lost"}, {"replaced", "second"}}));
+  }
+  Write(kA, "count", action::Increment{1000});
+  Settle();
+  EXPECT_EQ(ValuesAt(kB)["count"], "1101");
+}
+
+TEST_F(UndoTest, KeepsAcknowledgedWritesOfOtherClients) {
+  SetFence(kB, 2);
+  Put(kA, "shared", "undoable");
+  Write(kA, "shared", testing::PutText("final"), /*is_undoable=*/false);
+  Put(kA, "shared", "undoable again");
+  Write(kA, "other", testing::PutText("final"), /*is_undoable=*/false);
+
+  EXPECT_EQ(UndoAndRejoin(), 1);
+  for (const auto node : {kA, kB})
+    EXPECT_EQ(ValuesAt(node), (Values{{"other", "final"}, {"shared", "final"}}));
+}
+
+// B will not send its write again, because A's version vector covers it.
+TEST_F(UndoTest, MergesAgainWhatArrivedAfterTheUndoneWrite) {
+  Write(kB, "count", action::Increment{1}, /*is_undoable=*/false);
+  const auto to_a = std::exchange(cluster_.wire(), {});
+  SetFence(kB, 2);
+  Write(kA, "count", action::Increment{10});
+  for (const testing::Packet& packet : to_a) cluster_.Receive(packet.to, {packet});
+  ASSERT_EQ(ValuesAt(kA)["count"], "11");
+
+  EXPECT_EQ(UndoAndRejoin(), 1);
+  for (const auto node : {kA, kB}) EXPECT_EQ(ValuesAt(node), (Values{{"count", "1"}}));
+}
+
+TEST_F(UndoTest, DoesNotRemoveAnExpiredValueThatMayBeUndone) {
+  Put(kA, "key", "kept");
+  Settle();
+  SetFence(kB, 2);
+  Write(kA, "key", testing::PutText("brief", Expiry::After(1)));
+  Settle();
+
+  EXPECT_EQ(UndoAndRejoin(), 1);
+  for (const auto node : {kA, kB}) EXPECT_EQ(ValuesAt(node), (Values{{"key", "kept"}}));
+}
+
+TEST_F(UndoTest, ANodeThatStartsWithoutAFenceConfirmsItsWrites) {
+  Put(kA, "key", "value");
+  ASSERT_TRUE(cluster_.replica(kA).HasUnconfirmed());
+  cluster_.Crash(kA, testing::Notice::kAtOnce);
+  ASSERT_TRUE(cluster_.Start(kA).ok());
+  EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+  EXPECT_FALSE(cluster_.disk(kA).Scan(Space::kMeta, "undo/", "undo0")->Valid());
+}
+
+TEST_F(UndoTest, BoundsTheValuesThatOneWriteReplaces) {
+  cluster_.Crash(kB, testing::Notice::kAtOnce);
+  Proposal deletion;
+  deletion.is_undoable = true;
+  for (size_t i = 0; i < Transaction::kWorkBytesMax >> 20; ++i) {
+    Write(kA, absl::StrCat(i), testing::PutText(std::string(size_t{1} << 20, 'v')), /*is_undoable=*/false);
+    deletion.operations.emplace_back(absl::StrCat(i), action::Delete());
+  }
+  cluster_.Run(kA, [&](Replica* replica) { replica->Propose(deletion); });
+  EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
+  EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
+}
+
+}  // namespace
+}  // namespace lamppost::kv
