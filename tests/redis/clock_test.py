@@ -1,16 +1,12 @@
 """The hybrid clock with forged counters, and with wrong wall clocks."""
 
-import contextlib
 import ctypes
-import glob
-import http.client
-import json
-import os
 import subprocess
 import time
 
-from tests.redis.servers import RedisNode, ServerTest
-from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, start, wait_for, wait_until_converged
+from tests.redis.network import two_hosts
+from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, environment_with_clock
+from tests.support.nodes import PROGRAMS, FunctionServer, start, wait_for, wait_until_converged
 
 DAY_S = 86400
 KV = "lamppost.kv.v1.KvService/"
@@ -21,16 +17,9 @@ def counter_in(seconds):
     return int((time.time() + seconds) * 1e6)
 
 
-def post(server, method, timeout_s=TIMEOUT_S, **request):
-    with contextlib.closing(http.client.HTTPConnection(server.address, timeout=2 * TIMEOUT_S)) as connection:
-        connection.request("POST", "/" + method, json.dumps(request),
-                           {"content-type": "application/json", "connect-timeout-ms": timeout_s * 1000})
-        return json.load(connection.getresponse())
-
-
 def lead_s(server, method=KV + "Status", **request):
     """Returns how far the clock of the answer is ahead of the real time."""
-    return int(post(server, method, **request)["clock"]["counter"]) / 1e6 - time.time()
+    return int(server.post(method, **request)["clock"]["counter"]) / 1e6 - time.time()
 
 
 def varint(number):
@@ -53,20 +42,20 @@ def stream(node, method, counter):
 
 def cut(a, b):
     for node, peer in (a, b), (b, a):
-        post(node, ADMIN + "SetLinkFault", fault={"to": peer.id, "cut": True})
+        node.post(ADMIN + "SetLinkFault", fault={"to": peer.id, "cut": True})
 
 
 class ForgedClockTest(ServerTest):
     def test_the_later_write_still_wins(self):
-        a, b = self.start_pair()
-        post(a, KV + "Get", key="x", clock={"counter": counter_in(DAY_S)})
+        a, b = self.start_pair(*INDEPENDENT)
+        a.post(KV + "Get", key="x", clock={"counter": counter_in(DAY_S)})
         a.cli("put", "x", "first", "--replicas", 2)
         cut(a, b)
         for _ in range(20):
             a.call("SET", "x", "busier")
         b.call("SET", "x", "later")
         for node in a, b:
-            post(node, ADMIN + "ClearLinkFaults")
+            node.post(ADMIN + "ClearLinkFaults")
         wait_until_converged([a, b])
         self.assertEqual(a.call("GET", "x"), b"later")
 
@@ -79,11 +68,11 @@ class ForgedClockTest(ServerTest):
 
     def test_no_session_moves_the_clock(self):
         node = self.start_node()
-        session = post(node, KV + "Put", key="x", value={"text": "old"})["session"]
+        session = node.post(KV + "Put", key="x", value={"text": "old"})["session"]
         session["versionVector"][0]["counter"] = counter_in(DAY_S)
-        post(node, KV + "Get", 1, key="x", session=session)
+        node.post(KV + "Get", 1, key="x", session=session)
         for text in "small", "large" * 10000:
-            post(node, KV + "Put", 1, key="x", value={"text": text}, session=session)
+            node.post(KV + "Put", 1, key="x", value={"text": text}, session=session)
         self.assertLess(lead_s(node), 1)
         self.assertEqual(node.call("GET", "x"), b"old")
 
@@ -96,7 +85,7 @@ class ForgedClockTest(ServerTest):
         for seconds in range(1, 90):
             for server, method in calls:
                 counter = counter_in(seconds)
-                answer = int(post(server, method, clock={"counter": counter})["clock"]["counter"])
+                answer = int(server.post(method, clock={"counter": counter})["clock"]["counter"])
                 self.assertLessEqual(answer, counter_in(60))
                 if seconds < 60:
                     self.assertGreater(answer, counter)
@@ -106,7 +95,7 @@ class ForgedClockTest(ServerTest):
         node.call("SET", "x", 1)
         self.assertIn("(hybrid)", node.cli("status"))
         self.assertLess(node.metrics()["lamppost_kv_clock_lead_seconds"], 1)
-        post(node, KV + "Get", key="x", clock={"counter": counter_in(59)})
+        node.post(KV + "Get", key="x", clock={"counter": counter_in(59)})
         self.assertIn("ahead of the wall clock", node.cli("status"))
         self.assertGreater(int(node.json("status")["clock_lead_ms"]), 1000)
         wait_for("the metric", lambda: 1 < node.metric("lamppost_kv_clock_lead_seconds") < 60)
@@ -116,15 +105,11 @@ class WrongWallClockTest(ServerTest):
     """The wall clock of B was an hour ahead at its first write, and is right again. Both nodes are down."""
 
     def setUp(self):
-        libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
-        if not libraries:
-            self.skipTest("libfaketime was not found")
-        environment = {**os.environ, "LD_PRELOAD": libraries[0], "FAKETIME": "+1h", "FAKETIME_DISABLE_SHM": "1",
-                       "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
-        self.b = self.enterContext(RedisNode("B", environment=environment))
-        self.a = self.enterContext(RedisNode("A", "--peers", self.b.address))
+        environment = environment_with_clock("+1h")
+        self.b = self.enterContext(RedisNode("B", *INDEPENDENT, environment=environment))
+        self.a = self.enterContext(RedisNode("A", *INDEPENDENT, "--peers", self.b.address))
         start(self.b)
-        self.put = post(self.b, KV + "Put", key="x", value={"text": "at B"})
+        self.put = self.b.post(KV + "Put", key="x", value={"text": "at B"})
         self.session = self.folder() / "session"
         self.b.cli("get", "x", "--session", self.session)
         self.b.kill()
@@ -151,8 +136,35 @@ class WrongWallClockTest(ServerTest):
         put = self.put
         for node in [self.a, self.b] * 10:
             before = int(put["version"]["counter"])
-            put = post(node, KV + "Put", key="x", value={"text": node.id}, session=put["session"],
-                       clock={"counter": int(put["clock"]["counter"]) + 2})
+            put = node.post(KV + "Put", key="x", value={"text": node.id}, session=put["session"],
+                            clock={"counter": int(put["clock"]["counter"]) + 2})
             self.assertGreater(int(put["version"]["counter"]), before)
         wait_until_converged([self.a, self.b])
         self.assertGreater(self.a.metric("lamppost_kv_clock_lead_seconds"), 3000)
+
+
+class LockTest(ServerTest):
+    """The wall clock of the primary A is five seconds behind that of B."""
+
+    def setUp(self):
+        self.a, self.b, _ = self.enterContext(two_hosts(environment_of_a=environment_with_clock("-5s")))
+
+    def lock(self, duration_s):
+        """Returns a time before the lock was taken."""
+        began_s = time.monotonic()
+        self.assertEqual(self.a.call("SET", "lock", "first", "NX", "EX", duration_s), "OK")
+        return began_s
+
+    def take_over(self, *nodes):
+        """Returns a time after another client has got the lock."""
+        wait_for("the lock to expire", lambda: any(node.call("SET", "lock", "second", "NX") for node in nodes))
+        return time.monotonic()
+
+    def test_only_the_clock_of_the_primary_ends_a_lock(self):
+        began_s = self.lock(3)
+        self.assertGreater(self.take_over(self.a, self.b) - began_s, 2.99)
+
+    def test_a_fail_over_shortens_a_lock_at_most_by_the_difference_of_the_clocks(self):
+        began_s = self.lock(9)
+        self.a.kill()
+        self.assertGreater(self.take_over(self.b) - began_s, 9 - 5.01)

@@ -9,7 +9,7 @@ import time
 
 from tests.redis.random_commands import DATABASES, FUTURE_MS, Generator, command, reads_of
 from tests.redis.resp import Connection, Error, Other, encode
-from tests.redis.servers import Redis, ServerTest
+from tests.redis.servers import Redis, ServerTest, wait_until_in_sync
 
 FIRST_SEED = int(os.environ.get("LAMPPOST_FIRST_SEED", 1))
 SEEDS = 50  # For each version of the protocol.
@@ -82,8 +82,9 @@ def is_equivalent(request, expected, actual, tolerance_ms):
 class Comparison:
     """Runs the commands of one seed on two connections to each server. A difference raises AssertionError."""
 
-    def __init__(self, servers, generator, exit_stack):
+    def __init__(self, servers, generator, replica_count, exit_stack):
         self.generator = generator
+        self.replica_count = replica_count
         self.connections = [[exit_stack.enter_context(Connection(server.redis_port)) for server in servers]
                             for _ in range(2)]
         self.queued = [[], []]  # The commands of each connection's transaction.
@@ -124,6 +125,8 @@ class Comparison:
             self.queued[index] = []
         if expected == "QUEUED":
             self.queued[index].append(request)
+        if request.name == "WAIT" and expected == 0 and actual == self.replica_count:
+            return  # Redis has no replica.
         parts = [(request, expected, actual)]
         if request.name == "EXEC" and type(expected) is type(actual) is list and len(expected) == len(actual):
             parts = zip(self.queued[index], expected, actual)
@@ -151,18 +154,24 @@ class Comparison:
 
 
 class ComparisonTest(ServerTest):
+    seeds = SEEDS
+    replica_count = 0
+
+    def start_compared_node(self):
+        return self.start_node("--durability", "interval")
+
     def setUp(self):
-        self.servers = [self.launch(Redis()), self.start_node("--durability", "interval")]
+        self.servers = [self.launch(Redis()), self.start_compared_node()]
         self.servers[0].wait_until_ready()
         self.is_redis_7_0 = b"redis_version:7.0." in self.servers[0].call("INFO", "server")
 
     def compare_random_commands(self, protocol):
         failures = []
-        for seed in range(FIRST_SEED, FIRST_SEED + SEEDS):
+        for seed in range(FIRST_SEED, FIRST_SEED + self.seeds):
             generator = Generator(f"{seed}/{protocol}", protocol, self.is_redis_7_0)
             with contextlib.ExitStack() as exit_stack:
                 try:
-                    Comparison(self.servers, generator, exit_stack).run()
+                    Comparison(self.servers, generator, self.replica_count, exit_stack).run()
                 except AssertionError as failure:
                     failures.append(f"seed {seed}, {failure}")
             if len(failures) == FAILURES_MAX:
@@ -188,3 +197,13 @@ class ComparisonTest(ServerTest):
                     connection.send(encode("SET", "a", 1) + data + encode("PING"))
                     replies.append(connection.read_until_closed())
                 self.assertEqual(*replies)
+
+
+class ThroughReplicaTest(ComparisonTest):
+    seeds = SEEDS // 10
+    replica_count = 1
+
+    def start_compared_node(self):
+        nodes = self.start_pair("--durability", "interval")
+        primary = wait_until_in_sync(*nodes)
+        return next(node for node in nodes if node is not primary)

@@ -9,7 +9,7 @@ import time
 import unittest
 
 from tests.redis.resp import Error
-from tests.redis.servers import RedisNode, ServerTest
+from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, make_primary, wait_until_in_sync
 from tests.support.nodes import PROGRAMS, Node, cluster, wait_for, wait_until_converged
 
 MIB = 1 << 20
@@ -69,7 +69,7 @@ class HealthTest(ServerTest):
 
 class RestartTest(HealthTest):
     def test_a_restarted_node_is_loading_until_it_has_the_missed_writes(self):
-        a, b = self.start_pair()
+        a, b = self.start_pair(*INDEPENDENT)
         b.call("SET", "session", "alice")
         wait_until_converged([a, b])
         a.kill()
@@ -93,7 +93,7 @@ class RestartTest(HealthTest):
         self.assertIsNone(a.call("GET", "session"))
 
     def test_a_node_that_has_never_reached_its_peers_saves_no_backup(self):
-        a, b = self.start_pair()
+        a, b = self.start_pair(*INDEPENDENT)
         a.call("SET", "stock", 1000)
         wait_until_converged([a, b])
         a.cut_power()
@@ -108,7 +108,7 @@ class RestartTest(HealthTest):
         a.cli("snapshot", "save", self.folder() / "complete")
 
     def test_two_empty_nodes_save_no_backup_while_the_third_is_away(self):
-        a, b, c = nodes = self.enterContext(cluster("ABC", kind=RedisNode))
+        a, b, c = nodes = self.enterContext(cluster("ABC", *INDEPENDENT, kind=RedisNode))
         c.call("SET", "stock", 1000)
         for node in nodes:
             node.cut_power()
@@ -126,7 +126,7 @@ class FullDiskTest(HealthTest):
         enter_mount_namespace()
 
     def start(self, node_ids):
-        return self.enterContext(cluster(node_ids, kind=SmallDiskNode))
+        return self.enterContext(cluster(node_ids, *INDEPENDENT, kind=SmallDiskNode))
 
     def write(self, node, prefix, mebibytes, *options):
         """Writes values that cannot be compressed. Returns the first error."""
@@ -138,6 +138,19 @@ class FullDiskTest(HealthTest):
 
     def await_room(self, node):
         wait_for(f"{node.id} to accept writes", lambda: node.call("SET", "new", 1) == "OK")
+
+    def test_a_full_primary_hands_over_and_passes_its_connections_on(self):
+        a, b = nodes = self.enterContext(cluster("AB", kind=SmallDiskNode))
+        make_primary(a, nodes)
+        a.call("SET", "session", "alice")
+        a.add_ballast(RESERVE_BYTES // 8)
+        wait_for("B to be the primary", lambda: a.roles().primary == "B")
+        self.assertIsNone(self.write(a, "k", 1))
+        self.assertEqual(self.connect(a).pipeline("DEL session", "GET session"), [1, None])
+        self.assertEqual(b.roles().in_sync, {"B"})
+        a.ballast.unlink()
+        self.assertIs(wait_until_in_sync(a, b), b)
+        self.assertIsNone(a.own_value("session"))
 
     def test_a_full_node_is_unhealthy_while_a_healthy_peer_is_reachable(self):
         a, b = self.start("AB")
@@ -227,7 +240,7 @@ class FullDiskTest(HealthTest):
         self.await_room(a)
 
     def test_new_nodes_that_fill_up_during_a_cut_still_accept_deletions(self):
-        a, b = nodes = self.enterContext(cluster("AB", "--enable-faults", kind=SmallDiskNode))
+        a, b = nodes = self.enterContext(cluster("AB", "--enable-faults", *INDEPENDENT, kind=SmallDiskNode))
         a.cli("fault", "cut", "A", "B")
         for node in nodes:
             self.write(node, node.id, 10)

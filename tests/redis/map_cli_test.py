@@ -4,7 +4,7 @@ import json
 import shlex
 import subprocess
 
-from tests.redis.servers import ServerTest
+from tests.redis.servers import INDEPENDENT, ServerTest
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_until_converged
 
 
@@ -71,7 +71,7 @@ class MapCliTest(ServerTest):
         self.assertEqual(node.call("HLEN", "large2"), 2)
 
     def test_explains_and_resolves_the_conflict_of_a_field(self):
-        a, b = nodes = self.start_pair()
+        a, b = nodes = self.start_pair(*INDEPENDENT)
         a.cli("fault", "cut", "A", "B")
         for node, value in [(a, "early"), (b, "late")]:
             self.expect(node, f"map put m x {value} y {value}")

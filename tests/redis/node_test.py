@@ -7,7 +7,7 @@ import ssl
 import time
 
 from tests.redis.resp import NULL_ARRAY, Other, encode
-from tests.redis.servers import RedisNode, ServerTest
+from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_for, wait_until_converged
 
 HOUR_S = 3600
@@ -171,10 +171,10 @@ class OneNodeTest(ServerTest):
         for reply in client.pipeline("SUBSCRIBE news", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
             self.assert_error(reply, "ERR")
 
-    def test_a_node_that_is_not_ready_answers_loading(self):
-        member = self.start_node()
+    def test_an_independent_node_that_is_not_ready_answers_loading(self):
+        member = self.start_node(*INDEPENDENT)
         member.call("SET", "stock", 1000)
-        new = self.launch(RedisNode("B", "--peers", member.address))
+        new = self.launch(RedisNode("B", *INDEPENDENT, "--peers", member.address))
         wait_for("B to learn that it is no member", lambda: new.json("status")["state"] == "not_a_member")
         client = self.connect(new)
         for reply in client.pipeline("GET stock", "DECR stock", "SET stock 0 NX", "SCAN 0", "DBSIZE"):
@@ -219,9 +219,9 @@ class OneNodeTest(ServerTest):
         self.assertEqual(node.call("MGET", "kept", "queued", "half"), [b"1", None, None])
 
 
-class TwoNodesTest(ServerTest):
+class TwoIndependentNodesTest(ServerTest):
     def setUp(self):
-        self.nodes = self.start_pair()
+        self.nodes = self.start_pair(*INDEPENDENT)
         self.a, self.b = map(self.connect, self.nodes)
 
     def cut(self):

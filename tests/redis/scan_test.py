@@ -5,7 +5,7 @@ import select
 import socket
 
 from tests.redis.resp import encode
-from tests.redis.servers import ServerTest
+from tests.redis.servers import INDEPENDENT, ServerTest
 from tests.support.nodes import wait_for
 
 
@@ -34,7 +34,7 @@ class CursorTest(ServerTest):
         self.fail("the scan does not end")
 
     def test_each_step_may_go_to_another_node(self):
-        nodes = self.start_pair()
+        nodes = self.start_pair(*INDEPENDENT)
         a, b = map(self.connect, nodes)
         for database in 3, 0:
             for client in a, b:
@@ -48,7 +48,7 @@ class CursorTest(ServerTest):
                 self.assertCountEqual(self.scan(calls, ["HSCAN", "hash"]), names * 2)
 
     def test_another_node_continues_at_a_key_that_was_just_deleted(self):
-        a, b = map(self.connect, self.start_pair())
+        a, b = map(self.connect, self.start_pair(*INDEPENDENT))
         keys = fill(a, 30)
         cursor, found = a.call("SCAN", 0)
         self.assertEqual(a.pipeline(("DEL", *keys[10:15]), "WAIT 1 0"), [5, 1])

@@ -1,5 +1,8 @@
 """Nodes with a Redis port, and Redis itself, for the tests."""
 
+import contextlib
+import dataclasses
+import glob
 import os
 import re
 import shutil
@@ -7,7 +10,20 @@ import signal
 import unittest
 
 from tests.redis.resp import Connection, Error
-from tests.support.nodes import Node, Process, cluster, reserve_port, temporary_folder
+from tests.support.nodes import Node, Process, cluster, reserve_port, temporary_folder, wait_for
+
+# The options of nodes that run the commands of their own clients.
+INDEPENDENT = ("--redis-mode", "independent")
+LOG_CHARACTERS_MAX = 8000
+
+
+@dataclasses.dataclass(frozen=True)
+class Roles:
+    """The view of one node."""
+
+    primary: str | None
+    epoch: int
+    in_sync: set
 
 
 class RedisPort:
@@ -55,10 +71,63 @@ class RedisNode(RedisPort, Node):
     def command(self):
         return [*super().command(), "--redis-port", self.redis_port]
 
+    def redis_status(self):
+        return self.post("lamppost.kv.v1.KvService/Status").get("redis", {})
 
-def two_nodes():
+    def roles(self):
+        status = self.redis_status()
+        return Roles(status.get("primary"), int(status.get("epoch", 0)), set(status.get("inSync", [])))
+
+    def own_value(self, key):
+        """Returns the text in this node's own store, or None. The Redis port would ask the primary."""
+        answer = self.post("lamppost.kv.v1.KvService/Get", key=key)
+        assert "code" not in answer, answer
+        return answer.get("value", {}).get("text")
+
+
+def environment_with_clock(offset):
+    """Returns the environment for a wall clock with an offset such as "+1h". Skips the test without libfaketime."""
+    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+    if not libraries:
+        raise unittest.SkipTest("libfaketime was not found")
+    return {**os.environ, "LD_PRELOAD": libraries[0], "FAKETIME": offset, "FAKETIME_DISABLE_SHM": "1",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+
+
+def two_nodes(*options):
     """Returns a context with the nodes A and B of one cluster."""
-    return cluster("AB", "--enable-faults", kind=RedisNode)
+    return cluster("AB", "--enable-faults", *options, kind=RedisNode)
+
+
+@contextlib.contextmanager
+def logs_after_failure(*nodes):
+    """Adds the ends of the logs to an exception that leaves the context."""
+    try:
+        yield
+    except Exception as failure:
+        for node in nodes:
+            failure.add_note(f"log of {node.id}:\n{node.log()[-LOG_CHARACTERS_MAX:]}")
+        raise
+
+
+def wait_until_in_sync(*nodes):
+    """Waits until the nodes agree on a primary among them, and are exactly its in-sync set. Returns the primary."""
+    def find_primary():
+        for node in nodes:
+            node.assert_running()
+        roles = [node.roles() for node in nodes]
+        if all(each == roles[0] for each in roles) and roles[0].in_sync == {node.id for node in nodes}:
+            return next((node for node in nodes if node.id == roles[0].primary), None)
+        return None
+
+    return wait_for(f"{[node.id for node in nodes]} to be in sync", find_primary)
+
+
+def make_primary(node, nodes):
+    """Hands over to the node, unless it is the primary already."""
+    if wait_until_in_sync(*nodes) is not node:
+        node.cli("hand-over", node.id)
+        assert wait_until_in_sync(*nodes) is node
 
 
 class ServerTest(unittest.TestCase):
@@ -76,8 +145,8 @@ class ServerTest(unittest.TestCase):
         node.wait_until_ready()
         return node
 
-    def start_pair(self):
-        return self.enterContext(two_nodes())
+    def start_pair(self, *options):
+        return self.enterContext(two_nodes(*options))
 
     def connect(self, server, tls=None):
         return self.enterContext(Connection(server.redis_port, tls))

@@ -5,6 +5,7 @@ $LAMPPOST, $LAMPPOST_KV and $LAMPPOST_RPC name the programs. The defaults are th
 
 import contextlib
 import dataclasses
+import http.client
 import json
 import os
 import pathlib
@@ -181,6 +182,13 @@ class Server(Process):
 
     def json(self, *words, **options):
         return json.loads(self.cli("-o", "json", *words, **options))
+
+    def post(self, method, timeout_s=TIMEOUT_S, **request):
+        """Calls a method with JSON, which is faster than the command line client. Returns the answer or the error."""
+        with contextlib.closing(http.client.HTTPConnection(self.address, timeout=2 * TIMEOUT_S)) as connection:
+            connection.request("POST", "/" + method, json.dumps(request),
+                               {"content-type": "application/json", "connect-timeout-ms": timeout_s * 1000})
+            return json.load(connection.getresponse())
 
     def is_ready(self):
         with contextlib.suppress(urllib.error.URLError):

@@ -12,7 +12,7 @@ import threading
 import time
 import unittest
 
-from tests.redis.servers import two_nodes
+from tests.redis.servers import INDEPENDENT, two_nodes
 from tests.support.nodes import TIMEOUT_S, wait_for, wait_until_converged
 
 
@@ -113,7 +113,7 @@ class CableTest(unittest.TestCase):
     def setUp(self):
         cleanup = contextlib.ExitStack()
         self.addCleanup(cleanup.close)
-        self.nodes = cleanup.enter_context(two_nodes())
+        self.nodes = cleanup.enter_context(two_nodes(*INDEPENDENT))
         self.a, self.b = (Host(node, cleanup) for node in self.nodes)
         self.sides = [(self.a, self.b), (self.b, self.a)]
         self.users = []

@@ -7,7 +7,7 @@ import flask
 import flask_session
 import redis
 
-from tests.redis.servers import two_nodes
+from tests.redis.servers import two_nodes, wait_until_in_sync
 from tests.support.nodes import TIMEOUT_S, wait_for, wait_until_converged
 
 
@@ -52,15 +52,21 @@ class FlaskSessionTest(unittest.TestCase):
         browser.post(f"/login/{user}")
         return browser.get_cookie("session").value
 
+    def wait_until_both_sides_serve(self):
+        for node in self.nodes:
+            wait_for(f"{node.id} to serve alone", lambda node=node: node.roles().in_sync == {node.id})
+
     def test_page_views_during_a_cut_do_not_undo_a_logout(self):
         session_id = self.log_in("A", "ada")
         wait_for("B to have the session", lambda: self.browser("B", session_id).get("/me").text == "ada")
         self.nodes[0].cli("fault", "cut", "A", "B")
+        self.wait_until_both_sides_serve()
         self.browser("B", session_id).post("/logout")
         for _ in range(3):
             self.assertEqual(self.browser("A", session_id).get("/me").text, "ada")
         self.nodes[0].cli("fault", "clear")
         wait_until_converged(self.nodes)
+        wait_until_in_sync(*self.nodes)
         for node in "AB":
             self.assertEqual(self.browser(node, session_id).get("/me").text, "anonymous")
 

@@ -108,8 +108,9 @@ class LongRun {
       grpc_addresses.push_back(ParseAddress(place.client_address).value());
       redis_addresses.push_back(ParseAddress(absl::StrCat(place.control_host, ":", *port)).value());
       std::vector<std::string>* flags = arena_->node(i)->flags();
-      flags->insert(flags->end(), {"--clock", "hybrid", "--redis-port", absl::StrCat(*port),
-                                   "--block-cache-bytes", "8MiB"});
+      // The run tests merging, so each node runs the commands of its own clients.
+      flags->insert(flags->end(), {"--clock", "hybrid", "--redis-port", absl::StrCat(*port), "--redis-mode",
+                                   "independent", "--block-cache-bytes", "8MiB"});
       // In a namespace, clients reach the Redis port from outside.
       if (place.control_host != "127.0.0.1") flags->push_back("--insecure");
       if (absl::Status status = arena_->node(i)->Launch(); !status.ok()) return status;
