@@ -9,12 +9,14 @@
 # --extended adds the other steps that CI runs (about 15 minutes more on 2 cores):
 #   4. the Bazel tests tagged extended, such as TLS, snapshots, watches and rarer faults of real processes; the
 #      tests and examples that use grpcurl; those of the Python client and of docs/clients.md; those with
-#      Redis clients and frameworks for Python and Node.js; and the comparisons with Redis 8 and Valkey
+#      Redis clients and frameworks for Python and Node.js; the comparisons with Redis 8 and Valkey; and
+#      fail-overs of the Redis port, whose histories Porcupine checks
 #   5. the unit tests of the pure folders, tests/redis, and 200 seeds of each simulator, with AddressSanitizer and
 #      UndefinedBehaviorSanitizer; tests/threads with ThreadSanitizer
 # --all also adds, for releases and large changes (about two hours more on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, health under load, diagrams in a
-#      browser, go-redis, and replays of the fuzzing corpus; ./run soak with 1,000 further seeds
+#      browser, go-redis, hundreds of fail-overs, and replays of the fuzzing corpus;
+#      ./run soak with 1,000 further seeds
 #   7. ./run playground, tested in Chromium and Firefox
 #   8. ./run release --all, which runs the Bazel tests with the current libraries and prints a summary of its own;
 #      ./run package again, with identical results; clusters with nodes of both builds

@@ -1,7 +1,7 @@
 # Installs tools into .cache/ that Debian lacks, or has in different versions: buf, cfn-lint and clang-format from
 # PyPI, buildifier from Go's module proxy, grpcurl from there or from conda-forge, and actionlint, Helm, Kubernetes,
-# Redis 8 and Valkey from conda-forge; also a Python with grpcio, and the Redis clients and frameworks of tests/redis/apps.
-# The user's configuration determines the registries. Sourced after common.sh and packages.sh.
+# Redis 8 and Valkey from conda-forge; also a Python with grpcio, the Redis clients and frameworks of tests/redis/apps,
+# and the checker in tests/redis/porcupine. The user's configuration determines the registries. Sourced after common.sh and packages.sh.
 #
 # find_TOOL stores the tool's path in $TOOL, or the reason why there is none in $WHY_NO_TOOL. It returns 0 if the
 # tool is available, and otherwise 77, the exit status of a skipped step.
@@ -26,6 +26,7 @@ export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' W
 export WHY_NO_OLDEST_GRPC_PYTHON=''
 export REDIS_PYTHON='' REDIS_NODE='' REDIS_GO='' WHY_NO_REDIS_PYTHON='' WHY_NO_REDIS_NODE='' WHY_NO_REDIS_GO=''
 export REDIS_SERVER='' REDIS_8='' VALKEY='' WHY_NO_REDIS_SERVER='' WHY_NO_REDIS_8='' WHY_NO_VALKEY=''
+export PORCUPINE='' WHY_NO_PORCUPINE=''
 export ACTIONLINT='' HELM='' KUBE_APISERVER='' KUBECTL=''
 export WHY_NO_ACTIONLINT='' WHY_NO_HELM='' WHY_NO_KUBE_APISERVER='' WHY_NO_KUBECTL=''
 
@@ -159,18 +160,18 @@ _redis_node() {
   echo "$dir/node"
 }
 
-# Prints the path of the compiled tests of go-redis, or the reason why they are not available. Bazel cannot compile
-# them, because its actions have no network.
-_redis_go() {
-  local path work needed found status=0
-  path=$LAMPPOST_CACHE/go/redis-apps-$(cat "$_redis_apps"/go/* | cksum | cut -d ' ' -f 1)
+# _go_program NAME FOLDER GO_ARG…: prints the path of the program that go builds from a folder of this project, or the
+# reason why it is not available. Bazel cannot compile it, because its actions have no network.
+_go_program() {
+  local name=$1 folder=$2 path work needed found status=0
+  path=$LAMPPOST_CACHE/go/$name-$(cat "$LAMPPOST_TOP/$folder"/* | cksum | cut -d ' ' -f 1)
   if [ -x "$path" ]; then
     echo "$path"
     return 0
   fi
   mkdir -p "${path%/*}"
   work=$(mktemp -d "$LAMPPOST_CACHE/go.XXXXXX")
-  cp "$_redis_apps"/go/* "$work"
+  cp "$LAMPPOST_TOP/$folder"/* "$work"
   needed=$(sed -n 's/^go /go/p' "$work/go.mod")
   found=$(_go "$work" "$_probe_seconds" env GOVERSION 2>/dev/null) || true
   if ! printf '%s\n' "$needed" "$found" | sort --version-sort --check=quiet; then
@@ -180,11 +181,11 @@ _redis_go() {
     echo "Go's module proxy cannot be reached"
     status=77
   else
-    say "building the tests of go-redis into .cache/"
-    if _go "$work" "$_install_seconds" test -c -vet=off -o "$path" . >&2; then
+    say "building $folder into .cache/"
+    if _go "$work" "$_install_seconds" "${@:3}" -o "$path" . >&2; then
       echo "$path"
     else
-      echo "Go's module proxy answers, but tests/redis/apps/go could not be built"
+      echo "Go's module proxy answers, but $folder could not be built"
       status=77
     fi
   fi
@@ -241,7 +242,8 @@ find_redis_server() { _find REDIS_SERVER _system_tool redis-server; }
 find_redis_8() { _find REDIS_8 _conda_tool redis-server "$REDIS_8_VERSION"; }
 find_valkey() { _find VALKEY _conda_tool valkey-server "$VALKEY_VERSION"; }
 find_redis_node() { _find REDIS_NODE _redis_node; }
-find_redis_go() { _find REDIS_GO _redis_go; }
+find_redis_go() { _find REDIS_GO _go_program redis-apps tests/redis/apps/go test -c -vet=off; }
+find_porcupine() { _find PORCUPINE _go_program porcupine tests/redis/porcupine build -buildvcs=false; }
 find_actionlint() { _find ACTIONLINT _conda_tool actionlint "$ACTIONLINT_VERSION"; }
 find_helm() { _find HELM _conda_tool kubernetes-helm "$HELM_VERSION" helm; }
 find_kube_apiserver() { _find KUBE_APISERVER _conda_tool kubernetes-server "$KUBERNETES_VERSION" kube-apiserver; }

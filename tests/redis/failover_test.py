@@ -1,0 +1,328 @@
+"""The histories of docs/failover.md, with real processes. clock_test.py has those with wrong clocks.
+
+A test fails if a node needs SLACK_S longer than promised, so that a busy machine passes. The times are printed.
+"""
+
+import concurrent.futures
+import contextlib
+import itertools
+import os
+import select
+import shutil
+import threading
+import time
+
+from tests.redis.network import two_hosts
+from tests.redis.resp import Connection, encode
+from tests.redis.servers import (INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary,
+                                 wait_until_in_sync)
+from tests.support.nodes import Node, cluster, wait_for, wait_until_converged
+
+SLACK_S = 10
+HANG_S = 3.5
+QUIET_S = 3  # Longer than the timeout of the nodes.
+
+
+class Counters(contextlib.AbstractContextManager):
+    """Clients that increment one counter, each at its node."""
+
+    def __init__(self, nodes):
+        self.numbers = []
+        self.times_s = []
+        self._is_over = threading.Event()
+        self._pool = concurrent.futures.ThreadPoolExecutor(len(nodes))
+        self._results = [self._pool.submit(self._count, node) for node in nodes]
+
+    def __exit__(self, *_):
+        self._is_over.set()
+        self._pool.shutdown()
+        for result in self._results:
+            result.result()
+
+    def _count(self, node):
+        while not self._is_over.wait(0.01):
+            with contextlib.suppress(ConnectionError), Connection(node.redis_port) as connection:
+                while not self._is_over.is_set():
+                    number = connection.call("INCR", "counter")
+                    assert isinstance(number, int), number
+                    self.numbers.append(number)
+                    self.times_s.append(time.monotonic())
+
+    def wait_for_more(self):
+        goal = len(self.numbers) + 50
+        wait_for("more increments", lambda: len(self.numbers) >= goal)
+
+    def longest_pause_s(self):
+        return max(later - earlier for earlier, later in itertools.pairwise(sorted(self.times_s)))
+
+
+class FailoverTest(ServerTest):
+    def start_hosts(self, *options):
+        self.a, self.b, self.cable = self.enterContext(two_hosts(*options))
+        return self.a, self.b
+
+    def freeze(self, node):
+        node.freeze()
+        self.addCleanup(node.thaw)
+
+    def send(self, node, *words):
+        """Returns a new connection that has sent the command."""
+        client = self.connect(node)
+        client.send(encode(*words))
+        return client
+
+    def open(self, node):
+        """Returns a connection that the primary has answered."""
+        client = self.connect(node)
+        self.assertEqual(client.call("PING"), "PONG")
+        return client
+
+    def assert_time(self, what, actual_s, promised_s):
+        print(f"{what}: {actual_s:.2f} s; promised: {promised_s} s")
+        self.assertLess(actual_s, promised_s + SLACK_S, what)
+
+    def wait_until_served(self, node, what, promised_s):
+        began_s = time.monotonic()
+        wait_for(f"{node.id} to serve", lambda: node.call("SET", "probe", 1) == "OK")
+        self.assert_time(what, time.monotonic() - began_s, promised_s)
+
+    def assert_no_reply(self, *clients):
+        """The nodes close the connections without a reply."""
+        self.assertEqual([client.read_until_closed() for client in clients], [[]] * len(clients))
+
+    def assert_roles_stay(self, *nodes):
+        before = [node.roles() for node in nodes]
+        time.sleep(QUIET_S)
+        self.assertEqual([node.roles() for node in nodes], before)
+
+    def assert_nothing_lost(self, counters, node):
+        self.assertEqual(len(set(counters.numbers)), len(counters.numbers))
+        self.assertGreaterEqual(int(node.call("GET", "counter")), max(counters.numbers))
+
+
+class KillTest(FailoverTest):
+    def test_a_former_primary_undoes_the_writes_that_no_client_has_seen(self):
+        a, b = self.start_hosts()
+        self.connect(a).pipeline("HSET cart apples 1", "SET hits 10")
+        deleter, counter, locker, reader, rival, subscriber = clients = [self.open(a) for _ in range(6)]
+        subscriber.call("SUBSCRIBE", "__keyspace@0__:lock")
+        self.cable.cut()
+        deleter.send(encode("DEL", "cart"))
+        counter.send(encode("INCRBY", "hits", 100))
+        locker.send(encode("SET", "lock", "A", "NX"))
+        wait_for("A to commit", lambda: (a.own_value("hits"), a.own_value("lock")) == ("110", "A"))
+        reader.send(encode("GET", "lock"))
+        rival.send(encode("SET", "lock", "rival", "NX"))
+        select.select([client.socket for client in clients], [], [], 0.2)
+        a.kill()
+        self.assert_no_reply(*clients)
+
+        self.wait_until_served(b, "from a kill until the replica serves", 5)
+        self.cable.heal()  # The last messages of A arrive now.
+        survivor = self.connect(b)
+        self.assertEqual(survivor.pipeline("HSET cart pears 2", "INCR hits", "GET lock"), [1, 11, None])
+        a.start()
+        self.assertIs(wait_until_in_sync(a, b), b)
+        wait_until_converged([a, b])
+        self.assertEqual(survivor.pipeline("HMGET cart apples pears", "MGET hits lock"), [[b"1", b"2"], [b"11", None]])
+        self.assertEqual([a.own_value("hits"), a.own_value("lock")], ["11", None])
+        self.assertEqual(int(a.redis_status()["undoneKeys"]), 3)
+        self.assertCountEqual([each["key"] for each in b.json("conflicts")["conflicts"]], ["cart", "hits", "lock"])
+
+    def let_b_die_with_a_later_write(self, wait):
+        a, b = self.start_hosts("--redis-wait", wait)
+        a.call("SET", "k", "old")
+        a.kill()
+        wait_for("B to serve", lambda: b.call("SET", "k", "new") == "OK")
+        b.kill()
+        return a, b
+
+    def test_a_restarted_node_waits_for_the_node_that_may_have_later_writes(self):
+        a, b = self.let_b_die_with_a_later_write("forever")
+        a.start()
+        client = wait_for("A to listen", lambda: self.send(a, "GET", "k"))
+        self.assertFalse(select.select([client.socket], [], [], QUIET_S)[0])
+        self.assertFalse(Node.is_ready(a))
+        b.start()
+        self.assertEqual(client.read(), b"new")
+        wait_until_in_sync(a, b)
+
+    def test_a_restarted_node_serves_alone_after_its_wait(self):
+        a, b = self.let_b_die_with_a_later_write(f"{QUIET_S}s")
+        began_s = time.monotonic()
+        a.start()
+        self.assertEqual(wait_for("A to serve", lambda: a.call("GET", "k")), b"old")
+        self.assertGreater(time.monotonic() - began_s, QUIET_S)
+        wait_for("a warning", lambda: "acknowledged writes may be missing" in a.log())
+        a.call("SET", "alone", 1)
+        b.start()
+        wait_until_in_sync(a, b)
+        self.assertEqual(a.call("MGET", "k", "alone"), [b"new", b"1"])
+
+    def test_both_nodes_lose_power_under_load_and_start_in_either_order(self):
+        nodes = self.start_hosts("--redis-wait", "forever")
+        with Counters(nodes * 2) as counters:
+            for primary_starts_first in True, False:
+                primary = wait_until_in_sync(*nodes)
+                counters.wait_for_more()
+                for node in nodes:
+                    node.process.kill()
+                for node in nodes:
+                    node.cut_power()
+                for node in sorted(nodes, key=lambda each: (each is primary) != primary_starts_first):
+                    node.start()
+                    wait_for(f"{node.id} to start", node.roles)
+                counters.wait_for_more()
+        self.assert_nothing_lost(counters, wait_until_in_sync(*nodes))
+
+    def test_an_emptied_primary_passes_its_connections_on_while_it_refills(self):
+        a, b = self.start_hosts()
+        values = [os.urandom(100_000) for _ in range(100)]
+        self.connect(a).pipeline(*[("SET", f"k{i}", value) for i, value in enumerate(values)])
+        a.cut_power()
+        shutil.rmtree(a.data)
+        self.cable.limit(2e6)
+        a.start()
+        self.assertEqual(wait_for("A to serve", lambda: a.call("DBSIZE")), len(values))
+        self.assertEqual(self.connect(a).pipeline("DEL k99", "GET k99"), [1, None])
+        self.assertEqual([(node.roles().primary, node.roles().in_sync) for node in (a, b)], [("B", {"B"})] * 2)
+        self.assertFalse(Node.is_ready(a))
+        self.cable.limit(1e9)
+        self.assertIs(wait_until_in_sync(a, b), b)
+        b.kill()
+        self.assertTrue(wait_for("A to serve", lambda: a.call("MGET", "k98", "k99")) == [values[98], None])
+
+
+class HangTest(FailoverTest):
+    def test_a_primary_that_wakes_answers_nothing_and_leaves_no_write(self):
+        a, b = self.start_hosts()
+        a.call("MSET", "unsent", "old", "written", "old", "read", "old")
+        unsent, writer, reader = clients = [self.open(a) for _ in range(3)]
+        self.cable.cut()
+        unsent.send(encode("SET", "unsent", "new"))
+        wait_for("A to commit", lambda: a.own_value("unsent") == "new")
+        self.freeze(a)
+        writer.send(encode("SET", "written", "new"))
+        reader.send(encode("GET", "read"))
+        clients.append(self.send(a, "SET", "written", "unaccepted"))
+        wake_s = time.monotonic() + HANG_S
+        self.wait_until_served(b, "from a hang until the replica serves", 5)
+        self.cable.heal()
+        survivor = self.connect(b)
+        self.assertEqual(survivor.call("DEL", "unsent", "written", "read"), 3)
+        time.sleep(max(0, wake_s - time.monotonic()))
+        log_before = a.log()
+        a.thaw()
+
+        self.assert_no_reply(*clients)
+        self.assertIs(wait_until_in_sync(a, b), b)
+        wait_until_converged([a, b])
+        self.assertEqual(survivor.call("EXISTS", "unsent", "written", "read"), 0)
+        self.assertNotIn("has the primary A", a.log().removeprefix(log_before))
+
+    def test_a_replica_that_wakes_discards_the_waiting_requests(self):
+        a, b = self.start_hosts()
+        survivor, opened = self.open(a), self.open(b)
+        survivor.call("SET", "k", "old")
+        self.freeze(b)
+        opened.send(encode("SET", "k", "opened"))
+        unaccepted = self.send(b, "SET", "k", "unaccepted")
+        began_s = time.monotonic()
+        self.assertEqual(survivor.call("DEL", "k"), 1)
+        self.assert_time("the stall of the primary", time.monotonic() - began_s, 3)
+        time.sleep(max(0, began_s + HANG_S - time.monotonic()))
+        b.thaw()
+
+        self.assertEqual(wait_for("the first read at B", lambda: [b.call("GET", "k")]), [None])
+        self.assert_no_reply(opened, unaccepted)
+        self.assertIs(wait_until_in_sync(a, b), a)
+        self.assertIsNone(survivor.call("GET", "k"))
+
+
+class CutTest(FailoverTest):
+    def test_a_node_that_reaches_only_a_replica_is_served_through_it(self):
+        a, b, c = nodes = self.enterContext(cluster("ABC", "--enable-faults", kind=RedisNode))
+        self.enterContext(logs_after_failure(*nodes))
+        make_primary(a, nodes)
+        epoch = a.roles().epoch
+        a.cli("fault", "cut", "A", "C")
+        self.assertIs(wait_until_in_sync(a, b), a)
+        self.wait_until_served(c, "from the drop until the neighbour relays", 5)
+        with Counters(nodes) as counters:
+            self.assert_roles_stay(a, b)
+        self.assert_nothing_lost(counters, c)
+        self.assertEqual((c.roles().primary, a.roles().epoch), ("A", epoch + 1))
+        a.cli("fault", "clear")
+        self.assertIs(wait_until_in_sync(*nodes), a)
+
+    def test_both_nodes_serve_while_only_one_can_connect(self):
+        a, b = self.start_hosts()
+        self.cable.opened_by_b.is_cut = True
+        for node in a, b:
+            wait_until_in_sync(node)
+            self.assertEqual(node.call("SET", node.id, 1), "OK")
+        self.assert_roles_stay(a, b)
+        self.cable.heal()
+        wait_until_in_sync(a, b)
+        self.assertEqual(b.call("MGET", "A", "B"), [b"1", b"1"])
+
+
+class StopTest(FailoverTest):
+    def test_a_rolling_restart_hands_over(self):
+        nodes = self.start_hosts()
+        with Counters(nodes * 2) as counters:
+            for node in *nodes, nodes[1]:
+                counters.wait_for_more()
+                node.stop()
+                counters.wait_for_more()
+                node.start()
+                wait_for(f"{node.id} to be healthy", lambda node=node: Node.is_ready(node))
+        self.assert_nothing_lost(counters, nodes[0])
+        self.assert_time("the longest pause of a rolling restart", counters.longest_pause_s(), 1)
+        for node in nodes:
+            self.assertIn("hands over: it is stopping", node.log())
+
+    def test_the_nodes_are_independent_until_all_have_the_mode(self):
+        a, b = nodes = self.start_hosts(*INDEPENDENT)
+
+        def change_mode(node):
+            node.stop()
+            node.options[node.options.index("independent")] = "primary"
+            node.start()
+            wait_until_converged(nodes)
+
+        change_mode(a)
+        for node, other in (a, b), (b, a):
+            wait_for("the other mode", lambda node=node: node.redis_status().get("otherModeMembers"))
+            status = node.json("status")["redis"]
+            self.assertEqual((status["mode"], status["other_mode_members"]), ("independent", [other.id]))
+            self.assertEqual(node.call("SET", node.id, 1), "OK")
+        change_mode(b)
+        wait_until_in_sync(a, b)
+        self.assertEqual([node.json("status")["redis"]["mode"] for node in nodes], ["primary"] * 2)
+        self.assertEqual(b.call("MGET", "A", "B"), [b"1", b"1"])
+
+
+class IndependentTest(FailoverTest):
+    def test_a_node_that_wakes_discards_the_waiting_requests(self):
+        a, b = self.start_hosts(*INDEPENDENT)
+        opened = self.open(a)
+        self.assertEqual(opened.pipeline("SET k old", "WAIT 1 0"), ["OK", 1])
+        self.freeze(a)
+        opened.send(encode("SET", "k", "opened"))
+        unaccepted = self.send(a, "SET", "k", "unaccepted")
+        self.assertEqual(b.call("DEL", "k"), 1)
+        time.sleep(HANG_S)
+        a.thaw()
+        self.assert_no_reply(opened, unaccepted)
+        wait_until_converged([a, b])
+        self.assertIsNone(b.call("GET", "k"))
+
+    def test_sigterm_waits_until_the_peer_has_the_writes(self):
+        a, b = self.start_hosts(*INDEPENDENT)
+        self.cable.limit(20e6)
+        writes = [("SET", f"k{i}", os.urandom(100_000)) for i in range(40)]
+        self.assertEqual(self.connect(a).pipeline(*writes), ["OK"] * len(writes))
+        a.stop()
+        self.cable.cut()
+        self.assertEqual(b.call("DBSIZE"), len(writes))

@@ -1,0 +1,269 @@
+"""Records what clients at all nodes see while one node after the other fails, and lets Porcupine check the history.
+
+$PORCUPINE is the program of the folder porcupine; ./run test --extended builds it. A rejected history stays in
+$TEST_UNDECLARED_OUTPUTS_DIR, with a drawing and the logs.
+
+To test another type, add a row to WORKLOADS, and its commands to porcupine/model.go.
+"""
+
+import collections
+import concurrent.futures
+import contextlib
+import dataclasses
+import itertools
+import json
+import os
+import pathlib
+import random
+import subprocess
+import tempfile
+import threading
+import time
+import unittest
+
+from tests.redis.resp import NULL_ARRAY, Connection, Error
+from tests.redis.servers import INDEPENDENT, RedisNode, logs_after_failure, wait_until_in_sync
+from tests.support.nodes import cluster, wait_for
+
+CLIENTS_PER_NODE = 3
+THINK_S_MAX = 0.01
+LONG_HANG_S = 3.5
+LINEARIZABLE, NOT_LINEARIZABLE = 0, 1
+
+
+@dataclasses.dataclass
+class Operation:
+    """See porcupine/main.go."""
+
+    client: int
+    words: list
+    begin_ns: int
+    end_ns: int = 0
+    has_reply: bool = False
+    reply: object = None
+
+
+def to_json(name, reply):
+    assert not isinstance(reply, Error), f"{name} has failed: {reply.text}"
+    if isinstance(reply, list):
+        items = [to_json(name, item) for item in reply]
+        return dict(zip(items[::2], items[1::2])) if name == "HGETALL" else items
+    if isinstance(reply, bytes):
+        return reply.decode()
+    return None if reply == NULL_ARRAY else reply
+
+
+class Client:
+    """One connection. It never repeats a command, and raises ConnectionError if the reply is missing."""
+
+    def __init__(self, number, connection, history):
+        self.connection = connection
+        self._number = number
+        self._history = history
+
+    def record(self, words, call):
+        operation = Operation(self._number, words, time.monotonic_ns())
+        self._history.append(operation)
+        operation.reply = to_json(words[0], call())
+        operation.has_reply, operation.end_ns = True, time.monotonic_ns()
+        return operation.reply
+
+    def call(self, *words):
+        return self.record(words, lambda: self.connection.call(*words))
+
+
+def use_lock(client, key, unique):
+    client.call(*random.choice([("SET", key, unique, "NX"), ("DEL", key), ("GET", key)]))
+
+
+def use_counter(client, key, _):
+    client.call(random.choice(["INCR", "INCR", "GET"]), key)
+
+
+def use_register(client, key, unique):
+    assert client.connection.call("WATCH", key) == "OK"
+    old = client.call("GET", key) or ""
+    client.record(("EXEC", key, old, unique), lambda: client.connection.transaction(("SET", key, unique)))
+
+
+def use_hash(client, key, unique):
+    client.call(*random.choice([("HSET", key, field, unique) for field in "abc"] + [("DEL", key), ("HGETALL", key)]))
+
+
+# The name of a key, the function that uses it once, and the command that reads all of it.
+WORKLOADS = [("lock", use_lock, "GET"), ("counter", use_counter, "GET"), ("register", use_register, "GET"),
+             ("hash", use_hash, "HGETALL")]
+
+
+class Load(contextlib.AbstractContextManager):
+    """Clients at all nodes. Each round has new keys, because the search grows with a key's commands without a reply."""
+
+    def __init__(self, nodes):
+        self.history = []
+        self.round = 0
+        self._nodes = nodes
+        self._is_over = threading.Event()
+        homes = nodes * CLIENTS_PER_NODE
+        self._steps = [0] * len(homes)
+        self._pool = concurrent.futures.ThreadPoolExecutor(len(homes))
+        self._results = [self._pool.submit(self._work, number, node) for number, node in enumerate(homes)]
+
+    def __exit__(self, *_):
+        self._is_over.set()
+        self._pool.shutdown()
+        for result in self._results:
+            result.result()
+
+    def _work(self, number, node):
+        uniques = (f"{number}.{i}" for i in itertools.count())
+        was_served = True
+        while not self._is_over.wait(THINK_S_MAX):
+            with contextlib.suppress(ConnectionError), Connection(node.redis_port) as connection:
+                # Otherwise a node that closes every connection would cause many commands without a reply.
+                if not was_served:
+                    connection.call("PING")
+                was_served = False
+                while not self._is_over.wait(random.uniform(-THINK_S_MAX, THINK_S_MAX)):
+                    name, use, _ = random.choice(WORKLOADS)
+                    use(Client(number, connection, self.history), f"{name}:{self.round}", next(uniques))
+                    self._steps[number] += 1
+                    was_served = True
+
+    def wait_for_steps(self, count):
+        """Waits until each client has made this many further steps."""
+        def has_progressed():
+            for result in self._results:
+                if result.done():
+                    result.result()
+            return all(now >= then + count for now, then in zip(self._steps, before))
+
+        before = list(self._steps)
+        wait_for("all clients to be served", has_progressed)
+
+    def forbid_late_effects(self, fault_ns):
+        """From now on, a command that began before the fault must not take effect, unless it gets its reply."""
+        now_ns = time.monotonic_ns()
+        for operation in self.history:
+            if operation.begin_ns < fault_ns and not operation.end_ns:
+                operation.end_ns = now_ns
+
+    def read_all_keys(self):
+        """Shows writes that were lost, or that have returned, after their round."""
+        for node in self._nodes:
+            with Connection(node.redis_port) as connection:
+                client = Client(len(self._steps), connection, self.history)
+                for number, (name, _, read) in itertools.product(range(self.round + 1), WORKLOADS):
+                    client.call(read, f"{name}:{number}")
+
+
+def kill(victim, others, load):
+    victim.kill()
+    fault_ns = time.monotonic_ns()
+    wait_until_in_sync(*others)
+    load.forbid_late_effects(fault_ns)
+    victim.start()
+
+
+def kill_and_restart_at_once(victim, _others, _load):
+    victim.kill()
+    victim.start()
+
+
+def hang_briefly(victim, _others, _load):
+    """The node wakes before, during or after the others give up on it."""
+    victim.freeze()
+    time.sleep(random.uniform(0.5, 3))
+    victim.thaw()
+
+
+def hang(victim, others, load):
+    victim.freeze()
+    fault_ns = time.monotonic_ns()
+    try:
+        time.sleep(LONG_HANG_S)
+        wait_until_in_sync(*others)
+        load.forbid_late_effects(fault_ns)
+    finally:
+        victim.thaw()
+
+
+def terminate(victim, _others, _load):
+    victim.stop()
+    victim.start()
+
+
+FAULTS = [kill, hang_briefly, terminate, hang, kill_and_restart_at_once]
+
+
+class HistoryTest(unittest.TestCase):
+    def setUp(self):
+        self.checker = os.environ.get("PORCUPINE")
+        if not self.checker:
+            self.skipTest("$PORCUPINE is not set; ./run test --extended builds the program")
+
+    def assert_verdict(self, expected, history, nodes=(), events=()):
+        lines = "".join(json.dumps(vars(operation)) + "\n" for operation in history)
+        with tempfile.TemporaryDirectory(dir=os.environ.get("TEST_TMPDIR")) as name:
+            result = subprocess.run([self.checker, name], input=lines, capture_output=True, text=True, check=False)
+            if result.returncode == expected:
+                return
+            kept = pathlib.Path(tempfile.mkdtemp(dir=os.environ.get("TEST_UNDECLARED_OUTPUTS_DIR")))
+            files = {path.name: path.read_text() for path in pathlib.Path(name).iterdir()}
+        files |= {"history.jsonl": lines, "faults.txt": "\n".join(events)}
+        files |= {f"{node.id}.log": node.log() for node in nodes}
+        for name, text in files.items():
+            (kept / name).write_text(text)
+        self.fail(f"{result.stdout}{result.stderr}see {kept}")
+
+    def check_cluster(self, node_ids, fault_count):
+        """Each kind of fault hits the primary twice as often as a replica, and hits the primary first."""
+        events = []
+        with cluster(node_ids, kind=RedisNode) as nodes, logs_after_failure(*nodes):
+            with Load(nodes) as load:
+                for load.round in range(fault_count):
+                    load.wait_for_steps(10)
+                    primary = wait_until_in_sync(*nodes)
+                    turn, kind = divmod(load.round, len(FAULTS))
+                    replicas = [node for node in nodes if node is not primary]
+                    victim = random.choice(replicas) if turn % 3 == 1 else primary
+                    events.append(f"round {load.round} at {time.monotonic_ns()} ns, {time.strftime('%T')}: "
+                                  f"{FAULTS[kind].__name__} {victim.id}; the primary is {primary.id}")
+                    FAULTS[kind](victim, [node for node in nodes if node is not victim], load)
+                    load.wait_for_steps(10)
+                    wait_until_in_sync(*nodes)
+            load.read_all_keys()
+            counts = collections.Counter(each.words[0] for each in load.history if each.reply)
+            print(f"{node_ids}: {fault_count} faults, {len(load.history)} commands, "
+                  f"{sum(not each.has_reply for each in load.history)} without a reply; successes: {dict(counts)}")
+            self.assertCountEqual(counts, ["SET", "GET", "DEL", "INCR", "EXEC", "HSET", "HGETALL"])
+            self.assert_verdict(LINEARIZABLE, load.history, nodes, events)
+
+    def check_two_and_three_nodes(self, fault_count):
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            results = {node_ids: pool.submit(self.check_cluster, node_ids, fault_count) for node_ids in ("AB", "ABC")}
+        for node_ids, result in results.items():
+            with self.subTest(node_ids):
+                result.result()
+
+
+class ShortTest(HistoryTest):
+    def test_two_and_three_nodes_are_linearizable(self):
+        self.check_two_and_three_nodes(2 * len(FAULTS))
+
+    def test_independent_nodes_are_not_linearizable(self):
+        with cluster("AB", *INDEPENDENT, kind=RedisNode) as nodes, Load(nodes) as load:
+            load.wait_for_steps(300)
+        self.assert_verdict(NOT_LINEARIZABLE, load.history)
+
+    def test_a_command_without_a_reply_takes_effect_at_most_once_and_in_time(self):
+        for end_ns, reads, verdict in [(0, [None, None], LINEARIZABLE), (0, [None, "1"], LINEARIZABLE),
+                                       (0, ["1", None], NOT_LINEARIZABLE), (0, ["1", "2"], NOT_LINEARIZABLE),
+                                       (2, ["1", "1"], LINEARIZABLE), (2, [None, "1"], NOT_LINEARIZABLE)]:
+            with self.subTest(end_ns=end_ns, reads=reads):
+                gets = [Operation(1, ["GET", "k"], 10 + 2 * i, 11 + 2 * i, True, read) for i, read in enumerate(reads)]
+                self.assert_verdict(verdict, [Operation(0, ["INCR", "k"], 1, end_ns), *gets])
+
+
+class LongTest(HistoryTest):
+    def test_two_and_three_nodes_are_linearizable(self):
+        self.check_two_and_three_nodes(21 * len(FAULTS))

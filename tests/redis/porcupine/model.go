@@ -1,0 +1,78 @@
+// The model of one key of Redis. To check another type, add a field to value, and its commands to execute.
+package main
+
+import (
+	"reflect"
+	"strconv"
+)
+
+// The zero value is a missing key. A value never changes; a command returns a new one.
+type value struct {
+	text   string // The histories have no empty strings.
+	fields map[string]any
+}
+
+func (v value) exists() bool { return v.text != "" || len(v.fields) > 0 }
+
+func count(isTrue bool) float64 {
+	if isTrue {
+		return 1
+	}
+	return 0
+}
+
+// execute returns the value after the command, and the reply in the types of encoding/json.
+func execute(old value, name string, arguments []string) (value, any) {
+	switch name {
+	case "GET":
+		if !old.exists() {
+			return old, nil
+		}
+		return old, old.text
+	case "SET": // Always with NX.
+		if old.exists() {
+			return old, nil
+		}
+		return value{text: arguments[0]}, "OK"
+	case "INCR":
+		number, _ := strconv.Atoi(old.text)
+		return value{text: strconv.Itoa(number + 1)}, float64(number + 1)
+	case "EXEC": // WATCH, a GET that has returned the first argument, and a transaction that sets the second.
+		if old.text != arguments[0] {
+			return old, nil
+		}
+		return value{text: arguments[1]}, []any{"OK"}
+	case "DEL":
+		return value{}, count(old.exists())
+	case "HSET":
+		fields := copyOf(old.fields)
+		fields[arguments[0]] = arguments[1]
+		return value{fields: fields}, count(len(fields) > len(old.fields))
+	case "HGETALL":
+		return old, copyOf(old.fields)
+	}
+	panic("the model lacks the command " + name)
+}
+
+func copyOf(fields map[string]any) map[string]any {
+	result := map[string]any{}
+	for name, text := range fields {
+		result[name] = text
+	}
+	return result
+}
+
+// step returns the possible values after an operation, or none if the operation cannot have had its reply.
+func step(state, input, _ any) []any {
+	old, op := state.(value), input.(operation)
+	next, reply := execute(old, op.Words[0], op.Words[2:])
+	switch {
+	case !op.HasReply:
+		return []any{old, next}
+	case op.Words[0] == "EXEC" && op.Reply == nil: // A write that keeps the value aborts a transaction, too.
+		return []any{old}
+	case reflect.DeepEqual(reply, op.Reply):
+		return []any{next}
+	}
+	return nil
+}
