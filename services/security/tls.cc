@@ -70,8 +70,9 @@ int SelectHttp(SSL*, const unsigned char** out, unsigned char* out_size, const u
   return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_NOACK;
 }
 
+// Nodes also open tunnels with this context, so its method is not only that of a server.
 std::shared_ptr<SSL_CTX> MakeHttpsContext(const CertifiedKey& own) {
-  std::shared_ptr<SSL_CTX> context(SSL_CTX_new(TLS_server_method()), SSL_CTX_free);
+  std::shared_ptr<SSL_CTX> context(SSL_CTX_new(TLS_method()), SSL_CTX_free);
   SSL_CTX_set_min_proto_version(context.get(), TLS1_2_VERSION);
   SSL_CTX_use_certificate(context.get(), own.certificates[0].get());
   for (size_t i = 1; i < own.certificates.size(); ++i)

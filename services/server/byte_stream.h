@@ -42,6 +42,13 @@ class ByteStream {
     if (!tls_) return done({});
     tls_->async_handshake(boost::asio::ssl::stream_base::server, std::move(done));
   }
+  // Offers one protocol (RFC 7301), and does not verify the server. REQUIRES: is_encrypted.
+  void HandshakeAsClient(const std::string& protocol, std::function<void(boost::system::error_code)> done) {
+    const std::string list = static_cast<char>(protocol.size()) + protocol;
+    SSL_set_alpn_protos(tls_->native_handle(), reinterpret_cast<const unsigned char*>(list.data()),
+                        static_cast<unsigned>(list.size()));
+    tls_->async_handshake(boost::asio::ssl::stream_base::client, std::move(done));
+  }
   template <typename Buffers, typename Done>
   void async_read_some(const Buffers& into, Done&& done) {
     if (!tls_) return socket_.async_read_some(into, std::forward<Done>(done));

@@ -15,6 +15,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/hash/hash.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "services/common/resources.h"
@@ -185,6 +186,12 @@ void ConnectionGuard::Trust(absl::FunctionRef<std::string()> peer) {
   absl::MutexLock lock(&mutex_);
   const auto it = connections_.find(name);
   if (it != connections_.end() && std::exchange(it->second.is_stranger, false)) has_new_ = true;
+}
+
+void ConnectionGuard::SetOrigin(absl::string_view peer, absl::string_view origin) {
+  absl::MutexLock lock(&mutex_);
+  if (const auto it = connections_.find(peer); it != connections_.end())
+    it->second.network = absl::Hash<absl::string_view>()(origin);
 }
 
 std::shared_ptr<void> ConnectionGuard::ProtectLink(absl::string_view peer) {

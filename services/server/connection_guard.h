@@ -104,6 +104,8 @@ class ConnectionGuard {
   // Reports that a client has authenticated. Unless there are strangers, it takes no lock and does not call
   // `peer`.
   void Trust(absl::FunctionRef<std::string()> peer);
+  // For a connection that another member passes on: it counts for this address instead of the member's.
+  void SetOrigin(absl::string_view peer, absl::string_view origin);
   // The connection counts as a link from another member while the result exists.
   std::shared_ptr<void> ProtectLink(absl::string_view peer);
   // Call it before gRPC gets an added connection. Returns false while the connection has to wait, because its

@@ -164,6 +164,7 @@ void Server::Build() {
     const auto tls = protocol == Protocol::kHttpTls ? options_.tls->https() : nullptr;
     guard_.SetCloser(peer, http_->server()->Serve(fd, peer, tls));
   };
+  acceptors.tunnel = options_.on_tunnel;
   listener_->Start(std::move(acceptors));
 }
 

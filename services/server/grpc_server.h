@@ -51,6 +51,9 @@ struct ServerOptions {
   // Drain calls it after health has turned to NOT_SERVING and before it waits for calls. It should end
   // streams that would run for ever. May be empty.
   std::function<void()> on_drain;
+  // Takes over a connection with Protocol::kTunnel or kTunnelTls, which the guard knows as PeerOf(fd). Must
+  // not block. May be empty.
+  std::function<void(int fd, Transport transport)> on_tunnel;
 
   int message_bytes_max = 4 << 20;                 // Of a received message.
   uint64_t process_bytes_max = uint64_t{1} << 40;  // Resident memory; see connection_guard.h.

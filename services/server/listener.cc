@@ -70,6 +70,7 @@ struct Offer {
   bool is_complete = false;
   bool has_list = false;
   bool has_http1 = false;
+  bool has_tunnel = false;
 };
 
 int ReadOffer(SSL* connection, int*, void*) {
@@ -80,8 +81,9 @@ int ReadOffer(SSL* connection, int*, void*) {
   if (SSL_client_hello_get0_ext(connection, TLSEXT_TYPE_application_layer_protocol_negotiation, &list,
                                 &size) == 1) {
     offer->has_list = true;
-    offer->has_http1 =
-        absl::StrContains(absl::string_view(reinterpret_cast<const char*>(list), size), "\x08http/1.1");
+    const absl::string_view protocols(reinterpret_cast<const char*>(list), size);
+    offer->has_http1 = absl::StrContains(protocols, "\x08http/1.1");
+    offer->has_tunnel = absl::StrContains(protocols, kTunnelAlpn);
   }
   return SSL_CLIENT_HELLO_ERROR;  // Nothing else is needed.
 }
@@ -103,6 +105,7 @@ Protocol TlsProtocolOf(absl::string_view begin) {
   const bool needs_more = SSL_get_error(connection.get(), result) == SSL_ERROR_WANT_READ;
   ERR_clear_error();
   if (!offer.is_complete && needs_more && begin.size() < kFirstBytesMax) return Protocol::kUndecided;
+  if (offer.has_tunnel) return Protocol::kTunnelTls;
   const bool is_http = offer.is_complete && (offer.has_http1 || !offer.has_list);
   return is_http ? Protocol::kHttpTls : Protocol::kGrpcTls;
 }
@@ -146,7 +149,9 @@ size_t BytesForDecision(absl::string_view begin) {
 Protocol ProtocolOf(absl::string_view begin) {
   if (absl::StartsWith(begin, absl::string_view(&kHandshake, 1))) return TlsProtocolOf(begin);
   if (absl::StartsWith(begin, kHttp2)) return Protocol::kGrpc;
-  return absl::StartsWith(kHttp2, begin) ? Protocol::kUndecided : Protocol::kHttp;
+  if (absl::StartsWith(begin, kTunnelBegin)) return Protocol::kTunnel;
+  const bool is_prefix = absl::StartsWith(kHttp2, begin) || absl::StartsWith(kTunnelBegin, begin);
+  return is_prefix ? Protocol::kUndecided : Protocol::kHttp;
 }
 
 absl::StatusOr<std::unique_ptr<Listener>> Listener::Open(const std::vector<Address>& addresses,
@@ -279,10 +284,13 @@ void Listener::Dispatch(int fd, uint32_t events) {
     return;
   const int listener_fd = it->second->listener_fd;
   StopWatching(it->second);
-  if (protocol == Protocol::kUndecided || !SetWakeUpBytes(fd, 1)) {
+  const bool is_tunnel = protocol == Protocol::kTunnel || protocol == Protocol::kTunnelTls;
+  if (protocol == Protocol::kUndecided || (is_tunnel && !acceptors_.tunnel) || !SetWakeUpBytes(fd, 1)) {
     close(fd);
     return;
   }
+  if (is_tunnel)
+    return acceptors_.tunnel(fd, protocol == Protocol::kTunnel ? Transport::kPlainText : Transport::kTls);
   if (protocol == Protocol::kHttp || (protocol == Protocol::kHttpTls && acceptors_.tls != nullptr))
     return acceptors_.http(fd, protocol);
   const bool is_tls = protocol != Protocol::kGrpc && acceptors_.tls != nullptr;

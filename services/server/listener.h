@@ -1,4 +1,4 @@
-// Accepts the connections of a server, and gives each to gRPC or to the HTTP server.
+// Accepts the connections of a server, and gives each to gRPC, to the HTTP server or to the Redis port.
 //
 // gRPC's own listener limits neither the number of connections nor their idle time, stops accepting once the
 // process has run out of descriptors, and disconnects plain-text clients from a TLS port without an
@@ -31,7 +31,12 @@ enum class Protocol {
   kHttp,       // Anything else in plain text.
   kGrpcTls,    // TLS by a client that supports only HTTP/2.
   kHttpTls,    // TLS by any other client. All of them support HTTP/1.1.
+  kTunnel,     // A Redis connection that another node passes on. It begins with kTunnelBegin.
+  kTunnelTls,  // The same within TLS. The node offers the protocol kTunnelAlpn.
 };
+
+inline constexpr absl::string_view kTunnelBegin = "LAMPPOST-TUNNEL ";
+inline constexpr char kTunnelAlpn[] = "lamppost-tunnel";
 
 // Returns the protocol of a connection that begins with these bytes.
 Protocol ProtocolOf(absl::string_view begin);
@@ -50,6 +55,8 @@ class Listener {
     Acceptor plain_text;
     // Takes over a connection with HTTP/1.1.
     std::function<void(int fd, Protocol protocol)> http;
+    // Takes over a tunnel. Null: tunnels are closed.
+    std::function<void(int fd, Transport transport)> tunnel;
     // If set, takes over every connection at once, and must add it to the guard. The others are not used.
     std::function<void(int fd)> all;
   };

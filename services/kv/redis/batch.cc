@@ -45,6 +45,7 @@ void Batch::Start(std::function<void()> on_done) {
   for (Entry& entry : entries_) {
     if (entry.is_finished) continue;
     Proposal proposal;
+    proposal.is_undoable = true;
     proposal.transact = [this, &entry](Transaction* transaction) {
       return entry.Transact(transaction,
                             {hub_->options().store, hub_->cursors(), hub_->options().value_bytes_max});
@@ -90,8 +91,10 @@ absl::Status Batch::RunTurn(Entry* entry) {
 absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* transaction, const Turn& turn) {
   Hub* const hub = batch_->hub_;
   const Options& options = hub->options();
-  batch_->is_paused_ |=
-      batch_->work_bytes_ >= kBatchWorkBytesMax || hub->batch_work_bytes() >= options.RequestBytesMax();
+  batch_->is_outdated_ |= hub->route().generation() != batch_->generation_ ||
+                          hub->pause_watch()->HasPausedSince(batch_->pauses_, MonotonicMs());
+  batch_->is_paused_ |= batch_->is_outdated_ || batch_->work_bytes_ >= kBatchWorkBytesMax ||
+                        hub->batch_work_bytes() >= options.RequestBytesMax();
   if (batch_->is_paused_) return std::vector<Operation>();
   const size_t earlier_bytes = reply.size();
   absl::StatusOr<std::vector<Operation>> operations = job.Run(transaction, turn, &writer_);
@@ -112,7 +115,10 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
     job.database = first_database;
     is_finished = true;
   }
-  if (--batch_->unanswered_ == 0) batch_->hub_->RunOnServerThread([batch = batch_] { batch->Finish(); });
+  if (--batch_->unanswered_ > 0) return;
+  // On the server's thread, the ticket could already include the next group.
+  batch_->ticket_ = batch_->hub_->route().ticket();
+  batch_->hub_->RunOnServerThread([batch = batch_] { batch->Finish(); });
 }
 
 void Batch::Finish() {

@@ -26,8 +26,10 @@ namespace lamppost::kv::redis {
 
 class Batch {
  public:
-  // The hub must outlive the batch.
-  explicit Batch(Hub* hub) : hub_(hub) {}
+  // The hub must outlive the batch. Jobs run only in this generation of the route, and only until the next
+  // pause of the process.
+  Batch(Hub* hub, uint64_t generation)
+      : hub_(hub), generation_(generation), pauses_(hub->pause_watch()->pauses()) {}
 
   bool empty() const { return entries_.empty(); }
   bool IsRunning() const { return on_done_ != nullptr; }
@@ -51,6 +53,10 @@ class Batch {
   // that has only finished sending, and the latter still expects replies.
   void EndLongScans() { ends_long_scans_ = true; }
 
+  // Whether a job has come too late to run. The connection must then close without further replies.
+  bool IsOutdated() const { return is_outdated_; }
+  // The ticket for the replies of the finished jobs; see Release.
+  uint64_t ticket() const { return ticket_; }
   // Removes the finished jobs at the front, and appends their replies. Updates *database after a SELECT.
   void TakeReplies(std::string* out, int* database);
 
@@ -90,6 +96,8 @@ class Batch {
   void Finish();
 
   Hub* const hub_;
+  const uint64_t generation_;
+  const uint64_t pauses_;
   std::list<Entry> entries_;
   size_t bytes_ = 0;         // Of the jobs and later_replies.
   size_t paused_bytes_ = 0;  // Of the results that a paused job has collected.
@@ -103,6 +111,8 @@ class Batch {
   size_t unanswered_ = 0;
   size_t work_bytes_ = 0;
   bool is_paused_ = false;
+  bool is_outdated_ = false;
+  uint64_t ticket_ = 0;
   std::optional<View> view_;  // Of the first unfinished job.
 };
 

@@ -24,6 +24,7 @@
 #include "services/kv/redis/command.h"
 #include "services/kv/redis/notifications.h"
 #include "services/kv/redis/options.h"
+#include "services/kv/redis/pause_watch.h"
 #include "services/kv/redis/scan_cursors.h"
 #include "services/server/closing_log.h"
 #include "services/server/worker_thread.h"
@@ -73,6 +74,8 @@ class Hub {
   const Commands& commands() const { return commands_; }
   Statistics& statistics() { return statistics_; }
   const Statistics& statistics() const { return statistics_; }
+  const PublishedRoute& route() const { return options_.driver->route(); }
+  PauseWatch* pause_watch() { return &pause_watch_; }
   ScanCursors* cursors() { return &cursors_; }
   // The replies and Transaction::work_bytes of all batches that are running.
   std::atomic<size_t>& batch_work_bytes() { return batch_work_bytes_; }
@@ -139,6 +142,7 @@ class Hub {
   const uint64_t started_ms_ = MonotonicMs();
   Commands commands_;
   Statistics statistics_;
+  PauseWatch pause_watch_;
   ScanCursors cursors_{std::hash<std::string>()(options_.node_id) + started_ms_};
   std::atomic<size_t> batch_work_bytes_{0};
   std::atomic<size_t> unpublished_bytes_{0};  // Of the events on their way to subscribers.

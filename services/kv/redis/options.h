@@ -16,6 +16,7 @@ namespace lamppost::kv::redis {
 
 struct Options {
   std::string node_id;
+  std::string cluster;
   // These three must outlive the server.
   Driver* driver = nullptr;
   const Store* store = nullptr;

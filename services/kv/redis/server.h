@@ -1,4 +1,5 @@
-// The Redis port of a node (docs/redis.md). One thread serves all connections.
+// The Redis port of a node (docs/redis.md). One thread serves all connections, as Driver::route
+// demands: it runs their commands, passes them on to the primary, or lets them wait. See port.h.
 //
 // Thread-safe, except that Start and Drain belong to one thread.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SERVER_H_
@@ -6,8 +7,12 @@
 
 #include <prometheus/collectable.h>
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
+#include <optional>
+#include <string>
+#include <thread>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -18,7 +23,13 @@
 #include "services/server/connection_guard.h"
 #include "services/server/metrics.h"
 
+namespace lamppost {
+class Listener;
+}  // namespace lamppost
+
 namespace lamppost::kv::redis {
+
+class Port;
 
 class Server : public prometheus::Collectable {
  public:
@@ -33,6 +44,8 @@ class Server : public prometheus::Collectable {
   // Call it once, while the driver runs. Errors as for BindPort.
   absl::Status Start(const Address& address);
   int port() const;
+  // For ServerOptions::on_tunnel. Closes the connection before Start and after Drain.
+  void AcceptTunnel(int fd, Transport transport);
 
   // Takes no further requests. Disconnects each client when it has the replies to the running ones, at the
   // latest after timeout_ms. Returns when the driver has no more work of this port.
@@ -44,10 +57,13 @@ class Server : public prometheus::Collectable {
   MetricFamilies Collect() const override;
 
  private:
-  class Connection;
-  struct State;
+  // name: from ConnectionGuard::Add. tunnel: unset for a client.
+  void Accept(int fd, std::string name, std::optional<Transport> tunnel);
 
-  const std::unique_ptr<State> state_;
+  const std::unique_ptr<Port> port_;
+  std::unique_ptr<Listener> listener_;
+  std::thread thread_;
+  std::atomic<bool> is_open_{false};
 };
 
 }  // namespace lamppost::kv::redis

@@ -66,13 +66,14 @@ bool ControlsTransaction(absl::string_view name) {
 
 }  // namespace
 
-Session::Session(Hub* hub, Transport* transport, std::string peer)
+Session::Session(Hub* hub, Transport* transport, std::string peer, uint64_t generation)
     : hub_(hub),
       transport_(transport),
       peer_(std::move(peer)),
+      generation_(generation),
       id_(hub->Add(this)),
       account_(hub->options().budget.get(), [hub, id = id_] { hub->Wake(id); }),
-      batch_(hub) {
+      batch_(hub, generation) {
   if (hub->options().gate == nullptr)
     caller_ = {{security::Identity::Kind::kUser, "default"}, security::Roles::All()};
 }
@@ -130,12 +131,17 @@ bool Session::IsOver() const {
 }
 
 absl::string_view Session::BeginWrite() {
-  if (!writing_.empty()) return {};
-  writing_.swap(output_);
-  return writing_;
+  if (is_writing_) return {};
+  if (writing_.empty()) {
+    writing_.swap(output_);
+    writing_ticket_ = output_ticket_;
+  }
+  is_writing_ = !writing_.empty() && MayRelease();
+  return is_writing_ ? writing_ : absl::string_view();
 }
 
 void Session::EndWrite() {
+  is_writing_ = false;
   ClearBuffer(&writing_);
 }
 
@@ -145,6 +151,7 @@ size_t Session::Advance() {
   awaits_room_ = !hub_->options().budget->HasRoom();
   if (awaits_room_) hub_->AwaitRoom(id_, transport_->KeepAlive());
   RefreshCaller();
+  const size_t earlier_bytes = output_.size();
   if (wait_ != nullptr) FinishWait();
   size_t commands = 0;
   turn_work_bytes_ = 0;
@@ -167,11 +174,15 @@ size_t Session::Advance() {
     Wake();
     break;
   }
-  if (!is_aborted_ && !batch_.IsRunning() && !batch_.empty() && !IsOutputFull() && !awaits_room_)
+  // One batch may overlap with held replies, so a pipeline adds only few writes that may be undone.
+  const bool awaits_release = HoldsOutput() && !output_.empty();
+  if (!is_aborted_ && !batch_.IsRunning() && !batch_.empty() && !IsOutputFull() && !awaits_room_ &&
+      !awaits_release)
     StartBatch();
   if (ends_with_error_) DropRequests();
   if (!last_error_.empty() && !batch_.IsRunning() && batch_.empty() && wait_ == nullptr)
     Reply(&output_, version_).Error(std::exchange(last_error_, {}));
+  if (output_.size() != earlier_bytes) output_ticket_ = hub_->route().ticket();
   CountBytes();
   PaceInput();
   return caller_ ? commands : 0;
@@ -323,6 +334,8 @@ void Session::StartBatch() {
   if (has_input_ended_) batch_.EndLongScans();
   batch_.Start([this, owner = transport_->KeepAlive()] {
     batch_.TakeReplies(&output_, &database_);
+    output_ticket_ = std::max(output_ticket_, batch_.ticket());
+    is_aborted_ |= batch_.IsOutdated();
     hub_->EndUpload(id_);
     CountBytes();
     Wake();
@@ -351,6 +364,7 @@ void Session::Deliver(const Notifications::Message& message) {
   if (message.pattern != nullptr) reply.Bulk(*message.pattern);
   reply.Bulk(message.channel);
   reply.Bulk(message.payload);
+  output_ticket_ = hub_->route().ticket();
   if (output_.size() > kSubscriberBytesMax)
     Abort(absl::StrCat("more than ", kSubscriberBytesMax, " bytes of notifications are unread"));
   CountBytes();

@@ -8,6 +8,8 @@
 // | only reads                              | at once, on the committed data                            |
 // | concerns only the connection            | at once; if it depends on earlier writes, after the batch |
 //
+// All output is held until the in-sync replicas have the writes that preceded it; see Release.
+//
 // Belongs to the server's thread.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SESSION_H_
@@ -53,8 +55,9 @@ class Session {
     virtual std::shared_ptr<void> KeepAlive() = 0;
   };
 
-  // peer: the client's address as gRPC writes it. Both pointers must outlive the session.
-  Session(Hub* hub, Transport* transport, std::string peer);
+  // peer: the client's address as gRPC writes it. generation: of the route. Both pointers must outlive the
+  // session.
+  Session(Hub* hub, Transport* transport, std::string peer, uint64_t generation);
   ~Session();
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
@@ -68,10 +71,13 @@ class Session {
   void EndInput() { has_input_ended_ = true; }
   // Takes no further requests, but answers those that have begun.
   void Drain() { is_ending_ = true; }
-  // Returns the bytes to send, which stay valid until EndWrite. Empty if there are none or a write is
-  // running.
+  // Returns the bytes to send, which stay valid until EndWrite. Empty if there are none, if they are held,
+  // or if a write is running.
   absl::string_view BeginWrite();
   void EndWrite();
+  // Whether BeginWrite has held bytes back. Call it again once MayRelease, which only a commit can change.
+  bool HoldsOutput() const { return !writing_.empty() && !is_writing_; }
+  bool MayRelease() const { return hub_->route().MayRelease(generation_, writing_ticket_, MonotonicMs()); }
   // Runs some commands. Returns how many of them came from an authenticated client.
   size_t Advance();
   bool WantsInput() const;
@@ -156,6 +162,7 @@ class Session {
   Hub* const hub_;
   Transport* const transport_;
   const std::string peer_;
+  const uint64_t generation_;
   const uint64_t id_;
   const uint64_t started_ms_ = MonotonicMs();
 
@@ -172,7 +179,10 @@ class Session {
   std::shared_ptr<ReplicaWait> wait_;  // Set while WAIT blocks.
   uint64_t wait_until_ms_ = 0;
   std::string output_;
-  std::string writing_;
+  uint64_t output_ticket_ = 0;
+  std::string writing_;  // Earlier output. It does not grow, so later writes cannot delay its release.
+  uint64_t writing_ticket_ = 0;
+  bool is_writing_ = false;
   std::string last_error_;  // Waits for the earlier replies.
   bool ends_with_error_ = false;
   bool awaits_room_ = false;    // In the budget. Until then, the session neither reads nor runs commands.

@@ -8,6 +8,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "services/common/resources.h"
 #include "services/common/version.h"
@@ -90,6 +91,15 @@ void InfoWithKeyspace(const Call& call) {
   call.reply.Verbatim(text);
 }
 
+// The lines about the primary in the section Replication, each after a line break.
+std::string FailoverLines(const Hub& hub) {
+  const std::optional<FailoverStatus> published = hub.route().status();
+  const FailoverStatus status = published.value_or(FailoverStatus());
+  return absl::StrCat("\nlamppost_mode:", published && !status.is_independent ? "primary" : "independent",
+                      "\nlamppost_primary:", status.primary, "\nlamppost_epoch:", status.epoch,
+                      "\nlamppost_in_sync:", absl::StrJoin(status.in_sync, ","));
+}
+
 // Returns the names and the lines of the sections of INFO, except for the keyspace.
 std::vector<std::pair<absl::string_view, std::string>> InfoSections(const Hub& hub) {
   const Hub::Statistics& statistics = hub.statistics();
@@ -108,7 +118,8 @@ std::vector<std::pair<absl::string_view, std::string>> InfoSections(const Hub& h
       {"Persistence", absl::StrCat("loading:", is_loading ? 1 : 0, "\naof_enabled:1")},
       {"Stats", absl::StrCat("total_connections_received:", hub.last_id(), "\ntotal_commands_processed:",
                              calls, "\ntotal_error_replies:", statistics.errors.load())},
-      {"Replication", absl::StrCat("role:master\nconnected_slaves:", statistics.answering_peers.load())},
+      {"Replication",
+       absl::StrCat("role:master\nconnected_slaves:", statistics.answering_peers.load(), FailoverLines(hub))},
       {"Cluster", "cluster_enabled:0"},
       {"Lamppost", absl::StrCat("lamppost_version:", kVersion, "\nnode_id:", hub.options().node_id,
                                 "\nnode_state:", NameOf(hub.options().driver->state()),

@@ -322,6 +322,8 @@ absl::Status Node::Serve() {
     traces_->Drain();
     links_->Shutdown();
   };
+  if (settings_.redis)
+    options.on_tunnel = [this](int fd, Transport transport) { redis_server_->AcceptTunnel(fd, transport); };
   server_ = std::make_unique<Server>(std::move(options));
   node_context_->set_unread_answers(server_->unread_answers());
   node_context_->set_guard(server_->guard());
@@ -341,6 +343,7 @@ absl::Status Node::Serve() {
 void Node::CreateRedisServer() {
   redis::Options options;
   options.node_id = settings_.node_id;
+  options.cluster = settings_.cluster;
   options.driver = driver_.get();
   options.store = storage_.get();
   options.value_bytes_max = settings_.value_bytes_max;

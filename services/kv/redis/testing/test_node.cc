@@ -114,7 +114,8 @@ bool TestNode::Turn(absl::Duration timeout) {
 class TestClient::Connection : public Session::Transport, public std::enable_shared_from_this<Connection> {
  public:
   explicit Connection(TestNode* node)
-      : node_(node), session_(std::make_shared<Session>(node->hub(), this, "ipv4:127.0.0.1:1")) {
+      : node_(node),
+        session_(std::make_shared<Session>(node->hub(), this, "ipv4:127.0.0.1:1", /*generation=*/0)) {
     ++node_->sessions_;
   }
   ~Connection() override { --node_->sessions_; }

@@ -1,0 +1,40 @@
+// The beginning of a tunnel. A node connects to the members' port of the next hop, with TLS if it has a
+// certificate, and sends
+//
+//   preamble = "LAMPPOST-TUNNEL 1" LF cluster LF sender LF receiver LF hops LF client LF certificates NUL
+//   hops     = "1" | "2"
+//
+// The receiver answers with kTunnelAccepted, or closes the connection. All further bytes are the client's.
+//
+// Pure.
+#ifndef LAMPPOST_SERVICES_KV_REDIS_PREAMBLE_H_
+#define LAMPPOST_SERVICES_KV_REDIS_PREAMBLE_H_
+
+#include <cstddef>
+#include <optional>
+#include <string>
+
+#include "absl/strings/string_view.h"
+
+namespace lamppost::kv::redis {
+
+inline constexpr char kPreambleEnd = '\0';
+inline constexpr char kTunnelAccepted = '+';
+inline constexpr size_t kPreambleBytesMax = size_t{64} << 10;
+
+struct Preamble {
+  std::string cluster;
+  std::string sender;  // Node ids.
+  std::string receiver;
+  bool is_second_hop = false;  // The sender passes on the tunnel of another node.
+  std::string client;          // Its address as gRPC writes it.
+  std::string certificates;    // Of the client (PEM), not verified.
+
+  std::string Encode() const;
+  // Returns nothing unless the bytes are exactly one preamble.
+  static std::optional<Preamble> Parse(absl::string_view bytes);
+};
+
+}  // namespace lamppost::kv::redis
+
+#endif  // LAMPPOST_SERVICES_KV_REDIS_PREAMBLE_H_
