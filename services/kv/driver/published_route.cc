@@ -12,9 +12,10 @@ std::optional<FailoverStatus> PublishedRoute::status() const {
   return status_;
 }
 
-// A deposed primary has no ticket, but its connections remain until Publish.
+// A deposed primary has no ticket, but its connections remain until Publish. With a new incarnation, the
+// tickets of a later generation can be lower.
 void PublishedRoute::RaiseTicket(uint64_t ticket) {
-  if (ticket > ticket_) ticket_ = ticket;
+  if (ticket != 0) ticket_ = ticket;
 }
 
 // MayRelease reads the generation last, so an old connection never gets the release of a new generation. A
