@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "absl/synchronization/notification.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
 #include "services/common/host.h"
@@ -218,20 +219,33 @@ absl::Status Node::OpenStorage() {
   return absl::OkStatus();
 }
 
-absl::Status Node::Open() {
-  if (absl::Status status = OpenStorage(); !status.ok()) return status;
+absl::Status Node::OpenReplica() {
   boot_id_ = RandomNumber();
   absl::StatusOr<std::unique_ptr<Replica>> replica =
       Replica::Open(MakeReplicaOptions(settings_, *storage_, boot_id_), storage_.get());
   if (!replica.ok()) return replica.status();
   replica_ = *std::move(replica);
+  if (!settings_.failover) return absl::OkStatus();
+  absl::StatusOr<std::unique_ptr<Failover>> failover =
+      Failover::Open(*settings_.failover, replica_.get(), *storage_);
+  if (!failover.ok()) return failover.status();
+  failover_ = *std::move(failover);
+  return absl::OkStatus();
+}
 
+absl::Status Node::Open() {
+  if (absl::Status status = OpenStorage(); !status.ok()) return status;
+  if (absl::Status status = OpenReplica(); !status.ok()) return status;
   facts_.version = kVersion;
   facts_.cluster = settings_.cluster;
   facts_.durability = settings_.durability == Durability::kSync ? "sync" : "interval";
   facts_.started_ms = MonotonicMs();
   DriverOptions driver_options = MakeDriverOptions(settings_);
-  driver_options.on_fatal_error = environment_.on_fatal_error;
+  driver_options.failover = failover_.get();
+  driver_options.on_fatal_error = [this](const absl::Status& why) {
+    is_running_ = false;
+    if (environment_.on_fatal_error) environment_.on_fatal_error(why);
+  };
   driver_options.on_trace = [this](const Output& output) { traces_->Publish(output.trace); };
   driver_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   // The driver's thread starts after the server has been created.
@@ -270,8 +284,10 @@ absl::Status Node::Serve() {
       limits, bulk_limits, node_context_.get(), storage_.get(),
       [this](const v1::StatusRequest& request) { return PrepareStatus(request); });
   driver_->SetVersionVectorListener([this] { kv_service_->VersionVectorChanged(); });
+  heartbeats_ = std::make_unique<HeartbeatInbox>(node_context_.get(), replica_.get(), faults_.get());
   replication_service_ = std::make_unique<ReplicationServiceImpl>(
-      node_context_.get(), [this](Scrubber::Done done) { scrubber_->Request(std::move(done)); });
+      node_context_.get(), heartbeats_.get(),
+      [this](Scrubber::Done done) { scrubber_->Request(std::move(done)); });
   SnapshotCallsOptions snapshots;
   snapshots.cluster = settings_.cluster;
   snapshots.estimate_bytes = [this] { return storage_->EstimatedDataBytes(); };
@@ -337,6 +353,7 @@ absl::Status Node::Serve() {
     if (absl::Status status = redis_server_->Start(*settings_.redis); !status.ok()) return status;
   }
   driver_->Post([this](Replica*) { has_open_ports_ = true; });
+  is_running_ = true;
   return absl::OkStatus();
 }
 
@@ -387,10 +404,15 @@ absl::Status Node::ServeMetrics() {
 
 void Node::Drain() {
   if (is_draining_.exchange(true)) return;
+  if (server_) server_->health().Shutdown();
+  if (failover_) StopFailover();
   metrics_server_.reset();
   if (scrubber_) scrubber_->Stop();
   // The driver stops last, because calls in progress need it.
-  if (redis_server_) redis_server_->Drain(static_cast<int64_t>(settings_.drain_ms));
+  if (redis_server_) {
+    redis_server_->Drain(static_cast<int64_t>(settings_.drain_ms));
+    DeliverOwnWrites();
+  }
   if (server_) server_->Drain(static_cast<int64_t>(settings_.drain_ms));
   // Links may be open even if the server never started.
   if (links_) {
@@ -405,6 +427,42 @@ void Node::Drain() {
   if (driver_) driver_->Stop();
 }
 
+void Node::StopFailover() {
+  constexpr uint64_t kStopMs = 5000;
+  constexpr uint64_t kLastHeartbeatMs = 500;
+  if (!is_running_ || !driver_->PostToFailover([](Failover* failover) { failover->Stop(); }).ok()) return;
+  Await(kStopMs, [this] { return failover_->HasStopped(); });
+  Await(kLastHeartbeatMs, [this, stopped_ms = MonotonicMs()] { return !links_->IsSendingSince(stopped_ms); });
+}
+
+// gRPC clients may still write, so the node waits only for the writes up to now.
+void Node::DeliverOwnWrites() {
+  Await(settings_.drain_ms, [this, writes = std::make_shared<std::optional<VersionVector>>()] {
+    if (!*writes) *writes = replica_->LastWrites();
+    const auto awaits = [&](const Peer& peer) {
+      const auto lacks = [&](const VersionVector::Entry& entry) {
+        return entry.first.node_id == settings_.node_id &&
+               peer.report().version_vector.At(entry.first) < entry.second;
+      };
+      return replica_->members().IsAnswering(peer) && peer.link().state() != LinkState::kRefused &&
+             std::ranges::any_of(**writes, lacks);
+    };
+    return std::ranges::none_of(replica_->peers(), awaits);
+  });
+}
+
+void Node::Await(uint64_t timeout_ms, std::function<bool()> holds) {
+  const uint64_t end_ms = MonotonicMs() + std::min<uint64_t>(timeout_ms, settings_.drain_ms);
+  const auto has_held = std::make_shared<absl::Notification>();
+  const auto check = [has_held, holds = std::move(holds)](Replica*) {
+    if (!has_held->HasBeenNotified() && holds()) has_held->Notify();
+  };
+  while (is_running_ && MonotonicMs() < end_ms) {
+    driver_->PostCall(check).IgnoreError();
+    if (has_held->WaitForNotificationWithTimeout(absl::Milliseconds(10))) return;
+  }
+}
+
 void Node::Send(PeerIndex peer, SyncMessage message) {
   links_->Send(peer, std::move(message));
 }
@@ -412,6 +470,10 @@ void Node::Send(PeerIndex peer, SyncMessage message) {
 void Node::SendAnswer(const OutgoingAnswer& outgoing) {
   if (outgoing.answer.refusal != Refusal::kNone) last_refusal_ms_ = MonotonicMs();
   replication_service_->SendAnswer(outgoing.link, outgoing.answer);
+}
+
+void Node::SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) {
+  links_->SendHeartbeat(peer, heartbeat);
 }
 
 void Node::Poll(uint64_t now_ms) {

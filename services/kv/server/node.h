@@ -14,6 +14,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
+#include "services/kv/core/failover/failover.h"
 #include "services/kv/core/replication/node_state.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/core/store/record.h"
@@ -25,6 +26,7 @@
 #include "services/kv/server/admin/trace_calls.h"
 #include "services/kv/server/calls/kv_service.h"
 #include "services/kv/server/links/faulty_outbox.h"
+#include "services/kv/server/links/heartbeat_inbox.h"
 #include "services/kv/server/links/peer_link.h"
 #include "services/kv/server/links/replication_service.h"
 #include "services/kv/server/monitoring/activity.h"
@@ -72,7 +74,8 @@ class Node : private Outbox {
 
   ~Node() override;
 
-  // Rejects new calls, gives the running ones the configured time to finish, and closes the store.
+  // Leaves the Redis clients and their writes to the peers. Then rejects new calls, gives the running ones
+  // the configured time to finish, and closes the store.
   void Drain();
 
   int port() const { return server_->port(); }
@@ -102,9 +105,14 @@ class Node : private Outbox {
   absl::Status Open();
   absl::Status OpenTls();
   absl::Status OpenStorage();
+  absl::Status OpenReplica();
   absl::Status Serve();
   void CreateRedisServer();
   absl::Status ServeMetrics();
+  void StopFailover();
+  void DeliverOwnWrites();
+  // Blocks until the condition holds on the driver's thread, but at most for this time and the drain time.
+  void Await(uint64_t timeout_ms, std::function<bool()> holds);
   void UpdateHealth();
   // See KvServiceImpl::StatusFn.
   std::function<void(const Replica&, v1::StatusResponse*)> PrepareStatus(
@@ -117,6 +125,7 @@ class Node : private Outbox {
 
   void Send(PeerIndex peer, SyncMessage message) override;
   void SendAnswer(const OutgoingAnswer& outgoing) override;
+  void SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) override;
   void Poll(uint64_t now_ms) override;
   bool IsQuiet(uint64_t ms) const override;
 
@@ -129,10 +138,12 @@ class Node : private Outbox {
   std::atomic<bool> suspects_damage_{false};  // Before the storage, whose threads set it.
   std::unique_ptr<RocksDbStorage> storage_;
   std::unique_ptr<Replica> replica_;
+  std::unique_ptr<Failover> failover_;    // Null unless Settings::failover is set.
   std::unique_ptr<FaultyOutbox> faults_;  // Null unless faults are enabled.
   std::unique_ptr<Driver> driver_;
   std::unique_ptr<NodeContext> node_context_;
   std::unique_ptr<KvServiceImpl> kv_service_;
+  std::unique_ptr<HeartbeatInbox> heartbeats_;
   std::unique_ptr<ReplicationServiceImpl> replication_service_;
   std::unique_ptr<SnapshotCalls> snapshot_calls_;
   std::unique_ptr<TraceCalls> traces_;
@@ -160,6 +171,7 @@ class Node : private Outbox {
   std::optional<uint64_t> hand_over_ms_;   // When the hand-over began.
   uint64_t catching_up_ms_ = 0;            // When a peer was last catching up since then.
   // These for any thread.
+  std::atomic<bool> is_running_{false};  // It has started, and no commit has failed.
   std::atomic<bool> is_draining_{false};
   std::atomic<bool> reaches_peer_{false};
   std::atomic<bool> is_handing_over_{false};

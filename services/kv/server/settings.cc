@@ -35,8 +35,10 @@ struct Flags {
   std::string backup_dir;
   std::string cluster = "lamppost";
   std::string durability = "sync";
-  int redis_port = -1;  // -1: not given.
-  std::string clock;    // Empty: not given.
+  int redis_port = -1;     // -1: not given.
+  std::string redis_mode;  // Empty: not given.
+  std::string redis_wait;  // Empty: not given.
+  std::string clock;       // Empty: not given.
   uint64_t value_bytes_max = uint64_t{1} << 20;
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;
   uint64_t block_cache_bytes = 0;  // 0: not given.
@@ -113,6 +115,14 @@ void Declare(CLI::App* app, Flags* flags) {
          "--access-file or --insecure")
       ->check(CLI::Range(0, 65535))
       ->type_name("PORT");
+  app->add_option("--redis-mode", flags->redis_mode,
+                  "Choose where Redis commands run. primary: at one node, so that connected nodes act as one "
+                  "Redis; independent: at the client's node, for distant sites; if not given, primary")
+      ->check(CLI::IsMember({"primary", "independent"}));
+  app->add_option("--redis-wait", flags->redis_wait,
+                  "Wait this long for members that may have newer writes, and then serve Redis clients "
+                  "without them; if not given, 30s")
+      ->type_name("DURATION|forever");
 
   DeclareStorage(app, flags);
   DeclareLimits(app, flags);
@@ -233,6 +243,24 @@ absl::Status TakeRedisPort(const Flags& flags, Settings* settings) {
   return absl::OkStatus();
 }
 
+absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
+  if (!settings->redis) {
+    if (flags.redis_mode.empty() && flags.redis_wait.empty()) return absl::OkStatus();
+    return UsageError(
+        absl::StrCat(flags.redis_mode.empty() ? "--redis-wait" : "--redis-mode", " requires --redis-port"));
+  }
+  FailoverOptions options;
+  if (flags.redis_wait == "forever") {
+    options.wait_ms = UINT64_MAX;
+  } else if (!flags.redis_wait.empty()) {
+    const absl::StatusOr<uint64_t> wait_ms = ParseMs("--redis-wait", flags.redis_wait, absl::Milliseconds(1));
+    if (!wait_ms.ok()) return wait_ms.status();
+    options.wait_ms = *wait_ms;
+  }
+  if (flags.redis_mode != "independent") settings->failover = options;
+  return absl::OkStatus();
+}
+
 // An operator who lists users expects protection. The address decides, whichever option has selected it.
 // Members that join later never change the address.
 absl::Status CheckAccessFileIsEnforced(const Flags& flags, const Settings& settings) {
@@ -264,6 +292,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   if (absl::Status schemes = CheckSchemes(settings); !schemes.ok()) return schemes;
   if (absl::Status access = CheckAccessFileIsEnforced(flags, settings); !access.ok()) return access;
   if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
+  if (absl::Status mode = TakeRedisMode(flags, &settings); !mode.ok()) return mode;
   settings.node_id = flags.id;
   settings.cluster = flags.cluster;
   settings.backup_directory = flags.backup_dir;

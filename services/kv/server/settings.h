@@ -10,6 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "services/common/address.h"
+#include "services/kv/core/failover/options.h"
 #include "services/kv/core/replication/replica_options.h"
 #include "services/server/server_flags.h"
 #include "services/storage/storage.h"
@@ -34,8 +35,9 @@ struct Settings : ServerSettings {
   uint64_t scrub_interval_ms = 0;  // 0: never.
   uint64_t tombstone_retention_ms = 0;
   FaultMode faults = FaultMode::kDisabled;
-  std::optional<Address> redis;   // Of the Redis port; port 0 selects any free port.
-  std::string redis_access_file;  // Without TLS: the users of that port. Empty: none.
+  std::optional<Address> redis;             // Of the Redis port; port 0 selects any free port.
+  std::string redis_access_file;            // Without TLS: the users of that port. Empty: none.
+  std::optional<FailoverOptions> failover;  // Only with a Redis port in the mode primary.
 };
 
 std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* argv);

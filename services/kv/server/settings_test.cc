@@ -157,6 +157,21 @@ TEST(RedisPort, SelectsTheHybridClockUnlessAClockIsGiven) {
             ClockKind::kLogical);
 }
 
+TEST(RedisPort, HasAPrimaryUnlessItIsIndependent) {
+  const auto failover = [](std::vector<const char*> more) {
+    more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2"});
+    return ParseValid(more).failover;
+  };
+  EXPECT_FALSE(ParseValid({"--id", "A", "--port", "1"}).failover.has_value());
+  EXPECT_FALSE(failover({"--redis-mode", "independent"}).has_value());
+  EXPECT_EQ(failover({}).value().wait_ms, 30'000u);
+  EXPECT_EQ(failover({"--redis-mode", "primary", "--redis-wait", "2m"}).value().wait_ms, 120'000u);
+  EXPECT_EQ(failover({"--redis-wait", "forever"}).value().wait_ms, UINT64_MAX);
+  EXPECT_NE(UsageErrorText({"--id", "A", "--port", "1", "--redis-port", "2", "--redis-wait", "soon"}), "");
+  const std::string error = UsageErrorText({"--id", "A", "--port", "1", "--redis-mode", "primary"});
+  EXPECT_NE(error.find("--redis-mode requires --redis-port"), std::string::npos) << error;
+}
+
 TEST(RedisPort, StaysOnLoopbackWithoutCredentials) {
   const auto host_with = [](std::vector<const char*> more) {
     more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2"});

@@ -96,6 +96,12 @@ void FaultyOutbox::SendAnswer(const OutgoingAnswer& outgoing) {
   for (const uint64_t delay_ms : fate.delays_ms) Hold(outgoing.to, delay_ms, outgoing);
 }
 
+void FaultyOutbox::SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) {
+  const std::string& to = replica_->peers()[peer].node_id();
+  const Fate fate = FateOf(to, heartbeat);
+  for (const uint64_t delay_ms : fate.delays_ms) Hold(to, delay_ms, OutgoingHeartbeat{peer, heartbeat});
+}
+
 void FaultyOutbox::Hold(const std::string& to, uint64_t delay_ms, Held held) {
   if (delay_ms == 0) return Deliver(std::move(held));
   held_.emplace(MonotonicMs() + delay_ms, std::make_pair(to, std::move(held)));
@@ -103,6 +109,8 @@ void FaultyOutbox::Hold(const std::string& to, uint64_t delay_ms, Held held) {
 
 void FaultyOutbox::Deliver(Held held) {
   if (auto* outgoing = std::get_if<OutgoingAnswer>(&held)) return next_->SendAnswer(*outgoing);
+  if (auto* outgoing = std::get_if<OutgoingHeartbeat>(&held))
+    return next_->SendHeartbeat(outgoing->peer, std::move(outgoing->heartbeat));
   auto& message = std::get<HeldMessage>(held);
   const Peer& peer = replica_->peers()[message.peer];
   if (peer.link().up_since_ms() == message.linked_ms && peer.link().state() != LinkState::kDown) {
@@ -120,8 +128,8 @@ void FaultyOutbox::Release(const std::string& to, Held held) {
   ++counts.dropped;
   if (const auto* outgoing = std::get_if<OutgoingAnswer>(&held)) {
     Mark(TraceKind::kDrop, to, outgoing->answer, 0);
-  } else {
-    Mark(TraceKind::kDrop, to, std::get<HeldMessage>(held).message, 0);
+  } else if (const auto* sync = std::get_if<HeldMessage>(&held)) {
+    Mark(TraceKind::kDrop, to, sync->message, 0);
   }
 }
 
@@ -180,6 +188,12 @@ bool FaultyOutbox::Admits(const SyncMessage& message) {
 
 bool FaultyOutbox::Admits(const SyncAnswer& answer) {
   return AdmitsFrom(answer);
+}
+
+bool FaultyOutbox::Admits(const Heartbeat&) {
+  if (!IsPaused()) return true;
+  ++pause_counts_.dropped;
+  return false;
 }
 
 }  // namespace lamppost::kv

@@ -65,6 +65,7 @@ class FaultyOutbox : public Outbox, public Ingress {
 
   void Send(PeerIndex peer, SyncMessage message) override;
   void SendAnswer(const OutgoingAnswer& outgoing) override;
+  void SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) override;
   void Poll(uint64_t now_ms) override;
   uint64_t NextTimeoutMs() const override;
   bool IsQuiet(uint64_t ms) const override {
@@ -73,6 +74,7 @@ class FaultyOutbox : public Outbox, public Ingress {
 
   bool Admits(const SyncMessage& message) override;
   bool Admits(const SyncAnswer& answer) override;
+  bool Admits(const Heartbeat& heartbeat);
 
  private:
   struct HeldMessage {
@@ -80,13 +82,14 @@ class FaultyOutbox : public Outbox, public Ingress {
     uint64_t linked_ms;  // OutgoingLink::up_since_ms. The message must not be sent on a later link.
     SyncMessage message;
   };
-  using Held = std::variant<HeldMessage, OutgoingAnswer>;
+  using Held = std::variant<HeldMessage, OutgoingAnswer, OutgoingHeartbeat>;
 
   // Decides whether to drop, delay or duplicate the message. Counts and traces the decision.
   template <typename Message>
   Fate FateOf(const std::string& to, const Message& message);
   template <typename Message>
   void Mark(TraceKind kind, const std::string& to, const Message& message, uint64_t delay_ms);
+  void Mark(TraceKind, const std::string&, const Heartbeat&, uint64_t) {}  // Heartbeats are not traced.
   template <typename Message>
   bool AdmitsFrom(const Message& message);
   void Hold(const std::string& to, uint64_t delay_ms, Held held);

@@ -26,7 +26,7 @@ constexpr uint64_t kLongMs = 3'600'000;
 class Links : public Outbox {
  public:
   struct Arrived {
-    std::string what;  // "message" or "answer".
+    std::string what;  // "message", "answer" or "heartbeat".
     uint64_t sequence;
 
     friend bool operator==(const Arrived& a, const Arrived& b) {
@@ -40,6 +40,9 @@ class Links : public Outbox {
   }
   void SendAnswer(const OutgoingAnswer& outgoing) override {
     arrived.push_back({"answer", outgoing.answer.sequence});
+  }
+  void SendHeartbeat(PeerIndex, Heartbeat heartbeat) override {
+    arrived.push_back({"heartbeat", heartbeat.sequence});
   }
   void Poll(uint64_t) override { ++polls; }
 
@@ -420,6 +423,25 @@ TEST_F(FaultyOutboxTest, TracesIncomingMessagesDroppedDuringAPause) {
   EXPECT_EQ(trace_points_[0].peer, "B");
   EXPECT_EQ(trace_points_[0].sent_counter, 70u);
   EXPECT_EQ(trace_points_[0].vector, message.trace);
+}
+
+TEST_F(FaultyOutboxTest, CutsAndDelaysHeartbeats) {
+  const auto send = [this](uint64_t sequence) {
+    Heartbeat heartbeat;
+    heartbeat.sequence = sequence;
+    outbox_->SendHeartbeat(PeerAt("B"), heartbeat);
+  };
+  outbox_->Set("B", Cut());
+  send(1);
+  outbox_->Set("B", Delay(kLongMs));
+  send(2);
+  EXPECT_TRUE(links_.arrived.empty());
+  EXPECT_TRUE(outbox_->Admits(Heartbeat()));
+  outbox_->ClearAll();
+  outbox_->Pause(0);
+  send(3);
+  EXPECT_FALSE(outbox_->Admits(Heartbeat()));
+  EXPECT_EQ(links_.arrived, (std::vector<Links::Arrived>{{"heartbeat", 2}}));
 }
 
 TEST_F(FaultyOutboxTest, EmitsNoTraceEventsForUntracedMessages) {

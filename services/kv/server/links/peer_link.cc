@@ -23,7 +23,8 @@ constexpr int kAnswerBytesMax = 4 << 20;
 constexpr char kSyncMethod[] = "/lamppost.kv.v1.ReplicationService/Sync";
 
 std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std::string& authority,
-                                           const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
+                                           const std::shared_ptr<grpc::ChannelCredentials>& credentials,
+                                           uint64_t backoff_max_ms) {
   grpc::ChannelArguments arguments;
   arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, authority);
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
@@ -33,8 +34,9 @@ std::shared_ptr<grpc::Channel> MakeChannel(const std::string& target, const std:
   arguments.SetInt(GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, 1);
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, PeerLink::kBackoffMinMs);
-  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
-  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, PeerLink::kBackoffMaxMs);
+  // This is the time for an attempt, unless the back-off has grown beyond it.
+  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, backoff_max_ms < PeerLink::kBackoffMaxMs ? 3000 : 1000);
+  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, static_cast<int>(backoff_max_ms));
   arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
   // Answers are small, so they need no measurement of the bandwidth, which costs an idle link several pings.
   arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
@@ -227,7 +229,15 @@ PeerLink::PeerLink(PeerIndex peer, std::string address_text, const Address& addr
       credentials_(std::move(credentials)),
       node_context_(node_context),
       streams_(streams),
+      backoff_max_ms_(node_context->driver()->options().failover == nullptr ? kBackoffMaxMs : kBackoffMinMs),
       resolver_(address),
+      // Without the stream, new connections would only pile up at a peer that hangs.
+      heartbeats_(
+          [this] {
+            const bool is_reachable = !target_.empty() && ConnectedStream() != nullptr;
+            return is_reachable ? MakeChannel(target_, authority_, credentials_, backoff_max_ms_) : nullptr;
+          },
+          streams),
       jitter_(peer * 7) {}
 
 PeerLink::~PeerLink() {
@@ -248,6 +258,7 @@ void PeerLink::FollowName() {
   }
   if (std::find(targets->begin(), targets->end(), target_) != targets->end()) return;
   target_.clear();
+  heartbeats_.Disconnect();
   backoff_ms_ = kBackoffMinMs;
   next_attempt_ms_ = 0;
   std::shared_ptr<OutboundStream> stream;
@@ -261,7 +272,7 @@ void PeerLink::FollowName() {
 void PeerLink::UseTarget(const std::string& target) {
   if (target == target_) return;
   target_ = target;
-  stub_ = std::make_unique<grpc::GenericStub>(MakeChannel(target, authority_, credentials_));
+  stub_ = std::make_unique<grpc::GenericStub>(MakeChannel(target, authority_, credentials_, backoff_max_ms_));
 }
 
 // Tries all addresses of a name without a pause. If none connects, waits twice as long as before.
@@ -274,7 +285,7 @@ void PeerLink::BackOff(bool was_connected, uint64_t now_ms) {
     UseTarget(is_last ? targets.front() : *(tried + 1));
     if (!is_last) return;
   }
-  backoff_ms_ = was_connected ? kBackoffMinMs : std::min(backoff_ms_ * 2, kBackoffMaxMs);
+  backoff_ms_ = was_connected ? kBackoffMinMs : std::min(backoff_ms_ * 2, backoff_max_ms_);
   jitter_ = (jitter_ * 31 + now_ms) % (backoff_ms_ / 2 + 1);
   next_attempt_ms_ = now_ms + backoff_ms_ / 2 + jitter_;
 }
@@ -299,13 +310,17 @@ void PeerLink::Poll(uint64_t now_ms) {
   new_stream->Begin(stub_.get(), new_stream);
 }
 
+std::shared_ptr<OutboundStream> PeerLink::ConnectedStream() {
+  absl::MutexLock lock(&mutex_);
+  return !shutdown_ && stream_ && stream_->connected() && !stream_->ended() ? stream_ : nullptr;
+}
+
 void PeerLink::Send(grpc::ByteBuffer request) {
-  std::shared_ptr<OutboundStream> stream;
-  {
-    absl::MutexLock lock(&mutex_);
-    stream = stream_;
-  }
-  if (stream && stream->connected() && !stream->ended()) stream->Send(std::move(request));
+  if (const auto stream = ConnectedStream()) stream->Send(std::move(request));
+}
+
+void PeerLink::SendHeartbeat(const Heartbeat& heartbeat) {
+  heartbeats_.Send(heartbeat, MonotonicMs());
 }
 
 void PeerLink::Shutdown() {
@@ -316,6 +331,7 @@ void PeerLink::Shutdown() {
     stream = stream_;
   }
   if (stream) stream->Cancel();
+  heartbeats_.Disconnect();
 }
 
 bool PeerLink::IsOver() {
@@ -372,6 +388,18 @@ void PeerLinks::Send(PeerIndex peer, const SyncMessage& message) {
   grpc::ByteBuffer request = encoder_.Encode(message);
   absl::MutexLock lock(&mutex_);
   if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->Send(std::move(request));
+}
+
+void PeerLinks::SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat) {
+  absl::MutexLock lock(&mutex_);
+  if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->SendHeartbeat(heartbeat);
+}
+
+bool PeerLinks::IsSendingSince(uint64_t ms) {
+  absl::MutexLock lock(&mutex_);
+  return std::ranges::any_of(slots_, [ms](const Slot& slot) {
+    return slot.link != nullptr && slot.link->heartbeats().IsSendingSince(ms);
+  });
 }
 
 void PeerLinks::Shutdown() {

@@ -17,33 +17,13 @@
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/replication/peer.h"
 #include "services/kv/server/calls/node_context.h"
+#include "services/kv/server/links/heartbeat_link.h"
 #include "services/kv/server/links/name_resolver.h"
+#include "services/kv/server/links/stream_count.h"
 
 namespace lamppost::kv {
 
 class OutboundStream;
-
-// Counts the streams that gRPC has not finished yet. Thread-safe.
-class StreamCount {
- public:
-  void Add() {
-    absl::MutexLock lock(&mutex_);
-    ++count_;
-  }
-  void Remove() {
-    absl::MutexLock lock(&mutex_);
-    --count_;
-  }
-  void AwaitNone() {
-    const auto none = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) { return count_ == 0; };
-    absl::MutexLock lock(&mutex_);
-    mutex_.Await(absl::Condition(&none));
-  }
-
- private:
-  absl::Mutex mutex_;
-  int count_ ABSL_GUARDED_BY(mutex_) = 0;
-};
 
 // Metadata of a link: the address at which it reaches the other node, from --peers or from the member's
 // record.
@@ -56,16 +36,17 @@ enum class PeerCheck {
 };
 
 // The link to one peer. If the peer is given by name, the link moves when the name gets another address,
-// whatever answers at the old one.
+// whatever answers at the old one. Heartbeats go to the same address.
 //
-// Driver thread only, except for Shutdown.
+// Driver thread only, except for Shutdown, which must not run at the same time as another function.
 class PeerLink {
  public:
   // A peer that has silently disappeared is detected after the sum of these two times.
   static constexpr int kKeepaliveTimeMs = 5000;
   static constexpr int kKeepaliveTimeoutMs = 3000;
   static constexpr uint64_t kBackoffMinMs = 100;
-  static constexpr uint64_t kBackoffMaxMs = 2000;
+  static constexpr uint64_t kBackoffMaxMs =
+      2000;  // Only without a Failover, which has to hear of a peer at once.
 
   // address_text: as in --peers or in the peer's member record. address: the same, parsed. credentials: null
   // for plain text; with TLS, the peer must be the node in its certificate. node_context and `streams` must
@@ -79,7 +60,9 @@ class PeerLink {
   void Poll(uint64_t now_ms);
   // Sends the message on the present stream. Drops it if there is none, as the replica expects.
   void Send(grpc::ByteBuffer request);
-  // Ends the stream and opens no more. Thread-safe.
+  void SendHeartbeat(const Heartbeat& heartbeat);
+  const HeartbeatLink& heartbeats() const { return heartbeats_; }
+  // Ends the stream and opens no more.
   void Shutdown();
   // True after a Shutdown once the replica has processed the end of the stream. A new link to the peer may
   // then begin.
@@ -91,6 +74,8 @@ class PeerLink {
   // Chooses the time and the address of the next attempt after a stream has ended.
   void BackOff(bool was_connected, uint64_t now_ms);
   void UseTarget(const std::string& target);
+  // Returns null unless the stream is connected.
+  std::shared_ptr<OutboundStream> ConnectedStream();
 
   const PeerIndex peer_;
   const std::string address_text_;
@@ -98,7 +83,9 @@ class PeerLink {
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   NodeContext* const node_context_;
   StreamCount* const streams_;
+  const uint64_t backoff_max_ms_;
   NameResolver resolver_;
+  HeartbeatLink heartbeats_;
   bool has_warned_ = false;  // That the name cannot be resolved.
   std::string target_;       // The one of resolver_.targets() that stub_ calls. Empty: none is chosen.
   std::unique_ptr<grpc::GenericStub> stub_;
@@ -146,6 +133,9 @@ class PeerLinks {
   void Poll(const std::vector<Peer>& peers, uint64_t now_ms);
   // Drops the message if there is no link to the peer, as the replica expects.
   void Send(PeerIndex peer, const SyncMessage& message);
+  void SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat);
+  // As in HeartbeatLink, for any peer.
+  bool IsSendingSince(uint64_t ms);
   // Ends all links and opens no more. Thread-safe.
   void Shutdown();
   // Blocks until gRPC has finished all links. Call it after Shutdown.

@@ -233,6 +233,14 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Vouch(grpc::CallbackServerCont
                                                         security::Right::kRead, vouch);
 }
 
+grpc::ServerUnaryReactor* ReplicationServiceImpl::Heartbeat(grpc::CallbackServerContext* context,
+                                                            const grpc::ByteBuffer* in,
+                                                            grpc::ByteBuffer* out) {
+  grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+  reactor->Finish(ToGrpcStatus(heartbeats_->Receive(*context, *in, out)));
+  return reactor;
+}
+
 void ReplicationServiceImpl::SendAnswer(LinkId link, const SyncAnswer& answer) {
   std::shared_ptr<InboundStream> stream;
   {

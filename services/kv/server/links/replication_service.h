@@ -14,6 +14,7 @@
 #include "lamppost/kv/v1/replication_service.grpc.pb.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/server/calls/node_context.h"
+#include "services/kv/server/links/heartbeat_inbox.h"
 
 namespace lamppost::kv {
 
@@ -22,7 +23,8 @@ class InboundStream;
 // Implements ReplicationService. Thread-safe.
 class ReplicationServiceImpl
     : public v1::ReplicationService::WithRawCallbackMethod_Sync<
-          v1::ReplicationService::WithRawCallbackMethod_Vouch<v1::ReplicationService::Service>> {
+          v1::ReplicationService::WithRawCallbackMethod_Vouch<
+              v1::ReplicationService::WithRawCallbackMethod_Heartbeat<v1::ReplicationService::Service>>> {
  public:
   static constexpr size_t kStreamsMax = 256;
   // The number of unread answers at which the node disconnects a peer. Each message has at most one answer.
@@ -31,14 +33,16 @@ class ReplicationServiceImpl
   // As Scrubber::Request.
   using Scrub = std::function<void(std::function<void(const absl::Status&)> done)>;
 
-  // node_context must outlive the service.
-  ReplicationServiceImpl(NodeContext* node_context, Scrub scrub)
-      : node_context_(node_context), scrub_(std::move(scrub)) {}
+  // node_context and `heartbeats` must outlive the service.
+  ReplicationServiceImpl(NodeContext* node_context, HeartbeatInbox* heartbeats, Scrub scrub)
+      : node_context_(node_context), heartbeats_(heartbeats), scrub_(std::move(scrub)) {}
 
   grpc::ServerBidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Sync(
       grpc::CallbackServerContext* context) override;
   grpc::ServerUnaryReactor* Vouch(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
                                   grpc::ByteBuffer* out) override;
+  grpc::ServerUnaryReactor* Heartbeat(grpc::CallbackServerContext* context, const grpc::ByteBuffer* in,
+                                      grpc::ByteBuffer* out) override;
 
   // Sends an answer on a link, if it still exists.
   void SendAnswer(LinkId link, const SyncAnswer& answer);
@@ -50,6 +54,7 @@ class ReplicationServiceImpl
   void Remove(LinkId link);
 
   NodeContext* const node_context_;
+  HeartbeatInbox* const heartbeats_;
   const Scrub scrub_;
   // Limits how far callers can move the clock, because without TLS every caller can claim to be a member.
   // This node follows the clock of a member that is far ahead through its own link to that member.

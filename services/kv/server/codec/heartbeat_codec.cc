@@ -1,0 +1,105 @@
+#include "services/kv/server/codec/heartbeat_codec.h"
+
+#include <algorithm>
+#include <cstdint>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "services/common/clock_proto.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/value/limits.h"
+#include "services/kv/server/codec/codec.h"
+
+namespace lamppost::kv {
+namespace {
+
+static_assert(static_cast<int>(Role::kWaiting) == v1::FAILOVER_ROLE_UNSPECIFIED);
+static_assert(static_cast<int>(Role::kIndependent) == v1::FailoverRole_MAX);
+static_assert(static_cast<int>(Fitness::kFit) == v1::Fitness_MAX);
+
+// Returns the part of the message that is invalid, or null.
+const char* FlawOf(const v1::HeartbeatRequest& message) {
+  constexpr int kEntriesMax = 10000;
+  constexpr uint64_t kNumberMax = uint64_t{1} << 62;  // The receiver adds to times and epochs.
+  const auto is_node = [](const clock::v1::Origin& node) { return CheckNodeId(node.node_id()).ok(); };
+  const auto is_entry = [&](const clock::v1::VersionVectorEntry& entry) { return is_node(entry.origin()); };
+  if (!CheckNodeId(message.clock().node_id()).ok() || !CheckCluster(message.cluster()).ok()) return "sender";
+  if (std::max({message.sent_ms(), message.heard_ms(), message.lease_ms()}) > kNumberMax) return "time";
+  if (message.fence() == 0 || message.fence() > kNumberMax) return "fence";
+  if (!v1::FailoverRole_IsValid(message.role())) return "role";
+  if (!v1::Fitness_IsValid(message.fitness())) return "fitness";
+  const bool needs_leader =
+      message.role() != v1::FAILOVER_ROLE_UNSPECIFIED && message.role() != v1::FAILOVER_ROLE_INDEPENDENT;
+  if ((needs_leader || message.has_leader()) && !is_node(message.leader())) return "leader";
+  if (!message.successor().empty() && !CheckNodeId(message.successor()).ok()) return "successor";
+  const auto& in_sync = message.epoch_in_sync();
+  if (in_sync.size() > kEntriesMax || !std::all_of(in_sync.begin(), in_sync.end(), is_node))
+    return "in-sync set";
+  const bool has_primary = message.has_epoch_primary();
+  if (message.epoch() > kNumberMax || has_primary == in_sync.empty() ||
+      (has_primary && !is_node(message.epoch_primary()))) {
+    return "epoch";
+  }
+  const VersionVectorField& writes = message.version_vector();
+  if (writes.size() > kEntriesMax || !std::all_of(writes.begin(), writes.end(), is_entry))
+    return "version vector";
+  return nullptr;
+}
+
+}  // namespace
+
+void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
+  lamppost::ToProto(Timestamp{0, heartbeat.sender}, message->mutable_clock());
+  message->set_cluster(heartbeat.cluster);
+  message->set_boot_id(heartbeat.boot_id);
+  message->set_sequence(heartbeat.sequence);
+  message->set_sent_ms(heartbeat.sent_ms);
+  message->set_heard_boot_id(heartbeat.heard.boot_id);
+  message->set_heard_ms(heartbeat.heard.sent_ms);
+  message->set_lease_ms(heartbeat.lease_ms);
+  ToProto(heartbeat.version_vector, message->mutable_version_vector());
+  const Stance& stance = heartbeat.stance;
+  message->set_role(static_cast<v1::FailoverRole>(stance.role));
+  if (!stance.leader.node_id.empty()) lamppost::ToProto(stance.leader, message->mutable_leader());
+  message->set_epoch(stance.epoch.number);
+  if (!stance.epoch.in_sync.empty())
+    lamppost::ToProto(stance.epoch.primary, message->mutable_epoch_primary());
+  for (const Origin& node : stance.epoch.in_sync) lamppost::ToProto(node, message->add_epoch_in_sync());
+  message->set_fence(stance.fence);
+  message->set_fitness(static_cast<v1::Fitness>(stance.fitness));
+  message->set_in_sync(stance.is_in_sync);
+  message->set_may_undo(stance.may_undo);
+  message->set_stopping(stance.is_stopping);
+  message->set_successor(stance.successor);
+}
+
+absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
+  if (const char* const flaw = FlawOf(message))
+    return InvalidInput(reasons::kMessageInvalid, absl::StrCat("a heartbeat has an invalid ", flaw));
+  Heartbeat heartbeat;
+  heartbeat.sender = lamppost::FromProto(message.clock()).origin;
+  heartbeat.cluster = message.cluster();
+  heartbeat.boot_id = message.boot_id();
+  heartbeat.sequence = message.sequence();
+  heartbeat.sent_ms = message.sent_ms();
+  heartbeat.heard = {message.heard_boot_id(), message.heard_ms()};
+  heartbeat.lease_ms = message.lease_ms();
+  heartbeat.version_vector = FromProto(message.version_vector());
+  Stance& stance = heartbeat.stance;
+  stance.role = static_cast<Role>(message.role());
+  stance.leader = lamppost::FromProto(message.leader());
+  stance.epoch.number = message.epoch();
+  stance.epoch.primary = lamppost::FromProto(message.epoch_primary());
+  for (const clock::v1::Origin& node : message.epoch_in_sync())
+    stance.epoch.in_sync.push_back(lamppost::FromProto(node));
+  stance.fence = message.fence();
+  stance.fitness = static_cast<Fitness>(message.fitness());
+  stance.is_in_sync = message.in_sync();
+  stance.may_undo = message.may_undo();
+  stance.is_stopping = message.stopping();
+  stance.successor = message.successor();
+  return heartbeat;
+}
+
+}  // namespace lamppost::kv

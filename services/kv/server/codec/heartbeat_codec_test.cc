@@ -1,0 +1,84 @@
+#include "services/kv/server/codec/heartbeat_codec.h"
+
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <vector>
+
+#include "services/common/error.h"
+
+namespace lamppost::kv {
+namespace {
+
+Heartbeat SampleHeartbeat() {
+  const Origin a = {"A", 1};
+  const Origin b = {"B", 2};
+  return {.sender = b,
+          .cluster = "test",
+          .boot_id = 3,
+          .sequence = 4,
+          .sent_ms = 5,
+          .heard = {6, 7},
+          .lease_ms = 8,
+          .stance = {Role::kReplica, a, {9, a, {a, b}}, 10, Fitness::kImpaired, true, true, true, "C"},
+          .version_vector = {{a, 11}, {b, 12}}};
+}
+
+TEST(HeartbeatCodecTest, KeepsEveryField) {
+  const Heartbeat sent = SampleHeartbeat();
+  v1::HeartbeatRequest message;
+  ToProto(sent, &message);
+  EXPECT_EQ(message.role(), v1::FAILOVER_ROLE_REPLICA);
+  const absl::StatusOr<Heartbeat> got = FromProto(message);
+  ASSERT_TRUE(got.ok()) << got.status();
+  EXPECT_EQ(got->sender, sent.sender);
+  EXPECT_EQ(got->cluster, sent.cluster);
+  EXPECT_EQ((std::vector{got->boot_id, got->sequence, got->sent_ms, got->heard.boot_id, got->heard.sent_ms,
+                         got->lease_ms}),
+            (std::vector<uint64_t>{3, 4, 5, 6, 7, 8}));
+  EXPECT_TRUE(got->stance == sent.stance);
+  EXPECT_TRUE(got->version_vector == sent.version_vector);
+}
+
+TEST(HeartbeatCodecTest, AcceptsANodeThatHasJustStarted) {
+  Heartbeat sent;
+  sent.sender = {"A", 0};
+  sent.cluster = "test";
+  v1::HeartbeatRequest message;
+  ToProto(sent, &message);
+  const absl::StatusOr<Heartbeat> got = FromProto(message);
+  ASSERT_TRUE(got.ok()) << got.status();
+  EXPECT_TRUE(got->stance == Stance());
+}
+
+TEST(HeartbeatCodecTest, RejectsImpossibleFields) {
+  using Message = v1::HeartbeatRequest;
+  const std::vector<std::function<void(Message*)>> flaws = {
+      [](Message* m) { m->clear_clock(); },
+      [](Message* m) { m->set_cluster("a b"); },
+      [](Message* m) { m->set_lease_ms(UINT64_MAX); },
+      [](Message* m) { m->set_fence(0); },
+      [](Message* m) { m->set_fence(UINT64_MAX); },
+      [](Message* m) { m->set_epoch(UINT64_MAX); },
+      [](Message* m) { m->set_role(static_cast<v1::FailoverRole>(7)); },
+      [](Message* m) { m->set_fitness(static_cast<v1::Fitness>(4)); },
+      [](Message* m) { m->clear_leader(); },
+      [](Message* m) { m->set_successor("\n"); },
+      [](Message* m) { m->clear_epoch_primary(); },
+      [](Message* m) { m->clear_epoch_in_sync(); },
+      [](Message* m) { m->add_epoch_in_sync(); },
+      [](Message* m) { m->add_version_vector(); },
+      [](Message* m) {
+        for (int i = 0; i < 10000; ++i) m->add_version_vector()->mutable_origin()->set_node_id("A");
+      },
+  };
+  for (size_t i = 0; i < flaws.size(); ++i) {
+    Message message;
+    ToProto(SampleHeartbeat(), &message);
+    flaws[i](&message);
+    EXPECT_EQ(ErrorReason(FromProto(message).status()), "MESSAGE_INVALID") << i;
+  }
+}
+
+}  // namespace
+}  // namespace lamppost::kv
