@@ -7,6 +7,8 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "absl/synchronization/notification.h"
 #include "services/common/address.h"
 #include "services/common/error.h"
@@ -73,6 +75,29 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
   status->set_content_hash(ToHex(peer.report().content_hash));
   status->set_clock_offset_ms(peer.clock_offset().ms());
   status->set_last_answer_ms(now_ms - peer.last_answer_ms());
+}
+
+// failover: null in the mode independent.
+void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus* redis) {
+  for (const Peer& peer : replica.peers()) {
+    if (peer.has_answered() && (peer.report().fence != 0) != (failover != nullptr))
+      redis->add_other_mode_members(peer.node_id());
+  }
+  const bool is_mixed = !redis->other_mode_members().empty();
+  redis->set_mode(failover == nullptr || is_mixed ? "independent" : "primary");
+  if (failover == nullptr) {
+    if (!is_mixed) return;
+    return redis->set_detail(
+        absl::StrCat("runs Redis commands independently, although --redis-mode is primary at ",
+                     absl::StrJoin(redis->other_mode_members(), ",")));
+  }
+  const FailoverStatus& status = failover->status();
+  redis->set_primary(status.primary);
+  redis->set_epoch(status.epoch);
+  for (const std::string& node_id : status.in_sync) redis->add_in_sync(node_id);
+  redis->set_detail(status.detail);
+  redis->set_primaries_met(status.primaries_met);
+  redis->set_undone_keys(status.undone_keys);
 }
 
 }  // namespace
@@ -159,6 +184,21 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage
   options.window_bytes = std::min(options.window_bytes, settings.queued_bytes_max / 4);
   return options;
 }
+
+// Hides heartbeats from an interceptor. They would outnumber the calls of most clients in the metrics.
+class WithoutHeartbeats : public grpc::experimental::ServerInterceptorFactoryInterface {
+ public:
+  explicit WithoutHeartbeats(std::shared_ptr<ServerInterceptorFactoryInterface> next)
+      : next_(std::move(next)) {}
+
+  grpc::experimental::Interceptor* CreateServerInterceptor(grpc::experimental::ServerRpcInfo* info) override {
+    const bool is_heartbeat = absl::NullSafeStringView(info->method()) == kHeartbeatMethod;
+    return is_heartbeat ? nullptr : next_->CreateServerInterceptor(info);
+  }
+
+ private:
+  const std::shared_ptr<ServerInterceptorFactoryInterface> next_;
+};
 
 DriverOptions MakeDriverOptions(const Settings& settings) {
   DriverOptions options;
@@ -327,7 +367,7 @@ absl::Status Node::Serve() {
                       {replication_service_.get(), v1::ReplicationService::service_full_name()}};
   if (settings_.metrics) {
     request_metrics_ = std::make_shared<RequestMetrics>(ServiceNames(options));
-    options.interceptors = {request_metrics_->interceptors()};
+    options.interceptors = {std::make_shared<WithoutHeartbeats>(request_metrics_->interceptors())};
   }
   options.on_drain = [this] {
     node_context_->sessions()->Drain();
@@ -554,6 +594,7 @@ void Node::FillWholeStatus(const std::vector<PeerLag>& lags, v1::StatusResponse*
     response->set_clock_lead_ms((counter - std::min(counter, UnixUs())) / 1000);
   }
   response->set_disk_reserve_bytes(settings_.disk_reserve_bytes);
+  if (settings_.redis) FillRedis(*replica_, failover_.get(), response->mutable_redis());
   JudgeHealth(response);
 }
 
@@ -565,6 +606,10 @@ void Node::ObserveActivity(uint64_t now_ms) {
   FillWholeStatus(lag_watch_.PeerLagTimes(), &status);
   activity_->Observe(status, UnixMs());
   SavePeers(status);
+  // A Failover logs its changes itself.
+  const std::string& detail = status.redis().detail();
+  if (!failover_ && std::exchange(redis_detail_, detail) != detail && !detail.empty())
+    Log(LogLevel::kWarn, detail);
 }
 
 void Node::SavePeers(const v1::StatusResponse& status) {

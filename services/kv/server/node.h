@@ -160,6 +160,7 @@ class Node : private Outbox {
   LagWatch lag_watch_;
   std::optional<ActivityLog> activity_;  // Set before the driver starts.
   uint64_t next_observation_ms_ = 0;
+  std::string redis_detail_;  // At the latest observation, in the mode independent.
   // The addresses of the latest call of WritePeerFile.
   std::optional<std::vector<std::string>> saved_peers_;
   std::optional<NodeState> health_state_;  // The state that the health service shows.

@@ -1,9 +1,13 @@
 #include "services/kv/server/admin/admin_service.h"
 
 #include <memory>
+#include <optional>
 #include <utility>
 
 #include "grpcpp/grpcpp.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/failover/failover.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/admin/explain.h"
 #include "services/kv/server/admin/fault_admin.h"
@@ -15,6 +19,31 @@
 namespace lamppost::kv {
 
 using security::Right;
+
+namespace {
+
+using HandOverCall = RawCall<v1::HandOverRequest, v1::HandOverResponse>;
+
+void BeginHandOver(Driver* driver, std::unique_ptr<HandOverCall> call) {
+  if (absl::Status status = CheckNodeId(call->request().node_id()); !status.ok())
+    return HandOverCall::Fail(std::move(call), status);
+  const std::optional<FailoverStatus> status = driver->route().status();
+  if (!status || status->is_independent) {
+    return HandOverCall::Fail(std::move(call),
+                              MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
+                                        "cannot hand over: there is no primary unless every member has "
+                                        "--redis-port and --redis-mode primary"));
+  }
+  auto pending = std::make_shared<PendingCall<HandOverCall>>(std::move(call));
+  const absl::Status refusal = driver->PostToFailover([pending](Failover* failover) {
+    const absl::Status result = failover->HandOver(pending->call->request().node_id());
+    if (!result.ok()) return HandOverCall::Fail(std::move(pending->call), result);
+    HandOverCall::Answer(std::move(pending->call));
+  });
+  if (!refusal.ok()) HandOverCall::Fail(std::move(pending->call), refusal);
+}
+
+}  // namespace
 
 grpc::ServerUnaryReactor* AdminServiceImpl::ListMembers(Context* context, const Bytes* in, Bytes* out) {
   return BeginCall<v1::ListMembersRequest, v1::ListMembersResponse>(
@@ -35,6 +64,13 @@ grpc::ServerUnaryReactor* AdminServiceImpl::RemoveMember(Context* context, const
   return BeginCall<v1::RemoveMemberRequest, v1::RemoveMemberResponse>(
       node_context_, context, in, out, Right::kAdmin,
       [this](std::unique_ptr<MemberAdmin::RemoveCall> call) { members_.Remove(std::move(call)); });
+}
+
+grpc::ServerUnaryReactor* AdminServiceImpl::HandOver(Context* context, const Bytes* in, Bytes* out) {
+  return BeginCall<v1::HandOverRequest, v1::HandOverResponse>(
+      node_context_, context, in, out, Right::kAdmin, [this](std::unique_ptr<HandOverCall> call) {
+        BeginHandOver(node_context_->driver(), std::move(call));
+      });
 }
 
 grpc::ServerUnaryReactor* AdminServiceImpl::ListConflicts(Context* context, const Bytes* in, Bytes* out) {

@@ -86,6 +86,7 @@ void ActivityLog::Observe(const v1::StatusResponse& status, uint64_t unix_ms) {
     judges_from_ms_ = now_ms_ + kSilenceMsMax;
   }
   ObserveNode(status);
+  ObserveRedis(status.redis());
   std::map<std::string, PeerHistory> peers;
   for (const v1::PeerStatus& peer : status.peers()) {
     const auto known = peers_.find(peer.address());
@@ -153,9 +154,9 @@ void ActivityLog::ObserveNode(const v1::StatusResponse& status) {
   if (state_.empty())
     Keep(v1::SEVERITY_INFO, absl::StrCat("the node has started, version ", status.version()));
   const std::string previous_state = std::exchange(state_, status.state());
+  const bool is_usual = state_ == "serving" || state_ == "catching_up" || state_ == "joining";
   if (state_ != previous_state && state_ != "deciding" && !(previous_state.empty() && state_ == "serving"))
-    Keep(state_ == "serving" || state_ == "catching_up" ? v1::SEVERITY_INFO : v1::SEVERITY_WARNING,
-         absl::StrCat("the node's state is ", state_));
+    Keep(is_usual ? v1::SEVERITY_INFO : v1::SEVERITY_WARNING, absl::StrCat("the node's state is ", state_));
   if (status.write_refusal() != std::exchange(write_refusal_, status.write_refusal())) {
     if (write_refusal_.empty()) {
       Keep(v1::SEVERITY_INFO, "the node accepts writes again");
@@ -169,6 +170,12 @@ void ActivityLog::ObserveNode(const v1::StatusResponse& status) {
   Report(is_disk_nearly_full_ ? v1::SEVERITY_WARNING : v1::SEVERITY_INFO,
          absl::StrCat(is_disk_nearly_full_ ? "the disk is nearly full: " : "the disk has room again: ",
                       RoundedByteSize(status.disk_free_bytes()), " are free"));
+}
+
+void ActivityLog::ObserveRedis(const v1::RedisStatus& redis) {
+  if (std::exchange(redis_detail_, redis.detail()) == redis.detail() || redis.detail().empty()) return;
+  Keep(redis.other_mode_members().empty() ? v1::SEVERITY_INFO : v1::SEVERITY_WARNING,
+       absl::StrCat("Redis: ", redis.detail()));
 }
 
 void ActivityLog::ObserveConflicts(uint64_t conflicts) {

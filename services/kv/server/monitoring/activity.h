@@ -60,6 +60,7 @@ class ActivityLog {
   void ObserveCatchUp(const v1::PeerStatus& peer, PeerHistory* history);
   void ObserveDivergence(const v1::PeerStatus& peer, PeerHistory* history);
   void ObserveNode(const v1::StatusResponse& status);
+  void ObserveRedis(const v1::RedisStatus& redis);
   void ObserveConflicts(uint64_t conflicts);
   void ObserveNumbers(const v1::StatusResponse& status);
   // Keep only lists the event, because another part of the node logs it. Report also logs it.
@@ -74,6 +75,7 @@ class ActivityLog {
   std::map<std::string, PeerHistory> peers_;  // By address.
   std::string state_;
   std::string write_refusal_;
+  std::string redis_detail_;
   bool is_disk_nearly_full_ = false;
   uint64_t reported_conflicts_ = 0;
   std::optional<uint64_t> first_conflict_ms_;  // Of those that are not reported yet.

@@ -63,8 +63,8 @@ using Number = std::optional<double>;
 void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
   MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_state", "1 for the current state of the node.")
       .AddOneOf(status.state(),
-                {"deciding", "filling", "catching_up", "serving", "disk_full", "damaged", "duplicate",
-                 "not_a_member", "removed"},
+                {"deciding", "filling", "catching_up", "joining", "serving", "disk_full", "damaged",
+                 "duplicate", "not_a_member", "removed"},
                 "state")
       .MoveTo(families);
   MetricFamilyBuilder(MetricType::Gauge, "lamppost_kv_writes_refused",
@@ -235,6 +235,29 @@ void AddConflicts(const ReplicaFacts& replica, MetricFamilies* families) {
            static_cast<double>(replica.ledger_bytes_max));
 }
 
+void AddPrimary(const v1::StatusResponse& status, MetricFamilies* families) {
+  const v1::RedisStatus& redis = status.redis();
+  AddGauge(families, "lamppost_kv_redis_primary", "1 if this node is the primary of the Redis port.",
+           redis.primary() == status.node_id() ? 1 : 0);
+  AddGauge(families, "lamppost_kv_redis_epoch", "The newest epoch that this node knows.",
+           static_cast<double>(redis.epoch()));
+  MetricFamilyBuilder in_sync(MetricType::Gauge, "lamppost_kv_redis_in_sync",
+                              "1 if the member is in the in-sync set of that epoch.");
+  const auto add = [&](const std::string& node) {
+    const bool is_in_sync = std::ranges::find(redis.in_sync(), node) != redis.in_sync().end();
+    in_sync.Add(is_in_sync ? 1 : 0, {{"node", node}});
+  };
+  add(status.node_id());
+  for (const v1::PeerStatus& peer : status.peers()) add(NameOf(peer));
+  in_sync.MoveTo(families);
+  AddCounter(families, "lamppost_kv_redis_primaries_met_total",
+             "How often this node, as a primary, has met another one after a cut.",
+             static_cast<double>(redis.primaries_met()));
+  AddCounter(families, "lamppost_kv_redis_undone_keys_total",
+             "Keys whose unacknowledged writes this node has undone as a former primary.",
+             static_cast<double>(redis.undone_keys()));
+}
+
 void AddRocksDb(const RocksDbFacts& facts, MetricFamilies* families) {
   const auto add = [families](const char* name, const char* help, uint64_t value) {
     AddGauge(families, name, help, static_cast<double>(value));
@@ -263,6 +286,7 @@ void AddReplica(const ReplicaFacts& replica, MetricFamilies* families) {
   AddVersionVector(replica.status, families);
   AddStability(replica, families);
   AddConflicts(replica, families);
+  if (replica.status.has_redis()) AddPrimary(replica.status, families);
   AddGauge(families, "lamppost_kv_held_replies", "Writes that are done here and wait for other replicas.",
            static_cast<double>(replica.held_replies));
   AddGauge(families, "lamppost_kv_held_replies_max", "Limit of writes that wait for other replicas.",
