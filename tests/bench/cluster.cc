@@ -48,7 +48,8 @@ absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Start(const std::string& progr
   absl::StatusOr<std::vector<int>> ports = testing::ReservePorts(nodes);
   if (!ports.ok()) return ports.status();
   std::unique_ptr<Cluster> cluster(new Cluster(program, durability, directory, *std::move(ports)));
-  if (redis == RedisPorts::kWith) {
+  cluster->redis_ = redis;
+  if (redis != RedisPorts::kWithout) {
     ports = testing::ReservePorts(nodes);
     if (!ports.ok()) return ports.status();
     cluster->redis_ports_ = *std::move(ports);
@@ -77,8 +78,10 @@ absl::Status Cluster::StartNode(int node) {
                                       "--log-level",
                                       "warn"};
   if (!peers.empty()) command.insert(command.end(), {"--peers", peers});
-  if (!redis_ports_.empty())
-    command.insert(command.end(), {"--redis-port", absl::StrCat(redis_ports_[node])});
+  if (redis_ != RedisPorts::kWithout) {
+    command.insert(command.end(), {"--redis-port", absl::StrCat(redis_ports_[node]), "--redis-mode",
+                                   redis_ == RedisPorts::kPrimary ? "primary" : "independent"});
+  }
   auto process =
       testing::Process::Start({.command = command, .output_path = absl::StrCat(DataDirectory(node), ".log")});
   if (!process.ok()) return process.status();
@@ -152,6 +155,19 @@ absl::Status Cluster::WaitConverged(int64_t deadline_ms) {
     if (absl::Status status = WaitFor(node, "converged", converged, deadline_ms); !status.ok()) return status;
   }
   return absl::OkStatus();
+}
+
+absl::StatusOr<int> Cluster::WaitForPrimary() {
+  std::string primary;
+  const auto is_complete = [this, &primary](const kv::v1::StatusResponse& status) {
+    primary = status.redis().primary();
+    return !primary.empty() && status.redis().in_sync_size() == size();
+  };
+  for (int node = 0; node < size(); ++node) {
+    if (absl::Status status = WaitFor(node, "in sync", is_complete, kStartDeadlineMs); !status.ok())
+      return status;
+  }
+  return primary[0] - NodeName(0);
 }
 
 absl::StatusOr<double> Fill(const Cluster& cluster, const std::vector<int>& nodes, uint64_t keys,

@@ -18,7 +18,8 @@
 
 namespace lamppost::bench {
 
-enum class RedisPorts { kWithout, kWith };
+// No Redis ports, or their --redis-mode.
+enum class RedisPorts { kWithout, kIndependent, kPrimary };
 
 // Not thread-safe.
 class Cluster {
@@ -37,7 +38,7 @@ class Cluster {
   int size() const { return static_cast<int>(ports_.size()); }
   // host:port
   std::string Target(int node) const;
-  // REQUIRES: RedisPorts::kWith.
+  // REQUIRES: the nodes have Redis ports.
   int redis_port(int node) const { return redis_ports_.at(node); }
   std::string DataDirectory(int node) const;
   const testing::Process& process(int node) const { return *processes_[node]; }
@@ -50,6 +51,8 @@ class Cluster {
                        const std::function<bool(const kv::v1::StatusResponse&)>& wanted, int64_t deadline_ms);
   // Waits until all nodes report that they have converged, with equal content hashes.
   absl::Status WaitConverged(int64_t deadline_ms);
+  // Waits until all nodes are in the in-sync set, and returns the primary. REQUIRES: RedisPorts::kPrimary.
+  absl::StatusOr<int> WaitForPrimary();
 
  private:
   Cluster(std::string program, std::string durability, std::string directory, std::vector<int> ports);
@@ -58,6 +61,7 @@ class Cluster {
   const std::string durability_;
   const std::string directory_;
   const std::vector<int> ports_;
+  RedisPorts redis_ = RedisPorts::kWithout;
   std::vector<int> redis_ports_;  // Empty with RedisPorts::kWithout.
   std::vector<std::unique_ptr<kv::v1::KvService::Stub>> stubs_;
   std::vector<std::unique_ptr<testing::Process>> processes_;

@@ -29,6 +29,7 @@ const std::map<std::string, bool Parts::*>& PartNames() {
                                                {"etcd", &Parts::etcd},
                                                {"redis", &Parts::redis},
                                                {"redis-protocol", &Parts::redis_protocol},
+                                               {"redis-primary", &Parts::redis_primary},
                                                {"bulk-write", &Parts::bulk_write}};
   return *names;
 }

@@ -24,6 +24,7 @@ struct Parts {
   bool redis = true;
   bool bulk_write = true;
   bool redis_protocol = true;
+  bool redis_primary = true;
 };
 
 struct Options {

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <chrono>
 #include <filesystem>
+#include <fstream>
 #include <utility>
 
 #include "absl/strings/numbers.h"
@@ -23,6 +24,7 @@ namespace lamppost::bench {
 namespace {
 
 constexpr int64_t kReplicationDeadlineMs = 300'000;
+constexpr absl::Duration kProxyStartLimit = absl::Seconds(30);
 
 // Sends a command; `command` does not include the final line break. Returns as much of the answer as one read
 // delivers, or an empty string if the server is unreachable.
@@ -140,6 +142,28 @@ absl::Status FillWithMset(int port, const KeySpace& space,
 
 std::string RedisBenchmarkKeyAt(uint64_t index) {
   return absl::StrFormat("key:%012d", index);
+}
+
+absl::StatusOr<Haproxy> StartHaproxy(const std::string& program, int server_port, int connections,
+                                     const std::string& directory) {
+  const absl::StatusOr<int> port = testing::ReservePort();
+  if (!port.ok()) return port.status();
+  const std::string config = directory + "/haproxy.cfg";
+  // The connections of the previous round may still be closing.
+  std::ofstream(config) << "global\n maxconn " << 2 * connections << "\n"
+                        << "listen redis\n mode tcp\n bind 127.0.0.1:" << *port << "\n"
+                        << " timeout connect 10s\n timeout client 1h\n timeout server 1h\n"
+                        << " server primary 127.0.0.1:" << server_port << "\n";
+  auto process = testing::Process::Start(
+      {.command = {program, "-db", "-f", config}, .output_path = directory + "/haproxy.log"});
+  if (!process.ok()) return process.status();
+  const absl::Time deadline = absl::Now() + kProxyStartLimit;
+  while (SendCommand(*port, "PING") != "+PONG\r\n") {
+    if (absl::Status status = (*process)->CheckRunning(); !status.ok()) return status;
+    if (absl::Now() > deadline) return absl::DeadlineExceededError("HAProxy does not pass a PING on");
+    absl::SleepFor(absl::Milliseconds(10));
+  }
+  return Haproxy{*std::move(process), *port};
 }
 
 absl::StatusOr<std::unique_ptr<RedisServers>> RedisServers::Start(const RedisPrograms& programs,

@@ -1,4 +1,4 @@
-// A Redis master and its replicas on loopback, for comparison, and redis-benchmark as a client.
+// A Redis master with its replicas and HAProxy on loopback, for comparison, and redis-benchmark as a client.
 #ifndef LAMPPOST_TESTS_BENCH_REDIS_H_
 #define LAMPPOST_TESTS_BENCH_REDIS_H_
 
@@ -40,6 +40,15 @@ absl::Status FillWithMset(int port, const KeySpace& space,
 
 // The index-th key that redis-benchmark uses for SET and GET.
 std::string RedisBenchmarkKeyAt(uint64_t index);
+
+struct Haproxy {
+  std::unique_ptr<testing::Process> process;
+  int port = 0;
+};
+
+// Starts a proxy that passes this number of connections on to a Redis port. Returns when PING gets through.
+absl::StatusOr<Haproxy> StartHaproxy(const std::string& program, int server_port, int connections,
+                                     const std::string& directory);
 
 // All servers use append-only files. The destructor kills them. Not thread-safe.
 class RedisServers {

@@ -28,6 +28,7 @@
 #include "tests/bench/kv_lanes.h"
 #include "tests/bench/pairs.h"
 #include "tests/bench/redis.h"
+#include "tests/bench/redis_sets.h"
 #include "tests/integration/testing/ports.h"
 #include "tests/integration/testing/process.h"
 
@@ -125,6 +126,7 @@ class Runner {
     if (status.ok()) status = MeasureSingleNode();
     if (status.ok()) status = MeasureRedisPort("sync", "always");
     if (status.ok()) status = MeasureRedisPort("interval", "everysec");
+    if (status.ok()) status = MeasurePrimary();
     if (!status.ok()) return status;
     if (status = echo_->Stop(kEchoStopLimit).status(); !status.ok()) return status;
     if (status = CatchUp(); !status.ok()) return status;
@@ -312,7 +314,8 @@ class Runner {
   // Returns empty paths if Redis is not installed, or if no selected part needs it.
   RedisPrograms FindRedis() {
     const Parts& parts = options_.parts;
-    if (!parts.redis && !parts.bulk_write && !parts.catch_up && !parts.redis_protocol) return {};
+    if (!parts.redis && !parts.bulk_write && !parts.catch_up && !parts.redis_protocol && !parts.redis_primary)
+      return {};
     RedisPrograms programs = {FindProgram("redis-server"), FindProgram("redis-benchmark")};
     if (!programs.server.empty() && !programs.benchmark.empty()) return programs;
     report_->notes.push_back(
@@ -336,19 +339,15 @@ class Runner {
     return status;
   }
 
-  // Runs redis-benchmark against the first of two nodes, and against a Redis master with one replica.
+  // Runs redis-benchmark against one of two independent nodes, and against a Redis master with one replica.
   absl::Status MeasureRedisPort(const std::string& durability, const std::string& appendfsync) {
     if (!options_.parts.redis_protocol || redis_programs_.server.empty()) return absl::OkStatus();
     PrintProgress(absl::StrCat("two nodes, --durability ", durability, "; Redis, appendfsync ", appendfsync));
-    const std::string directory = Path("redis-protocol-" + durability);
-    auto nodes = Cluster::Start(options_.node_program, durability, directory, 2, RedisPorts::kWith);
+    auto nodes = StartRedisNodes(durability, RedisPorts::kIndependent);
     if (!nodes.ok()) return nodes.status();
-    auto redis = RedisServers::Start(redis_programs_, directory, 1, appendfsync);
+    auto redis = StartRedisPair(appendfsync);
     if (!redis.ok()) return redis.status();
-    absl::Status status = FillWithMset((*nodes)->redis_port(0), space_, RedisBenchmarkKeyAt);
-    if (status.ok()) status = FillWithMset((*redis)->master_port(), space_, RedisBenchmarkKeyAt);
-    if (status.ok()) status = (*nodes)->WaitConverged(kConvergeMs);
-    if (status.ok()) status = (*redis)->WaitConverged();
+    absl::Status status;
     std::vector<RedisLoad> loads = {RedisLoadOf("SET", 1), RedisLoadOf("INCR", 1), RedisLoadOf("SET", 16)};
     // Reads do not depend on the durability, so they are measured only once.
     if (durability == "sync") loads.push_back(RedisLoadOf("GET", 1));
@@ -357,10 +356,100 @@ class Runner {
       const std::string what =
           load.pipeline == 1 ? load.command : absl::StrCat(load.command, " -P ", load.pipeline);
       status = Compare(RedisCalls(absl::StrCat("Redis ", what, ", ", appendfsync), **redis, load),
-                       RedisCalls(absl::StrCat("Redis port, ", what, ", ", durability), **nodes, load));
+                       RedisCalls(absl::StrCat("Redis port, ", what, ", ", durability), **nodes,
+                                  (*nodes)->redis_port(0), load));
     }
     status.Update((*nodes)->Stop());
     return status;
+  }
+
+  // Measures the price of one primary: for reads, for writes, and for the clients of a replica.
+  absl::Status MeasurePrimary() {
+    if (!options_.parts.redis_primary || redis_programs_.server.empty()) return absl::OkStatus();
+    PrintProgress("two nodes with a primary, --durability sync");
+    auto started = StartRedisNodes("sync", RedisPorts::kPrimary);
+    if (!started.ok()) return started.status();
+    Cluster& nodes = **started;
+    const absl::StatusOr<int> primary = nodes.WaitForPrimary();
+    if (!primary.ok()) return primary.status();
+    const auto before = nodes.Status(*primary);
+    if (!before.ok()) return before.status();
+    absl::Status status = CompareWithIndependent(nodes, *primary);
+    if (status.ok()) status = CompareWithWait(nodes, *primary);
+    if (status.ok()) status = CompareWithHaproxy(nodes, *primary);
+    if (!status.ok()) return status;
+    const auto after = nodes.Status(*primary);
+    if (!after.ok()) return after.status();
+    if (after->redis().epoch() != before->redis().epoch()) {
+      report_->notes.push_back(
+          "The ratios of the primary are invalid, because the in-sync set has changed: " +
+          after->redis().detail());
+    }
+    return nodes.Stop();
+  }
+
+  absl::Status CompareWithIndependent(Cluster& nodes, int primary) {
+    auto independent = StartRedisNodes("sync", RedisPorts::kIndependent);
+    if (!independent.ok()) return independent.status();
+    const RedisLoad gets = RedisLoadOf("GET", 1);
+    absl::Status status =
+        Compare(RedisCalls("GET at an independent node", **independent, (*independent)->redis_port(0), gets),
+                RedisCalls("GET at the primary", nodes, nodes.redis_port(primary), gets));
+    status.Update((*independent)->Stop());
+    return status;
+  }
+
+  absl::Status CompareWithWait(Cluster& nodes, int primary) {
+    auto redis = StartRedisPair("always");
+    if (!redis.ok()) return redis.status();
+    const auto sets = [this](std::string name, int port, AfterSet after) {
+      return RedisSetsOf(std::move(name), port, options_.concurrency, space_, after);
+    };
+    return Compare(
+        ServedBy(**redis, sets("Redis SET and WAIT 1 0, always", (*redis)->master_port(), AfterSet::kWait)),
+        ServedBy(nodes, sets("SET at the primary, sync", nodes.redis_port(primary), AfterSet::kNothing)));
+  }
+
+  absl::Status CompareWithHaproxy(Cluster& nodes, int primary) {
+    const std::string program = FindProgram("haproxy");
+    if (program.empty()) {
+      report_->notes.push_back("Comparisons with HAProxy: skipped, because it is not installed");
+      return absl::OkStatus();
+    }
+    const absl::StatusOr<Haproxy> proxy =
+        StartHaproxy(program, nodes.redis_port(primary), options_.concurrency, directory_->path());
+    if (!proxy.ok()) return proxy.status();
+    for (const std::string command : {"GET", "SET"}) {
+      const RedisLoad load = RedisLoadOf(command, 1);
+      Contender proxied = RedisCalls(command + " through HAProxy", nodes, proxy->port, load);
+      proxied.server_cpu_seconds = [&] { return nodes.CpuSeconds() + proxy->process->CpuSeconds(); };
+      const absl::Status status = Compare(
+          proxied, RedisCalls(command + " through a replica", nodes, nodes.redis_port(1 - primary), load));
+      if (!status.ok()) return status;
+    }
+    return absl::OkStatus();
+  }
+
+  // Two nodes that hold the keys of redis-benchmark and have converged.
+  absl::StatusOr<std::unique_ptr<Cluster>> StartRedisNodes(const std::string& durability, RedisPorts mode) {
+    auto nodes =
+        Cluster::Start(options_.node_program, durability, Path(absl::StrCat("nodes-", ++clusters_)), 2, mode);
+    if (!nodes.ok()) return nodes;
+    absl::Status status = FillWithMset((*nodes)->redis_port(0), space_, RedisBenchmarkKeyAt);
+    if (status.ok()) status = (*nodes)->WaitConverged(kConvergeMs);
+    if (!status.ok()) return status;
+    return nodes;
+  }
+
+  // The same with a Redis master and one replica.
+  absl::StatusOr<std::unique_ptr<RedisServers>> StartRedisPair(const std::string& appendfsync) {
+    auto redis =
+        RedisServers::Start(redis_programs_, Path(absl::StrCat("redis-", ++clusters_)), 1, appendfsync);
+    if (!redis.ok()) return redis;
+    absl::Status status = FillWithMset((*redis)->master_port(), space_, RedisBenchmarkKeyAt);
+    if (status.ok()) status = (*redis)->WaitConverged();
+    if (!status.ok()) return status;
+    return redis;
   }
 
   RedisLoad RedisLoadOf(std::string command, int pipeline) const {
@@ -368,16 +457,22 @@ class Runner {
   }
 
   Contender RedisCalls(std::string name, RedisServers& redis, const RedisLoad& load) {
-    Contender calls =
-        RedisBenchmarkOf(std::move(name), redis_programs_, redis.master_port(), load, directory_->path());
+    return ServedBy(redis, RedisBenchmarkOf(std::move(name), redis_programs_, redis.master_port(), load,
+                                            directory_->path()));
+  }
+
+  Contender RedisCalls(std::string name, Cluster& nodes, int port, const RedisLoad& load) {
+    return ServedBy(nodes,
+                    RedisBenchmarkOf(std::move(name), redis_programs_, port, load, directory_->path()));
+  }
+
+  static Contender ServedBy(RedisServers& redis, Contender calls) {
     calls.server_cpu_seconds = [&redis] { return redis.CpuSeconds(); };
     calls.settle = [&redis] { return redis.WaitConverged(); };
     return calls;
   }
 
-  Contender RedisCalls(std::string name, Cluster& nodes, const RedisLoad& load) {
-    Contender calls =
-        RedisBenchmarkOf(std::move(name), redis_programs_, nodes.redis_port(0), load, directory_->path());
+  static Contender ServedBy(Cluster& nodes, Contender calls) {
     calls.server_cpu_seconds = CpuOf(nodes);
     calls.settle = [&nodes] { return nodes.WaitConverged(kConvergeMs); };
     return calls;

@@ -3,8 +3,8 @@
 #
 # usage: ./run bench [--quick] [--json FILE] [OPTION…]      ./run bench --help lists all options
 # Installs missing packages, builds, starts all servers on loopback, measures and stops them. docs/benchmarks.md
-# explains the results. etcd and Redis are measured, too, if they are installed. A full run takes about fourteen
-# minutes, --quick about five. The data is in TMPDIR or /var/tmp, which should be on a real disk.
+# explains the results. etcd, Redis and HAProxy are measured, too, if they are installed. A full run takes about
+# seventeen minutes, --quick about six. The data is in TMPDIR or /var/tmp, which should be on a real disk.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
@@ -23,4 +23,4 @@ work=$(mktemp -d -p "${TMPDIR:-/var/tmp}" lamppost-bench.XXXXXX)
 at_exit rm -rf "$work"
 cp "$bin/services/kv/server/lamppost-kv" "$bin/tests/bench/bench" "$work"
 say "measuring: do not use the machine for anything else"
-"$work/bench" --node-program "$work/lamppost-kv" --work-dir "$work" "$@"
+PATH=$PATH:/usr/sbin "$work/bench" --node-program "$work/lamppost-kv" --work-dir "$work" "$@"
