@@ -15,7 +15,7 @@ import zlib
 SUITE = "bookworm"
 # Added to a minimal Debian: systemd, the usual tools of a cloud image, and the packages that docs/two-hosts.md
 # installs, because a test host cannot reach a repository.
-PACKAGES = "systemd,systemd-sysv,dbus,iproute2,bash-completion,curl,haproxy,redis-tools"
+PACKAGES = "systemd,systemd-sysv,dbus,iproute2,bash-completion,curl,redis-tools"
 NETWORK = "10.77.{}."
 
 

@@ -1,4 +1,4 @@
-"""Sets up two hosts with the commands of docs/two-hosts.md, and uses them like an application, through HAProxy."""
+"""Sets up two hosts with the commands of docs/two-hosts.md, and uses them like an application on each host."""
 
 import os
 import shutil
@@ -9,9 +9,8 @@ from cluster import CACHE, NAMES, PACKAGE
 from procedures import blocks_of, perform
 
 NODES = "AB"
-PROXY_PORT = 6381
-NODE_PORT = 6380
 LIMIT_S = 120
+OLD_REDIS_UNIT = "[Service]\nExecStart=/root/redis-server\n[Install]\nWantedBy=multi-user.target\n"
 
 
 class TwoHosts:
@@ -23,7 +22,8 @@ class TwoHosts:
             host.copy_in(PACKAGE, "/" + os.path.basename(PACKAGE))
             host.write("/etc/apt/apt.conf.d/offline", 'APT::Install-Recommends "false";\n')
         # In Debian, redis-server is a link to this program of redis-tools.
-        self.host("A").run("ln -s /usr/bin/redis-check-rdb /root/redis-server && systemd-run /root/redis-server")
+        self.host("A").write("/etc/systemd/system/redis-server.service", OLD_REDIS_UNIT)
+        self.host("A").run("ln -s /usr/bin/redis-check-rdb /root/redis-server && systemctl enable --now redis-server")
         hosts.wait_for("the old Redis", lambda: self.host("A").ask("redis-cli PING") == "PONG\n", LIMIT_S)
         self.host("A").run("redis-cli SET session:1 alice EX 86400 && redis-cli HSET cart:1 apples 3")
 
@@ -37,33 +37,29 @@ class TwoHosts:
         self.follow("Install")
         self.host("A").run("rm /root/tls/ca.key")
         shutil.copytree(*[os.path.join(self.host(node).directory, "root/tls") for node in NODES])
-        for section in ["Start the nodes", "Put HAProxy in front", "Move the data", "Back up every day"]:
+        for section in ["Free the port", "Start the nodes", "Move the data", "Back up every day"]:
             self.follow(section)
 
-    def redis(self, node, *commands, port=PROXY_PORT):
+    def redis(self, node, *commands):
         """Sends the commands on one connection from the node's host. Returns the replies."""
         lines = " ".join(f"'{command}'" for command in commands)
-        client = f"REDISCLI_AUTH=$(cat /root/tls/user-app.token) timeout 30 redis-cli -p {port}"
+        client = "REDISCLI_AUTH=$(cat /root/tls/user-app.token) timeout 30 redis-cli -h localhost"
         return self.host(node).ask(f"printf '%s\\n' {lines} | {client}").splitlines()
 
-    def await_reply(self, node, command, reply, port=PROXY_PORT):
-        hosts.wait_for(
-            f"{command} at {node}:{port} to return {reply!r}",
-            lambda: self.redis(node, command, port=port) == [reply],
-            LIMIT_S,
-        )
+    def await_reply(self, node, command, reply):
+        hosts.wait_for(f"{reply!r} for {command} at {node}", lambda: self.redis(node, command) == [reply], LIMIT_S)
 
     def await_everywhere(self, command, reply):
-        for port in [NODE_PORT, PROXY_PORT]:
-            for node in NODES:
-                self.await_reply(node, command, reply, port)
-
-    def await_proxies_use_a(self):
-        """Waits until each proxy passes a new connection on to node A."""
-        connect = f"exec 3<>/dev/tcp/127.0.0.1/{PROXY_PORT} && echo PING >&3 && read -r -t 10 _ <&3"
-        show = f"ss -Htn state established dst {self.host('A').address}:{NODE_PORT}"
         for node in NODES:
-            hosts.wait_for(f"{node}'s proxy to use A", lambda: self.host(node).ask(f"{connect} && {show}"), LIMIT_S)
+            self.await_reply(node, command, reply)
+
+    def await_in_sync(self):
+        for node in NODES:
+            hosts.wait_for(
+                f"both nodes to be in sync at {node}",
+                lambda: "lamppost_in_sync:A,B" in self.redis(node, "INFO replication"),
+                LIMIT_S,
+            )
 
 
 class TwoHostsTest(unittest.TestCase):
@@ -79,8 +75,7 @@ class TwoHostsTest(unittest.TestCase):
         cls.pair.set_up()
 
     def setUp(self):
-        self.pair.await_proxies_use_a()
-        self.pair.await_reply("A", "WAIT 1 1000", "1")
+        self.pair.await_in_sync()
 
     def test_application_finds_the_data_of_its_old_redis(self):
         for node in NODES:
@@ -88,10 +83,14 @@ class TwoHostsTest(unittest.TestCase):
             self.assertEqual([session, apples], ["alice", "3"])
             self.assertGreater(int(ttl), 0)
 
+    def test_both_hosts_see_one_redis(self):
+        self.assertEqual([self.pair.redis(node, f"SET lock {node} NX") for node in NODES], [["OK"], [""]])
+        self.assertEqual([self.pair.redis(node, "INCR orders") for node in "ABAB"], [["1"], ["2"], ["3"], ["4"]])
+
     def test_no_port_serves_a_client_without_a_token(self):
         host, address = self.pair.host("B"), self.pair.host("A").address
-        for target in [f"-p {PROXY_PORT}", f"-h {address} -p {NODE_PORT}"]:
-            self.assertIn("NOAUTH", host.ask(f"redis-cli {target} GET session:1"))
+        for target in ["localhost", address]:
+            self.assertIn("NOAUTH", host.ask(f"redis-cli -h {target} GET session:1"))
         refused = host.ask(f"lamppost --node {address}:8000 --tls-ca /root/tls/ca.crt get session:1 2>&1")
         self.assertIn("UNAUTHENTICATED", refused)
 
@@ -99,7 +98,7 @@ class TwoHostsTest(unittest.TestCase):
         pair = self.pair
         for lost, other in ["AB", "BA"]:
             with self.subTest(lost=lost):
-                self.assertEqual(pair.redis(lost, f"SET before:{lost} 1", "WAIT 1 0"), ["OK", "1"])
+                self.assertEqual(pair.redis(lost, f"SET before:{lost} 1"), ["OK"])
                 pair.host(lost).power_off()
                 try:
                     pair.await_reply(other, f"SET without:{lost} 2", "OK")
@@ -107,7 +106,7 @@ class TwoHostsTest(unittest.TestCase):
                 finally:
                     pair.host(lost).boot()
                 pair.await_everywhere(f"GET without:{lost}", "2")
-                pair.await_proxies_use_a()
+                pair.await_in_sync()
 
     def test_both_hosts_write_during_a_cut_and_merge_afterwards(self):
         pair = self.pair
@@ -117,6 +116,7 @@ class TwoHostsTest(unittest.TestCase):
             pair.await_reply(node, f"SET color {node}", "OK")
             self.assertEqual(pair.redis(node, "INCRBY visits 5"), ["5"])
         pair.hosts.heal()
+        pair.await_in_sync()
         pair.await_everywhere("GET visits", "10")
         pair.await_everywhere("GET color", "B")
 
@@ -135,14 +135,14 @@ class TwoHostsTest(unittest.TestCase):
         host.power_off()
         host.boot()
         hosts.wait_for("the timer's backup", lambda: host.ask("ls /var/lib/lamppost-backups"), LIMIT_S)
-        pair.await_proxies_use_a()
-        self.assertEqual(pair.redis("B", "FLUSHALL", "SET later 1", "WAIT 1 0", "GET saved"), ["OK", "OK", "1", ""])
+        pair.await_in_sync()
+        self.assertEqual(pair.redis("B", "FLUSHALL", "SET later 1", "GET saved"), ["OK", "OK", ""])
 
         pair.follow("Restore a backup")
         pair.await_everywhere("GET saved", "1")
         pair.await_everywhere("HGET cart:1 apples", "3")
         pair.await_everywhere("EXISTS later", "0")
-        pair.await_proxies_use_a()
+        pair.await_in_sync()
         self.assertEqual(pair.redis("B", "SET restored 1", "WAIT 1 0"), ["OK", "1"])
 
 

@@ -2,18 +2,17 @@
 # Runs the commands in the documentation in order, without pauses and retries: the lines that begin with "$ " in
 # console blocks, the curl and grpcurl calls in tables, and the lamppost commands in the last column of tables. A code block with a path after its language is a file,
 # which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8003, 8080, 8100, 8101,
-# 5000 to 5003 and 6379 to 6383 by free ones. Commands of ./run are not executed; the test only checks that their verbs
-# exist.
+# 5000 to 5003, 6379, 6380, 6382 and 6383 by free ones. Commands of ./run are not executed; the test only checks that
+# their verbs exist.
 # PAGE#SECTION stands for the beginning of a page and one of its sections.
 #
 # usage: docs_test.sh [--check-output] LAMPPOST_KV LAMPPOST_RPC LAMPPOST RUN_D PAGE…
 # With --check-output, each command must print the lines that follow it in its console block; … stands for any text.
-# $GRPCURL is the path of grpcurl. If it is empty, the grpcurl calls are skipped. If redis-cli, redis-server or
-# haproxy is not installed, its first command and the rest of that page are skipped. $REDIS_SERVER, if it is set,
+# $GRPCURL is the path of grpcurl. If it is empty, the grpcurl calls are skipped. If redis-cli or redis-server
+# is not installed, its first command and the rest of that page are skipped. $REDIS_SERVER, if it is set,
 # is the path of redis-server.
 set -euo pipefail
-PATH=$PATH:/usr/sbin
-declare -A path_of=([redis-cli]=redis-cli [redis-server]=${REDIS_SERVER-redis-server} [haproxy]=haproxy)
+declare -A path_of=([redis-cli]=redis-cli [redis-server]=${REDIS_SERVER-redis-server})
 
 checks_output=no
 if [ "$1" = --check-output ]; then
@@ -27,7 +26,6 @@ pids=()
 finish() {
   local status=$?
   [ "$status" = 0 ] || tail -n 20 "$work"/*.log || true
-  [ ! -f "$work/haproxy.pid" ] || kill "$(<"$work/haproxy.pid")" || true
   for pid in "${pids[@]}"; do kill "$pid" 2>/dev/null || true; done
   for pid in "${pids[@]}"; do wait "$pid" 2>/dev/null || true; done
   rm -rf "$work"
@@ -37,12 +35,12 @@ trap finish EXIT
 free_ports() {
   # All sockets are open at the same time, so that the ports differ.
   python3 -c 'import socket
-s = [socket.socket() for _ in range(14)]
+s = [socket.socket() for _ in range(13)]
 for one in s: one.bind(("127.0.0.1", 0))
 print(*[one.getsockname()[1] for one in s])'
 }
 read -r port_a port_b port_c port_tls port_rpc port_functions port_faults port_tls_rpc port_console \
-  redis_a redis_b redis_proxy redis_token redis_source < <(free_ports)
+  redis_a redis_b redis_token redis_source < <(free_ports)
 export LAMPPOST_NODE=127.0.0.1:$port_a # Replaces the default node of commands without --node.
 
 # Writes the files that a page contains.
@@ -86,7 +84,7 @@ to_local() {
     -e "s|127.0.0.1:5002\b|127.0.0.1:$port_faults|g; s|--port 5002\b|--port $port_faults|" \
     -e "s|port 8000\b|port $port_a|; s|port 8001\b|port $port_b|; s|--port 8002\b|--port $port_c|" \
     -e "s|\b8100\b|$port_a|; s|\b8101\b|$port_b|" \
-    -e "s|\b6379\b|$redis_a|; s|\b6380\b|$redis_b|; s|\b6381\b|$redis_proxy|; s|\b6382\b|$redis_token|" \
+    -e "s|\b6379\b|$redis_a|; s|\b6380\b|$redis_b|; s|\b6382\b|$redis_token|" \
     -e "s|\b6383\b|$redis_source|; s|redis-cli |&--no-raw |; s|^redis-server|${path_of[redis-server]}|" \
     -e "s|^dist/lamppost-kv|$kv|; s|^dist/lamppost-rpc|$rpc|; s|^dist/lamppost|$cli|; s|^! dist/lamppost|! $cli|; s|^lamppost watch .*|& --timeout 1s|; s|^lamppost |$cli --node 127.0.0.1:$port_a |; s|^grpcurl|${GRPCURL:-}|"
 }
@@ -124,8 +122,9 @@ for page in "$@"; do
   number=0
   while IFS= read -r command; do
     number=$((number + 1))
-    if [[ $command =~ ^(redis-cli|redis-server|haproxy) ]] && ! command -v "${path_of[${BASH_REMATCH[1]}]}" >/dev/null; then
-      echo "SKIPPED $name from command $number on: ${BASH_REMATCH[1]} was not found"
+    if [[ $command =~ ^(until )?(redis-cli|redis-server) ]] &&
+      ! command -v "${path_of[${BASH_REMATCH[2]}]}" >/dev/null; then
+      echo "SKIPPED $name from command $number on: ${BASH_REMATCH[2]} was not found"
       break
     fi
     local_command=$(to_local <<<"$command")
