@@ -26,6 +26,13 @@ resources:
   requests: {cpu: 100m, memory: 512Mi}
   limits: {memory: 512Mi}
 
+redis:
+  # primary: the nodes act as one Redis. independent: each node runs the commands of its own clients (docs/failover.md).
+  mode: primary
+  # How long a restarted node waits for the others before it serves alone, or "forever". They find its new address only
+  # when their DNS caches expire, which usually takes up to 30 seconds.
+  wait: 60s
+
 # Settings of the nodes; `lamppost-kv --help` lists the variables.
 env:
   LAMPPOST_KV_CLOCK: hybrid

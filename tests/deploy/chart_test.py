@@ -117,6 +117,7 @@ class ManifestTest(NamespaceTest):
         everything = {
             "image": {"repository": "example/kv", "tag": "1", "pullSecrets": ["registry"]}, "replicas": 5,
             "env": {"LAMPPOST_KV_VALUE_BYTES_MAX": 2000000}, "tlsSecret": "tls", "podMonitor": True,
+            "redis": {"mode": "independent", "wait": "forever"},
             "spreadStrictly": False, "podLabels": {"team": "a"}, "podAnnotations": {"note": "b"},
             "priorityClassName": "system-cluster-critical", "podSecurityContext": {"runAsUser": 1000680000},
             "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "storage", "operator": "Exists"}],
@@ -135,6 +136,8 @@ class ManifestTest(NamespaceTest):
             self.assertEqual({pod["spec"]["containers"][0]["image"] for pod in pods}, images)
         variables = pods[0]["spec"]["containers"][0]["env"]
         self.assertIn({"name": "LAMPPOST_KV_VALUE_BYTES_MAX", "value": "2000000"}, variables)
+        for container in pods[0]["spec"]["initContainers"] + pods[0]["spec"]["containers"]:
+            self.assertIn({"name": "LAMPPOST_KV_REDIS_MODE", "value": "independent"}, container["env"])
         self.sh(f"kubectl get podmonitor {release}")
 
         template = owners[0]["spec"]["template"]
@@ -179,6 +182,7 @@ class ManifestTest(NamespaceTest):
         for arguments, message in [("a --set replica=3", "replica"),
                                    ("a --set functions.replicas=2", "requestStore"),
                                    ("a --set env.LAMPPOST_KV_PEERS=b:8000", "LAMPPOST_KV_PEERS"),
+                                   ("a --set redis.mode=single", "mode"),
                                    ("a --set fullnameOverride=" + "a" * 30, "at most 29")]:
             result = self.attempt(f'helm template {arguments} "$CHART"')
             self.assertNotEqual(result.returncode, 0, arguments)
@@ -248,6 +252,7 @@ class ClusterTest(NamespaceTest):
         def agree():
             statuses = [self.status(ordinal) for ordinal in range(count)]
             return all(status and status["converged"] and not status["blocked_by"] and status["conflicts"] == "0"
+                       and set(status["redis"]["in_sync"]) == names
                        and {status["node_id"], *[peer["node_id"] for peer in status["peers"]]} == names
                        for status in statuses) and len({status["content_hash"] for status in statuses}) == 1
 
@@ -336,7 +341,10 @@ class ClusterTest(NamespaceTest):
 
     def check_growing(self, commands):
         before = [self.pod(0), self.pod(1)]
+        count_changes_of_mode = "cat *lamppost-[01]*.log | grep -c independently"
+        changes_of_mode = self.attempt(count_changes_of_mode).stdout
         self.sh(commands)
+        self.assertEqual(self.attempt(count_changes_of_mode).stdout, changes_of_mode)
         self.assertTrue(self.pod(2).is_ready)
         self.assert_converges(3)
         self.assertEqual([self.pod(0), self.pod(1)], before, "existing pods have restarted")

@@ -56,8 +56,12 @@ stop() {
   wait "$1"
 }
 
+# It has no Redis port, because it would accept writes there and lose them.
 start_placeholder() {
-  lamppost-kv --port "$empty_port" --data-dir "$volume/placeholder" --log-level error &
+  (
+    unset "${!LAMPPOST_KV_REDIS_@}"
+    exec lamppost-kv --port "$empty_port" --data-dir "$volume/placeholder" --log-level error
+  ) &
   placeholder=$!
 }
 
@@ -79,7 +83,8 @@ copy_from() {
   local source node
   source=$(host_of "$1"):$LAMPPOST_KV_PORT
   echo "copying the data of $1"
-  lamppost-kv --data-dir "$copy" --peers "$source" &
+  # An incomplete copy must never become a primary by waiting.
+  lamppost-kv --data-dir "$copy" --peers "$source" --redis-wait forever &
   node=$!
   until has_all_data; do
     if ! kill -0 "$node" 2>/dev/null || ! has_state "$1" serving; then

@@ -57,7 +57,7 @@ annotations: {{ include "lamppost.withoutNulls" $values.podAnnotations }}
 automountServiceAccountToken: false
 # The variables for a Service named lamppost-kv or lamppost-rpc would look like settings.
 enableServiceLinks: false
-# Covers the preStop hook, the calls in progress, and closing the store.
+# Covers the preStop hook, the hand-over, the calls in progress, and closing the store.
 terminationGracePeriodSeconds: 75
 securityContext: {{ include "lamppost.withoutNulls" $values.podSecurityContext }}
 topologySpreadConstraints:
@@ -105,7 +105,7 @@ startupProbe:
   periodSeconds: 2
   failureThreshold: 900
 # /healthz needs neither TLS nor a token. For a restarted node, it fails until the peers have found the new address and
-# sent the missed writes, so clients, rolling updates and evictions wait for that.
+# the node is in sync again, so clients, rolling updates and evictions wait for that.
 readinessProbe:
   httpGet: {path: /healthz, port: api}
   periodSeconds: 2
@@ -145,6 +145,10 @@ lifecycle:
 - {name: LAMPPOST_KV_CLUSTER, value: {{ printf "%s.%s" $name .Release.Namespace | trunc 64 | quote }}}
 - {name: LAMPPOST_KV_PORT, value: "8000"}
 - {name: LAMPPOST_KV_DATA_DIR, value: /var/lib/lamppost/data}
+# The init container needs these, too: a member without a Redis port would make all nodes independent while it copies.
+- {name: LAMPPOST_KV_REDIS_PORT, value: "6379"}
+- {name: LAMPPOST_KV_REDIS_MODE, value: {{ quote .Values.redis.mode }}}
+- {name: LAMPPOST_KV_REDIS_WAIT, value: {{ quote .Values.redis.wait }}}
 {{- if .Values.tlsSecret }}
 - {name: LAMPPOST_KV_TLS_CERT, value: /etc/lamppost/tls/node-$(LAMPPOST_KV_ID).crt}
 - {name: LAMPPOST_KV_TLS_KEY, value: /etc/lamppost/tls/node-$(LAMPPOST_KV_ID).key}

@@ -10,7 +10,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
-  # A pod without data waits for the others, so no pod may wait for its turn.
+  # A pod waits for the others if it has no data, or if they may have newer data. So no pod may wait for its turn.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -46,7 +46,6 @@ spec:
             {{- include "lamppost.nodeEnv" . | nindent 12 }}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: LAMPPOST_KV_REDIS_PORT, value: "6379"}
             - {name: LAMPPOST_KV_METRICS_PORT, value: "9100"}
             - {name: LAMPPOST_KV_METRICS_LISTEN, value: $(POD_IP)}
           ports:
@@ -107,7 +106,7 @@ data:
   join.sh: |
     {{- .Files.Get "files/join.sh" | nindent 4 }}
 ---
-# Gives each pod a stable name. The members must reach a pod to fill it, so the name resolves before the pod is ready.
+# Gives each pod a stable name. A pod is ready only after the members have reached it, so the name resolves before that.
 apiVersion: v1
 kind: Service
 metadata:
@@ -122,7 +121,8 @@ spec:
   ports:
     - {name: api, port: 8000, targetPort: api}
 ---
-# Leads clients to a ready pod. All connections of a client go to the same pod, so that it reads its own writes.
+# Leads clients to a ready pod. Redis clients can use any pod while there is a primary. The affinity lets a client read
+# its own writes otherwise: over gRPC, during a cut, and with independent nodes.
 apiVersion: v1
 kind: Service
 metadata:
