@@ -144,6 +144,7 @@ Mappings:
             settings+=(REDIS_PORT=6379 ACCESS_FILE=/etc/lamppost/access INSECURE=true)
           fi
           printf 'LAMPPOST_KV_%s\n' "${settings[@]}" >"/etc/lamppost/kv-$NODE_ID.env"
+          # With a Redis port, this waits up to 30 seconds for the other nodes.
           systemctl enable --now "lamppost-kv@$NODE_ID"
         }
 
@@ -188,7 +189,7 @@ Resources:
       IpProtocol: tcp
       FromPort: 8000
       ToPort: 8002
-      Description: replication
+      Description: replication, and Redis connections that a replica passes on to the primary
   FunctionsFromWithin:
     Type: AWS::EC2::SecurityGroupIngress
     Condition: HasFunctions
@@ -322,7 +323,7 @@ Outputs:
         - " status"
   Redis:
     Condition: HasRedis
-    Description: Asks for the password; every node serves this port
+    Description: Asks for the password; the nodes act as one Redis, so clients or a balancer can use any of them
     Value: !Sub redis-cli -h ${InterfaceA.PrimaryPrivateIpAddress} --askpass GET x
   Call:
     Condition: HasFunctions

@@ -151,6 +151,9 @@ class Ec2Test(unittest.TestCase):
         self.assertIn("hybrid", instances["NodeA"].run("lamppost status"))
         self.assertEqual(client.run(f"echo {PASSWORD} | {stack.output('Redis')}").split()[-1], "10")
         self.assertIn("NOAUTH", client.ask(f"redis-cli -h {instances['NodeA'].address} GET x"))
+        counts = [each.run(f"REDISCLI_AUTH={PASSWORD} redis-cli INCR x").strip() for each in instances.values()]
+        self.assertEqual(counts, ["11", "12"])
+        self.assertIn("lamppost_in_sync:A,B", client.run(f"REDISCLI_AUTH={PASSWORD} redis-cli INFO replication"))
 
     def test_package_with_a_wrong_checksum_is_not_installed(self):
         stack = Stack(PackageSha256="0" * 64)
