@@ -3,7 +3,7 @@
 #
 # usage: ./run demo [--keep]
 # Installs missing packages, builds, starts nodes A, B and C on loopback (ports 8000 to 8002, or the next free
-# ones), runs six scenarios, one with a function server and one with redis-cli, checks every result, and stops all
+# ones), runs nine scenarios, one with a function server and two with redis-cli, checks every result, and stops all
 # processes. With --keep it leaves three empty nodes running, and shows how to use them, first in a browser. Logs, data
 # and drawings are in demo-out/. Exit status 0: every result was as promised.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"

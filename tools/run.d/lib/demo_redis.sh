@@ -1,5 +1,5 @@
-# The scenario of the demo with the Redis protocol. It has two nodes of its own, because --redis-port selects the hybrid
-# clock. Sourced after demo_cluster.sh; uses scene, tell, act, see and show_equal_hashes of demo.sh.
+# The scenarios of the demo with the Redis protocol. They have two nodes of their own, because --redis-port selects the
+# hybrid clock. Sourced after demo_cluster.sh; uses scene, tell, act, see and show_equal_hashes of demo.sh.
 # shellcheck shell=bash
 
 declare -A REDIS_PORT
@@ -17,6 +17,15 @@ redis() {
   see "node $node: $reply"
 }
 
+has_in_sync() { [[ $(ask "$1" status -o json) == *"\"in_sync\":[$2]"* ]]; }
+
+# Waits until both nodes are in sync, and shows their primary.
+show_primary() {
+  local node
+  for node in "${NODES[@]}"; do wait_until 30 "node $node to be in sync" has_in_sync "$node" '"X","Y"'; done
+  see "both nodes are in sync; the primary is $(status_field X primary)"
+}
+
 start_redis_nodes() {
   local node
   PORT[X]=$(free_port_from $((PORT[D] + 1)))
@@ -28,24 +37,47 @@ start_redis_nodes() {
     act "lamppost-kv --id $node --port ${PORT[$node]} --peers $(peers_of "$node") --redis-port ${REDIS_PORT[$node]} --enable-faults"
     start "$node" --redis-port "${REDIS_PORT[$node]}"
   done
-  for node in "${NODES[@]}"; do wait_until 15 "node $node to start" redis_answers "$node" '(nil)' GET visits; done
+  show_primary
 }
 
 scenario_redis() {
   local node NODES=(X Y)
-  scene 'H. Redis clients at two nodes: a cut, increments on both sides, a logout against a renewal'
+  scene 'H. Redis clients at two nodes see one Redis, and lose nothing when its primary is killed'
   if ! command -v redis-cli >/dev/null; then
     echo 'SKIPPED the scenario with Redis: redis-cli is not installed'
     return 0
   fi
   start_redis_nodes
-  redis X OK SET visits 10
-  redis X OK SET session:4f1c alice EX 1800
-  wait_until 10 'the session at node Y' redis_answers Y '"alice"' GET session:4f1c
-  redis Y '"alice"' GET session:4f1c
+  scenario_failover
+  scenario_redis_cut
+  for node in "${NODES[@]}"; do end "$node" TERM; done
+}
 
+scenario_failover() {
+  local primary replica
+  primary=$(status_field X primary)
+  replica=$(tr XY YX <<<"$primary")
+  redis "$replica" OK SET lock bob NX EX 600
+  redis "$primary" '(nil)' SET lock carol NX EX 600
+  redis "$primary" OK SET visits 10
+  act "kill -9 $primary"
+  end "$primary" KILL
+  wait_until 30 "node $replica to take over" has_in_sync "$replica" "\"$replica\""
+  redis "$replica" '"10"' GET visits
+  redis "$replica" OK SET session:4f1c alice EX 1800
+  act "$primary starts again with its old data"
+  start "$primary" --redis-port "${REDIS_PORT[$primary]}"
+  show_primary
+  redis "$primary" '"alice"' GET session:4f1c
+}
+
+scenario_redis_cut() {
+  local node
+  scene 'I. A cut between them: increments on both sides, a logout against a renewal'
   act "lamppost --node $(url X) fault cut X Y"
   ask X fault cut X Y >/dev/null
+  for node in "${NODES[@]}"; do wait_until 30 "node $node to go on alone" has_in_sync "$node" "\"$node\""; done
+  see 'each node is its own primary now'
   tell 'Both nodes count visits. Alice logs out at X; then Y, which does not know that, renews her session.'
   redis X '(integer) 11' INCR visits
   redis Y '(integer) 15' INCRBY visits 5
@@ -54,12 +86,11 @@ scenario_redis() {
 
   act "lamppost --node $(url X) fault clear"
   ask X fault clear >/dev/null
-  for node in "${NODES[@]}"; do wait_until 30 "the sum at node $node" redis_answers "$node" '"16"' GET visits; done
+  show_primary
   show_equal_hashes
   for node in "${NODES[@]}"; do
     redis "$node" '"16"' GET visits
     redis "$node" '(nil)' GET session:4f1c
   done
   tell 'Every increment counts, and the renewal has not undone the logout. A renewal with SET would have: docs/redis.md'
-  for node in "${NODES[@]}"; do end "$node" TERM; done
 }
