@@ -119,7 +119,8 @@ spec:
   selector:
     {{- include "lamppost.selector" $kv | nindent 4 }}
   ports:
-    - {name: api, port: 8000, targetPort: api}
+    # Tells a service mesh not to expect only gRPC: replicas also pass Redis connections on to this port.
+    - {name: api, port: 8000, targetPort: api, appProtocol: tcp}
 ---
 # Leads clients to a ready pod. Redis clients can use any pod while there is a primary. The affinity lets a client read
 # its own writes otherwise: over gRPC, during a cut, and with independent nodes.
