@@ -39,6 +39,7 @@ int RunVerb(Context* context) {
                                             {Verb::kImport, RunImport},
                                             {Verb::kRescue, RunRescue},
                                             {Verb::kMember, RunMember},
+                                            {Verb::kHandOver, RunHandOver},
                                             {Verb::kWatch, RunWatch},
                                             {Verb::kCall, RunCall},
                                             {Verb::kFunctions, RunFunctions},

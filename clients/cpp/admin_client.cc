@@ -30,6 +30,9 @@ absl::Status Check(const v1::AddMemberRequest& request) {
 absl::Status Check(const v1::RemoveMemberRequest& request) {
   return CheckText("the node id", request.node_id(), reasons::kNodeIdInvalid);
 }
+absl::Status Check(const v1::HandOverRequest& request) {
+  return CheckText("the node id", request.node_id(), reasons::kNodeIdInvalid);
+}
 absl::Status Check(const v1::ListConflictsRequest& request) {
   absl::Status status = CheckKey(request.key());
   if (status.ok()) status = CheckText("the prefix", request.prefix(), reasons::kConflictScopeInvalid);
@@ -118,6 +121,12 @@ Result<v1::RemoveMemberResponse> AdminClient::RemoveMember(absl::string_view nod
   request.set_node_id(std::string(node_id));
   request.set_force(force == Force::kYes);
   return Run("RemoveMember", CallKind::kRepeatableWrite, &AdminStub::RemoveMember, std::move(request), call);
+}
+
+Result<v1::HandOverResponse> AdminClient::HandOver(absl::string_view node_id, const CallOptions& call) {
+  v1::HandOverRequest request;
+  request.set_node_id(std::string(node_id));
+  return Run("HandOver", CallKind::kSingleWrite, &AdminStub::HandOver, std::move(request), call);
 }
 
 Result<v1::ListConflictsResponse> AdminClient::ListConflicts(v1::ListConflictsRequest request,

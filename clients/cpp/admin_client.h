@@ -44,6 +44,9 @@ class AdminClient {
   // Succeeds if the member is already removed.
   Result<v1::RemoveMemberResponse> RemoveMember(absl::string_view node_id, Force force,
                                                 const CallOptions& call = {});
+  // Asks the primary of the Redis port to hand over, so use a client with that single node. Returns when the
+  // hand-over has begun.
+  Result<v1::HandOverResponse> HandOver(absl::string_view node_id, const CallOptions& call = {});
   // Returns one page. Overwrites the request's clock.
   Result<v1::ListConflictsResponse> ListConflicts(v1::ListConflictsRequest request,
                                                   const CallOptions& call = {});

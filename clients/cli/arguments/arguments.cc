@@ -49,6 +49,10 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
       "Remove the node even if it is responding; writes that it has not replicated yet are lost");
   remove->final_callback([arguments] { arguments->action = MemberAction::kRemove; });
   remove->footer("To bring the node back, empty its data directory and use 'member add'.");
+
+  CLI::App* hand_over = app->add_subcommand("hand-over", "Make a node the primary of the Redis port");
+  hand_over->add_option("NODE", arguments->node_id, "The --id of a node that is in sync")->required();
+  hand_over->footer("No write is lost, but all Redis connections close.");
 }
 
 void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments) {
@@ -670,6 +674,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
                                                                        {"import", Verb::kImport},
                                                                        {"watch", Verb::kWatch},
                                                                        {"member", Verb::kMember},
+                                                                       {"hand-over", Verb::kHandOver},
                                                                        {"call", Verb::kCall},
                                                                        {"functions", Verb::kFunctions},
                                                                        {"calls", Verb::kCalls},

@@ -25,7 +25,7 @@ class App;
 
 namespace lamppost::cli {
 
-// Arguments of the member commands.
+// Arguments of the member commands and of hand-over.
 
 enum class MemberAction { kList, kAdd, kRemove };
 // Whether to ask the user for confirmation.
@@ -34,7 +34,7 @@ enum class Confirmation { kNeeded, kGiven };
 struct MemberArguments {
   MemberAction action = MemberAction::kList;
   std::string address;  // For kAdd.
-  std::string node_id;  // For kAdd (optional) and kRemove.
+  std::string node_id;  // For kAdd (optional), kRemove and hand-over.
   Confirmation confirmation = Confirmation::kNeeded;
   client::Force force = client::Force::kNo;
 };
@@ -116,6 +116,7 @@ enum class Verb {
   kDump,
   kImport,
   kMember,
+  kHandOver,
   kWatch,
   kCall,
   kFunctions,
@@ -189,7 +190,7 @@ struct Arguments {
   MapArguments map;                  // For map and set.
   std::optional<std::string> field;  // For explain and conflicts resolve. Unset: all fields.
 
-  MemberArguments member;  // For member.
+  MemberArguments member;  // For member and hand-over.
   // For watch: the meaning of `prefix`. With kConflicts it is a key.
   WatchScope watch_scope = WatchScope::kPrefix;
   WatchStart watch_start = WatchStart::kNow;  // For watch.

@@ -1,9 +1,10 @@
-// The status and member commands.
+// The status, member and hand-over commands.
 #include "clients/cli/cluster/cluster_commands.h"
 
 #include <algorithm>
 #include <cstdlib>
 #include <istream>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -19,6 +20,8 @@
 #include "clients/cli/io/text_output.h"
 #include "services/clock/clock.h"
 #include "services/common/byte_size.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::cli {
 namespace {
@@ -195,6 +198,22 @@ Cell NodeState(const kv::v1::StatusResponse& status) {
   return Cell(Printable(status.state()), status.state() == "serving" ? Style::kGood : Style::kBad);
 }
 
+// "primary A, epoch 3, in sync A,B", "no primary, epoch 3, in sync A,B" or "independent".
+Cell RedisSummary(const kv::v1::StatusResponse& status) {
+  const kv::v1::RedisStatus& redis = status.redis();
+  if (!redis.other_mode_members().empty()) {
+    return Cell(Printable(absl::StrCat("independent; the mode differs at ",
+                                       absl::StrJoin(redis.other_mode_members(), ","))),
+                Style::kBad);
+  }
+  if (redis.mode() != "primary") return Printable(redis.mode());
+  std::string text = redis.primary().empty() ? "no primary" : absl::StrCat("primary ", redis.primary());
+  if (!redis.in_sync().empty())
+    absl::StrAppend(&text, ", epoch ", redis.epoch(), ", in sync ", absl::StrJoin(redis.in_sync(), ","));
+  const Style style = redis.in_sync_size() > status.peers_size() ? Style::kGood : Style::kBusy;
+  return Cell(Printable(text), redis.primary().empty() ? Style::kBad : style);
+}
+
 // Returns why a node in this state rejects reads, or an empty text.
 absl::string_view WhyUnready(absl::string_view state) {
   if (state == "deciding") return "the node is starting and waits for its peers";
@@ -227,6 +246,8 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   table.Add({Title("node"), absl::StrCat(Printable(status.node_id()), " at ", address)});
   table.Add({Title("state"), NodeState(status)});
   table.Add({Title("health"), HealthSummary(status)});
+  if (status.has_redis()) table.Add({Title("redis"), RedisSummary(status)});
+  if (!status.redis().detail().empty()) table.Add({Title("last change"), Printable(status.redis().detail())});
   table.Add({Title("incarnation"), Incarnation(Printable(status.node_id()), status.incarnation())});
   table.Add({Title("clock"), ClockText(status)});
   table.Add({Title("version vector"), Printable(VersionVector(status.version_vector()))});
@@ -267,6 +288,7 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
              Title("KEYS"), Title("TOMBSTONES"), Title("SIZE"), Title("HASH"), Title("STABLE"),
              Title("ADDRESS")});
   std::string notes;
+  std::map<std::string, std::vector<std::string>> redis_views;  // With the nodes that share each.
   for (const NodeStatus& node : nodes) {
     if (!node.result.ok()) {
       table.Add({"?", Cell("no answer", Style::kBad), HealthWord(kv::v1::HEALTH_UNREACHABLE), "-", "-", "-",
@@ -275,6 +297,7 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
       continue;
     }
     const kv::v1::StatusResponse& status = node.result.response;
+    if (status.has_redis()) redis_views[RedisSummary(status).text].push_back(Printable(status.node_id()));
     if (!status.damage().empty() || !status.set_aside().empty())
       absl::StrAppend(&notes, node.address, ": has a damaged store; see the status of this node alone\n");
     if (status.disk_nearly_full())
@@ -285,6 +308,8 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
                RoundedByteSize(status.store_bytes()), Printable(status.content_hash().substr(0, kHashDigits)),
                absl::StrCat(status.stable()), node.address});
   }
+  for (const auto& [view, node_ids] : redis_views)
+    absl::StrAppend(&notes, "Redis at ", absl::StrJoin(node_ids, ","), ": ", view, "\n");
   return absl::StrCat(table.Render(colour), notes);
 }
 
@@ -411,6 +436,52 @@ std::string FormatAdded(const client::Result<kv::v1::AddMemberResponse>& result,
 std::string FormatRemoved(const std::string& node_id, OutputFormat format) {
   if (format == OutputFormat::kRaw) return absl::StrCat(Printable(node_id), "\n");
   return absl::StrCat("OK ", Printable(node_id), " is removed\n");
+}
+
+// The hand-over command.
+namespace {
+
+// Asks the former primary, which is the last one to know.
+int AwaitPrimary(Context* context, const DirectoryEntry& former, const std::string& node_id) {
+  constexpr int64_t kPollMs = 50;
+  const auto client = context->MakeClientOf(former.address, 1);
+  std::string why = absl::StrCat(former.node_id, " does not answer");
+  while (context->RemainingMs().value_or(INT64_MAX) > kPollMs) {
+    const StatusResult result = client->Status({context->RemainingMs()});
+    const kv::v1::RedisStatus& redis = result.response.redis();
+    if (redis.primary() == node_id) {
+      const bool is_raw = context->arguments().format == OutputFormat::kRaw;
+      return context->Print(
+          result.response,
+          is_raw ? Printable(node_id) + "\n" : absl::StrCat("OK ", RedisSummary(result.response).text, "\n"));
+    }
+    if (result.ok()) why = absl::StrCat(former.node_id, " reports: ", redis.detail());
+    absl::SleepFor(absl::Milliseconds(kPollMs));
+  }
+  return context->Report(
+      Failure{MakeError(absl::StatusCode::kDeadlineExceeded, reasons::kNotPrimary,
+                        absl::StrCat(node_id, " is not the primary yet; ", why, "; check 'lamppost status'")),
+              client::Outcome::kUnknown});
+}
+
+}  // namespace
+
+int RunHandOver(Context* context) {
+  const std::string& node_id = context->arguments().member.node_id;
+  const absl::StatusOr<Directory> directory = Directory::Fetch(context);
+  if (!directory.ok()) return context->Report(directory.status());
+  if (const auto successor = directory->Find(node_id); !successor.ok())
+    return context->Report(successor.status());
+  const StatusResult status = context->MakeClient()->Status({context->RemainingMs()});
+  if (!status.ok()) return context->Report(FailureOf(status));
+  // Without a primary, the answering node gives the reason.
+  const std::string& primary = status.response.redis().primary();
+  const absl::StatusOr<DirectoryEntry> asked =
+      directory->Find(primary.empty() ? status.response.node_id() : primary);
+  if (!asked.ok()) return context->Report(asked.status());
+  const auto result = context->MakeAdminClientOf(asked->address)->HandOver(node_id, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  return AwaitPrimary(context, *asked, node_id);
 }
 
 }  // namespace lamppost::cli

@@ -8,6 +8,7 @@ class Context;
 
 int RunStatus(Context* context);
 int RunMember(Context* context);
+int RunHandOver(Context* context);
 int RunFaultLink(Context* context);
 int RunSnapshot(Context* context);
 int RunRescue(Context* context);

@@ -1,6 +1,7 @@
 // The conflicts and explain commands.
 #include "clients/cli/keys/conflict_commands.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 
@@ -152,6 +153,15 @@ namespace {
 using kv::v1::Conflict;
 using kv::v1::DetailedVersion;
 
+bool IsUndo(const Conflict& conflict) {
+  return conflict.decided_by() == kv::v1::CONFLICT_RULE_UNDO;
+}
+
+// An undo has no winner if the key had no version before.
+bool HasWinner(const Conflict& conflict) {
+  return !IsUndo(conflict) || FromProto(conflict.winner().version()) != FromProto(conflict.loser().version());
+}
+
 // Describes one side of a conflict. The value of a field follows the field's name, as in a=1.
 std::string ValueText(const Conflict& conflict, const DetailedVersion& version) {
   if (version.replaces_expired()) return "(expired)";
@@ -159,10 +169,19 @@ std::string ValueText(const Conflict& conflict, const DetailedVersion& version) 
   return Printable(conflict.has_field() ? absl::StrCat(conflict.field(), "=", value) : value);
 }
 
+std::string WinnerVersionText(const Conflict& conflict) {
+  return HasWinner(conflict) ? ReadableVersion(conflict.winner().version()) : "-";
+}
+
+std::string WinnerValueText(const Conflict& conflict) {
+  return HasWinner(conflict) ? ValueText(conflict, conflict.winner()) : "(no value)";
+}
+
 // Describes up to which counter the writer of `version` knew the writes of the other version's node. This
 // shows why the two versions are concurrent.
 std::string KnownWritesText(const Conflict& conflict, const DetailedVersion& version,
                             const DetailedVersion& other) {
+  if (IsUndo(conflict)) return "";
   const bool is_amended = conflict.has_field() || version.merged() || version.expiry_changes_size() > 0;
   if (is_amended && version.causal_context().empty()) return "";  // The ledger has not kept the context.
   const Origin author = FromProto(other.version()).origin;
@@ -242,8 +261,8 @@ std::string FormatConflict(const Conflict& conflict, OutputFormat format, Colour
   const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
   return absl::StrCat(
       Printable(conflict.key()), "  ", ReadableVersion(conflict.loser().version()), " ",
-      ValueText(conflict, conflict.loser()), "  lost to  ", ReadableVersion(conflict.winner().version()), " ",
-      ValueText(conflict, conflict.winner()), "  ",
+      ValueText(conflict, conflict.loser()), IsUndo(conflict) ? "  undone, back to  " : "  lost to  ",
+      HasWinner(conflict) ? WinnerVersionText(conflict) + " " : "", WinnerValueText(conflict), "  ",
       Styled(EnumWord(conflict.resolution()), is_open ? Style::kBusy : Style::kGood, colour), "\n");
 }
 
@@ -260,8 +279,8 @@ std::string FormatConflicts(const kv::v1::ListConflictsResponse& ledger, OutputF
   for (const Conflict& conflict : ledger.conflicts()) {
     const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
     table.Add({Printable(conflict.key()), ReadableVersion(conflict.loser().version()),
-               ValueText(conflict, conflict.loser()), ReadableVersion(conflict.winner().version()),
-               ValueText(conflict, conflict.winner()), EnumWord(conflict.decided_by()),
+               ValueText(conflict, conflict.loser()), WinnerVersionText(conflict), WinnerValueText(conflict),
+               EnumWord(conflict.decided_by()),
                Cell(EnumWord(conflict.resolution()), is_open ? Style::kBusy : Style::kPlain)});
   }
   return absl::StrCat(table.Render(colour), DroppedText(ledger.dropped()));
@@ -272,10 +291,11 @@ std::string DescribeConflicts(const kv::v1::ListConflictsResponse& ledger, Colou
   for (const Conflict& conflict : ledger.conflicts()) {
     const bool is_open = conflict.resolution() == kv::v1::CONFLICT_RESOLUTION_OPEN;
     TextTable sides;
-    sides.Add({"  lost", ReadableVersion(conflict.loser().version()), ValueText(conflict, conflict.loser()),
+    sides.Add({IsUndo(conflict) ? "  undone" : "  lost", ReadableVersion(conflict.loser().version()),
+               ValueText(conflict, conflict.loser()),
                KnownWritesText(conflict, conflict.loser(), conflict.winner())});
-    sides.Add({"  won", ReadableVersion(conflict.winner().version()), ValueText(conflict, conflict.winner()),
-               KnownWritesText(conflict, conflict.winner(), conflict.loser())});
+    sides.Add({IsUndo(conflict) ? "  restored" : "  won", WinnerVersionText(conflict),
+               WinnerValueText(conflict), KnownWritesText(conflict, conflict.winner(), conflict.loser())});
     absl::StrAppend(&text, text.empty() ? "" : "\n", Styled(Printable(conflict.key()), Style::kBold, colour),
                     "  found ", TimeText(conflict.found_at()), ", ",
                     Styled(is_open ? "open" : absl::StrCat("resolved: ", EnumWord(conflict.resolution())),
@@ -357,7 +377,9 @@ std::string ArrivalText(const kv::v1::Arrival& arrival) {
 std::string WonText(const ExplainResponse& response) {
   size_t losers = 0;
   for (const kv::v1::Conflict& rival : response.rivals()) {
-    if (FromProto(rival.winner().version()) == FromProto(response.current().version())) ++losers;
+    if (FromProto(rival.winner().version()) != FromProto(response.current().version())) continue;
+    if (IsUndo(rival)) return "because a later write was undone";
+    ++losers;
   }
   if (losers == 0) return "without conflict";
   return absl::StrCat("over ", losers, losers == 1 ? " concurrent write" : " concurrent writes");
@@ -452,10 +474,10 @@ std::string FormatExplanation(const client::Result<ExplainResponse>& result, Out
     table.Add({"  rival", std::string(absl::StripSuffix(line, "\n"))});
   }
   if (response.has_more_rivals()) table.Add({"  rival", "… and more: lamppost conflicts"});
-  return absl::StrCat(
-      Styled(Headline(response), Style::kBold, colour), "\n",
-      response.has_current() ? "" : "  never written, or deleted and its tombstone collected\n",
-      table.Render(colour, kAnyWidth));
+  const bool is_explained = response.has_current() || std::ranges::any_of(response.rivals(), IsUndo);
+  return absl::StrCat(Styled(Headline(response), Style::kBold, colour), "\n",
+                      is_explained ? "" : "  never written, or deleted and its tombstone collected\n",
+                      table.Render(colour, kAnyWidth));
 }
 
 }  // namespace lamppost::cli
