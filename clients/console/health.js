@@ -200,6 +200,24 @@ function findBacklogs(state) {
   });
 }
 
+function findRedisTrouble(state) {
+  const nodes = answering(state).filter(({ status }) => status.redis);
+  const mixed = nodes.filter(({ status }) => status.redis.otherModeMembers?.length > 0);
+  const waiting = nodes.filter(({ status }) => status.redis.mode === 'primary' && !status.redis.primary);
+  return [
+    mixed.length > 0 && {
+      tone: 'warning',
+      what: 'The members have different Redis modes, so each node runs the commands of its own clients.',
+      advice: 'Give all of them --redis-port and the same --redis-mode.',
+    },
+    waiting.length > 0 && {
+      tone: 'warning',
+      what: `${isOrAre(waiting)} without a primary, so Redis clients wait.`,
+      advice: 'If this lasts, start the other members, or see --redis-wait.',
+    },
+  ];
+}
+
 function findWrongClocks(state) {
   const ms = Math.max(0, ...answering(state).map(({ status }) => clockOffsetMsOf(status)));
   return (
@@ -237,6 +255,7 @@ export function judgeHealth(state) {
     findDivergence,
     findFullDisks,
     findBacklogs,
+    findRedisTrouble,
     findWrongClocks,
     findLeadingClocks,
   ]

@@ -3,7 +3,7 @@ import { chart } from './chart.js';
 import { badge, card, chip, hint, make, table, tintOf } from './elements.js';
 import { healthOfMember, judgeHealth, lagMsOf, membersOf, toneOf } from './health.js';
 import { MoreNumbers } from './operations.js';
-import { answering, bytesOf, durationOf, listOf, numberOf, stateName, timeOf } from './state.js';
+import { answering, bytesOf, describeRedis, durationOf, listOf, numberOf, stateName, timeOf } from './state.js';
 
 const INTERVAL_MS = 2500;
 const SAMPLES_MAX = 180;
@@ -124,6 +124,7 @@ export class OverviewView {
 
   #members() {
     const { state } = this.#page;
+    const hasRedis = answering(state).some(({ status }) => status.redis);
     const memberRow = (node) => {
       const { word, detail } = healthOfMember(state, node);
       const status = !node.error && node.status;
@@ -133,6 +134,7 @@ export class OverviewView {
         { id: `member-${node.id}` },
         make('th', { scope: 'row' }, chip(state, node.id), ' ', make('small', {}, node.address)),
         make('td', {}, badge(toneOf(word), word), ' ', make('small', {}, detail)),
+        hasRedis && make('td', { class: 'small' }, (status && describeRedis(status)) || '–'),
         make('td', { class: 'number' }, durationOf(lagMsOf(state, node))),
         fact(numberOf(status.keys)),
         fact(bytesOf(status.storeBytes)),
@@ -141,7 +143,7 @@ export class OverviewView {
         fact(status.version),
       );
     };
-    const headings = ['Node', 'State', 'Lag', 'Keys', 'Size', 'Disk free', 'Up for', 'Version'];
+    const headings = ['Node', 'State', ...(hasRedis ? ['Redis'] : []), 'Lag', 'Keys', 'Size', 'Disk free', 'Up for', 'Version'];
     return card(
       'Members',
       table('members', headings, membersOf(state).map(memberRow)),

@@ -192,6 +192,16 @@ export function describeAgreement(state) {
   return `${start} differ${parts.length > 0 ? ': ' : ''}${parts.slice(0, 3).join('; ')}${parts.length > 3 ? '; …' : '.'}`;
 }
 
+// Says where the commands of the node's Redis clients run. Undefined without a Redis port.
+export function describeRedis({ redis }) {
+  if (!redis) return undefined;
+  const { mode, primary, epoch = 0, inSync = [], otherModeMembers = [] } = redis;
+  if (otherModeMembers.length > 0) return `independent; the mode differs at ${listOf(otherModeMembers)}`;
+  if (mode !== 'primary') return mode;
+  const start = primary ? `primary ${primary}` : 'no primary';
+  return inSync.length > 0 ? `${start}, epoch ${epoch}, in sync ${listOf(inSync)}` : start;
+}
+
 // Distinguishes the entries of the conflict ledger. Several fields can lose with the same version.
 export const identityOf = ({ key, field, loser }) => JSON.stringify([key, field, loser.version]);
 
@@ -210,7 +220,7 @@ export function reasonOf({ winner, loser, decidedBy }) {
     CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
     CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${hasFields(loser.value) ? 'changes of fields' : 'increments and renewals'}, even those with a higher version`,
     CONFLICT_RULE_GENERATION: 'its node saw the value expire, and has then started the key again',
-    CONFLICT_RULE_UNDO: 'a former primary undid this write, which it had not acknowledged',
+    CONFLICT_RULE_UNDO: 'a former primary undid the later write, which it had not acknowledged',
     CONFLICT_RULE_TYPE: 'a map wins over a set, and both win over a counter',
   }[decidedBy];
 }
@@ -218,6 +228,10 @@ export function reasonOf({ winner, loser, decidedBy }) {
 export function describeConflict(conflict, unixMs) {
   const { key, field, winner, loser } = conflict;
   const side = (write) => `${outcomeOf(write)} (${versionOf(write.version, unixMs)})`;
+  if (conflict.decidedBy === 'CONFLICT_RULE_UNDO') {
+    const before = winner.value ? side(winner) : 'no value';
+    return `${shortened(key, 80)}: a former primary undid ${side(loser)}, which it had not acknowledged; back to ${before}.`;
+  }
   const place = field === undefined ? '' : `, field ${shortened(field, 80)}`;
   return `${shortened(key, 80)}${place}: ${side(winner)} won over ${side(loser)}, because ${reasonOf(conflict)}.`;
 }
