@@ -45,6 +45,22 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
+      - alert: LamppostNoInSyncReplica
+        expr: >-
+          lamppost_kv_redis_primary == 1
+          and on (job, instance) sum by (job, instance) (lamppost_kv_redis_in_sync) < 2
+          and on (job, instance) count by (job, instance) (lamppost_kv_redis_in_sync) > 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the primary {{ $labels.instance }} has no in-sync replica, so only it has its new writes"
+      - alert: LamppostPrimariesMet
+        expr: increase(lamppost_kv_redis_primaries_met_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has met another primary after a cut, and their writes have merged"
       - alert: LamppostClocksDiffer
         expr: abs(lamppost_kv_peer_clock_offset_seconds) > 1
         for: 5m

@@ -102,6 +102,48 @@ tests:
       - {series: 'lamppost_kv_peer_lag_seconds{job="lamppost-kv", instance="a:1", peer="C"}', values: "59x20"}
     alert_rule_test:
       - {eval_time: 10m, alertname: LamppostPeerBehind, exp_alerts: []}
+  - name: LamppostNoInSyncReplica fires
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_redis_primary{job="lamppost-kv", instance="a:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="A"}', values: "1x10"}
+      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="B"}', values: "0x10"}
+      - {series: 'lamppost_kv_redis_primary{job="lamppost-kv", instance="b:1"}', values: "0x10"}
+      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="b:1", node="A"}', values: "1x10"}
+      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="b:1", node="B"}', values: "0x10"}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: LamppostNoInSyncReplica
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
+            exp_annotations: {summary: "the primary a:1 has no in-sync replica, so only it has its new writes"}
+  - name: LamppostNoInSyncReplica stays quiet
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_redis_primary{job="lamppost-kv", instance="a:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="A"}', values: "1x10"}
+      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="B"}', values: "1x10"}
+      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="a:1", node="C"}', values: "0x10"}
+      - {series: 'lamppost_kv_redis_primary{job="lamppost-kv", instance="single:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="single:1", node="S"}', values: "1x10"}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: LamppostNoInSyncReplica, exp_alerts: []}
+  - name: LamppostPrimariesMet fires
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_redis_primaries_met_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x10"}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: LamppostPrimariesMet
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
+            exp_annotations: {summary: "a:1 has met another primary after a cut, and their writes have merged"}
+  - name: LamppostPrimariesMet stays quiet
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_redis_primaries_met_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x90"}
+    alert_rule_test:
+      - {eval_time: 80m, alertname: LamppostPrimariesMet, exp_alerts: []}
   - name: LamppostClocksDiffer fires
     interval: 1m
     input_series:
