@@ -223,6 +223,18 @@ constexpr Description kAll[] = {
      "A call is rejected as too old while its run is under way."},
     {Mutation::kRecordNotObserved, Part::kFunctions, "record-not-observed",
      "Counters in the records of other servers do not move the clock."},
+
+    {Mutation::kNoUndo, Part::kFailover, "no-undo",
+     "A former primary keeps the writes that its successor lacks."},
+    {Mutation::kNoFencing, Part::kFailover, "no-fencing", "Nodes accept the writes of a deposed primary."},
+    {Mutation::kReadsNotHeld, Part::kFailover, "reads-not-held",
+     "The reply to a read does not wait for the writes that it shows."},
+    {Mutation::kNoLease, Part::kFailover, "no-lease",
+     "A primary replies however long its replicas have been silent."},
+    {Mutation::kTimeoutCountsPause, Part::kFailover, "timeout-counts-pause",
+     "A node that wakes from a pause gives up on its peers."},
+    {Mutation::kNoElection, Part::kFailover, "no-election",
+     "A candidate serves without the votes and the writes of the others."},
 };
 
 }  // namespace

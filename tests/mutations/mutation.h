@@ -1,6 +1,6 @@
 // Deliberate bugs. They prove that the simulators' checks can fail.
 //
-// The production sources contain none of them. store.patch and functions.patch insert them into copies of
+// The production sources contain none of them. The patches in this folder insert them into copies of
 // those sources, and the build links the copies into sim_mutated in place of the originals. At most one bug
 // is active at a time.
 //
@@ -132,12 +132,19 @@ enum class Mutation {
   kQueueUnbounded,
   kAgeBeforeJoin,
   kRecordNotObserved,
+
+  kNoUndo,
+  kNoFencing,
+  kReadsNotHeld,
+  kNoLease,
+  kTimeoutCountsPause,
+  kNoElection,
 };
 
 namespace mutation {
 
-// The simulator that has to detect the bug: tests/sim or tests/rpc_sim.
-enum class Part { kStore, kFunctions };
+// The simulator that has to detect the bug: tests/sim, tests/rpc_sim or tests/failover_sim.
+enum class Part { kStore, kFunctions, kFailover };
 
 struct Description {
   Mutation mutation;
@@ -160,7 +167,7 @@ inline void SetActive(Mutation mutation) {
 // libraries with patched sources; a program links exactly one of them.
 bool AreLinked();
 
-// All bugs of both simulators; empty if AreLinked() is false.
+// All bugs of all simulators; empty if AreLinked() is false.
 absl::Span<const Description> All();
 
 // The bug with that name, or nothing.

@@ -1,4 +1,4 @@
-// Checks that a simulator detects its deliberate bugs (tests/mutations/mutation.h). Both simulators use it.
+// Checks that a simulator detects its deliberate bugs (tests/mutations/mutation.h). All simulators use it.
 #ifndef LAMPPOST_TESTS_SIM_CATCH_MUTATIONS_H_
 #define LAMPPOST_TESTS_SIM_CATCH_MUTATIONS_H_
 

@@ -1,4 +1,4 @@
-// Runs many seeds on several threads. Both simulators use it.
+// Runs many seeds on several threads. All simulators use it.
 #ifndef LAMPPOST_TESTS_SIM_SEEDS_H_
 #define LAMPPOST_TESTS_SIM_SEEDS_H_
 

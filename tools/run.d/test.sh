@@ -4,7 +4,7 @@
 # usage: ./run test [--extended | --all]
 # Installs missing packages and runs, also after a failure:
 #   1. the checks of ./run lint
-#   2. the Bazel tests: unit tests, 400 simulated clusters, and the main tests with real processes
+#   2. the Bazel tests: unit tests, 1,000 simulated clusters, and the main tests with real processes
 #   3. ./run demo
 # --extended adds the other steps that CI runs (about 15 minutes more on 2 cores):
 #   4. the Bazel tests tagged extended, such as TLS, snapshots, watches and rarer faults of real processes; the
@@ -16,7 +16,8 @@
 # --all also adds, for releases and large changes (about two hours more on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, health under load, diagrams in a
 #      browser, go-redis, hundreds of fail-overs, and replays of the fuzzing corpus;
-#      ./run soak with 1,000 further seeds
+#      ./run soak with 1,000 further seeds, and
+#      with 10,000 of the fail-over
 #   7. ./run playground, tested in Chromium and Firefox
 #   8. ./run release --all, which runs the Bazel tests with the current libraries and prints a summary of its own;
 #      ./run package again, with identical results; clusters with nodes of both builds
@@ -82,11 +83,12 @@ client_example() {
     "$bin/clients/cli/lamppost" tools/run.d "docs/clients.md#$language"
 }
 
-# The Bazel tests have run the first 400 seeds of clusters, and the first 1,000 of function servers.
+# The Bazel tests have run the first 400 seeds of clusters, 1,000 of function servers and 600 of fail-overs.
 soak_with_sanitizers() {
   ./run soak --sanitize --first 401 --seeds 200
   ./run soak --sanitize --replay 7 --brief >/dev/null
   ./run soak --sanitize --functions --first 1001 --seeds 200
+  ./run soak --sanitize --failover --first 601 --seeds 200
 }
 
 playground() {
@@ -132,6 +134,7 @@ fi
 step demo ./run demo
 if [ "$scope" = --all ]; then
   step soak ./run soak --first 601 --seeds 1000
+  step "soak of the fail-over" ./run soak --failover --seeds 10000
   step "Go example" client_example Go 'go mod init x && go get google.golang.org/grpc@v1.62.1'
   step "Java example" client_example Java 'mvn -q dependency:get -Dartifact=io.grpc:grpc-api:1.71.0'
   step playground playground

@@ -1,0 +1,105 @@
+#include "tests/failover_sim/clients.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "tests/failover_sim/port.h"
+
+namespace lamppost::kv::failover_sim {
+
+Clients::Clients(Cluster* cluster) : cluster_(cluster), run_(&cluster->run) {
+  for (size_t i = 0; i < run_->setup.clients; ++i) {
+    clients_.push_back({.home = run_->random.Percent(70) ? i % run_->setup.nodes : kNoNode,
+                        .read_percent = run_->random.Pick<uint64_t>({10, 30, 30, 100})});
+    Plan(&clients_.back(), PauseUs());
+  }
+  WriteOverGrpc();
+}
+
+void Clients::BeBusy(uint64_t duration_ms) {
+  busy_until_ms_ = std::max(busy_until_ms_, run_->now_ms() + duration_ms);
+  for (Client& client : clients_) {
+    if (client.call == nullptr && !client.is_probe) Plan(&client, PauseUs());
+  }
+}
+
+void Clients::Probe(NodeIndex node, uint64_t limit_ms) {
+  Client* const client = &clients_.emplace_back(Client{.home = node, .is_probe = true});
+  Plan(client, 1000 * run_->random.Between(0, limit_ms / 2));
+  run_->scheduler.AfterMs(limit_ms, [=, this] {
+    run_->Count("check serves");
+    if (!client->is_served)
+      run_->Fail("serves", absl::StrCat(NodeId(node), " has not served for ", limit_ms, " ms"));
+  });
+}
+
+uint64_t Clients::PauseUs() {
+  return run_->random.Below(run_->now_ms() < busy_until_ms_ ? 30'000 : 1'200'000);
+}
+
+void Clients::Plan(Client* client, uint64_t delay_us) {
+  run_->scheduler.After(delay_us, [this, client, turn = ++client->turn] {
+    if (client->turn == turn && !is_stopped_) Send(client);
+  });
+}
+
+void Clients::Send(Client* client) {
+  if (client->connection == nullptr) {
+    const NodeIndex node = client->home == kNoNode ? run_->random.Below(run_->setup.nodes) : client->home;
+    client->connection = ConnectToPort(kNoNode, cluster_->nodes[node].get(), cluster_);
+    if (client->connection == nullptr) return Disconnect(client);
+    client->connection->ends[kOpener].on_closed = [this, client] { Disconnect(client); };
+  }
+  const CallPtr call = client->call = DrawCall(*client);
+  run_->Log("client sends ", ToText(*call), " to ", NodeId(client->connection->ends[kAcceptor].node));
+  const auto on_reply = [this, client, call](std::optional<std::string> reply) {
+    run_->Log("client gets for #", call->id, ": ", reply.value_or("an error"));
+    call->reply = std::move(reply);
+    client->call = nullptr;
+    client->is_served |= call->reply.has_value();
+    if (client->is_probe) return Disconnect(client);
+    Plan(client, PauseUs());
+  };
+  SendCall(client->connection, call, on_reply, cluster_);
+  if (client->is_probe || run_->random.Percent(70)) return;
+  run_->scheduler.AfterMs(run_->random.Between(300, 4000), [this, client, call] {
+    if (client->call == call) Disconnect(client);
+  });
+}
+
+CallPtr Clients::DrawCall(const Client& client) {
+  const CallPtr call = std::make_shared<Call>();
+  call->id = next_id_++;
+  const bool reads = run_->random.Percent(client.read_percent);
+  for (uint64_t i = run_->random.Percent(reads ? 70 : 25) ? run_->random.Between(2, 4) : 1; i > 0; --i) {
+    call->commands.push_back(reads ? Command{.key = run_->random.Pick(kRedisKeys)}
+                                   : DrawCommand(absl::StrCat("v", call->id), &run_->random));
+  }
+  return call;
+}
+
+void Clients::Disconnect(Client* client) {
+  if (client->connection != nullptr)
+    cluster_->network.Close(std::exchange(client->connection, nullptr), kOpener);
+  client->call = nullptr;
+  if (!client->is_probe) return Plan(client, PauseUs());
+  if (!client->is_served) Plan(client, 50'000);
+}
+
+// In runs without promises, the client also writes the strings of the Redis clients.
+void Clients::WriteOverGrpc() {
+  if (is_stopped_) return;
+  run_->scheduler.After(2 * PauseUs(), [this] { WriteOverGrpc(); });
+  Node& node = *cluster_->nodes[run_->random.Below(run_->setup.nodes)];
+  if (!node.is_up()) return;
+  const bool is_shared = !run_->setup.KeepsPromises() && run_->random.Percent(50);
+  const std::string value = absl::StrCat("g", next_id_++);
+  const std::string key = is_shared ? run_->random.Pick({"s0", "s1"}) : value;
+  Proposal proposal;
+  proposal.operations.emplace_back(key, action::Put{{Value::Kind::kText, value}});
+  node.Propose(std::move(proposal), [this, key, is_shared](const absl::StatusOr<WriteResult>& result) {
+    if (result.ok() && !is_shared) grpc_keys_.push_back(key);
+  });
+}
+
+}  // namespace lamppost::kv::failover_sim

@@ -1,0 +1,60 @@
+// The simulated applications: Redis clients, which connect to any node, and a gRPC client.
+//
+// They are busy around the beginning and the end of a fault, and slow in between, which keeps runs short.
+//
+// Not thread-safe.
+#ifndef LAMPPOST_TESTS_FAILOVER_SIM_CLIENTS_H_
+#define LAMPPOST_TESTS_FAILOVER_SIM_CLIENTS_H_
+
+#include <cstdint>
+#include <deque>
+#include <string>
+#include <vector>
+
+#include "tests/failover_sim/command.h"
+#include "tests/failover_sim/network.h"
+#include "tests/failover_sim/node.h"
+
+namespace lamppost::kv::failover_sim {
+
+class Clients {
+ public:
+  explicit Clients(Cluster* cluster);
+
+  void BeBusy(uint64_t duration_ms);
+  // Checks that a new connection to the node gets a write done within the limit.
+  void Probe(NodeIndex node, uint64_t limit_ms);
+  void Stop() { is_stopped_ = true; }
+  // The keys of the gRPC client's acknowledged writes. No other write changes them.
+  const std::vector<std::string>& grpc_keys() const { return grpc_keys_; }
+
+ private:
+  struct Client {
+    NodeIndex home = kNoNode;  // Or any node.
+    uint64_t read_percent = 0;
+    bool is_probe = false;  // It ends with its first reply.
+    bool is_served = false;
+    ConnectionPtr connection = nullptr;
+    CallPtr call = nullptr;  // Without a reply.
+    uint64_t turn = 0;       // Invalidates planned actions.
+  };
+
+  uint64_t PauseUs();
+  void Plan(Client* client, uint64_t delay_us);
+  void Send(Client* client);
+  CallPtr DrawCall(const Client& client);
+  void Disconnect(Client* client);
+  void WriteOverGrpc();
+
+  Cluster* const cluster_;
+  Run* const run_;
+  std::deque<Client> clients_;
+  std::vector<std::string> grpc_keys_;
+  uint64_t next_id_ = 1;
+  uint64_t busy_until_ms_ = 0;
+  bool is_stopped_ = false;
+};
+
+}  // namespace lamppost::kv::failover_sim
+
+#endif  // LAMPPOST_TESTS_FAILOVER_SIM_CLIENTS_H_

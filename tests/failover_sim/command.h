@@ -1,0 +1,74 @@
+// The commands of the simulated Redis clients. Each has two implementations that share no code: one on a
+// Transaction, as in the Redis port, and one on a plain map.
+#ifndef LAMPPOST_TESTS_FAILOVER_SIM_COMMAND_H_
+#define LAMPPOST_TESTS_FAILOVER_SIM_COMMAND_H_
+
+#include <compare>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "services/kv/core/store/transaction.h"
+#include "tests/failover_sim/run.h"
+
+namespace lamppost::kv::failover_sim {
+
+// The first letter is the type: string, number or hash.
+inline constexpr const char* kRedisKeys[] = {"s0", "s1", "s2", "n0", "n1", "h0", "h1"};
+
+struct Command {
+  // kGet also stands for HGETALL, and kRenew for a SET of the present value with a new expiry.
+  enum class Kind { kGet, kSet, kSetNx, kRenew, kExpire, kIncr, kDel, kHset, kHdel };
+
+  Kind kind = Kind::kGet;
+  std::string key;
+  std::string field = {};
+  std::string value = {};
+  uint64_t ttl_ms = 0;  // 0: none.
+};
+
+// One request of a client: a command, or the commands of an EXEC.
+struct Call {
+  uint64_t id = 0;
+  std::vector<Command> commands;
+  std::optional<std::string> reply;  // As the client has received it. Unset after an error, too.
+  uint64_t arrived_ms = 0;           // At the latest node on its way.
+  bool is_stale = false;             // It has waited at a node throughout a hang of more than 3 s.
+
+  bool IsReadOnly() const;
+};
+using CallPtr = std::shared_ptr<Call>;
+
+// value: for SET and HSET.
+Command DrawCommand(const std::string& value, sim::Random* random);
+std::string ToText(const Call& call);
+
+// Returns the reply.
+std::string Execute(const Call& call, Transaction* transaction);
+
+// The data of a single Redis.
+class Model {
+ public:
+  std::string Execute(const Call& call, uint64_t unix_ms);
+  friend auto operator<=>(const Model&, const Model&) = default;
+
+ private:
+  struct Entry {
+    std::map<std::string, std::string> fields;  // A string has one field without a name.
+    uint64_t expires_unix_ms = 0;
+
+    friend auto operator<=>(const Entry&, const Entry&) = default;
+  };
+
+  static std::string Show(const Entry& entry);
+  static void Change(const Command& command, uint64_t unix_ms, Entry* entry);
+
+  std::map<std::string, Entry> entries_;
+};
+
+}  // namespace lamppost::kv::failover_sim
+
+#endif  // LAMPPOST_TESTS_FAILOVER_SIM_COMMAND_H_

@@ -1,0 +1,348 @@
+#include "tests/failover_sim/faults.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace lamppost::kv::failover_sim {
+namespace {
+
+// The limits of promise 7.
+constexpr uint64_t kFailOverMs = 5000;
+constexpr uint64_t kHandOverMs = 1000;
+// Longer than the wait of a node without a primary, and the longest delay before a readmission.
+constexpr uint64_t kSettleMs = 100'000;
+
+}  // namespace
+
+bool Faults::Play() {
+  for (const auto& node : cluster_->nodes) RestartLater(node.get(), run_->random.Below(300));
+  if (!AwaitSettled()) return false;
+  // A node that has never received a write counts as filling during its first catch-up.
+  cluster_->nodes.front()->Propose(
+      {.operations = {{"first", action::Put()}}, .request_id = {}, .session = {}}, [](const auto&) {});
+  Wait(600);
+  const bool is_chaos = run_->setup.weather == Weather::kChaos;
+  for (size_t i = 0; i < run_->setup.faults; ++i) {
+    clients_->BeBusy(200);
+    Wait(run_->random.Pick<uint64_t>({1, 40, 150}));
+    if (i == 0) {
+      for (const auto& node : cluster_->nodes) backups_.push_back(node->disk().Copy());
+    }
+    Strike();
+    if (is_chaos) {
+      Wait(DrawDurationMs() / 2);
+    } else {
+      if (!AwaitSettled()) return false;
+      CheckSteadiness();
+      cluster_->history.CheckComplete(SettledPrimary()->published().version_vector, run_);
+    }
+  }
+  return AwaitSettled();
+}
+
+void Faults::Strike() {
+  struct Kind {
+    const char* name;
+    Begin begin;
+    uint64_t weight;
+    Weather weather;  // Those of kPromised occur in any weather.
+  };
+  static constexpr Kind kKinds[] = {
+      {"kill", &Faults::Kill, 6, Weather::kPromised},
+      {"kill of all nodes", &Faults::KillAll, 2, Weather::kPromised},
+      {"SIGTERM", &Faults::Terminate, 3, Weather::kPromised},
+      {"hand-over", &Faults::HandOver, 2, Weather::kPromised},
+      {"hang", &Faults::Hang, 6, Weather::kPromised},
+      {"hang of the driver", &Faults::StallDriver, 4, Weather::kPromised},
+      {"slow disk", &Faults::SlowDisk, 2, Weather::kPromised},
+      {"full disk", &Faults::FillDisk, 4, Weather::kDisks},
+      {"empty or old disk", &Faults::ReplaceDisk, 4, Weather::kDisks},
+      {"cut", &Faults::Isolate, 5, Weather::kCuts},
+      {"one-way cut", &Faults::CutOneWay, 3, Weather::kCuts},
+      {"cut of one pair", &Faults::CutPair, 4, Weather::kCuts},
+      {"member without the mode", &Faults::LeaveMode, 2, Weather::kCuts},
+  };
+  const Weather weather = run_->setup.weather;
+  std::vector<const Kind*> choices;
+  for (const Kind& kind : kKinds) {
+    if (kind.weather == Weather::kPromised || weather == Weather::kChaos) {
+      choices.insert(choices.end(), kind.weight, &kind);
+    } else if (kind.weather == weather) {
+      choices.insert(choices.end(), 4 * kind.weight, &kind);
+    }
+  }
+  const Kind& kind = *choices[run_->random.Below(choices.size())];
+  Node* victim = cluster_->nodes[run_->random.Below(run_->setup.nodes)].get();
+  if (SettledPrimary() != nullptr && run_->random.Percent(50)) victim = SettledPrimary();
+  bool has_struck = false;
+  const Action strike = [&] {
+    has_struck = true;
+    run_->Log("FAULT ", kind.name, " at ", NodeId(victim->index()));
+    run_->Count(absl::StrCat("fault ", kind.name));
+    const uint64_t duration_ms = (this->*kind.begin)(victim);
+    ends_ms_ = std::max(ends_ms_, run_->now_ms() + duration_ms);
+    run_->scheduler.AfterMs(duration_ms, [this] { clients_->BeBusy(100); });
+  };
+  if (run_->random.Percent(60)) {
+    victim->SetTrap(run_->random.Pick({Moment::kBeforeCommit, Moment::kBeforeSend, Moment::kAfterSend}),
+                    strike);
+    Wait(50);
+    victim->SetTrap({}, nullptr);
+  }
+  if (!has_struck) strike();
+}
+
+void Faults::Wait(uint64_t duration_ms) {
+  run_->scheduler.RunUntil(run_->scheduler.now_us() + 1000 * duration_ms);
+}
+
+// A primary whose fault has just ended may not know yet that it is deposed, but then the others disagree.
+Node* Faults::SettledPrimary() const {
+  const Epoch& epoch = cluster_->nodes.front()->published().stance.epoch;
+  for (const auto& node : cluster_->nodes) {
+    const Stance& stance = node->published().stance;
+    const bool is_primary = NodeId(node->index()) == epoch.primary.node_id;
+    if (!stance.is_in_sync || stance.epoch != epoch || stance.leader != epoch.primary || stance.is_stopping ||
+        node->published().route.kind != (is_primary ? Route::Kind::kExecute : Route::Kind::kTunnel) ||
+        stance.role == Role::kRelayed || stance.fitness != Fitness::kFit)
+      return nullptr;
+  }
+  return cluster_->nodes[NodeOf(epoch.primary.node_id)].get();
+}
+
+// The nodes need a moment to notice a fault that has just ended.
+bool Faults::AwaitSettled() {
+  const uint64_t notice_ms = 200 + 4 * (run_->setup.delay_max_us + run_->setup.commit_max_us) / 1000;
+  Wait(ends_ms_ - std::min(ends_ms_, run_->now_ms()) + notice_ms);
+  for (const uint64_t limit_ms = run_->now_ms() + kSettleMs; run_->now_ms() < limit_ms; Wait(5)) {
+    if (SettledPrimary() != nullptr) return true;
+  }
+  run_->Fail("converges", "the nodes are not in sync with one primary");
+  return false;
+}
+
+// Most durations are near the lease, the timeout, or the limit of promise 4.
+uint64_t Faults::DrawDurationMs() {
+  constexpr std::pair<uint64_t, uint64_t> kRanges[] = {{1, 800},     {800, 1300},   {1700, 2100},
+                                                       {1900, 2400}, {2400, 3200},  {3000, 5500},
+                                                       {3000, 5500}, {5000, 10'000}};
+  const auto [least, greatest] = run_->random.Pick(kRanges);
+  return run_->random.Between(least, greatest);
+}
+
+Node* Faults::DrawOther(const Node* node) {
+  const size_t nodes = run_->setup.nodes;
+  return cluster_->nodes[(node->index() + run_->random.Between(1, nodes - 1)) % nodes].get();
+}
+
+// Expectations.
+
+// The limits are for a local network. A slow one may add the time of some round trips.
+void Faults::ExpectService(const Node* except, uint64_t limit_ms) {
+  const Setup& setup = run_->setup;
+  if (setup.weather == Weather::kChaos) return;
+  const uint64_t step_ms = (setup.delay_max_us + setup.commit_max_us) / 1000;
+  if (step_ms > 5) limit_ms += 20 * step_ms;
+  for (const auto& node : cluster_->nodes) {
+    if (node.get() != except) clients_->Probe(node->index(), limit_ms);
+  }
+  ends_ms_ = std::max(ends_ms_, run_->now_ms() + limit_ms);
+}
+
+// If all other nodes have the same primary among them, they must keep it, and their connections.
+void Faults::ExpectSteadiness(const Node* except) {
+  const std::string leader = DrawOther(except)->published().stance.leader.node_id;
+  if (run_->setup.weather == Weather::kChaos || NodeOf(leader) == except->index()) return;
+  std::vector<std::optional<uint64_t>> generations;
+  for (const auto& node : cluster_->nodes) {
+    const Published& published = node->published();
+    const bool is_served = published.stance.role == Role::kPrimary || published.stance.role == Role::kReplica;
+    if (node.get() == except) {
+      generations.emplace_back();
+    } else if (is_served && published.stance.leader.node_id == leader) {
+      generations.push_back(published.route.generation);
+    } else {
+      return;
+    }
+  }
+  if (generations_.empty()) generations_ = std::move(generations);
+}
+
+void Faults::CheckSteadiness() {
+  for (NodeIndex i = 0; i < generations_.size(); ++i) {
+    if (!generations_[i]) continue;
+    run_->Count("check steady");
+    if (cluster_->nodes[i]->published().route.generation != generations_[i])
+      run_->Fail("steady", absl::StrCat(NodeId(i), " has closed its connections because of another node"));
+  }
+  generations_.clear();
+}
+
+// The faults.
+
+uint64_t Faults::RestartLater(Node* victim, uint64_t down_ms) {
+  run_->scheduler.AfterMs(down_ms, [victim] { victim->Start(); });
+  return down_ms;
+}
+
+uint64_t Faults::Kill(Node* victim) {
+  const uint64_t down_ms = DrawDurationMs();
+  ExpectSteadiness(victim);
+  ExpectService(victim, kFailOverMs);
+  if (!run_->setup.KeepsDisks() && run_->random.Percent(40)) {
+    victim->LosePower();
+  } else {
+    victim->Kill();
+  }
+  run_->scheduler.AfterMs(down_ms, [this, victim] { ExpectSteadiness(victim); });
+  return RestartLater(victim, down_ms);
+}
+
+uint64_t Faults::KillAll(Node*) {
+  const Setup& setup = run_->setup;
+  const bool may_lose_power = setup.durability == Durability::kSync || setup.weather == Weather::kChaos;
+  const bool loses_power = may_lose_power && run_->random.Percent(50);
+  uint64_t duration_ms = 0;
+  for (const auto& node : cluster_->nodes) {
+    loses_power ? node->LosePower() : node->Kill();
+    duration_ms =
+        std::max(duration_ms, RestartLater(node.get(), DrawDurationMs() / (setup.KeepsPromises() ? 1 : 4)));
+  }
+  return duration_ms;
+}
+
+uint64_t Faults::Terminate(Node* victim) {
+  ExpectSteadiness(victim);
+  ExpectService(victim, kHandOverMs);
+  victim->Terminate();
+  const uint64_t down_ms = Node::kStopMs + 1;
+  for (const uint64_t start_ms : {run_->random.Between(50, down_ms), down_ms}) {
+    run_->scheduler.AfterMs(start_ms, [this, victim] {
+      if (!victim->is_up()) ExpectSteadiness(victim);
+      victim->Start();
+    });
+  }
+  return down_ms;
+}
+
+uint64_t Faults::HandOver(Node* victim) {
+  Node* const primary = SettledPrimary() == nullptr ? victim : SettledPrimary();
+  Node* const successor = DrawOther(primary);
+  primary->HandOver(successor->index());
+  ExpectService(nullptr, kHandOverMs);
+  if (run_->setup.weather == Weather::kChaos) return 0;
+  run_->scheduler.AfterMs(ends_ms_ - run_->now_ms(), [this, successor] {
+    if (successor->published().stance.role != Role::kPrimary)
+      run_->Fail("serves", absl::StrCat(NodeId(successor->index()), " has not taken over"));
+  });
+  return 0;
+}
+
+uint64_t Faults::Hang(Node* victim) {
+  const uint64_t duration_ms = DrawDurationMs();
+  ExpectSteadiness(victim);
+  ExpectService(victim, kFailOverMs);
+  run_->scheduler.AfterMs(duration_ms, [this, victim] { ExpectSteadiness(victim); });
+  victim->Hang(duration_ms);
+  return duration_ms;
+}
+
+uint64_t Faults::StallDriver(Node* victim) {
+  const uint64_t duration_ms = DrawDurationMs();
+  ExpectSteadiness(victim);
+  ExpectService(victim, kFailOverMs);
+  run_->scheduler.AfterMs(duration_ms, [this, victim] { ExpectSteadiness(victim); });
+  victim->StallDriver(duration_ms);
+  return duration_ms;
+}
+
+uint64_t Faults::SlowDisk(Node* victim) {
+  const uint64_t commit_ms = run_->random.Pick<uint64_t>({100, 400, 900, 1900, 3000});
+  const uint64_t duration_ms = 2 * DrawDurationMs();
+  ExpectSteadiness(victim);
+  victim->SlowDisk(commit_ms);
+  run_->scheduler.AfterMs(duration_ms, [victim] { victim->SlowDisk(0); });
+  return duration_ms + commit_ms;
+}
+
+uint64_t Faults::FillDisk(Node* victim) {
+  const uint64_t duration_ms = DrawDurationMs() + kFailOverMs;
+  ExpectSteadiness(victim);
+  ExpectService(nullptr, kFailOverMs);
+  victim->FillDisk(run_->random.Pick({Exempt::kNothing, Exempt::kDeletions, Exempt::kDeletionsAndPeers}));
+  run_->scheduler.AfterMs(duration_ms, [victim] { victim->FillDisk(std::nullopt); });
+  return duration_ms;
+}
+
+// At most one disk is lost in a run; see "Restored disks" in docs/testing.md.
+uint64_t Faults::ReplaceDisk(Node* victim) {
+  const uint64_t duration_ms = Kill(victim);
+  if (backups_.empty()) return duration_ms;
+  victim->ExchangeDisk(run_->random.Percent(50) ? std::make_unique<sim::Disk>()
+                                                : std::move(backups_[victim->index()]));
+  backups_.clear();
+  return duration_ms;
+}
+
+void Faults::CutPath(const Node* opener, const Node* acceptor, uint64_t duration_ms) {
+  cluster_->network.Cut(opener->index(), acceptor->index());
+  run_->scheduler.AfterMs(duration_ms,
+                          [=, this] { cluster_->network.Heal(opener->index(), acceptor->index()); });
+}
+
+// If the cut lasts long enough, all nodes must serve within the limit, and keep their roles from then on.
+uint64_t Faults::DrawCutMs(uint64_t limit_ms) {
+  if (run_->setup.weather == Weather::kChaos || run_->random.Percent(50)) return DrawDurationMs();
+  ExpectService(nullptr, limit_ms);
+  const uint64_t served_ms = ends_ms_ - run_->now_ms();
+  const uint64_t duration_ms = served_ms + DrawDurationMs();
+  run_->scheduler.AfterMs(served_ms, [this] {
+    CheckSteadiness();
+    for (const auto& node : cluster_->nodes) generations_.push_back(node->published().route.generation);
+  });
+  run_->scheduler.AfterMs(duration_ms, [this] { CheckSteadiness(); });
+  return duration_ms;
+}
+
+uint64_t Faults::Isolate(Node* victim) {
+  const uint64_t duration_ms = DrawCutMs(kFailOverMs);
+  for (const auto& node : cluster_->nodes) {
+    CutPath(victim, node.get(), duration_ms);
+    CutPath(node.get(), victim, duration_ms);
+  }
+  return duration_ms;
+}
+
+// A node may learn that it is dropped or deposed, and then waits before it serves alone.
+uint64_t Faults::CutOneWay(Node* victim) {
+  const uint64_t duration_ms = DrawCutMs(kFailOverMs + run_->setup.wait_ms);
+  for (const auto& node : cluster_->nodes) CutPath(victim, node.get(), duration_ms);
+  return duration_ms;
+}
+
+// With a third node, the primary must stay.
+uint64_t Faults::CutPair(Node* victim) {
+  const uint64_t duration_ms = DrawCutMs(kFailOverMs);
+  const Node* const other = DrawOther(victim);
+  CutPath(victim, other, duration_ms);
+  CutPath(other, victim, duration_ms);
+  const Node* const primary = SettledPrimary();
+  if (run_->setup.nodes > 2 && run_->setup.weather != Weather::kChaos && primary != nullptr) {
+    generations_.resize(run_->setup.nodes);
+    generations_[primary->index()] = primary->published().route.generation;
+  }
+  return duration_ms;
+}
+
+uint64_t Faults::LeaveMode(Node* victim) {
+  const uint64_t duration_ms = DrawDurationMs() + 1000;
+  victim->Kill();
+  victim->Start(RedisMode::kIndependent);
+  run_->scheduler.AfterMs(duration_ms, [victim] {
+    victim->Kill();
+    victim->Start();
+  });
+  return duration_ms;
+}
+
+}  // namespace lamppost::kv::failover_sim

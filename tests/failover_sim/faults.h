@@ -1,0 +1,66 @@
+// Strikes the faults of a run, and checks how the cluster reacts to each of them.
+//
+// Not thread-safe.
+#ifndef LAMPPOST_TESTS_FAILOVER_SIM_FAULTS_H_
+#define LAMPPOST_TESTS_FAILOVER_SIM_FAULTS_H_
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "tests/failover_sim/clients.h"
+#include "tests/failover_sim/node.h"
+
+namespace lamppost::kv::failover_sim {
+
+class Faults {
+ public:
+  Faults(Cluster* cluster, Clients* clients) : cluster_(cluster), run_(&cluster->run), clients_(clients) {}
+
+  // Starts the nodes, and advances the time until all faults have ended. Returns false if the nodes have not
+  // got in sync after one of them.
+  bool Play();
+  // Returns the primary if all nodes are in sync with it.
+  Node* SettledPrimary() const;
+
+ private:
+  // Each begins a fault of `victim`, plans its end, and returns its duration in milliseconds.
+  using Begin = uint64_t (Faults::*)(Node* victim);
+  uint64_t Kill(Node* victim);
+  uint64_t KillAll(Node* victim);
+  uint64_t Terminate(Node* victim);
+  uint64_t HandOver(Node* victim);
+  uint64_t Hang(Node* victim);
+  uint64_t StallDriver(Node* victim);
+  uint64_t SlowDisk(Node* victim);
+  uint64_t FillDisk(Node* victim);
+  uint64_t ReplaceDisk(Node* victim);
+  uint64_t Isolate(Node* victim);
+  uint64_t CutOneWay(Node* victim);
+  uint64_t CutPair(Node* victim);
+  uint64_t LeaveMode(Node* victim);
+
+  void Strike();
+  void Wait(uint64_t duration_ms);
+  bool AwaitSettled();
+  uint64_t DrawDurationMs();
+  uint64_t DrawCutMs(uint64_t limit_ms);
+  Node* DrawOther(const Node* node);
+  uint64_t RestartLater(Node* victim, uint64_t down_ms);
+  void CutPath(const Node* opener, const Node* acceptor, uint64_t duration_ms);
+  void ExpectService(const Node* except, uint64_t limit_ms);
+  void ExpectSteadiness(const Node* except);
+  void CheckSteadiness();
+
+  Cluster* const cluster_;
+  Run* const run_;
+  Clients* const clients_;
+  uint64_t ends_ms_ = 0;                              // Of all faults and their probes so far.
+  std::vector<std::unique_ptr<sim::Disk>> backups_;   // By node. Null once it has been used.
+  std::vector<std::optional<uint64_t>> generations_;  // By node: the one that its route must keep.
+};
+
+}  // namespace lamppost::kv::failover_sim
+
+#endif  // LAMPPOST_TESTS_FAILOVER_SIM_FAULTS_H_

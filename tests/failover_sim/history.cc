@@ -1,0 +1,80 @@
+#include "tests/failover_sim/history.h"
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+namespace lamppost::kv::failover_sim {
+namespace {
+
+// One choice for each call so far.
+struct Possibility {
+  Model model;
+  std::set<uint64_t> ended = {};  // The tenures whose further writes are lost.
+
+  friend auto operator<=>(const Possibility&, const Possibility&) = default;
+};
+
+}  // namespace
+
+void History::Add(Execution execution) {
+  if (execution.write.counter != 0) writers_[execution.write] = execution.call;
+  executions_.push_back(std::move(execution));
+}
+
+bool History::IsUnacknowledged(const Timestamp& write) const {
+  const auto it = writers_.find(write);
+  return it != writers_.end() && !it->second->reply;
+}
+
+void History::CheckComplete(const VersionVector& primary, Run* run) const {
+  run->Count("check complete");
+  for (const auto& [write, call] : writers_) {
+    if (call->reply && !primary.Covers(write))
+      run->Fail("complete", absl::StrCat("the primary lacks ", ToText(*call)));
+  }
+}
+
+void History::Check(Run* run) const {
+  for (const Execution& execution : executions_) {
+    if (execution.call->reply) run->Count("check linearizable");
+    if (execution.call->is_stale) run->Count("check stale");
+  }
+  const std::string contradiction = FindContradiction(StaleCalls::kHaveNoEffect);
+  if (contradiction.empty()) return;
+  run->Fail(FindContradiction(StaleCalls::kMayHaveEffect).empty() ? "stale" : "linearizable", contradiction);
+}
+
+std::string History::FindContradiction(StaleCalls stale_calls) const {
+  std::map<uint64_t, const Execution*> last_of_tenure;
+  for (const Execution& execution : executions_) last_of_tenure[execution.tenure] = &execution;
+  std::vector<Possibility> possibilities(1);
+  for (const Execution& execution : executions_) {
+    const Call& call = *execution.call;
+    const bool writes = execution.write.counter != 0;
+    const bool is_barred = call.is_stale && stale_calls == StaleCalls::kHaveNoEffect;
+    std::vector<Possibility> next;
+    std::string expected = "none";
+    for (Possibility& possibility : possibilities) {
+      if (!call.reply) {
+        next.push_back(possibility);
+        if (!writes) continue;
+        next.back().ended.insert(execution.tenure);
+      }
+      if (writes && (is_barred || possibility.ended.contains(execution.tenure))) continue;
+      expected = possibility.model.Execute(call, execution.unix_ms);
+      if (!call.reply || expected == *call.reply) next.push_back(std::move(possibility));
+    }
+    if (next.empty())
+      return absl::StrCat(ToText(call), " got the reply ", *call.reply, " instead of ", expected);
+    if (last_of_tenure[execution.tenure] == &execution) {
+      for (Possibility& possibility : next) possibility.ended.erase(execution.tenure);
+    }
+    std::sort(next.begin(), next.end());
+    next.erase(std::unique(next.begin(), next.end()), next.end());
+    possibilities = std::move(next);
+  }
+  return "";
+}
+
+}  // namespace lamppost::kv::failover_sim

@@ -1,0 +1,511 @@
+#include "tests/failover_sim/node.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/testing/store_audit.h"
+#include "tests/failover_sim/port.h"
+
+namespace lamppost::kv::failover_sim {
+namespace {
+
+constexpr uint64_t kStartUnixMs = 1'700'000'000'000;
+constexpr uint64_t kTickMs = 100;
+constexpr uint64_t kFlushMs = 1000;
+constexpr uint64_t kLongHangMs = 3000;  // Of promise 4.
+constexpr uint64_t kBackoffMs = 100;
+
+}  // namespace
+
+Cluster::Cluster(uint64_t seed, std::ostream* log) : run(seed, log), network(&run) {
+  for (NodeIndex i = 0; i < run.setup.nodes; ++i) nodes.push_back(std::make_unique<Node>(i, this));
+}
+
+Node::Node(NodeIndex index, Cluster* cluster)
+    : index_(index),
+      cluster_(cluster),
+      run_(&cluster->run),
+      wall_skew_ms_(run_->random.Between(0, run_->setup.wall_skew_max_ms)),
+      disk_(std::make_unique<sim::Disk>()) {}
+
+Node::~Node() = default;
+
+uint64_t Node::UnixUs() const {
+  return (kStartUnixMs + wall_skew_ms_) * 1000 + run_->scheduler.now_us();
+}
+
+// The process and its faults.
+
+void Node::Start(RedisMode mode) {
+  if (is_up()) return;
+  run_->Log(NodeId(index_), " starts", mode == RedisMode::kPrimary ? "" : " as an independent node");
+  const Setup& setup = run_->setup;
+  ReplicaOptions options;
+  options.node_id = NodeId(index_);
+  options.cluster = "sim";
+  for (PeerIndex peer = 0; peer + 1 < setup.nodes; ++peer)
+    options.peer_addresses.push_back(NodeId(NodeAt(peer)));
+  options.boot_id = run_->random.Next();
+  options.incarnation_seed = run_->random.Next();
+  if (disk_->IsLatest() && setup.proves_continuity) options.continuity = Continuity::kProven;
+  if (setup.has_hybrid_clocks) options.clock = ClockKind::kHybrid;
+  if (setup.durability == Durability::kSync) options.stability = Stability::kAtEachCommit;
+  options.chunk_bytes = setup.chunk_bytes;
+  options.tombstone_retention_ms = setup.tombstone_retention_ms;
+  ++process_;
+  replica_ = Replica::Open(std::move(options), disk_.get()).value();
+  replica_->ObserveMerges(
+      [this](const std::string& key, const std::optional<Timestamp>& held, const Version& version) {
+        if (held && version.replaces_expired && version.arrival.way == Arrival::Way::kWritten)
+          CheckSweep(key, *held);
+      });
+  if (mode == RedisMode::kPrimary) {
+    failover_ = Failover::Open({.wait_ms = setup.wait_ms}, replica_.get(), *disk_).value();
+  } else {
+    published_.route.kind = Route::Kind::kExecute;
+  }
+  judge_ = std::make_unique<StateJudge>(replica_.get(), MonotonicMs());
+  port_ = std::make_unique<Port>(this, cluster_);
+  streams_.resize(setup.nodes - 1);
+  if (full_disk_) FillDisk(full_disk_);
+  After(1000 * replica_->StartDelayMs(UnixUs()), Thread::kDriver, [this] { BeginGroup(); });
+}
+
+void Node::Kill() {
+  if (!is_up()) return;
+  run_->Log(NodeId(index_), " ends");
+  ++process_;
+  cluster_->network.CloseAll(index_);
+  output_.reset();
+  executions_.clear();
+  port_.reset();
+  failover_.reset();
+  judge_.reset();
+  replica_.reset();
+  published_ = {.route = {}, .release = {}, .stance = {}, .version_vector = published_.version_vector};
+  threads_ = {};
+  streams_.clear();
+  inbound_.clear();
+  inputs_.clear();
+  failover_inputs_.clear();
+  waiters_.clear();
+  wake_us_ = UINT64_MAX;
+  is_first_group_ = true;
+  is_stopping_ = false;
+}
+
+void Node::LosePower() {
+  Kill();
+  disk_->LosePower(run_->random.Between(0, disk_->unflushed()));
+}
+
+void Node::Terminate() {
+  if (failover_ == nullptr) return Kill();
+  failover_inputs_.push_back([this] { failover_->Stop(); });
+  is_stopping_ = true;
+  Wake(0);
+  run_->scheduler.AfterMs(kStopMs, [this, process = process_] {
+    if (process != process_) return;
+    run_->Count("event a stop ends at its limit");
+    Kill();
+  });
+}
+
+void Node::Hang(uint64_t duration_ms) {
+  if (!is_up()) return;
+  const uint64_t began_ms = run_->now_ms();
+  if (duration_ms > FailoverOptions().timeout_ms) {
+    // The first thing that the port does after the hang.
+    threads_[static_cast<size_t>(Thread::kPort)].waiting.push_front([this] { port_->NoticePause(); });
+  }
+  for (const Thread thread : {Thread::kDriver, Thread::kLinks, Thread::kPort})
+    Suspend(thread, 1000 * duration_ms + run_->random.Below(run_->random.Pick<uint64_t>({100, 20'000})));
+  run_->scheduler.AfterMs(std::min(duration_ms, Network::kKeepaliveMs), [=, this, process = process_] {
+    if (process != process_) return;
+    if (duration_ms > kLongHangMs) long_hang_began_ms_ = began_ms;
+    if (duration_ms > Network::kKeepaliveMs) cluster_->network.BreakAll(index_);
+  });
+}
+
+void Node::StallDriver(uint64_t duration_ms) {
+  if (is_up()) Suspend(Thread::kDriver, 1000 * duration_ms);
+}
+
+void Node::FillDisk(std::optional<Exempt> exempt) {
+  full_disk_ = exempt;
+  if (!is_up()) return;
+  Enqueue(0, [this, exempt] {
+    if (!exempt) return replica_->RefuseWrites(std::nullopt);
+    replica_->RefuseWrites(
+        MakeError(absl::StatusCode::kResourceExhausted, reasons::kDiskFull, "the disk is full"), *exempt);
+  });
+}
+
+void Node::HandOver(NodeIndex successor) {
+  if (failover_ == nullptr) return;
+  failover_inputs_.push_back([this, successor] { failover_->HandOver(NodeId(successor)).IgnoreError(); });
+  Wake(0);
+}
+
+// Threads.
+
+Action Node::On(Thread thread, Action action) {
+  return [this, thread, process = process_, action = std::move(action)]() mutable {
+    if (process == process_) RunOn(thread, std::move(action));
+  };
+}
+
+void Node::RunOn(Thread thread, Action action) {
+  ThreadState& state = threads_[static_cast<size_t>(thread)];
+  if (state.hangs == 0) return action();
+  state.waiting.push_back(std::move(action));
+}
+
+void Node::After(uint64_t delay_us, Thread thread, Action action) {
+  run_->scheduler.After(delay_us, On(thread, std::move(action)));
+}
+
+void Node::Suspend(Thread thread, uint64_t duration_us) {
+  ThreadState& state = threads_[static_cast<size_t>(thread)];
+  ++state.hangs;
+  run_->scheduler.After(duration_us, [this, &state, process = process_] {
+    if (process != process_) return;
+    --state.hangs;
+    while (state.hangs == 0 && !state.waiting.empty()) {
+      const Action action = std::move(state.waiting.front());
+      state.waiting.pop_front();
+      action();
+    }
+  });
+}
+
+// Clients.
+
+void Node::Propose(Proposal proposal, OnReply on_reply) {
+  proposal.id = next_proposal_++;
+  waiters_[proposal.id] = std::move(on_reply);
+  Enqueue(0, [this, proposal = std::move(proposal)]() mutable { replica_->Propose(std::move(proposal)); });
+}
+
+void Node::ProposeCall(const CallPtr& call, uint64_t generation,
+                       std::function<void(std::optional<std::string>)> on_reply) {
+  const auto reply = std::make_shared<std::string>();
+  Proposal proposal;
+  proposal.is_undoable = true;
+  proposal.transact = [=, this, id = next_proposal_](Transaction* transaction) {
+    if (generation != published_.route.generation) {
+      transaction->Fail(absl::AbortedError("the connection is closed"));
+    } else {
+      NoteWait(call.get());
+      *reply = Execute(*call, transaction);
+      executions_[id] = {call, Tenure(generation), transaction->now_unix_ms()};
+    }
+    return transaction->TakeOperations(Limits().value_bytes_max);
+  };
+  Propose(std::move(proposal),
+          [reply, on_reply = std::move(on_reply)](const absl::StatusOr<WriteResult>& result) {
+            on_reply(result.ok() ? std::make_optional(*reply) : std::nullopt);
+          });
+}
+
+std::string Node::Read(const CallPtr& call) {
+  Transaction transaction(disk_.get(), nullptr, std::min(UnixUs() / 1000, published_.unix_ms_max));
+  cluster_->history.Add({call, Tenure(published_.route.generation), transaction.now_unix_ms()});
+  return Execute(*call, &transaction);
+}
+
+void Node::NoteWait(Call* call) const {
+  call->is_stale |= call->arrived_ms < long_hang_began_ms_;
+}
+
+void Node::Drained(uint64_t generation) {
+  failover_inputs_.push_back([this, generation] { failover_->Drained(generation); });
+  Wake(0);
+}
+
+// The driver.
+
+void Node::Enqueue(uint64_t counter, Action apply) {
+  inputs_.push_back({counter, std::move(apply)});
+  Wake(run_->random.Between(20, 100));
+}
+
+void Node::Wake(uint64_t delay_us) {
+  const uint64_t time_us = run_->scheduler.now_us() + delay_us;
+  if (is_first_group_ || output_ || wake_us_ <= time_us) return;
+  wake_us_ = time_us;
+  After(delay_us, Thread::kDriver, [this, time_us] {
+    if (wake_us_ == time_us) BeginGroup();
+  });
+}
+
+void Node::BeginGroup() {
+  wake_us_ = UINT64_MAX;
+  output_.emplace();
+  has_undone_ = false;
+  replica_->Begin(MonotonicMs(), UnixUs());
+  if (!is_first_group_) ApplyInputs();
+  output_ = replica_->TakeOutput();
+  if (failover_ != nullptr && !is_first_group_) {
+    failover_->WriteTo(&*output_);
+    published_.ticket = std::max(published_.ticket, failover_->ticket());
+  }
+  published_.unix_ms_max = output_->next_expiry_unix_ms - 1;
+  if (output_->batch.empty()) return Commit();
+  After(CommitUs(), Thread::kDriver, [this] { Reach(Moment::kBeforeCommit, [this] { Commit(); }); });
+}
+
+void Node::ApplyInputs() {
+  for (; !inputs_.empty(); inputs_.pop_front()) {
+    const Input& input = inputs_.front();
+    if (replica_->clock()->Follow(input.counter) == LamportClock::Observed::kNeedsReservation) {
+      replica_->ReserveClock(input.counter);
+      break;
+    }
+    input.apply();
+  }
+  if (failover_ == nullptr) return;
+  for (const Action& apply : std::exchange(failover_inputs_, {})) apply();
+  const uint64_t undone_keys = failover_->status().undone_keys;
+  failover_->Step(MonotonicMs(), judge_->fitness());
+  has_undone_ = failover_->status().undone_keys > undone_keys;
+}
+
+uint64_t Node::CommitUs() {
+  return run_->random.Between(50, run_->setup.commit_max_us) + 1000 * slow_commit_ms_;
+}
+
+void Node::Reach(Moment moment, Action next) {
+  if (!trap_.second || trap_.first != moment || executions_.empty()) return next();
+  const Action resume = On(Thread::kDriver, std::move(next));
+  std::exchange(trap_.second, nullptr)();
+  resume();
+}
+
+void Node::Commit() {
+  std::map<std::string, Version> before;
+  if (has_undone_) before = RedisVersions();
+  for (const WriteBatch::Operation& operation : output_->batch.operations()) {
+    if (operation.space != Space::kData || operation.value || has_undone_) continue;
+    if (const auto held = VersionReader(disk_.get()).Get(operation.key).value())
+      CheckSweep(operation.key, held->timestamp);
+  }
+  LAMPPOST_CHECK(replica_->Commit(*output_, disk_.get(), run_->setup.durability).ok(),
+                 "the disk takes each batch");
+  published_.version_vector = replica_->version_vector();
+  published_.unix_ms_max = UINT64_MAX;
+  if (has_undone_) CheckUndo(before);
+  for (const Reply& reply : output_->replies) {
+    const auto it = executions_.find(reply.id);
+    if (it == executions_.end() || !reply.result.ok()) continue;
+    it->second.write = reply.result->version;
+    run_->Log(NodeId(index_), " commits #", it->second.call->id, " as ", ToString(it->second.write));
+    cluster_->history.Add(it->second);
+  }
+  Reach(Moment::kBeforeSend, [this] { Publish(); });
+}
+
+void Node::Publish() {
+  judge_->Update(MonotonicMs(), output_->answers);
+  if (failover_ != nullptr) {
+    if (published_.route != failover_->route()) published_.route = failover_->route();
+    published_.release = failover_->release();
+    const Stance& stance = failover_->stance();
+    if (published_.stance != stance) {
+      constexpr const char* kRoles[] = {"waiting", "candidate", "voter",      "primary",
+                                        "replica", "relayed",   "independent"};
+      published_.stance = stance;
+      run_->Log(NodeId(index_), " is ", kRoles[static_cast<size_t>(stance.role)], ": leader ",
+                stance.leader.node_id, ", epoch ", stance.epoch.number, ", fence ", stance.fence,
+                ", fitness ", static_cast<int>(stance.fitness), stance.is_in_sync ? ", in sync" : "",
+                stance.may_undo ? ", may undo" : "");
+    }
+  }
+  Dispatch();
+  RunOn(Thread::kPort, [this] { port_->Update(); });
+  Reach(Moment::kAfterSend, [this] {
+    output_.reset();
+    executions_.clear();
+    if (is_stopping_ && failover_->HasStopped()) return Kill();
+    if (std::exchange(is_first_group_, false)) {
+      for (PeerIndex peer = 0; peer < streams_.size(); ++peer) {
+        for (const StreamKind kind : {kSyncs, kHeartbeats}) Connect(peer, kind);
+      }
+      if (run_->setup.durability == Durability::kInterval) Flush();
+    }
+    const uint64_t failover_ms = failover_ == nullptr ? UINT64_MAX : failover_->NextTimeoutMs();
+    const bool has_inputs = !inputs_.empty() || !failover_inputs_.empty();
+    Wake(20 + (has_inputs ? 0 : 1000 * std::min({kTickMs, replica_->NextTimeoutMs(), failover_ms})));
+  });
+}
+
+void Node::Dispatch() {
+  Network& network = cluster_->network;
+  for (const auto& read : output_->reads) read();
+  for (const std::string& note : output_->notes) run_->Log(NodeId(index_), ": ", note);
+  for (const std::string& warning : output_->warnings) {
+    run_->Log(NodeId(index_), " warns: ", warning);
+    if (!absl::StrContains(warning, "repairing")) continue;
+    run_->Count("event repair");
+    if (run_->setup.weather == Weather::kPromised)
+      run_->Fail("repair", absl::StrCat(NodeId(index_), " ", warning));
+  }
+  if (failover_ != nullptr && !is_first_group_) {
+    for (OutgoingHeartbeat& outgoing : failover_->TakeHeartbeats()) {
+      const ConnectionPtr& connection = streams_[outgoing.peer][kHeartbeats].connection;
+      if (connection == nullptr) continue;
+      network.Send(connection, kOpener,
+                   [to = cluster_->nodes[NodeAt(outgoing.peer)].get(),
+                    heartbeat = std::move(outgoing.heartbeat)]() mutable {
+                     to->ReceiveHeartbeat(std::move(heartbeat));
+                   });
+    }
+  }
+  for (OutgoingMessage& outgoing : output_->messages) {
+    const ConnectionPtr& connection = streams_[outgoing.peer][kSyncs].connection;
+    if (connection == nullptr) continue;
+    network.Occupy(connection, EntriesOf(outgoing.message).size() * run_->setup.entry_us);
+    network.Send(connection, kOpener,
+                 [to = cluster_->nodes[NodeAt(outgoing.peer)].get(), connection,
+                  message = std::move(outgoing.message)]() mutable {
+                   to->ReceiveSync(connection, std::move(message));
+                 });
+  }
+  for (OutgoingAnswer& outgoing : output_->answers) {
+    const ConnectionPtr& connection = inbound_.at(outgoing.link);
+    outgoing.answer.fitness = judge_->fitness();
+    network.Send(connection, kAcceptor,
+                 [to = cluster_->nodes[NodeOf(outgoing.to)].get(), connection,
+                  answer = std::move(outgoing.answer)]() mutable {
+                   to->ReceiveAnswer(connection, std::move(answer));
+                 });
+  }
+  for (const Reply& reply : output_->replies) waiters_.extract(reply.id).mapped()(reply.result);
+}
+
+void Node::Flush() {
+  After(1000 * kFlushMs, Thread::kLinks, [this] {
+    After(CommitUs(), Thread::kLinks, [this, mark = disk_->FlushMark(), flushed = published_.version_vector] {
+      disk_->FlushUpTo(mark).IgnoreError();
+      Enqueue(0, [this, flushed] { replica_->Flushed(flushed); });
+      Flush();
+    });
+  });
+}
+
+// Checks.
+
+std::map<std::string, Version> Node::RedisVersions() const {
+  std::map<std::string, Version> versions;
+  for (const char* const key : kRedisKeys) {
+    if (const auto version = VersionReader(disk_.get()).Get(key).value()) versions[key] = *version;
+  }
+  return versions;
+}
+
+// Compares the keys before and after a group that has undone writes.
+void Node::CheckUndo(const std::map<std::string, Version>& before) {
+  const std::map<std::string, Version> after = RedisVersions();
+  std::vector<Conflict> ledger;
+  for (const auto& [key, version] : testing::Dump(*disk_, testing::Tombstones::kLeftOut)) {
+    if (IsConflictKey(key)) ledger.push_back(ReadConflict(key, version).value());
+  }
+  for (const auto& [key, version] : before) {
+    const auto restored = after.find(key);
+    const bool is_undone =
+        restored == after.end() ? !version.IsTombstone() : restored->second.timestamp < version.timestamp;
+    if (!is_undone) continue;
+    run_->Count("check undo");
+    const std::string write =
+        absl::StrCat(NodeId(index_), " has undone ", key, " of ", ToString(version.timestamp));
+    // The merge of an undone write with that of a gRPC client is undone, too.
+    const bool is_merge = !run_->setup.KeepsPromises() && !version.amendments.empty() &&
+                          !cluster_->history.IsOfRedisClient(version.timestamp);
+    if (run_->setup.KeepsDisks() && !is_merge && !cluster_->history.IsUnacknowledged(version.timestamp))
+      run_->Fail("undo", absl::StrCat(write, ", which is not an unacknowledged Redis write"));
+    const bool is_lost = version.IsVisible(UnixUs() / 1000) && executions_.empty() &&
+                         (restored == after.end() || restored->second.value != version.value);
+    const auto keeps_it = [&key = key, &value = version.value](const Conflict& conflict) {
+      return conflict.key == key && conflict.loser.value == value;
+    };
+    if (is_lost && run_->setup.KeepsPromises() && std::ranges::none_of(ledger, keeps_it))
+      run_->Fail("undo", absl::StrCat(write, ", but the ledger lacks its value"));
+  }
+}
+
+// A write may be undone as long as a member of its writer's in-sync set lacks it.
+void Node::CheckSweep(const std::string& key, const Timestamp& write) {
+  if (!run_->setup.KeepsDisks() || failover_ == nullptr || write.origin.node_id != NodeId(index_)) return;
+  const Stance& stance = failover_->stance();
+  if (!cluster_->history.IsUnacknowledged(write) || (stance.role != Role::kPrimary && !stance.may_undo))
+    return;
+  run_->Count("check sweep");
+  for (const Origin& member : stance.epoch.in_sync) {
+    if (!cluster_->nodes[NodeOf(member.node_id)]->published().version_vector.Covers(write))
+      run_->Fail("sweep", absl::StrCat(NodeId(index_), " removes ", key, ", although ", member.node_id,
+                                       " lacks its write"));
+  }
+}
+
+// Links.
+
+void Node::Connect(PeerIndex peer, StreamKind kind) {
+  Node& other = *cluster_->nodes[NodeAt(peer)];
+  const bool accepts = other.is_up() && !other.is_first_group_ && !other.IsHanging();
+  const ConnectionPtr connection = accepts ? cluster_->network.Open(index_, other.index_) : nullptr;
+  if (connection == nullptr) return Reconnect(peer, kind);
+  streams_[peer][kind].backoff_ms = 0;
+  connection->ends[kOpener].on_closed = On(Thread::kLinks, [this, peer, kind] { Reconnect(peer, kind); });
+  if (kind == kHeartbeats) {
+    streams_[peer][kind].connection = connection;
+    return;
+  }
+  other.inbound_[connection->id] = connection;
+  connection->ends[kAcceptor].on_closed = other.On(Thread::kLinks, [&other, link = connection->id] {
+    other.Enqueue(0, [&other, link] { other.replica_->InboundDown(link); });
+  });
+  Enqueue(0, [this, peer, connection] {
+    streams_[peer][kSyncs].connection = connection;
+    replica_->LinkUp(peer);
+  });
+}
+
+void Node::Reconnect(PeerIndex peer, StreamKind kind) {
+  if (kind == kSyncs) Enqueue(0, [this, peer] { replica_->LinkDown(peer, "there is no connection"); });
+  uint64_t& backoff_ms = streams_[peer][kind].backoff_ms;
+  backoff_ms = std::clamp(2 * backoff_ms, kBackoffMs, run_->setup.backoff_max_ms);
+  After(1000 * run_->random.Between(backoff_ms / 2, backoff_ms), Thread::kLinks,
+        [this, peer, kind] { Connect(peer, kind); });
+}
+
+void Node::ReceiveSync(const ConnectionPtr& connection, SyncMessage message) {
+  RunOn(Thread::kLinks, [this, link = connection->id, message = std::move(message)]() mutable {
+    const uint64_t counter = message.clock.counter;
+    Enqueue(counter, [this, link, message = std::move(message)] { replica_->Receive(link, message); });
+  });
+}
+
+void Node::ReceiveAnswer(const ConnectionPtr& connection, SyncAnswer answer) {
+  const NodeIndex from = connection->ends[kAcceptor].node;
+  RunOn(Thread::kLinks, [this, peer = from < index_ ? from : from - 1, answer = std::move(answer)]() mutable {
+    const uint64_t counter = answer.clock.counter;
+    Enqueue(counter, [this, peer, answer = std::move(answer)] { replica_->ReceiveAnswer(peer, answer); });
+  });
+}
+
+void Node::ReceiveHeartbeat(Heartbeat heartbeat) {
+  if (failover_ == nullptr) return;
+  RunOn(Thread::kLinks, [this, heartbeat = std::move(heartbeat)]() mutable {
+    failover_inputs_.push_back(
+        [this, heartbeat = std::move(heartbeat)]() mutable { failover_->Receive(std::move(heartbeat)); });
+    Wake(run_->random.Between(20, 100));
+  });
+}
+
+}  // namespace lamppost::kv::failover_sim

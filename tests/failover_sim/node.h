@@ -1,0 +1,184 @@
+// A simulated host: its disk, and the process that runs the production Replica, StateJudge and Failover.
+//
+// The process follows services/kv/driver/driver.cc. It has three threads, which can hang together or, in the
+// case of the driver, alone. After a hang, they continue in any order.
+//
+// Not thread-safe.
+#ifndef LAMPPOST_TESTS_FAILOVER_SIM_NODE_H_
+#define LAMPPOST_TESTS_FAILOVER_SIM_NODE_H_
+
+#include <array>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "services/kv/core/failover/failover.h"
+#include "services/kv/core/replication/replica.h"
+#include "services/kv/core/replication/state_judge.h"
+#include "tests/failover_sim/history.h"
+#include "tests/failover_sim/network.h"
+#include "tests/failover_sim/run.h"
+#include "tests/sim/disk.h"
+
+namespace lamppost::kv::failover_sim {
+
+class Node;
+class Port;
+
+struct Cluster {
+  Cluster(uint64_t seed, std::ostream* log);
+
+  Run run;
+  Network network;
+  History history;
+  std::vector<std::unique_ptr<Node>> nodes;
+};
+
+enum class Thread { kDriver, kLinks, kPort };
+// The moments of a group with Redis writes at which a fault can strike.
+enum class Moment { kBeforeCommit, kBeforeSend, kAfterSend };
+enum class RedisMode { kPrimary, kIndependent };
+
+// As PublishedRoute and ReadClock: the driver's results for the other threads.
+struct Published {
+  Route route;
+  Release release;
+  uint64_t ticket = 0;
+  uint64_t unix_ms_max = UINT64_MAX;
+  Stance stance;
+  VersionVector version_vector;  // Stays when the process ends.
+};
+
+class Node {
+ public:
+  using OnReply = std::function<void(const absl::StatusOr<WriteResult>&)>;
+
+  Node(NodeIndex index, Cluster* cluster);
+  ~Node();
+
+  // Faults.
+  void Start(RedisMode mode = RedisMode::kPrimary);
+  void Kill();
+  void LosePower();
+  // As SIGTERM. The process ends within kStopMs.
+  void Terminate();
+  static constexpr uint64_t kStopMs = 3000;
+  void Hang(uint64_t duration_ms);
+  void StallDriver(uint64_t duration_ms);
+  void SlowDisk(uint64_t commit_ms) { slow_commit_ms_ = commit_ms; }
+  void FillDisk(std::optional<Exempt> exempt);
+  // REQUIRES: !is_up().
+  void ExchangeDisk(std::unique_ptr<sim::Disk> disk) { disk_ = std::move(disk); }
+  void HandOver(NodeIndex successor);
+  // Runs the action once, at the next such moment. Null removes the trap.
+  void SetTrap(Moment moment, Action action) { trap_ = {moment, std::move(action)}; }
+
+  // Returns an action that runs `action` as soon as the thread runs, unless this process has ended.
+  Action On(Thread thread, Action action);
+  // on_reply runs on the driver's thread, after the commit.
+  void Propose(Proposal proposal, OnReply on_reply);
+  // Proposes a Redis call, which runs only in this generation. on_reply gets nothing after an error.
+  void ProposeCall(const CallPtr& call, uint64_t generation,
+                   std::function<void(std::optional<std::string>)> on_reply);
+  // Runs a Redis call on the committed data, and returns its reply.
+  std::string Read(const CallPtr& call);
+  // Call it when the call leaves this node or runs here.
+  void NoteWait(Call* call) const;
+  void Drained(uint64_t generation);
+
+  NodeIndex index() const { return index_; }
+  bool is_up() const { return replica_ != nullptr; }
+  bool IsHanging() const { return threads_[static_cast<size_t>(Thread::kLinks)].hangs > 0; }
+  // These two REQUIRE is_up().
+  const Replica& replica() const { return *replica_; }
+  Port* port() { return port_.get(); }
+  const sim::Disk& disk() const { return *disk_; }
+  const Published& published() const { return published_; }
+  uint64_t MonotonicMs() const { return run_->now_ms() + 1000 * (index_ + 1); }
+
+ private:
+  struct ThreadState {
+    int hangs = 0;
+    std::deque<Action> waiting;
+  };
+  struct Input {
+    uint64_t counter = 0;  // Of a peer's message.
+    Action apply;
+  };
+  // The Syncs or the heartbeats for one peer.
+  struct Stream {
+    ConnectionPtr connection;
+    uint64_t backoff_ms = 0;
+  };
+  enum StreamKind { kSyncs, kHeartbeats };
+
+  uint64_t UnixUs() const;
+  uint64_t Tenure(uint64_t generation) const { return (process_ * 8 + index_) << 32 | generation; }
+  void RunOn(Thread thread, Action action);
+  void After(uint64_t delay_us, Thread thread, Action action);
+  void Suspend(Thread thread, uint64_t duration_us);
+
+  void Enqueue(uint64_t counter, Action apply);
+  void Wake(uint64_t delay_us);
+  void BeginGroup();
+  void ApplyInputs();
+  void Reach(Moment moment, Action next);
+  void Commit();
+  void Publish();
+  void Dispatch();
+  void Flush();
+  uint64_t CommitUs();
+
+  void CheckUndo(const std::map<std::string, Version>& before);
+  void CheckSweep(const std::string& key, const Timestamp& write);
+  std::map<std::string, Version> RedisVersions() const;
+
+  void Connect(PeerIndex peer, StreamKind kind);
+  void Reconnect(PeerIndex peer, StreamKind kind);
+  NodeIndex NodeAt(PeerIndex peer) const { return peer < index_ ? peer : peer + 1; }
+  void ReceiveSync(const ConnectionPtr& connection, SyncMessage message);
+  void ReceiveAnswer(const ConnectionPtr& connection, SyncAnswer answer);
+  void ReceiveHeartbeat(Heartbeat heartbeat);
+
+  const NodeIndex index_;
+  Cluster* const cluster_;
+  Run* const run_;
+  const uint64_t wall_skew_ms_;
+  std::unique_ptr<sim::Disk> disk_;
+  uint64_t slow_commit_ms_ = 0;
+  std::optional<Exempt> full_disk_;
+  std::pair<Moment, Action> trap_;
+  // The latest hang of more than 3 s.
+  uint64_t long_hang_began_ms_ = 0;
+  uint64_t process_ = 0;  // Rises at each start and end.
+
+  // The state of the process.
+  std::unique_ptr<Replica> replica_;
+  std::unique_ptr<StateJudge> judge_;
+  std::unique_ptr<Failover> failover_;  // Null in RedisMode::kIndependent.
+  std::unique_ptr<Port> port_;
+  Published published_;
+  std::array<ThreadState, 3> threads_;
+  std::vector<std::array<Stream, 2>> streams_;  // By PeerIndex and StreamKind.
+  std::map<LinkId, ConnectionPtr> inbound_;
+  std::deque<Input> inputs_;
+  std::vector<Action> failover_inputs_;
+  std::map<ProposalId, OnReply> waiters_;
+  ProposalId next_proposal_ = 1;
+  uint64_t wake_us_ = UINT64_MAX;
+  bool is_first_group_ = true;
+  bool is_stopping_ = false;
+  // The state of the present group.
+  std::optional<Output> output_;
+  std::map<ProposalId, Execution> executions_;
+  bool has_undone_ = false;
+};
+
+}  // namespace lamppost::kv::failover_sim
+
+#endif  // LAMPPOST_TESTS_FAILOVER_SIM_NODE_H_

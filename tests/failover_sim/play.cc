@@ -1,0 +1,81 @@
+#include "tests/failover_sim/play.h"
+
+#include <algorithm>
+#include <map>
+#include <string>
+
+#include "services/kv/core/testing/store_audit.h"
+#include "tests/failover_sim/clients.h"
+#include "tests/failover_sim/faults.h"
+#include "tests/failover_sim/node.h"
+
+namespace lamppost::kv::failover_sim {
+namespace {
+
+constexpr uint64_t kConvergeMs = 60'000;
+
+std::map<std::string, Version> ValuesOf(const Node& node) {
+  return testing::Dump(node.disk(), testing::Tombstones::kLeftOut);
+}
+
+// Returns the first reason why the cluster is not at rest, or nothing.
+std::string WhyNotConverged(const Cluster& cluster, const Faults& faults) {
+  if (faults.SettledPrimary() == nullptr) return "the nodes are not in sync with one primary";
+  const KeyRange undo_log = KeysWithPrefix(kUndoKeyPrefix);
+  for (const auto& node : cluster.nodes) {
+    const std::string id = NodeId(node->index());
+    if (!node->replica().Converged()) return id + " does not have the content hash of its peers";
+    if (node->disk().Scan(Space::kMeta, undo_log.start, undo_log.end)->Valid())
+      return id + " has an undo log";
+  }
+  const std::map<std::string, Version> values = ValuesOf(*cluster.nodes.front());
+  for (const auto& node : cluster.nodes) {
+    const std::string id = NodeId(node->index());
+    if (ValuesOf(*node) != values) return id + " has other data than A";
+    if (const std::string damage = testing::Audit(node->disk()); !damage.empty()) return id + ": " + damage;
+  }
+  return "";
+}
+
+bool Converge(const Faults& faults, Cluster* cluster) {
+  Run& run = cluster->run;
+  std::string why;
+  for (const uint64_t limit_ms = run.now_ms() + kConvergeMs; run.now_ms() < limit_ms;) {
+    run.scheduler.RunUntil(run.scheduler.now_us() + 300'000);
+    why = WhyNotConverged(*cluster, faults);
+    if (why.empty()) return true;
+  }
+  run.Fail("converges", why);
+  return false;
+}
+
+// A last client reads all keys.
+void CheckData(Node* primary, const Clients& clients, Cluster* cluster) {
+  const CallPtr call = std::make_shared<Call>();
+  for (const char* const key : kRedisKeys) call->commands.push_back({.key = key});
+  call->reply = primary->Read(call);
+  if (!cluster->run.setup.KeepsDisks()) return;
+  const std::map<std::string, Version> values = ValuesOf(*primary);
+  for (const std::string& key : clients.grpc_keys()) {
+    cluster->run.Count("check grpc");
+    if (!values.contains(key)) cluster->run.Fail("grpc", absl::StrCat("the key ", key, " is lost"));
+  }
+}
+
+}  // namespace
+
+Findings Play(uint64_t seed, std::ostream* log) {
+  Cluster cluster(seed, log);
+  Run& run = cluster.run;
+  Clients clients(&cluster);
+  Faults faults(&cluster, &clients);
+  const bool is_settled = faults.Play();
+  clients.Stop();
+  run.Count("check converges");
+  if (is_settled && Converge(faults, &cluster)) CheckData(faults.SettledPrimary(), clients, &cluster);
+  if (run.scheduler.IsExhausted()) run.Fail("converges", "the run has too many events");
+  if (run.setup.KeepsPromises()) cluster.history.Check(&run);
+  return run.findings;
+}
+
+}  // namespace lamppost::kv::failover_sim

@@ -1,0 +1,127 @@
+#include "tests/failover_sim/port.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "tests/mutations/mutation.h"
+
+namespace lamppost::kv::failover_sim {
+
+ConnectionPtr ConnectToPort(NodeIndex from, Node* node, Cluster* cluster) {
+  const ConnectionPtr connection = node->is_up() ? cluster->network.Open(from, node->index()) : nullptr;
+  if (connection == nullptr) return nullptr;
+  connection->ends[kAcceptor].on_closed =
+      node->On(Thread::kPort, [node, id = connection->id] { node->port()->Close(id); });
+  cluster->network.Send(connection, kOpener, [=] {
+    node->On(Thread::kPort,
+             [=, now_us = cluster->run.scheduler.now_us()] { node->port()->Accept(connection, now_us); })();
+  });
+  return connection;
+}
+
+void SendCall(const ConnectionPtr& connection, const CallPtr& call, OnCallReply on_reply, Cluster* cluster) {
+  Node* const node = cluster->nodes[connection->ends[kAcceptor].node].get();
+  cluster->network.Send(connection, kOpener, [=, id = connection->id] {
+    call->arrived_ms = cluster->run.now_ms();
+    node->On(Thread::kPort, [=] { node->port()->Receive(id, call, on_reply); })();
+  });
+}
+
+void Port::Accept(const ConnectionPtr& connection, uint64_t opened_us) {
+  sessions_[connection->id].connection = connection;
+  if (opened_us < pause_ended_us_) return Close(connection->id);
+  Update();
+}
+
+void Port::Receive(uint64_t id, const CallPtr& call, OnCallReply on_reply) {
+  const auto it = sessions_.find(id);
+  if (it == sessions_.end()) return;
+  it->second.unread = call;
+  it->second.on_reply = std::move(on_reply);
+  Update();
+}
+
+void Port::Close(uint64_t id) {
+  const auto session = sessions_.extract(id);
+  if (session.empty()) return;
+  cluster_->network.Close(session.mapped().connection, kAcceptor);
+  if (session.mapped().tunnel != nullptr) cluster_->network.Close(session.mapped().tunnel, kOpener);
+}
+
+void Port::NoticePause() {
+  pause_ended_us_ = cluster_->run.scheduler.now_us();
+  while (!sessions_.empty()) Close(sessions_.begin()->first);
+}
+
+void Port::Update() {
+  for (auto it = sessions_.begin(); it != sessions_.end();) {
+    auto& [id, session] = *it++;
+    if (!Advance(id, &session)) Close(id);
+  }
+  const Route& route = node_->published().route;
+  if (route.kind != Route::Kind::kDrain || drained_generation_ == route.generation) return;
+  if (std::ranges::any_of(sessions_, [](const auto& each) { return each.second.generation.has_value(); }))
+    return;
+  drained_generation_ = route.generation;
+  node_->Drained(route.generation);
+}
+
+bool Port::Advance(uint64_t id, Session* session) {
+  const Published& published = node_->published();
+  const Route& route = published.route;
+  const NodeIndex from = session->connection->ends[kOpener].node;
+  if (from != kNoNode && std::ranges::count(route.reached, NodeId(from)) == 0) return false;
+  if (!session->generation) {
+    if (route.kind == Route::Kind::kWait || route.kind == Route::Kind::kDrain) return true;
+    if (!Begin(id, session)) return false;
+  }
+  if (session->generation != route.generation) return false;
+  if (session->unread != nullptr && route.kind != Route::Kind::kDrain) RunCall(id, session);
+  if (session->held &&
+      (session->tunnel != nullptr || published.release.Allows(session->held->ticket, node_->MonotonicMs()))) {
+    cluster_->network.Send(session->connection, kAcceptor,
+                           [on_reply = std::exchange(session->on_reply, nullptr),
+                            reply = session->held->reply] { on_reply(reply); });
+    session->held.reset();
+  }
+  const bool owes_reply = session->on_reply && session->unread == nullptr;
+  return route.kind != Route::Kind::kDrain || owes_reply;
+}
+
+bool Port::Begin(uint64_t id, Session* session) {
+  const Route& route = node_->published().route;
+  session->generation = route.generation;
+  if (route.kind == Route::Kind::kExecute) return true;
+  if (session->connection->ends[kOpener].node != kNoNode && !route.is_direct) return false;
+  session->tunnel = ConnectToPort(node_->index(), cluster_->nodes[NodeOf(route.node_id)].get(), cluster_);
+  if (session->tunnel == nullptr) return false;
+  session->tunnel->ends[kOpener].on_closed = node_->On(Thread::kPort, [this, id] { Close(id); });
+  return true;
+}
+
+void Port::RunCall(uint64_t id, Session* session) {
+  const CallPtr call = std::exchange(session->unread, nullptr);
+  if (session->tunnel != nullptr) {
+    node_->NoteWait(call.get());
+    SendCall(session->tunnel, call, ReplyTo(id), cluster_);
+  } else if (!call->IsReadOnly()) {
+    node_->ProposeCall(call, *session->generation, ReplyTo(id));
+  } else {
+    const bool is_held = !mutation::IsActive(Mutation::kReadsNotHeld);
+    session->held = {node_->Read(call), is_held ? node_->published().ticket : 0};
+  }
+}
+
+// The process that has sent the call is still running, because its connections close with it.
+OnCallReply Port::ReplyTo(uint64_t id) {
+  return [this, id](std::optional<std::string> reply) {
+    node_->On(Thread::kPort, [this, id, reply] {
+      const auto it = sessions_.find(id);
+      if (it == sessions_.end()) return;
+      it->second.held = {reply, node_->published().ticket};
+      Update();
+    })();
+  };
+}
+
+}  // namespace lamppost::kv::failover_sim

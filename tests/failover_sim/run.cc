@@ -1,0 +1,59 @@
+#include "tests/failover_sim/run.h"
+
+#include "absl/strings/str_format.h"
+
+namespace lamppost::kv::failover_sim {
+namespace {
+
+constexpr uint64_t kRunEventsMax = 3'000'000;
+
+Setup DrawSetup(sim::Random* random) {
+  Setup setup;
+  setup.weather =
+      random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,
+                    Weather::kDisks, Weather::kCuts, Weather::kChaos, Weather::kChaos});
+  setup.nodes = random->Percent(5) ? random->Between(4, 5) : random->Between(2, 3);
+  setup.clients = random->Between(3, 6);
+  setup.faults = setup.weather == Weather::kChaos ? random->Between(3, 7) : random->Between(1, 4);
+  setup.durability = random->Pick({Durability::kSync, Durability::kInterval});
+  setup.has_hybrid_clocks = random->Percent(80);
+  setup.proves_continuity = random->Percent(70);
+  setup.delay_max_us = random->Pick<uint64_t>({200, 2000, 2000, 20'000, 100'000});
+  setup.commit_max_us = random->Pick<uint64_t>({200, 3000, 3000, 20'000});
+  setup.wall_skew_max_ms = random->Pick<uint64_t>({0, 100, 5000});
+  setup.wait_ms = setup.KeepsPromises() || random->Percent(20) ? 30'000 : 5000;
+  setup.chunk_bytes = random->Pick<uint64_t>({600, 128u << 10});
+  setup.tombstone_retention_ms = random->Pick<uint64_t>({0, 0, 500});
+  if (setup.weather == Weather::kChaos) {
+    setup.entry_us = random->Pick<uint64_t>({0, 0, 5000, 30'000});
+    setup.backoff_max_ms = random->Pick<uint64_t>({100, 2000});
+  }
+  return setup;
+}
+
+}  // namespace
+
+Run::Run(uint64_t seed, std::ostream* log)
+    : scheduler(kRunEventsMax), random(seed), setup(DrawSetup(&random)), log_(log) {
+  constexpr const char* kWeathers[] = {"promised", "disks", "cuts", "chaos"};
+  const char* const weather = kWeathers[static_cast<size_t>(setup.weather)];
+  Count(absl::StrCat("weather ", weather));
+  Log("weather ", weather, ", ", setup.nodes, " nodes, durability ",
+      setup.durability == Durability::kSync ? "sync" : "interval", ", delays up to ", setup.delay_max_us,
+      " us, commits up to ", setup.commit_max_us, " us, clocks up to ", setup.wall_skew_max_ms, " ms apart");
+}
+
+void Run::Fail(const std::string& check, const std::string& why) {
+  if (findings.violations.try_emplace(check, absl::StrCat("at ", now_ms(), " ms: ", why)).second)
+    Log("FAILED ", check, ": ", why);
+}
+
+void Run::AddLine(const std::string& line) {
+  constexpr uint64_t kFnvPrime = 0x100000001B3;
+  findings.hash = (findings.hash ^ scheduler.now_us()) * kFnvPrime;
+  for (const char each : line) findings.hash = (findings.hash ^ static_cast<uint8_t>(each)) * kFnvPrime;
+  if (log_ != nullptr)
+    *log_ << absl::StreamFormat("%9.3f %s\n", static_cast<double>(scheduler.now_us()) / 1000, line);
+}
+
+}  // namespace lamppost::kv::failover_sim

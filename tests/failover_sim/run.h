@@ -1,0 +1,104 @@
+// What all parts of one simulated run share: its setup, its time, its random numbers and its findings.
+//
+// | check        | promise (the numbers are those of docs/failover.md)                                      |
+// | linearizable | 1 to 3: one order of the commands explains all replies and the final data                |
+// | stale        | 4: a command that has waited throughout a long hang has no effect                        |
+// | serves       | 7, and after a cut or a full disk: new connections are served in time                    |
+// | steady       | 8: neither a node's return nor a fault of a replica disturbs the primary                 |
+// | complete     | when all nodes are in sync, also after a cut, the primary has all acknowledged writes    |
+// | undo         | only unacknowledged Redis writes are undone, and the ledger keeps their values           |
+// | sweep        | no write expires or is collected while it may be undone                                  |
+// | grpc         | no acknowledged write of a gRPC client is lost                                           |
+// | repair       | the nodes never need a repair                                                            |
+// | converges    | after the faults: one primary, all nodes in sync, equal data, and empty undo logs        |
+//
+// Not thread-safe.
+#ifndef LAMPPOST_TESTS_FAILOVER_SIM_RUN_H_
+#define LAMPPOST_TESTS_FAILOVER_SIM_RUN_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <ostream>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/string_view.h"
+#include "services/storage/storage.h"
+#include "tests/sim/random.h"
+#include "tests/sim/scheduler.h"
+
+namespace lamppost::kv::failover_sim {
+
+using NodeIndex = size_t;
+inline constexpr NodeIndex kNoNode = SIZE_MAX;
+
+inline std::string NodeId(NodeIndex node) {
+  return std::string(1, static_cast<char>('A' + node));
+}
+inline NodeIndex NodeOf(absl::string_view node_id) {
+  return node_id.empty() ? kNoNode : static_cast<NodeIndex>(node_id.front() - 'A');
+}
+
+// The faults of a run. Except in kChaos, all nodes are in sync before each fault.
+enum class Weather {
+  kPromised,  // Kills, stops, hangs, slow disks and hand-overs.
+  kDisks,     // Also power failures, and full, empty or old disks. The promises must hold, too.
+  kCuts,      // Also cuts, and members without the mode.
+  kChaos,     // All of these at any time, and slow links.
+};
+
+struct Setup {
+  Weather weather = Weather::kPromised;
+  size_t nodes = 2;
+  size_t clients = 3;
+  size_t faults = 1;
+  Durability durability = Durability::kSync;
+  bool has_hybrid_clocks = true;
+  bool proves_continuity = true;  // See Continuity.
+  uint64_t delay_max_us = 0;      // Of a message.
+  uint64_t entry_us = 0;          // The time to transmit one version.
+  uint64_t backoff_max_ms = 100;  // Between two attempts to connect.
+  uint64_t commit_max_us = 0;
+  uint64_t wall_skew_max_ms = 0;
+  uint64_t wait_ms = 0;  // As in FailoverOptions.
+  uint64_t chunk_bytes = 0;
+  uint64_t tombstone_retention_ms = 0;
+
+  bool KeepsPromises() const { return weather == Weather::kPromised || weather == Weather::kDisks; }
+  bool KeepsDisks() const { return weather == Weather::kPromised || weather == Weather::kCuts; }
+};
+
+struct Findings {
+  std::map<std::string, std::string> violations;  // The first one of each check.
+  std::map<std::string, uint64_t> counts;         // Of faults, comparisons and rare events.
+  uint64_t hash = 0;                              // Of the log.
+};
+
+class Run {
+ public:
+  // log: gets a line for each event; may be null.
+  Run(uint64_t seed, std::ostream* log);
+
+  template <typename... Parts>
+  void Log(const Parts&... parts) {
+    AddLine(absl::StrCat(parts...));
+  }
+  void Count(const std::string& what) { ++findings.counts[what]; }
+  void Fail(const std::string& check, const std::string& why);
+  uint64_t now_ms() const { return scheduler.now_ms(); }
+
+  sim::Scheduler scheduler;
+  sim::Random random;
+  const Setup setup;
+  Findings findings;
+
+ private:
+  void AddLine(const std::string& line);
+
+  std::ostream* const log_;
+};
+
+}  // namespace lamppost::kv::failover_sim
+
+#endif  // LAMPPOST_TESTS_FAILOVER_SIM_RUN_H_
