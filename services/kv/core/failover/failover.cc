@@ -52,6 +52,14 @@ bool MayStand(const Stance& stance) {
   return stance.fitness != Fitness::kUnready && !stance.is_stopping;
 }
 
+// Returns the reached candidate with the lowest id, or null.
+const Contact* FirstCandidate(const Contacts& contacts) {
+  for (const Contact* const contact : contacts.reached()) {
+    if (contact->stance().role == Role::kCandidate) return contact;
+  }
+  return nullptr;
+}
+
 // A candidate collects the writes of all voters, so its rank only makes an election short.
 auto RankOf(const Origin& node, const Stance& stance, bool is_successor) {
   return std::make_tuple(MayStand(stance), is_successor, stance.is_in_sync, stance.fitness,
@@ -164,9 +172,9 @@ const Contact* Failover::Deposer() const {
 
 // Returns false while the node has to keep its fence, so that it neither sends nor receives writes.
 //
-// | a primary, or a former one with unconfirmed writes, sees | it                                        |
-// | no election within its in-sync set                       | keeps its writes                          |
-// | that the elected node still collects writes              | waits, because that node may get more     |
+// | a primary, or a former one with unconfirmed writes, sees | it                                         |
+// | no election within its in-sync set                       | keeps its writes                           |
+// | that the elected node still collects writes              | votes, but waits: that node may get more   |
 // | that the elected node has served, or it has waited long  | undoes the writes that no reached node has |
 bool Failover::SettleUnconfirmed() {
   const bool may_be_deposed = stance_.role == Role::kPrimary || replica_->HasUnconfirmed();
@@ -190,9 +198,14 @@ bool Failover::SettleUnconfirmed() {
     has_served |= other.epoch.primary == contact->origin() && other.epoch.number > stance_.fence &&
                   other.role != Role::kCandidate;
   }
-  if (!has_served && contacts_.running_ms() - *deposed_since_ms_ < 2 * options_.timeout_ms) return false;
-  if (has_witness) Undo(kept);
-  return true;
+  if (has_served || contacts_.running_ms() - *deposed_since_ms_ >= 2 * options_.timeout_ms) {
+    if (has_witness) Undo(kept);
+    return true;
+  }
+  const Contact* const candidate = FirstCandidate(contacts_);
+  if (candidate != nullptr && stance_.leader != candidate->origin())
+    Become(Role::kVoter, candidate->origin());
+  return false;
 }
 
 void Failover::Undo(uint64_t kept_counter) {
@@ -351,11 +364,10 @@ void Failover::Elect() {
   }
   const bool is_candidate =
       stance_.role == Role::kCandidate && MayStand(stance_) && stance_.leader == replica_->me();
-  for (const Contact* const contact : contacts_.reached()) {
-    if (contact->stance().role != Role::kCandidate) continue;
-    if (is_candidate && replica_->me().node_id < contact->node_id()) break;
-    if (stance_.role != Role::kVoter || stance_.leader != contact->origin())
-      Become(Role::kVoter, contact->origin());
+  const Contact* const other = FirstCandidate(contacts_);
+  if (other != nullptr && (!is_candidate || other->node_id() < replica_->me().node_id)) {
+    if (stance_.role != Role::kVoter || stance_.leader != other->origin())
+      Become(Role::kVoter, other->origin());
     return;
   }
   if (is_candidate) return StepCandidate();
@@ -410,8 +422,9 @@ std::optional<Failover::Mandate> Failover::WhyMayServe() const {
   return waited_ms >= options_.wait_ms ? std::make_optional(Mandate::kWaitIsOver) : std::nullopt;
 }
 
-// A voter has raised its fence, so it gets no further writes of the former primary. That primary itself does
-// not vote if it has to undo writes.
+// A voter has raised its fence, so it gets no further writes of the former primary. If that primary has to
+// undo writes, it keeps its fence. Its vote then promises that it does not stand itself, which would keep
+// them.
 void Failover::StepCandidate() {
   const uint64_t now_ms = contacts_.running_ms();
   const Origin self = replica_->me();
@@ -420,8 +433,10 @@ void Failover::StepCandidate() {
   bool is_complete = true;
   for (const Contact* const contact : contacts_.reached()) {
     const Stance& other = contact->stance();
-    if (!TakesPart(*contact) || (other.may_undo && other.epoch.Includes(self))) continue;
-    if (other.role != Role::kVoter || other.leader != self || other.fence != stance_.fence) return;
+    if (!TakesPart(*contact)) continue;
+    if (other.role != Role::kVoter || other.leader != self) return;
+    if (other.fence < stance_.fence && other.may_undo) continue;
+    if (other.fence != stance_.fence) return;
     const VersionVector& writes =
         votes_.try_emplace(contact->node_id(), contact->latest.version_vector).first->second;
     is_complete &= writes.IsCoveredBy(replica_->version_vector());
@@ -451,7 +466,7 @@ void Failover::Become(Role role, Origin leader) {
   };
   if (!is_electing(stance_.role)) leaderless_since_ms_ = contacts_.running_ms();
   if (!is_electing(role)) stance_.successor.clear();
-  if (role != Role::kWaiting) replica_->Confirm(UINT64_MAX);
+  if (role != Role::kWaiting && role != Role::kVoter) replica_->Confirm(UINT64_MAX);
   replica_->LogUndoableWrites(false);
   stance_.role = role;
   stance_.leader = std::move(leader);
