@@ -202,13 +202,12 @@ uint64_t Faults::KillAll(Node*) {
   const Setup& setup = run_->setup;
   const bool may_lose_power = setup.durability == Durability::kSync || setup.weather == Weather::kChaos;
   const bool loses_power = may_lose_power && run_->random.Percent(50);
-  uint64_t duration_ms = 0;
+  const uint64_t spread_ms = run_->random.Pick<uint64_t>({1, 300, 3000, 10'000});
   for (const auto& node : cluster_->nodes) {
     loses_power ? node->LosePower() : node->Kill();
-    duration_ms =
-        std::max(duration_ms, RestartLater(node.get(), DrawDurationMs() / (setup.KeepsPromises() ? 1 : 4)));
+    RestartLater(node.get(), run_->random.Between(1, spread_ms));
   }
-  return duration_ms;
+  return spread_ms;
 }
 
 uint64_t Faults::Terminate(Node* victim) {

@@ -53,7 +53,7 @@ std::optional<Options> Parse(const std::vector<std::string>& words) {
 sim::MutationTable FailoverMutations() {
   sim::MutationTable table;
   table.part = mutation::Part::kFailover;
-  table.seeds_max = 2000;
+  table.seeds_max = 20000;
   table.play = [](uint64_t seed) {
     std::vector<std::string> failed;
     for (const auto& [check, why] : Play(seed).violations) failed.push_back(check);
@@ -66,6 +66,7 @@ sim::MutationTable FailoverMutations() {
       {"no-lease", {"linearizable"}},
       {"timeout-counts-pause", {"linearizable", "steady"}},
       {"no-election", {"linearizable"}},
+      {"undoer-not-awaited", {"linearizable"}},
   };
   return table;
 }

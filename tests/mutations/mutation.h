@@ -139,6 +139,7 @@ enum class Mutation {
   kNoLease,
   kTimeoutCountsPause,
   kNoElection,
+  kUndoerNotAwaited,
 };
 
 namespace mutation {
