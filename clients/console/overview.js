@@ -134,7 +134,7 @@ export class OverviewView {
         { id: `member-${node.id}` },
         make('th', { scope: 'row' }, chip(state, node.id), ' ', make('small', {}, node.address)),
         make('td', {}, badge(toneOf(word), word), ' ', make('small', {}, detail)),
-        hasRedis && make('td', { class: 'small' }, (status && describeRedis(status)) || '–'),
+        hasRedis && make('td', { class: 'redis' }, describeRedis(status) ?? '–'),
         make('td', { class: 'number' }, durationOf(lagMsOf(state, node))),
         fact(numberOf(status.keys)),
         fact(bytesOf(status.storeBytes)),
