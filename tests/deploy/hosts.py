@@ -109,6 +109,7 @@ class Host:
         self._nspawn = None
         self._init = None
         self._write("etc/hostname", name + "\n")
+        self._write("etc/hosts", "127.0.0.1 localhost\n")
         self._write(
             "etc/systemd/network/10-host0.network",
             f"[Match]\nName=host0\n[Network]\nAddress={address}/24\nLinkLocalAddressing=no\nIPv6AcceptRA=no\n",
