@@ -100,12 +100,14 @@ void SetKeepalive(const ServerOptions& options, grpc::ServerBuilder* builder) {
                               options.client_ping_interval_min_ms);
 }
 
-// Each connection needs a descriptor and some memory, about 80 KiB if it is idle and uses TLS.
+// Each connection needs a descriptor and some memory, about 80 KiB if it is idle and uses TLS. A node that
+// passes a connection on needs a second descriptor for it.
 ConnectionGuardOptions GuardOptions(const ServerOptions& options) {
   constexpr uint64_t kBytesForAConnection = 256 << 10;
   ConnectionGuardOptions guard;
   guard.process_bytes_max = options.process_bytes_max;
-  guard.connections_max = std::min(DescriptorsMax() / 2, options.process_bytes_max / kBytesForAConnection);
+  const size_t descriptors = DescriptorsMax() / (options.on_tunnel ? 4 : 2);
+  guard.connections_max = std::min(descriptors, options.process_bytes_max / kBytesForAConnection);
   return guard;
 }
 

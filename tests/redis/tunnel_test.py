@@ -1,6 +1,7 @@
 """Tests how the Redis port obeys its route: tunnels, held replies, waiting connections and pauses."""
 
 import contextlib
+import os
 import select
 import socket
 import ssl
@@ -13,6 +14,9 @@ from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for
 MIB = 1 << 20
 PAUSE_S = 3.2
 SILENCE_S = 0.3  # Far below the time after which a primary drops a replica.
+
+# By default, AddressSanitizer holds back more freed memory than a small node may use in total.
+os.environ["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"
 
 
 def info(client, section):
@@ -136,6 +140,17 @@ class TunnelTest(ClusterTest):
                 client.sendall(b"PING\r\n")
                 self.assertEqual(client.recv(100), b"+PONG\r\n")
             time.sleep(SILENCE_S)
+
+    def test_tunnels_leave_half_of_the_descriptors_to_the_store(self):
+        primary, replica = self.start_cluster("AB")
+        replica.stop()
+        command = replica.command()
+        replica.command = lambda: ["prlimit", "--nofile=400", *command]
+        start(replica)
+        for _ in range(60):
+            self.connect(replica)
+        wait_for("the replica to close connections", lambda: "the server allows 100," in replica.log())
+        self.assertEqual(primary.call("PING"), "PONG")
 
     def test_forged_preambles_are_refused(self):
         primary, replica, third = self.start_cluster("ABC")
