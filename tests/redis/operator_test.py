@@ -57,6 +57,7 @@ class StatusTest(ServerTest):
         self.assertFalse(Node.is_ready(replica))
         self.assertEqual(replica.metric('lamppost_kv_state{state="joining"}'), 1)
         self.assertIn("no primary", replica.cli("status"))
+        wait_for("the warning", lambda: "Redis clients wait " in replica.log())
         self.assertIn("NOT_PRIMARY", failure_of(replica, "hand-over", replica.id))
         start(primary)
         replica.wait_until_ready()
@@ -76,6 +77,37 @@ class StatusTest(ServerTest):
             wait_for("the warning", lambda node=node: node.log().count("--redis-mode") == 1)
         self.assertNotIn("redis", c.json("status"))
         self.assertNotIn("redis", c.log().lower())
+
+    def test_a_node_serves_while_a_member_with_another_mode_is_down(self):
+        nodes = a, _, c = [self.enterContext(node) for node in
+                           (RedisNode("A", "--redis-wait", "1s"), RedisNode("B"), Node("C"))]
+        for node in nodes:
+            node.options += ["--peers", ",".join(peer.address for peer in nodes)]
+        start(*nodes)
+        wait_until_converged(nodes)
+        c.stop()
+        a.stop()
+        start(a)
+        self.assertEqual(a.call("SET", "x", 1), "OK")
+
+    def test_a_removed_node_answers_with_an_error(self):
+        primary, replica = primary_first(*self.start_pair())
+        primary.cli("member", "remove", replica.id, "--force", "--yes")
+        wait_for("the removal", lambda: replica.json("status")["state"] == "removed")
+        wait_for("the end of its route", lambda: "primary" not in replica.json("status")["redis"])
+        self.assert_error(replica.call("GET", "x"), "LOADING .*member")
+
+    def test_a_node_with_users_passes_no_client_to_a_node_without(self):
+        primary, replica = primary_first(*self.start_pair())
+        tls = self.folder() / "tls"
+        PROGRAMS.run("tls", "init", tls, "user/alice=read")
+        replica.stop()
+        replica.options += ["--access-file", tls / "access"]
+        replica.start()
+        wait_for("the replica", lambda: Node.is_ready(replica))
+        self.connect(replica).socket.sendall(encode(["SET", "x", 1]))
+        wait_for("the warning", lambda: "the same --access-file" in replica.log())
+        self.assertIsNone(primary.call("GET", "x"))
 
     def test_two_primaries_are_counted_when_they_meet(self):
         nodes = a, b = primary_first(*self.start_pair())
@@ -114,7 +146,7 @@ class HandOverTest(ServerTest):
     def test_any_member_finds_the_primary(self):
         primary, second, third = primary_first(*self.enterContext(cluster("ABC", kind=RedisNode)))
         primary.call("SET", "x", 1)
-        self.assertRegex(second.cli("hand-over", third.id), f"^OK primary {third.id}, epoch ")
+        self.assertRegex(second.cli("hand-over", third.id), f"^OK primary {third.id}, epoch .* in sync .*{primary.id}")
         self.assertIs(wait_until_in_sync(primary, second, third), third)
         self.assertEqual(second.call("GET", "x"), b"1")
         self.assertEqual(third.json("hand-over", third.id)["redis"]["primary"], third.id)

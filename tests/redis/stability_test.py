@@ -61,6 +61,15 @@ class StabilityTest(ServerTest):
             cable.delay(0.1)
             self.load(a, b)
 
+    def test_a_burst_of_large_writes_on_a_link_of_20_mbit(self):
+        def write(number):
+            return a.call("MSET", f"a{number}", os.urandom(800_000), f"b{number}", os.urandom(800_000))
+
+        with two_hosts() as (a, b, cable), concurrent.futures.ThreadPoolExecutor(24) as pool:
+            cable.limit(20e6)
+            with self.same_roles(a, b):
+                self.assertEqual(list(pool.map(write, range(24))), ["OK"] * 24)
+
     def test_the_largest_commands_on_a_link_of_20_mbit(self):
         value = os.urandom(3 * MIB)
         long_keys = [os.urandom(500).hex() for _ in range(15_000)]

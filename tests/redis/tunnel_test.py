@@ -50,7 +50,7 @@ class ClusterTest(ServerTest):
         with contextlib.suppress(ConnectionError, ssl.SSLError):
             tunnel = self.enterContext(Connection(node.port, tls))
             tunnel.send(first_bytes)
-            if tunnel.socket.recv(1) == b"+":
+            if tunnel.socket.recv(1) in (b"+", b"*"):
                 return tunnel
         return None
 

@@ -441,15 +441,19 @@ std::string FormatRemoved(const std::string& node_id, OutputFormat format) {
 // The hand-over command.
 namespace {
 
-// Asks the former primary, which is the last one to know.
+// Asks the former primary, which is the last one to know. Also gives it a moment to get in sync, because the
+// operator may stop a node next.
 int AwaitPrimary(Context* context, const DirectoryEntry& former, const std::string& node_id) {
   constexpr int64_t kPollMs = 50;
   const auto client = context->MakeClientOf(former.address, 1);
   std::string why = absl::StrCat(former.node_id, " does not answer");
+  int sync_polls = 60;
   while (context->RemainingMs().value_or(INT64_MAX) > kPollMs) {
     const StatusResult result = client->Status({context->RemainingMs()});
     const kv::v1::RedisStatus& redis = result.response.redis();
-    if (redis.primary() == node_id) {
+    const bool is_in_sync = std::ranges::count(redis.in_sync(), former.node_id) > 0;
+    const bool has_time = context->RemainingMs().value_or(INT64_MAX) > 10 * kPollMs;
+    if (redis.primary() == node_id && (is_in_sync || !has_time || --sync_polls == 0)) {
       const bool is_raw = context->arguments().format == OutputFormat::kRaw;
       return context->Print(
           result.response,

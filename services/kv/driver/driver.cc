@@ -285,7 +285,7 @@ void Driver::AwaitInputs() {
   const uint64_t timeout_ms =
       failed_ ? tick_ms
               : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs(), failover_ms});
-  if (timeout_ms == 0) return;
+  if (timeout_ms == 0 || (!deferred_.empty() && !replica_->IsCongested())) return;
   const auto ready = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
     return !queue_.empty() || !between_groups_.empty() || !reservations_.empty() ||
            !failover_tasks_.empty() || stopping_;
@@ -376,6 +376,9 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
     if (std::holds_alternative<QueuedWrite>(inputs->front())) ++writes;
     Apply(std::move(inputs->front()));
   }
+  for (; !deferred_.empty() && !replica_->IsCongested() && replica_->written_bytes() <= full_at_bytes;
+       deferred_.pop_front())
+    ApplyWrite(std::move(deferred_.front()));
   ReserveCounters();
   if (options_.failover != nullptr) StepFailover();
   if (failed_) return;
@@ -409,6 +412,12 @@ void Driver::Apply(Input input) {
   }
   auto& write = std::get<QueuedWrite>(input);
   if (failed_) return write.waiter->Done(ShuttingDown());
+  const bool waits = write.proposal.is_undoable && (!deferred_.empty() || replica_->IsCongested());
+  if (waits) return deferred_.push_back(std::move(write));
+  ApplyWrite(std::move(write));
+}
+
+void Driver::ApplyWrite(QueuedWrite write) {
   write.proposal.id = next_proposal_++;
   waiters_.emplace(write.proposal.id, AppliedWrite{write.waiter, write.began});
   replica_->Propose(std::move(write.proposal));
@@ -496,6 +505,7 @@ void Driver::Fail(const absl::Status& status) {
 void Driver::FailWaiters(const absl::Status& why) {
   for (const auto& [id, write] : waiters_) write.waiter->Done(why);
   waiters_.clear();
+  for (const QueuedWrite& write : std::exchange(deferred_, {})) write.waiter->Done(why);
 }
 
 // | less than                          | the node stores only                              |

@@ -214,6 +214,7 @@ class Driver {
   void StepFailover() ABSL_LOCKS_EXCLUDED(mutex_);
   void ReserveCounters() ABSL_LOCKS_EXCLUDED(mutex_);
   void Apply(Input input);
+  void ApplyWrite(QueuedWrite write);
   absl::Status Commit(const Output& output);
   void Dispatch(Output output);
   void Fail(const absl::Status& status);
@@ -255,6 +256,8 @@ class Driver {
   std::unique_ptr<StateJudge> judge_;  // Set by Start.
   absl::flat_hash_map<ProposalId, AppliedWrite> waiters_;
   ProposalId next_proposal_ = 1;
+  // Undoable writes that wait for Replica::IsCongested. Bounded, because each Redis session has one batch.
+  std::deque<QueuedWrite> deferred_;
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.
   uint64_t next_poll_ms_ = 0;
   uint64_t next_disk_check_ms_ = 0;

@@ -186,7 +186,9 @@ class Arrival final : public Channel {
   void Accept() {
     stage_ = Stage::kAccepting;
     if (!tunnel_) return Leave();
-    inbound_.stream->WriteAll(asio::buffer(&kTunnelAccepted, 1), Then(&Arrival::Leave));
+    const bool has_users = port_->hub()->options().gate != nullptr;
+    inbound_.stream->WriteAll(asio::buffer(has_users ? &kTunnelAccepted : &kTunnelAcceptedWithoutUsers, 1),
+                              Then(&Arrival::Leave));
   }
 
   void Leave() {

@@ -103,7 +103,10 @@ class NextHop::Attempt : public std::enable_shared_from_this<Attempt> {
   void ReadAnswer() { stream_->async_read_some(asio::buffer(&answer_, 1), Then(&Attempt::Finish)); }
 
   void Finish() {
-    if (answer_ != kTunnelAccepted) return Fail("it does not support tunnels");
+    const bool lacks_users = answer_ == kTunnelAcceptedWithoutUsers;
+    if (lacks_users && hop_->gate_ != nullptr)
+      return Fail("it would not check the clients' passwords; give it the same --access-file");
+    if (!lacks_users && answer_ != kTunnelAccepted) return Fail("it does not support tunnels");
     hop_->warning_due_ms_ = 0;
     timer_.cancel();
     std::exchange(done_, nullptr)(std::move(stream_));

@@ -4,7 +4,8 @@
 //   preamble = "LAMPPOST-TUNNEL 1" LF cluster LF sender LF receiver LF hops LF client LF certificates NUL
 //   hops     = "1" | "2"
 //
-// The receiver answers with kTunnelAccepted, or closes the connection. All further bytes are the client's.
+// The receiver answers with one of the two bytes below, or closes the connection. All further bytes are the
+// client's.
 //
 // Pure.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_PREAMBLE_H_
@@ -20,6 +21,8 @@ namespace lamppost::kv::redis {
 
 inline constexpr char kPreambleEnd = '\0';
 inline constexpr char kTunnelAccepted = '+';
+// The receiver has no users, and gives every client full access. A sender with users closes such a tunnel.
+inline constexpr char kTunnelAcceptedWithoutUsers = '*';
 inline constexpr size_t kPreambleBytesMax = size_t{64} << 10;
 
 struct Preamble {

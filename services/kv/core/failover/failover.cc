@@ -250,7 +250,7 @@ void Failover::StepPrimary() {
       Resign("", "it is stopping");
     } else if (other.fitness > stance_.fitness && !other.is_stopping &&
                (stance_.epoch.Includes(contact->origin()) || stance_.fitness == Fitness::kUnready)) {
-      Resign(contact->node_id(), "its disk is full or damaged");
+      Resign(contact->node_id(), "it is full, damaged or lacks data");
     }
   }
 }
@@ -262,8 +262,10 @@ void Failover::ConsiderOtherPrimary(const Contact& other) {
   const auto [it, is_new] = other_primaries_.try_emplace(other.node_id());
   if (is_new) {
     ++status_.primaries_met;
-    Report(absl::StrCat("has met the primary ", other.node_id(), " after a cut; their writes merge now"),
-           Severity::kWarning);
+    Report(
+        absl::StrCat("has met the primary ", other.node_id(),
+                     " after a cut; their writes merge now, and 'lamppost conflicts' lists those that lose"),
+        Severity::kWarning);
   }
   Chase& own = it->second;
   own.Update(now_ms, own.target().IsCoveredBy(replica_->version_vector()), other.latest.version_vector);
@@ -312,6 +314,10 @@ void Failover::ContinueResignation() {
 // Returns whether the node has a primary: its present one, or else one that it reaches directly, or else the
 // primary of a neighbour.
 bool Failover::FollowPrimary() {
+  // The candidate may already have won with this vote. The former primary must then not hear of the new fence
+  // from a node that follows it.
+  const Contact* const candidate = stance_.role == Role::kVoter ? contacts_.Find(stance_.leader) : nullptr;
+  if (candidate != nullptr && candidate->stance().role == Role::kCandidate) return false;
   const Contact* through = nullptr;
   int best = 0;
   for (const Contact* const contact : contacts_.reached()) {
@@ -320,7 +326,8 @@ bool Failover::FollowPrimary() {
                         other.leader.node_id != replica_->me().node_id &&
                         contacts_.Find(other.leader.node_id) == nullptr;
     if (other.role != Role::kPrimary && !relays) continue;
-    const int preference = (relays ? 1 : 3) + (contact->node_id() == next_hop_ ? 1 : 0);
+    const int preference =
+        (relays ? 1 : 3) + (contact == candidate || contact->node_id() == next_hop_ ? 1 : 0);
     if (preference <= best) continue;
     best = preference;
     through = contact;
@@ -372,17 +379,32 @@ void Failover::Elect() {
   }
   if (is_candidate) return StepCandidate();
   if (stance_.role != Role::kWaiting) Become(Role::kWaiting, {});
-  if (!MayStand(stance_) || !HasBestRank() || !WhyMayServe()) return;
+  if (!MayStand(stance_) || !HasBestRank()) return;
+  if (!WhyMayServe()) return AnnounceWait();
   Become(Role::kCandidate, replica_->me());
   RaiseFence(NextNumber());
   collected_ms_ = contacts_.running_ms();
   StepCandidate();
 }
 
-// A node that stays relayed has a primary that is out of this node's reach.
+void Failover::AnnounceWait() {
+  if (contacts_.running_ms() - leaderless_since_ms_ < options_.timeout_ms) return;
+  std::vector<std::string> missing;
+  for (const Peer& peer : replica_->peers()) {
+    if (!peer.is_retired() && contacts_.Find(peer.node_id()) == nullptr) missing.push_back(peer.name());
+  }
+  const std::string limit =
+      options_.wait_ms == UINT64_MAX ? "" : absl::StrCat("up to ", options_.wait_ms / 1000.0, " s ");
+  std::string line = absl::StrCat("Redis clients wait ", limit, "for ", absl::StrJoin(missing, ","),
+                                  ", which may have newer writes; see --redis-wait");
+  if (line != status_.detail) Report(std::move(line), Severity::kWarning);
+}
+
+// A node that stays relayed or independent knows a member that is out of this node's reach, and never votes.
 bool Failover::TakesPart(const Contact& contact) const {
   const bool has_waited = contacts_.running_ms() - leaderless_since_ms_ >= 2 * options_.timeout_ms;
-  return contact.stance().role != Role::kRelayed || !has_waited;
+  const Role role = contact.stance().role;
+  return (role != Role::kRelayed && role != Role::kIndependent) || !has_waited;
 }
 
 bool Failover::HasBestRank() const {
@@ -508,7 +530,10 @@ void Failover::UpdateRoute() {
   } else if (resignation_) {
     route_.kind = resignation_->writes ? Route::Kind::kWait : Route::Kind::kDrain;
   } else {
-    const bool executes = stance_.role == Role::kPrimary || stance_.role == Role::kIndependent;
+    // No primary will come to a node that is not a member, so its clients get the error of that state.
+    const bool rejects = replica_->readiness() == Readiness::kNotAMember;
+    const bool executes = stance_.role == Role::kPrimary || stance_.role == Role::kIndependent || rejects;
+    if (!executes && route_.kind == Route::Kind::kExecute) ++route_.generation;
     route_.kind = executes ? Route::Kind::kExecute : Route::Kind::kWait;
   }
   route_.node_id = next_hop_;

@@ -102,6 +102,7 @@ class Failover {
   bool FollowPrimary();
   void Follow(const Contact& through);
   void Elect();
+  void AnnounceWait();
   bool TakesPart(const Contact& contact) const;
   bool HasBestRank() const;
   std::optional<Mandate> WhyMayServe() const;

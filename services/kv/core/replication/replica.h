@@ -110,6 +110,9 @@ class Replica {
   uint64_t last_undoable_counter() const { return data_.last_undoable_counter(); }
   // Whether a logged write is neither confirmed nor undone. Its value does not expire until then.
   bool HasUnconfirmed() const { return data_.HasUnconfirmed(); }
+  // Whether further undoable writes should wait. They could turn the pushes to an in-sync replica into a
+  // catch-up, which confirms nothing until its end.
+  bool IsCongested() const { return HasUnconfirmed() && sender_.IsBacklogLong(); }
   // Makes the logged writes up to this counter final.
   void Confirm(uint64_t counter) { data_.Confirm(counter); }
   // Takes back the logged writes above this counter as if they had never happened, except for keys that

@@ -145,6 +145,10 @@ void Sender::AwaitFence(Peer* peer) {
   link.IgnoreAnswersInFlight();
 }
 
+bool Sender::IsBacklogLong() const {
+  return backlog_bytes_ >= kBacklogWindows / 2 * options_.window_bytes;
+}
+
 bool Sender::HasRoom(const Peer& peer) const {
   return peer.link().window().bytes() < options_.window_bytes;
 }

@@ -54,6 +54,8 @@ class Sender {
   void Add(std::vector<KeyedVersion> writes);
   // The approximate size of all writes that were ever added.
   uint64_t added_bytes() const { return added_bytes_; }
+  // Whether so many writes wait for a slow peer that it may soon have to get them from the store.
+  bool IsBacklogLong() const;
   void PushWrites(bool is_awaited);
 
   // Returns how long the next group may wait for inputs; see Replica::NextTimeoutMs.
