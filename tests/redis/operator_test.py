@@ -105,7 +105,7 @@ class StatusTest(ServerTest):
         replica.options += ["--access-file", tls / "access"]
         replica.start()
         wait_for("the replica", lambda: Node.is_ready(replica))
-        self.connect(replica).socket.sendall(encode(["SET", "x", 1]))
+        self.connect(replica).socket.sendall(encode("SET", "x", 1))
         wait_for("the warning", lambda: "the same --access-file" in replica.log())
         self.assertIsNone(primary.call("GET", "x"))
 
