@@ -14,7 +14,7 @@ import ssl
 import struct
 
 from tests.redis.resp import encode
-from tests.redis.servers import RedisNode, ServerTest
+from tests.redis.servers import RedisNode, ServerTest, make_primary
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, cluster, wait_for
 
 MIB = 1 << 20
@@ -249,6 +249,7 @@ class StrangerTest(LimitTest):
 class LinkTest(LimitTest):
     def test_clients_from_the_address_of_a_member_do_not_end_its_link(self):
         node, peer = self.enterContext(cluster("AB", *OPTIONS, kind=RedisNode))
+        make_primary(node, [node, peer])
 
         def links():
             """Returns the local addresses of the established connections to the node's gRPC port."""
