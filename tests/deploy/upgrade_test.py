@@ -8,6 +8,7 @@ import collections
 import contextlib
 import itertools
 import os
+import subprocess
 import threading
 import time
 import unittest
@@ -67,17 +68,21 @@ class RedisClient:
     """Repeats a command at the next node after a broken connection or LOADING, as Redis clients behind a proxy do.
 
     Its increments count once only if a stopping node answers every command that it has executed.
+    `interrupted` counts, by name and key, the commands that were sent but got no reply.
     """
 
     def __init__(self, nodes):
         self.ports = collections.deque(node.redis_port for node in nodes)
         self.connection = None
+        self.interrupted = collections.Counter()
 
     def call(self, *words):
         def attempt():
             with contextlib.suppress(ConnectionError):
                 self.connection = self.connection or Connection(self.ports[0])
+                self.interrupted[words[:2]] += 1
                 reply = self.connection.call(*words)
+                self.interrupted[words[:2]] -= 1
                 if not isinstance(reply, Error):
                     return True
                 assert reply.text.startswith("LOADING"), f"{words}: {reply.text}"
@@ -160,6 +165,10 @@ def as_text(value):
     return value.decode() if isinstance(value, bytes) else value
 
 
+def has_primary(programs):
+    return "--redis-mode" in subprocess.check_output([programs.kv, "--help"], text=True)
+
+
 class UpgradeTest(unittest.TestCase):
     def setUp(self):
         self.folder = self.enterContext(temporary_folder())
@@ -219,6 +228,20 @@ class UpgradeTest(unittest.TestCase):
         with lamppost.Client([node.address], timeout_s=TIMEOUT_S) as client:
             stored = {entry.key: as_text(entry.value) for entry in client.scan()}
         expected = acknowledged_by(self.writers)
+        if has_primary(self.old) != has_primary(self.new):
+            self.allow_repeated_increments(expected, stored)
         differences = {key: (expected.get(key), stored.get(key)) for key in expected.keys() | stored.keys()
                        if expected.get(key) != stored.get(key)}
         self.assertFalse(differences, f"keys with their expected and their stored value at {node.id}")
+
+    def allow_repeated_increments(self, expected, stored):
+        """A change of the Redis mode closes all connections at once, so an interrupted increment may have counted."""
+        def allow(wanted, found, name, repeats):
+            if 0 <= int(found[name]) - int(wanted[name]) <= repeats:
+                wanted[name] = found[name]
+
+        interrupted = {w.name: w.client.interrupted for w in self.writers if isinstance(w.client, RedisClient)}
+        allow(expected, stored, "rounds", sum(each["INCR", "rounds"] for each in interrupted.values()))
+        key = "rounds by writer"
+        for name, each in interrupted.items():
+            allow(expected[key], stored[key], name, each["HINCRBY", key])
