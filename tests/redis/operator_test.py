@@ -92,9 +92,10 @@ class StatusTest(ServerTest):
 
     def test_a_removed_node_answers_with_an_error(self):
         primary, replica = primary_first(*self.start_pair())
+        primary.call("SET", "x", 1)
         primary.cli("member", "remove", replica.id, "--force", "--yes")
         wait_for("the removal", lambda: replica.json("status")["state"] == "removed")
-        wait_for("the end of its route", lambda: "primary" not in replica.json("status")["redis"])
+        wait_for("the end of its route", lambda: not replica.json("status")["redis"]["primary"])
         self.assert_error(replica.call("GET", "x"), "LOADING .*member")
 
     def test_a_node_with_users_passes_no_client_to_a_node_without(self):
