@@ -237,7 +237,10 @@ grpc::ServerUnaryReactor* ReplicationServiceImpl::Heartbeat(grpc::CallbackServer
                                                             const grpc::ByteBuffer* in,
                                                             grpc::ByteBuffer* out) {
   grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
-  reactor->Finish(ToGrpcStatus(heartbeats_->Receive(*context, *in, out)));
+  const absl::Status status = heartbeats_->Receive(*context, *in, out);
+  // Only the rejection of a stranger is an event of the clock, as for all other methods.
+  const bool is_stranger = absl::IsUnauthenticated(status) || absl::IsPermissionDenied(status);
+  reactor->Finish(is_stranger ? node_context_->Failure(context, status) : ToGrpcStatus(status));
   return reactor;
 }
 
