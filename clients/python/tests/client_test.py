@@ -339,7 +339,8 @@ class StoreTest(ServerTest):
         threading.Thread(target=watch, daemon=True).start()
         failures = in_threads(lambda i: self.client.put(f"k/{i}", str(i)), self.nodes)
         self.assertEqual(failures, [])
-        self.client.put("end", "", replicas=3)
+        for node in self.nodes:  # `replicas` waits only for the writes of the answering node.
+            self.connect(node).put("end", "", replicas=3)
         expected = {f"k/{i}": str(i) for i in range(OPERATIONS)}
         for node in self.nodes:
             self.assertEqual({entry.key: entry.value for entry in self.connect(node).scan("k/")}, expected)

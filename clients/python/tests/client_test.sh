@@ -26,9 +26,9 @@ start "$GRPC_PYTHON" "$tests/client_test.py" -v
 for python in "$GRPC_PYTHON" ${OLDEST_GRPC_PYTHON:+"$OLDEST_GRPC_PYTHON"}; do
   start "${own_mounts[@]}" "$python" "$tests/network_test.py" -v
 done
-status=0
+failed=()
 for i in "${!pids[@]}"; do
-  wait "${pids[i]}" || status=1
-  cat "$TEST_TMPDIR/$i.log"
+  if wait "${pids[i]}"; then cat "$TEST_TMPDIR/$i.log"; else failed+=("$TEST_TMPDIR/$i.log"); fi
 done
-exit "$status"
+# Failures come last, because the summary of the tests shows only the end of a log.
+[ "${#failed[@]}" = 0 ] || { cat "${failed[@]}" && exit 1; }
