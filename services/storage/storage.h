@@ -32,6 +32,7 @@ enum class Space : char {
   kRequests = 'r',    // Recent request ids and their results.
   kTombstones = 't',  // (counter, key) of the tombstones in kData.
   kExpiries = 'e',    // (node id of the origin, expiry, key) of the versions in kData that expire.
+  kIndex = 'i',       // The live elements of the collections in kData, and their counts.
 };
 
 // Iterates over a range in order. Does not see writes made after it was opened. Not thread-safe. Must not

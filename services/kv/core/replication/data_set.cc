@@ -10,6 +10,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/transaction.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
@@ -38,28 +39,12 @@ void MoveContent(Action* action, uint64_t unix_ms, Version* version) {
 
 // Returns the integer of the key or field that the version may have incremented.
 std::optional<int64_t> SumAfter(const Version& version) {
-  if (version.amendments.empty() || !version.value) return std::nullopt;
-  if (version.value->kind != Value::Kind::kMap) return IntegerOf(*version.value);
-  const Amendments amendments = AmendmentsOf(version);
-  const MapState state = MapStateOf(version, amendments);
-  for (const FieldWrite& write : state.writes()) {
-    if (write.kind != FieldWrite::Kind::kIncrements || write.timestamp != version.timestamp) continue;
-    const std::vector<Field> fields = FieldsOf(version.value->bytes);
-    const Field* const field = FindField(fields, write.field);
-    if (field != nullptr) return IntegerOf(field->ToValue());
-  }
-  return std::nullopt;
+  return version.amendments.empty() || !version.value ? std::nullopt : IntegerOf(*version.value);
 }
 
-// Adds what the first operation of a write has led to.
-void CompleteResult(const Operation& first, const MapEffect& effect, const Version& version,
-                    WriteResult* result) {
-  const auto* change = first.As<action::ChangeFields>();
-  if (first.Is<action::Increment>() || (change != nullptr && change->map.fields.front().delta))
-    result->sum = SumAfter(version);
-  if (first.Is<action::Expire>()) result->expires_unix_ms = version.expires_unix_ms;
-  result->added = effect.added;
-  result->removed = effect.removed;
+bool WritesMap(const Operation& operation) {
+  const auto* put = operation.As<action::Put>();
+  return put != nullptr ? IsCollection(put->value.kind) : operation.Is<action::ChangeFields>();
 }
 
 Arrival::Way WayOf(const SyncMessage& message) {
@@ -99,7 +84,7 @@ absl::Status DataSet::Load() {
 }
 
 void DataSet::WriteTo(WriteBatch* batch) {
-  table_.WriteTo(batch);
+  group_->changes_state |= table_.WriteTo(batch, &group_->output.grown_keys);
   undo_log_.WriteTo(batch);
 }
 
@@ -109,13 +94,69 @@ void DataSet::LoadTombstoneAges() {
     group_->Note(absl::StrCat("the retention time of tombstones starts again: ", status.message()));
 }
 
+// Returns the key's version if it has a value, otherwise null.
+absl::StatusOr<const Version*> DataSet::FindVisible(const std::string& key) {
+  const absl::StatusOr<bool> has_value = table_.HasValue(key, group_->unix_ms);
+  if (!has_value.ok()) return has_value.status();
+  return *has_value ? table_.Find(key) : nullptr;
+}
+
+// Appends the operations on the header and the elements. Deletions of absent fields only change the expiry.
+absl::StatusOr<MapEffect> DataSet::ExpandMap(Operation operation, std::vector<Operation>* expanded) {
+  if (operation.ReadsKey()) {
+    const absl::StatusOr<const Version*> visible = FindVisible(operation.key);
+    if (!visible.ok()) return visible.status();
+    if (absl::Status status = CheckCondition(operation, *visible); !status.ok()) return status;
+  }
+  Transaction transaction(store_, &table_, group_->unix_ms);
+  absl::StatusOr<MapEffect> effect = MapEffect();
+  const auto* change = operation.As<action::ChangeFields>();
+  if (auto* put = std::get_if<action::Put>(&operation.action)) {
+    transaction.Put(operation.key, {std::move(put->value), put->expiry.UnixMs(group_->unix_ms)});
+  } else if (effect = transaction.ChangeFields(operation.key, change->map); !effect.ok()) {
+    return transaction.status().ok() ? effect : transaction.status();
+  }
+  absl::StatusOr<std::vector<Operation>> operations = transaction.TakeOperations(SIZE_MAX);
+  if (!operations.ok()) return operations.status();
+  if (change != nullptr && change->expiry) {
+    if (operations->empty()) {
+      operations->emplace_back(operation.key, action::Expire{*change->expiry});
+    } else {
+      std::get<action::ChangeCollection>(operations->front().action).expiry = change->expiry;
+    }
+  }
+  std::move(operations->begin(), operations->end(), std::back_inserter(*expanded));
+  return effect;
+}
+
+absl::Status DataSet::ExpandMaps(std::vector<Operation>* operations, WriteResult* result) {
+  if (std::none_of(operations->begin(), operations->end(), WritesMap)) return absl::OkStatus();
+  std::vector<Operation> expanded;
+  EventSize size;
+  for (Operation& operation : *operations) {
+    if (!WritesMap(operation)) {
+      expanded.push_back(std::move(operation));
+    } else if (const absl::StatusOr<MapEffect> effect = ExpandMap(std::move(operation), &expanded);
+               !effect.ok()) {
+      return effect.status();
+    } else if (&operation == &operations->front()) {
+      result->added = effect->added;
+      result->removed = effect->removed;
+      result->sum = effect->sum;
+    }
+    while (size.versions < expanded.size()) size.Add(expanded[size.versions]);
+    if (absl::Status status = size.Check(); !status.ok()) return status;
+  }
+  *operations = std::move(expanded);
+  return absl::OkStatus();
+}
+
 // Returns nothing if the operation has no effect. An operation whose condition holds becomes:
 //
 // | operation                                            | step                                |
 // | the result of a merge                                | a version with the given amendments |
 // | Put, Delete, or removal of an expired system record  | a new base                          |
 // | Expire without a value, or with a kept expiry        | nothing                             |
-// | deletions of absent fields, without a new expiry     | nothing                             |
 // | Expire with a time that has passed                   | a new base: a tombstone             |
 // | any other                                            | an amendment of the present version |
 absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned,
@@ -137,45 +178,53 @@ absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned
   const absl::StatusOr<const Version*> current = table_.Find(operation.key);
   if (!current.ok()) return current.status();
   const uint64_t unix_ms = group_->unix_ms;
-  const Version* const visible = *current != nullptr && (*current)->IsVisible(unix_ms) ? *current : nullptr;
+  if (operation.Is<action::IncrementElement>()) return step;
+  const Version* const visible = *FindVisible(operation.key);  // It has just been read.
   if (absl::Status status = CheckCondition(operation, visible); !status.ok()) return status;
   if (operation.Is<action::Put, action::Delete>()) return step;
   step.has_value = visible != nullptr;
-  const std::optional<ExpiryChange> expiry = operation.RequestedExpiry();
-  const bool changes_expiry =
-      visible != nullptr && expiry && !(expiry->if_no_expiry && visible->expires_unix_ms != 0);
-  if (const auto* change = operation.As<action::ChangeFields>()) {
-    const absl::StatusOr<MapEffect> effect =
-        CheckMapChange(operation.key, visible == nullptr ? nullptr : &*visible->value, change->map);
-    if (!effect.ok()) return effect.status();
-    if (!effect->changes_fields && !changes_expiry) return std::nullopt;
-    step.map = *effect;
-  } else if (operation.Is<action::Expire>()) {
-    if (!changes_expiry) return std::nullopt;
-    const bool is_deletion = !expiry->to.IsNever() && expiry->to.UnixMs(unix_ms) <= unix_ms;
+  if (const auto* expire = operation.As<action::Expire>()) {
+    const auto& [to, if_no_expiry, is_renewal] = expire->expiry;
+    if (visible == nullptr || (if_no_expiry && visible->expires_unix_ms != 0)) return std::nullopt;
+    const bool is_deletion = !to.IsNever() && to.UnixMs(unix_ms) <= unix_ms;
     if (is_deletion) return step;
   }
-  absl::StatusOr<Amendments> amendments = PrepareAmendment(operation, *current, unix_ms);
+  absl::StatusOr<Amendments> amendments = PrepareAmendment(
+      operation,
+      {*current, step.has_value, unix_ms, state_.version_vector, stable_counter_, state_.gc_watermark.Max()});
   if (!amendments.ok()) return amendments.status();
   step.amendments = *std::move(amendments);
   return step;
 }
 
+// Prepare has read the key. The header of an element is already in the table.
+void DataSet::Complete(Step* step, const std::string& key, Increments::IsFinished may_fold,
+                       Version* version) {
+  Operation& operation = *step->operation;
+  MoveContent(&operation.action, group_->unix_ms, version);
+  if (step->amendments)
+    Amend(operation, *table_.Find(key), *std::move(step->amendments), group_->unix_ms, may_fold, version);
+  if (const auto* increment = operation.As<action::IncrementElement>()) {
+    const ElementKey element = *ParseElementKey(key);
+    AmendElement(*increment, *table_.Find(key),
+                 table_.collections()->Find(element.key, element.kind)->state.cutoff, version);
+  }
+}
+
 // An amendment replicates with the whole value, and no message splits an event.
 absl::Status DataSet::CheckAmendedBytes(const std::vector<Step>& steps) {
-  constexpr size_t kBytesMax = Limits().batch_bytes_max;
   if (steps.size() == 1) return absl::OkStatus();
   size_t bytes = 0;
   size_t values = 0;
   for (const Step& step : steps) {
     if (!step.has_value || step.operation->Is<action::RemoveExpired>()) continue;
     ++values;
-    bytes += AmendedBytes(**table_.Find(step.operation->key));  // Prepare has read it.
+    bytes += (*table_.Find(step.operation->key))->value->bytes.size();  // Prepare has read it.
   }
-  if (values <= 1 || bytes <= kBytesMax) return absl::OkStatus();
+  if (values <= 1 || bytes <= kEventBytesMax) return absl::OkStatus();
   return InvalidInput(reasons::kBatchTooLarge,
-                      absl::StrCat("the batch changes fields or expiries of values with ", bytes,
-                                   " bytes, more than the allowed ", kBytesMax, "; split it"));
+                      absl::StrCat("the batch changes the expiries of values with ", bytes,
+                                   " bytes, more than the allowed ", kEventBytesMax, "; split it"));
 }
 
 // The undo log needs the present records, which are in memory until the commit.
@@ -196,12 +245,21 @@ absl::Status DataSet::ReadReplaced(const std::vector<Step>& steps) {
 absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* result) {
   const auto* expire = operation.As<action::Expire>();
   if (expire == nullptr) return absl::OkStatus();
-  const absl::StatusOr<const Version*> current = table_.Find(operation.key);
-  if (!current.ok() || *current == nullptr || !(*current)->IsVisible(group_->unix_ms))
-    return current.status();
+  const absl::StatusOr<const Version*> current = FindVisible(operation.key);
+  if (!current.ok() || *current == nullptr) return current.status();
   result->expires_unix_ms = (*current)->expires_unix_ms;
-  if (expire->returns_value) result->value = (*current)->value;
-  return absl::OkStatus();
+  if (!expire->returns_value) return absl::OkStatus();
+  result->value = (*current)->value;
+  if (!(*current)->IsHeader()) return absl::OkStatus();
+  Transaction transaction(store_, &table_, group_->unix_ms);
+  const Collection* const collection = transaction.Open(operation.key, result->value->kind);
+  result->size = collection->size();
+  if (HasFields(collection->kind())) {
+    Collection::Page page = collection->ReadPage();
+    result->value = std::move(page.value);
+    result->next_position = page.next_position;
+  }
+  return transaction.status();
 }
 
 absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
@@ -218,11 +276,12 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
   }
   Written written;
   WriteResult& result = written.result;
-  const Operation& first = proposal.operations.front();
-  const absl::StatusOr<bool> has_value = table_.HasValue(first.key, group_->unix_ms);
+  const absl::StatusOr<bool> has_value = table_.HasValue(proposal.operations.front().key, group_->unix_ms);
   if (!has_value.ok()) return has_value.status();
   result.found = *has_value;
-  if (absl::Status status = ReadForResult(first, &result); !status.ok()) return status;
+  if (absl::Status status = ReadForResult(proposal.operations.front(), &result); !status.ok()) return status;
+  const bool is_first_a_map = WritesMap(proposal.operations.front());
+  if (absl::Status status = ExpandMaps(&proposal.operations, &result); !status.ok()) return status;
   std::vector<Step> steps;
   steps.reserve(proposal.operations.size());
   for (Operation& operation : proposal.operations) {
@@ -244,7 +303,7 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
   }
   if (!tag.id.empty() && result.found) tag.before = RequestTag::Before::kPresent;
 
-  result.version = {node_->Tick(least_counter), node_->me()};
+  result.version = {proposal.counter != 0 ? proposal.counter : node_->Tick(least_counter), node_->me()};
   const auto& [counter, self] = result.version;
   const CausalContext causal_context(state_.version_vector, counter);
   const Arrival arrival{Arrival::Way::kWritten, "", group_->unix_ms};
@@ -256,13 +315,11 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
     version.timestamp = result.version;
     version.causal_context = step.known ? CausalContext(*step.known, counter) : causal_context;
     version.request = tag;
-    MoveContent(&operation.action, group_->unix_ms, &version);
-    if (step.amendments) {
-      const bool starts_empty = operation.Is<action::ChangeFields>() && !step.has_value;
-      const Version* const current = starts_empty ? nullptr : *table_.Find(key);  // Prepare has read it.
-      Amend(operation, current, *std::move(step.amendments), group_->unix_ms, may_fold, &version);
+    Complete(&step, key, may_fold, &version);
+    if (&operation == &proposal.operations.front() && !is_first_a_map) {
+      if (operation.Is<action::Increment>()) result.sum = SumAfter(version);
+      if (operation.Is<action::Expire>()) result.expires_unix_ms = version.expires_unix_ms;
     }
-    if (&operation == &first) CompleteResult(operation, step.map, version, &result);
     if (is_logged) {
       undo_log_.AddWrite(key, counter, *table_.RecordOf(key));
     } else if (!operation.Is<action::StoreMerge>()) {
@@ -426,7 +483,8 @@ Refusal DataSet::MergeEntry(const KeyedVersion& entry, const SyncMessage& messag
 
 // All versions of an event have the same timestamp and request id.
 void DataSet::NoteReceived(const Version& version) {
-  if (version.timestamp == last_received_) return;
+  if (version.timestamp == last_received_ && (version.amendments.empty() || version.request.id.empty()))
+    return;
   last_received_ = version.timestamp;
   state_.received.Raise(version.timestamp.origin, version.timestamp.counter);
   last_writes_.Raise(version.timestamp.origin, version.timestamp.counter);
@@ -612,6 +670,7 @@ bool DataSet::CollectTombstone(const TombstoneKey& tombstone) {
   const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(tombstone.key);
   if (!held.ok() || !*held || (*held)->counter != tombstone.counter) return false;
   if (!state_.version_vector.Covers(**held) || !durable_.Covers(**held)) return false;
+  if (IsClientKey(tombstone.key) && table_.collections()->IsSweeping(tombstone.key)) return false;
   if (!table_.Drop(tombstone.key).ok()) return false;
   state_.gc_watermark.Raise((*held)->origin, (*held)->counter);
   group_->changes_state = true;
@@ -625,6 +684,7 @@ std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_h
   std::vector<std::string> keys;
   if (group_->now_ms < expiry_due_ms_) return keys;
   const Horizon horizon = get_horizon();
+  stable_counter_ = horizon.stable;
   ExpirySearch* const search = table_.expiries();
   search->Sweep(*store_, horizon.unix_ms, pace_.VisitsMax(options_.expiries_max), expires_for,
                 [&](ExpiryKey entry) {
@@ -643,6 +703,26 @@ std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_h
   // A damaged index can list a key under two writers.
   std::sort(keys.begin(), keys.end());
   keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+  return keys;
+}
+
+// A recount does not wait for the next sweep, because commands wait for it.
+std::vector<std::string> DataSet::SweepCollections(absl::FunctionRef<Horizon()> get_horizon,
+                                                   NodePredicate expires_for) {
+  constexpr size_t kVisitsMax = 1000;
+  Collections* const collections = table_.collections();
+  const bool is_due = group_->now_ms >= collections_due_ms_ || state_.recounts > 0;
+  if (!collections->IsSweeping() && (state_.sweeps == 0 || !is_due)) return {};
+  collections_due_ms_ = group_->now_ms + options_.expiry_ms;
+  const uint64_t stable = get_horizon().stable;
+  std::vector<std::string> keys =
+      collections->Sweep({pace_.VisitsMax(kVisitsMax), stable, undo_log_.FirstCounter()});
+  std::erase_if(keys, [&](const std::string& key) {
+    const absl::StatusOr<const Version*> header = table_.Find(key);
+    if (!header.ok() || *header == nullptr || (*header)->timestamp.counter > stable) return true;
+    collections->RepeatSweep();  // Until the tombstone is here.
+    return undo_log_.Contains(key) || !expires_for((*header)->timestamp.origin.node_id);
+  });
   return keys;
 }
 

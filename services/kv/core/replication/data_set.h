@@ -59,8 +59,8 @@ class DataSet {
   // at least `least_counter`. is_node: whether a node may exist; the causal context ignores all others that
   // the client's session contains. may_fold: see Increments::Add. Nothing has changed after an error.
   // DATA_LOSS: a version is unreadable. Also the errors of CheckSession, CheckCondition, CheckIncrement and
-  // CheckMapChange, and INVALID_ARGUMENT (BATCH_TOO_LARGE). REQUIRES: the incarnation is decided, and the
-  // proposal has operations.
+  // Transaction::ChangeFields, and INVALID_ARGUMENT (BATCH_TOO_LARGE). REQUIRES: the incarnation is decided,
+  // and the proposal has operations.
   struct Written {
     WriteResult result;
     std::vector<KeyedVersion> entries;  // Empty if no operation had an effect.
@@ -86,7 +86,8 @@ class DataSet {
     Version received;
   };
   // Returns the siblings of the last message by key. Merge has only kept the one with the higher timestamp,
-  // and has not called on_loss. Write the result of MergeAmendments before any other write or message.
+  // and has not called on_loss. Write the result of MergeAmendments or MergeElements before any other write
+  // or message.
   std::map<std::string, Siblings> TakeSiblings() { return std::exchange(siblings_, {}); }
   // Call it after the last message that leads to `to`.
   void RaiseVersionVector(const VersionVector& to);
@@ -116,11 +117,16 @@ class DataSet {
   // Returns the keys of some values that have expired within the horizon. expires_for: whether this node
   // removes the values of a writer.
   std::vector<std::string> FindExpired(absl::FunctionRef<Horizon()> get_horizon, NodePredicate expires_for);
-  // Call it at the start of each group, before these two searches.
+  // Drops dead elements. Returns the keys of some collections that have been empty within the horizon.
+  std::vector<std::string> SweepCollections(absl::FunctionRef<Horizon()> get_horizon,
+                                            NodePredicate expires_for);
+  // Call it at the start of each group, before these three searches.
   void BeginGroup() { pace_.BeginGroup(group_->now_ms); }
   // How long the next group may wait before it continues one of them.
   uint64_t NextTimeoutMs() const {
-    return tombstones_.IsSweeping() || table_.expiries().IsSweeping() ? pace_.PauseMs() : UINT64_MAX;
+    const bool is_sweeping =
+        tombstones_.IsSweeping() || table_.expiries().IsSweeping() || table_.collections().IsSweeping();
+    return is_sweeping ? pace_.PauseMs() : UINT64_MAX;
   }
 
   void WriteTo(WriteBatch* batch);
@@ -159,9 +165,12 @@ class DataSet {
     std::optional<VersionVector> known;    // Its causal context, where that exceeds the version vector.
     std::optional<Amendments> amendments;  // Unset: it writes a base, or the result of a merge.
     bool has_value = false;                // For an amendment: the key had a value before.
-    MapEffect map = {};
   };
 
+  absl::StatusOr<const Version*> FindVisible(const std::string& key);
+  absl::Status ExpandMaps(std::vector<Operation>* operations, WriteResult* result);
+  absl::StatusOr<MapEffect> ExpandMap(Operation operation, std::vector<Operation>* expanded);
+  void Complete(Step* step, const std::string& key, Increments::IsFinished may_fold, Version* version);
   absl::StatusOr<std::optional<Step>> Prepare(Operation* operation, const VersionVector& session);
   absl::Status ReadReplaced(const std::vector<Step>& steps);
   absl::Status CheckAmendedBytes(const std::vector<Step>& steps);
@@ -206,6 +215,8 @@ class DataSet {
   std::set<Origin> session_origins_;  // Known only from sessions, and used in causal contexts.
   uint64_t idle_advance_due_ms_ = 0;
   uint64_t expiry_due_ms_ = 0;
+  uint64_t collections_due_ms_ = 0;
+  uint64_t stable_counter_ = 0;  // Of the latest horizon.
 };
 
 }  // namespace lamppost::kv

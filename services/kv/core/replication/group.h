@@ -38,6 +38,8 @@ struct Output {
   std::vector<std::string> warnings;  // For the log, with higher severity.
   Tracer::Points trace;               // While the replica is traced.
   std::vector<KeyEvent> key_events;   // See Replica::ReportKeyEvents.
+  // The keys of lists, sorted sets and streams that show new elements after the commit.
+  std::vector<std::string> grown_keys;
   // The group has used a committed value that expires at this time. Until the commit, no read may see a
   // time this late, because the value may have been extended.
   uint64_t next_expiry_unix_ms = UINT64_MAX;

@@ -33,33 +33,28 @@ size_t BytesOf(const Conflict& conflict) {
          of(conflict.loser) + of(conflict.winner);
 }
 
-// The loser's timestamp names its entry. Different merges of concurrent changes of fields can have the same
-// latest change, so such a merge keeps its own timestamp.
-Version LostContent(const Version& loser) {
-  Version content = LatestContent(loser);
-  const std::set<Timestamp> changes = AmendmentsOf(loser).field_changes;
-  const bool has_seen_all = changes.empty() || changes == std::set{content.timestamp};
-  if (!has_seen_all) content.timestamp = loser.timestamp;
-  return content;
+// Returns what the ledger keeps of an element that shows this value, or nothing.
+Version EntryOfElement(Value::Kind kind, const Version& element, std::optional<Value> shown,
+                       uint64_t expires_unix_ms) {
+  Version version;
+  version.timestamp = element.timestamp;
+  if (!shown) return version;
+  version.expires_unix_ms = expires_unix_ms;
+  version.value = kind == Value::Kind::kMap ? *std::move(shown) : Value{kind, ""};
+  if (kind == Value::Kind::kMap) return version;
+  Amendments amendments;
+  amendments.additions = {element.timestamp};
+  amendments.size = 1;
+  version.amendments = EncodeAmendments(amendments);
+  return version;
 }
 
-std::optional<Value> ValueOfField(const Value& map, absl::string_view name) {
-  const std::vector<Field> fields = FieldsOf(map.bytes);
-  const Field* const field = FindField(fields, name);
-  return field == nullptr ? std::nullopt : std::make_optional(field->ToValue());
-}
-
-// An expired loser has nothing to give back, and a field needs a map. A request for many keys also spares
-// those that have changed since their conflict, because the ledger does not show the client these values.
-// present: the key's version if it has a value.
-bool MayRestoreLoser(const ResolutionRequest& request, const Conflict& conflict, const Version* present,
-                     uint64_t unix_ms) {
-  if (conflict.loser.IsExpired(unix_ms)) return false;
-  if (conflict.field && present != nullptr && present->value->kind != Value::Kind::kMap) return false;
-  if (!request.is_prefix) return true;
-  if (present == nullptr) return !conflict.winner.IsVisible(unix_ms);
-  return (conflict.field ? ValueOfField(*present->value, *conflict.field) : present->value) ==
-         conflict.winner.value;
+std::string LabelOf(const ElementKey& element) {
+  constexpr size_t kLabelBytesMax = 200;
+  if (element.kind == Value::Kind::kMap) return std::string(element.name);
+  if (element.kind != Value::Kind::kStream) return Printable(element.name.substr(0, kLabelBytesMax));
+  const absl::uint128 id = StreamIdOf(element.name);
+  return absl::StrCat(absl::Uint128High64(id), "-", absl::Uint128Low64(id));
 }
 
 // Adds the write that gives the key or field of a conflict a value. The fields of a key share one operation.
@@ -103,8 +98,7 @@ bool IsValidLedgerRecord(const KeyedVersion& entry, const VersionVector& known) 
   if (!conflict.ok() || !CheckKey(conflict->key).ok() || conflict->found_unix_ms > kUnixMsMax) return false;
   const uint64_t counter = entry.version.timestamp.counter;
   const auto is_valid = [&](const Version& version) {
-    if (conflict->field && (!version.value || HasFields(version.value->kind) || !IsUtf8(*conflict->field)))
-      return false;
+    if (conflict->field && !IsUtf8(*conflict->field)) return false;
     const bool is_readable = !version.value || IsWellFormed(*version.value);
     return is_readable && version.expires_unix_ms <= kUnixMsMax && version.timestamp.counter <= counter &&
            IsPlausible(version.timestamp.origin, known);
@@ -142,26 +136,57 @@ void Ledger::OnRecordChanged(const std::string& stored_key, const Version* versi
   LAMPPOST_CHECK(entries_.size() == by_counter_.size(), "both indexes have every entry");
 }
 
-void Ledger::AddLoss(const std::string& key, const Version& winner, const Version& loser,
-                     std::optional<std::string> field) {
-  Add({.key = key, .loser = {}, .winner = {}, .field = std::move(field)}, winner, loser);
+bool Ledger::AddLoss(const std::string& stored_key, const Version& winner, const Version& loser) {
+  const bool is_conflict = Add(stored_key, winner, loser, /*is_undone=*/false);
+  if (is_conflict) ++conflicts_;
+  return is_conflict;
 }
 
-void Ledger::AddUndone(const std::string& key, const Version* restored, const Version& undone) {
+void Ledger::AddUndone(const std::string& stored_key, const Version* restored, const Version& undone) {
   Version absent;
   absent.timestamp = undone.timestamp;
-  Add({.key = key, .loser = {}, .winner = {}, .is_undone = true}, restored == nullptr ? absent : *restored,
-      undone);
+  Add(stored_key, restored == nullptr ? absent : *restored, undone, /*is_undone=*/true);
 }
 
-// Completes the conflict with its versions and its time.
-void Ledger::Add(Conflict conflict, const Version& winner, const Version& loser) {
+bool Ledger::Add(const std::string& stored_key, const Version& winner, const Version& loser, bool is_undone) {
+  if (const std::optional<ElementKey> element = ParseElementKey(stored_key))
+    return AddElement(*element, winner, loser, is_undone);
+  if (!loser.replaces_expired && (loser.value != winner.value || loser.IsHeader())) {
+    Queue({.key = stored_key,
+           .loser = LatestContent(loser),
+           .winner = LatestContent(winner),
+           .is_undone = is_undone});
+  }
+  return true;
+}
+
+// A removal that loses is no conflict, as at a single Redis. An undo has already restored the header.
+bool Ledger::AddElement(const ElementKey& element, const Version& winner, const Version& loser,
+                        bool is_undone) {
+  const bool is_recorded = element.kind == Value::Kind::kMap ||
+                           (!is_undone && (!loser.amendments.empty() ||
+                                           (element.kind == Value::Kind::kStream && !winner.IsTombstone())));
+  if (!is_recorded || loser.IsTombstone()) return false;
+  const std::string key(element.key);
+  const Version* const header = table_->Find(key).value_or(nullptr);
+  const Cutoff cutoff = header == nullptr ? Cutoff() : AmendmentsOf(*header).cutoff;
+  const std::optional<Value> won = ShownValue(winner, cutoff);
+  const std::optional<Value> lost = ShownValue(loser, cutoff);
+  if (!lost || lost == won) return false;
+  const uint64_t expires_unix_ms = header != nullptr && header->IsHeader() ? header->expires_unix_ms : 0;
+  Queue({.key = key,
+         .loser = EntryOfElement(element.kind, loser, lost, expires_unix_ms),
+         .winner = EntryOfElement(element.kind, winner, won, expires_unix_ms),
+         .field = LabelOf(element),
+         .is_undone = is_undone});
+  return true;
+}
+
+// Completes the conflict with its time.
+void Ledger::Queue(Conflict conflict) {
   const uint64_t unix_ms = group_->unix_ms;
-  const bool is_deletion = loser.IsTombstone() || loser.IsEmptyMap();
-  if (loser.replaces_expired || loser.value == winner.value) return;
-  if (is_deletion ? !winner.IsVisible(unix_ms) : loser.IsExpired(unix_ms)) return;
-  conflict.loser = LostContent(loser);
-  conflict.winner = LatestContent(winner);
+  const Version& loser = conflict.loser;
+  if (loser.IsTombstone() ? !conflict.winner.IsVisible(unix_ms) : loser.IsExpired(unix_ms)) return;
   conflict.found_unix_ms = unix_ms;
   const std::string entry_key = ConflictKey(conflict.loser.timestamp, conflict.key, conflict.field);
   if (IsRecorded(entry_key)) return;  // Another node, or another path, was faster.
@@ -249,9 +274,34 @@ size_t Ledger::DropSurplus(Write write) const {
 }
 
 absl::StatusOr<const Version*> Ledger::FindVisible(const std::string& key) const {
-  const absl::StatusOr<const Version*> version = table_->Find(key);
-  if (!version.ok() || *version == nullptr) return version;
-  return (*version)->IsVisible(group_->unix_ms) ? *version : nullptr;
+  const absl::StatusOr<bool> has_value = table_->HasValue(key, group_->unix_ms);
+  if (!has_value.ok()) return has_value.status();
+  return *has_value ? table_->Find(key) : nullptr;
+}
+
+absl::StatusOr<std::optional<Value>> Ledger::PresentValue(const Conflict& conflict,
+                                                          const Version& present) const {
+  if (!conflict.field) return present.value;
+  const absl::StatusOr<const Version*> element =
+      table_->Find(EncodeElementKey({conflict.key, Value::Kind::kMap, *conflict.field}));
+  if (!element.ok()) return element.status();
+  return *element == nullptr ? std::nullopt : ShownValue(**element, AmendmentsOf(present).cutoff);
+}
+
+// An expired loser has nothing to give back, and neither has a collection. A field needs a map. A request for
+// many keys also spares those that have changed since their conflict, because the ledger does not show the
+// client these values. present: the key's version if it has a value.
+absl::StatusOr<bool> Ledger::MayRestoreLoser(const ResolutionRequest& request, const Conflict& conflict,
+                                             const Version* present) const {
+  if (conflict.loser.IsExpired(group_->unix_ms) || conflict.loser.IsHeader()) return false;
+  if (conflict.field && present != nullptr && present->value->kind != Value::Kind::kMap) return false;
+  if (!request.is_prefix) return true;
+  if (present == nullptr) return !conflict.winner.IsVisible(group_->unix_ms);
+  const absl::StatusOr<std::optional<Value>> value = PresentValue(conflict, *present);
+  if (!value.ok()) return value.status();
+  // A header does not show whether its elements have changed.
+  return *value == conflict.winner.value &&
+         (!conflict.winner.IsHeader() || LatestContent(*present).timestamp == conflict.winner.timestamp);
 }
 
 // Returns the stored keys of the open entries that the request selects, the oldest first. Two entries of one
@@ -284,14 +334,12 @@ absl::StatusOr<std::vector<std::string>> Ledger::SelectOpen(const ResolutionRequ
   return stored_keys;
 }
 
-// Returns the oldest open entries, up to the limit of one event. Writing a field rewrites its map, so the map
-// counts, too.
+// Returns the oldest open entries, up to the limit of one event.
 absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& request,
                                                        bool* has_more) const {
   const absl::StatusOr<std::vector<std::string>> stored_keys = SelectOpen(request);
   if (!stored_keys.ok()) return stored_keys.status();
   std::vector<Conflict> open;
-  std::set<std::string> maps;
   size_t bytes = 0;
   for (const std::string& stored_key : *stored_keys) {
     const absl::StatusOr<const Version*> version = table_->Find(stored_key);
@@ -300,11 +348,6 @@ absl::StatusOr<std::vector<Conflict>> Ledger::FindOpen(const ResolutionRequest& 
     if (!conflict.ok()) return conflict.status();
     if (conflict->resolution != Resolution::kOpen) continue;
     bytes += (*version)->value->bytes.size();
-    if (conflict->field && request.keep != Resolution::kWinnerKept && maps.insert(conflict->key).second) {
-      const absl::StatusOr<const Version*> map = FindVisible(conflict->key);
-      if (!map.ok()) return map.status();
-      if (*map != nullptr) bytes += AmendedBytes(**map);
-    }
     *has_more = !open.empty() && (open.size() == kResolvedMax || bytes > kResolvedBytesMax);
     if (*has_more) break;
     open.push_back(*std::move(conflict));
@@ -342,7 +385,9 @@ absl::StatusOr<Ledger::PlannedResolution> Ledger::PlanResolution(const Proposal&
     const absl::StatusOr<const Version*> present = FindVisible(conflict.key);
     if (!present.ok()) return present.status();
     const bool keeps_expiry = conflict.field && *present != nullptr;
-    if (MayRestoreLoser(resolution, conflict, *present, group_->unix_ms)) {
+    const absl::StatusOr<bool> may_restore = MayRestoreLoser(resolution, conflict, *present);
+    if (!may_restore.ok()) return may_restore.status();
+    if (*may_restore) {
       AddResolvingWrite(conflict, conflict.loser.value, keeps_expiry ? 0 : conflict.loser.expires_unix_ms,
                         &writes);
     } else {

@@ -52,13 +52,16 @@ class Ledger {
 
   // Queues an entry for a write that lost to a concurrent one. Nothing is lost if the values are equal or the
   // loser has expired. If more writes lose in one group than the ledger can hold, the first ones are dropped,
-  // as they would be a moment later. field: as in Conflict.
-  void AddLoss(const std::string& key, const Version& winner, const Version& loser,
-               std::optional<std::string> field = {});
+  // as they would be a moment later. Returns whether the two versions count as a conflict.
+  //
+  // | the stored key is                             | the entry has                         |
+  // | that of a client                              | both values; of a collection its size |
+  // | a field of a map                              | both values of the field              |
+  // | an incremented member, or a stream's entry    | a collection with the size 1          |
+  // | any other element                             | there is none                         |
+  bool AddLoss(const std::string& stored_key, const Version& winner, const Version& loser);
   // The same for a write that was undone. restored: the key's version now, or null.
-  void AddUndone(const std::string& key, const Version* restored, const Version& undone);
-  // Notes that two concurrent versions have met with a loss, however many of their fields lose.
-  void CountConflict() { ++conflicts_; }
+  void AddUndone(const std::string& stored_key, const Version* restored, const Version& undone);
   // Writes the queued entries that have not been recorded in the meantime. Call it in the group that drops
   // the losers, even if client writes are rejected, because the losers may exist nowhere else.
   void RecordLosses(Write write);
@@ -99,7 +102,13 @@ class Ledger {
 
   bool IsOver() const { return entries_.size() > limits().entries_max || bytes_ > limits().bytes_max; }
   bool IsRecorded(const std::string& entry_key) const;
-  void Add(Conflict conflict, const Version& winner, const Version& loser);
+  bool Add(const std::string& stored_key, const Version& winner, const Version& loser, bool is_undone);
+  bool AddElement(const ElementKey& element, const Version& winner, const Version& loser, bool is_undone);
+  void Queue(Conflict conflict);
+  // Returns the value of a conflict's key or field. REQUIRES: `present` is the key's version and has a value.
+  absl::StatusOr<std::optional<Value>> PresentValue(const Conflict& conflict, const Version& present) const;
+  absl::StatusOr<bool> MayRestoreLoser(const ResolutionRequest& request, const Conflict& conflict,
+                                       const Version* present) const;
   Operation EntryOf(const Conflict& conflict) const;
   absl::StatusOr<const Version*> FindVisible(const std::string& key) const;
   absl::StatusOr<std::vector<std::string>> SelectOpen(const ResolutionRequest& request) const;

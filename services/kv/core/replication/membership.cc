@@ -97,6 +97,12 @@ Peer* Membership::mutable_peer(PeerIndex index) {
   return &peers_[index];
 }
 
+size_t Membership::rank() const {
+  return static_cast<size_t>(std::count_if(peers_.begin(), peers_.end(), [this](const Peer& peer) {
+    return !peer.is_retired() && peer.node_id() < options_.node_id;
+  }));
+}
+
 size_t Membership::count() const {
   return 1 + static_cast<size_t>(std::count_if(peers_.begin(), peers_.end(),
                                                [](const Peer& peer) { return !peer.is_retired(); }));

@@ -64,6 +64,7 @@ class Membership {
   Peer* mutable_peer(PeerIndex index);
   absl::Span<Peer> mutable_peers() { return absl::MakeSpan(peers_); }
   size_t count() const;  // Including this node.
+  size_t rank() const;   // The number of members with a lower node id.
   // Whether this node or a peer, even a retired one, has the node id.
   bool IsKnown(const std::string& node_id) const;
   // Whether the peer is connected and has answered recently.

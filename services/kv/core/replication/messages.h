@@ -127,8 +127,9 @@ struct NodeReport {
   VersionVector incoming;
   VersionVector progress;  // How far the node has come in a catch-up from the receiver.
   Hash128 content_hash;
-  uint64_t birth = 0;    // As in SyncMessage.
-  uint64_t unix_ms = 0;  // The wall clock. The version vector covers all earlier writes of the node.
+  bool is_recounting = false;  // The content hash is incomplete; see DataState::recounts.
+  uint64_t birth = 0;          // As in SyncMessage.
+  uint64_t unix_ms = 0;        // The wall clock. The version vector covers all earlier writes of the node.
   Fitness fitness = Fitness::kUnready;
   uint64_t fence = 0;  // As in SyncMessage.
 };

@@ -69,7 +69,8 @@ Refusal CheckContent(const SyncMessage& message, const VersionVector& known) {
         return Refusal::kInvalid;
       plausible = &timestamp.origin;
     }
-    if (!CheckStoredKey(entry.key).ok() || !HasValidAmendments(entry.version)) return Refusal::kInvalid;
+    if (!CheckStoredKey(entry.key).ok() || !IsValidVersionOf(entry.key, entry.version))
+      return Refusal::kInvalid;
     if (IsSystemKey(entry.key) && !IsValidRecord(entry, known)) return Refusal::kInvalid;
   }
   return Refusal::kNone;

@@ -10,6 +10,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/transaction.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
@@ -53,6 +54,7 @@ bool MakesRoom(const Proposal& proposal, uint64_t unix_ms) {
       return std::all_of(fields.begin(), fields.end(),
                          [](const FieldChange& field) { return field.IsDeletion(); });
     }
+    if (const auto* change = operation.As<action::ChangeCollection>()) return !change->adds;
     if (const auto* expire = operation.As<action::Expire>())
       return !expire->expiry.to.IsNever() && expire->expiry.to.UnixMs(unix_ms) <= unix_ms;
     return operation.Is<action::Delete, action::RemoveExpired>() ||
@@ -280,7 +282,11 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal proposal) {
     if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
   }
   if (proposal.transact) {
-    Transaction transaction(store_, data_.table(), group_.unix_ms);
+    const auto take_timestamp = [&] {
+      return Timestamp{proposal.counter = node_.Tick(LeastCounter()), me()};
+    };
+    const Transaction::Writer writer{std::ref(take_timestamp), members_.rank(), member_count()};
+    Transaction transaction(store_, data_.table(), group_.unix_ms, &writer);
     absl::StatusOr<std::vector<Operation>> operations = proposal.transact(&transaction);
     if (!operations.ok()) return operations.status();
     if (operations->empty()) return WriteResult();
@@ -304,12 +310,15 @@ absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, R
   return result;
 }
 
+uint64_t Replica::LeastCounter() const {
+  return options_.clock == ClockKind::kHybrid ? members_.PlausibleUnixUs() : 0;
+}
+
 absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal proposal, RequestTag tag) {
-  const uint64_t least_counter = options_.clock == ClockKind::kHybrid ? members_.PlausibleUnixUs() : 0;
   if (floors_.size() > 0 && !proposal.session.IsCoveredBy(data_.version_vector()))
     proposal.session = floors_.Expand(std::move(proposal.session));
   absl::StatusOr<DataSet::Written> written = data_.Write(
-      std::move(proposal), std::move(tag), least_counter,
+      std::move(proposal), std::move(tag), LeastCounter(),
       [this](const std::string& node_id) { return members_.IsKnown(node_id); },
       [this](const Timestamp& last) { return members_.MayFold(last); });
   if (!written.ok()) return written.status();
@@ -384,14 +393,8 @@ void Replica::EndFillingIfComplete() {
 
 void Replica::OnLoss(const std::string& key, const Version& winner, const Version& loser) {
   if (IsSystemKey(key)) return ConsiderRecord(key, winner, loser);
-  ledger_.CountConflict();
-  AddLoss(key, winner, loser);
-}
-
-void Replica::AddLoss(const std::string& key, const Version& winner, const Version& loser,
-                      std::optional<std::string> field) {
-  if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(key, winner, loser);
-  ledger_.AddLoss(key, winner, loser, std::move(field));
+  if (!ledger_.AddLoss(key, winner, loser)) return;
+  if (node_.tracer()->IsOn()) node_.tracer()->MarkConflict(std::string(OwnerOf(key)), winner, loser);
 }
 
 // Writes even while client writes are rejected, because the amendments may exist nowhere else. A peer that
@@ -401,21 +404,15 @@ void Replica::MergeSiblings(size_t first_key_event) {
   for (const auto& entry : siblings) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
-    bool has_loss = false;
-    action::StoreMerge merged = MergeAmendments(
-        held, received, group_.unix_ms,
-        [&](const Version& winner, const Version& loser) {
-          has_loss = true;
-          AddLoss(key, winner, loser);
-        },
-        [&](absl::string_view field, const Version& winner, const Version& loser) {
-          has_loss = true;
-          AddLoss(key, winner, loser, std::string(field));
-        });
-    if (has_loss) ledger_.CountConflict();
+    const auto on_loss = [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); };
+    action::StoreMerge merged = IsElementKey(key) ? MergeElements(held, received, on_loss)
+                                                  : MergeAmendments(held, received, group_.unix_ms, on_loss);
     const absl::StatusOr<const Version*> kept = data_.table()->Find(key);
     LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
-    if (merged.amendments == EncodeAmendments(AmendmentsOf(**kept))) continue;
+    const bool has_amendments =
+        merged.amendments == (*kept)->amendments ||
+        (!IsElementKey(key) && merged.amendments == EncodeAmendments(AmendmentsOf(**kept)));
+    if (has_amendments && merged.value == (*kept)->value) continue;
     Proposal proposal;
     proposal.operations.emplace_back(key, std::move(merged));
     proposal.session = RaisedBy(held, RaisedBy(received, {}));
@@ -430,7 +427,9 @@ void Replica::MergeSiblings(size_t first_key_event) {
 void Replica::CorrectKeyEvents(size_t first, const std::map<std::string, DataSet::Siblings>& siblings) {
   std::vector<KeyEvent>* const events = data_.table()->key_events();
   if (events == nullptr || siblings.empty()) return;
-  const auto is_sibling = [&](const KeyEvent& event) { return siblings.contains(event.key); };
+  const auto is_sibling = [&](const KeyEvent& event) {
+    return !IsCollection(event.collection) && siblings.contains(event.key);
+  };
   events->erase(std::remove_if(events->begin() + static_cast<ptrdiff_t>(first), events->end(), is_sibling),
                 events->end());
   for (const auto& [key, versions] : siblings)
@@ -463,7 +462,8 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
     }
     if (undone) ledger_.AddUndone(key, *data_.table()->Find(key), *undone);
   }
-  return steps->size();
+  return static_cast<size_t>(
+      std::ranges::count_if(*steps, [](const auto& step) { return IsClientKey(step.first); }));
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
@@ -625,10 +625,11 @@ Horizon Replica::AdvanceHorizon() {
   return horizon_.Advance({Stable(), group_.unix_ms}, data_.version_vector(), peers());
 }
 
-// Removes the expired values of this node, and those of nodes that cannot: removed ones, and full ones, which
-// lack the writes that might extend a value. The removals of a group are one event.
+// Removes the expired values and empty collections of this node, and those of nodes that cannot: removed
+// ones, and full ones, which lack the writes that might extend a value. The removals of a group are one
+// event.
 void Replica::ExpireDue() {
-  if (!node_.IsDecided() || DeletionRefusal()) return;
+  if (!node_.IsDecided() || !node_.CanStore()) return;
   const auto expires_for = [this](const std::string& node_id) {
     const auto is_full = [&](const Peer& peer) {
       return peer.node_id() == node_id && peer.link().early_tombstones().IsPeerFull(group_.now_ms);
@@ -636,9 +637,14 @@ void Replica::ExpireDue() {
     return node_id == options_.node_id || std::ranges::any_of(peers(), is_full) ||
            (members_.IsRemoved(node_id) && members_.IsFirstResponding());
   };
+  const auto get_horizon = [this] { return AdvanceHorizon(); };
+  const std::vector<std::string> emptied = data_.SweepCollections(get_horizon, expires_for);
+  if (DeletionRefusal()) return;
+  const std::vector<std::string> expired = data_.FindExpired(get_horizon, expires_for);
+  std::vector<std::string> keys;
+  std::ranges::set_union(expired, emptied, std::back_inserter(keys));
   Proposal proposal;
-  for (std::string& key : data_.FindExpired([this] { return AdvanceHorizon(); }, expires_for))
-    proposal.operations.emplace_back(std::move(key), action::RemoveExpired());
+  for (std::string& key : keys) proposal.operations.emplace_back(std::move(key), action::RemoveExpired());
   // After an error the values stay, and the next sweep finds them again.
   if (!proposal.operations.empty()) (void)WriteNow(std::move(proposal));
 }
@@ -688,6 +694,7 @@ void Replica::CompleteAnswers() {
     node_.Stamp(outgoing.to, /*has_entries=*/false, &answer);
     answer.unix_ms = group_.unix_ms;
     answer.content_hash = data.hash.Total();
+    answer.is_recounting = data.recounts > 0;
     if (answer.buckets) answer.buckets = data.hash.buckets();
     answer.version_vector = data.version_vector;
     answer.durable_version_vector = data_.DurableAfterCommit();
@@ -695,6 +702,7 @@ void Replica::CompleteAnswers() {
 }
 
 absl::Status Replica::Commit(const Output& output, Storage* storage, Durability durability) {
+  if (const absl::Status& status = data_.table()->collections()->status(); !status.ok()) return status;
   if (output.urgency == Urgency::kMustBeStable) durability = Durability::kSync;
   if (!output.batch.empty()) {
     const absl::Status status = storage->Commit(output.batch, durability);

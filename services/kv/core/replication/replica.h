@@ -204,6 +204,7 @@ class Replica {
   absl::StatusOr<WriteResult> ResolveConflicts(const Proposal& request, RequestTag tag);
   // Writes even while client writes are rejected.
   absl::StatusOr<WriteResult> WriteUnchecked(Proposal proposal, RequestTag tag);
+  uint64_t LeastCounter() const;
   Horizon AdvanceHorizon();
   void ExpireDue();
   VersionVector Finished(const VersionVector& version_vector) const;
@@ -213,8 +214,6 @@ class Replica {
   Refusal Admit(LinkId link, const SyncMessage& message) const;
   Refusal Merge(LinkId link, const SyncMessage& message);
   void OnLoss(const std::string& key, const Version& winner, const Version& loser);
-  void AddLoss(const std::string& key, const Version& winner, const Version& loser,
-               std::optional<std::string> field = {});
   void MergeSiblings(size_t first_key_event);
   void CorrectKeyEvents(size_t first, const std::map<std::string, DataSet::Siblings>& siblings);
   void EndFillingIfComplete();

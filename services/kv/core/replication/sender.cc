@@ -482,6 +482,7 @@ void Sender::ContinueFull(Peer* peer) {
 // Whether the content hash in the peer's latest answer must equal this node's.
 bool Sender::IsComparable(const Peer& peer, bool is_receiving) const {
   if (!peer.link().IsLive() || is_receiving || !members_->IsAnswering(peer)) return false;
+  if (peer.report().is_recounting || data_->state().recounts > 0) return false;
   for (const auto& [origin, counter] : peer.report().incoming) {
     if (origin.node_id != options_.node_id && peer.report().version_vector.At(origin) < counter) return false;
   }
@@ -524,7 +525,8 @@ void Sender::ContinueRepair(Peer* peer) {
   OutgoingRepair& repair = *peer->mutable_link()->mutable_repair();
   if (!repair.IsRunning() || !peer->link().IsLive() || peer->link().IsReading() || !HasRoom(*peer)) return;
   // At the start of a group, state and store match.
-  if (!repair.HasScan()) repair.OpenScan(data_->Snapshot(), data_->version_vector(), data_->state().hash);
+  if (!repair.HasScan())
+    repair.OpenScan(data_->Snapshot(), data_->version_vector(), data_->state().StoredHash());
   absl::StatusOr<FullSync::Chunk> chunk = repair.scan()->Next(options_.chunk_bytes);
   if (!chunk.ok()) {
     group_->Note(absl::StrCat("cannot read the data to be repaired: ", chunk.status().message()));

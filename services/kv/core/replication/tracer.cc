@@ -7,6 +7,7 @@
 #include "services/common/text.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/increments.h"
 #include "services/kv/core/value/limits.h"
 
@@ -24,11 +25,10 @@ std::string Shortened(const std::string& text) {
 }
 
 std::string ShownOf(const Version& version) {
-  if (IsEmptied(version)) return " has no fields";
   if (!version.value) return version.replaces_expired ? " expired" : " deleted";
   if (version.value->kind == Value::Kind::kText) return absl::StrCat(" = ", Shortened(version.value->bytes));
-  if (HasFields(version.value->kind))
-    return absl::StrCat(" = ", Shortened(Printable(ToString(*version.value))));
+  if (version.IsHeader())
+    return absl::StrCat(" = ", NameOf(version.value->kind), " of ", AmendmentsOf(version).size);
   return absl::StrCat(" = ", version.value->bytes.size(), " bytes");
 }
 
@@ -43,9 +43,10 @@ Carries CarriesOf(const SyncMessage& message) {
 }  // namespace
 
 void Describe(const std::vector<KeyedVersion>& entries, TracePoint* point) {
-  point->entries = entries.size();
+  point->entries = static_cast<size_t>(std::count_if(
+      entries.begin(), entries.end(), [](const KeyedVersion& entry) { return !IsElementKey(entry.key); }));
   for (const KeyedVersion& entry : entries) {
-    if (IsSystemKey(entry.key)) continue;
+    if (!IsClientKey(entry.key)) continue;
     if (point->keys.size() == TracePoint::kKeysMax) break;
     if (point->keys.empty())
       point->detail =

@@ -26,19 +26,15 @@ bool HasAmendments(const Conflict& conflict) {
 
 DecidedBy RuleOf(const Conflict& conflict) {
   if (conflict.is_undone) return DecidedBy::kUndo;
-  if (HasAmendments(conflict)) {
+  if (HasAmendments(conflict) && !conflict.field) {
     const Amendments won = AmendmentsOf(conflict.winner);
     const Amendments lost = AmendmentsOf(conflict.loser);
-    const bool both_amend = !conflict.winner.amendments.empty() && !conflict.loser.amendments.empty();
-    const bool is_same_generation = won.base == lost.base && won.generation == lost.generation;
-    // A node that has collected the key's tombstone names no base.
-    const bool may_be_same = is_same_generation || won.base.counter == 0 || lost.base.counter == 0;
     const std::optional<Value>& winner = conflict.winner.value;
     const std::optional<Value>& loser = conflict.loser.value;
-    const bool has_expired = conflict.winner.IsExpired(conflict.found_unix_ms);
-    if (is_same_generation && has_expired) return DecidedBy::kGeneration;
-    if (both_amend && may_be_same && winner && loser && winner->kind != loser->kind) return DecidedBy::kType;
-    return won.base == lost.base && !is_same_generation ? DecidedBy::kGeneration : DecidedBy::kBase;
+    const bool has_other_type = winner && loser && winner->kind != loser->kind &&
+                                (IsCollection(winner->kind) || IsCollection(loser->kind));
+    if (lost.cutoff.base < won.cutoff.base) return DecidedBy::kBase;
+    return has_other_type ? DecidedBy::kType : DecidedBy::kGeneration;
   }
   const Timestamp& winner = conflict.winner.timestamp;
   const Timestamp& loser = conflict.loser.timestamp;

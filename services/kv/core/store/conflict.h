@@ -29,6 +29,8 @@ struct Conflict {
   uint64_t found_unix_ms = 0;  // By the wall clock of the node that found it. Not used for ordering.
   Resolution resolution = Resolution::kOpen;
   // If set, the two versions are values of this field, with the expiry of the key and without a context.
+  // For a member of a sorted set or an entry of a stream, they are headers with the size 1, and this is only
+  // a label.
   std::optional<std::string> field = {};
   // A former primary has undone the loser. The winner is the version that it has restored, or a tombstone
   // with the loser's timestamp if the key had none.
@@ -56,6 +58,7 @@ std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request)
 
 // The first part in which the two timestamps differ. It decides which version wins. kBase, kGeneration,
 // kType: the key has amendments, so these decide (amendments.h), and the loser may have the higher timestamp.
+// kGeneration: the value had expired at the winner's node.
 enum class DecidedBy { kCounter, kNodeId, kIncarnation, kBase, kGeneration, kType, kUndo };
 DecidedBy RuleOf(const Conflict& conflict);
 

@@ -42,6 +42,8 @@ struct Proposal {
   // Its reply waits until the in-sync replicas have it, so a former primary may undo it; see Replica::Undo.
   bool is_undoable = false;
 
+  uint64_t counter = 0;  // Of the event, if its transaction has already needed it.
+
   bool ReadsKeys() const;
 };
 
@@ -62,6 +64,8 @@ struct WriteResult {
   // If the first operation changes an expiry: the key's expiry afterwards, and its value if it was requested.
   uint64_t expires_unix_ms = 0;
   std::optional<Value> value = {};
+  uint64_t size = 0;           // Of a collection. For a map or set, `value` is the first Collection::Page.
+  uint64_t next_position = 0;  // Of that page.
 };
 
 // Whether a node's data is complete enough to answer from it. A node that is merely behind is ready.

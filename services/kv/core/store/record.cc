@@ -15,7 +15,8 @@ namespace {
 constexpr uint8_t kRemoved = 0x01;
 constexpr uint8_t kJoined = 0x04;
 constexpr uint8_t kFilling = 0x08;
-constexpr uint8_t kKnownStateFlags = kRemoved | kJoined | kFilling;
+constexpr uint8_t kHasHiddenHash = 0x10;
+constexpr uint8_t kKnownStateFlags = kRemoved | kJoined | kFilling | kHasHiddenHash;
 
 void PutTimestamp(const Timestamp& timestamp, std::string* out) {
   PutVarint(timestamp.counter, out);
@@ -124,6 +125,12 @@ std::string EncodeState(const State& state) {
   return EncodeStateOf(state, state);
 }
 
+ContentHash DataState::StoredHash() const {
+  ContentHash stored = hash;
+  stored.AddAll(hidden_hash);
+  return stored;
+}
+
 std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   std::string out;
   PutVarint(node.clock_limit, &out);
@@ -141,9 +148,12 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
   PutVersionVector(data.log_start, &out);
   PutString(EncodeDictionary(data.dictionary), &out);
   PutBigEndian64(node.birth, &out);
+  const bool has_hidden_hash = data.hidden_hash != ContentHash();
   out.push_back(static_cast<char>((node.removed ? kRemoved : 0) | (node.joined ? kJoined : 0) |
-                                  (data.filling ? kFilling : 0)));
+                                  (data.filling ? kFilling : 0) | (has_hidden_hash ? kHasHiddenHash : 0)));
   data.hash.EncodeTo(&out);
+  if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
+  for (const uint64_t number : {data.recounts, data.sweeps, data.index_generation}) PutVarint(number, &out);
   return out;
 }
 
@@ -168,6 +178,9 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.joined = (flags & kJoined) != 0;
   state.filling = (flags & kFilling) != 0;
   state.hash.DecodeFrom(&decoder);
+  if (flags & kHasHiddenHash) state.hidden_hash.DecodeFrom(&decoder);
+  for (uint64_t* number : {&state.recounts, &state.sweeps, &state.index_generation})
+    *number = decoder.Varint();
   if (!decoder.Done() || (flags & ~kKnownStateFlags) != 0) return DamagedRecord("state");
   return state;
 }

@@ -21,7 +21,7 @@
 
 namespace lamppost::kv {
 
-constexpr uint32_t kFormatVersion = 7;
+constexpr uint32_t kFormatVersion = 8;
 
 // Keys in Space::kMeta.
 constexpr absl::string_view kFormatKey = "format";
@@ -73,10 +73,15 @@ struct Dictionary {
 // The part that describes the stored versions. Only DataSet and its Table change it.
 struct DataState {
   VersionVector version_vector;
-  uint64_t keys = 0;  // Keys with a value, without system keys.
-  uint64_t tombstones = 0;
-  uint64_t max_write = 0;  // The greatest counter of all known writes.
+  uint64_t keys = 0;        // Keys with a value, without system keys and elements.
+  uint64_t tombstones = 0;  // Also those of elements.
+  uint64_t max_write = 0;   // The greatest counter of all known writes.
+  // The hash that nodes compare, and that of the stored elements that it leaves out; see collections.h.
   ContentHash hash;
+  ContentHash hidden_hash;
+  uint64_t recounts = 0;  // Collections with a recount. Until it ends, `hash` lacks some of their elements.
+  uint64_t sweeps = 0;    // Keys whose collections need the sweep.
+  uint64_t index_generation = 0;  // The latest one; see collection_index.h.
   // The GC watermark: for each origin, the greatest counter of a collected tombstone. A peer whose version
   // vector is below it may still hold deleted keys and gets a full Sync. Never falls.
   VersionVector gc_watermark;
@@ -86,6 +91,9 @@ struct DataState {
   VersionVector log_start;  // The log names all stored versions that this vector does not cover.
   Dictionary dictionary;
   bool filling = false;  // The node is new or has lost its disk, and has not received its peers' data yet.
+
+  // The hash of all stored versions.
+  ContentHash StoredHash() const;
 };
 
 // The replica's state, stored in the same batch as the changes that it describes.

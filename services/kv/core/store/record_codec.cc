@@ -106,11 +106,11 @@ absl::StatusOr<RecordView> ParseRecord(absl::string_view record) {
   if (flags & kHasAmendments) view.amendments = decoder.StringView();
   view.replaces_expired = (flags & kReplacesExpired) != 0;
   const uint8_t kind = flags & kKindMask;
-  if (kind != kTombstone) view.kind = std::min(static_cast<Value::Kind>(kind - 1), Value::Kind::kSet);
+  if (kind != kTombstone) view.kind = static_cast<Value::Kind>(kind - 1);
   view.value = decoder.rest();
   const bool is_possible =
       view.kind ? !view.replaces_expired : view.value.empty() && view.expires_unix_ms == 0;
-  // Comparing the flags rejects unknown kinds, and fields that the encoder would have omitted.
+  // Comparing the flags rejects fields that the encoder would have omitted.
   if (!decoder.ok() || view.origin != origin || !is_possible || FlagsOf(view) != flags)
     return DamagedVersion();
   return view;
@@ -257,11 +257,8 @@ absl::StatusOr<Version> RecordDecoder::Decode(absl::string_view record) {
   }
   if (!view->arrival.empty())
     is_valid &= DecodeArrival(view->arrival, version.timestamp.origin, &version.arrival);
-  if (!view->amendments.empty()) {
-    version.amendments = std::string(view->amendments);
-    is_valid &= HasValidAmendments(version);
-  }
-  if (!is_valid) result = DamagedVersion();
+  version.amendments = std::string(view->amendments);
+  if (!is_valid || !HasValidAmendments(version)) result = DamagedVersion();
   return result;
 }
 

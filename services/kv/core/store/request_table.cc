@@ -95,8 +95,16 @@ std::optional<absl::StatusOr<WriteResult>> RequestTable::Replay(const RequestTag
 
 void RequestTable::Record(const RequestRecord& request, WriteBatch* batch) {
   LAMPPOST_CHECK(!request.tag.id.empty(), "only writes with a request id are recorded");
-  const bool is_new = by_id_.emplace(request.tag.id, request).second;
-  if (!is_new) return;
+  const auto [known, is_new] = by_id_.emplace(request.tag.id, request);
+  if (!is_new) {
+    // The sum of a field arrives with its element, right behind the header.
+    const Queue& queue = QueueOf(request);
+    if (known->second.sum || !request.sum || known->second.version != request.version) return;
+    known->second.sum = request.sum;
+    if (!queue.empty() && queue.back().second == request.tag.id)
+      batch->Put(Space::kRequests, NumberKey(queue.back().first), EncodeRequest(known->second));
+    return;
+  }
   batch->Put(Space::kRequests, NumberKey(next_number_), EncodeRequest(request));
   QueueOf(request).emplace_back(next_number_, request.tag.id);
   ++next_number_;

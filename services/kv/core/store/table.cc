@@ -25,7 +25,8 @@ Table::Table(const StoreReader* store, DataState* state, uint64_t log_bytes_max)
       state_(state),
       encoder_(&state->dictionary),
       decoder_(&state->dictionary),
-      log_(log_bytes_max, state) {}
+      log_(log_bytes_max, state),
+      collections_(store, state, this) {}
 
 absl::Status Table::Load() {
   for (const Origin& origin : state_->dictionary.origins) expiries_.Note(origin.node_id, 0);
@@ -78,7 +79,8 @@ absl::StatusOr<Table::Slot*> Table::AddRead(absl::string_view key, std::optional
                                   .part = HashPartOf(key, *view, origins[view->origin]).value_or(Hash128()),
                                   .origin = view->origin,
                                   .value_hash = ValueHashOf(view->value),
-                                  .is_tombstone = !view->kind});
+                                  .is_tombstone = !view->kind,
+                                  .kind = view->kind.value_or(Value::Kind::kText)});
   // Most writes need only the summary, and a group may overwrite thousands of large values.
   constexpr size_t kKeptBytesMax = 4096;
   if (record->size() <= kKeptBytesMax) slot->record = *std::move(record);
@@ -155,7 +157,8 @@ absl::StatusOr<bool> Table::HasValue(const std::string& key, uint64_t now_unix_m
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   if (!slot.ok()) return slot.status();
   const std::optional<VersionSummary>& now = (*slot)->now;
-  return now && !now->is_tombstone && (now->expires_unix_ms == 0 || now->expires_unix_ms > now_unix_ms);
+  return now && !now->is_tombstone && (now->expires_unix_ms == 0 || now->expires_unix_ms > now_unix_ms) &&
+         (!IsCollection(now->kind) || collections_.Exists(key, now->kind));
 }
 
 std::optional<Timestamp> Table::TimestampIn(const Slot& slot) const {
@@ -243,25 +246,48 @@ absl::Status Table::Drop(const std::string& key) {
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   if (!slot.ok() || !(*slot)->now) return slot.status();
   AddKeyEvents(*slot, nullptr, /*now_unix_ms=*/0);
+  const std::optional<VersionSummary> before = (*slot)->now;
   Clear(*slot);
+  UpdateCollections(**slot, before, nullptr);
   return absl::OkStatus();
 }
 
 // An unreadable version counts as none.
 void Table::AddKeyEvents(Slot* slot, const Version* after, uint64_t now_unix_ms) {
-  if (!reports_key_events_) return;
-  AppendKeyEvents(slot->key, Decoded(slot).value_or(nullptr), after, now_unix_ms, &key_events_);
+  if (!reports_key_events_ || !IsClientKey(slot->key)) return;
+  const Version* before = Decoded(slot).value_or(nullptr);
+  if (before != nullptr && before->IsHeader() &&
+      collections_.Find(slot->key, before->value->kind)->IsEmptied())
+    before = nullptr;
+  AppendKeyEvents(slot->key, before, after, now_unix_ms, &key_events_);
 }
 
 uint64_t* Table::CountOf(const Slot& slot) {
   LAMPPOST_CHECK(slot.now.has_value(), "only versions are counted");
   if (IsSystemKey(slot.key)) return slot.now->is_tombstone ? &system_tombstones_ : nullptr;
-  return slot.now->is_tombstone ? &state_->tombstones : &state_->keys;
+  if (slot.now->is_tombstone) return &state_->tombstones;
+  return IsElementKey(slot.key) ? nullptr : &state_->keys;
+}
+
+ContentHash& Table::HashOf(const Slot& slot) const {
+  return IsElementKey(slot.key) ? state_->hidden_hash : state_->hash;
+}
+
+void Table::UpdateCollections(const Slot& slot, const std::optional<VersionSummary>& before,
+                              const Version* after) {
+  const auto part_of = [](const std::optional<VersionSummary>& version) {
+    return version && !version->is_tombstone ? std::make_optional(version->part) : std::nullopt;
+  };
+  if (!IsElementKey(slot.key)) {
+    collections_.OnHeader(slot.key, before ? std::make_optional(before->kind) : std::nullopt, after);
+  } else if (const std::optional<ElementKey> element = ParseElementKey(slot.key)) {
+    collections_.OnElement(*element, part_of(before), after, part_of(slot.now));
+  }
 }
 
 void Table::Clear(Slot* slot) {
   if (slot->now) {
-    if (!slot->now->is_tombstone) state_->hash.Remove(slot->key, slot->now->part);
+    if (!slot->now->is_tombstone) HashOf(*slot).Remove(slot->key, slot->now->part);
     // The counts come from the disk, so damage can make them too low. That is no reason for an assertion.
     uint64_t* const count = CountOf(*slot);
     if (count != nullptr && *count > 0) --*count;
@@ -276,6 +302,7 @@ void Table::Clear(Slot* slot) {
 void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) {
   LAMPPOST_CHECK(&version != slot->decoded.get(), "a version does not replace itself");
   AddKeyEvents(slot, &version, arrival.unix_ms);
+  const std::optional<VersionSummary> before = slot->now;
   Clear(slot);
   slot->record = encoder_.Encode(version, arrival);
   slot->context = version.causal_context;
@@ -286,11 +313,13 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
                .part = part.value_or(Hash128()),
                .origin = encoder_.NumberOf(version.timestamp.origin),
                .value_hash = version.value ? ValueHashOf(version.value->bytes) : uint16_t{0},
-               .is_tombstone = version.IsTombstone()};
-  if (part) state_->hash.Add(slot->key, *part);
+               .is_tombstone = version.IsTombstone(),
+               .kind = version.value ? version.value->kind : Value::Kind::kText};
+  if (part) HashOf(*slot).Add(slot->key, *part);
   if (uint64_t* const count = CountOf(*slot)) ++*count;
   state_->max_write = std::max(state_->max_write, version.timestamp.counter);
   if (greatest_key_ && slot->key > *greatest_key_) *greatest_key_ = slot->key;
+  UpdateCollections(*slot, before, &version);
 }
 
 // Removes old index entries first, because two versions of a key can have the same entry: they can expire at
@@ -320,7 +349,7 @@ void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
   batch->Put(Space::kData, key, std::exchange(slot->record, {}));
 }
 
-void Table::WriteTo(WriteBatch* batch) {
+bool Table::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
   batch->Reserve(slots_.size());
   bool has_records = false;
   for (const auto& slot : slots_) {
@@ -331,9 +360,11 @@ void Table::WriteTo(WriteBatch* batch) {
   log_.WriteTo(batch);
   const Dictionary& dictionary = state_->dictionary;
   const size_t dictionary_size = dictionary.origins.size() + dictionary.floor.size();
-  if (!has_records || dictionary_size == stored_dictionary_size_) return;
-  batch->Put(Space::kMeta, std::string(kDictionaryKey), EncodeDictionary(dictionary));
-  stored_dictionary_size_ = dictionary_size;
+  if (has_records && dictionary_size != stored_dictionary_size_) {
+    batch->Put(Space::kMeta, std::string(kDictionaryKey), EncodeDictionary(dictionary));
+    stored_dictionary_size_ = dictionary_size;
+  }
+  return collections_.WriteTo(batch, grown_keys);
 }
 
 void Table::Committed() {

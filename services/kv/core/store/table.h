@@ -4,7 +4,7 @@
 // The table encodes a version once, when it is staged. WriteTo moves these records into a batch, and
 // Committed ends the group once the batch is in the store. A batch writes each key at most once. An overwrite
 // needs only a summary of the old version, which is often cached. The table also maintains the log, the
-// dictionary, the indexes of tombstones and expiries, the counts and the content hash.
+// dictionary, the indexes of tombstones and expiries, the counts, the content hash and the collections.
 //
 // Nothing else may change the store's versions while a table is in use.
 //
@@ -27,6 +27,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
 #include "services/clock/clock.h"
+#include "services/kv/core/store/collections.h"
 #include "services/kv/core/store/expiry_search.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
@@ -67,8 +68,8 @@ class Table {
   // As Find, but null unless the version has a value with these bytes. Rarely reads other values.
   absl::StatusOr<const Version*> FindWithBytes(const std::string& key, absl::string_view bytes);
 
-  // Whether the key has a value that has not expired. Does not read the store for a cached key. DATA_LOSS as
-  // for Find.
+  // Whether the key has a value that has not expired and is no empty collection. Does not read the store for
+  // a cached string. DATA_LOSS as for Find.
   absl::StatusOr<bool> HasValue(const std::string& key, uint64_t now_unix_ms);
 
   // Returns the timestamp of the key's present version, if there is one. DATA_LOSS as for HasValue.
@@ -107,9 +108,11 @@ class Table {
   // See RecordEncoder::ExtendFloor.
   void ExtendFloor(const VersionVector& finished) { encoder_.ExtendFloor(finished); }
 
-  // Moves all staged changes into the batch. If there are any, the batch must also store the state. Until
-  // Committed, do not read or change any key.
-  void WriteTo(WriteBatch* batch);
+  // Moves all staged changes into the batch. If there are any, the batch must also store the state; the
+  // result says whether the collections have changed it. grown_keys: see Collections::WriteTo. Until
+  // Committed, do not read or change any key. Do not commit the batch unless the status of the collections is
+  // OK.
+  bool WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys = nullptr);
   // Call it when the batch is in the store.
   void Committed();
 
@@ -117,6 +120,10 @@ class Table {
   uint64_t tombstones() const { return state_->tombstones + system_tombstones_; }
   // Call it for each stored tombstone of a system key before using the table.
   void CountStoredSystemTombstone() { ++system_tombstones_; }
+
+  const StoreReader* store() const { return store_; }
+  Collections* collections() { return &collections_; }
+  const Collections& collections() const { return collections_; }
 
   // Knows the expiries of all committed versions.
   ExpirySearch* expiries() { return &expiries_; }
@@ -169,6 +176,9 @@ class Table {
   void Clear(Slot* slot);
   // Makes `version` the present version, and updates the counts and the hash.
   void Replace(Slot* slot, const Version& version, const Arrival& arrival);
+  ContentHash& HashOf(const Slot& slot) const;
+  // Tells the collections that the slot's version has replaced `before`. after: that version, or null.
+  void UpdateCollections(const Slot& slot, const std::optional<VersionSummary>& before, const Version* after);
   void WriteSlot(Slot* slot, WriteBatch* batch);
 
   const StoreReader* const store_;
@@ -178,6 +188,7 @@ class Table {
   WriteLog log_;
   ExpirySearch expiries_;
   VersionCache cache_;
+  Collections collections_;
   MergeObserver merge_observer_;
   std::vector<std::unique_ptr<Slot>> slots_;               // Of this group.
   std::vector<std::unique_ptr<Slot>> spare_slots_;         // Of earlier groups, for their memory.

@@ -6,8 +6,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/common/text.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/increments.h"
@@ -42,139 +44,143 @@ void Transaction::AddWork(size_t bytes) {
     Fail(TransactionTooLarge("handles", kWorkBytesMax, "bytes"));
 }
 
-std::optional<Transaction::Item> Transaction::Read(const std::string& key) {
-  if (!status_.ok() || !CheckKey(key).ok()) return std::nullopt;
+void Transaction::CountElement() {
+  Fail(EventSize{.versions = ++changed_elements_}.Check());
+}
+
+void Transaction::Key::DropExpiryIfEmptied() {
+  if (collection == nullptr || !std::exchange(collection->was_emptied_, false)) return;
+  item->expires_unix_ms = 0;
+  changes_expiry = had_expiry;
+}
+
+Transaction::Key Transaction::KeyOf(const std::string& key, Value value, uint64_t expires_unix_ms,
+                                    absl::string_view amendments) {
+  Key read;
+  if (IsCollection(value.kind)) read.collection = Collection::Stored(this, key, value.kind, amendments);
+  read.item = Item{std::move(value), expires_unix_ms};
+  if (!read.HasValue()) return {};
+  read.had_value = true;
+  read.had_expiry = expires_unix_ms != 0;
+  return read;
+}
+
+Transaction::Key Transaction::Read(const std::string& key) {
+  if (!status_.ok() || !CheckKey(key).ok()) return {};
   if (table_ != nullptr) {
-    const absl::StatusOr<const Version*> version = table_->Find(key);
-    Fail(version.status());
-    if (!version.ok() || *version == nullptr || (*version)->IsTombstone()) return std::nullopt;
-    AddWork((*version)->value->bytes.size());
-    if ((*version)->IsExpired(now_unix_ms_)) return std::nullopt;
-    return Item{*(*version)->value, (*version)->expires_unix_ms};
+    const absl::StatusOr<const Version*> found = table_->Find(key);
+    Fail(found.status());
+    const Version* const version = found.value_or(nullptr);
+    if (version == nullptr || version->IsTombstone()) return {};
+    AddWork(version->value->bytes.size());
+    if (version->IsExpired(now_unix_ms_)) return {};
+    return KeyOf(key, *version->value, version->expires_unix_ms, version->amendments);
   }
   const absl::StatusOr<std::optional<std::string>> bytes = store_->Get(Space::kData, key);
   Fail(bytes.status());
-  if (!bytes.ok() || !*bytes) return std::nullopt;
+  if (!bytes.ok() || !*bytes) return {};
   AddWork((*bytes)->size());
   const absl::StatusOr<RecordView> record = ParseRecord(**bytes);
   Fail(record.status());
-  if (!record.ok() || !record->IsVisible(now_unix_ms_)) return std::nullopt;
-  return Item{{*record->kind, std::string(record->value)}, record->expires_unix_ms};
+  if (!record.ok() || !record->IsVisible(now_unix_ms_)) return {};
+  return KeyOf(key, {*record->kind, std::string(record->value)}, record->expires_unix_ms, record->amendments);
+}
+
+Value Transaction::ReadElement(const std::string& stored_key) {
+  absl::StatusOr<std::optional<std::string>> stored;
+  absl::StatusOr<absl::string_view> bytes = absl::string_view();
+  if (table_ != nullptr) {
+    bytes = table_->RecordOf(stored_key);
+  } else if (stored = store_->Get(Space::kData, stored_key); !stored.ok()) {
+    bytes = stored.status();
+  } else if (*stored) {
+    bytes = **stored;
+  }
+  const absl::StatusOr<RecordView> record = bytes.ok() ? ParseRecord(*bytes) : bytes.status();
+  Fail(record.status());
+  return record.ok() ? Value{record->kind.value_or(Value::Kind::kText), std::string(record->value)} : Value();
 }
 
 Transaction::Key* Transaction::Load(const std::string& key) {
   const auto [it, is_new] = keys_.try_emplace(key);
-  Key& loaded = it->second;
-  if (!is_new) return &loaded;
-  loaded.item = Read(key);
-  loaded.had_expiry = loaded.item && loaded.item->expires_unix_ms != 0;
-  return &loaded;
+  if (is_new) it->second = Read(key);
+  it->second.DropExpiryIfEmptied();
+  return &it->second;
 }
 
 const Transaction::Item* Transaction::Find(const std::string& key) {
-  Key* const loaded = Load(key);
-  UpdateItem(loaded);
-  return loaded->item && status_.ok() ? &*loaded->item : nullptr;
+  const Key* const loaded = Load(key);
+  return loaded->HasValue() && status_.ok() ? &*loaded->item : nullptr;
 }
 
 std::optional<Value::Kind> Transaction::KindOf(const std::string& key) {
-  const std::optional<Item>& item = Load(key)->item;
-  return item && status_.ok() ? std::make_optional(item->value.kind) : std::nullopt;
+  const Item* const item = Find(key);
+  return item == nullptr ? std::nullopt : std::make_optional(item->value.kind);
 }
 
-Transaction::Fields* Transaction::OpenFields(Key* key, Value::Kind kind) {
-  if (key->item) kind = key->item->value.kind;
-  if (key->fields != nullptr && key->fields->kind == kind) return key->fields.get();
-  key->is_base |= key->HasChangedFields();
-  Fields* const fields = (key->fields = std::make_unique<Fields>()).get();
-  fields->kind = kind;
-  if (key->item) fields->bytes = key->item->value.bytes;
-  fields->index = FieldsOf(fields->bytes);
-  fields->size = fields->index.size();
-  AddWork(fields->bytes.size() + sizeof(Field) * fields->size);
-  return fields;
-}
-
-std::optional<Field> Transaction::FindField(const std::string& key, absl::string_view name) {
-  Key* const loaded = Load(key);
-  if (!status_.ok() || !loaded->item || !HasFields(loaded->item->value.kind)) return std::nullopt;
-  const Fields* const fields = OpenFields(loaded, loaded->item->value.kind);
-  if (const auto it = fields->changed.find(name); it != fields->changed.end()) {
-    const std::optional<Value>& value = it->second.value;
-    return value ? std::make_optional(Field{it->first, value->bytes, value->kind}) : std::nullopt;
+Collection* Transaction::Open(const std::string& key, Value::Kind kind) {
+  Key* const opened = Load(key);
+  if (opened->collection == nullptr || opened->collection->kind() != kind) {
+    LAMPPOST_CHECK(!opened->HasValue() || !status_.ok(), "a key is opened with its own kind");
+    opened->is_base |= opened->had_value;
+    opened->item = Item{{kind, ""}};
+    opened->collection = Collection::Empty(this, key, kind);
   }
-  const Field* const field = kv::FindField(fields->index, name);
-  return field == nullptr ? std::nullopt : std::make_optional(*field);
-}
-
-// REQUIRES: OpenFields was called.
-void Transaction::ChangeField(Key* key, const std::string& name, ChangedField change, bool existed) {
-  AddWork(kBytesForAKey + name.size() + (change.value ? change.value->bytes.size() : 0));
-  if (!status_.ok()) return;
-  Fields* const fields = key->fields.get();
-  fields->size = fields->size + (change.value ? 1 : 0) - (existed ? 1 : 0);
-  fields->changed[name] = std::move(change);
-  fields->is_in_item = false;
-  if (fields->size == 0) {
-    key->item.reset();
-    key->changes_expiry = key->had_expiry;
-  } else if (!key->item) {
-    key->item = Item{{fields->kind, ""}};
+  if (opened->collection->is_recounting_) {
+    Fail(MakeRetryableError(
+        absl::StatusCode::kUnavailable, reasons::kFilling,
+        absl::StrCat("the node is counting the elements of ", Printable(key), " again after a merge; retry"),
+        250));
   }
+  return opened->collection.get();
 }
 
-void Transaction::UpdateItem(Key* key) {
-  if (!key->item || key->fields == nullptr || key->fields->is_in_item) return;
-  Fields* const fields = key->fields.get();
-  std::string& bytes = key->item->value.bytes;
-  bytes.clear();
-  auto old = fields->index.begin();
-  for (const auto& [name, change] : fields->changed) {
-    for (; old != fields->index.end() && old->name <= name; ++old) {
-      if (old->name != name) AppendField(*old, &bytes);
-    }
-    if (change.value) AppendField({name, change.value->bytes, change.value->kind}, &bytes);
+// Without a writer, the operations are never applied.
+ListNames* Transaction::list_names() {
+  if (!list_names_)
+    list_names_.emplace(writer_ == nullptr ? Timestamp{UINT64_MAX, {}} : writer_->take_timestamp());
+  return &*list_names_;
+}
+
+absl::StatusOr<MapEffect> Transaction::ChangeFields(const std::string& key, const MapChange& change) {
+  const std::optional<Value::Kind> kind = KindOf(key);
+  if (kind && kind != change.kind) return WrongType(key, *kind, absl::StrCat("a ", NameOf(change.kind)));
+  Collection* const map = Open(key, change.kind);
+  const uint64_t size_before = map->size();
+  MapEffect effect;
+  for (const FieldChange& field : change.fields) {
+    if (field.value) map->Put(field.name, *field.value);
+    if (!field.delta) continue;
+    const absl::StatusOr<int64_t> sum = map->IncrementInteger(field.name, *field.delta);
+    if (!sum.ok()) return sum.status();
+    if (&field == &change.fields.front()) effect.sum = *sum;
   }
-  for (; old != fields->index.end(); ++old) AppendField(*old, &bytes);
-  fields->is_in_item = true;
-  AddWork(bytes.size() + fields->changed.size());
+  effect.added = map->size() - size_before;
+  for (const FieldChange& field : change.fields) {
+    if (field.IsDeletion() && map->Remove(field.name)) ++effect.removed;
+  }
+  return effect;
 }
 
-bool Transaction::PutField(const std::string& key, Value::Kind kind, const std::string& name, Value value) {
-  Fail(CheckKey(key));
-  const bool existed = FindField(key, name).has_value();
-  Key* const written = Load(key);
-  OpenFields(written, kind);
-  ChangeField(written, name, {std::move(value), std::nullopt}, existed);
-  return !existed;
-}
-
-bool Transaction::DeleteField(const std::string& key, const std::string& name) {
-  if (!FindField(key, name)) return false;
-  ChangeField(Load(key), name, {}, /*existed=*/true);
-  return true;
-}
-
-absl::StatusOr<int64_t> Transaction::IncrementField(const std::string& key, const std::string& name,
-                                                    int64_t delta) {
-  Fail(CheckKey(key));
-  const std::optional<Field> field = FindField(key, name);
-  const std::optional<Value> value = field ? std::make_optional(field->ToValue()) : std::nullopt;
-  const absl::StatusOr<int64_t> sum = Incremented(key, value ? &*value : nullptr, delta);
-  if (!sum.ok()) return sum;
-  Key* const written = Load(key);
-  const Fields* const fields = OpenFields(written, Value::Kind::kMap);
-  ChangedField change{Value{Value::Kind::kText, absl::StrCat(*sum)}, delta};
-  if (const auto earlier = fields->changed.find(name); earlier != fields->changed.end())
-    change.delta = earlier->second.delta ? std::make_optional(*earlier->second.delta + delta) : std::nullopt;
-  ChangeField(written, name, std::move(change), field.has_value());
-  return sum;
+void Transaction::Copy(const std::string& from, const std::string& to) {
+  const Item* const item = Find(from);
+  if (item == nullptr) return;
+  Put(to, *item);
+  if (!IsCollection(item->value.kind) || !status_.ok()) return;
+  const Collection* const source = Open(from, item->value.kind);
+  Collection* const target = Open(to, item->value.kind);
+  Fail(EventSize{.versions = source->size()}.Check());
+  if (source->kind() == Value::Kind::kStream) target->SetStream(source->stream());
+  source->Walk([&](const Collection::Element& element) {
+    target->Put(std::string(element.name()), element.value());
+    return true;
+  });
 }
 
 bool Transaction::Exists(const std::string& key) {
   if (!status_.ok() || !CheckKey(key).ok()) return false;
-  if (const auto it = keys_.find(key); it != keys_.end()) return it->second.item.has_value();
-  if (table_ == nullptr) return Read(key).has_value();
+  if (const auto it = keys_.find(key); it != keys_.end()) return it->second.HasValue();
+  if (table_ == nullptr) return Read(key).HasValue();
   const absl::StatusOr<bool> has_value = table_->HasValue(key, now_unix_ms_);
   Fail(has_value.status());
   return has_value.value_or(false);
@@ -191,22 +197,25 @@ Timestamp Transaction::VersionOf(const std::string& key) {
   Fail(version.status());
   if (!version.ok() || !*version || (*version)->IsTombstone()) return {};
   AddWork((*version)->value->bytes.size());
-  return (*version)->IsExpired(now_unix_ms_) ? Timestamp() : (*version)->timestamp;
+  const bool has_value = (*version)->IsHeader() ? Read(key).HasValue() : !(*version)->IsExpired(now_unix_ms_);
+  return has_value ? (*version)->timestamp : Timestamp();
 }
 
 // Merges the keys of the store with those that this transaction or the table has changed.
 std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visits_max, Visit visit) {
+  const absl::string_view end = range.end.empty() || IsElementKey(range.end) ? kElementKeyPrefix : range.end;
+  if (range.start >= end) return std::nullopt;
   std::set<std::string> changed;
   if (table_ != nullptr) {
-    for (std::string& key : table_->ChangedKeys(range.start, range.end)) changed.insert(std::move(key));
+    for (std::string& key : table_->ChangedKeys(range.start, end)) changed.insert(std::move(key));
   }
   for (auto it = keys_.lower_bound(range.start); it != keys_.end(); ++it) {
-    if (!range.end.empty() && it->first >= range.end) break;
+    if (it->first >= end) break;
     if (it->second.IsWritten()) changed.insert(it->first);
   }
   constexpr size_t kBytesForASeek = 4096;
-  AddWork(kBytesForASeek + kBytesForAKey * changed.size());
-  const std::unique_ptr<Cursor> stored = store_->Scan(Space::kData, range.start, range.end);
+  AddWork(kBytesForASeek + EventSize::kBytesForAVersion * changed.size());
+  const std::unique_ptr<Cursor> stored = store_->Scan(Space::kData, range.start, end);
   auto next = changed.begin();
   for (size_t visits = 0; status_.ok() && (stored->Valid() || next != changed.end()); ++visits) {
     const bool is_changed = next != changed.end() && (!stored->Valid() || *next <= stored->key());
@@ -223,6 +232,9 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
       Fail(record.status());
       if (record.ok() && (scans_expired_ || record->IsVisible(now_unix_ms_))) kind = record->kind;
       if (kind) expires_unix_ms = record->expires_unix_ms;
+      const bool may_be_empty = kind && IsCollection(*kind) && !scans_expired_;
+      if (may_be_empty && !Collection::Stored(this, std::string(key), *kind, record->amendments)->Exists())
+        kind.reset();
     }
     if (kind && !visit(key, *kind, expires_unix_ms)) return std::string(key);
     if (stored->Valid() && stored->key() == key) {
@@ -235,15 +247,26 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
   return std::nullopt;
 }
 
+Transaction::Key* Transaction::Replace(const std::string& key, std::optional<Item> item) {
+  Key& written = keys_[key];
+  written.item = std::move(item);
+  written.collection.reset();
+  written.is_base = true;
+  return &written;
+}
+
 void Transaction::Put(const std::string& key, Item item) {
   Fail(CheckKey(key));
   if (item.expires_unix_ms != 0 && item.expires_unix_ms <= now_unix_ms_) return Delete(key);
   AddWork(item.value.bytes.size());
   if (!status_.ok()) return;
-  Key& written = keys_[key];
-  written.item = std::move(item);
-  written.fields.reset();
-  written.is_base = true;
+  Key* const written = Replace(key, std::move(item));
+  Value& value = written->item->value;
+  if (!IsCollection(value.kind)) return;
+  written->collection = Collection::Empty(this, key, value.kind);
+  const std::string fields = std::exchange(value.bytes, {});
+  for (const Field& field : FieldsOf(fields))
+    written->collection->Put(std::string(field.name), field.ToValue());
 }
 
 bool Transaction::IsRenewal(const std::string& key, const Item& item) {
@@ -253,7 +276,7 @@ bool Transaction::IsRenewal(const std::string& key, const Item& item) {
   const absl::StatusOr<const Version*> found = table_->FindWithBytes(key, item.value.bytes);
   Fail(found.status());
   const Version* const present = found.value_or(nullptr);
-  if (present == nullptr || present->IsExpired(now_unix_ms_) || HasFields(present->value->kind)) return false;
+  if (present == nullptr || present->IsExpired(now_unix_ms_) || present->IsHeader()) return false;
   const auto end_of = [](uint64_t expires_unix_ms) {
     return expires_unix_ms == 0 ? UINT64_MAX : expires_unix_ms;
   };
@@ -266,27 +289,26 @@ void Transaction::PutOrRenew(const std::string& key, Item item) {
   AddWork(item.value.bytes.size());
   Key& written = keys_[key];
   written.item = std::move(item);
+  written.had_value = true;
   written.changes_expiry = true;
   written.is_renewed = true;
 }
 
 void Transaction::Delete(const std::string& key) {
-  if (!CheckKey(key).ok()) return;
-  Key& written = keys_[key];
-  written.item.reset();
-  written.fields.reset();
-  written.is_base = true;
+  if (CheckKey(key).ok()) Replace(key, std::nullopt);
 }
 
 absl::StatusOr<int64_t> Transaction::Increment(const std::string& key, int64_t delta) {
   Fail(CheckKey(key));
   Key* const written = Load(key);
   const absl::StatusOr<int64_t> sum =
-      Incremented(key, written->item ? &written->item->value : nullptr, delta);
+      Incremented(key, written->HasValue() ? &written->item->value : nullptr, delta);
   if (!sum.ok()) return sum;
-  written->is_base |= written->HasChangedFields();
-  written->fields.reset();
-  if (!written->item) written->item = Item();
+  if (!written->HasValue()) {
+    written->is_base |= written->had_value;
+    written->collection.reset();
+    written->item = Item();
+  }
   written->item->value = {Value::Kind::kText, absl::StrCat(*sum)};
   written->delta = written->delta.value_or(0) + delta;
   return sum;
@@ -294,7 +316,7 @@ absl::StatusOr<int64_t> Transaction::Increment(const std::string& key, int64_t d
 
 void Transaction::SetExpiry(const std::string& key, uint64_t expires_unix_ms) {
   Key* const written = Load(key);
-  if (!written->item) return;
+  if (!written->HasValue()) return;
   if (expires_unix_ms != 0 && expires_unix_ms <= now_unix_ms_) return Delete(key);
   written->item->expires_unix_ms = expires_unix_ms;
   written->changes_expiry = expires_unix_ms != 0 || written->had_expiry || written->is_renewed;
@@ -302,45 +324,38 @@ void Transaction::SetExpiry(const std::string& key, uint64_t expires_unix_ms) {
 
 // Increments that lead from one end of the 64-bit range to the other do not fit into one delta, and become a
 // Put.
-Action Transaction::ActionOf(Key key) {
+void Transaction::AppendOperations(std::string name, Key key, std::vector<Operation>* operations) {
+  key.DropExpiryIfEmptied();
+  const auto append = [&](Action action) { operations->emplace_back(std::move(name), std::move(action)); };
+  if (key.is_base && !key.HasValue()) return append(action::Delete());
+  if (!key.IsWritten() || (!key.had_value && !key.HasValue())) return;
+  const Expiry final_expiry = Expiry::At(key.item->expires_unix_ms);
   std::optional<ExpiryChange> expiry;
-  if (key.item && key.changes_expiry)
-    expiry = {.to = Expiry::At(key.item->expires_unix_ms), .is_renewal = key.is_renewed};
-  if (key.HasChangedFields() && !key.is_base) {
-    MapChange map{key.fields->kind, {}};
-    for (auto& [field, change] : key.fields->changed) {
-      if (change.delta && FitsInto64Bits(*change.delta)) {
-        map.fields.push_back({field, std::nullopt, static_cast<int64_t>(*change.delta)});
-      } else {
-        map.fields.push_back({field, std::move(change.value)});
-      }
-    }
-    return action::ChangeFields{std::move(map), expiry};
-  }
-  if (!key.item) return action::Delete();
+  if (key.is_base ? !final_expiry.IsNever() : key.changes_expiry)
+    expiry = {.to = final_expiry, .is_renewal = key.is_renewed && !key.is_base};
+  if (key.HasChangedElements()) return key.collection->TakeOperations(key.is_base, expiry, operations);
   if (key.is_base || !FitsInto64Bits(key.delta.value_or(0)))
-    return action::Put{std::move(key.item->value), Expiry::At(key.item->expires_unix_ms)};
-  if (key.delta) return action::Increment{static_cast<int64_t>(*key.delta), expiry};
-  return action::Expire{*expiry};
+    return append(action::Put{std::move(key.item->value), final_expiry});
+  if (key.delta) return append(action::Increment{static_cast<int64_t>(*key.delta), expiry});
+  append(action::Expire{*expiry});
 }
 
 absl::StatusOr<std::vector<Operation>> Transaction::TakeOperations(size_t value_bytes_max) {
   if (!status_.ok()) return status_;
   std::vector<Operation> operations;
-  size_t bytes = 0;
+  EventSize size;
   while (!keys_.empty()) {
     auto entry = keys_.extract(keys_.begin());
-    if (!entry.mapped().IsWritten()) continue;
-    UpdateItem(&entry.mapped());
     // An amendment replicates with the whole value, too.
-    bytes += kBytesForAKey + entry.key().size();
-    if (entry.mapped().item) bytes += entry.mapped().item->value.bytes.size();
-    const Operation& operation =
-        operations.emplace_back(std::move(entry.key()), ActionOf(std::move(entry.mapped())));
-    if (absl::Status status = CheckContentOf(operation, value_bytes_max); !status.ok()) return status;
+    const Key& key = entry.mapped();
+    if (key.IsWritten() && !key.is_base && key.item) size.bytes += key.item->value.bytes.size();
+    AppendOperations(std::move(entry.key()), std::move(entry.mapped()), &operations);
   }
-  constexpr size_t kBytesMax = Limits().batch_bytes_max;
-  if (operations.size() > 1 && bytes > kBytesMax) return TransactionTooLarge("writes", kBytesMax, "bytes");
+  for (const Operation& operation : operations) {
+    if (absl::Status status = CheckContentOf(operation, value_bytes_max); !status.ok()) return status;
+    size.Add(operation);
+  }
+  if (absl::Status status = size.Check(); !status.ok()) return status;
   return operations;
 }
 

@@ -1,15 +1,15 @@
 // Reads and writes of several keys that take effect together, as one event.
 //
-// A transaction reads its own writes. It combines all writes of a key into one ordinary Operation, so it
-// needs no merge rules of its own:
+// A transaction reads its own writes. It combines all writes of a key into ordinary Operations, so it needs
+// no merge rules of its own:
 //
-// | the writes of a key                    | become                                            |
-// | include a Put or Delete                | a Put of the final value and expiry, or a Delete  |
-// | are increments                         | one increment                                     |
-// | are changes of the expiry, or renewals | the last of them                                  |
-// | are changes of fields                  | one change, with the net effect on each field     |
-// | are several of these                   | one operation that also changes the expiry        |
-// | empty a map, and then change its type  | a Put                                             |
+// | the writes of a key                          | become                                              |
+// | include a Put or Delete                      | a base with the final value and expiry              |
+// | are increments                               | one increment                                       |
+// | are changes of the expiry, or renewals       | the last of them                                    |
+// | are changes of elements                      | a new header, and the net effect on each element    |
+// | are several of these                         | the same, with a change of the expiry               |
+// | empty a collection, and then change its type | a base                                              |
 //
 // The first error is kept in status(). After it, reads find nothing, and no write takes effect.
 //
@@ -32,8 +32,10 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
+#include "services/kv/core/store/collection.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/table.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/operation.h"
 #include "services/kv/core/value/version.h"
 #include "services/storage/storage.h"
@@ -47,20 +49,33 @@ class Transaction {
   static constexpr size_t kWorkBytesMax = size_t{64} << 20;
   // The keys that a transaction of the replica may visit in scans, while all other writes wait.
   static constexpr size_t kVisitsMax = 100'000;
-  // Each written key counts with this many further bytes towards Limits::batch_bytes_max.
-  static constexpr size_t kBytesForAKey = 64;
 
-  // A key's value that has not expired.
+  // A key's value that has not expired. A collection has no bytes, except in a Put of a map or set.
   struct Item {
     Value value;
     uint64_t expires_unix_ms = 0;  // 0: never.
   };
 
-  // table: the staged changes on top of the store; null for a transaction that only reads committed data.
-  // Both must outlive the transaction.
-  Transaction(const StoreReader* store, Table* table, uint64_t now_unix_ms)
-      : store_(store), table_(table), now_unix_ms_(now_unix_ms) {}
+  // The node that writes.
+  struct Writer {
+    // Returns the timestamp of the event. Called at most once.
+    std::function<Timestamp()> take_timestamp;
+    // Its position among the members in the order of their ids. Ids that it generates can differ in this way
+    // from those of all others.
+    size_t rank = 0;
+    size_t member_count = 1;
+  };
 
+  // table: the staged changes on top of the store; null for a transaction that only reads committed data. The
+  // store must then be a snapshot, unless the transaction reads a single string: a collection takes several
+  // reads. All arguments must outlive the transaction.
+  Transaction(const StoreReader* store, Table* table, uint64_t now_unix_ms, const Writer* writer = nullptr)
+      : store_(store), table_(table), now_unix_ms_(now_unix_ms), writer_(writer) {}
+  Transaction(const Transaction&) = delete;
+  Transaction& operator=(const Transaction&) = delete;
+
+  size_t writer_rank() const { return writer_ == nullptr ? 0 : writer_->rank; }
+  size_t member_count() const { return writer_ == nullptr ? 1 : writer_->member_count; }
   uint64_t now_unix_ms() const { return now_unix_ms_; }
   const absl::Status& status() const { return status_; }
   // Keeps the error unless there already is one.
@@ -73,10 +88,14 @@ class Transaction {
 
   // Returns null if the key has no value. Valid until the key is written.
   const Item* Find(const std::string& key);
-  // As Find, but only the kind. Unlike Find, it is fast after each of many changes of fields.
   std::optional<Value::Kind> KindOf(const std::string& key);
-  // Returns a field of the key's map or set, if it has one. Valid until the key is written or found.
-  std::optional<Field> FindField(const std::string& key, absl::string_view name);
+  // Returns the key's collection, which is empty if the key has no value. Adding an element creates the key.
+  // Never null; valid until the key is put, deleted or incremented, or opened with another kind. Fails the
+  // transaction with UNAVAILABLE (FILLING) during a long recount. REQUIRES: the key has no value of another
+  // kind.
+  Collection* Open(const std::string& key, Value::Kind kind);
+  // Names the new elements of lists.
+  ListNames* list_names();
   // As Find, without keeping the value.
   bool Exists(const std::string& key);
   // Returns the timestamp of the key's value before this transaction; its counter is 0 if there is no value.
@@ -103,59 +122,53 @@ class Transaction {
   // Returns the new value, or without any effect FAILED_PRECONDITION (VALUE_NOT_INTEGER, WRONG_TYPE) or
   // OUT_OF_RANGE (COUNTER_OVERFLOW). These do not fail the transaction.
   absl::StatusOr<int64_t> Increment(const std::string& key, int64_t delta);
-  // These three REQUIRE that the key has no value, or one of the kind: a map for IncrementField.
-  // Returns whether the field is new. The value of a set's member is the empty text.
-  bool PutField(const std::string& key, Value::Kind kind, const std::string& name, Value value);
-  // Returns whether the field existed. Deleting the last field removes the key and its expiry.
-  bool DeleteField(const std::string& key, const std::string& name);
-  // Returns as Increment does.
-  absl::StatusOr<int64_t> IncrementField(const std::string& key, const std::string& name, int64_t delta);
+  // Returns the errors of Increment, but may then have changed other fields.
+  absl::StatusOr<MapEffect> ChangeFields(const std::string& key, const MapChange& change);
+  // Puts the value and the expiry of `from`, with all of its elements. REQUIRES: it has a value, and is not
+  // `to`.
+  void Copy(const std::string& from, const std::string& to);
   // No effect if the key has no value. Otherwise as for Put.
   void SetExpiry(const std::string& key, uint64_t expires_unix_ms);
 
-  // Ends the transaction. Returns status(), or errors as for CheckProposal, except that only their size
-  // limits the number of operations. The result may be empty.
+  // Ends the transaction. Returns status(), or errors as for CheckContentOf and EventSize. The result may be
+  // empty.
   absl::StatusOr<std::vector<Operation>> TakeOperations(size_t value_bytes_max);
 
  private:
-  struct ChangedField {
-    std::optional<Value> value;         // Unset: deleted.
-    std::optional<absl::int128> delta;  // Set if the field has only been incremented.
-  };
-  // The fields of a key, once they are accessed one by one.
-  struct Fields {
-    Value::Kind kind = Value::Kind::kMap;
-    std::string bytes;         // The map before the changes.
-    std::vector<Field> index;  // Points into `bytes`.
-    std::map<std::string, ChangedField, std::less<>> changed;
-    size_t size = 0;         // The number of fields after the changes.
-    bool is_in_item = true;  // Whether Key::item has all changes.
-  };
+  friend class Collection;
+
   // A key that the transaction has read or written.
   struct Key {
-    std::optional<Item> item;
-    std::unique_ptr<Fields> fields;
-    bool had_expiry = false;  // Before the transaction.
-    bool is_base = false;     // Put or deleted, which makes the next three irrelevant.
+    std::optional<Item> item;                // May be an empty collection.
+    std::unique_ptr<Collection> collection;  // Set if the item is one.
+    bool had_value = false;                  // These two before the transaction.
+    bool had_expiry = false;
+    bool is_base = false;  // Put or deleted, which makes the next three irrelevant.
     std::optional<absl::int128> delta;
     bool changes_expiry = false;
     bool is_renewed = false;  // Implies changes_expiry.
 
-    bool HasChangedFields() const { return fields != nullptr && !fields->changed.empty(); }
-    bool IsWritten() const { return is_base || delta || changes_expiry || HasChangedFields(); }
+    bool HasValue() const { return item && (collection == nullptr || collection->Exists()); }
+    bool HasChangedElements() const { return collection != nullptr && collection->IsChanged(); }
+    bool IsWritten() const { return is_base || delta || changes_expiry || HasChangedElements(); }
+    // Call it before each use.
+    void DropExpiryIfEmptied();
   };
 
-  // Returns the fields of a key that has a map, a set or no value. kind: of a key without a value.
-  Fields* OpenFields(Key* key, Value::Kind kind);
-  void ChangeField(Key* key, const std::string& name, ChangedField change, bool existed);
-  void UpdateItem(Key* key);
   Key* Load(const std::string& key);
-  std::optional<Item> Read(const std::string& key);
-  static Action ActionOf(Key key);  // REQUIRES: key.IsWritten().
+  Key Read(const std::string& key);
+  Key KeyOf(const std::string& key, Value value, uint64_t expires_unix_ms, absl::string_view amendments);
+  Key* Replace(const std::string& key, std::optional<Item> item);
+  Value ReadElement(const std::string& stored_key);
+  void CountElement();
+  static void AppendOperations(std::string name, Key key, std::vector<Operation>* operations);
 
   const StoreReader* const store_;
   Table* const table_;
   const uint64_t now_unix_ms_;
+  const Writer* const writer_;
+  std::optional<ListNames> list_names_;
+  size_t changed_elements_ = 0;
   std::map<std::string, Key> keys_;
   bool scans_expired_ = false;
   size_t work_bytes_ = 0;

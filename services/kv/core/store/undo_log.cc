@@ -63,6 +63,14 @@ void UndoLog::NoteWrite(std::string key, uint64_t counter) {
   ++keys_[key];
   staged_.keys.push_back(std::move(key));
   staged_.counter = counter;
+  staged_.first_counter = std::min(staged_.first_counter, counter);
+}
+
+uint64_t UndoLog::FirstCounter() const {
+  for (const Record& record : stored_) {
+    if (!record.keys.empty()) return record.first_counter;
+  }
+  return staged_.first_counter;
 }
 
 void UndoLog::AddWrite(const std::string& key, uint64_t counter, absl::string_view before) {
@@ -93,6 +101,7 @@ void UndoLog::Confirm(uint64_t counter) {
   if (staged_.counter > counter) return;
   Forget(staged_);
   staged_.keys.clear();
+  staged_.first_counter = UINT64_MAX;
   staged_bytes_.clear();
 }
 

@@ -39,6 +39,9 @@ class UndoLog {
   // Whether the key has an unconfirmed write.
   bool Contains(const std::string& key) const { return !keys_.empty() && keys_.contains(key); }
 
+  // The counter of the first unconfirmed write, or UINT64_MAX.
+  uint64_t FirstCounter() const;
+
   // Call one of these before each change of a key. `before`: its record, or empty if it has none. The other
   // two do nothing unless the log contains the key. REQUIRES: the counters of writes do not fall.
   void AddWrite(const std::string& key, uint64_t counter, absl::string_view before);
@@ -60,6 +63,7 @@ class UndoLog {
     uint64_t number = 0;
     uint64_t counter = 0;           // Of the latest write in this record or an earlier one.
     std::vector<std::string> keys;  // Of its writes.
+    uint64_t first_counter = UINT64_MAX;
   };
 
   void NoteWrite(std::string key, uint64_t counter);

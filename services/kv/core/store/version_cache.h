@@ -28,9 +28,10 @@ struct VersionSummary {
   Hash128 part = {};             // The version's part of the content hash, unless it is a tombstone.
   OriginNumber origin = 0;
   uint16_t value_hash = 0;  // Tells most different values apart without reading them.
-  bool is_tombstone = false;
+  bool is_tombstone : 1 = false;
   // The version vector is known to cover the version and its causal context. Once it does, it always will.
-  bool is_covered = false;
+  bool is_covered : 1 = false;
+  Value::Kind kind = Value::Kind::kText;  // Unless it is a tombstone.
 };
 
 class VersionCache {

@@ -5,10 +5,12 @@
 #include <bit>
 
 #include "absl/strings/str_format.h"
+#include "services/kv/core/value/element.h"
 
 namespace lamppost::kv {
 
-int ContentHash::BucketOf(absl::string_view key) {
+int ContentHash::BucketOf(absl::string_view stored_key) {
+  const absl::string_view key = OwnerOf(stored_key);
   return static_cast<int>(XXH3_64bits(key.data(), key.size()) % kBuckets);
 }
 
@@ -63,6 +65,10 @@ void ContentHash::Add(absl::string_view key, const Hash128& part) {
 void ContentHash::Remove(absl::string_view key, const Hash128& part) {
   Hash128& bucket = buckets_[BucketOf(key)];
   bucket = Subtract(bucket, part);
+}
+
+void ContentHash::AddAll(const ContentHash& other) {
+  for (size_t i = 0; i < buckets_.size(); ++i) buckets_[i] = kv::Add(buckets_[i], other.buckets_[i]);
 }
 
 Hash128 ContentHash::Total() const {

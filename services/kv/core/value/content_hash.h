@@ -38,7 +38,7 @@ class ContentHash {
  public:
   static constexpr int kBuckets = 64;
 
-  // The bucket of a key.
+  // The bucket of a stored key. A collection and its elements share one.
   static int BucketOf(absl::string_view key);
   // The contribution of a key with this version; nothing for a tombstone.
   static std::optional<Hash128> PartOf(absl::string_view key, const Version& version);
@@ -56,6 +56,9 @@ class ContentHash {
 
   void Add(absl::string_view key, const Hash128& part);
   void Remove(absl::string_view key, const Hash128& part);
+
+  // Adds the versions of another hash.
+  void AddAll(const ContentHash& other);
 
   // The sum of all buckets.
   Hash128 Total() const;

@@ -93,7 +93,7 @@ absl::int128 GetSum(Decoder* decoder) {
 
 absl::Status CheckIncrement(const std::string& place, const Value* value, const Increments& state,
                             int64_t delta) {
-  if (value != nullptr && HasFields(value->kind)) return WrongType(place, value->kind, "an integer");
+  if (value != nullptr && IsCollection(value->kind)) return WrongType(place, value->kind, "an integer");
   if (value != nullptr && !state.start && !state.Any()) {
     // Shows only what looks like a number, because the caller may lack the right to read.
     const std::string& bytes = value->bytes;
@@ -128,14 +128,13 @@ absl::Status CheckIncrement(const std::string& place, const Value* value, const 
 // | did not know the part                   | is kept                                       |
 // | has the part, too                       | is kept if it has the later last increment    |
 // | has removed it, and its fold is undone  | is kept, because no folded sum counts it now  |
-// | has removed it, and knew all increments | is dropped                                    |
-// | has removed it, and missed an increment | is dropped, and on_loss reports the increment |
+// | has removed it otherwise                | is dropped                                    |
 //
 // Undoing the earlier of two concurrent folds loses nothing:
 // 1. The earlier fold needed an answer from every member that it has the folded increments.
 // 2. That answer precedes the later fold, which would otherwise have the lower timestamp.
 // 3. So the later version has these increments, in its parts or in its own folded sums.
-Increments JoinIncrements(VersionedIncrements a, VersionedIncrements b, LossCallback on_loss) {
+Increments JoinIncrements(VersionedIncrements a, VersionedIncrements b) {
   Increments joined;
   joined.start = std::max(a.state.start, b.state.start);
   for (const auto& [one, other] : {std::tie(a, b), std::tie(b, a)}) {
@@ -147,16 +146,11 @@ Increments JoinIncrements(VersionedIncrements a, VersionedIncrements b, LossCall
     }
     const bool undoes_other_fold =
         keeps_fold && !other.state.folded.empty() && other.state.folded_at != one.state.folded_at;
-    bool loses_writes = false;
     for (const auto& [origin, part] : one.state.parts) {
-      if (HasRemoved(other, origin, part) && !undoes_other_fold) {
-        loses_writes |= !other.version.Knew({part.last, origin});
-        continue;
-      }
+      if (HasRemoved(other, origin, part) && !undoes_other_fold) continue;
       Increments::Part& kept = joined.parts[origin];
       if (kept.last < part.last) kept = part;
     }
-    if (loses_writes) on_loss(other.version, one.version);
   }
   return joined;
 }

@@ -1,4 +1,4 @@
-// The increments of one base and generation (amendments.h).
+// The increments of a counter (amendments.h).
 //
 // A state-based PN-counter (M. Shapiro et al., "Conflict-free Replicated Data Types", SSS 2011). Its sum, in
 // decimal digits, is the value of the version that holds it.
@@ -64,9 +64,9 @@ struct VersionedIncrements {
   const Version& version;
   const Increments& state;
 };
-// Joins the increments of two concurrent versions. Commutative. Calls on_loss if a version has removed a part
-// to which the other one has added further increments.
-Increments JoinIncrements(VersionedIncrements a, VersionedIncrements b, LossCallback on_loss);
+// Joins the increments of two concurrent versions. Commutative. A part that one version has removed is
+// dropped, also if the other one has added further increments to it.
+Increments JoinIncrements(VersionedIncrements a, VersionedIncrements b);
 
 }  // namespace lamppost::kv
 

@@ -22,21 +22,23 @@ struct KeyEvent {
     kExpiryRemoved,
     kDeleted,
     kExpired,
-    kFieldsSet,
-    kFieldsDeleted,
-    kMembersAdded,
-    kMembersDeleted
+    kElementsAdded,  // Or changed.
+    kElementsRemoved
   };
+  enum class Place : uint8_t { kInside, kFirst, kLast };
 
   std::string key;
   Kind kind = Kind::kPut;
+  // For the events of elements.
+  Value::Kind collection = Value::Kind::kText;
+  Place place = Place::kInside;  // Only in a list.
 
   friend bool operator==(const KeyEvent&, const KeyEvent&) = default;
 };
 
-// Appends the events of replacing the version `before` by `after`. Either may be null. Deleting a key
-// without a value is no event, and neither is a change of a system key. The events of a map or set come from
-// comparing its fields, also after a Put.
+// Appends the events of replacing the version `before` by `after`. Either may be null; `before` must be null
+// for an empty collection. Deleting a key without a value is no event, and neither is a change of a system
+// key. The table reports the changes of elements separately.
 void AppendKeyEvents(const std::string& key, const Version* before, const Version* after,
                      uint64_t now_unix_ms, std::vector<KeyEvent>* events);
 

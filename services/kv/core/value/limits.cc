@@ -8,6 +8,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
@@ -44,7 +45,7 @@ absl::Status CheckFieldChanges(const MapChange& change, size_t value_bytes_max) 
     previous = &field.name;
     if (!IsUtf8(field.name)) return InvalidInput(reasons::kFieldInvalid, "the name of a field is not UTF-8");
     if (!field.value) continue;
-    if (HasFields(field.value->kind))
+    if (IsCollection(field.value->kind))
       return InvalidInput(reasons::kFieldInvalid, "a field holds text or data; maps cannot be nested");
     if (absl::Status status = CheckValue(*field.value, value_bytes_max); !status.ok()) return status;
   }
@@ -53,11 +54,12 @@ absl::Status CheckFieldChanges(const MapChange& change, size_t value_bytes_max) 
 
 size_t ContentBytesOf(const Operation& operation) {
   if (const auto* put = operation.As<action::Put>()) return put->value.bytes.size();
+  if (const auto* increment = operation.As<action::IncrementElement>()) return increment->result.bytes.size();
   const auto* change = operation.As<action::ChangeFields>();
   if (change == nullptr) return 0;
   size_t bytes = 0;
   for (const FieldChange& field : change->map.fields)
-    bytes += Field::kOverheadBytes + field.name.size() + (field.value ? field.value->bytes.size() : 0);
+    bytes += field.name.size() + (field.value ? field.value->bytes.size() : 0);
   return bytes;
 }
 
@@ -66,18 +68,21 @@ size_t ContentBytesOf(const Operation& operation) {
 absl::Status CheckValue(const Value& value, size_t bytes_max) {
   if (!HasFields(value.kind)) return CheckBytes(value.kind, value.bytes, bytes_max);
   if (value.bytes.empty()) return FieldsMissing();
-  size_t bytes = 0;
   for (const Field& field : FieldsOf(value.bytes)) {
     if (absl::Status status = CheckBytes(field.kind, field.bytes, bytes_max); !status.ok()) return status;
-    bytes += field.Size();
   }
   if (!IsWellFormed(value)) return InvalidInput(reasons::kFieldInvalid, "the name of a field is not UTF-8");
-  return CheckMapBytes(bytes);
+  return absl::OkStatus();
 }
 
 absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max) {
   if (const auto* change = operation.As<action::ChangeFields>())
     return CheckFieldChanges(change->map, value_bytes_max);
+  const std::optional<ElementKey> element = ParseElementKey(operation.key);
+  if (element && !operation.Is<action::Delete>()) {
+    const absl::Status status = CheckBytes(Value::Kind::kData, element->name, value_bytes_max);
+    if (!status.ok()) return status;
+  }
   const auto* put = operation.As<action::Put>();
   return put != nullptr ? CheckValue(put->value, value_bytes_max) : absl::OkStatus();
 }
@@ -98,7 +103,15 @@ bool IsSystemKey(absl::string_view key) {
   return !key.empty() && key[0] == '\0';
 }
 
+bool IsClientKey(absl::string_view key) {
+  return !IsSystemKey(key) && !IsElementKey(key);
+}
+
 absl::Status CheckStoredKey(absl::string_view key) {
+  if (const std::optional<ElementKey> element = ParseElementKey(key)) {
+    const bool is_valid = !HasFields(element->kind) || IsUtf8(element->name);
+    return is_valid ? CheckKey(element->key) : InvalidInput(reasons::kKeyInvalid, "a field is not UTF-8");
+  }
   if (!IsSystemKey(key)) return CheckKey(key);
   const absl::string_view name = key.substr(1);
   if (!name.empty() && key.size() <= kKeyBytesMax &&
@@ -131,6 +144,19 @@ absl::Status CheckOperations(const std::vector<Operation>& operations, const Lim
         absl::StrCat("the batch has ", bytes, " bytes, more than the allowed ", limits.batch_bytes_max));
   }
   return absl::OkStatus();
+}
+
+void EventSize::Add(const Operation& operation) {
+  bytes += kBytesForAVersion + operation.key.size() + ContentBytesOf(operation);
+  ++versions;
+}
+
+absl::Status EventSize::Check() const {
+  if (versions <= 1 || (versions <= kEventVersionsMax && bytes <= kEventBytesMax)) return absl::OkStatus();
+  const std::string limit = bytes > kEventBytesMax ? absl::StrCat(kEventBytesMax, " bytes")
+                                                   : absl::StrCat(kEventVersionsMax, " keys and elements");
+  return InvalidInput(reasons::kBatchTooLarge, absl::StrCat("the transaction writes more than the allowed ",
+                                                            limit, " and has no effect; split it"));
 }
 
 absl::Status CheckRequestId(absl::string_view id) {

@@ -19,6 +19,9 @@ constexpr size_t kNodeIdBytesMax = 32;
 constexpr size_t kClusterBytesMax = 64;
 constexpr size_t kRequestIdBytesMax = 64;
 constexpr size_t kOperationsMax = 1000;
+// The limits of one event, which no message splits. See EventSize.
+constexpr size_t kEventBytesMax = size_t{8} << 20;
+constexpr size_t kEventVersionsMax = 50'000;
 
 struct Limits {
   size_t value_bytes_max = size_t{1} << 20;
@@ -32,17 +35,30 @@ absl::Status CheckKey(absl::string_view key);
 // They are stored, replicated, collected and repaired like all others, but clients neither see nor count
 // them.
 bool IsSystemKey(absl::string_view key);
-// For entries from peers: a client key, or a system key of a NUL and 1 to kKeyBytesMax - 1 printable ASCII
-// characters. KEY_INVALID, or errors as for CheckKey.
+// Whether the stored key is neither a system key nor that of an element.
+bool IsClientKey(absl::string_view key);
+// For entries from peers: a client key, the key of one of its elements, or a system key of a NUL and 1 to
+// kKeyBytesMax - 1 printable ASCII characters. KEY_INVALID, or errors as for CheckKey.
 absl::Status CheckStoredKey(absl::string_view key);
-// INVALID_ARGUMENT: VALUE_TOO_LARGE, VALUE_NOT_UTF8; for a map or set also FIELDS_MISSING, FIELD_INVALID and
-// MAP_TOO_LARGE. bytes_max then applies to each field.
+// INVALID_ARGUMENT: VALUE_TOO_LARGE, VALUE_NOT_UTF8; for a map or set also FIELDS_MISSING and FIELD_INVALID.
+// bytes_max then applies to each field.
 absl::Status CheckValue(const Value& value, size_t bytes_max);
-// Checks the value or the fields of an operation. Errors as for CheckValue.
+// Checks the value, the fields or the element of an operation. Errors as for CheckValue.
 absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max);
 // Checks the keys, the contents, the number of operations (BATCH_EMPTY, BATCH_TOO_LARGE), and that keys are
 // distinct (KEY_REPEATED).
 absl::Status CheckOperations(const std::vector<Operation>& operations, const Limits& limits);
+// The size of an event in a message, without its amendments and causal contexts.
+struct EventSize {
+  static constexpr size_t kBytesForAVersion = 64;
+
+  size_t bytes = 0;
+  size_t versions = 0;
+
+  void Add(const Operation& operation);
+  // INVALID_ARGUMENT (BATCH_TOO_LARGE) beyond the limits. A single version always fits.
+  absl::Status Check() const;
+};
 // At most kRequestIdBytesMax printable ASCII characters without spaces (REQUEST_ID_INVALID).
 absl::Status CheckRequestId(absl::string_view id);
 // 1 to 32 characters of A-Z a-z 0-9 . _ - (NODE_ID_INVALID).

@@ -7,7 +7,6 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
-#include "services/kv/core/value/increments.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
@@ -25,20 +24,6 @@ bool ForEachField(absl::string_view map_bytes, Visit visit) {
     visit(Field{name, bytes, static_cast<Value::Kind>(kind)});
   }
   return true;
-}
-
-// Returns the size of a field after a change that does not delete it. old: null if the field is new.
-absl::StatusOr<size_t> SizeAfter(const std::string& key, const Field* old, const FieldChange& change) {
-  if (change.value) return Field{change.name, change.value->bytes}.Size();
-  const Value value = old == nullptr ? Value{Value::Kind::kText, "0"} : old->ToValue();
-  Increments increments;
-  increments.start = IntegerOf(value);
-  constexpr size_t kShownNameBytesMax = 100;
-  const std::string place =
-      absl::StrCat("field ", Printable(change.name.substr(0, kShownNameBytesMax)), " of ", key);
-  if (absl::Status status = CheckIncrement(place, &value, increments, *change.delta); !status.ok())
-    return status;
-  return Field{change.name, absl::StrCat(*increments.start + *change.delta)}.Size();
 }
 
 }  // namespace
@@ -67,12 +52,6 @@ std::vector<Field> FieldsOf(absl::string_view map_bytes) {
   return fields;
 }
 
-size_t SizeOfMap(absl::string_view map_bytes) {
-  size_t bytes = 0;
-  ForEachField(map_bytes, [&](const Field& field) { bytes += field.Size(); });
-  return bytes;
-}
-
 const Field* FindField(absl::Span<const Field> fields, absl::string_view name) {
   const auto at = std::partition_point(fields.begin(), fields.end(),
                                        [&](const Field& field) { return field.name < name; });
@@ -93,7 +72,7 @@ bool IsWellFormed(const Value& value) {
 }
 
 absl::string_view NameOf(Value::Kind kind) {
-  constexpr absl::string_view kNames[] = {"text", "data", "map", "set"};
+  constexpr absl::string_view kNames[] = {"text", "data", "map", "set", "list", "sorted set", "stream"};
   return kNames[static_cast<size_t>(kind)];
 }
 
@@ -108,47 +87,11 @@ std::string ToString(const Value& value) {
   return absl::StrCat("{", text, "}");
 }
 
-absl::StatusOr<MapEffect> CheckMapChange(const std::string& key, const Value* visible,
-                                         const MapChange& change) {
-  if (visible != nullptr && visible->kind != change.kind)
-    return WrongType(key, visible->kind, absl::StrCat("a ", NameOf(change.kind)));
-  const std::vector<Field> fields = FieldsOf(visible == nullptr ? absl::string_view() : visible->bytes);
-  MapEffect effect;
-  size_t bytes = 0;
-  for (const Field& field : fields) bytes += field.Size();
-  for (const FieldChange& field : change.fields) {
-    const Field* const old = FindField(fields, field.name);
-    if (old != nullptr) bytes -= old->Size();
-    effect.changes_fields |= old != nullptr || !field.IsDeletion();
-    if (field.IsDeletion()) {
-      effect.removed += old != nullptr ? 1 : 0;
-      continue;
-    }
-    const absl::StatusOr<size_t> size = SizeAfter(key, old, field);
-    if (!size.ok()) return size.status();
-    bytes += *size;
-    effect.added += old == nullptr ? 1 : 0;
-  }
-  // Even a write that keeps the size could double it, together with a concurrent one.
-  if (std::all_of(change.fields.begin(), change.fields.end(), std::mem_fn(&FieldChange::IsDeletion)))
-    return effect;
-  if (absl::Status status = CheckMapBytes(bytes); !status.ok()) return status;
-  return effect;
-}
-
-absl::Status CheckMapBytes(size_t bytes) {
-  if (bytes <= kMapBytesMax) return absl::OkStatus();
-  return InvalidInput(reasons::kMapTooLarge,
-                      absl::StrCat("the map or set would have ", bytes, " bytes, counting ",
-                                   Field::kOverheadBytes, " more for each field, but at most ", kMapBytesMax,
-                                   " are allowed; remove fields, or spread them over several keys"));
-}
-
 absl::Status WrongType(absl::string_view key, Value::Kind found, absl::string_view wanted) {
   return WithMetadata(
       MakeError(absl::StatusCode::kFailedPrecondition, reasons::kWrongType,
-                absl::StrCat("key ", Printable(key), " holds ", HasFields(found) ? "a " : "", NameOf(found),
-                             ", not ", wanted, "; delete it, or use another key")),
+                absl::StrCat("key ", Printable(key), " holds ", IsCollection(found) ? "a " : "",
+                             NameOf(found), ", not ", wanted, "; delete it, or use another key")),
       "key", std::string(key));
 }
 

@@ -1,7 +1,7 @@
-// The value of a map or a set as readers see it, and the changes that clients make to its fields.
+// A map or a set as gRPC clients send and receive it, and the changes that they make to its fields.
 //
-// Value::bytes holds the fields in ascending order of their names (docs/on-disk-format.md). A set is a map
-// whose values are empty texts. map_state.h has what merging needs in addition.
+// Value::bytes holds the fields in ascending order of their names. A set is a map whose values are empty
+// texts. The store never holds this form, but one version for each field; see element.h.
 //
 // Pure and thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_MAP_VALUE_H_
@@ -21,21 +21,13 @@
 
 namespace lamppost::kv {
 
-// The limit for the sum of Field::Size. It is no setting, because all nodes must be able to send each other
-// the merge of one such map from each member.
-inline constexpr size_t kMapBytesMax = size_t{1} << 20;
-
 // Points into the bytes of a map.
 struct Field {
-  // What a field counts towards kMapBytesMax for its timestamp.
-  static constexpr size_t kOverheadBytes = 16;
-
   absl::string_view name;
   absl::string_view bytes = {};
   Value::Kind kind = Value::Kind::kText;  // Text or data.
 
   Value ToValue() const { return {kind, std::string(bytes)}; }
-  size_t Size() const { return kOverheadBytes + name.size() + bytes.size(); }
   friend bool operator==(const Field&, const Field&) = default;
 };
 
@@ -45,14 +37,12 @@ void AppendField(const Field& field, std::string* map_bytes);
 Value MapOf(Value::Kind kind, std::vector<Field> fields);
 // Returns the fields in ascending order. Stops at malformed bytes.
 std::vector<Field> FieldsOf(absl::string_view map_bytes);
-// Returns the sum of Field::Size.
-size_t SizeOfMap(absl::string_view map_bytes);
 // fields: ascending. Returns null if none has the name.
 const Field* FindField(absl::Span<const Field> fields, absl::string_view name);
 
 // Whether the value can be presented to clients: texts and names are UTF-8, and a map can be decoded.
 bool IsWellFormed(const Value& value);
-// Returns "text", "data", "map" or "set".
+// Returns "text", "data", "map", "set", "list", "sorted set" or "stream".
 absl::string_view NameOf(Value::Kind kind);
 // For people and tests: a map as "{a=1,b=2}", a set as "{a,b}", and other values as they are.
 std::string ToString(const Value& value);
@@ -76,14 +66,9 @@ struct MapChange {
 struct MapEffect {
   size_t added = 0;
   size_t removed = 0;
-  bool changes_fields = false;
+  std::optional<int64_t> sum = {};  // The new value of its first field, if it increments that field.
 };
-// visible: the key's value, or null. FAILED_PRECONDITION (WRONG_TYPE), INVALID_ARGUMENT (MAP_TOO_LARGE) if
-// the map ends above its limit and the change does not only delete, and the errors of CheckIncrement.
-absl::StatusOr<MapEffect> CheckMapChange(const std::string& key, const Value* visible,
-                                         const MapChange& change);
-// INVALID_ARGUMENT (MAP_TOO_LARGE) if a sum of Field::Size exceeds kMapBytesMax.
-absl::Status CheckMapBytes(size_t bytes);
+
 // Returns FAILED_PRECONDITION (WRONG_TYPE). wanted: such as "a map".
 absl::Status WrongType(absl::string_view key, Value::Kind found, absl::string_view wanted);
 

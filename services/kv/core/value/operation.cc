@@ -4,12 +4,18 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
+#include "services/kv/core/value/increments.h"
 
 namespace lamppost::kv {
 
 std::optional<ExpiryChange> ChangeIfGiven(Expiry to, bool if_no_expiry) {
   if (to.IsNever()) return std::nullopt;
   return ExpiryChange{to, if_no_expiry};
+}
+
+void Delta::Add(const Delta& other) {
+  integer = Plus(integer, other.integer);
+  if (other.real) real = real.value_or(0) + *other.real;
 }
 
 Action PutOrDelete(std::optional<Value> value, Expiry expiry) {
@@ -21,6 +27,7 @@ std::optional<ExpiryChange> Operation::RequestedExpiry() const {
   if (const auto* put = As<action::Put>()) return ExpiryChange{put->expiry};
   if (const auto* increment = As<action::Increment>()) return increment->expiry;
   if (const auto* change = As<action::ChangeFields>()) return change->expiry;
+  if (const auto* change = As<action::ChangeCollection>()) return change->expiry;
   if (const auto* expire = As<action::Expire>()) return expire->expiry;
   return std::nullopt;
 }

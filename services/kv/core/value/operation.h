@@ -10,6 +10,7 @@
 #include <utility>
 #include <variant>
 
+#include "absl/numeric/int128.h"
 #include "absl/status/status.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/value/map_value.h"
@@ -55,6 +56,23 @@ struct ExpiryChange {
 // For requests in which a missing expiry keeps the present one. Returns nothing if `to` is never.
 std::optional<ExpiryChange> ChangeIfGiven(Expiry to, bool if_no_expiry = false);
 
+// An increment of an element.
+struct Delta {
+  absl::int128 integer = 0;
+  std::optional<double> real = {};  // Counts in addition.
+
+  void Add(const Delta& other);
+};
+
+// The counters of a stream. Each merges to its maximum. Ids are as for StreamEntryName.
+struct StreamState {
+  absl::uint128 last_id = 0;
+  absl::uint128 max_deleted_id = 0;
+  uint64_t entries_added = 0;
+
+  friend bool operator==(const StreamState&, const StreamState&) = default;
+};
+
 // The actions of an operation. amendments.h explains bases and amendments.
 namespace action {
 
@@ -70,9 +88,25 @@ struct Increment {
   int64_t delta = 0;
   std::optional<ExpiryChange> expiry = {};
 };
+// A Transaction turns it into the two actions below, as it does a Put of a map or set.
 struct ChangeFields {
   MapChange map;
   std::optional<ExpiryChange> expiry = {};
+};
+// Writes the header of a collection. The operations on its elements follow it in the same event: Put, Delete
+// and IncrementElement.
+struct ChangeCollection {
+  Value::Kind kind = Value::Kind::kMap;
+  bool is_base = false;  // It deletes the previous value.
+  bool adds = false;     // It does more than remove elements.
+  uint64_t size = 0;     // Afterwards.
+  StreamState stream = {};
+  std::optional<ExpiryChange> expiry = {};
+};
+struct IncrementElement {
+  Delta delta;
+  Value result;          // As the client has been told.
+  bool existed = false;  // The result includes a previous value.
 };
 // Has no effect on a key without a value. An expiry that has passed deletes the key.
 struct Expire {
@@ -82,7 +116,7 @@ struct Expire {
 
 // The writes that a node makes by itself.
 struct RemoveExpired {};
-// Stores the result of MergeAmendments. The fields are those of Version.
+// Stores the result of MergeAmendments or MergeElements. The fields are those of Version.
 struct StoreMerge {
   std::optional<Value> value;
   uint64_t expires_unix_ms = 0;
@@ -93,7 +127,8 @@ struct StoreMerge {
 }  // namespace action
 
 using Action = std::variant<action::Delete, action::Put, action::Increment, action::ChangeFields,
-                            action::Expire, action::RemoveExpired, action::StoreMerge>;
+                            action::ChangeCollection, action::IncrementElement, action::Expire,
+                            action::RemoveExpired, action::StoreMerge>;
 
 // Returns a Put of the value, or a Delete if there is none.
 Action PutOrDelete(std::optional<Value> value, Expiry expiry = {});
@@ -111,7 +146,9 @@ struct Operation {
   const Type* As() const {
     return std::get_if<Type>(&action);
   }
-  bool AmendsContent() const { return Is<action::Increment, action::ChangeFields>(); }
+  bool AmendsContent() const {
+    return Is<action::Increment, action::ChangeFields, action::ChangeCollection, action::IncrementElement>();
+  }
   // Whether a client's operation depends on the key's present version.
   bool ReadsKey() const {
     return AmendsContent() || Is<action::Expire>() || condition.kind != WriteCondition::Kind::kNone;

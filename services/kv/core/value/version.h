@@ -2,6 +2,7 @@
 #ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_VERSION_H_
 #define LAMPPOST_SERVICES_KV_CORE_VALUE_VERSION_H_
 
+#include <compare>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -17,19 +18,30 @@ namespace lamppost::kv {
 
 // The latest valid time: the end of the year 9999, in milliseconds since 1970.
 inline constexpr uint64_t kUnixMsMax = 253'402'300'799'999;
-// The expiry of a map without fields. It has always passed, so such a map reads as absent, and is removed
-// once no concurrent field can arrive.
-inline constexpr uint64_t kEmptyMapExpiresUnixMs = 1;
 
-// A client's value. Text and bytes are distinct. map_value.h reads the bytes of a map or a set.
+// A client's value. Text and bytes are distinct.
+//
+// A version has only the kind of a collection, and no bytes; see element.h. In requests and answers, a map or
+// a set has its fields in the bytes; see map_value.h.
 struct Value {
-  enum class Kind : uint8_t { kText = 0, kData = 1, kMap = 2, kSet = 3 };
+  enum class Kind : uint8_t {
+    kText = 0,
+    kData = 1,
+    kMap = 2,
+    kSet = 3,
+    kList = 4,
+    kSortedSet = 5,
+    kStream = 6
+  };
   Kind kind = Kind::kText;
   std::string bytes;
 
-  friend bool operator==(const Value& a, const Value& b) { return a.kind == b.kind && a.bytes == b.bytes; }
+  friend auto operator<=>(const Value&, const Value&) = default;
 };
 
+inline bool IsCollection(Value::Kind kind) {
+  return kind >= Value::Kind::kMap;
+}
 inline bool HasFields(Value::Kind kind) {
   return kind == Value::Kind::kMap || kind == Value::Kind::kSet;
 }
@@ -101,18 +113,18 @@ struct Version {
   RequestTag request;
   // Expiry by wall clocks; 0: never. An expired version reads as absent.
   uint64_t expires_unix_ms = 0;
-  // True if this tombstone replaced an expired value or an empty map; no client deleted the key.
+  // True if this tombstone replaced an expired value or an empty collection; no client deleted the key.
   bool replaces_expired = false;
   Arrival arrival = {};  // Ignored in comparisons.
-  // Empty for a Put or Delete. Otherwise encoded Amendments (amendments.h).
+  // Empty for a Put or Delete. Otherwise encoded Amendments (amendments.h), or an ElementState (element.h).
   std::string amendments = {};
 
   bool IsTombstone() const { return !value.has_value(); }
-  bool IsEmptyMap() const { return value && HasFields(value->kind) && value->bytes.empty(); }
+  bool IsHeader() const { return value && IsCollection(value->kind); }
   bool IsExpired(uint64_t now_unix_ms) const {
     return expires_unix_ms != 0 && expires_unix_ms <= now_unix_ms;
   }
-  // Whether a read at this time returns a value.
+  // Whether a read at this time returns a value, unless that is an empty collection.
   bool IsVisible(uint64_t now_unix_ms) const;
   // Whether the write is this version, or its writer knew it. False for the counter 0, which stands for none.
   bool Knew(const Timestamp& write) const;

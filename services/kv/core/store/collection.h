@@ -1,0 +1,128 @@
+// One collection within a Transaction: its elements, with the transaction's own changes. element.h lists the
+// names and values of each kind.
+//
+// An error fails the transaction. After it, reads find nothing.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_STORE_COLLECTION_H_
+#define LAMPPOST_SERVICES_KV_CORE_STORE_COLLECTION_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/kv/core/store/collection_index.h"
+#include "services/kv/core/store/index_overlay.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/value/operation.h"
+
+namespace lamppost::kv {
+
+class Transaction;
+
+class Collection {
+ public:
+  // An element during a walk. Valid until the visit returns.
+  class Element {
+   public:
+    absl::string_view name() const { return entry_.name; }
+    double score() const;  // Of a sorted set.
+    // May read the store. REQUIRES: Order::kNatural.
+    Value value() const { return collection_.ValueOf(entry_); }
+
+   private:
+    friend class Collection;
+    Element(const Collection& collection, const IndexEntry& entry) : collection_(collection), entry_(entry) {}
+
+    const Collection& collection_;
+    const IndexEntry& entry_;
+  };
+
+  Collection(const Collection&) = delete;
+  Collection& operator=(const Collection&) = delete;
+
+  Value::Kind kind() const { return kind_; }
+  uint64_t size() const { return index_.size(); }
+  // Only a stream exists while it is empty.
+  bool Exists() const { return size() > 0 || is_recounting_ || has_stream_; }
+
+  bool Contains(absl::string_view name) const;
+  std::optional<Value> Find(absl::string_view name) const;
+  // Visits the elements in a range of order keys (collection_index.h) until `visit` returns false. `visit`
+  // may read the collection, but not change it. Each visit counts as some work of the transaction.
+  using Visit = absl::FunctionRef<bool(const Element&)>;
+  void Walk(Order order, const KeyRange& range, Direction direction, Visit visit) const;
+  void Walk(Visit visit) const { Walk(Order::kNatural, {}, Direction::kForward, visit); }
+
+  // A part of a map or set, as gRPC clients receive it.
+  struct Page {
+    Value value;
+    uint64_t next_position = 0;  // 0: this is the last page.
+  };
+  // Returns the fields from a position on (PositionOf), until they have about bytes_max.
+  static constexpr size_t kPageBytes = size_t{1} << 20;
+  Page ReadPage(uint64_t position = 0, size_t bytes_max = kPageBytes) const;
+
+  // Returns whether the element is new.
+  bool Put(const std::string& name, Value value);
+  // Returns whether the element existed. Removing the last one removes the key's expiry.
+  bool Remove(const std::string& name);
+  // Sets the element to `result`, but merges with concurrent increments as `delta`. REQUIRES: the result is
+  // the text of the present value, or of 0, plus the delta.
+  void Increment(const std::string& name, const Delta& delta, std::string result);
+  // Adds to an integer. Returns the new value, or without any effect FAILED_PRECONDITION (VALUE_NOT_INTEGER)
+  // or OUT_OF_RANGE (COUNTER_OVERFLOW). These do not fail the transaction.
+  absl::StatusOr<int64_t> IncrementInteger(const std::string& name, int64_t delta);
+
+  const StreamState& stream() const { return stream_; }
+  // Also creates the stream.
+  void SetStream(const StreamState& stream);
+
+ private:
+  friend class Transaction;
+  struct Change {
+    std::optional<Value> value;  // Unset: removed.
+    std::optional<Delta> delta;  // Set if the element has only been incremented.
+    bool existed = false;        // Before the transaction.
+  };
+
+  // Returns the stored collection that has this header, or an empty one.
+  static std::unique_ptr<Collection> Stored(Transaction* transaction, const std::string& key,
+                                            Value::Kind kind, absl::string_view amendments);
+  static std::unique_ptr<Collection> Empty(Transaction* transaction, const std::string& key,
+                                           Value::Kind kind);
+  Collection(Transaction* transaction, const std::string& key, Value::Kind kind, const StoreReader* base,
+             CollectionIndex::State state);
+
+  Value ValueOf(const IndexEntry& entry) const;
+  // Returns whether the element existed.
+  bool Write(const std::string& name, std::optional<Value> value, const std::optional<Delta>& delta);
+  bool IsChanged() const { return !changes_.empty() || is_stream_changed_; }
+  // Appends the operation on the header, then those that add elements, then those that remove elements.
+  void TakeOperations(bool is_base, const std::optional<ExpiryChange>& expiry,
+                      std::vector<Operation>* operations);
+
+  Transaction* const transaction_;
+  const std::string key_;
+  const Value::Kind kind_;
+  IndexOverlay overlay_;
+  CollectionIndex index_;
+  std::map<std::string, Change, std::less<>> changes_;
+  StreamState stream_;
+  bool has_stream_ = false;
+  bool is_stream_changed_ = false;
+  bool is_recounting_ = false;  // The index is incomplete, so only Exists is known.
+  bool was_emptied_ = false;    // The transaction resets it when it has removed the expiry.
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_STORE_COLLECTION_H_

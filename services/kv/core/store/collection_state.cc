@@ -1,0 +1,94 @@
+#include "services/kv/core/store/collection_state.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "services/kv/core/value/element.h"
+
+namespace lamppost::kv {
+
+std::string EncodeCollectionState(const CollectionIndex::State& index, const CollectionState& state) {
+  std::string out;
+  PutVarint(index.generation, &out);
+  PutVarint(index.size, &out);
+  index.extent.EncodeTo(&out);
+  out.push_back(state.is_recounting ? 1 : 0);
+  out.push_back(state.has_header ? 1 : 0);
+  PutCutoff(state.cutoff, &out);
+  PutVarint(state.cutoff_counter, &out);
+  PutVarint(state.indexed_writes.size(), &out);
+  for (const auto& [origin, counters] : state.indexed_writes) {
+    PutTimestampOrNone({counters.newest, origin}, &out);
+    PutVarint(counters.oldest, &out);
+  }
+  PutVersionVector(state.parked_writes, &out);
+  PutBigEndian64(state.indexed_hash.high, &out);
+  PutBigEndian64(state.indexed_hash.low, &out);
+  PutString(state.parked_from, &out);
+  PutString(state.cursor, &out);
+  PutVarint(state.awaited_counter, &out);
+  return out;
+}
+
+absl::Status DecodeCollectionState(absl::string_view bytes, bool only_for_reads,
+                                   CollectionIndex::State* index, CollectionState* state) {
+  TimestampDecoder decoder(bytes);
+  index->generation = decoder.Varint();
+  index->size = decoder.Varint();
+  index->extent.DecodeFrom(&decoder);
+  state->is_recounting = decoder.Byte() != 0;
+  if (only_for_reads && !state->is_recounting && decoder.ok()) return absl::OkStatus();
+  state->has_header = decoder.Byte() != 0;
+  state->cutoff = decoder.GetCutoff();
+  state->cutoff_counter = decoder.Varint();
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    const Timestamp newest = decoder.GetTimestamp();
+    state->indexed_writes[newest.origin] = {decoder.Varint(), newest.counter};
+  }
+  state->parked_writes = GetVersionVector(&decoder);
+  state->indexed_hash = {decoder.BigEndian64(), decoder.BigEndian64()};
+  state->parked_from = decoder.String();
+  state->cursor = decoder.String();
+  state->awaited_counter = decoder.Varint();
+  return decoder.IsValid() ? absl::OkStatus() : DamagedRecord("collection");
+}
+
+// The version of an incremented element may hold another value than the one that it shows.
+IndexEntry IndexEntryOf(absl::string_view name, const Version& version, const Value& shown,
+                        Value::Kind kind) {
+  const bool is_copied = shown.bytes.size() <= CollectionIndex::kCopiedBytesMax ||
+                         !version.amendments.empty() || kind == Value::Kind::kSortedSet;
+  return {name, version.timestamp.counter, shown.kind,
+          is_copied ? std::make_optional<absl::string_view>(shown.bytes) : std::nullopt};
+}
+
+// An entry may be older than its element. The element was then indexed or parked again when it changed.
+absl::Status ContinueRecount(Value::Kind kind, FindElement find, OnRecounted on_recounted,
+                             CollectionIndex* index, CollectionState* state, size_t* budget) {
+  constexpr size_t kEntriesAtOnce = 1024;
+  constexpr size_t kSkippedForOne = 16;
+  while (state->is_recounting && *budget > 0) {
+    const absl::StatusOr<std::vector<CollectionIndex::Parked>> parked =
+        index->ReadParked(state->cursor, kEntriesAtOnce);
+    if (!parked.ok()) return parked.status();
+    size_t cost = 1 + parked->size() / kSkippedForOne;
+    for (const auto& [place, name, counter] : *parked) {
+      if (!name || state->cutoff.EndsAllUpTo(counter)) continue;
+      ++cost;
+      const absl::StatusOr<const Version*> version = find(*name);
+      if (!version.ok()) return version.status();
+      const std::optional<Value> shown = *version ? ShownValue(**version, state->cutoff) : std::nullopt;
+      if (!shown) continue;
+      const absl::StatusOr<bool> existed =
+          index->Put(IndexEntryOf(*name, **version, *shown, kind), /*is_new=*/false);
+      if (!existed.ok()) return existed.status();
+      if (!*existed) on_recounted(*name, **version);
+    }
+    state->is_recounting = !parked->empty();
+    state->cursor = parked->empty() ? "" : parked->back().place + '\0';
+    *budget -= std::min(*budget, cost);
+  }
+  return absl::OkStatus();
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,393 @@
+#include "services/kv/core/store/collections.h"
+
+#include <algorithm>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/str_cat.h"
+#include "services/kv/core/store/table.h"
+#include "services/kv/core/value/amendments.h"
+
+namespace lamppost::kv {
+namespace {
+
+// No client's key begins with it.
+constexpr absl::string_view kSweepPrefix("\0", 1);
+
+bool HasLiveWrite(const VersionVector& newest, const Cutoff& cutoff) {
+  return absl::c_any_of(newest, [&](const auto& last) { return cutoff.IsLive({last.second, last.first}); });
+}
+
+VersionVector NewestWrites(const CollectionState& state) {
+  VersionVector newest = state.parked_writes;
+  for (const auto& [origin, counters] : state.indexed_writes) newest.Raise(origin, counters.newest);
+  return newest;
+}
+
+std::vector<Timestamp> WritesOf(const Version& element) {
+  return element.amendments.empty() ? std::vector{element.timestamp} : ElementStateOf(element).Writes();
+}
+
+void NoteParked(const std::string& place, CollectionState* state) {
+  if (state->parked_from.empty() || place < state->parked_from) state->parked_from = place;
+  state->awaited_counter = 0;
+}
+
+}  // namespace
+
+// Its value has one byte for each kind.
+std::string SweepKey(absl::string_view key) {
+  return absl::StrCat(kSweepPrefix, key);
+}
+
+bool Collections::Loaded::IsEmptied() const {
+  return state.has_header && index.size() == 0 && !state.is_recounting && kind != Value::Kind::kStream;
+}
+
+bool Collections::Loaded::NeedsSweep() const {
+  return !state.parked_from.empty() || IsEmptied() || (!state.has_header && index.size() > 0);
+}
+
+Collections::Loaded* Collections::Load(absl::string_view key, Value::Kind kind) {
+  std::string prefix = CollectionIndex::PrefixOf(key, kind);
+  if (const auto it = loaded_.find(prefix); it != loaded_.end()) return &it->second;
+  const absl::StatusOr<std::optional<std::string>> bytes = overlay_.Get(Space::kIndex, prefix);
+  status_.Update(bytes.status());
+  const bool is_stored = bytes.ok() && *bytes;
+  CollectionIndex::State index;
+  CollectionState state;
+  if (is_stored) {
+    status_.Update(DecodeCollectionState(**bytes, /*only_for_reads=*/false, &index, &state));
+  } else {
+    index.generation = state_->index_generation += 2;
+  }
+  Loaded loaded{
+      std::string(key), kind, {&overlay_, key, kind, std::move(index)}, std::move(state), is_stored};
+  loaded.needed_sweep = loaded.NeedsSweep();
+  return &loaded_.emplace(std::move(prefix), std::move(loaded)).first->second;
+}
+
+const Collections::Loaded* Collections::FindCounted(absl::string_view key, Value::Kind kind) {
+  Loaded* const collection = Load(key, kind);
+  size_t budget = kRecountBudgetMax;
+  Recount(collection, &budget);
+  return collection;
+}
+
+bool Collections::Exists(absl::string_view key, Value::Kind kind) {
+  return !Load(key, kind)->IsEmptied() &&
+         (Load(key, kind)->index.size() > 0 || !FindCounted(key, kind)->IsEmptied());
+}
+
+void Collections::Show(const Loaded& collection, const Hash128& part) {
+  state_->hidden_hash.Remove(collection.key, part);
+  state_->hash.Add(collection.key, part);
+}
+
+void Collections::Hide(const Loaded& collection, const Hash128& part) {
+  state_->hash.Remove(collection.key, part);
+  state_->hidden_hash.Add(collection.key, part);
+}
+
+void Collections::Count(Loaded* collection, const Version& version, const Hash128& part) {
+  CollectionState& state = collection->state;
+  for (const Timestamp& write : WritesOf(version)) {
+    CollectionState::Counters& counters = state.indexed_writes[write.origin];
+    counters = {std::min(counters.oldest, write.counter), std::max(counters.newest, write.counter)};
+  }
+  state.indexed_hash = Add(state.indexed_hash, part);
+  if (state.has_header) Show(*collection, part);
+  collection->has_grown = true;
+}
+
+// Also serves an index that has become empty, so that scans leave the markers of its entries behind.
+void Collections::StartGeneration(Loaded* collection) {
+  CollectionState& state = collection->state;
+  if (collection->index.size() > 0) {
+    NoteParked(CollectionIndex::PlaceOf(collection->index.state().generation), &state);
+    state.parked_writes = NewestWrites(state);
+    if (state.has_header) Hide(*collection, state.indexed_hash);
+  }
+  state.indexed_writes.clear();
+  state.indexed_hash = {};
+  collection->index.StartGeneration(state_->index_generation += 2);
+}
+
+void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_view name,
+                         const Timestamp& version) {
+  std::vector<KeyEvent>* const events = table_->key_events();
+  if (events == nullptr || !collection->state.has_header) return;
+  KeyEvent event{collection->key, kind, collection->kind};
+  const bool is_repeated = std::exchange(collection->reported, version) == version && !events->empty() &&
+                           events->back().key == event.key && events->back().kind == kind;
+  if (is_repeated) return;
+  const auto has_any = [&](const KeyRange& range, Direction direction) {
+    bool is_found = false;
+    status_.Update(collection->index.Walk(Order::kNatural, range, direction,
+                                          [&](const IndexEntry&) { return !(is_found = true); }));
+    return is_found;
+  };
+  if (collection->kind == Value::Kind::kList && !name.empty()) {
+    const bool is_first = !has_any({"", std::string(name)}, Direction::kForward);
+    const bool is_last = !has_any({absl::StrCat(name, kSweepPrefix), ""}, Direction::kBackward);
+    // A single element was pushed to the side that its name shows, and a queue pops it at the other side.
+    const bool prefers_first = (name[0] == '\0') == (kind == KeyEvent::Kind::kElementsAdded);
+    if (is_last) event.place = KeyEvent::Place::kLast;
+    if (is_first && (!is_last || prefers_first)) event.place = KeyEvent::Place::kFirst;
+  }
+  events->push_back(std::move(event));
+}
+
+void Collections::OnElement(const ElementKey& element, const std::optional<Hash128>& part_before,
+                            const Version* after, const std::optional<Hash128>& part_after) {
+  if (!part_before && !part_after) return;
+  Loaded* const collection = Load(element.key, element.kind);
+  CollectionIndex& index = collection->index;
+  CollectionState& state = collection->state;
+  collection->is_changed = true;
+  const std::optional<Value> shown = part_after ? ShownValue(*after, state.cutoff) : std::nullopt;
+  absl::StatusOr<bool> was_indexed = false;
+  if (shown) {
+    was_indexed = index.Put(IndexEntryOf(element.name, *after, *shown, element.kind), !part_before);
+  } else if (part_before) {
+    was_indexed = index.Remove(element.name);
+  }
+  if (!was_indexed.ok()) return status_.Update(was_indexed.status());
+  if (*was_indexed) {
+    state.indexed_hash = Subtract(state.indexed_hash, *part_before);
+    if (state.has_header) Hide(*collection, *part_before);
+  }
+  const Timestamp version = after == nullptr ? Timestamp() : after->timestamp;
+  if (shown) {
+    Count(collection, *after, *part_after);
+    return Report(collection, KeyEvent::Kind::kElementsAdded, element.name, version);
+  }
+  if (part_after) {
+    NoteParked(index.Park(element.name, version.counter), &state);
+    for (const Timestamp& write : WritesOf(*after)) state.parked_writes.Raise(write.origin, write.counter);
+    RepeatSweep();
+  }
+  if (!*was_indexed) return;
+  Report(collection, KeyEvent::Kind::kElementsRemoved, element.name, version);
+  if (index.size() == 0) StartGeneration(collection);
+  std::vector<KeyEvent>* const events = table_->key_events();
+  if (events != nullptr && collection->IsEmptied())
+    events->push_back({collection->key, KeyEvent::Kind::kDeleted});
+}
+
+// | the indexed elements            | the index      | a recount follows                        |
+// | are all live, before and after  | stays          | if a parked element may be live          |
+// | otherwise                       | is parked      | the same; so not after a plain deletion  |
+void Collections::SetCutoff(Loaded* collection, Cutoff cutoff) {
+  CollectionState& state = collection->state;
+  if (state.cutoff == cutoff) return;
+  const bool keeps_index = absl::c_all_of(state.indexed_writes, [&](const auto& entry) {
+    const Timestamp oldest{entry.second.oldest, entry.first};
+    return state.cutoff.IsLive(oldest) && cutoff.IsLive(oldest);
+  });
+  if (!keeps_index) StartGeneration(collection);
+  state.cutoff = std::move(cutoff);
+  state.cutoff_counter = state_->max_write;
+  if (state.is_recounting) --state_->recounts;
+  state.is_recounting = !state.parked_from.empty() && HasLiveWrite(state.parked_writes, state.cutoff);
+  if (state.is_recounting) ++state_->recounts;
+  state.cursor = state.is_recounting ? state.parked_from : "";
+  state.awaited_counter = 0;
+  collection->is_changed = true;
+  RepeatSweep();
+}
+
+void Collections::SetHeader(Loaded* collection, bool has_header, Cutoff cutoff) {
+  SetCutoff(collection, std::move(cutoff));
+  CollectionState& state = collection->state;
+  if (state.has_header == has_header) return;
+  state.has_header = has_header;
+  collection->is_changed = true;
+  RepeatSweep();
+  if (!has_header) return Hide(*collection, state.indexed_hash);
+  Show(*collection, state.indexed_hash);
+  collection->has_grown = true;
+  if (collection->index.size() > 0) Report(collection, KeyEvent::Kind::kElementsAdded, "", {});
+}
+
+// Later versions of another type do not come here. The sweep reads their cutoff.
+void Collections::OnHeader(const std::string& key, std::optional<Value::Kind> kind_before,
+                           const Version* after) {
+  const bool is_header = after != nullptr && after->IsHeader();
+  if (kind_before && IsCollection(*kind_before) && !(is_header && after->value->kind == kind_before)) {
+    Loaded* const previous = Load(key, *kind_before);
+    SetHeader(previous, false, after == nullptr ? previous->state.cutoff : AmendmentsOf(*after).cutoff);
+  }
+  if (is_header) SetHeader(Load(key, after->value->kind), true, AmendmentsOf(*after).cutoff);
+}
+
+// After a damaged element, the recount stays where it is.
+void Collections::Recount(Loaded* collection, size_t* budget) {
+  if (!collection->state.is_recounting) return;
+  const auto key_of = [&](absl::string_view name) {
+    return EncodeElementKey({collection->key, collection->kind, name});
+  };
+  bool is_element_damaged = false;
+  const auto find = [&](absl::string_view name) {
+    absl::StatusOr<const Version*> version = table_->Find(key_of(name));
+    is_element_damaged = !version.ok();
+    return version;
+  };
+  const auto count = [&](absl::string_view name, const Version& version) {
+    Count(collection, version, *ContentHash::PartOf(key_of(name), version));
+  };
+  const absl::Status status =
+      ContinueRecount(collection->kind, find, count, &collection->index, &collection->state, budget);
+  if (!is_element_damaged) status_.Update(status);
+  collection->is_changed = true;
+  if (!collection->state.is_recounting) --state_->recounts;
+}
+
+// Elements can arrive before their header. Once the version vector covers them, the header has been here.
+void Collections::EndOrphans(Loaded* collection) {
+  const absl::StatusOr<const Version*> version = table_->Find(collection->key);
+  if (!version.ok()) return;
+  Cutoff cutoff = *version == nullptr ? collection->state.cutoff : AmendmentsOf(**version).cutoff;
+  const VersionVector newest = NewestWrites(collection->state);
+  if (newest.IsCoveredBy(state_->version_vector)) cutoff.Close(newest);
+  SetCutoff(collection, std::move(cutoff));
+}
+
+// A dead element goes without a tombstone, because the header ends it at every node. It must stay while it
+// may have to beat a lower version that is live:
+//
+// | the element's version                     | goes                                     |
+// | is below the base or the closed counter   | at once: all lower versions are dead     |
+// | is dead otherwise                         | when no lower version can arrive         |
+uint64_t Collections::DropIfDead(const Loaded& collection, const std::string& stored_key,
+                                 uint64_t stable_counter) {
+  const Cutoff& cutoff = collection.state.cutoff;
+  const absl::StatusOr<const Version*> found = table_->Find(stored_key);
+  if (!found.ok()) return UINT64_MAX;
+  const Version* const version = *found;
+  if (version == nullptr || version->IsTombstone() || ShownValue(*version, cutoff)) return 0;
+  const uint64_t counter = version->timestamp.counter;
+  const bool is_below = version->timestamp < cutoff.base || cutoff.EndsAllUpTo(counter);
+  if (!is_below && counter > stable_counter) return counter;
+  return table_->Drop(stored_key).ok() ? 0 : UINT64_MAX;
+}
+
+// `parked_from` follows the cursor until an entry has to stay.
+void Collections::DropParked(Loaded* collection, uint64_t stable_counter, size_t* budget) {
+  CollectionState& state = collection->state;
+  if (state.cursor.empty()) {
+    state.cursor = state.parked_from;
+    state.awaited_counter = 0;
+  }
+  collection->is_changed = true;
+  while (*budget > 0) {
+    const absl::StatusOr<std::vector<CollectionIndex::Parked>> parked =
+        collection->index.ReadParked(state.cursor, *budget);
+    if (!parked.ok()) return status_.Update(parked.status());
+    if (parked->empty()) {
+      if (state.parked_from >= state.cursor) state.parked_from.clear();
+      if (state.parked_from.empty()) state.parked_writes = {};
+      return state.cursor.clear();
+    }
+    for (const auto& [place, name, counter] : *parked) {
+      const uint64_t awaited =
+          name ? DropIfDead(*collection, EncodeElementKey({collection->key, collection->kind, *name}),
+                            stable_counter)
+               : 0;
+      if (awaited == 0) collection->index.RemoveParked(place);
+      if (awaited == 0 && state.parked_from >= state.cursor) state.parked_from = place + '\0';
+      if (awaited != UINT64_MAX) state.awaited_counter = std::max(state.awaited_counter, awaited);
+      state.cursor = place + '\0';
+    }
+    *budget -= parked->size();
+  }
+}
+
+bool Collections::Visit(Loaded* collection, const SweepLimits& limits, size_t* budget) {
+  CollectionState& state = collection->state;
+  if (!state.has_header) EndOrphans(collection);
+  if (state.is_recounting) {
+    // Commands wait for a recount, so it does not slow down under load.
+    constexpr size_t kRecountBudgetMin = 1000;
+    size_t recount_budget = std::max(*budget, kRecountBudgetMin);
+    const size_t before = recount_budget;
+    Recount(collection, &recount_budget);
+    *budget -= std::min(*budget, before - recount_budget);
+    if (state.is_recounting) return recount_budget > 0;
+  }
+  if (state.parked_from.empty() || (state.cursor.empty() && limits.stable_counter < state.awaited_counter))
+    return true;
+  if (state.cutoff_counter >= limits.unconfirmed_counter) {
+    RepeatSweep();
+    return true;
+  }
+  DropParked(collection, limits.stable_counter, budget);
+  return state.cursor.empty();
+}
+
+bool Collections::IsSweeping(absl::string_view key) const {
+  if (state_->sweeps == 0) return false;
+  const absl::StatusOr<std::optional<std::string>> kinds = overlay_.Get(Space::kIndex, SweepKey(key));
+  return !kinds.ok() || kinds->has_value();
+}
+
+std::vector<std::string> Collections::Sweep(const SweepLimits& limits) {
+  std::vector<std::string> emptied;
+  if (sweep_position_.empty()) {
+    if (state_->sweeps == 0 || swept_stable_counter_ == limits.stable_counter) return emptied;
+    swept_stable_counter_ = limits.stable_counter;
+    sweep_position_ = std::string(kSweepPrefix);
+  }
+  // The cursor reads the store, because the sweep changes the overlay.
+  const std::unique_ptr<Cursor> cursor =
+      table_->store()->Scan(Space::kIndex, sweep_position_, KeysWithPrefix(kSweepPrefix).end);
+  for (size_t budget = limits.visits_max; cursor->Valid(); cursor->Next()) {
+    sweep_position_ = std::string(cursor->key());
+    if (budget == 0) return emptied;
+    const absl::string_view key = cursor->key().substr(kSweepPrefix.size());
+    for (const char kind : cursor->value()) {
+      Loaded* const collection = Load(key, static_cast<Value::Kind>(kind));
+      if (!Visit(collection, limits, &budget)) return emptied;
+      if (collection->IsEmptied()) emptied.emplace_back(key);
+    }
+    budget -= std::min<size_t>(budget, 1);
+  }
+  status_.Update(cursor->status());
+  sweep_position_.clear();
+  return emptied;
+}
+
+void Collections::Schedule(const Loaded& collection) {
+  std::string sweep_key = SweepKey(collection.key);
+  const absl::StatusOr<std::optional<std::string>> stored = overlay_.Get(Space::kIndex, sweep_key);
+  if (!stored.ok()) return status_.Update(stored.status());
+  std::string kinds = stored->value_or("");
+  std::erase(kinds, static_cast<char>(collection.kind));
+  if (collection.NeedsSweep()) kinds.push_back(static_cast<char>(collection.kind));
+  if (*stored && state_->sweeps > 0) --state_->sweeps;
+  if (kinds.empty()) return overlay_.Remove(std::move(sweep_key));
+  ++state_->sweeps;
+  overlay_.Put(std::move(sweep_key), std::move(kinds));
+  RepeatSweep();
+}
+
+bool Collections::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
+  bool has_changes = false;
+  for (const auto& [prefix, collection] : loaded_) {
+    if (!collection.is_changed) continue;
+    has_changes = true;
+    if (collection.NeedsSweep() != collection.needed_sweep) Schedule(collection);
+    if (collection.state.has_header || collection.NeedsSweep()) {
+      overlay_.Put(prefix, EncodeCollectionState(collection.index.state(), collection.state));
+    } else if (collection.was_stored) {
+      overlay_.Remove(prefix);
+    }
+    if (grown_keys != nullptr && collection.has_grown && collection.state.has_header &&
+        !HasFields(collection.kind))
+      grown_keys->push_back(collection.key);
+  }
+  loaded_.clear();
+  overlay_.WriteTo(batch);
+  return has_changes;
+}
+
+}  // namespace lamppost::kv

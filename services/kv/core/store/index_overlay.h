@@ -1,0 +1,46 @@
+// Changes of Space::kIndex on top of a reader, which sees them together with its own entries.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_STORE_INDEX_OVERLAY_H_
+#define LAMPPOST_SERVICES_KV_CORE_STORE_INDEX_OVERLAY_H_
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+// Reads REQUIRE Space::kIndex. A change invalidates all cursors.
+class IndexOverlay : public StoreReader {
+ public:
+  // The base must outlive the overlay. Null: it is empty.
+  explicit IndexOverlay(const StoreReader* base) : base_(base) {}
+
+  absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override;
+  std::unique_ptr<Cursor> Scan(Space space, absl::string_view start, absl::string_view end) const override;
+  std::unique_ptr<Cursor> ScanReverse(Space space, absl::string_view start,
+                                      absl::string_view end) const override;
+
+  // is_new: the key is known to be absent, so that a removal before the next batch leaves no trace.
+  void Put(std::string key, std::string value, bool is_new = false);
+  void Remove(std::string key);
+  // Moves all changes into the batch.
+  void WriteTo(WriteBatch* batch);
+
+ private:
+  struct Change {
+    std::optional<std::string> value;  // Unset: removed.
+    bool is_new = false;               // The base lacks the key.
+  };
+
+  const StoreReader* const base_;
+  std::map<std::string, Change, std::less<>> changes_;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_STORE_INDEX_OVERLAY_H_

@@ -1,0 +1,252 @@
+#include "services/kv/core/value/element.h"
+
+#include <xxhash.h>
+
+#include <algorithm>
+#include <bit>
+#include <charconv>
+#include <cmath>
+#include <tuple>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "services/common/text.h"
+#include "services/kv/core/value/increments.h"
+
+namespace lamppost::kv {
+namespace {
+
+// The first byte of an encoded ElementState. That of a header's amendments is lower.
+constexpr uint8_t kElementWithoutValue = 0x10;  // One more for a text, and two more for data.
+
+constexpr size_t kListStepBytes = 21;  // Sign (1), counter (8), origin (8), ordinal (4).
+
+std::string EncodeElementState(const ElementState& state) {
+  const uint8_t kind = state.value ? static_cast<uint8_t>(state.value->kind) + 1 : 0;
+  std::string out(1, static_cast<char>(kElementWithoutValue + kind));
+  PutTimestampOrNone(state.put, &out);
+  if (state.value) PutString(state.value->bytes, &out);
+  PutVarint(state.runs.size(), &out);
+  for (const auto& [origin, run] : state.runs) {
+    PutTimestampOrNone({run.last, origin}, &out);
+    PutVarint(run.first, &out);
+    PutSum(run.sum.integer, &out);
+    out.push_back(run.sum.real ? 1 : 0);
+    if (run.sum.real) PutBigEndian64(std::bit_cast<uint64_t>(*run.sum.real), &out);
+  }
+  return out;
+}
+
+std::optional<ElementState> DecodeElementState(const Version& version) {
+  TimestampDecoder decoder(version.amendments, version.timestamp.counter);
+  const int kind = decoder.Byte() - kElementWithoutValue;
+  if (kind < 0 || kind > 2) return std::nullopt;
+  ElementState state;
+  state.put = decoder.GetTimestampOrNone();
+  if (kind != 0) {
+    state.value = Value{static_cast<Value::Kind>(kind - 1), decoder.String()};
+    decoder.Require(state.put.counter != 0 && IsWellFormed(*state.value));
+  }
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    Timestamp last = decoder.GetTimestamp();
+    ElementState::Run run{decoder.Varint(), last.counter, {GetSum(&decoder)}};
+    const uint8_t is_real = decoder.Byte();
+    if (is_real == 1) run.sum.real = std::bit_cast<double>(decoder.BigEndian64());
+    decoder.Require(is_real <= 1 && run.first != 0 && run.first <= run.last);
+    state.runs.emplace(std::move(last.origin), run);
+  }
+  decoder.Require(version.IsTombstone() == (!state.value && state.runs.empty()));
+  return decoder.IsValid() ? std::make_optional(std::move(state)) : std::nullopt;
+}
+
+// Returns whether the state has changed.
+bool DropEnded(const Cutoff& cutoff, ElementState* state) {
+  const bool drops_value = state->value && !cutoff.IsLive(state->put);
+  if (drops_value) state->value.reset();
+  const auto has_ended = [&](const auto& run) { return !cutoff.IsLive({run.second.first, run.first}); };
+  return std::erase_if(state->runs, has_ended) > 0 || drops_value;
+}
+
+std::optional<double> NumberOf(const Value& value) {
+  double number = 0;
+  const bool is_number = absl::SimpleAtod(value.bytes, &number) && !std::isnan(number);
+  return is_number ? std::make_optional(number) : std::nullopt;
+}
+
+// A value that is no number hides the runs.
+bool HidesRuns(const ElementState& state) {
+  return state.value && !NumberOf(*state.value);
+}
+
+// Adds in the order of the origins, so that all nodes round alike.
+std::optional<Value> ValueOf(const ElementState& state) {
+  if (state.runs.empty() || HidesRuns(state)) return state.value;
+  Delta sum;
+  if (const std::optional<int64_t> start = state.value ? IntegerOf(*state.value) : 0) {
+    sum.integer = *start;
+  } else {
+    sum.real = NumberOf(*state.value);
+  }
+  for (const auto& [origin, run] : state.runs) sum.Add(run.sum);
+  if (!sum.real) return Value{Value::Kind::kText, absl::StrCat(ClampTo64Bits(sum.integer))};
+  const double total = *sum.real + static_cast<double>(sum.integer);
+  char digits[400];  // Enough for every double without an exponent, as HINCRBYFLOAT writes it.
+  char* const end =
+      std::to_chars(digits, std::end(digits), std::isnan(total) ? 0 : total, std::chars_format::fixed).ptr;
+  return Value{Value::Kind::kText, std::string(digits, end)};
+}
+
+// Whether the side has no trace of a write that it knew, because it has collected the removal of that write.
+bool HasForgotten(const Version& version, const ElementState& state, const Timestamp& write) {
+  return state.put < write && version.Knew(write);
+}
+
+}  // namespace
+
+std::string EncodeElementKey(const ElementKey& element) {
+  const char separator[] = {'\0', static_cast<char>(element.kind)};
+  return absl::StrCat(kElementKeyPrefix, element.key, absl::string_view(separator, 2), element.name);
+}
+
+std::optional<ElementKey> ParseElementKey(absl::string_view stored_key) {
+  const size_t end = stored_key.find('\0');
+  if (!IsElementKey(stored_key) || end == stored_key.npos || end + 1 == stored_key.size())
+    return std::nullopt;
+  const auto kind = static_cast<Value::Kind>(stored_key[end + 1]);
+  if (!IsCollection(kind) || kind > Value::Kind::kStream) return std::nullopt;
+  return ElementKey{stored_key.substr(1, end - 1), kind, stored_key.substr(end + 2)};
+}
+
+absl::string_view OwnerOf(absl::string_view stored_key) {
+  return IsElementKey(stored_key) ? stored_key.substr(1, stored_key.find('\0') - 1) : stored_key;
+}
+
+// The start of the node id orders events with the same counter, and the hash tells all origins apart.
+ListNames::ListNames(const Timestamp& event) {
+  const std::string& node_id = event.origin.node_id;
+  std::string hash;
+  PutBigEndian64(XXH3_64bits_withSeed(node_id.data(), node_id.size(), event.origin.incarnation), &hash);
+  PutBigEndian64(event.counter, &event_);
+  absl::StrAppend(&event_, (node_id + std::string(4, '\0')).substr(0, 4), hash.substr(0, 4));
+}
+
+std::string ListNames::Step(bool is_left) {
+  std::string ordinal;
+  PutBigEndian64(steps_++, &ordinal);
+  std::string step = absl::StrCat("\xff", event_, ordinal.substr(4));
+  if (is_left) absl::c_transform(step, step.begin(), [](char byte) { return static_cast<char>(~byte); });
+  return step;
+}
+
+// A new right step sorts behind all paths with the same parent, and a new left step directly behind its
+// parent.
+std::string ListNames::Between(absl::string_view previous, absl::string_view next) {
+  const std::string right = Last();
+  for (size_t parent = kListStepBytes; parent <= previous.size(); parent += kListStepBytes) {
+    std::string name = absl::StrCat(previous.substr(0, parent), right);
+    if (name < next) return name;
+  }
+  return absl::StrCat(previous, First());
+}
+
+std::string StreamEntryName(absl::uint128 id) {
+  std::string name;
+  PutBigEndian64(absl::Uint128High64(id), &name);
+  PutBigEndian64(absl::Uint128Low64(id), &name);
+  return name;
+}
+
+absl::uint128 StreamIdOf(absl::string_view name) {
+  Decoder decoder(name);
+  const uint64_t ms = decoder.BigEndian64();
+  return absl::MakeUint128(ms, decoder.BigEndian64());
+}
+
+std::string ScoreText(double score) {
+  char digits[32];
+  return std::string(digits, std::to_chars(digits, std::end(digits), score).ptr);
+}
+
+double ScoreOf(absl::string_view text) {
+  double score = 0;
+  return absl::SimpleAtod(text, &score) && !std::isnan(score) && score != 0 ? score : 0;
+}
+
+std::vector<Timestamp> ElementState::Writes() const {
+  std::vector<Timestamp> writes;
+  if (value) writes.push_back(put);
+  for (const auto& [origin, run] : runs) writes.push_back({run.first, origin});
+  return writes;
+}
+
+bool HasValidElementState(const Version& version) {
+  return DecodeElementState(version).has_value();
+}
+
+ElementState ElementStateOf(const Version& version) {
+  if (version.amendments.empty()) return {version.timestamp, version.value, {}};
+  return DecodeElementState(version).value_or(ElementState());
+}
+
+// The version has the value that its writer has told the client. A sum of floats in another order could
+// differ.
+std::optional<Value> ShownValue(const Version& version, const Cutoff& cutoff) {
+  if (version.amendments.empty()) return cutoff.IsLive(version.timestamp) ? version.value : std::nullopt;
+  ElementState state = ElementStateOf(version);
+  return DropEnded(cutoff, &state) || state.Writes().empty() ? ValueOf(state) : version.value;
+}
+
+void AmendElement(const action::IncrementElement& increment, const Version* current, const Cutoff& cutoff,
+                  Version* version) {
+  ElementState state = current == nullptr ? ElementState() : ElementStateOf(*current);
+  DropEnded(cutoff, &state);
+  // An element can arrive before its header, so that the client has not seen it.
+  const bool is_unseen = !increment.existed && !state.Writes().empty();
+  const auto& [counter, origin] = version->timestamp;
+  ElementState::Run& run = state.runs.try_emplace(origin, ElementState::Run{counter, 0, {}}).first->second;
+  run.last = counter;
+  run.sum.Add(increment.delta);
+  version->value = is_unseen ? ValueOf(state) : increment.result;
+  version->amendments = EncodeElementState(state);
+}
+
+// Keeps the higher put, and the later run of each origin unless it began before that put.
+action::StoreMerge MergeElements(const Version& a, const Version& b, LossCallback on_loss) {
+  const ElementState of_a = ElementStateOf(a);
+  const ElementState of_b = ElementStateOf(b);
+  const auto sides = {std::tie(a, of_a, b, of_b), std::tie(b, of_b, a, of_a)};
+  ElementState joined;
+  joined.put = std::max(of_a.put, of_b.put);
+  for (const auto& [version, state, other_version, other] : sides) {
+    const bool has_ended =
+        other.put == state.put ? !other.value : HasForgotten(other_version, other, state.put);
+    if (state.put == joined.put && !has_ended) joined.value = std::max(joined.value, state.value);
+    for (const auto& [origin, run] : state.runs) {
+      const Timestamp first{run.first, origin};
+      if (first < joined.put || (!other.runs.contains(origin) && HasForgotten(other_version, other, first)))
+        continue;
+      ElementState::Run& kept = joined.runs[origin];
+      if (kept.last < run.last) kept = run;
+    }
+  }
+  action::StoreMerge merged;
+  merged.value = ValueOf(joined);
+  merged.amendments = EncodeElementState(joined);
+  for (const auto& [version, state, other_version, other] : sides) {
+    bool loses = state.value && state.put != joined.put && !other_version.Knew(state.put);
+    for (const auto& [origin, run] : state.runs) {
+      const bool is_gone = !joined.runs.contains(origin) || (HidesRuns(joined) && !HidesRuns(state));
+      loses |= is_gone && !other_version.Knew({run.last, origin});
+    }
+    if (loses) on_loss(other_version, version);
+  }
+  // The higher version stays if it already has the result.
+  const Version& higher = a.timestamp < b.timestamp ? b : a;
+  if (merged.amendments == EncodeElementState(&higher == &a ? of_a : of_b))
+    return {.value = higher.value, .amendments = higher.amendments};
+  return merged;
+}
+
+}  // namespace lamppost::kv
