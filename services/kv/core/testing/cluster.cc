@@ -95,8 +95,8 @@ void Cluster::Stop(NodeIndex index) {
 
 std::unique_ptr<MemoryStorage> Cluster::CopyDisk(NodeIndex index) const {
   WriteBatch batch;
-  for (const Space space :
-       {Space::kMeta, Space::kData, Space::kLog, Space::kRequests, Space::kTombstones, Space::kExpiries}) {
+  for (const Space space : {Space::kMeta, Space::kData, Space::kLog, Space::kRequests, Space::kTombstones,
+                            Space::kExpiries, Space::kIndex}) {
     const std::unique_ptr<Cursor> cursor = nodes_[index].disk->Scan(space, "", "");
     for (; cursor->Valid(); cursor->Next()) {
       batch.Put(space, std::string(cursor->key()), std::string(cursor->value()));

@@ -114,12 +114,12 @@ bool CarriesKey(const Packet& packet, absl::string_view key) {
 }
 
 // Written as "A->B".
-struct Direction {
+struct LinkEnds {
   std::string from;
   std::string to;
 };
 
-Direction ParseDirection(const std::string& word) {
+LinkEnds ParseDirection(const std::string& word) {
   const std::pair<std::string, std::string> ends = absl::StrSplit(word, absl::MaxSplits("->", 1));
   return {ends.first, ends.second};
 }
@@ -515,7 +515,7 @@ bool Script::Faults(const Words& words) {
   } else if (verb == "mend" && words.size() == 1) {
     cluster().MendAll();
   } else if (verb == "cut" && words.size() == 2) {
-    const Direction direction = ParseDirection(words[1]);
+    const LinkEnds direction = ParseDirection(words[1]);
     cluster().Cut(Node(direction.from), Node(direction.to));
   } else if (verb == "mend" || verb == "cut" || verb == "delay" || verb == "lose") {
     LinkFault fault;
@@ -565,7 +565,7 @@ bool Script::Wire(const Words& words) {
   absl::string_view which = words.size() > 2 ? words[2] : absl::string_view("1");
   const bool is_by_key = absl::ConsumePrefix(&which, "key=");
   const std::optional<uint64_t> number = words[1][0] == '#' ? NumberOf(words[1].substr(1)) : std::nullopt;
-  const Direction direction = ParseDirection(words[1]);
+  const LinkEnds direction = ParseDirection(words[1]);
   const auto matches = [&](const Packet& packet) {
     if (number) return packet.number == *number;
     return packet.from == Node(direction.from) && packet.to == Node(direction.to) &&

@@ -6,9 +6,11 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
+#include "services/kv/core/store/collections.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/write_log.h"
+#include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv::testing {
@@ -61,6 +63,102 @@ std::string CompareLog(const StoreReader& store, const Dictionary& dictionary,
   return expected.empty() ? "" : "the log lacks a version";
 }
 
+using Elements = std::map<std::string, Version>;  // By name.
+
+// Returns the cutoff of the key's header if that has this kind.
+std::optional<Cutoff> CutoffOfHeader(const std::map<std::string, Version>& versions, const std::string& key,
+                                     Value::Kind kind) {
+  const auto header = versions.find(key);
+  if (header == versions.end() || !header->second.value || header->second.value->kind != kind)
+    return std::nullopt;
+  return AmendmentsOf(header->second).cutoff;
+}
+
+// Checks the state and the index of one collection, and removes their keys from `index_keys`. Adds the
+// collection to the hashes and counts.
+std::string AuditCollection(const StoreReader& store, const std::string& key, Value::Kind kind,
+                            const std::optional<Cutoff>& header, const Elements& elements,
+                            std::set<std::string>* index_keys, State* counted) {
+  const std::string prefix = CollectionIndex::PrefixOf(key, kind);
+  const std::optional<std::string> bytes = *store.Get(Space::kIndex, prefix);
+  CollectionIndex::State index_state;
+  CollectionState state;
+  if (!bytes || !DecodeCollectionState(*bytes, /*only_for_reads=*/false, &index_state, &state).ok())
+    return "has no state";
+  if (state.has_header != header.has_value() || (header && *header != state.cutoff))
+    return "has a state that differs from its header";
+  IndexOverlay overlay(&store);
+  const CollectionIndex index(&overlay, key, kind, index_state);
+  index_keys->erase(prefix);
+  std::set<std::string> parked;
+  for (std::string from = state.parked_from; !from.empty();) {
+    const std::vector<CollectionIndex::Parked> entries = *index.ReadParked(from, SIZE_MAX);
+    for (const CollectionIndex::Parked& entry : entries) {
+      index_keys->erase(prefix + entry.place);
+      if (entry.name) parked.insert(*entry.name);
+    }
+    from = entries.empty() ? "" : entries.back().place + '\0';
+  }
+  const std::string generation = prefix + CollectionIndex::PlaceOf(index_state.generation);
+  uint64_t size = 0;
+  for (const auto& [name, version] : elements) {
+    const std::optional<Value> shown = ShownValue(version, state.cutoff);
+    const bool is_indexed = index_keys->erase(generation + 'n' + NaturalKey(kind, name)) > 0;
+    (is_indexed && header ? counted->hash : counted->hidden_hash)
+        .Add(key, *ContentHash::PartOf(EncodeElementKey({key, kind, name}), version));
+    if (!is_indexed) {
+      if (!parked.contains(name)) return "has an element that is neither indexed nor parked";
+      if (shown && !state.is_recounting) return "lacks a live element in its index";
+      continue;
+    }
+    ++size;
+    std::string buffer;
+    const std::optional<IndexEntry> entry = *index.Find(name, &buffer);
+    if (!shown || !entry || entry->bytes.value_or(version.value->bytes) != shown->bytes)
+      return "has an index entry that differs from its element";
+    if (kind == Value::Kind::kSortedSet &&
+        index_keys->erase(generation + 's' + ScoreKey(ScoreOf(shown->bytes), name)) == 0)
+      return "lacks a score";
+  }
+  uint64_t walked = 0;
+  const Order order = kind == Value::Kind::kSortedSet ? Order::kByScore : Order::kNatural;
+  index.Walk(order, {}, Direction::kForward, [&](const IndexEntry&) { return ++walked > 0; }).IgnoreError();
+  if (size != index.size() || size != walked)
+    return absl::StrCat("has ", size, " elements, but counts ", index.size(), " and reads ", walked);
+  counted->recounts += state.is_recounting ? 1 : 0;
+  const bool needs_sweep = Collections::Loaded{key, kind, index, state}.NeedsSweep();
+  const std::string kinds = store.Get(Space::kIndex, SweepKey(key))->value_or("");
+  if (needs_sweep != (kinds.find(static_cast<char>(kind)) != kinds.npos))
+    return "is listed wrongly for the sweep";
+  if (needs_sweep) counted->sweeps += index_keys->erase(SweepKey(key));
+  return "";
+}
+
+std::string AuditCollections(const StoreReader& store, const std::map<std::string, Version>& versions,
+                             State* counted) {
+  std::map<std::pair<std::string, Value::Kind>, Elements> collections;
+  for (const auto& [key, version] : versions) {
+    if (version.IsHeader()) collections[{key, version.value->kind}];
+    const std::optional<ElementKey> element = ParseElementKey(key);
+    if (element && version.value)
+      collections[{std::string(element->key), element->kind}].emplace(element->name, version);
+  }
+  std::set<std::string> index_keys;
+  for (const auto cursor = store.Scan(Space::kIndex, "", ""); cursor->Valid(); cursor->Next()) {
+    index_keys.emplace(cursor->key());
+    const std::string stored_key = absl::StrCat(kElementKeyPrefix, cursor->key());
+    const std::optional<ElementKey> owner = ParseElementKey(stored_key);
+    if (owner && !owner->key.empty()) collections[{std::string(owner->key), owner->kind}];
+  }
+  for (const auto& [name, elements] : collections) {
+    const auto& [key, kind] = name;
+    const std::string wrong = AuditCollection(store, key, kind, CutoffOfHeader(versions, key, kind), elements,
+                                              &index_keys, counted);
+    if (!wrong.empty()) return absl::StrCat("the ", NameOf(kind), " ", key, " ", wrong);
+  }
+  return index_keys.empty() ? "" : "the index of the collections has an entry without an element";
+}
+
 }  // namespace
 
 std::string Audit(const StoreReader& store) {
@@ -73,13 +171,17 @@ std::string Audit(const StoreReader& store) {
   std::set<std::pair<Timestamp, std::string>> unlogged;
   std::set<std::string> tombstones;
   std::set<std::string> expiries;
-  for (const auto& [key, version] : Dump(store, Tombstones::kIncluded)) {
-    if (!IsSystemKey(key)) ++(version.IsTombstone() ? counted.tombstones : counted.keys);
+  const std::map<std::string, Version> versions = Dump(store, Tombstones::kIncluded);
+  for (const auto& [key, version] : versions) {
+    if (!IsValidVersionOf(key, version)) return "a version does not fit its key";
+    if (!IsSystemKey(key) && version.IsTombstone()) ++counted.tombstones;
+    if (IsClientKey(key) && version.value) ++counted.keys;
     if (version.expires_unix_ms != 0) {
       expiries.insert(EncodeExpiryKey(version.timestamp.origin.node_id, version.expires_unix_ms, key));
     }
     counted.max_write = std::max(counted.max_write, version.timestamp.counter);
-    if (const auto part = ContentHash::PartOf(key, version)) counted.hash.Add(key, *part);
+    if (const auto part = ContentHash::PartOf(key, version); part && !IsElementKey(key))
+      counted.hash.Add(key, *part);
     if (!state->log_start.Covers(version.timestamp)) unlogged.emplace(version.timestamp, key);
     if (!state->version_vector.Covers(version.timestamp) && !state->received.Covers(version.timestamp))
       return "the state does not account for a partially synced version";
@@ -88,12 +190,16 @@ std::string Audit(const StoreReader& store) {
   std::string wrong = CompareLog(store, state->dictionary, std::move(unlogged));
   if (wrong.empty()) wrong = Compare(store, Space::kTombstones, std::move(tombstones), "tombstone index");
   if (wrong.empty()) wrong = Compare(store, Space::kExpiries, std::move(expiries), "expiry index");
+  if (wrong.empty()) wrong = AuditCollections(store, versions, &counted);
   if (!wrong.empty()) return wrong;
+  if (counted.recounts != state->recounts || counted.sweeps != state->sweeps)
+    return "the state counts the recounts or sweeps wrongly";
   if (counted.keys != state->keys || counted.tombstones != state->tombstones) {
     return absl::StrCat("the state counts ", state->keys, " keys and ", state->tombstones,
                         " tombstones, but the store has ", counted.keys, " and ", counted.tombstones);
   }
-  if (!(counted.hash == state->hash)) return "the content hash does not match the stored versions";
+  if (counted.hash != state->hash || counted.hidden_hash != state->hidden_hash)
+    return "the content hash does not match the stored versions";
   if (counted.max_write > state->max_write)
     return "a version has a higher counter than the latest known write";
   return "";

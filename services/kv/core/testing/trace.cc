@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
@@ -9,6 +10,7 @@
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/session_floors.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/map_value.h"
 
 namespace lamppost::kv::testing {
@@ -66,9 +68,10 @@ std::string DescribeLedgerRecord(const std::string& key, const Version& version)
 
 // For example "from 1@A.1, A folded 7, B.1 -2".
 std::string DescribeAmendments(const Amendments& amendments) {
-  std::string text =
-      absl::StrCat("from ", amendments.base.counter == 0 ? "nothing" : ToString(amendments.base));
-  if (amendments.generation > 0) absl::StrAppend(&text, ", generation ", amendments.generation);
+  const Cutoff& cutoff = amendments.cutoff;
+  std::string text = absl::StrCat("from ", cutoff.base.counter == 0 ? "nothing" : ToString(cutoff.base));
+  if (cutoff.closed_counter > 0) absl::StrAppend(&text, ", closed up to ", cutoff.closed_counter);
+  if (!cutoff.closed.empty()) absl::StrAppend(&text, ", closed ", ToString(cutoff.closed));
   const Increments& state = amendments.increments;
   for (const auto& [node_id, sum] : state.folded)
     absl::StrAppend(&text, ", ", node_id, " folded ", ToDecimal(sum));
@@ -82,9 +85,19 @@ bool IsEssential(const SyncMessage& message) {
          (message.entries != nullptr && !message.entries->empty());
 }
 
+// Writes an element as "key[name]".
+std::string NameOfKey(const std::string& stored_key) {
+  const std::optional<ElementKey> element = ParseElementKey(stored_key);
+  return element ? absl::StrCat(element->key, "[", absl::CHexEscape(element->name), "]") : stored_key;
+}
+
 }  // namespace
 
 std::string Describe(const std::string& key, const Version& version) {
+  if (IsElementKey(key)) {
+    return absl::StrCat(NameOfKey(key), version.value ? "=" + version.value->bytes : " deleted", " @ ",
+                        ToString(version.timestamp));
+  }
   std::string what = absl::StrCat(key, version.replaces_expired ? " expired" : " deleted");
   if (absl::StartsWith(key, kMemberKeyPrefix)) {
     what = DescribeMember(key, version);
@@ -93,7 +106,7 @@ std::string Describe(const std::string& key, const Version& version) {
   } else if (const auto list = ReadFloorRecord(key, version)) {
     what = absl::StrCat("floor ", Braced(*list));
   } else if (!version.IsTombstone()) {
-    what = absl::StrCat(key, "=", ToString(*version.value));
+    what = absl::StrCat(key, "=", version.IsHeader() ? NameOf(version.value->kind) : version.value->bytes);
   }
   if (!version.amendments.empty())
     absl::StrAppend(&what, " (", DescribeAmendments(AmendmentsOf(version)), ")");
@@ -161,7 +174,7 @@ std::vector<std::string> DescribeGroup(const Cluster& cluster, NodeIndex node, c
     if (operation.space != Space::kData) continue;
     std::string& change = changes[operation.key];
     if (!operation.value) {
-      change = absl::StrCat(spec.address, " drops ", operation.key);
+      change = absl::StrCat(spec.address, " drops ", NameOfKey(operation.key));
       continue;
     }
     const absl::StatusOr<Version> version = decoder.Decode(*operation.value);
