@@ -8,43 +8,14 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/common/error.h"
-#include "services/kv/core/testing/replica_fixture.h"
+#include "services/kv/core/testing/transaction_fixture.h"
 #include "services/kv/core/value/key_events.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
 namespace {
 
-class TransactionTest : public testing::ReplicaTest {
- protected:
-  using Steps = std::function<void(Transaction*)>;
-  static constexpr uint64_t kHourMs = 3'600'000;
-
-  static Transaction::Item Text(std::string text, uint64_t expires_unix_ms = 0) {
-    return {{Value::Kind::kText, std::move(text)}, expires_unix_ms};
-  }
-
-  // Runs the transactions in one group. Peers receive them at the next Settle.
-  void Transact(testing::NodeIndex node, const std::vector<Steps>& transactions) {
-    cluster_.Run(node, [&](Replica* replica) {
-      for (const Steps& steps : transactions) {
-        Proposal proposal;
-        proposal.transact = [&](Transaction* transaction) {
-          steps(transaction);
-          return transaction->TakeOperations(Limits().value_bytes_max);
-        };
-        replica->Propose(std::move(proposal));
-      }
-    });
-  }
-
-  std::string Shown(testing::NodeIndex node, const std::string& key) {
-    Transaction reader(&cluster_.disk(node), /*table=*/nullptr, cluster_.WallMs(node));
-    const Transaction::Item* const item = reader.Find(key);
-    if (item == nullptr) return "absent";
-    return absl::StrCat(ToString(item->value), item->expires_unix_ms != 0 ? " expiring" : "");
-  }
-};
+using testing::TransactionTest;
 
 TEST_F(TransactionTest, IncrementsWithChangesOfTheExpiryStillAddUp) {
   Transact(0, {[](Transaction* t) { t->Put("kept", Text("10", kHourMs)); }});
@@ -66,7 +37,7 @@ TEST_F(TransactionTest, IncrementsWithChangesOfTheExpiryStillAddUp) {
 
 TEST_F(TransactionTest, ReplacingTheOnlyMemberKeepsAConcurrentOneAndEndsTheExpiry) {
   const auto add = [](Transaction* t, const char* member) {
-    t->PutField("s", Value::Kind::kSet, member, {});
+    t->Open("s", Value::Kind::kSet)->Put(member, {});
   };
   Transact(0, {[&](Transaction* t) {
              add(t, "old");
@@ -75,7 +46,7 @@ TEST_F(TransactionTest, ReplacingTheOnlyMemberKeepsAConcurrentOneAndEndsTheExpir
   Settle();
   EXPECT_EQ(Shown(1, "s"), "{old} expiring");
   Transact(0, {[&](Transaction* t) {
-             EXPECT_TRUE(t->DeleteField("s", "old"));
+             EXPECT_TRUE(t->Open("s", Value::Kind::kSet)->Remove("old"));
              EXPECT_FALSE(t->Exists("s"));
              add(t, "new");
            }});
@@ -87,9 +58,10 @@ TEST_F(TransactionTest, ReplacingTheOnlyMemberKeepsAConcurrentOneAndEndsTheExpir
 TEST_F(TransactionTest, IncrementsOfAFieldAddUpUnlessTheTransactionHasSetIt) {
   for (const testing::NodeIndex node : {0, 1}) {
     Transact(node, {[](Transaction* t) {
-               t->PutField("m", Value::Kind::kMap, "set", Text("10").value);
-               for (const char* field : {"n", "n", "set"}) ASSERT_TRUE(t->IncrementField("m", field, 1).ok());
-               EXPECT_EQ(ToString(t->Find("m")->value), "{n=2,set=11}");
+               Collection* const map = t->Open("m", Value::Kind::kMap);
+               map->Put("set", Text("10").value);
+               for (const char* field : {"n", "n", "set"}) ASSERT_TRUE(map->IncrementInteger(field, 1).ok());
+               EXPECT_EQ(ToString(map->ReadPage().value), "{n=2,set=11}");
              }});
   }
   Settle();
@@ -165,7 +137,7 @@ TEST_F(TransactionTest, HasNoEffectBeyondALimit) {
   EXPECT_EQ(reason_of([&](Transaction* t) { t->Put(megabyte, Text("v")); }), "KEY_TOO_LONG");
   EXPECT_EQ(reason_of([&](Transaction* t) { t->Put("a", Text(megabyte + "v")); }), "VALUE_TOO_LARGE");
   EXPECT_EQ(reason_of([&](Transaction* t) {
-              for (const char* key : {"a", "b"}) t->Put(key, Text(megabyte));
+              for (int i = 0; i < 8; ++i) t->Put(absl::StrCat(i), Text(megabyte));
             }),
             "BATCH_TOO_LARGE");
   EXPECT_EQ(reason_of([&](Transaction* t) {

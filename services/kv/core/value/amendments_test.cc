@@ -21,22 +21,25 @@ class IncrementsTest : public ::testing::Test {
 
   static Operation Increment(int64_t delta) { return {"x", action::Increment{delta}}; }
 
+  static absl::StatusOr<Amendments> Prepared(int64_t delta, const Version* current) {
+    return PrepareAmendment(Increment(delta), {current, current != nullptr, 0, {}, 0, 0});
+  }
+
   // Returns the version of an increment that folds the parts of `finished`.
   static Version Incremented(const Version* current, const Timestamp& timestamp, int64_t delta,
                              const Origin& finished = {}) {
     Version version{timestamp, std::nullopt, {}, {}};
     if (current != nullptr) version.causal_context = {RaisedBy(*current, {}), timestamp.counter};
     const auto may_fold = [&](const Timestamp& last) { return last.origin == finished; };
-    Amend(Increment(delta), current, *PrepareAmendment(Increment(delta), current, 0), 0, may_fold, &version);
+    Amend(Increment(delta), current, *Prepared(delta, current), 0, may_fold, &version);
     return version;
   }
 
   // Merges in both orders, and returns the result as a version with this timestamp.
   static Version Merged(const Version& a, const Version& b, const Timestamp& timestamp) {
     const auto no_loss = [](const Version&, const Version&) { ADD_FAILURE() << "a loss was reported"; };
-    const auto no_field_loss = [](absl::string_view, const Version&, const Version&) { ADD_FAILURE(); };
-    const action::StoreMerge merged = MergeAmendments(a, b, 0, no_loss, no_field_loss);
-    EXPECT_EQ(MergeAmendments(b, a, 0, no_loss, no_field_loss).amendments, merged.amendments);
+    const action::StoreMerge merged = MergeAmendments(a, b, 0, no_loss);
+    EXPECT_EQ(MergeAmendments(b, a, 0, no_loss).amendments, merged.amendments);
     Version version{timestamp, merged.value, {RaisedBy(a, RaisedBy(b, {})), timestamp.counter}, {}};
     version.amendments = merged.amendments;
     return version;
@@ -58,7 +61,7 @@ TEST_F(IncrementsTest, KeepsTheExactSumBeyond64Bits) {
   for (const int64_t limit : {kMin, kMax}) {
     const Version a = Incremented(nullptr, {1, a1_}, limit);
     const int64_t outwards = limit < 0 ? -1 : 1;
-    EXPECT_EQ(ErrorReason(PrepareAmendment(Increment(outwards), &a, 0).status()), "COUNTER_OVERFLOW");
+    EXPECT_EQ(ErrorReason(Prepared(outwards, &a).status()), "COUNTER_OVERFLOW");
     const Version both = Merged(a, Incremented(nullptr, {1, b1_}, limit), {2, a1_});
     EXPECT_EQ(both.value->bytes, absl::StrCat(limit));
     EXPECT_EQ(AmendmentsOf(both).increments.Sum(), absl::int128(limit) * 2);

@@ -1,0 +1,280 @@
+// tests/merging has the results of concurrent writes. These tests are about the index and the sweep.
+#include "services/kv/core/store/collection.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <array>
+#include <map>
+#include <random>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "services/common/error.h"
+#include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/testing/transaction_fixture.h"
+
+namespace lamppost::kv {
+namespace {
+
+class CollectionTest : public testing::TransactionTest {
+ protected:
+  using Kind = Value::Kind;
+  using Texts = std::vector<std::string>;
+  static constexpr int kLarge = 5000;  // More than a group sweeps.
+
+  static Steps AddMembers(int first, int end) {
+    return [=](Transaction* t) {
+      for (int i = first; i < end; ++i) t->Open("k", Kind::kSet)->Put(absl::StrCat(i), {});
+    };
+  }
+  static Steps DeleteKey() {
+    return [](Transaction* t) { t->Delete("k"); };
+  }
+  static Texts NamesOf(const Collection& collection, Order order, Direction direction = Direction::kForward) {
+    Texts names;
+    collection.Walk(order, {}, direction, [&](const Collection::Element& element) {
+      names.emplace_back(element.name());
+      return true;
+    });
+    return names;
+  }
+  static Texts ValuesOf(const Collection& collection) {
+    Texts values;
+    collection.Walk([&](const Collection::Element& element) {
+      values.push_back(element.value().bytes);
+      return true;
+    });
+    return values;
+  }
+
+  uint64_t SizeAt(testing::NodeIndex node) {
+    uint64_t size = 0;
+    Read(node, [&](Transaction* t) { size = t->Open("k", Kind::kSet)->size(); });
+    return size;
+  }
+  const DataState& StateAt(testing::NodeIndex node) const { return cluster_.replica(node).data_state(); }
+  void DeliverTo(testing::NodeIndex node) {
+    std::vector<testing::Packet> packets;
+    std::ranges::copy_if(cluster_.wire(), std::back_inserter(packets),
+                         [&](const auto& p) { return p.to == node; });
+    std::erase_if(cluster_.wire(), [&](const testing::Packet& packet) { return packet.to == node; });
+    cluster_.Receive(node, packets);
+  }
+  void ExpectConverged() {
+    Settle();
+    for (const testing::NodeIndex node : {0, 1}) {
+      EXPECT_EQ(testing::Audit(cluster_.disk(node)), "");
+      EXPECT_TRUE(cluster_.replica(node).Converged());
+      EXPECT_EQ(StateAt(node).sweeps, 0u);
+    }
+  }
+  void ExpectNothingLeft() {
+    ExpectConverged();
+    for (const testing::NodeIndex node : {0, 1}) {
+      EXPECT_FALSE(cluster_.disk(node).Scan(Space::kData, "\1", "")->Valid());
+      EXPECT_FALSE(cluster_.disk(node).Scan(Space::kIndex, "", "")->Valid());
+    }
+  }
+};
+
+TEST_F(CollectionTest, AListBehavesAsAVectorInTransactionsGroupsAndTheStore) {
+  std::mt19937 random(1);
+  Texts expected;
+  int pushes = 0;
+  const auto change = [&](Transaction* t) {
+    Collection* const list = t->Open("k", Kind::kList);
+    const Texts names = NamesOf(*list, Order::kNatural);
+    ASSERT_EQ(ValuesOf(*list), expected);
+    ASSERT_TRUE(std::ranges::equal(NamesOf(*list, Order::kNatural, Direction::kBackward),
+                                   Texts(names.rbegin(), names.rend())));
+    const bool removes = random() % 40 < names.size();
+    const size_t last = names.size() - (removes ? 1 : 0);
+    const size_t at = std::array<size_t, 3>{0, last, random() % (last + 1)}[random() % 3];
+    if (removes) {
+      ASSERT_TRUE(list->Remove(names[at]));
+      expected.erase(expected.begin() + static_cast<ptrdiff_t>(at));
+      return;
+    }
+    ListNames* const fresh = t->list_names();
+    const std::string name = at == 0      ? fresh->First()
+                             : at == last ? fresh->Last()
+                                          : fresh->Between(names[at - 1], names[at]);
+    const std::string value =
+        absl::StrCat(++pushes, std::string(random() % 2 * CollectionIndex::kCopiedBytesMax, '.'));
+    ASSERT_TRUE(list->Put(name, Text(value).value));
+    expected.insert(expected.begin() + static_cast<ptrdiff_t>(at), value);
+  };
+  const Steps three_changes = [&](Transaction* t) {
+    for (int i = 0; i < 3; ++i) change(t);
+  };
+  for (int group = 0; group < 200; ++group) {
+    Transact(0, {three_changes, three_changes, change});
+    ASSERT_EQ(testing::Audit(cluster_.disk(0)), "");
+  }
+  ExpectConverged();
+  Read(1, [&](Transaction* t) { EXPECT_EQ(ValuesOf(*t->Open("k", Kind::kList)), expected); });
+}
+
+TEST_F(CollectionTest, ASortedSetFollowsItsScores) {
+  std::mt19937 random(2);
+  std::map<std::string, double> scores;
+  const auto check = [&](Transaction* t) {
+    Texts expected;
+    for (const auto& [member, score] : scores) expected.push_back(member);
+    std::ranges::stable_sort(expected, {}, [&](const std::string& member) { return scores.at(member); });
+    ASSERT_EQ(NamesOf(*t->Open("k", Kind::kSortedSet), Order::kByScore), expected);
+  };
+  const Steps change = [&](Transaction* t) {
+    Collection* const set = t->Open("k", Kind::kSortedSet);
+    const std::string member = absl::StrCat(std::string(random() % 2 * 60, 'm'), random() % 15);
+    const double number = static_cast<int>(random() % 9) * 0.5 - 2;
+    if (const auto choice = random() % 3; choice == 0) {
+      ASSERT_EQ(set->Remove(member), scores.erase(member) == 1);
+    } else if (choice == 1) {
+      set->Put(member, Text(ScoreText(scores[member] = number)).value);
+    } else {
+      set->Increment(member, {.real = number}, ScoreText(scores[member] += number));
+    }
+    check(t);
+  };
+  for (int group = 0; group < 300; ++group) Transact(0, {change, change, change});
+  ExpectConverged();
+  Read(1, check);
+}
+
+TEST_F(CollectionTest, ADeletionWritesOneVersionAndLeavesTheHashesEqualDuringTheSweep) {
+  Transact(0, {AddMembers(0, kLarge)});
+  Settle();
+  const uint64_t written_bytes = cluster_.replica(0).written_bytes();
+  Transact(0, {DeleteKey(), AddMembers(0, 1)});
+  EXPECT_LT(cluster_.replica(0).written_bytes() - written_bytes, 1000u);
+  EXPECT_EQ(Shown(0, "k"), "{0}");
+  cluster_.Advance(250);
+  cluster_.Run(0, [](Replica*) {});
+  DeliverTo(1);
+  EXPECT_NE(StateAt(0).StoredHash(), StateAt(1).StoredHash());
+  EXPECT_EQ(StateAt(0).hash, StateAt(1).hash);
+  EXPECT_EQ(StateAt(0).recounts + StateAt(1).recounts, 0u);
+  Transact(0, {DeleteKey()});
+  ExpectNothingLeft();
+}
+
+TEST_F(CollectionTest, CountsExactlyWhileAConcurrentDeletionIsRecounted) {
+  Transact(0, {AddMembers(0, kLarge)});
+  Settle();
+  Transact(0, {DeleteKey()});
+  Transact(1, std::vector<Steps>(20, [](Transaction* t) { t->Put("other", Text("raises the clock")); }));
+  Transact(1, {AddMembers(kLarge - 10, 2 * kLarge)});
+  DeliverTo(1);
+  ASSERT_EQ(StateAt(1).recounts, 1u);
+  for (int group = 0; group < 3; ++group) {
+    EXPECT_EQ(SizeAt(1), kLarge + 10u);
+    EXPECT_EQ(testing::Audit(cluster_.disk(1)), "");
+    cluster_.Run(1, [](Replica*) {});
+  }
+  ASSERT_EQ(StateAt(1).recounts, 1u);
+  Transact(1, {[](Transaction* t) { EXPECT_TRUE(t->Open("k", Kind::kSet)->Remove(absl::StrCat(kLarge))); }});
+  EXPECT_EQ(StateAt(1).recounts, 0u);
+  ExpectConverged();
+  for (const testing::NodeIndex node : {0, 1}) EXPECT_EQ(SizeAt(node), kLarge + 9u);
+}
+
+TEST_F(CollectionTest, TheSweepWaitsUntilADeletionCanNoLongerBeUndone) {
+  Transact(0, {AddMembers(0, kLarge)});
+  Settle();
+  cluster_.Pause(0);
+  cluster_.Run(0, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  Transact(0, {[](Transaction* t) {
+             t->Copy("k", "renamed");
+             t->Delete("k");
+           }});
+  Settle();
+  cluster_.Run(0, [](Replica* replica) { EXPECT_EQ(replica->Undo(0).value_or(0), 2u); });
+  EXPECT_EQ(SizeAt(0), uint64_t{kLarge});
+  EXPECT_EQ(Shown(0, "renamed"), "absent");
+  cluster_.MendAll();
+  cluster_.Disconnect(0, 1);
+  cluster_.Connect();
+  ExpectConverged();
+  EXPECT_EQ(SizeAt(1), uint64_t{kLarge});
+}
+
+TEST_F(CollectionTest, EmptiedAndExpiredCollectionsLeaveNothing) {
+  Transact(0, {AddMembers(0, kLarge), [](Transaction* t) { t->SetExpiry("k", t->now_unix_ms() + 100); },
+               [](Transaction* t) { t->Open("emptied", Kind::kMap)->Put("a", {}); },
+               [](Transaction* t) { t->Open("emptied", Kind::kMap)->Remove("a"); }});
+  Read(0, [](Transaction* t) {
+    t->Scan({}, SIZE_MAX, [](absl::string_view key, Kind, uint64_t) {
+      EXPECT_EQ(key, "k");
+      return true;
+    });
+  });
+  ExpectNothingLeft();
+}
+
+TEST_F(CollectionTest, AnEmptyStreamStays) {
+  Transact(0, {[](Transaction* t) { t->Open("k", Kind::kStream)->SetStream({.last_id = 7}); }});
+  ExpectConverged();
+  Read(1, [](Transaction* t) {
+    EXPECT_EQ(t->KindOf("k"), Kind::kStream);
+    EXPECT_EQ(t->Open("k", Kind::kStream)->stream().last_id, 7);
+  });
+}
+
+TEST_F(CollectionTest, PagesReturnEachFieldOnce) {
+  Transact(0, {AddMembers(0, 100)});
+  Texts names;
+  Read(0, [&](Transaction* t) {
+    Collection::Page page;
+    do {
+      page = t->Open("k", Kind::kSet)->ReadPage(page.next_position, /*bytes_max=*/100);
+      EXPECT_LT(FieldsOf(page.value.bytes).size(), 10u);
+      for (const Field& field : FieldsOf(page.value.bytes)) names.emplace_back(field.name);
+    } while (page.next_position != 0);
+  });
+  EXPECT_EQ(names.size(), 100u);
+  EXPECT_EQ(std::set(names.begin(), names.end()).size(), 100u);
+}
+
+TEST_F(CollectionTest, TooManyChangesHaveNoEffect) {
+  Transact(0, {AddMembers(0, kEventVersionsMax)});
+  EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
+  EXPECT_EQ(Shown(0, "k"), "absent");
+}
+
+// A queue with a backlog, to whose popping end a job returns again and again.
+TEST(ExtentTest, SkipsTheRemovedKeysOfAQueue) {
+  std::set<std::string> keys;
+  std::set<std::string> removed;
+  Extent extent;
+  const auto add = [&](int number) { extent.Add(*keys.insert(absl::StrCat(number)).first); };
+  const auto pop = [&] {
+    removed.insert(keys.extract(std::prev(keys.end())).value());
+    if (!extent.NoteRemoval()) return;
+    extent.Shrink([&](const KeyRange& range, Direction direction) -> std::optional<std::string> {
+      const auto first = keys.lower_bound(range.start);
+      const auto end = keys.lower_bound(range.end);
+      if (first == end) return std::nullopt;
+      return direction == Direction::kForward ? *first : *std::prev(end);
+    });
+  };
+  const auto count_within = [&](const std::set<std::string>& some) {
+    ptrdiff_t count = 0;
+    for (const KeyRange& range : extent.Ranges())
+      count += std::distance(some.lower_bound(range.start), some.lower_bound(range.end));
+    return static_cast<size_t>(count);
+  };
+  for (int i = 0; i < 1000; ++i) add(500'000 - i);
+  for (int i = 0; i < 900; ++i) {
+    add(600'000 + i);
+    pop();
+    pop();
+    ASSERT_EQ(count_within(keys), keys.size());
+    ASSERT_LE(count_within(removed), 32u);
+  }
+}
+
+}  // namespace
+}  // namespace lamppost::kv
