@@ -1,0 +1,284 @@
+// Plays histories of collections on three real replicas, with every order of the last deliveries.
+//
+// A step is a transaction at a node ("A: RPUSH x, DEL"), the delivery of a link ("A>C"), "expire", which lets
+// two seconds pass, or "settle", which delivers everything. Later steps have higher timestamps.
+#include <algorithm>
+#include <array>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
+#include "gtest/gtest.h"
+#include "services/kv/core/replication/random.h"
+#include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/transaction.h"
+#include "services/kv/core/testing/cluster.h"
+#include "services/kv/core/testing/store_audit.h"
+
+namespace lamppost::kv::testing {
+namespace {
+
+using Kind = Value::Kind;
+using NodeOrder = std::array<NodeIndex, 3>;
+const std::string kKey = "k";
+
+const std::map<std::string, Kind> kKindByVerb = {
+    {"INCRBY", Kind::kText}, {"HSET", Kind::kMap},   {"HDEL", Kind::kMap}, {"HINCRBY", Kind::kMap},
+    {"SADD", Kind::kSet},    {"RPUSH", Kind::kList}, {"LPOP", Kind::kList}};
+
+// A command for another type has no effect.
+void RunCommand(const std::vector<std::string>& words, Transaction* transaction) {
+  const std::string& verb = words[0];
+  const auto open = [&](Kind kind) { return transaction->Open(kKey, kind); };
+  const auto text = [&](size_t word) { return Value{Kind::kText, words.at(word)}; };
+  const std::optional<Kind> kind = transaction->KindOf(kKey);
+  const auto needed = kKindByVerb.find(verb);
+  if (kind && needed != kKindByVerb.end() && needed->second != *kind) return;
+  if (verb == "DEL") {
+    transaction->Delete(kKey);
+  } else if (verb == "SET") {
+    transaction->Put(kKey, {text(1)});
+  } else if (verb == "INCRBY") {
+    EXPECT_TRUE(transaction->Increment(kKey, std::stoi(words[1])).ok());
+  } else if (verb == "EXPIRE") {
+    transaction->SetExpiry(kKey, transaction->now_unix_ms() + 1000 * std::stoul(words[1]));
+  } else if (verb == "PERSIST") {
+    transaction->SetExpiry(kKey, 0);
+  } else if (verb == "HSET") {
+    open(Kind::kMap)->Put(words[1], text(2));
+  } else if (verb == "HDEL") {
+    open(Kind::kMap)->Remove(words[1]);
+  } else if (verb == "HINCRBY") {
+    EXPECT_TRUE(open(Kind::kMap)->IncrementInteger(words[1], std::stoi(words[2])).ok());
+  } else if (verb == "SADD") {
+    open(Kind::kSet)->Put(words[1], Value());
+  } else if (verb == "RPUSH") {
+    open(Kind::kList)->Put(transaction->list_names()->Last(), text(1));
+  } else {
+    ASSERT_EQ(verb, "LPOP");
+    std::string first;
+    open(Kind::kList)->Walk([&](const Collection::Element& element) {
+      first = std::string(element.name());
+      return false;
+    });
+    open(Kind::kList)->Remove(first);
+  }
+}
+
+Tuning TuningWithoutRepair() {
+  Tuning tuning;
+  tuning.wall_ms = 1'800'000'000'000;
+  tuning.repair_after_ms = 1'000'000'000;  // A repair would hide that the nodes disagree.
+  return tuning;
+}
+
+class Stage : private Observer {
+ public:
+  Stage() : cluster_(FullMesh({"A", "B", "C"}), TuningWithoutRepair(), this) {
+    for (NodeIndex node = 0; node < cluster_.size(); ++node) {
+      cluster_.SetClock(node, ClockKind::kHybrid);
+      EXPECT_TRUE(cluster_.Start(node).ok());
+    }
+    Settle();
+  }
+
+  void Play(const std::string& step) {
+    if (step == "settle") return Settle();
+    if (step == "expire") return Tick(2000);
+    Tick(10);
+    const NodeIndex node = step[0] - 'A';
+    if (step[1] == '>') return DeliverLink(node, step[2] - 'A');
+    Proposal proposal;
+    proposal.transact = [commands = step.substr(3)](Transaction* transaction) {
+      for (const absl::string_view command : absl::StrSplit(commands, ", "))
+        RunCommand(absl::StrSplit(command, ' '), transaction);
+      return transaction->TakeOperations(SIZE_MAX);
+    };
+    cluster_.Run(node, [&](Replica* replica) { replica->Propose(proposal); });
+    cluster_.RunUntilIdle(node);
+  }
+
+  // is_catch_up: the outstanding pushes are lost.
+  void Finish(const NodeOrder& receivers, const NodeOrder& senders, bool is_catch_up) {
+    if (is_catch_up) {
+      for (const NodeIndex node : receivers) cluster_.Disconnect(node, (node + 1) % cluster_.size());
+      cluster_.wire().clear();
+      cluster_.Connect();
+    }
+    for (const NodeIndex to : receivers) {
+      for (const NodeIndex from : senders) DeliverLink(from, to);
+    }
+    Settle();
+  }
+
+  void Expect(const std::string& result) const {
+    for (NodeIndex node = 0; node < cluster_.size(); ++node) {
+      EXPECT_EQ(Read(node), result) << "at node " << node;
+      EXPECT_EQ(Audit(cluster_.disk(node)), "");
+      EXPECT_TRUE(cluster_.replica(node).Converged());
+    }
+  }
+
+  std::string Read(NodeIndex node) const {
+    Transaction transaction(&cluster_.disk(node), nullptr, cluster_.WallMs(node));
+    const Transaction::Item* const item = transaction.Find(kKey);
+    if (item == nullptr) return "no value";
+    if (item->expires_unix_ms != 0) return absl::StrCat("a value until ", item->expires_unix_ms);
+    const Kind kind = item->value.kind;
+    if (!IsCollection(kind)) return item->value.bytes;
+    const Collection* const collection = transaction.Open(kKey, kind);
+    std::vector<std::string> elements;
+    collection->Walk([&](const Collection::Element& element) {
+      const std::string value = element.value().bytes;
+      elements.push_back(kind == Kind::kList ? value : absl::StrCat(element.name(), "=", value));
+      return true;
+    });
+    EXPECT_EQ(collection->size(), elements.size());
+    if (kind == Kind::kList) return absl::StrCat("[", absl::StrJoin(elements, ","), "]");
+    std::sort(elements.begin(), elements.end());
+    return absl::StrCat("{", absl::StrJoin(elements, ","), "}");
+  }
+
+  bool HasLedgerEntry() const {
+    const std::string start(kConflictKeyPrefix);
+    return cluster_.disk(0).Scan(Space::kData, start, start + "\x7f")->Valid();
+  }
+
+ private:
+  void OnCommitted(NodeIndex, const Output& output, CrashPoint) override {
+    for (const Reply& reply : output.replies) EXPECT_TRUE(reply.result.ok()) << reply.result.status();
+  }
+  void OnReceived(NodeIndex, const Packet&) override {}
+
+  void Tick(uint64_t ms) {
+    cluster_.Advance(ms);
+    for (NodeIndex node = 0; node < cluster_.size(); ++node) cluster_.RunUntilIdle(node);
+  }
+
+  void DeliverAll(absl::FunctionRef<bool(const Packet&)> is_selected) {
+    std::deque<Packet>& wire = cluster_.wire();
+    for (auto next = wire.begin();
+         (next = std::find_if(wire.begin(), wire.end(), is_selected)) != wire.end();) {
+      const Packet packet = std::move(*next);
+      wire.erase(next);
+      cluster_.Receive(packet.to, {packet});
+      cluster_.RunUntilIdle(packet.to);
+    }
+  }
+
+  void DeliverLink(NodeIndex from, NodeIndex to) {
+    DeliverAll([&](const Packet& packet) {
+      return packet.IsAnswer() ? packet.from == to && packet.to == from
+                               : packet.from == from && packet.to == to;
+    });
+  }
+
+  void Settle() {
+    for (int round = 0; round < 16; ++round) {
+      Tick(250);
+      DeliverAll([](const Packet&) { return true; });
+    }
+  }
+
+  Cluster cluster_;
+};
+
+struct Case {
+  const char* steps;
+  const char* result;
+  // Single pushes can end an element before the write that saves it arrives. The ledger must then have an
+  // entry.
+  const char* result_with_loss = nullptr;
+};
+
+constexpr Case kCases[] = {
+    {"A: RPUSH x, DEL, RPUSH y", "[y]"},
+    {"A: HSET a 1, DEL; A: HSET b 2", "{b=2}"},
+    {"A: HSET a 1, EXPIRE 2; A>B; A>C; B: HSET b 2; expire; A: HSET c 3", "{c=3}"},
+    {"B: RPUSH x; A: RPUSH y; A: EXPIRE 2; expire; A: RPUSH z", "[x,z]"},
+    {"A: RPUSH w, EXPIRE 2; A>B; A>C; B: RPUSH x; B: PERSIST; A: RPUSH y; expire; A: RPUSH z", "[x,z]",
+     "[z]"},
+    {"A: RPUSH w; settle; A: EXPIRE 2; expire; B: RPUSH x", "[x]"},
+    {"B: RPUSH x; A: RPUSH y; A: LPOP; A: RPUSH z", "[x,z]"},
+    {"A: HSET a 10; settle; A: DEL; B: HINCRBY a 1", "{a=1}"},
+    {"A: HSET a 10; settle; A: HINCRBY a 1; B: HINCRBY a 1; C: DEL, HSET b 2; B>A", "{b=2}"},
+    {"A: HSET a 1, HSET b 2; settle; A: SET s; B: HDEL a", "s"},
+    {"A: RPUSH x; B: SADD m; A: RPUSH y", "[x,y]", "[y]"},
+    {"A: SET s; C: HSET a 1; B: INCRBY 1; C>B; A>C; A>B", "s"},
+    {"B: HSET a 1; A: HSET a 2; A: EXPIRE 2; A>C; expire; A: HSET b 3; B>C", "{b=3}"},
+    {"A: HSET a 1; settle; A: DEL; settle; A: HSET b 2", "{b=2}"},
+    {"A: HSET a 1, HSET b 2, EXPIRE 3600; settle; A: HDEL a; B: HDEL b; settle; A: HSET c 3", "{c=3}"},
+    {"A: HSET a 1, EXPIRE 2; A>B; A>C; expire; A: HSET b 2; B: HSET c 3", "{b=2,c=3}"},
+    {"A: HSET a 1; settle; B: HSET b 2; A: DEL; B: HSET c 3", "{c=3}"},
+    {"A: RPUSH w, EXPIRE 2; A>B; A>C; A: RPUSH x; A: PERSIST; expire; B: RPUSH y", "[x,y]", "[y]"},
+    // A counter outlives a concurrent one that has expired.
+    {"A: INCRBY 1; A: EXPIRE 2; expire; B: INCRBY 50", "50"},
+    // Expired fields do not return.
+    {"A: HSET a 1, EXPIRE 2; expire; B: HSET b 2", "{b=2}"},
+};
+
+void PlayInEveryOrder(const Case& history, bool is_catch_up) {
+  NodeOrder receivers = {0, 1, 2};
+  NodeOrder senders = receivers;
+  do {
+    do {
+      SCOPED_TRACE(absl::StrCat(history.steps, is_catch_up ? "; catch-ups to " : "; pushes to ",
+                                absl::StrJoin(receivers, ""), " from ", absl::StrJoin(senders, "")));
+      Stage stage;
+      for (const absl::string_view step : absl::StrSplit(history.steps, "; ")) stage.Play(std::string(step));
+      stage.Finish(receivers, senders, is_catch_up);
+      const bool may_lose = !is_catch_up && history.result_with_loss != nullptr && stage.HasLedgerEntry();
+      stage.Expect(may_lose && stage.Read(0) != history.result ? history.result_with_loss : history.result);
+      if (::testing::Test::HasFailure()) return;
+    } while (std::next_permutation(senders.begin(), senders.end()));
+  } while (std::next_permutation(receivers.begin(), receivers.end()));
+}
+
+class CollectionHistory : public ::testing::TestWithParam<Case> {};
+
+TEST_P(CollectionHistory, HoldsAfterPushes) {
+  PlayInEveryOrder(GetParam(), /*is_catch_up=*/false);
+}
+
+TEST_P(CollectionHistory, HoldsAfterCatchUps) {
+  PlayInEveryOrder(GetParam(), /*is_catch_up=*/true);
+}
+
+INSTANTIATE_TEST_SUITE_P(All, CollectionHistory, ::testing::ValuesIn(kCases));
+
+TEST(RandomHistories, Converge) {
+  const std::vector<std::string> commands = {"DEL",         "SET 7",     "INCRBY 1",  "EXPIRE 2",
+                                             "PERSIST",     "HSET a 10", "HSET b 20", "HDEL a",
+                                             "HINCRBY a 1", "SADD m",    "RPUSH x",   "LPOP"};
+  for (uint64_t seed = 0; seed < 1000 && !HasFailure(); ++seed) {
+    uint64_t random = seed;
+    const auto draw = [&](size_t bound) { return SplitMix64(&random) % bound; };
+    std::vector<std::string> steps;
+    for (size_t left = 6 + draw(20); left > 0; --left) {
+      const size_t node = draw(3);
+      const size_t choice = draw(20);
+      std::string step(1, "ABC"[node]);
+      if (choice < 12) {
+        absl::StrAppend(&step, ": ", commands[draw(commands.size())]);
+        if (choice < 2) absl::StrAppend(&step, ", ", commands[draw(commands.size())]);
+      } else if (choice < 17) {
+        step += {'>', "ABC"[(node + 1 + draw(2)) % 3]};
+      } else {
+        step = choice < 19 ? "expire" : "settle";
+      }
+      steps.push_back(step);
+    }
+    SCOPED_TRACE(absl::StrCat("seed ", seed, ": ", absl::StrJoin(steps, "; ")));
+    Stage stage;
+    for (const std::string& step : steps) stage.Play(step);
+    stage.Finish({0, 1, 2}, {2, 1, 0}, /*is_catch_up=*/draw(2) == 0);
+    stage.Expect(stage.Read(0));
+  }
+}
+
+}  // namespace
+}  // namespace lamppost::kv::testing
