@@ -215,6 +215,14 @@ constexpr Case kCases[] = {
     {"A: HSET a 1, EXPIRE 2; A>B; A>C; expire; A: HSET b 2; B: HSET c 3", "{b=2,c=3}"},
     {"A: HSET a 1; settle; B: HSET b 2; A: DEL; B: HSET c 3", "{c=3}"},
     {"A: RPUSH w, EXPIRE 2; A>B; A>C; A: RPUSH x; A: PERSIST; expire; B: RPUSH y", "[x,y]", "[y]"},
+    // The later write of an element wins, and a deletion ends only earlier writes.
+    {"A: HSET a 1; settle; A: HSET a x; B: HSET a y; B: HDEL a", "no value"},
+    {"A: HSET a 1; settle; B: HSET a y; A: HDEL a", "no value"},
+    {"A: HSET a 10; settle; A: HSET a 0; B: HINCRBY a 5", "{a=5}"},
+    {"A: HSET a 10; settle; A: HINCRBY a 1; B: HINCRBY a 5", "{a=16}"},
+    {"A: HSET a 1; settle; A: DEL; B: HSET b 2", "{b=2}"},
+    {"A: HSET a 1; settle; A: SET new; B: HSET b 2", "{b=2}"},
+    {"A: SET 10; settle; A: DEL; A: INCRBY 1; B: INCRBY 5", "6"},
     // A counter outlives a concurrent one that has expired.
     {"A: INCRBY 1; A: EXPIRE 2; expire; B: INCRBY 50", "50"},
     // Expired fields do not return.
