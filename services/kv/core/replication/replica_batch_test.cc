@@ -16,7 +16,7 @@ using testing::ReplicaTest;
 TEST_F(ReplicaTest, RejectsABatchThatRenewsTooManyBytes) {
   Proposal renewal;
   for (const char* key : {"a", "b", "c"}) {
-    const Value value{Value::Kind::kText, std::string(size_t{1} << 20, 'v')};
+    const Value value{Value::Kind::kText, std::string(size_t{3} << 20, 'v')};
     cluster_.Run(0, [&](Replica* replica) { replica->Propose({1, {{key, action::Put{value}}}, ""}); });
     renewal.operations.emplace_back(key, action::Expire{{Expiry::After(1000)}});
   }

@@ -101,7 +101,8 @@ struct Sibling {
   }
   // Whether it has the value that the other version has created.
   bool Continues(const Sibling& other) const {
-    return version.Knew(other.original.created) && original.cutoff.IsLive(other.original.created);
+    const Timestamp& created = other.original.created;
+    return created == original.created || (version.Knew(created) && original.cutoff.IsLive(created));
   }
   // Ends the value, and for a collection all elements that the version knew.
   void Close() {
@@ -117,14 +118,34 @@ struct Sibling {
 };
 using Pairs = std::array<std::pair<const Sibling&, const Sibling&>, 2>;
 
+// Whether `other` has set an expiry that has not passed, and that `side` did not know.
+bool Extends(const Sibling& other, const Sibling& side, uint64_t now_unix_ms) {
+  return absl::c_any_of(other.original.expiries, [&](const auto& change) {
+    return side.Misses(change.first) && (change.second == 0 || change.second > now_unix_ms);
+  });
+}
+
 // Whether `side` has expired, and `other` goes on without it: it has a value, and has not extended the
 // side's.
 bool ExpiresAlone(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
   if (!side.version.IsExpired(now_unix_ms) || !other.version.IsVisible(now_unix_ms)) return false;
-  const bool extends = absl::c_any_of(other.original.expiries, [&](const auto& change) {
-    return side.Misses(change.first) && (change.second == 0 || change.second > now_unix_ms);
-  });
-  return !extends || !(other.Continues(side) || side.Continues(other));
+  return !Extends(other, side, now_unix_ms) || !(other.Continues(side) || side.Continues(other));
+}
+
+// Whether `side` has removed an expired string that `other` has extended, with a wall clock that was set
+// back.
+bool RemovedTooEarly(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
+  return side.version.replaces_expired && other.kind == Value::Kind::kText &&
+         side.original.created == other.original.created && Extends(other, side, now_unix_ms);
+}
+
+// Folded sums name no writes that a cutoff could end. They end if the other version has ended their value.
+void DropEndedFolds(const Sibling& other, Sibling* side) {
+  const bool is_continued = other.kind == Value::Kind::kText && other.Continues(*side);
+  const bool is_shared = other.state.increments.folded_at == side->state.increments.folded_at;
+  if (is_continued || is_shared || other.Misses(side->original.created)) return;
+  side->state.increments.folded.clear();
+  side->state.increments.folded_at = {};
 }
 
 // Removes what a higher base replaces of a string. Returns whether that base has a value.
@@ -232,9 +253,9 @@ bool LosesWrites(const Sibling& side, const Sibling& other, const std::optional<
                  const Amendments& joined) {
   const Amendments& state = side.original;
   const bool has_base = side.base() == joined.cutoff.base;
-  const bool loses_expiry = has_base && absl::c_any_of(state.expiries, [&](const auto& change) {
-                              return other.Misses(change.first);
-                            });
+  const bool loses_expiry =
+      side.base() == other.base() &&
+      absl::c_any_of(state.expiries, [&](const auto& change) { return other.Misses(change.first); });
   if (side.version.IsHeader()) {
     const bool has_ended = !joined.cutoff.IsLive(state.created) || value != side.version.value;
     return state.size > 0 && has_ended && (other.MissesAny(state.additions) || loses_expiry);
@@ -243,6 +264,7 @@ bool LosesWrites(const Sibling& side, const Sibling& other, const std::optional<
   const bool loses_string = side.version.value && state.base_has_value && !keeps_string;
   if (other.Misses(side.base()) && (loses_string || !has_base)) return true;
   if (loses_string && (loses_expiry || (value && other.MissesAny(state.renewals)))) return true;
+  if (other.Misses(state.increments.folded_at) && joined.increments.folded.empty()) return true;
   return absl::c_any_of(state.increments.parts, [&](const auto& entry) {
     const auto& [origin, part] = entry;
     if (other.Misses({part.last, origin})) return !joined.increments.parts.contains(origin);
@@ -393,7 +415,9 @@ absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Am
         change != nullptr && current->IsVisible(key.now_unix_ms) && current->value->kind == change->kind;
     if (is_removal ? current->IsHeader() : current->value && !is_refill)
       amendments.cutoff.Close(RaisedBy(*current, key.version_vector), key.stable_counter);
-    return WithoutValue(std::move(amendments.cutoff));
+    Amendments ended = WithoutValue(std::move(amendments.cutoff));
+    if (is_removal && !current->IsHeader()) ended.created = amendments.created;
+    return ended;
   }
   const auto* increment = operation.As<action::Increment>();
   if (increment == nullptr) return amendments;
@@ -445,8 +469,14 @@ action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t 
   Sibling first(a);
   Sibling second(b);
   const Pairs pairs = {{{first, second}, {second, first}}};
+  for (const auto& [side, other] : pairs) {
+    if (!RemovedTooEarly(side, other, now_unix_ms)) continue;
+    return {other.version.value, other.version.expires_unix_ms, false, EncodeAmendments(other.original)};
+  }
   if (ExpiresAlone(first, second, now_unix_ms)) first.Close();
   if (ExpiresAlone(second, first, now_unix_ms)) second.Close();
+  DropEndedFolds(first, &second);
+  DropEndedFolds(second, &first);
 
   Amendments joined;
   joined.base_has_value =

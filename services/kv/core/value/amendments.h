@@ -30,7 +30,7 @@ namespace lamppost::kv {
 struct Amendments {
   Cutoff cutoff;                // Has the base. Strings and tombstones keep it for the elements that remain.
   bool base_has_value = false;  // The base is a Put of a string, which has not expired.
-  Timestamp created;            // The write that has created the present value.
+  Timestamp created;            // The write that has created the value, or the expired string.
   // The changes of the expiry that no other change knew, as Version::expires_unix_ms by their timestamp. This
   // is a multi-value register (Shapiro et al., see increments.h).
   std::map<Timestamp, uint64_t> expiries;
