@@ -1,10 +1,12 @@
 """Sends the same random commands to Redis or Valkey and to a node, and compares every reply.
 
-is_equivalent lists the differences that are allowed. LAMPPOST_FIRST_SEED selects other commands.
+is_equivalent lists the differences that are allowed. LAMPPOST_FIRST_SEED selects other commands, and
+LAMPPOST_SEEDS more of them.
 """
 
 import contextlib
 import os
+import re
 import time
 
 from tests.redis.random_commands import DATABASES, FUTURE_MS, Generator, command, reads_of
@@ -12,10 +14,12 @@ from tests.redis.resp import Connection, Error, Other, encode
 from tests.redis.servers import Redis, ServerTest, wait_until_in_sync
 
 FIRST_SEED = int(os.environ.get("LAMPPOST_FIRST_SEED", 1))
-SEEDS = 50  # For each version of the protocol.
+SEEDS = int(os.environ.get("LAMPPOST_SEEDS", 50))  # For each version of the protocol.
 COMMANDS_PER_SEED = 1000
 FAILURES_MAX = 3
 END_OF_9999_MS = 253_402_300_800_000
+STREAM_INFO_OF_7_0 = b"""length radix-tree-keys radix-tree-nodes last-generated-id max-deleted-entry-id entries-added
+                         recorded-first-entry-id groups first-entry last-entry entries""".split()
 
 
 def shape(reply):
@@ -23,7 +27,7 @@ def shape(reply):
     if isinstance(reply, list):
         return [shape(item) for item in reply]
     if isinstance(reply, Other):
-        return reply.kind
+        return reply.kind, shape(reply.value)
     return reply if isinstance(reply, Error) else type(reply)
 
 
@@ -40,10 +44,35 @@ def in_order(name, reply):
     """Sorts the keys, fields or members in the reply to a command."""
     if name.endswith("SCAN"):
         cursor, items = reply
-        return cursor, sorted(pairs_of(items) if name == "HSCAN" else items)
+        return cursor, sorted(pairs_of(items) if name in ("HSCAN", "ZSCAN") else items)
     if isinstance(reply, Other):
         return reply.kind, sorted(reply.value)
     return sorted(pairs_of(reply) if name == "HGETALL" else reply)
+
+
+def with_numbers(reply):
+    """Replaces scores by numbers. Integers keep their text, because clients parse them as such."""
+    if isinstance(reply, (list, tuple)):
+        return [with_numbers(item) for item in reply]
+    if isinstance(reply, Other):
+        return Other(reply.kind, with_numbers(reply.value))
+    if not isinstance(reply, bytes) or not re.fullmatch(rb"-?(0|[1-9]\d*)(\.\d+)?(e[-+]\d+)?", reply):
+        return reply
+    number = float(reply)
+    return reply if number.is_integer() and 0 < abs(number) < 1e17 else number
+
+
+def without_layout(stream_info):
+    return [(name, type(value) if name.startswith(b"radix-tree") else value) for name, value in pairs_of(stream_info)
+            if name in STREAM_INFO_OF_7_0]
+
+
+def is_same_sample(request, expected, actual):
+    """Only a sample that is larger than the collection is not random."""
+    if shape(expected) != shape(actual) or request.words[2:3] != [b"100"]:
+        return shape(expected) == shape(actual)
+    items = [with_numbers(reply.value if isinstance(reply, Other) else reply) for reply in (expected, actual)]
+    return sorted(map(repr, items[0])) == sorted(map(repr, items[1]))
 
 
 def is_same_expiry(name, expected, actual, tolerance_ms):
@@ -66,8 +95,18 @@ def is_equivalent(request, expected, actual, tolerance_ms):
     if isinstance(expected, Error):
         return expected.text.startswith("ERR unknown command") and actual.text.startswith(expected.text.rstrip())
     # Keys, fields and members come in another order.
-    if name in ("KEYS", "SCAN", "HGETALL", "HKEYS", "HVALS", "HSCAN", "SMEMBERS", "SSCAN"):
+    if name in ("KEYS", "SCAN", "HGETALL", "HKEYS", "HVALS", "HSCAN", "SMEMBERS", "SSCAN", "SUNION", "SINTER", "SDIFF"):
         return in_order(name, expected) == in_order(name, actual)
+    if name in ("HRANDFIELD", "SRANDMEMBER", "SPOP", "ZRANDMEMBER"):
+        return is_same_sample(request, expected, actual)
+    # A node writes a score with as few digits as Redis 7.2 does, and -0 as 0.
+    if name == "ZSCAN":
+        return with_numbers(in_order(name, expected)) == with_numbers(in_order(name, actual))
+    if name.startswith(("Z", "BZ")):
+        return with_numbers(expected) == with_numbers(actual)
+    # A node stores streams in another way.
+    if name == "XINFO":
+        return without_layout(expected) == without_layout(actual)
     # The servers run a command at different moments, and a node's expiries end with the year 9999.
     if name in ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"):
         return is_same_expiry(name, expected, actual, tolerance_ms)
@@ -161,14 +200,16 @@ class ComparisonTest(ServerTest):
         return self.start_node("--durability", "interval")
 
     def setUp(self):
-        self.servers = [self.launch(Redis()), self.start_compared_node()]
+        # Redis then ends a blocked command in time, and trims streams in steps of 100 entries of any size.
+        redis = Redis("--hz", "500", "--stream-node-max-bytes", "0")
+        self.servers = [self.launch(redis), self.start_compared_node()]
         self.servers[0].wait_until_ready()
         self.is_redis_7_0 = b"redis_version:7.0." in self.servers[0].call("INFO", "server")
 
     def compare_random_commands(self, protocol):
         failures = []
         for seed in range(FIRST_SEED, FIRST_SEED + self.seeds):
-            generator = Generator(f"{seed}/{protocol}", protocol, self.is_redis_7_0)
+            generator = Generator(f"{seed}/{protocol}", protocol, self.is_redis_7_0, self.replica_count == 0)
             with contextlib.ExitStack() as exit_stack:
                 try:
                     Comparison(self.servers, generator, self.replica_count, exit_stack).run()

@@ -6,7 +6,8 @@ way at every server. The commands stay clear of these differences from Redis:
 - Keys, values and transactions are within the limits of a node.
 - A transaction contains only data commands, SELECT, PING, ECHO, TIME and UNWATCH.
 - A watched key is not both created and deleted before EXEC.
-- SADD adds a new member to a watched set.
+- No command of REWRITES changes a watched key.
+- The ids of new stream entries are given, unless the node has no peer.
 - All expiries after the year 9999 are equal.
 - Channels begin with __key.
 
@@ -16,13 +17,14 @@ A node follows Redis 7.0. For any other server, the commands also stay clear of 
 - AUTH fails inside a pipeline, where Redis 8 omits the reply.
 - A transaction contains MULTI or WATCH, after which Valkey discards it.
 - GETEX has an invalid expiry, which Valkey checks before the key.
-- WAIT blocks inside a pipeline, after which Valkey can leave a large command unanswered.
+- A command blocks inside a pipeline, after which Valkey can leave a large command unanswered.
 """
 
 import copy
 import dataclasses
 import random
 
+from tests.redis import random_collections
 from tests.redis.resp import encode, to_bytes
 
 INT_MAX, INT_MIN = 2**63 - 1, -2**63
@@ -45,6 +47,8 @@ CHANNELS = [b"__keyspace@0__:unused", b"__keyspace@1__:unused\xff", b"__keyevent
 FUTURE_MS = [7_258_118_400_000, 7_258_118_400_001, 7_258_118_400_499, 7_258_118_400_500, 100_000_000_000_000]
 AFTER_9999_MS = 2**62
 PAST = [1, 1_000_000]
+# If these commands leave a value as it is, only one of the servers counts that as a change for WATCH.
+REWRITES = {"SADD", "SMOVE", "ZADD", "ZINCRBY", "LTRIM"}
 
 
 @dataclasses.dataclass
@@ -63,21 +67,46 @@ def command(*words):
 
 def reads_of(key):
     """Returns commands that show the value and the expiry of a key of any type."""
-    return [command(name, key) for name in ("GET", "HGETALL", "SMEMBERS", "PEXPIRETIME")]
+    return [*(command(name, key) for name in ("GET", "HGETALL", "SMEMBERS", "PEXPIRETIME")),
+            command("LRANGE", key, 0, -1), command("ZRANGE", key, 0, -1, "WITHSCORES"),
+            command("XINFO", "STREAM", key, "FULL", "COUNT", 0)]
+
+
+def made_definite(request):
+    """Returns the command, with others around it if its effect or that of later ones would be arbitrary."""
+    name, words = request.name, request.words
+    key = words[min(2 if name == "ZRANGESTORE" else 1, len(words) - 1)]
+    # Redis stores a key whose expiry has passed, and counts it until a command reads it.
+    if name == "SET" and any(to_bytes(time) in words[3:] for time in PAST):
+        return [request, command("EXISTS", key)]
+    if name == "SPOP":
+        return [request, command("SCARD", key), command("DEL", key)]
+    # A range of names is only defined if all scores are equal.
+    if "LEX" in name or b"BYLEX" in words:
+        return [command("ZINTERSTORE", key, 1, key, "WEIGHTS", 0), request]
+    if name == "XADD":
+        return [command("XADD", key, random_collections.FIRST_MS, "a", "b")] * (b"*" in words) + [request]
+    return [request]
 
 
 class Generator:
     """Equal seeds give equal commands."""
 
-    def __init__(self, seed, protocol, is_for_redis_7_0):
+    def __init__(self, seed, protocol, is_for_redis_7_0, is_for_one_node):
         self.is_for_redis_7_0 = is_for_redis_7_0
+        self.is_for_one_node = is_for_one_node
         self.random = random.Random(seed)
         self.protocol = protocol
         # With few keys, commands often meet the results of earlier ones.
         self.keys = self.random.sample(KEYS, self.random.choice([2, 4, 8, len(KEYS)]))
         self.fields = self.random.sample(FIELDS, self.random.choice([2, 3, 6, len(FIELDS)]))
-        # How often commands on strings, hashes and sets occur. With equal shares, most would fail with WRONGTYPE.
-        self.type_weights = self.pick([12, 0, 0], [10, 1, 1], [10, 1, 1], [1, 10, 1], [0, 12, 0], [1, 1, 10], [6, 3, 3])
+        self.stream_ms = 0  # Of the latest new entry, after FIRST_MS.
+        # How often the commands on each type occur. With equal shares, most would fail with WRONGTYPE.
+        self.type_weights = [self.pick(0, 0.3, 1)] * len(TYPES)
+        main_type = self.pick(*TYPES, Generator.string_words, random_collections.sorted_set_words)
+        self.type_weights[TYPES.index(main_type)] = 20
+        if main_type is random_collections.sorted_set_words:
+            self.type_weights[TYPES.index(random_collections.set_words)] += 1
 
     def pick(self, *choices):
         return self.random.choice(choices)
@@ -165,30 +194,6 @@ class Generator:
             return [name, key, self.index(), self.value()]
         return [name, key, self.integer()] if name.endswith("BY") else [name, key]
 
-    def hash_words(self):
-        key = self.key()
-        name = self.pick("HSET", "HSET", "HMSET", "HSETNX", "HINCRBY", "HINCRBY", "HDEL", "HDEL", "HDEL", "HGET",
-                         "HMGET", "HEXISTS", "HSTRLEN", "HLEN", "HGETALL", "HKEYS", "HVALS", "HSCAN")
-        if name in ("HSET", "HMSET"):
-            return [name, key, *self.some(lambda: [self.field(), self.value()], 1, self.pick(1, 4))]
-        if name in ("HSETNX", "HINCRBY"):
-            return [name, key, self.field(), self.value() if name == "HSETNX" else self.integer()]
-        if name in ("HDEL", "HMGET"):
-            return [name, key, *self.some(lambda: [self.field()], 1, 4)]
-        if name == "HSCAN":
-            return self.scan_words(name, key)
-        return [name, key, self.field()] if name in ("HGET", "HEXISTS", "HSTRLEN") else [name, key]
-
-    def set_words(self):
-        key = self.key()
-        name = self.pick("SADD", "SADD", "SADD", "SREM", "SREM", "SISMEMBER", "SMISMEMBER", "SCARD", "SMEMBERS",
-                         "SSCAN")
-        if name in ("SADD", "SREM", "SMISMEMBER"):
-            return [name, key, *self.some(lambda: [self.field()], 1, 4)]
-        if name == "SSCAN":
-            return self.scan_words(name, key)
-        return [name, key, self.field()] if name == "SISMEMBER" else [name, key]
-
     def key_words(self):
         units = {"EXPIRE": "EX", "PEXPIRE": "PX", "EXPIREAT": "EXAT", "PEXPIREAT": "PXAT"}
         name = self.pick("DEL", "UNLINK", "EXISTS", "TOUCH", "TYPE", "RENAME", "RENAMENX", "PERSIST", "TTL", "PTTL",
@@ -210,35 +215,31 @@ class Generator:
     def scan_options(self, type_chance=0.5):
         def option():
             if self.chance(type_chance):
-                return ["TYPE", self.any_case(self.pick("STRING", "HASH", "SET", "LIST"))]
+                return ["TYPE", self.any_case(self.pick("STRING", "HASH", "SET", "LIST", "ZSET", "STREAM"))]
             return [self.any_case("MATCH"), self.pattern()]
 
         return self.some(option, 0, 2)
 
-    def scan_words(self, *start):
-        """The scan is invalid, or returns everything at once. Only SCAN has the option TYPE."""
-        words = [*start, 0, "COUNT", 10_000, *self.scan_options(0.5 if start == ("SCAN",) else 0.05)]
+    def scan_arguments(self, *start):
+        """The scan is invalid, or returns everything at once. Only SCAN has the option TYPE, and no key."""
+        words = [*start, 0, "COUNT", 10_000, *self.scan_options(0.05 if start else 0.5)]
         if self.chance(0.7):
             return words
         return self.pick([*start], [*start, self.pick("abc", "1.5", *self.only_7_0(" 1"), 2**64)], words + ["MATCH"],
                          words + ["BOGUS", 1], words + ["COUNT", self.pick(0, -1, "abc")])
 
     def data_commands(self):
-        """Returns one command that a transaction may contain, and perhaps a read that must follow it."""
+        """Returns one command that a transaction may contain, and perhaps others that must surround it."""
         if self.chance(0.015):
-            return [Command(self.scan_words("SCAN"))]
+            return [command("SCAN", *self.scan_arguments())]
         if self.chance(0.002):
             return [command("NOSUCH", *self.some(lambda: [self.pick("a", "b c", "")], 0, 2))]
-        makers = [self.string_words, self.hash_words, self.set_words, self.key_words, self.database_words]
-        words = self.random.choices(makers, [*self.type_weights, 6, 2])[0]()
+        makers = [*TYPES, Generator.key_words, Generator.database_words]
+        words = self.random.choices(makers, [*self.type_weights, 6, 2])[0](self)
         words[0] = self.any_case(words[0])
         if self.chance(0.02):
             words = words[:self.random.randint(1, len(words))] if self.chance(0.6) else words + ["extra"]
-        result = Command(words)
-        # Redis stores a key whose expiry has passed, and counts it until a command reads it.
-        if result.name == "SET" and any(word in PAST for word in words[3:]):
-            return [result, command("EXISTS", words[1])]
-        return [result]
+        return made_definite(Command(words))
 
     def connection_commands(self):
         name = self.pick("app", "", "a b", "a\n", b"\xff")
@@ -304,14 +305,12 @@ class Generator:
         if self.chance(0.7):
             preparation = [command("SETNX", key, self.value()) for key in keys]
             changes = self.some(self.data_commands, 0, 3)
-            for change in changes:
-                if change.name == "SADD":
-                    change.words.append(self.random.randbytes(8))
         else:
             preparation = [command("DEL", *keys)]
             changes = self.data_commands()
             if len(changes) > 1:  # It would create a key and delete it.
                 changes = []
+        changes = [change for change in changes if change.name not in REWRITES]
         transaction = self.transaction()
         other, split = self.pick(0, 1, 1, 1), self.random.randint(0, 1)
         return [(1, [select]), (0, [select, *preparation, command("WATCH", *keys), *transaction[:split * other]]),
@@ -340,3 +339,7 @@ class Generator:
         escapes = {ord("\n"): b"\\n", ord("\r"): b"\\r", ord('"'): b'\\"', ord("\\"): b"\\\\"}
         return b'"%b"' % b"".join(escapes.get(byte, b"%c" % byte if 32 <= byte < 127 else b"\\x%02x" % byte)
                                   for byte in word)
+
+
+TYPES = [Generator.string_words, random_collections.hash_words, random_collections.set_words,
+         random_collections.list_words, random_collections.sorted_set_words, random_collections.stream_words]

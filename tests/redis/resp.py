@@ -84,6 +84,8 @@ class Connection:
             return Error(rest.decode("latin-1"))
         if kind == b"_":
             return Other(kind)
+        if kind == b",":
+            return Other(kind, rest)
         number = int(rest)
         if kind == b":":
             return number
