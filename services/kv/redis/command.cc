@@ -24,6 +24,13 @@ std::optional<int64_t> Call::Integer(size_t index) const {
   return number;
 }
 
+std::optional<int64_t> Call::IntegerIn(size_t index, int64_t least, int64_t most) const {
+  const std::optional<int64_t> number = Integer(index);
+  if (!number || (*number >= least && *number <= most)) return number;
+  reply.Error(absl::StrCat("ERR value is out of range, value must between ", least, " and ", most));
+  return std::nullopt;
+}
+
 bool Call::Is(size_t index, absl::string_view word) const {
   return absl::EqualsIgnoreCase(request[index], word);
 }
@@ -67,8 +74,8 @@ std::optional<uint64_t> ParseExpiry(const Call& call, size_t index, ExpiryForm f
 }
 
 absl::string_view TypeOf(Value::Kind kind) {
-  if (!HasFields(kind)) return "string";
-  return kind == Value::Kind::kMap ? "hash" : "set";
+  constexpr absl::string_view kTypes[] = {"string", "string", "hash", "set", "list", "zset", "stream"};
+  return kTypes[static_cast<size_t>(kind)];
 }
 
 Value ValueOf(std::string bytes) {

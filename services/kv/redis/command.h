@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
@@ -51,6 +52,13 @@ struct Turn {
   bool IsOver() const;
 };
 
+// What a blocked command waits for; see BlockOn.
+struct Block {
+  std::vector<std::string> keys;  // Stored keys. Empty: the command has not blocked.
+  uint64_t timeout_ms = 0;        // 0: never.
+  bool is_retry = false;          // The command has blocked before.
+};
+
 // One execution of a command, which appends one value to the reply.
 struct Call {
   Request& request;  // Has the arity of the command. The command may move from the arguments.
@@ -62,11 +70,14 @@ struct Call {
   // Null within MULTI. Otherwise a command may work in steps: it stores where to continue and does not reply,
   // and is called again in a new transaction. Empty at the first call and after the last one.
   std::string* continue_at;
+  Block* block;  // Null within MULTI.
 
+  bool IsRetry() const { return block != nullptr && block->is_retry; }
   // Returns the stored key for an argument.
   std::string Key(size_t index) const { return StoredKey(database, request[index]); }
   // Returns an argument as an integer. Otherwise replies with an error.
   std::optional<int64_t> Integer(size_t index) const;
+  std::optional<int64_t> IntegerIn(size_t index, int64_t least, int64_t most) const;
   // Whether an argument is this word, in any case.
   bool Is(size_t index, absl::string_view word) const;
   // Whether the key has no value, or one of the type that TYPE calls so. Otherwise replies with WRONGTYPE.
@@ -81,6 +92,7 @@ struct Command {
     kAdministers = 4,
     kScans = 8,     // Can take long.
     kAnyUser = 16,  // Needs no authentication.
+    kBlocks = 32,   // May call BlockOn.
   };
   // The arguments that are keys, for COMMAND. A negative `last` counts from the end.
   struct Keys {
@@ -102,17 +114,20 @@ struct Command {
 
 inline constexpr Command::Keys kOneKey = {1, 1, 1};
 inline constexpr Command::Keys kAllKeys = {1, -1, 1};
+inline constexpr Command::Keys kTwoKeys = {1, 2, 1};
+inline constexpr Command::Keys kKeysBeforeTimeout = {1, -2, 1};
 
 absl::Span<const Command> StringCommands();
 absl::Span<const Command> MapCommands();  // Hashes and sets.
+absl::Span<const Command> ListCommands();
 absl::Span<const Command> KeyCommands();
 
-// Returns "string", "hash" or "set".
+// Returns the reply of TYPE.
 absl::string_view TypeOf(Value::Kind kind);
 // UTF-8 is stored as text, so that other clients can read it as such and increments accept it.
 Value ValueOf(std::string bytes);
 
-// The options of SCAN, HSCAN and SSCAN. They point into the request.
+// The options of SCAN, and of the scans of a collection. They point into the request.
 struct ScanOptions {
   absl::string_view pattern = "*";
   size_t count = 10;

@@ -42,8 +42,8 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const 
     auto& [command, request] = invocations[state.invocation];
     state.scan.is_paused = state.invocation > first && turn.IsOver();
     if (!state.scan.is_paused)
-      command->run(
-          {request, *transaction, *reply, database, turn, state.scan, is_exec ? nullptr : &continue_at});
+      command->run({request, *transaction, *reply, database, turn, state.scan,
+                    is_exec ? nullptr : &continue_at, is_exec ? nullptr : &block});
     // All turns of an EXEC share the limit of one transaction.
     if (state.work_bytes + transaction->work_bytes() > Transaction::kWorkBytesMax)
       transaction->AddWork(state.work_bytes);

@@ -34,7 +34,7 @@ void Del(const Call& call) {
   }
   for (size_t bytes = 0; index < call.request.size(); ++index) {
     const std::string key = call.Key(index);
-    bytes += Transaction::kBytesForAKey + std::min(key.size(), kKeyBytesMax);
+    bytes += EventSize::kBytesForAVersion + std::min(key.size(), kKeyBytesMax);
     if (has_steps && bytes > Limits().batch_bytes_max) {
       PutVarint(index, call.continue_at);
       return PutVarint(static_cast<uint64_t>(deleted), call.continue_at);
@@ -61,11 +61,10 @@ template <bool kOnlyIfAbsent>
 void Rename(const Call& call) {
   const std::string from = call.Key(1);
   const std::string to = call.Key(2);
-  const Transaction::Item* const item = call.transaction.Find(from);
-  if (item == nullptr) return call.reply.Error("ERR no such key");
+  if (!call.transaction.KindOf(from)) return call.reply.Error("ERR no such key");
   if (kOnlyIfAbsent && call.transaction.Exists(to)) return call.reply.Integer(0);
   if (from != to) {
-    call.transaction.Put(to, *item);
+    call.transaction.Copy(from, to);
     call.transaction.Delete(from);
   }
   if (kOnlyIfAbsent) return call.reply.Integer(1);
@@ -126,7 +125,7 @@ void Persist(const Call& call) {
 }
 
 KeyRange KeysOfDatabase(int database) {
-  return database == 0 ? KeyRange{std::string(kFirstClientKey), ""}
+  return database == 0 ? KeyRange{std::string(kFirstClientKey), std::string(kElementKeyPrefix)}
                        : KeysWithPrefix(DatabasePrefix(database));
 }
 
@@ -135,7 +134,7 @@ KeyRange KeysOfDatabase(int database) {
 std::optional<std::string> ScanDatabase(Transaction* transaction, int database, const std::string& start,
                                         size_t visits_max, Transaction::Visit visit) {
   KeyRange range = KeysOfDatabase(database);
-  if (range.end.empty() || start < range.end) range.start = std::max(range.start, start);
+  if (start < range.end) range.start = std::max(range.start, start);
   while (true) {
     std::optional<int> other;
     std::optional<std::string> next = transaction->Scan(
@@ -270,12 +269,8 @@ void Flush(const Call& call) {
 
 void Select(const Call& call) {
   using Range = std::numeric_limits<int32_t>;
-  const std::optional<int64_t> number = call.Integer(1);
+  const std::optional<int64_t> number = call.IntegerIn(1, Range::min(), Range::max());
   if (!number) return;
-  if (*number < Range::min() || *number > Range::max()) {
-    return call.reply.Error(
-        absl::StrCat("ERR value is out of range, value must between ", Range::min(), " and ", Range::max()));
-  }
   if (*number < 0 || *number >= kDatabases) return call.reply.Error("ERR DB index is out of range");
   call.database = static_cast<int>(*number);
   call.reply.Ok();
@@ -309,7 +304,6 @@ bool CountKeys(const Call& call, int database) {
 
 absl::Span<const Command> KeyCommands() {
   using enum Command::Flags;
-  constexpr Command::Keys kTwoKeys = {1, 2, 1};
   static constexpr Command kCommands[] = {
       {"del", -2, kWrites, kAllKeys, Del},
       {"unlink", -2, kWrites, kAllKeys, Del},

@@ -1,192 +1,236 @@
 // The commands on hashes and sets. A hash is a map, and a set is a map whose values are empty.
 
 #include <algorithm>
+#include <cmath>
+#include <limits>
+#include <set>
 #include <utility>
 #include <vector>
 
-#include "absl/strings/str_cat.h"
-#include "services/kv/core/value/limits.h"
-#include "services/kv/core/value/map_value.h"
-#include "services/kv/redis/command.h"
+#include "absl/strings/str_format.h"
+#include "services/kv/redis/collection_command.h"
 
 namespace lamppost::kv::redis {
 namespace {
 
 using Kind = Value::Kind;
+using Element = Collection::Element;
 
-// The hash or set that the first argument of a command names.
-class Collection {
- public:
-  // Returns nothing after a reply with WRONGTYPE.
-  static std::optional<Collection> Open(const Call& call, Kind kind) {
-    std::string key = call.Key(1);
-    if (!call.HasType(key, TypeOf(kind))) return std::nullopt;
-    return Collection(call, std::move(key), kind);
-  }
-
-  std::vector<Field> All() const {
-    const Transaction::Item* const item = call_.transaction.Find(key_);
-    if (item == nullptr) return {};
-    call_.transaction.AddWork(item->value.bytes.size());
-    return FieldsOf(item->value.bytes);
-  }
-  // These take the position of the argument that names the field.
-  std::optional<Field> Find(size_t index) const { return call_.transaction.FindField(key_, Name(index)); }
-  bool Put(size_t index, Value value) const {
-    // Until the write is checked against the size limit, a field needs this much memory besides its bytes.
-    constexpr size_t kBytesForAChange = 384;
-    const std::string name = Name(index);
-    call_.transaction.AddWork(kBytesForAChange + 2 * name.size());
-    return call_.transaction.PutField(key_, kind_, name, std::move(value));
-  }
-  bool Delete(size_t index) const { return call_.transaction.DeleteField(key_, Name(index)); }
-  absl::StatusOr<int64_t> Increment(size_t index, int64_t delta) const {
-    // The transaction copies the value, also if it is no integer.
-    call_.transaction.AddWork(Find(index).value_or(Field()).bytes.size());
-    return call_.transaction.IncrementField(key_, Name(index), delta);
-  }
-
- private:
-  Collection(const Call& call, std::string key, Kind kind) : call_(call), key_(std::move(key)), kind_(kind) {}
-
-  std::string Name(size_t index) const { return StoredField(call_.request[index]); }
-
-  const Call& call_;
-  const std::string key_;
-  const Kind kind_;
-};
-
-// Turns a function on a hash or set into a command.
-template <Kind kKind, void kRun(const Call&, const Collection&)>
-void On(const Call& call) {
-  if (const std::optional<Collection> collection = Collection::Open(call, kKind)) kRun(call, *collection);
+// Returns the stored name of the field or member in an argument.
+std::string Name(const Call& call, size_t index) {
+  return StoredField(call.request[index]);
 }
 
 template <bool kIsHmset>
 void HSet(const Call& call) {
   if (call.request.size() % 2 != 0) return call.reply.Error(WrongArity(kIsHmset ? "hmset" : "hset"));
-  const std::optional<Collection> hash = Collection::Open(call, Kind::kMap);
-  if (!hash) return;
+  Collection* const hash = Open(call, 1, Kind::kMap);
+  if (hash == nullptr) return;
   int64_t added = 0;
   for (size_t i = 2; i < call.request.size(); i += 2)
-    added += hash->Put(i, ValueOf(std::move(call.request[i + 1]))) ? 1 : 0;
+    added += hash->Put(Name(call, i), ValueOf(std::move(call.request[i + 1]))) ? 1 : 0;
   if (kIsHmset) return call.reply.Ok();
   call.reply.Integer(added);
 }
 
-void HSetNx(const Call& call, const Collection& hash) {
-  const bool is_added = !hash.Find(2) && hash.Put(2, ValueOf(std::move(call.request[3])));
+void HSetNx(const Call& call, Collection* hash) {
+  const std::string name = Name(call, 2);
+  const bool is_added = !hash->Contains(name) && hash->Put(name, ValueOf(std::move(call.request[3])));
   call.reply.Integer(is_added ? 1 : 0);
 }
 
 // Also writes the members that exist, so that they survive a concurrent removal.
-void SAdd(const Call& call, const Collection& set) {
+void SAdd(const Call& call, Collection* set) {
   int64_t added = 0;
-  for (size_t i = 2; i < call.request.size(); ++i) added += set.Put(i, Value()) ? 1 : 0;
+  for (size_t i = 2; i < call.request.size(); ++i) added += set->Put(Name(call, i), Value()) ? 1 : 0;
   call.reply.Integer(added);
 }
 
-void DeleteFields(const Call& call, const Collection& collection) {
-  int64_t deleted = 0;
-  for (size_t i = 2; i < call.request.size(); ++i) deleted += collection.Delete(i) ? 1 : 0;
-  call.reply.Integer(deleted);
+void RemoveFields(const Call& call, Collection* collection) {
+  int64_t removed = 0;
+  for (size_t i = 2; i < call.request.size(); ++i) removed += collection->Remove(Name(call, i)) ? 1 : 0;
+  call.reply.Integer(removed);
 }
 
 void HIncrBy(const Call& call) {
   const std::optional<int64_t> delta = call.Integer(3);
   if (!delta) return;
-  const std::optional<Collection> hash = Collection::Open(call, Kind::kMap);
-  if (!hash) return;
-  const absl::StatusOr<int64_t> sum = hash->Increment(2, *delta);
+  Collection* const hash = Open(call, 1, Kind::kMap);
+  if (hash == nullptr) return;
+  const absl::StatusOr<int64_t> sum = hash->IncrementInteger(Name(call, 2), *delta);
   if (sum.ok()) return call.reply.Integer(*sum);
   call.reply.Error(absl::IsOutOfRange(sum.status()) ? kOverflow : "ERR hash value is not an integer");
 }
 
-void ReplyFields(const Call& call, const Collection& hash) {
+// Without an exponent, and without zeros at the end.
+std::string DecimalText(long double number) {
+  std::string text = absl::StrFormat("%.17f", number);
+  text.erase(text.find_last_not_of('0') + 1);
+  if (text.back() == '.') text.pop_back();
+  return text == "-0" ? "0" : text;
+}
+
+// Concurrent increments add up as doubles. So beyond the range of a double, this puts the sum.
+void HIncrByFloat(const Call& call) {
+  const std::optional<long double> delta = ParseReal<long double>(call.request[3]);
+  if (!delta) return call.reply.Error(kNotAFloat);
+  if (std::isinf(*delta)) return call.reply.Error("ERR value is NaN or Infinity");
+  Collection* const hash = Open(call, 1, Kind::kMap);
+  if (hash == nullptr) return;
+  const std::string name = Name(call, 2);
+  const std::optional<Value> value = hash->Find(name);
+  const std::optional<long double> start = value ? ParseReal<long double>(value->bytes) : 0;
+  if (!start) return call.reply.Error("ERR hash value is not a float");
+  const long double sum = *start + *delta;
+  if (!std::isfinite(sum)) return call.reply.Error("ERR increment would produce NaN or Infinity");
+  const std::string text = DecimalText(sum);
+  if (std::max(std::abs(*start), std::abs(*delta)) <= std::numeric_limits<double>::max() / 2) {
+    hash->Increment(name, {.real = static_cast<double>(*delta)}, text);
+  } else {
+    hash->Put(name, ValueOf(text));
+  }
+  call.reply.Bulk(text);
+}
+
+void ReplyFields(const Call& call, Collection* hash) {
   for (size_t i = 2; i < call.request.size(); ++i) {
-    if (const std::optional<Field> field = hash.Find(i)) {
-      call.reply.Bulk(field->bytes);
+    if (const std::optional<Value> value = hash->Find(Name(call, i))) {
+      call.reply.Bulk(value->bytes);
     } else {
       call.reply.Null();
     }
   }
 }
 
-void HMGet(const Call& call, const Collection& hash) {
+void HMGet(const Call& call, Collection* hash) {
   call.reply.Array(call.request.size() - 2);
   ReplyFields(call, hash);
 }
 
-void ReplyExistence(const Call& call, const Collection& collection) {
-  for (size_t i = 2; i < call.request.size(); ++i) call.reply.Integer(collection.Find(i) ? 1 : 0);
+void ReplyExistence(const Call& call, Collection* collection) {
+  for (size_t i = 2; i < call.request.size(); ++i)
+    call.reply.Integer(collection->Contains(Name(call, i)) ? 1 : 0);
 }
 
-void SMIsMember(const Call& call, const Collection& set) {
+void SMIsMember(const Call& call, Collection* set) {
   call.reply.Array(call.request.size() - 2);
   ReplyExistence(call, set);
 }
 
-void HStrLen(const Call& call, const Collection& hash) {
-  call.reply.Integer(static_cast<int64_t>(hash.Find(2).value_or(Field()).bytes.size()));
-}
-
-void CountFields(const Call& call, const Collection& collection) {
-  call.reply.Integer(static_cast<int64_t>(collection.All().size()));
+void HStrLen(const Call& call, Collection* hash) {
+  call.reply.Integer(static_cast<int64_t>(hash->Find(Name(call, 2)).value_or(Value()).bytes.size()));
 }
 
 enum class Parts { kNames, kValues, kBoth };
 
-void ReplyParts(const Call& call, const std::vector<Field>& fields, Parts parts) {
-  for (const Field& field : fields) {
-    if (parts != Parts::kValues) call.reply.Bulk(ParseStoredField(field.name));
-    if (parts != Parts::kNames) call.reply.Bulk(field.bytes);
-  }
-}
-
+// A small collection comes in the order of its names, which people find easier to read.
 template <void (Reply::*kHeader)(size_t), Parts kParts>
-void ReadAll(const Call& call, const Collection& collection) {
-  const std::vector<Field> fields = collection.All();
-  (call.reply.*kHeader)(fields.size());
-  ReplyParts(call, fields, kParts);
+void ReadAll(const Call& call, Collection* collection) {
+  (call.reply.*kHeader)(collection->size());
+  std::vector<std::pair<std::string, std::string>> fields;
+  const auto flush = [&] {
+    for (const auto& [name, bytes] : fields) {
+      if (kParts != Parts::kValues) call.reply.Bulk(name);
+      if (kParts != Parts::kNames) call.reply.Bulk(bytes);
+    }
+    fields.clear();
+  };
+  fields.reserve(std::min(collection->size(), kSmallSizeMax));
+  collection->Walk([&](const Element& element) {
+    fields.emplace_back(ParseStoredField(element.name()),
+                        kParts == Parts::kNames ? "" : element.value().bytes);
+    if (collection->size() > kSmallSizeMax) flush();
+    return !call.reply.IsTooLarge();
+  });
+  std::sort(fields.begin(), fields.end());
+  flush();
 }
 
-// Returns the cursor behind the `count` lowest positions from `cursor` on, or 0 if these are the last.
-uint64_t NextFieldCursor(std::vector<uint64_t> positions, uint64_t cursor, size_t count) {
-  std::erase_if(positions, [&](uint64_t position) { return position < cursor; });
-  if (positions.size() <= count) return 0;
-  const auto last = positions.begin() + static_cast<ptrdiff_t>(count - 1);
-  std::nth_element(positions.begin(), last, positions.end());
-  return *last + 1;
-}
-
-// As in Redis, a small hash or set comes in one step, whatever the cursor and COUNT.
-template <Kind kKind>
-void ScanFields(const Call& call) {
-  constexpr size_t kSmallSizeMax = 128;
-  const std::optional<uint64_t> cursor = ParseCursor(call, 2);
-  if (!cursor) return;
-  const std::optional<Collection> collection = Collection::Open(call, kKind);
-  if (!collection) return;
-  const std::vector<Field> all = collection->All();
-  const std::optional<ScanOptions> options = all.empty() ? ScanOptions() : ParseScanOptions(call, 2);
-  if (!options) return;
-  const bool is_small = all.size() <= kSmallSizeMax;
-  const uint64_t start = is_small ? 0 : *cursor;
-  // Each step reads the whole value, so it covers at least a hundredth of it.
-  const size_t count = is_small ? all.size() : std::max(options->count, all.size() / 100);
-  std::vector<uint64_t> positions;
-  for (const Field& field : all) positions.push_back(FieldPosition(field.name));
-  const uint64_t next = NextFieldCursor(positions, start, count);
-  NameFilter filter(call, options->pattern);
-  std::vector<Field> matches;
-  for (size_t i = 0; i < all.size(); ++i) {
-    const bool is_in_step = positions[i] >= start && (next == 0 || positions[i] < next);
-    if (is_in_step && filter.Matches(ParseStoredField(all[i].name))) matches.push_back(all[i]);
+void SPop(const Call& call) {
+  if (call.request.size() > 3) return call.reply.Error(kSyntaxError);
+  const bool has_count = call.request.size() == 3;
+  const std::optional<uint64_t> count = has_count ? ParseAtLeast(call, 2, 0, kNotPositive) : 1;
+  if (!count) return;
+  Collection* const set = Open(call, 1, Kind::kSet);
+  if (set == nullptr) return;
+  const std::vector<std::string> names = RandomNames(call, *set, *count);
+  if (has_count) call.reply.Set(names.size());
+  if (!has_count && names.empty()) call.reply.Null();
+  for (const std::string& name : names) {
+    call.reply.Bulk(ParseStoredField(name));
+    set->Remove(name);
   }
-  call.reply.Array(2);
-  call.reply.Bulk(absl::StrCat(next));
-  call.reply.Array(matches.size() * (kKind == Kind::kMap ? 2 : 1));
-  ReplyParts(call, matches, kKind == Kind::kMap ? Parts::kBoth : Parts::kNames);
+}
+
+void SMove(const Call& call, Collection* from) {
+  if (!from->Exists()) return call.reply.Integer(0);
+  Collection* const to = Open(call, 2, Kind::kSet);
+  if (to == nullptr) return;
+  const std::string name = Name(call, 3);
+  const bool is_member = from == to ? from->Contains(name) : from->Remove(name);
+  if (is_member && from != to) to->Put(name, Value());
+  call.reply.Integer(is_member ? 1 : 0);
+}
+
+enum class Algebra { kUnion, kIntersection, kDifference };
+
+// Returns up to `limit` members of the result. Returns nothing after a reply with WRONGTYPE.
+std::optional<std::set<std::string>> Combine(const Call& call, Algebra algebra, KeyArguments keys,
+                                             uint64_t limit = UINT64_MAX) {
+  constexpr size_t kBytesForAMember = 32;
+  std::vector<const Collection*> sets;
+  for (size_t i = 0; i < keys.count; ++i) {
+    sets.push_back(Open(call, keys.first + i, Kind::kSet));
+    if (sets.back() == nullptr) return std::nullopt;
+  }
+  if (algebra == Algebra::kIntersection) std::ranges::sort(sets, {}, &Collection::size);
+  const auto others = sets.begin() + (algebra == Algebra::kUnion ? std::ssize(sets) : 1);
+  std::set<std::string> members;
+  for (auto walked = sets.begin(); walked != others; ++walked) {
+    (*walked)->Walk([&](const Element& element) {
+      const bool is_in_result = std::all_of(others, sets.end(), [&](const Collection* other) {
+        return other->Contains(element.name()) == (algebra == Algebra::kIntersection);
+      });
+      if (is_in_result && members.emplace(element.name()).second) call.transaction.AddWork(kBytesForAMember);
+      return members.size() < limit;
+    });
+  }
+  return members;
+}
+
+template <Algebra kAlgebra>
+void ReplyCombined(const Call& call) {
+  const std::optional<std::set<std::string>> members = Combine(call, kAlgebra, {1, call.request.size() - 1});
+  if (!members) return;
+  call.reply.Set(members->size());
+  for (const std::string& name : *members) call.reply.Bulk(ParseStoredField(name));
+}
+
+template <Algebra kAlgebra>
+void StoreCombined(const Call& call) {
+  const std::optional<std::set<std::string>> members = Combine(call, kAlgebra, {2, call.request.size() - 2});
+  if (!members) return;
+  const std::string key = call.Key(1);
+  call.transaction.Delete(key);
+  Collection* const set = call.transaction.Open(key, Kind::kSet);
+  for (const std::string& name : *members) set->Put(name, Value());
+  ReplySize(call, set);
+}
+
+void SInterCard(const Call& call) {
+  const size_t words = call.request.size();
+  const std::optional<uint64_t> keys = ParseAtLeast(call, 1, 1, "ERR numkeys should be greater than 0");
+  if (!keys) return;
+  if (*keys > words - 2) return call.reply.Error("ERR Number of keys can't be greater than number of args");
+  std::optional<uint64_t> limit = 0;
+  for (size_t i = 2 + *keys; i < words; i += 2) {
+    if (!call.Is(i, "limit") || i + 1 == words) return call.reply.Error(kSyntaxError);
+    limit = ParseAtLeast(call, i + 1, 0, "ERR LIMIT can't be negative");
+    if (!limit) return;
+  }
+  if (const auto members =
+          Combine(call, Algebra::kIntersection, {2, *keys}, *limit == 0 ? UINT64_MAX : *limit))
+    call.reply.Integer(std::ssize(*members));
 }
 
 }  // namespace
@@ -198,23 +242,35 @@ absl::Span<const Command> MapCommands() {
       {"hmset", -4, kWrites, kOneKey, HSet<true>},
       {"hsetnx", 4, kWrites, kOneKey, On<Kind::kMap, HSetNx>},
       {"hincrby", 4, kWrites, kOneKey, HIncrBy},
-      {"hdel", -3, kWrites, kOneKey, On<Kind::kMap, DeleteFields>},
+      {"hincrbyfloat", 4, kWrites, kOneKey, HIncrByFloat},
+      {"hdel", -3, kWrites, kOneKey, On<Kind::kMap, RemoveFields>},
       {"hget", 3, kReads, kOneKey, On<Kind::kMap, ReplyFields>},
       {"hmget", -3, kReads, kOneKey, On<Kind::kMap, HMGet>},
       {"hexists", 3, kReads, kOneKey, On<Kind::kMap, ReplyExistence>},
       {"hstrlen", 3, kReads, kOneKey, On<Kind::kMap, HStrLen>},
-      {"hlen", 2, kReads, kOneKey, On<Kind::kMap, CountFields>},
+      {"hlen", 2, kReads, kOneKey, On<Kind::kMap, ReplySize>},
       {"hgetall", 2, kReads, kOneKey, On<Kind::kMap, ReadAll<&Reply::Map, Parts::kBoth>>},
       {"hkeys", 2, kReads, kOneKey, On<Kind::kMap, ReadAll<&Reply::Array, Parts::kNames>>},
       {"hvals", 2, kReads, kOneKey, On<Kind::kMap, ReadAll<&Reply::Array, Parts::kValues>>},
-      {"hscan", -3, kReads | kScans, kOneKey, ScanFields<Kind::kMap>},
+      {"hrandfield", -2, kReads, kOneKey, [](const Call& call) { RandomElements(call, Kind::kMap); }},
+      {"hscan", -3, kReads | kScans, kOneKey, [](const Call& call) { ScanElements(call, Kind::kMap); }},
       {"sadd", -3, kWrites, kOneKey, On<Kind::kSet, SAdd>},
-      {"srem", -3, kWrites, kOneKey, On<Kind::kSet, DeleteFields>},
+      {"srem", -3, kWrites, kOneKey, On<Kind::kSet, RemoveFields>},
+      {"spop", -2, kReads | kWrites, kOneKey, SPop},
+      {"smove", 4, kReads | kWrites, kTwoKeys, On<Kind::kSet, SMove>},
       {"sismember", 3, kReads, kOneKey, On<Kind::kSet, ReplyExistence>},
       {"smismember", -3, kReads, kOneKey, On<Kind::kSet, SMIsMember>},
-      {"scard", 2, kReads, kOneKey, On<Kind::kSet, CountFields>},
+      {"scard", 2, kReads, kOneKey, On<Kind::kSet, ReplySize>},
       {"smembers", 2, kReads, kOneKey, On<Kind::kSet, ReadAll<&Reply::Set, Parts::kNames>>},
-      {"sscan", -3, kReads | kScans, kOneKey, ScanFields<Kind::kSet>},
+      {"srandmember", -2, kReads, kOneKey, [](const Call& call) { RandomElements(call, Kind::kSet); }},
+      {"sscan", -3, kReads | kScans, kOneKey, [](const Call& call) { ScanElements(call, Kind::kSet); }},
+      {"sunion", -2, kReads, kAllKeys, ReplyCombined<Algebra::kUnion>},
+      {"sinter", -2, kReads, kAllKeys, ReplyCombined<Algebra::kIntersection>},
+      {"sdiff", -2, kReads, kAllKeys, ReplyCombined<Algebra::kDifference>},
+      {"sunionstore", -3, kReads | kWrites, kAllKeys, StoreCombined<Algebra::kUnion>},
+      {"sinterstore", -3, kReads | kWrites, kAllKeys, StoreCombined<Algebra::kIntersection>},
+      {"sdiffstore", -3, kReads | kWrites, kAllKeys, StoreCombined<Algebra::kDifference>},
+      {"sintercard", -3, kReads, {}, SInterCard},
   };
   return kCommands;
 }

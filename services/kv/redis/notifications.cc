@@ -20,9 +20,23 @@ size_t CountedBytes(const std::string& pattern) {
   return std::max<size_t>(pattern.size(), 32);
 }
 
-// Returns the name of an event, and the letter of its class.
-std::pair<absl::string_view, char> NameOf(KeyEvent::Kind kind) {
-  switch (kind) {
+// The name of an event, and the letter of its class.
+using EventName = std::pair<absl::string_view, char>;
+
+// A node sees the change, not the command. So it names the most common command with this effect.
+EventName NameOfElements(const KeyEvent& event) {
+  const bool adds = event.kind == KeyEvent::Kind::kElementsAdded;
+  if (event.collection == Value::Kind::kMap) return {adds ? "hset" : "hdel", 'h'};
+  if (event.collection == Value::Kind::kSet) return {adds ? "sadd" : "srem", 's'};
+  if (event.collection == Value::Kind::kSortedSet) return {adds ? "zadd" : "zrem", 'z'};
+  if (event.collection == Value::Kind::kStream) return {adds ? "xadd" : "xdel", 't'};
+  if (event.place == KeyEvent::Place::kFirst) return {adds ? "lpush" : "lpop", 'l'};
+  if (event.place == KeyEvent::Place::kLast) return {adds ? "rpush" : "rpop", 'l'};
+  return {adds ? "linsert" : "lrem", 'l'};
+}
+
+EventName NameOf(const KeyEvent& event) {
+  switch (event.kind) {
     case KeyEvent::Kind::kPut:
       return {"set", '$'};
     case KeyEvent::Kind::kIncremented:
@@ -33,14 +47,9 @@ std::pair<absl::string_view, char> NameOf(KeyEvent::Kind kind) {
       return {"persist", 'g'};
     case KeyEvent::Kind::kDeleted:
       return {"del", 'g'};
-    case KeyEvent::Kind::kFieldsSet:
-      return {"hset", 'h'};
-    case KeyEvent::Kind::kFieldsDeleted:
-      return {"hdel", 'h'};
-    case KeyEvent::Kind::kMembersAdded:
-      return {"sadd", 's'};
-    case KeyEvent::Kind::kMembersDeleted:
-      return {"srem", 's'};
+    case KeyEvent::Kind::kElementsAdded:
+    case KeyEvent::Kind::kElementsRemoved:
+      return NameOfElements(event);
     case KeyEvent::Kind::kExpired:
       break;
   }
@@ -119,7 +128,7 @@ std::optional<Notifications::ClientId> Notifications::CostliestClient() const {
 }
 
 size_t Notifications::Publish(const KeyEvent& event, Deliver deliver) const {
-  const auto [name, letter] = NameOf(event.kind);
+  const auto [name, letter] = NameOf(event);
   const std::optional<DatabaseKey> key = ParseStoredKey(event.key);
   if (!key || !Has(letter)) return 0;
   size_t work = 0;

@@ -34,6 +34,16 @@ void Reply::Bulk(absl::string_view bytes) {
   absl::StrAppend(out_, bytes, "\r\n");
 }
 
+void Reply::Double(double number) {
+  constexpr int kDigits = 17;
+  std::array<char, 32> digits;
+  const char* const end =
+      std::to_chars(digits.begin(), digits.end(), number, std::chars_format::general, kDigits).ptr;
+  const absl::string_view text(digits.data(), end - digits.data());
+  if (version_ == Resp::k2) return Bulk(text);
+  absl::StrAppend(out_, ",", text, "\r\n");
+}
+
 void Reply::Verbatim(absl::string_view text) {
   if (version_ == Resp::k2) return Bulk(text);
   constexpr absl::string_view kFormat = "txt:";

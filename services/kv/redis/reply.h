@@ -27,6 +27,8 @@ class Reply {
   void Error(absl::string_view text);
   void Integer(int64_t number) { Header(':', number); }
   void Bulk(absl::string_view bytes);
+  // With 17 significant digits, as in Redis 7.0. A bulk string in RESP2. REQUIRES: it is no NaN.
+  void Double(double number);
   // Text for people, which redis-cli shows without quotes.
   void Verbatim(absl::string_view text);
   void Null() { out_->append(version_ == Resp::k3 ? "_\r\n" : "$-1\r\n"); }
@@ -39,6 +41,7 @@ class Reply {
   void Push(size_t size) { Header(version_ == Resp::k3 ? '>' : '*', static_cast<int64_t>(size)); }
   void Map(size_t pairs);
 
+  Resp version() const { return version_; }
   void set_version(Resp version) { version_ = version; }
   size_t bytes() const { return out_->size() - start_; }
   size_t bytes_max() const { return bytes_max_; }

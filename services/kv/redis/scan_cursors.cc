@@ -15,10 +15,6 @@ uint64_t CursorHash(int database, absl::string_view key) {
 
 }  // namespace
 
-uint64_t FieldPosition(absl::string_view name) {
-  return XXH3_64bits(name.data(), name.size()) >> 12;
-}
-
 bool CursorSearch::Accept(absl::string_view key) {
   if (CursorHash(database_, key) == cursor_ / ScanCursors::kTags) key_ = std::string(key);
   return !key_.empty();

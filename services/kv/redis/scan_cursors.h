@@ -1,4 +1,4 @@
-// The integers by which SCAN, HSCAN and SSCAN continue. They mean the same at every node and after a restart.
+// The integers by which SCAN continues. They mean the same at every node and after a restart.
 // They are below 2^53, so that JavaScript can represent them.
 //
 // SCAN goes through the keys in order, and a key does not fit into an integer. So the cursor has 45 bits of a
@@ -28,9 +28,6 @@
 #include "services/storage/storage.h"
 
 namespace lamppost::kv::redis {
-
-// HSCAN and SSCAN go through the fields in the order of this hash, and their cursor is a lower bound for it.
-uint64_t FieldPosition(absl::string_view name);
 
 // The search for the key of one cursor. Not thread-safe.
 class CursorSearch {

@@ -21,7 +21,7 @@ void PutArgument(const Call& call, const std::string& key, size_t index, uint64_
 }
 
 void ReplyValue(const Call& call, const Item* item) {
-  if (item == nullptr || HasFields(item->value.kind)) return call.reply.Null();
+  if (item == nullptr || IsCollection(item->value.kind)) return call.reply.Null();
   call.reply.Bulk(item->value.bytes);
 }
 
