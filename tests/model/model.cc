@@ -1,29 +1,17 @@
 #include "tests/model/model.h"
 
 #include <algorithm>
-#include <iterator>
-#include <map>
+#include <tuple>
 
 #include "absl/algorithm/container.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 
 namespace lamppost::model {
 namespace {
 
-bool HasLowerNumber(const Edit* a, const Edit* b) {
-  return a->number < b->number;
-}
-
-bool IsAmong(const std::vector<const Edit*>& edits, const Edit* edit) {
-  return std::binary_search(edits.begin(), edits.end(), edit, HasLowerNumber);
-}
-
-// Returns 0 unless the value is an integer.
-int64_t NumberOf(const std::optional<kv::Value>& value) {
-  int64_t number = 0;
-  return value && !kv::HasFields(value->kind) && absl::SimpleAtoi(value->bytes, &number) ? number : 0;
-}
+using Kind = kv::Value::Kind;
 
 bool IsInteger(absl::string_view text) {
   int64_t number = 0;
@@ -32,7 +20,7 @@ bool IsInteger(absl::string_view text) {
 
 // The fields point into the reading.
 std::vector<kv::Field> FieldsIn(const Reading& reading) {
-  if (!reading.value || !kv::HasFields(reading.value->kind)) return {};
+  if (!reading.value || !kv::IsCollection(reading.value->kind)) return {};
   return kv::FieldsOf(reading.value->bytes);
 }
 
@@ -40,98 +28,60 @@ bool AmendsContent(const Command& command) {
   return command.verb == Verb::kIncrement || command.verb == Verb::kChangeFields;
 }
 
-// Whether an amendment replaces the expiry in force.
-bool ChangesExpiry(const Command& command, uint64_t expires_unix_ms) {
-  if (command.if_no_expiry && expires_unix_ms != 0) return false;
+bool AsksForExpiry(const Command& command) {
   return command.verb == Verb::kExpire || command.ttl_ms || command.expires_unix_ms != 0;
 }
 
-bool OnlyRenews(const Edit& put, const Event& event, const KeyState& before) {
-  const Reading visible = before.Content().At(event.unix_ms);
-  if (event.finds_no_value || visible.value != put.value) return false;
-  if (absl::c_any_of(before.edits(), [&](const Edit* edit) { return before.Shows(edit); })) return false;
-  return put.expires_unix_ms == 0 || visible.IsExpired(put.expires_unix_ms);
+// Whether an amendment replaces the expiry in force.
+bool ChangesExpiry(const Command& command, uint64_t expires_unix_ms) {
+  return AsksForExpiry(command) && !(command.if_no_expiry && expires_unix_ms != 0);
 }
 
-// Decides whether a command is a base or an amendment, and whether it sets the expiry.
-Edit* AddEdit(const Command& command, const Event& event, const KeyState& before, EditLog* log) {
-  Edit& edit = log->emplace_back();
-  edit.verb = command.verb;
-  edit.timestamp = event.timestamp;
-  edit.number = log->size();
+bool Has(const Edits& edits, const Edit* edit) {
+  return absl::c_linear_search(edits, edit);
+}
+
+void AddOnce(const Edit* edit, Edits* edits) {
+  if (!Has(*edits, edit)) edits->push_back(edit);
+}
+
+Timestamp LatestOf(const Edits& edits) {
+  Timestamp latest;
+  for (const Edit* edit : edits) latest = std::max(latest, edit->timestamp);
+  return latest;
+}
+
+// start: null, or an integer.
+kv::Value SumOf(const kv::Value* start, const Edits& increments) {
+  int64_t sum = 0;
+  if (start != nullptr && !absl::SimpleAtoi(start->bytes, &sum)) return *start;
+  for (const Edit* increment : increments) sum += increment->delta;
+  return {Kind::kText, absl::StrCat(sum)};
+}
+
+// Continues the run of the increment's origin, if there is one.
+void AddIncrement(Edit* increment, Edits* increments) {
+  increment->run = increment->timestamp;
+  for (const Edit* earlier : *increments) {
+    if (earlier->timestamp.origin == increment->timestamp.origin) increment->run = earlier->run;
+  }
+  increments->push_back(increment);
+}
+
+// Decides whether a command is a base or an amendment.
+Edit EditOf(const Command& command, const Event& event, const Header& before) {
+  Edit edit = {.verb = command.verb, .timestamp = event.timestamp, .delta = command.delta};
   edit.expires_unix_ms = command.ttl_ms ? event.unix_ms + *command.ttl_ms : command.expires_unix_ms;
-  switch (command.verb) {
-    case Verb::kPut:
-      edit.value = command.value;
-      edit.sets_expiry = true;
-      if (command.may_renew && OnlyRenews(edit, event, before)) edit.verb = Verb::kExpire;
-      if (!kv::HasFields(command.value.kind)) break;
-      edit.is_set = command.value.kind == kv::Value::Kind::kSet;
-      for (const kv::Field& field : kv::FieldsOf(command.value.bytes))
-        edit.fields.push_back({std::string(field.name), field.ToValue()});
-      break;
-    case Verb::kDelete:
-      break;
-    case Verb::kExpire:
-      edit.sets_expiry = !Reading{{}, edit.expires_unix_ms}.IsExpired(event.unix_ms);
-      if (!edit.sets_expiry) edit.verb = Verb::kDelete;
-      break;
-    case Verb::kIncrement:
-      edit.delta = command.delta;
-      break;
-    case Verb::kChangeFields:
-      edit.is_set = command.map.kind == kv::Value::Kind::kSet;
-      for (const kv::FieldChange& field : command.map.fields)
-        edit.fields.push_back({field.name, field.value, field.delta});
-      break;
-  }
-  if (AmendsContent(command)) edit.sets_expiry = ChangesExpiry(command, before.ExpiresUnixMs());
-  return &edit;
-}
-
-void MarkEnded(const KeyState& state) {
-  for (const Edit* edit : state.edits()) edit->has_ended = true;
-}
-
-// Marks the edits that a base has replaced, or the increments and fields that an amendment has removed.
-void MarkReplaced(const KeyState& before, const Edit& edit, const KeyState& after) {
-  if (edit.IsBase()) MarkEnded(before);
-  if (edit.verb != Verb::kChangeFields) return;
-  for (const Edit* earlier : before.edits()) earlier->has_ended |= earlier->verb == Verb::kIncrement;
-  for (const FieldEdit* field : before.fields())
-    field->has_ended |= !absl::c_linear_search(after.fields(), field);
-}
-
-// Marks the edits of `side` that a merge within their generation hides, if they have expired or lose to an
-// equal value.
-void MarkHarmlessLosses(const KeyState& side, const KeyState& joined, uint64_t unix_ms) {
-  if (!joined.HasChangedFields()) return;
-  const bool is_harmless = WhyHarmless(side.Content(), joined.Content(), unix_ms) != nullptr;
-  for (const Edit* edit : side.edits())
-    edit->has_ended |= is_harmless && side.Shows(edit) && !joined.Shows(edit);
-  for (const FieldEdit* field : side.fields()) {
-    if (!side.Shows(field) || joined.Shows(field)) continue;
-    const Reading loser = {side.ValueOf(field->field), joined.ExpiresUnixMs()};
-    field->has_ended |= field->edit->is_set
-                            ? is_harmless
-                            : WhyHarmless(loser, {joined.ValueOf(field->field)}, unix_ms) != nullptr;
-  }
-}
-
-// For a state that loses to an absent value, which leaves its fields deleted.
-void MarkDeletionsEnded(const KeyState& lower) {
-  if (!lower.Value() && lower.HasChangedFields()) MarkEnded(lower);
-  for (const Edit* edit : lower.edits()) {
-    for (const FieldEdit& field : edit->fields) field.has_ended |= field.IsDeletion();
-  }
-}
-
-bool MayExpireTogether(const std::vector<KeyState::Ptr>& some, const std::vector<KeyState::Ptr>& others,
-                       uint64_t unix_ms) {
-  return absl::c_any_of(some, [&](const KeyState::Ptr& one) {
-    return absl::c_any_of(
-        others, [&](const KeyState::Ptr& other) { return KeyState::Join(one, other)->IsExpired(unix_ms); });
-  });
+  const bool puts_collection = command.verb == Verb::kPut && kv::IsCollection(command.value.kind);
+  const bool has_passed = Reading{{}, edit.expires_unix_ms}.IsExpired(event.unix_ms);
+  if (has_passed && (puts_collection || command.verb == Verb::kExpire)) edit.verb = Verb::kDelete;
+  if (edit.verb != Verb::kPut) return edit;
+  edit.value = puts_collection ? kv::Value{command.value.kind, ""} : command.value;
+  const Reading visible = before.Content().At(event.unix_ms);
+  const bool is_same = !puts_collection && visible.value == edit.value && before.increments().empty();
+  const bool is_no_earlier = edit.expires_unix_ms == 0 || visible.IsExpired(edit.expires_unix_ms);
+  if (command.may_renew && is_same && is_no_earlier) edit.verb = Verb::kExpire;
+  return edit;
 }
 
 }  // namespace
@@ -144,7 +94,7 @@ bool MeetsConditions(const Command& command, const Reading& visible, const Times
 const char* TypeErrorOf(const Command& command, const Reading& visible) {
   if (!visible.value || !AmendsContent(command)) return nullptr;
   if (command.verb == Verb::kIncrement) {
-    if (kv::HasFields(visible.value->kind)) return "WRONG_TYPE";
+    if (kv::IsCollection(visible.value->kind)) return "WRONG_TYPE";
     return IsInteger(visible.value->bytes) ? nullptr : "VALUE_NOT_INTEGER";
   }
   if (visible.value->kind != command.map.kind) return "WRONG_TYPE";
@@ -165,287 +115,324 @@ bool HasEffect(const Command& command, const Reading& visible) {
   });
 }
 
-KeyState::Ptr KeyState::Initial() {
-  return std::make_shared<KeyState>();
-}
-
-KeyState::Ptr KeyState::After(const Command& command, const Event& event, EditLog* log) const {
-  if (AmendsContent(command) && value_ && (event.finds_no_value || IsExpired(event.unix_ms))) {
-    MarkEnded(*this);
-    return NextGeneration().After(command, event, log);
+Header Header::After(const Command& command, const Event& event, EditLog* log) const {
+  Edit* const edit = &log->emplace_back(EditOf(command, event, *this));
+  Header after;
+  after.known_ = known_;
+  if (!edit->IsBase()) {
+    after = *this;
+    after.Amend(command, event, edit);
+    return after.Stored(event);
   }
-  Edit* const edit = AddEdit(command, event, *this, log);
-  Ptr after = With(edit);
-  MarkReplaced(*this, *edit, *after);
+  after.base_ = edit;
+  if (edit->value) {
+    after.base_has_value_ = !kv::IsCollection(edit->value->kind);
+    after.kind_ = after.base_has_value_ ? Kind::kText : edit->value->kind;
+    after.created_ = edit->timestamp;
+    if (!after.base_has_value_) after.additions_ = {edit};
+    if (edit->expires_unix_ms != 0) after.expiries_ = {edit};
+  }
+  after = after.Stored(event);
+  after.is_plain_ = !after.CollectionKind();
   return after;
 }
 
-// Also completes the edit.
-KeyState::Ptr KeyState::With(Edit* edit) const {
-  auto after = std::make_shared<KeyState>();
-  if (edit->IsBase()) {
-    after->base_ = edit;
-  } else {
-    *after = *this;
-    after->is_removed_ = false;
-    if (!value_) after->expiries_.clear();  // Those of an emptied map.
+// Refilling an emptied collection ends no concurrent element. Every other creation ends all known writes.
+void Header::Amend(const Command& command, const Event& event, Edit* edit) {
+  known_.RaiseAll(event.known);
+  const bool has_expired = IsExpired(event.unix_ms);
+  if (AmendsContent(command) && (!kind_ || has_expired || event.was_empty)) {
+    const bool is_refill = !has_expired && command.verb == Verb::kChangeFields && kind_ == command.map.kind;
+    EndValue(/*ends_elements=*/kind_ && !is_refill);
+    closed_counter_ = std::max(closed_counter_, event.stable_counter);
+    created_ = edit->timestamp;
   }
-  if (edit->verb == Verb::kIncrement) edit->first_increment = FirstIncrementOf(edit);
-  if (!edit->fields.empty()) after->ChangeFields(edit);
-  after->edits_.push_back(edit);
-  if (edit->sets_expiry) after->expiries_ = {edit};
-  after->value_ = after->ComputeValue();
+  const uint64_t expires_unix_ms = Content().expires_unix_ms;
+  const bool drops_expiry = event.is_empty && expires_unix_ms != 0 && !AsksForExpiry(command);
+  if (edit->IsRenewal() || drops_expiry || ChangesExpiry(command, expires_unix_ms)) expiries_ = {edit};
+  if (edit->IsRenewal()) renewals_ = {edit};
+  if (edit->verb == Verb::kIncrement) {
+    kind_ = Kind::kText;
+    AddIncrement(edit, &increments_);
+  } else if (edit->verb == Verb::kChangeFields) {
+    kind_ = command.map.kind;
+    const auto is_deletion = [](const kv::FieldChange& field) { return field.IsDeletion(); };
+    if (additions_.empty() || !absl::c_all_of(command.map.fields, is_deletion)) additions_ = {edit};
+  }
+}
+
+void Header::EndValue(bool ends_elements) {
+  if (ends_elements) closed_.RaiseAll(known_);
+  kind_.reset();
+  base_has_value_ = false;
+  created_ = {};
+  expiries_ = renewals_ = increments_ = additions_ = {};
+}
+
+Header Header::Removed(const Event& event) const {
+  Header removed = *this;
+  removed.known_.RaiseAll(event.known);
+  removed.EndValue(/*ends_elements=*/!IsString());
+  removed.closed_counter_ = std::max(closed_counter_, event.stable_counter);
+  if (IsString()) removed.created_ = created_;
+  return removed.Stored(event);
+}
+
+Header Header::Stored(const Event& event) const {
+  Header stored = *this;
+  stored.version_ = event.timestamp;
+  stored.known_.RaiseAll(event.known);
+  stored.known_.Raise(event.timestamp.origin, event.timestamp.counter);
+  stored.is_plain_ = false;
+  return stored;
+}
+
+bool Header::Replaces(const Header& other) const {
+  return other.version_.counter != 0 ? Knew(other.version_) : other.known_.IsCoveredBy(known_);
+}
+
+// Whether it has set an expiry that has not passed, and that the other version did not know.
+bool Header::Extends(const Header& other, uint64_t unix_ms) const {
+  return absl::c_any_of(expiries_, [&](const Edit* change) {
+    return !other.Knew(change->timestamp) && !Reading{{}, change->expires_unix_ms}.IsExpired(unix_ms);
+  });
+}
+
+bool Header::Continues(const Header& other) const {
+  return created_ == other.created_ || (Knew(other.created_) && IsLive(other.created_));
+}
+
+bool Header::ExpiresAlone(const Header& other, uint64_t unix_ms) const {
+  if (!IsExpired(unix_ms) || !other.kind_ || other.IsExpired(unix_ms)) return false;
+  return !other.Extends(*this, unix_ms) || !(Continues(other) || other.Continues(*this));
+}
+
+Header Header::Join(const Header& a, const Header& b, uint64_t unix_ms) {
+  if (a.Replaces(b)) return a;
+  if (b.Replaces(a)) return b;
+  if (b.BaseTimestamp() < a.BaseTimestamp()) return Join(b, a, unix_ms);
+  if (a.is_plain_ && b.is_plain_) return b;
+  Header joined;
+  joined.known_ = a.known_;
+  joined.known_.RaiseAll(b.known_);
+  // A node whose wall clock was set back can extend a string after its removal.
+  for (const auto& [removed, other] : {std::tie(a, b), std::tie(b, a)}) {
+    const bool is_too_early = !removed.kind_ && other.IsString() && removed.created_ == other.created_;
+    if (is_too_early && other.Extends(removed, unix_ms)) return other.Stored({{}, unix_ms, joined.known_});
+  }
+  Header lower = a;
+  Header higher = b;
+  if (a.ExpiresAlone(b, unix_ms)) lower.EndValue(/*ends_elements=*/!a.IsString());
+  if (b.ExpiresAlone(a, unix_ms)) higher.EndValue(/*ends_elements=*/!b.IsString());
+  joined.base_ = b.base_;
+  joined.closed_ = lower.closed_;
+  joined.closed_.RaiseAll(higher.closed_);
+  joined.closed_counter_ = std::max(a.closed_counter_, b.closed_counter_);
+  joined.JoinStrings(&lower, higher);
+  joined.ChooseKind(lower, higher);
+  if (!joined.kind_) return joined;
+  joined.AddRegisters(lower, higher);
+  joined.AddRegisters(higher, lower);
+  if (joined.created_.counter == 0) joined.created_ = joined.LatestWrite();
+  return joined;
+}
+
+// | a run of increments                       | counts                                    |
+// | on a lower base than a Put with its value | no                                        |
+// | began before the higher base              | no                                        |
+// | began with an increment that both knew    | if both still have the run                |
+// | otherwise                                 | yes                                       |
+void Header::JoinStrings(Header* lower, const Header& higher) {
+  const bool has_same_base = lower->base_ == higher.base_;
+  base_has_value_ = higher.base_has_value_ && (!has_same_base || lower->base_has_value_);
+  if (!has_same_base) lower->renewals_.clear();
+  if (!has_same_base && base_has_value_ && lower->IsString()) lower->EndValue(/*ends_elements=*/false);
+  for (const auto& [side, other] :
+       {std::tie(std::as_const(*lower), higher), std::tie(higher, std::as_const(*lower))}) {
+    for (const Edit* increment : side.increments_) {
+      const auto is_of_run = [&](const Edit* edit) { return edit->run == increment->run; };
+      const bool has_ended = other.Knew(increment->run) && absl::c_none_of(other.increments_, is_of_run);
+      if (!has_ended && BaseTimestamp() < increment->run) AddOnce(increment, &increments_);
+    }
+    if (!increments_.empty() || (base_has_value_ && side.IsString())) kind_ = Kind::kText;
+  }
+}
+
+bool Header::HasLiveAddition(const Header& joined) const {
+  return absl::c_any_of(additions_, [&](const Edit* edit) { return joined.IsLive(edit->timestamp); });
+}
+
+// The type with the latest write wins, and the writes of the other types end.
+void Header::ChooseKind(const Header& a, const Header& b) {
+  Timestamp latest = kind_ ? LatestWrite() : Timestamp();
+  for (const Header* side : {&a, &b}) {
+    if (!side->HasLiveAddition(*this) || LatestOf(side->additions_) <= latest) continue;
+    latest = LatestOf(side->additions_);
+    kind_ = side->kind_;
+  }
+  for (const Header* side : {&a, &b}) {
+    if (side->HasLiveAddition(*this) && side->kind_ != kind_) closed_.RaiseAll(side->known_);
+  }
+  if (IsString()) return;
+  increments_.clear();
+  if (!a.HasLiveAddition(*this) && !b.HasLiveAddition(*this)) kind_.reset();
+}
+
+// A change of the expiry stays unless the other version has replaced it, or it precedes the base.
+void Header::AddRegisters(const Header& side, const Header& other) {
+  if (side.kind_ != kind_) return;
+  for (const Edit* change : side.expiries_) {
+    const bool is_replaced = other.Knew(change->timestamp) && !Has(other.expiries_, change);
+    if (!is_replaced && BaseTimestamp() <= change->timestamp) AddOnce(change, &expiries_);
+  }
+  for (const Edit* renewal : side.renewals_) {
+    if (base_has_value_) AddOnce(renewal, &renewals_);
+  }
+  if (!IsString() && !side.HasLiveAddition(*this)) return;
+  for (const Edit* addition : side.additions_) {
+    if (IsLive(addition->timestamp)) AddOnce(addition, &additions_);
+  }
+  if (IsLive(side.created_) && (created_.counter == 0 || side.created_ < created_)) created_ = side.created_;
+}
+
+bool Header::IsLive(const Timestamp& write) const {
+  return BaseTimestamp() <= write && write.counter > closed_counter_ && !closed_.Covers(write);
+}
+
+bool Header::Shows(const Edit* edit) const {
+  if (edit->verb == Verb::kIncrement) return Has(increments_, edit);
+  return IsString() && base_has_value_ && (edit == base_ || Has(renewals_, edit));
+}
+
+std::optional<Kind> Header::CollectionKind() const {
+  return IsString() ? std::nullopt : kind_;
+}
+
+// Of the changes of the expiry, the longest counts.
+Reading Header::Content() const {
+  if (!kind_) return {};
+  Reading content = {kv::Value{*kind_, ""}};
+  if (IsString()) {
+    const kv::Value* const start = base_has_value_ ? &*base_->value : nullptr;
+    content.value = increments_.empty() && start != nullptr ? *start : SumOf(start, increments_);
+  }
+  for (const Edit* change : expiries_) {
+    if (change->expires_unix_ms == 0) return {content.value};
+    content.expires_unix_ms = std::max(content.expires_unix_ms, change->expires_unix_ms);
+  }
+  return content;
+}
+
+Timestamp Header::LatestWrite() const {
+  return std::max({BaseTimestamp(), LatestOf(increments_), LatestOf(additions_)});
+}
+
+Timestamp Header::LastContentWrite() const {
+  return std::max(LatestWrite(), LatestOf(renewals_));
+}
+
+Element Element::After(const kv::FieldChange& change, const Timestamp& event, const Header& header,
+                       EditLog* log) const {
+  Edit* const edit = &log->emplace_back(Edit{change.value ? Verb::kPut : Verb::kDelete, event, change.value});
+  Element after;
+  after.put_ = change.delta ? put_ : edit;
+  if (!change.delta) return after;
+  edit->verb = Verb::kIncrement;
+  edit->delta = *change.delta;
+  for (const Edit* increment : increments_) {
+    if (header.IsLive(increment->run)) after.increments_.push_back(increment);
+  }
+  AddIncrement(edit, &after.increments_);
   return after;
 }
 
-const Edit* KeyState::FirstIncrementOf(const Edit* increment) const {
-  for (const Edit* edit : edits_) {
-    if (Counts(edit) && edit->timestamp.origin == increment->timestamp.origin) return edit->first_increment;
-  }
-  return increment;
-}
-
-// Also removes the counter and the members that the fields hide.
-void KeyState::ChangeFields(Edit* edit) {
-  for (const Edit* earlier : edits_) {
-    if (earlier->verb == Verb::kIncrement) removed_sums_.insert(earlier->first_increment);
-  }
-  if (!edit->is_set) std::erase_if(fields_, [](const FieldEdit* field) { return field->edit->is_set; });
-  for (FieldEdit& field : edit->fields) {
-    field.edit = edit;
-    ChangeField(&field);
-  }
-}
-
-// An increment leaves the edits that its node shows, but takes over the sum of its origin.
-void KeyState::ChangeField(FieldEdit* edit) {
-  if (edit->delta) {
-    edit->sum = *edit->delta;
-    edit->counts_from = HighestValue(edit->field);
-  }
-  FieldEdits left;
-  for (const FieldEdit* old : fields_) {
-    const bool is_added_to = old->field == edit->field && edit->delta && Shows(old);
-    if (is_added_to && old->delta && old->edit->timestamp.origin == edit->edit->timestamp.origin) {
-      edit->sum += old->sum;
-    } else if (is_added_to || old->field != edit->field) {
-      left.push_back(old);
+Element Element::Join(const Element& a, const Element& b) {
+  Element joined;
+  const bool is_b_higher = a.put_ == nullptr || (b.put_ != nullptr && a.put_->timestamp < b.put_->timestamp);
+  joined.put_ = is_b_higher ? b.put_ : a.put_;
+  for (const Element* side : {&a, &b}) {
+    for (const Edit* increment : side->increments_) {
+      if (joined.put_ == nullptr || joined.put_->timestamp < increment->run)
+        AddOnce(increment, &joined.increments_);
     }
   }
-  if (!edit->IsDeletion()) left.push_back(edit);
-  fields_ = std::move(left);
-}
-
-KeyState KeyState::NextGeneration() const {
-  KeyState next;
-  next.base_ = base_;
-  next.generation_ = generation_ + 1;
-  return next;
-}
-
-KeyState::Ptr KeyState::Removed() const {
-  MarkEnded(*this);
-  auto removed = std::make_shared<KeyState>(*this);
-  removed->is_removed_ = true;
-  return removed;
-}
-
-// The tombstone of an expired map cannot give its fields to a concurrent write that lacks some of their
-// changes. Only an old disk or a new member makes such a write.
-bool KeyState::DeletesFieldsOf(const KeyState& other) const {
-  const auto is_concurrent = [&](const Edit* edit) { return !Contains(edit); };
-  const auto is_lacking = [&](const Edit* edit) { return !edit->fields.empty() && !other.Contains(edit); };
-  return is_removed_ && !other.is_removed_ && absl::c_any_of(edits_, is_lacking) &&
-         absl::c_any_of(other.edits_, is_concurrent);
-}
-
-KeyState::FieldEdits KeyState::FieldsLeftBy(const KeyState& other) const {
-  FieldEdits left;
-  if (fields_.empty() || DeletesFieldsOf(other)) return left;
-  const bool other_has_none = other.DeletesFieldsOf(*this);
-  for (const FieldEdit* field : fields_) {
-    if (!other.Contains(field->edit) || (!other_has_none && absl::c_linear_search(other.fields_, field)))
-      left.push_back(field);
-  }
-  return left;
-}
-
-KeyState::Ptr KeyState::Join(const Ptr& a, const Ptr& b) {
-  if (a == b || b->IsBelow(*a)) return a;
-  if (a->IsBelow(*b)) return b;
-  auto joined = std::make_shared<KeyState>();
-  joined->base_ = a->base_;
-  joined->generation_ = a->generation_;
-  std::set_union(a->edits_.begin(), a->edits_.end(), b->edits_.begin(), b->edits_.end(),
-                 std::back_inserter(joined->edits_), HasLowerNumber);
-  joined->fields_ = a->FieldsLeftBy(*b);
-  for (const FieldEdit* field : b->FieldsLeftBy(*a)) {
-    if (!a->Contains(field->edit)) joined->fields_.push_back(field);
-  }
-  for (const Ptr& side : {a, b}) {
-    if (joined->edits_.size() == side->edits_.size() && joined->fields_.size() == side->fields_.size())
-      return side;
-  }
-  joined->removed_sums_ = a->removed_sums_;
-  joined->removed_sums_.insert(b->removed_sums_.begin(), b->removed_sums_.end());
-  for (const Edit* change : a->expiries_) {
-    if (!b->Contains(change) || IsAmong(b->expiries_, change)) joined->expiries_.push_back(change);
-  }
-  for (const Edit* change : b->expiries_) {
-    if (!a->Contains(change)) joined->expiries_.push_back(change);
-  }
-  std::sort(joined->expiries_.begin(), joined->expiries_.end(), HasLowerNumber);
-  joined->value_ = joined->ComputeValue();
   return joined;
 }
 
-KeyState::Ptr KeyState::Receive(const Ptr& held, const Ptr& received, uint64_t unix_ms) {
-  Ptr joined = Join(held, received);
-  const KeyState& lower = held->IsBelow(*received) ? *held : *received;
-  // A Delete loses nothing to a value that has expired.
-  const KeyState& decisive = lower.Value() ? lower : *joined;
-  if (lower.IsBelow(*joined)) {
-    if (decisive.IsExpired(unix_ms)) MarkEnded(lower);
-    const bool leaves_deleted = !joined->Value() || joined->IsExpired(unix_ms);
-    if (leaves_deleted) MarkDeletionsEnded(lower);
-    for (const Edit* edit : lower.edits()) edit->has_ended |= edit->IsRenewal() && leaves_deleted;
-  } else {
-    MarkHarmlessLosses(*held, *joined, unix_ms);
-    MarkHarmlessLosses(*received, *joined, unix_ms);
+const kv::Value* Element::LiveValue(const Header& header) const {
+  return put_ != nullptr && put_->value && header.IsLive(put_->timestamp) ? &*put_->value : nullptr;
+}
+
+// A value that is no number hides the increments.
+bool Element::Shows(const Edit* edit, const Header& header) const {
+  const kv::Value* const value = LiveValue(header);
+  if (edit == put_) return value != nullptr;
+  return Has(increments_, edit) && header.IsLive(edit->run) && (value == nullptr || IsInteger(value->bytes));
+}
+
+std::optional<kv::Value> Element::ValueUnder(const Header& header) const {
+  Edits shown;
+  for (const Edit* increment : increments_) {
+    if (Shows(increment, header)) shown.push_back(increment);
   }
+  const kv::Value* const value = LiveValue(header);
+  if (!shown.empty()) return SumOf(value, shown);
+  return value == nullptr ? std::nullopt : std::make_optional(*value);
+}
+
+Reading ContentOf(const Header& header, const Elements& elements) {
+  Reading content = header.Content();
+  const std::optional<Kind> kind = header.CollectionKind();
+  if (!kind) return content;
+  for (const auto& [place, element] : elements) {
+    const std::optional<kv::Value> value = place.first == kind ? element.ValueUnder(header) : std::nullopt;
+    if (value) kv::AppendField({place.second, value->bytes, value->kind}, &content.value->bytes);
+  }
+  return content.value->bytes.empty() && kind != Kind::kStream ? Reading() : content;
+}
+
+kv::MapChange FieldChangesOf(const Command& command) {
+  if (command.verb != Verb::kPut) return command.map;
+  kv::MapChange change = {command.value.kind, {}};
+  for (const kv::Field& field : FieldsIn({command.value}))
+    change.fields.push_back({std::string(field.name), field.ToValue()});
+  return change;
+}
+
+KeyState::Ptr KeyState::After(Command command, Event event, EditLog* log) const {
+  const Reading visible = Content().At(event.unix_ms);
+  const std::vector<kv::Field> fields = FieldsIn(visible);
+  std::vector<kv::FieldChange>& changes = command.map.fields;
+  std::erase_if(changes, [&](const kv::FieldChange& field) {
+    return field.IsDeletion() && kv::FindField(fields, field.name) == nullptr;
+  });
+  if (command.verb == Verb::kChangeFields && changes.empty()) command.verb = Verb::kExpire;
+  event.was_empty = !Value();
+  event.is_empty = command.verb == Verb::kChangeFields && command.map.kind != Kind::kStream &&
+                   changes.size() == fields.size() &&
+                   absl::c_all_of(changes, [](const kv::FieldChange& field) { return field.IsDeletion(); });
+  auto after = std::make_shared<KeyState>(*this);
+  after->header_ = header_.After(command, event, log);
+  const kv::MapChange change = FieldChangesOf(command);
+  if (after->header_.CollectionKind() != change.kind) return after;
+  for (const kv::FieldChange& field : change.fields) {
+    Element& element = after->elements_[{change.kind, field.name}];
+    element = element.After(field, event.timestamp, after->header_, log);
+  }
+  return after;
+}
+
+KeyState::Ptr KeyState::Join(const Ptr& a, const Ptr& b, uint64_t unix_ms) {
+  auto joined = std::make_shared<KeyState>(*a);
+  joined->header_ = Header::Join(a->header_, b->header_, unix_ms);
+  for (const auto& [place, element] : b->elements_)
+    joined->elements_[place] = Element::Join(joined->elements_[place], element);
   return joined;
-}
-
-bool KeyState::IsBelow(const KeyState& other) const {
-  if (base_ == other.base_) return generation_ < other.generation_;
-  return base_ == nullptr || (other.base_ != nullptr && base_->timestamp < other.base_->timestamp);
-}
-
-int64_t KeyState::SumWith(const std::vector<const Edit*>& increments) const {
-  int64_t sum = generation_ == 0 && base_ != nullptr ? NumberOf(base_->value) : 0;
-  for (const Edit* increment : increments) sum += increment->delta;
-  return sum;
-}
-
-bool KeyState::Counts(const Edit* increment) const {
-  return increment->verb == Verb::kIncrement && !removed_sums_.contains(increment->first_increment);
-}
-
-bool KeyState::IsSet() const {
-  return absl::c_all_of(fields_, [](const FieldEdit* field) { return field->edit->is_set; });
-}
-
-const FieldEdit* KeyState::HighestValue(const std::string& field) const {
-  const FieldEdit* highest = nullptr;
-  for (const FieldEdit* edit : fields_) {
-    if (edit->field != field || !edit->value || edit->edit->is_set) continue;
-    if (highest == nullptr || highest->edit->timestamp < edit->edit->timestamp) highest = edit;
-  }
-  return highest;
-}
-
-bool KeyState::Shows(const Edit* increment) const {
-  return fields_.empty() && Contains(increment) && Counts(increment);
-}
-
-// A map hides members. The highest value shows, with the increments that count from it. Without a value, all
-// increments count.
-bool KeyState::Shows(const FieldEdit* edit) const {
-  if (!absl::c_linear_search(fields_, edit)) return false;
-  if (edit->edit->is_set) return IsSet();
-  const FieldEdit* const highest = HighestValue(edit->field);
-  return highest == nullptr || highest == edit || highest == edit->counts_from;
-}
-
-std::set<std::string> KeyState::HiddenFields() const {
-  std::set<std::string> hidden;
-  for (const Edit* edit : edits_) {
-    if (Counts(edit) && !Shows(edit)) hidden.insert("");
-  }
-  for (const FieldEdit* field : fields_) {
-    if (!Shows(field)) hidden.insert(field->edit->is_set ? "" : field->field);
-  }
-  return hidden;
 }
 
 std::optional<kv::Value> KeyState::ValueOf(const std::string& field) const {
-  std::optional<kv::Value> value;
-  std::optional<int64_t> sum;
-  for (const FieldEdit* edit : fields_) {
-    if (edit->field != field || !Shows(edit)) continue;
-    if (edit->value) value = edit->value;
-    if (edit->delta) sum = sum.value_or(0) + edit->sum;
-  }
-  if (!sum) return value;
-  return kv::Value{kv::Value::Kind::kText, absl::StrCat(NumberOf(value) + *sum)};
-}
-
-std::optional<kv::Value> KeyState::ComputeValue() const {
-  if (!fields_.empty()) {
-    std::map<std::string, std::optional<kv::Value>> values;
-    for (const FieldEdit* edit : fields_) values[edit->field] = ValueOf(edit->field);
-    std::vector<kv::Field> shown;
-    for (const auto& [name, value] : values) {
-      if (value) shown.push_back({name, value->bytes, value->kind});
-    }
-    return kv::MapOf(IsSet() ? kv::Value::Kind::kSet : kv::Value::Kind::kMap, std::move(shown));
-  }
-  std::vector<const Edit*> increments;
-  for (const Edit* edit : edits_) {
-    if (Counts(edit)) increments.push_back(edit);
-  }
-  if (!increments.empty()) return kv::Value{kv::Value::Kind::kText, absl::StrCat(SumWith(increments))};
-  return generation_ == 0 && base_ != nullptr && base_->fields.empty() ? base_->value : std::nullopt;
-}
-
-// Of the changes that no other change has seen, the longest counts.
-uint64_t KeyState::ExpiresUnixMs() const {
-  if (!value_) return 0;
-  uint64_t longest = 0;
-  for (const Edit* change : expiries_) {
-    if (change->expires_unix_ms == 0) return 0;
-    longest = std::max(longest, change->expires_unix_ms);
-  }
-  return longest;
-}
-
-Timestamp KeyState::LastContentWrite() const {
-  const Edit* last = nullptr;
-  for (const Edit* edit : edits_) {
-    const bool is_content =
-        edit->IsBase() || edit->IsRenewal() || edit->verb == Verb::kChangeFields || Counts(edit);
-    if (is_content && (last == nullptr || last->timestamp < edit->timestamp)) last = edit;
-  }
-  return last == nullptr ? Timestamp() : last->timestamp;
-}
-
-bool KeyState::Contains(const Edit* edit) const {
-  return IsAmong(edits_, edit);
-}
-
-bool KeyState::HasChangedFields() const {
-  return absl::c_any_of(edits_, [](const Edit* edit) { return edit->verb == Verb::kChangeFields; });
-}
-
-bool HasLost(const Edit& edit, const KeyState& written, const KeyState& last) {
-  if ((edit.verb == Verb::kExpire && !edit.IsRenewal()) || edit.verb == Verb::kChangeFields) return false;
-  const bool is_hidden = edit.verb == Verb::kIncrement && last.Contains(&edit) && !last.Shows(&edit);
-  return is_hidden || written.IsBelow(last);
-}
-
-bool HasLost(const FieldEdit& edit, const KeyState& last) {
-  return edit.IsDeletion() ? !last.Contains(edit.edit) : !last.Shows(&edit);
-}
-
-// A change of the expiry loses only to a later generation of its base, which it would have prevented. A
-// renewal also loses to the value of another base.
-std::vector<const Edit*> EditsAtStake(const KeyState& loser, const KeyState& winner, bool loses_to_value) {
-  std::vector<const Edit*> edits = loser.edits();
-  if (winner.base() == loser.base()) return edits;
-  std::erase_if(edits, [&](const Edit* edit) {
-    return edit->verb == Verb::kExpire && !(edit->IsRenewal() && loses_to_value);
-  });
-  return edits;
+  const auto it = elements_.find({header_.CollectionKind().value_or(Kind::kText), field});
+  return it == elements_.end() ? std::nullopt : it->second.ValueUnder(header_);
 }
 
 uint64_t EntryExpiresUnixMs(const Reading& loser, const Reading& winner) {
@@ -454,50 +441,19 @@ uint64_t EntryExpiresUnixMs(const Reading& loser, const Reading& winner) {
 }
 
 const char* WhyHarmless(const Reading& loser, const Reading& winner, uint64_t unix_ms) {
-  if (loser.value == winner.value) return "the two values are equal";
+  const bool is_header = loser.value && kv::IsCollection(loser.value->kind) && loser.value->bytes.empty();
+  if (loser.value == winner.value && !is_header) return "the two values are equal";
   return loser.IsExpired(unix_ms) ? "the loser had expired" : nullptr;
-}
-
-// Within a generation, a value loses only to another type, or to an expiry that ends its fields.
-const char* WhyKeyCannotLose(const Reading& lost, const std::vector<KeyState::Ptr>& losers,
-                             const std::vector<KeyState::Ptr>& winners, uint64_t unix_ms) {
-  const KeyState& loser = *losers.front();
-  const KeyState& winner = *winners.front();
-  if (winner.IsBelow(loser)) return "the winner has a lower base or generation";
-  if (loser.IsBelow(winner)) return nullptr;
-  const bool is_map = lost.value && lost.value->kind == kv::Value::Kind::kMap;
-  if (!is_map && winner.HasChangedFields()) return nullptr;
-  if (loser.HasChangedFields() && MayExpireTogether(losers, winners, unix_ms)) return nullptr;
-  return "both values belong to one generation, and merge";
-}
-
-// A write that knew the loser would have replaced it, so the winner's version must still hold it.
-const char* WhyFieldCannotLose(const std::string& field, const Reading& loser, const Reading& winner,
-                               const std::vector<KeyState::Ptr>& states) {
-  std::set<const FieldEdit*> shown_by_losers;
-  std::set<const FieldEdit*> hidden_by_winners;
-  for (const KeyState::Ptr& state : states) {
-    const std::optional<kv::Value> value = state->ValueOf(field);
-    for (const FieldEdit* edit : state->fields()) {
-      if (edit->field != field) continue;
-      if (value == loser.value && state->Shows(edit)) shown_by_losers.insert(edit);
-      if (value == winner.value && !state->Shows(edit)) hidden_by_winners.insert(edit);
-    }
-  }
-  const auto is_hidden = [&](const FieldEdit* edit) { return hidden_by_winners.contains(edit); };
-  return absl::c_any_of(shown_by_losers, is_hidden) ? nullptr : "no node has hidden that value of the field";
 }
 
 std::string ToString(const Reading& reading) {
   if (!reading.value) return "no value";
-  return absl::StrCat("\"", kv::ToString(*reading.value), "\"",
+  kv::Value value = *reading.value;
+  const bool is_named = kv::IsCollection(value.kind) && !kv::HasFields(value.kind);
+  if (is_named) value.kind = Kind::kMap;
+  return absl::StrCat(is_named ? absl::StrCat(kv::NameOf(reading.value->kind), " ") : "", "\"",
+                      absl::CHexEscape(kv::ToString(value)), "\"",
                       reading.expires_unix_ms == 0 ? "" : absl::StrCat(" until ", reading.expires_unix_ms));
-}
-
-std::string ToString(const KeyState& state) {
-  return absl::StrCat(ToString(state.Content()), " (base ",
-                      state.base() == nullptr ? "none" : ToString(state.base()->timestamp), ", generation ",
-                      state.generation(), ")");
 }
 
 }  // namespace lamppost::model

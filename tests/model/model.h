@@ -1,5 +1,5 @@
-// The rules of docs/merging.md for one key: the effect of a command, the result of a merge, and the losses
-// that the conflict ledger keeps. tests/merging, the simulator and the long run compare the store with it.
+// The rules of docs/merging.md for one key: the effect of a command, and the result of a merge.
+// tests/merging, the simulator and the long run compare the store with it.
 //
 // The model takes only the representation of values from the store, and none of the code that merges. It
 // keeps the clients' writes themselves, so it never forgets a base and never folds a sum.
@@ -11,19 +11,21 @@
 
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <memory>
 #include <optional>
-#include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "services/clock/clock.h"
 #include "services/kv/core/value/map_value.h"
 #include "services/kv/core/value/version.h"
+#include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::model {
 
-// A value of a key or a field, with its expiry.
+// A value of a key or a field, with its expiry. A collection of any kind has the form of a map.
 struct Reading {
   std::optional<kv::Value> value = {};
   uint64_t expires_unix_ms = 0;  // 0: never.
@@ -58,151 +60,152 @@ bool MeetsConditions(const Command& command, const Reading& visible, const Times
 const char* TypeErrorOf(const Command& command, const Reading& visible);
 bool HasEffect(const Command& command, const Reading& visible);
 
-// The circumstances in which a node writes a command.
+// The circumstances in which a node writes a version.
 struct Event {
   Timestamp timestamp;
   uint64_t unix_ms = 0;
-  // The node stores no value. If the key's state has one, it has expired, even if this node's clock
-  // disagrees.
-  bool finds_no_value = false;
+  kv::VersionVector known = {};  // The writes that the node knows, besides those of the replaced version.
+  uint64_t stable_counter = 0;   // If the version ends a value, it also ends all writes up to this counter.
+  // For a Header, which does not know its elements: the collection has none before or after the write.
+  bool was_empty = false;
+  bool is_empty = false;
 };
 
-struct Edit;
-
-// The effect of a client's write on one field. With neither a value nor a delta, it is a deletion.
-struct FieldEdit {
-  std::string field;
-  std::optional<kv::Value> value = {};  // Empty for a member of a set.
-  std::optional<int64_t> delta = {};
-  const Edit* edit = nullptr;
-  int64_t sum = 0;                         // Of an increment: with the earlier ones of its origin.
-  const FieldEdit* counts_from = nullptr;  // Of an increment: the value that its node showed.
-  // A node that had it has replaced it, or has seen it lose in a way that needs no entry in the ledger.
-  mutable bool has_ended = false;
-
-  bool IsDeletion() const { return !value && !delta; }
-};
-
-// The effect of a client's write on one key.
+// The effect of a client's write on a key, or on one of its elements.
 struct Edit {
-  Verb verb = Verb::kPut;  // Can differ from the verb of the command.
+  Verb verb =
+      Verb::kPut;  // Can differ from the verb of the command. Only a key has kExpire and kChangeFields.
   Timestamp timestamp;
-  uint64_t number = 0;             // The position in the order of all edits.
-  std::optional<kv::Value> value;  // Of a Put or a renewal.
+  std::optional<kv::Value> value = {};  // Of a Put or a renewal. Of a collection, it has only the kind.
   int64_t delta = 0;
-  const Edit* first_increment = nullptr;  // Of its origin's sum.
-  std::vector<FieldEdit> fields;          // Also of a Put of a map or a set.
-  bool is_set = false;
-  bool sets_expiry = false;
+  Timestamp run = {};            // Of an increment: the first one that its origin has added to the same sum.
   uint64_t expires_unix_ms = 0;  // 0: never.
-  // A node that had the edit has replaced it, or has seen it expire or lose to an expired value.
-  mutable bool has_ended = false;
 
   bool IsRenewal() const { return verb == Verb::kExpire && value; }
   bool IsBase() const { return verb == Verb::kPut || verb == Verb::kDelete; }
 };
+using Edits = std::vector<const Edit*>;
 
 // Owns the edits of any number of keys, and must outlive their states.
 using EditLog = std::deque<Edit>;
 
-// A base, a generation, and the edits of that generation. Immutable.
-//
-// After, Removed and Receive stand for steps of a node, so they also set `has_ended` of the edits that the
-// ledger need not keep any more.
+// The version of a client's key: a string, a tombstone, or a collection without its elements. The default is
+// a key that has never been written.
+class Header {
+ public:
+  // Appends the command's edit to the log, and returns the version that it writes. Does not check the
+  // command. REQUIRES: a change of fields has no deletion of an absent field.
+  Header After(const Command& command, const Event& event, EditLog* log) const;
+  // Returns the tombstone that replaces this expired value or empty collection.
+  Header Removed(const Event& event) const;
+  // Returns the version in which a node stores this result of Join.
+  Header Stored(const Event& event) const;
+  // Merges two versions that meet at this time. Commutative, but expiries and conflicting types make the
+  // result depend on the grouping.
+  static Header Join(const Header& a, const Header& b, uint64_t unix_ms);
+
+  bool Knew(const Timestamp& write) const { return known_.Covers(write); }
+  bool Replaces(const Header& other) const;
+  // Whether no Put or Delete of the key, no expiry and no other type has ended a write of an element.
+  bool IsLive(const Timestamp& write) const;
+  // Whether a Put of a string, a renewal or an increment is part of the value.
+  bool Shows(const Edit* edit) const;
+  // Returns the value, even if it has expired. Of a collection, it has only the kind.
+  Reading Content() const;
+  std::optional<kv::Value::Kind> CollectionKind() const;
+  // Returns the highest timestamp of the base, the renewals, the increments and the additions of elements.
+  Timestamp LastContentWrite() const;
+
+  const Edit* base() const { return base_; }  // Null if the key has only been amended.
+  const Edits& increments() const { return increments_; }
+  const Timestamp& created() const { return created_; }
+
+ private:
+  bool IsString() const { return kind_ == kv::Value::Kind::kText; }
+  bool IsExpired(uint64_t unix_ms) const { return Content().IsExpired(unix_ms); }
+  Timestamp BaseTimestamp() const { return base_ == nullptr ? Timestamp() : base_->timestamp; }
+  Timestamp LatestWrite() const;
+  bool HasLiveAddition(const Header& joined) const;
+  bool Extends(const Header& other, uint64_t unix_ms) const;
+  bool Continues(const Header& other) const;
+  bool ExpiresAlone(const Header& other, uint64_t unix_ms) const;
+  void EndValue(bool ends_elements);
+  void Amend(const Command& command, const Event& event, Edit* edit);
+  // The steps of Join.
+  void JoinStrings(Header* lower, const Header& higher);
+  void ChooseKind(const Header& a, const Header& b);
+  void AddRegisters(const Header& side, const Header& other);
+
+  Timestamp version_;  // None for a result of Join.
+  kv::VersionVector known_;
+  const Edit* base_ = nullptr;
+  kv::VersionVector closed_;  // These two have the writes that have expired or lost to another type.
+  uint64_t closed_counter_ = 0;
+  std::optional<kv::Value::Kind> kind_;  // kText for every string. Unset: a tombstone.
+  bool is_plain_ = false;                // The version is a Delete, or a Put of a string.
+  bool base_has_value_ = false;          // The base is a Put of a string, which has not expired.
+  Timestamp created_;                    // The write that has created the value, or the removed string.
+  Edits expiries_;                       // These two have the edits that no later one has seen.
+  Edits renewals_;
+  Edits increments_;
+  Edits additions_;
+};
+
+// One element: its highest put or removal, and the runs of increments that began after it.
+class Element {
+ public:
+  // Appends the change's edit to the log. header: the key's version after the event.
+  Element After(const kv::FieldChange& change, const Timestamp& event, const Header& header,
+                EditLog* log) const;
+  // The result does not depend on the order or the grouping.
+  static Element Join(const Element& a, const Element& b);
+
+  // These two ignore the type of the key.
+  std::optional<kv::Value> ValueUnder(const Header& header) const;
+  bool Shows(const Edit* edit, const Header& header) const;
+
+ private:
+  const kv::Value* LiveValue(const Header& header) const;
+
+  const Edit* put_ = nullptr;
+  Edits increments_;
+};
+
+using Elements = std::map<std::pair<kv::Value::Kind, std::string>, Element>;  // By kind and name.
+// Returns the value of a key, even if it has expired. Only a stream exists without elements.
+Reading ContentOf(const Header& header, const Elements& elements);
+// Returns the changes that a Put of a collection or a change of fields makes, or none.
+kv::MapChange FieldChangesOf(const Command& command);
+
+// A header with its elements, for tests in which both travel together. Immutable.
 class KeyState {
  public:
   using Ptr = std::shared_ptr<const KeyState>;
-  using FieldEdits = std::vector<const FieldEdit*>;
 
   // Returns the state of a key that has never been written.
-  static Ptr Initial();
-  // Appends the command's edit to the log, and returns the state after it. Does not check the command.
-  Ptr After(const Command& command, const Event& event, EditLog* log) const;
-  // Returns the state of the tombstone that replaces this expired value.
-  Ptr Removed() const;
-  // Merges two states. Returns one of the arguments if it already is the result.
-  static Ptr Join(const Ptr& a, const Ptr& b);
-  // As Join, for two versions that meet at a node at this time.
-  static Ptr Receive(const Ptr& held, const Ptr& received, uint64_t unix_ms);
+  static Ptr Initial() { return std::make_shared<KeyState>(); }
+  // Appends the edit of the key to the log, and then those of its elements. Does not check the command.
+  Ptr After(Command command, Event event, EditLog* log) const;
+  // As for Header. At the time 0, no value has expired.
+  static Ptr Join(const Ptr& a, const Ptr& b, uint64_t unix_ms = 0);
 
-  // Whether the other state has a higher base, or the same base and a higher generation.
-  bool IsBelow(const KeyState& other) const;
-  // Returns the value, even if it has expired. A map without fields is no value.
-  const std::optional<kv::Value>& Value() const { return value_; }
+  Reading Content() const { return ContentOf(header_, elements_); }
+  std::optional<kv::Value> Value() const { return Content().value; }
   std::optional<kv::Value> ValueOf(const std::string& field) const;
-  // Returns the expiry in force; 0: never.
-  uint64_t ExpiresUnixMs() const;
-  bool IsExpired(uint64_t unix_ms) const { return Reading{{}, ExpiresUnixMs()}.IsExpired(unix_ms); }
-  Reading Content() const { return {value_, ExpiresUnixMs()}; }
-  // Returns the counter's value if exactly these increments of its generation count.
-  int64_t SumWith(const std::vector<const Edit*>& increments) const;
-  // Returns the highest timestamp of the base, the renewals, the increments and the changes of fields.
-  Timestamp LastContentWrite() const;
-  bool Contains(const Edit* edit) const;
-  bool HasChangedFields() const;
-  // Whether the increment or the edit of a field is part of the value.
-  bool Shows(const Edit* increment) const;
-  bool Shows(const FieldEdit* edit) const;
-  // Returns the fields with a hidden value or hidden increments, and an empty name if the value hides members
-  // or a counter.
-  std::set<std::string> HiddenFields() const;
-
-  const Edit* base() const { return base_; }  // Null if the key has only been amended.
-  uint64_t generation() const { return generation_; }
-  // In the order of their numbers. Includes the base in generation 0.
-  const std::vector<const Edit*>& edits() const { return edits_; }
-  // The values, members and increments that no later edit has replaced, whether shown or hidden.
-  const FieldEdits& fields() const { return fields_; }
+  const Header& header() const { return header_; }
 
  private:
-  KeyState NextGeneration() const;
-  Ptr With(Edit* edit) const;
-  const Edit* FirstIncrementOf(const Edit* increment) const;
-  void ChangeFields(Edit* edit);
-  void ChangeField(FieldEdit* edit);
-  // Returns the fields of this state that remain in a merge with the other one.
-  FieldEdits FieldsLeftBy(const KeyState& other) const;
-  bool DeletesFieldsOf(const KeyState& other) const;
-  bool Counts(const Edit* increment) const;
-  bool IsSet() const;
-  const FieldEdit* HighestValue(const std::string& field) const;
-  std::optional<kv::Value> ComputeValue() const;
-
-  const Edit* base_ = nullptr;
-  uint64_t generation_ = 0;
-  std::vector<const Edit*> edits_;
-  std::vector<const Edit*> expiries_;  // The changes of the expiry that no later change has seen.
-  FieldEdits fields_;
-  std::set<const Edit*> removed_sums_;  // The first increments of the sums that a change of fields has seen.
-  bool is_removed_ = false;
-  std::optional<kv::Value> value_;
+  Header header_;
+  Elements elements_;
 };
 
-// The conflict ledger. A write that has lost needs an entry, unless it has ended or its loss is harmless.
-
-// Whether the edit no longer counts in `last`. `written` is the state after the edit. Changes of fields lose
-// one by one, so the first function is false for them.
-bool HasLost(const Edit& edit, const KeyState& written, const KeyState& last);
-bool HasLost(const FieldEdit& edit, const KeyState& last);
-// Returns the edits of the loser that justify an entry if the writer of the winner did not know one of them.
-std::vector<const Edit*> EditsAtStake(const KeyState& loser, const KeyState& winner, bool loses_to_value);
-// Returns the time by which an entry must end because of its two values; 0: none.
+// Returns the time by which an entry of the ledger must end because of its two values; 0: none.
 uint64_t EntryExpiresUnixMs(const Reading& loser, const Reading& winner);
-
-// The next three return why the ledger must not have an entry for a loss, or else null.
+// Returns why the ledger must not have an entry for a loss, or else null.
 const char* WhyHarmless(const Reading& loser, const Reading& winner, uint64_t unix_ms);
-// `lost` is the entry's loser. The lists have the states that its loser and its winner may stand for.
-// REQUIRES: neither list is empty.
-const char* WhyKeyCannotLose(const Reading& lost, const std::vector<KeyState::Ptr>& losers,
-                             const std::vector<KeyState::Ptr>& winners, uint64_t unix_ms);
-// states: those of all versions of the key.
-const char* WhyFieldCannotLose(const std::string& field, const Reading& loser, const Reading& winner,
-                               const std::vector<KeyState::Ptr>& states);
 
 // For example "\"7\" until 1800000000700" or "no value".
 std::string ToString(const Reading& reading);
-// The same, followed by the base and the generation.
-std::string ToString(const KeyState& state);
 
 }  // namespace lamppost::model
 

@@ -124,7 +124,7 @@ model::Reading Predict(const model::Reading& settled, const std::vector<const St
   if (settled.value) {
     const model::Command put = {
         .verb = model::Verb::kPut, .value = *settled.value, .expires_unix_ms = settled.expires_unix_ms};
-    start = start->After(put, {}, &log);
+    start = start->After(put, {{1, {"writer", 1}}}, &log);
   }
   KeyState::Ptr merged = start;
   for (const Step* write : writes) {
