@@ -376,9 +376,11 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
     if (std::holds_alternative<QueuedWrite>(inputs->front())) ++writes;
     Apply(std::move(inputs->front()));
   }
-  for (; !deferred_.empty() && !replica_->IsCongested() && replica_->written_bytes() <= full_at_bytes;
-       deferred_.pop_front())
-    ApplyWrite(std::move(deferred_.front()));
+  while (!deferred_.empty() && !replica_->IsCongested() && replica_->written_bytes() <= full_at_bytes) {
+    QueuedWrite write = std::move(deferred_.front());
+    deferred_.pop_front();
+    ApplyWrite(std::move(write));
+  }
   ReserveCounters();
   if (options_.failover != nullptr) StepFailover();
   if (failed_) return;
@@ -486,7 +488,8 @@ void Driver::Dispatch(Output output) {
     reply_to_all();
   }
   for (const auto& reservation : std::exchange(reserving_, {})) reservation->End(absl::OkStatus());
-  if (options_.on_group) options_.on_group(PeerCounts(replica_), std::move(output.key_events));
+  if (options_.on_group)
+    options_.on_group(PeerCounts(replica_), {std::move(output.key_events), std::move(output.grown_keys)});
 }
 
 // After a failed commit, it is unknown whether the disk has the group, so the node must not continue. Every

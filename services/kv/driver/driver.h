@@ -2,7 +2,7 @@
 // messages and replies. The next group gathers during a commit, so under load more writes share an fsync. A
 // second thread reads the data for peers that catch up.
 //
-// All public members are thread-safe. Only the driver's own thread blocks on commits.
+// All public members but ProposeFirst are thread-safe. Only the driver's own thread blocks on commits.
 #ifndef LAMPPOST_SERVICES_KV_DRIVER_DRIVER_H_
 #define LAMPPOST_SERVICES_KV_DRIVER_DRIVER_H_
 
@@ -74,6 +74,12 @@ class PeerCounts {
   const Replica& replica_;
 };
 
+// The members of Output with the same names.
+struct GroupChanges {
+  std::vector<KeyEvent> key_events;
+  std::vector<std::string> grown_keys;
+};
+
 struct DriverOptions {
   // Runs beside the replica, and must outlive the driver. Null: the node has no primary.
   Failover* failover = nullptr;
@@ -95,7 +101,7 @@ struct DriverOptions {
   // Must call `send`, which sends this many answers. Lets the server combine them. May be empty.
   std::function<void(size_t replies, absl::FunctionRef<void()> send)> send_replies;
   // Called after each group, when its waiters have their results. Must not block. May be empty.
-  std::function<void(const PeerCounts&, std::vector<KeyEvent>)> on_group;
+  std::function<void(const PeerCounts&, GroupChanges)> on_group;
 };
 
 // Measurements of the driver. Thread-safe.
@@ -144,6 +150,9 @@ class Driver {
   absl::Status Offer(Proposal* proposal, uint64_t bytes, WriteWaiter* waiter);
   // As Offer, for all of these writes or none. They are queued in this order, without others in between.
   absl::Status OfferAll(absl::Span<QueuedWrite> writes);
+  // Runs the write ahead of all undoable ones that have not run yet; if possible, in the present group. Has
+  // no limit. Driver's thread only, from Proposal::transact or DriverOptions::on_group.
+  void ProposeFirst(QueuedWrite write) { deferred_.push_front(std::move(write)); }
   // Runs the task on the driver's thread, within a group. Drops it after Stop. Has no limit, so use it only
   // for the node itself and its links, which post a bounded number of tasks.
   void Post(Task task);
@@ -256,7 +265,8 @@ class Driver {
   std::unique_ptr<StateJudge> judge_;  // Set by Start.
   absl::flat_hash_map<ProposalId, AppliedWrite> waiters_;
   ProposalId next_proposal_ = 1;
-  // Undoable writes that wait for Replica::IsCongested. Bounded, because each Redis session has one batch.
+  // Undoable writes that wait for Replica::IsCongested, or behind ProposeFirst. Bounded, because each Redis
+  // session has one batch.
   std::deque<QueuedWrite> deferred_;
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.
   uint64_t next_poll_ms_ = 0;

@@ -47,8 +47,10 @@ void Batch::Start(std::function<void()> on_done) {
     Proposal proposal;
     proposal.is_undoable = true;
     proposal.transact = [this, &entry](Transaction* transaction) {
-      return entry.Transact(transaction,
-                            {hub_->options().store, hub_->cursors(), hub_->options().value_bytes_max});
+      absl::StatusOr<std::vector<Operation>> operations = entry.Transact(
+          transaction, {hub_->options().store, hub_->cursors(), hub_->options().value_bytes_max});
+      hub_->blocked_clients()->OnWrite(operations);
+      return operations;
     };
     hub_->Propose({std::move(proposal), entry.job.bytes, &entry});
   }
@@ -91,8 +93,7 @@ absl::Status Batch::RunTurn(Entry* entry) {
 absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* transaction, const Turn& turn) {
   Hub* const hub = batch_->hub_;
   const Options& options = hub->options();
-  batch_->is_outdated_ |= hub->route().generation() != batch_->generation_ ||
-                          hub->pause_watch()->HasPausedSince(batch_->pauses_, MonotonicMs());
+  batch_->is_outdated_ |= hub->IsOutdated(batch_->generation_, batch_->pauses_);
   batch_->is_paused_ |= batch_->is_outdated_ || batch_->work_bytes_ >= kBatchWorkBytesMax ||
                         hub->batch_work_bytes() >= options.RequestBytesMax();
   if (batch_->is_paused_) return std::vector<Operation>();

@@ -252,8 +252,9 @@ std::optional<uint64_t> ParseTimeout(const Call& call, size_t index) {
   return static_cast<uint64_t>(ms);
 }
 
-void BlockOn(const Call& call, KeyArguments keys, uint64_t timeout_ms) {
+void BlockOn(const Call& call, Kind kind, KeyArguments keys, uint64_t timeout_ms) {
   if (call.block == nullptr) return call.reply.NullArray();
+  call.block->kind = kind;
   call.block->timeout_ms = timeout_ms;
   for (size_t i = 0; i < keys.count; ++i) call.block->keys.push_back(call.Key(keys.first + i));
 }
@@ -264,10 +265,12 @@ std::optional<Source> FindSource(const Call& call, Kind kind, KeyArguments keys,
     if (call.IsRetry() && call.transaction.KindOf(call.Key(i)) != kind) continue;
     Collection* const collection = Open(call, i, kind);
     if (collection == nullptr) return std::nullopt;
-    if (collection->size() > 0) return Source{i, collection};
+    const bool may_yield = timeout_ms && call.block != nullptr;
+    if (collection->size() > 0 && !(may_yield && call.block->must_yield(call.Key(i), kind)))
+      return Source{i, collection};
   }
   if (timeout_ms) {
-    BlockOn(call, keys, *timeout_ms);
+    BlockOn(call, kind, keys, *timeout_ms);
   } else {
     call.reply.NullArray();
   }

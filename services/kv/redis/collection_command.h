@@ -69,7 +69,7 @@ struct KeyArguments {
 // Ends a command with Command::kBlocks that has found nothing. It runs again with Block::is_retry when one of
 // the keys may have new elements. It must not have replied or written, but it may have changed its arguments
 // for the next run. Within MULTI, and after the timeout, the reply is a null array.
-void BlockOn(const Call& call, KeyArguments keys, uint64_t timeout_ms);
+void BlockOn(const Call& call, Value::Kind kind, KeyArguments keys, uint64_t timeout_ms);
 
 // The first of several collections that has an element.
 struct Source {

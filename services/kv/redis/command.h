@@ -7,6 +7,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
@@ -54,9 +55,12 @@ struct Turn {
 
 // What a blocked command waits for; see BlockOn.
 struct Block {
-  std::vector<std::string> keys;  // Stored keys. Empty: the command has not blocked.
-  uint64_t timeout_ms = 0;        // 0: never.
-  bool is_retry = false;          // The command has blocked before.
+  std::vector<std::string> keys = {};  // Stored keys. Empty: the command has not blocked.
+  Value::Kind kind = Value::Kind::kList;
+  uint64_t timeout_ms = 0;  // 0: never.
+  bool is_retry = false;    // The command has blocked before.
+  // Whether the elements of a key are for clients that have blocked earlier. Set for commands that write.
+  std::function<bool(const std::string& key, Value::Kind kind)> must_yield = {};
 };
 
 // One execution of a command, which appends one value to the reply.
@@ -90,9 +94,10 @@ struct Command {
     kReads = 1,
     kWrites = 2,
     kAdministers = 4,
-    kScans = 8,     // Can take long.
-    kAnyUser = 16,  // Needs no authentication.
-    kBlocks = 32,   // May call BlockOn.
+    kScans = 8,            // Can take long.
+    kAnyUser = 16,         // Needs no authentication.
+    kBlocks = 32,          // May call BlockOn.
+    kReadsOneRecord = 64,  // Usually, if it has one argument. Such a read needs no snapshot.
   };
   // The arguments that are keys, for COMMAND. A negative `last` counts from the end.
   struct Keys {

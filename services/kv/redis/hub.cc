@@ -125,12 +125,24 @@ void Hub::OfferWrites() {
   if (!writes_.empty()) post_(kOfferRetryMs, [this] { OfferWrites(); });
 }
 
+void Hub::RequestGroup() {
+  if (is_group_requested_.exchange(true)) return;
+  post_(0, [this] {
+    post_(kRoomPollMs, [this] {
+      is_group_requested_ = false;
+      options_.driver->Post([](Replica*) {});
+    });
+  });
+}
+
 absl::Status Hub::BeginWait(std::shared_ptr<ReplicaWait> wait) {
   return options_.driver->PostCall([this, wait = std::move(wait)](Replica*) { waits_.push_back(wait); });
 }
 
-void Hub::OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events) {
+void Hub::OnGroup(const PeerCounts& peers, GroupChanges changes) {
   CountHolders(peers);
+  blocked_clients_.OnGroup(changes.grown_keys);
+  std::vector<KeyEvent>& events = changes.key_events;
   if (events.empty()) return;
   // Subscribers lose their connections rather than events, so that they notice.
   if (unpublished_bytes_ > kUnpublishedBytesMax) return post_(0, [this] { CloseSubscribers(); });

@@ -21,6 +21,7 @@
 #include "services/clock/clock.h"
 #include "services/kv/core/value/key_events.h"
 #include "services/kv/driver/driver.h"
+#include "services/kv/redis/blocked_clients.h"
 #include "services/kv/redis/command.h"
 #include "services/kv/redis/notifications.h"
 #include "services/kv/redis/options.h"
@@ -76,6 +77,13 @@ class Hub {
   const Statistics& statistics() const { return statistics_; }
   const PublishedRoute& route() const { return options_.driver->route(); }
   PauseWatch* pause_watch() { return &pause_watch_; }
+  // Whether a command has come too late to run, given the route's generation and the pauses at its arrival.
+  bool IsOutdated(uint64_t generation, uint64_t pauses) const {
+    return route().generation() != generation || pause_watch_.HasPausedSince(pauses, MonotonicMs());
+  }
+  BlockedClients* blocked_clients() { return &blocked_clients_; }
+  // Makes the driver run another group soon.
+  void RequestGroup();
   ScanCursors* cursors() { return &cursors_; }
   // The replies and Transaction::work_bytes of all batches that are running.
   std::atomic<size_t>& batch_work_bytes() { return batch_work_bytes_; }
@@ -123,7 +131,7 @@ class Hub {
   void SubscriptionsChanged() { options_.driver->ReportKeyEvents(notifications_.HasSubscribers()); }
 
   // As DriverOptions::on_group. Driver's thread only.
-  void OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events);
+  void OnGroup(const PeerCounts& peers, GroupChanges changes);
 
  private:
   struct Upload {
@@ -145,6 +153,7 @@ class Hub {
   PauseWatch pause_watch_;
   ScanCursors cursors_{std::hash<std::string>()(options_.node_id) + started_ms_};
   std::atomic<size_t> batch_work_bytes_{0};
+  std::atomic<bool> is_group_requested_{false};
   std::atomic<size_t> unpublished_bytes_{0};  // Of the events on their way to subscribers.
 
   int port_ = 0;
@@ -156,12 +165,14 @@ class Hub {
   uint64_t rush_ends_ms_ = 0;    // 0: the budget was not nearly full at the last call of IsInRush.
   std::vector<Upload> uploads_;  // The line of MayUpload. Has each session at most once.
   ClosingLog closing_log_;
-  std::vector<Driver::QueuedWrite> writes_;  // Bounded, because each session has at most one batch.
+  std::vector<Driver::QueuedWrite>
+      writes_;  // Bounded, because each session has at most one batch or blocked command.
   Notifications notifications_;
   std::deque<KeyEvent> events_;  // Not published yet.
 
   std::vector<std::shared_ptr<ReplicaWait>> waits_;  // Driver's thread only.
-  WorkerThread scanner_;                             // Last, so that it ends first.
+  BlockedClients blocked_clients_{this};
+  WorkerThread scanner_;  // Last, so that it ends first.
 };
 
 }  // namespace lamppost::kv::redis

@@ -21,7 +21,9 @@ absl::Status Job::CheckAllowed(NodeState state) const {
   if (!is_exec && invocations[0].command->name == "ping") return CheckState(state, Need::kHealth);
   if (!UsesKeys()) return absl::OkStatus();
   const bool reads_values = std::any_of(invocations.begin(), invocations.end(), [](const Invocation& each) {
-    return (each.command->FlagsFor(each.request) & Command::kReads) != 0 && each.command->keys.first != 0;
+    const int flags = each.command->FlagsFor(each.request);
+    const bool scans_keys = (flags & Command::kScans) != 0 && each.command->keys.first == 0;
+    return (flags & Command::kReads) != 0 && !scans_keys;
   });
   return CheckState(state, reads_values ? Need::kValues : Need::kKeys);
 }

@@ -42,7 +42,7 @@ struct Job {
   size_t bytes = 0;         // Of all requests.
   int database = 0;         // SELECT changes it.
   std::string continue_at;  // See Call. While it is not empty, there is no reply, and Run must be repeated.
-  Block block;              // The same while it has keys.
+  Block block;              // If it has keys, there is no reply, and the job must wait; see BlockedClients.
   // While it is set, the reply is incomplete, and Run must be repeated with the same snapshot and time.
   std::unique_ptr<Pause> pause;
 

@@ -22,7 +22,7 @@ struct Options {
   const Store* store = nullptr;
   security::Gate* gate = nullptr;  // Null: every client has full access.
 
-  size_t value_bytes_max = size_t{1} << 20;
+  size_t value_bytes_max = size_t{3} << 20;
   // For the requests and replies of all connections.
   std::shared_ptr<BufferBudget> budget = std::make_shared<BufferBudget>(size_t{256} << 20);
 

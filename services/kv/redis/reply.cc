@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <cmath>
 
 #include "absl/strings/str_cat.h"
 
@@ -35,10 +36,11 @@ void Reply::Bulk(absl::string_view bytes) {
 }
 
 void Reply::Double(double number) {
-  constexpr int kDigits = 17;
+  const bool is_plain = number == 0 || (std::abs(number) >= 1e-4 && std::abs(number) < 1e17);
   std::array<char, 32> digits;
-  const char* const end =
-      std::to_chars(digits.begin(), digits.end(), number, std::chars_format::general, kDigits).ptr;
+  const char* const end = std::to_chars(digits.begin(), digits.end(), number,
+                                        is_plain ? std::chars_format::fixed : std::chars_format::scientific)
+                              .ptr;
   const absl::string_view text(digits.data(), end - digits.data());
   if (version_ == Resp::k2) return Bulk(text);
   absl::StrAppend(out_, ",", text, "\r\n");

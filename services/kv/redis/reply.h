@@ -27,7 +27,8 @@ class Reply {
   void Error(absl::string_view text);
   void Integer(int64_t number) { Header(':', number); }
   void Bulk(absl::string_view bytes);
-  // With 17 significant digits, as in Redis 7.0. A bulk string in RESP2. REQUIRES: it is no NaN.
+  // Laid out as by "%.17g", with the fewest digits that give the same number again. A bulk string in RESP2.
+  // REQUIRES: it is no NaN.
   void Double(double number);
   // Text for people, which redis-cli shows without quotes.
   void Verbatim(absl::string_view text);

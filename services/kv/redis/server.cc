@@ -63,8 +63,8 @@ void Server::Drain(int64_t timeout_ms) {
   port_->guard()->DropClosers();
 }
 
-void Server::OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events) {
-  port_->hub()->OnGroup(peers, std::move(events));
+void Server::OnGroup(const PeerCounts& peers, GroupChanges changes) {
+  port_->hub()->OnGroup(peers, std::move(changes));
   port_->OnCommit();
 }
 

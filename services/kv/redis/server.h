@@ -52,7 +52,7 @@ class Server : public prometheus::Collectable {
   void Drain(int64_t timeout_ms);
 
   // For DriverOptions::on_group.
-  void OnGroup(const PeerCounts& peers, std::vector<KeyEvent> events);
+  void OnGroup(const PeerCounts& peers, GroupChanges changes);
 
   MetricFamilies Collect() const override;
 

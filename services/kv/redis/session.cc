@@ -31,6 +31,32 @@ constexpr size_t kKeptBufferBytesMax = size_t{16} << 10;  // Larger buffers are 
 constexpr RequestLimits kStrangerLimits = {.arguments_max = 10, .bytes_max = size_t{16} << 10};
 constexpr size_t kStrangerInputBytesMax = 2 * kLineBytesMax;
 
+class CountingReader final : public StoreReader {
+ public:
+  explicit CountingReader(const StoreReader* store) : store_(*store) {}
+
+  size_t reads() const { return reads_; }
+  absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override {
+    return Counted().Get(space, key);
+  }
+  std::unique_ptr<Cursor> Scan(Space space, absl::string_view start, absl::string_view end) const override {
+    return Counted().Scan(space, start, end);
+  }
+  std::unique_ptr<Cursor> ScanReverse(Space space, absl::string_view start,
+                                      absl::string_view end) const override {
+    return Counted().ScanReverse(space, start, end);
+  }
+
+ private:
+  const StoreReader& Counted() const {
+    ++reads_;
+    return store_;
+  }
+
+  const StoreReader& store_;
+  mutable size_t reads_ = 0;
+};
+
 void ClearBuffer(std::string* buffer) {
   buffer->clear();
   if (buffer->capacity() > kKeptBufferBytesMax) std::string().swap(*buffer);
@@ -122,12 +148,12 @@ bool Session::WantsInput() const {
   if (ends_with_error_) return !has_input_ended_;
   if (batch_.IsCommitting() || awaits_room_ || awaits_upload_) return false;
   return !has_input_ended_ && !is_ending_ &&
-         (input_.size() < kReadAheadBytes || IsOutputFull() || wait_ != nullptr);
+         (input_.size() < kReadAheadBytes || IsOutputFull() || IsHeldUp());
 }
 
 bool Session::IsOver() const {
-  return is_aborted_ || (is_ending_ && !batch_.IsRunning() && batch_.empty() && last_error_.empty() &&
-                         output_.empty() && writing_.empty());
+  return is_aborted_ || (is_ending_ && !batch_.IsRunning() && batch_.empty() && blocked_ == nullptr &&
+                         last_error_.empty() && output_.empty() && writing_.empty());
 }
 
 absl::string_view Session::BeginWrite() {
@@ -153,11 +179,12 @@ size_t Session::Advance() {
   RefreshCaller();
   const size_t earlier_bytes = output_.size();
   if (wait_ != nullptr) FinishWait();
+  if (blocked_ != nullptr) FinishBlocked();
   size_t commands = 0;
   turn_work_bytes_ = 0;
   if (delayed_ && !awaits_room_ && !is_ending_) ResumeDelayed();
   std::string later_reply;
-  while (!batch_.IsRunning() && (batch_.empty() || batch_.IsOpen()) && wait_ == nullptr && !IsOutputFull() &&
+  while (!batch_.IsRunning() && (batch_.empty() || batch_.IsOpen()) && !IsHeldUp() && !IsOutputFull() &&
          !is_ending_ && !awaits_room_ && !delayed_ && ParseNext()) {
     const Hub::Entry* const entry = hub_->Find(next_->front());
     if (MustAwaitBatch(entry)) break;
@@ -180,7 +207,7 @@ size_t Session::Advance() {
       !awaits_release)
     StartBatch();
   if (ends_with_error_) DropRequests();
-  if (!last_error_.empty() && !batch_.IsRunning() && batch_.empty() && wait_ == nullptr)
+  if (!last_error_.empty() && !batch_.IsRunning() && batch_.empty() && !IsHeldUp())
     Reply(&output_, version_).Error(std::exchange(last_error_, {}));
   if (output_.size() != earlier_bytes) output_ticket_ = hub_->route().ticket();
   CountBytes();
@@ -220,7 +247,7 @@ bool Session::MustAwaitBatch(const Hub::Entry* entry) const {
   if (command.name == "exec" && queue_) return (queue_->job.flags & Command::kScans) != 0;
   if (queue_ && !ControlsTransaction(command.name)) return false;
   if (entry->run != nullptr) return !IsOneOf(command.name, {"multi", "exec", "discard", "unwatch"});
-  return (command.flags & Command::kScans) != 0;
+  return (command.flags & (Command::kScans | Command::kBlocks)) != 0;
 }
 
 std::optional<std::string> Session::MissingRight(absl::string_view name, int flags) const {
@@ -286,6 +313,8 @@ void Session::Run(Job job, Reply* reply) {
   if (const absl::Status status = job.CheckAllowed(hub_->options().driver->state()); !status.ok())
     return reply->Error(ErrorText(status));
   job.database = database_;
+  constexpr int kBlockingPop = Command::kBlocks | Command::kWrites;
+  if (!job.is_exec && (job.flags & kBlockingPop) == kBlockingPop) return BeginBlocked(std::move(job));
   const bool is_slow = (job.flags & (Command::kWrites | Command::kScans)) != 0;
   if (is_slow || (job.UsesKeys() && !batch_.empty())) {
     const bool only_scans = (job.flags & (Command::kWrites | Command::kScans)) == Command::kScans;
@@ -293,17 +322,8 @@ void Session::Run(Job job, Reply* reply) {
     if (only_scans) StartBatch();  // Before a write can join, which would move the scan to the driver.
     return;
   }
-  const Options& options = hub_->options();
-  const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
-  const bool reads_several = job.UsesKeys() && (job.is_exec || job.invocations[0].request.size() > 2);
-  const ReadClock& clock = options.driver->read_clock();
-  const auto [snapshot, unix_ms] =
-      reads_several ? clock.Snapshot(*options.store) : TimedSnapshot{nullptr, clock.UnixMs()};
-  Transaction transaction(reads_several ? snapshot.get() : options.store, /*table=*/nullptr, unix_ms);
-  const absl::Status status =
-      job.Run(&transaction, {options.store, hub_->cursors(), options.value_bytes_max}, reply).status();
-  turn_work_bytes_ += transaction.work_bytes();
-  if (job.UsesKeys()) options.driver->requests()->RecordSince(began);
+  const absl::Status status = Read(&job, reply);
+  if (status.ok() && !job.block.keys.empty()) return BeginBlocked(std::move(job));
   if (status.ok() && reply->bytes() > kLargeOutputBytes && job.UsesKeys() && delayed_until_ms_ == 0 &&
       hub_->IsInRush()) {
     reply->Clear();
@@ -319,6 +339,32 @@ void Session::Run(Job job, Reply* reply) {
   reply->Clear();
   if (output_.capacity() > 2 * kOutputBytesMax) output_.shrink_to_fit();  // The reply was too large.
   reply->Error(ErrorText(status));
+}
+
+// Several reads of the store could see different moments, so they need a snapshot.
+absl::Status Session::Read(Job* job, Reply* reply) {
+  const Options& options = hub_->options();
+  const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
+  const auto run = [&](const StoreReader* store, uint64_t unix_ms) {
+    Transaction transaction(store, /*table=*/nullptr, unix_ms);
+    absl::Status status =
+        job->Run(&transaction, {options.store, hub_->cursors(), options.value_bytes_max}, reply).status();
+    turn_work_bytes_ += transaction.work_bytes();
+    return status;
+  };
+  const ReadClock& clock = options.driver->read_clock();
+  if (!job->UsesKeys()) return run(options.store, clock.UnixMs());
+  const bool may_read_once = !job->is_exec && (job->flags & Command::kReadsOneRecord) != 0 &&
+                             job->invocations[0].request.size() == 2;
+  const CountingReader counter(options.store);
+  absl::Status status = may_read_once ? run(&counter, clock.UnixMs()) : absl::OkStatus();
+  if (!may_read_once || counter.reads() > 1) {
+    reply->Clear();
+    const TimedSnapshot snapshot = clock.Snapshot(*options.store);
+    status = run(snapshot.store.get(), snapshot.unix_ms);
+  }
+  options.driver->requests()->RecordSince(began);
+  return status;
 }
 
 void Session::ResumeDelayed() {
@@ -351,6 +397,31 @@ void Session::FinishWait() {
   if (holders < wait_->wanted && !is_due) return transport_->WakeAt(wait_until_ms_);
   std::exchange(wait_, nullptr)->is_over = true;
   Reply(&output_, version_).Integer(std::max<int64_t>(holders, 0));
+}
+
+void Session::BeginBlocked(Job job) {
+  blocked_ = std::make_shared<BlockedCommand>(hub_, id_, generation_, std::move(job), version_);
+  hub_->blocked_clients()->Begin(blocked_);
+  FinishBlocked();
+}
+
+// Without further input, the client may be gone, and an element for it would be lost. As for WAIT, the timer
+// keeps the connection alive.
+void Session::FinishBlocked() {
+  constexpr uint64_t kDayMs = 24 * 3600 * 1000;
+  if (MissingRight("", blocked_->command().flags))
+    return Disconnect("its user has lost a role while it waited");
+  if (const std::string* const reply = blocked_->reply()) {
+    if (reply->empty()) is_ending_ = is_aborted_ = true;
+    if (absl::StartsWith(*reply, "-")) ++hub_->statistics().errors;
+    output_ += *reply;
+    return blocked_.reset();
+  }
+  const uint64_t now_ms = MonotonicMs();
+  const uint64_t until_ms = blocked_->IsWaiting() ? blocked_->until_ms() : UINT64_MAX;
+  const bool is_due = is_ending_ || has_input_ended_ || now_ms >= until_ms;
+  if (is_due) hub_->blocked_clients()->GiveUp(blocked_);
+  transport_->WakeAt(std::min(is_due ? UINT64_MAX : until_ms, now_ms + kDayMs));
 }
 
 void Session::Deliver(const Notifications::Message& message) {
@@ -387,8 +458,8 @@ void Session::PaceInput() {
 }
 
 void Session::CountBytes() {
-  const size_t bytes =
-      RequestBytes() + output_.capacity() + writing_.capacity() + watched_bytes_ + topic_bytes_;
+  const size_t bytes = RequestBytes() + output_.capacity() + writing_.capacity() + watched_bytes_ +
+                       topic_bytes_ + (blocked_ == nullptr ? 0 : blocked_->bytes());
   account_.set_is_stranger(!caller_);
   account_.set_is_behind(subscriptions() > 0 && output_.size() + writing_.size() > kLargeOutputBytes);
   if (bytes == account_.bytes()) return;
@@ -404,7 +475,7 @@ void Session::AnswerEviction() {
   if (IsSubscriber()) ClearBuffer(&output_);
   DropRequests();
   CountBytes();
-  if (batch_.IsRunning()) return;  // Disconnecting would not free its memory sooner.
+  if (batch_.IsRunning() || blocked_ != nullptr) return;  // Disconnecting would not free its memory sooner.
   account_.Readmit();
   if (account_.IsEvicted()) Disconnect(why);
 }
@@ -440,6 +511,7 @@ void Session::Close() {
   is_ending_ = true;
   is_aborted_ = true;
   if (wait_ != nullptr) wait_->is_over = true;
+  if (blocked_ != nullptr) hub_->blocked_clients()->GiveUp(std::exchange(blocked_, nullptr));
   batch_.Cancel();
   DropRequests();
   ClearBuffer(&output_);

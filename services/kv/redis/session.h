@@ -4,6 +4,7 @@
 //
 // | if it                                   | where                                                     |
 // | writes, or reads behind an earlier job  | in the session's Batch, on the driver's thread            |
+// | may block                               | as a BlockedCommand, once the batch is done               |
 // | scans                                   | on the thread for scans, once the batch is done           |
 // | only reads                              | at once, on the committed data                            |
 // | concerns only the connection            | at once; if it depends on earlier writes, after the batch |
@@ -97,7 +98,7 @@ class Session {
   // Ends the session for a limit, which `why` names as for ClosingLog. The client gets the replies to the
   // commands that have begun, and then an error.
   void Abort(absl::string_view why);
-  bool IsWaiting() const { return wait_ != nullptr; }
+  bool IsWaiting() const { return wait_ != nullptr || (blocked_ != nullptr && blocked_->IsWaiting()); }
   size_t subscriptions() const { return topics_[0].size() + topics_[1].size(); }
 
  private:
@@ -116,9 +117,15 @@ class Session {
   std::optional<std::string> MissingRight(absl::string_view name, int flags) const;
   void Enqueue(const Command* command, Request request, Reply* reply);
   void Run(Job job, Reply* reply);
+  // Runs a job on the committed data.
+  absl::Status Read(Job* job, Reply* reply);
   void ResumeDelayed();
   void StartBatch();
   void FinishWait();
+  void BeginBlocked(Job job);
+  void FinishBlocked();
+  // Whether WAIT or a blocked command holds up the later commands.
+  bool IsHeldUp() const { return wait_ != nullptr || blocked_ != nullptr; }
   void RefreshCaller();
   bool IsSubscriber() const { return version_ == Resp::k2 && subscriptions() > 0; }
   size_t RequestBytes() const;
@@ -178,6 +185,7 @@ class Session {
   Batch batch_;
   std::shared_ptr<ReplicaWait> wait_;  // Set while WAIT blocks.
   uint64_t wait_until_ms_ = 0;
+  std::shared_ptr<BlockedCommand> blocked_;
   std::string output_;
   uint64_t output_ticket_ = 0;
   std::string writing_;  // Earlier output. It does not grow, so later writes cannot delay its release.

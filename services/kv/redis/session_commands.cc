@@ -64,8 +64,10 @@ void DescribeCommand(const Command& command, Reply* reply) {
   reply->Integer(command.arity);
   const bool writes = (command.flags & Command::kWrites) != 0;
   const bool reads = (command.flags & Command::kReads) != 0 && command.run != nullptr;
-  reply->Set(writes || reads ? 1 : 0);
+  const bool blocks = (command.flags & Command::kBlocks) != 0;
+  reply->Set((writes || reads ? 1 : 0) + (blocks ? 1 : 0));
   if (writes || reads) reply->Simple(writes ? "write" : "readonly");
+  if (blocks) reply->Simple("blocking");
   for (const int index : {command.keys.first, command.keys.last, command.keys.step}) reply->Integer(index);
   for (int part = 0; part < 4; ++part) reply->Set(0);
 }
@@ -205,7 +207,8 @@ void Session::Discard(const Request&, Reply* reply) {
 void Session::Watch(const Request& request, Reply* reply) {
   if (queue_) return reply->Error("ERR WATCH inside MULTI is not allowed");
   const Options& options = hub_->options();
-  Transaction transaction(options.store, /*table=*/nullptr, options.driver->read_clock().UnixMs());
+  const TimedSnapshot snapshot = options.driver->read_clock().Snapshot(*options.store);
+  Transaction transaction(snapshot.store.get(), /*table=*/nullptr, snapshot.unix_ms);
   transaction.Fail(CheckState(options.driver->state(), Need::kKeys));
   for (size_t i = 1; i < request.size() && transaction.status().ok(); ++i) {
     std::string key = StoredKey(database_, request[i]);

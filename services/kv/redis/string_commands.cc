@@ -253,7 +253,7 @@ absl::Span<const Command> StringCommands() {
   using enum Command::Flags;
   constexpr Command::Keys kPairs = {1, -1, 2};
   static constexpr Command kCommands[] = {
-      {"get", 2, kReads, kOneKey, Get},
+      {"get", 2, kReads | kReadsOneRecord, kOneKey, Get},
       {"set", -3, kWrites, kOneKey, Set},
       {"setex", 4, kWrites, kOneKey, SetWithExpiry<kInSeconds>},
       {"psetex", 4, kWrites, kOneKey, SetWithExpiry<kInMs>},
@@ -265,7 +265,7 @@ absl::Span<const Command> StringCommands() {
       {"mset", -3, kWrites, kPairs, MSet},
       {"msetnx", -3, kWrites, kPairs, MSetNx},
       {"append", 3, kWrites, kOneKey, Append},
-      {"strlen", 2, kReads, kOneKey, StrLen},
+      {"strlen", 2, kReads | kReadsOneRecord, kOneKey, StrLen},
       {"getrange", 4, kReads, kOneKey, GetRange},
       {"setrange", 4, kWrites, kOneKey, SetRange},
       {"incr", 2, kWrites, kOneKey, [](const Call& call) { Add(call, 1); }},

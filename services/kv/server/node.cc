@@ -293,9 +293,9 @@ absl::Status Node::Open() {
   driver_options.spare_bytes = [this](uint64_t free_bytes) {
     return storage_->CheckSpace(free_bytes, settings_.disk_reserve_bytes);
   };
-  driver_options.on_group = [this](const PeerCounts& peers, std::vector<KeyEvent> events) {
+  driver_options.on_group = [this](const PeerCounts& peers, GroupChanges changes) {
     UpdateHealth();
-    if (redis_server_ != nullptr) redis_server_->OnGroup(peers, std::move(events));
+    if (redis_server_ != nullptr) redis_server_->OnGroup(peers, std::move(changes));
   };
   Outbox* outbox = this;
   if (settings_.faults == FaultMode::kEnabled) {

@@ -35,11 +35,11 @@ struct Flags {
   std::string backup_dir;
   std::string cluster = "lamppost";
   std::string durability = "sync";
-  int redis_port = -1;     // -1: not given.
-  std::string redis_mode;  // Empty: not given.
-  std::string redis_wait;  // Empty: not given.
-  std::string clock;       // Empty: not given.
-  uint64_t value_bytes_max = uint64_t{1} << 20;
+  int redis_port = -1;           // -1: not given.
+  std::string redis_mode;        // Empty: not given.
+  std::string redis_wait;        // Empty: not given.
+  std::string clock;             // Empty: not given.
+  uint64_t value_bytes_max = 0;  // 0: not given.
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;
   uint64_t block_cache_bytes = 0;  // 0: not given.
   uint64_t memtable_bytes = 0;     // 0: not given.
@@ -74,8 +74,9 @@ void DeclareStorage(CLI::App* app, Flags* flags) {
 
 void DeclareLimits(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Limits");
-  AddSizeOption(app, "--value-bytes-max", &flags->value_bytes_max, {1, kValueBytesMaxMax},
-                "Reject values that are larger than this; at most " + ExactByteSize(kValueBytesMaxMax));
+  AddSizeOption(
+      app, "--value-bytes-max", &flags->value_bytes_max, {1, kValueBytesMaxMax},
+      "Reject values that are larger than this, at most 3MiB; if not given, 1MiB, or 3MiB with --redis-port");
   AddSizeOption(app, "--disk-reserve-bytes", &flags->disk_reserve_bytes, {},
                 "Accept only deletions while less than this is free, besides the room for compactions");
   AddSizeOption(
@@ -301,7 +302,8 @@ absl::StatusOr<Settings> Check(Flags flags) {
   settings.durability = flags.durability == "sync" ? Durability::kSync : Durability::kInterval;
   const bool is_hybrid = flags.clock.empty() ? settings.redis.has_value() : flags.clock == "hybrid";
   settings.clock = is_hybrid ? ClockKind::kHybrid : ClockKind::kLogical;
-  settings.value_bytes_max = flags.value_bytes_max;
+  const uint64_t default_value_bytes_max = settings.redis ? kValueBytesMaxMax : uint64_t{1} << 20;
+  settings.value_bytes_max = flags.value_bytes_max != 0 ? flags.value_bytes_max : default_value_bytes_max;
   settings.disk_reserve_bytes = flags.disk_reserve_bytes;
   if (absl::Status memory = DivideMemory(flags, &settings); !memory.ok()) return memory;
   const auto scrub_interval_ms = ParseMs("--scrub-interval", flags.scrub_interval, absl::Seconds(1));

@@ -39,9 +39,8 @@ void Follow(Replica* replica, const Timestamp& clock) {
 
 DriverOptions DriverOptionsOf(const TestNode::Settings& settings, Hub* hub) {
   DriverOptions options = settings.driver;
-  options.on_group = [hub, after = settings.after_group](const PeerCounts& peers,
-                                                         std::vector<KeyEvent> events) {
-    hub->OnGroup(peers, std::move(events));
+  options.on_group = [hub, after = settings.after_group](const PeerCounts& peers, GroupChanges changes) {
+    hub->OnGroup(peers, std::move(changes));
     if (after) after();
   };
   return options;
