@@ -20,6 +20,7 @@ CatchUp::CatchUp(std::unique_ptr<StoreReader> snapshot, VersionVector from, Vers
     : entries_max_(options.entries_max),
       visits_max_(options.visits_max),
       search_bytes_max_(options.search_bytes_max),
+      complete_(std::move(options.complete)),
       from_(from),
       search_(std::move(from), std::move(to), std::move(options)) {
   ReplaceSnapshot(std::move(snapshot));
@@ -72,8 +73,10 @@ absl::Status CatchUp::Take(const ChangeSearch::Change& change, Chunk* chunk, uin
   absl::StatusOr<Version> version = versions_->Decode(**record);
   if (!version.ok() || version->timestamp.origin != change.origin) return version.status();
   chunk->entries.push_back({std::string(change.key), *std::move(version)});
+  const absl::Status status =
+      complete_ ? complete_(*snapshot_, chunk->bytes, &chunk->entries.back()) : absl::OkStatus();
   chunk->bytes += ApproximateBytes(chunk->entries.back());
-  return absl::OkStatus();
+  return status;
 }
 
 absl::StatusOr<CatchUp::Chunk> CatchUp::Next(uint64_t bytes_max) {

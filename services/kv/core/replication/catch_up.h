@@ -12,6 +12,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <limits>
 #include <memory>
 #include <optional>
@@ -37,6 +38,9 @@ struct CatchUpOptions : ChangeFilter {
   size_t visits_max = 10000;
   // The memory for keys that have been found, but not read yet.
   size_t search_bytes_max = size_t{32} << 20;
+  // If set, it may change each entry before it counts towards its chunk, which has chunk_bytes so far.
+  using Complete = std::function<absl::Status(const StoreReader&, uint64_t chunk_bytes, KeyedVersion*)>;
+  Complete complete;
 };
 
 class CatchUp {
@@ -78,6 +82,7 @@ class CatchUp {
   const size_t entries_max_;
   const size_t visits_max_;
   size_t search_bytes_max_;
+  const CatchUpOptions::Complete complete_;
   std::unique_ptr<StoreReader> snapshot_;
   std::optional<VersionReader> versions_;  // Of snapshot_.
   VersionVector from_;

@@ -9,6 +9,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/catch_up.h"
 #include "services/kv/core/store/conflict.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/version_vector.h"
 
@@ -23,7 +24,8 @@ bool WatchScope::Includes(absl::string_view candidate) const {
 
 KeyRange WatchScope::Keys() const {
   if (subject == Subject::kConflicts) return KeysWithPrefix(kConflictKeyPrefix);
-  return key ? KeyRange{*key, *key + '\0'} : KeysWithPrefix(prefix);
+  if (key) return {*key, *key + '\0'};
+  return prefix.empty() ? KeyRange{"", std::string(kElementKeyPrefix)} : KeysWithPrefix(prefix);
 }
 
 ChangeFeed::ChangeFeed(WatchScope scope, VersionVector from, const VersionVector& version_vector,
@@ -64,6 +66,7 @@ absl::Status ChangeFeed::Begin(std::unique_ptr<StoreReader> snapshot, const Vers
   options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
   options.entries_max = options_.events_max;
   options.visits_max = options_.visits_max;
+  options.complete = options_.complete;
   scan_ = std::make_unique<CatchUp>(std::move(snapshot), reached_, to, std::move(options));
   return absl::OkStatus();
 }

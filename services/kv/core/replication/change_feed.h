@@ -39,6 +39,7 @@ struct ChangeFeedOptions {
   size_t events_max = 500;              // Approximate number of events in a chunk.
   size_t search_bytes_max = 16u << 20;  // As in CatchUpOptions.
   size_t visits_max = 10000;            // Approximate number of keys visited for a chunk.
+  CatchUpOptions::Complete complete = {};
 };
 
 // Produces the events of one watch. It works in rounds: each round is a CatchUp from where the previous one
