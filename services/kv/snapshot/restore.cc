@@ -99,7 +99,7 @@ class Builder : public SnapshotSink {
 
   absl::Status Begin(const SnapshotHeader& header) override {
     if (identity_.cluster.empty()) identity_.cluster = header.cluster;
-    restoration_ = std::make_unique<Restoration>(identity_, header.state);
+    restoration_ = std::make_unique<Restoration>(identity_, header.state, storage_);
     return storage_->Commit(restoration_->TakeBatch(), Durability::kSync);
   }
   absl::Status Add(const std::string& key, const Version& version) override {
@@ -220,36 +220,29 @@ namespace {
 // contains it.
 constexpr absl::string_view kUnfinished = "of an unfinished restore";
 
-class NoCursor : public Cursor {
- public:
-  bool Valid() const override { return false; }
-  void Next() override {}
-  absl::string_view key() const override { return {}; }
-  absl::string_view value() const override { return {}; }
-  absl::Status status() const override { return absl::OkStatus(); }
-};
+// found: the counts and hashes of the versions in the file.
+absl::Status CheckTotals(const DataState& found, const DataState& snapshot) {
+  if (found.keys != snapshot.keys || found.tombstones != snapshot.tombstones) {
+    return DamagedSnapshot(absl::StrCat("it contains ", found.keys, " keys and ", found.tombstones,
+                                        " deleted ones, but should contain ", snapshot.keys, " and ",
+                                        snapshot.tombstones));
+  }
+  if (found.StoredHash() == snapshot.StoredHash()) return absl::OkStatus();
+  return DamagedSnapshot("its content hash does not match its contents");
+}
+
+absl::Status CheckCounter(const Version& version, const DataState& snapshot) {
+  if (version.timestamp.counter <= snapshot.max_write) return absl::OkStatus();
+  return DamagedSnapshot(absl::StrCat("it contains a version at ", ToString(version.timestamp),
+                                      ", but the latest write of its node was ", snapshot.max_write));
+}
 
 }  // namespace
 
-// The store that the table reads during a restore. It is always empty, because each key is added only once.
-class Restoration::EmptyReader : public StoreReader {
- public:
-  absl::StatusOr<std::optional<std::string>> Get(Space, absl::string_view) const override {
-    return std::optional<std::string>();
-  }
-  std::unique_ptr<Cursor> Scan(Space, absl::string_view, absl::string_view) const override {
-    return std::make_unique<NoCursor>();
-  }
-  std::unique_ptr<Cursor> ScanReverse(Space, absl::string_view, absl::string_view) const override {
-    return std::make_unique<NoCursor>();
-  }
-};
-
-Restoration::Restoration(Identity identity, State snapshot)
+Restoration::Restoration(Identity identity, State snapshot, const StoreReader* store)
     : identity_(std::move(identity)),
       snapshot_(std::move(snapshot)),
-      empty_reader_(std::make_unique<EmptyReader>()),
-      table_(empty_reader_.get(), &state_, /*log_bytes_max=*/0) {
+      table_(store, &state_, /*log_bytes_max=*/0) {
   state_.version_vector = snapshot_.version_vector;
   state_.gc_watermark = snapshot_.gc_watermark;
   state_.dictionary = snapshot_.dictionary;
@@ -263,12 +256,9 @@ Restoration::Restoration(Identity identity, State snapshot)
 }
 
 absl::Status Restoration::Add(const std::string& key, const Version& version) {
-  if (key.empty() || key <= last_key_) return DamagedSnapshot("its keys are not in order");
-  if (version.timestamp.counter > snapshot_.max_write) {
-    return DamagedSnapshot(absl::StrCat("it contains a version at ", ToString(version.timestamp),
-                                        ", but the latest write of its node was ", snapshot_.max_write));
-  }
-  last_key_ = key;
+  // The table then knows that the key is new, and does not read it.
+  if (!table_.IsBeyondAllKeys(key)) return DamagedSnapshot("its keys are not in order");
+  if (absl::Status status = CheckCounter(version, snapshot_); !status.ok()) return status;
   staged_bytes_ += key.size() + (version.value ? version.value->bytes.size() : 0) + sizeof(Version);
   state_.received.Raise(version.timestamp.origin, version.timestamp.counter);
   return table_.Apply(key, version, {Arrival::Way::kRestored, "", 0}).status();
@@ -286,13 +276,8 @@ WriteBatch Restoration::TakeBatch() {
 
 absl::StatusOr<WriteBatch> Restoration::Finish() {
   WriteBatch batch = TakeBatch();
-  if (state_.keys != snapshot_.keys || state_.tombstones != snapshot_.tombstones) {
-    return DamagedSnapshot(absl::StrCat("it contains ", state_.keys, " keys and ", state_.tombstones,
-                                        " deleted ones, but should contain ", snapshot_.keys, " and ",
-                                        snapshot_.tombstones));
-  }
-  if (!(state_.hash == snapshot_.hash))
-    return DamagedSnapshot("its content hash does not match its contents");
+  if (absl::Status status = table_.collections()->status(); !status.ok()) return status;
+  if (absl::Status status = CheckTotals(state_, snapshot_); !status.ok()) return status;
   state_.max_write = snapshot_.max_write;
   batch.Put(Space::kMeta, std::string(kFormatKey), absl::StrCat(kFormatVersion));
   batch.Put(Space::kMeta, std::string(kIdentityKey), EncodeIdentity(identity_));
@@ -300,17 +285,10 @@ absl::StatusOr<WriteBatch> Restoration::Finish() {
   return batch;
 }
 
-namespace {
-
-constexpr size_t kStagedBytesMax = size_t{1} << 20;
-
-}  // namespace
-
 absl::Status SnapshotCheck::Begin(const SnapshotHeader& header) {
   header_ = std::make_unique<SnapshotHeader>(header);
   members_ = {header.node_id};
   for (const auto& [origin, counter] : header.state.version_vector) members_.insert(origin.node_id);
-  restoration_ = std::make_unique<Restoration>(Identity{header.node_id, header.cluster}, header.state);
   return absl::OkStatus();
 }
 
@@ -321,14 +299,15 @@ absl::Status SnapshotCheck::Add(const std::string& key, const Version& version) 
     if (record.ok() && record->state == MemberState::kMember) members_.insert(node_id);
     if (record.ok() && record->state == MemberState::kRemoved) members_.erase(node_id);
   }
-  if (absl::Status status = restoration_->Add(key, version); !status.ok()) return status;
-  if (restoration_->staged_bytes() >= kStagedBytesMax) restoration_->TakeBatch();
-  return absl::OkStatus();
+  if (const std::optional<Hash128> part = ContentHash::PartOf(key, version)) found_.hash.Add(key, *part);
+  if (version.value && IsClientKey(key)) ++found_.keys;
+  if (!version.value && !IsSystemKey(key)) ++found_.tombstones;
+  return CheckCounter(version, header_->state);
 }
 
 absl::Status SnapshotCheck::Finish() {
   if (absl::Status status = reader_.Finish(); !status.ok()) return status;
-  return restoration_->Finish().status();
+  return CheckTotals(found_, header_->state);
 }
 
 }  // namespace lamppost::kv

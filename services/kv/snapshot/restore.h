@@ -54,7 +54,7 @@ absl::StatusOr<SnapshotFacts> RestoreDirectory(const RestorePlan& plan);
 // start it begins a new one, and joins its cluster like a node that was disconnected, with the version vector
 // of the snapshot.
 //
-//   Restoration restoration(identity, snapshot_state);
+//   Restoration restoration(identity, snapshot_state, &store);
 //   restoration.Add(key, version);         // In ascending order of the keys.
 //   store.Commit(restoration.TakeBatch());  // Periodically, to limit the memory.
 //   store.Commit(restoration.Finish());     // Completes the directory.
@@ -62,8 +62,9 @@ absl::StatusOr<SnapshotFacts> RestoreDirectory(const RestorePlan& plan);
 // Until the batch of Finish is committed, no node can open the store (FORMAT_UNKNOWN). Not thread-safe.
 class Restoration {
  public:
-  // `snapshot`: the state of the node when the snapshot was taken.
-  Restoration(Identity identity, State snapshot);
+  // `snapshot`: the state of the node when the snapshot was taken. `store` must outlive this object, and have
+  // each batch before the next call, because the indexes of collections span batches.
+  Restoration(Identity identity, State snapshot, const StoreReader* store);
 
   // DATA_LOSS (SNAPSHOT_DAMAGED) if the keys do not ascend or the version contradicts the state.
   absl::Status Add(const std::string& key, const Version& version);
@@ -76,14 +77,10 @@ class Restoration {
   absl::StatusOr<WriteBatch> Finish();
 
  private:
-  class EmptyReader;
-
   const Identity identity_;
   const State snapshot_;
-  const std::unique_ptr<StoreReader> empty_reader_;
   State state_;
   Table table_;
-  std::string last_key_;
   size_t staged_bytes_ = 0;
   bool begun_ = false;  // True once a batch has marked the store as unfinished.
 };
@@ -115,7 +112,7 @@ class SnapshotCheck : private SnapshotSink {
   SnapshotReader reader_;
   std::unique_ptr<SnapshotHeader> header_;
   std::set<std::string> members_;
-  std::unique_ptr<Restoration> restoration_;
+  DataState found_;  // The counts and the hash of the versions so far.
 };
 
 }  // namespace lamppost::kv

@@ -10,6 +10,8 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record.h"
+#include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 #include "services/storage/coding.h"
 #include "services/storage/storage.h"
@@ -132,7 +134,7 @@ absl::Status SnapshotReader::TakeHeader(absl::string_view payload) {
   absl::StatusOr<SnapshotHeader> header = DecodeSnapshotHeader(payload);
   if (!header.ok()) return header.status();
   part_ = Part::kRecords;
-  hash_ = header->state.hash.Total();
+  hash_ = header->state.StoredHash().Total();
   dictionary_ = header->state.dictionary;
   return sink_->Begin(*header);
 }
@@ -145,9 +147,11 @@ absl::Status SnapshotReader::TakeBlock(absl::string_view payload) {
     if (!decoder.ok() || !version.ok()) {
       return DamagedSnapshot(absl::StrCat("a record cannot be read, in the block at byte ", offset_));
     }
-    if (key.empty() || key.size() > kKeyBytesMax || key <= last_key_) {
+    if (key.empty() || OwnerOf(key).size() > kKeyBytesMax || key <= last_key_) {
       return DamagedSnapshot(absl::StrCat("its keys are not in order, in the block at byte ", offset_));
     }
+    if ((IsElementKey(key) && !CheckStoredKey(key).ok()) || !IsValidVersionOf(key, *version))
+      return DamagedSnapshot(absl::StrCat("a record does not fit its key, in the block at byte ", offset_));
     if (absl::Status status = sink_->Add(key, *version); !status.ok()) return status;
     last_key_ = key;
     ++records_;
@@ -219,7 +223,7 @@ absl::Status SnapshotWriter::AppendBlock() {
 void SnapshotWriter::AppendFooter() {
   std::string footer;
   PutVarint(records_, &footer);
-  const Hash128 hash = header_.state.hash.Total();
+  const Hash128 hash = header_.state.StoredHash().Total();
   PutBigEndian64(hash.high, &footer);
   PutBigEndian64(hash.low, &footer);
   AppendFrame(SnapshotFrame::kFooter, footer);
