@@ -193,6 +193,15 @@ absl::StatusOr<size_t> NodeOfRetry(const std::vector<Address>& nodes, const Call
                           : absl::StrCat(call.node, " is not among the nodes of this client"));
 }
 
+// Prevents endless paging if a faulty server repeats its token.
+template <typename Response>
+void CheckProgress(const std::string& token, Result<Response>* page) {
+  if (!page->ok() || token.empty() || page->response.next_page_token() != token) return;
+  page->status = MakeError(absl::StatusCode::kInternal, reasons::kBadPageToken,
+                           "the node returned the same page token again");
+  page->outcome = Outcome::kFailed;
+}
+
 // Status describes a single node and has no session.
 template <typename Request>
 void SetSession(const ClientSession& session, Request* request) {
@@ -210,18 +219,21 @@ const std::string& KeyOf(const v1::WriteOperation& operation) {
   if (operation.has_expire()) return operation.expire().key();
   if (operation.has_update_map()) return operation.update_map().key();
   if (operation.has_update_set()) return operation.update_set().key();
+  if (operation.has_load()) return operation.load().key();
   return operation.has_put() ? operation.put().key() : operation.delete_().key();
 }
 
 bool HasCondition(const v1::WriteOperation& operation) {
   return operation.put().has_condition() || operation.delete_().has_condition() ||
          operation.increment().has_condition() || operation.expire().has_condition() ||
-         operation.update_map().has_condition() || operation.update_set().has_condition();
+         operation.update_map().has_condition() || operation.update_set().has_condition() ||
+         operation.load().has_condition();
 }
 
 bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations) {
   return std::any_of(operations.begin(), operations.end(), [](const v1::WriteOperation& operation) {
-    return operation.has_increment() || !operation.update_map().increment().empty() ||
+    const bool appends = operation.load().elements().type() == "list" && !operation.load().replace();
+    return appends || operation.has_increment() || !operation.update_map().increment().empty() ||
            HasCondition(operation);
   });
 }
@@ -393,7 +405,32 @@ Result<v1::GetResponse> Client::GetFields(absl::string_view key, const std::vect
   v1::GetRequest request;
   request.set_key(std::string(key));
   request.mutable_fields()->Add(fields.begin(), fields.end());
-  return Read("Get", &NodeStub::Get, std::move(request), call);
+  const std::optional<int64_t> timeout_ms = call.timeout_ms ? call.timeout_ms : options_.timeout_ms;
+  const int64_t began_ms = time().NowMs();
+  Result<v1::GetResponse> all = GetPage(request, call);
+  if (!all.ok() || all.response.next_page_token().empty()) return all;
+  while (!all.response.next_page_token().empty()) {
+    request.set_page_token(all.response.next_page_token());
+    CallOptions rest = call;
+    if (timeout_ms) rest.timeout_ms = std::max<int64_t>(0, began_ms + *timeout_ms - time().NowMs());
+    Result<v1::GetResponse> page = GetPage(request, rest);
+    if (!page.ok() || !page.response.found()) return page;
+    all.response.mutable_value()->MergeFrom(page.response.value());
+    all.response.set_next_page_token(page.response.next_page_token());
+    *all.response.mutable_session() = page.response.session();
+  }
+  if (all.response.value().has_set()) {
+    auto* const members = all.response.mutable_value()->mutable_set()->mutable_members();
+    std::sort(members->begin(), members->end());
+  }
+  return all;
+}
+
+Result<v1::GetResponse> Client::GetPage(v1::GetRequest request, const CallOptions& call) {
+  const std::string token = request.page_token();
+  Result<v1::GetResponse> page = Read("Get", &NodeStub::Get, std::move(request), call);
+  CheckProgress(token, &page);
+  return page;
 }
 
 Result<v1::DeleteResponse> Client::Delete(absl::string_view key, const CallOptions& call) {
@@ -507,13 +544,7 @@ bool ScanIterator::FetchPage() {
   started_ = true;
   position_ = 0;
   if (page_.ok()) count_ += page_.response.count();
-  if (page_.ok() && !page_.response.next_page_token().empty() &&
-      page_.response.next_page_token() == request_.page_token()) {
-    // Prevents an endless scan if a faulty server repeats its token.
-    page_.status = MakeError(absl::StatusCode::kInternal, reasons::kBadPageToken,
-                             "the node returned the same page token again");
-    page_.outcome = Outcome::kFailed;
-  }
+  CheckProgress(request_.page_token(), &page_);
   return page_.ok();
 }
 

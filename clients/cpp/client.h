@@ -168,8 +168,11 @@ class Client {
   Client& operator=(const Client&) = delete;
 
   Result<v1::PutResponse> Put(absl::string_view key, v1::Value value, const CallOptions& call = {});
-  // A missing key is not an error: response.found() is false.
+  // A missing key is not an error: response.found() is false. Joins all pages of a map or set within the
+  // call's timeout; the version is that of the first page. Of other collections, returns the type and size.
   Result<v1::GetResponse> Get(absl::string_view key, const CallOptions& call = {});
+  // Returns one page of a collection; see GetRequest. Overwrites the request's clock.
+  Result<v1::GetResponse> GetPage(v1::GetRequest request, const CallOptions& call = {});
   Result<v1::DeleteResponse> Delete(absl::string_view key, const CallOptions& call = {});
   Result<v1::IncrementResponse> Increment(absl::string_view key, int64_t delta, const CallOptions& call = {});
   // Change fields of a map or members of a set atomically, and create the key if it has no value.
@@ -190,7 +193,7 @@ class Client {
   Result<v1::ExpireResponse> Expire(absl::string_view key, int64_t ttl_ms, const CallOptions& call = {});
   Result<v1::ExpireResponse> ExpireAt(absl::string_view key, absl::Time time, const CallOptions& call = {});
   Result<v1::ExpireResponse> Persist(absl::string_view key, const CallOptions& call = {});
-  // As Expire, and also returns the value.
+  // As Expire, and also returns the value; of a map or set with several pages only the type and size.
   Result<v1::ExpireResponse> GetAndExpire(absl::string_view key, int64_t ttl_ms,
                                           const CallOptions& call = {});
   // Atomic. See WriteRequest for the limits.
@@ -272,7 +275,8 @@ class ScanIterator {
 
 const std::string& KeyOf(const v1::WriteOperation& operation);
 bool HasCondition(const v1::WriteOperation& operation);
-// Returns whether the batch has an increment or a condition, so that only the same node may get its retry.
+// Returns whether the batch has an increment or a condition, or appends to a list, so that only the same node
+// may get its retry.
 bool StaysWithItsNode(const google::protobuf::RepeatedPtrField<v1::WriteOperation>& operations);
 
 // Returns the options of the connection to the nodes.
