@@ -73,6 +73,7 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
   ToProto(peer.report().version_vector, status->mutable_version_vector());
   status->set_incarnation(peer.incarnation());
   status->set_content_hash(ToHex(peer.report().content_hash));
+  status->set_recounting(peer.report().is_recounting);
   status->set_clock_offset_ms(peer.clock_offset().ms());
   status->set_last_answer_ms(now_ms - peer.last_answer_ms());
 }
@@ -113,6 +114,7 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
   response->set_keys(replica.data_state().keys);
   response->set_tombstones(replica.data_state().tombstones);
   response->set_content_hash(ToHex(replica.data_state().hash.Total()));
+  response->set_recounting(replica.data_state().recounts > 0);
   response->set_stable(replica.Stable());
   const std::vector<Peer>& peers = replica.peers();
   for (PeerIndex i = 0; i < peers.size(); ++i) {

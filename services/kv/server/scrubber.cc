@@ -111,7 +111,7 @@ absl::Status Scrubber::CheckContent() {
     absl::MutexLock lock(&pending->mutex);
     if (pending->given_up) return;
     pending->snapshot = storage_->Snapshot();
-    pending->hash = replica->data_state().hash;
+    pending->hash = replica->data_state().StoredHash();
   });
   std::optional<FullSync> all;
   ContentHash expected;

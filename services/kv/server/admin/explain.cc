@@ -9,9 +9,11 @@
 #include "services/common/clock_proto.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/codec/codec.h"
+#include "services/kv/server/codec/collection_codec.h"
 
 namespace lamppost::kv {
 namespace {
@@ -36,33 +38,64 @@ v1::ArrivalWay WayToProto(Arrival::Way way) {
   return v1::ARRIVAL_WAY_UNSPECIFIED;
 }
 
-void ExplainFields(const Version& version, const v1::ExplainRequest& request, v1::ExplainResponse* response) {
-  constexpr int kWritesMax = 1000;
-  constexpr size_t kBytesMax = size_t{256} << 10;
-  const Amendments amendments = AmendmentsOf(version);
-  size_t bytes = 0;
-  MapStateOf(version, amendments).ForEachWrite([&](const FieldWrite& write, bool is_hidden) {
-    if (request.has_field() && write.field != request.field()) return;
-    if (response->field_writes_size() == kWritesMax || bytes >= kBytesMax)
-      return response->set_has_more_field_writes(true);
-    bytes += write.field.size() + write.bytes.size();
-    v1::FieldWrite* const message = response->add_field_writes();
-    message->set_field(std::string(write.field));
-    lamppost::ToProto(write.timestamp, message->mutable_version());
-    message->set_hidden(is_hidden);
-    if (write.IsValue()) ToProto(static_cast<Value::Kind>(write.kind), write.bytes, message->mutable_value());
-    if (write.kind == FieldWrite::Kind::kIncrements) message->set_increments(ToDecimal(write.sum));
-  });
+// Returns the size of the added writes.
+size_t ExplainElement(const ElementKey& element, const Version& version, const Cutoff& cutoff,
+                      v1::ExplainResponse* response) {
+  const ElementState state = ElementStateOf(version);
+  size_t bytes = state.value ? state.value->bytes.size() : 0;
+  const auto add = [&](const Timestamp& shown, const Timestamp& judged) {
+    bytes += element.name.size();
+    v1::FieldWrite* const write = response->add_field_writes();
+    write->set_field(std::string(element.name));
+    lamppost::ToProto(shown, write->mutable_version());
+    write->set_hidden(!cutoff.IsLive(judged));
+    return write;
+  };
+  if (state.put.counter != 0) {
+    v1::FieldWrite* const write = add(state.put, state.put);
+    if (!state.value) write->set_removed(true);
+    if (state.value && element.kind == Value::Kind::kMap) ToProto(*state.value, write->mutable_value());
+  }
+  for (const auto& [origin, run] : state.runs) {
+    const auto& [integer, real] = run.sum;
+    add({run.last, origin}, {run.first, origin})
+        ->set_increments(real ? ScoreText(*real + static_cast<double>(integer)) : ToDecimal(integer));
+  }
+  return bytes;
 }
 
-absl::Status ExplainCurrent(const Store& store, const v1::ExplainRequest& request,
+absl::Status ExplainFields(const StoreReader& snapshot, const Version& header,
+                           const v1::ExplainRequest& request, v1::ExplainResponse* response) {
+  constexpr int kWritesMax = 1000;
+  constexpr size_t kBytesMax = size_t{256} << 10;
+  if (!header.value || !HasFields(header.value->kind)) return absl::OkStatus();
+  const std::string first = EncodeElementKey({request.key(), header.value->kind, request.field()});
+  const std::unique_ptr<Cursor> cursor =
+      snapshot.Scan(Space::kData, first, request.has_field() ? first + '\0' : KeysWithPrefix(first).end);
+  const Cutoff cutoff = AmendmentsOf(header).cutoff;
+  VersionReader versions(&snapshot);
+  for (size_t bytes = 0; cursor->Valid(); cursor->Next()) {
+    if (response->field_writes_size() >= kWritesMax || bytes >= kBytesMax) {
+      response->set_has_more_field_writes(true);
+      break;
+    }
+    const absl::StatusOr<Version> version = versions.Decode(cursor->value());
+    if (!version.ok()) return version.status();
+    bytes += ExplainElement(*ParseElementKey(cursor->key()), *version, cutoff, response);
+  }
+  return cursor->status();
+}
+
+absl::Status ExplainCurrent(const StoreReader& snapshot, const v1::ExplainRequest& request,
                             v1::ExplainResponse* response) {
-  const absl::StatusOr<std::optional<Version>> found = VersionReader(&store).Get(request.key());
+  absl::StatusOr<std::optional<Version>> found = VersionReader(&snapshot).Get(request.key());
   if (!found.ok() || !*found) return found.status();
-  const std::optional<Version>& version = *found;
+  std::optional<Version>& version = *found;
+  absl::Status status = ExplainFields(snapshot, *version, request, response);
+  if (status.ok()) status = CompleteHeader(snapshot, request.key(), {.fields = true}, &*version);
+  if (!status.ok()) return status;
   ToProto(*version, response->mutable_current());
   response->set_expired(!response->current().deleted() && version->IsExpired(UnixMs()));
-  ExplainFields(*version, request, response);
   v1::Arrival* const arrival = response->mutable_arrival();
   arrival->set_way(WayToProto(version->arrival.way));
   arrival->set_from(version->arrival.from);
@@ -110,7 +143,7 @@ absl::Status ExplainStored(const Store& store, const v1::ExplainRequest& request
                            v1::ExplainResponse* response) {
   if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
   response->set_key(request.key());
-  if (absl::Status status = ExplainCurrent(store, request, response); !status.ok()) return status;
+  if (absl::Status status = ExplainCurrent(*store.Snapshot(), request, response); !status.ok()) return status;
   return ExplainRivals(store, request.key(), response);
 }
 

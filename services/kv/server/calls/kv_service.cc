@@ -6,7 +6,6 @@
 #include <utility>
 #include <vector>
 
-#include "absl/container/flat_hash_set.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
@@ -14,9 +13,11 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/codec/codec.h"
+#include "services/kv/server/codec/collection_codec.h"
 #include "services/security/gate.h"
 #include "services/server/call_context.h"
 
@@ -28,14 +29,40 @@ using security::Right;
 
 constexpr int64_t kScanRetryDelayMs = 100;
 
-absl::Status SelectFields(const v1::GetRequest& request, const RecordView& record, v1::Value* value) {
-  const Value::Kind kind = *record.kind;
-  if (!HasFields(kind)) return WrongType(request.key(), kind, "a map or a set");
-  std::vector<Field> fields = FieldsOf(record.value);
-  const absl::flat_hash_set<absl::string_view> wanted(request.fields().begin(), request.fields().end());
-  std::erase_if(fields, [&](const Field& field) { return !wanted.contains(field.name); });
-  FieldsToProto(kind, fields, value);
+// Answers a Get from the key's record, which may be missing. `store` must be a snapshot if it is a header.
+absl::Status AnswerGet(const StoreReader& store, uint64_t unix_ms, const std::optional<RecordView>& record,
+                       const v1::GetRequest& request, ReadSession* session, v1::GetResponse* response) {
+  if (record) {
+    const absl::StatusOr<Timestamp> version = session->AddRead(*record, store);
+    if (!version.ok()) return version.status();
+    lamppost::ToProto(*version, response->mutable_version());
+  }
+  session->Fill(response->mutable_session());
+  if (!record || !record->IsVisible(unix_ms)) return absl::OkStatus();
+  if (IsCollection(*record->kind)) {
+    if (absl::Status status = ReadCollection(store, request, response); !status.ok()) return status;
+  } else if (!request.fields().empty() || !request.page_token().empty()) {
+    return WrongType(request.key(), *record->kind,
+                     request.fields().empty() ? "a collection" : "a map or a set");
+  } else {
+    response->set_found(true);
+    ToProto(*record->kind, record->value, response->mutable_value());
+  }
+  if (response->found() && record->expires_unix_ms != 0)
+    ToProto(record->expires_unix_ms, response->mutable_expires_at());
   return absl::OkStatus();
+}
+
+// The result points into `buffer`.
+absl::StatusOr<std::optional<RecordView>> FindRecord(const StoreReader& store, const std::string& key,
+                                                     std::string* buffer) {
+  absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kData, key);
+  if (!bytes.ok()) return bytes.status();
+  if (!*bytes) return std::nullopt;
+  *buffer = **std::move(bytes);
+  const absl::StatusOr<RecordView> record = ParseRecord(*buffer);
+  if (!record.ok()) return record.status();
+  return std::make_optional(*record);
 }
 
 }  // namespace
@@ -77,7 +104,8 @@ ServerUnaryReactor* KvServiceImpl::Write(Context* context, const Bytes* in, Byte
 
 ServerUnaryReactor* KvServiceImpl::Get(Context* context, const Bytes* in, Bytes* out) {
   const auto read = [this](const v1::GetRequest& request, v1::GetResponse* response) {
-    return ReadKey(request, response);
+    ReadSession session(node_context_->driver()->published());
+    return ReadKey(*store_, node_context_->driver()->read_clock(), request, &session, response);
   };
   return HandleRead<v1::GetRequest, v1::GetResponse>(node_context_, context, in, out, Right::kRead, read);
 }
@@ -111,28 +139,19 @@ void KvServiceImpl::RunScan(std::unique_ptr<ScanCall> call) {
   AnswerRead(node_context_, std::move(call), read);
 }
 
-absl::Status KvServiceImpl::ReadKey(const v1::GetRequest& request, v1::GetResponse* response) const {
+// Only a collection needs a snapshot, which costs more than the second read of its header.
+absl::Status ReadKey(const Store& store, const ReadClock& clock, const v1::GetRequest& request,
+                     ReadSession* session, v1::GetResponse* response) {
   if (absl::Status status = CheckKey(request.key()); !status.ok()) return status;
-  ReadSession session(node_context_->driver()->published());
-  const uint64_t unix_ms = node_context_->driver()->read_clock().UnixMs();
-  absl::StatusOr<std::optional<std::string>> bytes = store_->Get(Space::kData, request.key());
-  if (!bytes.ok()) return bytes.status();
-  if (!*bytes) {
-    session.Fill(response->mutable_session());
-    return absl::OkStatus();
+  TimedSnapshot view{nullptr, clock.UnixMs()};
+  std::string buffer;
+  absl::StatusOr<std::optional<RecordView>> record = FindRecord(store, request.key(), &buffer);
+  if (record.ok() && *record && IsCollection((*record)->kind.value_or(Value::Kind::kText))) {
+    view = clock.Snapshot(store);
+    record = FindRecord(*view.store, request.key(), &buffer);
   }
-  const absl::StatusOr<RecordView> record = ParseRecord(**bytes);
   if (!record.ok()) return record.status();
-  const absl::StatusOr<Timestamp> version = session.AddRead(*record, *store_);
-  if (!version.ok()) return version.status();
-  session.Fill(response->mutable_session());
-  lamppost::ToProto(*version, response->mutable_version());
-  if (!record->IsVisible(unix_ms)) return absl::OkStatus();
-  response->set_found(true);
-  if (record->expires_unix_ms != 0) ToProto(record->expires_unix_ms, response->mutable_expires_at());
-  if (!request.fields().empty()) return SelectFields(request, *record, response->mutable_value());
-  ToProto(*record->kind, record->value, response->mutable_value());
-  return absl::OkStatus();
+  return AnswerGet(view.store ? *view.store : store, view.unix_ms, *record, request, session, response);
 }
 
 ServerUnaryReactor* KvServiceImpl::Status(Context* context, const Bytes* in, Bytes* out) {
@@ -173,11 +192,12 @@ absl::StatusOr<KeyRange> RangeOf(const v1::ScanRequest& request) {
     return InvalidInput(reasons::kScanRangeInvalid, "end_key must not be below start_key");
   }
   range.start = std::max(range.start, std::string(kFirstKey));
+  if (range.end.empty()) range.end = std::string(kElementKeyPrefix);
   if (request.page_token().empty()) return range;
   // The token is the last visited key, so it is valid on every node and at any time.
   std::string last;
   const bool readable = absl::WebSafeBase64Unescape(request.page_token(), &last) && !last.empty();
-  if (!readable || last < range.start || (!range.end.empty() && last >= range.end)) {
+  if (!readable || last < range.start || last >= range.end) {
     return InvalidInput(
         reasons::kPageTokenInvalid,
         "the page token does not belong to this scan; pass next_page_token and keep the other fields");
@@ -194,39 +214,69 @@ uint32_t Bound(uint32_t requested, uint32_t default_value, uint32_t max_value) {
   return requested == 0 ? default_value : std::min(requested, max_value);
 }
 
+// A key as a scan finds it.
+struct ScannedKey {
+  absl::string_view key;
+  RecordView record;
+  uint64_t stored_bytes = 0;  // Of the key and the record.
+  bool has_value = false;
+  std::optional<CollectionSummary> collection = {};
+};
+
 // Fills a page up to its limits.
 class Page {
  public:
-  Page(const v1::ScanRequest& request, uint64_t now_unix_ms, v1::ScanResponse* response)
+  Page(const v1::ScanRequest& request, const TimedSnapshot& view, v1::ScanResponse* response)
       : request_(request),
+        view_(view),
         response_(response),
         size_max_(Bound(request.page_size(), kPageSizeDefault, kPageSizeMax)),
-        bytes_max_(Bound(request.page_bytes_max(), kPageBytesDefault, kPageBytesMax)),
-        now_unix_ms_(now_unix_ms) {}
+        bytes_max_(Bound(request.page_bytes_max(), kPageBytesDefault, kPageBytesMax)) {}
 
-  // Whether the key belongs to this page, and not to the next one.
-  bool HasRoomFor(absl::string_view key, const RecordView& record) const {
-    if (visits_ == kPageVisitsMax || visited_bytes_ >= kPageVisitedBytesMax) return false;
-    const int taken = response_->entries_size() + response_->groups_size();
-    if (!record.IsVisible(now_unix_ms_) || taken == 0 || ContinuesGroup(key)) return true;
-    return taken < static_cast<int>(size_max_) && bytes_ + SizeOf(key, record) <= bytes_max_;
+  // The result points into the arguments.
+  absl::StatusOr<ScannedKey> Read(absl::string_view key, absl::string_view record_bytes) const {
+    const absl::StatusOr<RecordView> record = ParseRecord(record_bytes);
+    if (!record.ok()) return record.status();
+    ScannedKey scanned{key, *record, key.size() + record_bytes.size(), record->IsVisible(view_.unix_ms)};
+    if (!scanned.has_value || !IsCollection(*record->kind)) return scanned;
+    const SummaryParts parts{
+        .fields = !request_.count_only() && !request_.keys_only() && GroupOf(key).empty(),
+        .element_bytes = !request_.count_only()};
+    absl::StatusOr<std::optional<CollectionSummary>> summary =
+        Summarize(*view_.store, std::string(key), record->amendments, parts);
+    if (!summary.ok()) return summary.status();
+    scanned.collection = *std::move(summary);
+    scanned.has_value = scanned.collection.has_value();
+    return scanned;
   }
 
-  // stored_bytes: of the key and the record.
-  void Add(absl::string_view key, const RecordView& record, size_t stored_bytes, const Timestamp& version) {
+  // Whether the key belongs to this page, and not to the next one.
+  bool HasRoomFor(const ScannedKey& scanned) const {
+    if (visits_ == kPageVisitsMax || visited_bytes_ >= kPageVisitedBytesMax) return false;
+    const int taken = response_->entries_size() + response_->groups_size();
+    if (!scanned.has_value || taken == 0 || ContinuesGroup(scanned.key)) return true;
+    return taken < static_cast<int>(size_max_) && bytes_ + SizeOf(scanned) <= bytes_max_;
+  }
+
+  void Add(const ScannedKey& scanned, const Timestamp& version) {
+    constexpr size_t kBytesForASummary = 1024;
+    const auto& [key, record, record_bytes, has_value, collection] = scanned;
     ++visits_;
-    visited_bytes_ += stored_bytes;
-    if (!record.IsVisible(now_unix_ms_))
-      return response_->set_absent_bytes(response_->absent_bytes() + stored_bytes);
+    visited_bytes_ += record_bytes + (collection ? kBytesForASummary + collection->read_bytes : 0);
+    const uint64_t stored_bytes = record_bytes + (collection ? collection->element_bytes : 0);
+    if (!has_value) return response_->set_absent_bytes(response_->absent_bytes() + stored_bytes);
     if (request_.count_only()) return response_->set_count(response_->count() + 1);
     if (!GroupOf(key).empty()) return AddToGroup(key, stored_bytes);
-    bytes_ += SizeOf(key, record);
+    bytes_ += SizeOf(scanned);
     v1::KeyValue* entry = response_->add_entries();
     entry->set_key(std::string(key));
     lamppost::ToProto(version, entry->mutable_version());
     entry->set_stored_bytes(stored_bytes);
+    if (collection) entry->set_size(collection->size);
     if (request_.keys_only()) {
       entry->set_type(std::string(NameOf(*record.kind)));
+    } else if (collection) {
+      ToProto(collection->value, collection->size, entry->mutable_value());
     } else {
       ToProto(*record.kind, record.value, entry->mutable_value());
     }
@@ -252,16 +302,20 @@ class Page {
     group.set_stored_bytes(group.stored_bytes() + stored_bytes);
   }
 
-  uint64_t SizeOf(absl::string_view key, const RecordView& record) const {
-    if (request_.keys_only()) return key.size();
-    return key.size() + (HasFields(*record.kind) ? SizeOfMap(record.value) : record.value.size());
+  uint64_t SizeOf(const ScannedKey& scanned) const {
+    constexpr size_t kBytesForAField = 8;  // The framing of a field in the answer exceeds that in the value.
+    const auto& collection = scanned.collection;
+    if (request_.keys_only()) return scanned.key.size();
+    if (!collection || collection->value.bytes.empty())
+      return scanned.key.size() + scanned.record.value.size();
+    return scanned.key.size() + collection->value.bytes.size() + kBytesForAField * collection->size;
   }
 
   const v1::ScanRequest& request_;
+  const TimedSnapshot& view_;
   v1::ScanResponse* const response_;
   const uint32_t size_max_;
   const uint64_t bytes_max_;
-  const uint64_t now_unix_ms_;
   uint64_t bytes_ = 0;
   uint32_t visits_ = 0;
   uint64_t visited_bytes_ = 0;
@@ -277,18 +331,18 @@ absl::Status ScanPage(const TimedSnapshot& view, const v1::ScanRequest& request,
   const std::unique_ptr<Cursor> cursor = request.reverse()
                                              ? snapshot->ScanReverse(Space::kData, range->start, range->end)
                                              : snapshot->Scan(Space::kData, range->start, range->end);
-  Page page(request, view.unix_ms, response);
+  Page page(request, view, response);
   std::string last;
   for (; cursor->Valid(); cursor->Next()) {
-    const absl::StatusOr<RecordView> record = ParseRecord(cursor->value());
-    if (!record.ok()) return record.status();
-    if (!page.HasRoomFor(cursor->key(), *record)) {
+    const absl::StatusOr<ScannedKey> scanned = page.Read(cursor->key(), cursor->value());
+    if (!scanned.ok()) return scanned.status();
+    if (!page.HasRoomFor(*scanned)) {
       response->set_next_page_token(absl::WebSafeBase64Escape(last));
       break;
     }
-    const absl::StatusOr<Timestamp> version = session->AddRead(*record, *snapshot);
+    const absl::StatusOr<Timestamp> version = session->AddRead(scanned->record, *snapshot);
     if (!version.ok()) return version.status();
-    page.Add(cursor->key(), *record, cursor->key().size() + cursor->value().size(), *version);
+    page.Add(*scanned, *version);
     last = std::string(cursor->key());
   }
   if (cursor->status().ok()) session->Fill(response->mutable_session());

@@ -8,6 +8,7 @@
 #include <functional>
 #include <memory>
 #include <string>
+#include <type_traits>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -94,7 +95,6 @@ class KvServiceImpl : public RawKvService {
  private:
   using ScanCall = RawCall<v1::ScanRequest, v1::ScanResponse>;
 
-  absl::Status ReadKey(const v1::GetRequest& request, v1::GetResponse* response) const;
   void QueueScan(const std::string& peer, std::unique_ptr<ScanCall> call);
   void RunScan(std::unique_ptr<ScanCall> call);
 
@@ -201,7 +201,9 @@ inline void FillExtraFields(const WriteResult& result, v1::IncrementResponse* re
 inline void FillExtraFields(const WriteResult& result, v1::ExpireResponse* response) {
   response->set_found(result.found);
   if (result.expires_unix_ms != 0) ToProto(result.expires_unix_ms, response->mutable_expires_at());
-  if (result.value) ToProto(*result.value, response->mutable_value());
+  if (!result.value) return;
+  const bool is_whole = result.next_position == 0;
+  ToProto(is_whole ? *result.value : Value{result.value->kind, ""}, result.size, response->mutable_value());
 }
 inline void FillExtraFields(const WriteResult& result, v1::UpdateMapResponse* response) {
   response->set_added(static_cast<uint32_t>(result.added));
@@ -256,7 +258,12 @@ template <typename Request>
 absl::StatusOr<Proposal> ReadProposal(const Request& request, const Limits& limits, absl::Time deadline) {
   // The longest time that a write may wait for other members if the caller sets no deadline.
   constexpr absl::Duration kReplicasWaitMax = absl::Seconds(60);
-  absl::StatusOr<Proposal> proposal = ToProposal(request);
+  absl::StatusOr<Proposal> proposal;
+  if constexpr (std::is_same_v<Request, v1::WriteRequest>) {
+    proposal = ToProposal(request, limits);
+  } else {
+    proposal = ToProposal(request);
+  }
   if (!proposal.ok()) return proposal;
   if (absl::Status status = CheckProposal(*proposal, limits); !status.ok()) return status;
   if (proposal->replicas > 1) {
@@ -304,6 +311,11 @@ grpc::ServerUnaryReactor* HandleWrite(const Limits& limits, NodeContext* node_co
   };
   return BeginCall<Request, Response>(node_context, context, in, out, right, handle, HighestCounter());
 }
+
+// Answers a Get. Does not wait for the request's session. `session`: computes the session of the response;
+// must be unused. Errors as for CheckKey and ReadCollection. Thread-safe.
+absl::Status ReadKey(const Store& store, const ReadClock& clock, const v1::GetRequest& request,
+                     ReadSession* session, v1::GetResponse* response);
 
 // Limits of a page of a Scan.
 constexpr uint32_t kPageSizeDefault = 1000;

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "services/kv/core/store/conflict.h"
+#include "services/kv/server/codec/collection_codec.h"
 
 namespace lamppost::kv {
 namespace {
@@ -18,18 +19,25 @@ std::optional<std::string> StoredPrefixOf(const WatchScope& scope) {
 
 }  // namespace
 
+absl::Status CompleteWatched(const StoreReader& snapshot, uint64_t chunk_bytes, bool wants_values,
+                             KeyedVersion* entry) {
+  constexpr uint64_t kChunkBytesMax = uint64_t{1} << 20;
+  return CompleteHeader(snapshot, entry->key, {.fields = wants_values && chunk_bytes < kChunkBytesMax},
+                        &entry->version);
+}
+
 bool SharedFeed::Admits(const VersionVector& reached) const {
   return reached_.IsCoveredBy(reached) && (!IsInRound() || scan_->to().IsCoveredBy(reached));
 }
 
-void SharedFeed::Join(FollowerId id, WatchScope scope, VersionVector reached) {
+void SharedFeed::Join(FollowerId id, WatchScope scope, VersionVector reached, bool wants_values) {
   if (const std::optional<std::string> prefix = StoredPrefixOf(scope)) {
     by_prefix_[*prefix].push_back(id);
     ++prefix_lengths_[prefix->size()];
   } else {
     by_key_[*scope.key].push_back(id);
   }
-  followers_[id] = {std::move(scope), std::move(reached)};
+  followers_[id] = {std::move(scope), std::move(reached), wants_values};
 }
 
 void SharedFeed::Leave(FollowerId id) {
@@ -85,6 +93,12 @@ bool SharedFeed::Begin(std::unique_ptr<StoreReader> snapshot, const VersionVecto
     bool is_wanted = false;
     ForEachFollower(key, [&](FollowerId) { is_wanted = true; });
     return is_wanted;
+  };
+  options.complete = [this](const StoreReader& store, uint64_t chunk_bytes, KeyedVersion* entry) {
+    if (!entry->version.IsHeader()) return absl::OkStatus();
+    bool wants_values = false;
+    ForEachFollower(entry->key, [&](FollowerId id) { wants_values |= followers_.at(id).wants_values; });
+    return CompleteWatched(store, chunk_bytes, wants_values, entry);
   };
   options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
   options.entries_max = options_.events_max;

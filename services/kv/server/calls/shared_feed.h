@@ -22,6 +22,11 @@
 
 namespace lamppost::kv {
 
+// Lets a chunk of a watch show a collection, as CompleteHeader does. One event can change many maps, so a
+// large chunk gets no further fields.
+absl::Status CompleteWatched(const StoreReader& snapshot, uint64_t chunk_bytes, bool wants_values,
+                             KeyedVersion* entry);
+
 // Works in rounds like a ChangeFeed, and gives each follower the events that its own ChangeFeed would
 // produce. There is no buffer: a follower that cannot take its events leaves, and continues with a
 // ChangeFeed.
@@ -48,7 +53,7 @@ class SharedFeed {
   bool Admits(const VersionVector& reached) const;
 
   // REQUIRES: Admits(reached), and no round is in progress.
-  void Join(FollowerId id, WatchScope scope, VersionVector reached);
+  void Join(FollowerId id, WatchScope scope, VersionVector reached, bool wants_values = true);
   // REQUIRES for both: the follower has joined.
   void Leave(FollowerId id);
   VersionVector ReachedBy(FollowerId id) const;
@@ -66,6 +71,7 @@ class SharedFeed {
   struct Follower {
     WatchScope scope;
     VersionVector joined_at;  // The follower has reached this vector and reached_.
+    bool wants_values = true;
   };
   using Index = absl::flat_hash_map<std::string, std::vector<FollowerId>>;
 

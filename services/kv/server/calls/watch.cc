@@ -153,11 +153,11 @@ v1::WatchResponse WatchAnswer(const std::vector<KeyedVersion>& versions, const V
     v1::WatchEvent* event = response.add_events();
     event->set_key(key);
     lamppost::ToProto(version.timestamp, event->mutable_version());
-    if (version.IsTombstone() || version.IsEmptyMap()) {
+    if (version.IsTombstone()) {
       event->set_deleted(true);
       continue;
     }
-    if (content == WatchSpec::Content::kKeysAndValues) ToProto(*version.value, event->mutable_value());
+    if (content == WatchSpec::Content::kKeysAndValues) ValueToProto(version, event->mutable_value());
     if (version.expires_unix_ms == 0) continue;
     ToProto(version.expires_unix_ms, event->mutable_expires_at());
   }
@@ -171,6 +171,14 @@ namespace {
 constexpr uint64_t kCheckIntervalMaxMs = 250;
 // After this time, such a watch leaves the memory of its search to the others.
 constexpr uint64_t kUnreadSearchMaxMs = 5000;
+
+ChangeFeedOptions FeedOptionsFor(const WatchSpec& spec, ChangeFeedOptions options) {
+  options.complete = [wants_values = spec.content == WatchSpec::Content::kKeysAndValues](
+                         const StoreReader& snapshot, uint64_t chunk_bytes, KeyedVersion* entry) {
+    return CompleteWatched(snapshot, chunk_bytes, wants_values, entry);
+  };
+  return options;
+}
 
 }  // namespace
 
@@ -223,9 +231,9 @@ void WatchPump::AddNewWatches() {
     ++last_id_;
     Watch& watch = watches_[last_id_];
     watch.id = last_id_;
-    watch.feed = std::make_unique<ChangeFeed>(spec.scope,
-                                              spec.from ? view.floors->Expand(*spec.from) : *view.last_writes,
-                                              *view.committed, *view.gc_watermark, options_.feed);
+    watch.feed = std::make_unique<ChangeFeed>(
+        spec.scope, spec.from ? view.floors->Expand(*spec.from) : *view.last_writes, *view.committed,
+        *view.gc_watermark, FeedOptionsFor(spec, options_.feed));
     watch.spec = std::move(spec);
     watch.stream = std::move(stream);
     if (absl::Status status = watch.feed->CheckGcWatermark(*view.gc_watermark); !status.ok()) {
@@ -238,7 +246,7 @@ void WatchPump::Unfollow(Watch* watch, VersionVector reached) {
   shared_feed_.Leave(watch->id);
   // Without a GC watermark, the feed counts every collected tombstone beyond `reached` as missed.
   watch->feed = std::make_unique<ChangeFeed>(watch->spec.scope, std::move(reached), VersionVector(),
-                                             VersionVector(), options_.feed);
+                                             VersionVector(), FeedOptionsFor(watch->spec, options_.feed));
 }
 
 void WatchPump::ResetSharedFeed(const View& view) {
@@ -256,7 +264,8 @@ void WatchPump::BeginSharedRound(const View& view) {
     if (watch.feed == nullptr || watch.feed->IsInRound()) continue;
     const VersionVector& reached = watch.feed->reached();
     if (!shared_feed_.Admits(reached) || !gc_watermark->IsCoveredBy(reached)) continue;
-    shared_feed_.Join(id, watch.spec.scope, reached);
+    shared_feed_.Join(id, watch.spec.scope, reached,
+                      watch.spec.content == WatchSpec::Content::kKeysAndValues);
     watch.feed = nullptr;
   }
   if (!shared_feed_.Begin(std::move(snapshot), *view.last_writes, *gc_watermark)) ResetSharedFeed(view);

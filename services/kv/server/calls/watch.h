@@ -108,8 +108,8 @@ struct WatchSpec {
 // errors as for CheckKey if no key can match. Pure.
 absl::StatusOr<WatchSpec> ReadWatch(const v1::WatchRequest& request);
 
-// Builds the response that reports these versions. `reached`: covers everything that has been reported. Does
-// not set the clock. Pure.
+// Builds the response that reports these versions, after CompleteWatched. `reached`: covers everything that
+// has been reported. Does not set the clock. Pure.
 v1::WatchResponse WatchAnswer(const std::vector<KeyedVersion>& versions, const VersionVector& reached,
                               WatchSpec::Content content);
 

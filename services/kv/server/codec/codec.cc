@@ -18,6 +18,7 @@
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/limits.h"
+#include "services/kv/server/codec/collection_codec.h"
 
 namespace lamppost::kv {
 
@@ -66,6 +67,7 @@ absl::StatusOr<Value> FromProto(const v1::Value& message) {
       return MapFromProto(message.map());
     case v1::Value::kSet:
       return SetFromProto(message.set());
+    case v1::Value::kCollection:
     case v1::Value::KIND_NOT_SET:
       break;
   }
@@ -77,19 +79,27 @@ void ToProto(const Value& value, v1::Value* message) {
 }
 
 void ToProto(Value::Kind kind, absl::string_view bytes, v1::Value* message) {
-  if (HasFields(kind)) return FieldsToProto(kind, FieldsOf(bytes), message);
-  std::string* const field = kind == Value::Kind::kText ? message->mutable_text() : message->mutable_data();
-  field->assign(bytes.data(), bytes.size());
-}
-
-void FieldsToProto(Value::Kind kind, absl::Span<const Field> fields, v1::Value* message) {
   if (kind == Value::Kind::kSet) {
     v1::Set* const set = message->mutable_set();
-    for (const Field& field : fields) set->add_members(std::string(field.name));
-    return;
+    for (const Field& field : FieldsOf(bytes)) set->add_members(std::string(field.name));
+  } else if (kind == Value::Kind::kMap) {
+    auto& by_name = *message->mutable_map()->mutable_fields();
+    for (const Field& field : FieldsOf(bytes))
+      ToProto(field.kind, field.bytes, &by_name[std::string(field.name)]);
+  } else {
+    std::string* const field = kind == Value::Kind::kText ? message->mutable_text() : message->mutable_data();
+    field->assign(bytes.data(), bytes.size());
   }
-  auto& by_name = *message->mutable_map()->mutable_fields();
-  for (const Field& field : fields) ToProto(field.kind, field.bytes, &by_name[std::string(field.name)]);
+}
+
+void ToProto(const Value& value, uint64_t size, v1::Value* message) {
+  if (!IsCollection(value.kind) || !value.bytes.empty()) return ToProto(value, message);
+  message->mutable_collection()->set_type(std::string(NameOf(value.kind)));
+  message->mutable_collection()->set_size(size);
+}
+
+void ValueToProto(const Version& version, v1::Value* message) {
+  ToProto(*version.value, version.IsHeader() ? AmendmentsOf(version).size : 0, message);
 }
 
 VersionVector FromProto(const VersionVectorField& field) {
@@ -257,11 +267,10 @@ size_t NamesInSet(const Update& update) {
 
 // Runs before the conversion, in which a name takes many times its size in the request.
 absl::Status CheckNames(size_t names) {
-  constexpr size_t kNamesMax = Limits().batch_bytes_max / Field::kOverheadBytes;
-  if (names <= kNamesMax) return absl::OkStatus();
-  return InvalidInput(
-      reasons::kBatchTooLarge,
-      absl::StrCat("the write names ", names, " fields, more than the allowed ", kNamesMax, "; split it"));
+  if (names <= kEventVersionsMax) return absl::OkStatus();
+  return InvalidInput(reasons::kBatchTooLarge,
+                      absl::StrCat("the write names ", names, " fields, more than the allowed ",
+                                   kEventVersionsMax, "; split it"));
 }
 
 // Completes the change of a map or set with what both have in common. Repeating a member has no effect.
@@ -309,6 +318,13 @@ absl::StatusOr<Operation> ExpireOf(const Expire& expire) {
   return WithCondition(action::Expire{{*expiry, expire.if_no_expiry()}}, expire);
 }
 
+// AddLoads completes the result.
+absl::StatusOr<Operation> LoadOf(const v1::LoadOperation& load) {
+  const absl::StatusOr<Expiry> expiry = ExpiryIn(load);
+  if (!expiry.ok()) return expiry.status();
+  return WithCondition(action::Put{DigestOf(load), *expiry}, load);
+}
+
 absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
   if (operation.has_put()) return PutOf(operation.put());
   if (operation.has_increment()) return IncrementOf(operation.increment());
@@ -316,8 +332,9 @@ absl::StatusOr<Operation> OperationOf(const v1::WriteOperation& operation) {
   if (operation.has_expire()) return ExpireOf(operation.expire());
   if (operation.has_update_map()) return MapUpdateOf(operation.update_map());
   if (operation.has_update_set()) return SetUpdateOf(operation.update_set());
+  if (operation.has_load()) return LoadOf(operation.load());
   return InvalidInput(reasons::kOperationMissing,
-                      "each operation needs put, delete, increment, expire, update_map or update_set");
+                      "each operation needs put, delete, increment, expire, update_map, update_set or load");
 }
 
 template <typename Request>
@@ -358,17 +375,19 @@ absl::StatusOr<Proposal> ToProposal(const v1::UpdateSetRequest& request) {
   return SingleWrite(SetUpdateOf(request), request);
 }
 
-absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request) {
+absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request, const Limits& limits) {
   Proposal proposal;
   proposal.operations.reserve(request.operations_size());
   size_t names = 0;
   for (const v1::WriteOperation& operation : request.operations()) {
-    names += NamesInMap(operation.update_map()) + NamesInSet(operation.update_set());
+    names += NamesInMap(operation.update_map()) + NamesInSet(operation.update_set()) +
+             operation.load().elements().elements_size();
     if (absl::Status status = CheckNames(names); !status.ok()) return status;
     absl::StatusOr<Operation> converted = OperationOf(operation);
     if (!converted.ok()) return converted.status();
     proposal.operations.push_back(*std::move(converted));
   }
+  if (absl::Status status = AddLoads(request, limits.value_bytes_max, &proposal); !status.ok()) return status;
   return Complete(std::move(proposal), request);
 }
 
@@ -491,7 +510,7 @@ v1::ConflictRule RuleToProto(DecidedBy rule) {
     case DecidedBy::kBase:
       return v1::CONFLICT_RULE_BASE;
     case DecidedBy::kGeneration:
-      return v1::CONFLICT_RULE_GENERATION;
+      return v1::CONFLICT_RULE_EXPIRY;
     case DecidedBy::kType:
       return v1::CONFLICT_RULE_TYPE;
     case DecidedBy::kUndo:
@@ -529,14 +548,14 @@ void IncrementsToProto(const Increments& state, v1::Counter* message) {
 }
 
 void AmendmentsToProto(const Amendments& amendments, v1::DetailedVersion* message) {
-  if (amendments.base.counter != 0) lamppost::ToProto(amendments.base, message->mutable_base());
-  message->set_generation(amendments.generation);
+  const Timestamp& base = amendments.cutoff.base;
+  if (base.counter != 0) lamppost::ToProto(base, message->mutable_base());
   for (const auto& [timestamp, expires_unix_ms] : amendments.expiries) {
     v1::ExpiryChange* const change = message->add_expiry_changes();
     lamppost::ToProto(timestamp, change->mutable_version());
     if (expires_unix_ms != 0) kv::ToProto(expires_unix_ms, change->mutable_expires_at());
   }
-  if (message->deleted() || !amendments.fields.empty() || !amendments.increments.Any()) return;
+  if (message->deleted() || !amendments.increments.Any()) return;
   IncrementsToProto(amendments.increments, message->mutable_counter());
   if (message->has_base()) *message->mutable_counter()->mutable_base() = message->base();
 }
@@ -585,10 +604,10 @@ bool IsWanted(const v1::ListConflictsRequest& request, const Conflict& conflict)
 
 void ToProto(const Version& version, v1::DetailedVersion* message) {
   lamppost::ToProto(version.timestamp, message->mutable_version());
-  message->set_deleted(version.IsTombstone() || version.IsEmptyMap());
-  message->set_replaces_expired(version.replaces_expired && !IsEmptied(version));
+  message->set_deleted(version.IsTombstone());
+  message->set_replaces_expired(version.replaces_expired);
   message->set_merged(IsMerge(version));
-  if (!message->deleted()) ToProto(*version.value, message->mutable_value());
+  if (!message->deleted()) ValueToProto(version, message->mutable_value());
   if (!message->deleted() && version.expires_unix_ms != 0)
     ToProto(version.expires_unix_ms, message->mutable_expires_at());
   VersionVector causal_context;

@@ -32,8 +32,10 @@ namespace lamppost::kv {
 absl::StatusOr<Value> FromProto(const v1::Value& message);
 void ToProto(const Value& value, v1::Value* message);
 void ToProto(Value::Kind kind, absl::string_view bytes, v1::Value* message);
-// kind: a map or a set.
-void FieldsToProto(Value::Kind kind, absl::Span<const Field> fields, v1::Value* message);
+// The same, but a collection without its fields becomes its type and this size.
+void ToProto(const Value& value, uint64_t size, v1::Value* message);
+// The same, with the size that a header has. REQUIRES: the version has a value.
+void ValueToProto(const Version& version, v1::Value* message);
 
 using VersionVectorField = google::protobuf::RepeatedPtrField<clock::v1::VersionVectorEntry>;
 VersionVector FromProto(const VersionVectorField& field);
@@ -62,7 +64,7 @@ absl::StatusOr<Proposal> ToProposal(const v1::IncrementRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::ExpireRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::UpdateMapRequest& request);
 absl::StatusOr<Proposal> ToProposal(const v1::UpdateSetRequest& request);
-absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request);
+absl::StatusOr<Proposal> ToProposal(const v1::WriteRequest& request, const Limits& limits = {});
 absl::StatusOr<Proposal> ToProposal(const v1::ResolveConflictRequest& request);
 
 using VectorField = google::protobuf::RepeatedPtrField<v1::VectorEntry>;
@@ -77,7 +79,7 @@ void ToProto(const TracePoint& point, v1::TraceEvent* event);
 // Limits of a page of the conflict ledger.
 constexpr uint32_t kConflictsDefault = 100;
 constexpr uint32_t kConflictsMax = 1000;
-// Approximate size of the listed and skipped entries. A single entry may have up to 2 MiB.
+// Approximate size of the listed and skipped entries. A single entry may have two values of the largest size.
 constexpr uint64_t kConflictBytesMax = uint64_t{1} << 20;
 
 void ToProto(const Version& version, v1::DetailedVersion* message);

@@ -79,7 +79,7 @@ bool HasTooMany(std::initializer_list<const VersionVectorField*> fields) {
 }
 
 // The kinds of values have the same order in core and protocol.
-static_assert(v1::VERSION_KIND_TEXT + static_cast<int>(Value::Kind::kSet) == v1::VERSION_KIND_SET);
+static_assert(v1::VERSION_KIND_TEXT + static_cast<int>(Value::Kind::kStream) == v1::VERSION_KIND_STREAM);
 
 v1::VersionKind KindOf(const Version& version) {
   if (version.IsTombstone()) return v1::VERSION_KIND_TOMBSTONE;
@@ -172,10 +172,14 @@ absl::Status TakeChange(v1::Change* change, KeyedVersion* entry) {
     case v1::VERSION_KIND_DATA:
     case v1::VERSION_KIND_MAP:
     case v1::VERSION_KIND_SET:
+    case v1::VERSION_KIND_LIST:
+    case v1::VERSION_KIND_SORTED_SET:
+    case v1::VERSION_KIND_STREAM:
       version.value = Value{static_cast<Value::Kind>(change->kind() - v1::VERSION_KIND_TEXT),
                             std::move(*change->mutable_value())};
       // The value would be returned to clients, and gRPC does not send invalid UTF-8.
-      if (!IsWellFormed(*version.value)) return Invalid("a text is not UTF-8, or a map is malformed");
+      if (version.IsHeader() ? !version.value->bytes.empty() : !IsWellFormed(*version.value))
+        return Invalid("a text is not UTF-8, or a header has a value");
       break;
     default:
       return Invalid("a version has an unknown kind");
@@ -402,6 +406,7 @@ absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
   answer.content_hash.high = hash.BigEndian64();
   answer.content_hash.low = hash.BigEndian64();
   if (!hash.Done()) return Invalid("the content hash does not have 16 bytes");
+  answer.is_recounting = message.recounting();
   answer.birth = message.birth();
   answer.fence = message.fence();
   answer.unix_ms = message.unix_ms();
@@ -428,6 +433,7 @@ std::string EncodeAnswer(const SyncAnswer& answer) {
   message.set_sequence(answer.sequence);
   PutBigEndian64(answer.content_hash.high, message.mutable_content_hash());
   PutBigEndian64(answer.content_hash.low, message.mutable_content_hash());
+  message.set_recounting(answer.is_recounting);
   message.set_birth(answer.birth);
   message.set_fence(answer.fence);
   message.set_unix_ms(answer.unix_ms);

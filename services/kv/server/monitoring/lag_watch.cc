@@ -7,6 +7,7 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "services/kv/core/store/change_search.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
@@ -19,7 +20,7 @@ absl::StatusOr<size_t> CountMissing(const Store& store, const VersionVector& fro
   filter.uncovered = ChangeFilter::Uncovered::kLeftOut;
   absl::flat_hash_set<std::string> keys;
   filter.wants = [&](absl::string_view key) {
-    keys.emplace(key);
+    keys.emplace(OwnerOf(key));
     return false;
   };
   ChangeSearch search(from, to, std::move(filter));
@@ -43,7 +44,8 @@ void LagWatch::Update(const Replica& replica, uint64_t now_ms) {
       return version_vector.IsCoveredBy(peer.report().version_vector);
     });
     // The peer's version vector also rises without writes, and equal contents lack nothing.
-    const bool has_same_data = peer.report().content_hash == hash;
+    const bool has_same_data = peer.report().content_hash == hash && !peer.report().is_recounting &&
+                               replica.data_state().recounts == 0;
     peers_[i].lead.Update(now_ms, peer.report().version_vector, [&](const VersionVector& version_vector) {
       return has_same_data || version_vector.IsCoveredBy(replica.version_vector());
     });
