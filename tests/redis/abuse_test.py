@@ -113,7 +113,7 @@ class AbuseTest(ServerTest):
         client.call("SADD", "many", *range(40_000))
         # The node finds the requests of both clients at once.
         self.node.freeze()
-        client.send(encode("SCARD", "many") * 100 + encode("CLIENT", "LIST"))
+        client.send(encode("SINTERCARD", 1, "many") * 100 + encode("CLIENT", "LIST"))
         self.bystander.send(encode("CLIENT", "SETNAME", "served"))
         self.node.thaw()
         self.assertEqual(self.bystander.read(), "OK")
@@ -153,7 +153,7 @@ class AbuseTest(ServerTest):
     def test_a_command_on_a_hash_or_set_cannot_work_without_an_end(self):
         self.bystander.pipeline(("SADD", "many", *range(40_000)), ("HSET", "wide", "f", LARGE[:-100]),
                                 ("SADD", "long", LARGE[:-100]))
-        for commands in (["SCARD many"], ["SSCAN many 0"], ["SADD many new", "TTL many"], ["HINCRBY wide f 1"],
+        for commands in (["SINTERCARD 1 many"], ["SSCAN many 0 COUNT 10000"], ["HINCRBY wide f 1"],
                          [("SSCAN", "long", 0, "MATCH", "*" + "v" * 2000 + "x")]):
             with self.subTest(repr(commands)[:40]):
                 self.assert_error(self.connect(self.node).transaction(*commands * 1000), TOO_MUCH_WORK)
@@ -169,7 +169,7 @@ class AbuseTest(ServerTest):
 
     def test_a_huge_set_is_refused(self):
         for members in range(430_000), [b"\xff" * 15_000_000]:
-            self.assert_error(self.connect(self.node).call("SADD", "huge", *members), TOO_MUCH_WORK)
+            self.assert_error(self.connect(self.node).call("SADD", "huge", *members), "ERR .* more than the allowed")
         self.assertEqual(self.bystander.call("EXISTS", "huge"), 0)
 
     def test_clients_may_leave_while_wait_counts(self):

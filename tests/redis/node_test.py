@@ -13,8 +13,6 @@ from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_for, wait_until_conver
 HOUR_S = 3600
 WAIT_MS = TIMEOUT_S * 1000 // 2
 MIB = 1 << 20
-FIELD_OVERHEAD_BYTES = 16
-TOO_LARGE = "ERR the map or set would have"
 
 
 def fields_of(client, key):
@@ -94,29 +92,15 @@ class OneNodeTest(ServerTest):
 
     def test_writes_beyond_the_limits_have_no_effect(self):
         client = self.connect(self.start_node())
-        largest = b"v" * MIB
+        largest = b"v" * 3 * MIB
         self.assertEqual(client.pipeline(("SET", "k" * 1024, 1), ("SET", "full", largest)), ["OK", "OK"])
         for words in [("SET", "k" * 1025, 1), ("MSET", "a", 1, "k" * 1025, 1), ("SET", "a", largest + b"v"),
-                      ("APPEND", "full", "v"), ("SETRANGE", "a", MIB, "v"), ("RENAME", "full", "k" * 1025),
+                      ("APPEND", "full", "v"), ("SETRANGE", "a", 3 * MIB, "v"), ("RENAME", "full", "k" * 1025),
+                      ("HSET", "a", "f", largest + b"v"), ("SADD", "a", largest + b"v"), ("RPUSH", "k" * 1025, 1),
                       ("MSET", "a", largest, "b", largest, "c", largest)]:
             self.assert_error(client.call(*words), "ERR")
         self.assert_error(client.transaction("DEL full", *[("SET", key, largest) for key in "abc"]), "ERR|EXECABORT")
-        self.assertEqual(client.pipeline("DBSIZE", "STRLEN full", ("GET", "k" * 1025)), [2, MIB, None])
-
-    def test_a_full_hash_or_set_rejects_only_writes_that_make_it_larger(self):
-        client = self.connect(self.start_node())
-        rest = b"v" * (MIB - 2 * FIELD_OVERHEAD_BYTES - len("n9f"))
-        members = [b"%016d" % i for i in range(MIB // (16 + FIELD_OVERHEAD_BYTES))]
-        self.assertEqual(client.pipeline(("HSET", "hash", "n", 9, "f", rest), ("SADD", "set", *members)),
-                         [2, len(members)])
-        for reply in client.pipeline("HSET hash n 10", "HINCRBY hash n 1", "HSETNX hash new 1", "SADD set new",
-                                     ("SADD", "other", *members, "")):
-            self.assert_error(reply, TOO_LARGE)
-        self.assert_error(client.transaction("SET other 1", "HDEL hash n", "HSET hash longer 1"), TOO_LARGE)
-        self.assertEqual(client.pipeline("HMGET hash n new", "SCARD set", "EXISTS other"),
-                         [[b"9", None], len(members), 0])
-        self.assertEqual(client.pipeline("HINCRBY hash n -1", ("SADD", "set", members[0])), [8, 0])
-        self.assertEqual(client.transaction("SADD set new", ("SREM", "set", members[0])), [1, 1])
+        self.assertEqual(client.pipeline("DBSIZE", "STRLEN full", ("GET", "k" * 1025)), [2, 3 * MIB, None])
 
     def test_hscan_and_sscan_return_every_lasting_field_while_others_change(self):
         client = self.connect(self.start_node("--durability", "interval"))
@@ -166,7 +150,7 @@ class OneNodeTest(ServerTest):
 
     def test_unsupported_commands_fail_and_name_the_documentation(self):
         client = self.connect(self.start_node())
-        for reply in client.pipeline("EVAL return 0", "LPUSH list a", "PUBLISH news a", "REPLICAOF no one"):
+        for reply in client.pipeline("EVAL return 0", "PFADD visitors a", "PUBLISH news a", "REPLICAOF no one"):
             self.assert_error(reply, r"ERR unknown command .*docs/redis\.md")
         for reply in client.pipeline("SUBSCRIBE news", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
             self.assert_error(reply, "ERR")
@@ -378,22 +362,9 @@ class TwoIndependentNodesTest(ServerTest):
         cart = {b"apples": b"7", b"bread": b"1", b"eggs": b"6", b"tea": b"2", b"note": b"knock"}
         for client in self.a, self.b:
             self.assertEqual([fields_of(client, key) for key in ("cart", "new", "emptied", "ordered", "mixed")],
-                             [cart, {b"a": b"1", b"b": b"2"}, {b"b": b"2"}, {}, {b"b": b"2"}])
+                             [cart, {b"a": b"1", b"b": b"2"}, {b"b": b"2"}, {b"b": b"2"}, {b"b": b"2"}])
             self.assertAlmostEqual(client.call("TTL", "cart"), HOUR_S, delta=HOUR_S / 4)
             self.assertCountEqual(client.call("SMEMBERS", "tags"), [b"a", b"b", b"kept"])
-
-    def test_a_hash_that_exceeds_its_limit_only_after_a_cut_loses_nothing_and_can_shrink(self):
-        third = b"v" * (MIB // 3)
-        self.cut()
-        self.assertEqual([self.a.call("HSET", "k", "a1", third, "a2", third),
-                          self.b.call("HSET", "k", "b1", third, "b2", third)], [2, 2])
-        self.heal()
-        for client in self.a, self.b:
-            self.assertTrue(fields_of(client, "k") == dict.fromkeys([b"a1", b"a2", b"b1", b"b2"], third))
-            self.assert_error(client.call("HSET", "k", "new", 1), TOO_LARGE)
-        self.assertEqual(self.a.pipeline(f"EXPIRE k {HOUR_S}", "HDEL k b1"), [1, 1])
-        self.replicate("HDEL k b2", "HSET k new 1")
-        self.assertCountEqual(self.b.call("HKEYS", "k"), [b"a1", b"a2", b"new"])
 
 
 def accepts_other_addresses(port):
@@ -496,7 +467,8 @@ class AccessTest(ServerTest):
         node = self.start_protected()
         ops, app, reader, writer = (self.log_in(node, user) for user in ("ops", "app", "reader", "writer"))
         self.assertEqual([writer.call("SET", "k", 1), reader.call("GET", "k")], ["OK", b"1"])
-        both = ["GETDEL k", "GETSET k 2", "GETEX k PERSIST", "SET k 2 GET", "RENAME k other", "RENAMENX k other"]
+        both = ["GETDEL k", "GETSET k 2", "GETEX k PERSIST", "SET k 2 GET", "RENAME k other", "RENAMENX k other",
+                "LPOP l", "BLPOP l 0", "LMOVE l m LEFT LEFT", "SPOP s", "SUNIONSTORE t s"]
         writes = ["SET k 2", "MSET k 2", "SETNX new 2", "SETEX k 9 2", "APPEND k 2", "SETRANGE k 0 2", "INCR k",
                   "DEL k", "UNLINK k", "EXPIRE k 0", "PERSIST k", "FLUSHDB", "FLUSHALL", "HSET h f 2",
                   "HMSET h f 2", "HSETNX h f 2", "HINCRBY h f 2", "HDEL h f", "SADD s m", "SREM s m"]
@@ -518,6 +490,9 @@ class AccessTest(ServerTest):
         app, queuing, reader, subscriber = (self.log_in(node, user) for user in ("app", "app", "reader", "reader"))
         queuing.pipeline("MULTI", "SET queued 1")
         subscriber.call("SUBSCRIBE", "__keyevent@0__:set")
+        blocked = self.log_in(node, "reader")
+        blocked.send(encode("XREAD", "BLOCK", 0, "STREAMS", "log", 0))
+        wait_for("the client to block", lambda: b"blocked_clients:1" in app.call("INFO", "clients"))
         self.edit_access(r"(?m)^reader .*\n", "")
         self.edit_access("read,write", "read")
         wait_for("app to lose the role write", lambda: app.call("DEL", "k") != 0)
@@ -527,7 +502,8 @@ class AccessTest(ServerTest):
         self.assert_denied(reader)
         self.assert_error(node.call("AUTH", self.token("reader")), "WRONGPASS ")
         self.assertEqual(self.log_in(node, "ops").call("SET", "secret", 1), "OK")
-        self.assertNotIn("secret", repr(subscriber.read_until_closed()))
+        self.log_in(node, "ops").call("XADD", "log", "*", "secret", 1)
+        self.assertNotIn("secret", repr(subscriber.read_until_closed() + blocked.read_until_closed()))
 
     def test_tls_clients_need_a_token_or_a_certificate(self):
         node = self.start_with_tls()

@@ -7,6 +7,7 @@
 #include <deque>
 #include <filesystem>
 #include <memory>
+#include <set>
 #include <string>
 #include <thread>
 #include <vector>
@@ -104,12 +105,31 @@ TEST_F(ThreadsTest, ClientsMayLeaveWhileOtherThreadsWorkForThem) {
   TestClient stays(node);
   for (int round = 0; round < kRounds; ++round) {
     std::deque<TestClient> leaving;
-    for (const char* commands : {"INCR n\nGET n\nPING\n", "KEYS *\n", "WAIT 1 0\n", "PSUBSCRIBE *\n"})
+    for (const char* commands :
+         {"INCR n\nGET n\nPING\n", "KEYS *\n", "WAIT 1 0\n", "BLPOP q 0\n", "RPUSH q a\n", "PSUBSCRIBE *\n"})
       leaving.emplace_back(node).Send(commands);
     for (int turn = 0; turn < round % 4; ++turn) node->Turn(absl::Microseconds(200));
     leaving.clear();
     ASSERT_EQ(Call(&stays, "INCRBY n 0\n"), Integer(round + 1));
   }
+}
+
+TEST_F(ThreadsTest, BlockedClientsGetEachElementOnce) {
+  TestNode* const node = StartNode("A");
+  std::deque<TestClient> workers;
+  for (int i = 0; i < kClients; ++i) {
+    TestClient& worker = workers.emplace_back(node);
+    for (int round = 0; round < kRounds; ++round) worker.Send("BRPOPLPUSH jobs done 0\n");
+  }
+  TestClient producer(node);
+  for (int job = 0; job < kClients * kRounds; ++job) Call(&producer, absl::StrCat("LPUSH jobs ", job, "\n"));
+  std::set<std::string> jobs;
+  for (const TestClient& worker : workers) {
+    RunUntil([&] { return worker.replies().size() == kRounds; });
+    jobs.insert(worker.replies().begin(), worker.replies().end());
+  }
+  EXPECT_EQ(jobs.size(), kClients * kRounds);
+  EXPECT_EQ(Call(&producer, "LLEN done\n"), Integer(kClients * kRounds));
 }
 
 TEST_F(ThreadsTest, ANewSubscriberLearnsOfTheNextWrite) {

@@ -151,7 +151,7 @@ class Driver {
   // As Offer, for all of these writes or none. They are queued in this order, without others in between.
   absl::Status OfferAll(absl::Span<QueuedWrite> writes);
   // Runs the write ahead of all undoable ones that have not run yet; if possible, in the present group. Has
-  // no limit. Driver's thread only, from Proposal::transact or DriverOptions::on_group.
+  // no limit. Driver's thread only: from a task, Proposal::transact or DriverOptions::on_group.
   void ProposeFirst(QueuedWrite write) { deferred_.push_front(std::move(write)); }
   // Runs the task on the driver's thread, within a group. Drops it after Stop. Has no limit, so use it only
   // for the node itself and its links, which post a bounded number of tasks.

@@ -75,9 +75,14 @@ void BlockedClients::Begin(std::shared_ptr<BlockedCommand> command) {
   hub_->Propose(WriteOf(std::move(command), /*is_retry=*/false));
 }
 
-// The flag takes effect at once, so that a retry that is already on its way pops nothing.
+// The flag takes effect at once, so that a retry that is already on its way pops nothing. The first run
+// also sees the flag.
 void BlockedClients::GiveUp(std::shared_ptr<BlockedCommand> command) {
-  if (!command->is_given_up_.exchange(true)) Begin(std::move(command));
+  if (command->is_given_up_.exchange(true)) return;
+  Driver* const driver = hub_->options().driver;
+  driver->Post([this, driver, command = std::move(command)](Replica*) {
+    if (command->arrival_ != 0) driver->ProposeFirst(WriteOf(command, /*is_retry=*/false));
+  });
 }
 
 absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr<BlockedCommand>& command,

@@ -1,0 +1,118 @@
+"""Tests what comparison_test.py cannot: large collections, their limits, random choices, and concurrent clients."""
+
+import collections
+import concurrent.futures
+
+from tests.redis.resp import NULL_ARRAY, Error
+from tests.redis.servers import ServerTest
+
+MIB = 1 << 20
+EVENT_VERSIONS_MAX = 50_000
+TOO_MANY = f"ERR the transaction writes more than the allowed {EVENT_VERSIONS_MAX} keys and elements"
+# For each type: a command that adds an element to KEY, one that counts, and one that removes the element.
+TYPES = {"hash": ("HSET KEY f v", "HLEN KEY", "HDEL KEY f"), "set": ("SADD KEY m", "SCARD KEY", "SPOP KEY"),
+         "list": ("RPUSH KEY e", "LLEN KEY", "LPOP KEY"), "zset": ("ZADD KEY 1 m", "ZCARD KEY", "ZPOPMIN KEY"),
+         "stream": ("XADD KEY * f v", "XLEN KEY", "XTRIM KEY MAXLEN 0")}
+
+
+def commands_of(kind):
+    """The key is the name of the type."""
+    return [words.replace("KEY", kind) for words in TYPES[kind]]
+
+
+class CollectionsTest(ServerTest):
+    def setUp(self):
+        self.node = self.start_node("--durability", "interval")
+        self.client = self.connect(self.node)
+
+    def test_the_commands_on_keys_see_collections_but_neither_elements_nor_emptied_ones(self):
+        self.client.pipeline(*[commands_of(kind)[0] for kind in TYPES])
+        self.assertCountEqual(self.client.call("KEYS", "*"), [kind.encode() for kind in TYPES])
+        for kind in TYPES:
+            add, count, remove = commands_of(kind)
+            self.assertEqual(self.client.call("SCAN", 0, "TYPE", kind), [b"0", [kind.encode()]])
+            self.assertEqual(self.client.pipeline(f"EXPIRE {kind} 1000", f"RENAME {kind} moved", count, "TYPE moved",
+                                                  f"RENAMENX moved {kind}", count, f"PERSIST {kind}", f"MGET {kind}"),
+                             [1, "OK", 0, kind, 1, 1, 1, [None]])
+            self.client.pipeline(remove)
+            self.assertEqual([self.client.call(name, kind) for name in ("EXISTS", "TTL", "TYPE")],
+                             [1, -1, kind] if kind == "stream" else [0, -2, "none"])
+        self.assertEqual(self.client.pipeline("KEYS *", "DBSIZE"), [[b"stream"], 1])
+        for flush in "FLUSHDB", "FLUSHALL":
+            self.client.pipeline(*[commands_of(kind)[0] for kind in TYPES], flush)
+            self.assertEqual(self.client.pipeline("DBSIZE", *[commands_of(kind)[1] for kind in TYPES]), [0] * 6)
+
+    def test_a_change_of_an_element_aborts_a_watching_transaction(self):
+        self.client.pipeline("HSET hash kept v", "SADD set a b", "RPUSH list kept", "ZADD zset 2 kept")
+        for kind in TYPES:
+            add, count, remove = commands_of(kind)
+            for words, reply in (add, NULL_ARRAY), (count, ["PONG"]), (remove, NULL_ARRAY):
+                self.client.call("WATCH", kind)
+                self.node.call(*words.split())
+                self.assertEqual(self.client.transaction("PING"), reply, words)
+
+    def test_subscribers_hear_of_lists_sorted_sets_and_streams(self):
+        subscriber = self.connect(self.node)
+        subscriber.call("SUBSCRIBE", "__keyspace@0__:k")
+        for words, events in [("RPUSH k a b", "rpush"), ("LPUSH k c d", "lpush"), ("LINSERT k AFTER c e", "linsert"),
+                              ("LREM k 1 e", "lrem"), ("LPOP k 2", "lpop"), ("RPOP k", "rpop"), ("LPOP k", "lpop del"),
+                              ("LPUSH k a", "lpush"), ("BRPOP k 0", "rpop del"), ("ZADD k 1 a 2 b", "zadd"),
+                              ("ZREM k a b", "zrem del"), ("XADD k 1-1 f v", "xadd"), ("XDEL k 1-1", "xdel"),
+                              ("DEL k", "del"), ("SET k v", "set")]:
+            self.client.pipeline(words)
+            self.assertEqual([subscriber.read()[2].decode() for _ in events.split()], events.split(), words)
+
+    def test_a_read_sees_one_moment(self):
+        fields = [word for i in range(20) for word in (i, "v")]
+        self.client.call("HSET", "k", *fields)
+
+        def replace(client):
+            for _ in range(500):
+                client.transaction("DEL k", ("HSET", "k", *fields))
+                client.call("SET", "k", "v")
+
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            writes = pool.submit(replace, self.connect(self.node))
+            while not writes.done():
+                for words, exists, text in zip(*[iter(self.client.pipeline(*["HGETALL k", "EXISTS k", "GET k"] * 50))] * 3):
+                    self.assertTrue(isinstance(words, Error) or len(words) == len(fields), words)
+                    self.assertTrue(exists and text)
+            writes.result()
+
+    def test_a_command_that_exceeds_one_event_has_no_effect(self):
+        half = EVENT_VERSIONS_MAX // 2 + 1
+        for start in 0, half:
+            self.client.pipeline(*[(name, key, *range(start, start + half))
+                                   for name, key in (("RPUSH", "list"), ("SADD", "set"))])
+        for reply in self.client.pipeline(("RPUSH", "new", *range(2 * half)), f"LPOP list {2 * half}", "LTRIM list 0 0",
+                                          f"SPOP set {2 * half}", "SUNIONSTORE new set", "RENAME list new"):
+            self.assert_error(reply, TOO_MANY)
+        self.assert_error(self.client.call("RPUSH", "new", *[b"v" * 3 * MIB] * 3), f"ERR .* allowed {8 * MIB} bytes")
+        self.assertEqual(self.client.pipeline("LLEN list", "SCARD set", "EXISTS new", "DEL list set", "LLEN list"),
+                         [2 * half, 2 * half, 0, 2, 0])
+
+    def test_indexes_count_from_both_ends_of_a_long_list(self):
+        words = [b"%d" % i for i in range(5000)]
+        self.client.pipeline(("RPUSH", "k", *words[2000:]), ("LPUSH", "k", *reversed(words[:2000])))
+        for start, stop in (10, 20), (1990, 2010), (4980, 4990), (-30, -10), (-4990, -4980), (2600, 4999):
+            self.assertEqual(self.client.pipeline(f"LRANGE k {start} {stop}", f"LINDEX k {start}"),
+                             [words[start:stop + 1], words[start]])
+
+    def test_random_members_are_spread_evenly(self):
+        for size in 5, 200:
+            members = [b"%d" % i for i in range(size)]
+            self.client.pipeline("DEL k", ("SADD", "k", *members))
+            singles = self.client.pipeline(*["SRANDMEMBER k"] * 1000 * (size // 20 + 1))
+            triples = self.client.pipeline(*["SRANDMEMBER k 3"] * 50 * size)
+            self.assertEqual({len(set(triple)) for triple in triples}, {3})
+            for chosen in singles, sum(triples, []), self.client.call("SRANDMEMBER", "k", -100 * size):
+                counts = collections.Counter(chosen)
+                self.assertCountEqual(counts, members)
+                self.assertLess(max(counts.values()), 4 * len(chosen) / size)
+            popped = self.client.pipeline("SPOP k 2", f"SPOP k {size // 2}", *["SPOP k 1"] * size)
+            self.assertCountEqual(sum(popped, []), members)
+
+    def test_a_negative_count_is_bounded(self):
+        self.client.pipeline("SADD set m", ("HSET", "hash", "f", b"v" * MIB))
+        for reply in self.client.pipeline(f"SRANDMEMBER set {1 - 2**63}", "HRANDFIELD hash -1000 WITHVALUES"):
+            self.assert_error(reply, "ERR .* more than the allowed")
