@@ -27,6 +27,7 @@ from tests.support.nodes import cluster, wait_for
 
 CLIENTS_PER_NODE = 3
 THINK_S_MAX = 0.01
+BLOCK_S = "0.1"
 LONG_HANG_S = 3.5
 LINEARIZABLE, NOT_LINEARIZABLE = 0, 1
 
@@ -47,7 +48,9 @@ def to_json(name, reply):
     assert not isinstance(reply, Error), f"{name} has failed: {reply.text}"
     if isinstance(reply, list):
         items = [to_json(name, item) for item in reply]
-        return dict(zip(items[::2], items[1::2])) if name == "HGETALL" else items
+        if name == "HGETALL":
+            return dict(zip(items[::2], items[1::2]))
+        return items[1] if name == "BLPOP" else items
     if isinstance(reply, bytes):
         return reply.decode()
     return None if reply == NULL_ARRAY else reply
@@ -90,9 +93,14 @@ def use_hash(client, key, unique):
     client.call(*random.choice([("HSET", key, field, unique) for field in "abc"] + [("DEL", key), ("HGETALL", key)]))
 
 
-# The name of a key, the function that uses it once, and the command that reads all of it.
+def use_queue(client, key, unique):
+    """Pops are more frequent than pushes, so that clients often block, and the search stays short."""
+    client.call(*random.choice([("RPUSH", key, unique)] * 3 + [("LPOP", key), ("BLPOP", key, BLOCK_S)] * 2))
+
+
+# The name of a key, the function that uses it once, and the command that reads all of it, without the key.
 WORKLOADS = [("lock", use_lock, "GET"), ("counter", use_counter, "GET"), ("register", use_register, "GET"),
-             ("hash", use_hash, "HGETALL")]
+             ("hash", use_hash, "HGETALL"), ("queue", use_queue, "LRANGE 0 -1")]
 
 
 class Load(contextlib.AbstractContextManager):
@@ -153,7 +161,8 @@ class Load(contextlib.AbstractContextManager):
             with Connection(node.redis_port) as connection:
                 client = Client(len(self._steps), connection, self.history)
                 for number, (name, _, read) in itertools.product(range(self.round + 1), WORKLOADS):
-                    client.call(read, f"{name}:{number}")
+                    first, *rest = read.split()
+                    client.call(first, f"{name}:{number}", *rest)
 
 
 def kill(victim, others, load):
@@ -233,9 +242,11 @@ class HistoryTest(unittest.TestCase):
                     wait_until_in_sync(*nodes)
             load.read_all_keys()
             counts = collections.Counter(each.words[0] for each in load.history if each.reply)
+            del counts["LRANGE"]  # All queues may end empty.
             print(f"{node_ids}: {fault_count} faults, {len(load.history)} commands, "
                   f"{sum(not each.has_reply for each in load.history)} without a reply; successes: {dict(counts)}")
-            self.assertCountEqual(counts, ["SET", "GET", "DEL", "INCR", "EXEC", "HSET", "HGETALL"])
+            self.assertCountEqual(counts, ["SET", "GET", "DEL", "INCR", "EXEC", "HSET", "HGETALL", "RPUSH", "LPOP",
+                                           "BLPOP"])
             self.assert_verdict(LINEARIZABLE, load.history, nodes, events)
 
     def check_two_and_three_nodes(self, fault_count):
@@ -262,6 +273,20 @@ class ShortTest(HistoryTest):
             with self.subTest(end_ns=end_ns, reads=reads):
                 gets = [Operation(1, ["GET", "k"], 10 + 2 * i, 11 + 2 * i, True, read) for i, read in enumerate(reads)]
                 self.assert_verdict(verdict, [Operation(0, ["INCR", "k"], 1, end_ns), *gets])
+
+    def test_an_element_is_popped_once_and_is_missing_only_after_a_pop_without_a_reply(self):
+        unanswered = ...
+        for pops, verdict in [(["a", "b", None], LINEARIZABLE), ([unanswered, "a", "b"], LINEARIZABLE),
+                              ([unanswered, "b", None], LINEARIZABLE), (["a", "a"], NOT_LINEARIZABLE),
+                              (["a", None], NOT_LINEARIZABLE), ([unanswered, None], NOT_LINEARIZABLE),
+                              (["b", "a"], NOT_LINEARIZABLE)]:
+            with self.subTest(pops):
+                history = [Operation(0, ["RPUSH", "k", "a"], 1, 2, True, 1),
+                           Operation(0, ["RPUSH", "k", "b"], 3, 4, True, 2)]
+                for i, pop in enumerate(pops):
+                    outcome = () if pop is unanswered else (11 + 2 * i, True, pop)
+                    history.append(Operation(i, ["LPOP", "k"], 10 + 2 * i, *outcome))
+                self.assert_verdict(verdict, history)
 
 
 class LongTest(HistoryTest):

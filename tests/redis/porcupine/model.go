@@ -10,9 +10,10 @@ import (
 type value struct {
 	text   string // The histories have no empty strings.
 	fields map[string]any
+	queue  []any
 }
 
-func (v value) exists() bool { return v.text != "" || len(v.fields) > 0 }
+func (v value) exists() bool { return v.text != "" || len(v.fields) > 0 || len(v.queue) > 0 }
 
 func count(isTrue bool) float64 {
 	if isTrue {
@@ -50,6 +51,16 @@ func execute(old value, name string, arguments []string) (value, any) {
 		return value{fields: fields}, count(len(fields) > len(old.fields))
 	case "HGETALL":
 		return old, copyOf(old.fields)
+	case "RPUSH":
+		queue := append(append([]any{}, old.queue...), arguments[0])
+		return value{queue: queue}, float64(len(queue))
+	case "LPOP", "BLPOP": // The history has only the element of BLPOP's reply.
+		if !old.exists() {
+			return old, nil
+		}
+		return value{queue: old.queue[1:]}, old.queue[0]
+	case "LRANGE": // Always of the whole list.
+		return old, append([]any{}, old.queue...)
 	}
 	panic("the model lacks the command " + name)
 }
