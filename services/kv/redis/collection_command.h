@@ -58,6 +58,8 @@ void RandomElements(const Call& call, Value::Kind kind);
 // The whole of HSCAN, SSCAN and ZSCAN.
 void ScanElements(const Call& call, Value::Kind kind);
 
+enum class Algebra { kUnion, kIntersection, kDifference };
+
 // Returns an argument in seconds as Block::timeout_ms.
 std::optional<uint64_t> ParseTimeout(const Call& call, size_t index);
 

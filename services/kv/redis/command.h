@@ -125,6 +125,8 @@ inline constexpr Command::Keys kKeysBeforeTimeout = {1, -2, 1};
 absl::Span<const Command> StringCommands();
 absl::Span<const Command> MapCommands();  // Hashes and sets.
 absl::Span<const Command> ListCommands();
+absl::Span<const Command> SortedSetCommands();
+absl::Span<const Command> StreamCommands();
 absl::Span<const Command> KeyCommands();
 
 // Returns the reply of TYPE.

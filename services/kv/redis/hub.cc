@@ -28,8 +28,8 @@ size_t BytesOfEvent(const KeyEvent& event) {
 }  // namespace
 
 Hub::Hub(Options options, Post post) : options_(std::move(options)), post_(std::move(post)) {
-  for (const absl::Span<const Command> group :
-       {StringCommands(), MapCommands(), ListCommands(), KeyCommands()}) {
+  for (const absl::Span<const Command> group : {StringCommands(), MapCommands(), ListCommands(),
+                                                SortedSetCommands(), StreamCommands(), KeyCommands()}) {
     for (const Command& command : group) commands_[command.name].command = command;
   }
   for (const SessionCommand& each : Session::Commands())

@@ -172,8 +172,6 @@ void SMove(const Call& call, Collection* from) {
   call.reply.Integer(is_member ? 1 : 0);
 }
 
-enum class Algebra { kUnion, kIntersection, kDifference };
-
 // Returns up to `limit` members of the result. Returns nothing after a reply with WRONGTYPE.
 std::optional<std::set<std::string>> Combine(const Call& call, Algebra algebra, KeyArguments keys,
                                              uint64_t limit = UINT64_MAX) {
