@@ -13,6 +13,8 @@ struct QuickLimits {
   int64_t warm_up_ms = 500;
   uint64_t catch_up_keys = 400'000;
   int64_t churn_ms = 8000;
+  uint64_t members = 100'000;
+  uint64_t jobs = 100'000;
 };
 
 const std::map<std::string, bool Parts::*>& PartNames() {
@@ -30,6 +32,9 @@ const std::map<std::string, bool Parts::*>& PartNames() {
                                                {"redis", &Parts::redis},
                                                {"redis-protocol", &Parts::redis_protocol},
                                                {"redis-primary", &Parts::redis_primary},
+                                               {"collections", &Parts::collections},
+                                               {"queue", &Parts::queue},
+                                               {"hgetall", &Parts::hgetall},
                                                {"bulk-write", &Parts::bulk_write}};
   return *names;
 }
@@ -48,6 +53,8 @@ void UseQuick(const CLI::App& app, Options* options) {
   if (app.count("--round-ms") == 0) options->round_ms = quick.round_ms;
   if (app.count("--warm-up-ms") == 0) options->warm_up_ms = quick.warm_up_ms;
   if (app.count("--catch-up-keys") == 0) options->catch_up_keys = quick.catch_up_keys;
+  if (app.count("--members") == 0) options->members = quick.members;
+  if (app.count("--jobs") == 0) options->jobs = quick.jobs;
   options->churn_ms = quick.churn_ms;
 }
 
@@ -63,7 +70,7 @@ std::variant<Options, EchoServerCommand, ExitNow> ParseCommandLine(int argc, con
   for (const auto& [name, part] : PartNames()) part_names.push_back(name);
   app.add_option("--node-program", options.node_program, "Path of the lamppost-kv program to measure");
   app.add_option("--baseline-program", options.baseline_program,
-                 "Path of another version of lamppost-kv; only compare Get and Put of the two versions")
+                 "Path of another version of lamppost-kv; only compare Get, Put and HGETALL of the two")
       ->check(CLI::ExistingFile);
   app.add_option("--work-dir", options.work_directory,
                  "Directory for the data of the servers; must be on a real disk");
@@ -101,6 +108,13 @@ std::variant<Options, EchoServerCommand, ExitNow> ParseCommandLine(int argc, con
                  "Number of keys that are written while a node is stopped")
       ->capture_default_str()
       ->check(CLI::Range(uint64_t{1000}, uint64_t{20'000'000}));
+  app.add_option("--members", options.members, "Number of members of the large hash, set and sorted set")
+      ->capture_default_str()
+      ->check(CLI::Range(uint64_t{1000}, uint64_t{100'000'000}));
+  app.add_option("--jobs", options.jobs,
+                 "Number of jobs that pass through the queue between its measurements")
+      ->capture_default_str()
+      ->check(CLI::Range(uint64_t{1000}, uint64_t{1'000'000'000}));
   CLI::App* const echo_server = app.add_subcommand("echo-server")->group("");
   echo_server->add_option("--port", echo.port)->required();
   echo_server->add_option("--value-bytes", echo.value_bytes)->required();

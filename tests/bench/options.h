@@ -25,6 +25,9 @@ struct Parts {
   bool bulk_write = true;
   bool redis_protocol = true;
   bool redis_primary = true;
+  bool collections = true;
+  bool queue = true;
+  bool hgetall = true;
 };
 
 struct Options {
@@ -43,6 +46,8 @@ struct Options {
   int64_t warm_up_ms = 2000;
   uint64_t catch_up_keys = 1'000'000;
   int64_t churn_ms = 40'000;
+  uint64_t members = 1'000'000;  // Of the large collections.
+  uint64_t jobs = 1'000'000;     // That pass through the queue between its two measurements.
 };
 
 // The hidden subcommand that runs the echo server.

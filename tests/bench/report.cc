@@ -12,11 +12,19 @@ using nlohmann::ordered_json;
 
 constexpr double kMebibyte = 1 << 20;
 
+// Returns the ratio of the servers' processor time per call.
+std::string ServerTimeRatio(const Ratio& ratio) {
+  if (ratio.subject.server_cpu_us == 0 || ratio.base.server_cpu_us == 0) return "-";
+  return absl::StrFormat("%.2f", ratio.subject.server_cpu_us / ratio.base.server_cpu_us);
+}
+
 std::string RatioLines(const Report& report) {
-  std::string text = absl::StrFormat("%-34s %-40s %6s  %s\n", "RATIO OF", "TO", "median", "min-max");
+  std::string text =
+      absl::StrFormat("%-34s %-40s %6s  %-11s %s\n", "RATIO OF", "TO", "median", "min-max", "servers' time");
   for (const Ratio& ratio : report.ratios) {
-    absl::StrAppendFormat(&text, "%-34s %-40s %6.2f  %.2f-%.2f\n", ratio.subject.name, ratio.base.name,
-                          ratio.median, ratio.min, ratio.max);
+    absl::StrAppendFormat(&text, "%-34s %-40s %6.2f  %-11s %s\n", ratio.subject.name, ratio.base.name,
+                          ratio.median, absl::StrFormat("%.2f-%.2f", ratio.min, ratio.max),
+                          ServerTimeRatio(ratio));
   }
   const auto add = [&text](const char* of, const char* to, double ratio) {
     absl::StrAppendFormat(&text, "%-34s %-40s %6.2f\n", of, to, ratio);

@@ -22,13 +22,14 @@
 #include "tests/bench/catch_up.h"
 #include "tests/bench/churn.h"
 #include "tests/bench/cluster.h"
+#include "tests/bench/collections.h"
 #include "tests/bench/etcd.h"
 #include "tests/bench/files.h"
 #include "tests/bench/keys.h"
 #include "tests/bench/kv_lanes.h"
 #include "tests/bench/pairs.h"
 #include "tests/bench/redis.h"
-#include "tests/bench/redis_sets.h"
+#include "tests/bench/redis_calls.h"
 #include "tests/integration/testing/ports.h"
 #include "tests/integration/testing/process.h"
 
@@ -127,6 +128,9 @@ class Runner {
     if (status.ok()) status = MeasureRedisPort("sync", "always");
     if (status.ok()) status = MeasureRedisPort("interval", "everysec");
     if (status.ok()) status = MeasurePrimary();
+    if (status.ok()) status = MeasureCollections();
+    if (status.ok()) status = MeasureIf(options_.parts.queue, &Runner::MeasureQueue);
+    if (status.ok()) status = MeasureIf(options_.parts.hgetall, &Runner::MeasureHashReads);
     if (!status.ok()) return status;
     if (status = echo_->Stop(kEchoStopLimit).status(); !status.ok()) return status;
     if (status = CatchUp(); !status.ok()) return status;
@@ -153,6 +157,12 @@ class Runner {
   }
 
   absl::Status CompareWithBaseline() {
+    const absl::Status status = CompareCallsWithBaseline();
+    return status.ok() ? MeasureIf(options_.parts.hgetall, &Runner::MeasureHashReads) : status;
+  }
+
+  absl::Status CompareCallsWithBaseline() {
+    if (!options_.parts.get && !options_.parts.put_sync) return absl::OkStatus();
     absl::StatusOr<std::unique_ptr<Cluster>> baseline =
         StartNodes(options_.baseline_program, "sync", options_.nodes);
     if (!baseline.ok()) return baseline.status();
@@ -343,7 +353,7 @@ class Runner {
   absl::Status MeasureRedisPort(const std::string& durability, const std::string& appendfsync) {
     if (!options_.parts.redis_protocol || redis_programs_.server.empty()) return absl::OkStatus();
     PrintProgress(absl::StrCat("two nodes, --durability ", durability, "; Redis, appendfsync ", appendfsync));
-    auto nodes = StartRedisNodes(durability, RedisPorts::kIndependent);
+    auto nodes = StartRedisNodes(options_.node_program, durability, RedisPorts::kIndependent);
     if (!nodes.ok()) return nodes.status();
     auto redis = StartRedisPair(appendfsync);
     if (!redis.ok()) return redis.status();
@@ -367,7 +377,7 @@ class Runner {
   absl::Status MeasurePrimary() {
     if (!options_.parts.redis_primary || redis_programs_.server.empty()) return absl::OkStatus();
     PrintProgress("two nodes with a primary, --durability sync");
-    auto started = StartRedisNodes("sync", RedisPorts::kPrimary);
+    auto started = StartRedisNodes(options_.node_program, "sync", RedisPorts::kPrimary);
     if (!started.ok()) return started.status();
     Cluster& nodes = **started;
     const absl::StatusOr<int> primary = nodes.WaitForPrimary();
@@ -389,7 +399,7 @@ class Runner {
   }
 
   absl::Status CompareWithIndependent(Cluster& nodes, int primary) {
-    auto independent = StartRedisNodes("sync", RedisPorts::kIndependent);
+    auto independent = StartRedisNodes(options_.node_program, "sync", RedisPorts::kIndependent);
     if (!independent.ok()) return independent.status();
     const RedisLoad gets = RedisLoadOf("GET", 1);
     absl::Status status =
@@ -402,12 +412,12 @@ class Runner {
   absl::Status CompareWithWait(Cluster& nodes, int primary) {
     auto redis = StartRedisPair("always");
     if (!redis.ok()) return redis.status();
-    const auto sets = [this](std::string name, int port, AfterSet after) {
-      return RedisSetsOf(std::move(name), port, options_.concurrency, space_, after);
+    const auto set_and_wait = [this](Random* random) {
+      return RandomSet(space_, random).Add({"WAIT", "1", "0"});
     };
-    return Compare(
-        ServedBy(**redis, sets("Redis SET and WAIT 1 0, always", (*redis)->master_port(), AfterSet::kWait)),
-        ServedBy(nodes, sets("SET at the primary, sync", nodes.redis_port(primary), AfterSet::kNothing)));
+    return Compare(ServedBy(**redis, RedisCallsOf("Redis SET and WAIT 1 0, always", (*redis)->master_port(),
+                                                  options_.concurrency, set_and_wait)),
+                   CallsAt({&nodes, nodes.redis_port(primary)}, "SET at the primary, sync", Sets()));
   }
 
   absl::Status CompareWithHaproxy(Cluster& nodes, int primary) {
@@ -430,10 +440,99 @@ class Runner {
     return absl::OkStatus();
   }
 
+  // The Redis port of a primary.
+  struct Primary {
+    Cluster* nodes;
+    int port;
+  };
+
+  // Calls `measure` with two new nodes of the program.
+  absl::Status WithPrimary(const std::string& program, const std::function<absl::Status(Primary)>& measure) {
+    auto nodes = StartRedisNodes(program, "sync", RedisPorts::kPrimary);
+    if (!nodes.ok()) return nodes.status();
+    const absl::StatusOr<int> primary = (*nodes)->WaitForPrimary();
+    absl::Status status =
+        primary.ok() ? measure({nodes->get(), (*nodes)->redis_port(*primary)}) : primary.status();
+    status.Update((*nodes)->Stop());
+    return status;
+  }
+
+  // Compares the changes of a large collection with those of a small one.
+  absl::Status MeasureCollection(Primary primary, CollectionType type) {
+    const MeasuredCollection small{type, kSmallCollectionMembers};
+    const MeasuredCollection large{type, options_.members};
+    PrintProgress(large.Name());
+    absl::Status status = small.Fill(primary.port);
+    if (status.ok()) status = large.Fill(primary.port);
+    if (status.ok()) status = primary.nodes->WaitConverged(kConvergeMs);
+    if (!status.ok()) return status;
+    return Compare(CallsAt(primary, small.Name(), small.Changes()),
+                   CallsAt(primary, large.Name(), large.Changes()));
+  }
+
+  // Compares a queue with SET, while it is new and after many jobs.
+  absl::Status MeasureQueue(Primary primary) {
+    const MeasuredQueue queue{options_.value_bytes};
+    const auto compare = [&](const std::string& name) {
+      if (absl::Status status = primary.nodes->WaitConverged(kConvergeMs); !status.ok()) return status;
+      report_->notes.push_back(absl::StrCat("Files of a node before \"", name, "\": ",
+                                            FileBytes(primary.nodes->DataDirectory(0)) >> 20, " MiB"));
+      return Compare(CallsAt(primary, "SET at the primary, sync", Sets()),
+                     CallsAt(primary, name, queue.Jobs()));
+    };
+    absl::Status status = queue.Fill(primary.port);
+    if (status.ok()) status = compare("RPUSH+LPOP, new queue");
+    PrintProgress(absl::StrCat(options_.jobs, " jobs"));
+    if (status.ok()) status = queue.PassJobs(primary.port, options_.jobs);
+    return status.ok() ? compare(absl::StrCat("RPUSH+LPOP, after ", options_.jobs, " jobs")) : status;
+  }
+
+  // Each measurement has nodes of its own, so that it does not pay for the compactions of another.
+  absl::Status MeasureCollections() {
+    if (!options_.parts.collections) return absl::OkStatus();
+    for (const auto type : {CollectionType::kHash, CollectionType::kSet, CollectionType::kSortedSet}) {
+      const absl::Status status = WithPrimary(
+          options_.node_program, [&](Primary primary) { return MeasureCollection(primary, type); });
+      if (!status.ok()) return status;
+    }
+    return absl::OkStatus();
+  }
+
+  // Compares HGETALL with that of the baseline program, or without one with HGET.
+  absl::Status MeasureHashReads(Primary primary) {
+    const MeasuredHashes hashes{space_.keys / kSmallCollectionMembers};
+    const auto fill = [&hashes](Primary at) {
+      const absl::Status status = hashes.Fill(at.port);
+      return status.ok() ? at.nodes->WaitConverged(kConvergeMs) : status;
+    };
+    if (absl::Status status = fill(primary); !status.ok()) return status;
+    const Contender reads = CallsAt(primary, "HGETALL of 10 fields", hashes.Reads());
+    if (options_.baseline_program.empty())
+      return Compare(CallsAt(primary, "HGET of 1 field", hashes.ReadsOfAField()), reads);
+    return WithPrimary(options_.baseline_program, [&](Primary baseline) {
+      const absl::Status status = fill(baseline);
+      return status.ok() ? Compare(CallsAt(baseline, "baseline, HGETALL", hashes.Reads()), reads) : status;
+    });
+  }
+
+  absl::Status MeasureIf(bool is_selected, absl::Status (Runner::*measure)(Primary)) {
+    if (!is_selected) return absl::OkStatus();
+    return WithPrimary(options_.node_program, [&](Primary primary) { return (this->*measure)(primary); });
+  }
+
+  MakeRedisCall Sets() const {
+    return [this](Random* random) { return RandomSet(space_, random); };
+  }
+
+  Contender CallsAt(Primary primary, std::string name, MakeRedisCall make_call) const {
+    return ServedBy(*primary.nodes,
+                    RedisCallsOf(std::move(name), primary.port, options_.concurrency, std::move(make_call)));
+  }
+
   // Two nodes that hold the keys of redis-benchmark and have converged.
-  absl::StatusOr<std::unique_ptr<Cluster>> StartRedisNodes(const std::string& durability, RedisPorts mode) {
-    auto nodes =
-        Cluster::Start(options_.node_program, durability, Path(absl::StrCat("nodes-", ++clusters_)), 2, mode);
+  absl::StatusOr<std::unique_ptr<Cluster>> StartRedisNodes(const std::string& program,
+                                                           const std::string& durability, RedisPorts mode) {
+    auto nodes = Cluster::Start(program, durability, Path(absl::StrCat("nodes-", ++clusters_)), 2, mode);
     if (!nodes.ok()) return nodes;
     absl::Status status = FillWithMset((*nodes)->redis_port(0), space_, RedisBenchmarkKeyAt);
     if (status.ok()) status = (*nodes)->WaitConverged(kConvergeMs);

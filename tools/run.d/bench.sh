@@ -4,7 +4,7 @@
 # usage: ./run bench [--quick] [--json FILE] [OPTION…]      ./run bench --help lists all options
 # Installs missing packages, builds, starts all servers on loopback, measures and stops them. docs/benchmarks.md
 # explains the results. etcd, Redis and HAProxy are measured, too, if they are installed. A full run takes about
-# seventeen minutes, --quick about six. The data is in TMPDIR or /var/tmp, which should be on a real disk.
+# twenty-five minutes, --quick about eight. The data is in TMPDIR or /var/tmp, which should be on a real disk.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"

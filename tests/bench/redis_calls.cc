@@ -1,0 +1,145 @@
+#include "tests/bench/redis_calls.h"
+
+#include <poll.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "tests/bench/redis.h"
+#include "tests/integration/testing/ports.h"
+
+namespace lamppost::bench {
+namespace {
+
+constexpr int kRedisReplyLimitMs = 30'000;
+
+// One round, on the calling thread.
+class CallRound {
+ public:
+  CallRound(const MakeRedisCall& make_call, Random* random) : make_call_(make_call), random_(random) {}
+  ~CallRound() {
+    for (const pollfd& socket : sockets_) close(socket.fd);
+  }
+  CallRound(const CallRound&) = delete;
+  CallRound& operator=(const CallRound&) = delete;
+
+  // Ends at the first of the two limits. REQUIRES: calls_max > 0.
+  absl::StatusOr<LoadResult> Run(int port, int connections, absl::Duration duration, uint64_t calls_max) {
+    for (int i = 0; i < connections; ++i) {
+      const int fd = testing::ConnectToLoopback(port);
+      if (fd < 0) return absl::UnavailableError(absl::StrCat("cannot connect to port ", port));
+      sockets_.push_back({fd, POLLIN, 0});
+    }
+    calls_.resize(connections);
+    calls_left_ = calls_max;
+    const absl::Time start = absl::Now();
+    end_ = start + duration;
+    absl::Status status;
+    for (int i = 0; i < connections; ++i) status.Update(Send(i));
+    while (status.ok() && in_flight_ > 0) {
+      if (poll(sockets_.data(), sockets_.size(), kRedisReplyLimitMs) <= 0)
+        return absl::DeadlineExceededError("the server does not answer a command");
+      for (int i = 0; i < connections; ++i) {
+        if (sockets_[i].revents != 0) status.Update(Receive(i));
+      }
+    }
+    if (!status.ok()) return status;
+    return Result(absl::Now() - start);
+  }
+
+ private:
+  struct Call {
+    absl::Time sent;
+    size_t lines_left = 0;
+    bool is_at_line_start = true;
+  };
+
+  absl::Status Send(int i) {
+    if (calls_left_ == 0) return absl::OkStatus();
+    --calls_left_;
+    const RedisCall call = make_call_(random_);
+    calls_[i] = {absl::Now(), call.reply_lines};
+    ++in_flight_;
+    const ssize_t sent = send(sockets_[i].fd, call.request.data(), call.request.size(), MSG_NOSIGNAL);
+    return sent == static_cast<ssize_t>(call.request.size())
+               ? absl::OkStatus()
+               : absl::UnavailableError("cannot send a command");
+  }
+
+  absl::Status Receive(int i) {
+    char buffer[4096];
+    const ssize_t size = read(sockets_[i].fd, buffer, sizeof(buffer));
+    if (size <= 0) return absl::UnavailableError("the server has closed a connection");
+    Call& call = calls_[i];
+    for (absl::string_view rest(buffer, static_cast<size_t>(size)); !rest.empty(); rest.remove_prefix(1)) {
+      if (call.lines_left == 0 || (call.is_at_line_start && rest[0] == '-'))
+        return absl::InternalError(absl::StrCat("the server has answered: ", rest));
+      call.is_at_line_start = rest[0] == '\n';
+      call.lines_left -= call.is_at_line_start;
+    }
+    if (call.lines_left > 0) return absl::OkStatus();
+    --in_flight_;
+    const absl::Time now = absl::Now();
+    latencies_us_.push_back(absl::ToDoubleMicroseconds(now - call.sent));
+    return now < end_ ? Send(i) : absl::OkStatus();
+  }
+
+  LoadResult Result(absl::Duration duration) {
+    std::sort(latencies_us_.begin(), latencies_us_.end());
+    LoadResult result;
+    result.calls = latencies_us_.size();
+    result.seconds = absl::ToDoubleSeconds(duration);
+    result.calls_per_second = static_cast<double>(result.calls) / result.seconds;
+    result.p50_us = latencies_us_[result.calls / 2];
+    result.p99_us = latencies_us_[result.calls * 99 / 100];
+    return result;
+  }
+
+  const MakeRedisCall& make_call_;
+  Random* const random_;
+  std::vector<pollfd> sockets_;
+  std::vector<Call> calls_;  // One for each socket.
+  int in_flight_ = 0;
+  uint64_t calls_left_ = 0;
+  absl::Time end_;
+  std::vector<double> latencies_us_;
+};
+
+}  // namespace
+
+RedisCall& RedisCall::Add(const std::vector<std::string>& command, size_t lines) {
+  absl::StrAppend(&request, "*", command.size(), "\r\n");
+  for (const std::string& word : command) absl::StrAppend(&request, "$", word.size(), "\r\n", word, "\r\n");
+  reply_lines += lines;
+  return *this;
+}
+
+Contender RedisCallsOf(std::string name, int port, int connections, MakeRedisCall make_call) {
+  Contender contender;
+  contender.name = std::move(name);
+  // The rounds of all contenders differ, and from FillWithMset: a SET of a key's own bytes would be a
+  // renewal.
+  contender.run = [=](int64_t duration_ms) {
+    Random random(static_cast<uint64_t>(absl::ToUnixNanos(absl::Now())));
+    return CallRound(make_call, &random).Run(port, connections, absl::Milliseconds(duration_ms), UINT64_MAX);
+  };
+  return contender;
+}
+
+absl::Status MakeRedisCalls(int port, uint64_t calls, const MakeRedisCall& make_call) {
+  if (calls == 0) return absl::OkStatus();
+  Random random(1);
+  return CallRound(make_call, &random).Run(port, /*connections=*/4, absl::InfiniteDuration(), calls).status();
+}
+
+RedisCall RandomSet(const KeySpace& space, Random* random) {
+  return RedisCall().Add(
+      {"SET", RedisBenchmarkKeyAt(random->Below(space.keys)), RandomValue(space.value_bytes, random)});
+}
+
+}  // namespace lamppost::bench

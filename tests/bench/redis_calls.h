@@ -1,0 +1,40 @@
+// A client for calls that redis-benchmark cannot make, such as a write that is followed by WAIT.
+#ifndef LAMPPOST_TESTS_BENCH_REDIS_CALLS_H_
+#define LAMPPOST_TESTS_BENCH_REDIS_CALLS_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "tests/bench/keys.h"
+#include "tests/bench/kv_lanes.h"
+#include "tests/bench/pairs.h"
+
+namespace lamppost::bench {
+
+// Commands that travel in one packet, so that together they cost one round trip.
+struct RedisCall {
+  // `lines`: of the reply. REQUIRES: no value in the reply has a line break or begins with '-'.
+  RedisCall& Add(const std::vector<std::string>& command, size_t lines = 1);
+
+  std::string request;
+  size_t reply_lines = 0;
+};
+using MakeRedisCall = std::function<RedisCall(Random*)>;
+
+// Returns a contender that keeps one call in flight on each connection to a port on loopback. An error reply
+// fails the round.
+Contender RedisCallsOf(std::string name, int port, int connections, MakeRedisCall make_call);
+
+// Makes this number of calls over a few connections.
+absl::Status MakeRedisCalls(int port, uint64_t calls, const MakeRedisCall& make_call);
+
+// A SET of a random key of redis-benchmark.
+RedisCall RandomSet(const KeySpace& space, Random* random);
+
+}  // namespace lamppost::bench
+
+#endif  // LAMPPOST_TESTS_BENCH_REDIS_CALLS_H_
