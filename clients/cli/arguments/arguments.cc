@@ -400,7 +400,7 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
 
 void AddImportVerb(CLI::App* app, RawArguments* raw) {
   ImportArguments* arguments = &raw->arguments.redis;
-  CLI::App* verb = app->add_subcommand("import", "Copy the strings, hashes and sets of a running Redis");
+  CLI::App* verb = app->add_subcommand("import", "Copy the keys of a running Redis");
   verb->add_option("URL", arguments->url,
                    "redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS")
       ->required();

@@ -15,13 +15,14 @@
 #include "absl/strings/str_format.h"
 #include "clients/cli/bulk/commands.h"
 #include "clients/cli/context/context.h"
+#include "clients/cli/io/elements_json.h"
 #include "clients/cli/io/files.h"
 #include "clients/cli/io/json_output.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cpp/client.h"
 #include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/common/signal_waiter.h"
-#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::cli {
 namespace {
@@ -154,7 +155,51 @@ struct DumpEnd {
   uint64_t bytes = 0;
 };
 
-// Appends the line of each key to the file.
+void AppendLine(const std::string& line, AtomicFile* file, DumpEnd* end) {
+  end->failure.status = file->Append(line);
+  end->bytes += line.size();
+}
+
+// Appends a line for each page of a collection. The key may have changed since the scan.
+void DumpPages(Context* context, client::Client* client, const std::string& key, AtomicFile* file,
+               DumpEnd* end) {
+  kv::v1::GetRequest request;
+  request.set_key(key);
+  request.set_as_elements(true);
+  const uint64_t bytes_before = end->bytes;
+  kv::v1::LoadOperation load;
+  load.set_key(key);
+  load.set_replace(true);
+  while (end->failure.status.ok()) {
+    auto page = client->GetPage(request, {context->RemainingMs()});
+    if (ErrorReason(page.status) == reasons::kWrongType && !request.page_token().empty()) {
+      request.clear_page_token();
+      load.set_replace(true);
+      continue;
+    }
+    if (!page.ok()) end->failure = FailureOf(page);
+    if (!page.ok() || !page.response.found()) break;
+    kv::v1::GetResponse& response = page.response;
+    load.clear_expires_at();
+    if (response.has_expires_at()) *load.mutable_expires_at() = response.expires_at();
+    if (!response.has_elements()) {
+      kv::v1::KeyValue entry;
+      entry.set_key(key);
+      *entry.mutable_value() = response.value();
+      if (response.has_expires_at()) *entry.mutable_expires_at() = response.expires_at();
+      AppendLine(EntryLine(entry), file, end);
+    } else if (!response.elements().elements().empty() || response.elements().type() == "stream") {
+      *load.mutable_elements() = std::move(*response.mutable_elements());
+      AppendLine(Line(LoadJson(load)) + "\n", file, end);
+      load.set_replace(false);
+    }
+    if (response.next_page_token().empty()) break;
+    request.set_page_token(response.next_page_token());
+  }
+  if (end->bytes > bytes_before) ++end->keys;
+}
+
+// Appends the lines of each key to the file.
 DumpEnd Dump(Context* context, AtomicFile* file) {
   const auto client = context->MakeClient();
   Progress progress(context->io(), &context->time(), ProgressUnit::kKeys, CountKeys(context, client.get()));
@@ -164,11 +209,13 @@ DumpEnd Dump(Context* context, AtomicFile* file) {
   client::ScanIterator scan(client.get(), request, context->RemainingMs());
   DumpEnd end;
   while (scan.Next()) {
-    const std::string line = EntryLine(scan.entry());
-    end.failure.status = file->Append(line);
+    if (scan.entry().value().has_collection()) {
+      DumpPages(context, client.get(), scan.entry().key(), file, &end);
+    } else {
+      AppendLine(EntryLine(scan.entry()), file, &end);
+      ++end.keys;
+    }
     if (!end.failure.status.ok()) return end;
-    ++end.keys;
-    end.bytes += line.size();
     progress.Update(end.keys, end.keys);
   }
   end.failure = FailureOf(scan.end());
@@ -196,10 +243,42 @@ namespace {
 
 constexpr auto kPollInterval = std::chrono::milliseconds(100);
 
+// More than a message and a node add to an element besides its key.
+constexpr size_t kElementOverheadBytes = 16;
+
+size_t ElementCount(const kv::v1::WriteOperation& operation) {
+  const kv::v1::UpdateMapOperation& map = operation.update_map();
+  const kv::v1::Value& value = operation.put().value();
+  return value.map().fields_size() + value.set().members_size() +
+         operation.load().elements().elements_size() + map.put_size() + map.remove_size() +
+         map.increment_size() + operation.update_set().add_size() + operation.update_set().remove_size();
+}
+
+// A node stores the key with each element.
 size_t StoredBytes(const kv::v1::WriteOperation& operation) {
-  // A node counts a changed map as a whole, and its size is not known here. So the change fills a batch.
-  if (operation.has_update_map() || operation.has_update_set()) return kBatchBytesMax;
-  return client::KeyOf(operation).size() + ValueBytes(operation.put().value());
+  const size_t key_bytes = client::KeyOf(operation).size();
+  const size_t elements = ElementCount(operation);
+  if (elements == 0) return key_bytes + ValueBytes(operation.put().value());
+  return operation.ByteSizeLong() + elements * (key_bytes + kElementOverheadBytes);
+}
+
+// REQUIRES: the value is a map or a set.
+kv::v1::LoadOperation AsLoad(const kv::v1::PutOperation& put) {
+  kv::v1::LoadOperation load;
+  load.set_key(put.key());
+  load.set_replace(true);
+  if (put.has_ttl()) *load.mutable_ttl() = put.ttl();
+  if (put.has_expires_at()) *load.mutable_expires_at() = put.expires_at();
+  if (put.has_condition()) *load.mutable_condition() = put.condition();
+  kv::v1::Elements* const elements = load.mutable_elements();
+  elements->set_type(put.value().has_map() ? "map" : "set");
+  for (const std::string& member : put.value().set().members()) elements->add_elements()->set_name(member);
+  for (const auto& [name, value] : put.value().map().fields()) {
+    kv::v1::Element* const element = elements->add_elements();
+    element->set_name(name);
+    *element->mutable_value() = value;
+  }
+  return load;
 }
 
 // Gives `later` the effect of both operations, which have the same key. Returns false, and changes nothing,
@@ -235,27 +314,74 @@ client::BulkOptions BulkOptionsOf(const client::Client& client, const LoaderOpti
 }  // namespace
 
 size_t ValueBytes(const kv::v1::Value& value) {
-  size_t bytes = value.text().size() + value.data().size();
-  for (const auto& [name, field] : value.map().fields()) bytes += kv::Field{name}.Size() + ValueBytes(field);
-  for (const std::string& member : value.set().members()) bytes += kv::Field{member}.Size();
-  return bytes;
+  return value.text().size() + value.data().size();
+}
+
+std::vector<kv::v1::LoadOperation> SplitLoad(kv::v1::LoadOperation load) {
+  google::protobuf::RepeatedPtrField<kv::v1::Element> elements;
+  elements.Swap(load.mutable_elements()->mutable_elements());
+  std::vector<kv::v1::LoadOperation> parts = {load};
+  load.clear_replace();
+  load.clear_condition();
+  size_t bytes = 0;
+  for (kv::v1::Element& element : elements) {
+    const size_t element_bytes = element.ByteSizeLong() + load.key().size() + kElementOverheadBytes;
+    const size_t count = parts.back().elements().elements_size();
+    if (count >= kBatchElementsMax || (count > 0 && bytes + element_bytes > kBatchBytesMax)) {
+      parts.push_back(load);
+      bytes = 0;
+    }
+    bytes += element_bytes;
+    *parts.back().mutable_elements()->add_elements() = std::move(element);
+  }
+  return parts;
 }
 
 Loader::Loader(client::Client* client, LoaderOptions options)
     : writer_(client, BulkOptionsOf(*client, options, [this] { OnAnswer(); })) {}
 
-bool Loader::Add(uint64_t line, kv::v1::WriteOperation operation) {
+bool Loader::Add(uint64_t line, kv::v1::WriteOperation operation, LinePart part) {
+  if (operation.kind_case() == kv::v1::WriteOperation::KIND_NOT_SET) {
+    if (part == LinePart::kLast) EndLine();
+    return !writer_.HasFailed();
+  }
+  const size_t elements = ElementCount(operation);
+  const bool fits =
+      elements <= 1 || (elements <= kBatchElementsMax && StoredBytes(operation) <= kBatchBytesMax);
+  if (fits || (!operation.has_put() && !operation.has_load()))
+    return AddToBatch(line, std::move(operation), part);
+  std::vector<kv::v1::LoadOperation> loads =
+      SplitLoad(operation.has_put() ? AsLoad(operation.put()) : std::move(*operation.mutable_load()));
+  for (kv::v1::LoadOperation& load : loads) {
+    *operation.mutable_load() = std::move(load);
+    if (!AddToBatch(line, operation, &load == &loads.back() ? part : LinePart::kInner)) return false;
+  }
+  return true;
+}
+
+// The line belongs to the batch of its latest operation.
+void Loader::EndLine() {
+  std::lock_guard<std::mutex> lock(mutex_);
+  ++(!filling_.operations.empty() ? filling_.lines
+     : !in_flight_.empty()        ? in_flight_.back().lines
+                                  : lines_written_);
+}
+
+bool Loader::AddToBatch(uint64_t line, kv::v1::WriteOperation operation, LinePart part) {
   const size_t bytes = StoredBytes(operation);
+  const size_t elements = ElementCount(operation);
   const bool full = filling_.operations.size() >= kBatchOperationsMax ||
-                    (!filling_.operations.empty() && filling_.bytes + bytes > kBatchBytesMax);
+                    (!filling_.operations.empty() && (filling_.bytes + bytes > kBatchBytesMax ||
+                                                      filling_.elements + elements > kBatchElementsMax));
   if (full && !Submit()) return false;
   const auto earlier = filling_.position_of.find(client::KeyOf(operation));
   if (earlier != filling_.position_of.end() && !Absorb(filling_.operations[earlier->second], &operation)) {
     if (!Submit()) return false;
   }
-  if (filling_.lines == 0) filling_.first_line = line;
+  if (filling_.operations.empty()) filling_.first_line = line;
   filling_.last_line = line;
-  ++filling_.lines;
+  if (part == LinePart::kLast) ++filling_.lines;
+  filling_.elements += elements;
   const auto [it, is_new] =
       filling_.position_of.try_emplace(client::KeyOf(operation), filling_.operations.size());
   if (is_new) {

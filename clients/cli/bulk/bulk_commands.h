@@ -24,8 +24,16 @@ inline constexpr size_t kBatchOperationsMax = 500;
 // Of keys and values. With its encoding, a batch stays below client::kShortStreamBytesMax.
 inline constexpr size_t kBatchBytesMax = 900 << 10;
 
-// Returns the size of a value. For a map or set, it is the size that counts towards kv::kMapBytesMax.
+inline constexpr size_t kBatchElementsMax = 10'000;
+
+// Returns the size of a text or of data.
 size_t ValueBytes(const kv::v1::Value& value);
+
+// Returns operations that have the same effect in this order, and that each fit into a batch.
+std::vector<kv::v1::LoadOperation> SplitLoad(kv::v1::LoadOperation load);
+
+// A line may consist of several operations. It counts as written with its last one.
+enum class LinePart { kInner, kLast };
 
 struct LoaderOptions {
   int in_flight = 8;                  // Maximum number of unanswered batches.
@@ -59,8 +67,9 @@ class Loader {
   Loader(const Loader&) = delete;
   Loader& operator=(const Loader&) = delete;
 
-  // Blocks while there is no room. Returns false once a batch has failed.
-  bool Add(uint64_t line, kv::v1::WriteOperation operation);
+  // Blocks while there is no room. Returns false once a batch has failed. A large collection takes several
+  // batches. An empty operation only ends its line.
+  bool Add(uint64_t line, kv::v1::WriteOperation operation, LinePart part = LinePart::kLast);
   // Sends the collected lines as a batch. Returns false once a batch has failed.
   bool Flush() { return (filling_.operations.empty() || Submit()) && !writer_.HasFailed(); }
   // Sends the remaining lines, unless a batch has failed, and waits for all answers.
@@ -75,11 +84,14 @@ class Loader {
     std::vector<kv::v1::WriteOperation> operations;
     absl::flat_hash_map<std::string, size_t> position_of;  // Index in operations for each key.
     size_t bytes = 0;
+    size_t elements = 0;
     uint64_t first_line = 0;
     uint64_t last_line = 0;
     uint64_t lines = 0;
   };
 
+  bool AddToBatch(uint64_t line, kv::v1::WriteOperation operation, LinePart part);
+  void EndLine();
   bool Submit();
   bool SharesKeysInFlight(const Batch& batch) const;
   void OnAnswer();

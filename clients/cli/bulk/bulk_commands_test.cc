@@ -20,6 +20,23 @@ kv::v1::WriteOperation Put(const std::string& key, const std::string& value) {
   return operation;
 }
 
+TEST(SplitLoadTest, OnlyTheFirstPartReplacesAndHasTheCondition) {
+  kv::v1::LoadOperation load;
+  load.set_replace(true);
+  *load.mutable_condition() = client::IfAbsent();
+  load.mutable_expires_at()->set_seconds(7);
+  for (size_t i = 0; i <= kBatchElementsMax; ++i) load.mutable_elements()->add_elements();
+  load.mutable_elements()->add_elements()->set_name(std::string(kBatchBytesMax, 'x'));
+  const std::vector<kv::v1::LoadOperation> parts = SplitLoad(load);
+  ASSERT_EQ(parts.size(), 3u);
+  for (size_t i = 0; i < parts.size(); ++i) {
+    EXPECT_EQ(parts[i].elements().elements_size(), i == 0 ? int{kBatchElementsMax} : 1);
+    EXPECT_EQ(parts[i].replace(), i == 0);
+    EXPECT_EQ(parts[i].has_condition(), i == 0);
+    EXPECT_EQ(parts[i].expires_at().seconds(), 7);
+  }
+}
+
 class LoaderTest : public ::testing::Test {
  protected:
   LoaderTest() : node_("A") {
@@ -105,6 +122,16 @@ TEST_F(LoaderTest, StopsAtAFailedBatchAndReportsItsLines) {
   EXPECT_EQ(end.last_line, 1000u);
   EXPECT_EQ(end.lines_written, 500u);
   EXPECT_EQ(node_.service().entries().size(), 500u);
+}
+
+TEST_F(LoaderTest, CountsALineOfSeveralOperationsOnce) {
+  Loader loader(client_.get(), {8, {}, 0});
+  loader.Add(1, Put("a", "1"), LinePart::kInner);
+  loader.Add(1, Put("b", "1"));
+  loader.Add(2, Put("c", "1"), LinePart::kInner);
+  loader.Flush();
+  loader.Add(2, {});
+  EXPECT_EQ(loader.Finish().lines_written, 2u);
 }
 
 TEST_F(LoaderTest, FinishesWithoutAnyLines) {

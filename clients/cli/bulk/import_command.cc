@@ -119,13 +119,13 @@ class Importer {
       ++left_out_;
       return true;
     }
-    kv::v1::WriteOperation operation;
-    *operation.mutable_put() = std::move(entry.put);
-    return loader_.Add(++sent_, std::move(operation));
+    const uint64_t line = sent_ + 1;
+    if (entry.part == LinePart::kLast) ++sent_;
+    return loader_.Add(line, std::move(entry.operation), entry.part);
   }
 
   std::string LeftOutText(const RedisEntry& entry) const {
-    const std::string& key = entry.put.key();
+    const std::string& key = entry.key;
     if (format_ == OutputFormat::kJson)
       return (left_out_ == 0 ? "{\"left_out\":[\n" : ",\n") + Line({{"key", key}, {"reason", entry.problem}});
     if (format_ == OutputFormat::kRaw) return absl::StrCat(key, "\t", entry.problem, "\n");

@@ -4,31 +4,35 @@
 #include <optional>
 #include <utility>
 
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "absl/types/span.h"
-#include "clients/cli/bulk/bulk_commands.h"
+#include "clients/cli/io/elements_json.h"
 #include "clients/cpp/client.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
-#include "services/common/text.h"
 #include "services/kv/core/value/limits.h"
-#include "services/kv/core/value/map_value.h"
 #include "services/kv/redis/databases.h"
+#include "services/kv/redis/stream_entry.h"
 
 namespace lamppost::cli {
 namespace {
 
 // The replies of one pipeline. They fit into the buffer that Redis has for each client anyway.
 constexpr size_t kFetchBytesMax = size_t{16} << 10;
-// More than the protocol adds to a value with its expiries, and to a field.
+// More than the protocol adds to a value with its expiries, and to an element.
 constexpr size_t kKeyFramingBytes = 48;
-constexpr size_t kFieldFramingBytes = 32;
-// The fields that Redis visits for one pipeline, while its other clients wait.
-constexpr size_t kVisitedFieldsMax = 10'000;
-// More than Redis needs for a field besides its bytes, even in a sparse hash table.
-constexpr size_t kRedisFieldOverheadBytesMax = 256;
+constexpr size_t kElementFramingBytes = 32;
+// A larger collection comes in parts of about this size.
+constexpr size_t kPartBytes = size_t{64} << 10;
+constexpr size_t kPartElementsMax = 1000;
+// The elements that Redis visits for one pipeline, while its other clients wait.
+constexpr size_t kVisitedElementsMax = 10'000;
+// More than Redis needs for an element besides its bytes, even as the only one.
+constexpr size_t kRedisOverheadBytesMax = size_t{16} << 10;
 // PTTL, the value, and PTTL again.
 constexpr size_t kCommandsPerFetch = 3;
 
@@ -40,67 +44,78 @@ std::string ValueTooLarge(size_t bytes, size_t bytes_max) {
   return absl::StrCat("too large: a value has ", bytes, " bytes, more than ", bytes_max);
 }
 
-std::string MapTooLarge(absl::string_view type) {
-  return absl::StrCat("too large: the ", type, " has more than ", kv::kMapBytesMax, " bytes");
+struct RedisType {
+  absl::string_view name;        // As TYPE returns it.
+  absl::string_view collection;  // As in v1::Collection.
+  const char* length;
+  RedisCommand whole;  // Without the key, which follows the first word. Empty: always in parts.
+  const char* part;
+};
+
+// Returns null for an unsupported type.
+const RedisType* FindRedisType(absl::string_view name) {
+  static const auto* const kTypes = new std::vector<RedisType>{
+      {"string", "", "STRLEN", {"GET"}, ""},
+      {"hash", "map", "HLEN", {"HGETALL"}, "HSCAN"},
+      {"set", "set", "SCARD", {"SMEMBERS"}, "SSCAN"},
+      {"zset", "sorted set", "ZCARD", {"ZRANGE", "0", "-1", "WITHSCORES"}, "ZSCAN"},
+      {"list", "list", "LLEN", {"LRANGE", "0", "-1"}, "LRANGE"},
+      {"stream", "stream", "XLEN", {}, "XRANGE"}};
+  const auto type = std::ranges::find(*kTypes, name, &RedisType::name);
+  return type == kTypes->end() ? nullptr : &*type;
 }
 
-kv::v1::Value TextOrData(const std::string& bytes) {
-  return IsUtf8(bytes) ? client::TextValue(bytes) : client::DataValue(bytes);
-}
-
-// `reply`: of GET, HGETALL or SMEMBERS.
-kv::v1::Value ValueOfReply(const std::string& type, const RedisReply& reply) {
-  if (type == "string") return TextOrData(reply.text);
+void AddElementsOfReply(const std::string& type, const RedisReply& reply, kv::v1::Elements* elements) {
   const std::vector<RedisReply>& words = reply.elements;
-  kv::v1::Value value;
-  if (type == "set") {
-    for (const RedisReply& member : words)
-      value.mutable_set()->add_members(kv::redis::StoredField(member.text));
-    return value;
+  const size_t step = type == "hash" || type == "zset" ? 2 : 1;
+  for (size_t i = 0; i + step <= words.size(); i += step) {
+    kv::v1::Element* const element = elements->add_elements();
+    if (type == "hash" || type == "set") element->set_name(kv::redis::StoredField(words[i].text));
+    if (type == "zset") element->set_name(words[i].text);
+    if (type != "set" && type != "stream") *element->mutable_value() = TextOrData(words[i + step - 1].text);
+    if (type != "stream" || words[i].elements.size() != 2) continue;
+    std::vector<std::string> fields_and_values;
+    for (const RedisReply& word : words[i].elements[1].elements) fields_and_values.push_back(word.text);
+    element->set_name(words[i].elements[0].text);
+    element->mutable_value()->set_data(kv::redis::EncodeStreamEntry(fields_and_values));
   }
-  auto& fields = *value.mutable_map()->mutable_fields();
-  for (size_t i = 0; i + 1 < words.size(); i += 2)
-    fields[kv::redis::StoredField(words[i].text)] = TextOrData(words[i + 1].text);
-  return value;
 }
 
-// Returns why a node would reject the value, or an empty text.
-std::string SizeProblem(const std::string& type, const kv::v1::Value& value, size_t value_bytes_max) {
-  const size_t bytes = ValueBytes(value);
-  if (type == "string") return bytes > value_bytes_max ? ValueTooLarge(bytes, value_bytes_max) : "";
-  if (bytes > kv::kMapBytesMax) return MapTooLarge(type);
-  for (const auto& [name, field] : value.map().fields()) {
-    if (ValueBytes(field) > value_bytes_max) return ValueTooLarge(ValueBytes(field), value_bytes_max);
+// `info`: the reply to XINFO STREAM. Before Redis 7, it has only the last id.
+kv::v1::StreamCounters StreamCountersOf(const RedisReply& info) {
+  kv::v1::StreamCounters counters;
+  for (size_t i = 0; i + 1 < info.elements.size(); i += 2) {
+    const std::string& name = info.elements[i].text;
+    const RedisReply& value = info.elements[i + 1];
+    if (name == "last-generated-id") counters.set_last_id(value.text);
+    if (name == "max-deleted-entry-id") counters.set_max_deleted_id(value.text);
+    if (name == "entries-added") counters.set_entries_added(static_cast<uint64_t>(value.integer));
   }
-  return "";
+  return counters;
+}
+
+// Returns nothing after the highest id. Before Redis 6.2, XRANGE cannot exclude its start.
+std::optional<std::string> NextStreamId(absl::string_view id) {
+  const std::pair<absl::string_view, absl::string_view> parts = absl::StrSplit(id, '-');
+  uint64_t ms = 0;
+  uint64_t sequence = 0;
+  if (!absl::SimpleAtoi(parts.first, &ms) || !absl::SimpleAtoi(parts.second, &sequence)) return std::nullopt;
+  if (++sequence == 0 && ++ms == 0) return std::nullopt;
+  return absl::StrCat(ms, "-", sequence);
+}
+
+// Returns why a node would reject the operation, or an empty text.
+std::string SizeProblem(const kv::v1::WriteOperation& operation, size_t value_bytes_max) {
+  size_t bytes = ValueBytes(operation.put().value());
+  for (const kv::v1::Element& element : operation.load().elements().elements())
+    bytes = std::max({bytes, element.name().size(), ValueBytes(element.value())});
+  return bytes > value_bytes_max ? ValueTooLarge(bytes, value_bytes_max) : "";
 }
 
 // Whether two replies of PTTL, at most `elapsed` apart, show the same expiry.
 bool IsSameExpiry(int64_t first_ms, int64_t second_ms, absl::Duration elapsed) {
   if (first_ms < 0 || second_ms < 0) return first_ms == second_ms;
   return second_ms <= first_ms && first_ms - second_ms <= absl::ToInt64Milliseconds(elapsed) + 1;
-}
-
-// Converts the replies of one fetch. Returns nothing if the key has been deleted or has expired since the
-// scan.
-std::optional<RedisEntry> EntryOfReplies(const std::string& type, absl::Span<const RedisReply> replies,
-                                         absl::Time now, size_t value_bytes_max) {
-  constexpr int64_t kNoKey = -2;                                             // From PTTL.
-  constexpr absl::Time kExpiryMax = absl::FromUnixSeconds(253'402'300'799);  // The end of the year 9999.
-  for (const RedisReply& reply : replies) {
-    if (reply.is_error) return RedisEntry{{}, Rejected(reply)};
-  }
-  const int64_t ttl_ms = replies[0].integer;
-  const RedisReply& value = replies[1];
-  if (ttl_ms == kNoKey || (type == "string" ? value.is_nil : value.elements.empty())) return std::nullopt;
-  RedisEntry entry;
-  *entry.put.mutable_value() = ValueOfReply(type, value);
-  entry.problem = SizeProblem(type, entry.put.value(), value_bytes_max);
-  // An absolute time, so that a slow node or a retry does not extend the life of the key.
-  if (ttl_ms >= 0)
-    client::SetExpiresAt(std::min(now + absl::Milliseconds(ttl_ms), kExpiryMax),
-                         entry.put.mutable_expires_at());
-  return entry;
 }
 
 }  // namespace
@@ -114,10 +129,11 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::Next() {
     if (status.ok()) status = ReadMemoryUsage();
     if (!status.ok()) return status;
   }
+  if (!keys_.empty() && keys_.front().position) return FetchPart();
   std::vector<Key> keys;
-  for (size_t bytes = 0; !keys_.empty(); keys_.pop_front()) {
+  for (size_t bytes = 0; !keys_.empty() && !keys_.front().position; keys_.pop_front()) {
     const Key& key = keys_.front();
-    bytes += kKeyFramingBytes + (key.problem.empty() ? key.bytes + key.fields * kFieldFramingBytes : 0);
+    bytes += kKeyFramingBytes + (key.problem.empty() ? key.bytes + key.elements * kElementFramingBytes : 0);
     if (bytes > kFetchBytesMax && !keys.empty()) break;
     keys.push_back(std::move(keys_.front()));
   }
@@ -152,7 +168,7 @@ absl::Status RedisReader::ReadTypes() {
       },
       [](const RedisReply& reply, Key* key) {
         key->type = reply.text;
-        if (key->type != "string" && key->type != "hash" && key->type != "set")
+        if (FindRedisType(key->type) == nullptr)
           key->problem = reply.is_error ? Rejected(reply) : absl::StrCat("unsupported type: ", key->type);
       });
   std::erase_if(keys_, [](const Key& key) { return key.type == "none"; });  // Deleted since the scan.
@@ -162,10 +178,7 @@ absl::Status RedisReader::ReadTypes() {
 absl::Status RedisReader::ReadLengths() {
   return AskForEachKey(
       [](const Key& key) {
-        return RedisCommand{key.type == "string" ? "STRLEN"
-                            : key.type == "hash" ? "HLEN"
-                                                 : "SCARD",
-                            key.name};
+        return RedisCommand{FindRedisType(key.type)->length, key.name};
       },
       [this](const RedisReply& reply, Key* key) {
         const size_t length = static_cast<size_t>(reply.integer);
@@ -175,26 +188,30 @@ absl::Status RedisReader::ReadLengths() {
           key->bytes = length;
           if (length > value_bytes_max_) key->problem = ValueTooLarge(length, value_bytes_max_);
         } else {
-          key->fields = length;
-          if (length > kv::kMapBytesMax / kv::Field::kOverheadBytes) key->problem = MapTooLarge(key->type);
+          key->elements = length;
         }
       });
 }
 
-// Redis has no command for the size of a hash or set, so its memory stands in. MEMORY USAGE visits all
-// fields, and ReadLengths has limited their number. Only what is certainly too large gets a problem here.
+// Redis has no command for the size of a collection, so its memory stands in. MEMORY USAGE is exact up to
+// kPartElementsMax elements. Only a collection that certainly has too large an element gets a problem here.
 absl::Status RedisReader::ReadMemoryUsage() {
   return AskForEachKey(
       [](const Key& key) {
-        return key.type == "string" ? RedisCommand()
-                                    : RedisCommand{"MEMORY", "USAGE", key.name, "SAMPLES", "0"};
+        return key.type == "string"
+                   ? RedisCommand()
+                   : RedisCommand{"MEMORY", "USAGE", key.name, "SAMPLES", absl::StrCat(kPartElementsMax)};
       },
-      [](const RedisReply& reply, Key* key) {
+      [this](const RedisReply& reply, Key* key) {
         // Some providers disable the command. Then only the fetch shows the size.
-        key->bytes = reply.is_error ? kv::kMapBytesMax : static_cast<size_t>(reply.integer);
-        // An allocator can double the size of a value.
-        if (key->bytes > 2 * kv::kMapBytesMax + key->fields * kRedisFieldOverheadBytesMax)
-          key->problem = MapTooLarge(key->type);
+        key->bytes = reply.is_error ? key->elements * 1024 : static_cast<size_t>(reply.integer);
+        const bool is_exact = key->elements > 0 && key->elements <= kPartElementsMax && key->type != "stream";
+        // An element has a name and a value, and an allocator can double the size of both.
+        if (is_exact && key->bytes / key->elements > 4 * value_bytes_max_ + kRedisOverheadBytesMax) {
+          key->problem = absl::StrCat("too large: an element has more than ", value_bytes_max_, " bytes");
+        } else if (key->type == "stream" || key->elements > kPartElementsMax || key->bytes > kPartBytes) {
+          key->position = "0";
+        }
       });
 }
 
@@ -210,20 +227,17 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::Fetch(const std::vector<Key
   for (const Key& key : keys) {
     if (!key.problem.empty()) continue;
     commands.push_back({"PTTL", key.name});
-    commands.push_back({key.type == "string" ? "GET"
-                        : key.type == "hash" ? "HGETALL"
-                                             : "SMEMBERS",
-                        key.name});
+    RedisCommand& read = commands.emplace_back(FindRedisType(key.type)->whole);
+    read.insert(read.begin() + 1, key.name);
     if (!is_alone) commands.push_back({"PTTL", key.name});
   }
   const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline(commands);
   if (!replies.ok()) return replies.status();
-  const absl::Time now = redis_->last_sent();
-  const absl::Duration elapsed = absl::Now() - now;
+  const absl::Duration elapsed = absl::Now() - redis_->last_sent();
   absl::Span<const RedisReply> rest = *replies;
   std::vector<RedisEntry> entries;
   for (const Key& key : keys) {
-    std::optional<RedisEntry> entry = RedisEntry{{}, key.problem};
+    std::optional<RedisEntry> entry = RedisEntry{kv::redis::StoredKey(database_, key.name), key.problem};
     if (key.problem.empty()) {
       const absl::Span<const RedisReply> own = rest.subspan(0, kCommandsPerFetch);
       rest.remove_prefix(own.size());
@@ -231,13 +245,87 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::Fetch(const std::vector<Key
         keys_.emplace_back(key).bytes = kFetchBytesMax;  // Fills a pipeline.
         continue;
       }
-      entry = EntryOfReplies(key.type, own, now, value_bytes_max_);
+      entry = EntryOf(key, own[0], own[1]);
     }
-    if (!entry) continue;
-    entry->put.set_key(kv::redis::StoredKey(database_, key.name));
-    entries.push_back(*std::move(entry));
+    if (entry) entries.push_back(*std::move(entry));
   }
   return entries;
+}
+
+absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
+  Key& key = keys_.front();
+  const bool is_list = key.type == "list";
+  const bool is_stream = key.type == "stream";
+  const size_t count =
+      std::clamp<size_t>(kPartBytes * key.elements / std::max<size_t>(key.bytes, 1), 1, kPartElementsMax);
+  uint64_t offset = 0;
+  RedisCommand read = {FindRedisType(key.type)->part, key.name, *key.position};
+  if (is_list && absl::SimpleAtoi(*key.position, &offset)) read.push_back(absl::StrCat(offset + count - 1));
+  if (is_stream) read.push_back("+");
+  if (!is_list) read.insert(read.end(), {"COUNT", absl::StrCat(count)});
+  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline({{"PTTL", key.name}, read});
+  if (!replies.ok()) return replies.status();
+  const RedisReply& reply = (*replies)[1];
+  const bool has_cursor = !is_list && !is_stream && reply.elements.size() == 2;
+  std::optional<RedisEntry> entry = EntryOf(key, (*replies)[0], has_cursor ? reply.elements[1] : reply);
+  std::vector<RedisEntry> entries;
+  if (!entry || !entry->problem.empty()) {
+    // The nodes must not keep a part of the key.
+    if (key.has_parts) {
+      entries.push_back({.key = kv::redis::StoredKey(database_, key.name), .part = LinePart::kInner});
+      entries.back().operation.mutable_delete_()->set_key(entries.back().key);
+    }
+    if (entry) entries.push_back(*std::move(entry));
+    keys_.pop_front();
+    return entries;
+  }
+  kv::v1::Elements& elements = *entry->operation.mutable_load()->mutable_elements();
+  const bool is_full = reply.elements.size() == count;
+  key.position.reset();
+  if (has_cursor && reply.elements[0].text != "0") key.position = reply.elements[0].text;
+  if (is_list && is_full) key.position = absl::StrCat(offset + count);
+  if (is_stream && is_full) key.position = NextStreamId(elements.elements().rbegin()->name());
+  if (is_stream && !key.position) {
+    const absl::StatusOr<std::vector<RedisReply>> info = redis_->Pipeline({{"XINFO", "STREAM", key.name}});
+    if (!info.ok()) return info.status();
+    *elements.mutable_stream() = StreamCountersOf(info->front());
+  }
+  if (key.position) entry->part = LinePart::kInner;
+  // A part can be empty. The last one is needed nevertheless, because it counts the key.
+  if (elements.elements().empty() && !is_stream) entry->operation.Clear();
+  key.has_parts |= entry->operation.has_load();
+  if (key.has_parts) entries.push_back(*std::move(entry));
+  if (!key.position) keys_.pop_front();
+  return entries;
+}
+
+std::optional<RedisEntry> RedisReader::EntryOf(const Key& key, const RedisReply& ttl,
+                                               const RedisReply& value) const {
+  constexpr int64_t kNoKey = -2;                                             // From PTTL.
+  constexpr absl::Time kExpiryMax = absl::FromUnixSeconds(253'402'300'799);  // The end of the year 9999.
+  RedisEntry entry{kv::redis::StoredKey(database_, key.name)};
+  if (ttl.is_error || value.is_error) return RedisEntry{entry.key, Rejected(ttl.is_error ? ttl : value)};
+  const bool is_string = key.type == "string";
+  if (ttl.integer == kNoKey || (is_string ? value.is_nil : value.elements.empty() && !key.position))
+    return std::nullopt;
+  const auto set_key_and_expiry = [&](auto* operation) {
+    operation->set_key(entry.key);
+    if (ttl.integer < 0) return operation;
+    // An absolute time, so that a slow node or a retry does not extend the life of the key.
+    client::SetExpiresAt(std::min(redis_->last_sent() + absl::Milliseconds(ttl.integer), kExpiryMax),
+                         operation->mutable_expires_at());
+    return operation;
+  };
+  if (is_string) {
+    *set_key_and_expiry(entry.operation.mutable_put())->mutable_value() = TextOrData(value.text);
+  } else {
+    kv::v1::LoadOperation* const load = set_key_and_expiry(entry.operation.mutable_load());
+    load->set_replace(!key.has_parts);
+    load->mutable_elements()->set_type(std::string(FindRedisType(key.type)->collection));
+    AddElementsOfReply(key.type, value, load->mutable_elements());
+  }
+  entry.problem = SizeProblem(entry.operation, value_bytes_max_);
+  return entry;
 }
 
 absl::Status RedisReader::AskForEachKey(const std::function<RedisCommand(const Key&)>& command_for,
@@ -245,10 +333,10 @@ absl::Status RedisReader::AskForEachKey(const std::function<RedisCommand(const K
   for (auto key = keys_.begin(); key != keys_.end();) {
     std::vector<Key*> asked;
     std::vector<RedisCommand> commands;
-    for (size_t fields = 0; key != keys_.end() && fields < kVisitedFieldsMax; ++key) {
+    for (size_t visits = 0; key != keys_.end() && visits < kVisitedElementsMax; ++key) {
       RedisCommand command = key->problem.empty() ? command_for(*key) : RedisCommand();
       if (command.empty()) continue;
-      fields += key->fields;
+      visits += std::min(key->elements, kPartElementsMax);
       asked.push_back(&*key);
       commands.push_back(std::move(command));
     }

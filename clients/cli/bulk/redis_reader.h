@@ -1,8 +1,9 @@
-// Reads the strings, hashes and sets of a Redis database as Puts, with the keys and fields that the Redis
-// port of a node would store (services/kv/redis/databases.h).
+// Reads the keys of a Redis database as writes, with the names that the Redis port of a node would store
+// (services/kv/redis/databases.h).
 //
 // Redis may be written meanwhile. As with SCAN, every key that exists throughout is returned, and a key may
-// be returned twice. Each value comes with its own expiry.
+// be returned twice. Each value comes with its own expiry. Streams and large collections come in parts, which
+// may show different moments.
 //
 // Redis may be at its maxmemory. It then rejects MULTI, or evicts keys to make room for buffered replies. So
 // the reader uses no transactions, and measures values first. It fetches a few KiB at a time, a larger value
@@ -14,41 +15,48 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "clients/cli/bulk/bulk_commands.h"
 #include "clients/cli/bulk/redis_connection.h"
 #include "lamppost/kv/v1/kv_service.pb.h"
 
 namespace lamppost::cli {
 
 struct RedisEntry {
-  kv::v1::PutOperation put;
-  std::string problem;  // Why the key cannot be copied, or empty. With a problem, only put.key() is valid.
+  std::string key;           // In its stored form.
+  std::string problem = {};  // Why the key cannot be copied, or empty. With a problem, there is no operation.
+  kv::v1::WriteOperation operation = {};
+  LinePart part = LinePart::kLast;  // Whether the operation completes the key.
 };
 
 // Not thread-safe.
 class RedisReader {
  public:
   // REQUIRES: `redis` has selected the database, and outlives the reader. `value_bytes_max` is the nodes'
-  // limit for a string and for the value of a field.
+  // limit for a string, and for the name and the value of an element.
   RedisReader(RedisConnection* redis, int database, size_t value_bytes_max)
       : redis_(redis), database_(database), value_bytes_max_(value_bytes_max) {}
 
   bool IsDone() const { return is_scanned_ && keys_.empty(); }
-  // Returns the next keys, possibly none. Errors as for RedisConnection::Call. REQUIRES: !IsDone().
+  // Returns the next entries, possibly none. Errors as for RedisConnection::Call. REQUIRES: !IsDone().
   absl::StatusOr<std::vector<RedisEntry>> Next();
 
  private:
-  // A key that has been scanned, but not fetched yet.
+  // A key that has been scanned, but not fetched completely.
   struct Key {
     std::string name;
     std::string type = {};  // As TYPE returns it.
-    size_t fields = 0;
+    size_t elements = 0;
     size_t bytes = 0;  // An estimate for the reply with its value.
     std::string problem = {};
+    // Set if the key comes in parts: the cursor, offset or id at which the next part begins.
+    std::optional<std::string> position = {};
+    bool has_parts = false;  // A part has been returned.
   };
 
   absl::Status Scan();
@@ -56,6 +64,11 @@ class RedisReader {
   absl::Status ReadLengths();
   absl::Status ReadMemoryUsage();
   absl::StatusOr<std::vector<RedisEntry>> Fetch(const std::vector<Key>& keys);
+  // Fetches the next part of the first key.
+  absl::StatusOr<std::vector<RedisEntry>> FetchPart();
+  // Converts the replies to PTTL and to a command that reads the key. Returns nothing if the key has been
+  // deleted or has expired since the scan.
+  std::optional<RedisEntry> EntryOf(const Key& key, const RedisReply& ttl, const RedisReply& value) const;
   // Sends the commands for all keys without a problem in pipelines, and passes each reply to `take`. Skips
   // the keys whose command is empty.
   absl::Status AskForEachKey(const std::function<RedisCommand(const Key&)>& command_for,

@@ -1,4 +1,5 @@
 // The command rescue.
+#include <algorithm>
 #include <map>
 #include <memory>
 #include <optional>
@@ -7,36 +8,23 @@
 #include <unistd.h>
 #include "absl/strings/str_cat.h"
 #include "clients/cli/cluster/commands.h"
+#include "clients/cli/cluster/rescued_key.h"
 #include "clients/cli/context/context.h"
 #include "clients/cli/io/files.h"
 #include "clients/cli/io/json_output.h"
 #include "clients/cpp/admin_client.h"
-#include "google/protobuf/util/time_util.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/rescue.h"
+#include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
-#include "services/kv/core/value/map_value.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/storage/damaged_store.h"
 #include "services/storage/data_directory.h"
 
 namespace lamppost::cli {
 namespace {
-
-kv::v1::Value RescuedValue(kv::Value::Kind kind, absl::string_view bytes) {
-  kv::v1::Value value;
-  if (kind == kv::Value::Kind::kText) value.set_text(std::string(bytes));
-  if (kind == kv::Value::Kind::kData) value.set_data(std::string(bytes));
-  if (!kv::HasFields(kind)) return value;
-  for (const kv::Field& field : kv::FieldsOf(bytes)) {
-    const std::string name(field.name);
-    if (kind == kv::Value::Kind::kSet) value.mutable_set()->add_members(name);
-    if (kind == kv::Value::Kind::kMap)
-      (*value.mutable_map()->mutable_fields())[name] = RescuedValue(field.kind, field.bytes);
-  }
-  return value;
-}
 
 // A file of lines for `load` or `write`.
 struct RescueFile {
@@ -45,12 +33,15 @@ struct RescueFile {
   absl::StatusOr<std::unique_ptr<AtomicFile>> file =
       stream ? std::unique_ptr<AtomicFile>() : AtomicFile::Create(path);
   absl::Status status = file.status();  // The first error.
-  uint64_t lines = 0;
+  uint64_t keys = 0;
 
-  void Add(const Json& line) {
-    if (stream) *stream << Line(line) << std::endl;
-    if (!stream && status.ok()) status = (*file)->Append(Line(line) + "\n");
-    ++lines;
+  // Adds the lines of one key, if it has any.
+  void Add(const std::vector<Json>& lines) {
+    for (const Json& line : lines) {
+      if (stream) *stream << Line(line) << std::endl;
+      if (!stream && status.ok()) status = (*file)->Append(Line(line) + "\n");
+    }
+    if (!lines.empty()) ++keys;
   }
   absl::Status Commit() { return !stream && status.ok() ? (*file)->Commit() : status; }
 };
@@ -75,14 +66,17 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
     }
     absl::Status status =
         kv::ReadDamagedStore(arguments_.directory, [this](const auto& entry) { Read(entry); });
+    if (status.ok()) status = ReadOwners();
     if (!status.ok()) return context_->ReportUsage(status.message());
     if (!arguments_.all) {
       const auto answer = context_->MakeSnapshotClient()->Fetch({}, this, {context_->RemainingMs()});
       if (!answer.ok()) return context_->Report(FailureOf(answer));
       status = snapshot_->Finish();
-      for (const auto& [key, candidate] : candidates_) Judge(candidate);
     }
-    if (status.ok() && doubtful_.lines > 0) status = doubtful_.Commit();
+    for (const auto& [key, candidate] : candidates_) {
+      arguments_.all ? dump_.Add(LinesOf(key, candidate, now_ms_).lines) : Judge(key, candidate);
+    }
+    if (status.ok() && doubtful_.keys > 0) status = doubtful_.Commit();
     if (status.ok()) status = dump_.Commit();
     if (!status.ok()) return context_->Report(status);
     if (!arguments_.all && !store_.gc_watermark.IsCoveredBy(node_.version_vector))
@@ -92,21 +86,23 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
   }
 
  private:
-  struct Candidate {
-    kv::Version version;
-    Json line;
-    bool may_be_outdated;
-    std::optional<kv::Version> held = {};  // At the node.
-  };
+  // Without the dictionary of the state, a record has a value and a counter, but no origin. It then gets one
+  // that no node covers, and that sorts after all others.
+  static constexpr absl::string_view kUnknownNode = "~";
 
-  // Returns a line of `dump`, or a deletion.
-  Json LineOf(absl::string_view key, const kv::RecordView& record) const {
-    Json line = {{"key", std::string(key)}};
-    if (!record.IsVisible(now_ms_)) return {{"event", "delete"}, {"key", std::string(key)}};
-    AddValue(RescuedValue(*record.kind, record.value), &line);
-    if (const auto ms = static_cast<int64_t>(record.expires_unix_ms))
-      line["expires_at"] = TimeText(google::protobuf::util::TimeUtil::MillisecondsToTimestamp(ms));
-    return line;
+  std::optional<kv::Version> VersionOf(const kv::ReadableEntry& entry) {
+    const absl::StatusOr<kv::RecordView> record = kv::ParseRecord(entry.value);
+    if (entry.space != kv::Space::kData || !record.ok() || kv::IsSystemKey(entry.key)) return std::nullopt;
+    absl::StatusOr<kv::Version> version = decoder_.Decode(entry.value);
+    if (!version.ok()) {
+      version = kv::Version();
+      version->timestamp = {record->counter, {std::string(kUnknownNode), 0}};
+      if (record->kind) version->value = kv::Value{*record->kind, std::string(record->value)};
+      version->expires_unix_ms = record->expires_unix_ms;
+      version->amendments = std::string(record->amendments);
+    }
+    if (kv::IsElementKey(entry.key) && !kv::ParseElementKey(entry.key)) return std::nullopt;
+    return *std::move(version);
   }
 
   void Read(const kv::ReadableEntry& entry) {
@@ -119,22 +115,42 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
       has_latest_state_ = state.ok() && !entry.may_be_outdated;
       return;
     }
-    const absl::StatusOr<kv::RecordView> record = kv::ParseRecord(entry.value);
-    if (!record.ok() || kv::IsSystemKey(entry.key)) return;
-    if (record->kind) ++readable_keys_;
-    if (!record->kind && !entry.may_be_outdated) ++current_tombstones_;
-    // Without the dictionary of the state, a record has a value but no timestamp.
-    const absl::StatusOr<kv::Version> version = decoder_.Decode(entry.value);
-    if (arguments_.all || !version.ok()) {
-      if (record->IsVisible(now_ms_)) (arguments_.all ? dump_ : doubtful_).Add(LineOf(entry.key, *record));
-    } else if (!node_.version_vector.Covers(version->timestamp)) {
-      candidates_.emplace(entry.key, Candidate{*version, LineOf(entry.key, *record), entry.may_be_outdated});
+    std::optional<kv::Version> version = VersionOf(entry);
+    if (!version) return;
+    const bool is_element = kv::IsElementKey(entry.key);
+    if (version->value && !is_element) ++readable_keys_;
+    if (!version->value && !entry.may_be_outdated) ++current_tombstones_;
+    if (node_.version_vector.Covers(version->timestamp)) return;
+    const std::string key(kv::OwnerOf(entry.key));
+    if (is_element) {
+      candidates_[key].elements.emplace(entry.key, RescuedElement{*std::move(version)});
+    } else if (arguments_.all && !version->IsHeader()) {
+      // Strings need not stay in memory.
+      RescuedKey rescued;
+      rescued.own = *std::move(version);
+      dump_.Add(LinesOf(key, rescued, now_ms_).lines);
+    } else {
+      candidates_[key].own = *std::move(version);
+      candidates_[key].may_be_outdated = entry.may_be_outdated;
     }
+  }
+
+  // Reads the store again if Read has skipped the key of some elements, because its version may end them.
+  absl::Status ReadOwners() {
+    if (std::ranges::all_of(candidates_, [](const auto& each) { return each.second.own.has_value(); }))
+      return absl::OkStatus();
+    return kv::ReadDamagedStore(arguments_.directory, [this](const kv::ReadableEntry& entry) {
+      const auto it = candidates_.find(entry.key);
+      if (it == candidates_.end() || it->second.own) return;
+      it->second.own = VersionOf(entry);
+      it->second.may_be_outdated = entry.may_be_outdated;
+      if (it->second.own && !it->second.own->IsHeader()) candidates_.erase(it);
+    });
   }
 
   absl::Status Begin() override {
     snapshot_.emplace(static_cast<kv::SnapshotSink*>(this));
-    for (auto& [key, candidate] : candidates_) candidate.held.reset();
+    for (auto& [key, candidate] : candidates_) candidate.ForgetHeld();
     return absl::OkStatus();
   }
   absl::Status Take(absl::string_view bytes, uint64_t) override { return snapshot_->Read(bytes); }
@@ -146,46 +162,53 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
         absl::StrCat("the store belongs to cluster ", cluster_, "; name one of its nodes in --node"));
   }
   absl::Status Add(const std::string& key, const kv::Version& version) override {
-    if (const auto it = candidates_.find(key); it != candidates_.end()) it->second.held = version;
+    if (const auto it = candidates_.find(kv::OwnerOf(key)); it != candidates_.end())
+      it->second.Hold(key, version);
     return absl::OkStatus();
   }
 
-  void Judge(const Candidate& candidate) {
-    auto [version, line, may_be_outdated, held] = candidate;
+  // Each change of an element also writes the header, so the verdict on the header holds for all of them.
+  void Judge(const std::string& key, const RescuedKey& candidate) {
+    const std::optional<kv::Version>& own = candidate.own;
+    const std::optional<kv::Version>& held = candidate.held;
+    const bool has_origin = own && own->timestamp.origin.node_id != kUnknownNode;
     const kv::RescueVerdict verdict =
-        JudgeRescued(version, store_.version_vector, node_, held ? &*held : nullptr);
-    const bool is_held = held && held->IsVisible(now_ms_);
-    const bool is_deletion = !version.IsVisible(now_ms_);
-    const bool is_same =
-        is_held ? held->value == version.value && held->expires_unix_ms == version.expires_unix_ms
-                : is_deletion;
-    if (verdict == kv::RescueVerdict::kKnown || is_same) return;
+        has_origin ? JudgeRescued(*own, store_.version_vector, node_, held ? &*held : nullptr)
+                   : kv::RescueVerdict::kDoubtful;
+    const bool is_collection = !own || own->IsHeader();
+    if (verdict == kv::RescueVerdict::kKnown && (!is_collection || candidate.elements.empty())) return;
+    auto [lines, is_safe] = LinesOf(key, candidate, now_ms_);
+    if (lines.empty()) return;
     // The condition protects writes between this command and the load.
-    if (is_held) line["if_version"] = ToString(held->timestamp);
-    if (!is_held) line["if_absent"] = true;
-    // The damage hides no deletion if all tombstones that the state counts are readable.
-    const bool may_be_deleted =
-        may_be_outdated && !(has_latest_state_ && current_tombstones_ == store_.tombstones);
-    (verdict == kv::RescueVerdict::kLacked && !is_deletion && !may_be_deleted ? dump_ : doubtful_).Add(line);
+    if (candidate.IsHeld(now_ms_)) {
+      lines.front()["if_version"] = ToString(held->timestamp);
+    } else {
+      lines.front()["if_absent"] = true;
+    }
+    // The damage hides no deletion if all tombstones that the state counts are readable. But a later header
+    // can end elements without a tombstone.
+    const bool may_be_deleted = candidate.may_be_outdated && (is_collection || !has_latest_state_ ||
+                                                              current_tombstones_ != store_.tombstones);
+    (verdict == kv::RescueVerdict::kLacked && is_safe && !may_be_deleted ? dump_ : doubtful_).Add(lines);
   }
 
   std::string Summary() const {
-    if (context_->arguments().format == OutputFormat::kRaw) return absl::StrCat(dump_.lines);
+    if (context_->arguments().format == OutputFormat::kRaw) return absl::StrCat(dump_.keys);
     if (context_->arguments().format == OutputFormat::kJson) {
-      return Line({{"keys", dump_.lines},
-                   {"doubtful_keys", doubtful_.lines},
+      return Line({{"keys", dump_.keys},
+                   {"doubtful_keys", doubtful_.keys},
                    {"readable_keys", readable_keys_},
                    {"stored_keys", has_latest_state_ ? Json(store_.keys) : Json()}});
     }
-    std::string text = absl::StrCat("read ", readable_keys_, " keys, and rescued ", dump_.lines, " to ",
+    std::string text = absl::StrCat("read ", readable_keys_, " keys, and rescued ", dump_.keys, " to ",
                                     dump_.path, " for 'load'");
     if (!has_latest_state_ || readable_keys_ < store_.keys) {
       absl::StrAppend(&text, "\nunreadable, and lost unless a peer has them: ",
                       has_latest_state_ ? absl::StrCat(store_.keys - readable_keys_) : "an unknown number of",
                       " keys");
     }
-    if (doubtful_.lines > 0) {
-      absl::StrAppend(&text, "\nreview ", doubtful_.lines, " more in ", doubtful_.path,
+    if (doubtful_.keys > 0) {
+      absl::StrAppend(&text, "\nreview ", doubtful_.keys, " more in ", doubtful_.path,
                       ": deletions, and values that may undo a later write or deletion");
     }
     return text;
@@ -204,7 +227,7 @@ class Rescue : private client::SnapshotReceiver, private kv::SnapshotSink {
   kv::RecordDecoder decoder_{&store_.dictionary};
   uint64_t readable_keys_ = 0;
   uint64_t current_tombstones_ = 0;
-  std::map<std::string, Candidate> candidates_;
+  std::map<std::string, RescuedKey, std::less<>> candidates_;
   // Of the node.
   kv::State node_;
   std::optional<kv::SnapshotReader> snapshot_;

@@ -114,8 +114,8 @@ class LiveInput {
   const std::function<bool()> on_pause_;
 };
 
-// The maximum length of a line: enough for a key and a value of 1 MiB in which every byte is escaped.
-inline constexpr size_t kLineBytesMax = 8 << 20;
+// The maximum length of a line: enough for a page of elements and a value of 3 MiB, with every byte escaped.
+inline constexpr size_t kLineBytesMax = 32 << 20;
 
 // Reads up to bytes_max bytes, and blocks until there is at least one. Returns 0 at the end.
 using ReadFn = std::function<absl::StatusOr<size_t>(char* buffer, size_t bytes_max)>;

@@ -17,6 +17,7 @@
 #include "absl/strings/strip.h"
 #include "absl/time/civil_time.h"
 #include "absl/time/time.h"
+#include "clients/cli/io/elements_json.h"
 #include "clients/cli/io/text_output.h"
 #include "clients/cli/io/version_text.h"
 #include "clients/cpp/client.h"
@@ -143,13 +144,13 @@ Json TimestampJson(const clock::v1::Timestamp& timestamp) {
 }
 
 Json FieldsJson(const kv::v1::Value& value) {
+  if (value.has_collection())
+    return {{"type", value.collection().type()}, {"size", value.collection().size()}};
   if (value.has_set()) return Json::array_t(value.set().members().begin(), value.set().members().end());
   Json::object_t fields;
   for (const auto& [name, field] : client::SortedFields(value.map())) {
     // Appends, because operator[] would first compare the name with all earlier ones.
-    fields.emplace_back(std::string(name), field->has_data()
-                                               ? Json{{"data", absl::Base64Escape(field->data())}}
-                                               : Json(field->text()));
+    fields.emplace_back(std::string(name), WordJson(*field));
   }
   return fields;
 }
@@ -159,6 +160,7 @@ void AddValue(const kv::v1::Value& value, Json* object) {
   if (value.has_data()) (*object)["data"] = absl::Base64Escape(value.data());
   if (value.has_map()) (*object)["map"] = FieldsJson(value);
   if (value.has_set()) (*object)["set"] = FieldsJson(value);
+  if (value.has_collection()) (*object)["collection"] = FieldsJson(value);
 }
 
 Json ErrorJson(const absl::Status& status) {
@@ -213,12 +215,12 @@ absl::Status ParseExpiry(const std::string& expires_at, google::protobuf::Timest
 }
 
 absl::Status CheckMembers(const Json& object) {
-  static const auto* const kNames =
-      new std::vector<std::string>{"key",   "value", "data",         "map",       "set",        "delta",
-                                   "put",   "add",   "remove",       "increment", "ttl",        "expires_at",
-                                   "event", "renew", "if_no_expiry", "if_absent", "if_present", "if_version"};
+  static const auto* const kNames = new std::vector<std::string>{
+      "key",        "value",      "data", "map",        "set",    "delta", "put",          "add",
+      "remove",     "increment",  "ttl",  "expires_at", "event",  "renew", "if_no_expiry", "if_absent",
+      "if_present", "if_version", "type", "elements",   "stream", "append"};
   static const auto* const kFlags =
-      new std::vector<std::string>{"renew", "if_no_expiry", "if_absent", "if_present"};
+      new std::vector<std::string>{"renew", "if_no_expiry", "if_absent", "if_present", "append"};
   static const auto* const kIgnored = new std::vector<std::string>{"version", "found", "clock", "node"};
   const auto has = [](const std::vector<std::string>& names, const std::string& name) {
     return std::find(names.begin(), names.end(), name) != names.end();
@@ -257,7 +259,7 @@ absl::StatusOr<Json> ParseObject(absl::string_view line) {
 absl::Status CheckKind(const Json& object, absl::string_view kind,
                        std::initializer_list<absl::string_view> allowed) {
   for (const char* name : {"value", "data", "map", "set", "delta", "put", "add", "remove", "increment", "ttl",
-                           "expires_at", "renew", "if_no_expiry"}) {
+                           "expires_at", "renew", "if_no_expiry", "type", "elements", "stream", "append"}) {
     if (object.contains(name) && std::find(allowed.begin(), allowed.end(), name) == allowed.end())
       return Wrong(absl::StrCat(kind, " has no \"", name, "\""));
   }
@@ -341,16 +343,6 @@ absl::Status ParseNames(const Json& object, const char* name,
   return absl::OkStatus();
 }
 
-bool ParseFieldValue(const Json& json, kv::v1::Value* value) {
-  if (json.is_string()) {
-    value->set_text(json.get<std::string>());
-    return true;
-  }
-  const auto data = json.find("data");
-  return data != json.end() && json.size() == 1 && data->is_string() &&
-         absl::Base64Unescape(data->get<std::string>(), value->mutable_data());
-}
-
 // Parses the member with this name, if the object has it, as FieldsJson prints a map.
 absl::Status ParseFields(const Json& object, const char* name,
                          google::protobuf::Map<std::string, kv::v1::Value>* fields) {
@@ -358,7 +350,7 @@ absl::Status ParseFields(const Json& object, const char* name,
   if (map == object.end()) return absl::OkStatus();
   if (!map->is_object()) return Wrong(absl::StrCat("\"", name, "\" is not an object"));
   for (const auto& [field, value] : map->items()) {
-    if (!ParseFieldValue(value, &(*fields)[field]))
+    if (!ParseWord(value, &(*fields)[field]))
       return Wrong(absl::StrCat("the field \"", field, "\" is neither a string nor {\"data\":BASE64}"));
   }
   return absl::OkStatus();
@@ -427,6 +419,15 @@ absl::Status ParsePut(const Json& object, kv::v1::PutOperation* put) {
   return absl::OkStatus();
 }
 
+absl::Status ParseLoad(const Json& object, kv::v1::LoadOperation* load) {
+  absl::Status status = CheckKind(object, "a line with \"elements\"",
+                                  {"type", "elements", "stream", "append", "ttl", "expires_at"});
+  status.Update(ParseExpiring(object, load));
+  status.Update(ParseElements(object, load->mutable_elements()));
+  load->set_replace(!Flag(object, "append"));
+  return status;
+}
+
 absl::Status ParseDelete(const Json& object, kv::v1::DeleteOperation* erase) {
   const absl::Status status = CheckKind(object, "a deletion", {});
   return status.ok() ? ParseKeyAndCondition(object, erase) : status;
@@ -454,6 +455,7 @@ absl::Status ParseOperation(const Json& object, absl::string_view event, kv::v1:
   if (event == "update_set") return ParseUpdateSet(object, operation->mutable_update_set());
   if (event != "put") return Wrong("\"event\" is not put, delete, expire, persist, update_map or update_set");
   if (object.contains("delta")) return ParseIncrement(object, operation->mutable_increment());
+  if (object.contains("elements")) return ParseLoad(object, operation->mutable_load());
   return ParsePut(object, operation->mutable_put());
 }
 

@@ -42,10 +42,10 @@ std::string TimeText(const google::protobuf::Timestamp& time);
 absl::Time TimeOf(const google::protobuf::Timestamp& time);
 Json TimestampJson(const clock::v1::Timestamp& timestamp);
 // Returns a set as an array of its members, and a map as an object, both in bytewise order. The value of a
-// field is a text, or {"data": base64}.
+// field is a text, or {"data": base64}. For a collection without its elements, returns {"type", "size"}.
 Json FieldsJson(const kv::v1::Value& value);
-// Adds "value" with a text, "data" with base64, or "map" or "set" with FieldsJson. Adds nothing for an unset
-// value.
+// Adds "value" with a text, "data" with base64, or "map", "set" or "collection" with FieldsJson. Adds nothing
+// for an unset value.
 void AddValue(const kv::v1::Value& value, Json* object);
 
 // {"code", "reason", "message"}
@@ -53,8 +53,8 @@ Json ErrorJson(const absl::Status& status);
 // {"key", the value as for AddValue, "version", and "expires_at" if the key expires}
 Json EntryJson(const kv::v1::KeyValue& entry);
 
-// Parses a line of `write`, as described in docs/cli.md: a put, an increment, a deletion, or a change of the
-// expiry, of a map or of a set, with an optional condition.
+// Parses a line of `write`, as described in docs/cli.md: a put, an increment, a deletion, elements, or a
+// change of the expiry, of a map or of a set, with an optional condition.
 //
 // INVALID_ARGUMENT describes the error. Rejects unknown members, which may be misspelt, but ignores the
 // additional members that `get`, `scan` and `watch` print.

@@ -1,4 +1,5 @@
 #include "clients/cli/io/json_output.h"
+#include "clients/cli/io/elements_json.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -158,10 +159,33 @@ TEST(JsonLinesTest, PrintsMapsAndSetsInBytewiseOrderAndParsesThemAgain) {
   }
 }
 
-TEST(JsonLinesTest, ExplainsInvalidMapsAndSets) {
+TEST(JsonLinesTest, PrintsTheElementsOfEachTypeAndParsesThemAgain) {
+  for (
+      const std::string members :
+      {R"("type":"list","append":true,"elements":["b",{"data":"AP8="},""],"expires_at":"2037-01-31T12:00:00Z")",
+       R"("type":"set","elements":["a",""])", R"("type":"map","elements":[["a",{"data":"YQ=="}]])",
+       R"("type":"sorted set","elements":[[{"data":"/w=="},"-inf"]])",
+       R"("type":"stream","elements":[["1-0","f",{"data":"/w=="},"f",""]])",
+       R"("type":"stream","elements":[],"stream":{"last_id":"2-0","max_deleted_id":"","entries_added":1})"}) {
+    const std::string line = R"({"key":"x",)" + members + "}";
+    const auto operation = ParseEntryLine(line);
+    ASSERT_TRUE(operation.ok()) << operation.status();
+    EXPECT_EQ(Line(LoadJson(operation->load())), line);
+  }
+}
+
+TEST(JsonLinesTest, ExplainsInvalidCollections) {
   for (const auto& [members, message] : std::vector<std::pair<std::string, std::string>>{
            {R"("map":{})", "cannot be empty"},
            {R"("set":[])", "cannot be empty"},
+           {R"("type":"list","elements":[])", "only a stream can be empty"},
+           {R"("type":"hash","elements":["a"])", "\"type\" is not"},
+           {R"("type":"list","elements":"a")", "not an array"},
+           {R"("type":"list","elements":["a",1])", "element 2 is not a string"},
+           {R"("type":"map","elements":[["a"]])", "element 1 is not an array of two"},
+           {R"("type":"stream","elements":[["1-0","f"]])", "pairs of a field"},
+           {R"("type":"list","elements":["a"],"stream":{})", "\"stream\" is only for"},
+           {R"("value":"1","append":true)", "a put has no \"append\""},
            {R"("map":["a"])", "\"map\" is not an object"},
            {R"("map":{"a":1})", "the field \"a\" is neither"},
            {R"("map":{"a":{"data":"*"}})", "the field \"a\" is neither"},
@@ -212,7 +236,8 @@ TEST(JsonLinesTest, RejectsDuplicateAndUnknownMembers) {
   EXPECT_EQ(
       error(R"({"key":"x","value":"1","lifetime":"60s"})"),
       "unknown member \"lifetime\"; allowed members: key, value, data, map, set, delta, put, add, "
-      "remove, increment, ttl, expires_at, event, renew, if_no_expiry, if_absent, if_present, if_version");
+      "remove, increment, ttl, expires_at, event, renew, if_no_expiry, if_absent, if_present, if_version, "
+      "type, elements, stream, append");
   for (const char* printed :
        {R"({"key":"x","found":true,"value":"1","version":{"counter":1},"clock":2,"node":"h:1"})",
         R"({"event":"put","key":"x","value":"1","version":{"counter":1}})"}) {

@@ -193,18 +193,13 @@ std::string KnownWritesText(const Conflict& conflict, const DetailedVersion& ver
   return absl::StrCat("did not know ", Printable(ToString(author)));
 }
 
-// Adds rows for the base, the generation and the parts of a counter.
+// Adds rows for the base and the parts of a counter.
 void AddIncrements(const DetailedVersion& version, TextTable* table) {
   if (!version.has_counter()) return;
   const kv::v1::Counter& increments = version.counter();
   table->Add(
       {"  base", absl::StrCat(increments.start(),
                               increments.has_base() ? " from " + ReadableVersion(increments.base()) : "")});
-  if (version.generation() > 0) {
-    table->Add(
-        {"  generation", absl::StrCat(version.generation(),
-                                      ": an increment after the expiry has started the key again from 0")});
-  }
   for (const kv::v1::CounterPart& part : increments.parts()) {
     table->Add({"  added", absl::StrCat(Printable(part.sum()), " at ", Printable(part.node_id()),
                                         part.has_last() ? ", last in " + ReadableVersion(part.last())
@@ -226,15 +221,14 @@ std::string RuleText(const Conflict& conflict) {
     case kv::v1::CONFLICT_RULE_BASE:
       if (conflict.has_field())
         return "a new value of a field replaces concurrent increments of its old value";
-      if (conflict.loser().value().has_map() || conflict.loser().value().has_set())
-        return "a put or delete replaces concurrent changes of fields, even those with a higher version";
+      if (conflict.loser().value().has_collection()) return "a put or delete replaces all earlier elements";
       if (!conflict.loser().has_counter())
         return "the last put or delete won; a SET that only renews the same value does not count as one";
       return "a put or delete replaces concurrent increments, even those with a higher version";
-    case kv::v1::CONFLICT_RULE_GENERATION:
-      return "the winner's node saw the value expire, and then started the key again";
+    case kv::v1::CONFLICT_RULE_EXPIRY:
+      return "the value had expired at the winner's node before the loser arrived";
     case kv::v1::CONFLICT_RULE_TYPE:
-      return "both nodes created the key; a map wins over a set, and both win over a counter";
+      return "both nodes created the key; the type with the latest addition won";
     case kv::v1::CONFLICT_RULE_UNDO:
       return "a former primary undid this write, which it had neither replicated nor acknowledged";
     default:
@@ -422,15 +416,20 @@ void AddExpiry(const kv::v1::DetailedVersion& version, TextTable* table) {
   }
 }
 
+bool IsSet(const kv::v1::Value& value) {
+  return value.has_set() || value.collection().type() == "set";
+}
+
 // Adds a row for each write of a field or member. The version names the node that has written it.
 void AddFieldWrites(const ExplainResponse& response, TextTable* table) {
   for (const kv::v1::FieldWrite& write : response.field_writes()) {
     std::string text(write.field());
     if (write.has_value()) absl::StrAppend(&text, " = ", ShownValue(write.value()));
     if (write.has_increments()) absl::StrAppend(&text, " += ", write.increments());
-    table->Add({write.has_value() || write.has_increments() ? "  field" : "  member",
+    if (write.removed()) absl::StrAppend(&text, " removed");
+    table->Add({IsSet(response.current().value()) ? "  member" : "  field",
                 absl::StrCat(Printable(text), "  by ", ReadableVersion(write.version()),
-                             write.hidden() ? ", hidden by a concurrent write" : "")});
+                             write.hidden() ? ", ended by a deletion or an expiry" : "")});
   }
   if (response.has_more_field_writes()) table->Add({"  field", "… and more: select one with --field"});
 }
@@ -450,8 +449,8 @@ void AddCurrent(const ExplainResponse& response, TextTable* table) {
   table->Add({"  arrived", ArrivalText(response.arrival())});
   AddExpiry(current, table);
   // If the key has been amended, the winner in the ledger is an earlier version.
-  const bool is_amended =
-      current.has_base() || current.has_counter() || current.merged() || !response.field_writes().empty();
+  const bool is_amended = current.has_base() || current.has_counter() || current.merged() ||
+                          !response.field_writes().empty() || current.value().has_collection();
   if (!is_amended) table->Add({"  won", WonText(response)});
   table->Add({"  context", CausalContextText(current)});
   table->Add({"  stable", StableText(response)});

@@ -185,9 +185,19 @@ TEST(ExplainFormatTest, DescribesAmendments) {
   EXPECT_THAT(AsTable(result), HasSubstr("  expires  never, the longest of these concurrent changes:\n"
                                          "  expiry   removed by 26@A.1\n"
                                          "  expiry   set to 2027-01-15T08:01:00Z by 24@B.1\n"));
-  current->set_generation(2);
-  current->mutable_counter()->set_sum("10");
-  EXPECT_THAT(AsTable(result), HasSubstr("  generation  2: an increment after the expiry"));
+}
+
+TEST(ExplainFormatTest, DescribesACollectionByItsTypeAndSize) {
+  auto result = ExampleExplanation();
+  kv::v1::Collection* collection = result.response.mutable_current()->mutable_value()->mutable_collection();
+  collection->set_type("set");
+  collection->set_size(70'000);
+  kv::v1::FieldWrite* write = result.response.add_field_writes();
+  write->set_field("a");
+  write->set_removed(true);
+  SetVersion(26, "A", write->mutable_version());
+  EXPECT_THAT(AsTable(result), StartsWith("x = (set, 70000 elements)\n"));
+  EXPECT_THAT(AsTable(result), HasSubstr("  member   a removed  by 26@A.1\n"));
 }
 
 TEST(ExplainFormatTest, DescribesHowTheVersionArrived) {

@@ -66,8 +66,10 @@ int ReportIncrement(Context* context, const client::Result<kv::v1::IncrementResp
 // Reads and renews the key in one call. Returns the result as that of a Get.
 client::Result<kv::v1::GetResponse> GetAndRenew(Context* context) {
   const Arguments& arguments = context->arguments();
-  const auto renewed =
-      context->MakeClient()->GetAndExpire(arguments.key, *arguments.ttl_ms, {context->RemainingMs()});
+  const auto client = context->MakeClient();
+  const auto renewed = client->GetAndExpire(arguments.key, *arguments.ttl_ms, {context->RemainingMs()});
+  // Only Get returns the pages of a large map or set.
+  if (renewed.response.value().has_collection()) return client->Get(arguments.key, {context->RemainingMs()});
   kv::v1::GetResponse response;
   response.set_found(renewed.response.has_value());
   *response.mutable_clock() = renewed.response.clock();
@@ -173,7 +175,9 @@ int RunWrite(Context* context) {
 
 int RunTtl(Context* context) {
   const Arguments& arguments = context->arguments();
-  const auto result = context->MakeClient()->Get(arguments.key, {context->RemainingMs()});
+  kv::v1::GetRequest request;
+  request.set_key(arguments.key);
+  const auto result = context->MakeClient()->GetPage(request, {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
   context->Print(FormatTtl(arguments.key, result, absl::Now(), arguments.format));
   return ReportIfMissing(context, result.response);
@@ -273,6 +277,10 @@ std::string Written(const Response& response, OutputFormat format) {
 }  // namespace
 
 std::string ShownValue(const kv::v1::Value& value) {
+  if (value.has_collection()) {
+    const uint64_t size = value.collection().size();
+    return absl::StrCat("(", value.collection().type(), ", ", size, size == 1 ? " element)" : " elements)");
+  }
   if (value.has_set()) return absl::StrCat("{", absl::StrJoin(value.set().members(), ","), "}");
   if (!value.has_map()) return RawValue(value);
   std::vector<std::string> fields;
@@ -282,7 +290,7 @@ std::string ShownValue(const kv::v1::Value& value) {
 }
 
 std::string RawValue(const kv::v1::Value& value) {
-  if (value.has_map() || value.has_set()) return Line(FieldsJson(value));
+  if (value.has_map() || value.has_set() || value.has_collection()) return Line(FieldsJson(value));
   return std::string(value.has_data() ? value.data() : value.text());
 }
 

@@ -1,0 +1,35 @@
+// The elements of a collection in a line of `dump` and `load`. Pure.
+//
+// | "type"     | each of its "elements"       |
+// | list       | VALUE                        |
+// | set        | MEMBER                       |
+// | map        | [FIELD, VALUE]               |
+// | sorted set | [MEMBER, SCORE]              |
+// | stream     | [ID, FIELD, VALUE, FIELD, …] |
+//
+// Each of these words is a string, or {"data": base64}. A stream also has its counters in "stream".
+#ifndef LAMPPOST_CLIENTS_CLI_IO_ELEMENTS_JSON_H_
+#define LAMPPOST_CLIENTS_CLI_IO_ELEMENTS_JSON_H_
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "clients/cli/io/json_output.h"
+#include "lamppost/kv/v1/kv_service.pb.h"
+
+namespace lamppost::cli {
+
+// Returns a text if the bytes are UTF-8, and data otherwise.
+kv::v1::Value TextOrData(absl::string_view bytes);
+// Returns a string for a text, and {"data": base64} for data.
+Json WordJson(const kv::v1::Value& value);
+// The inverse of WordJson. Returns false for other JSON.
+bool ParseWord(const Json& json, kv::v1::Value* value);
+
+// Returns the whole line, with its key and its absolute expiry, but without a condition.
+Json LoadJson(const kv::v1::LoadOperation& load);
+// Parses "type", "elements" and "stream" of a line. INVALID_ARGUMENT describes the error.
+absl::Status ParseElements(const Json& line, kv::v1::Elements* elements);
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_IO_ELEMENTS_JSON_H_
