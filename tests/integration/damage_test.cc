@@ -466,7 +466,7 @@ TEST_P(RescueTest, WaitsForItsPeerThenFillsAndItsOwnWritesAreRescued) {
   Do(a_, {"write", dump_ + ".doubtful"});
   ASSERT_OK(cluster_->WaitConverged());
   EXPECT_EQ(b_->client()->Text("a: in the damaged table").has_value(), GetParam() != "deleted");
-  EXPECT_THAT(ReadFile(dump_), HasSubstr(R"("map":{"in":"another table"})"));
+  EXPECT_THAT(ReadFile(dump_), HasSubstr(R"("elements":[["in","another table"]])"));
   EXPECT_EQ(absl::StrContains(ReadFile(dump_), "damaged table"), GetParam() != "deleted");
   EXPECT_EQ(b_->client()->Text("k000001"), "in the log");
   EXPECT_FALSE(b_->client()->Get("k000002")->found());

@@ -9,6 +9,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
+from tests.redis.contents import contents, differing_keys, fill
 from tests.redis.resp import encode
 from tests.redis.servers import Redis, ServerTest
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, wait_for
@@ -16,17 +17,6 @@ from tests.support.nodes import PROGRAMS, TIMEOUT_S, reserve_port, wait_for
 MIB = 1 << 20
 KEYS_BEYOND_THE_WINDOW = 7000  # More than an import reads before a node has answered.
 SLOW_LOADING = ["--key-load-delay", 50, "--loading-process-events-interval-bytes", 1024]
-
-
-def contents(connection, database):
-    """Returns the value of each key, as an application reads it."""
-    connection.call("SELECT", database)
-    keys = connection.call("KEYS", "*")
-    types = connection.pipeline(*[("TYPE", key) for key in keys])
-    commands = {"string": "GET", "hash": "HGETALL", "set": "SMEMBERS"}
-    converters = {"string": bytes, "hash": lambda words: dict(zip(words[::2], words[1::2])), "set": set}
-    replies = connection.pipeline(*[(commands[kind], key) for key, kind in zip(keys, types)])
-    return {key: converters[kind](reply) for key, kind, reply in zip(keys, types, replies)}
 
 
 class ImportTest(ServerTest):
@@ -68,25 +58,29 @@ class ImportTest(ServerTest):
                                        delta=TIMEOUT_S)
             self.assertEqual(self.target.pipeline("TTL numbers", "EXPIRETIME far"), [-1, 253402300799])
 
+    def test_copies_collections_of_all_types_at_any_size(self):
+        fill(self.source)
+        expected = contents(self.source)
+        for _ in range(2):
+            self.assertEqual(self.imported()["keys_written"], len(expected))
+        self.assertEqual(differing_keys(contents(self.target), expected), [])
+        self.assertAlmostEqual(self.target.call("EXPIRETIME", "small:stream"), 9999999999, delta=TIMEOUT_S)
+
     def test_lists_what_it_leaves_out_and_fetches_nothing_huge(self):
+        limit = 3 * MIB
         self.source.pipeline(
-            "RPUSH list a", "ZADD zset 1 a", ("SET", "k" * 1025, 1), ("SETRANGE", "huge-string", 20 * MIB, "x"),
-            ("HSET", "huge-hash", "a", "x" * 20 * MIB), ("SADD", "many", *range(MIB // 16 + 1)),
-            ("HSET", "fits", "a", "x" * (MIB - 17)), ("HSET", "one-more", "a", "x" * (MIB - 16)),
-            "SELECT 16", "SET x 1")
+            ("SET", "k" * 1025, 1), ("SETRANGE", "huge-string", 20 * MIB, "x"),
+            ("HSET", "huge-hash", "a", "x" * 20 * MIB), ("HSET", "fits", "a", "x" * limit),
+            ("RPUSH", "too-large-at-its-end", *range(2000), "x" * (limit + 1)), "SELECT 16", "SET x 1")
         summary = self.imported(exit_code=7)
         self.assertEqual({each["key"]: each["reason"] for each in summary["left_out"]}, {
-            "list": "unsupported type: list",
-            "zset": "unsupported type: zset",
             "k" * 1025: "too long: the key has 1025 bytes, more than 1024",
-            "huge-string": f"too large: a value has {20 * MIB + 1} bytes, more than {MIB}",
-            "huge-hash": f"too large: the hash has more than {MIB} bytes",
-            "one-more": f"too large: the hash has more than {MIB} bytes",
-            "many": f"too large: the set has more than {MIB} bytes",
+            "huge-string": f"too large: a value has {20 * MIB + 1} bytes, more than {limit}",
+            "huge-hash": f"too large: an element has more than {limit} bytes",
+            "too-large-at-its-end": f"too large: a value has {limit + 1} bytes, more than {limit}",
             "@db16/x": "a node has only the databases 0 to 15"})
-        self.assertEqual(self.target.call("KEYS", "*"), [b"fits"])
-        stats = dict(line.split(":") for line in self.source.call("INFO", "stats").decode().splitlines()[1:])
-        self.assertLess(int(stats["total_net_output_bytes"]), 2.5 * MIB)
+        self.assertEqual((summary["keys_written"], self.target.call("KEYS", "*")), (1, [b"fits"]))
+        self.assertLess(self.statistic("total_net_output_bytes"), 2.5 * limit)
         lower = self.imported("--value-bytes-max", "1000", exit_code=7)
         self.assertIn("fits", [each["key"] for each in lower["left_out"]])
 

@@ -64,7 +64,7 @@ class MapCliTest(ServerTest):
         self.expect(other, "dump -", dump)
         self.assertEqual(node.json("snapshot", "save", self.folder() / "snapshot")["keys"], 2)
 
-        # Together, these maps exceed the limit of a batch, both when they are put and when they are changed.
+        # Together, these maps exceed the limit of a batch.
         puts = [{"key": f"large{i}", "map": {"a": "x" * 800_000}} for i in range(3)]
         changes = [{"event": "update_map", "key": f"large{i}", "put": {"b": "1"}} for i in range(3)]
         self.expect(node, "load -", stdin="\n".join(map(json.dumps, puts + changes)).encode())
@@ -80,11 +80,11 @@ class MapCliTest(ServerTest):
         wait_until_converged(nodes)
         explanation = self.expect(a, "explain m")
         self.assertIn("m = {n=4,x=late,y=late}\n", explanation)
-        for row in [r"n \+= 2  by \S+@A\.1\n", r"x = early  by \S+@A\.1, hidden", r"x = late  by \S+@B\.1\n"]:
+        for row in [r"n \+= 2  by \S+@A\.1\n", r"x = late  by \S+@B\.1\n"]:
             self.assertRegex(explanation, row)
         writes = a.json("explain", "m", "--field", "y")["field_writes"]
         self.assertEqual([(each["field"], each["value"]["text"], each["hidden"]) for each in writes],
-                         [("y", "early", True), ("y", "late", False)])
+                         [("y", "late", False)])
         self.assertRegex(self.expect(a, "conflicts"), r"x=early +\S+ +x=late")
         self.expect(a, "conflicts resolve m --field x --keep loser")
         self.expect(a, "get m", b"{n=4,x=early,y=late}\n")

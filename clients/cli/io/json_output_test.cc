@@ -1,10 +1,10 @@
 #include "clients/cli/io/json_output.h"
-#include "clients/cli/io/elements_json.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include "absl/strings/str_cat.h"
+#include "clients/cli/io/elements_json.h"
 
 namespace lamppost::cli {
 namespace {

@@ -1,7 +1,9 @@
-// Maps and sets through gRPC: their calls, their limits, and what the ledger does with fields.
+// Maps and sets through gRPC: their calls, their pages, and what the ledger does with fields.
 #include <map>
+#include <set>
 #include <string>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_join.h"
 #include "tests/integration/merging/fixture.h"
 
@@ -81,31 +83,24 @@ TEST_F(Maps, RejectOtherTypesAndInvalidFields) {
   EXPECT_EQ(Read("A", "map"), "a=x");
 }
 
-TEST_F(Maps, ExceedTheirLimitOnlyTogetherAndLoseNothing) {
-  const std::string large(900'000, 'v');
+TEST_F(Maps, GrowBeyondAnEventAndAreReadInPages) {
+  constexpr int kFields = 12;
   Isolate("A");
-  PutField("A", "map", "a", large);
-  PutField("B", "map", "b", large);
+  for (int i = 0; i < kFields; ++i)
+    PutField(i % 2 == 0 ? "A" : "B", "map", absl::StrCat(i), std::string(900'000, 'v'));
   Heal();
-  EXPECT_TRUE(Read("A", "map") == absl::StrCat("a=", large, ",b=", large));
-  for (const std::string& change : {Entry("put", "c", ""), Entry("put", "c", large) + "remove: 'a'"})
-    EXPECT_EQ(ErrorOf("A", &Kv::UpdateMap, "key: 'map'", change), "INVALID_ARGUMENT MAP_TOO_LARGE");
-  Call("A", &Kv::UpdateMap, "key: 'map' remove: 'a'");
-  PutField("A", "map", "c", "");
-}
-
-// An event that exceeds a message would stop the replication.
-TEST_F(Maps, CountTheirHiddenValuesTowardsTheSizeOfABatch) {
-  std::string batch;
-  Isolate("A");
-  for (const char* key : {"x", "y", "z"}) {
-    PutField("A", key, "f", std::string(900'000, 'v'));
-    absl::SleepFor(absl::Milliseconds(50));
-    PutField("B", key, "f", "small");
-    absl::StrAppend(&batch, "operations {increment {key: '", key, "' field: 'n'}} ");
-  }
-  Heal();
-  EXPECT_EQ(ErrorOf("A", &Kv::Write, batch), "INVALID_ARGUMENT BATCH_TOO_LARGE");
+  EXPECT_EQ(Call("A", &Kv::Scan).entries(0).value().collection().size(), uint64_t{kFields});
+  std::multiset<std::string> names;
+  std::string token;
+  do {
+    const kv::v1::GetResponse page =
+        Call(names.empty() ? "A" : "B", &Kv::Get, "key: 'map' page_token: '", absl::CEscape(token), "'");
+    ASSERT_LT(page.value().map().fields_size(), kFields);
+    for (const auto& field : page.value().map().fields()) names.insert(field.first);
+    token = page.next_page_token();
+  } while (!token.empty());
+  EXPECT_EQ(names.size(), size_t{kFields});
+  for (int i = 0; i < kFields; ++i) EXPECT_EQ(names.count(absl::StrCat(i)), 1u);
 }
 
 TEST_F(Maps, KeepTheLoserOfAFieldAndResolveOnlyThatField) {
@@ -125,7 +120,7 @@ TEST_F(Maps, KeepTheLoserOfAFieldAndResolveOnlyThatField) {
     writes.push_back(
         absl::StrCat(write.version().node_id(), " ", write.value().text(), write.hidden() ? " hidden" : ""));
   }
-  EXPECT_THAT(writes, ElementsAre("A ax hidden", "B bx"));
+  EXPECT_THAT(writes, ElementsAre("B bx"));
 
   EXPECT_EQ(ErrorOf("A", &Admin::ResolveConflict, "key: 'cart' value {text: 'new'}"),
             "FAILED_PRECONDITION CONFLICT_AMBIGUOUS");

@@ -1,0 +1,119 @@
+"""Tests the command line with collections of all types and sizes. The Redis port writes and checks them."""
+
+import json
+import shutil
+import time
+
+from tests.redis.contents import LARGE, contents, differing_keys, fill
+from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest
+from tests.support.nodes import PROGRAMS, wait_until_converged
+
+
+class CopyTest(ServerTest):
+    def test_shows_and_copies_all_types_at_any_size(self):
+        node = self.start_node()
+        fill(self.connect(node))
+        node.call("SET", "escaped", "\x01" * (3 << 20))
+        self.check_shown(node)
+        expected, folder = contents(self.connect(node)), self.folder()
+        self.assertEqual(node.json("dump", folder / "dump")["keys"], len(expected))
+        self.assertEqual(node.json("snapshot", "save", folder / "snapshot")["keys"], len(expected))
+        node.stop()
+        self.assertEqual(node.json("rescue", "--all", node.data, folder / "rescued")["keys"], len(expected))
+
+        copy = self.start_node()
+        for file in "dump", "rescued":
+            copy.call("RPUSH", "large:list", "is replaced")
+            copy.cli("load", folder / file)
+            self.assertEqual(differing_keys(contents(self.connect(copy)), expected), [], file)
+            self.assertEqual(copy.call("EXPIRETIME", "small:stream"), 9999999999)
+            copy.call("FLUSHALL")
+        restored = self.enterContext(RedisNode("R"))
+        PROGRAMS.run("snapshot", "restore", folder / "snapshot", "--data-dir", restored.data, "--id", "R")
+        restored.start().wait_until_ready()
+        self.assertEqual(differing_keys(contents(self.connect(restored)), expected), [])
+
+    def check_shown(self, node):
+        self.assertEqual(node.cli("get", "small:list"), "(list, 5 elements)\n")
+        self.assertEqual(node.json("get", "large:zset")["collection"], {"type": "sorted set", "size": LARGE})
+        self.assertEqual(len(node.cli("map", "get", "large:hash").splitlines()), LARGE)
+        self.assertEqual(len(node.json("get", "large:set", "--ttl", "9h")["set"]), LARGE)
+        self.assertRegex(node.cli("scan", "large:"), rf"\nlarge:hash +\(map, {LARGE} elements\) ")
+        self.assertIn("small:stream = (stream, 1 element)\n", node.cli("explain", "small:stream"))
+        self.assertIn("select one with --field", node.cli("explain", "large:set"))
+        self.assertEqual(node.cli("watch", "empty", "--from-beginning", "--limit", 1, "-o", "raw"),
+                         'put\tempty-stream\t{"type":"stream","size":0}\n')
+        sizes = {row["key"]: row["stored_bytes"] for row in node.json("du", "large:")["largest"]}
+        self.assertEqual(len(sizes), 5)
+        self.assertGreater(min(sizes.values()), 20 * LARGE)
+
+    def test_loads_a_line_that_is_larger_than_a_batch(self):
+        node = self.start_node()
+        names = [str(i) for i in range(LARGE)]
+        lines = [{"key": "set", "set": names, "ttl": "9h"}, {"key": "list", "type": "list", "elements": names}]
+        summary = node.json("load", "-", stdin="\n".join(map(json.dumps, lines)))
+        self.assertEqual(summary["lines_written"], 2)
+        self.assertEqual([node.call("SCARD", "set"), node.call("LINDEX", "list", -1)], [LARGE, names[-1].encode()])
+        self.assertGreater(node.call("TTL", "set"), 0)
+
+    def test_the_ledger_has_the_type_and_size_of_a_lost_collection(self):
+        a, b = nodes = self.start_pair(*INDEPENDENT)
+        a.cli("fault", "cut", "A", "B")
+        a.call("RPUSH", "k", "x", "y")
+        time.sleep(0.01)  # The following write has the later timestamp.
+        b.call("SADD", "k", "m")
+        a.cli("fault", "clear")
+        wait_until_converged(nodes)
+        self.assertRegex(a.cli("conflicts"), r"\(list, 2 elements\) +\S+ +\(set, 1 element\) +type")
+
+
+class RescueTest(ServerTest):
+    """A's store has writes that B lacks. Each test then rescues that store at B."""
+
+    def setUp(self):
+        self.a, self.b = nodes = self.start_pair(*INDEPENDENT)
+        self.at_a, self.at_b = self.connect(self.a), self.connect(self.b)
+        self.at_a.pipeline("HSET hash old 1 removed 1", "RPUSH list old", "ZADD zset 1 old", "XADD stream 1-0 old 1",
+                           "SADD emptied old", "SREM emptied old")
+        wait_until_converged(nodes)
+        self.a.cli("fault", "cut", "A", "B")
+
+    def rescue(self):
+        """Loads the rescued lines, and returns the doubtful ones."""
+        folder = self.folder()
+        self.a.kill()
+        shutil.copytree(self.a.data, folder / "store")
+        self.b.cli("member", "remove", "A", "--yes", "--force")
+        wait_until_converged([self.b])
+        self.b.cli("rescue", folder / "store", folder / "lines")
+        self.b.cli("load", folder / "lines")
+        doubtful = folder / "lines.doubtful"
+        return [json.loads(line) for line in doubtful.read_text().splitlines()] if doubtful.exists() else []
+
+    def test_adds_the_elements_that_the_node_lacks(self):
+        self.at_a.pipeline("HINCRBY hash old 2", "RPUSH list new", "EXPIREAT zset 9999999999", "XADD stream 2-0 new 1",
+                           "SET emptied string")
+        fill(self.at_a, large=15_000)
+        expected = contents(self.at_a)
+        self.assertEqual(self.rescue(), [])
+        self.assertEqual(differing_keys(contents(self.at_b), expected), [])
+        self.assertEqual(self.at_b.call("EXPIRETIME", "zset"), 9999999999)
+
+    def test_revives_no_element_that_a_deletion_at_the_store_has_ended(self):
+        self.at_a.pipeline("RPUSH list ended", "DEL list", "RPUSH list new", "SADD set ended", "DEL set",
+                           "ZADD zset 2 ended", "SET zset string")
+        expected = contents(self.at_a)
+        self.assertEqual(self.rescue(), [])
+        self.assertEqual(contents(self.at_b), expected)
+
+    def test_revives_no_element_that_a_deletion_at_the_node_has_ended(self):
+        self.at_a.pipeline("RPUSH list ended", "ZADD zset 2 ended", "XADD stream 2-0 ended 1")
+        time.sleep(0.01)  # The following writes have later timestamps.
+        self.at_b.pipeline("DEL list zset stream", "RPUSH list new")
+        time.sleep(0.01)
+        self.at_a.pipeline("ZADD zset 3 later", "HDEL hash removed")
+        expected = contents(self.at_b)
+        doubtful = self.rescue()
+        self.assertEqual(contents(self.at_b), expected)
+        self.assertEqual([(line["key"], line.get("remove") or line["elements"]) for line in doubtful],
+                         [("hash", ["removed"]), ("zset", [["later", "3"]])])
