@@ -8,13 +8,14 @@
     client.call("add", {"a": 1, "b": 2})     # 3
 """
 
-from lamppost.client import Changed, Client, Conflict, Entry, If, MapUpdate, SetUpdate, Version
+from lamppost.client import Changed, Client, Collection, Conflict, Entry, If, MapUpdate, SetUpdate, Version
 from lamppost.errors import ConditionFailed, Error, FunctionFailed, NotDone, OutcomeUnknown, ReplicasPending
 from lamppost.session import Session
 
 __all__ = [
     "Changed",
     "Client",
+    "Collection",
     "ConditionFailed",
     "Conflict",
     "Entry",

@@ -38,11 +38,25 @@ class Version(NamedTuple):
     incarnation: int
 
 
+class Collection(NamedTuple):
+    """Stands for a list, a sorted set or a stream, which only the Redis port reads and writes. In conflicts it stands for
+    any collection, and in scans and watches for a map or set of more than 1 MiB; Client.get reads those.
+
+    type: "map", "set", "list", "sorted set" or "stream". size: the number of elements.
+    """
+
+    type: str
+    size: int
+
+
+ReadValue = Union[Value, Collection]
+
+
 class Entry(NamedTuple):
     """A key as a node has it. value: None if the key was deleted or has expired."""
 
     key: str
-    value: Optional[Value]
+    value: Optional[ReadValue]
     version: Version
 
 
@@ -216,7 +230,7 @@ class Client:
         condition: Condition = None,
         session: Optional[Session] = None,
     ) -> Changed:
-        """Adds and removes members of a set, as update_map does for fields. Adding wins over a concurrent removal."""
+        """Adds and removes members of a set, as update_map does for fields."""
         fields = _amendment_fields(key, ttl_s, renew, condition)
         request = kv.UpdateSetRequest(replicas=replicas, **_set_fields(SetUpdate(add, remove)), **fields)
         response = self._write("UpdateSet", request, session, request_id)
@@ -296,15 +310,21 @@ class Client:
         response = self._write("Write", request, session, request_id, Kind.INCREMENT if counts else Kind.WRITE, node)
         return _version(response.version) if response.HasField("version") else None
 
-    def get(self, key: str, ttl_s: Optional[float] = None, session: Optional[Session] = None) -> Optional[Value]:
+    def get(self, key: str, ttl_s: Optional[float] = None, session: Optional[Session] = None) -> Optional[ReadValue]:
         """Returns the value that the answering node has; None if there is none. ttl_s: also renews the expiry in the
-        same step, as expire does. This never brings a deleted key back."""
-        if ttl_s is None:
-            return _value(self._call("Get", kv.GetRequest(key=key), session))
-        request = kv.ExpireRequest(return_value=True, **_expire_fields(key, ttl_s, None))
-        return _value(self._write("Expire", request, session))
+        same step, as expire does. This never brings a deleted key back.
 
-    def get_fields(self, key: str, names: Iterable[str], session: Optional[Session] = None) -> Optional[Value]:
+        A map or set of more than 1 MiB takes several calls, so the result may mix several moments.
+        """
+        if ttl_s is not None:
+            request = kv.ExpireRequest(return_value=True, **_expire_fields(key, ttl_s, None))
+            value = _value(self._write("Expire", request, session))
+            if not (isinstance(value, Collection) and value.type in ("map", "set")):
+                return value
+        entry = self.entry(key, session)
+        return None if entry is None else entry.value
+
+    def get_fields(self, key: str, names: Iterable[str], session: Optional[Session] = None) -> Optional[ReadValue]:
         """Like get, but returns only the named fields of a map or members of a set, as far as they exist. Fails with
         the reason WRONG_TYPE for other values."""
         request = kv.GetRequest(key=key, fields=_names(names))
@@ -314,7 +334,11 @@ class Client:
 
     def entry(self, key: str, session: Optional[Session] = None) -> Optional[Entry]:
         """Like get, but also returns the version, which can be the condition of a write."""
-        response = self._call("Get", kv.GetRequest(key=key), session)
+        pages = self._pages("Get", kv.GetRequest(key=key), session)
+        response = next(pages)
+        for page in pages:
+            response.found = page.found
+            response.value.MergeFrom(page.value)
         return _entry(key, response) if response.found else None
 
     def ttl(self, key: str, session: Optional[Session] = None) -> Optional[float]:
@@ -508,10 +532,12 @@ def _from_message(value: types_pb2.Value) -> Any:
         return {name: _from_message(value.map.fields[name]) for name in sorted(value.map.fields)}
     if value.HasField("set"):
         return set(value.set.members)
+    if value.HasField("collection"):
+        return Collection(value.collection.type, value.collection.size)
     return value.text if value.HasField("text") else value.data
 
 
-def _value(message: Any) -> Optional[Value]:
+def _value(message: Any) -> Optional[ReadValue]:
     return _from_message(message.value) if message.HasField("value") else None
 
 

@@ -38,7 +38,7 @@ _REASONS_WITH_EFFECT = ("", "STORAGE_FAILED", "RUN_INTERRUPTED")
 # A node gives these reasons only for a request id that it does not know.
 _NOT_COUNTED = ("VALUE_NOT_INTEGER", "COUNTER_OVERFLOW")
 # These reasons depend on the data of the answering node. Another node may have accepted the same write.
-_REJECTED_BY_DATA = (CONDITION_FAILED, "WRONG_TYPE", "MAP_TOO_LARGE", "BATCH_TOO_LARGE")
+_REJECTED_BY_DATA = (CONDITION_FAILED, "WRONG_TYPE", "BATCH_TOO_LARGE")
 
 
 class Failure(Exception):

@@ -210,7 +210,7 @@ class StoreTest(ServerTest):
             ("WRONG_TYPE", lambda: client.get_fields("ready", ["a"])),
             ("FIELDS_MISSING", lambda: client.put("x", {})),
             ("FIELD_INVALID", lambda: client.put("x", {"a": {"b": "c"}})),
-            ("MAP_TOO_LARGE", lambda: client.update_map("my/cart", dict.fromkeys("ab", "x" * 2**19))),
+            ("BATCH_TOO_LARGE", lambda: client.update_map("my/cart", dict.fromkeys(map(str, range(50_001)), ""))),
             ("CONDITION_FAILED", lambda: client.update_map("x", {"a": ""}, condition=lamppost.If.PRESENT)),
         ]:
             with self.assertRaises(lamppost.NotDone) as caught:
@@ -218,6 +218,14 @@ class StoreTest(ServerTest):
             self.assertEqual(caught.exception.reason, reason)
         self.assertRaises(TypeError, client.update_map, "my/cart", remove="tea")
         self.assertRaises(ValueError, client.get_fields, "my/cart", [])
+
+    def test_reads_a_large_map_in_pages(self):
+        client = self.connect(self.nodes[0])
+        fields = {f"field-{number}": "x" * 100_000 for number in range(25)}
+        client.update_map("large", fields)
+        self.assertEqual(client.get("large"), fields)
+        self.assertEqual(client.get("large", ttl_s=HOUR_S), fields)
+        self.assertEqual([entry.value for entry in client.scan("large")], [lamppost.Collection("map", 25)])
 
     def test_lists_and_resolves_conflicts_of_fields(self):
         client, other = (self.connect(node) for node in self.nodes[:2])
