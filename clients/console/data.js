@@ -36,9 +36,10 @@ function describeParts({ start = 0, parts }) {
 }
 
 // "milk: A wrote 1 (25@A)."
-function describeFieldWrite({ field, version, value, increments, hidden }, unixMs) {
-  const deed = value ? `wrote ${textOf(value, 80)}` : increments ? `counted ${increments} in total` : 'added it';
-  const fate = hidden ? ' This lost to a concurrent write, so reads do not show it.' : '';
+function describeFieldWrite({ field, version, value, increments, removed, hidden }, unixMs) {
+  const change = removed ? 'removed it' : 'added it';
+  const deed = value ? `wrote ${textOf(value, 80)}` : increments ? `counted ${increments} in total` : change;
+  const fate = hidden ? ' A deletion or an expiry of the key has ended this write.' : '';
   return `${shortened(field, 80)}: ${version.nodeId} ${deed} (${versionOf(version, unixMs)}).${fate}`;
 }
 
@@ -47,9 +48,9 @@ function describeKey(node, explanation, unixMs) {
   if (!current) return [`${node} has neither a value nor a tombstone of this key.`];
   const { value, version, counter, merged, expiresAt } = current;
   const blockers = listOf(blockedBy.map(({ nodeId, address }) => nodeId || address));
-  const kind = value?.map ? 'map' : value?.set ? 'set' : 'value';
+  const kind = value?.collection ? 'a' : `the ${value?.map ? 'map' : value?.set ? 'set' : 'value'}`;
   return [
-    `${node} has ${value ? `the ${kind} ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${counterOf(version.counter)}${isTime(version.counter) ? ' UTC' : ''}.`,
+    `${node} has ${value ? `${kind} ${textOf(value, 500)}` : 'a tombstone'}, which ${version.nodeId} wrote when its clock showed ${counterOf(version.counter)}${isTime(version.counter) ? ' UTC' : ''}.`,
     expiresAt && `Its expiry is ${new Date(expiresAt).toISOString().replace('T', ' ').slice(0, 19)} UTC.`,
     merged && `${version.nodeId} wrote this version by itself, to merge concurrent ones.`,
     counter && `The value is the sum of ${describeParts(counter)}.`,
@@ -392,7 +393,7 @@ export class DataTab {
       describeConflict(conflict, state.unixMs),
       !state.isReadOnly && [
         keep('winner', `Keep ${present ? textOf(value) : 'the present value'}`),
-        keep('loser', loser.value ? `Restore ${textOf(loser.value)}` : 'Delete'),
+        !loser.value?.collection && keep('loser', loser.value ? `Restore ${textOf(loser.value)}` : 'Delete'),
       ],
     );
   }

@@ -2,7 +2,7 @@
 import { newRequestId } from './backend.js';
 import { button, byId, card, chip, hint, make, pager, row, searchInput, table } from './elements.js';
 import { answering, bytesOf, countOf, numberOf, shortened, timeLeftOf, timeOf, versionOf } from './state.js';
-import { editableOf, parseEdited, readableOf, typeOf } from './values.js';
+import { editableOf, joined, parseEdited, readableOf, typeOf } from './values.js';
 
 const DELIMITERS = '/:';
 const PAGE_ROWS = 50;
@@ -10,6 +10,7 @@ const SCAN_ROWS = 1000;
 const TIMEOUT_MS = 30_000;
 
 const nameOf = (item) => item.prefix ?? item.key;
+const typeWithSizeOf = ({ type, size }) => (size ? `${type} of ${numberOf(size)}` : type);
 
 // The groups and keys under a prefix, as far as they have been read. Counting visits every key at the node, so a listing
 // is read once, and does not follow changes.
@@ -67,7 +68,7 @@ export class KeysView {
   #prefix = '';
   #first = 0; // The first row on the screen.
   #listing; // Undefined until the next refresh, if it is out of date.
-  #chosen; // {key, entry, text, draft, isDeleting}. `entry` is a GetResponse; `draft` is defined during an edit.
+  #chosen; // {key, entry, text, isEditable, draft, isDeleting}. `entry` is a GetResponse; an edit has a `draft`.
 
   constructor(page) {
     this.#page = page;
@@ -126,7 +127,18 @@ export class KeysView {
     const chosen = { key };
     this.#chosen = chosen;
     chosen.entry = await this.#call('Get', { key });
-    chosen.text = chosen.entry.value && readableOf(chosen.entry.value);
+    const { value, nextPageToken } = chosen.entry;
+    chosen.text = value && !value.collection && readableOf(value);
+    chosen.isEditable = !value?.collection && !nextPageToken;
+  }
+
+  // Adds the next page of the chosen map or set.
+  async #readMore() {
+    const chosen = this.#chosen;
+    const { key, entry } = chosen;
+    const { value, nextPageToken } = await this.#call('Get', { key, pageToken: entry.nextPageToken });
+    chosen.entry = { ...entry, value: value && joined(entry.value, value), nextPageToken };
+    chosen.text = value && readableOf(chosen.entry.value);
   }
 
   #controls() {
@@ -199,7 +211,7 @@ export class KeysView {
           class: item.prefix ? 'plain link group' : 'plain link',
         }),
       ),
-      make('td', {}, item.prefix ? countOf(item.keys, 'key') : item.type),
+      make('td', {}, item.prefix ? countOf(item.keys, 'key') : typeWithSizeOf(item)),
       make('td', {}, timeLeftOf(item, page.state.unixMs)),
       make(
         'td',
@@ -217,7 +229,7 @@ export class KeysView {
     const { key, entry, text, draft } = this.#chosen;
     const title = make('h2', {}, key);
     if (!entry?.value) return section(title, entry && hint(`This key has no value at ${this.#node}.`));
-    const { value, version, expiresAt } = entry;
+    const { value, version, expiresAt, size, nextPageToken } = entry;
     const facts = [
       ['Type', { data: 'data, shown as base64' }[typeOf(value)] ?? typeOf(value)],
       [
@@ -229,6 +241,7 @@ export class KeysView {
         [chip(state, version.nodeId), ' ', make('small', {}, `version ${versionOf(version, state.unixMs)}`)],
       ],
       value.text !== undefined && ['Length', `${numberOf(value.text.length)} characters`],
+      (size || value.collection) && ['Elements', numberOf(size ?? 0)],
     ].filter(Boolean);
     const oninput = ({ target }) => {
       this.#chosen.draft = target.value;
@@ -240,8 +253,9 @@ export class KeysView {
         {},
         facts.map(([name, fact]) => [make('dt', {}, name), make('dd', {}, fact)]),
       ),
+      value.collection && hint('A Redis client can read and change the elements.'),
       draft === undefined
-        ? make('pre', { id: 'key-value', tabindex: 0 }, text)
+        ? !value.collection && make('pre', { id: 'key-value', tabindex: 0 }, text)
         : make('textarea', {
             id: 'key-draft',
             rows: 14,
@@ -250,6 +264,7 @@ export class KeysView {
             value: draft,
             oninput,
           }),
+      nextPageToken && row(button('key-more', 'Show more', () => this.#page.attempt(() => this.#readMore()))),
       !state.isReadOnly && row(this.#actions()),
     );
   }
@@ -289,6 +304,9 @@ export class KeysView {
         cancel,
       ];
     const edit = () => change({ draft: editableOf(entry.value).replace(/\r\n?/g, '\n') });
-    return [button('key-edit', 'Edit', edit), button('key-delete', 'Delete…', () => change({ isDeleting: true }))];
+    return [
+      chosen.isEditable && button('key-edit', 'Edit', edit),
+      button('key-delete', 'Delete…', () => change({ isDeleting: true })),
+    ];
   }
 }

@@ -112,9 +112,10 @@ export function fieldOf(value, name) {
   return Object.hasOwn(fields, name) ? fields[name] : undefined;
 }
 
-// Shows a map as "{a=1, b=2}", and a set as "{a, b}".
+// Shows a map as "{a=1, b=2}", a set as "{a, b}", and a collection without its elements as "list of 3".
 export function textOf(value, length = 24) {
   if (!value) return 'no value';
+  if (value.collection) return `${value.collection.type} of ${numberOf(value.collection.size ?? 0)}`;
   if (hasFields(value)) {
     const names = (value.set?.members ?? Object.keys(value.map?.fields ?? {}).sort()).slice(0, length);
     const parts = names.map((name) => (value.set ? name : `${name}=${textOf(fieldOf(value, name), length)}`));
@@ -218,10 +219,10 @@ export function reasonOf({ winner, loser, decidedBy }) {
       : `its counter ${high} is higher than ${low}`,
     CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} comes after ${loser.version.nodeId}`,
     CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
-    CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${hasFields(loser.value) ? 'changes of fields' : 'increments and renewals'}, even those with a higher version`,
-    CONFLICT_RULE_GENERATION: 'its node saw the value expire, and has then started the key again',
+    CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${loser.value?.collection ? 'earlier elements' : 'increments and renewals, even those with a higher version'}`,
+    CONFLICT_RULE_EXPIRY: 'the value had already expired at its node',
     CONFLICT_RULE_UNDO: 'a former primary undid the later write, which it had not acknowledged',
-    CONFLICT_RULE_TYPE: 'a map wins over a set, and both win over a counter',
+    CONFLICT_RULE_TYPE: 'of two types, the one with the latest addition wins',
   }[decidedBy];
 }
 

@@ -27,8 +27,14 @@ function indented(json) {
   return json.match(TOKENS).map(spaced).join('');
 }
 
-// "text", "data", "map" or "set".
-export const typeOf = (value) => Object.keys(value)[0];
+// "text", "data", "map", "set", "list", "sorted set" or "stream".
+export const typeOf = (value) => value.collection?.type ?? Object.keys(value)[0];
+
+// Joins two pages of a map or set.
+export const joined = (first, next) =>
+  first.set
+    ? { set: { members: [...first.set.members, ...(next.set.members ?? [])].sort() } }
+    : { map: { fields: { ...first.map.fields, ...next.map.fields } } };
 
 // Data is base64. A map is a JSON object, in which a field with data is {"data": base64}. A set is a JSON array.
 export function editableOf(value) {

@@ -110,7 +110,7 @@ class KeysTest(WithConsole):
         self.cluster.run("put", "doc", text, "--ttl", "30h")
         self.cluster.run("map", "put", "cart", "milk", "1")
         reader.click("#view-Keys")
-        reader.sees("#listing", "cartmap.*doctext30 h left")
+        reader.sees("#listing", "cartmap of 1.*doctext30 h left")
         reader.click("#open-doc")
         indented = '{\n  "id": 12345678901234567890,\n  "tags": [\n    "a, b"\n  ],\n  "more": {}\n}'
         reader.sees("#key-value", re.escape(indented))
