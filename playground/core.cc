@@ -16,6 +16,7 @@
 #include "clients/diagram/svg.h"
 #include "nlohmann/json.hpp"
 #include "playground/views.h"
+#include "services/kv/core/store/transaction.h"
 #include "services/kv/core/testing/script.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "tests/mutations/mutation.h"
@@ -182,9 +183,11 @@ class ObservedScript : public kv::testing::Script {
       is_stale |=
           version == nullptr ? found->second.value.has_value() : version->timestamp < found->second.timestamp;
     }
-    const bool has_value = version != nullptr && version->IsVisible(cluster().WallMs(node));
+    kv::Transaction reader(&cluster().disk(node), /*table=*/nullptr, cluster().WallMs(node));
+    std::optional<kv::Value> value = reader.Find(key) == nullptr ? std::nullopt : version->value;
+    if (value && HasFields(value->kind)) value = reader.Open(key, value->kind)->ReadPage().value;
     Note(node, absl::StrCat(is_stale ? "stale " : "", "read of ", key, ": ",
-                            has_value ? ToString(*version->value) : "no value"));
+                            value ? ToString(*value) : "no value"));
   }
 
   void OnCommand(const Words& words) override {

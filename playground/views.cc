@@ -8,6 +8,7 @@
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::playground {
@@ -48,30 +49,25 @@ Json TimestampJson(const Timestamp& timestamp) {
   return json;
 }
 
-Json ValueJson(const kv::Value& value) {
-  if (!HasFields(value.kind)) return {{"text", value.bytes}};
-  Json json;
-  for (const kv::Field& field : kv::FieldsOf(value.bytes)) {
-    if (value.kind == kv::Value::Kind::kSet) {
-      json["set"]["members"].push_back(std::string(field.name));
-    } else {
-      json["map"]["fields"][std::string(field.name)]["text"] = std::string(field.bytes);
-    }
-  }
-  return json;
+Json CollectionJson(kv::Value::Kind kind, uint64_t size) {
+  return {{"collection", {{"type", std::string(NameOf(kind))}, {"size", size}}}};
 }
 
-// As ExplainResponse.field_writes.
-Json FieldWritesJson(const kv::MapState& state) {
-  Json writes = Json::array();
-  state.ForEachWrite([&writes](const kv::FieldWrite& write, bool is_hidden) {
-    Json json = {{"field", std::string(write.field)}, {"version", TimestampJson(write.timestamp)}};
-    if (write.IsValue()) json["value"]["text"] = std::string(write.bytes);
-    if (write.kind == kv::FieldWrite::Kind::kIncrements) json["increments"] = kv::ToDecimal(write.sum);
-    if (is_hidden) json["hidden"] = true;
-    writes.push_back(std::move(json));
-  });
-  return writes;
+// Adds the writes of an element, as in ExplainResponse.field_writes.
+void AddFieldWrites(const kv::ElementKey& element, const kv::ElementState& state, const kv::Cutoff& cutoff,
+                    Json* writes) {
+  const auto add = [&](const Timestamp& shown, const Timestamp& judged) -> Json& {
+    writes->push_back({{"field", std::string(element.name)}, {"version", TimestampJson(shown)}});
+    if (!cutoff.IsLive(judged)) writes->back()["hidden"] = true;
+    return writes->back();
+  };
+  if (state.put.counter != 0) {
+    Json& write = add(state.put, state.put);
+    if (!state.value) write["removed"] = true;
+    if (state.value && element.kind == kv::Value::Kind::kMap) write["value"]["text"] = state.value->bytes;
+  }
+  for (const auto& [origin, run] : state.runs)
+    add({run.last, origin}, {run.first, origin})["increments"] = kv::ToDecimal(run.sum.integer);
 }
 
 Json IncrementsJson(const kv::Increments& state) {
@@ -86,21 +82,46 @@ Json IncrementsJson(const kv::Increments& state) {
 // Leaves out the value if it has expired by `unix_ms`. With 0, no value has expired.
 Json EntryJson(const kv::Version& version, uint64_t unix_ms = 0) {
   Json entry = {{"version", TimestampJson(version.timestamp)}};
-  if (version.IsTombstone() || version.IsEmptyMap() || version.IsExpired(unix_ms)) return entry;
-  entry["value"] = ValueJson(*version.value);
+  if (version.IsTombstone() || version.IsExpired(unix_ms)) return entry;
+  const kv::Amendments amendments = kv::AmendmentsOf(version);
+  entry["value"] = version.IsHeader() ? CollectionJson(version.value->kind, amendments.size)
+                                      : Json{{"text", version.value->bytes}};
   if (version.expires_unix_ms != 0) entry["expiresAt"] = version.expires_unix_ms;
   if (IsMerge(version)) entry["merged"] = true;
-  const kv::Amendments amendments = kv::AmendmentsOf(version);
-  if (HasFields(version.value->kind)) {
-    entry["fieldWrites"] = FieldWritesJson(kv::MapStateOf(version, amendments));
-  } else if (amendments.increments.Any()) {
-    entry["counter"] = IncrementsJson(amendments.increments);
+  if (amendments.increments.Any()) entry["counter"] = IncrementsJson(amendments.increments);
+  return entry;
+}
+
+using Versions = std::map<std::string, kv::Version>;
+
+// As EntryJson, with the elements that this node has.
+Json KeyJson(const std::string& key, const Versions& versions, uint64_t unix_ms) {
+  const kv::Version& header = versions.at(key);
+  Json entry = EntryJson(header, unix_ms);
+  if (!header.IsHeader() || !entry.contains("value")) return entry;
+  const kv::Value::Kind kind = header.value->kind;
+  const kv::Cutoff cutoff = kv::AmendmentsOf(header).cutoff;
+  const std::string prefix = kv::EncodeElementKey({key, kind, ""});
+  Json value;
+  uint64_t size = 0;
+  for (auto it = versions.lower_bound(prefix); it != versions.end() && it->first.starts_with(prefix); ++it) {
+    const kv::ElementKey element = *kv::ParseElementKey(it->first);
+    if (HasFields(kind))
+      AddFieldWrites(element, kv::ElementStateOf(it->second), cutoff, &entry["fieldWrites"]);
+    const std::optional<kv::Value> shown = ShownValue(it->second, cutoff);
+    if (!shown) continue;
+    ++size;
+    if (kind == kv::Value::Kind::kSet) value["set"]["members"].push_back(std::string(element.name));
+    if (kind == kv::Value::Kind::kMap)
+      value["map"]["fields"][std::string(element.name)]["text"] = shown->bytes;
   }
+  if (size == 0 && kind != kv::Value::Kind::kStream) return {{"version", entry["version"]}};
+  entry["value"] = HasFields(kind) ? std::move(value) : CollectionJson(kind, size);
   return entry;
 }
 
 Json ConflictJson(const kv::Conflict& conflict) {
-  constexpr const char* kRules[] = {"COUNTER", "NODE_ID", "INCARNATION", "BASE", "GENERATION", "TYPE"};
+  constexpr const char* kRules[] = {"COUNTER", "NODE_ID", "INCARNATION", "BASE", "EXPIRY", "TYPE", "UNDO"};
   Json json = {{"key", conflict.key},
                {"winner", EntryJson(conflict.winner)},
                {"loser", EntryJson(conflict.loser)},
@@ -110,11 +131,12 @@ Json ConflictJson(const kv::Conflict& conflict) {
   return json;
 }
 
-Json PeerJson(const kv::Peer& peer, const std::vector<kv::Version>& versions, uint64_t unix_ms) {
+Json PeerJson(const kv::Peer& peer, const Versions& versions, uint64_t unix_ms) {
   constexpr const char* kStates[] = {"DOWN", "PROBING", "LIVE", "CATCHING_UP", "REFUSED"};
   uint64_t missing = 0;
   uint64_t oldest_ms = unix_ms;
-  for (const kv::Version& version : versions) {
+  for (const auto& [key, version] : versions) {
+    if (kv::IsElementKey(key)) break;
     if (!peer.has_answered() || peer.report().version_vector.Covers(version.timestamp)) continue;
     ++missing;
     oldest_ms = std::min(oldest_ms, version.arrival.unix_ms);
@@ -171,18 +193,20 @@ std::map<uint64_t, std::vector<kv::KeyedVersion>> OwnWrites(const kv::WriteBatch
 std::string NodeJson(const kv::Replica& replica, uint64_t counter, kv::Cursor* data, uint64_t unix_ms) {
   Json node = {{"unixMs", unix_ms}, {"entries", Json::array()}, {"conflicts", Json::array()}};
   kv::RecordDecoder decoder(&replica.data_state().dictionary);
-  std::vector<kv::Version> versions;
+  Versions versions;
   for (; data->Valid(); data->Next()) {
     const std::string key(data->key());
     absl::StatusOr<kv::Version> version = decoder.Decode(data->value());
     if (!version.ok()) continue;
     if (!kv::IsSystemKey(key)) {
-      node["entries"].push_back(Json::array({key, EntryJson(*version, unix_ms)}));
-      versions.push_back(*std::move(version));
+      versions.emplace(key, *std::move(version));
     } else if (kv::IsConflictKey(key) && version->value) {
       if (const auto conflict = kv::ReadConflict(key, *version); conflict.ok())
         node["conflicts"].push_back(ConflictJson(*conflict));
     }
+  }
+  for (const auto& [key, version] : versions) {
+    if (kv::IsClientKey(key)) node["entries"].push_back(Json::array({key, KeyJson(key, versions, unix_ms)}));
   }
   Json& status = node["status"];
   status["clock"]["counter"] = absl::StrCat(counter);
