@@ -151,7 +151,8 @@ absl::Status ReadKey(const Store& store, const ReadClock& clock, const v1::GetRe
     record = FindRecord(*view.store, request.key(), &buffer);
   }
   if (!record.ok()) return record.status();
-  return AnswerGet(view.store ? *view.store : store, view.unix_ms, *record, request, session, response);
+  const StoreReader* const reader = view.store ? view.store.get() : &store;
+  return AnswerGet(*reader, view.unix_ms, *record, request, session, response);
 }
 
 ServerUnaryReactor* KvServiceImpl::Status(Context* context, const Bytes* in, Bytes* out) {
