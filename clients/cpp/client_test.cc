@@ -453,6 +453,26 @@ TEST_F(ClientTest, AChangeOfFieldsStaysOnlyIfItHasAnIncrementOrACondition) {
   EXPECT_EQ(last_port([&](Client* client) { client->Write(batch); }), 1);
 }
 
+TEST_F(ClientTest, GetJoinsThePagesOfASetWithinOneTimeout) {
+  const auto add_page = [&](const std::string& token, const std::string& member, const std::string& next) {
+    v1::GetResponse& page = network_.value_pages[token];
+    page.set_found(true);
+    *page.mutable_value() = SetValue({member});
+    page.set_next_page_token(next);
+  };
+  add_page("", "b", "second");
+  add_page("second", "a", "");
+  network_.Add(absl::OkStatus(), Reach::kSent, /*takes_ms=*/900);
+  const auto all = client_.Get("x", {.timeout_ms = 1000});
+  EXPECT_THAT(all.response.value().set().members(), ::testing::ElementsAre("a", "b"));
+  EXPECT_EQ(all.response.next_page_token(), "");
+  EXPECT_LE(network_.seen.back().timeout_ms, 100);
+  add_page("second", "a", "second");
+  EXPECT_EQ(ErrorReason(client_.Get("x").status), "BAD_PAGE_TOKEN");
+  network_.value_pages.erase("second");
+  EXPECT_FALSE(client_.Get("x").response.found());
+}
+
 TEST_F(ClientTest, SendsNoFieldThatIsNotUtf8) {
   const std::string bad = "\xff";
   std::vector<v1::WriteOperation> batch(1);

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -53,6 +54,7 @@ struct FakeNetwork {
   std::deque<ScriptedEnd> script;
   std::vector<SeenAttempt> seen;
   std::deque<v1::ScanResponse> pages;
+  std::map<std::string, v1::GetResponse> value_pages;  // By their page token.
   v1::ExpireRequest last_expire;
   v1::Session answered_session;  // Sent with every answer.
   std::shared_ptr<FakeTime> time = std::make_shared<FakeTime>();
@@ -84,6 +86,7 @@ class FakeStub final : public NodeStub {
                               request.session(), request.replicas()});
   }
   AttemptEnd Get(const v1::GetRequest& request, int64_t timeout_ms, v1::GetResponse* response) override {
+    *response = network_->value_pages[request.page_token()];
     *response->mutable_session() = network_->answered_session;
     return network_->Attempt({port_, "Get", "", request.clock().counter(), timeout_ms, request.session()});
   }

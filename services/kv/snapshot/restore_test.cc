@@ -9,6 +9,7 @@
 #include "services/common/error.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/testing/transaction_fixture.h"
 #include "services/kv/snapshot/testing/sample.h"
 #include "services/storage/rocksdb_storage.h"
 #include "services/storage/testing/memory_storage.h"
@@ -74,7 +75,7 @@ absl::StatusOr<std::unique_ptr<Replica>> OpenAs(const std::string& node_id, cons
 TEST(RestorationTest, RestoresAllVersionsAndIndexes) {
   const Source source;
   MemoryStorage storage;
-  Restoration restoration({"A", "c"}, source.state());
+  Restoration restoration({"A", "c"}, source.state(), &storage);
   for (const KeyedVersion& entry : source.Versions()) {
     ASSERT_TRUE(restoration.Add(entry.key, entry.version).ok());
     EXPECT_GT(restoration.staged_bytes(), 0u);
@@ -101,7 +102,7 @@ TEST(RestorationTest, RestoresAllVersionsAndIndexes) {
 TEST(RestorationTest, NodeContinuesFromTheSnapshotAsANewIncarnation) {
   const Source source;
   MemoryStorage storage;
-  Restoration restoration({"A", "c"}, source.state());
+  Restoration restoration({"A", "c"}, source.state(), &storage);
   for (const KeyedVersion& entry : source.Versions())
     ASSERT_TRUE(restoration.Add(entry.key, entry.version).ok());
   Commit(&storage, *restoration.Finish());
@@ -123,7 +124,7 @@ TEST(RestorationTest, NodeContinuesFromTheSnapshotAsANewIncarnation) {
 TEST(RestorationTest, RestoresTheSnapshotAsAnotherNode) {
   const Source source;
   MemoryStorage storage;
-  Restoration restoration({"D", "c"}, source.state());
+  Restoration restoration({"D", "c"}, source.state(), &storage);
   for (const KeyedVersion& entry : source.Versions())
     ASSERT_TRUE(restoration.Add(entry.key, entry.version).ok());
   Commit(&storage, *restoration.Finish());
@@ -136,7 +137,7 @@ TEST(RestorationTest, RestoresTheSnapshotAsAnotherNode) {
 TEST(RestorationTest, PreventsOpeningAnUnfinishedStore) {
   const Source source;
   MemoryStorage storage;
-  Restoration restoration({"A", "c"}, source.state());
+  Restoration restoration({"A", "c"}, source.state(), &storage);
   const KeyedVersion first = source.Versions().front();
   ASSERT_TRUE(restoration.Add(first.key, first.version).ok());
   Commit(&storage, restoration.TakeBatch());
@@ -147,7 +148,8 @@ TEST(RestorationTest, RejectsEntriesThatDoNotMatchTheState) {
   const Source source;
   const std::vector<KeyedVersion> versions = source.Versions();
   const auto finish = [&](const std::vector<KeyedVersion>& entries) {
-    Restoration restoration({"A", "c"}, source.state());
+    const MemoryStorage storage;
+    Restoration restoration({"A", "c"}, source.state(), &storage);
     for (const KeyedVersion& entry : entries) {
       if (absl::Status status = restoration.Add(entry.key, entry.version); !status.ok()) return status;
     }
@@ -165,6 +167,85 @@ TEST(RestorationTest, RejectsEntriesThatDoNotMatchTheState) {
     EXPECT_EQ(status.code(), absl::StatusCode::kDataLoss);
     EXPECT_EQ(ErrorReason(status), "SNAPSHOT_DAMAGED");
   }
+}
+
+class RestoredCollectionsTest : public testing::TransactionTest {
+ protected:
+  using Kind = Value::Kind;
+  static constexpr Kind kKinds[] = {Kind::kMap, Kind::kSet, Kind::kList, Kind::kSortedSet, Kind::kStream};
+
+  // Adds `count` elements to a key of each kind, and removes the first one.
+  void Fill(const std::string& prefix, int count) {
+    for (const Kind kind : kKinds) {
+      const std::string key = absl::StrCat(prefix, NameOf(kind));
+      std::vector<std::string> names;
+      const Steps add = [&](Transaction* transaction) {
+        for (int i = 1; i <= count; ++i) {
+          names.push_back(kind == Kind::kList ? transaction->list_names()->Last()
+                          : kind == Kind::kStream
+                              ? StreamEntryName(i)
+                              : absl::StrCat(i, std::string(i == 2 ? kKeyBytesMax : 0, 'n')));
+          transaction->Open(key, kind)->Put(names.back(),
+                                            {Kind::kText, kind == Kind::kSet ? "" : absl::StrCat(-i)});
+        }
+      };
+      Transact(0,
+               {add, [&](Transaction* transaction) { transaction->Open(key, kind)->Remove(names.front()); }});
+    }
+  }
+
+  // Lists all collections as reads show them.
+  static std::string Contents(const StoreReader& store) {
+    Transaction reader(&store, nullptr, /*now_unix_ms=*/0);
+    std::map<std::string, Kind> kinds;
+    reader.Scan({}, SIZE_MAX,
+                [&](absl::string_view key, Kind kind, uint64_t) { return kinds.emplace(key, kind).second; });
+    std::string contents;
+    for (const auto& [key, kind] : kinds) {
+      const Collection* const collection = reader.Open(key, kind);
+      absl::StrAppend(&contents, "\n", key, " of ", collection->size(), ":");
+      collection->Walk(kind == Kind::kSortedSet ? Order::kByScore : Order::kNatural, {}, Direction::kForward,
+                       [&](const Collection::Element& element) {
+                         absl::StrAppend(&contents, element.name(), "=",
+                                         collection->Find(element.name())->bytes, ",");
+                         return true;
+                       });
+    }
+    EXPECT_TRUE(reader.status().ok()) << reader.status();
+    return contents;
+  }
+};
+
+TEST_F(RestoredCollectionsTest, RebuildsTheIndexesOfAllKindsAcrossBatches) {
+  Fill("large ", 3000);
+  Fill("emptied ", 1);
+  Fill("deleted ", 3000);
+  for (const Kind kind : kKinds)
+    Transact(
+        0, {[&](Transaction* transaction) { transaction->Delete(absl::StrCat("deleted ", NameOf(kind))); }});
+  const State state = *ReadState(cluster_.disk(0));
+  ASSERT_NE(state.hidden_hash, ContentHash()) << "the snapshot needs elements that await the sweep";
+
+  const std::string root = ::testing::TempDir() + "/restored_collections";
+  std::filesystem::create_directories(root);
+  SnapshotWriter writer({"c", "A", 0, state}, cluster_.disk(0).Snapshot());
+  std::ofstream file(root + "/snapshot", std::ios::binary);
+  for (std::string piece; !(piece = *writer.Next(1 << 16)).empty();) file << piece;
+  file.close();
+  const auto facts = RestoreDirectory({root + "/snapshot", root + "/data", "B", ""});
+  ASSERT_TRUE(facts.ok()) << facts.status();
+  {
+    const auto restored = RocksDbStorage::Open(root + "/data", {});
+    ASSERT_TRUE(restored.ok()) << restored.status();
+    EXPECT_EQ(testing::Audit(**restored), "");
+    EXPECT_EQ(ReadState(**restored)->hash, state.hash);
+    const std::string contents = Contents(**restored);
+    EXPECT_TRUE(contents == Contents(cluster_.disk(0)));
+    EXPECT_NE(contents.find("large list of 2999:"), std::string::npos);
+    EXPECT_NE(contents.find("emptied stream of 0:"), std::string::npos);
+    EXPECT_EQ(contents.find("deleted"), std::string::npos);
+  }
+  std::filesystem::remove_all(root);
 }
 
 namespace fs = std::filesystem;

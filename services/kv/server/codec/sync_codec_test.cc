@@ -68,6 +68,7 @@ SyncAnswer FullAnswer() {
   answer.content_hash = {1, uint64_t{1} << 63};
   answer.birth = kFirst.incarnation;
   answer.unix_ms = 9;
+  answer.is_recounting = true;
   answer.fitness = Fitness::kImpaired;
   answer.buckets.emplace();
   (*answer.buckets)[63] = {2, 3};
@@ -192,6 +193,15 @@ TEST(SyncCodecTest, RoundTripsASyncMessage) {
   EXPECT_TRUE(got->wants_buckets);
 }
 
+TEST(SyncCodecTest, RoundTripsTheHeadersOfAllKinds) {
+  using enum Value::Kind;
+  for (const Value::Kind kind : {kMap, kSet, kList, kSortedSet, kStream}) {
+    ExpectEntriesSurvive(MessageWith({{"k", {{12, kFirst}, Value{kind, ""}, {}, {}}}}));
+    const SyncMessage with_bytes = MessageWith({{"k", {{12, kFirst}, Value{kind, "v"}, {}, {}}}});
+    EXPECT_EQ(ErrorReason(DecodeSync(RequestBytes(with_bytes)).status()), "MESSAGE_INVALID");
+  }
+}
+
 TEST(SyncCodecTest, RoundTripsAnAnswer) {
   const SyncAnswer sent = FullAnswer();
   const absl::StatusOr<SyncAnswer> got = DecodeAnswer(EncodeAnswer(sent));
@@ -209,6 +219,7 @@ TEST(SyncCodecTest, RoundTripsAnAnswer) {
   EXPECT_EQ(got->birth, sent.birth);
   EXPECT_EQ(got->unix_ms, sent.unix_ms);
   EXPECT_EQ(got->fitness, sent.fitness);
+  EXPECT_TRUE(got->is_recounting);
   EXPECT_EQ(got->buckets, sent.buckets);
 }
 
