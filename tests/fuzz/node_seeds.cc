@@ -10,6 +10,7 @@
 #include "services/kv/core/store/session_floors.h"
 #include "services/kv/core/store/write_log.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/server/codec/sync_codec.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/kv/snapshot/testing/sample.h"
@@ -102,12 +103,20 @@ kv::SyncMessage Push(uint64_t counter, const kv::VersionVector& from, uint64_t t
 
 // A push from A of a map that has the key of the local writes.
 kv::SyncMessage PushOfAMap() {
-  const kv::MapChange change{kv::Value::Kind::kMap, {{"a", Text("v")}, {"n", std::nullopt, 3}}};
-  kv::Version map{{12, kA}, std::nullopt, {}, {}};
+  kv::Version header{{12, kA}, std::nullopt, {}, {}};
+  kv::Version field = header;
+  kv::Version counter = header;
   kv::Amend(
-      {"k", kv::action::ChangeFields{change}}, nullptr, {}, 0, [](const Timestamp&) { return false; }, &map);
+      {"k", kv::action::ChangeCollection{.adds = true, .size = 2}}, nullptr, {}, 0,
+      [](const Timestamp&) { return false; }, &header);
+  field.value = Text("v");
+  kv::AmendElement({{3}, Text("3")}, nullptr, {}, &counter);
+  const auto key_of = [](absl::string_view name) {
+    return kv::EncodeElementKey({"k", kv::Value::Kind::kMap, name});
+  };
   kv::SyncMessage message = Push(20, {}, 12);
-  message.entries = std::make_shared<std::vector<kv::KeyedVersion>>(1, kv::KeyedVersion{"k", map});
+  message.entries = std::make_shared<std::vector<kv::KeyedVersion>>(
+      std::vector<kv::KeyedVersion>{{"k", header}, {key_of("a"), field}, {key_of("n"), counter}});
   return message;
 }
 
@@ -211,6 +220,9 @@ void AddRecordSeeds(std::vector<Seed>* seeds) {
   seeds->push_back({"records", "version_with_floor", WithDictionary(state.dictionary, record)});
   seeds->push_back({"records", "state", kv::EncodeState(state)});
   seeds->push_back({"records", "dictionary", kv::EncodeDictionary(state.dictionary)});
+  const std::string set_key = kv::CollectionIndex::PrefixOf("s", kv::Value::Kind::kSet);
+  const std::string set_state = **SoundStore()->Get(kv::Space::kIndex, set_key);
+  seeds->push_back({"records", "collection_state", set_state});
   seeds->push_back({"records", "segment_key", segment_key});
   seeds->push_back({"records", "segment", segment});
   seeds->push_back(
@@ -227,6 +239,8 @@ void AddRecordSeeds(std::vector<Seed>* seeds) {
                         change(3, Bytes({0, 0, 0, 0, 0, 0, 0, 1}),
                                kv::EncodeRequest({version.request, version.timestamp})) +
                         Bytes({1 + kRemoval}) + FrameOf("gone")});
+  seeds->push_back(
+      {"stored_replica", "index", change(6, set_key, set_state) + change(6, set_key + "entry", "")});
   state.clock_limit = UINT64_MAX - 1000;
   seeds->push_back(
       {"stored_replica", "finding_last_counter", change(0, kv::kStateKey, kv::EncodeState(state))});
@@ -257,6 +271,19 @@ void AddRequestSeeds(std::vector<Seed>* seeds) {
   set->add_add("x");
   write.mutable_operations(0)->mutable_put()->mutable_value()->mutable_set()->add_members("y");
   seeds->push_back({"requests", "maps", Bytes({2}) + write.SerializeAsString()});
+  for (const std::string type : {"list", "sorted set", "stream"}) {
+    v1::LoadOperation* const load = write.add_operations()->mutable_load();
+    load->set_key(type);
+    load->mutable_elements()->set_type(type);
+    v1::Element* const element = load->mutable_elements()->add_elements();
+    element->set_name("1-1");
+    element->mutable_value()->set_text("2.5");
+  }
+  seeds->push_back({"requests", "loads", Bytes({2}) + write.SerializeAsString()});
+  v1::GetRequest get;
+  get.set_key("b/set");
+  get.set_page_token("AwA");
+  seeds->push_back({"requests", "get_page", Bytes({4}) + get.SerializeAsString()});
   v1::ScanRequest scan;
   scan.set_start_key("a");
   scan.set_end_key("c");
@@ -378,6 +405,15 @@ void AddRedisSessionSeeds(std::vector<Seed>* seeds) {
       "00 HSET h f 1 g v\nHSETNX h f 2\nHINCRBY h f -3\nHMGET h f x\nHGETALL h\nHSCAN h 0 MATCH f*\n"
       "HDEL h f g\n|1 HELLO 3\nSADD s a b\nEXPIRE s 99\nSMISMEMBER s a c\nSMEMBERS s\nSSCAN s 0\n"
       "MULTI\nSREM s a\nRENAME s h\nSCARD h\nHVALS h\nEXEC\n");
+  add("lists",
+      "00 BLMOVE a b LEFT RIGHT 0\nLRANGE b 0 -1\n|1 RPUSH a x y z\nLINSERT a BEFORE z w\nLSET a -1 v\n|1a"
+      "|2 BLPOP c 0\n|2x|1 LPOS a v RANK -1\nLREM a 0 y\nLTRIM a 1 0\nLMPOP 2 a b RIGHT COUNT 9\n");
+  add("sorted_sets",
+      "00 ZADD z 1 a -inf b 2e3 c\nZINCRBY z 0.1 a\nZRANGE z (1 +inf BYSCORE LIMIT 0 1 WITHSCORES\n"
+      "ZUNIONSTORE u 2 z z WEIGHTS 0 2\nZRANK u c\nBZPOPMIN z 0\nZREMRANGEBYLEX u - +\nZSCAN z 0\n");
+  add("streams",
+      "00 XREAD BLOCK 0 STREAMS s $\n|1 XADD s 1-1 f v\nXADD s MAXLEN ~ 1 * f w\n|1a|1 XRANGE s - + COUNT 1\n"
+      "XDEL s 1-1\nXTRIM s MINID 9\nXINFO STREAM s\n");
   add("connection",
       "00 CLIENT SETNAME n\nCLIENT SETINFO lib-ver 1\nCLIENT LIST\nINFO all\nCONFIG GET *a*\n"
       "COMMAND INFO get x\nROLE\nTIME\nECHO e\n|1 GET / HTTP/1.1\r\n|2 SET a 1\n*x\r\n");

@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "services/kv/core/store/collection_state.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/session_floors.h"
@@ -36,8 +37,8 @@ bool Same(const SegmentKey& a, const SegmentKey& b) {
 bool Same(const State& a, const State& b) {
   return a.clock_limit == b.clock_limit && a.incarnation == b.incarnation &&
          a.version_vector == b.version_vector && a.keys == b.keys && a.tombstones == b.tombstones &&
-         a.max_write == b.max_write && a.hash == b.hash && a.log_start == b.log_start &&
-         Same(a.dictionary, b.dictionary);
+         a.max_write == b.max_write && a.hash == b.hash && a.hidden_hash == b.hidden_hash &&
+         a.log_start == b.log_start && Same(a.dictionary, b.dictionary);
 }
 
 bool Same(const std::vector<Member>& a, const std::vector<Member>& b) {
@@ -123,6 +124,18 @@ void CheckSegment(absl::string_view bytes) {
              "the key of a segment does not have its highest counter");
 }
 
+void CheckCollectionState(absl::string_view bytes) {
+  const auto encoded_again = [](absl::string_view encoded) -> std::optional<std::string> {
+    CollectionIndex::State index;
+    CollectionState state;
+    if (!DecodeCollectionState(encoded, /*only_for_reads=*/false, &index, &state).ok()) return std::nullopt;
+    return EncodeCollectionState(index, state);
+  };
+  const std::optional<std::string> written = encoded_again(bytes);
+  FUZZ_CHECK(!written || encoded_again(*written) == written,
+             "the state of a collection changed after encoding and decoding");
+}
+
 // The input is the value of a floor record. Checks that shortening a session loses nothing.
 void CheckFloorRecord(absl::string_view bytes) {
   const Version record{{1000, {"A", 1}}, Value{Value::Kind::kData, std::string(bytes)}, {}, {}};
@@ -155,4 +168,5 @@ FUZZ_TARGET(records) {
   CheckStoredVersion(bytes);
   CheckSegment(bytes);
   CheckFloorRecord(bytes);
+  CheckCollectionState(bytes);
 }

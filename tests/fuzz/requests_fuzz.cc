@@ -9,6 +9,7 @@
 #include "grpcpp/grpcpp.h"
 #include "grpcpp/impl/codegen/proto_utils.h"
 #include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/transaction.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/server/calls/kv_service.h"
@@ -44,17 +45,32 @@ std::optional<kv::Value> ValueAfter(const kv::Operation& operation) {
   return map.bytes.empty() ? std::nullopt : std::make_optional(map);
 }
 
+// Returns a map or set with its fields, and also a value that has expired.
+std::optional<kv::Value> StoredValue(const kv::StoreReader& store, const std::string& key) {
+  kv::Transaction reader(&store, /*table=*/nullptr, /*now_unix_ms=*/0);
+  const kv::Transaction::Item* const item = reader.Find(key);
+  if (item == nullptr) return std::nullopt;
+  return HasFields(item->value.kind) ? reader.Open(key, item->value.kind)->ReadPage(0, SIZE_MAX).value
+                                     : item->value;
+}
+
 void CheckWritten(ReplicaDriver* driver, const kv::Proposal& proposal) {
   const kv::Output output = driver->Group([&](kv::Replica* replica) { replica->Propose(proposal); });
   FUZZ_CHECK(output.replies.size() == 1 && output.replies[0].result.ok(), "rejected a valid write");
-  const std::map<std::string, kv::Version> dump = Dump(*driver->store(), Tombstones::kIncluded);
+  std::map<std::string, kv::Version> dump = Dump(*driver->store(), Tombstones::kIncluded);
+  std::erase_if(dump, [](const auto& entry) { return !kv::IsClientKey(entry.first); });
   size_t written = 0;
   for (const kv::Operation& operation : proposal.operations) {
     const std::optional<kv::Value> value = ValueAfter(operation);
     if (!value && !operation.Is<kv::action::Delete>()) continue;  // It has no effect on an absent key.
     ++written;
-    const auto it = dump.find(operation.key);
-    FUZZ_CHECK(it != dump.end() && it->second.value == value, "a stored value differs from the request");
+    FUZZ_CHECK(dump.contains(operation.key), "a requested key was not written");
+    // A collection whose expiry has passed is deleted. The Put of a load has only a digest.
+    const std::optional<kv::Value> stored = StoredValue(*driver->store(), operation.key);
+    const bool may_have_expired = !operation.RequestedExpiry().value_or(kv::ExpiryChange()).to.IsNever();
+    const bool is_load = proposal.transact && stored && IsCollection(stored->kind);
+    FUZZ_CHECK(stored == value || is_load || (!stored && may_have_expired),
+               "a stored value differs from the request");
   }
   FUZZ_CHECK(dump.size() == written, "more keys were written than requested");
   FUZZ_CHECK(kv::testing::Audit(*driver->store()).empty(), "the records in the store are inconsistent");
@@ -87,6 +103,7 @@ std::unique_ptr<ReplicaDriver> MakeScanned() {
       proposal.operations.push_back({key, kv::action::Put{{kv::Value::Kind::kText, std::string(40, 'v')}}});
       replica->Propose(proposal);
     }
+    replica->Propose({0, {{"b/set", kv::action::Put{kv::MapOf(kv::Value::Kind::kSet, {{"x"}, {"y"}})}}}, ""});
     replica->Propose({0, {{"gone", kv::action::Delete()}}, ""});
   });
   return driver;
@@ -112,6 +129,7 @@ void CheckScan(absl::string_view bytes) {
   if (!Parse(bytes, &request)) return;
   const bool from_start = request.page_token().empty();
   std::map<std::string, kv::Version> expected = Dump(*scanned->store(), Tombstones::kLeftOut);
+  std::erase_if(expected, [](const auto& entry) { return !kv::IsClientKey(entry.first); });
   std::string last;
   uint64_t count = 0;
   std::map<std::string, uint64_t> grouped_keys;  // By the group's prefix.
@@ -162,6 +180,13 @@ void CheckGet(absl::string_view bytes) {
   FUZZ_CHECK(!request.key().empty() && request.key().size() <= kv::kKeyBytesMax,
              "accepted a key that is empty or too long");
   FUZZ_CHECK(request.key().find('\0') == std::string::npos, "accepted a key with a NUL");
+  static const ReplicaDriver* const read = MakeScanned().release();
+  const kv::PublishedVersionVectors version_vector;
+  kv::ReadSession session(&version_vector);
+  kv::v1::GetResponse response;
+  const absl::Status status = kv::ReadKey(*read->store(), kv::ReadClock(), request, &session, &response);
+  FUZZ_CHECK(status.ok() || absl::IsInvalidArgument(status) || absl::IsFailedPrecondition(status),
+             "a Get of intact data failed with an unexpected status code");
 }
 
 }  // namespace

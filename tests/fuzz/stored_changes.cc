@@ -34,6 +34,7 @@ kv::WriteBatch MakeSound() {
   driver.Group([](kv::Replica* replica) {
     replica->Propose({1, {{"k", kv::action::Put{{kv::Value::Kind::kText, "v"}}}}, "first"});
     replica->Propose({2, {{"gone", kv::action::Delete()}}, ""});
+    replica->Propose({3, {{"s", kv::action::Put{kv::MapOf(kv::Value::Kind::kSet, {{"x"}, {"y"}})}}}, ""});
   });
   return Everything(*driver.store());
 }

@@ -13,12 +13,13 @@ namespace lamppost::fuzz {
 
 // A change begins with a byte: the index of its space, plus kRemoval if it removes the key.
 constexpr kv::Space kSpaces[] = {kv::Space::kMeta,     kv::Space::kData,       kv::Space::kLog,
-                                 kv::Space::kRequests, kv::Space::kTombstones, kv::Space::kExpiries};
+                                 kv::Space::kRequests, kv::Space::kTombstones, kv::Space::kExpiries,
+                                 kv::Space::kIndex};
 constexpr uint8_t kSpaceCount = std::size(kSpaces);
 constexpr uint8_t kRemoval = 0x80;
 
 // Returns these spaces of the store of a replica with the options ReplicaDriver::WithPeers. It contains a
-// key, a tombstone, a known member and a request id.
+// key, a set, a tombstone, a known member and a request id.
 std::unique_ptr<kv::MemoryStorage> SoundStore();
 
 }  // namespace lamppost::fuzz

@@ -50,6 +50,8 @@ void Work(ReplicaDriver* driver) {
         {1,
          {{"k", kv::action::Put{{kv::Value::Kind::kText, "new"}}}, {"other", kv::action::Delete()}},
          "id"});
+    const kv::MapChange change{kv::Value::Kind::kSet, {{"x"}, {"z", kv::Value()}}};
+    replica->Propose({2, {{"s", kv::action::ChangeFields{change}}}, ""});
   });
   for (int i = 0; i < 4; ++i) driver->Advance(300);
   if (driver->replica() == nullptr) return;
