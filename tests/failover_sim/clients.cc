@@ -73,7 +73,7 @@ CallPtr Clients::DrawCall(const Client& client) {
   const bool reads = run_->random.Percent(client.read_percent);
   for (uint64_t i = run_->random.Percent(reads ? 70 : 25) ? run_->random.Between(2, 4) : 1; i > 0; --i) {
     call->commands.push_back(reads ? Command{.key = run_->random.Pick(kRedisKeys)}
-                                   : DrawCommand(absl::StrCat("v", call->id), &run_->random));
+                                   : DrawCommand(absl::StrCat(call->id), &run_->random));
   }
   return call;
 }

@@ -1,9 +1,10 @@
 #include "tests/failover_sim/command.h"
 
 #include <algorithm>
+#include <utility>
 
+#include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
-#include "services/kv/core/value/map_value.h"
 
 namespace lamppost::kv::failover_sim {
 namespace {
@@ -12,6 +13,59 @@ using Kind = Command::Kind;
 
 uint64_t ExpiryOf(const Command& command, uint64_t unix_ms) {
   return command.ttl_ms == 0 ? 0 : unix_ms + command.ttl_ms;
+}
+
+Value::Kind TypeOf(const std::string& key) {
+  constexpr std::pair<char, Value::Kind> kTypes[] = {{'h', Value::Kind::kMap},
+                                                     {'m', Value::Kind::kSet},
+                                                     {'z', Value::Kind::kSortedSet},
+                                                     {'l', Value::Kind::kList},
+                                                     {'x', Value::Kind::kStream}};
+  const auto type = std::ranges::find(kTypes, key.front(), [](const auto& each) { return each.first; });
+  return type == std::end(kTypes) ? Value::Kind::kText : type->second;
+}
+
+bool IsQueue(const std::string& key) {
+  return TypeOf(key) == Value::Kind::kList || TypeOf(key) == Value::Kind::kStream;
+}
+
+std::string TargetOf(const Command& rename) {
+  return {rename.key[0], rename.key[1] == '0' ? '1' : '0'};
+}
+
+// Returns the names and values that the command adds. A queue ignores the names.
+std::vector<std::pair<std::string, std::string>> ElementsOf(const Command& command) {
+  const std::string value = TypeOf(command.key) == Value::Kind::kSet ? "" : command.value;
+  if (command.kind == Kind::kAdd) return {{command.field, value}};
+  std::vector<std::pair<std::string, std::string>> elements;
+  for (size_t i = 0; i < kLargeSize; ++i) elements.emplace_back(absl::StrCat(i), value);
+  return elements;
+}
+
+void Add(const Command& command, Transaction* transaction) {
+  Collection* const collection = transaction->Open(command.key, TypeOf(command.key));
+  for (auto& [name, value] : ElementsOf(command)) {
+    if (collection->kind() == Value::Kind::kList) name = transaction->list_names()->Last();
+    if (collection->kind() == Value::Kind::kStream) {
+      StreamState stream = collection->stream();
+      name = StreamEntryName(++stream.last_id);
+      collection->SetStream(stream);
+    }
+    const bool is_data = collection->kind() == Value::Kind::kStream;
+    collection->Put(name, {is_data ? Value::Kind::kData : Value::Kind::kText, value});
+  }
+}
+
+void Remove(const Command& command, Transaction* transaction) {
+  Collection* const collection = transaction->Open(command.key, TypeOf(command.key));
+  std::string name = command.field;
+  if (IsQueue(command.key)) {
+    collection->Walk([&](const Collection::Element& first) {
+      name = std::string(first.name());
+      return false;
+    });
+  }
+  collection->Remove(name);
 }
 
 void Change(const Command& command, Transaction* transaction) {
@@ -33,16 +87,41 @@ void Change(const Command& command, Transaction* transaction) {
     case Kind::kExpire:
       return transaction->SetExpiry(key, expiry);
     case Kind::kIncr:
-      return transaction->Fail(transaction->Increment(key, 1).status());
+      if (TypeOf(key) == Value::Kind::kText)
+        return transaction->Fail(transaction->Increment(key, 1).status());
+      return transaction->Fail(
+          transaction->Open(key, TypeOf(key))->IncrementInteger(command.field, 1).status());
+    case Kind::kRename:
+      if (!transaction->Exists(key)) return;
+      transaction->Copy(key, TargetOf(command));
+      [[fallthrough]];
     case Kind::kDel:
       return transaction->Delete(key);
-    case Kind::kHset:
-      transaction->PutField(key, Value::Kind::kMap, command.field, value);
-      return;
-    case Kind::kHdel:
-      transaction->DeleteField(key, command.field);
-      return;
+    case Kind::kAdd:
+    case Kind::kAddMany:
+      return Add(command, transaction);
+    case Kind::kRemove:
+      return Remove(command, transaction);
   }
+}
+
+// Reads a sorted set in both of its orders.
+std::string Show(const std::string& key, Transaction* transaction) {
+  const Transaction::Item* const item = transaction->Find(key);
+  if (item == nullptr) return "";
+  if (!IsCollection(item->value.kind)) return absl::StrCat(item->value.bytes, "/", item->expires_unix_ms);
+  const Collection* const collection = transaction->Open(key, item->value.kind);
+  std::vector<std::string> elements;
+  collection->Walk([&](const Collection::Element& element) {
+    elements.push_back(absl::StrCat(IsQueue(key) ? "" : element.name(), "=", element.value().bytes));
+    return true;
+  });
+  if (!IsQueue(key)) std::ranges::sort(elements);
+  collection->Walk(Order::kByScore, {}, Direction::kForward, [&](const Collection::Element& element) {
+    elements.emplace_back(element.name());
+    return true;
+  });
+  return absl::StrCat(collection->size(), "{", absl::StrJoin(elements, ","), "}/", item->expires_unix_ms);
 }
 
 }  // namespace
@@ -53,14 +132,18 @@ bool Call::IsReadOnly() const {
 
 Command DrawCommand(const std::string& value, sim::Random* random) {
   Command command = {.key = random->Pick(kRedisKeys), .value = value};
+  if (random->Percent(25)) command.key = random->Pick({"s0", "s1", "s2", "n0", "n1"});
   if (command.key.front() == 's') {
     command.kind = random->Pick({Kind::kSet, Kind::kSet, Kind::kSetNx, Kind::kRenew, Kind::kDel});
   } else if (command.key.front() == 'n') {
     command.kind = random->Percent(80) ? Kind::kIncr : random->Pick({Kind::kDel, Kind::kExpire});
   } else {
-    command.kind =
-        random->Pick({Kind::kHset, Kind::kHset, Kind::kHset, Kind::kHdel, Kind::kDel, Kind::kExpire});
-    command.field = random->Pick({"a", "b", "c"});
+    command.kind = random->Percent(50)
+                       ? random->Pick({Kind::kAdd, Kind::kAdd, Kind::kRemove})
+                       : random->Pick({Kind::kAddMany, Kind::kDel, Kind::kRename, Kind::kExpire});
+    if (command.kind == Kind::kAdd && command.key.front() == 'h' && random->Percent(40))
+      command.kind = Kind::kIncr;
+    command.field = random->Pick({"a", "b", "7"});
   }
   const bool needs_ttl = command.kind == Kind::kRenew || command.kind == Kind::kExpire;
   if (needs_ttl || (command.key.front() == 's' && random->Percent(40)))
@@ -69,7 +152,8 @@ Command DrawCommand(const std::string& value, sim::Random* random) {
 }
 
 std::string ToText(const Call& call) {
-  constexpr const char* kNames[] = {"GET", "SET", "SETNX", "RENEW", "EXPIRE", "INCR", "DEL", "HSET", "HDEL"};
+  constexpr const char* kNames[] = {"GET", "SET",    "SETNX", "RENEW",   "EXPIRE", "INCR",
+                                    "DEL", "RENAME", "ADD",   "ADDMANY", "REMOVE"};
   std::string text = absl::StrCat("#", call.id);
   for (const Command& command : call.commands) {
     absl::StrAppend(&text, " ", kNames[static_cast<size_t>(command.kind)], " ", command.key, command.field);
@@ -82,9 +166,7 @@ std::string ToText(const Call& call) {
 std::string Execute(const Call& call, Transaction* transaction) {
   std::string reply;
   for (const Command& command : call.commands) {
-    const Transaction::Item* const item = transaction->Find(command.key);
-    if (item != nullptr) absl::StrAppend(&reply, ToString(item->value), "/", item->expires_unix_ms);
-    reply += ";";
+    absl::StrAppend(&reply, Show(command.key, transaction), ";");
     Change(command, transaction);
   }
   return reply;
@@ -97,19 +179,28 @@ std::string Model::Execute(const Call& call, uint64_t unix_ms) {
     Entry& stored = entries_[command.key];
     const bool is_expired = stored.expires_unix_ms != 0 && stored.expires_unix_ms <= unix_ms;
     Entry entry = is_expired ? Entry() : stored;
-    absl::StrAppend(&reply, Show(entry), ";");
+    absl::StrAppend(&reply, Show(command.key, entry), ";");
+    if (command.kind == Kind::kRename && entry.Exists(command.key)) entries_[TargetOf(command)] = entry;
     Change(command, unix_ms, &entry);
-    if (entry.fields.empty()) entry = Entry();
-    if (!is_expired || !entry.fields.empty() || command.kind == Kind::kDel) stored = std::move(entry);
+    const bool exists = entry.Exists(command.key);
+    if (!is_expired || exists || command.kind == Kind::kDel) stored = exists ? std::move(entry) : Entry();
   }
   return reply;
 }
 
-std::string Model::Show(const Entry& entry) {
-  if (entry.fields.empty()) return "";
+std::string Model::Show(const std::string& key, const Entry& entry) {
+  if (!entry.Exists(key)) return "";
   if (entry.fields.contains("")) return absl::StrCat(entry.fields.at(""), "/", entry.expires_unix_ms);
-  return absl::StrCat("{", absl::StrJoin(entry.fields, ",", absl::PairFormatter("=")), "}/",
-                      entry.expires_unix_ms);
+  std::vector<std::string> elements;
+  std::vector<std::pair<int64_t, std::string>> by_score;
+  for (const auto& [name, value] : entry.fields) {
+    elements.push_back(absl::StrCat(IsQueue(key) ? "" : name, "=", value));
+    if (TypeOf(key) == Value::Kind::kSortedSet) by_score.emplace_back(std::stoll(value), name);
+  }
+  if (!IsQueue(key)) std::ranges::sort(elements);
+  std::ranges::sort(by_score);
+  for (const auto& [score, name] : by_score) elements.push_back(name);
+  return absl::StrCat(entry.fields.size(), "{", absl::StrJoin(elements, ","), "}/", entry.expires_unix_ms);
 }
 
 void Model::Change(const Command& command, uint64_t unix_ms, Entry* entry) {
@@ -120,14 +211,15 @@ void Model::Change(const Command& command, uint64_t unix_ms, Entry* entry) {
   } else if (kind == Kind::kRenew || kind == Kind::kExpire) {
     entry->expires_unix_ms = ExpiryOf(command, unix_ms);
   } else if (kind == Kind::kIncr) {
-    std::string& number = fields[""];
+    std::string& number = fields[command.field];
     number = std::to_string(number.empty() ? 1 : std::stoll(number) + 1);
-  } else if (kind == Kind::kDel) {
-    fields.clear();
-  } else if (kind == Kind::kHset) {
-    fields[command.field] = command.value;
-  } else if (kind == Kind::kHdel) {
-    fields.erase(command.field);
+  } else if (kind == Kind::kDel || kind == Kind::kRename) {
+    *entry = Entry();
+  } else if (kind == Kind::kAdd || kind == Kind::kAddMany) {
+    for (const auto& [name, value] : ElementsOf(command))
+      fields[IsQueue(command.key) ? absl::StrFormat("%09d", ++entry->pushes) : name] = value;
+  } else if (kind == Kind::kRemove && !fields.empty()) {
+    fields.erase(IsQueue(command.key) ? std::string(fields.begin()->first) : command.field);
   }
 }
 

@@ -16,12 +16,17 @@
 
 namespace lamppost::kv::failover_sim {
 
-// The first letter is the type: string, number or hash.
-inline constexpr const char* kRedisKeys[] = {"s0", "s1", "s2", "n0", "n1", "h0", "h1"};
+// The first letter is the type: string, number, hash, set (members), sorted set, list or stream.
+inline constexpr const char* kRedisKeys[] = {"s0", "s1", "s2", "n0", "n1", "h0", "h1", "m0",
+                                             "m1", "z0", "z1", "l0", "l1", "x0", "x1"};
+// The elements that one command can add: more than a small chunk of a Sync, or one step of a sweep, takes.
+inline constexpr size_t kLargeSize = 60;
 
 struct Command {
-  // kGet also stands for HGETALL, and kRenew for a SET of the present value with a new expiry.
-  enum class Kind { kGet, kSet, kSetNx, kRenew, kExpire, kIncr, kDel, kHset, kHdel };
+  // kGet reads a whole collection, too. kRenew is a SET of the present value with a new expiry. kRename
+  // replaces the other key of the type. A list or stream is a queue: it adds at the end, and removes the
+  // first.
+  enum class Kind { kGet, kSet, kSetNx, kRenew, kExpire, kIncr, kDel, kRename, kAdd, kAddMany, kRemove };
 
   Kind kind = Kind::kGet;
   std::string key;
@@ -42,7 +47,7 @@ struct Call {
 };
 using CallPtr = std::shared_ptr<Call>;
 
-// value: for SET and HSET.
+// value: a number, for commands that write one.
 Command DrawCommand(const std::string& value, sim::Random* random);
 std::string ToText(const Call& call);
 
@@ -59,11 +64,13 @@ class Model {
   struct Entry {
     std::map<std::string, std::string> fields;  // A string has one field without a name.
     uint64_t expires_unix_ms = 0;
+    uint64_t pushes = 0;  // Names the elements of a queue.
 
+    bool Exists(const std::string& key) const { return !fields.empty() || (key[0] == 'x' && pushes > 0); }
     friend auto operator<=>(const Entry&, const Entry&) = default;
   };
 
-  static std::string Show(const Entry& entry);
+  static std::string Show(const std::string& key, const Entry& entry);
   static void Change(const Command& command, uint64_t unix_ms, Entry* entry);
 
   std::map<std::string, Entry> entries_;

@@ -27,6 +27,13 @@ bool History::IsUnacknowledged(const Timestamp& write) const {
   return it != writers_.end() && !it->second->reply;
 }
 
+bool History::Renames(const Timestamp& write, const std::string& key) const {
+  const auto it = writers_.find(write);
+  return it != writers_.end() && std::ranges::any_of(it->second->commands, [&](const Command& command) {
+           return command.kind == Command::Kind::kRename && command.key == key;
+         });
+}
+
 void History::CheckComplete(const VersionVector& primary, Run* run) const {
   run->Count("check complete");
   for (const auto& [write, call] : writers_) {

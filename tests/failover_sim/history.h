@@ -34,6 +34,7 @@ class History {
   // Whether the write is that of a call without a reply so far.
   bool IsUnacknowledged(const Timestamp& write) const;
   bool IsOfRedisClient(const Timestamp& write) const { return writers_.contains(write); }
+  bool Renames(const Timestamp& write, const std::string& key) const;
   // Reports to the check `complete`.
   void CheckComplete(const VersionVector& primary, Run* run) const;
   // Reports to the checks `linearizable` and `stale`.

@@ -10,6 +10,7 @@
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/value/amendments.h"
 #include "tests/failover_sim/port.h"
 
 namespace lamppost::kv::failover_sim {
@@ -422,6 +423,12 @@ void Node::CheckUndo(const std::map<std::string, Version>& before) {
         restored == after.end() ? !version.IsTombstone() : restored->second.timestamp < version.timestamp;
     if (!is_undone) continue;
     run_->Count("check undo");
+    const bool has_deleted_many = restored != after.end() && restored->second.IsHeader() &&
+                                  AmendmentsOf(restored->second).size >= kLargeSize && version.IsTombstone();
+    if (has_deleted_many) {
+      const bool is_rename = cluster_->history.Renames(version.timestamp, key);
+      run_->Count(absl::StrCat("event undo of a large ", is_rename ? "RENAME" : "DEL"));
+    }
     const std::string write =
         absl::StrCat(NodeId(index_), " has undone ", key, " of ", ToString(version.timestamp));
     // The merge of an undone write with that of a gRPC client is undone, too.
@@ -430,7 +437,8 @@ void Node::CheckUndo(const std::map<std::string, Version>& before) {
     if (run_->setup.KeepsDisks() && !is_merge && !cluster_->history.IsUnacknowledged(version.timestamp))
       run_->Fail("undo", absl::StrCat(write, ", which is not an unacknowledged Redis write"));
     const bool is_lost = version.IsVisible(UnixUs() / 1000) && executions_.empty() &&
-                         (restored == after.end() || restored->second.value != version.value);
+                         (restored == after.end() || restored->second.value != version.value) &&
+                         (!version.IsHeader() || AmendmentsOf(version).size > 0);
     const auto keeps_it = [&key = key, &value = version.value](const Conflict& conflict) {
       return conflict.key == key && conflict.loser.value == value;
     };

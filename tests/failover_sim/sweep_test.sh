@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
-# Runs the first 600 seeds. Also checks that the same seeds give the same events in two processes.
+# Runs the first 600 seeds, which must include the rare undos. Also checks that the same seeds give the same events in
+# two processes.
 #
 # usage: sweep_test.sh SIM
 set -euo pipefail
-"$1" --seeds 600 --jobs 2
+counts=$("$1" --seeds 600 --jobs 2 | tee /dev/stderr)
+grep -q 'undo of a large DEL' <<<"$counts"
+grep -q 'undo of a large RENAME' <<<"$counts"
 diff <("$1" --seeds 20 | tail -n 1) <("$1" --seeds 20 | tail -n 1)
