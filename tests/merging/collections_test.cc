@@ -4,6 +4,7 @@
 // two seconds pass, or "settle", which delivers everything. Later steps have higher timestamps.
 #include <algorithm>
 #include <array>
+#include <fstream>
 #include <map>
 #include <optional>
 #include <string>
@@ -27,8 +28,10 @@ using NodeOrder = std::array<NodeIndex, 3>;
 const std::string kKey = "k";
 
 const std::map<std::string, Kind> kKindByVerb = {
-    {"INCRBY", Kind::kText}, {"HSET", Kind::kMap},   {"HDEL", Kind::kMap}, {"HINCRBY", Kind::kMap},
-    {"SADD", Kind::kSet},    {"RPUSH", Kind::kList}, {"LPOP", Kind::kList}};
+    {"INCRBY", Kind::kText},    {"HSET", Kind::kMap},         {"HDEL", Kind::kMap},
+    {"HINCRBY", Kind::kMap},    {"SADD", Kind::kSet},         {"RPUSH", Kind::kList},
+    {"LPUSH", Kind::kList},     {"LPOP", Kind::kList},        {"LSET", Kind::kList},
+    {"ZADD", Kind::kSortedSet}, {"ZINCRBY", Kind::kSortedSet}};
 
 // A command for another type has no effect.
 void RunCommand(const std::vector<std::string>& words, Transaction* transaction) {
@@ -58,14 +61,23 @@ void RunCommand(const std::vector<std::string>& words, Transaction* transaction)
     open(Kind::kSet)->Put(words[1], Value());
   } else if (verb == "RPUSH") {
     open(Kind::kList)->Put(transaction->list_names()->Last(), text(1));
+  } else if (verb == "LPUSH") {
+    open(Kind::kList)->Put(transaction->list_names()->First(), text(1));
+  } else if (verb == "ZADD") {
+    open(Kind::kSortedSet)->Put(words[2], text(1));
+  } else if (verb == "ZINCRBY") {
+    const double delta = ScoreOf(words[1]);
+    const double score = ScoreOf(open(Kind::kSortedSet)->Find(words[2]).value_or(Value()).bytes);
+    open(Kind::kSortedSet)->Increment(words[2], {.real = delta}, ScoreText(score + delta));
   } else {
-    ASSERT_EQ(verb, "LPOP");
+    ASSERT_TRUE(verb == "LPOP" || (verb == "LSET" && words[1] == "0"));
     std::string first;
     open(Kind::kList)->Walk([&](const Collection::Element& element) {
       first = std::string(element.name());
       return false;
     });
-    open(Kind::kList)->Remove(first);
+    if (verb == "LPOP") open(Kind::kList)->Remove(first);
+    if (verb == "LSET" && !first.empty()) open(Kind::kList)->Put(first, text(2));
   }
 }
 
@@ -258,10 +270,48 @@ TEST_P(CollectionHistory, HoldsAfterCatchUps) {
 
 INSTANTIATE_TEST_SUITE_P(All, CollectionHistory, ::testing::ValuesIn(kCases));
 
+TEST(BusyQueue, KeepsAnEarlierPushOfTheOtherSide) {
+  for (const bool is_catch_up : {false, true}) {
+    Stage stage;
+    stage.Play("B: RPUSH x");
+    for (int round = 0; round < 1000; ++round) {
+      stage.Play("A: RPUSH y");
+      stage.Play("A: LPOP");
+    }
+    stage.Play("A: RPUSH z");
+    stage.Finish({0, 1, 2}, {0, 1, 2}, is_catch_up);
+    stage.Expect("[x,z]");
+  }
+}
+
+// Returns the parts of the cell that are in backticks, as one transaction.
+std::string CodeIn(const std::string& cell) {
+  const std::vector<std::string> parts = absl::StrSplit(cell, '`');
+  std::string code;
+  for (size_t i = 1; i < parts.size(); i += 2) absl::StrAppend(&code, i == 1 ? "" : ", ", parts[i]);
+  return code;
+}
+
+TEST(TableOfTheDocs, EachRowHolds) {
+  std::ifstream file("docs/merging.md");
+  std::string line;
+  while (std::getline(file, line) && !line.starts_with("| first |")) continue;
+  std::getline(file, line);  // The dashes.
+  size_t rows = 0;
+  for (; std::getline(file, line) && !line.empty(); ++rows) {
+    const std::vector<std::string> cells = absl::StrSplit(line, '|');
+    const std::string steps = absl::StrCat("A: ", CodeIn(cells.at(1)), "; settle; A: ", CodeIn(cells.at(2)),
+                                           "; B: ", CodeIn(cells.at(3)));
+    for (const bool is_catch_up : {false, true})
+      PlayInEveryOrder({steps.c_str(), CodeIn(cells.at(4)).c_str()}, is_catch_up);
+  }
+  EXPECT_GE(rows, 7u);
+}
+
 TEST(RandomHistories, Converge) {
-  const std::vector<std::string> commands = {"DEL",         "SET 7",     "INCRBY 1",  "EXPIRE 2",
-                                             "PERSIST",     "HSET a 10", "HSET b 20", "HDEL a",
-                                             "HINCRBY a 1", "SADD m",    "RPUSH x",   "LPOP"};
+  const std::vector<std::string> commands = {"DEL",       "SET 7",     "INCRBY 1", "EXPIRE 2",     "PERSIST",
+                                             "HSET a 10", "HSET b 20", "HDEL a",   "HINCRBY a 1",  "SADD m",
+                                             "RPUSH x",   "LPOP",      "ZADD 1 m", "ZINCRBY 0.5 m"};
   for (uint64_t seed = 0; seed < 1000 && !HasFailure(); ++seed) {
     uint64_t random = seed;
     const auto draw = [&](size_t bound) { return SplitMix64(&random) % bound; };

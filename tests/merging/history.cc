@@ -1,9 +1,12 @@
 #include "tests/merging/history.h"
 
+#include <algorithm>
 #include <map>
 #include <optional>
+#include <set>
 
 #include "absl/algorithm/container.h"
+#include "absl/functional/function_ref.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "services/common/check.h"
@@ -14,17 +17,9 @@ namespace {
 using model::KeyState;
 using model::Verb;
 
-bool Contains(WriteSet set, size_t write) {
-  return (set >> write & 1) != 0;
-}
-
 std::optional<int64_t> NumberOf(absl::string_view text) {
   int64_t number = 0;
   return absl::SimpleAtoi(text, &number) ? std::make_optional(number) : std::nullopt;
-}
-
-WriteSet Only(size_t write) {
-  return WriteSet{1} << write;
 }
 
 // Reads a text, "{a=1,b=2}" or "{x,y}".
@@ -48,6 +43,23 @@ kv::MapChange ParseFields(const std::vector<std::string>& words) {
     if (words[1] == "add") field.value = kv::Value();
   }
   return change;
+}
+
+// Joins the headers in every order and grouping, at each of the times, until `accept` returns true.
+bool JoinInEveryWay(const std::vector<model::Header>& headers, const std::set<uint64_t>& times,
+                    absl::FunctionRef<bool(const model::Header&)> accept) {
+  if (headers.size() == 1) return accept(headers[0]);
+  for (size_t last = 1; last < headers.size(); ++last) {
+    for (size_t first = 0; first < last; ++first) {
+      for (const uint64_t unix_ms : times) {
+        std::vector<model::Header> fewer = headers;
+        fewer[first] = model::Header::Join(headers[first], headers[last], unix_ms);
+        fewer.erase(fewer.begin() + last);
+        if (JoinInEveryWay(fewer, times, accept)) return true;
+      }
+    }
+  }
+  return false;
 }
 
 }  // namespace
@@ -88,78 +100,88 @@ Command ParseCommand(absl::string_view text) {
   return command;
 }
 
-KeyState::Ptr History::StateOf(WriteSet known) const {
-  KeyState::Ptr state = KeyState::Initial();
-  for (size_t i = 0; i < writes_.size(); ++i) {
-    if (Contains(known, i)) state = KeyState::Join(state, writes_[i].state);
-  }
-  return state;
-}
-
-Reading History::Read(WriteSet known, uint64_t wall_ms) const {
-  return StateOf(known)->Content().At(wall_ms);
-}
-
-std::string History::Run(const Command& command, const Timestamp& timestamp, uint64_t wall_ms,
-                         WriteSet* known) {
-  const KeyState::Ptr before = StateOf(*known);
-  const Reading visible = before->Content().At(wall_ms);
+std::string History::Run(const Command& command, const model::Event& event, State* state) {
+  const Reading visible = (*state)->Content().At(event.unix_ms);
   if (!MeetsConditions(command, visible, /*version=*/{})) return "CONDITION_FAILED";
   if (const char* const error = TypeErrorOf(command, visible)) return error;
   if (!HasEffect(command, visible)) return "unchanged";
 
-  LAMPPOST_CHECK(writes_.size() < 31, "the key has too many writes for a WriteSet");
-  const KeyState::Ptr after = before->After(command, {timestamp, wall_ms}, &edits_);
-  writes_.push_back({*known, after});
-  *known |= Only(writes_.size() - 1);
+  const size_t edit = edits_.size();
+  const State after = *state = (*state)->After(command, event, &edits_);
+  writes_.push_back({&edits_[edit], FieldChangesOf(command), event.known, after});
   if (command.verb == Verb::kIncrement) return after->Value().value().bytes;
   const std::vector<kv::FieldChange>& fields = command.map.fields;
   return !fields.empty() && fields[0].delta ? after->ValueOf(fields[0].name).value().bytes : "written";
 }
 
+void History::Regroup(uint64_t unix_ms, const Predicate& is_accepted, State* state) const {
+  if (is_accepted(*state)) return;
+  std::vector<model::Header> headers;
+  std::set<uint64_t> times = {0};
+  for (const Write& write : writes_) {
+    if (write.edit->expires_unix_ms <= unix_ms) times.insert(write.edit->expires_unix_ms);
+    const auto is_replaced = [&](const Write& other) {
+      return other.state->header().Knew(write.edit->timestamp);
+    };
+    const bool is_start = &write != &writes_.back() && std::all_of(&write, &writes_.back() + 1, is_replaced);
+    if ((*state)->header().Knew(write.edit->timestamp) && !is_start) headers.push_back(write.state->header());
+  }
+  JoinInEveryWay(headers, times, [&](const model::Header& header) {
+    const State regrouped = (*state)->WithHeader(header);
+    if (is_accepted(regrouped)) *state = regrouped;
+    return *state == regrouped;
+  });
+}
+
 bool History::IsSequential() const {
   for (size_t i = 0; i < writes_.size(); ++i) {
-    if (writes_[i].seen != Only(i) - 1) return false;
+    for (size_t earlier = 0; earlier < i; ++earlier) {
+      if (!writes_[i].received.Covers(writes_[earlier].edit->timestamp)) return false;
+    }
   }
   return true;
 }
 
 bool History::HasExpiry() const {
-  return absl::c_any_of(
-      edits_, [](const model::Edit& edit) { return edit.sets_expiry && edit.expires_unix_ms != 0; });
+  return absl::c_any_of(edits_, [](const model::Edit& edit) { return edit.expires_unix_ms != 0; });
 }
 
-std::vector<History::Loser> History::UnseenLosers() const {
-  WriteSet seen = 0;
-  for (const Write& write : writes_) seen |= write.seen;
-  const KeyState::Ptr last = StateOf(kAllWrites);
+std::vector<History::Loser> History::UnseenLosers(const KeyState& last) const {
   std::vector<Loser> losers;
   const auto add = [&](const std::string& field, const Reading& loser, const Reading& winner) {
     // The two may meet at any time.
-    if (loser.value && WhyHarmless(loser, winner, UINT64_MAX) == nullptr)
+    if (WhyHarmless(loser, winner, UINT64_MAX) == nullptr)
       losers.push_back({field, kv::ToString(*loser.value)});
   };
-  for (size_t i = 0; i < writes_.size(); ++i) {
-    const model::Edit& edit = edits_[i];
-    if (Contains(seen, i)) continue;
+  for (const Write& write : writes_) {
+    const model::Edit& edit = *write.edit;
+    const auto has_seen = [&](const Write& other) {
+      return &other != &write && other.state->header().Knew(edit.timestamp);
+    };
+    if (absl::c_any_of(writes_, has_seen)) continue;
     // A concurrent increment turns a renewed value into a sum, which the ledger keeps instead.
     const auto makes_entry_needless = [&](const Write& other) {
-      const std::optional<kv::Value>& value = other.state->Value();
-      if (writes_[i].state->IsBelow(*other.state)) return value == edit.value || (edit.IsRenewal() && !value);
-      return edit.IsRenewal() && other.state->base() == writes_[i].state->base() && value != edit.value;
+      const std::optional<kv::Value> value = other.state->Value();
+      if (&other == &write) return false;
+      if (other.state->header().base() != write.state->header().base())
+        return value == edit.value || (edit.IsRenewal() && !value);
+      return edit.IsRenewal() && value != edit.value;
     };
-    if (HasLost(edit, *writes_[i].state, *last) && absl::c_none_of(writes_, makes_entry_needless))
-      add("", {edit.value, edit.expires_unix_ms}, last->Content());
-    if (edit.IsBase() || edit.is_set || HasExpiry()) continue;
-    for (const model::FieldEdit& field : edit.fields) {
-      if (HasLost(field, *last)) add(field.field, {field.value}, {last->ValueOf(field.field)});
+    const bool is_string = edit.value && !kv::IsCollection(edit.value->kind);
+    if (is_string && !last.header().Shows(&edit) && absl::c_none_of(writes_, makes_entry_needless))
+      add("", {edit.value, edit.expires_unix_ms}, last.Content());
+    if (write.fields.kind != kv::Value::Kind::kMap || HasExpiry()) continue;
+    for (const kv::FieldChange& field : write.fields.fields) {
+      // A later increment adds to the value.
+      const auto increments_it = [&](const Write& other) {
+        return absl::c_any_of(other.fields.fields,
+                              [&](const auto& each) { return each.name == field.name && each.delta; });
+      };
+      const std::optional<kv::Value> result = last.ValueOf(field.name);
+      if (field.value && absl::c_none_of(writes_, increments_it)) add(field.name, {field.value}, {result});
     }
   }
   return losers;
-}
-
-std::set<std::string> History::HiddenFields() const {
-  return HasExpiry() ? std::set<std::string>() : StateOf(kAllWrites)->HiddenFields();
 }
 
 }  // namespace lamppost::merging

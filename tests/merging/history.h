@@ -1,12 +1,12 @@
 // The writes of one key in a small history, and the model's predictions for them.
 //
-// A node's value follows from the set of writes that the node has received, so a prediction cannot depend on
-// their order, on tombstones or on their collection.
+// The model never removes an expired value, a dead element or a tombstone. So a result of the store cannot
+// depend on when its nodes do that.
 #ifndef LAMPPOST_TESTS_MERGING_HISTORY_H_
 #define LAMPPOST_TESTS_MERGING_HISTORY_H_
 
 #include <cstdint>
-#include <set>
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -28,46 +28,45 @@ Command ParseCommand(absl::string_view text);
 // Reads "2s", "2 s" or "1h". REQUIRES: the text is valid.
 uint64_t ParseDurationMs(absl::string_view text);
 
-// Bit i stands for the key's write number i.
-using WriteSet = uint32_t;
+using State = model::KeyState::Ptr;
 
 class History {
  public:
-  static constexpr WriteSet kAllWrites = ~WriteSet{0};
-
   History() = default;
   History(const History&) = delete;
 
-  // Runs a command at a node that has received `known`, and adds the new write to `known`. `timestamp` is
-  // that of the write, if there is one. Returns "written", "unchanged", the sum of an increment, or the
-  // reason of an error.
-  std::string Run(const Command& command, const Timestamp& timestamp, uint64_t wall_ms, WriteSet* known);
-  Reading Read(WriteSet known, uint64_t wall_ms) const;
+  // Runs a command at a node, and changes its state. The timestamp of the event is that of the write, if
+  // there is one. Returns "written", "unchanged", the sum of an increment, or the reason of an error.
+  std::string Run(const Command& command, const model::Event& event, State* state);
+
+  // Expiries and conflicting types make a result depend on which writes meet first, and when. Unless the
+  // state is accepted, replaces it with another result of the same writes up to this time that is.
+  using Predicate = std::function<bool(const State&)>;
+  void Regroup(uint64_t unix_ms, const Predicate& is_accepted, State* state) const;
 
   // Whether each write was made with knowledge of all earlier ones. The ledger must be empty then.
   bool IsSequential() const;
 
   // A value that the ledger must keep.
   struct Loser {
-    std::string field;  // Empty: the value of the key. A losing map that includes the field keeps it, too.
+    std::string field;  // Empty: the value of the key. An entry for the whole map stands for its fields, too.
     std::string value;
   };
   // Returns the losing Puts, renewals and values of fields that never expire and that no other write has
   // seen. REQUIRES: no two values of fields are equal.
-  std::vector<Loser> UnseenLosers() const;
-  // Returns the hidden fields of the final state, or nothing if the key has ever had an expiry.
-  std::set<std::string> HiddenFields() const;
+  std::vector<Loser> UnseenLosers(const model::KeyState& last) const;
 
  private:
   struct Write {
-    WriteSet seen = 0;
-    model::KeyState::Ptr state;  // At its node, after the write.
+    const model::Edit* edit;  // Of the key.
+    kv::MapChange fields;
+    kv::VersionVector received;
+    State state;  // At its node, after the write.
   };
 
-  model::KeyState::Ptr StateOf(WriteSet known) const;
   bool HasExpiry() const;  // In any write.
 
-  model::EditLog edits_;  // One for each write.
+  model::EditLog edits_;
   std::vector<Write> writes_;
 };
 

@@ -6,12 +6,14 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_split.h"
 #include "gtest/gtest.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/transaction.h"
 #include "services/kv/core/testing/operations.h"
+#include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
 
@@ -58,14 +60,16 @@ std::string OutcomeOf(const absl::StatusOr<kv::WriteResult>& result) {
 
 bool Keeps(const kv::Conflict& conflict, const History::Loser& loser) {
   if (loser.field.empty()) return LoserOf(conflict) == loser.value;
-  const std::vector<std::string> fields = absl::StrSplit(LoserOf(conflict), absl::ByAnyChar("{,}"));
-  return absl::c_linear_search(fields, loser.field + "=" + loser.value);
+  return conflict.loser.IsHeader() || LoserOf(conflict) == loser.field + "=" + loser.value;
 }
 
 }  // namespace
 
 std::string LoserOf(const kv::Conflict& conflict) {
   if (!conflict.loser.value) return "no value";
+  if (conflict.loser.IsHeader())
+    return absl::StrCat(kv::NameOf(conflict.loser.value->kind), " of ",
+                        kv::AmendmentsOf(conflict.loser).size);
   return absl::StrCat(conflict.field ? *conflict.field + "=" : "", kv::ToString(*conflict.loser.value));
 }
 
@@ -85,7 +89,7 @@ Player::Player(const Setting& setting, size_t histories)
     : cluster_(kv::testing::FullMesh({kNames[0], kNames[1], kNames[2]}), TuningOf(setting), this),
       histories_(histories) {
   for (NodeIndex node = 0; node < kNodes; ++node) {
-    known_[node].resize(histories);
+    known_[node].resize(histories, model::KeyState::Initial());
     cluster_.SetClock(node, setting.clock);
     cluster_.SetWallOffset(node, setting.wall_offsets_ms[node]);
     LAMPPOST_CHECK(cluster_.Start(node).ok(), "a new node does not start");
@@ -100,6 +104,8 @@ Player::Player(const Setting& setting, size_t histories)
 void Player::Run(NodeIndex node, const Commands& commands) {
   Tick(10);
   steps_.push_back({kNames[node], commands});
+  received_ = cluster_.replica(node).version_vector();
+  for (size_t history = 0; history < commands.size(); ++history) FollowMerges(node, history);
   cluster_.Run(node, [&](kv::Replica* replica) {
     for (size_t history = 0; history < commands.size(); ++history) {
       if (commands[history] == nullptr) continue;
@@ -113,19 +119,20 @@ void Player::Run(NodeIndex node, const Commands& commands) {
   cluster_.RunUntilIdle(node);
 }
 
-// The model takes only the timestamp from a reply.
+// The model takes only the timestamp and the version vector from the store.
 void Player::OnCommitted(NodeIndex node, const kv::Output& output, kv::testing::CrashPoint) {
   for (const kv::Reply& reply : output.replies) {
     const size_t history = reply.id;
     const Timestamp timestamp = reply.result.ok() ? reply.result->version : Timestamp();
-    const std::string expected = histories_[history].Run(*steps_.back().commands[history], timestamp,
-                                                         WallMs(node), &known_[node][history]);
+    const model::Event event = {timestamp, WallMs(node), received_};
+    const std::string expected =
+        histories_[history].Run(*steps_.back().commands[history], event, &known_[node][history]);
     const std::string outcome = OutcomeOf(reply.result);
     if (outcome != expected) Fail(history, absl::StrCat("the answer is ", outcome, " instead of ", expected));
   }
 }
 
-// A version stands for all writes of its key that the sender has received.
+// A version stands for all writes of its header or element that the sender has received.
 void Player::OnSent(Packet* packet) {
   if (packet->IsAnswer() || kv::EntriesOf(std::get<kv::SyncMessage>(packet->body)).empty()) return;
   sent_[packet->number] = known_[packet->from];
@@ -136,8 +143,12 @@ void Player::OnReceived(NodeIndex node, const Packet& packet) {
   if (sent.empty()) return;
   for (const kv::KeyedVersion& entry : kv::EntriesOf(std::get<kv::SyncMessage>(packet.body))) {
     if (kv::IsSystemKey(entry.key)) continue;
-    const size_t history = std::stoul(entry.key);
-    known_[node][history] |= sent.mapped()[history];
+    const std::optional<kv::ElementKey> element = kv::ParseElementKey(entry.key);
+    const size_t history = std::stoul(std::string(kv::OwnerOf(entry.key)));
+    const model::KeyState& all = *sent.mapped()[history];
+    const State part = element ? all.OnlyElement({element->kind, std::string(element->name)})
+                               : model::KeyState::Initial()->WithHeader(all.header());
+    known_[node][history] = model::KeyState::Join(known_[node][history], part, WallMs(node));
   }
 }
 
@@ -264,12 +275,13 @@ void Player::Finish(const Delivery& delivery) {
 }
 
 Reading Player::Read(NodeIndex node, size_t history) const {
-  const std::optional<std::string> bytes =
-      cluster_.disk(node).Get(kv::Space::kData, absl::StrCat(history)).value();
-  if (!bytes) return {};
-  const kv::Version version = kv::VersionReader(&cluster_.disk(node)).Decode(*bytes).value();
-  if (!version.IsVisible(WallMs(node))) return {};
-  return {version.value, version.expires_unix_ms};
+  const std::string key = absl::StrCat(history);
+  kv::Transaction transaction(&cluster_.disk(node), nullptr, WallMs(node));
+  const kv::Transaction::Item* const item = transaction.Find(key);
+  if (item == nullptr) return {};
+  const bool is_string = !kv::IsCollection(item->value.kind);
+  return {is_string ? item->value : transaction.Open(key, item->value.kind)->ReadPage().value,
+          item->expires_unix_ms};
 }
 
 std::map<size_t, std::vector<kv::Conflict>> Player::Ledger(NodeIndex node) const {
@@ -286,15 +298,25 @@ std::map<size_t, std::vector<kv::Conflict>> Player::Ledger(NodeIndex node) const
   return ledger;
 }
 
+void Player::FollowMerges(NodeIndex node, size_t history) {
+  const uint64_t latest_ms = std::max({WallMs(0), WallMs(1), WallMs(2)});
+  const auto is_shown = [&, actual = Read(node, history)](const State& state) {
+    return state->Content().At(WallMs(node)) == actual;
+  };
+  histories_[history].Regroup(latest_ms, is_shown, &known_[node][history]);
+}
+
 void Player::Check() {
   for (NodeIndex node = 0; node < kNodes; ++node) {
     for (size_t history = 0; history < histories_.size(); ++history) {
-      const Reading expected = histories_[history].Read(History::kAllWrites, WallMs(node));
+      FollowMerges(node, history);
+      const Reading expected = known_[node][history]->Content().At(WallMs(node));
       const Reading actual = Read(node, history);
       if (actual == expected) continue;
       Fail(history,
            absl::StrCat(kNames[node], " has ", ToString(actual), " instead of ", ToString(expected)));
     }
+    EXPECT_EQ(kv::testing::Audit(cluster_.disk(node)), "");
     // The content hashes cover the ledger, so one node's ledger stands for all.
     EXPECT_TRUE(cluster_.replica(node).Converged()) << kNames[node] << " has other data than its peers";
   }
@@ -314,16 +336,9 @@ void Player::CheckLedger(NodeIndex node) {
         Fail(history, kept + ", although " + why);
       if (writes.IsSequential()) Fail(history, kept + ", but no writes were concurrent");
     }
-    for (const History::Loser& loser : writes.UnseenLosers()) {
+    for (const History::Loser& loser : writes.UnseenLosers(*known_[node][history])) {
       if (absl::c_none_of(entries, [&](const kv::Conflict& conflict) { return Keeps(conflict, loser); }))
         Fail(history, "the ledger lacks " + loser.value);
-    }
-    for (const std::string& field : writes.HiddenFields()) {
-      const auto concerns_field = [&](const kv::Conflict& conflict) {
-        return conflict.field.value_or("") == field;
-      };
-      if (absl::c_none_of(entries, concerns_field))
-        Fail(history, "the ledger lacks the hidden loser of " + (field.empty() ? "the key" : field));
     }
   }
 }

@@ -41,7 +41,8 @@ struct Delivery {
 // Returns every grouping in every order.
 std::vector<Delivery> AllDeliveries();
 
-// Returns the loser as the table of docs/merging.md writes it, such as "on", "{a=1}" or "a=1" for a field.
+// Returns the loser as the table of docs/merging.md writes it, such as "on", "a=1" for a field, or "map of
+// 2".
 std::string LoserOf(const kv::Conflict& conflict);
 
 struct Setting {
@@ -85,7 +86,7 @@ class Player : private kv::testing::Observer {
  private:
   using Packet = kv::testing::Packet;
   using Selection = std::function<bool(const Packet&)>;
-  using Knowledge = std::vector<WriteSet>;  // By history.
+  using Knowledge = std::vector<State>;  // By history.
 
   struct Step {
     std::string text;
@@ -102,6 +103,7 @@ class Player : private kv::testing::Observer {
   void DeliverAll(const Selection& selection);
   void DeliverLink(NodeIndex from, NodeIndex to);
   void Reconnect(NodeIndex a, NodeIndex b);
+  void FollowMerges(NodeIndex node, size_t history);
   void CheckLedger(NodeIndex node);
   void Fail(size_t history, const std::string& difference);
 
@@ -109,6 +111,7 @@ class Player : private kv::testing::Observer {
   std::vector<History> histories_;
   std::array<Knowledge, kNodes> known_;
   std::map<uint64_t, Knowledge> sent_;  // The sender's knowledge, by the number of the packet.
+  kv::VersionVector received_;          // By the node that runs commands, before them.
   std::vector<Step> steps_;
   int failures_ = 0;
 };

@@ -4,7 +4,6 @@
 #include <string>
 #include <vector>
 
-#include "absl/algorithm/container.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -66,13 +65,7 @@ void ExpectResult(const Player& player, NodeIndex node, const Row& row) {
   std::vector<std::string> losers;
   auto ledger = player.Ledger(node);
   for (const kv::Conflict& conflict : ledger[0]) losers.push_back(LoserOf(conflict));
-  const std::vector<std::string> listed = CodeIn(row.ledger);
-  if (absl::StrContains(row.ledger, "have met")) {
-    EXPECT_LE(losers.size(), 1u);
-    for (const std::string& loser : losers) EXPECT_TRUE(absl::c_linear_search(listed, loser)) << loser;
-  } else {
-    EXPECT_EQ(losers, listed);
-  }
+  EXPECT_EQ(losers, CodeIn(row.ledger));
 }
 
 // The writes of the node `higher` get the higher timestamps.

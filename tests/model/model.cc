@@ -430,6 +430,18 @@ KeyState::Ptr KeyState::Join(const Ptr& a, const Ptr& b, uint64_t unix_ms) {
   return joined;
 }
 
+KeyState::Ptr KeyState::WithHeader(Header header) const {
+  auto state = std::make_shared<KeyState>(*this);
+  state->header_ = std::move(header);
+  return state;
+}
+
+KeyState::Ptr KeyState::OnlyElement(const Elements::key_type& place) const {
+  auto part = std::make_shared<KeyState>();
+  if (const auto it = elements_.find(place); it != elements_.end()) part->elements_.insert(*it);
+  return part;
+}
+
 std::optional<kv::Value> KeyState::ValueOf(const std::string& field) const {
   const auto it = elements_.find({header_.CollectionKind().value_or(Kind::kText), field});
   return it == elements_.end() ? std::nullopt : it->second.ValueUnder(header_);

@@ -177,7 +177,7 @@ Reading ContentOf(const Header& header, const Elements& elements);
 // Returns the changes that a Put of a collection or a change of fields makes, or none.
 kv::MapChange FieldChangesOf(const Command& command);
 
-// A header with its elements, for tests in which both travel together. Immutable.
+// A header with its elements. Immutable.
 class KeyState {
  public:
   using Ptr = std::shared_ptr<const KeyState>;
@@ -188,6 +188,10 @@ class KeyState {
   Ptr After(Command command, Event event, EditLog* log) const;
   // As for Header. At the time 0, no value has expired.
   static Ptr Join(const Ptr& a, const Ptr& b, uint64_t unix_ms = 0);
+
+  // For tests in which the header and the elements travel separately.
+  Ptr WithHeader(Header header) const;
+  Ptr OnlyElement(const Elements::key_type& place) const;
 
   Reading Content() const { return ContentOf(header_, elements_); }
   std::optional<kv::Value> Value() const { return Content().value; }
