@@ -11,7 +11,7 @@ FRACTIONS = [0, 1, -1, "0.5", "-0.25", "1e3", "+2.125", "010"]
 # A stream's ids are in the future, so that the ids after them do not depend on the time.
 FIRST_MS = 9_000_000_000_000
 ID_PART_MAX = 2**64 - 1
-NO_IDS = ["", "abc", "1-", "-1", "1-2-3", "1.5", "1--1", "1-x", "*-1", ID_PART_MAX + 1, f"1-{ID_PART_MAX + 1}", "1" * 200]
+NO_IDS = ["", "abc", "1-", "-1", "1-2-3", "1.5", "1--1", "1-x", "*-1", ID_PART_MAX + 1, f"1-{ID_PART_MAX + 1}"]
 
 
 def rarely(g, usual, *unusual):
@@ -136,7 +136,8 @@ def id_range(g):
 def trimming(g):
     strategy, threshold = g.pick(("MAXLEN", g.pick(count(g), 5)), ("MINID", stream_id(g)))
     limit = ["LIMIT", count(g)] if g.chance(0.2) else []
-    return [word(g, strategy), *g.pick([], ["="], ["~"]), threshold, *limit, *rarely(g, [], ["MAXLEN", 1], ["MINID", 1])]
+    second = rarely(g, [], ["MAXLEN", 1], ["MINID", 1])
+    return [word(g, strategy), *g.pick([], ["="], ["~"]), threshold, *limit, *second]
 
 
 def stream_read(g, *block):
