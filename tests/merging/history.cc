@@ -6,8 +6,8 @@
 #include <set>
 
 #include "absl/algorithm/container.h"
-#include "absl/functional/function_ref.h"
 #include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "services/common/check.h"
 
@@ -43,23 +43,6 @@ kv::MapChange ParseFields(const std::vector<std::string>& words) {
     if (words[1] == "add") field.value = kv::Value();
   }
   return change;
-}
-
-// Joins the headers in every order and grouping, at each of the times, until `accept` returns true.
-bool JoinInEveryWay(const std::vector<model::Header>& headers, const std::set<uint64_t>& times,
-                    absl::FunctionRef<bool(const model::Header&)> accept) {
-  if (headers.size() == 1) return accept(headers[0]);
-  for (size_t last = 1; last < headers.size(); ++last) {
-    for (size_t first = 0; first < last; ++first) {
-      for (const uint64_t unix_ms : times) {
-        std::vector<model::Header> fewer = headers;
-        fewer[first] = model::Header::Join(headers[first], headers[last], unix_ms);
-        fewer.erase(fewer.begin() + last);
-        if (JoinInEveryWay(fewer, times, accept)) return true;
-      }
-    }
-  }
-  return false;
 }
 
 }  // namespace
@@ -114,23 +97,41 @@ std::string History::Run(const Command& command, const model::Event& event, Stat
   return !fields.empty() && fields[0].delta ? after->ValueOf(fields[0].name).value().bytes : "written";
 }
 
-void History::Regroup(uint64_t unix_ms, const Predicate& is_accepted, State* state) const {
+// Merges the known writes and their merges with each other, at each time, until no merge has a new result.
+void History::Regroup(uint64_t unix_ms, const Predicate& is_accepted, State* state) {
   if (is_accepted(*state)) return;
+  const auto writes_known_to = [&](const model::Header& header) {
+    std::string known;
+    for (const Write& write : writes_) known += header.Knew(write.edit->timestamp) ? 'k' : '-';
+    return known;
+  };
   std::vector<model::Header> headers;
+  std::set<std::string> results;
+  const auto add = [&](const model::Header& header) {
+    std::string result = absl::StrCat(writes_known_to(header), ToString(header.Content()));
+    for (const Write& write : writes_)
+      absl::StrAppend(&result, header.IsLive(write.edit->timestamp), header.Shows(write.edit));
+    if (results.insert(result).second) headers.push_back(header);
+  };
   std::set<uint64_t> times = {0};
   for (const Write& write : writes_) {
     if (write.edit->expires_unix_ms <= unix_ms) times.insert(write.edit->expires_unix_ms);
-    const auto is_replaced = [&](const Write& other) {
-      return other.state->header().Knew(write.edit->timestamp);
-    };
-    const bool is_start = &write != &writes_.back() && std::all_of(&write, &writes_.back() + 1, is_replaced);
-    if ((*state)->header().Knew(write.edit->timestamp) && !is_start) headers.push_back(write.state->header());
+    if ((*state)->header().Knew(write.edit->timestamp)) add(write.state->header());
   }
-  JoinInEveryWay(headers, times, [&](const model::Header& header) {
-    const State regrouped = (*state)->WithHeader(header);
-    if (is_accepted(regrouped)) *state = regrouped;
-    return *state == regrouped;
-  });
+  for (size_t last = 0; last < headers.size(); ++last) {
+    const State regrouped = (*state)->WithHeader(headers[last]);
+    if (writes_known_to(headers[last]) == writes_known_to((*state)->header()) && is_accepted(regrouped)) {
+      *state = regrouped;
+      return;
+    }
+    for (size_t first = 0; first < last; ++first) {
+      if (headers[first].Replaces(headers[last]) || headers[last].Replaces(headers[first])) continue;
+      for (const uint64_t time : times) {
+        const Timestamp merge = {1, {"merge", ++merges_}};
+        add(model::Header::Join(headers[first], headers[last], time).Stored({merge}));
+      }
+    }
+  }
 }
 
 bool History::IsSequential() const {

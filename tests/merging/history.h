@@ -42,7 +42,7 @@ class History {
   // Expiries and conflicting types make a result depend on which writes meet first, and when. Unless the
   // state is accepted, replaces it with another result of the same writes up to this time that is.
   using Predicate = std::function<bool(const State&)>;
-  void Regroup(uint64_t unix_ms, const Predicate& is_accepted, State* state) const;
+  void Regroup(uint64_t unix_ms, const Predicate& is_accepted, State* state);
 
   // Whether each write was made with knowledge of all earlier ones. The ledger must be empty then.
   bool IsSequential() const;
@@ -68,6 +68,7 @@ class History {
 
   model::EditLog edits_;
   std::vector<Write> writes_;
+  uint64_t merges_ = 0;  // Gives each merge of Regroup an origin of its own.
 };
 
 }  // namespace lamppost::merging

@@ -204,6 +204,7 @@ bool Header::Continues(const Header& other) const {
 
 bool Header::ExpiresAlone(const Header& other, uint64_t unix_ms) const {
   if (!IsExpired(unix_ms) || !other.kind_ || other.IsExpired(unix_ms)) return false;
+  if (other.LatestWrite() < BaseTimestamp()) return false;
   return !other.Extends(*this, unix_ms) || !(Continues(other) || other.Continues(*this));
 }
 
@@ -394,7 +395,8 @@ Reading ContentOf(const Header& header, const Elements& elements) {
 kv::MapChange FieldChangesOf(const Command& command) {
   if (command.verb != Verb::kPut) return command.map;
   kv::MapChange change = {command.value.kind, {}};
-  for (const kv::Field& field : FieldsIn({command.value}))
+  const Reading whole = {command.value};
+  for (const kv::Field& field : FieldsIn(whole))
     change.fields.push_back({std::string(field.name), field.ToValue()});
   return change;
 }

@@ -125,10 +125,11 @@ bool Extends(const Sibling& other, const Sibling& side, uint64_t now_unix_ms) {
   });
 }
 
-// Whether `side` has expired, and `other` goes on without it: it has a value, and has not extended the
-// side's.
+// Whether `side` has expired, and `other` goes on without it: it has a value that the side's base does not
+// end, and has not extended the side's.
 bool ExpiresAlone(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
   if (!side.version.IsExpired(now_unix_ms) || !other.version.IsVisible(now_unix_ms)) return false;
+  if (LatestWrite(other.original) < side.base()) return false;
   return !Extends(other, side, now_unix_ms) || !(other.Continues(side) || side.Continues(other));
 }
 
