@@ -7,6 +7,7 @@
 #include "services/common/error.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/value/map_value.h"
+#include "tests/sim/transactions.h"
 
 namespace lamppost::sim {
 namespace {
@@ -19,19 +20,15 @@ std::string KeyName(size_t key) {
 
 // Most values are integers, so that increments can follow. name: makes the others unique.
 kv::Value FieldValueOf(const ClientOperation& planned, const std::string& name) {
-  if (planned.is_set) return {};
+  if (planned.kind == kv::Value::Kind::kSet) return {};
   if (planned.is_common) return {kv::Value::Kind::kText, "7"};
   if (planned.at_ms % 8 == 7) return {kv::Value::Kind::kData, name};
   return {kv::Value::Kind::kText, absl::StrCat(planned.at_ms)};
 }
 
-int64_t DeltaOf(const ClientOperation& planned) {
-  return static_cast<int64_t>(planned.at_ms % 1000) - 200;
-}
-
 kv::MapChange MapChangeOf(const ClientOperation& planned, const std::string& name) {
   constexpr Act kMixture[] = {Act::kPutFields, Act::kDeleteFields, Act::kIncrementFields};
-  kv::MapChange change{planned.is_set ? kv::Value::Kind::kSet : kv::Value::Kind::kMap, {}};
+  kv::MapChange change{planned.kind, {}};
   for (const char letter : planned.fields) {
     const Act act = planned.act == Act::kChangeFields ? kMixture[(planned.at_ms + letter) % 3] : planned.act;
     kv::FieldChange& field = change.fields.emplace_back(kv::FieldChange{{letter}});
@@ -42,13 +39,6 @@ kv::MapChange MapChangeOf(const ClientOperation& planned, const std::string& nam
     }
   }
   return change;
-}
-
-kv::Value WholeMapOf(const kv::MapChange& puts) {
-  std::vector<kv::Field> fields;
-  for (const kv::FieldChange& put : puts.fields)
-    fields.push_back({put.name, put.value->bytes, put.value->kind});
-  return kv::MapOf(puts.kind, std::move(fields));
 }
 
 // For a resolution, the operation describes its effect on the key, unless that depends on the ledger.
@@ -110,6 +100,7 @@ kv::WriteCondition Client::ConditionOf(Guard guard, const std::string& key) cons
 // name: makes the value unique.
 kv::Operation Client::OperationOf(const ClientOperation& planned, size_t key, const std::string& name) const {
   kv::Operation operation{KeyName(key), kv::action::Delete()};
+  if (IsTransaction(planned.act)) return operation;
   operation.condition = ConditionOf(planned.guard, operation.key);
   if (planned.act == Act::kDelete || (planned.act == Act::kWrite && (planned.at_ms + key) % 3 == 0))
     return operation;
@@ -168,6 +159,7 @@ void Client::Try() {
   request.attempt = job_->attempt;
   request.clock = ++clock_;
   request.proposal = job_->proposal;
+  if (IsTransaction(job_->client_operation.act)) request.transaction = job_->client_operation;
   request.keys = job_->keys;
   if (HasSession()) job_->session = session_;
   (IsWrite() ? request.proposal.session : request.session) = job_->session;
@@ -200,9 +192,11 @@ void Client::Record(history::Outcome outcome, const Reply* reply) {
       item.value = "(expire)";
       item.amendment = history::Amendment::kExpiry;
     }
-    if (change.Is<kv::action::ChangeFields>() || job_->client_operation.act == Act::kKeepLoser) {
-      item.value =
-          absl::StrCat("(", NameOf(job_->client_operation.act), " ", job_->client_operation.fields, ")");
+    const ClientOperation& planned = job_->client_operation;
+    const bool has_fields = !planned.fields.empty() &&
+                            !change.Is<kv::action::Delete, kv::action::Expire, kv::action::Increment>();
+    if (has_fields || planned.act == Act::kKeepLoser || IsTransaction(planned.act)) {
+      item.value = absl::StrCat("(", NameOf(planned.act), " ", planned.fields, ")");
       item.amendment = history::Amendment::kFields;
     }
     operation.items.push_back(std::move(item));

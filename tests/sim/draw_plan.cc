@@ -137,15 +137,14 @@ void DrawCounters(Plan* plan, Random random) {
 // Draws what an operation on one of the maps of DrawMaps does. bases: the percentage of Puts and Deletes.
 void DrawMapAct(size_t map, uint64_t bases, ClientOperation* operation, Random* random) {
   const bool is_mixed = map == 3;
-  operation->is_set = map == 1 || (is_mixed && random->Percent(35));
+  const bool is_set = map == 1 || (is_mixed && random->Percent(35));
+  if (is_set) operation->kind = kv::Value::Kind::kSet;
   operation->act =
-      operation->is_set
-          ? random->Pick({Act::kPutFields, Act::kDeleteFields})
-          : random->Pick({Act::kPutFields, Act::kPutFields, Act::kDeleteFields, Act::kDeleteFields,
-                          Act::kIncrementFields, Act::kIncrementFields, Act::kChangeFields});
+      is_set ? random->Pick({Act::kPutFields, Act::kDeleteFields})
+             : random->Pick({Act::kPutFields, Act::kPutFields, Act::kDeleteFields, Act::kDeleteFields,
+                             Act::kIncrementFields, Act::kIncrementFields, Act::kChangeFields});
   operation->fields = random->Pick({"a", "a", "a", "b", "ab", "abc"});
-  if (!operation->is_set && random->Percent(10))
-    operation->act = random->Pick({Act::kResolve, Act::kKeepLoser});
+  if (!is_set && random->Percent(10)) operation->act = random->Pick({Act::kResolve, Act::kKeepLoser});
   if (map == 0) return;
   if (random->Percent(bases)) operation->act = random->Pick({Act::kPut, Act::kDelete});
   if (random->Percent(5)) operation->act = Act::kGet;
@@ -184,6 +183,41 @@ void DrawMaps(Plan* plan, Random random) {
     operation.is_common = random.Percent(10);
     plan->client_operations.push_back(std::move(operation));
   }
+}
+
+// Adds transactions on six keys: one for each kind of collection, and one that gets every type. Some plans
+// also delete, replace, rename and expire them.
+void DrawCollections(Plan* plan, Random random) {
+  constexpr size_t kKinds = 5;
+  const uint64_t bases = random.Pick({0, 5, 25});
+  const uint64_t expiries = random.Pick({0, 10, 40});
+  const uint64_t pops = random.Pick({15, 50});
+  const size_t favourite = random.Pick({0, 1, 2, 2, 3, 4, 5, 5});
+  for (size_t left = random.Pick({0, 30, 100, 200}); left > 0; --left) {
+    ClientOperation operation;
+    operation.at_ms = random.Below(plan->faults_end_ms);
+    operation.client = random.Below(plan->clients);
+    operation.node = random.Below(plan->nodes);
+    const size_t key = random.Percent(60) ? favourite : random.Below(kKinds + 1);
+    const bool is_mixed = key == kKinds;
+    const size_t kind = !is_mixed ? key : random.Percent(50) ? plan->seed % kKinds : random.Below(kKinds);
+    operation.kind = static_cast<kv::Value::Kind>(static_cast<size_t>(kv::Value::Kind::kMap) + kind);
+    operation.keys = {kFirstCollectionKey + key};
+    operation.act = random.Percent(pops) ? Act::kPop : random.Pick({Act::kAdd, Act::kAdd, Act::kRaise});
+    if (random.Percent(3)) operation.act = Act::kMove;
+    if (random.Percent(bases)) operation.act = random.Pick({Act::kDelete, Act::kRefill, Act::kRename});
+    if (is_mixed && random.Percent(15))
+      operation.act = random.Pick({Act::kIncrement, Act::kIncrement, Act::kPut});
+    if (operation.act == Act::kMove || operation.act == Act::kRename)
+      operation.keys.push_back(kFirstCollectionKey + (is_mixed ? kind : kKinds));
+    if (operation.keys.size() == 1 && random.Percent(expiries)) {
+      if (random.Percent(50)) operation.act = Act::kExpire;
+      if (random.Percent(85)) operation.ttl_ms = random.Pick({1, 100, 700, 700, 3000, 86400000});
+    }
+    if (IsTransaction(operation.act)) operation.fields = random.Pick({"a", "a", "b", "c", "ab", "abcdef"});
+    plan->client_operations.push_back(std::move(operation));
+  }
+  plan->element_visits_max = random.Pick({1, 3, 1000});
 }
 
 // Turns some Puts and batches into amendments, and gives writes expiries, conditions and equal values.
@@ -263,6 +297,7 @@ Plan DrawPlan(uint64_t seed) {
   DrawClocks(&plan, random.Fork('h'));
   DrawLimits(&plan, random.Fork('s'));
   DrawMaps(&plan, random.Fork('f'));
+  DrawCollections(&plan, random.Fork('q'));
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);
   std::stable_sort(plan.strikes.begin(), plan.strikes.end(), earlier);

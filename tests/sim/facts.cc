@@ -57,7 +57,24 @@ bool Facts::Holds(NodeIndex node, const std::string& key, const Timestamp& at_le
 
 bool Facts::IsCollected(const std::string& key, const Timestamp& at_least) const {
   const auto of_key = collected_.find(key);
-  return of_key != collected_.end() && !(*of_key->second.rbegin() < at_least);
+  return (of_key != collected_.end() && !(*of_key->second.rbegin() < at_least)) || IsEnded(key, at_least);
+}
+
+bool Facts::IsEnded(const std::string& key, const Timestamp& at_least) const {
+  if (!kv::IsElementKey(key) || !changes_.contains(key)) return false;
+  Timestamp& ended = ended_[key];
+  const std::string owner(kv::OwnerOf(key));
+  for (const Write* write : changes_.at(key)) {
+    if (at_least <= ended) break;
+    const Write::Change& element = *write->Find(key);
+    if (write->timestamp < at_least || !element.value) continue;
+    const auto ends_it = [&](const Write* other) {
+      return !element.state->element.ValueUnder(other->Find(owner)->state->header);
+    };
+    if (std::any_of(changes_.at(owner).rbegin(), changes_.at(owner).rend(), ends_it))
+      ended = write->timestamp;
+  }
+  return at_least <= ended;
 }
 
 bool Facts::IsCollectedExactly(const std::string& key, const Timestamp& tombstone) const {
@@ -66,6 +83,7 @@ bool Facts::IsCollectedExactly(const std::string& key, const Timestamp& tombston
 }
 
 bool Facts::IsCollectedBy(NodeIndex node, const std::string& key, const Timestamp& at_least) const {
+  if (IsEnded(key, at_least)) return true;
   const auto of_key = collected_.find(key);
   if (of_key == collected_.end()) return false;
   const kv::VersionVector& gc_watermark = this->node(node).replica().state().gc_watermark;
@@ -124,7 +142,7 @@ void Facts::OnCommitted(NodeIndex node, const kv::Output& output) {
     if (!is_new) stored.previous = std::exchange(it->second, stored.version.timestamp);
     view.expected[operation.key] = stored.version.timestamp;
     const Write* const write = Find(stored.version.timestamp);
-    if (write != nullptr && !WasAlwaysMember(write->coordinator) &&
+    if (write != nullptr && !WasAlwaysMember(write->coordinator) && !kv::IsElementKey(stored.key) &&
         IsCollectedBy(node, stored.key, write->timestamp))
       revived_.insert(stored.key);
     stored_.push_back(std::move(stored));
@@ -158,17 +176,17 @@ void Facts::Remove(NodeIndex node, const std::string& key) {
   View& view = views_[node];
   const auto held = view.current.find(key);
   if (held == view.current.end()) return;
-  Removed removed{key, held->second, false, IsCollected(key, held->second)};
   const Write* const write = Find(held->second);
   const Write::Change* const change = write == nullptr ? nullptr : write->Find(key);
-  removed.is_tombstone = change != nullptr && !change->value;
+  const Removed removed{key, held->second, change != nullptr && !change->value,
+                        IsCollected(key, held->second)};
   // The node has collected it itself, or adopted the GC watermark of another node in a full Sync.
   if (removed.is_tombstone && this->node(node).replica().state().gc_watermark.Covers(removed.version)) {
     collected_[key].insert(removed.version);
   }
   view.current.erase(held);
   view.expected.erase(key);
-  removed_.push_back(std::move(removed));
+  removed_.push_back(removed);
 }
 
 void Facts::NoteFlushed(NodeIndex node) {

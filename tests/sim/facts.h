@@ -19,6 +19,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/functional/function_ref.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/version.h"
 #include "tests/model/model.h"
 #include "tests/sim/node.h"
@@ -27,8 +28,13 @@
 namespace lamppost::sim {
 
 using model::Edit;
-using model::FieldEdit;
-using model::KeyState;
+
+// What a version stands for. A client's key has only the header, and an element only the second field.
+struct KeyState {
+  using Ptr = std::shared_ptr<const KeyState>;
+  model::Header header;
+  model::Element element;
+};
 
 // Translates a client's operation for the model.
 model::Command CommandOf(const kv::Operation& operation);
@@ -42,14 +48,14 @@ struct Write {
     std::optional<Timestamp> replaced;       // The version that the coordinator replaced.
     kv::CausalContext causal_context;        // As stored with the version.
     uint64_t expires_unix_ms = 0;            // As stored with the version; 0: never.
-    std::optional<kv::Operation> operation;  // The client's.
+    std::optional<kv::Operation> operation;  // The client's. An element has none.
     const Edit* edit = nullptr;              // The effect of the client's operation; null for system keys.
     KeyState::Ptr state;                     // What the version should stand for; null for system keys.
 
-    // Returns the value, unless it is a map without fields.
-    std::optional<kv::Value> Content() const {
-      return value && kv::HasFields(value->kind) && value->bytes.empty() ? std::nullopt : value;
-    }
+    // The content of a client's key at the coordinator before the write, even if it had expired. Unset if the
+    // group has also dropped elements.
+    std::optional<model::Reading> before;
+
     model::Reading ReadAt(uint64_t unix_ms) const {
       return model::Reading{value, expires_unix_ms}.At(unix_ms);
     }
@@ -65,6 +71,7 @@ struct Write {
   bool gone = false;                    // Lost with a disk, and no other member had it.
   std::string request_id;               // The client's; may be empty.
   uint64_t unix_ms = 0;                 // The coordinator's wall clock.
+  uint64_t highest_unix_ms = 0;         // The highest time that this clock had shown.
   uint64_t number = 0;                  // The position in the order of all writes.
   bool may_renew = false;               // See model::Command.
   bool internal = false;                // Made by the node itself: an expiry, a merge or a record.
@@ -134,27 +141,36 @@ class Facts : public TimedObserver {
   }
   bool Holds(NodeIndex node, const std::string& key, const Timestamp& at_least) const;
   const Write::Change* HeldChange(NodeIndex node, const std::string& key) const;
-  // Returns what the node's committed version of a client's key stands for, or else its collected tombstone.
+  // Returns what the node's committed version of a key or element stands for, or else its collected
+  // tombstone.
   KeyState::Ptr StateAt(NodeIndex node, const std::string& key) const;
+  // Returns what these versions of a client's key and of its elements stand for together.
+  model::Reading ContentAt(NodeIndex node, const std::string& key) const {
+    return ContentOf(node, key, *StateAt(node, key), {});
+  }
+  // Returns the stored keys of all elements that the key has ever had.
+  const std::set<std::string>& ElementsOf(const std::string& key) const;
   // Returns the state that each key should have after the node's latest group, for the keys that it has
   // merged.
   const std::map<std::string, KeyState::Ptr>& MergedBy(NodeIndex node) const { return views_[node].merged; }
   // Whether the model cannot predict the key, because of an orphan: a write that did not know a tombstone,
   // from a node for which the collection of that tombstone did not wait. A base that knew the orphan ends
-  // this.
-  bool HasOrphan(const std::string& key, const KeyState& state) const;
+  // this. An element counts as part of its key.
+  bool HasOrphan(const std::string& key, const Edit* base = nullptr) const;
   const std::vector<Stored>& stored() const { return stored_; }
   const std::vector<Removed>& removed() const { return removed_; }
   // Records that a disk has lost a version of the key without a trace. Until the repair, the version may be
   // missing on other nodes, too.
-  void NoteRot(const std::string& key) { rotten_.insert(key); }
-  bool IsRotten(const std::string& key) const { return rotten_.count(key) > 0; }
+  void NoteRot(const std::string& key) { rotten_.emplace(kv::OwnerOf(key)); }
+  bool IsRotten(const std::string& key) const { return rotten_.contains(std::string(kv::OwnerOf(key))); }
   // Whether a node has joined with its own write of the key, and that write was below a collected tombstone.
   bool IsRevived(const std::string& key) const { return revived_.count(key) > 0; }
   // Whether any node has collected a tombstone of the key with at least this timestamp. IsCollectedBy:
-  // whether this node's GC watermark covers such a tombstone.
+  // whether this node's GC watermark covers such a tombstone. Both also hold for an element that IsEnded.
   bool IsCollected(const std::string& key, const Timestamp& at_least) const;
   bool IsCollectedBy(NodeIndex node, const std::string& key, const Timestamp& at_least) const;
+  // Whether a header has ended such a version of an element, so that the sweep may drop it.
+  bool IsEnded(const std::string& key, const Timestamp& at_least) const;
   // Whether any node has collected exactly this tombstone.
   bool IsCollectedExactly(const std::string& key, const Timestamp& tombstone) const;
   // Returns a collected deletion of the key that was made after `version` and has a higher timestamp, or
@@ -167,7 +183,8 @@ class Facts : public TimedObserver {
   const std::vector<Declined>& declined() const { return declined_; }
   // The clients' writes in the node's latest group. Their replies may follow in a later group.
   const std::vector<Timestamp>& IssuedBy(NodeIndex node) const { return views_[node].issued; }
-  // The number of writes in the current group that no client requested.
+  // The number of writes in the current group that no client requested, and of the transactions, which may
+  // take a timestamp without writing.
   uint64_t internal_writes() const { return internal_writes_; }
   // The keys whose committed version was missing when the latest node started.
   const std::vector<std::string>& missing() const { return missing_; }
@@ -191,6 +208,8 @@ class Facts : public TimedObserver {
   void OnDiskExchanged(NodeIndex node) override;
   void OnProposed(NodeIndex node, const kv::Proposal& proposal,
                   const kv::VersionVector& version_vector) override;
+  void OnDescribed(NodeIndex node, kv::ProposalId id, const std::vector<kv::Operation>& operations) override;
+  void OnMessageMerged(NodeIndex node) override;
   void OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
                const kv::Version& version) override;
   void OnAttempted(NodeIndex node, const kv::Output& output, uint64_t now) override;
@@ -202,6 +221,7 @@ class Facts : public TimedObserver {
     kv::Proposal proposal;
     kv::VersionVector version_vector;
     kv::VersionVector unapplied_session;
+    bool is_described = false;
     bool waits = false;  // Proposed in an earlier group.
     bool exact = true;   // The coordinator knew all nodes of the session.
   };
@@ -213,6 +233,7 @@ class Facts : public TimedObserver {
     Timestamp timestamp;
     std::optional<kv::Version> written;  // Unset: the version was received.
     kv::VersionVector version_vector;    // Only with `written`.
+    bool ends_message = false;
   };
   struct View {
     Holding current;
@@ -223,6 +244,11 @@ class Facts : public TimedObserver {
     std::map<kv::ProposalId, Proposed> proposed;  // Not answered yet.
     std::vector<Merge> merges;                    // Of the group that is being formed.
     std::map<std::string, KeyState::Ptr> merged;
+    // By key: the held version that a version of the present message is concurrent with.
+    std::map<std::string, KeyState::Ptr> rivals;
+    std::map<std::string, KeyState::Ptr> elements;  // Those that the group has changed so far.
+    std::set<std::string> thinned;                  // The keys of which the group drops elements.
+    uint64_t transactions = 0;
     std::vector<Timestamp> issued;
     std::vector<Write*> uncommitted;  // The writes of the group that is being committed.
     bool lost = false;
@@ -233,12 +259,23 @@ class Facts : public TimedObserver {
   Write* Add(NodeIndex node, const Timestamp& timestamp);
   Write* AddInternal(NodeIndex node, const Timestamp& timestamp);
   Write* AddClientWrite(NodeIndex node, const Proposed& proposed, const Timestamp& timestamp);
-  void AddChange(const Merge& merge, std::optional<kv::Operation> operation, Write* write);
+  // operation: the client's, on the key or on the owner of the element.
+  void AddChange(const Merge& merge, std::optional<kv::Operation> operation, const std::vector<Merge>& group,
+                 Write* write);
+  model::Header HeaderAfter(const Merge& merge, const std::vector<Merge>& group, const Write& write,
+                            Write::Change* change);
+  model::Element ElementAfter(const Merge& merge, const Write& write, Write::Change* change);
+  // changed: the elements that differ from the committed ones.
+  model::Reading ContentOf(NodeIndex node, const std::string& key, const KeyState& state,
+                           const std::map<std::string, KeyState::Ptr>& changed) const;
+  bool IsOrphan(const Write& write, const std::string& stored_key) const;
   // Returns the operation that restores the losers of the entries that are written together with `merge`.
   kv::Operation RestorationOf(NodeIndex node, const Merge& merge, const std::vector<Merge>& group) const;
   void AddReceived(NodeIndex node, const Merge& merge);
   // Returns the state of the key at the node before the merge.
-  KeyState::Ptr StateBefore(NodeIndex node, const Merge& merge) const;
+  KeyState::Ptr StateBefore(const Merge& merge) const {
+    return StateOf(merge.held ? merge.held : merge.collected, merge.key);
+  }
   KeyState::Ptr StateOf(const std::optional<Timestamp>& version, const std::string& key) const;
   // Returns the highest collected tombstone of the key that the node covers.
   std::optional<Timestamp> LastCollected(NodeIndex node, const std::string& key) const;
@@ -258,6 +295,8 @@ class Facts : public TimedObserver {
   std::vector<View> views_;
   std::map<Origin, Writes> writes_;
   std::map<std::string, std::vector<const Write*>> changes_;
+  std::map<std::string, std::set<std::string>> elements_;
+  mutable std::map<std::string, Timestamp> ended_;  // The highest result of IsEnded for each element.
   model::EditLog edits_;
   std::vector<Stored> stored_;
   std::vector<Removed> removed_;

@@ -1,6 +1,7 @@
 // The part of Facts that records the writes of a group, and what each version stands for.
 #include <algorithm>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "services/common/check.h"
@@ -9,6 +10,7 @@
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/testing/operations.h"
+#include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
 #include "tests/sim/facts.h"
@@ -31,7 +33,7 @@ std::optional<Timestamp> DoneBy(const kv::Reply& reply) {
 
 std::optional<kv::Operation> OperationOn(const std::string& key, const kv::Proposal& proposal) {
   for (const kv::Operation& operation : proposal.operations) {
-    if (operation.key == key) return operation;
+    if (operation.key == kv::OwnerOf(key)) return operation;
   }
   return std::nullopt;
 }
@@ -92,6 +94,17 @@ void Facts::OnProposed(NodeIndex node, const kv::Proposal& proposal,
   views_[node].proposed[proposal.id] = std::move(proposed);
 }
 
+void Facts::OnDescribed(NodeIndex node, kv::ProposalId id, const std::vector<kv::Operation>& operations) {
+  Proposed& proposed = views_[node].proposed.at(id);
+  proposed.proposal.operations = operations;
+  proposed.is_described = true;
+  ++views_[node].transactions;
+}
+
+void Facts::OnMessageMerged(NodeIndex node) {
+  if (!views_[node].merges.empty()) views_[node].merges.back().ends_message = true;
+}
+
 std::optional<Timestamp> Facts::LastCollected(NodeIndex node, const std::string& key) const {
   const auto of_key = collected_.find(key);
   if (of_key == collected_.end()) return std::nullopt;
@@ -104,7 +117,8 @@ std::optional<Timestamp> Facts::LastCollected(NodeIndex node, const std::string&
 
 KeyState::Ptr Facts::StateOf(const std::optional<Timestamp>& version, const std::string& key) const {
   const Write::Change* const change = version ? FindChange(*version, key) : nullptr;
-  return change == nullptr || change->state == nullptr ? KeyState::Initial() : change->state;
+  static const KeyState::Ptr kUnwritten = std::make_shared<KeyState>();
+  return change == nullptr || change->state == nullptr ? kUnwritten : change->state;
 }
 
 KeyState::Ptr Facts::StateAt(NodeIndex node, const std::string& key) const {
@@ -112,31 +126,55 @@ KeyState::Ptr Facts::StateAt(NodeIndex node, const std::string& key) const {
   return StateOf(held == views_[node].current.end() ? LastCollected(node, key) : held->second, key);
 }
 
-KeyState::Ptr Facts::StateBefore(NodeIndex node, const Merge& merge) const {
-  if (!merge.held) return StateOf(merge.collected, merge.key);
-  const auto merged = views_[node].merged.find(merge.key);
-  return merged == views_[node].merged.end() ? StateOf(merge.held, merge.key) : merged->second;
+const std::set<std::string>& Facts::ElementsOf(const std::string& key) const {
+  static const std::set<std::string> kNone;
+  const auto it = elements_.find(key);
+  return it == elements_.end() ? kNone : it->second;
 }
 
-bool Facts::HasOrphan(const std::string& key, const KeyState& state) const {
-  const auto tombstones = collected_.find(key);
-  if (tombstones == collected_.end()) return false;
-  const Write* const base = state.base() == nullptr ? nullptr : Find(state.base()->timestamp);
-  for (const Write* write : changes_.at(key)) {
-    if (write->internal || (!DiskLost(write->coordinator) && WasAlwaysMember(write->coordinator))) continue;
-    if (base != nullptr && base->version_vector.Covers(write->timestamp)) continue;
-    const KeyState& written = *write->Find(key)->state;
-    const bool amends_a_put = !write->Find(key)->edit->IsBase() && written.generation() == 0 &&
-                              written.base() != nullptr && written.base()->value;
-    for (const Timestamp& tombstone : tombstones->second) {
-      const KeyState::Ptr deleted = StateOf(tombstone, key);
-      if (write->version_vector.Covers(tombstone) || deleted->IsBelow(written)) continue;
-      // The other nodes know that they once had this Put, so they can tell that it has been deleted.
-      if (amends_a_put && written.IsBelow(*deleted)) continue;
-      return true;
-    }
+model::Reading Facts::ContentOf(NodeIndex node, const std::string& key, const KeyState& state,
+                                const std::map<std::string, KeyState::Ptr>& changed) const {
+  model::Elements elements;
+  for (const std::string& stored_key : ElementsOf(key)) {
+    const kv::ElementKey element = *kv::ParseElementKey(stored_key);
+    const auto it = changed.find(stored_key);
+    if (element.kind != state.header.CollectionKind() ||
+        (it == changed.end() && !HeldBy(node).contains(stored_key)))
+      continue;
+    elements[{element.kind, std::string(element.name)}] =
+        (it == changed.end() ? StateAt(node, stored_key) : it->second)->element;
   }
-  return false;
+  return model::ContentOf(state.header, elements);
+}
+
+bool Facts::IsOrphan(const Write& write, const std::string& stored_key) const {
+  if (write.internal || (!DiskLost(write.coordinator) && WasAlwaysMember(write.coordinator))) return false;
+  const Write::Change& change = *write.Find(stored_key);
+  const Edit* const base = change.state->header.base();
+  const bool is_base = change.edit != nullptr && change.edit->IsBase();
+  return absl::c_any_of(collected_.at(stored_key), [&](const Timestamp& tombstone) {
+    if (write.version_vector.Covers(tombstone)) return false;
+    if (kv::IsElementKey(stored_key)) return !is_base || write.timestamp < tombstone;
+    const Edit* const deletion = StateOf(tombstone, stored_key)->header.base();
+    if (base == nullptr || base == deletion) return true;
+    if (deletion == nullptr || deletion->timestamp < base->timestamp) return false;
+    // The other nodes know that they once had this Put, so they can tell that it has been deleted.
+    return change.edit->verb != model::Verb::kExpire || !change.state->header.Shows(base) ||
+           !change.state->header.increments().empty();
+  });
+}
+
+bool Facts::HasOrphan(const std::string& key, const Edit* base) const {
+  const Write* const last = base == nullptr ? nullptr : Find(base->timestamp);
+  const auto has_orphan = [&](const std::string& stored_key) {
+    return collected_.contains(stored_key) &&
+           absl::c_any_of(changes_.at(stored_key), [&](const Write* write) {
+             return (last == nullptr || !last->version_vector.Covers(write->timestamp)) &&
+                    IsOrphan(*write, stored_key);
+           });
+  };
+  const std::string owner(kv::OwnerOf(key));
+  return has_orphan(owner) || (key == owner ? absl::c_any_of(ElementsOf(key), has_orphan) : has_orphan(key));
 }
 
 void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
@@ -152,7 +190,7 @@ void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<
       merge.collected = std::max(merge.collected.value_or(Timestamp()), HeldBy(node).at(key));
   }
   if (is_written) {
-    if (held && version.IsTombstone()) merge.collected = LastCollected(node, key);
+    if (held) merge.collected = LastCollected(node, key);
     merge.written = version;
     merge.version_vector = this->node(node).replica().version_vector();
   }
@@ -165,6 +203,7 @@ Write* Facts::Add(NodeIndex node, const Timestamp& timestamp) {
   write->number = next_number_++;
   write->coordinator = node;
   write->unix_ms = this->node(node).group_unix_ms();
+  write->highest_unix_ms = this->node(node).HighestWallMs();
   views_[node].uncommitted.push_back(write.get());
   // Two writes have the same timestamp if the first one has never left its node, and was lost in a crash or
   // with a disk (docs/testing.md). Find returns the later one.
@@ -190,7 +229,7 @@ Write* Facts::AddClientWrite(NodeIndex node, const Proposed& proposed, const Tim
   write->version_vector = proposed.version_vector;
   write->unapplied_session = proposed.unapplied_session;
   write->request_id = proposed.proposal.request_id;
-  write->may_renew = proposed.proposal.transact != nullptr;
+  write->may_renew = proposed.proposal.transact != nullptr && !proposed.is_described;
   // A resolution also knows the versions of the conflict, which only the replica has.
   write->exact = proposed.exact && !proposed.waits && !proposed.proposal.resolution_request;
   return write;
@@ -198,10 +237,8 @@ Write* Facts::AddClientWrite(NodeIndex node, const Proposed& proposed, const Tim
 
 kv::Operation Facts::RestorationOf(NodeIndex node, const Merge& merge,
                                    const std::vector<Merge>& group) const {
-  const Write::Change* const held = merge.held ? FindChange(*merge.held, merge.key) : nullptr;
-  const KeyState::Ptr state = StateBefore(node, merge);
-  const bool has_value =
-      held != nullptr && held->value && state->Value() && !state->IsExpired(this->node(node).group_unix_ms());
+  const model::Reading before = ContentOf(node, merge.key, *StateBefore(merge), views_[node].elements);
+  const bool has_value = before.At(this->node(node).group_unix_ms()).value.has_value();
   kv::Operation operation(merge.key, kv::action::Delete());
   kv::MapChange map;
   for (const Merge& entry : group) {
@@ -219,8 +256,66 @@ kv::Operation Facts::RestorationOf(NodeIndex node, const Merge& merge,
   return operation;
 }
 
-// operation: unset if no client has requested the change.
-void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation, Write* write) {
+// The model takes from the version which writes its node knew, which CausalContextIsExact checks, and whether
+// the collection was or is empty, which ConditionsHold checks.
+model::Header Facts::HeaderAfter(const Merge& merge, const std::vector<Merge>& group, const Write& write,
+                                 Write::Change* change) {
+  const View& view = views_[write.coordinator];
+  const kv::Amendments written = kv::AmendmentsOf(*merge.written);
+  model::Event event = {write.timestamp, write.unix_ms, {}, written.cutoff.closed_counter};
+  for (const auto& [origin, lag] : merge.written->causal_context.lags())
+    event.known.Raise(origin, write.timestamp.counter - lag);
+  const KeyState::Ptr before = StateBefore(merge);
+  const auto merged = view.merged.find(merge.key);
+  if (!change->operation && view.rivals.contains(merge.key)) return merged->second->header.Stored(event);
+  if (!view.thinned.contains(merge.key))
+    change->before = ContentOf(write.coordinator, merge.key, *before, view.elements);
+  if (!change->operation) {
+    if (merge.written->replaces_expired) return before->header.Removed(event);
+    // A full Sync has shown that the key was deleted.
+    change->before.reset();
+    const model::Header& deleted = StateOf(merge.collected, merge.key)->header;
+    return model::Header::Join(before->header, deleted, write.unix_ms).Stored(event);
+  }
+  model::Command command = CommandOf(*change->operation);
+  command.may_renew = write.may_renew;
+  const auto is_element = [&](const Merge& other) {
+    return other.written && other.timestamp == merge.timestamp && other.key != merge.key &&
+           kv::OwnerOf(other.key) == merge.key;
+  };
+  if (command.verb == model::Verb::kChangeFields && absl::c_none_of(group, is_element))
+    command.verb = model::Verb::kExpire;
+  event.was_empty = before->header.CollectionKind() && written.created == write.timestamp;
+  event.is_empty = command.verb == model::Verb::kChangeFields && written.size == 0 &&
+                   command.map.kind != kv::Value::Kind::kStream;
+  const model::Header after = before->header.After(command, event, &edits_);
+  change->edit = &edits_.back();
+  return after;
+}
+
+// An element that the client's operation does not name gets no edit, which ConditionsHold reports.
+model::Element Facts::ElementAfter(const Merge& merge, const Write& write, Write::Change* change) {
+  const View& view = views_[write.coordinator];
+  const std::optional<kv::Operation> operation = std::exchange(change->operation, std::nullopt);
+  const model::Element& before = StateBefore(merge)->element;
+  if (!operation) {
+    if (view.rivals.contains(merge.key)) return view.merged.at(merge.key)->element;
+    return model::Element::Join(before, StateOf(merge.collected, merge.key)->element);
+  }
+  const kv::ElementKey element = *kv::ParseElementKey(merge.key);
+  const kv::MapChange requested = model::FieldChangesOf(CommandOf(*operation));
+  for (const kv::FieldChange& field : requested.fields) {
+    if (field.name != element.name || requested.kind != element.kind) continue;
+    const model::Header& header = write.Find(operation->key)->state->header;
+    const model::Element after = before.After(field, write.timestamp, header, &edits_);
+    change->edit = &edits_.back();
+    return after;
+  }
+  return before;
+}
+
+void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation,
+                      const std::vector<Merge>& group, Write* write) {
   // On the Redis port, an expiry that has passed deletes the key.
   if (write->may_renew && model::Reading{{}, CommandOf(*operation).expires_unix_ms}.IsExpired(write->unix_ms))
     operation->action = kv::action::Delete();
@@ -231,39 +326,50 @@ void Facts::AddChange(const Merge& merge, std::optional<kv::Operation> operation
   change.causal_context = merge.written->causal_context;
   change.expires_unix_ms = merge.written->expires_unix_ms;
   change.operation = operation;
-  if (operation && operation->Is<kv::action::Put, kv::action::Delete>())
+  View& view = views_[write->coordinator];
+  if (kv::IsElementKey(merge.key)) {
+    change.state = std::make_shared<KeyState>(KeyState{{}, ElementAfter(merge, *write, &change)});
+    view.merged[merge.key] = view.elements[merge.key] = change.state;
+    elements_[std::string(kv::OwnerOf(merge.key))].insert(merge.key);
+  } else if (!kv::IsSystemKey(merge.key)) {
+    change.state = std::make_shared<KeyState>(KeyState{HeaderAfter(merge, group, *write, &change), {}});
+    view.merged[merge.key] = change.state;
+  } else if (operation) {
     change.value = kv::testing::ValuePutBy(*operation);
-  if (!kv::IsSystemKey(merge.key)) {
-    KeyState::Ptr state = StateBefore(write->coordinator, merge);
-    const Write::Change* const held = merge.held ? FindChange(*merge.held, merge.key) : nullptr;
-    if (operation) {
-      const bool finds_no_value = held == nullptr || !held->value;
-      model::Command command = CommandOf(*operation);
-      command.may_renew = write->may_renew;
-      state = state->After(command, {write->timestamp, write->unix_ms, finds_no_value}, &edits_);
-      change.edit = &edits_.back();
-    } else if (!change.value && (state->Value() || state->HasChangedFields())) {
-      // A full Sync may have shown that the key was deleted.
-      state = KeyState::Join(state->Removed(), StateOf(merge.collected, merge.key));
-    }
-    change.state = state;
-    views_[write->coordinator].merged[merge.key] = std::move(state);
   }
+  if (change.edit != nullptr && (change.edit->IsBase() || change.edit->IsRenewal()))
+    change.value = change.edit->value;
   changes_[merge.key].push_back(write);
   write->changes.push_back(std::move(change));
 }
 
+// If a message has several versions of a key, the last one meets the version that the node held before.
 void Facts::AddReceived(NodeIndex node, const Merge& merge) {
-  const KeyState::Ptr held = StateBefore(node, merge);
+  View& view = views_[node];
+  const KeyState::Ptr rival = view.rivals.try_emplace(merge.key, StateBefore(merge)).first->second;
   const KeyState::Ptr received = StateOf(merge.timestamp, merge.key);
-  views_[node].merged[merge.key] = KeyState::Receive(held, received, this->node(node).group_unix_ms());
+  auto joined = std::make_shared<KeyState>();
+  if (kv::IsElementKey(merge.key)) {
+    joined->element = model::Element::Join(rival->element, received->element);
+    view.elements[merge.key] = joined;
+  } else {
+    joined->header = model::Header::Join(rival->header, received->header, this->node(node).group_unix_ms());
+    if (received->header.Replaces(rival->header)) view.rivals[merge.key] = received;
+  }
+  view.merged[merge.key] = std::move(joined);
 }
 
 void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
   View& view = views_[node];
   view.issued.clear();
   view.merged.clear();
-  internal_writes_ = 0;
+  view.elements.clear();
+  view.thinned.clear();
+  for (const kv::WriteBatch::Operation& operation : output.batch.operations()) {
+    if (operation.space == kv::Space::kData && !operation.value)
+      view.thinned.emplace(kv::OwnerOf(operation.key));
+  }
+  internal_writes_ = std::exchange(view.transactions, 0);
   // A replay follows its original, so the first proposal with a version has written it.
   std::map<Timestamp, kv::ProposalId> proposals;
   const auto note = [&](const Timestamp& version, kv::ProposalId id) {
@@ -277,7 +383,9 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
 
   Write* write = nullptr;
   const std::vector<Merge> merges = std::exchange(view.merges, {});
+  bool begins_message = true;
   for (const Merge& merge : merges) {
+    if (std::exchange(begins_message, merge.ends_message)) view.rivals.clear();
     if (!merge.written) {
       AddReceived(node, merge);
       continue;
@@ -291,8 +399,11 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
     }
     std::optional<kv::Operation> operation;
     if (proposed != nullptr) operation = OperationOn(merge.key, proposed->proposal);
-    if (operation && KeepsLoser(proposed->proposal)) operation = RestorationOf(node, merge, merges);
-    AddChange(merge, std::move(operation), write);
+    if (operation && KeepsLoser(proposed->proposal)) {
+      operation = kv::IsElementKey(merge.key) ? write->Find(operation->key)->operation
+                                              : RestorationOf(node, merge, merges);
+    }
+    AddChange(merge, std::move(operation), merges, write);
   }
   for (auto& [id, proposed] : view.proposed) proposed.waits = true;
 }

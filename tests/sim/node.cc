@@ -4,18 +4,16 @@
 #include <functional>
 #include <utility>
 
-#include "absl/algorithm/container.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/kv/core/replication/membership.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
-#include "services/kv/core/store/transaction.h"
-#include "services/kv/core/testing/operations.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/map_value.h"
 #include "services/kv/core/value/version.h"
+#include "tests/sim/transactions.h"
 
 namespace lamppost::sim {
 namespace {
@@ -30,69 +28,6 @@ constexpr uint64_t kReplicasWaitMs = 600;
 int64_t SkewOf(NodeIndex node, const Plan& plan) {
   const uint64_t shifted_ms = Random(plan.seed + node).Below(2 * plan.wall_skew_ms + 1);
   return static_cast<int64_t>(shifted_ms) - static_cast<int64_t>(plan.wall_skew_ms);
-}
-
-// Deletes last, because a map that is empty in between loses its expiry.
-void ChangeFieldsInSteps(const std::string& key, const kv::MapChange& change, kv::Transaction* transaction) {
-  const kv::Value::Kind kind = transaction->KindOf(key).value_or(change.kind);
-  if (kind != change.kind) return transaction->Fail(kv::WrongType(key, kind, kv::NameOf(change.kind)));
-  for (const kv::FieldChange& field : change.fields) {
-    if (field.value) transaction->PutField(key, kind, field.name, *field.value);
-    if (!field.delta) continue;
-    transaction->Fail(transaction->IncrementField(key, field.name, 1).status());
-    transaction->Fail(transaction->IncrementField(key, field.name, *field.delta - 1).status());
-  }
-  for (const kv::FieldChange& field : change.fields) {
-    if (field.IsDeletion()) transaction->DeleteField(key, field.name);
-  }
-}
-
-void PutInSteps(const std::string& key, const kv::Value& value, kv::Transaction* transaction) {
-  transaction->Delete(key);
-  if (!kv::HasFields(value.kind)) return transaction->Put(key, {value});
-  for (const kv::Field& field : kv::FieldsOf(value.bytes))
-    transaction->PutField(key, value.kind, std::string(field.name), field.ToValue());
-}
-
-// Whether steps of a transaction can have exactly the effect of the operation.
-bool HasSteps(const kv::Operation& operation) {
-  const auto [expiry, if_no_expiry, is_renewal] = operation.RequestedExpiry().value_or(kv::ExpiryChange());
-  if (operation.condition.kind != kv::WriteCondition::Kind::kNone || if_no_expiry) return false;
-  if (expiry.ttl_ms() == 0) return expiry.IsNever() && !operation.Is<kv::action::Expire>();
-  // A transaction sets no expiry on a map that it empties.
-  const auto* change = operation.As<kv::action::ChangeFields>();
-  return change == nullptr || !absl::c_all_of(change->map.fields, std::mem_fn(&kv::FieldChange::IsDeletion));
-}
-
-// Returns a proposal that reaches the same effect in several steps of a transaction, as Redis clients do. The
-// checks still expect the effect of the original. Leaves proposals as they are that have no such form.
-kv::Proposal AsTransaction(kv::Proposal proposal) {
-  const std::vector<kv::Operation>& operations = proposal.operations;
-  const bool has_form =
-      !proposal.resolution_request && !proposal.transact && absl::c_all_of(operations, HasSteps);
-  const bool is_sorted = std::is_sorted(operations.begin(), operations.end(),
-                                        [](const auto& a, const auto& b) { return a.key < b.key; });
-  if (operations.empty() || !has_form || !is_sorted || operations.front().Is<kv::action::Expire>())
-    return proposal;
-  proposal.transact = [operations](kv::Transaction* transaction) {
-    for (const kv::Operation& operation : operations) {
-      if (const auto* put = operation.As<kv::action::Put>()) {
-        PutInSteps(operation.key, put->value, transaction);
-      } else if (const auto* change = operation.As<kv::action::ChangeFields>()) {
-        ChangeFieldsInSteps(operation.key, change->map, transaction);
-      } else if (const auto* increment = operation.As<kv::action::Increment>()) {
-        transaction->Fail(transaction->Increment(operation.key, 1).status());
-        transaction->Fail(transaction->Increment(operation.key, increment->delta - 1).status());
-      } else if (operation.Is<kv::action::Delete>()) {
-        transaction->Put(operation.key, {{kv::Value::Kind::kText, "never visible"}});
-        transaction->Delete(operation.key);
-      }
-      if (const uint64_t ttl_ms = kv::testing::ExpiryAskedBy(operation).ttl_ms(); ttl_ms != 0)
-        transaction->SetExpiry(operation.key, transaction->now_unix_ms() + ttl_ms);
-    }
-    return transaction->TakeOperations(kv::Limits().value_bytes_max);
-  };
-  return proposal;
 }
 
 }  // namespace
@@ -179,6 +114,7 @@ absl::Status Node::Start() {
   options.search_bytes_max = plan_.search_bytes_max;
   options.full_sync_keys_min = plan_.full_sync_keys_min;
   options.floor_entries_min = plan_.floor_entries_min;
+  options.element_visits_max = plan_.element_visits_max;
   if (disk_->IsLatest() && plan_.commit_marks != 0) options.continuity = kv::Continuity::kProven;
   options.stability =
       plan_.durability == kv::Durability::kSync ? kv::Stability::kAtEachCommit : kv::Stability::kAtFlushes;
@@ -323,8 +259,9 @@ void Node::OnPacket(Packet packet) {
 void Node::Take(const Packet& packet) {
   env_.observer->OnReceived(index_, packet, replica_->clock()->now());
   if (!packet.IsAnswer()) {
-    Enqueue([packet](kv::Replica* replica) {
+    Enqueue([this, packet](kv::Replica* replica) {
       replica->Receive(packet.link, std::get<kv::SyncMessage>(packet.body));
+      env_.observer->OnMessageMerged(index_);
     });
     return;
   }
@@ -373,6 +310,12 @@ void Node::Propose(Request request) {
   request.proposal.id = id;
   request.proposal.replicas_until_ms = NodeMs() + kReplicasWaitMs;
   waiting_[id] = request;
+  if (request.transaction) {
+    const auto on_described = [this, id](const std::vector<kv::Operation>& operations) {
+      env_.observer->OnDescribed(index_, id, operations);
+    };
+    RunAsTransaction(*request.transaction, on_described, &request.proposal);
+  }
   Enqueue([this, proposal = std::move(request.proposal)](kv::Replica* replica) {
     env_.observer->OnProposed(index_, proposal, replica->version_vector());
     const bool may_read = replica->readiness() == kv::Readiness::kReady && replica->IsIncarnationDecided() &&
@@ -402,7 +345,8 @@ void Node::ChangeMembers(NodeIndex other, Change change) {
   });
 }
 
-// The store contains only committed data.
+// The store contains only committed data. Of a collection, a client reads only the header; the checks read
+// the elements after each commit.
 void Node::Read(const Request& request) {
   Reply reply;
   reply.status = kv::CheckReady(readiness_);
@@ -435,7 +379,7 @@ void Node::Read(const Request& request) {
   if (request.keys.empty()) {
     const auto cursor = disk_->Scan(kv::Space::kData, "", "");
     for (; cursor->Valid(); cursor->Next()) {
-      if (!kv::IsSystemKey(cursor->key())) add(std::string(cursor->key()), cursor->value());
+      if (kv::IsClientKey(cursor->key())) add(std::string(cursor->key()), cursor->value());
     }
     if (!cursor->status().ok()) reply.status = cursor->status();
   }

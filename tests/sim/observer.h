@@ -65,10 +65,14 @@ class Observer {
 
   // A node is about to pass a write to its replica, which has this version vector.
   virtual void OnProposed(NodeIndex, const kv::Proposal&, const kv::VersionVector&) {}
+  // The present group runs the transaction of a proposal, which should have the effect of these operations.
+  virtual void OnDescribed(NodeIndex, kv::ProposalId, const std::vector<kv::Operation>&) {}
   // The present group merges a version into the node's table, which holds the version `held` of the key. The
   // node has written the version itself, or received it.
   virtual void OnMerge(NodeIndex, const std::string& /*key*/, const std::optional<Timestamp>& /*held*/,
                        const kv::Version&) {}
+  // The present group has handled a peer's message, and stored the merges of its concurrent versions.
+  virtual void OnMessageMerged(NodeIndex) {}
   // A group is complete, and the clock shows `now`. Its batch may not reach the disk.
   virtual void OnAttempted(NodeIndex, const kv::Output&, uint64_t /*now*/) {}
   // The group's batch is as durable as the mode requires. Nothing of its output has left the node yet.

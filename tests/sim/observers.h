@@ -48,6 +48,12 @@ class Observers : public Observer {
                   const kv::VersionVector& version_vector) override {
     for (Observer* observer : all_) observer->OnProposed(node, proposal, version_vector);
   }
+  void OnDescribed(NodeIndex node, kv::ProposalId id, const std::vector<kv::Operation>& operations) override {
+    for (Observer* observer : all_) observer->OnDescribed(node, id, operations);
+  }
+  void OnMessageMerged(NodeIndex node) override {
+    for (Observer* observer : all_) observer->OnMessageMerged(node);
+  }
   void OnMerge(NodeIndex node, const std::string& key, const std::optional<Timestamp>& held,
                const kv::Version& version) override {
     for (Observer* observer : all_) observer->OnMerge(node, key, held, version);

@@ -10,9 +10,10 @@ const char* NameOf(Rate rate) {
 
 const char* NameOf(Act act) {
   static constexpr const char* kNames[kActs] = {
-      "put",           "delete",           "write",         "get",       "scan",
-      "reuse",         "resolve",          "increment",     "expire",    "put-fields",
-      "delete-fields", "increment-fields", "change-fields", "keep-loser"};
+      "put",           "delete",     "write",  "get",        "scan",          "reuse",
+      "resolve",       "increment",  "expire", "put-fields", "delete-fields", "increment-fields",
+      "change-fields", "keep-loser", "add",    "raise",      "pop",           "move",
+      "refill",        "rename"};
   return kNames[static_cast<size_t>(act)];
 }
 

@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "services/kv/core/value/version.h"
 #include "services/storage/storage.h"
 #include "tests/sim/scheduler.h"
 
@@ -62,11 +63,21 @@ enum class Act {
   kIncrementFields,
   kChangeFields,  // Puts, deletes and increments several fields at once.
   kKeepLoser,     // Resolves the conflicts of the key or of its field by restoring the losers.
+  // The transactions of the Redis port on any kind of collection; see transactions.h.
+  kAdd,
+  kRaise,  // Increments fields or scores. Adds to the other kinds.
+  kPop,
+  kMove,    // Pops from the first key, and adds to the second.
+  kRefill,  // Adds, deletes the key, and adds again.
+  kRename,  // Of any type.
 };
-constexpr size_t kActs = 14;
+constexpr size_t kActs = 20;
 const char* NameOf(Act act);
 inline bool ChangesFields(Act act) {
   return act >= Act::kPutFields && act <= Act::kChangeFields;
+}
+inline bool IsTransaction(Act act) {
+  return act >= Act::kAdd;
 }
 
 // The condition of a write.
@@ -83,6 +94,8 @@ const char* NameOf(Guard guard);
 constexpr size_t kFirstCounterKey = 1000;
 // In drawn plans, only the keys from this number on get maps and sets.
 constexpr size_t kFirstMapKey = 2000;
+// And only those from this number on get the other collections.
+constexpr size_t kFirstCollectionKey = 3000;
 
 // An operation of a client. A client performs one operation at a time, so it may begin later than planned.
 struct ClientOperation {
@@ -102,7 +115,8 @@ struct ClientOperation {
   // Each letter is the name of a field. With fields, a Put writes a whole map, and a resolution concerns only
   // the first field.
   std::string fields;
-  bool is_set = false;  // The fields are members of a set.
+  kv::Value::Kind kind =
+      kv::Value::Kind::kMap;  // Only a transaction can have other kinds than maps and sets.
 };
 
 // How links transport messages.
@@ -133,12 +147,13 @@ struct Plan {
   uint64_t ledger_entries_max = 10000;
   uint64_t tombstone_retention_ms = 0;
   uint64_t tombstones_max = 200000;
-  // These five as in ReplicaOptions.
+  // These six as in ReplicaOptions.
   uint64_t log_bytes_max = 32u << 20;
   uint64_t search_visits_max = 10000;
   uint64_t search_bytes_max = 32u << 20;
   uint64_t full_sync_keys_min = 10000;
   uint64_t floor_entries_min = 3;
+  uint64_t element_visits_max = 1000;
   // 1: after a restart, a node can prove that its disk is unchanged (Continuity::kProven).
   uint64_t commit_marks = 0;
   uint64_t hybrid_nodes = 0;  // The nodes that start with the hybrid clock, as bits.

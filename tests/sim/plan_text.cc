@@ -38,6 +38,7 @@ constexpr NumberSetting kNumbers[] = {
     {"search_bytes_max", &Plan::search_bytes_max},
     {"full_sync_keys_min", &Plan::full_sync_keys_min},
     {"floor_entries_min", &Plan::floor_entries_min},
+    {"element_visits_max", &Plan::element_visits_max},
     {"commit_marks", &Plan::commit_marks},
     {"hybrid_nodes", &Plan::hybrid_nodes},
     {"wall_skew_ms", &Plan::wall_skew_ms},
@@ -55,12 +56,19 @@ constexpr RangeSetting kRanges[] = {
     {"commit_us", &Plan::commit_min_us, &Plan::commit_max_us},
 };
 
+// The words for ClientOperation::fields, by its kind from kMap on.
+constexpr const char* kFieldWords[] = {"fields", "members", "items", "scores", "entries"};
+constexpr size_t kFirstCollectionKind = static_cast<size_t>(kv::Value::Kind::kMap);
+
 std::string ToText(const ClientOperation& client_operation) {
   std::string text = absl::StrCat("do ", client_operation.at_ms, " client=", client_operation.client,
                                   " node=", NodeId(client_operation.node), " ", NameOf(client_operation.act));
   for (const size_t key : client_operation.keys) absl::StrAppend(&text, " k", key);
-  if (!client_operation.fields.empty())
-    absl::StrAppend(&text, client_operation.is_set ? " members=" : " fields=", client_operation.fields);
+  if (!client_operation.fields.empty()) {
+    absl::StrAppend(&text, " ",
+                    kFieldWords[static_cast<size_t>(client_operation.kind) - kFirstCollectionKind], "=",
+                    client_operation.fields);
+  }
   if (client_operation.replicas != 1) absl::StrAppend(&text, " replicas=", client_operation.replicas);
   if (client_operation.ttl_ms > 0) absl::StrAppend(&text, " ttl=", client_operation.ttl_ms);
   if (client_operation.until_ms > 0) absl::StrAppend(&text, " until=", client_operation.until_ms);
@@ -106,9 +114,9 @@ bool ReadClientOperation(const Words& words, Plan* plan) {
       is_valid = ReadNode(parts.second, &client_operation.node) && client_operation.node < plan->machines();
     } else if (parts.first == "replicas") {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.replicas) && client_operation.replicas >= 1;
-    } else if (parts.first == "fields" || parts.first == "members") {
+    } else if (const auto word = std::ranges::find(kFieldWords, parts.first); word != std::end(kFieldWords)) {
       client_operation.fields = parts.second;
-      client_operation.is_set = parts.first == "members";
+      client_operation.kind = static_cast<kv::Value::Kind>(kFirstCollectionKind + (word - kFieldWords));
       is_valid = !parts.second.empty();
     } else if (parts.first == "ttl") {
       is_valid = absl::SimpleAtoi(parts.second, &client_operation.ttl_ms);

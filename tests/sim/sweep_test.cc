@@ -43,6 +43,8 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   // The runs must also collect tombstones, and need the kinds of recovery that this makes necessary.
   for (const auto& [what, at_least] : {std::pair<const char*, uint64_t>{"tombstones collected", 10000},
                                        {"full Syncs", 50},
+                                       {"elements dropped", 1000},
+                                       {"commits during a recount", 100},
                                        {"values removed by a full Sync", 1},
                                        {"repairs", 1},
                                        {"stores set aside", 5}}) {
@@ -53,10 +55,10 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   const auto idle = summary.tally.other.find("planned faults without effect");
   EXPECT_TRUE(idle == summary.tally.other.end() || idle->second <= kSeeds / 50);
   for (const char* invariant :
-       {"I1",       "I2",    "I3",         "I4",       "I5",        "I6",     "I7",
-        "I8",       "I10",   "I11",        "I12",      "I13",       "I14",    "I15",
-        "I16",      "I17",   "fences",     "replicas", "watch",     "expiry", "members",
-        "counters", "model", "conditions", "hybrid",   "readiness", "maps",   "rescue"}) {
+       {"I1",       "I2",    "I3",         "I4",       "I5",        "I6",       "I7",
+        "I8",       "I10",   "I11",        "I12",      "I13",       "I14",      "I15",
+        "I16",      "I17",   "fences",     "replicas", "watch",     "expiry",   "members",
+        "counters", "model", "conditions", "hybrid",   "readiness", "elements", "rescue"}) {
     // These are checked only when a commit fails, a request meets an unready node, or a store is damaged.
     const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness") ||
                          invariant == std::string("rescue");

@@ -3,6 +3,7 @@
 #define LAMPPOST_TESTS_SIM_WIRE_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <variant>
 #include <vector>
@@ -39,6 +40,8 @@ struct Request {
   uint64_t attempt = 0;  // The number of the client's attempt.
   uint64_t clock = 0;
   kv::Proposal proposal;
+  // If set, the node runs it. The operations of the proposal then only name its keys.
+  std::optional<ClientOperation> transaction;
   std::vector<std::string> keys;  // The keys to read; empty: a scan of all keys.
   kv::VersionVector session;      // Only for a read. The session of a write is in its proposal.
 

@@ -43,11 +43,15 @@ class World::Bookkeeper : public Observer {
   void OnStopped(NodeIndex, Loss, size_t lost) override {
     if (lost > 0) world_->tally_.other["batches lost in power failures"] += lost;
   }
-  void OnCommitted(NodeIndex, const kv::Output& output) override {
+  void OnCommitted(NodeIndex node, const kv::Output& output) override {
     if (!output.batch.empty()) ++world_->tally_.other["commits"];
     for (const Facts::Removed& removed : world_->facts_.removed()) {
-      ++world_->tally_.other[removed.is_tombstone ? "tombstones collected" : "values removed by a full Sync"];
+      ++world_->tally_.other[removed.is_tombstone            ? "tombstones collected"
+                             : kv::IsElementKey(removed.key) ? "elements dropped"
+                                                             : "values removed by a full Sync"];
     }
+    if (world_->nodes_[node]->replica().data_state().recounts > 0)
+      ++world_->tally_.other["commits during a recount"];
     for (const kv::OutgoingMessage& outgoing : output.messages) {
       if (outgoing.message.full && outgoing.message.last) ++world_->tally_.other["full Syncs"];
       if (outgoing.message.repair_buckets != 0 && outgoing.message.last) ++world_->tally_.other["repairs"];
@@ -333,6 +337,7 @@ void World::AwaitChange(NodeIndex at, NodeIndex other, Node::Change change, cons
 bool World::IsSettled() const {
   for (const std::unique_ptr<Node>& node : nodes_) {
     if (!node->IsSettled() || node->disk()->IsDamaged()) return false;
+    if (node->replica().data_state().sweeps > 0) return false;
   }
   for (const std::unique_ptr<Client>& client : clients_) {
     if (!client->IsIdle()) return false;
@@ -367,7 +372,8 @@ std::string World::DescribeUnsettled() const {
     absl::StrAppend(&what, "\n  ", ToString(replica.me()), " version vector {",
                     ToString(replica.version_vector()), "} hash ",
                     kv::ToHex(replica.state().hash.Total()).substr(24), ", ", nodes_[i]->waiting_writes(),
-                    " waiting writes", replica.readiness() == kv::Readiness::kReady ? "" : ", not ready");
+                    " waiting writes, ", replica.data_state().sweeps, " keys to sweep",
+                    replica.readiness() == kv::Readiness::kReady ? "" : ", not ready");
     for (const kv::Peer& peer : replica.peers()) {
       absl::StrAppend(&what, "\n    ", peer.address(), " state ", static_cast<int>(peer.link().state()), " ",
                       peer.link().detail(), " version vector {", ToString(peer.report().version_vector), "}");
@@ -419,7 +425,7 @@ history::History World::TakeHistory() {
   for (NodeIndex i = 0; i < nodes_.size(); ++i) {
     history::Contents& contents = history_.final_contents[NodeId(i)];
     for (auto& [key, version] : kv::testing::Dump(*nodes_[i]->disk(), kv::testing::Tombstones::kLeftOut)) {
-      if (kv::IsSystemKey(key) || is_left_out(key)) continue;
+      if (!kv::IsClientKey(key) || is_left_out(key)) continue;
       history::Item& item = contents[key];
       item.key = key;
       item.value = kv::ToString(*version.value);

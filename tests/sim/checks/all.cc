@@ -2,9 +2,9 @@
 #include "tests/sim/checks/clock.h"
 #include "tests/sim/checks/convergence.h"
 #include "tests/sim/checks/counters.h"
+#include "tests/sim/checks/elements.h"
 #include "tests/sim/checks/fences.h"
 #include "tests/sim/checks/ledger.h"
-#include "tests/sim/checks/maps.h"
 #include "tests/sim/checks/members.h"
 #include "tests/sim/checks/model.h"
 #include "tests/sim/checks/order.h"
@@ -57,7 +57,8 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    LaterBasesWin,                  // hybrid
                    UnreadyNodesDoNotRead,          // readiness
                    IncrementsAddUp,                // counters
-                   DeletedFieldsStayDeleted,       // maps
+                   RemovedElementsStayRemoved,     // elements
+                   IndexesAreExact,                // elements
                    ReplicasHoldTheWrite,           // replicas
                    OtherIncarnationsAreFenced,     // fences
                    WatchIsComplete,                // watch

@@ -10,14 +10,18 @@ namespace lamppost::sim {
 
 void IncrementsAddUp::OnEnd() {
   for (const auto& [key, writes] : facts().changes()) {
+    if (kv::IsElementKey(key)) continue;
     std::vector<const Write*> increments;
+    bool is_only_incremented = true;
     for (const Write* write : writes) {
       const Edit* const edit = write->Find(key)->edit;
-      if (edit != nullptr && edit->verb == model::Verb::kIncrement) increments.push_back(write);
+      if (edit == nullptr) continue;
+      if (edit->verb == model::Verb::kIncrement) increments.push_back(write);
+      is_only_incremented &= edit->verb == model::Verb::kIncrement && edit->expires_unix_ms == 0;
     }
     if (increments.empty()) continue;
     CheckRetries(increments);
-    if (!facts().IsRotten(key)) CheckSum(key, increments);
+    if (is_only_incremented && !facts().IsRotten(key)) CheckSum(key, increments);
   }
 }
 
@@ -38,29 +42,22 @@ void IncrementsAddUp::CheckRetries(const std::vector<const Write*>& increments) 
 }
 
 void IncrementsAddUp::CheckSum(const std::string& key, const std::vector<const Write*>& increments) {
-  const KeyState::Ptr last = facts().StateAt(0, key);
-  if (last->HasChangedFields()) return;  // They hide or remove increments; ValuesFollowTheModel checks that.
-  std::vector<const Edit*> of_least;
-  std::vector<const Edit*> of_greatest;
+  int64_t least = 0;
+  int64_t greatest = 0;
   bool is_counter = false;
   for (const Write* write : increments) {
-    const Write::Change& change = *write->Find(key);
-    if (change.state->IsBelow(*last) || last->IsBelow(*change.state)) continue;
+    const int64_t delta = write->Find(key)->edit->delta;
     const bool must_count = write->committed && !write->gone;
     is_counter |= must_count;
-    if (must_count || change.edit->delta < 0) of_least.push_back(change.edit);
-    if (must_count || change.edit->delta > 0) of_greatest.push_back(change.edit);
+    if (must_count || delta < 0) least += delta;
+    if (must_count || delta > 0) greatest += delta;
   }
-  const int64_t least = last->SumWith(of_least);
-  const int64_t greatest = last->SumWith(of_greatest);
   for (NodeIndex node = 0; is_counter && node < facts().size(); ++node) {
     const Write::Change* const held = facts().HeldChange(node, key);
     const bool has_value = held != nullptr && held->value;
-    if (!has_value && last->IsExpired(facts().HighestWallMs())) continue;
     Compared();
     int64_t sum = 0;
     if (has_value && absl::SimpleAtoi(held->value->bytes, &sum) && least <= sum && sum <= greatest) continue;
-    if (facts().HasOrphan(key, *last)) return;
     Violated(absl::StrCat(key, " is ", has_value ? held->value->bytes : "absent", " at node ", NodeId(node),
                           ", but its increments add up to ", least,
                           least == greatest ? "" : absl::StrCat(" to ", greatest)));

@@ -9,8 +9,8 @@
 
 namespace lamppost::sim {
 
-// In the end, a counter that has not expired is the sum of its base and of the acknowledged increments of its
-// generation, plus at most those of unknown outcome, on every node. A retry counts once.
+// In the end, a counter that has only been incremented is the sum of the acknowledged increments, plus at
+// most those of unknown outcome, on every node. A retry counts once. The model judges the other counters.
 class IncrementsAddUp : public Check {
  public:
   IncrementsAddUp(const Facts* facts, Findings* findings) : Check("counters", facts, findings) {}

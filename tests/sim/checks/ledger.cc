@@ -4,6 +4,7 @@
 #include <map>
 
 #include "absl/algorithm/container.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/replication/messages.h"
@@ -93,49 +94,49 @@ void LedgerIsCorrect::CheckResolved(const Write& write, const std::map<std::stri
   }
 }
 
-// A tombstone that stands for an expiry, and a merge of changes of fields, appear with their own timestamp.
-// An emptied map may appear as a tombstone.
-std::vector<KeyState::Ptr> LedgerIsCorrect::StatesOf(const std::string& key,
-                                                     const kv::Version& version) const {
-  std::vector<KeyState::Ptr> states;
+// A version without any write of content appears with its own timestamp.
+std::vector<const Write*> LedgerIsCorrect::VersionsOf(const std::string& key,
+                                                      const kv::Version& version) const {
+  std::vector<const Write*> versions;
   for (const Write* write : facts().changes().at(key)) {
     const Write::Change& change = *write->Find(key);
-    const bool is_equal = change.value == version.value || change.Content() == version.value;
-    if (!is_equal || write->timestamp < version.timestamp) continue;
-    const bool may_be_named = !change.value || change.state->HasChangedFields();
-    if (change.state->LastContentWrite() == version.timestamp ||
-        (may_be_named && write->timestamp == version.timestamp))
-      states.push_back(change.state);
+    const bool is_named = change.state->header.LastContentWrite() == version.timestamp ||
+                          (!change.value && write->timestamp == version.timestamp);
+    if (is_named && change.value == version.value) versions.push_back(write);
   }
-  return states;
-}
-
-bool LedgerIsCorrect::KnewAll(const Write& winner, const KeyState& loser,
-                              const kv::Conflict& conflict) const {
-  const std::string& key = conflict.key;
-  const bool loses_to_value = conflict.winner.value.has_value();
-  return absl::c_all_of(EditsAtStake(loser, *winner.Find(key)->state, loses_to_value), [&](const Edit* edit) {
-    return facts().Knew(winner, edit->timestamp, key).value_or(false);
-  });
+  return versions;
 }
 
 const char* LedgerIsCorrect::FlawOfKeyEntry(const kv::Conflict& conflict) const {
-  const std::vector<KeyState::Ptr> losers = StatesOf(conflict.key, conflict.loser);
-  const std::vector<KeyState::Ptr> winners = StatesOf(conflict.key, conflict.winner);
-  const Write* const last = facts().Find(conflict.winner.timestamp);
-  if (losers.empty() || winners.empty() || last == nullptr) return "no node has had one of the two values";
-  const char* const why =
-      WhyKeyCannotLose(ReadingOf(conflict.loser), losers, winners, conflict.found_unix_ms);
-  if (why != nullptr) return why;
-  const auto is_known = [&](const KeyState::Ptr& state) { return KnewAll(*last, *state, conflict); };
-  return absl::c_all_of(losers, is_known) ? "the writer of the winner knew the loser" : nullptr;
+  const char* flaw = "no node has had one of the two values";
+  for (const Write* lost : VersionsOf(conflict.key, conflict.loser)) {
+    const model::Header& loser = lost->Find(conflict.key)->state->header;
+    for (const Write* won : VersionsOf(conflict.key, conflict.winner)) {
+      const model::Header& winner = won->Find(conflict.key)->state->header;
+      flaw = "the two versions merge without a loss";
+      if (winner.Replaces(loser) || loser.Replaces(winner)) continue;
+      const model::Header joined = model::Header::Join(loser, winner, conflict.found_unix_ms);
+      const auto is_lost = [&](const Edit* edit) { return loser.Shows(edit) && !joined.Shows(edit); };
+      const bool loses =
+          loser.CollectionKind()
+              ? joined.CollectionKind() != loser.CollectionKind() || !joined.IsLive(loser.created())
+              : absl::c_any_of(loser.increments(), is_lost) ||
+                    (loser.base() != nullptr && (is_lost(loser.base()) || joined.base() != loser.base()));
+      if (loses) return nullptr;
+    }
+  }
+  return flaw;
 }
 
 const char* LedgerIsCorrect::FlawOfFieldEntry(const kv::Conflict& conflict) const {
-  std::vector<KeyState::Ptr> states;
-  for (const Write* write : facts().changes().at(conflict.key))
-    states.push_back(write->Find(conflict.key)->state);
-  return WhyFieldCannotLose(*conflict.field, ReadingOf(conflict.loser), ReadingOf(conflict.winner), states);
+  for (const std::string& stored_key : facts().ElementsOf(conflict.key)) {
+    const Write::Change* const loser = facts().FindChange(conflict.loser.timestamp, stored_key);
+    const Write::Change* const winner = facts().FindChange(conflict.winner.timestamp, stored_key);
+    if (loser == nullptr || winner == nullptr || !loser->value) continue;
+    if (!winner->causal_context.Includes(conflict.winner.timestamp.counter, conflict.loser.timestamp))
+      return nullptr;
+  }
+  return "no element has had two such concurrent versions";
 }
 
 void LedgerIsCorrect::CheckEntry(const Write::Change& entry) {
@@ -155,66 +156,61 @@ void LedgerIsCorrect::CheckEntry(const Write::Change& entry) {
     return violated("the entry outlasts both values");
   if (facts().IsRotten(key)) return;
   const char* const why = conflict->field ? FlawOfFieldEntry(*conflict) : FlawOfKeyEntry(*conflict);
-  if (why != nullptr && !facts().HasOrphan(key, *KeyState::Initial())) violated(why);
+  if (why != nullptr && !facts().HasOrphan(key)) violated(why);
+}
+
+LosingWritesAreRecorded::Versions LosingWritesAreRecorded::CarriersOf(const std::string& key,
+                                                                      Holds holds) const {
+  Versions carriers = facts().changes().at(key);
+  std::erase_if(carriers, [&](const Write* version) { return !holds(*version->Find(key)->state); });
+  return carriers;
+}
+
+// A client also knows what its session covers, and both versions of the conflicts that it resolves.
+bool LosingWritesAreRecorded::WasReplaced(const Write& write, const std::string& key, bool must_know) const {
+  return absl::c_any_of(facts().changes().at(key), [&](const Write* later) {
+    const Write::Change& change = *later->Find(key);
+    if (later->timestamp <= write.timestamp || change.edit == nullptr || !change.edit->IsBase()) return false;
+    return !must_know || change.causal_context.Includes(later->timestamp.counter, write.timestamp);
+  });
+}
+
+// An expiry does not count if a merge has added the write after it had passed, or if a client has replaced
+// it.
+bool LosingWritesAreRecorded::HasExpired(const std::string& key, const Versions& carriers) const {
+  return absl::c_any_of(carriers, [&](const Write* version) {
+    const model::Reading content = version->Find(key)->state->header.Content();
+    if (!content.IsExpired(facts().HighestWallMs())) return false;
+    if (version->internal && content.IsExpired(version->unix_ms)) return false;
+    return absl::c_none_of(carriers, [&](const Write* later) {
+      const model::Header& header = later->Find(key)->state->header;
+      return later->committed && !later->gone && !later->internal && header.Knew(version->timestamp) &&
+             !header.Content().IsExpired(facts().HighestWallMs());
+    });
+  });
 }
 
 // Entries that were lost with a disk also count, because such a loss is excused for every write. So do those
 // of a group whose process died during the commit.
-bool LosingWritesAreRecorded::IsRecorded(const std::string& key, const Write& loser) const {
-  const KeyState& state = *loser.Find(key)->state;
-  return facts().changes().contains(kv::ConflictKey(state.LastContentWrite(), key)) ||
-         (state.HasChangedFields() && facts().changes().contains(kv::ConflictKey(loser.timestamp, key)));
-}
-
-bool LosingWritesAreRecorded::IsRecorded(const std::string& key, const FieldEdit& edit) const {
-  const auto [first, end] = entries_.equal_range(key);
-  for (const Write* version : facts().changes().at(key)) {
-    const KeyState& state = *version->Find(key)->state;
-    if (HasLost(edit, state)) continue;
-    const std::optional<kv::Value> of_field = state.ValueOf(edit.field);
-    const auto keeps = [&](const auto& entry) {
-      const kv::Conflict& conflict = entry.second;
-      if (!conflict.field) return conflict.loser.value == state.Value();
-      return !edit.IsDeletion() && conflict.field == edit.field && conflict.loser.value == of_field;
-    };
-    if (std::any_of(first, end, keeps) || HasLostToEqualValue(*version, key)) return true;
-  }
-  return false;
-}
-
-void LosingWritesAreRecorded::CollectEntries() {
-  for (const auto& [key, writes] : facts().changes()) {
-    if (!kv::IsConflictKey(key)) continue;
-    const Write* last = nullptr;
-    for (const Write* write : writes) {
-      if (write->Find(key)->value && (last == nullptr || last->timestamp < write->timestamp)) last = write;
-    }
-    if (last == nullptr) continue;
-    const absl::StatusOr<kv::Conflict> conflict = kv::DecodeConflict(last->Find(key)->value->bytes);
-    if (conflict.ok()) entries_.emplace(conflict->key, *conflict);
-  }
-}
-
-bool LosingWritesAreRecorded::HasLostToEqualValue(const Write& loser, const std::string& key) const {
-  const Write::Change& lost = *loser.Find(key);
-  const std::vector<const Write*>& writes = facts().changes().at(key);
-  return std::any_of(writes.begin(), writes.end(), [&](const Write* other) {
-    const Write::Change& won = *other->Find(key);
-    return model::WhyHarmless({lost.Content()}, {won.Content()}, other->unix_ms) != nullptr &&
-           lost.state->IsBelow(*won.state) && !other->version_vector.Covers(loser.timestamp);
+bool LosingWritesAreRecorded::IsRecorded(const std::string& key, const Versions& carriers) const {
+  const std::string owner(kv::OwnerOf(key));
+  return absl::c_any_of(carriers, [&](const Write* version) {
+    return entries_.contains({owner, version->timestamp, key != owner}) ||
+           entries_.contains({key, version->Find(key)->state->header.LastContentWrite(), false});
   });
 }
 
-// A client knows what its session covers, and both versions of the conflicts that it resolves, even if its
-// node has not received them.
-bool LosingWritesAreRecorded::WasReplacedByAClient(const Write& write, const std::string& key) const {
-  const std::vector<const Write*>& writes = facts().changes().at(key);
-  return std::any_of(writes.begin(), writes.end(), [&](const Write* later) {
-    if (later->timestamp <= write.timestamp) return false;
-    if (later->unapplied_session.Covers(write.timestamp)) return true;
-    const bool is_resolution = !later->internal && kv::IsConflictKey(later->changes.back().key);
-    return is_resolution && later->Find(key)->edit->IsBase() &&
-           later->Find(key)->causal_context.Includes(later->timestamp.counter, write.timestamp);
+// A Delete also loses nothing to a value that has expired.
+bool LosingWritesAreRecorded::HasLostToEqualValue(const std::string& key, const Versions& carriers) const {
+  return absl::c_any_of(carriers, [&](const Write* loser) {
+    const std::optional<kv::Value>& lost = loser->Find(key)->value;
+    return absl::c_any_of(facts().changes().at(key), [&](const Write* other) {
+      const Write::Change& won = *other->Find(key);
+      const bool is_equal = lost == won.value || (!lost && !won.ReadAt(facts().HighestWallMs()).value);
+      return is_equal && !absl::c_linear_search(carriers, other) &&
+             !won.causal_context.Includes(other->timestamp.counter, loser->timestamp) &&
+             !loser->Find(key)->causal_context.Includes(loser->timestamp.counter, other->timestamp);
+    });
   });
 }
 
@@ -226,49 +222,77 @@ bool LosingWritesAreRecorded::WasWrittenAgain(const Write& write, const std::str
   });
 }
 
-void LosingWritesAreRecorded::CheckWrite(const Write& write, const std::string& key, const KeyState& last) {
-  const Edit* const edit = write.Find(key)->edit;
-  if (edit == nullptr) return;
-  if (edit->verb == model::Verb::kChangeFields) {
-    for (const FieldEdit& field : edit->fields) CheckField(write, key, field, last);
-    return;
-  }
-  if (!HasLost(*edit, *write.Find(key)->state, last)) return;
-  Compared();
-  if (edit->has_ended) return;
-  for (const Write* version : facts().changes().at(key)) {
-    const KeyState& state = *version->Find(key)->state;
-    if (!state.Contains(edit)) continue;
-    if (IsRecorded(key, *version) || HasLostToEqualValue(*version, key)) return;
-    // A Delete whose own tombstone was collected has taken effect at all members, and has not lost.
-    if (!write.Find(key)->value && facts().IsCollectedExactly(key, version->timestamp)) return;
-  }
-  if (WasReplacedByAClient(write, key) || WasWrittenAgain(write, key) ||
-      facts().HasOrphan(key, *KeyState::Initial()))
-    return;
-  Violated(absl::StrCat(ToString(write.timestamp), " of ", key, " was acknowledged, but the key ends with ",
-                        ToString(last), ", and the ledger has no entry for the write"));
+// The elements of a collection count one by one. A renewal may lose to a Delete.
+bool LosingWritesAreRecorded::IsKeyWriteAccountedFor(const Write& write, const std::string& key,
+                                                     const model::Header& last) const {
+  const model::Header& written = write.Find(key)->state->header;
+  const Edit* edit = write.Find(key)->edit;
+  if (written.CollectionKind() || (edit->verb == model::Verb::kExpire && !edit->IsRenewal())) return true;
+  const bool is_renewal = edit->IsRenewal();
+  if (is_renewal && last.Shows(written.base())) return true;
+  const auto holds = [&](const KeyState& state) {
+    if (is_renewal) return state.header.Shows(written.base()) && state.header.Knew(write.timestamp);
+    return edit->verb == model::Verb::kDelete ? state.header.base() == edit : state.header.Shows(edit);
+  };
+  if (holds({last, {}}) || WasReplaced(write, key, /*must_know=*/true) || WasWrittenAgain(write, key))
+    return true;
+  const Versions carriers = CarriersOf(key, holds);
+  // A Delete whose own tombstone was collected has taken effect at all members, and has not lost.
+  const auto is_collected = [&](const Write* version) {
+    return facts().IsCollectedExactly(key, version->timestamp);
+  };
+  const auto is_concurrent_tombstone = [&](const Write* other) {
+    return !other->Find(key)->value && !other->Find(key)->state->header.Knew(write.timestamp) &&
+           !written.Knew(other->timestamp);
+  };
+  if (edit->verb == model::Verb::kDelete && absl::c_any_of(carriers, is_collected)) return true;
+  if (is_renewal && absl::c_any_of(facts().changes().at(key), is_concurrent_tombstone)) return true;
+  return HasExpired(key, carriers) || IsRecorded(key, carriers) || HasLostToEqualValue(key, carriers);
 }
 
-void LosingWritesAreRecorded::CheckField(const Write& write, const std::string& key, const FieldEdit& edit,
-                                         const KeyState& last) {
-  Compared();
-  if (!HasLost(edit, last) || edit.has_ended || edit.edit->has_ended || IsRecorded(key, edit)) return;
-  if (WasReplacedByAClient(write, key) || facts().HasOrphan(key, *KeyState::Initial())) return;
-  Violated(absl::StrCat(ToString(write.timestamp), " has changed the field ", edit.field, " of ", key,
-                        ", but the key ends with ", ToString(last),
-                        ", and the ledger has no entry for the change"));
+// Only a field of a map and an increment need an entry if a concurrent write replaces them.
+bool LosingWritesAreRecorded::IsElementAccountedFor(const Write& write, const std::string& stored_key,
+                                                    const model::Header& last) const {
+  const Edit* const edit = write.Find(stored_key)->edit;
+  const kv::ElementKey element = *kv::ParseElementKey(stored_key);
+  const std::string key(element.key);
+  const bool is_shown =
+      last.CollectionKind() == element.kind && facts().StateAt(0, stored_key)->element.Shows(edit, last);
+  const bool is_increment = edit->verb == model::Verb::kIncrement;
+  if (is_shown || edit->verb == model::Verb::kDelete || WasReplaced(write, key, /*must_know=*/false) ||
+      WasReplaced(write, stored_key, /*must_know=*/is_increment || element.kind == kv::Value::Kind::kMap))
+    return true;
+  const Versions versions =
+      CarriersOf(stored_key, [&](const KeyState& state) { return state.element.Shows(edit, {}); });
+  if (IsRecorded(stored_key, versions) || HasLostToEqualValue(stored_key, versions)) return true;
+  const Versions headers = CarriersOf(key, [&](const KeyState& state) {
+    return state.header.CollectionKind() == element.kind && state.header.Knew(write.timestamp) &&
+           state.header.IsLive(is_increment ? edit->run : write.timestamp);
+  });
+  return HasExpired(key, headers) || IsRecorded(key, headers);
 }
 
 // A full ledger may count a loss without an entry, so nothing can be checked then.
 void LosingWritesAreRecorded::OnEnd() {
   if (facts().node(0).replica().ledger().dropped() > 0) return;
-  CollectEntries();
+  for (const auto& [key, writes] : facts().changes()) {
+    const std::optional<kv::Value>& entry = writes.front()->Find(key)->value;
+    if (!kv::IsConflictKey(key) || !entry) continue;
+    const absl::StatusOr<kv::Conflict> conflict = kv::DecodeConflict(entry->bytes);
+    if (conflict.ok())
+      entries_.emplace(conflict->key, conflict->loser.timestamp, conflict->field.has_value());
+  }
   for (const auto& [key, writes] : facts().changes()) {
     if (kv::IsSystemKey(key) || facts().IsRotten(key)) continue;
-    const KeyState::Ptr last = facts().StateAt(0, key);
+    const KeyState::Ptr last = facts().StateAt(0, std::string(kv::OwnerOf(key)));
     for (const Write* write : writes) {
-      if (write->committed && !write->gone) CheckWrite(*write, key, *last);
+      if (!write->committed || write->gone || write->Find(key)->edit == nullptr) continue;
+      Compared();
+      const bool is_accounted_for = kv::IsElementKey(key) ? IsElementAccountedFor(*write, key, last->header)
+                                                          : IsKeyWriteAccountedFor(*write, key, last->header);
+      if (is_accounted_for || facts().HasOrphan(key)) continue;
+      Violated(absl::StrCat(ToString(write->timestamp), " of ", absl::CHexEscape(key),
+                            " was acknowledged, but is lost without an entry in the ledger"));
     }
   }
 }

@@ -5,17 +5,18 @@
 #include <map>
 #include <set>
 #include <string>
+#include <tuple>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "services/kv/core/store/conflict.h"
 #include "tests/sim/check.h"
 
 namespace lamppost::sim {
 
-// Each ledger entry describes two real, different values. The winner has the higher base or generation, hides
-// the loser's type or field, or has an expiry that ends the loser's fields. Its writer did not know all of
-// the loser. The loser had not expired, and the entry expires with the values. The ledger stays within its
-// limit, and drops no entry while there is room. Resolved conflicts stay resolved.
+// Each ledger entry describes two real, different and concurrent versions, whose merge drops a write of the
+// loser. The loser had not expired, and the entry expires with the values. The ledger stays within its limit,
+// and drops no entry while there is room. Resolved conflicts stay resolved.
 class LedgerIsCorrect : public Check {
  public:
   LedgerIsCorrect(const Facts* facts, Findings* findings) : Check("I17", facts, findings) {}
@@ -29,33 +30,39 @@ class LedgerIsCorrect : public Check {
   const char* FlawOfFieldEntry(const kv::Conflict& conflict) const;
   void CheckResolved(const Write& write, const std::map<std::string, kv::Conflict>& entries,
                      const std::set<std::string>& dropped);
-  // Returns the states of the real versions that match a version in an entry.
-  std::vector<KeyState::Ptr> StatesOf(const std::string& key, const kv::Version& version) const;
-  // Whether the writer of the winner knew all edits of the loser that can be lost.
-  bool KnewAll(const Write& winner, const KeyState& loser, const kv::Conflict& conflict) const;
+  // Returns the real versions that match a version in an entry.
+  std::vector<const Write*> VersionsOf(const std::string& key, const kv::Version& version) const;
 };
 
-// If an acknowledged Put, Delete, increment or change of a field does not count in the end, it is in the
-// ledger. Or a writer that knew it has replaced it, or it has expired, or it has lost to an equal value. I5
-// covers the loss of ledger entries, as of any other record.
+// No acknowledged Put, Delete, increment or element disappears, unless a client has removed or replaced it,
+// it has expired, it has lost to an equal value, or the ledger has it. I5 covers the loss of ledger entries,
+// as of any other record.
+//
+// The check knows no merge rule. It only asks which versions have held the write, its *carriers*.
 class LosingWritesAreRecorded : public Check {
  public:
   LosingWritesAreRecorded(const Facts* facts, Findings* findings) : Check("I17", facts, findings) {}
   void OnEnd() override;
 
  private:
-  bool IsRecorded(const std::string& key, const Write& loser) const;
-  // Whether an entry has a value of the key or field that includes the edit.
-  bool IsRecorded(const std::string& key, const FieldEdit& edit) const;
-  bool HasLostToEqualValue(const Write& loser, const std::string& key) const;
-  bool WasReplacedByAClient(const Write& write, const std::string& key) const;
-  bool WasWrittenAgain(const Write& write, const std::string& key) const;
-  // last: the final state of the key.
-  void CheckWrite(const Write& write, const std::string& key, const KeyState& last);
-  void CheckField(const Write& write, const std::string& key, const FieldEdit& edit, const KeyState& last);
-  void CollectEntries();
+  using Versions = std::vector<const Write*>;
+  using Holds = absl::FunctionRef<bool(const KeyState&)>;
 
-  std::multimap<std::string, kv::Conflict> entries_;  // By key: the last version of each entry ever written.
+  Versions CarriersOf(const std::string& key, Holds holds) const;
+  // Whether a client has written a Put or Delete of the key or element above the write. If `must_know`, only
+  // a client that knew the write counts.
+  bool WasReplaced(const Write& write, const std::string& key, bool must_know) const;
+  bool HasExpired(const std::string& key, const Versions& carriers) const;
+  bool IsRecorded(const std::string& key, const Versions& carriers) const;
+  bool HasLostToEqualValue(const std::string& key, const Versions& carriers) const;
+  bool WasWrittenAgain(const Write& write, const std::string& key) const;
+  // last: the final header of the key.
+  bool IsKeyWriteAccountedFor(const Write& write, const std::string& key, const model::Header& last) const;
+  bool IsElementAccountedFor(const Write& write, const std::string& stored_key,
+                             const model::Header& last) const;
+
+  // The keys and losers of all entries ever written, and whether they concern an element.
+  std::set<std::tuple<std::string, Timestamp, bool>> entries_;
 };
 
 }  // namespace lamppost::sim

@@ -1,70 +1,114 @@
 #include "tests/sim/checks/model.h"
 
+#include "absl/algorithm/container.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/limits.h"
+#include "tests/sim/transactions.h"
 
 namespace lamppost::sim {
-namespace {
 
-// Returns the result of a read at a node that holds this version, which may be null.
-model::Reading ReadAt(const Write::Change* held, uint64_t unix_ms) {
-  return held == nullptr ? model::Reading() : held->ReadAt(unix_ms);
+void ValuesFollowTheModel::Differs(NodeIndex node, const std::string& key, const std::string& how) {
+  const Edit* const base = facts().StateAt(node, std::string(kv::OwnerOf(key)))->header.base();
+  if (facts().IsRotten(key) || facts().HasOrphan(key, base)) return;
+  Violated(absl::StrCat(absl::CHexEscape(key), " at node ", NodeId(node), " at ", facts().node(node).WallMs(),
+                        " ", how));
 }
 
-}  // namespace
-
-// The members do not wait for the clock of a node that is not a member.
-uint64_t ValuesFollowTheModel::ExpiredUntilMs(NodeIndex node) const {
-  return facts().WasAlwaysMember(node) ? facts().node(node).HighestWallMs() : facts().HighestWallMs();
-}
-
-void ValuesFollowTheModel::CheckKey(NodeIndex node, const std::string& key, const KeyState& expected) {
-  Compared();
+void ValuesFollowTheModel::CheckHeader(NodeIndex node, const std::string& key,
+                                       const model::Header& expected) {
   const Write::Change* const held = facts().HeldChange(node, key);
-  const std::optional<kv::Value>& value = expected.Value();
-  if (held != nullptr && held->Content()) {
-    if (held->value == value && held->expires_unix_ms == expected.ExpiresUnixMs()) return;
-  } else if (!value || expected.IsExpired(ExpiredUntilMs(node))) {
-    return;
-  }
-  if (facts().IsRotten(key) || facts().HasOrphan(key, expected)) return;
-  Violated(absl::StrCat(
-      "node ", NodeId(node), " has ",
-      held == nullptr ? "no version" : model::ToString({held->value, held->expires_unix_ms}), " for ", key,
-      " at ", facts().node(node).WallMs(), ", but should have ", ToString(expected)));
+  if (held == nullptr) return;  // DeletedKeysStayDeleted checks its removal.
+  Compared();
+  const model::Reading found = {held->value, held->expires_unix_ms};
+  if (found != expected.Content())
+    Differs(node, key, absl::StrCat("has ", ToString(found), " instead of ", ToString(expected.Content())));
 }
 
-void ValuesFollowTheModel::CheckWrite(NodeIndex node, const Write& write) {
-  if (write.internal || !write.committed || write.gone) return;
-  for (const Write::Change& change : write.changes) {
-    if (change.state == nullptr) continue;
-    const KeyState::Ptr held = facts().StateAt(node, change.key);
-    const KeyState::Ptr expected = KeyState::Join(held, change.state);
-    if (expected != held) CheckKey(node, change.key, *expected);
+// The members wait neither for the clock nor for the writes of a node that is not a member.
+void ValuesFollowTheModel::CheckRemoval(NodeIndex node, const Write& removal, const Write::Change& change) {
+  const model::Reading& removed = *change.before;
+  if (!removed.value) return;
+  Compared();
+  const std::string how = absl::StrCat("has lost ", ToString(removed), " to ", ToString(removal.timestamp));
+  if (!removed.IsExpired(facts().WasAlwaysMember(node) ? facts().node(node).HighestWallMs()
+                                                       : facts().HighestWallMs()))
+    Differs(node, change.key, how);
+  if (node != removal.coordinator || facts().AnyDiskLost() || !facts().WasAlwaysMember(node)) return;
+  for (const Write* write : facts().changes().at(change.key)) {
+    const bool is_awaited = write->committed && !write->internal &&
+                            facts().WasAlwaysMember(write->coordinator) &&
+                            !removed.IsExpired(write->highest_unix_ms);
+    if (is_awaited && !removal.version_vector.Covers(write->timestamp))
+      Differs(node, change.key, absl::StrCat(how, ", which did not wait for ", ToString(write->timestamp)));
   }
+}
+
+bool ValuesFollowTheModel::HasAllDependencies(NodeIndex node, const std::string& key) const {
+  const auto is_complete = [&](const std::string& stored_key) {
+    const Write::Change* const held = facts().HeldChange(node, stored_key);
+    return held == nullptr || kv::IsWithin(facts().node(node).replica().version_vector(),
+                                           facts().HeldBy(node).at(stored_key), held->causal_context);
+  };
+  return is_complete(key) && absl::c_all_of(facts().ElementsOf(key), is_complete);
+}
+
+// Reads at the time 0, when nothing has expired.
+void ValuesFollowTheModel::CheckContent(NodeIndex node, const std::string& key) {
+  Compared();
+  kv::Transaction transaction(&facts().node(node).disk().undamaged(), nullptr, /*now_unix_ms=*/0);
+  const model::Reading found = ReadWhole(key, &transaction);
+  if (!transaction.status().ok())
+    return Violated(absl::StrCat("node ", NodeId(node), " cannot read: ", transaction.status().message()));
+  const model::Reading expected = facts().ContentAt(node, key);
+  if (found != expected)
+    Differs(node, key, absl::StrCat("reads ", ToString(found), " instead of ", ToString(expected)));
 }
 
 void ValuesFollowTheModel::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const auto& [key, expected] : facts().MergedBy(node)) {
-    // A full Sync may have removed the version again.
-    const bool is_held = facts().HeldBy(node).contains(key);
-    CheckKey(node, key, is_held ? *expected : *KeyState::Join(expected, facts().StateAt(node, key)));
+    if (!kv::IsElementKey(key)) CheckHeader(node, key, expected->header);
+    const std::string owner(kv::OwnerOf(key));
+    if (!facts().ElementsOf(owner).empty()) unread_[node].insert(owner);
   }
-  const kv::VersionVector& version_vector = facts().node(node).replica().version_vector();
-  if (version_vector == checked_[node]) return;
-  facts().ForEachWrite(checked_[node], version_vector, [&](const Write& write) { CheckWrite(node, write); });
-  checked_[node] = version_vector;
+  for (const Facts::Stored& stored : facts().stored()) {
+    const Write* const write = facts().Find(stored.version.timestamp);
+    const Write::Change* const change = write == nullptr ? nullptr : write->Find(stored.key);
+    if (change != nullptr && write->internal && change->before) CheckRemoval(node, *write, *change);
+  }
+  for (const Facts::Removed& removed : facts().removed()) {
+    if (kv::IsElementKey(removed.key)) unread_[node].emplace(kv::OwnerOf(removed.key));
+  }
+  std::erase_if(unread_[node], [&](const std::string& key) {
+    if (!HasAllDependencies(node, key)) return false;
+    CheckContent(node, key);
+    return true;
+  });
 }
 
-// Includes writes that no version vector covers.
-void ValuesFollowTheModel::OnEnd() {
-  for (const auto& [origin, writes] : facts().writes()) {
-    for (const std::unique_ptr<Write>& write : writes) CheckWrite(0, *write);
+void ValuesFollowTheModel::CheckFinalElement(const std::string& stored_key, const model::Header& header) {
+  const model::Element& held = facts().StateAt(0, stored_key)->element;
+  model::Element joined = held;
+  for (const Write* write : facts().changes().at(stored_key)) {
+    if (write->committed && !write->gone)
+      joined = model::Element::Join(joined, write->Find(stored_key)->state->element);
   }
-  for (NodeIndex node = 0; node < facts().size(); ++node) {
-    for (const auto& [key, changes] : facts().changes()) {
-      if (!kv::IsSystemKey(key)) CheckKey(node, key, *facts().StateAt(node, key));
+  Compared();
+  const model::Reading found = {held.ValueUnder(header)};
+  const model::Reading expected = {joined.ValueUnder(header)};
+  if (found != expected)
+    Differs(0, stored_key, absl::StrCat("ends as ", ToString(found), " instead of ", ToString(expected)));
+}
+
+void ValuesFollowTheModel::OnEnd() {
+  for (const auto& [key, changes] : facts().changes()) {
+    if (!kv::IsClientKey(key)) continue;
+    for (NodeIndex node = 0; node < facts().size(); ++node) CheckContent(node, key);
+    const KeyState::Ptr last = facts().StateAt(0, key);
+    for (const std::string& stored_key : facts().ElementsOf(key)) {
+      if (kv::ParseElementKey(stored_key)->kind == last->header.CollectionKind())
+        CheckFinalElement(stored_key, last->header);
     }
   }
 }
@@ -81,20 +125,41 @@ void ExpiredValuesAreAbsent::OnReply(NodeIndex node, const Request&, const Reply
   }
 }
 
+bool ConditionsHold::IsPredictable(NodeIndex node, const std::string& key) const {
+  return !facts().IsRotten(key) && !facts().HasOrphan(key, facts().StateAt(node, key)->header.base());
+}
+
 void ConditionsHold::CheckApplied(const Write& write, const Write::Change& change) {
   const kv::Operation& operation = *change.operation;
   if (operation.condition.kind == kv::WriteCondition::Kind::kNone &&
       !operation.Is<kv::action::Expire, kv::action::ChangeFields>())
     return;
   Compared();
-  const Write::Change* const before =
-      change.replaced ? facts().FindChange(*change.replaced, change.key) : nullptr;
   const model::Command command = CommandOf(operation);
-  const model::Reading visible = ReadAt(before, write.unix_ms);
+  const model::Reading visible = change.before->At(write.unix_ms);
   if (MeetsConditions(command, visible, change.replaced.value_or(Timestamp())) && HasEffect(command, visible))
     return;
   Violated(
       absl::StrCat(ToString(write.timestamp), " changes ", change.key, ", although its condition fails"));
+}
+
+void ConditionsHold::CheckElements(const Write& write, const Write::Change& change) {
+  const model::Reading visible = change.before->At(write.unix_ms);
+  const bool is_amendment = !change.edit->IsBase() && change.edit->verb != model::Verb::kExpire;
+  if (is_amendment && visible.value.has_value() == (change.state->header.created() == write.timestamp))
+    Violated(absl::StrCat(ToString(write.timestamp), " is wrong about whether ", change.key, " had a value"));
+  if (!change.state->header.CollectionKind()) return;
+  const kv::MapChange requested = model::FieldChangesOf(CommandOf(*change.operation));
+  std::vector<kv::Field> present;
+  if (visible.value) present = kv::FieldsOf(visible.value->bytes);
+  for (const kv::FieldChange& field : requested.fields) {
+    Compared();
+    const bool has_effect = !field.IsDeletion() || kv::FindField(present, field.name) != nullptr;
+    if (has_effect == (write.Find(kv::EncodeElementKey({change.key, requested.kind, field.name})) != nullptr))
+      continue;
+    Violated(absl::StrCat(ToString(write.timestamp), has_effect ? " omits" : " writes", " the element ",
+                          absl::CHexEscape(field.name), " of ", change.key));
+  }
 }
 
 void ConditionsHold::CheckDeclined(NodeIndex node, const Facts::Declined& declined) {
@@ -102,10 +167,17 @@ void ConditionsHold::CheckDeclined(NodeIndex node, const Facts::Declined& declin
   bool has_effect = false;
   for (const kv::Operation& operation : declined.proposal.operations) {
     // The group has changed the key, before or after the proposal.
-    if (facts().MergedBy(node).count(operation.key) > 0) return;
+    const auto is_of_key = [&](const auto& merged) { return kv::OwnerOf(merged.first) == operation.key; };
+    const auto is_dropped = [&](const Facts::Removed& removed) {
+      return kv::OwnerOf(removed.key) == operation.key;
+    };
+    if (absl::c_any_of(facts().MergedBy(node), is_of_key) || absl::c_any_of(facts().removed(), is_dropped))
+      return;
+    if (!IsPredictable(node, operation.key)) return;
     const Write::Change* const held = facts().HeldChange(node, operation.key);
     const model::Command command = CommandOf(operation);
-    const model::Reading visible = ReadAt(held, facts().node(node).group_unix_ms());
+    const model::Reading visible =
+        facts().ContentAt(node, operation.key).At(facts().node(node).group_unix_ms());
     const Timestamp version = held == nullptr ? Timestamp() : facts().HeldBy(node).at(operation.key);
     are_met &= MeetsConditions(command, visible, version);
     has_effect |= HasEffect(command, visible);
@@ -120,7 +192,12 @@ void ConditionsHold::OnCommitted(NodeIndex node, const kv::Output&) {
   for (const Timestamp& version : facts().IssuedBy(node)) {
     const Write& write = *facts().Find(version);
     for (const Write::Change& change : write.changes) {
-      if (change.operation) CheckApplied(write, change);
+      if (kv::IsElementKey(change.key) && change.edit == nullptr)
+        Violated(
+            absl::StrCat(ToString(version), " writes ", absl::CHexEscape(change.key), " without a request"));
+      if (!change.operation || !change.before || !IsPredictable(node, change.key)) continue;
+      CheckApplied(write, change);
+      CheckElements(write, change);
     }
   }
   for (const Facts::Declined& declined : facts().declined()) CheckDeclined(node, declined);

@@ -2,7 +2,7 @@
 #ifndef LAMPPOST_TESTS_SIM_CHECKS_MODEL_H_
 #define LAMPPOST_TESTS_SIM_CHECKS_MODEL_H_
 
-#include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -10,28 +10,30 @@
 
 namespace lamppost::sim {
 
-// After each commit, a node has the value and the expiry that KeyState predicts from the versions that the
-// node has merged, and from all writes that its version vector covers. The value may be missing only if the
-// node's own wall clock has reached the expiry in force.
+// After each commit, a node has the value and the expiry that the model predicts from the versions that the
+// node has merged. A collection has the predicted elements whenever the node has all writes that its versions
+// depend on. In the end, each element is the merge of all of its acknowledged writes.
 //
-// So an acknowledged value stays readable until then, unless a client's higher base or generation has
-// replaced it, or its only copy was lost. No amendment undoes a Delete.
+// A value is removed only if it is empty, or if it has expired at every member and the remover has their
+// earlier writes.
 class ValuesFollowTheModel : public Check {
  public:
   ValuesFollowTheModel(const Facts* facts, Findings* findings)
-      : Check("model", facts, findings), checked_(facts->size()) {}
-  void OnStarted(NodeIndex node) override { checked_[node] = kv::VersionVector(); }
+      : Check("model", facts, findings), unread_(facts->size()) {}
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
   void OnEnd() override;
 
  private:
-  // Checks that the node's versions account for the write.
-  void CheckWrite(NodeIndex node, const Write& write);
-  void CheckKey(NodeIndex node, const std::string& key, const KeyState& expected);
-  // Returns the time up to which values may have been removed at the node.
-  uint64_t ExpiredUntilMs(NodeIndex node) const;
+  // Reports the violation unless the model cannot predict the key.
+  void Differs(NodeIndex node, const std::string& key, const std::string& how);
+  void CheckHeader(NodeIndex node, const std::string& key, const model::Header& expected);
+  void CheckRemoval(NodeIndex node, const Write& removal, const Write::Change& change);
+  bool HasAllDependencies(NodeIndex node, const std::string& key) const;
+  void CheckContent(NodeIndex node, const std::string& key);
+  void CheckFinalElement(const std::string& stored_key, const model::Header& header);
 
-  std::vector<kv::VersionVector> checked_;  // By node: the writes that CheckWrite has seen.
+  std::vector<std::set<std::string>>
+      unread_;  // By node: the collections that have changed since CheckContent.
 };
 
 // No read returns a value that has expired by the wall clock of the answering node.
@@ -42,14 +44,17 @@ class ExpiredValuesAreAbsent : public Check {
 };
 
 // A conditional write takes effect exactly if its conditions hold at the answering node. An Expire takes
-// effect exactly if the key has a value there, and a deletion of fields if it finds one.
+// effect exactly if the key has a value there, and a deletion of fields if it finds one. A write changes
+// exactly the elements that the client has named.
 class ConditionsHold : public Check {
  public:
   ConditionsHold(const Facts* facts, Findings* findings) : Check("conditions", facts, findings) {}
   void OnCommitted(NodeIndex node, const kv::Output& output) override;
 
  private:
+  bool IsPredictable(NodeIndex node, const std::string& key) const;
   void CheckApplied(const Write& write, const Write::Change& change);
+  void CheckElements(const Write& write, const Write::Change& change);
   void CheckDeclined(NodeIndex node, const Facts::Declined& declined);
 };
 

@@ -13,7 +13,7 @@ void RescueUndoesNothing::OnSetAside(NodeIndex node) {
   kv::VersionReader versions(&disk);
   for (const auto& [key, writes] : facts().changes()) {
     const auto version = versions.Get(key);
-    if (version.ok() && *version && !kv::IsSystemKey(key))
+    if (version.ok() && *version && kv::IsClientKey(key))
       readable_.push_back({key, **version, applied, writes.size()});
   }
 }

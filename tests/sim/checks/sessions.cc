@@ -46,7 +46,7 @@ void ReadsCoverTheirSession::CheckRead(NodeIndex node, const Request& request, c
       if (!write->committed || write->gone) continue;
       for (const Write::Change& change : write->changes) {
         if (!IsRequested(request, change.key) || facts().IsRotten(change.key)) continue;
-        if (kv::IsSystemKey(change.key)) continue;  // Clients do not read system keys.
+        if (!kv::IsClientKey(change.key)) continue;
         Compared();
         if (Contains(node, reply, *write, change)) continue;
         Violated(absl::StrCat("a read of ", change.key, " at node ", NodeId(node), " is older than ",
@@ -101,7 +101,7 @@ bool ReplicasHoldTheWrite::Holds(NodeIndex node, const Facts::Answered& answered
   const Write* const write = facts().Find(version);
   if (write == nullptr) return false;
   for (const Write::Change& change : write->changes) {
-    if (!change.operation) continue;
+    if (!change.operation && change.edit == nullptr) continue;
     const Facts::Holding& holding = facts().DurablyHeldBy(node);
     const auto held = holding.find(change.key);
     if (held != holding.end()) {

@@ -128,7 +128,7 @@ void WatchIsComplete::OnEnd() {
     Compared();
     for (const auto& [key, version] : contents) {
       // If a node loses its disk after sending only some of its writes, version vectors may never cover them.
-      if (kv::IsSystemKey(key) || facts().IsRotten(key)) continue;
+      if (!kv::IsClientKey(key) || facts().IsRotten(key)) continue;
       const bool covered = facts().node(node).replica().version_vector().Covers(version.timestamp);
       if (!covered || (view_.count(key) > 0 && view_[key] == version.timestamp)) continue;
       if (version.IsTombstone() && with_value_.count(key) == 0) continue;  // Never reported with a value.

@@ -706,17 +706,17 @@ std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_h
   return keys;
 }
 
-// A recount does not wait for the next sweep, because commands wait for it.
+// A recount neither waits for the next sweep nor slows down under load, because commands wait for it.
 std::vector<std::string> DataSet::SweepCollections(absl::FunctionRef<Horizon()> get_horizon,
                                                    NodePredicate expires_for) {
-  constexpr size_t kVisitsMax = 1000;
   Collections* const collections = table_.collections();
   const bool is_due = group_->now_ms >= collections_due_ms_ || state_.recounts > 0;
   if (!collections->IsSweeping() && (state_.sweeps == 0 || !is_due)) return {};
   collections_due_ms_ = group_->now_ms + options_.expiry_ms;
   const uint64_t stable = get_horizon().stable;
-  std::vector<std::string> keys =
-      collections->Sweep({pace_.VisitsMax(kVisitsMax), stable, undo_log_.FirstCounter()});
+  const size_t visits_max =
+      state_.recounts > 0 ? options_.element_visits_max : pace_.VisitsMax(options_.element_visits_max);
+  std::vector<std::string> keys = collections->Sweep({visits_max, stable, undo_log_.FirstCounter()});
   std::erase_if(keys, [&](const std::string& key) {
     const absl::StatusOr<const Version*> header = table_.Find(key);
     if (!header.ok() || *header == nullptr || (*header)->timestamp.counter > stable) return true;

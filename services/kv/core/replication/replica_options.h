@@ -71,8 +71,9 @@ struct ReplicaOptions {
   // size, so that they share a message and an fsync at the peer.
   uint64_t live_gather_ms = 5;
   uint64_t live_gather_bytes = 128u << 10;
-  uint64_t expiry_ms = 250;              // How often to search for expired values.
-  size_t expiries_max = 200;             // Values that a group without writes expires.
+  uint64_t expiry_ms = 250;          // How often to search for expired values.
+  size_t element_visits_max = 1000;  // Elements that a group without writes sweeps, or any group recounts.
+  size_t expiries_max = 200;         // Values that a group without writes expires.
   size_t waiting_proposals_max = 10000;  // Writes that wait until the incarnation is decided.
   size_t requests_max = 200000;          // The number of stored request ids.
   Stability stability = Stability::kAtFlushes;

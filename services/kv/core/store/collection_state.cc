@@ -69,7 +69,7 @@ absl::Status ContinueRecount(Value::Kind kind, FindElement find, OnRecounted on_
   constexpr size_t kSkippedForOne = 16;
   while (state->is_recounting && *budget > 0) {
     const absl::StatusOr<std::vector<CollectionIndex::Parked>> parked =
-        index->ReadParked(state->cursor, kEntriesAtOnce);
+        index->ReadParked(state->cursor, std::min(*budget, kEntriesAtOnce));
     if (!parked.ok()) return parked.status();
     size_t cost = 1 + parked->size() / kSkippedForOne;
     for (const auto& [place, name, counter] : *parked) {

@@ -305,15 +305,8 @@ void Collections::DropParked(Loaded* collection, uint64_t stable_counter, size_t
 bool Collections::Visit(Loaded* collection, const SweepLimits& limits, size_t* budget) {
   CollectionState& state = collection->state;
   if (!state.has_header) EndOrphans(collection);
-  if (state.is_recounting) {
-    // Commands wait for a recount, so it does not slow down under load.
-    constexpr size_t kRecountBudgetMin = 1000;
-    size_t recount_budget = std::max(*budget, kRecountBudgetMin);
-    const size_t before = recount_budget;
-    Recount(collection, &recount_budget);
-    *budget -= std::min(*budget, before - recount_budget);
-    if (state.is_recounting) return recount_budget > 0;
-  }
+  Recount(collection, budget);
+  if (state.is_recounting) return *budget > 0;
   if (state.parked_from.empty() || (state.cursor.empty() && limits.stable_counter < state.awaited_counter))
     return true;
   if (state.cutoff_counter >= limits.unconfirmed_counter) {
