@@ -184,7 +184,7 @@ bool Disk::DamageOne(kv::Space space, Random* random) {
 std::unique_ptr<Disk> Disk::Copy() const {
   kv::WriteBatch batch;
   for (const kv::Space space : {kv::Space::kMeta, kv::Space::kData, kv::Space::kLog, kv::Space::kRequests,
-                                kv::Space::kTombstones, kv::Space::kExpiries}) {
+                                kv::Space::kTombstones, kv::Space::kExpiries, kv::Space::kIndex}) {
     for (auto cursor = content_.Scan(space, "", ""); cursor->Valid(); cursor->Next()) {
       batch.Put(space, std::string(cursor->key()), std::string(cursor->value()));
     }

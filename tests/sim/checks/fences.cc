@@ -59,7 +59,7 @@ void ConflictsAreCountedOnce::OnAttempted(NodeIndex node, const kv::Output&, uin
   const uint64_t more = conflicts - std::exchange(counts.conflicts, conflicts);
   const uint64_t uncovered = std::exchange(counts.uncovered, 0);
   Compared();
-  if (more <= uncovered) return;
+  if (more <= 2 * uncovered) return;
   Violated(
       absl::StrCat("node ", NodeId(node), " counts ", more, " conflicts among ", uncovered, " new versions"));
 }

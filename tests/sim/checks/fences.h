@@ -29,7 +29,8 @@ class OtherIncarnationsAreFenced : public Check {
   std::map<std::pair<NodeIndex, kv::LinkId>, Waiting> waiting_;  // Unanswered messages.
 };
 
-// I17: a node counts at most one conflict for each received version that its version vector did not cover.
+// I17: a node counts conflicts only for received versions that its version vector did not cover. Both sides
+// of a merge can lose, so there are at most two for each.
 class ConflictsAreCountedOnce : public Check {
  public:
   ConflictsAreCountedOnce(const Facts* facts, Findings* findings)
