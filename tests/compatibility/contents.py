@@ -1,5 +1,7 @@
 """The contents of a server, as the recorder stores them and the test compares them."""
 
+import json
+
 CLUSTER = "fixture"
 
 
@@ -9,8 +11,8 @@ def only(record, *names):
 
 
 def version_of(record):
-    return only(record, "key", "deleted", "value", "data", "map", "set", "expires_at", "version", "causal_context",
-                "counter")
+    return only(record, "key", "deleted", "value", "data", "map", "set", "collection", "expires_at", "version",
+                "causal_context", "counter")
 
 
 def conflict_of(record):
@@ -21,9 +23,11 @@ def conflict_of(record):
 def contents_of(node):
     """Returns what a node has stored. Omits everything that depends on its process or on the time."""
     explained = ("visits", "cart", "tags", "table/deleted", "log/deleted")
+    dumped = map(json.loads, node.cli("dump", "-").splitlines())
     return {
         **only(node.json("status"), "content_hash", "keys", "tombstones", "ledger_entries", "ledger_open"),
         "entries": list(map(version_of, node.json("scan")["entries"])),
+        "elements": [only(line, "key", "type", "elements", "stream") for line in dumped if "elements" in line],
         "versions": {key: version_of(node.json("explain", key, exit_codes=(0, 1))["current"]) for key in explained},
         "conflicts": list(map(conflict_of, node.json("conflicts")["conflicts"])),
         "members": {member["node_id"]: member["state"] for member in node.json("member", "list")["members"]},

@@ -45,9 +45,13 @@ def write_every_kind(node, prefix):
           {"key": "expiring", "value": "1", "ttl": "1h"}, {"key": "renewed", "value": "2", "ttl": "1h"},
           {"key": "persisted", "value": "3", "ttl": "1h"}, {"key": "deleted", "value": "4"},
           {"key": "counter", "value": "-40"}, {"key": "map", "map": {"kept": "a", "removed": "b"}, "ttl": "1h"},
-          {"key": "set", "set": ["kept", "removed"]})
+          {"key": "set", "set": ["kept", "removed"]}, {"key": "deleted-set", "set": ["gone"]},
+          {"key": "list", "type": "list", "elements": ["a", "b" * 200]},
+          {"key": "sorted-set", "type": "sorted set", "elements": [["a", "1.5"], ["b", "-inf"]]},
+          {"key": "stream", "type": "stream", "elements": [["7-1", "field", "value"]]})
     write({"key": "renewed", "event": "expire", "ttl": "2h"}, {"key": "persisted", "event": "persist"},
           {"key": "deleted", "event": "delete"}, {"key": "counter", "delta": -2},
+          {"key": "deleted-set", "event": "delete"},
           {"key": "map", "event": "update_map", "put": {"new": "c"}, "remove": ["removed"], "increment": {"n": 5}},
           {"key": "set", "event": "update_set", "add": ["new"], "remove": ["removed"]})
     node.cli("put", prefix + "bytes", "-", "--bytes", stdin="\0\1ÿ")

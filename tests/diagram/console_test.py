@@ -104,6 +104,22 @@ class KeysTest(WithConsole):
         reader.click("#path-0")
         reader.sees("#listing", "cart:")
 
+    def test_shows_collections_and_pages_through_a_large_map(self):
+        reader = self.open("AB")
+        lines = [{"key": "jobs", "type": "list", "elements": ["a", "b"]},
+                 {"key": "large", "map": dict.fromkeys(["first", "second"], "x " * 300_000)}]
+        self.cluster.nodes["A"].cli("load", "-", stdin="".join(json.dumps(line) + "\n" for line in lines))
+        reader.click("#view-Keys")
+        reader.sees("#listing", "jobslist of 2.*largemap of 2")
+        reader.click("#open-jobs")
+        reader.sees("#key-details", "Typelist.*Elements2.*Redis client")
+        fields = "Object.keys(JSON.parse(document.getElementById('key-value')?.textContent ?? '{}')).length"
+        reader.click("#open-large")
+        reader.until(fields, lambda count: count == 1)
+        reader.click("#key-more")
+        reader.until(fields, lambda count: count == 2)
+        reader.until("document.querySelector('#key-edit, #key-more') === null")
+
     def test_edits_and_deletes(self):
         reader = self.open("AB")
         text = '{"id":12345678901234567890,"tags":["a, b"],"more":{}}'

@@ -174,8 +174,8 @@ class Reader:
         self.sees("#row-cart", f"({{my tea={winner}, n=-5}}.*){{3}}")
         self.sees("#conflicts", f"Keep {winner} Restore {loser}")
         self.click("#key-cart")
-        self.sees("#explanation", f"wrote {loser} [^:]*lost to a concurrent write")
-        for line in ("my tea: A wrote red", "my tea: B wrote blue", "n: A counted 2 ", "n: B counted -7 "):
+        self.sees("#explanation", f"field my tea: {winner} .* won over {loser}")
+        for line in (f"my tea: [AB] wrote {winner}", "n: A counted 2 ", "n: B counted -7 "):
             self.sees("#explanation", line)
         self.sees("#explanation", "to merge concurrent ones")
         self.look("map")

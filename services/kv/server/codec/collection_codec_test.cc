@@ -37,6 +37,8 @@ std::string Brief(const google::protobuf::Message& message) {
 // The calls of clients on collections, at node A unless a node is given.
 class CollectionCallsTest : public testing::TransactionTest {
  protected:
+  using NodeIndex = testing::NodeIndex;
+
   // Returns the reason of the error, or "".
   std::string Write(const v1::WriteRequest& request, NodeIndex node = 0) {
     absl::StatusOr<Proposal> proposal = ReadProposal(request, Limits(), absl::InfiniteFuture());
