@@ -80,6 +80,8 @@ void AddState(const v1::StatusResponse& status, MetricFamilies* families) {
   AddGauge(families, "lamppost_kv_keys", "Keys with a value.", static_cast<double>(status.keys()));
   AddGauge(families, "lamppost_kv_tombstones", "Tombstones that have not been collected yet.",
            static_cast<double>(status.tombstones()));
+  AddGauge(families, "lamppost_kv_recounting", "1 while the node counts a collection again after a merge.",
+           status.recounting() ? 1 : 0);
   AddGauge(families, "lamppost_kv_clock_lead_seconds", "How far the hybrid clock is ahead of the wall clock.",
            Seconds(status.clock_lead_ms()));
   AddGauge(families, "lamppost_kv_link_faults", "Links with injected faults.",
