@@ -66,6 +66,18 @@ class CopyTest(ServerTest):
         wait_until_converged(nodes)
         self.assertRegex(a.cli("conflicts"), r"\(list, 2 elements\) +\S+ +\(set, 1 element\) +type")
 
+    def test_the_largest_events_and_conflicts_reach_peers_and_clients(self):
+        a, b = nodes = self.start_pair(*INDEPENDENT)
+        a.cli("fault", "cut", "A", "B")
+        a.call("SET", "batch:first", "x" * 60_000)
+        a.call("MSET", *(word for i in range(4) for word in (f"batch:{i}", "x" * ((2 << 20) - 100))))
+        for node in nodes:
+            node.call("SET", "k", node.id * (3 << 20))
+        a.cli("fault", "clear")
+        wait_until_converged(nodes)
+        self.assertEqual(len(b.cli("watch", "batch:", "--from-beginning", "--limit", 5, "-o", "raw").splitlines()), 5)
+        self.assertEqual(len(b.json("explain", "k")["rivals"]), 1)
+
 
 class RescueTest(ServerTest):
     """A's store has writes that B lacks. Each test then rescues that store at B."""
