@@ -4,6 +4,7 @@
 #include <map>
 #include <string>
 
+#include "absl/strings/escaping.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "tests/failover_sim/clients.h"
 #include "tests/failover_sim/faults.h"
@@ -18,13 +19,26 @@ std::map<std::string, Version> ValuesOf(const Node& node) {
   return testing::Dump(node.disk(), testing::Tombstones::kLeftOut);
 }
 
+std::string FirstDifference(const Node& a, const Node& b) {
+  const std::map<std::string, Version> values[] = {ValuesOf(a), ValuesOf(b)};
+  const auto [first, second] = std::ranges::mismatch(values[0], values[1]);
+  const auto text = [](const auto& at, const auto& all) {
+    return at == all.end()
+               ? "nothing"
+               : absl::StrCat(absl::CHexEscape(at->first), " of ", ToString(at->second.timestamp));
+  };
+  return absl::StrCat(text(first, values[0]), " against ", text(second, values[1]));
+}
+
 // Returns the first reason why the cluster is not at rest, or nothing.
 std::string WhyNotConverged(const Cluster& cluster, const Faults& faults) {
   if (faults.SettledPrimary() == nullptr) return "the nodes are not in sync with one primary";
   const KeyRange undo_log = KeysWithPrefix(kUndoKeyPrefix);
   for (const auto& node : cluster.nodes) {
     const std::string id = NodeId(node->index());
-    if (!node->replica().Converged()) return id + " does not have the content hash of its peers";
+    if (!node->replica().Converged())
+      return id + " does not have the content hash of its peers: " +
+             FirstDifference(*cluster.nodes.front(), *cluster.nodes.back());
     if (node->disk().Scan(Space::kMeta, undo_log.start, undo_log.end)->Valid())
       return id + " has an undo log";
   }

@@ -307,6 +307,8 @@ void Player::FollowMerges(NodeIndex node, size_t history) {
 }
 
 void Player::Check() {
+  // A value can have expired in the last round.
+  if (!cluster_.replica(0).Converged()) Settle();
   for (NodeIndex node = 0; node < kNodes; ++node) {
     for (size_t history = 0; history < histories_.size(); ++history) {
       FollowMerges(node, history);

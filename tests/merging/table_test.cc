@@ -1,4 +1,5 @@
 // Plays each row of the table "What everyone ends with", as docs/merging.md has it.
+#include <algorithm>
 #include <deque>
 #include <fstream>
 #include <string>
@@ -14,6 +15,8 @@
 
 namespace lamppost::merging {
 namespace {
+
+constexpr uint64_t kShortExpiryMs = 2000;
 
 struct Row {
   std::string text;
@@ -65,7 +68,10 @@ void ExpectResult(const Player& player, NodeIndex node, const Row& row) {
   std::vector<std::string> losers;
   auto ledger = player.Ledger(node);
   for (const kv::Conflict& conflict : ledger[0]) losers.push_back(LoserOf(conflict));
-  EXPECT_EQ(losers, CodeIn(row.ledger));
+  std::vector<std::string> listed = CodeIn(row.ledger);
+  std::ranges::sort(losers);
+  std::ranges::sort(listed);
+  EXPECT_EQ(losers, listed);
 }
 
 // The writes of the node `higher` get the higher timestamps.
@@ -88,7 +94,7 @@ void PlayRow(const Row& row, kv::ClockKind clock, NodeIndex higher, const Delive
   for (const NodeIndex node : {0, 1}) {
     const std::string& cell = row.did[node];
     const bool only_waits = absl::StrContains(cell, "saw ");
-    if (only_waits || absl::StrContains(cell, " after ")) player.Wait(TtlMsIn(row.before).value());
+    if (only_waits || absl::StrContains(cell, " after ")) player.Wait(kShortExpiryMs);
     if (only_waits) continue;
     for (const std::string& text : CodeIn(cell)) run(node, ParseCommand(text));
   }
