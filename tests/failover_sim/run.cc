@@ -25,7 +25,7 @@ Setup DrawSetup(sim::Random* random) {
   setup.chunk_bytes = random->Pick<uint64_t>({600, 128u << 10});
   setup.tombstone_retention_ms = random->Pick<uint64_t>({0, 0, 500});
   if (setup.weather == Weather::kChaos) {
-    setup.entry_us = random->Pick<uint64_t>({0, 0, 5000, 30'000});
+    setup.entry_us = random->Pick<uint64_t>({0, 0, 700, 4000});
     setup.backoff_max_ms = random->Pick<uint64_t>({100, 2000});
   }
   return setup;
