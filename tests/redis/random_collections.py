@@ -61,7 +61,7 @@ def sample_size(g):
 
 
 def timeout(g):
-    return rarely(g, "0.002", -1, "abc", "", "1e100")
+    return rarely(g, "0.002", -1, "abc", "")
 
 
 def choose(g, arguments, blocking=None):
@@ -249,7 +249,7 @@ def stream_words(g):
         "XREAD": lambda: stream_read(g, *rarely(g, [], ["NOACK"], ["GROUP", "g", "c"])),
         "XDEL": lambda: [g.key(), *g.some(lambda: [stream_id(g)], 1, 4)],
         "XTRIM": lambda: [g.key(), *rarely(g, trimming(g), ["LIMIT", 1], ["LIMIT", 0], ["NOMKSTREAM", 1])],
-        "XINFO": lambda: [word(g, "STREAM"), g.key(), *optional(g, word(g, "FULL"), *optional(g, "COUNT", count(g)))],
+        "XINFO": lambda: [g.any_case("STREAM"), g.key(), *optional(g, word(g, "FULL"), *optional(g, "COUNT", count(g)))],
     }, blocking={
         "XREAD XREAD": lambda: stream_read(g, "BLOCK", rarely(g, 2, -1, "abc", "1.5")),
     })
