@@ -8,6 +8,7 @@ way at every server. The commands stay clear of these differences from Redis:
 - A watched key is not both created and deleted before EXEC.
 - No command of REWRITES changes a watched key.
 - The ids of new stream entries are given, unless the node has no peer.
+- XINFO has the subcommand STREAM and a key. ZRANK and ZREVRANK have no option; a node accepts that of Redis 7.2.
 - All expiries after the year 9999 are equal.
 - Channels begin with __key.
 
@@ -237,7 +238,7 @@ class Generator:
         makers = [*TYPES, Generator.key_words, Generator.database_words]
         words = self.random.choices(makers, [*self.type_weights, 6, 2])[0](self)
         words[0] = self.any_case(words[0])
-        if self.chance(0.02):
+        if self.chance(0.02) and words[0].upper() not in ("XINFO", "ZRANK", "ZREVRANK"):
             words = words[:self.random.randint(1, len(words))] if self.chance(0.6) else words + ["extra"]
         return made_definite(Command(words))
 

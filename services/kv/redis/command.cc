@@ -59,6 +59,11 @@ std::string WrongArity(absl::string_view name) {
   return absl::StrCat("ERR wrong number of arguments for '", name, "' command");
 }
 
+void ReplyUnknownSubcommand(const Request& request, Reply* reply) {
+  reply->Error(absl::StrCat("ERR unknown subcommand '", request[1].substr(0, 128),
+                            "' (not supported by Lamppost; docs/redis.md lists the supported commands)"));
+}
+
 std::optional<uint64_t> ParseExpiry(const Call& call, size_t index, ExpiryForm form, int64_t least) {
   using Range = std::numeric_limits<int64_t>;
   const std::optional<int64_t> number = call.Integer(index);

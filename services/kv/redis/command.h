@@ -168,6 +168,7 @@ inline constexpr absl::string_view kSyntaxError = "ERR syntax error";
 inline constexpr absl::string_view kNotAnInteger = "ERR value is not an integer or out of range";
 inline constexpr absl::string_view kOverflow = "ERR increment or decrement would overflow";
 std::string WrongArity(absl::string_view name);
+void ReplyUnknownSubcommand(const Request& request, Reply* reply);
 
 // How an argument gives an expiry.
 struct ExpiryForm {

@@ -28,11 +28,6 @@ bool IsWord(const Request& request, size_t index, absl::string_view word) {
   return absl::EqualsIgnoreCase(request[index], word);
 }
 
-void ReplyUnknownSubcommand(const Request& request, Reply* reply) {
-  reply->Error(absl::StrCat("ERR unknown subcommand '", request[1].substr(0, 128),
-                            "' (not supported by Lamppost; docs/redis.md lists the supported commands)"));
-}
-
 // Whether the request is this subcommand with an arity as in Command. Sets *is_wrong for another arity.
 bool IsSubcommand(const Request& request, absl::string_view name, int arity, bool* is_wrong) {
   if (!IsWord(request, 1, name)) return false;

@@ -135,15 +135,24 @@ void ZScore(const Call& call, Collection* set) {
   }
 }
 
+// WITHSCORE is from Redis 7.2.
 template <Direction kDirection>
-void ZRank(const Call& call, Collection* set) {
-  if (!set->Contains(call.request[2])) return call.reply.Null();
+void ZRank(const Call& call) {
+  if (call.request.size() > 4) return call.reply.Error(WrongArity(kDirection == kUp ? "zrank" : "zrevrank"));
+  const bool has_score = call.request.size() == 4;
+  if (has_score && !call.Is(3, "withscore")) return call.reply.Error(kSyntaxError);
+  const Collection* const set = Open(call, 1, kSortedSet);
+  if (set == nullptr) return;
+  const std::optional<double> score = FindScore(*set, call.request[2]);
+  if (!score) return has_score ? call.reply.NullArray() : call.reply.Null();
   int64_t rank = -1;
   set->Walk(Order::kByScore, {}, kDirection, [&](const Element& element) {
     ++rank;
     return element.name() != call.request[2];
   });
+  if (has_score) call.reply.Array(2);
   call.reply.Integer(rank);
+  if (has_score) call.reply.Double(*score);
 }
 
 enum class By { kRank, kScore, kName };
@@ -482,8 +491,8 @@ absl::Span<const Command> SortedSetCommands() {
       {"zlexcount", 4, kReads, kOneKey, ZCount<By::kName, false>},
       {"zscore", 3, kReads, kOneKey, On<kSortedSet, ZScore<false>>},
       {"zmscore", -3, kReads, kOneKey, On<kSortedSet, ZScore<true>>},
-      {"zrank", 3, kReads, kOneKey, On<kSortedSet, ZRank<kUp>>},
-      {"zrevrank", 3, kReads, kOneKey, On<kSortedSet, ZRank<kDown>>},
+      {"zrank", -3, kReads, kOneKey, ZRank<kUp>},
+      {"zrevrank", -3, kReads, kOneKey, ZRank<kDown>},
       {"zrange", -4, kReads, kOneKey, ZRange<false>},
       {"zrangestore", -5, kMoves, kTwoKeys, ZRange<true>},
       {"zrevrange", -4, kReads, kOneKey, ZRangeBy<By::kRank, kDown>},

@@ -348,7 +348,7 @@ void DescribeStream(const Call& call, const Collection& stream, std::optional<ui
 void XInfo(const Call& call) {
   constexpr int64_t kDefaultCount = 10;
   const size_t words = call.request.size();
-  if (!call.Is(1, "stream")) return call.reply.Error("ERR unknown subcommand. XINFO supports only STREAM.");
+  if (!call.Is(1, "stream")) return ReplyUnknownSubcommand(call.request, &call.reply);
   if (words == 2) return call.reply.Error(WrongArity("xinfo|stream"));
   const Collection* const stream = Open(call, 2, kStream);
   if (stream == nullptr) return;
