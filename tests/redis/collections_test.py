@@ -4,7 +4,8 @@ import collections
 import concurrent.futures
 
 from tests.redis.resp import NULL_ARRAY, Error
-from tests.redis.servers import ServerTest
+from tests.redis.servers import INDEPENDENT, ServerTest
+from tests.support.nodes import wait_until_converged
 
 MIB = 1 << 20
 EVENT_VERSIONS_MAX = 50_000
@@ -116,3 +117,40 @@ class CollectionsTest(ServerTest):
         self.client.pipeline("SADD set m", ("HSET", "hash", "f", b"v" * MIB))
         for reply in self.client.pipeline(f"SRANDMEMBER set {1 - 2**63}", "HRANDFIELD hash -1000 WITHVALUES"):
             self.assert_error(reply, "ERR .* more than the allowed")
+
+    def test_a_range_of_names_selects_only_these_names_although_the_scores_differ(self):
+        self.client.call("ZADD", "k", *"1 a 1 c 2 b 2 z 3 d 3 y".split())
+        self.assertEqual(self.client.pipeline("ZREMRANGEBYLEX k [b (y", "ZRANGE k 0 -1", "ZREVRANK k z WITHSCORE"),
+                         [3, [b"a", b"z", b"y"], [1, b"2"]])
+
+    def test_approximate_trimming_removes_whole_hundreds(self):
+        self.client.transaction(*(f"XADD k {ms} f v" for ms in range(1, 551)))
+        trims = ["MAXLEN ~ 451", "MAXLEN ~ 449", "MINID ~ 250", "MAXLEN ~ 0 LIMIT 199", "MINID ~ 1000"]
+        self.assertEqual(self.client.pipeline(*(f"XTRIM k {trim}" for trim in trims)), [0, 100, 100, 100, 250])
+
+
+class CutTest(ServerTest):
+    def merged(self, before, at_a, at_b, *reads):
+        """Returns the replies to the reads, which both nodes agree on after the cut."""
+        nodes = self.start_pair(*INDEPENDENT)
+        a, b = map(self.connect, nodes)
+        a.pipeline(*before)
+        wait_until_converged(nodes)
+        nodes[0].cli("fault", "cut", "A", "B")
+        a.pipeline(*at_a)
+        b.pipeline(*at_b)
+        nodes[0].cli("fault", "clear")
+        wait_until_converged(nodes)
+        self.assertEqual(a.pipeline(*reads), b.pipeline(*reads))
+        return a.pipeline(*reads)
+
+    def test_increments_of_scores_add_up_and_a_later_zadd_of_the_same_score_survives_a_removal(self):
+        [members] = self.merged(["ZADD k 1 sum 2 kept"], ["ZINCRBY k 0.5 sum", "ZINCRBY k 1e6 new", "ZREM k kept"],
+                                ["ZADD k INCR 2 sum", "ZINCRBY k 1 new", "ZADD k 2 kept"], "ZRANGE k 0 -1 WITHSCORES")
+        self.assertEqual(members, b"kept 2 sum 3.5 new 1000001".split())
+
+    def test_generated_stream_ids_differ_and_trimming_spares_unseen_entries(self):
+        [entries] = self.merged(["XADD k 1-1 f old"], ["XADD k 5-* f a"] * 2 + ["XTRIM k MINID 2"],
+                                       ["XADD k 1-* f behind", "XADD k 5-* f b"], "XRANGE k - +")
+        self.assertEqual([(name, fields[1]) for name, fields in entries],
+                         [(b"1-3", b"behind"), (b"5-0", b"a"), (b"5-1", b"b"), (b"5-2", b"a")])
