@@ -59,7 +59,7 @@ def with_numbers(reply):
     if not isinstance(reply, bytes) or not re.fullmatch(rb"-?(0|[1-9]\d*)(\.\d+)?(e[-+]\d+)?", reply):
         return reply
     number = float(reply)
-    return reply if number.is_integer() and 0 < abs(number) < 1e17 else number
+    return reply if number.is_integer() and 0 < abs(number) < 1e17 else number + 0.0
 
 
 def without_layout(stream_info):
@@ -92,8 +92,11 @@ def is_equivalent(request, expected, actual, tolerance_ms):
     if expected == actual or type(expected) is not type(actual):
         return expected == actual
     # The error for an unknown command also says where the supported commands are listed.
+    if isinstance(expected, Error) and expected.text.startswith("ERR unknown command"):
+        return actual.text.startswith(expected.text.rstrip())
+    # Each version of Redis words this error in another way.
     if isinstance(expected, Error):
-        return expected.text.startswith("ERR unknown command") and actual.text.startswith(expected.text.rstrip())
+        return all(reply.text.startswith("ERR Unbalanced") for reply in (expected, actual))
     # Keys, fields and members come in another order.
     if name in ("KEYS", "SCAN", "HGETALL", "HKEYS", "HVALS", "HSCAN", "SMEMBERS", "SSCAN", "SUNION", "SINTER", "SDIFF"):
         return in_order(name, expected) == in_order(name, actual)

@@ -20,6 +20,8 @@ using Id = absl::uint128;
 
 constexpr Value::Kind kStream = Value::Kind::kStream;
 constexpr Id kIdMax = absl::Uint128Max();
+// Redis keeps a stream in blocks of this size, which some replies show.
+constexpr uint64_t kBlockEntries = 100;
 
 std::string IdText(Id id) {
   return absl::StrCat(absl::Uint128High64(id), "-", absl::Uint128Low64(id));
@@ -140,12 +142,11 @@ std::optional<StreamOptions> ParseStreamOptions(const Call& call, bool is_xadd) 
   return options;
 }
 
-// Returns the number of removed entries. As in Redis, "~" removes only whole steps, or the entire stream.
+// Returns the number of removed entries. As in Redis, "~" removes only whole blocks, or the entire stream.
 int64_t TrimStream(Collection* stream, const StreamOptions& options) {
-  constexpr uint64_t kStep = 100;
-  constexpr uint64_t kDefaultLimit = 100 * kStep;
+  constexpr uint64_t kDefaultLimit = 100 * kBlockEntries;
   const auto in_steps = [&](uint64_t count) {
-    return options.is_approximate && count != stream->size() ? count - count % kStep : count;
+    return options.is_approximate && count != stream->size() ? count - count % kBlockEntries : count;
   };
   uint64_t count = stream->size() - std::min(stream->size(), options.size_max.value_or(0));
   if (options.is_approximate && options.limit != 0)
@@ -326,8 +327,9 @@ void DescribeStream(const Call& call, const Collection& stream, std::optional<ui
   const StreamEntries first = ReadEntries(stream, 0, kIdMax, Direction::kForward, count.value_or(1));
   call.reply.Map(count ? 9 : 10);
   field("length").Integer(static_cast<int64_t>(stream.size()));
-  field("radix-tree-keys").Integer(0);  // Clients expect these two.
-  field("radix-tree-nodes").Integer(0);
+  const auto blocks = static_cast<int64_t>((stream.size() + kBlockEntries - 1) / kBlockEntries);
+  field("radix-tree-keys").Integer(blocks);
+  field("radix-tree-nodes").Integer(blocks + 1);
   field("last-generated-id").Bulk(IdText(stream.stream().last_id));
   field("max-deleted-entry-id").Bulk(IdText(stream.stream().max_deleted_id));
   field("entries-added").Integer(static_cast<int64_t>(stream.stream().entries_added));
