@@ -33,10 +33,10 @@ MutationTable StoreMutations(const std::string& plans) {
     if (!plan.ok()) return plan.status();
     return FailedChecks(Play(*plan));
   };
-  table.checks = {"I1",         "I2",     "I3",        "I4",    "I5",     "I6",      "I7",       "I8",
-                  "I9",         "I10",    "I11",       "I12",   "I13",    "I14",     "I15",      "I16",
-                  "I17",        "fences", "replicas",  "watch", "expiry", "members", "counters", "model",
-                  "conditions", "hybrid", "readiness", "maps",  "batches"};
+  table.checks = {"I1",         "I2",     "I3",        "I4",       "I5",     "I6",      "I7",       "I8",
+                  "I9",         "I10",    "I11",       "I12",      "I13",    "I14",     "I15",      "I16",
+                  "I17",        "fences", "replicas",  "watch",    "expiry", "members", "counters", "model",
+                  "conditions", "hybrid", "readiness", "elements", "batches"};
   table.expectations = {
       {"no-tie-break", {"I3", "I4"}},
       {"last-arrival-wins", {"I3"}},
@@ -102,7 +102,7 @@ MutationTable StoreMutations(const std::string& plans) {
       {"older-part-kept", {"counters"}},
       {"folded-part-added", {"counters"}, 1, "increments_while_a_part_is_folded.plan"},
       {"folded-too-early", {"counters"}, 1, "increments_around_a_restore.plan"},
-      {"replaced-increments-kept", {"counters"}},
+      {"replaced-increments-kept", {"model"}},
       {"lost-increments-not-recorded", {"I17"}},
       {"expiry-competes", {"model"}},
       {"expiry-by-own-clock", {"model"}},
@@ -112,8 +112,6 @@ MutationTable StoreMutations(const std::string& plans) {
       {"renewal-not-recorded", {"I17"}},
       {"replaced-expiry-kept", {"model"}},
       {"amendment-beats-delete", {"model"}},
-      {"generation-ignored", {"model", "counters"}, 1, "increments_around_an_expiry.plan"},
-      {"base-not-recovered", {"model", "counters"}, 1, "increments_after_a_collection.plan"},
       {"collected-key-amended", {"model"}, 1, "amendment_from_an_old_disk.plan"},
       {"condition-sees-expired", {"conditions"}},
       {"equal-values-recorded", {"I17"}, 1, "equal_values.plan"},
@@ -125,15 +123,23 @@ MutationTable StoreMutations(const std::string& plans) {
       {"later-passes-skipped", {"I5", "watch"}},
       {"floor-too-low", {"I17"}},
       {"shortened-too-early", {"watch"}},
-      {"deleted-field-kept", {"maps", "model"}},
-      {"concurrent-field-dropped", {"model"}},
       {"field-sum-restarts", {"model"}},
       {"field-loser-not-recorded", {"I17"}},
-      {"uncovered-loss-not-recorded", {"I17"}, 1, "deletion_uncovers_a_value.plan"},
-      {"losers-share-an-entry", {"I17"}, 1, "two_maps_lose_to_a_put.plan"},
-      {"emptied-map-not-recorded", {"I17"}, 1, "emptied_map_loses_to_a_put.plan"},
-      {"hidden-counter-loses-again", {"I17"}, 1, "hidden_counter_is_removed.plan"},
-      {"expiry-deletes-fields", {"model"}, 1, "map_extended_while_it_is_removed.plan"},
+      {"past-expiry-spreads", {"model", "I17"}},
+      {"delete-ends-later-elements", {"model"}},
+      {"expired-elements-return", {"elements", "model"}},
+      {"refill-closes", {"model"}},
+      {"losing-type-not-closed", {"model"}},
+      {"cutoff-not-joined", {"model"}},
+      {"collected-cutoff-forgotten", {"model"}},
+      {"run-judged-by-its-end", {"model"}},
+      {"run-survives-put", {"model"}},
+      {"collection-not-recorded", {"I17"}},
+      {"no-recount", {"elements", "model"}},
+      {"element-counted-twice", {"elements", "model"}},
+      {"sweep-drops-live", {"I7"}},
+      {"sweep-too-early", {"model"}},
+      {"staged-elements-kept", {"conditions"}},
   };
   return table;
 }
