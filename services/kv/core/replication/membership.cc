@@ -312,7 +312,9 @@ bool Membership::CanCompletePartiallySynced() const {
     if (counter <= data_->version_vector().At(origin)) continue;
     for (const Peer& peer : peers_) {
       if (peer.is_retired() || !peer.has_answered()) continue;
-      if (peer.origin() == origin || peer.report().version_vector.At(origin) >= counter) return true;
+      // The peer's latest answer may be older than its incarnation.
+      const bool may_be_origin = peer.node_id() == origin.node_id && peer.incarnation() <= origin.incarnation;
+      if (may_be_origin || peer.report().version_vector.At(origin) >= counter) return true;
     }
   }
   return false;
