@@ -204,8 +204,8 @@ void Facts::OnFlushed(NodeIndex node, const kv::VersionVector&) {
   NoteFlushed(node);
 }
 
-// Finds tombstones that a group has collected without an event: its process died after the batch had reached
-// the disk.
+// Finds tombstones and elements that a group has dropped without an event: its process died after the batch
+// had reached the disk.
 void Facts::FindUnreportedCollections(NodeIndex node, const Holding& found) {
   const auto bytes = this->node(node).disk().Get(kv::Space::kMeta, kv::kStateKey);
   if (!bytes.ok() || !*bytes) return;
@@ -213,7 +213,9 @@ void Facts::FindUnreportedCollections(NodeIndex node, const Holding& found) {
   if (!state.ok()) return;
   View& view = views_[node];
   for (const auto& [key, timestamp] : view.current) {
-    if (found.contains(key) || !state->gc_watermark.Covers(timestamp)) continue;
+    if (found.contains(key)) continue;
+    if (IsEnded(key, timestamp)) view.expected.erase(key);
+    if (!state->gc_watermark.Covers(timestamp)) continue;
     const Write* const write = Find(timestamp);
     const Write::Change* const change = write == nullptr ? nullptr : write->Find(key);
     if (change == nullptr || change->value) continue;

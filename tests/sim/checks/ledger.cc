@@ -167,11 +167,16 @@ LosingWritesAreRecorded::Versions LosingWritesAreRecorded::CarriersOf(const std:
 }
 
 // A client also knows what its session covers, and both versions of the conflicts that it resolves.
-bool LosingWritesAreRecorded::WasReplaced(const Write& write, const std::string& key, bool must_know) const {
+bool LosingWritesAreRecorded::WasReplaced(const Write& write, const std::string& key,
+                                          const Versions& carriers, bool by_order) const {
   return absl::c_any_of(facts().changes().at(key), [&](const Write* later) {
     const Write::Change& change = *later->Find(key);
     if (later->timestamp <= write.timestamp || change.edit == nullptr || !change.edit->IsBase()) return false;
-    return !must_know || change.causal_context.Includes(later->timestamp.counter, write.timestamp);
+    if (!change.causal_context.Includes(later->timestamp.counter, write.timestamp)) return by_order;
+    if (later->unapplied_session.Covers(write.timestamp) || kv::IsConflictKey(later->changes.back().key))
+      return true;
+    return absl::c_any_of(carriers,
+                          [&](const Write* version) { return version->timestamp == change.replaced; });
   });
 }
 
@@ -234,18 +239,18 @@ bool LosingWritesAreRecorded::IsKeyWriteAccountedFor(const Write& write, const s
     if (is_renewal) return state.header.Shows(written.base()) && state.header.Knew(write.timestamp);
     return edit->verb == model::Verb::kDelete ? state.header.base() == edit : state.header.Shows(edit);
   };
-  if (holds({last, {}}) || WasReplaced(write, key, /*must_know=*/true) || WasWrittenAgain(write, key))
-    return true;
+  if (holds({last, {}}) || WasWrittenAgain(write, key)) return true;
   const Versions carriers = CarriersOf(key, holds);
-  // A Delete whose own tombstone was collected has taken effect at all members, and has not lost.
-  const auto is_collected = [&](const Write* version) {
-    return facts().IsCollectedExactly(key, version->timestamp);
+  if (WasReplaced(write, key, carriers, /*by_order=*/false)) return true;
+  // A Delete has taken effect if its tombstone was collected, or a client has created the key on top of it.
+  const auto is_done = [&](const Write* version) {
+    return version->Find(key)->value || facts().IsCollectedExactly(key, version->timestamp);
   };
   const auto is_concurrent_tombstone = [&](const Write* other) {
     return !other->Find(key)->value && !other->Find(key)->state->header.Knew(write.timestamp) &&
            !written.Knew(other->timestamp);
   };
-  if (edit->verb == model::Verb::kDelete && absl::c_any_of(carriers, is_collected)) return true;
+  if (edit->verb == model::Verb::kDelete && absl::c_any_of(carriers, is_done)) return true;
   if (is_renewal && absl::c_any_of(facts().changes().at(key), is_concurrent_tombstone)) return true;
   return HasExpired(key, carriers) || IsRecorded(key, carriers) || HasLostToEqualValue(key, carriers);
 }
@@ -259,17 +264,17 @@ bool LosingWritesAreRecorded::IsElementAccountedFor(const Write& write, const st
   const bool is_shown =
       last.CollectionKind() == element.kind && facts().StateAt(0, stored_key)->element.Shows(edit, last);
   const bool is_increment = edit->verb == model::Verb::kIncrement;
-  if (is_shown || edit->verb == model::Verb::kDelete || WasReplaced(write, key, /*must_know=*/false) ||
-      WasReplaced(write, stored_key, /*must_know=*/is_increment || element.kind == kv::Value::Kind::kMap))
-    return true;
+  if (is_shown || edit->verb == model::Verb::kDelete) return true;
   const Versions versions =
       CarriersOf(stored_key, [&](const KeyState& state) { return state.element.Shows(edit, {}); });
-  if (IsRecorded(stored_key, versions) || HasLostToEqualValue(stored_key, versions)) return true;
   const Versions headers = CarriersOf(key, [&](const KeyState& state) {
     return state.header.CollectionKind() == element.kind && state.header.Knew(write.timestamp) &&
            state.header.IsLive(is_increment ? edit->run : write.timestamp);
   });
-  return HasExpired(key, headers) || IsRecorded(key, headers);
+  return WasReplaced(write, stored_key, versions, !is_increment && element.kind != kv::Value::Kind::kMap) ||
+         WasReplaced(write, key, headers, /*by_order=*/true) || HasExpired(key, headers) ||
+         IsRecorded(key, headers) || IsRecorded(stored_key, versions) ||
+         HasLostToEqualValue(stored_key, versions);
 }
 
 // A full ledger may count a loss without an entry, so nothing can be checked then.

@@ -49,9 +49,9 @@ class LosingWritesAreRecorded : public Check {
   using Holds = absl::FunctionRef<bool(const KeyState&)>;
 
   Versions CarriersOf(const std::string& key, Holds holds) const;
-  // Whether a client has written a Put or Delete of the key or element above the write. If `must_know`, only
-  // a client that knew the write counts.
-  bool WasReplaced(const Write& write, const std::string& key, bool must_know) const;
+  // Whether a client has replaced a carrier with a Put or Delete of the key or element. If `by_order`, a
+  // concurrent one with a higher timestamp counts, too.
+  bool WasReplaced(const Write& write, const std::string& key, const Versions& carriers, bool by_order) const;
   bool HasExpired(const std::string& key, const Versions& carriers) const;
   bool IsRecorded(const std::string& key, const Versions& carriers) const;
   bool HasLostToEqualValue(const std::string& key, const Versions& carriers) const;

@@ -36,8 +36,8 @@ class AcknowledgedWritesSurvive : public Check {
 
 // Batches are whole (docs/protocol.md): a node that serves reads and has one version of a batch also has the
 // others, or higher ones. Until its version vector covers the batch, it may lack a key that a higher version
-// has replaced, or that a full Sync had not yet brought to the node that passed the batch on. It may also
-// have only the tombstones that went ahead to a full node.
+// has replaced, or that a full Sync had not yet brought to the node that passed the batch on, or that was
+// lost with a disk during a full Sync. It may also have only the tombstones that went ahead to a full node.
 class BatchesAreWhole : public Check {
  public:
   BatchesAreWhole(const Facts* facts, Findings* findings)
