@@ -268,8 +268,9 @@ bool LosesWrites(const Sibling& side, const Sibling& other, const std::optional<
   if (other.Misses(state.increments.folded_at) && joined.increments.folded.empty()) return true;
   return absl::c_any_of(state.increments.parts, [&](const auto& entry) {
     const auto& [origin, part] = entry;
-    if (other.Misses({part.last, origin})) return !joined.increments.parts.contains(origin);
-    return loses_expiry && !joined.increments.parts.contains(origin) && joined.increments.folded.empty();
+    const auto kept = joined.increments.parts.find(origin);
+    if (kept != joined.increments.parts.end() && kept->second.first == part.first) return false;
+    return other.Misses({part.last, origin}) || (loses_expiry && joined.increments.folded.empty());
   });
 }
 
