@@ -173,6 +173,7 @@ bool LosingWritesAreRecorded::WasReplaced(const Write& write, const std::string&
     const Write::Change& change = *later->Find(key);
     if (later->timestamp <= write.timestamp || change.edit == nullptr || !change.edit->IsBase()) return false;
     if (!change.causal_context.Includes(later->timestamp.counter, write.timestamp)) return by_order;
+    if (!change.replaced && !write.Find(key)->value) return true;  // The same group has collected it.
     if (later->unapplied_session.Covers(write.timestamp) || kv::IsConflictKey(later->changes.back().key))
       return true;
     return absl::c_any_of(carriers,

@@ -9,9 +9,10 @@
 
 namespace lamppost::sim {
 
-void ValuesFollowTheModel::Differs(NodeIndex node, const std::string& key, const std::string& how) {
-  const Edit* const base = facts().StateAt(node, std::string(kv::OwnerOf(key)))->header.base();
-  if (facts().IsRotten(key) || facts().HasOrphan(key, base)) return;
+void ValuesFollowTheModel::Differs(NodeIndex node, const std::string& key, const std::string& how,
+                                   const model::Header* expected) {
+  if (expected == nullptr) expected = &facts().StateAt(node, std::string(kv::OwnerOf(key)))->header;
+  if (facts().IsRotten(key) || facts().HasOrphan(key, expected->base())) return;
   Violated(absl::StrCat(absl::CHexEscape(key), " at node ", NodeId(node), " at ", facts().node(node).WallMs(),
                         " ", how));
 }
@@ -23,7 +24,8 @@ void ValuesFollowTheModel::CheckHeader(NodeIndex node, const std::string& key,
   Compared();
   const model::Reading found = {held->value, held->expires_unix_ms};
   if (found != expected.Content())
-    Differs(node, key, absl::StrCat("has ", ToString(found), " instead of ", ToString(expected.Content())));
+    Differs(node, key, absl::StrCat("has ", ToString(found), " instead of ", ToString(expected.Content())),
+            &expected);
 }
 
 // The members wait neither for the clock nor for the writes of a node that is not a member.

@@ -25,7 +25,8 @@ class ValuesFollowTheModel : public Check {
 
  private:
   // Reports the violation unless the model cannot predict the key.
-  void Differs(NodeIndex node, const std::string& key, const std::string& how);
+  void Differs(NodeIndex node, const std::string& key, const std::string& how,
+               const model::Header* expected = nullptr);
   void CheckHeader(NodeIndex node, const std::string& key, const model::Header& expected);
   void CheckRemoval(NodeIndex node, const Write& removal, const Write::Change& change);
   bool HasAllDependencies(NodeIndex node, const std::string& key) const;
