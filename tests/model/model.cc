@@ -144,7 +144,7 @@ void Header::Amend(const Command& command, const Event& event, Edit* edit) {
   if (AmendsContent(command) && (!kind_ || has_expired || event.was_empty)) {
     const bool is_refill = !has_expired && command.verb == Verb::kChangeFields && kind_ == command.map.kind;
     EndValue(/*ends_elements=*/kind_ && !is_refill);
-    closed_counter_ = std::max(closed_counter_, event.stable_counter);
+    if (!is_refill) closed_counter_ = std::max(closed_counter_, event.stable_counter);
     created_ = edit->timestamp;
   }
   const uint64_t expires_unix_ms = Content().expires_unix_ms;
