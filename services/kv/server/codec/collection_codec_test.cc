@@ -203,6 +203,7 @@ TEST_F(CollectionCallsTest, ALoadIsAnOrdinaryOperationOfItsBatch) {
   request.mutable_operations(1)->mutable_load()->mutable_condition()->set_exists(false);
   EXPECT_EQ(Write(request), "CONDITION_FAILED");
   request.mutable_operations(1)->mutable_load()->mutable_condition()->set_exists(true);
+  request.mutable_operations(1)->mutable_load()->clear_expires_at();
   EXPECT_EQ(Write(request), "");
   EXPECT_TRUE(Get("key: 'list'")->value().has_set());
   EXPECT_FALSE(Get("key: 'list'")->has_expires_at());
@@ -237,6 +238,7 @@ TEST_F(CollectionCallsTest, ExplainsTheWritesOfFieldsAndALostCollection) {
   Load("list", 1, 4, 0);
   Settle();
   EXPECT_EQ(Write("update_set { key: 'k' add: ['x', 'y'] }", 1), "");
+  while (cluster_.counter(0) <= cluster_.counter(1)) EXPECT_EQ(Write("delete { key: 'ticks' }"), "");
   for (int i = 0; i < 10; ++i)
     EXPECT_EQ(Write("update_map { key: 'k' increment { key: 'n' value: 1 } }"), "");
   EXPECT_EQ(Write("update_map { key: 'k' put { key: 'a' value { text: '1' } } }"), "");
