@@ -254,8 +254,10 @@ TEST_F(CollectionCallsTest, ExplainsTheWritesOfFieldsAndALostCollection) {
   ASSERT_EQ(map.field_writes_size(), 2);
   EXPECT_TRUE(map.field_writes(0).removed());
   EXPECT_EQ(map.field_writes(1).increments(), "10");
-  ASSERT_GE(map.rivals_size(), 1);
-  EXPECT_EQ(Brief(map.rivals(0).loser().value()), R"(collection { type: "set" size: 2 })");
+  v1::ListConflictsResponse ledger;
+  EXPECT_TRUE(ConflictPage(cluster_.disk(0), {}, cluster_.WallMs(0), &ledger).ok());
+  ASSERT_EQ(ledger.conflicts_size(), 1);
+  EXPECT_EQ(Brief(ledger.conflicts(0).loser().value()), R"(collection { type: "set" size: 2 })");
   EXPECT_EQ(explain("key: 'k' field: 'n'").field_writes_size(), 1);
   EXPECT_EQ(explain("key: 'list'").current().value().collection().size(), 3u);
 }
