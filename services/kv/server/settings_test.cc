@@ -43,6 +43,14 @@ TEST(SettingsTest, SizesTheCachesByTheMemoryLimit) {
   EXPECT_NE(error.find("need 144 MiB"), std::string::npos) << error;
 }
 
+TEST(SettingsTest, TheRedisPortRaisesTheDefaultSizeOfAValue) {
+  EXPECT_EQ(ParseValid({"--id", "A", "--port", "1"}).value_bytes_max, 1u << 20);
+  EXPECT_EQ(ParseValid({"--id", "A", "--port", "1", "--redis-port", "2"}).value_bytes_max, 3u << 20);
+  EXPECT_EQ(
+      ParseValid({"--id", "A", "--port", "1", "--redis-port", "2", "--value-bytes-max", "9"}).value_bytes_max,
+      9u);
+}
+
 TEST(SettingsTest, ParsesTheCommandFromTheReadme) {
   const Settings settings =
       ParseValid({"--id", "A", "--port", "8000", "--peers", "http://127.0.0.1:8001,http://127.0.0.1:8002"});
