@@ -153,7 +153,7 @@ class AbuseTest(ServerTest):
     def test_a_command_on_a_hash_or_set_cannot_work_without_an_end(self):
         self.bystander.pipeline(("SADD", "many", *range(40_000)), ("HSET", "wide", "f", LARGE[:-100]),
                                 ("SADD", "long", LARGE[:-100]))
-        for commands in (["SINTERCARD 1 many"], ["SSCAN many 0 COUNT 10000"], ["HINCRBY wide f 1"],
+        for commands in (["SINTERCARD 1 many"], ["SSCAN many 0 COUNT 10000 MATCH x"], ["HINCRBY wide f 1"],
                          [("SSCAN", "long", 0, "MATCH", "*" + "v" * 2000 + "x")]):
             with self.subTest(repr(commands)[:40]):
                 self.assert_error(self.connect(self.node).transaction(*commands * 1000), TOO_MUCH_WORK)

@@ -214,6 +214,18 @@ TEST_F(CollectionTest, EmptiedAndExpiredCollectionsLeaveNothing) {
   ExpectNothingLeft();
 }
 
+TEST_F(CollectionTest, ASmallSetWithManyRemovalsMovesToNewGenerations) {
+  Transact(0, {AddMembers(0, 10)});
+  const uint64_t generation = StateAt(0).index_generation;
+  for (int i = 0; i < 1000; ++i) {
+    Transact(0, {AddMembers(i + 10, i + 11),
+                 [&](Transaction* t) { EXPECT_TRUE(t->Open("k", Kind::kSet)->Remove(absl::StrCat(i))); }});
+  }
+  EXPECT_GT(StateAt(0).index_generation, generation);
+  ExpectConverged();
+  EXPECT_EQ(SizeAt(1), 10u);
+}
+
 TEST_F(CollectionTest, AnEmptyStreamStays) {
   Transact(0, {[](Transaction* t) { t->Open("k", Kind::kStream)->SetStream({.last_id = 7}); }});
   ExpectConverged();

@@ -29,7 +29,10 @@ void AppendKeyEvents(const std::string& key, const Version* before, const Versio
   if (is_new_value && !after->IsHeader())
     add(!is_put && amendments.increments.Any() ? Kind::kIncremented : Kind::kPut);
   const uint64_t old_expiry_unix_ms = is_put || is_new_key ? 0 : before->expires_unix_ms;
-  if (after->expires_unix_ms == old_expiry_unix_ms) return;
+  // A collection loses its expiry together with its last element, which counts as a deletion.
+  const bool is_emptied =
+      after->IsHeader() && amendments.size == 0 && after->value->kind != Value::Kind::kStream;
+  if (after->expires_unix_ms == old_expiry_unix_ms || (is_emptied && after->expires_unix_ms == 0)) return;
   add(after->expires_unix_ms != 0 ? Kind::kExpirySet : Kind::kExpiryRemoved);
 }
 
