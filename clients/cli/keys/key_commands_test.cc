@@ -298,7 +298,7 @@ TEST_F(WriteCommandTest, ReportsAnInvalidLineAndWritesNothing) {
               StartsWith("lamppost: failed: INVALID_ARGUMENT/KEY_EMPTY: line 2: "))
       << "an invalid key has its own reason";
   EXPECT_THAT(Run({"write"}, R"({"event":"delete","key":""})").err, HasSubstr("KEY_EMPTY"));
-  EXPECT_EQ(Run({"write"}, std::string(9 << 20, ' ')).exit_code, 3) << "the line is too long";
+  EXPECT_EQ(Run({"write"}, std::string(kLineBytesMax + 1, ' ')).exit_code, 3) << "the line is too long";
   EXPECT_EQ(node_.service().calls(), 0);
 }
 

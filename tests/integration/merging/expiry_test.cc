@@ -158,7 +158,7 @@ TEST_P(Expiries, IncrementAfterTheEdgeOfAWindowSurvivesOneBeforeIt) {
     EXPECT_EQ(Call("A", &Kv::Increment, "key: '", key, "' delta: 100 ttl {seconds: 3600}").value(), 100);
   Heal();
   ExpectEverywhere("existing", "100");
-  ExpectEverywhere("created", "101");  // A never saw this counter, so both increments have created it.
+  ExpectEverywhere("created", "100");  // The increment of B has expired, although A never saw it.
   for (const char* key : {"existing", "created"}) EXPECT_GT(TtlSeconds("B", key), 3000);
   EXPECT_THAT(Conflicts("A"), IsEmpty());
 }
