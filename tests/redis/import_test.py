@@ -61,8 +61,8 @@ class ImportTest(ServerTest):
     def test_copies_collections_of_all_types_at_any_size(self):
         fill(self.source)
         expected = contents(self.source)
-        for _ in range(2):
-            self.assertEqual(self.imported()["keys_written"], len(expected))
+        self.target.call("RPUSH", "large:list", "is replaced")
+        self.assertEqual(self.imported()["keys_written"], len(expected))
         self.assertEqual(differing_keys(contents(self.target), expected), [])
         self.assertAlmostEqual(self.target.call("EXPIRETIME", "small:stream"), 9999999999, delta=TIMEOUT_S)
 
