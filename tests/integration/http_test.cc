@@ -158,7 +158,8 @@ TEST_F(Http, ErrorsShowTheirReasonAndRetryDelay) {
   EXPECT_EQ(error["details"][0]["type"], "google.rpc.ErrorInfo");
   EXPECT_EQ(error["details"][0]["debug"]["reason"], "KEY_EMPTY");
   EXPECT_EQ(error["details"][0]["value"].get<std::string>().find('='), std::string::npos);
-  EXPECT_THAT(Call(kPut, R"({"key":"x","value":"10"})").body, HasSubstr("key, value {text, data, map, set}"));
+  EXPECT_THAT(Call(kPut, R"({"key":"x","value":"10"})").body,
+              HasSubstr("key, value {text, data, map, set, collection}"));
   // No write has this version, so the read waits until shortly before its deadline.
   const Answer late = Call(
       kGet,
