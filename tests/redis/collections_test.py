@@ -125,8 +125,9 @@ class CollectionsTest(ServerTest):
 
     def test_approximate_trimming_removes_whole_hundreds(self):
         self.client.transaction(*(f"XADD k {ms} f v" for ms in range(1, 551)))
-        trims = ["MAXLEN ~ 451", "MAXLEN ~ 449", "MINID ~ 250", "MAXLEN ~ 0 LIMIT 199", "MINID ~ 1000"]
-        self.assertEqual(self.client.pipeline(*(f"XTRIM k {trim}" for trim in trims)), [0, 100, 100, 100, 250])
+        trims = ["MAXLEN ~ 451", "MAXLEN ~ 449", "MINID ~ 250", "MAXLEN ~ 0 LIMIT 199", "MAXLEN 220", "MAXLEN ~ 99",
+                 "MINID ~ 1000"]
+        self.assertEqual(self.client.pipeline(*(f"XTRIM k {trim}" for trim in trims)), [0, 100, 100, 100, 30, 70, 150])
 
 
 class CutTest(ServerTest):

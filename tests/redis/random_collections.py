@@ -94,7 +94,8 @@ def reverse(g, bounds):
 
 
 def range_options(g, *more):
-    return options(g, "WITHSCORES", ["LIMIT", count(g), g.pick(-1, count(g))], *more)
+    offset = count(g) if g.is_for_redis_7_0 else g.pick(0, 1, 2, 100)
+    return options(g, "WITHSCORES", ["LIMIT", offset, g.pick(-1, count(g))], *more)
 
 
 def general_range(g):
@@ -249,7 +250,8 @@ def stream_words(g):
         "XREAD": lambda: stream_read(g, *rarely(g, [], ["NOACK"], ["GROUP", "g", "c"])),
         "XDEL": lambda: [g.key(), *g.some(lambda: [stream_id(g)], 1, 4)],
         "XTRIM": lambda: [g.key(), *rarely(g, trimming(g), ["LIMIT", 1], ["LIMIT", 0], ["NOMKSTREAM", 1])],
-        "XINFO": lambda: [g.any_case("STREAM"), g.key(), *optional(g, word(g, "FULL"), *optional(g, "COUNT", count(g)))],
+        "XINFO": lambda: [g.any_case("STREAM"), g.key(),
+                          *optional(g, word(g, "FULL"), *optional(g, "COUNT", count(g)))],
     }, blocking={
         "XREAD XREAD": lambda: stream_read(g, "BLOCK", rarely(g, 2, -1, "abc", "1.5")),
     })

@@ -17,6 +17,7 @@ A node follows Redis 7.0. For any other server, the commands also stay clear of 
 - A cursor begins with a space, which Redis 8 and Valkey accept.
 - AUTH fails inside a pipeline, where Redis 8 omits the reply.
 - A transaction contains MULTI or WATCH, after which Valkey discards it.
+- LIMIT has a negative offset, for which Valkey can return members. XREAD has the id +, which is new in Redis 7.4.
 - GETEX has an invalid expiry, which Valkey checks before the key.
 - A command blocks inside a pipeline, after which Valkey can leave a large command unanswered.
 """

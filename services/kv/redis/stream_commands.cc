@@ -145,19 +145,21 @@ std::optional<StreamOptions> ParseStreamOptions(const Call& call, bool is_xadd) 
 // Returns the number of removed entries. As in Redis, "~" removes only whole blocks, or the entire stream.
 int64_t TrimStream(Collection* stream, const StreamOptions& options) {
   constexpr uint64_t kDefaultLimit = 100 * kBlockEntries;
-  const auto in_steps = [&](uint64_t count) {
-    return options.is_approximate && count != stream->size() ? count - count % kBlockEntries : count;
+  const uint64_t removed_before = std::max(stream->stream().entries_added, stream->size()) - stream->size();
+  const auto in_blocks = [&](uint64_t count) {
+    if (!options.is_approximate || count == stream->size()) return count;
+    return count - std::min(count, (removed_before + count) % kBlockEntries);
   };
   uint64_t count = stream->size() - std::min(stream->size(), options.size_max.value_or(0));
   if (options.is_approximate && options.limit != 0)
     count = std::min(count, options.limit.value_or(kDefaultLimit));
   std::vector<std::string> names;
-  WalkRanks(*stream, Direction::kForward, {0, in_steps(count)}, [&](const Element& element) {
+  WalkRanks(*stream, Direction::kForward, {0, in_blocks(count)}, [&](const Element& element) {
     if (options.min_id && StreamIdOf(element.name()) >= *options.min_id) return false;
     names.emplace_back(element.name());
     return true;
   });
-  names.resize(in_steps(names.size()));
+  names.resize(in_blocks(names.size()));
   for (const std::string& name : names) stream->Remove(name);
   return std::ssize(names);
 }
