@@ -26,7 +26,7 @@ PURE_SYSTEM_LIBRARIES = (
 )
 
 STANDARD_HEADERS = frozenset("""
-    algorithm any array atomic bit bitset cassert cctype cerrno charconv climits cmath cstddef cstdint
+    algorithm any array atomic bit bitset cassert cctype cerrno charconv climits cmath compare cstddef cstdint
     cstdlib cstring deque exception forward_list functional initializer_list iterator limits list map memory
     new numeric optional queue set stack stdexcept string string_view tuple type_traits typeindex
     unordered_map unordered_set utility variant vector

@@ -9,7 +9,7 @@ def mutated_library(name, patch, libraries, deps = []):
 
     If the patch no longer applies, the build fails. To change or refresh it: apply it in the working tree
     (with `patch -p1 --merge` if it no longer applies), edit the sources, overwrite the patch file with the
-    output of `git diff -U2 services`, and restore the sources.
+    output of `git diff -U2 services | grep -Ev '^(diff|index) '`, and restore the sources.
 
     Args:
       name: the name of the library.
