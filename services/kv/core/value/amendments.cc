@@ -391,7 +391,7 @@ Version LatestContent(Version version) {
   amendments.cutoff = {amendments.cutoff.base, 0, {}};
   amendments.created = std::min(amendments.created, latest);
   amendments.expiries.clear();
-  const bool is_base = latest == amendments.cutoff.base && !version.IsHeader();
+  const bool is_base = latest == amendments.cutoff.base && !version.IsHeader() && !version.replaces_expired;
   version.amendments = is_base ? "" : EncodeAmendments(amendments);
   return version;
 }
