@@ -266,8 +266,9 @@ bool LosingWritesAreRecorded::IsElementAccountedFor(const Write& write, const st
       last.CollectionKind() == element.kind && facts().StateAt(0, stored_key)->element.Shows(edit, last);
   const bool is_increment = edit->verb == model::Verb::kIncrement;
   if (is_shown || edit->verb == model::Verb::kDelete) return true;
+  const model::Header& written = write.Find(key)->state->header;
   const Versions versions =
-      CarriersOf(stored_key, [&](const KeyState& state) { return state.element.Shows(edit, {}); });
+      CarriersOf(stored_key, [&](const KeyState& state) { return state.element.Shows(edit, written); });
   const Versions headers = CarriersOf(key, [&](const KeyState& state) {
     return state.header.CollectionKind() == element.kind && state.header.Knew(write.timestamp) &&
            state.header.IsLive(is_increment ? edit->run : write.timestamp);
