@@ -15,6 +15,9 @@ from tests.support.nodes import wait_for, wait_until_converged
 
 MIB = 1 << 20
 
+# By default, AddressSanitizer holds back as much freed memory as the node may use in total.
+os.environ["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"
+
 
 def count_blocked(node):
     return int(node.call("INFO", "clients").split(b"blocked_clients:")[1].split()[0])
