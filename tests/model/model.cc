@@ -205,7 +205,10 @@ bool Header::Continues(const Header& other) const {
 bool Header::ExpiresAlone(const Header& other, uint64_t unix_ms) const {
   if (!IsExpired(unix_ms) || !other.kind_ || other.IsExpired(unix_ms)) return false;
   if (other.LatestWrite() < BaseTimestamp()) return false;
-  return !other.Extends(*this, unix_ms) || !(Continues(other) || other.Continues(*this));
+  if (other.Extends(*this, unix_ms)) return !(Continues(other) || other.Continues(*this));
+  const auto is_unknown = [&](const Edit* edit) { return edit != nullptr && !Knew(edit->timestamp); };
+  return is_unknown(other.base_) || absl::c_any_of(other.increments_, is_unknown) ||
+         absl::c_any_of(other.additions_, is_unknown);
 }
 
 Header Header::Join(const Header& a, const Header& b, uint64_t unix_ms) {

@@ -99,6 +99,13 @@ struct Sibling {
   bool MissesAny(const std::set<Timestamp>& writes) const {
     return absl::c_any_of(writes, [this](const Timestamp& write) { return Misses(write); });
   }
+  bool MissesContentOf(const Sibling& other) const {
+    const Increments& increments = other.original.increments;
+    return Misses(other.base()) || MissesAny(other.original.additions) || Misses(increments.folded_at) ||
+           absl::c_any_of(increments.parts, [this](const auto& part) {
+             return Misses({part.second.last, part.first});
+           });
+  }
   // Whether it has the value that the other version has created.
   bool Continues(const Sibling& other) const {
     const Timestamp& created = other.original.created;
@@ -125,12 +132,13 @@ bool Extends(const Sibling& other, const Sibling& side, uint64_t now_unix_ms) {
   });
 }
 
-// Whether `side` has expired, and `other` goes on without it: it has a value that the side's base does not
-// end, and has not extended the side's.
+// Whether `side` has expired, and `other` goes on without it: it has writes that the side did not know and
+// that the side's base does not end, and has not extended the side's value.
 bool ExpiresAlone(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
   if (!side.version.IsExpired(now_unix_ms) || !other.version.IsVisible(now_unix_ms)) return false;
   if (LatestWrite(other.original) < side.base()) return false;
-  return !Extends(other, side, now_unix_ms) || !(other.Continues(side) || side.Continues(other));
+  if (!Extends(other, side, now_unix_ms)) return side.MissesContentOf(other);
+  return !(other.Continues(side) || side.Continues(other));
 }
 
 // Whether `side` has removed an expired string that `other` has extended, with a wall clock that was set
