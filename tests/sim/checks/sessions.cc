@@ -105,7 +105,7 @@ bool ReplicasHoldTheWrite::Holds(NodeIndex node, const Facts::Answered& answered
     const Facts::Holding& holding = facts().DurablyHeldBy(node);
     const auto held = holding.find(change.key);
     if (held != holding.end()) {
-      if (held->second < version) return false;
+      if (held->second < version && !facts().IsEnded(change.key, version)) return false;
       continue;
     }
     // The write may have been a deletion, or the key was deleted later, and the tombstone is collected.
