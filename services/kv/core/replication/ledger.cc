@@ -80,6 +80,12 @@ absl::Status Ambiguous(const std::string& key) {
       absl::StrCat("key ", key, " has more than one open conflict: specify the loser or the field"));
 }
 
+absl::Status NotRestorable(const std::string& key) {
+  return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kWrongType,
+                   absl::StrCat("cannot restore the loser of key ", key,
+                                ": the ledger does not keep the elements of a collection; keep the winner"));
+}
+
 }  // namespace
 
 bool Ledger::IsRecorded(const std::string& entry_key) const {
@@ -152,8 +158,9 @@ bool Ledger::Add(const std::string& stored_key, const Version& winner, const Ver
   if (const std::optional<ElementKey> element = ParseElementKey(stored_key))
     return AddElement(*element, winner, loser, is_undone);
   if (!loser.replaces_expired && (loser.value != winner.value || loser.IsHeader())) {
+    // An undone removal has no addition of its own. Its latest content is that of the restored header.
     Queue({.key = stored_key,
-           .loser = LatestContent(loser),
+           .loser = is_undone && loser.IsHeader() ? loser : LatestContent(loser),
            .winner = LatestContent(winner),
            .is_undone = is_undone});
   }
@@ -288,11 +295,12 @@ absl::StatusOr<std::optional<Value>> Ledger::PresentValue(const Conflict& confli
   return *element == nullptr ? std::nullopt : ShownValue(**element, AmendmentsOf(present).cutoff);
 }
 
-// An expired loser has nothing to give back, and neither has a collection. A field needs a map. A request for
-// many keys also spares those that have changed since their conflict, because the ledger does not show the
-// client these values. present: the key's version if it has a value.
+// An expired loser has nothing to give back. Neither has a collection, which fails a request for one key. A
+// field needs a map. A request for many keys also spares those that have changed since their conflict,
+// because the ledger does not show the client these values. present: the key's version if it has a value.
 absl::StatusOr<bool> Ledger::MayRestoreLoser(const ResolutionRequest& request, const Conflict& conflict,
                                              const Version* present) const {
+  if (conflict.loser.IsHeader() && !request.is_prefix) return NotRestorable(conflict.key);
   if (conflict.loser.IsExpired(group_->unix_ms) || conflict.loser.IsHeader()) return false;
   if (conflict.field && present != nullptr && present->value->kind != Value::Kind::kMap) return false;
   if (!request.is_prefix) return true;

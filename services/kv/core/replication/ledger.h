@@ -79,7 +79,7 @@ class Ledger {
   // conflict, even if they have not arrived here. NOT_FOUND (CONFLICT_UNKNOWN): there is no such open entry.
   // UNAVAILABLE (SESSION_AHEAD): this node is behind the client's session, so the entry may still arrive.
   // FAILED_PRECONDITION (CONFLICT_AMBIGUOUS): a key or field has several losers, and the request does not
-  // select one.
+  // select one. FAILED_PRECONDITION (WRONG_TYPE): a request for one key keeps a loser that is a collection.
   absl::StatusOr<PlannedResolution> PlanResolution(const Proposal& request,
                                                    const VersionVector& version_vector) const;
 
