@@ -128,7 +128,7 @@ class TurnTest(ServerTest):
         fill(self.client, 500, b"%01000d")
         for pattern in "*" + "0" * 900 + "x", "[" + "a-z" * 680:
             reply = self.client.transaction("SET a 1", *[("SCAN", 0, "MATCH", pattern)] * 1000)
-            self.assert_error(reply, "ERR the transaction handles more")
+            self.assert_error(reply, "ERR the request handles more")
 
     def test_clients_are_served_between_notifications_with_costly_patterns(self):
         self.subscribe(*[f"*x{i}" for i in range(1000)])

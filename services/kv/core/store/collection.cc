@@ -16,7 +16,8 @@
 namespace lamppost::kv {
 namespace {
 
-// The work of finding or visiting an element, besides its bytes.
+constexpr size_t kStepsForASeek = 2 * Transaction::kStepsForALookup;
+// The memory that a caller may need for a visited element, besides its bytes.
 constexpr size_t kBytesForAVisit = 8;
 // The memory of a change, besides its bytes.
 constexpr size_t kBytesForAChange = 256;
@@ -86,30 +87,35 @@ Value Collection::ValueOf(const IndexEntry& entry) const {
   return value;
 }
 
-bool Collection::Contains(absl::string_view name) const {
-  transaction_->AddWork(kBytesForAVisit + name.size());
-  std::string buffer;
-  const absl::StatusOr<std::optional<IndexEntry>> entry = index_.Find(name, &buffer);
+std::optional<IndexEntry> Collection::FindEntry(absl::string_view name, std::string* buffer) const {
+  transaction_->AddWork(name.size());
+  transaction_->AddSteps(Transaction::kStepsForALookup);
+  if (!transaction_->status().ok()) return std::nullopt;
+  const absl::StatusOr<std::optional<IndexEntry>> entry = index_.Find(name, buffer);
   transaction_->Fail(entry.status());
-  return transaction_->status().ok() && entry->has_value();
+  return entry.value_or(std::nullopt);
+}
+
+bool Collection::Contains(absl::string_view name) const {
+  std::string buffer;
+  return FindEntry(name, &buffer).has_value();
 }
 
 std::optional<Value> Collection::Find(absl::string_view name) const {
-  transaction_->AddWork(kBytesForAVisit + name.size());
   std::string buffer;
-  const absl::StatusOr<std::optional<IndexEntry>> entry = index_.Find(name, &buffer);
-  transaction_->Fail(entry.status());
-  if (!transaction_->status().ok() || !*entry) return std::nullopt;
-  return ValueOf(**entry);
+  const std::optional<IndexEntry> entry = FindEntry(name, &buffer);
+  return entry ? std::make_optional(ValueOf(*entry)) : std::nullopt;
 }
 
 void Collection::Walk(Order order, const KeyRange& range, Direction direction, Visit visit) const {
-  constexpr size_t kBytesForASeek = 256;
-  transaction_->AddWork(kBytesForASeek);
+  transaction_->AddSteps(kStepsForASeek);
+  if (!transaction_->status().ok()) return;
   transaction_->Fail(index_.Walk(order, range, direction, [&](const IndexEntry& entry) {
     transaction_->AddWork(kBytesForAVisit + entry.name.size());
+    transaction_->AddSteps(1);
     return transaction_->status().ok() && visit(Element(*this, entry));
   }));
+  transaction_->AddSteps(overlay_.TakeSkips());
 }
 
 // A page does not end between two names with the same position.
@@ -141,6 +147,7 @@ bool Collection::Write(const std::string& name, std::optional<Value> value,
   const absl::StatusOr<bool> existed =
       value ? index_.Put({name, 0, value->kind, value->bytes}, /*is_new=*/false) : index_.Remove(name);
   transaction_->Fail(existed.status());
+  transaction_->AddSteps(Transaction::kStepsForALookup + overlay_.TakeSkips());
   if (!existed.ok() || (!value && !*existed)) return false;
   transaction_->AddWork(kBytesForAChange + name.size() + (value ? value->bytes.size() : 0));
   has_stream_ |= kind_ == Value::Kind::kStream;

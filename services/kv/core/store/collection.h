@@ -57,7 +57,7 @@ class Collection {
   bool Contains(absl::string_view name) const;
   std::optional<Value> Find(absl::string_view name) const;
   // Visits the elements in a range of order keys (collection_index.h) until `visit` returns false. `visit`
-  // may read the collection, but not change it. Each visit counts as some work of the transaction.
+  // may read the collection, but not change it. Each visit is a step of the transaction.
   using Visit = absl::FunctionRef<bool(const Element&)>;
   void Walk(Order order, const KeyRange& range, Direction direction, Visit visit) const;
   void Walk(Visit visit) const { Walk(Order::kNatural, {}, Direction::kForward, visit); }
@@ -102,6 +102,8 @@ class Collection {
   Collection(Transaction* transaction, const std::string& key, Value::Kind kind, const StoreReader* base,
              CollectionIndex::State state);
 
+  // The result points into the arguments.
+  std::optional<IndexEntry> FindEntry(absl::string_view name, std::string* buffer) const;
   Value ValueOf(const IndexEntry& entry) const;
   // Returns whether the element existed.
   bool Write(const std::string& name, std::optional<Value> value, const std::optional<Delta>& delta);

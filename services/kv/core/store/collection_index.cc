@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <deque>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -148,7 +149,7 @@ absl::Status CollectionIndex::Walk(Order order, const KeyRange& range, Direction
 
 absl::Status CollectionIndex::NoteRemoval() {
   absl::Status status;
-  if (HasFields(kind_) || !state_.extent.NoteRemoval()) return status;
+  if (!state_.extent.NoteRemoval()) return status;
   state_.extent.Shrink([&](const KeyRange& range, Direction direction) -> std::optional<std::string> {
     const std::unique_ptr<Cursor> cursor = Open(ExtentOrder(), range, direction);
     status.Update(cursor->status());
@@ -179,20 +180,55 @@ absl::StatusOr<bool> CollectionIndex::Put(const IndexEntry& entry, bool is_new) 
   return true;
 }
 
+void CollectionIndex::RemoveKeys(const IndexEntry& entry) {
+  overlay_->Remove(KeyOf(state_.generation, Order::kNatural, NaturalKey(kind_, entry.name)));
+  if (kind_ == Value::Kind::kSortedSet)
+    overlay_->Remove(KeyOf(state_.generation, Order::kByScore, ScoreKeyOf(entry)));
+}
+
 absl::StatusOr<bool> CollectionIndex::Remove(absl::string_view name) {
   std::string buffer;
   const absl::StatusOr<std::optional<IndexEntry>> old = Find(name, &buffer);
   if (!old.ok()) return old.status();
   if (!*old) return false;
-  overlay_->Remove(KeyOf(state_.generation, Order::kNatural, NaturalKey(kind_, name)));
-  if (kind_ == Value::Kind::kSortedSet)
-    overlay_->Remove(KeyOf(state_.generation, Order::kByScore, ScoreKeyOf(**old)));
+  RemoveKeys(**old);
   if (--state_.size == 0) {
     state_.extent = {};
   } else if (absl::Status status = NoteRemoval(); !status.ok()) {
     return status;
   }
   return true;
+}
+
+// Scans pass the store's markers of removed entries, except those that the extent skips. A move costs at most
+// one entry for every four removals. An index that is too large to move at once relies on the compactions of
+// the store.
+bool CollectionIndex::IsTimeToMove() const {
+  constexpr uint64_t kMovedSizeMax = 16'384;
+  constexpr uint64_t kRemovalsForAnEntry = 4;
+  constexpr uint64_t kExtraRemovals = 64;
+  return state_.size <= kMovedSizeMax &&
+         state_.extent.removals() >= kRemovalsForAnEntry * state_.size + kExtraRemovals;
+}
+
+absl::Status CollectionIndex::MoveTo(uint64_t generation) {
+  constexpr size_t kMovedBytesMax = size_t{4} << 20;
+  std::deque<std::string> texts;
+  std::vector<IndexEntry> entries;
+  size_t bytes = 0;
+  absl::Status status = Walk(Order::kNatural, {}, Direction::kForward, [&](IndexEntry entry) {
+    bytes += prefix_.size() + entry.name.size() + entry.bytes.value_or("").size();
+    entry.name = texts.emplace_back(entry.name);
+    if (entry.bytes) entry.bytes = texts.emplace_back(*entry.bytes);
+    entries.push_back(entry);
+    return bytes <= kMovedBytesMax;
+  });
+  state_.extent.ResetRemovals();
+  if (!status.ok() || bytes > kMovedBytesMax) return status;
+  for (const IndexEntry& entry : entries) RemoveKeys(entry);
+  StartGeneration(generation);
+  for (const IndexEntry& entry : entries) status.Update(Put(entry, /*is_new=*/true).status());
+  return status;
 }
 
 // Uses the odd generation below the present one.

@@ -59,7 +59,7 @@ class CollectionIndex {
   struct State {
     uint64_t generation = 0;  // Even.
     uint64_t size = 0;
-    Extent extent;  // Of a list or stream, and of a sorted set by score.
+    Extent extent;  // Has ranges for a list or stream, and for a sorted set by score.
   };
 
   // Longer values are not copied into the index.
@@ -87,6 +87,11 @@ class CollectionIndex {
 
   // Parks all entries. REQUIRES: the generation is even, and above all earlier ones of this prefix.
   void StartGeneration(uint64_t generation) { state_ = {generation, 0, {}}; }
+  // Whether the index has had so many removals that MoveTo pays off.
+  bool IsTimeToMove() const;
+  // Moves all entries to a new generation, away from the store's markers of removed entries. Entries with
+  // several MiB in total stay. REQUIRES: as for StartGeneration.
+  absl::Status MoveTo(uint64_t generation);
   // Parks an element that the index lacks. Returns the place of the entry.
   std::string Park(absl::string_view name, uint64_t counter);
 
@@ -108,6 +113,7 @@ class CollectionIndex {
   bool HasExtent(Order order) const { return !HasFields(kind_) && order == ExtentOrder(); }
   std::unique_ptr<Cursor> Open(Order order, const KeyRange& range, Direction direction) const;
   absl::StatusOr<IndexEntry> Parse(Order order, absl::string_view order_key, absl::string_view value) const;
+  void RemoveKeys(const IndexEntry& entry);
   absl::Status NoteRemoval();
 
   IndexOverlay* const overlay_;

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <array>
+#include <limits>
 #include <map>
 #include <random>
 #include <set>
@@ -214,16 +215,96 @@ TEST_F(CollectionTest, EmptiedAndExpiredCollectionsLeaveNothing) {
   ExpectNothingLeft();
 }
 
-TEST_F(CollectionTest, ASmallSetWithManyRemovalsMovesToNewGenerations) {
-  Transact(0, {AddMembers(0, 10)});
-  const uint64_t generation = StateAt(0).index_generation;
-  for (int i = 0; i < 1000; ++i) {
-    Transact(0, {AddMembers(i + 10, i + 11),
-                 [&](Transaction* t) { EXPECT_TRUE(t->Open("k", Kind::kSet)->Remove(absl::StrCat(i))); }});
+TEST_F(CollectionTest, EachKindLeavesTheMarkersOfItsRemovalsBehind) {
+  for (const Kind kind : {Kind::kMap, Kind::kSet, Kind::kList, Kind::kSortedSet, Kind::kStream}) {
+    const std::string key(NameOf(kind));
+    Texts names;
+    Transact(0, {[&](Transaction* t) {
+               for (int i = 0; i < 1000; ++i) {
+                 names.push_back(kind == Kind::kList     ? t->list_names()->Last()
+                                 : kind == Kind::kStream ? StreamEntryName(i + 1)
+                                                         : absl::StrCat(i));
+                 t->Open(key, kind)->Put(names.back(), Text(kind == Kind::kSet ? "" : ScoreText(i)).value);
+               }
+             }});
+    const uint64_t generation = StateAt(0).index_generation;
+    Transact(0, {[&](Transaction* t) {
+               for (size_t i = 1; i + 1 < names.size(); ++i) t->Open(key, kind)->Remove(names[i]);
+             }});
+    EXPECT_GT(StateAt(0).index_generation, generation) << key;
+    EXPECT_LE(StateAt(0).index_generation, generation + 10) << key;
+    ExpectConverged();
+    Read(1, [&](Transaction* t) {
+      EXPECT_TRUE(std::ranges::is_permutation(NamesOf(*t->Open(key, kind), Order::kNatural),
+                                              Texts{names.front(), names.back()}));
+    });
   }
-  EXPECT_GT(StateAt(0).index_generation, generation);
+}
+
+TEST_F(CollectionTest, ChangedScoresCountAsRemovals) {
+  const auto put = [](const char* member, int score) -> Steps {
+    return [=](Transaction* t) { t->Open("k", Kind::kSortedSet)->Put(member, Text(ScoreText(score)).value); };
+  };
+  Transact(0, {put("low", -1), put("high", 1000)});
+  const uint64_t generation = StateAt(0).index_generation;
+  for (int score = 0; score < 100; ++score) Transact(0, {put("moving", score)});
+  EXPECT_EQ(StateAt(0).index_generation, generation + 2);
   ExpectConverged();
-  EXPECT_EQ(SizeAt(1), 10u);
+}
+
+TEST_F(CollectionTest, TheReplicaAllowsFewerLookupsThanAReader) {
+  Transact(0, {AddMembers(0, 1)});
+  const Steps look_up = [](Transaction* t) {
+    const Collection* const set = t->Open("k", Kind::kSet);
+    for (size_t i = 0; i < Transaction::kReplicaStepsMax / Transaction::kStepsForALookup; ++i)
+      set->Contains("0");
+  };
+  Read(0, look_up);
+  Transact(0, {look_up});
+  EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
+}
+
+TEST_F(CollectionTest, AWalkCountsTheElementsThatItsTransactionHasRemoved) {
+  Transact(0, {AddMembers(0, 1000)});
+  Read(0, [](Transaction* t) {
+    Collection* const set = t->Open("k", Kind::kSet);
+    Texts names = NamesOf(*set, Order::kNatural);
+    names.pop_back();
+    for (const std::string& name : names) set->Remove(name);
+    const size_t steps = t->steps();
+    EXPECT_EQ(NamesOf(*set, Order::kNatural).size(), 1u);
+    EXPECT_GT(t->steps() - steps, names.size());
+  });
+}
+
+TEST_F(CollectionTest, TheCopyOfAListHasShortNames) {
+  Transact(0, {[](Transaction* t) {
+                 Collection* const list = t->Open("k", Kind::kList);
+                 const std::string first = t->list_names()->Last();
+                 const std::string last = t->list_names()->Last();
+                 list->Put(first, Text("a").value);
+                 list->Put(last, Text("c").value);
+                 list->Put(t->list_names()->Between(first, last), Text("b").value);
+               },
+               [](Transaction* t) { t->Copy("k", "copy"); }});
+  ExpectConverged();
+  Read(1, [](Transaction* t) {
+    const Collection& copy = *t->Open("copy", Kind::kList);
+    EXPECT_EQ(ValuesOf(copy), (Texts{"a", "b", "c"}));
+    const Texts names = NamesOf(copy, Order::kNatural);
+    EXPECT_EQ(names.at(1).size(), names.at(0).size());
+  });
+}
+
+TEST_F(CollectionTest, ConcurrentIncrementsStayFinite) {
+  constexpr double kMax = std::numeric_limits<double>::max();
+  for (const testing::NodeIndex node : {0, 1}) {
+    Transact(node, {[&](Transaction* t) {
+               t->Open("k", Kind::kMap)->Increment("f", {.real = kMax}, ScoreText(kMax));
+             }});
+  }
+  ExpectConverged();
+  Read(0, [&](Transaction* t) { EXPECT_EQ(ScoreOf(ValuesOf(*t->Open("k", Kind::kMap)).at(0)), kMax); });
 }
 
 TEST_F(CollectionTest, AnEmptyStreamStays) {

@@ -1,7 +1,6 @@
 #include "services/kv/core/store/collections.h"
 
 #include <algorithm>
-#include <deque>
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
@@ -31,31 +30,6 @@ std::vector<Timestamp> WritesOf(const Version& element) {
 void NoteParked(const std::string& place, CollectionState* state) {
   if (state->parked_from.empty() || place < state->parked_from) state->parked_from = place;
   state->awaited_counter = 0;
-}
-
-// A map or set has no extent, so its scans pass the store's markers of all removed entries. A small one
-// leaves them behind by moving to a new generation: after as many removals as it has elements, on average.
-// That needs no counter, and costs about one move of an entry for each removal.
-bool IsTimeToMove(const CollectionIndex& index, absl::string_view removed_name, uint64_t counter) {
-  constexpr uint64_t kMovedSizeMax = 4096;
-  constexpr uint64_t kExtraRemovals = 64;
-  return index.size() <= kMovedSizeMax &&
-         (PositionOf(removed_name) + counter) % (index.size() + kExtraRemovals) == 0;
-}
-
-absl::Status MoveEntries(CollectionIndex* index, uint64_t generation) {
-  std::deque<std::string> texts;
-  std::vector<IndexEntry> entries;
-  absl::Status status = index->Walk(Order::kNatural, {}, Direction::kForward, [&](IndexEntry entry) {
-    entry.name = texts.emplace_back(entry.name);
-    if (entry.bytes) entry.bytes = texts.emplace_back(*entry.bytes);
-    entries.push_back(entry);
-    return true;
-  });
-  for (const IndexEntry& entry : entries) status.Update(index->Remove(entry.name).status());
-  index->StartGeneration(generation);
-  for (const IndexEntry& entry : entries) status.Update(index->Put(entry, /*is_new=*/true).status());
-  return status;
 }
 
 }  // namespace
@@ -181,6 +155,8 @@ void Collections::OnElement(const ElementKey& element, const std::optional<Hash1
   if (*was_indexed) {
     state.indexed_hash = Subtract(state.indexed_hash, *part_before);
     if (state.has_header) Hide(*collection, *part_before);
+    if (index.IsTimeToMove() && !state.is_recounting)
+      status_.Update(index.MoveTo(state_->index_generation += 2));
   }
   const Timestamp version = after == nullptr ? Timestamp() : after->timestamp;
   if (shown) {
@@ -194,12 +170,7 @@ void Collections::OnElement(const ElementKey& element, const std::optional<Hash1
   }
   if (!*was_indexed) return;
   Report(collection, KeyEvent::Kind::kElementsRemoved, element.name, version);
-  if (index.size() == 0) {
-    StartGeneration(collection);
-  } else if (HasFields(element.kind) && !state.is_recounting &&
-             IsTimeToMove(index, element.name, version.counter)) {
-    status_.Update(MoveEntries(&index, state_->index_generation += 2));
-  }
+  if (index.size() == 0) StartGeneration(collection);
   std::vector<KeyEvent>* const events = table_->key_events();
   if (events != nullptr && collection->IsEmptied())
     events->push_back({collection->key, KeyEvent::Kind::kDeleted});

@@ -28,7 +28,6 @@ void Extent::Add(absl::string_view key) {
 }
 
 void Extent::Shrink(Seek seek) {
-  removals_ = 0;
   std::vector<Span> kept;
   bool follows_markers = false;
   for (Span& span : spans_) {

@@ -26,7 +26,9 @@ class Extent {
   // Call it for each key that is added. A key beyond known markers starts a range of its own.
   void Add(absl::string_view key);
   // Call it for each key that is removed. Returns whether it is time for Shrink.
-  bool NoteRemoval() { return ++removals_ >= kRemovalsMax; }
+  bool NoteRemoval() { return ++removals_ % kRemovalsForAShrink == 0; }
+  size_t removals() const { return removals_; }
+  void ResetRemovals() { removals_ = 0; }
   // Returns the first key of a range in this direction, if it has one.
   using Seek = absl::FunctionRef<std::optional<std::string>(const KeyRange& range, Direction direction)>;
   // Moves the ends of all ranges to the keys that remain.
@@ -39,7 +41,7 @@ class Extent {
   void DecodeFrom(Decoder* decoder);
 
  private:
-  static constexpr size_t kRemovalsMax = 32;
+  static constexpr size_t kRemovalsForAShrink = 32;
   static constexpr size_t kSpansMax = 4;
   static constexpr size_t kBoundBytesMax = 48;
 
@@ -56,7 +58,7 @@ class Extent {
   };
 
   std::vector<Span> spans_;
-  size_t removals_ = 0;  // Since the last Shrink.
+  size_t removals_ = 0;
 };
 
 }  // namespace lamppost::kv

@@ -10,8 +10,8 @@ namespace {
 template <typename Iterator, typename IsBefore>
 class OverlayCursor : public Cursor {
  public:
-  OverlayCursor(std::unique_ptr<Cursor> base, Iterator change, Iterator end)
-      : base_(std::move(base)), change_(change), end_(end) {
+  OverlayCursor(std::unique_ptr<Cursor> base, Iterator change, Iterator end, size_t* skips)
+      : base_(std::move(base)), change_(change), end_(end), skips_(skips) {
     SkipRemoved();
   }
 
@@ -34,19 +34,22 @@ class OverlayCursor : public Cursor {
     for (;; Advance()) {
       is_at_change_ = change_ != end_ && (!HasBase() || !IsBefore()(base_->key(), change_->first));
       if (!is_at_change_ || change_->second.value) return;
+      ++*skips_;
     }
   }
 
   const std::unique_ptr<Cursor> base_;
   Iterator change_;
   const Iterator end_;
+  size_t* const skips_;
   bool is_at_change_ = false;
 };
 
 template <typename IsBefore, typename Iterator>
-std::unique_ptr<Cursor> CursorOver(std::unique_ptr<Cursor> base, Iterator first, Iterator end) {
+std::unique_ptr<Cursor> CursorOver(std::unique_ptr<Cursor> base, Iterator first, Iterator end,
+                                   size_t* skips) {
   if (first == end && base != nullptr) return base;
-  return std::make_unique<OverlayCursor<Iterator, IsBefore>>(std::move(base), first, end);
+  return std::make_unique<OverlayCursor<Iterator, IsBefore>>(std::move(base), first, end, skips);
 }
 
 }  // namespace
@@ -60,7 +63,7 @@ std::unique_ptr<Cursor> IndexOverlay::Scan(Space space, absl::string_view start,
                                            absl::string_view end) const {
   return CursorOver<std::less<absl::string_view>>(
       base_ == nullptr ? nullptr : base_->Scan(space, start, end), changes_.lower_bound(start),
-      end.empty() ? changes_.end() : changes_.lower_bound(std::max(start, end)));
+      end.empty() ? changes_.end() : changes_.lower_bound(std::max(start, end)), &skips_);
 }
 
 std::unique_ptr<Cursor> IndexOverlay::ScanReverse(Space space, absl::string_view start,
@@ -68,7 +71,7 @@ std::unique_ptr<Cursor> IndexOverlay::ScanReverse(Space space, absl::string_view
   return CursorOver<std::greater<absl::string_view>>(
       base_ == nullptr ? nullptr : base_->ScanReverse(space, start, end),
       std::make_reverse_iterator(end.empty() ? changes_.end() : changes_.lower_bound(std::max(start, end))),
-      std::make_reverse_iterator(changes_.lower_bound(start)));
+      std::make_reverse_iterator(changes_.lower_bound(start)), &skips_);
 }
 
 void IndexOverlay::Put(std::string key, std::string value, bool is_new) {

@@ -4,11 +4,13 @@
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_INDEX_OVERLAY_H_
 #define LAMPPOST_SERVICES_KV_CORE_STORE_INDEX_OVERLAY_H_
 
+#include <cstddef>
 #include <functional>
 #include <map>
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "services/storage/storage.h"
 
@@ -31,6 +33,9 @@ class IndexOverlay : public StoreReader {
   // Moves all changes into the batch.
   void WriteTo(WriteBatch* batch);
 
+  // Returns the number of removals that cursors have passed since the last call.
+  size_t TakeSkips() const { return std::exchange(skips_, 0); }
+
  private:
   struct Change {
     std::optional<std::string> value;  // Unset: removed.
@@ -39,6 +44,7 @@ class IndexOverlay : public StoreReader {
 
   const StoreReader* const base_;
   std::map<std::string, Change, std::less<>> changes_;
+  mutable size_t skips_ = 0;
 };
 
 }  // namespace lamppost::kv

@@ -20,8 +20,8 @@ namespace {
 
 absl::Status TransactionTooLarge(absl::string_view verb, size_t max, absl::string_view unit) {
   return InvalidInput(reasons::kBatchTooLarge,
-                      absl::StrCat("the transaction ", verb, " more than the allowed ", max, " ", unit,
-                                   " and has no effect; split it"));
+                      absl::StrCat("the request ", verb, " more than the allowed ", max, " ", unit,
+                                   " and has no effect; use several smaller commands or transactions"));
 }
 
 bool FitsInto64Bits(absl::int128 number) {
@@ -42,6 +42,14 @@ void Transaction::AddWork(size_t bytes) {
   work_bytes_ += bytes;
   if (work_bytes_ > kWorkBytesMax && status_.ok())
     Fail(TransactionTooLarge("handles", kWorkBytesMax, "bytes"));
+}
+
+void Transaction::AddSteps(size_t steps) {
+  steps_ += steps;
+  const size_t max = table_ == nullptr ? kReaderStepsMax : kReplicaStepsMax;
+  if (steps_ <= max || !status_.ok()) return;
+  Fail(TransactionTooLarge("visits", max,
+                           absl::StrCat("elements (a lookup counts as ", kStepsForALookup, ")")));
 }
 
 void Transaction::CountElement() {
@@ -66,6 +74,7 @@ Transaction::Key Transaction::KeyOf(const std::string& key, Value value, uint64_
 }
 
 Transaction::Key Transaction::Read(const std::string& key) {
+  AddSteps(kStepsForALookup);
   if (!status_.ok() || !CheckKey(key).ok()) return {};
   if (table_ != nullptr) {
     const absl::StatusOr<const Version*> found = table_->Find(key);
@@ -87,6 +96,7 @@ Transaction::Key Transaction::Read(const std::string& key) {
 }
 
 Value Transaction::ReadElement(const std::string& stored_key) {
+  AddSteps(kStepsForALookup);
   absl::StatusOr<std::optional<std::string>> stored;
   absl::StatusOr<absl::string_view> bytes = absl::string_view();
   if (table_ != nullptr) {
@@ -162,6 +172,7 @@ absl::StatusOr<MapEffect> Transaction::ChangeFields(const std::string& key, cons
   return effect;
 }
 
+// The elements of a list get new names, because insertions may have made the old ones long.
 void Transaction::Copy(const std::string& from, const std::string& to) {
   const Item* const item = Find(from);
   if (item == nullptr) return;
@@ -172,7 +183,8 @@ void Transaction::Copy(const std::string& from, const std::string& to) {
   Fail(EventSize{.versions = source->size()}.Check());
   if (source->kind() == Value::Kind::kStream) target->SetStream(source->stream());
   source->Walk([&](const Collection::Element& element) {
-    target->Put(std::string(element.name()), element.value());
+    const bool is_list = source->kind() == Value::Kind::kList;
+    target->Put(is_list ? list_names()->Last() : std::string(element.name()), element.value());
     return true;
   });
 }
@@ -181,6 +193,7 @@ bool Transaction::Exists(const std::string& key) {
   if (!status_.ok() || !CheckKey(key).ok()) return false;
   if (const auto it = keys_.find(key); it != keys_.end()) return it->second.HasValue();
   if (table_ == nullptr) return Read(key).HasValue();
+  AddSteps(kStepsForALookup);
   const absl::StatusOr<bool> has_value = table_->HasValue(key, now_unix_ms_);
   Fail(has_value.status());
   return has_value.value_or(false);

@@ -44,9 +44,15 @@ namespace lamppost::kv {
 
 class Transaction {
  public:
-  // The limit of work_bytes, which bounds both the memory and the time of a transaction. Beyond it:
-  // INVALID_ARGUMENT (BATCH_TOO_LARGE).
+  // Beyond any of these limits, the transaction fails with INVALID_ARGUMENT (BATCH_TOO_LARGE).
+  //
+  // The limit of work_bytes, which bounds the memory.
   static constexpr size_t kWorkBytesMax = size_t{64} << 20;
+  // The limits of steps, which bound the time. A *step* passes one element in a walk, and takes about 0.3 us.
+  // The lower limit applies to a transaction of the replica, whose thread also renews the primary's lease.
+  static constexpr size_t kReplicaStepsMax = 1'500'000;
+  static constexpr size_t kReaderStepsMax = 6'000'000;
+  static constexpr size_t kStepsForALookup = 10;
   // The keys that a transaction of the replica may visit in scans, while all other writes wait.
   static constexpr size_t kVisitsMax = 100'000;
 
@@ -83,6 +89,10 @@ class Transaction {
   // The size of all values that were read or put, and of the work that the caller has added.
   size_t work_bytes() const { return work_bytes_; }
   void AddWork(size_t bytes);
+  size_t steps() const { return steps_; }
+  void AddSteps(size_t steps);
+  // The bytes and the steps in one number, for callers that limit a series of transactions.
+  size_t cost_bytes() const { return work_bytes_ + kBytesForAStep * steps_; }
 
   // A key that fails CheckKey is absent, and writing a value to it is an error.
 
@@ -137,6 +147,8 @@ class Transaction {
  private:
   friend class Collection;
 
+  static constexpr size_t kBytesForAStep = 16;
+
   // A key that the transaction has read or written.
   struct Key {
     std::optional<Item> item;                // May be an empty collection.
@@ -172,6 +184,7 @@ class Transaction {
   std::map<std::string, Key> keys_;
   bool scans_expired_ = false;
   size_t work_bytes_ = 0;
+  size_t steps_ = 0;
   size_t visits_ = 0;
   size_t scanned_bytes_ = 0;
   absl::Status status_;

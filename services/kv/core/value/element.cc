@@ -6,6 +6,7 @@
 #include <bit>
 #include <charconv>
 #include <cmath>
+#include <limits>
 #include <tuple>
 #include <utility>
 
@@ -80,7 +81,7 @@ bool HidesRuns(const ElementState& state) {
   return state.value && !NumberOf(*state.value);
 }
 
-// Adds in the order of the origins, so that all nodes round alike.
+// Adds in the order of the origins, so that all nodes round alike. A sum stops at the end of its range.
 std::optional<Value> ValueOf(const ElementState& state) {
   if (state.runs.empty() || HidesRuns(state)) return state.value;
   Delta sum;
@@ -88,10 +89,12 @@ std::optional<Value> ValueOf(const ElementState& state) {
     sum.integer = *start;
   } else {
     sum.real = NumberOf(*state.value);
+    if (std::isinf(sum.real.value_or(0))) return state.value;
   }
   for (const auto& [origin, run] : state.runs) sum.Add(run.sum);
   if (!sum.real) return Value{Value::Kind::kText, absl::StrCat(ClampTo64Bits(sum.integer))};
-  const double total = *sum.real + static_cast<double>(sum.integer);
+  constexpr double kRealMax = std::numeric_limits<double>::max();
+  const double total = std::clamp(*sum.real + static_cast<double>(sum.integer), -kRealMax, kRealMax);
   char digits[400];  // Enough for every double without an exponent, as HINCRBYFLOAT writes it.
   char* const end =
       std::to_chars(digits, std::end(digits), std::isnan(total) ? 0 : total, std::chars_format::fixed).ptr;

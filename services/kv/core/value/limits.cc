@@ -155,8 +155,9 @@ absl::Status EventSize::Check() const {
   if (versions <= 1 || (versions <= kEventVersionsMax && bytes <= kEventBytesMax)) return absl::OkStatus();
   const std::string limit = bytes > kEventBytesMax ? absl::StrCat(kEventBytesMax, " bytes")
                                                    : absl::StrCat(kEventVersionsMax, " keys and elements");
-  return InvalidInput(reasons::kBatchTooLarge, absl::StrCat("the transaction writes more than the allowed ",
-                                                            limit, " and has no effect; split it"));
+  return InvalidInput(reasons::kBatchTooLarge,
+                      absl::StrCat("the request writes more than the allowed ", limit,
+                                   " and has no effect; use several smaller commands or transactions"));
 }
 
 absl::Status CheckRequestId(absl::string_view id) {
