@@ -172,6 +172,10 @@ class AbuseTest(ServerTest):
             self.assert_error(self.connect(self.node).call("SADD", "huge", *members), "ERR .* more than the allowed")
         self.assertEqual(self.bystander.call("EXISTS", "huge"), 0)
 
+    def test_a_huge_field_is_refused(self):
+        for command in "HSET", "HSETNX", "HINCRBY", "HINCRBYFLOAT":
+            self.assert_error(self.bystander.call(command, "huge", b"\xff" * 15_000_000, 1), "ERR the value has")
+
     def test_clients_may_leave_while_wait_counts(self):
         for _ in range(30):
             self.bystander.send(encode("MSET", *[f"busy:{i}" for i in range(10_000)]))

@@ -43,6 +43,12 @@ class CollectionsTest(ServerTest):
             self.client.pipeline(*[commands_of(kind)[0] for kind in TYPES], flush)
             self.assertEqual(self.client.pipeline("DBSIZE", *[commands_of(kind)[1] for kind in TYPES]), [0] * 6)
 
+    def test_a_small_set_of_integers_comes_in_numeric_order(self):
+        numbers = [str(number).encode() for number in range(-12, 500)]
+        self.client.call("SADD", "integers", *numbers)
+        self.assertEqual(self.client.call("SMEMBERS", "integers"), numbers)
+        self.assertEqual(self.client.pipeline("SADD mixed 9 10 09", "SMEMBERS mixed")[1], [b"09", b"10", b"9"])
+
     def test_a_change_of_an_element_aborts_a_watching_transaction(self):
         self.client.pipeline("HSET hash kept v", "SADD set a b", "RPUSH list kept", "ZADD zset 2 kept")
         for kind in TYPES:

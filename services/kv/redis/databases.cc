@@ -16,7 +16,11 @@ constexpr absl::string_view kFieldPrefix = "@bytes/";
 
 std::string Escaped(absl::string_view prefix, absl::string_view name) {
   constexpr absl::string_view kDigits = "0123456789ABCDEF";
+  const auto may_be_escaped = [](unsigned char byte) { return byte == '\0' || byte == '%' || byte >= 0x80; };
   std::string stored(prefix);
+  // A growing string would need almost twice its size in memory.
+  stored.reserve(prefix.size() + name.size() +
+                 2 * static_cast<size_t>(std::ranges::count_if(name, may_be_escaped)));
   while (!name.empty()) {
     const size_t bytes = FirstUtf8Character(name).bytes;
     if (bytes == 0 || name[0] == '\0' || name[0] == '%') {

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "absl/strings/str_format.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/redis/collection_command.h"
 
 namespace lamppost::kv::redis {
@@ -21,6 +22,14 @@ std::string Name(const Call& call, size_t index) {
   return StoredField(call.request[index]);
 }
 
+// As Name, for an element that the command may add. Escapes can triple the size of a name, and a collection
+// copies it several times. So a name beyond the limit fails the transaction at once.
+std::string AddedName(const Call& call, size_t index) {
+  Value name{Kind::kData, Name(call, index)};
+  call.transaction.Fail(CheckValue(name, call.turn.value_bytes_max));
+  return std::move(name.bytes);
+}
+
 template <bool kIsHmset>
 void HSet(const Call& call) {
   if (call.request.size() % 2 != 0) return call.reply.Error(WrongArity(kIsHmset ? "hmset" : "hset"));
@@ -28,13 +37,13 @@ void HSet(const Call& call) {
   if (hash == nullptr) return;
   int64_t added = 0;
   for (size_t i = 2; i < call.request.size(); i += 2)
-    added += hash->Put(Name(call, i), ValueOf(std::move(call.request[i + 1]))) ? 1 : 0;
+    added += hash->Put(AddedName(call, i), ValueOf(std::move(call.request[i + 1]))) ? 1 : 0;
   if (kIsHmset) return call.reply.Ok();
   call.reply.Integer(added);
 }
 
 void HSetNx(const Call& call, Collection* hash) {
-  const std::string name = Name(call, 2);
+  const std::string name = AddedName(call, 2);
   const bool is_added = !hash->Contains(name) && hash->Put(name, ValueOf(std::move(call.request[3])));
   call.reply.Integer(is_added ? 1 : 0);
 }
@@ -42,7 +51,7 @@ void HSetNx(const Call& call, Collection* hash) {
 // Also writes the members that exist, so that they survive a concurrent removal.
 void SAdd(const Call& call, Collection* set) {
   int64_t added = 0;
-  for (size_t i = 2; i < call.request.size(); ++i) added += set->Put(Name(call, i), Value()) ? 1 : 0;
+  for (size_t i = 2; i < call.request.size(); ++i) added += set->Put(AddedName(call, i), Value()) ? 1 : 0;
   call.reply.Integer(added);
 }
 
@@ -57,7 +66,7 @@ void HIncrBy(const Call& call) {
   if (!delta) return;
   Collection* const hash = Open(call, 1, Kind::kMap);
   if (hash == nullptr) return;
-  const absl::StatusOr<int64_t> sum = hash->IncrementInteger(Name(call, 2), *delta);
+  const absl::StatusOr<int64_t> sum = hash->IncrementInteger(AddedName(call, 2), *delta);
   if (sum.ok()) return call.reply.Integer(*sum);
   call.reply.Error(absl::IsOutOfRange(sum.status()) ? kOverflow : "ERR hash value is not an integer");
 }
@@ -77,7 +86,7 @@ void HIncrByFloat(const Call& call) {
   if (std::isinf(*delta)) return call.reply.Error("ERR value is NaN or Infinity");
   Collection* const hash = Open(call, 1, Kind::kMap);
   if (hash == nullptr) return;
-  const std::string name = Name(call, 2);
+  const std::string name = AddedName(call, 2);
   const std::optional<Value> value = hash->Find(name);
   const std::optional<long double> start = value ? ParseReal<long double>(value->bytes) : 0;
   if (!start) return call.reply.Error("ERR hash value is not a float");
@@ -123,9 +132,13 @@ void HStrLen(const Call& call, Collection* hash) {
 
 enum class Parts { kNames, kValues, kBoth };
 
-// A small collection comes in the order of its names, which people find easier to read.
+// A small collection comes in the order of its names, which people find easier to read. A small set of
+// integers comes in numeric order, as in Redis.
 template <void (Reply::*kHeader)(size_t), Parts kParts>
 void ReadAll(const Call& call, Collection* collection) {
+  constexpr uint64_t kSmallSetSizeMax = 512;
+  const bool is_set = collection->kind() == Kind::kSet;
+  const uint64_t sorted_max = is_set ? kSmallSetSizeMax : kSmallSizeMax;
   (call.reply.*kHeader)(collection->size());
   std::vector<std::pair<std::string, std::string>> fields;
   const auto flush = [&] {
@@ -135,14 +148,20 @@ void ReadAll(const Call& call, Collection* collection) {
     }
     fields.clear();
   };
-  fields.reserve(std::min(collection->size(), kSmallSizeMax));
+  fields.reserve(std::min(collection->size(), sorted_max));
   collection->Walk([&](const Element& element) {
     fields.emplace_back(ParseStoredField(element.name()),
                         kParts == Parts::kNames ? "" : element.value().bytes);
-    if (collection->size() > kSmallSizeMax) flush();
+    if (collection->size() > sorted_max) flush();
     return !call.reply.IsTooLarge();
   });
-  std::sort(fields.begin(), fields.end());
+  const auto integer_of = [](const auto& field) { return ParseInteger(field.first); };
+  if (is_set &&
+      std::ranges::all_of(fields, [&](const auto& field) { return integer_of(field).has_value(); })) {
+    std::ranges::sort(fields, {}, integer_of);
+  } else {
+    std::ranges::sort(fields);
+  }
   flush();
 }
 
