@@ -5,6 +5,7 @@
 #include <memory>
 #include <utility>
 
+#include "absl/hash/hash.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
@@ -12,6 +13,7 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/driver/published_version_vectors.h"
@@ -165,6 +167,17 @@ v1::WatchResponse WatchAnswer(const std::vector<KeyedVersion>& versions, const V
   return response;
 }
 
+bool EmptiedKeys::IsRepetition(const KeyedVersion& entry) {
+  const Version& version = entry.version;
+  const bool is_emptied =
+      version.IsTombstone() && !version.amendments.empty() && !AmendmentsOf(version).additions.empty();
+  if (!is_emptied && hashes_.empty()) return false;
+  const size_t hash = absl::Hash<std::string>()(entry.key);
+  if (!is_emptied) return hashes_.erase(hash) > 0 && version.replaces_expired;
+  if (hashes_.size() < kKeysMax) hashes_.insert(hash);
+  return false;
+}
+
 namespace {
 
 // The maximum time between two checks of a watch whose caller does not read.
@@ -288,7 +301,7 @@ WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
     if (watch->stream->IsReady()) {
       std::vector<KeyedVersion> versions;
       for (const KeyedVersion* version : of_watch.versions) versions.push_back(*version);
-      Send(watch, versions, view, now_ms);
+      Send(watch, std::move(versions), view, now_ms);
     } else {
       Unfollow(watch, std::move(of_watch.before));
     }
@@ -296,8 +309,8 @@ WatchPump::Visit WatchPump::ServeFollowers(const View& view, uint64_t now_ms) {
   return Visit::kWorked;
 }
 
-void WatchPump::Send(Watch* watch, const std::vector<KeyedVersion>& versions, const View& view,
-                     uint64_t now_ms) {
+void WatchPump::Send(Watch* watch, std::vector<KeyedVersion> versions, const View& view, uint64_t now_ms) {
+  std::erase_if(versions, [&](const KeyedVersion& entry) { return watch->emptied.IsRepetition(entry); });
   const VersionVector reached = watch->feed ? watch->feed->reached() : shared_feed_.ReachedBy(watch->id);
   watch->stream->Send(WatchAnswer(versions, view.floors->Shorten(reached), watch->spec.content));
   watch->message_sent_ms = now_ms;
@@ -366,7 +379,7 @@ WatchPump::Visit WatchPump::Serve(Watch* watch, const View& view, uint64_t now_m
     return ServeUnready(watch, now_ms);
   }
   if (versions->empty() && now_ms < watch->message_due_ms) return visit;
-  Send(watch, *versions, view, now_ms);
+  Send(watch, *std::move(versions), view, now_ms);
   return Visit::kWorked;
 }
 

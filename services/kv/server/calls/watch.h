@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
+#include "absl/container/flat_hash_set.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
@@ -113,6 +114,21 @@ absl::StatusOr<WatchSpec> ReadWatch(const v1::WatchRequest& request);
 v1::WatchResponse WatchAnswer(const std::vector<KeyedVersion>& versions, const VersionVector& reached,
                               WatchSpec::Content content);
 
+// Lets one watch report an emptied collection as deleted once. The collection's header counts as the
+// deletion, so the tombstone that later replaces it is no event.
+//
+// Beyond kKeysMax headers without a tombstone, the watch reports both. Pure; not thread-safe.
+class EmptiedKeys {
+ public:
+  static constexpr size_t kKeysMax = 4096;
+
+  // Notes the next version of the watch, after CompleteWatched. Returns whether it only repeats a deletion.
+  bool IsRepetition(const KeyedVersion& entry);
+
+ private:
+  absl::flat_hash_set<size_t> hashes_;  // Of the keys.
+};
+
 struct WatchPumpOptions {
   ChangeFeedOptions feed;
   uint64_t round_gap_ms = 10;          // Minimum time between two rounds of a feed.
@@ -163,6 +179,7 @@ class WatchPump {
     WatchSpec spec;
     std::shared_ptr<WatchStream> stream;
     std::unique_ptr<ChangeFeed> feed;  // Null while the watch follows the shared feed.
+    EmptiedKeys emptied;
     uint64_t round_began_ms = 0;
     uint64_t round_due_ms = 0;
     uint64_t message_sent_ms = 0;
@@ -189,7 +206,7 @@ class WatchPump {
   Visit ServeUnready(Watch* watch, uint64_t now_ms);
   absl::Status BeginRound(Watch* watch, const View& view, uint64_t now_ms);
   absl::StatusOr<std::vector<KeyedVersion>> NextOf(ChangeFeed* feed);
-  void Send(Watch* watch, const std::vector<KeyedVersion>& versions, const View& view, uint64_t now_ms);
+  void Send(Watch* watch, std::vector<KeyedVersion> versions, const View& view, uint64_t now_ms);
   // Whether the watch needs a new round of its own.
   bool IsBehind(const Watch& watch, const View& view) const;
   // Returns when to visit the watch next unless the pump is woken earlier.
