@@ -51,7 +51,13 @@ class CollectionRescue {
   CollectionRescue(const std::string& key, const RescuedKey& rescued, const kv::Version& header,
                    uint64_t now_unix_ms)
       : header_(header), type_(header.value->kind), own_(kv::AmendmentsOf(header)), cutoff_(own_.cutoff) {
-    if (rescued.held) cutoff_.Join(kv::AmendmentsOf(*rescued.held).cutoff);
+    if (rescued.held) {
+      held_cutoff_ = kv::AmendmentsOf(*rescued.held).cutoff;
+      // The node's closed counter also ends elements that no client has deleted, because the node expected no
+      // lower write. They stay in the lines, which are doubtful unless the damaged store knew that counter.
+      cutoff_.Join({held_cutoff_.base, /*closed_counter=*/0, held_cutoff_.closed});
+      held_cutoff_.Join(cutoff_);
+    }
     // Otherwise the node has no value, or one that the damaged store has replaced.
     if (rescued.IsHeld(now_unix_ms) && rescued.held->value->kind == type_ &&
         own_.cutoff.IsLive(rescued.held->timestamp))
@@ -89,7 +95,7 @@ class CollectionRescue {
     if (element.kind != type_ || (versions.held && versions.held->Knew(versions.own.timestamp))) return;
     const std::optional<kv::Value> own = kv::ShownValue(versions.own, cutoff_);
     const std::optional<kv::Value> held =
-        held_ != nullptr && versions.held ? kv::ShownValue(*versions.held, cutoff_) : std::nullopt;
+        held_ != nullptr && versions.held ? kv::ShownValue(*versions.held, held_cutoff_) : std::nullopt;
     if (own == held) return;
     if (own) {
       kv::v1::Element* const added = load_.mutable_elements()->add_elements();
@@ -118,7 +124,8 @@ class CollectionRescue {
   const kv::Version& header_;
   const ValueType type_;
   const kv::Amendments own_;
-  kv::Cutoff cutoff_;                  // Of both sides.
+  kv::Cutoff cutoff_;                  // Of both sides, for the elements of the damaged store.
+  kv::Cutoff held_cutoff_;             // Of both sides, for those of the node.
   const kv::Version* held_ = nullptr;  // The node's header, if the lines add to its collection.
   kv::v1::LoadOperation load_;
   std::vector<Json> removed_;  // Arrays of names.
