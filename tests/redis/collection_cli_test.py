@@ -2,11 +2,18 @@
 
 import json
 import shutil
+import subprocess
 import time
 
 from tests.redis.contents import LARGE, contents, differing_keys, fill
 from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest
-from tests.support.nodes import PROGRAMS, wait_until_converged
+from tests.support.nodes import PROGRAMS, wait_for, wait_until_converged
+
+
+def wait_for_tombstones(node, keys):
+    """Waits until tombstones have replaced the headers of emptied collections."""
+    wait_for("tombstones", lambda: all("expired and was deleted" in node.cli("explain", key, exit_codes=(1,))
+                                       for key in keys))
 
 
 class CopyTest(ServerTest):
@@ -66,6 +73,48 @@ class CopyTest(ServerTest):
         wait_until_converged(nodes)
         self.assertRegex(a.cli("conflicts"), r"\(list, 2 elements\) +\S+ +\(set, 1 element\) +type")
 
+    def test_the_ledger_names_a_lost_entry_of_a_stream(self):
+        a, b = nodes = self.start_pair(*INDEPENDENT)
+        a.cli("fault", "cut", "A", "B")
+        for node in nodes:
+            node.call("XADD", "k", "5-1", "by", node.id)
+        a.cli("fault", "clear")
+        wait_until_converged(nodes)
+        self.assertRegex(b.cli("conflicts", "k"),
+                         r"lost .* \(entry 5-1\)\n +won .* \(entry 5-1\)\n +both nodes added an entry with this id")
+        self.assert_refused(b, "conflicts resolve k --keep loser", "cannot restore the loser of key k")
+        self.assertIn("1 conflict resolved", b.cli("conflicts", "resolve", "k", "--keep", "winner"))
+
+    def test_commands_on_fields_refuse_a_sorted_set(self):
+        node = self.start_node()
+        node.call("ZADD", "k", 1, "m")
+        self.assert_refused(node, "map get k", "read the sorted set over the Redis port")
+        self.assert_refused(node, "explain k --field m", "WRONG_TYPE")
+
+    def assert_refused(self, node, command, error):
+        with self.assertRaisesRegex(AssertionError, f"exits with 3: .*{error}"):
+            node.cli(*command.split())
+
+    def test_an_emptied_collection_is_reported_as_deleted_once(self):
+        node = self.start_node()
+        subscriber = self.connect(node)
+        subscriber.call("SUBSCRIBE", "__keyspace@0__:k")
+        node.call("RPUSH", "k", "x")
+        command = [PROGRAMS.cli, "--node", node.address, "watch", "k", "--from-beginning", "--limit", "3", "-o", "raw"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watch:
+            try:
+                events = [watch.stdout.readline()]
+                node.call("LPOP", "k")
+                events.append(watch.stdout.readline())
+                wait_for_tombstones(node, ["k"])
+                node.call("SET", "key", "ends the watch")
+                events.append(watch.stdout.readline())
+            finally:
+                watch.kill()
+        self.assertEqual([event.split()[:2] for event in events], [["put", "k"], ["delete", "k"], ["put", "key"]])
+        node.call("SET", "k", "ends the subscription")
+        self.assertEqual([subscriber.read()[-1] for _ in range(4)], [b"rpush", b"lpop", b"del", b"set"])
+
     def test_the_largest_events_and_conflicts_reach_peers_and_clients(self):
         a, b = nodes = self.start_pair(*INDEPENDENT)
         a.cli("fault", "cut", "A", "B")
@@ -85,31 +134,37 @@ class RescueTest(ServerTest):
     def setUp(self):
         self.a, self.b = nodes = self.start_pair(*INDEPENDENT)
         self.at_a, self.at_b = self.connect(self.a), self.connect(self.b)
-        self.at_a.pipeline("HSET hash old 1 removed 1", "RPUSH list old", "ZADD zset 1 old", "XADD stream 1-0 old 1",
-                           "SADD emptied old", "SREM emptied old")
+        self.at_a.pipeline("HSET hash old 1 removed 1", "RPUSH list old", "ZADD zset 1 old", "XADD stream 1-0 old 1")
         wait_until_converged(nodes)
         self.a.cli("fault", "cut", "A", "B")
 
-    def rescue(self):
-        """Loads the rescued lines, and returns the doubtful ones."""
+    def rescue(self, emptied=()):
+        """Loads the rescued lines, and returns the doubtful ones. First waits until B has removed the emptied keys."""
         folder = self.folder()
         self.a.kill()
         shutil.copytree(self.a.data, folder / "store")
         self.b.cli("member", "remove", "A", "--yes", "--force")
         wait_until_converged([self.b])
+        wait_for_tombstones(self.b, emptied)
         self.b.cli("rescue", folder / "store", folder / "lines")
         self.b.cli("load", folder / "lines")
         doubtful = folder / "lines.doubtful"
         return [json.loads(line) for line in doubtful.read_text().splitlines()] if doubtful.exists() else []
 
     def test_adds_the_elements_that_the_node_lacks(self):
-        self.at_a.pipeline("HINCRBY hash old 2", "RPUSH list new", "EXPIREAT zset 9999999999", "XADD stream 2-0 new 1",
-                           "SET emptied string")
+        self.at_a.pipeline("HINCRBY hash old 2", "RPUSH list new", "EXPIREAT zset 9999999999", "XADD stream 2-0 new 1")
         fill(self.at_a, large=15_000)
         expected = contents(self.at_a)
         self.assertEqual(self.rescue(), [])
         self.assertEqual(differing_keys(contents(self.at_b), expected), [])
         self.assertEqual(self.at_b.call("EXPIRETIME", "zset"), 9999999999)
+
+    def test_offers_for_review_the_writes_to_a_collection_that_the_node_has_emptied(self):
+        self.at_a.pipeline("RPUSH list new", "SET zset string")
+        self.at_b.pipeline("LPOP list", "ZREM zset old")
+        doubtful = self.rescue(emptied=["list", "zset"])
+        self.assertEqual([(line["key"], line.get("value") or line["elements"], line["if_absent"]) for line in doubtful],
+                         [("list", ["new"], True), ("zset", "string", True)])
 
     def test_revives_no_element_that_a_deletion_at_the_store_has_ended(self):
         self.at_a.pipeline("RPUSH list ended", "DEL list", "RPUSH list new", "SADD set ended", "DEL set",

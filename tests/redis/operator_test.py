@@ -142,6 +142,21 @@ class StatusTest(ServerTest):
         self.assertEqual(former.call("MGET", "old", "new"), [b"before", b"after"])
         self.assertEqual(int(former.json("status")["ledger_open"]), 0)
 
+    def test_an_undone_removal_shows_the_restored_collection(self):
+        former, other = primary_first(*self.start_pair())
+        client = self.connect(former)
+        client.call("RPUSH", "jobs", "a", "b", "c")
+        former.post(API + "AdminService/SetLinkFault", fault={"to": other.id, "cut": True})
+        client.send(encode("LPOP", "jobs"))
+        wait_for("the commit", lambda: "2 elements" in former.cli("get", "jobs"))
+        former.kill()
+        wait_until_in_sync(other)
+        start(former)
+        wait_until_converged([former, other])
+
+        self.assertRegex(other.cli("conflicts", "jobs"),
+                         r"undone .* \(list, 2 elements\)\n +restored .* \(list, 3 elements\)\n")
+
 
 class HandOverTest(ServerTest):
     def test_any_member_finds_the_primary(self):

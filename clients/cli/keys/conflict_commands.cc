@@ -162,9 +162,23 @@ bool HasWinner(const Conflict& conflict) {
   return !IsUndo(conflict) || FromProto(conflict.winner().version()) != FromProto(conflict.loser().version());
 }
 
+// Whether the conflict concerns an entry of a stream, or a member of a set or sorted set. The ledger keeps
+// only the name of such an element.
+bool IsOfElement(const Conflict& conflict) {
+  return conflict.has_field() && conflict.loser().value().has_collection();
+}
+
+bool IsOfStreamEntry(const Conflict& conflict) {
+  return IsOfElement(conflict) && conflict.loser().value().collection().type() == "stream";
+}
+
 // Describes one side of a conflict. The value of a field follows the field's name, as in a=1.
 std::string ValueText(const Conflict& conflict, const DetailedVersion& version) {
   if (version.replaces_expired()) return "(expired)";
+  if (IsOfElement(conflict)) {
+    return absl::StrCat(IsOfStreamEntry(conflict) ? "(entry " : "(member ", Printable(conflict.field()),
+                        version.deleted() ? ", removed)" : ")");
+  }
   const std::string value = version.deleted() ? "(deleted)" : ShownValue(version.value());
   return Printable(conflict.has_field() ? absl::StrCat(conflict.field(), "=", value) : value);
 }
@@ -210,6 +224,7 @@ void AddIncrements(const DetailedVersion& version, TextTable* table) {
 }
 
 std::string RuleText(const Conflict& conflict) {
+  if (IsOfStreamEntry(conflict)) return "both nodes added an entry with this id; the greater timestamp won";
   switch (conflict.decided_by()) {
     case kv::v1::CONFLICT_RULE_COUNTER:
       return IsHybridCounter(conflict.loser().version().counter()) ? "the later timestamp won"

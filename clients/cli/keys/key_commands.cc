@@ -538,10 +538,13 @@ int GetFields(Context* context, kv::v1::Value::KindCase kind) {
   if (!result.ok()) return context->Report(FailureOf(result));
   const kv::v1::Value& value = result.response.value();
   if (result.response.found() && value.kind_case() != kind) {
+    const std::string advice =
+        value.has_collection() ? absl::StrCat("read the ", value.collection().type(), " over the Redis port")
+                               : "read it with get";
     return context->Report(
         MakeError(absl::StatusCode::kFailedPrecondition, reasons::kWrongType,
                   absl::StrCat("the value of ", arguments.key, " is not a ",
-                               kind == kv::v1::Value::kMap ? "map" : "set", "; read it with get")));
+                               kind == kv::v1::Value::kMap ? "map" : "set", "; ", advice)));
   }
   std::ostream& out = *context->io().out;
   if (arguments.format == OutputFormat::kJson) {

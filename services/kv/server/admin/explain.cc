@@ -11,6 +11,7 @@
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/map_value.h"
 #include "services/kv/driver/driver.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/kv/server/codec/collection_codec.h"
@@ -94,6 +95,8 @@ absl::Status ExplainCurrent(const StoreReader& snapshot, const v1::ExplainReques
   absl::Status status = ExplainFields(snapshot, *version, request, response);
   if (status.ok()) status = CompleteHeader(snapshot, request.key(), {.fields = true}, &*version);
   if (!status.ok()) return status;
+  if (request.has_field() && version->value && !HasFields(version->value->kind))
+    return WrongType(request.key(), version->value->kind, "a map or a set");
   ToProto(*version, response->mutable_current());
   response->set_expired(!response->current().deleted() && version->IsExpired(UnixMs()));
   v1::Arrival* const arrival = response->mutable_arrival();
