@@ -16,9 +16,11 @@
 #include "gtest/gtest.h"
 #include "services/kv/core/replication/random.h"
 #include "services/kv/core/store/conflict.h"
+#include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/testing/cluster.h"
 #include "services/kv/core/testing/store_audit.h"
+#include "services/kv/core/value/amendments.h"
 
 namespace lamppost::kv::testing {
 namespace {
@@ -160,9 +162,18 @@ class Stage : private Observer {
     return cluster_.disk(0).Scan(Space::kData, start, start + "\x7f")->Valid();
   }
 
+  uint64_t SizeForTheLedger(NodeIndex node) const {
+    return AmendmentsOf(**VersionReader(&cluster_.disk(node)).Get(kKey)).size;
+  }
+  size_t postponed_writes() const { return postponed_writes_; }
+
  private:
   void OnCommitted(NodeIndex, const Output& output, CrashPoint) override {
-    for (const Reply& reply : output.replies) EXPECT_TRUE(reply.result.ok()) << reply.result.status();
+    for (const Reply& reply : output.replies) {
+      const bool is_postponed = absl::IsUnavailable(reply.result.status());
+      postponed_writes_ += is_postponed ? 1 : 0;
+      EXPECT_TRUE(reply.result.ok() || is_postponed) << reply.result.status();
+    }
   }
   void OnReceived(NodeIndex, const Packet&) override {}
 
@@ -196,6 +207,7 @@ class Stage : private Observer {
     }
   }
 
+  size_t postponed_writes_ = 0;
   Cluster cluster_;
 };
 
@@ -251,6 +263,7 @@ void PlayInEveryOrder(const Case& history, bool is_catch_up) {
       Stage stage;
       for (const absl::string_view step : absl::StrSplit(history.steps, "; ")) stage.Play(std::string(step));
       stage.Finish(receivers, senders, is_catch_up);
+      EXPECT_EQ(stage.postponed_writes(), 0u);
       const bool may_lose = !is_catch_up && history.result_with_loss != nullptr && stage.HasLedgerEntry();
       stage.Expect(may_lose && stage.Read(0) != history.result ? history.result_with_loss : history.result);
       if (::testing::Test::HasFailure()) return;
@@ -281,6 +294,19 @@ TEST(BusyQueue, KeepsAnEarlierPushOfTheOtherSide) {
     stage.Play("A: RPUSH z");
     stage.Finish({0, 1, 2}, {0, 1, 2}, is_catch_up);
     stage.Expect("[x,z]");
+  }
+}
+
+TEST(HeaderBeforeItsElement, DoesNotGiveWayToAnotherType) {
+  for (const char* const other_type : {"A: INCRBY 1", "A: SADD m"}) {
+    Stage stage;
+    for (const char* const step : {"B: RPUSH x", "B>C", "C: RPUSH y", "C>A", "A: LPOP"}) stage.Play(step);
+    EXPECT_EQ(stage.Read(0), "no value");
+    EXPECT_EQ(stage.SizeForTheLedger(0), 1u);
+    stage.Play(other_type);
+    EXPECT_EQ(stage.postponed_writes(), 1u);
+    stage.Finish({0, 1, 2}, {0, 1, 2}, /*is_catch_up=*/false);
+    stage.Expect("[x]");
   }
 }
 

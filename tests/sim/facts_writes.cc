@@ -286,7 +286,10 @@ model::Header Facts::HeaderAfter(const Merge& merge, const std::vector<Merge>& g
   if (command.verb == model::Verb::kChangeFields && absl::c_none_of(group, is_element))
     command.verb = model::Verb::kExpire;
   event.was_empty = before->header.CollectionKind() && written.created == write.timestamp;
-  event.is_empty = command.verb == model::Verb::kChangeFields && written.size == 0 &&
+  // The size is at least 1 while elements may be missing. Only the expiry then shows that none was left.
+  const bool hides_emptying = written.size == 1 && !event.known.IsCoveredBy(merge.version_vector) &&
+                              written.expiries.contains(write.timestamp);
+  event.is_empty = command.verb == model::Verb::kChangeFields && (written.size == 0 || hides_emptying) &&
                    command.map.kind != kv::Value::Kind::kStream;
   const model::Header after = before->header.After(command, event, &edits_);
   change->edit = &edits_.back();

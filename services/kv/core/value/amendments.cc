@@ -8,8 +8,12 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
+#include "services/common/text.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
+#include "services/kv/core/value/map_value.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
@@ -86,6 +90,13 @@ Amendments WithoutValue(Cutoff cutoff) {
   Amendments amendments;
   amendments.cutoff = std::move(cutoff);
   return amendments;
+}
+
+absl::Status ElementsMayFollow(const std::string& key, const Version& header) {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFilling,
+                            absl::StrCat("key ", Printable(key), " is a ", NameOf(header.value->kind),
+                                         " whose elements have not all arrived; retry, or delete the key"),
+                            250);
 }
 
 // One of two concurrent versions.
@@ -412,7 +423,9 @@ Version LatestContent(Version version) {
 // | an empty collection of the same kind     | the same, so that concurrent elements of a busy queue stay  |
 // | expired, or empty and of another kind    | also all writes that this node knows                        |
 //
-// The removal of an expired or empty collection closes as in the last row.
+// The removal of an expired or empty collection closes as in the last row. A header from a third node can
+// know elements that have not arrived. Its collection only seems empty, so it does not give way to another
+// type.
 absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const AmendedKey& key) {
   const Version* const current = key.current;
   const auto* change = operation.As<action::ChangeCollection>();
@@ -420,15 +433,19 @@ absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Am
   if (current == nullptr) return WithoutValue({{}, key.collected_counter, {}});
   Amendments amendments = AmendmentsOf(*current);
   const bool is_removal = operation.Is<action::RemoveExpired>();
+  const bool may_lack_elements =
+      current->IsHeader() && !current->IsExpired(key.now_unix_ms) && !IsWithin(key.version_vector, *current);
   if (is_removal || (!key.has_value && operation.AmendsContent())) {
     const bool is_refill =
         change != nullptr && current->IsVisible(key.now_unix_ms) && current->value->kind == change->kind;
+    if (may_lack_elements && !is_refill && !is_removal) return ElementsMayFollow(operation.key, *current);
     if (is_removal ? current->IsHeader() : current->value && !is_refill)
       amendments.cutoff.Close(RaisedBy(*current, key.version_vector), key.stable_counter);
     Amendments ended = WithoutValue(std::move(amendments.cutoff));
     if (is_removal && !current->IsHeader()) ended.created = amendments.created;
     return ended;
   }
+  if (change != nullptr) amendments.size = may_lack_elements ? 1 : 0;
   const auto* increment = operation.As<action::Increment>();
   if (increment == nullptr) return amendments;
   const absl::Status status =
@@ -448,7 +465,7 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
   if (const auto* change = operation.As<action::ChangeCollection>()) {
     if (change->is_base) amendments.cutoff.base = timestamp;
     if (change->adds || amendments.additions.empty()) amendments.additions = {timestamp};
-    amendments.size = change->size;
+    amendments.size = std::max(amendments.size, change->size);
     amendments.stream = change->stream;
     version->value = Value{change->kind, ""};
   } else if (const auto* increment = operation.As<action::Increment>()) {
