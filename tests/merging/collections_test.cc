@@ -249,6 +249,10 @@ constexpr Case kCases[] = {
     {"A: SET 10; settle; A: DEL; A: INCRBY 1; B: INCRBY 5", "6"},
     // A counter outlives a concurrent one that has expired.
     {"A: INCRBY 1; A: EXPIRE 2; expire; B: INCRBY 50", "50"},
+    // It does not inherit a past expiry that only a replaced PERSIST has held back.
+    {"A: INCRBY 1; settle; A: EXPIRE 3600; A: PERSIST; B: INCRBY 2, EXPIRE 2; A>B; A: EXPIRE 2; expire; "
+     "A: INCRBY 50",
+     "50"},
     // Expired fields do not return.
     {"A: HSET a 1, EXPIRE 2; expire; B: HSET b 2", "{b=2}"},
 };
@@ -295,6 +299,14 @@ TEST(BusyQueue, KeepsAnEarlierPushOfTheOtherSide) {
     stage.Finish({0, 1, 2}, {0, 1, 2}, is_catch_up);
     stage.Expect("[x,z]");
   }
+}
+
+TEST(FieldThatLosesToAnExpiredMap, IsInTheLedger) {
+  Stage stage;
+  for (const char* const step : {"A: HSET a 1", "B: HSET a 2, EXPIRE 2", "expire", "B>A", "settle"})
+    stage.Play(step);
+  stage.Expect("no value");
+  EXPECT_TRUE(stage.HasLedgerEntry());
 }
 
 TEST(HeaderBeforeItsElement, DoesNotGiveWayToAnotherType) {

@@ -202,8 +202,16 @@ bool Header::Continues(const Header& other) const {
   return created_ == other.created_ || (Knew(other.created_) && IsLive(other.created_));
 }
 
+bool Header::IsExpiredBeside(const Header& other, uint64_t unix_ms) const {
+  Header rest = *this;
+  std::erase_if(rest.expiries_, [&](const Edit* change) {
+    return other.Knew(change->timestamp) && !Has(other.expiries_, change);
+  });
+  return IsExpired(unix_ms) || rest.IsExpired(unix_ms);
+}
+
 bool Header::ExpiresAlone(const Header& other, uint64_t unix_ms) const {
-  if (!IsExpired(unix_ms) || !other.kind_ || other.IsExpired(unix_ms)) return false;
+  if (!IsExpiredBeside(other, unix_ms) || !other.kind_ || other.IsExpiredBeside(*this, unix_ms)) return false;
   if (other.LatestWrite() < BaseTimestamp()) return false;
   if (other.Extends(*this, unix_ms)) return !(Continues(other) || other.Continues(*this));
   const auto is_unknown = [&](const Edit* edit) { return edit != nullptr && !Knew(edit->timestamp); };

@@ -337,7 +337,9 @@ void World::AwaitChange(NodeIndex at, NodeIndex other, Node::Change change, cons
 bool World::IsSettled() const {
   for (const std::unique_ptr<Node>& node : nodes_) {
     if (!node->IsSettled() || node->disk()->IsDamaged()) return false;
-    if (node->replica().data_state().sweeps > 0) return false;
+    // An element of an unfinished Sync waits for its header, even if that was lost with a disk.
+    const kv::DataState& data = node->replica().data_state();
+    if (data.sweeps > 0 && data.received.IsCoveredBy(data.version_vector)) return false;
   }
   for (const std::unique_ptr<Client>& client : clients_) {
     if (!client->IsIdle()) return false;

@@ -182,7 +182,7 @@ bool LosingWritesAreRecorded::WasReplaced(const Write& write, const std::string&
 }
 
 // An expiry does not count if a merge has added the write after it had passed, or if a client has replaced
-// it.
+// it in time.
 bool LosingWritesAreRecorded::HasExpired(const std::string& key, const Versions& carriers) const {
   return absl::c_any_of(carriers, [&](const Write* version) {
     const model::Reading content = version->Find(key)->state->header.Content();
@@ -191,7 +191,7 @@ bool LosingWritesAreRecorded::HasExpired(const std::string& key, const Versions&
     return absl::c_none_of(carriers, [&](const Write* later) {
       const model::Header& header = later->Find(key)->state->header;
       return later->committed && !later->gone && !later->internal && header.Knew(version->timestamp) &&
-             !header.Content().IsExpired(facts().HighestWallMs());
+             !content.IsExpired(later->unix_ms) && !header.Content().IsExpired(facts().HighestWallMs());
     });
   });
 }

@@ -441,9 +441,9 @@ bool DataSet::MayAmendCollectedKey(const KeyedVersion& entry) {
   return held.ok() && !*held && !state_.gc_watermark.IsCoveredBy(RaisedBy(version, {}));
 }
 
-// Returns whether the entry needs MergeAmendments. rival: the present version if it is concurrent, or null.
-// If a message has several versions of a key, each one includes the previous one, so only the last one is
-// merged.
+// Returns whether the entry is merged after the message. An element always is, because the ledger judges its
+// loss by the merged header. rival: the present version if it is concurrent, or null. If a message has
+// several versions of a key, each one includes the previous one, so only the last one is merged.
 bool DataSet::AddSibling(const KeyedVersion& entry, const Version* rival) {
   const Version& version = entry.version;
   if (const auto it = siblings_.find(entry.key); it != siblings_.end()) {
@@ -451,7 +451,8 @@ bool DataSet::AddSibling(const KeyedVersion& entry, const Version* rival) {
     if (MergeVersions(version, &it->second.held) == MergeResult::kReplaces) siblings_.erase(it);
     return true;
   }
-  if (rival == nullptr || (rival->amendments.empty() && version.amendments.empty())) return false;
+  if (rival == nullptr) return false;
+  if (rival->amendments.empty() && version.amendments.empty() && !IsElementKey(entry.key)) return false;
   siblings_.emplace(entry.key, Siblings{*rival, version});
   return true;
 }

@@ -143,10 +143,23 @@ bool Extends(const Sibling& other, const Sibling& side, uint64_t now_unix_ms) {
   });
 }
 
+// Whether `side` has expired, or does so because `other` has replaced all of its expiries that have not
+// passed.
+bool HasExpired(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
+  bool has_passed = side.version.IsExpired(now_unix_ms);
+  for (const auto& [change, expires_unix_ms] : side.original.expiries) {
+    if (!other.Misses(change) && !other.original.expiries.contains(change)) continue;
+    if (expires_unix_ms == 0 || expires_unix_ms > now_unix_ms) return false;
+    has_passed = true;
+  }
+  return has_passed;
+}
+
 // Whether `side` has expired, and `other` goes on without it: it has writes that the side did not know and
 // that the side's base does not end, and has not extended the side's value.
 bool ExpiresAlone(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
-  if (!side.version.IsExpired(now_unix_ms) || !other.version.IsVisible(now_unix_ms)) return false;
+  if (!HasExpired(side, other, now_unix_ms)) return false;
+  if (other.version.IsTombstone() || HasExpired(other, side, now_unix_ms)) return false;
   if (LatestWrite(other.original) < side.base()) return false;
   if (!Extends(other, side, now_unix_ms)) return side.MissesContentOf(other);
   return !(other.Continues(side) || side.Continues(other));
