@@ -312,9 +312,11 @@ bool Membership::CanCompletePartiallySynced() const {
     if (counter <= data_->version_vector().At(origin)) continue;
     for (const Peer& peer : peers_) {
       if (peer.is_retired() || !peer.has_answered()) continue;
-      // The peer's latest answer may be older than its incarnation.
-      const bool may_be_origin = peer.node_id() == origin.node_id && peer.incarnation() <= origin.incarnation;
-      if (may_be_origin || peer.report().version_vector.At(origin) >= counter) return true;
+      // An answer that precedes the write may also precede its incarnation.
+      const VersionVector& reported = peer.report().version_vector;
+      const bool may_become_origin = peer.node_id() == origin.node_id &&
+                                     peer.incarnation() < origin.incarnation && reported.Max() < counter;
+      if (peer.origin() == origin || may_become_origin || reported.At(origin) >= counter) return true;
     }
   }
   return false;
