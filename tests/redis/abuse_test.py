@@ -18,7 +18,7 @@ MIB = 1 << 20
 MEMORY_BYTES_MAX = 256 * MIB
 CONNECTIONS_MAX = 1024  # With this much memory.
 LARGE = b"v" * MIB
-TOO_MUCH_WORK = "ERR the request handles more"
+TOO_MUCH_WORK = "ERR the request (handles|visits) more"
 
 # By default, AddressSanitizer holds back as much freed memory as the node may use in total.
 os.environ["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"

@@ -49,6 +49,14 @@ class OneNodeTest(BlockingTest):
         self.node = self.start_node("--durability", "interval", "--memory-bytes-max", "256MiB")
         self.client = self.connect(self.node)
 
+    def test_a_retry_reads_only_the_keys_that_have_grown(self):
+        keys = [f"other{i}" for i in range(23)]  # Their values exceed what one command may read.
+        blocked = self.block(self.node, f"BLPOP {' '.join(keys)} k 0")
+        for key in keys:
+            self.client.call("SET", key, b"v" * 3 * MIB)
+        self.client.call("RPUSH", "k", "a")
+        self.assertEqual(blocked.read(), [b"k", b"a"])
+
     def test_each_command_gets_the_element_that_arrives(self):
         entry = [b"5-1", [b"f", b"v"]]
         for waits, adds, reply in [("BLPOP x k 0", "RPUSH k a b", [b"k", b"a"]),

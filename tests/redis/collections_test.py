@@ -92,11 +92,27 @@ class CollectionsTest(ServerTest):
             self.client.pipeline(*[(name, key, *range(start, start + half))
                                    for name, key in (("RPUSH", "list"), ("SADD", "set"))])
         for reply in self.client.pipeline(("RPUSH", "new", *range(2 * half)), f"LPOP list {2 * half}", "LTRIM list 0 0",
-                                          f"SPOP set {2 * half}", "SUNIONSTORE new set", "RENAME list new"):
+                                          f"SPOP set {2 * half}", "SUNIONSTORE new set", "RENAME list new",
+                                          "ZUNIONSTORE new 1 set"):
             self.assert_error(reply, TOO_MANY)
         self.assert_error(self.client.call("RPUSH", "new", *[b"v" * 3 * MIB] * 3), f"ERR .* allowed {8 * MIB} bytes")
         self.assertEqual(self.client.pipeline("LLEN list", "SCARD set", "EXISTS new", "DEL list set", "LLEN list"),
                          [2 * half, 2 * half, 0, 2, 0])
+
+    def test_the_visits_of_a_transaction_are_bounded(self):
+        self.client.call("SADD", "k", *range(10_000))
+        self.assertEqual(self.client.call("SINTERSTORE", "copy", *["k"] * 1000), 10_000)
+        for reply in (self.client.call("ZINTERSTORE", "new", 1000, *["k"] * 1000),
+                      self.client.transaction("SPOP k 9999", *["SRANDMEMBER k"] * 10_000, *["SMEMBERS k"] * 10_000)):
+            self.assert_error(reply, "ERR the request visits more than the allowed 1500000 elements")
+        self.assertEqual(self.client.pipeline("SCARD k", "EXISTS new"), [10_000, 0])
+
+    def test_approximate_trimming_fits_into_an_event(self):
+        key = "k" * 1000
+        for _ in range(2):
+            self.client.transaction(*[f"XADD {key} * f v"] * 5000)
+        self.assertIsInstance(self.client.call("XADD", key, "MAXLEN", "~", 10, "*", "f", b"v" * 2 * MIB), bytes)
+        self.assertEqual(self.client.pipeline(f"XTRIM {key} MAXLEN ~ 10 LIMIT 0", f"XLEN {key}"), [3800, 2401])
 
     def test_indexes_count_from_both_ends_of_a_long_list(self):
         words = [b"%d" % i for i in range(5000)]

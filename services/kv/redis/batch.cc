@@ -99,7 +99,7 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
   if (batch_->is_paused_) return std::vector<Operation>();
   const size_t earlier_bytes = reply.size();
   absl::StatusOr<std::vector<Operation>> operations = job.Run(transaction, turn, &writer_);
-  const size_t work_bytes = reply.size() - earlier_bytes + transaction->work_bytes();
+  const size_t work_bytes = reply.size() - earlier_bytes + transaction->cost_bytes();
   batch_->work_bytes_ += work_bytes;
   hub->batch_work_bytes() += work_bytes;
   is_finished = job.continue_at.empty() && job.pause == nullptr;

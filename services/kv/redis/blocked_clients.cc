@@ -100,6 +100,10 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
   block.must_yield = [&](const std::string& key, Value::Kind kind) {
     return MustYield(*command, {key, kind});
   };
+  block.may_have_grown = [&](const std::string& key, Value::Kind kind) {
+    const auto line = lines_.find({key, kind});
+    return line != lines_.end() && line->second.next.has_value();
+  };
   if (!block.is_retry || !command->is_given_up_)
     operations =
         command->job_.Run(transaction, {options.store, hub_->cursors(), options.value_bytes_max}, &reply);

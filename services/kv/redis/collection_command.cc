@@ -13,6 +13,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/value/element.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv::redis {
 namespace {
@@ -107,6 +108,10 @@ Collection* Open(const Call& call, size_t key_index, Kind kind) {
 
 void ReplySize(const Call& call, Collection* collection) {
   call.reply.Integer(static_cast<int64_t>(collection->size()));
+}
+
+void ExpectChanges(const Call& call, uint64_t count) {
+  call.transaction.Fail(EventSize{.versions = count}.Check());
 }
 
 std::optional<uint64_t> ParseAtLeast(const Call& call, size_t index, int64_t least, absl::string_view error) {
@@ -259,10 +264,15 @@ void BlockOn(const Call& call, Kind kind, KeyArguments keys, uint64_t timeout_ms
   for (size_t i = 0; i < keys.count; ++i) call.block->keys.push_back(call.Key(keys.first + i));
 }
 
+bool HasGrown(const Call& call, size_t key_index, Kind kind) {
+  const std::string key = call.Key(key_index);
+  return call.block->may_have_grown(key, kind) && call.transaction.KindOf(key) == kind;
+}
+
 std::optional<Source> FindSource(const Call& call, Kind kind, KeyArguments keys,
                                  std::optional<uint64_t> timeout_ms) {
   for (size_t i = keys.first; i < keys.first + keys.count; ++i) {
-    if (call.IsRetry() && call.transaction.KindOf(call.Key(i)) != kind) continue;
+    if (call.IsRetry() && !HasGrown(call, i, kind)) continue;
     Collection* const collection = Open(call, i, kind);
     if (collection == nullptr) return std::nullopt;
     const bool may_yield = timeout_ms && call.block != nullptr;

@@ -31,6 +31,9 @@ void On(const Call& call) {
 
 void ReplySize(const Call& call, Collection* collection);
 
+// Fails the transaction if one event cannot change this many elements. That ends a hopeless command early.
+void ExpectChanges(const Call& call, uint64_t count);
+
 // Returns an argument that is at least `least`. `error` is the reply to anything else.
 std::optional<uint64_t> ParseAtLeast(const Call& call, size_t index, int64_t least, absl::string_view error);
 inline constexpr absl::string_view kNotPositive = "ERR value is out of range, must be positive";
@@ -59,6 +62,8 @@ void RandomElements(const Call& call, Value::Kind kind);
 void ScanElements(const Call& call, Value::Kind kind);
 
 enum class Algebra { kUnion, kIntersection, kDifference };
+// The time to put a member into the result, as Transaction::steps.
+inline constexpr size_t kStepsForAResult = 3;
 
 // Returns an argument in seconds as Block::timeout_ms.
 std::optional<uint64_t> ParseTimeout(const Call& call, size_t index);
@@ -72,6 +77,8 @@ struct KeyArguments {
 // the keys may have new elements. It must not have replied or written, but it may have changed its arguments
 // for the next run. Within MULTI, and after the timeout, the reply is a null array.
 void BlockOn(const Call& call, Value::Kind kind, KeyArguments keys, uint64_t timeout_ms);
+// Whether a retry has to read this key: it has this type, and may have new elements. REQUIRES: IsRetry.
+bool HasGrown(const Call& call, size_t key_index, Value::Kind kind);
 
 // The first of several collections that has an element.
 struct Source {

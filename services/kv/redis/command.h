@@ -61,6 +61,8 @@ struct Block {
   bool is_retry = false;    // The command has blocked before.
   // Whether the elements of a key are for clients that have blocked earlier. Set for commands that write.
   std::function<bool(const std::string& key, Value::Kind kind)> must_yield = {};
+  // False if the key has had no new elements since the command's last run. Set for a retry.
+  std::function<bool(const std::string& key, Value::Kind kind)> may_have_grown = {};
 };
 
 // One execution of a command, which appends one value to the reply.

@@ -30,8 +30,9 @@ void Push(const Call& call, Collection* list) {
 }
 
 // Removes up to `count` elements at one end. `visit` sees each of them before.
-void RemoveAt(Collection* list, Direction end, uint64_t count,
+void RemoveAt(const Call& call, Collection* list, Direction end, uint64_t count,
               absl::FunctionRef<void(const Element&)> visit) {
+  ExpectChanges(call, std::min(count, list->size()));
   std::vector<std::string> names;
   WalkRanks(*list, end, {0, count}, [&](const Element& element) {
     visit(element);
@@ -42,7 +43,7 @@ void RemoveAt(Collection* list, Direction end, uint64_t count,
 }
 
 void PopAt(const Call& call, Collection* list, Direction end, uint64_t count) {
-  RemoveAt(list, end, count, [&](const Element& element) { call.reply.Bulk(element.value().bytes); });
+  RemoveAt(call, list, end, count, [&](const Element& element) { call.reply.Bulk(element.value().bytes); });
 }
 
 template <Direction kEnd>
@@ -157,8 +158,8 @@ void LRange(const Call& call, Collection* list, Ranks ranks) {
 }
 
 void LTrim(const Call& call, Collection* list, Ranks kept) {
-  RemoveAt(list, kRight, list->size() - kept.first - kept.count, [](const Element&) {});
-  RemoveAt(list, kLeft, kept.first, [](const Element&) {});
+  RemoveAt(call, list, kRight, list->size() - kept.first - kept.count, [](const Element&) {});
+  RemoveAt(call, list, kLeft, kept.first, [](const Element&) {});
   call.reply.Ok();
 }
 
@@ -173,6 +174,7 @@ void LRem(const Call& call) {
     if (element.value().bytes == call.request[3]) names.emplace_back(element.name());
     return limit == 0 || -std::ssize(names) > limit;
   });
+  ExpectChanges(call, names.size());
   for (const std::string& name : names) list->Remove(name);
   call.reply.Integer(std::ssize(names));
 }

@@ -93,6 +93,7 @@ void HIncrByFloat(const Call& call) {
   const long double sum = *start + *delta;
   if (!std::isfinite(sum)) return call.reply.Error("ERR increment would produce NaN or Infinity");
   const std::string text = DecimalText(sum);
+  call.transaction.AddSteps(text.size() + (value ? value->bytes.size() : 0));  // Up to thousands of digits.
   if (std::max(std::abs(*start), std::abs(*delta)) <= std::numeric_limits<double>::max() / 2) {
     hash->Increment(name, {.real = static_cast<double>(*delta)}, text);
   } else {
@@ -172,6 +173,7 @@ void SPop(const Call& call) {
   if (!count) return;
   Collection* const set = Open(call, 1, Kind::kSet);
   if (set == nullptr) return;
+  ExpectChanges(call, std::min(*count, set->size()));
   const std::vector<std::string> names = RandomNames(call, *set, *count);
   if (has_count) call.reply.Set(names.size());
   if (!has_count && names.empty()) call.reply.Null();
@@ -200,15 +202,23 @@ std::optional<std::set<std::string>> Combine(const Call& call, Algebra algebra, 
     sets.push_back(Open(call, keys.first + i, Kind::kSet));
     if (sets.back() == nullptr) return std::nullopt;
   }
+  // A repeated key changes nothing, unless it is subtracted from itself.
+  std::set<const Collection*> seen;
+  const auto is_repeated = [&](const Collection* set) { return !seen.insert(set).second; };
+  sets.erase(
+      std::remove_if(sets.begin() + (algebra == Algebra::kDifference ? 1 : 0), sets.end(), is_repeated),
+      sets.end());
   if (algebra == Algebra::kIntersection) std::ranges::sort(sets, {}, &Collection::size);
   const auto others = sets.begin() + (algebra == Algebra::kUnion ? std::ssize(sets) : 1);
   std::set<std::string> members;
-  for (auto walked = sets.begin(); walked != others; ++walked) {
+  for (auto walked = sets.begin(); walked != others && members.size() < limit; ++walked) {
     (*walked)->Walk([&](const Element& element) {
       const bool is_in_result = std::all_of(others, sets.end(), [&](const Collection* other) {
         return other->Contains(element.name()) == (algebra == Algebra::kIntersection);
       });
-      if (is_in_result && members.emplace(element.name()).second) call.transaction.AddWork(kBytesForAMember);
+      if (!is_in_result) return true;
+      call.transaction.AddSteps(kStepsForAResult);
+      if (members.emplace(element.name()).second) call.transaction.AddWork(kBytesForAMember);
       return members.size() < limit;
     });
   }
@@ -225,8 +235,10 @@ void ReplyCombined(const Call& call) {
 
 template <Algebra kAlgebra>
 void StoreCombined(const Call& call) {
-  const std::optional<std::set<std::string>> members = Combine(call, kAlgebra, {2, call.request.size() - 2});
+  const std::optional<std::set<std::string>> members =
+      Combine(call, kAlgebra, {2, call.request.size() - 2}, kEventVersionsMax + 1);
   if (!members) return;
+  ExpectChanges(call, members->size());
   const std::string key = call.Key(1);
   call.transaction.Delete(key);
   Collection* const set = call.transaction.Open(key, Kind::kSet);

@@ -349,7 +349,7 @@ absl::Status Session::Read(Job* job, Reply* reply) {
     Transaction transaction(store, /*table=*/nullptr, unix_ms);
     absl::Status status =
         job->Run(&transaction, {options.store, hub_->cursors(), options.value_bytes_max}, reply).status();
-    turn_work_bytes_ += transaction.work_bytes();
+    turn_work_bytes_ += transaction.cost_bytes();
     return status;
   };
   const ReadClock& clock = options.driver->read_clock();

@@ -247,17 +247,19 @@ void WalkMembers(const Collection& set, const MemberRange& range,
            });
 }
 
-Members ReadMembers(const Call& call, const Collection& set, const MemberRange& range) {
+// writes: the command goes on to store or remove each member.
+Members ReadMembers(const Call& call, const Collection& set, const MemberRange& range, bool writes) {
   Members members;
   WalkMembers(set, range, [&](const Element& element) {
     call.transaction.AddWork(kBytesForAResult);
     members.push_back({element.score(), std::string(element.name())});
+    if (writes) ExpectChanges(call, members.size());
   });
   return members;
 }
 
 Members TakeMembers(const Call& call, Collection* set, const MemberRange& range) {
-  Members members = ReadMembers(call, *set, range);
+  Members members = ReadMembers(call, *set, range, /*writes=*/true);
   for (const Member& member : members) set->Remove(member.name);
   return members;
 }
@@ -294,7 +296,7 @@ void ReadRange(const Call& call, std::optional<By> by, std::optional<Direction> 
   if (!ParseBounds(call, key + 1, &range)) return;
   const Collection* const set = Open(call, key, kSortedSet);
   if (set == nullptr) return;
-  const Members members = ReadMembers(call, *set, range);
+  const Members members = ReadMembers(call, *set, range, stores);
   if (stores) return StoreMembers(call, members);
   ReplyMembers(call, members, WithScores(call, has_scores));
 }
@@ -435,7 +437,7 @@ std::optional<Combination> ParseCombination(const Call& call, Algebra algebra, R
 
 // Returns the members in their order. A union walks all inputs. The others walk one, and look into the rest.
 // As in Redis, scores are added from the smallest input to the largest, which decides how sums are rounded.
-Members CombineMembers(const Call& call, Combination combination) {
+Members CombineMembers(const Call& call, Combination combination, Result result) {
   auto& inputs = combination.inputs;
   if (combination.algebra != Algebra::kDifference)
     std::ranges::stable_sort(inputs, {}, [](const Combination::Input& input) { return input.set->size(); });
@@ -452,8 +454,10 @@ Members CombineMembers(const Call& call, Combination combination) {
         if (found) score = Aggregated(combination.aggregate, score, other->weight * *found);
       }
       call.transaction.AddWork(2 * kBytesForAResult);
+      call.transaction.AddSteps(kStepsForAResult);
       const auto [it, is_new] = scores.try_emplace(std::move(name), score);
       if (!is_new) it->second = Aggregated(combination.aggregate, it->second, score);
+      if (result == Result::kStored) ExpectChanges(call, scores.size());
       return scores.size() != combination.limit;
     });
   }
@@ -467,7 +471,7 @@ template <Algebra kAlgebra, Result kResult>
 void ZCombine(const Call& call) {
   const std::optional<Combination> combination = ParseCombination(call, kAlgebra, kResult);
   if (!combination) return;
-  const Members members = CombineMembers(call, *combination);
+  const Members members = CombineMembers(call, *combination, kResult);
   if (kResult == Result::kSize) return call.reply.Integer(std::ssize(members));
   if (kResult == Result::kStored) return StoreMembers(call, members);
   ReplyMembers(call, members, WithScores(call, combination->has_scores));

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "services/kv/core/value/element.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/redis/collection_command.h"
 #include "services/kv/redis/stream_entry.h"
 
@@ -142,8 +143,9 @@ std::optional<StreamOptions> ParseStreamOptions(const Call& call, bool is_xadd) 
   return options;
 }
 
-// Returns the number of removed entries. As in Redis, "~" removes only whole blocks, or the entire stream.
-int64_t TrimStream(Collection* stream, const StreamOptions& options) {
+// Returns the number of removed entries. As in Redis, "~" removes only whole blocks, or the entire stream. It
+// fills at most half of an event, whatever the LIMIT.
+int64_t TrimStream(const Call& call, Collection* stream, const StreamOptions& options) {
   constexpr uint64_t kDefaultLimit = 100 * kBlockEntries;
   const uint64_t removed_before = std::max(stream->stream().entries_added, stream->size()) - stream->size();
   const auto in_blocks = [&](uint64_t count) {
@@ -153,10 +155,16 @@ int64_t TrimStream(Collection* stream, const StreamOptions& options) {
   uint64_t count = stream->size() - std::min(stream->size(), options.size_max.value_or(0));
   if (options.is_approximate && options.limit != 0)
     count = std::min(count, options.limit.value_or(kDefaultLimit));
+  if (options.is_approximate) {
+    const size_t removal_bytes =
+        EventSize::kBytesForAVersion + EncodeElementKey({call.Key(1), kStream, StreamEntryName(0)}).size();
+    count = std::min<uint64_t>(count, std::min(kEventVersionsMax, kEventBytesMax / removal_bytes) / 2);
+  }
   std::vector<std::string> names;
   WalkRanks(*stream, Direction::kForward, {0, in_blocks(count)}, [&](const Element& element) {
     if (options.min_id && StreamIdOf(element.name()) >= *options.min_id) return false;
     names.emplace_back(element.name());
+    ExpectChanges(call, names.size());
     return true;
   });
   names.resize(in_blocks(names.size()));
@@ -194,14 +202,15 @@ void XAdd(const Call& call) {
   stream->SetStream(state);
   const auto fields = absl::MakeConstSpan(call.request).subspan(options->id_index + 1);
   stream->Put(StreamEntryName(id), {Value::Kind::kData, EncodeStreamEntry(fields)});
-  if (options->Trims()) TrimStream(stream, *options);
+  if (options->Trims()) TrimStream(call, stream, *options);
   call.reply.Bulk(IdText(id));
 }
 
 void XTrim(const Call& call) {
   const std::optional<StreamOptions> options = ParseStreamOptions(call, /*is_xadd=*/false);
   if (!options) return;
-  if (Collection* const stream = Open(call, 1, kStream)) call.reply.Integer(TrimStream(stream, *options));
+  if (Collection* const stream = Open(call, 1, kStream))
+    call.reply.Integer(TrimStream(call, stream, *options));
 }
 
 void XDel(const Call& call, Collection* stream) {
@@ -293,7 +302,7 @@ void XRead(const Call& call) {
   const KeyArguments keys = options->keys;
   std::vector<std::pair<size_t, StreamEntries>> results;
   for (size_t i = keys.first; i < keys.first + keys.count; ++i) {
-    if (call.IsRetry() && call.transaction.KindOf(call.Key(i)) != kStream) continue;
+    if (call.IsRetry() && !HasGrown(call, i, kStream)) continue;
     const Collection* const stream = Open(call, i, kStream);
     if (stream == nullptr) return;
     std::string& text = call.request[i + keys.count];
