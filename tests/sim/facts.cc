@@ -142,8 +142,9 @@ void Facts::OnCommitted(NodeIndex node, const kv::Output& output) {
     if (!is_new) stored.previous = std::exchange(it->second, stored.version.timestamp);
     view.expected[operation.key] = stored.version.timestamp;
     const Write* const write = Find(stored.version.timestamp);
-    if (write != nullptr && !WasAlwaysMember(write->coordinator) && !kv::IsElementKey(stored.key) &&
-        IsCollectedBy(node, stored.key, write->timestamp))
+    const bool is_awaited =
+        write == nullptr || (WasAlwaysMember(write->coordinator) && !DiskLost(write->coordinator));
+    if (!is_awaited && !kv::IsElementKey(stored.key) && IsCollectedBy(node, stored.key, write->timestamp))
       revived_.insert(stored.key);
     stored_.push_back(std::move(stored));
   }

@@ -163,7 +163,7 @@ class Facts : public TimedObserver {
   // missing on other nodes, too.
   void NoteRot(const std::string& key) { rotten_.emplace(kv::OwnerOf(key)); }
   bool IsRotten(const std::string& key) const { return rotten_.contains(std::string(kv::OwnerOf(key))); }
-  // Whether a node has joined with its own write of the key, and that write was below a collected tombstone.
+  // Whether a new member or a node with a lost disk has written the key below a collected tombstone.
   bool IsRevived(const std::string& key) const { return revived_.count(key) > 0; }
   // Whether any node has collected a tombstone of the key with at least this timestamp. IsCollectedBy:
   // whether this node's GC watermark covers such a tombstone. Both also hold for an element that IsEnded.

@@ -121,13 +121,23 @@ kv::MapChange PopsOf(const ClientOperation& planned, const std::string& key, kv:
   return change;
 }
 
+// Returns the list as if its elements were pushed again. The names are a copy, so that they stay unused.
+kv::Value WithNextNames(const kv::Value& list, kv::ListNames names) {
+  kv::MapChange pushes{Kind::kList, {}};
+  for (const kv::Field& field : kv::FieldsOf(list.bytes))
+    pushes.fields.push_back({names.Last(), field.ToValue()});
+  return WholeMapOf(pushes);
+}
+
 // Returns no operations if a key has another type, or lacks the elements to pop.
 std::vector<kv::Operation> DescriptionOf(const ClientOperation& planned, const std::string& first,
                                          const std::string& last, kv::Transaction* transaction) {
   const kv::Expiry expiry = kv::Expiry::After(planned.ttl_ms);
   if (planned.act == Act::kRename) {
-    const model::Reading moved = ReadWhole(first, transaction);
+    model::Reading moved = ReadWhole(first, transaction);
     if (!moved.value) return {};
+    if (moved.value->kind == Kind::kList)
+      moved.value = WithNextNames(*moved.value, *transaction->list_names());
     return {{first, kv::action::Delete()},
             {last, kv::action::Put{*moved.value, kv::Expiry::At(moved.expires_unix_ms)}}};
   }
