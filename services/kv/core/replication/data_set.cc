@@ -178,7 +178,12 @@ absl::StatusOr<std::optional<DataSet::Step>> DataSet::Prepare(Operation* planned
   const absl::StatusOr<const Version*> current = table_.Find(operation.key);
   if (!current.ok()) return current.status();
   const uint64_t unix_ms = group_->unix_ms;
-  if (operation.Is<action::IncrementElement>()) return step;
+  if (const auto* increment = operation.As<action::IncrementElement>()) {
+    // An element that precedes its header is not shown yet, and may hide the increment.
+    const bool may_hide = !increment->existed && *beyond && (*beyond)->value && !IntegerOf(*(*beyond)->value);
+    if (may_hide) return ElementsMayFollow(OwnerOf(operation.key));
+    return step;
+  }
   const Version* const visible = *FindVisible(operation.key);  // It has just been read.
   if (absl::Status status = CheckCondition(operation, visible); !status.ok()) return status;
   if (operation.Is<action::Put, action::Delete>()) return step;
@@ -235,9 +240,10 @@ absl::Status DataSet::ReadReplaced(const std::vector<Step>& steps) {
     if (!record.ok()) return record.status();
     replaced_bytes_ += record->size();
     if (replaced_bytes_ <= end) continue;
-    return InvalidInput(reasons::kBatchTooLarge,
-                        absl::StrCat("the transaction replaces or deletes more than the allowed ",
-                                     Transaction::kWorkBytesMax, " bytes and has no effect; split it"));
+    return InvalidInput(
+        reasons::kBatchTooLarge,
+        absl::StrCat("the request replaces or deletes more than the allowed ", Transaction::kWorkBytesMax,
+                     " bytes and has no effect; use smaller ones"));
   }
   return absl::OkStatus();
 }

@@ -13,7 +13,6 @@
 #include "services/common/text.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
-#include "services/kv/core/value/map_value.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
@@ -90,13 +89,6 @@ Amendments WithoutValue(Cutoff cutoff) {
   Amendments amendments;
   amendments.cutoff = std::move(cutoff);
   return amendments;
-}
-
-absl::Status ElementsMayFollow(const std::string& key, const Version& header) {
-  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFilling,
-                            absl::StrCat("key ", Printable(key), " is a ", NameOf(header.value->kind),
-                                         " whose elements have not all arrived; retry, or delete the key"),
-                            250);
 }
 
 // One of two concurrent versions.
@@ -428,6 +420,13 @@ Version LatestContent(Version version) {
   return version;
 }
 
+absl::Status ElementsMayFollow(absl::string_view key) {
+  return MakeRetryableError(absl::StatusCode::kUnavailable, reasons::kFilling,
+                            absl::StrCat("this node has received only a part of key ", Printable(key),
+                                         "; retry, or delete the key"),
+                            250);
+}
+
 // A write of content to a key without a value starts with no expiry, and with this cutoff:
 //
 // | the key's version                        | cutoff                                                      |
@@ -451,7 +450,7 @@ absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const Am
   if (is_removal || (!key.has_value && operation.AmendsContent())) {
     const bool is_refill =
         change != nullptr && current->IsVisible(key.now_unix_ms) && current->value->kind == change->kind;
-    if (may_lack_elements && !is_refill && !is_removal) return ElementsMayFollow(operation.key, *current);
+    if (may_lack_elements && !is_refill && !is_removal) return ElementsMayFollow(operation.key);
     if (is_removal ? current->IsHeader() : current->value && !is_refill)
       amendments.cutoff.Close(RaisedBy(*current, key.version_vector), key.stable_counter);
     Amendments ended = WithoutValue(std::move(amendments.cutoff));

@@ -77,7 +77,9 @@ struct AmendedKey {
   uint64_t stable_counter;     // Horizon::stable, or less.
   uint64_t collected_counter;  // The highest counter of the GC watermark.
 };
-// Returns what an amendment starts from. Errors as for CheckIncrement.
+// UNAVAILABLE (FILLING), for a write that would be lost because a part of its collection has not arrived.
+absl::Status ElementsMayFollow(absl::string_view key);
+// Returns what an amendment starts from. Errors: ElementsMayFollow, and as for CheckIncrement.
 absl::StatusOr<Amendments> PrepareAmendment(const Operation& operation, const AmendedKey& key);
 // Completes `version`, which already has its timestamp. amendments: the result of PrepareAmendment for the
 // same operation and current version.
