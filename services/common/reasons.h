@@ -90,7 +90,6 @@ inline constexpr char kLinkToSelf[] = "LINK_TO_SELF";
 inline constexpr char kListenFailed[] = "LISTEN_FAILED";
 inline constexpr char kManifestInvalid[] = "MANIFEST_INVALID";
 inline constexpr char kManifestUnreadable[] = "MANIFEST_UNREADABLE";
-inline constexpr char kMapTooLarge[] = "MAP_TOO_LARGE";
 inline constexpr char kMemberExists[] = "MEMBER_EXISTS";
 inline constexpr char kMemberIsLive[] = "MEMBER_IS_LIVE";
 inline constexpr char kMemberIsSelf[] = "MEMBER_IS_SELF";

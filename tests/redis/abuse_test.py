@@ -19,6 +19,7 @@ MEMORY_BYTES_MAX = 256 * MIB
 CONNECTIONS_MAX = 1024  # With this much memory.
 LARGE = b"v" * MIB
 TOO_MUCH_WORK = "ERR the request (handles|visits) more"
+ADD_MANY = [("SADD", "many", *range(start, start + 10_000)) for start in range(0, 40_000, 10_000)]
 
 # By default, AddressSanitizer holds back as much freed memory as the node may use in total.
 os.environ["ASAN_OPTIONS"] = os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=8"
@@ -110,7 +111,7 @@ class AbuseTest(ServerTest):
 
     def test_a_pipeline_of_slow_reads_lets_others_have_their_turn(self):
         client = self.connect(self.node)
-        client.call("SADD", "many", *range(40_000))
+        client.pipeline(*ADD_MANY)
         # The node finds the requests of both clients at once.
         self.node.freeze()
         client.send(encode("SINTERCARD", 1, "many") * 100 + encode("CLIENT", "LIST"))
@@ -151,15 +152,14 @@ class AbuseTest(ServerTest):
         self.assert_error(self.connect(self.node).call("PSUBSCRIBE", *patterns), "ERR the patterns")
 
     def test_a_command_on_a_hash_or_set_cannot_work_without_an_end(self):
-        self.bystander.pipeline(("SADD", "many", *range(40_000)), ("HSET", "wide", "f", LARGE[:-100]),
-                                ("SADD", "long", LARGE[:-100]))
+        self.bystander.pipeline(*ADD_MANY, ("HSET", "wide", "f", LARGE[:-100]), ("SADD", "long", LARGE[:-100]))
         for commands in (["SINTERCARD 1 many"], ["SSCAN many 0 COUNT 10000 MATCH x"], ["HINCRBY wide f 1"],
                          [("SSCAN", "long", 0, "MATCH", "*" + "v" * 2000 + "x")]):
             with self.subTest(repr(commands)[:40]):
                 self.assert_error(self.connect(self.node).transaction(*commands * 1000), TOO_MUCH_WORK)
 
     def test_a_transaction_reads_a_large_set_only_once_for_many_changes(self):
-        self.bystander.call("SADD", "many", *range(40_000))
+        self.bystander.pipeline(*ADD_MANY)
         changes = [words for i in range(3000) for words in (f"SREM many {i}", f"SISMEMBER many {i}")]
         self.assertEqual(self.connect(self.node).transaction(*changes), [1, 0] * 3000)
 

@@ -8,7 +8,7 @@ from tests.redis.servers import INDEPENDENT, ServerTest
 from tests.support.nodes import wait_until_converged
 
 MIB = 1 << 20
-EVENT_VERSIONS_MAX = 50_000
+EVENT_VERSIONS_MAX = 20_000
 TOO_MANY = f"ERR the request writes more than the allowed {EVENT_VERSIONS_MAX} keys and elements"
 # For each type: a command that adds an element to KEY, one that counts, and one that removes the element.
 TYPES = {"hash": ("HSET KEY f v", "HLEN KEY", "HDEL KEY f"), "set": ("SADD KEY m", "SCARD KEY", "SPOP KEY"),

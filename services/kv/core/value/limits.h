@@ -21,7 +21,7 @@ constexpr size_t kRequestIdBytesMax = 64;
 constexpr size_t kOperationsMax = 1000;
 // The limits of one event, which no message splits. See EventSize.
 constexpr size_t kEventBytesMax = size_t{8} << 20;
-constexpr size_t kEventVersionsMax = 50'000;
+constexpr size_t kEventVersionsMax = 20'000;
 
 struct Limits {
   size_t value_bytes_max = size_t{1} << 20;
