@@ -202,21 +202,18 @@ bool Header::Continues(const Header& other) const {
   return created_ == other.created_ || (Knew(other.created_) && IsLive(other.created_));
 }
 
-bool Header::IsExpiredBeside(const Header& other, uint64_t unix_ms) const {
-  Header rest = *this;
-  std::erase_if(rest.expiries_, [&](const Edit* change) {
-    return other.Knew(change->timestamp) && !Has(other.expiries_, change);
-  });
-  return IsExpired(unix_ms) || rest.IsExpired(unix_ms);
-}
-
 bool Header::ExpiresAlone(const Header& other, uint64_t unix_ms) const {
-  if (!IsExpiredBeside(other, unix_ms) || !other.kind_ || other.IsExpiredBeside(*this, unix_ms)) return false;
+  if (!IsExpired(unix_ms) || !other.kind_ || other.IsExpired(unix_ms)) return false;
   if (other.LatestWrite() < BaseTimestamp()) return false;
   if (other.Extends(*this, unix_ms)) return !(Continues(other) || other.Continues(*this));
-  const auto is_unknown = [&](const Edit* edit) { return edit != nullptr && !Knew(edit->timestamp); };
-  return is_unknown(other.base_) || absl::c_any_of(other.increments_, is_unknown) ||
-         absl::c_any_of(other.additions_, is_unknown);
+  return other.BringsLiveWrites(*this, unix_ms);
+}
+
+bool Header::BringsLiveWrites(const Header& other, uint64_t unix_ms) const {
+  if (!kind_ || IsExpired(unix_ms) || LatestWrite() < other.BaseTimestamp()) return false;
+  const auto is_unknown = [&](const Edit* edit) { return edit != nullptr && !other.Knew(edit->timestamp); };
+  return is_unknown(base_) || absl::c_any_of(increments_, is_unknown) ||
+         absl::c_any_of(additions_, is_unknown);
 }
 
 Header Header::Join(const Header& a, const Header& b, uint64_t unix_ms) {
@@ -245,6 +242,9 @@ Header Header::Join(const Header& a, const Header& b, uint64_t unix_ms) {
   if (!joined.kind_) return joined;
   joined.AddRegisters(lower, higher);
   joined.AddRegisters(higher, lower);
+  const bool has_live_writes = (lower.kind_ == joined.kind_ && a.BringsLiveWrites(b, unix_ms)) ||
+                               (higher.kind_ == joined.kind_ && b.BringsLiveWrites(a, unix_ms));
+  if (has_live_writes && joined.IsExpired(unix_ms)) joined.expiries_.clear();
   if (joined.created_.counter == 0) joined.created_ = joined.LatestWrite();
   return joined;
 }

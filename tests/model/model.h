@@ -128,8 +128,7 @@ class Header {
   bool HasLiveAddition(const Header& joined) const;
   bool Extends(const Header& other, uint64_t unix_ms) const;
   bool Continues(const Header& other) const;
-  // Also considers only the expiries that the other version has not replaced.
-  bool IsExpiredBeside(const Header& other, uint64_t unix_ms) const;
+  bool BringsLiveWrites(const Header& other, uint64_t unix_ms) const;
   bool ExpiresAlone(const Header& other, uint64_t unix_ms) const;
   void EndValue(bool ends_elements);
   void Amend(const Command& command, const Event& event, Edit* edit);

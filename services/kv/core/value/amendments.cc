@@ -135,26 +135,19 @@ bool Extends(const Sibling& other, const Sibling& side, uint64_t now_unix_ms) {
   });
 }
 
-// Whether `side` has expired, or does so because `other` has replaced all of its expiries that have not
-// passed.
-bool HasExpired(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
-  bool has_passed = side.version.IsExpired(now_unix_ms);
-  for (const auto& [change, expires_unix_ms] : side.original.expiries) {
-    if (!other.Misses(change) && !other.original.expiries.contains(change)) continue;
-    if (expires_unix_ms == 0 || expires_unix_ms > now_unix_ms) return false;
-    has_passed = true;
-  }
-  return has_passed;
-}
-
 // Whether `side` has expired, and `other` goes on without it: it has writes that the side did not know and
 // that the side's base does not end, and has not extended the side's value.
 bool ExpiresAlone(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
-  if (!HasExpired(side, other, now_unix_ms)) return false;
-  if (other.version.IsTombstone() || HasExpired(other, side, now_unix_ms)) return false;
+  if (!side.version.IsExpired(now_unix_ms) || !other.version.IsVisible(now_unix_ms)) return false;
   if (LatestWrite(other.original) < side.base()) return false;
   if (!Extends(other, side, now_unix_ms)) return side.MissesContentOf(other);
   return !(other.Continues(side) || side.Continues(other));
+}
+
+// Whether `side` has not expired, and brings writes that `other` did not know.
+bool BringsLiveWrites(const Sibling& side, const Sibling& other, uint64_t now_unix_ms) {
+  return side.version.IsVisible(now_unix_ms) && other.base() <= LatestWrite(side.original) &&
+         other.MissesContentOf(side);
 }
 
 // Whether `side` has removed an expired string that `other` has extended, with a wall clock that was set
@@ -503,6 +496,7 @@ Version CollectedTombstone(const Origin& node, const VersionVector& version_vect
 // 2. The higher base ends the earlier writes of the other version.
 // 3. Of the types that remain, the one with the latest write wins.
 // 4. The versions with that type join their expiries and their other registers.
+// 5. New writes do not inherit a past expiry. One can remain if a side has replaced the longer ones.
 action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t now_unix_ms,
                                    LossCallback on_loss) {
   Sibling first(a);
@@ -529,14 +523,18 @@ action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t 
   if (merged.value && IsCollection(merged.value->kind) && !HasLiveAddition(first, joined.cutoff) &&
       !HasLiveAddition(second, joined.cutoff))
     merged.value.reset();
+  bool has_live_writes = false;
   for (const auto& [side, other] : pairs) {
     if (!merged.value) {
       const bool has_expired = side.version.replaces_expired || side.version.IsExpired(now_unix_ms);
       merged.replaces_expired |= has_expired && side.base() == joined.cutoff.base;
     } else if (side.kind == (IsCollection(merged.value->kind) ? merged.value->kind : Value::Kind::kText)) {
       JoinRegisters(side, other, &joined);
+      has_live_writes |= BringsLiveWrites(side, other, now_unix_ms);
     }
   }
+  const uint64_t end_unix_ms = joined.ExpiresUnixMs();
+  if (has_live_writes && end_unix_ms != 0 && end_unix_ms <= now_unix_ms) joined.expiries.clear();
   if (merged.value && joined.created.counter == 0) joined.created = LatestWrite(joined);
   for (const auto& [side, other] : pairs) {
     if (LosesWrites(side, other, merged.value, joined)) on_loss(other.version, side.version);
