@@ -311,12 +311,12 @@ bool Membership::CanCompletePartiallySynced() const {
   for (const auto& [origin, counter] : data_->state().received) {
     if (counter <= data_->version_vector().At(origin)) continue;
     for (const Peer& peer : peers_) {
-      if (peer.is_retired() || !peer.has_answered()) continue;
+      if (peer.is_retired()) continue;
       // An answer that precedes the write may also precede its incarnation.
       const VersionVector& reported = peer.report().version_vector;
-      const bool may_become_origin = peer.node_id() == origin.node_id &&
-                                     peer.incarnation() < origin.incarnation && reported.Max() < counter;
-      if (peer.origin() == origin || may_become_origin || reported.At(origin) >= counter) return true;
+      const bool may_be_origin = !peer.has_answered() || peer.incarnation() == origin.incarnation ||
+                                 (peer.incarnation() < origin.incarnation && reported.Max() < counter);
+      if ((peer.node_id() == origin.node_id && may_be_origin) || reported.At(origin) >= counter) return true;
     }
   }
   return false;
