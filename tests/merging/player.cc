@@ -119,10 +119,19 @@ void Player::Run(NodeIndex node, const Commands& commands) {
   cluster_.RunUntilIdle(node);
 }
 
+// Whether the node has an empty collection whose header knows writes that have not arrived.
+bool Player::MayLackElements(NodeIndex node, size_t history) const {
+  const std::optional<kv::Version> version =
+      *kv::VersionReader(&cluster_.disk(node)).Get(absl::StrCat(history));
+  return version && version->IsHeader() && !kv::IsWithin(received_, *version) &&
+         !known_[node][history]->Value();
+}
+
 // The model takes only the timestamp and the version vector from the store.
 void Player::OnCommitted(NodeIndex node, const kv::Output& output, kv::testing::CrashPoint) {
   for (const kv::Reply& reply : output.replies) {
     const size_t history = reply.id;
+    if (OutcomeOf(reply.result) == "FILLING" && MayLackElements(node, history)) continue;
     const Timestamp timestamp = reply.result.ok() ? reply.result->version : Timestamp();
     const model::Event event = {timestamp, WallMs(node), received_};
     const std::string expected =

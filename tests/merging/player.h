@@ -103,6 +103,7 @@ class Player : private kv::testing::Observer {
   void DeliverAll(const Selection& selection);
   void DeliverLink(NodeIndex from, NodeIndex to);
   void Reconnect(NodeIndex a, NodeIndex b);
+  bool MayLackElements(NodeIndex node, size_t history) const;
   void FollowMerges(NodeIndex node, size_t history);
   void CheckLedger(NodeIndex node);
   void Fail(size_t history, const std::string& difference);
