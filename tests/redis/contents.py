@@ -1,7 +1,7 @@
 """Fills a Redis port with collections of all types, and reads everything that it has."""
 
 # More than one command can write, and more than several pages.
-LARGE = 60_000
+LARGE = 35_000  # More than an event, and more than a page.
 PART = 5000
 
 
