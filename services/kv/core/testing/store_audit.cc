@@ -166,6 +166,10 @@ std::string Audit(const StoreReader& store) {
   if (!bytes.ok() || !*bytes) return "there is no state record";
   const absl::StatusOr<State> state = DecodeState(**bytes);
   if (!state.ok()) return "the state record cannot be read";
+  VersionReader reader(&store);
+  for (const auto cursor = store.Scan(Space::kData, "", ""); cursor->Valid(); cursor->Next()) {
+    if (!reader.Decode(cursor->value()).ok()) return "a version cannot be read";
+  }
 
   State counted;
   std::set<std::pair<Timestamp, std::string>> unlogged;
