@@ -123,6 +123,7 @@ rocksdb::ReadOptions Reading(const rocksdb::Snapshot* snapshot) {
   rocksdb::ReadOptions options;
   options.verify_checksums = true;
   options.snapshot = snapshot;
+  options.ignore_range_deletions = true;  // There are none.
   return options;
 }
 

@@ -56,7 +56,11 @@ std::unique_ptr<Cursor> CursorOver(std::unique_ptr<Cursor> base, Iterator first,
 
 absl::StatusOr<std::optional<std::string>> IndexOverlay::Get(Space space, absl::string_view key) const {
   if (const auto it = changes_.find(key); it != changes_.end()) return it->second.value;
-  return base_ == nullptr ? std::optional<std::string>() : base_->Get(space, key);
+  if (base_ == nullptr) return std::nullopt;
+  if (last_read_ && last_read_->first == key) return last_read_->second;
+  absl::StatusOr<std::optional<std::string>> value = base_->Get(space, key);
+  if (value.ok()) last_read_.emplace(key, *value);
+  return value;
 }
 
 std::unique_ptr<Cursor> IndexOverlay::Scan(Space space, absl::string_view start,
@@ -85,6 +89,7 @@ void IndexOverlay::Remove(std::string key) {
 }
 
 void IndexOverlay::WriteTo(WriteBatch* batch) {
+  last_read_.reset();
   while (!changes_.empty()) {
     auto change = changes_.extract(changes_.begin());
     if (change.mapped().value) {

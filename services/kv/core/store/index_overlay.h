@@ -19,7 +19,8 @@ namespace lamppost::kv {
 // Reads REQUIRE Space::kIndex. A change invalidates all cursors.
 class IndexOverlay : public StoreReader {
  public:
-  // The base must outlive the overlay. Null: it is empty.
+  // The base must outlive the overlay, and may change only between WriteTo and the next read. Null: it is
+  // empty.
   explicit IndexOverlay(const StoreReader* base) : base_(base) {}
 
   absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override;
@@ -45,6 +46,8 @@ class IndexOverlay : public StoreReader {
   const StoreReader* const base_;
   std::map<std::string, Change, std::less<>> changes_;
   mutable size_t skips_ = 0;
+  // A change of an element reads the same entry of the base up to three times in a row.
+  mutable std::optional<std::pair<std::string, std::optional<std::string>>> last_read_;
 };
 
 }  // namespace lamppost::kv
