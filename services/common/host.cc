@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <ctime>
 #include <random>
 
 #include "absl/strings/str_cat.h"
@@ -21,6 +22,12 @@ uint64_t UnixUs() {
 
 uint64_t UnixMs() {
   return UnixUs() / 1000;
+}
+
+double ThreadCpuSeconds() {
+  timespec time{};
+  clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+  return static_cast<double>(time.tv_sec) + 1e-9 * static_cast<double>(time.tv_nsec);
 }
 
 uint64_t RandomNumber() {

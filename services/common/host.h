@@ -12,6 +12,8 @@ uint64_t MonotonicMs();
 // The time since 1970 by the wall clock, which may jump.
 uint64_t UnixUs();
 uint64_t UnixMs();
+// The processor time of the calling thread.
+double ThreadCpuSeconds();
 
 // From the system's generator, so no two processes get the same sequence.
 uint64_t RandomNumber();

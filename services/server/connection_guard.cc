@@ -60,10 +60,18 @@ struct Client {
   uint64_t network = 0;
 };
 
+// Returns 0 if the descriptor is not a socket.
+uint64_t CookieOf(int fd) {
+  uint64_t cookie = 0;
+  socklen_t size = sizeof(cookie);
+  return getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &size) == 0 ? cookie : 0;
+}
+
 Client ClientOf(int fd) {
   sockaddr_storage storage = {};
   socklen_t size = sizeof(storage);
   if (getpeername(fd, reinterpret_cast<sockaddr*>(&storage), &size) != 0) return {};
+  if (storage.ss_family == AF_UNIX) return {absl::StrCat("unix:local:", CookieOf(fd))};
   char host[INET6_ADDRSTRLEN] = {};
   const auto& v4 = reinterpret_cast<const sockaddr_in&>(storage);
   const auto& v6 = reinterpret_cast<const sockaddr_in6&>(storage);
@@ -82,13 +90,6 @@ Client ClientOf(int fd) {
   client.peer = absl::StrCat("ipv4:", host, ":", port);
   std::memcpy(&client.network, address, sizeof(in_addr));
   return client;
-}
-
-// Returns 0 if the descriptor is not a socket.
-uint64_t CookieOf(int fd) {
-  uint64_t cookie = 0;
-  socklen_t size = sizeof(cookie);
-  return getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &size) == 0 ? cookie : 0;
 }
 
 tcp_info InfoOf(int fd) {
@@ -122,7 +123,7 @@ bool IsOpen(int fd, uint64_t cookie) {
 void ResetSocket(int fd) {
   sockaddr nowhere = {};
   nowhere.sa_family = AF_UNSPEC;
-  connect(fd, &nowhere, sizeof(nowhere));
+  if (connect(fd, &nowhere, sizeof(nowhere)) != 0) shutdown(fd, SHUT_RDWR);  // A Unix socket.
 }
 
 // While this is on, the kernel sends only full packets, and all others after 200 ms. No effect on descriptors

@@ -9,6 +9,8 @@
 #include <sys/eventfd.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -179,8 +181,28 @@ absl::Status Listener::Listen(const Address& address) {
   return absl::OkStatus();
 }
 
+absl::Status Listener::ListenAtPath(const std::string& path) {
+  sockaddr_un address = {};
+  address.sun_family = AF_UNIX;
+  errno = ENAMETOOLONG;
+  if (path.copy(address.sun_path, sizeof(address.sun_path) - 1) < path.size()) return Failed(path.c_str());
+  const auto* const generic = reinterpret_cast<const sockaddr*>(&address);
+  const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  if (fd < 0) return Failed("socket");
+  listeners_.push_back(fd);
+  struct stat file = {};
+  const bool is_abandoned = lstat(path.c_str(), &file) == 0 && S_ISSOCK(file.st_mode) &&
+                            connect(fd, generic, sizeof(address)) != 0 && errno == ECONNREFUSED;
+  if (is_abandoned) unlink(path.c_str());
+  if (bind(fd, generic, sizeof(address)) != 0) return Failed(path.c_str());
+  path_ = path;
+  if (chmod(path.c_str(), 0660) != 0 || listen(fd, kBacklog) != 0) return Failed(path.c_str());
+  return Watch(epoll_fd_, fd, EPOLLIN, EPOLL_CTL_ADD) ? absl::OkStatus() : Failed("epoll");
+}
+
 Listener::~Listener() {
   Stop();
+  if (!path_.empty()) unlink(path_.c_str());
   for (const Silent& silent : silent_) close(silent.fd);
   for (const Held& held : held_) close(held.fd);
   for (const int fd : listeners_) close(fd);

@@ -13,6 +13,7 @@
 #include <functional>
 #include <list>
 #include <memory>
+#include <string>
 #include <thread>
 #include <utility>
 #include <vector>
@@ -74,6 +75,10 @@ class Listener {
   Listener(const Listener&) = delete;
   Listener& operator=(const Listener&) = delete;
 
+  // Also listens at a Unix socket, which the user and the group of the process may use. Replaces a socket
+  // file at which no process listens, and removes its own at the end. Call it at most once, before Start.
+  absl::Status ListenAtPath(const std::string& path);
+
   // In the order of the addresses.
   const std::vector<int>& ports() const { return ports_; }
 
@@ -116,6 +121,7 @@ class Listener {
   ConnectionGuard* const guard_;
   std::vector<int> ports_;
   std::vector<int> listeners_;
+  std::string path_;  // Of the Unix socket. Empty: none.
   int epoll_fd_ = -1;
   int stop_fd_ = -1;
   Acceptors acceptors_;

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/redis/request_parser.h"
+#include "services/kv/redis/protocol/request_parser.h"
 #include "tests/fuzz/fuzz.h"
 
 namespace lamppost::fuzz {

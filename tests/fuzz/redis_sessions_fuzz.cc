@@ -16,7 +16,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "services/common/log.h"
-#include "services/kv/redis/request_parser.h"
+#include "services/kv/redis/protocol/request_parser.h"
 #include "services/kv/redis/testing/test_node.h"
 #include "services/security/gate.h"
 #include "services/storage/testing/memory_storage.h"
@@ -148,8 +148,8 @@ class RedisSessions {
     RunUntil([&] { return !node_.HasSessions(); });
     FUZZ_CHECK(statistics.buffer_bytes == 0, "the buffers of an ended session still count");
     FUZZ_CHECK(node_.hub()->batch_work_bytes() == 0, "the work of an ended batch still counts");
-    const redis::Notifications& notifications = *node_.hub()->notifications();
-    FUZZ_CHECK(!notifications.HasSubscribers() && notifications.pattern_bytes() == 0,
+    const redis::Subscriptions& subscriptions = *node_.hub()->subscriptions();
+    FUZZ_CHECK(!subscriptions.HasSubscribers() && subscriptions.pattern_bytes() == 0,
                "a subscription outlives its session");
   }
 

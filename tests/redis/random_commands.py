@@ -10,7 +10,7 @@ way at every server. The commands stay clear of these differences from Redis:
 - The ids of new stream entries are given, unless the node has no peer.
 - XINFO has the subcommand STREAM and a key. ZRANK and ZREVRANK have no option; a node accepts that of Redis 7.2.
 - All expiries after the year 9999 are equal.
-- Channels begin with __key.
+- SORT has neither BY nor GET, and a bit offset is within the limit of a value.
 
 A node follows Redis 7.0. For any other server, the commands also stay clear of the cases in which it differs from that:
 
@@ -18,6 +18,7 @@ A node follows Redis 7.0. For any other server, the commands also stay clear of 
 - AUTH fails inside a pipeline, where Redis 8 omits the reply.
 - A transaction contains MULTI or WATCH, after which Valkey discards it.
 - LIMIT has a negative offset, for which Valkey can return members. XREAD has the id +, which is new in Redis 7.4.
+- The bit commands and scripts, whose checks and errors have changed since; also COPY and SORT.
 - GETEX has an invalid expiry, which Valkey checks before the key.
 - A command blocks inside a pipeline, after which Valkey can leave a large command unanswered.
 """
@@ -44,13 +45,15 @@ VALUES = [b"", b"v", b"hello world", b"\0", b"\xff\xfe", b"\xc3", b"\xa9", "é".
 PATTERN_PARTS = [b"*", b"*", b"*", b"?", b"a", b"b", b"user:", b"@", b"@db1/", b"%", b"\0", b"\xff", b"\xc3", b"[ab]",
                  b"[^a]", b"[a-c]", b"[c-a]", b"[]", b"[^]", b"[\\]]", b"[a-]", b"[", b"]", b"\\", b"\\*", b"\\a"]
 DATABASES = [0, 0, 0, 1, 1, 10, 15]
-CHANNELS = [b"__keyspace@0__:unused", b"__keyspace@1__:unused\xff", b"__keyevent@9__:del"]
+CHANNELS = [b"__keyspace@0__:unused", b"__keyspace@1__:unused\xff", b"news", b""]
 
 FUTURE_MS = [7_258_118_400_000, 7_258_118_400_001, 7_258_118_400_499, 7_258_118_400_500, 100_000_000_000_000]
 AFTER_9999_MS = 2**62
 PAST = [1, 1_000_000]
 # If these commands leave a value as it is, only one of the servers counts that as a change for WATCH.
-REWRITES = {"SADD", "SMOVE", "ZADD", "ZINCRBY", "LTRIM"}
+REWRITES = {"SADD", "SMOVE", "ZADD", "ZINCRBY", "LTRIM", "BITFIELD", "SORT", "BITOP"}
+# These also run within scripts. Their replies are exactly those of Redis.
+SCRIPTED = {"GET", "MGET", "INCR", "APPEND", "DEL", "EXISTS", "HSET", "HMGET", "LPUSH", "LPOP", "LRANGE", "XRANGE", "DBSIZE"}
 
 
 @dataclasses.dataclass
@@ -196,6 +199,34 @@ class Generator:
             return [name, key, self.index(), self.value()]
         return [name, key, self.integer()] if name.endswith("BY") else [name, key]
 
+    def bit_words(self):
+        def offset():
+            return self.pick(-1, "x", 2**32, "#1") if self.chance(0.05) else self.random.randrange(100)
+
+        def bit():
+            return self.pick(2, "x") if self.chance(0.05) else self.pick(0, 1)
+
+        def span(count_min):
+            return [self.random.randint(-30, 30), self.random.randint(-30, 30),
+                    self.any_case(self.pick("BIT", "BYTE"))][:self.pick(0, count_min, 2, 3, 3)]
+
+        def field():
+            place = [self.pick("u1", "i1", "u8", "i8", "i13", "u63", "i64", "u64" if self.chance(0.1) else "u5"), offset()]
+            number = self.pick(*INTEGERS[:-5], 255, -129)
+            return self.pick(["GET", *place], ["SET", *place, number], ["INCRBY", *place, number],
+                             ["OVERFLOW", self.any_case(self.pick("WRAP", "SAT", "FAIL"))])
+
+        key, operation = self.key(), self.pick("AND", "OR", "XOR", "NOT")
+        return self.pick(["GETBIT", key, offset()], ["SETBIT", key, offset(), bit()], ["BITCOUNT", key, *span(2)],
+                         ["BITPOS", key, bit(), *span(1)], ["BITOP", operation, key, *self.some(lambda: [self.key()], 1, 2)],
+                         [self.pick("BITFIELD", "BITFIELD", "BITFIELD_RO"), key, *self.some(field, 0, 4)],
+                         ["INCRBYFLOAT", key, self.pick(1, -0.5, "1e3", "0.25", "x", "inf")])
+
+    def copy_words(self):
+        options = [["DESC"], ["ALPHA"], ["ALPHA"], ["LIMIT", self.index(), self.index()], ["STORE", self.key()]]
+        return self.pick(["COPY", self.key(), self.key(), *self.pick([], ["REPLACE"], ["DB", self.pick(*DATABASES, 16)])],
+                         ["SORT", self.key(), *self.some(lambda: self.pick(*options), 0, 3)])
+
     def key_words(self):
         units = {"EXPIRE": "EX", "PEXPIRE": "PX", "EXPIREAT": "EXAT", "PEXPIREAT": "PXAT"}
         name = self.pick("DEL", "UNLINK", "EXISTS", "TOUCH", "TYPE", "RENAME", "RENAMENX", "PERSIST", "TTL", "PTTL",
@@ -237,10 +268,16 @@ class Generator:
         if self.chance(0.002):
             return [command("NOSUCH", *self.some(lambda: [self.pick("a", "b c", "")], 0, 2))]
         makers = [*TYPES, Generator.key_words, Generator.database_words]
-        words = self.random.choices(makers, [*self.type_weights, 6, 2])[0](self)
+        weights = [*self.type_weights, 6, 2]
+        if self.is_for_redis_7_0:
+            makers += [Generator.bit_words, Generator.copy_words]
+            weights += [self.type_weights[0] / 2, 1]
+        words = self.random.choices(makers, weights)[0](self)
         words[0] = self.any_case(words[0])
         if self.chance(0.02) and words[0].upper() not in ("XINFO", "ZRANK", "ZREVRANK"):
             words = words[:self.random.randint(1, len(words))] if self.chance(0.6) else words + ["extra"]
+        if self.is_for_redis_7_0 and self.chance(0.05) and words[0].upper() in SCRIPTED:
+            words = ["EVAL", "return redis.pcall(unpack(ARGV))", 0, *words]
         return made_definite(Command(words))
 
     def connection_commands(self):
@@ -261,9 +298,9 @@ class Generator:
 
     def subscription_commands(self):
         """The connection subscribes to channels without events, and ends as it began."""
-        commands, active = [], {"": set(), "P": set()}
+        commands, active = [], {"": set(), "P": set(), "S": set()}
         for _ in range(self.random.randint(1, 8)):
-            kind, channels = self.pick("", "P"), self.some(lambda: [self.pick(*CHANNELS)], 1, 3)
+            kind, channels = self.pick("", "P", *self.only_7_0("S")), self.some(lambda: [self.pick(*CHANNELS)], 1, 3)
             if self.chance(0.5):
                 commands.append(Command([kind + "SUBSCRIBE", *channels], len(channels)))
                 active[kind].update(channels)
@@ -273,7 +310,7 @@ class Generator:
             else:
                 commands.append(Command([kind + "UNSUBSCRIBE", *channels], len(channels)))
                 active[kind].difference_update(channels)
-            commands.append(command(*self.pick(["PING"], ["PING", "x"], ["GET", self.key()], ["SUBSCRIBE"])))
+            commands.append(command(*self.pick(["PING"], ["PING", "x"], ["GET", self.key()], ["SUBSCRIBE"], ["PUBLISH", "other", 1])))
         return commands + [command("RESET"), command("HELLO", self.protocol)]
 
     def pipeline(self):

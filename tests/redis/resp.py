@@ -84,7 +84,7 @@ class Connection:
             return Error(rest.decode("latin-1"))
         if kind == b"_":
             return Other(kind)
-        if kind == b",":
+        if kind in b",#(":
             return Other(kind, rest)
         number = int(rest)
         if kind == b":":

@@ -97,7 +97,7 @@ class TurnTest(ServerTest):
         fill(self.client, 50_000)
         self.client.call("HSET", "cart", "a", 1)
         # Each of them visits a hundred million keys.
-        long = [self.begin(*[command] * 2000) for command in ("KEYS *x", "DBSIZE", "SCAN 17")]
+        long = [self.begin(*[command] * 2000) for command in ("KEYS *x", "SCAN 17")]
         for _ in range(5):
             self.assertEqual(self.client.call("HSCAN", "cart", 0), [b"0", [b"a", b"1"]])
         self.assertFalse(any(map(has_reply, long)))

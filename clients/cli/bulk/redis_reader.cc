@@ -14,9 +14,9 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/limits.h"
-#include "services/kv/redis/databases.h"
-#include "services/kv/redis/stream_entry.h"
+#include "services/kv/redis/protocol/stream_entry.h"
 
 namespace lamppost::cli {
 namespace {
@@ -70,7 +70,7 @@ void AddElementsOfReply(const std::string& type, const RedisReply& reply, kv::v1
   const size_t step = type == "hash" || type == "zset" ? 2 : 1;
   for (size_t i = 0; i + step <= words.size(); i += step) {
     kv::v1::Element* const element = elements->add_elements();
-    if (type == "hash" || type == "set") element->set_name(kv::redis::StoredField(words[i].text));
+    if (type == "hash" || type == "set") element->set_name(kv::StoredField(words[i].text));
     if (type == "zset") element->set_name(words[i].text);
     if (type != "set" && type != "stream") *element->mutable_value() = TextOrData(words[i + step - 1].text);
     if (type != "stream" || words[i].elements.size() != 2) continue;
@@ -149,10 +149,10 @@ absl::Status RedisReader::Scan() {
   cursor_ = reply->elements[0].text;
   is_scanned_ = cursor_ == "0";
   for (RedisReply& name : reply->elements[1].elements) {
-    const size_t stored_bytes = kv::redis::StoredKey(database_, name.text).size();
+    const size_t stored_bytes = kv::StoredKey(database_, name.text).size();
     Key& key = keys_.emplace_back(Key{std::move(name.text)});
-    if (database_ >= kv::redis::kDatabases) {
-      key.problem = absl::StrCat("a node has only the databases 0 to ", kv::redis::kDatabases - 1);
+    if (database_ >= kv::kDatabases) {
+      key.problem = absl::StrCat("a node has only the databases 0 to ", kv::kDatabases - 1);
     } else if (stored_bytes > kv::kKeyBytesMax) {
       key.problem =
           absl::StrCat("too long: the key has ", stored_bytes, " bytes, more than ", kv::kKeyBytesMax);
@@ -237,7 +237,7 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::Fetch(const std::vector<Key
   absl::Span<const RedisReply> rest = *replies;
   std::vector<RedisEntry> entries;
   for (const Key& key : keys) {
-    std::optional<RedisEntry> entry = RedisEntry{kv::redis::StoredKey(database_, key.name), key.problem};
+    std::optional<RedisEntry> entry = RedisEntry{kv::StoredKey(database_, key.name), key.problem};
     if (key.problem.empty()) {
       const absl::Span<const RedisReply> own = rest.subspan(0, kCommandsPerFetch);
       rest.remove_prefix(own.size());
@@ -272,7 +272,7 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
   if (!entry || !entry->problem.empty()) {
     // The nodes must not keep a part of the key.
     if (key.has_parts) {
-      entries.push_back({.key = kv::redis::StoredKey(database_, key.name), .part = LinePart::kInner});
+      entries.push_back({.key = kv::StoredKey(database_, key.name), .part = LinePart::kInner});
       entries.back().operation.mutable_delete_()->set_key(entries.back().key);
     }
     if (entry) entries.push_back(*std::move(entry));
@@ -303,7 +303,7 @@ std::optional<RedisEntry> RedisReader::EntryOf(const Key& key, const RedisReply&
                                                const RedisReply& value) const {
   constexpr int64_t kNoKey = -2;                                             // From PTTL.
   constexpr absl::Time kExpiryMax = absl::FromUnixSeconds(253'402'300'799);  // The end of the year 9999.
-  RedisEntry entry{kv::redis::StoredKey(database_, key.name)};
+  RedisEntry entry{kv::StoredKey(database_, key.name)};
   if (ttl.is_error || value.is_error) return RedisEntry{entry.key, Rejected(ttl.is_error ? ttl : value)};
   const bool is_string = key.type == "string";
   if (ttl.integer == kNoKey || (is_string ? value.is_nil : value.elements.empty() && !key.position))

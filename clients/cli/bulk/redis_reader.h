@@ -1,5 +1,5 @@
 // Reads the keys of a Redis database as writes, with the names that the Redis port of a node would store
-// (services/kv/redis/databases.h).
+// (services/kv/core/value/databases.h).
 //
 // Redis may be written meanwhile. As with SCAN, every key that exists throughout is returned, and a key may
 // be returned twice. Each value comes with its own expiry. Streams and large collections come in parts, which

@@ -7,7 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "clients/cpp/client.h"
 #include "services/common/text.h"
-#include "services/kv/redis/stream_entry.h"
+#include "services/kv/redis/protocol/stream_entry.h"
 
 namespace lamppost::cli {
 namespace {

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <ctime>
 #include <iterator>
 #include <utility>
 
@@ -24,6 +23,8 @@
 namespace lamppost::kv {
 namespace {
 
+// After this time, a group takes no further Redis write, so that slow ones do not delay the heartbeats.
+constexpr uint64_t kGroupMs = 100;
 constexpr uint64_t kDiskCheckMs = 200;
 constexpr uint64_t kDiskCheckBytes = uint64_t{256} << 10;
 // While clients write, the reader pauses for this many times as long as its latest read had to wait for the
@@ -58,13 +59,6 @@ class Stopwatch {
  private:
   const std::chrono::steady_clock::time_point began_ = std::chrono::steady_clock::now();
 };
-
-// The processor time of this thread.
-double ThreadCpuSeconds() {
-  timespec time{};
-  clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
-  return static_cast<double>(time.tv_sec) + 1e-9 * static_cast<double>(time.tv_nsec);
-}
 
 }  // namespace
 
@@ -358,7 +352,8 @@ void Driver::Finish() {
 
 void Driver::RunGroup(absl::Span<Input>* inputs) {
   RunBetweenGroups();
-  const uint64_t now_ms = MonotonicMs();
+  const uint64_t now_ms = group_began_ms_ = MonotonicMs();
+  has_run_undoable_ = false;
   if (now_ms >= next_disk_check_ms_ || meter_.committed_bytes >= next_disk_check_bytes_) {
     next_disk_check_bytes_ = meter_.committed_bytes + kDiskCheckBytes;
     next_disk_check_ms_ = now_ms + kDiskCheckMs;
@@ -376,7 +371,7 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
     if (std::holds_alternative<QueuedWrite>(inputs->front())) ++writes;
     Apply(std::move(inputs->front()));
   }
-  while (!deferred_.empty() && !replica_->IsCongested() && replica_->written_bytes() <= full_at_bytes) {
+  while (!deferred_.empty() && !MustDefer() && replica_->written_bytes() <= full_at_bytes) {
     QueuedWrite write = std::move(deferred_.front());
     deferred_.pop_front();
     ApplyWrite(std::move(write));
@@ -407,6 +402,10 @@ void Driver::Poll(uint64_t now_ms) {
   outbox_->Poll(now_ms);
 }
 
+bool Driver::MustDefer() const {
+  return replica_->IsCongested() || (has_run_undoable_ && MonotonicMs() >= group_began_ms_ + kGroupMs);
+}
+
 void Driver::Apply(Input input) {
   if (auto* task = std::get_if<Task>(&input)) {
     if (!failed_) (*task)(replica_);
@@ -414,12 +413,13 @@ void Driver::Apply(Input input) {
   }
   auto& write = std::get<QueuedWrite>(input);
   if (failed_) return write.waiter->Done(ShuttingDown());
-  const bool waits = write.proposal.is_undoable && (!deferred_.empty() || replica_->IsCongested());
+  const bool waits = write.proposal.is_undoable && (!deferred_.empty() || MustDefer());
   if (waits) return deferred_.push_back(std::move(write));
   ApplyWrite(std::move(write));
 }
 
 void Driver::ApplyWrite(QueuedWrite write) {
+  has_run_undoable_ |= write.proposal.is_undoable;
   write.proposal.id = next_proposal_++;
   waiters_.emplace(write.proposal.id, AppliedWrite{write.waiter, write.began});
   replica_->Propose(std::move(write.proposal));

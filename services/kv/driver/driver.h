@@ -222,6 +222,7 @@ class Driver {
   void RunBetweenGroups() ABSL_LOCKS_EXCLUDED(mutex_);
   void StepFailover() ABSL_LOCKS_EXCLUDED(mutex_);
   void ReserveCounters() ABSL_LOCKS_EXCLUDED(mutex_);
+  bool MustDefer() const;
   void Apply(Input input);
   void ApplyWrite(QueuedWrite write);
   absl::Status Commit(const Output& output);
@@ -265,10 +266,12 @@ class Driver {
   std::unique_ptr<StateJudge> judge_;  // Set by Start.
   absl::flat_hash_map<ProposalId, AppliedWrite> waiters_;
   ProposalId next_proposal_ = 1;
-  // Undoable writes that wait for Replica::IsCongested, or behind ProposeFirst. Bounded, because each Redis
+  // Undoable writes that wait for MustDefer, or behind ProposeFirst. Bounded, because each Redis
   // session has one batch.
   std::deque<QueuedWrite> deferred_;
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.
+  uint64_t group_began_ms_ = 0;
+  bool has_run_undoable_ = false;  // In the present group.
   uint64_t next_poll_ms_ = 0;
   uint64_t next_disk_check_ms_ = 0;
   uint64_t next_disk_check_bytes_ = 0;  // Of DriverMeter::committed_bytes.

@@ -16,7 +16,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/redis/port.h"
-#include "services/kv/redis/preamble.h"
+#include "services/kv/redis/protocol/preamble.h"
 #include "services/kv/redis/session.h"
 
 namespace lamppost::kv::redis {

@@ -11,6 +11,7 @@ namespace {
 constexpr size_t kBatchJobsMax = 1024;
 constexpr size_t kBatchBytesMax = size_t{1} << 20;  // Of the requests.
 constexpr size_t kBatchWorkBytesMax = size_t{4} << 20;
+constexpr uint64_t kBatchDurationMaxNs = 50'000'000;
 constexpr uint64_t kTurnMs = 2;
 constexpr std::chrono::seconds kLongScan{1};
 
@@ -37,18 +38,18 @@ void Batch::Start(std::function<void()> on_done) {
   on_done_ = std::move(on_done);
   is_closed_ = true;
   is_paused_ = false;
+  duration_ns_ = 0;
   unanswered_ =
       std::count_if(entries_.begin(), entries_.end(), [](const Entry& entry) { return !entry.is_finished; });
   writes_ = std::any_of(entries_.begin(), entries_.end(),
-                        [](const Entry& entry) { return (entry.job.flags & Command::kWrites) != 0; });
+                        [](const Entry& entry) { return entry.job.NeedsDriver(); });
   if (!writes_) return hub_->RunScan([this] { RunScans(); });
   for (Entry& entry : entries_) {
     if (entry.is_finished) continue;
     Proposal proposal;
     proposal.is_undoable = true;
     proposal.transact = [this, &entry](Transaction* transaction) {
-      absl::StatusOr<std::vector<Operation>> operations = entry.Transact(
-          transaction, {hub_->options().store, hub_->cursors(), hub_->options().value_bytes_max});
+      absl::StatusOr<std::vector<Operation>> operations = entry.Transact(transaction, Turn(hub_));
       hub_->blocked_clients()->OnWrite(operations);
       return operations;
     };
@@ -83,8 +84,9 @@ absl::Status Batch::RunTurn(Entry* entry) {
         "the scan was stopped, because the client has closed its side of the connection; keep it open");
   }
   Transaction transaction(view_->snapshot.get(), /*table=*/nullptr, view_->unix_ms);
-  const Turn turn = {view_->snapshot.get(), hub_->cursors(), options.value_bytes_max,
-                     MonotonicMs() + kTurnMs};
+  Turn turn(hub_);
+  turn.store = view_->snapshot.get();
+  turn.end_ms = MonotonicMs() + kTurnMs;
   const absl::Status status = entry->Transact(&transaction, turn).status();
   if (entry->is_finished) options.driver->requests()->RecordSince(view_->began);
   return status;
@@ -95,12 +97,14 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
   const Options& options = hub->options();
   batch_->is_outdated_ |= hub->IsOutdated(batch_->generation_, batch_->pauses_);
   batch_->is_paused_ |= batch_->is_outdated_ || batch_->work_bytes_ >= kBatchWorkBytesMax ||
+                        batch_->duration_ns_ >= kBatchDurationMaxNs ||
                         hub->batch_work_bytes() >= options.RequestBytesMax();
   if (batch_->is_paused_) return std::vector<Operation>();
   const size_t earlier_bytes = reply.size();
   absl::StatusOr<std::vector<Operation>> operations = job.Run(transaction, turn, &writer_);
   const size_t work_bytes = reply.size() - earlier_bytes + transaction->cost_bytes();
   batch_->work_bytes_ += work_bytes;
+  batch_->duration_ns_ += std::exchange(job.context.duration_ns, 0);
   hub->batch_work_bytes() += work_bytes;
   is_finished = job.continue_at.empty() && job.pause == nullptr;
   if (is_finished && writer_.errors() > 0) hub->statistics().errors += writer_.errors();
@@ -114,6 +118,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
     Reply(&reply, version_).Error(ErrorText(result.status()));
     ++batch_->hub_->statistics().errors;
     job.database = first_database;
+    job.context.publications.clear();
     is_finished = true;
   }
   if (--batch_->unanswered_ > 0) return;
@@ -132,6 +137,7 @@ void Batch::TakeReplies(std::string* out, int* database) {
     Entry& entry = entries_.front();
     if (out->empty() && entry.reply.size() > out->capacity()) out->swap(entry.reply);  // Avoids a large copy.
     out->append(entry.reply).append(entry.later_replies);
+    hub_->Finish(&entry.job.context);
     bytes_ -= entry.job.bytes + entry.later_replies.size();
     if (entry.job.database != entry.first_database) *database = entry.job.database;
   }

@@ -1,9 +1,9 @@
 // The pipelined jobs of one connection that run on another thread, and their replies in order.
 //
 // Each job is a transaction of its own, so the effect of a pipeline does not depend on how TCP has split it.
-// The jobs reach the driver together, so they share a commit. A batch pauses when its values become large or
-// a command needs another step; the remaining jobs then run after the next Start. A long scan pauses after
-// each turn of a few milliseconds, so all connections share the thread for scans.
+// The jobs reach the driver together, so they share a commit. A batch pauses when its values become large, it
+// has taken long, or a command needs another step; the remaining jobs then run after the next Start. A long
+// scan pauses after each turn of a few milliseconds, so all connections share the thread for scans.
 //
 // Belongs to the server's thread. While it is running, call only IsRunning, IsCommitting, bytes and Cancel.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_BATCH_H_
@@ -43,8 +43,8 @@ class Batch {
   // Appends the reply of a command that was answered at once. It follows that of the last job.
   void AddReply(const std::string& reply);
 
-  // Runs the jobs on the driver's thread, or on the thread for scans if none of them writes. Then calls
-  // on_done on the server's thread, which must keep the batch alive until then. REQUIRES: not empty.
+  // Runs the jobs on the driver's thread, or on the thread for scans if none of them needs the driver. Then
+  // calls on_done on the server's thread, which must keep the batch alive until then. REQUIRES: not empty.
   void Start(std::function<void()> on_done);
 
   // Skips the scans that have not begun, because the client is gone.
@@ -57,7 +57,8 @@ class Batch {
   bool IsOutdated() const { return is_outdated_; }
   // The ticket for the replies of the finished jobs; see Release.
   uint64_t ticket() const { return ticket_; }
-  // Removes the finished jobs at the front, and appends their replies. Updates *database after a SELECT.
+  // Removes the finished jobs at the front, appends their replies, and calls Hub::Finish. Updates *database
+  // after a SELECT.
   void TakeReplies(std::string* out, int* database);
 
  private:
@@ -110,6 +111,7 @@ class Batch {
   // While the batch is running, these belong to the other thread.
   size_t unanswered_ = 0;
   size_t work_bytes_ = 0;
+  uint64_t duration_ns_ = 0;
   bool is_paused_ = false;
   bool is_outdated_ = false;
   uint64_t ticket_ = 0;

@@ -105,8 +105,7 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
     return line != lines_.end() && line->second.next.has_value();
   };
   if (!block.is_retry || !command->is_given_up_)
-    operations =
-        command->job_.Run(transaction, {options.store, hub_->cursors(), options.value_bytes_max}, &reply);
+    operations = command->job_.Run(transaction, Turn(hub_), &reply);
   if (!operations.ok() || reply.bytes() > 0 || command->is_given_up_) {
     if (reply.bytes() == 0) reply.NullArray();
     hub_->batch_work_bytes() += command->work_bytes_ = reply.bytes();

@@ -47,6 +47,8 @@ class BlockedCommand {
   uint64_t until_ms() const { return until_ms_; }
   // Returns null until the reply is committed. The reply is empty if the command has come too late to run.
   const std::string* reply() const { return has_reply_ ? &reply_ : nullptr; }
+  // REQUIRES: there is a reply.
+  Context* context() { return &job_.context; }
 
  private:
   friend class BlockedClients;

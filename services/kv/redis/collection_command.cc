@@ -12,6 +12,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 
@@ -30,10 +31,6 @@ constexpr uint64_t kWindow = 16;
 std::mt19937_64& Generator() {
   thread_local std::mt19937_64 generator(std::random_device{}());
   return generator;
-}
-
-uint64_t RandomBelow(uint64_t end) {
-  return std::uniform_int_distribution<uint64_t>(0, end - 1)(Generator());
 }
 
 // The element behind a random position is as likely as the gap before it is wide. Choosing among the next
@@ -101,6 +98,10 @@ void ReplyRandom(const Call& call, const Collection& collection, int64_t count, 
 
 }  // namespace
 
+uint64_t RandomBelow(uint64_t end) {
+  return std::uniform_int_distribution<uint64_t>(0, end - 1)(Generator());
+}
+
 Collection* Open(const Call& call, size_t key_index, Kind kind) {
   const std::string key = call.Key(key_index);
   return call.HasType(key, TypeOf(kind)) ? call.transaction.Open(key, kind) : nullptr;
@@ -135,6 +136,13 @@ std::optional<Real> ParseReal(const std::string& text) {
 }
 template std::optional<double> ParseReal(const std::string& text);
 template std::optional<long double> ParseReal(const std::string& text);
+
+std::string DecimalText(long double number) {
+  std::string text = absl::StrFormat("%.17f", number);
+  text.erase(text.find_last_not_of('0') + 1);
+  if (text.back() == '.') text.pop_back();
+  return text == "-0" ? "0" : text;
+}
 
 Ranks RanksBetween(int64_t start, int64_t stop, uint64_t size) {
   const auto end = static_cast<int64_t>(size);

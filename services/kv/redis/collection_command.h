@@ -41,6 +41,8 @@ inline constexpr absl::string_view kNotPositive = "ERR value is out of range, mu
 // Does not reply.
 template <typename Real>
 std::optional<Real> ParseReal(const std::string& text);
+// Writes a number without an exponent, and without zeros at the end.
+std::string DecimalText(long double number);
 inline constexpr absl::string_view kNotAFloat = "ERR value is not a valid float";
 
 // Consecutive elements. The first element of a walk has rank 0.
@@ -54,6 +56,8 @@ Ranks RanksBetween(int64_t start, int64_t stop, uint64_t size);
 // nearer end.
 void WalkRanks(const Collection& collection, Direction direction, Ranks ranks, Collection::Visit visit);
 
+// REQUIRES: end > 0.
+uint64_t RandomBelow(uint64_t end);
 // Returns the names of `count` different elements, or of all, of a hash, set or sorted set.
 std::vector<std::string> RandomNames(const Call& call, const Collection& collection, uint64_t count);
 // The whole of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
@@ -74,7 +78,7 @@ struct KeyArguments {
   size_t count = 0;
 };
 // Ends a command with Command::kBlocks that has found nothing. It runs again with Block::is_retry when one of
-// the keys may have new elements. It must not have replied or written, but it may have changed its arguments
+// the keys may have new elements. It must not have replied, but it may have changed its arguments
 // for the next run. Within MULTI, and after the timeout, the reply is a null array.
 void BlockOn(const Call& call, Value::Kind kind, KeyArguments keys, uint64_t timeout_ms);
 // Whether a retry has to read this key: it has this type, and may have new elements. REQUIRES: IsRetry.

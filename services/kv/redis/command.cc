@@ -1,6 +1,7 @@
 #include "services/kv/redis/command.h"
 
 #include <algorithm>
+#include <chrono>
 #include <limits>
 #include <utility>
 
@@ -11,8 +12,15 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/host.h"
 #include "services/common/text.h"
+#include "services/kv/redis/hub.h"
 
 namespace lamppost::kv::redis {
+
+Turn::Turn(Hub* hub)
+    : hub(hub),
+      store(hub->options().store),
+      cursors(hub->cursors()),
+      value_bytes_max(hub->options().value_bytes_max) {}
 
 bool Turn::IsOver() const {
   return end_ms && MonotonicMs() >= *end_ms;
@@ -48,19 +56,54 @@ bool Command::Accepts(const Request& request) const {
 }
 
 int Command::FlagsFor(const Request& request) const {
-  if (request.size() <= 3 || name != "set") return flags;
-  const bool returns_value = std::any_of(request.begin() + 3, request.end(), [](const std::string& option) {
-    return absl::EqualsIgnoreCase(option, "get");
-  });
-  return returns_value ? flags | kReads : flags;
+  const auto has = [&](size_t first, absl::string_view word) {
+    return request.size() > first &&
+           std::any_of(request.begin() + first, request.end(),
+                       [&](const std::string& each) { return absl::EqualsIgnoreCase(each, word); });
+  };
+  if (name == "set" && has(3, "get")) return flags | kReads;
+  if (name == "sort" && has(2, "store")) return flags | kWrites;
+  if (name == "script" && absl::EqualsIgnoreCase(request[1], "flush")) return flags | kWrites;
+  if (name == "script" && absl::EqualsIgnoreCase(request[1], "kill")) return kAdministers;
+  return flags;
+}
+
+uint64_t RunMeasured(const Command& command, const Call& call) {
+  const size_t hits = call.transaction.hits();
+  const size_t misses = call.transaction.misses();
+  const size_t errors = call.reply.errors();
+  const auto began = std::chrono::steady_clock::now();
+  command.run(call);
+  const uint64_t duration_ns = std::chrono::nanoseconds(std::chrono::steady_clock::now() - began).count();
+  if (command.statistics == nullptr) return duration_ns;
+  command.statistics->duration_ns.fetch_add(duration_ns, std::memory_order_relaxed);
+  if (call.reply.errors() > errors || !call.transaction.status().ok()) ++command.statistics->failed_calls;
+  if ((command.flags & (Command::kWrites | Command::kScripts)) == 0 && command.keys.first != 0) {
+    call.context.hits += call.transaction.hits() - hits;
+    call.context.misses += call.transaction.misses() - misses;
+  }
+  return duration_ns;
+}
+
+Collection* OpenOwnMap(const Call& call, const std::string& key) {
+  const bool is_map = call.transaction.KindOf(key).value_or(Value::Kind::kMap) == Value::Kind::kMap;
+  return is_map ? call.transaction.Open(key, Value::Kind::kMap) : nullptr;
 }
 
 std::string WrongArity(absl::string_view name) {
   return absl::StrCat("ERR wrong number of arguments for '", name, "' command");
 }
 
-void ReplyUnknownSubcommand(const Request& request, Reply* reply) {
-  reply->Error(absl::StrCat("ERR unknown subcommand '", request[1].substr(0, 128),
+bool Subcommand::Is(absl::string_view name, int arity) {
+  if (!absl::EqualsIgnoreCase(request_[1], name)) return false;
+  has_wrong_arity_ = !Command{name, arity}.Accepts(request_);
+  return !has_wrong_arity_;
+}
+
+void Subcommand::Reject(Reply* reply) const {
+  if (has_wrong_arity_)
+    return reply->Error(WrongArity(absl::AsciiStrToLower(absl::StrCat(request_[0], "|", request_[1]))));
+  reply->Error(absl::StrCat("ERR unknown subcommand '", request_[1].substr(0, 128),
                             "' (not supported by Lamppost; docs/redis.md lists the supported commands)"));
 }
 

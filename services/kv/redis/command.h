@@ -1,13 +1,16 @@
 // The commands that need nothing but a transaction: those on keys, and a few others that MULTI can queue.
 // Their options, replies and error texts are those of Redis 7.0.
 //
-// They run on any thread, and know neither the connection nor the node.
+// They run on any thread, except for scripts, and do not know the connection.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_COMMAND_H_
 #define LAMPPOST_SERVICES_KV_REDIS_COMMAND_H_
 
+#include <algorithm>
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <initializer_list>
 #include <optional>
 #include <string>
 #include <vector>
@@ -15,35 +18,36 @@
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
 #include "services/kv/core/store/transaction.h"
-#include "services/kv/redis/databases.h"
-#include "services/kv/redis/glob.h"
-#include "services/kv/redis/reply.h"
-#include "services/kv/redis/request_parser.h"
+#include "services/kv/core/value/databases.h"
+#include "services/kv/redis/lua/sandbox.h"
+#include "services/kv/redis/protocol/glob.h"
+#include "services/kv/redis/protocol/reply.h"
+#include "services/kv/redis/protocol/request_parser.h"
 #include "services/kv/redis/scan_cursors.h"
+#include "services/kv/redis/slow_log.h"
+#include "services/kv/redis/subscriptions.h"
 
 namespace lamppost::kv::redis {
 
-// The keys of a database that have a value.
-struct KeyCounts {
-  size_t keys = 0;
-  size_t expiring = 0;
-  double ttl_sum_ms = 0;
-};
+class Hub;
 
 // The progress of a command that scans. When its turn is over, the command sets is_paused and does not reply.
 // It is then called again with this state, in a new transaction on the same snapshot.
 struct ScanState {
   bool is_paused = false;
   std::string position;  // The stored key at which to continue.
-  KeyCounts counts;      // Of the keys before the position.
+  size_t key_count = 0;  // Before the position.
   std::string matches;   // Their names that match, as elements of a reply.
   size_t match_count = 0;
   std::optional<CursorSearch> search;  // For SCAN, until it knows its position.
-  int database = 0;                    // For INFO, which counts one after the other.
+  std::optional<size_t> skips;         // For RANDOMKEY: the number of keys to pass.
 };
 
 // The surroundings of a job's transaction.
 struct Turn {
+  explicit Turn(Hub* hub);
+
+  Hub* hub;                  // Use only its thread-safe functions.
   const StoreReader* store;  // The committed data.
   ScanCursors* cursors;
   size_t value_bytes_max;
@@ -65,6 +69,22 @@ struct Block {
   std::function<bool(const std::string& key, Value::Kind kind)> may_have_grown = {};
 };
 
+// What the commands of a job know of their client, and their results besides writes and replies. Hub::Finish
+// passes these on.
+struct Context {
+  uint64_t client = 0;
+  int rights = 0;          // Of Command::kRights.
+  std::string receipt;     // The tag of the client's latest receipt; see redelivery.h.
+  lua::Deadline deadline;  // For all scripts of the job together.
+
+  std::vector<Publication> publications;
+  std::string monitor_lines;  // Of the commands of scripts. Each ends with a line feed.
+  std::vector<SlowLog::Entry> slow_commands;
+  uint64_t duration_ns = 0;
+  size_t hits = 0;  // As in Transaction, for the commands that only read.
+  size_t misses = 0;
+};
+
 // One execution of a command, which appends one value to the reply.
 struct Call {
   Request& request;  // Has the arity of the command. The command may move from the arguments.
@@ -73,10 +93,11 @@ struct Call {
   int& database;
   const Turn& turn;
   ScanState& scan;
-  // Null within MULTI. Otherwise a command may work in steps: it stores where to continue and does not reply,
-  // and is called again in a new transaction. Empty at the first call and after the last one.
+  // Null within MULTI and scripts. Otherwise a command may work in steps: it stores where to continue and
+  // does not reply, and is called again in a new transaction. Empty at the first call and after the last one.
   std::string* continue_at;
-  Block* block;  // Null within MULTI.
+  Block* block;  // Null within MULTI and scripts.
+  Context& context;
 
   bool IsRetry() const { return block != nullptr && block->is_retry; }
   // Returns the stored key for an argument.
@@ -90,16 +111,26 @@ struct Call {
   bool HasType(const std::string& key, absl::string_view type) const;
 };
 
+// As in INFO commandstats.
+struct CommandStatistics {
+  std::atomic<uint64_t> calls{0};
+  std::atomic<uint64_t> duration_ns{0};
+  std::atomic<uint64_t> rejected_calls{0};
+  std::atomic<uint64_t> failed_calls{0};
+};
+
 struct Command {
   // The first three also name the roles that the client needs.
   enum Flags : uint8_t {
     kReads = 1,
     kWrites = 2,
     kAdministers = 4,
+    kRights = kReads | kWrites | kAdministers,
     kScans = 8,            // Can take long.
     kAnyUser = 16,         // Needs no authentication.
     kBlocks = 32,          // May call BlockOn.
     kReadsOneRecord = 64,  // Usually, if it has one argument. Such a read needs no snapshot.
+    kScripts = 128,        // Uses the sandbox, so it runs on the driver's thread even if it writes nothing.
   };
   // The arguments that are keys, for COMMAND. A negative `last` counts from the end.
   struct Keys {
@@ -112,10 +143,11 @@ struct Command {
   int arity = 0;           // The number of words including the name; -N: at least N.
   int flags = 0;
   Keys keys = {};
-  void (*run)(const Call&) = nullptr;  // Null for the commands of a Session.
+  void (*run)(const Call&) = nullptr;       // Null for the commands of a Session.
+  CommandStatistics* statistics = nullptr;  // Set by the hub.
 
   bool Accepts(const Request& request) const;
-  // Returns `flags`, and kReads if an option makes a write return a value.
+  // Returns `flags`, adjusted to the options and the subcommand.
   int FlagsFor(const Request& request) const;
 };
 
@@ -130,6 +162,36 @@ absl::Span<const Command> ListCommands();
 absl::Span<const Command> SortedSetCommands();
 absl::Span<const Command> StreamCommands();
 absl::Span<const Command> KeyCommands();
+absl::Span<const Command> BitCommands();
+absl::Span<const Command> ScriptCommands();
+void Sort(const Call& call);
+// rights: as in Context.
+void ReplyInfo(Hub* hub, const Request& request, int rights, Transaction* transaction, Reply* reply);
+
+// Runs the command, and counts its time, its errors and its lookups. Returns the time in nanoseconds.
+uint64_t RunMeasured(const Command& command, const Call& call);
+
+// Returns one of the port's own maps (databases.h), or null if a gRPC client has put another type there.
+Collection* OpenOwnMap(const Call& call, const std::string& key);
+
+inline bool IsOneOf(absl::string_view name, std::initializer_list<absl::string_view> names) {
+  return std::find(names.begin(), names.end(), name) != names.end();
+}
+
+// Finds out which subcommand a request names. The request must outlive it.
+class Subcommand {
+ public:
+  explicit Subcommand(const Request& request) : request_(request) {}
+
+  // arity: as in Command.
+  bool Is(absl::string_view name, int arity);
+  // Replies with the error for a request that is none of those.
+  void Reject(Reply* reply) const;
+
+ private:
+  const Request& request_;
+  bool has_wrong_arity_ = false;
+};
 
 // Returns the reply of TYPE.
 absl::string_view TypeOf(Value::Kind kind);
@@ -163,14 +225,12 @@ class NameFilter {
   const Glob glob_;
 };
 
-// Adds the keys of a database to ScanState::counts. Returns false if the command has paused.
-bool CountKeys(const Call& call, int database);
-
 inline constexpr absl::string_view kSyntaxError = "ERR syntax error";
 inline constexpr absl::string_view kNotAnInteger = "ERR value is not an integer or out of range";
 inline constexpr absl::string_view kOverflow = "ERR increment or decrement would overflow";
+inline constexpr absl::string_view kStringTooLong =
+    "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 std::string WrongArity(absl::string_view name);
-void ReplyUnknownSubcommand(const Request& request, Reply* reply);
 
 // How an argument gives an expiry.
 struct ExpiryForm {

@@ -5,6 +5,8 @@
 #include <boost/asio/steady_timer.hpp>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "services/kv/redis/port.h"
 #include "services/kv/redis/session.h"
 
@@ -14,6 +16,13 @@ namespace {
 namespace asio = boost::asio;
 using boost::system::error_code;
 
+std::string LocalAddressOf(int fd) {
+  asio::ip::tcp::endpoint local;
+  auto size = static_cast<socklen_t>(local.capacity());
+  if (getsockname(fd, local.data(), &size) != 0 || local.data()->sa_family == AF_UNIX) return "local:0";
+  return absl::StrCat(absl::StripPrefix(local.address().to_string(), "::ffff:"), ":", local.port());
+}
+
 class Connection final : public Channel, public Session::Transport {
  public:
   Connection(Port* port, Inbound inbound, uint64_t generation)
@@ -22,6 +31,8 @@ class Connection final : public Channel, public Session::Transport {
         timer_(port->context()),
         session_(port->hub(), this, inbound_.peer, generation) {
     session_.SetCertificates(std::move(inbound_.certificates));
+    const int fd = inbound_.stream->socket().native_handle();
+    session_.SetSocket(fd, LocalAddressOf(fd));
     port_->AddSession();
   }
 

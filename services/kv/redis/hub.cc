@@ -5,6 +5,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "services/kv/redis/session.h"
 
 namespace lamppost::kv::redis {
@@ -28,12 +29,14 @@ size_t BytesOfEvent(const KeyEvent& event) {
 }  // namespace
 
 Hub::Hub(Options options, Post post) : options_(std::move(options)), post_(std::move(post)) {
-  for (const absl::Span<const Command> group : {StringCommands(), MapCommands(), ListCommands(),
-                                                SortedSetCommands(), StreamCommands(), KeyCommands()}) {
+  for (const absl::Span<const Command> group :
+       {StringCommands(), MapCommands(), ListCommands(), SortedSetCommands(), StreamCommands(), KeyCommands(),
+        BitCommands(), ScriptCommands()}) {
     for (const Command& command : group) commands_[command.name].command = command;
   }
   for (const SessionCommand& each : Session::Commands())
     static_cast<SessionCommand&>(commands_[each.command.name]) = each;
+  for (auto& [name, entry] : commands_) entry.command.statistics = &entry.statistics;
 }
 
 const Hub::Entry* Hub::Find(absl::string_view name) const {
@@ -50,6 +53,7 @@ uint64_t Hub::Add(Session* session) {
 
 void Hub::Remove(uint64_t id) {
   sessions_.erase(id);
+  SetMonitor(id, false);
   EndUpload(id);
   // The session may be the caller, so it must not be destroyed here.
   if (auto waiting = awaiting_room_.extract(id)) post_(0, [owner = std::move(waiting.mapped())] {});
@@ -170,20 +174,47 @@ void Hub::CountHolders(const PeerCounts& peers) {
   }
 }
 
+void Hub::Finish(Context* context) {
+  if (context->hits > 0) statistics_.hits += context->hits;
+  if (context->misses > 0) statistics_.misses += context->misses;
+  for (const Publication& publication : context->publications)
+    subscriptions_.Publish(publication, std::bind_front(&Hub::Deliver, this));
+  for (SlowLog::Entry& entry : context->slow_commands) {
+    if (const auto it = sessions_.find(context->client); it != sessions_.end()) {
+      entry.client_address = it->second->Address();
+      entry.client_name = it->second->name();
+    }
+    slow_log_.Add(std::move(entry));
+  }
+  if (context->monitor_lines.empty()) return;
+  for (const absl::string_view line : absl::StrSplit(context->monitor_lines, '\n', absl::SkipEmpty()))
+    Show(line);
+}
+
+void Hub::SetMonitor(uint64_t id, bool is_monitor) {
+  is_monitor ? void(monitors_.insert(id)) : void(monitors_.erase(id));
+  has_monitors_ = !monitors_.empty();
+}
+
+void Hub::Show(absl::string_view line) {
+  for (const uint64_t id : monitors_) sessions_.at(id)->Show(line);
+}
+
+void Hub::Deliver(uint64_t client, const Subscriptions::Message& message) {
+  sessions_.at(client)->Deliver(message);
+}
+
 // Between two turns, the subscribers' connections send, and other clients are served.
 void Hub::PublishSome() {
   size_t work = 0;
   for (size_t i = 0; i < kEventsInATurn && work < kEventWorkInATurn && !events_.empty(); ++i) {
-    work += notifications_.Publish(events_.front(),
-                                   [this](uint64_t client, const Notifications::Message& message) {
-                                     sessions_.at(client)->Deliver(message);
-                                   });
+    work += subscriptions_.Publish(events_.front(), std::bind_front(&Hub::Deliver, this));
     unpublished_bytes_ -= BytesOfEvent(events_.front());
     events_.pop_front();
   }
   // Otherwise the patterns of one client could cost all subscribers their connections.
   if (work >= kEventWorkInATurn && unpublished_bytes_ > kUnpublishedBytesMax / 4) {
-    if (const std::optional<uint64_t> client = notifications_.CostliestClient())
+    if (const std::optional<uint64_t> client = subscriptions_.CostliestClient())
       sessions_.at(*client)->Abort(
           absl::StrCat("more than ", kUnpublishedBytesMax / 4,
                        " bytes of notifications wait, and this connection has the most patterns"));
@@ -193,7 +224,7 @@ void Hub::PublishSome() {
 
 void Hub::CloseSubscribers() {
   for (const auto& [id, session] : sessions_) {
-    if (session->subscriptions() > 0)
+    if (session->WantsKeyEvents())
       session->Abort(absl::StrCat("keys change so fast that more than ", kUnpublishedBytesMax,
                                   " bytes of notifications wait"));
   }

@@ -12,6 +12,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -23,10 +24,10 @@
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/blocked_clients.h"
 #include "services/kv/redis/command.h"
-#include "services/kv/redis/notifications.h"
 #include "services/kv/redis/options.h"
 #include "services/kv/redis/pause_watch.h"
 #include "services/kv/redis/scan_cursors.h"
+#include "services/kv/redis/subscriptions.h"
 #include "services/server/closing_log.h"
 #include "services/server/worker_thread.h"
 
@@ -58,13 +59,16 @@ class Hub {
   struct Statistics {
     std::atomic<size_t> connections{0};
     std::atomic<size_t> buffer_bytes{0};
+    std::atomic<size_t> blocked{0};
     std::atomic<uint64_t> errors{0};
+    std::atomic<uint64_t> hits{0};
+    std::atomic<uint64_t> misses{0};
     std::atomic<uint64_t> closed{0};  // Connections that have exceeded a limit.
     std::atomic<size_t> members{1};
     std::atomic<size_t> answering_peers{0};
   };
   struct Entry : SessionCommand {
-    mutable std::atomic<uint64_t> calls{0};
+    CommandStatistics statistics;
   };
   using Commands = absl::node_hash_map<absl::string_view, Entry>;
 
@@ -88,17 +92,24 @@ class Hub {
   // The replies and Transaction::work_bytes of all batches that are running.
   std::atomic<size_t>& batch_work_bytes() { return batch_work_bytes_; }
   uint64_t started_ms() const { return started_ms_; }
+  uint64_t run_id() const { return run_id_; }  // Random.
+  // These three say themselves which threads may use them. Scripts run on the driver's thread.
+  lua::Sandbox* sandbox() { return &sandbox_; }
+  SlowLog* slow_log() { return &slow_log_; }
+  Subscriptions* subscriptions() { return &subscriptions_; }
+  bool HasMonitors() const { return has_monitors_.load(std::memory_order_relaxed); }
+  uint64_t last_id() const { return last_id_; }
   void RunOnServerThread(std::function<void()> work) const { post_(0, std::move(work)); }
-
   // Returns null for an unsupported command. The name may have any case.
   const Entry* Find(absl::string_view name) const;
   int port() const { return port_; }
+
+  // Call it before the first session begins.
   void set_port(int port) { port_ = port; }
 
   // Returns the session's id. Remove it before it is destroyed.
   uint64_t Add(Session* session);
   void Remove(uint64_t id);
-  uint64_t last_id() const { return last_id_; }
   const std::map<uint64_t, Session*>& sessions() const { return sessions_; }
   // Wakes the session if it still exists. Thread-safe.
   void Wake(uint64_t id);
@@ -126,9 +137,13 @@ class Hub {
   // Driver::PostCall.
   absl::Status BeginWait(std::shared_ptr<ReplicaWait> wait);
 
-  Notifications* notifications() { return &notifications_; }
+  // Passes on the results of a job that has ended: its publications, slow commands and statistics.
+  void Finish(Context* context);
+  void SetMonitor(uint64_t id, bool is_monitor);
+  // Sends a MonitorLine to the monitors.
+  void Show(absl::string_view line);
   // Call it after a change of the subscriptions, before the client learns of it.
-  void SubscriptionsChanged() { options_.driver->ReportKeyEvents(notifications_.HasSubscribers()); }
+  void SubscriptionsChanged() { options_.driver->ReportKeyEvents(subscriptions_.WantsKeyEvents()); }
 
   // As DriverOptions::on_group. Driver's thread only.
   void OnGroup(const PeerCounts& peers, GroupChanges changes);
@@ -142,12 +157,14 @@ class Hub {
   void PollRoom();
   void OfferWrites();
   void CountHolders(const PeerCounts& peers);
+  void Deliver(uint64_t client, const Subscriptions::Message& message);
   void PublishSome();
   void CloseSubscribers();
 
   const Options options_;
   const Post post_;
   const uint64_t started_ms_ = MonotonicMs();
+  const uint64_t run_id_ = RandomNumber();
   Commands commands_;
   Statistics statistics_;
   PauseWatch pause_watch_;
@@ -155,9 +172,13 @@ class Hub {
   std::atomic<size_t> batch_work_bytes_{0};
   std::atomic<bool> is_group_requested_{false};
   std::atomic<size_t> unpublished_bytes_{0};  // Of the events on their way to subscribers.
+  std::atomic<bool> has_monitors_{false};
+  std::atomic<uint64_t> last_id_{0};
+  lua::Sandbox sandbox_{options_.ReplyBytesMax()};
+  SlowLog slow_log_;
 
   int port_ = 0;
-  uint64_t last_id_ = 0;
+  std::set<uint64_t> monitors_;
   std::map<uint64_t, Session*> sessions_;
   std::map<uint64_t, std::shared_ptr<void>> awaiting_room_;
   bool is_polling_room_ = false;
@@ -167,7 +188,7 @@ class Hub {
   ClosingLog closing_log_;
   std::vector<Driver::QueuedWrite>
       writes_;  // Bounded, because each session has at most one batch or blocked command.
-  Notifications notifications_;
+  Subscriptions subscriptions_;
   std::deque<KeyEvent> events_;  // Not published yet.
 
   std::vector<std::shared_ptr<ReplicaWait>> waits_;  // Driver's thread only.

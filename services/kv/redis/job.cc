@@ -7,6 +7,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/redis/hub.h"
 
 namespace lamppost::kv::redis {
 
@@ -29,7 +30,8 @@ absl::Status Job::CheckAllowed(NodeState state) const {
 }
 
 absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const Turn& turn, Reply* reply) {
-  LAMPPOST_CHECK(!turn.end_ms || (flags & Command::kWrites) == 0, "a job that writes does not pause");
+  constexpr size_t kSlowCommandsMax = 16;
+  LAMPPOST_CHECK(!turn.end_ms || !NeedsDriver(), "a job that writes does not pause");
   const bool is_aborted =
       pause == nullptr && std::any_of(watched.begin(), watched.end(), [&](const WatchedKey& each) {
         return transaction->VersionOf(each.key) != each.version;
@@ -43,9 +45,18 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const 
   for (const size_t first = state.invocation; state.invocation < invocations.size(); ++state.invocation) {
     auto& [command, request] = invocations[state.invocation];
     state.scan.is_paused = state.invocation > first && turn.IsOver();
-    if (!state.scan.is_paused)
-      command->run({request, *transaction, *reply, database, turn, state.scan,
-                    is_exec ? nullptr : &continue_at, is_exec ? nullptr : &block});
+    if (!state.scan.is_paused) {
+      const Excerpt excerpt(request);
+      const uint64_t duration_ns =
+          RunMeasured(*command, {request, *transaction, *reply, database, turn, state.scan,
+                                 is_exec ? nullptr : &continue_at, is_exec ? nullptr : &block, context});
+      context.duration_ns += duration_ns;
+      state.duration_ns += duration_ns;
+      const uint64_t duration_us = state.scan.is_paused ? 0 : std::exchange(state.duration_ns, 0) / 1000;
+      if (!state.scan.is_paused && turn.hub->slow_log()->IsSlow(duration_us) &&
+          context.slow_commands.size() < kSlowCommandsMax)
+        context.slow_commands.push_back({excerpt.Words(), duration_us, transaction->now_unix_ms() / 1000});
+    }
     // All turns of an EXEC share the limit of one transaction.
     if (state.work_bytes + transaction->work_bytes() > Transaction::kWorkBytesMax)
       transaction->AddWork(state.work_bytes);

@@ -1,4 +1,4 @@
-// The work of one transaction: a single command, or the commands between MULTI and EXEC.
+// The work of one transaction: a single command or script, or the commands between MULTI and EXEC.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_JOB_H_
 #define LAMPPOST_SERVICES_KV_REDIS_JOB_H_
 
@@ -30,8 +30,9 @@ struct Job {
 
   // The state of a job between two turns.
   struct Pause {
-    size_t invocation = 0;  // The first one without a reply.
-    size_t work_bytes = 0;  // Of the earlier transactions of an EXEC.
+    size_t invocation = 0;     // The first one without a reply.
+    size_t work_bytes = 0;     // Of the earlier transactions of an EXEC.
+    uint64_t duration_ns = 0;  // Of the earlier turns of that invocation.
     ScanState scan;
   };
 
@@ -45,14 +46,16 @@ struct Job {
   Block block;              // If it has keys, there is no reply, and the job must wait; see BlockedClients.
   // While it is set, the reply is incomplete, and Run must be repeated with the same snapshot and time.
   std::unique_ptr<Pause> pause;
+  Context context;
 
   void Add(const Command* command, Request request);
+  bool NeedsDriver() const { return (flags & (Command::kWrites | Command::kScripts)) != 0; }
   // Whether a node in this state runs the job. Errors as for CheckState.
   absl::Status CheckAllowed(NodeState state) const;
   bool UsesKeys() const { return (flags & (Command::kReads | Command::kWrites)) != 0 || !watched.empty(); }
 
   // Runs the commands, and returns their writes. After an error, the caller must replace the reply.
-  // REQUIRES: a job that writes has a turn without an end.
+  // REQUIRES: a job that needs the driver has a turn without an end.
   absl::StatusOr<std::vector<Operation>> Run(Transaction* transaction, const Turn& turn, Reply* reply);
 };
 

@@ -8,7 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/value/limits.h"
-#include "services/kv/redis/command.h"
+#include "services/kv/redis/collection_command.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv::redis {
@@ -18,6 +18,7 @@ namespace {
 constexpr absl::string_view kFirstClientKey = "\x01";
 // A step of SCAN or FLUSHDB skips at most this many deleted and expired keys.
 constexpr size_t kSkipsMax = 4000;
+constexpr size_t kFlushedKeysMax = 4000;  // In one step. They fit into an event even if they are long.
 constexpr size_t kTurnVisitsMax = 10'000;
 
 // Applications delete any number of keys at once. So outside of MULTI, keys that do not fit into one event
@@ -69,6 +70,35 @@ void Rename(const Call& call) {
   }
   if (kOnlyIfAbsent) return call.reply.Integer(1);
   call.reply.Ok();
+}
+
+// Replies with an error if the argument is no database.
+std::optional<int> ParseDatabase(const Call& call, size_t index) {
+  using Range = std::numeric_limits<int32_t>;
+  const std::optional<int64_t> number = call.IntegerIn(index, Range::min(), Range::max());
+  if (number && *number >= 0 && *number < kDatabases) return static_cast<int>(*number);
+  if (number) call.reply.Error("ERR DB index is out of range");
+  return std::nullopt;
+}
+
+void Copy(const Call& call) {
+  bool replaces = false;
+  std::optional<int> database = call.database;
+  for (size_t i = 3; i < call.request.size(); ++i) {
+    if (call.Is(i, "replace")) {
+      replaces = true;
+    } else if (!call.Is(i, "db") || ++i == call.request.size()) {
+      return call.reply.Error(kSyntaxError);
+    } else if (database = ParseDatabase(call, i); !database) {
+      return;
+    }
+  }
+  const std::string from = call.Key(1);
+  const std::string to = StoredKey(*database, call.request[2]);
+  if (from == to) return call.reply.Error("ERR source and destination objects are the same");
+  const bool copies = call.transaction.KindOf(from) && (replaces || !call.transaction.Exists(to));
+  if (copies) call.transaction.Copy(from, to);
+  call.reply.Integer(copies ? 1 : 0);
 }
 
 template <ExpiryForm kForm>
@@ -221,7 +251,7 @@ void Scan(const Call& call) {
   if (!FindCursor(call, *cursor)) return;
   ScanState& scan = call.scan;
   const auto visit = [&](absl::string_view name, Value::Kind kind, uint64_t) {
-    if (scan.counts.keys++ == options->count) return false;
+    if (scan.key_count++ == options->count) return false;
     const bool has_type = !options->type || absl::EqualsIgnoreCase(*options->type, TypeOf(kind));
     return !has_type || !filter.Matches(name) || AddMatch(call, name);
   };
@@ -234,7 +264,60 @@ void Scan(const Call& call) {
 }
 
 void DbSize(const Call& call) {
-  if (CountKeys(call, call.database)) call.reply.Integer(static_cast<int64_t>(call.scan.counts.keys));
+  call.reply.Integer(call.transaction.CountKeys().Of(call.database).keys);
+}
+
+// The store cannot find a key by its rank. So each call passes a random number of keys behind the previous
+// result, and starts over at the end. All keys come equally often, but in a large database they come in
+// ascending order.
+void RandomKey(const Call& call) {
+  constexpr int64_t kSkippedKeysMax = 1000;
+  ScanState& scan = call.scan;
+  if (!scan.skips) {
+    const int64_t keys = call.transaction.CountKeys().Of(call.database).keys;
+    if (keys <= 0) return call.reply.Null();
+    scan.skips = RandomBelow(std::min(keys, kSkippedKeysMax));
+    scan.position = call.turn.cursors->SamplePosition(call.database);
+  }
+  std::optional<std::string> found;
+  const auto visit = [&](absl::string_view name, Value::Kind, uint64_t) {
+    if (scan.key_count++ == *scan.skips) found = std::string(name);
+    return !found;
+  };
+  // match_count counts the passes.
+  for (; scan.match_count < 2 && !found; ++scan.match_count) {
+    if (!ScanToEnd(call, call.database, visit) && !found) return;
+  }
+  scan.is_paused = false;
+  if (!found) return call.reply.Null();
+  call.turn.cursors->SetSamplePosition(call.database, scan.position + '\x01');
+  call.reply.Bulk(*found);
+}
+
+// Estimates the size of a key as it is stored, before compression.
+void Memory(const Call& call) {
+  constexpr uint64_t kBytesForARecord = 24;
+  if (Subcommand subcommand(call.request); !subcommand.Is("usage", -3)) return subcommand.Reject(&call.reply);
+  const bool has_samples = call.request.size() == 5 && call.Is(3, "samples");
+  if (call.request.size() > 3 && !has_samples) return call.reply.Error(kSyntaxError);
+  const std::optional<int64_t> samples_max = has_samples ? call.Integer(4) : 5;
+  if (!samples_max) return;
+  if (*samples_max < 0) return call.reply.Error(kSyntaxError);
+  const std::string key = call.Key(2);
+  const Transaction::Item* const item = call.transaction.Find(key);
+  if (item == nullptr) return call.reply.Null();
+  uint64_t bytes = kBytesForARecord + key.size() + item->value.bytes.size();
+  if (IsCollection(item->value.kind)) {
+    const Collection* const collection = call.transaction.Open(key, item->value.kind);
+    int64_t samples = 0;
+    uint64_t sampled_bytes = 0;
+    collection->Walk([&](const Collection::Element& element) {
+      sampled_bytes += kBytesForARecord + key.size() + element.name().size() + element.value().bytes.size();
+      return ++samples != *samples_max;
+    });
+    if (samples > 0) bytes += sampled_bytes * collection->size() / samples;
+  }
+  call.reply.Integer(static_cast<int64_t>(bytes));
 }
 
 // Deletes the keys that this node has. Outside of MULTI, each step is an event of its own.
@@ -246,14 +329,14 @@ void Flush(const Call& call) {
   // Expired values stay while a member is away or full, and then only a deletion frees their space.
   if (has_steps) call.transaction.ScanExpiredValues();
   const std::string start = std::max(has_steps ? *call.continue_at : "", std::string(kFirstClientKey));
-  const size_t visits_max = has_steps ? kSkipsMax : SIZE_MAX;
+  const size_t visits_max = has_steps ? kFlushedKeysMax + kSkipsMax : SIZE_MAX;
   std::vector<std::string> keys;
   const auto add = [&](absl::string_view key, Value::Kind, uint64_t) {
     // A primary copies the deleted values into its undo log.
     constexpr size_t kStepBytesMax = size_t{4} << 20;
-    const bool is_full = keys.size() == kOperationsMax || call.transaction.scanned_bytes() > kStepBytesMax;
+    const bool is_full = keys.size() == kFlushedKeysMax || call.transaction.scanned_bytes() > kStepBytesMax;
     if (has_steps && is_full && !keys.empty()) return false;
-    keys.emplace_back(key);
+    if (key != kScriptsKey) keys.emplace_back(key);
     return true;
   };
   const std::optional<std::string> next =
@@ -268,11 +351,9 @@ void Flush(const Call& call) {
 }
 
 void Select(const Call& call) {
-  using Range = std::numeric_limits<int32_t>;
-  const std::optional<int64_t> number = call.IntegerIn(1, Range::min(), Range::max());
-  if (!number) return;
-  if (*number < 0 || *number >= kDatabases) return call.reply.Error("ERR DB index is out of range");
-  call.database = static_cast<int>(*number);
+  const std::optional<int> database = ParseDatabase(call, 1);
+  if (!database) return;
+  call.database = *database;
   call.reply.Ok();
 }
 
@@ -291,17 +372,6 @@ void Time(const Call& call) {
 
 }  // namespace
 
-bool CountKeys(const Call& call, int database) {
-  KeyCounts& counts = call.scan.counts;
-  return ScanToEnd(call, database, [&](absl::string_view, Value::Kind, uint64_t expires_unix_ms) {
-    ++counts.keys;
-    if (expires_unix_ms == 0) return true;
-    ++counts.expiring;
-    counts.ttl_sum_ms += static_cast<double>(expires_unix_ms - call.transaction.now_unix_ms());
-    return true;
-  });
-}
-
 absl::Span<const Command> KeyCommands() {
   using enum Command::Flags;
   static constexpr Command kCommands[] = {
@@ -312,6 +382,11 @@ absl::Span<const Command> KeyCommands() {
       {"type", 2, kReads | kReadsOneRecord, kOneKey, Type},
       {"rename", 3, kReads | kWrites, kTwoKeys, Rename<false>},
       {"renamenx", 3, kReads | kWrites, kTwoKeys, Rename<true>},
+      {"copy", -3, kReads | kWrites, kTwoKeys, Copy},
+      {"sort", -2, kReads | kScans, kOneKey, Sort},
+      {"sort_ro", -2, kReads | kScans, kOneKey, Sort},
+      {"memory", -2, kReads, {}, Memory},
+      {"randomkey", 1, kReads | kScans, {}, RandomKey},
       {"expire", -3, kWrites, kOneKey, Expire<kInSeconds>},
       {"pexpire", -3, kWrites, kOneKey, Expire<kInMs>},
       {"expireat", -3, kWrites, kOneKey, Expire<kAtSeconds>},

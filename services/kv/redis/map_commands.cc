@@ -7,9 +7,10 @@
 #include <utility>
 #include <vector>
 
-#include "absl/strings/str_format.h"
+#include "absl/strings/match.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/redis/collection_command.h"
+#include "services/kv/redis/redelivery.h"
 
 namespace lamppost::kv::redis {
 namespace {
@@ -38,6 +39,7 @@ void HSet(const Call& call) {
   int64_t added = 0;
   for (size_t i = 2; i < call.request.size(); i += 2)
     added += hash->Put(AddedName(call, i), ValueOf(std::move(call.request[i + 1]))) ? 1 : 0;
+  if (absl::EndsWith(call.request[1], "unacked")) DropReceipt(call, Name(call, 2));
   if (kIsHmset) return call.reply.Ok();
   call.reply.Integer(added);
 }
@@ -69,14 +71,6 @@ void HIncrBy(const Call& call) {
   const absl::StatusOr<int64_t> sum = hash->IncrementInteger(AddedName(call, 2), *delta);
   if (sum.ok()) return call.reply.Integer(*sum);
   call.reply.Error(absl::IsOutOfRange(sum.status()) ? kOverflow : "ERR hash value is not an integer");
-}
-
-// Without an exponent, and without zeros at the end.
-std::string DecimalText(long double number) {
-  std::string text = absl::StrFormat("%.17f", number);
-  text.erase(text.find_last_not_of('0') + 1);
-  if (text.back() == '.') text.pop_back();
-  return text == "-0" ? "0" : text;
 }
 
 // Concurrent increments add up as doubles. So beyond the range of a double, this puts the sum.

@@ -16,7 +16,7 @@
 
 #include "absl/status/statusor.h"
 #include "services/common/address.h"
-#include "services/kv/redis/preamble.h"
+#include "services/kv/redis/protocol/preamble.h"
 #include "services/security/gate.h"
 #include "services/security/tls.h"
 #include "services/server/byte_stream.h"

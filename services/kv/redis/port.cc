@@ -18,12 +18,13 @@ namespace {
 // A shutdown waits this long for replicas to confirm the outstanding replies.
 constexpr uint64_t kHeldAtStopMs = 1000;
 
-// Returns at least the time since the kernel has established a connection on which nothing has been sent.
+// Returns at least the time since the kernel has established a connection on which nothing has been sent. The
+// kernel does not tell that for a Unix socket, but the listener empties its queue well within a second.
 uint64_t ConnectionAgeMs(int fd) {
   constexpr uint64_t kKernelTickMs = 10;
   tcp_info info = {};
   socklen_t size = sizeof(info);
-  getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size);
+  if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size) != 0) return 1000;
   return info.tcpi_last_data_sent + kKernelTickMs;
 }
 
@@ -81,6 +82,7 @@ void Port::OnCommit() {
 void Port::Run() {
   const auto work = boost::asio::make_work_guard(context_);
   Refresh();
+  PollRedelivery();
   context_.run();
 }
 
@@ -129,6 +131,11 @@ void Port::Tick() {
   if (!is_ticking_) return hub_.pause_watch()->Stop();
   CheckPause();
   Post(PauseWatch::kTickMs, [this] { Tick(); });
+}
+
+void Port::PollRedelivery() {
+  if (route_.kind == Route::Kind::kExecute && !is_stopping_) redelivery_.Poll(route_.generation);
+  Post(Redelivery::kPollMs, [this] { PollRedelivery(); });
 }
 
 void Port::CheckPause() {

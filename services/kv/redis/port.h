@@ -29,6 +29,7 @@
 #include "services/kv/core/failover/route.h"
 #include "services/kv/redis/hub.h"
 #include "services/kv/redis/next_hop.h"
+#include "services/kv/redis/redelivery.h"
 #include "services/security/tls.h"
 #include "services/server/byte_stream.h"
 #include "services/server/connection_guard.h"
@@ -136,6 +137,7 @@ class Port {
   void Refresh();
   void FollowRoute();
   void Tick();
+  void PollRedelivery();
   void ForAll(void (Channel::*action)());
   void ReportIfDrained();
   void StopIfEmpty();
@@ -144,6 +146,7 @@ class Port {
   ConnectionGuard* const guard_;
   boost::asio::io_context context_{1};
   Hub hub_;
+  Redelivery redelivery_{&hub_};
   std::set<Channel*> channels_;
   std::atomic<size_t> channel_count_{0};
   size_t sessions_ = 0;

@@ -60,4 +60,14 @@ CursorSearch ScanCursors::Search(uint64_t cursor, int database, const KeyRange& 
   return search;
 }
 
+std::string ScanCursors::SamplePosition(int database) const {
+  absl::MutexLock lock(&mutex_);
+  return sample_positions_[database];
+}
+
+void ScanCursors::SetSamplePosition(int database, std::string key) {
+  absl::MutexLock lock(&mutex_);
+  sample_positions_[database] = std::move(key);
+}
+
 }  // namespace lamppost::kv::redis

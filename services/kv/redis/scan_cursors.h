@@ -25,6 +25,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "services/kv/core/store/record.h"
+#include "services/kv/core/value/databases.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv::redis {
@@ -66,6 +67,10 @@ class ScanCursors {
   // range: contains all stored keys of the database.
   CursorSearch Search(uint64_t cursor, int database, const KeyRange& range) const;
 
+  // The stored key at which RANDOMKEY continues.
+  std::string SamplePosition(int database) const;
+  void SetSamplePosition(int database, std::string key);
+
  private:
   using Generation = absl::flat_hash_map<uint64_t, std::string>;
 
@@ -74,6 +79,7 @@ class ScanCursors {
   Generation young_ ABSL_GUARDED_BY(mutex_);  // When it is full, it replaces the old one.
   Generation old_ ABSL_GUARDED_BY(mutex_);
   std::array<std::string, kTags> latest_keys_ ABSL_GUARDED_BY(mutex_);  // By tag.
+  std::array<std::string, kDatabases> sample_positions_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace lamppost::kv::redis

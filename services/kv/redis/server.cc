@@ -15,9 +15,12 @@ Server::Server(Options options, const security::ServerTls* tls, ConnectionGuard*
 
 Server::~Server() = default;
 
-absl::Status Server::Start(const Address& address) {
+absl::Status Server::Start(const Address& address, const std::string& socket_path) {
   absl::StatusOr<std::unique_ptr<Listener>> listener = Listener::Open({address}, port_->guard());
   if (!listener.ok()) return listener.status();
+  if (!socket_path.empty()) {
+    if (absl::Status status = (*listener)->ListenAtPath(socket_path); !status.ok()) return status;
+  }
   listener_ = *std::move(listener);
   port_->hub()->set_port(listener_->ports()[0]);
   thread_ = std::thread([this] { port_->Run(); });
@@ -84,7 +87,7 @@ MetricFamilies Server::Collect() const {
   MetricFamilyBuilder calls(prometheus::MetricType::Counter, "lamppost_kv_redis_commands_total",
                             "Commands of Redis clients that were run or queued");
   for (const auto& [name, entry] : port_->hub()->commands())
-    calls.Add(static_cast<double>(entry.calls), {{"command", std::string(name)}});
+    calls.Add(static_cast<double>(entry.statistics.calls), {{"command", std::string(name)}});
   calls.MoveTo(&families);
   return families;
 }

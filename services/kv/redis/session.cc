@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
+#include "services/common/text.h"
 #include "services/security/gate.h"
 
 namespace lamppost::kv::redis {
@@ -81,10 +83,6 @@ std::string UnknownCommand(const Request& request) {
                       "(not supported by Lamppost; docs/redis.md lists the supported commands)");
 }
 
-bool IsOneOf(absl::string_view name, std::initializer_list<absl::string_view> names) {
-  return std::find(names.begin(), names.end(), name) != names.end();
-}
-
 // Whether a command runs at once even within MULTI.
 bool ControlsTransaction(absl::string_view name) {
   return IsOneOf(name, {"multi", "exec", "discard", "watch", "quit", "reset"});
@@ -111,6 +109,11 @@ Session::~Session() {
 void Session::SetCertificates(std::string certificates) {
   credentials_.certificates = std::move(certificates);
   policy_number_ = 0;
+}
+
+void Session::SetSocket(int fd, std::string local_address) {
+  fd_ = fd;
+  local_address_ = std::move(local_address);
 }
 
 // As for streams of gRPC: after each change of the users, and regularly, because certificates expire.
@@ -206,6 +209,7 @@ size_t Session::Advance() {
   if (!is_aborted_ && !batch_.IsRunning() && !batch_.empty() && !IsOutputFull() && !awaits_room_ &&
       !awaits_release)
     StartBatch();
+  if (commands > 0) active_ms_ = MonotonicMs();
   if (ends_with_error_) DropRequests();
   if (!last_error_.empty() && !batch_.IsRunning() && batch_.empty() && !IsHeldUp())
     Reply(&output_, version_).Error(std::exchange(last_error_, {}));
@@ -250,15 +254,22 @@ bool Session::MustAwaitBatch(const Hub::Entry* entry) const {
   return (command.flags & (Command::kScans | Command::kBlocks)) != 0;
 }
 
-std::optional<std::string> Session::MissingRight(absl::string_view name, int flags) const {
+int Session::Rights() const {
   using security::Right;
+  const auto has = [&](Right right, int flag) { return caller_ && caller_->roles.May(right) ? flag : 0; };
+  return has(Right::kRead, Command::kReads) | has(Right::kWrite, Command::kWrites) |
+         has(Right::kAdmin, Command::kAdministers);
+}
+
+std::optional<std::string> Session::MissingRight(absl::string_view name, int flags) const {
   if ((flags & Command::kAnyUser) != 0) return std::nullopt;
   if (!caller_) return "NOAUTH Authentication required.";
-  const auto lacks = [&](int flag, Right right) { return (flags & flag) != 0 && !caller_->roles.May(right); };
-  if (lacks(Command::kReads, Right::kRead) || lacks(Command::kWrites, Right::kWrite) ||
-      lacks(Command::kAdministers, Right::kAdmin))
-    return absl::StrCat("NOPERM this user has no permissions to run the '", name, "' command");
-  return std::nullopt;
+  if ((flags & Command::kRights & ~Rights()) == 0) return std::nullopt;
+  return absl::StrCat("NOPERM this user has no permissions to run the '", name, "' command");
+}
+
+void Session::ShowToMonitors(const Request& request) {
+  if (hub_->HasMonitors() && !is_monitor_) hub_->Show(MonitorLine(database_, Address(), request));
 }
 
 std::optional<std::string> Session::Rejection(const Hub::Entry* entry, const Request& request) const {
@@ -280,15 +291,28 @@ std::optional<std::string> Session::Rejection(const Hub::Entry* entry, const Req
 void Session::Execute(const Hub::Entry* entry, Request request, Reply* reply) {
   if (const std::optional<std::string> rejection = Rejection(entry, request)) {
     if (queue_) queue_->has_error = true;
+    if (entry != nullptr) ++entry->command.statistics->rejected_calls;
     if (entry == nullptr || entry->command.name != "exec") return reply->Error(*rejection);
     EndTransaction();
     return reply->Error(
         absl::StrCat("EXECABORT Transaction discarded because of: ", absl::StripPrefix(*rejection, "ERR ")));
   }
   const Command& command = entry->command;
-  entry->calls.fetch_add(1, std::memory_order_relaxed);
+  command.statistics->calls.fetch_add(1, std::memory_order_relaxed);
+  last_command_.assign(command.name.data(), command.name.size());
+  if (request.size() > 1 &&
+      IsOneOf(command.name, {"client", "config", "script", "pubsub", "slowlog", "memory"}) &&
+      IsName(request[1], /*bytes_max=*/16))
+    absl::StrAppend(&last_command_, "|", absl::AsciiStrToLower(request[1]));
   if (queue_ && !ControlsTransaction(command.name)) return Enqueue(&command, std::move(request), reply);
-  if (entry->run != nullptr) return (this->*entry->run)(request, reply);
+  if (command.name != "exec") ShowToMonitors(request);
+  if (entry->run != nullptr) {
+    const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
+    (this->*entry->run)(request, reply);
+    command.statistics->duration_ns += std::chrono::nanoseconds(RequestMeter::Clock::now() - began).count();
+    if (reply->errors() > 0) ++command.statistics->failed_calls;
+    return;
+  }
   if (IsSubscriber() && request.size() <= 2) {  // PING, whose reply must look like a message.
     reply->Array(2);
     reply->Bulk("pong");
@@ -313,11 +337,12 @@ void Session::Run(Job job, Reply* reply) {
   if (const absl::Status status = job.CheckAllowed(hub_->options().driver->state()); !status.ok())
     return reply->Error(ErrorText(status));
   job.database = database_;
+  job.context.client = id_;
+  job.context.rights = Rights();
   constexpr int kBlockingPop = Command::kBlocks | Command::kWrites;
   if (!job.is_exec && (job.flags & kBlockingPop) == kBlockingPop) return BeginBlocked(std::move(job));
-  const bool is_slow = (job.flags & (Command::kWrites | Command::kScans)) != 0;
-  if (is_slow || (job.UsesKeys() && !batch_.empty())) {
-    const bool only_scans = (job.flags & (Command::kWrites | Command::kScans)) == Command::kScans;
+  const bool only_scans = (job.flags & Command::kScans) != 0 && !job.NeedsDriver();
+  if (job.NeedsDriver() || only_scans || (job.UsesKeys() && !batch_.empty())) {
     batch_.Add(std::move(job), version_);
     if (only_scans) StartBatch();  // Before a write can join, which would move the scan to the driver.
     return;
@@ -332,6 +357,7 @@ void Session::Run(Job job, Reply* reply) {
     delayed_until_ms_ = MonotonicMs() + kDelayMaxMs;
     return Wake();
   }
+  hub_->Finish(&job.context);
   if (status.ok()) {
     database_ = job.database;
     return;
@@ -347,8 +373,8 @@ absl::Status Session::Read(Job* job, Reply* reply) {
   const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
   const auto run = [&](const StoreReader* store, uint64_t unix_ms) {
     Transaction transaction(store, /*table=*/nullptr, unix_ms);
-    absl::Status status =
-        job->Run(&transaction, {options.store, hub_->cursors(), options.value_bytes_max}, reply).status();
+    job->context.hits = job->context.misses = 0;
+    absl::Status status = job->Run(&transaction, Turn(hub_), reply).status();
     turn_work_bytes_ += transaction.cost_bytes();
     return status;
   };
@@ -400,6 +426,7 @@ void Session::FinishWait() {
 }
 
 void Session::BeginBlocked(Job job) {
+  job.context.receipt = std::exchange(receipt_, {});
   blocked_ = std::make_shared<BlockedCommand>(hub_, id_, generation_, std::move(job), version_);
   hub_->blocked_clients()->Begin(blocked_);
   FinishBlocked();
@@ -415,6 +442,8 @@ void Session::FinishBlocked() {
     if (reply->empty()) is_ending_ = is_aborted_ = true;
     if (absl::StartsWith(*reply, "-")) ++hub_->statistics().errors;
     output_ += *reply;
+    receipt_ = blocked_->context()->receipt;
+    hub_->Finish(blocked_->context());
     return blocked_.reset();
   }
   const uint64_t now_ms = MonotonicMs();
@@ -424,22 +453,38 @@ void Session::FinishBlocked() {
   transport_->WakeAt(std::min(is_due ? UINT64_MAX : until_ms, now_ms + kDayMs));
 }
 
-void Session::Deliver(const Notifications::Message& message) {
+void Session::Push(int right, absl::FunctionRef<void(Reply*)> write) {
   if (is_ending_) return;
   RefreshCaller();
-  if (MissingRight("subscribe", Command::kReads)) return Disconnect("its user may no longer read");
+  if (MissingRight("", right)) return Disconnect("its user has lost a role");
   if (account_.IsEvicted()) return Abort(hub_->options().budget->DescribeLimit());
-  Reply reply(&output_, version_);
-  reply.Push(message.pattern == nullptr ? 3 : 4);
-  reply.Bulk(message.pattern == nullptr ? "message" : "pmessage");
-  if (message.pattern != nullptr) reply.Bulk(*message.pattern);
-  reply.Bulk(message.channel);
-  reply.Bulk(message.payload);
-  output_ticket_ = hub_->route().ticket();
   if (output_.size() > kSubscriberBytesMax)
-    Abort(absl::StrCat("more than ", kSubscriberBytesMax, " bytes of notifications are unread"));
+    return Abort(absl::StrCat("more than ", kSubscriberBytesMax, " bytes of messages are unread"));
+  Reply reply(&output_, version_);
+  write(&reply);
+  output_ticket_ = hub_->route().ticket();
   CountBytes();
   Wake();
+}
+
+void Session::Deliver(const Subscriptions::Message& message) {
+  Push(Command::kReads, [&](Reply* reply) {
+    reply->Push(message.topic == Topic::kPattern ? 4 : 3);
+    reply->Bulk(absl::StrCat(PrefixOf(message.topic), "message"));
+    if (message.topic == Topic::kPattern) reply->Bulk(message.name);
+    reply->Bulk(message.channel);
+    reply->Bulk(message.payload);
+  });
+}
+
+void Session::Show(absl::string_view monitor_line) {
+  Push(Command::kAdministers, [&](Reply* reply) { reply->Simple(monitor_line); });
+}
+
+bool Session::WantsKeyEvents() const {
+  return std::ranges::any_of(kTopics, [&](Topic topic) {
+    return std::ranges::any_of(NamesOf(topic), std::bind_front(MayReceiveKeyEvents, topic));
+  });
 }
 
 size_t Session::RequestBytes() const {
@@ -461,7 +506,11 @@ void Session::CountBytes() {
   const size_t bytes = RequestBytes() + output_.capacity() + writing_.capacity() + watched_bytes_ +
                        topic_bytes_ + (blocked_ == nullptr ? 0 : blocked_->bytes());
   account_.set_is_stranger(!caller_);
-  account_.set_is_behind(subscriptions() > 0 && output_.size() + writing_.size() > kLargeOutputBytes);
+  if (const bool is_waiting = IsWaiting() && !is_aborted_;
+      std::exchange(counts_as_blocked_, is_waiting) != is_waiting)
+    hub_->statistics().blocked += is_waiting ? 1 : -1;
+  account_.set_is_behind((subscription_count() > 0 || is_monitor_) &&
+                         output_.size() + writing_.size() > kLargeOutputBytes);
   if (bytes == account_.bytes()) return;
   hub_->statistics().buffer_bytes += bytes - account_.bytes();
   account_.Set(bytes);

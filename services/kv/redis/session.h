@@ -3,7 +3,8 @@
 // Commands take effect in order, and their replies keep that order. A command runs
 //
 // | if it                                   | where                                                     |
-// | writes, or reads behind an earlier job  | in the session's Batch, on the driver's thread            |
+// | writes, publishes or runs a script      | in the session's Batch, on the driver's thread            |
+// | reads behind an earlier job             | the same                                                  |
 // | may block                               | as a BlockedCommand, once the batch is done               |
 // | scans                                   | on the thread for scans, once the batch is done           |
 // | only reads                              | at once, on the committed data                            |
@@ -26,6 +27,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "absl/types/span.h"
@@ -33,8 +35,8 @@
 #include "services/kv/redis/hub.h"
 #include "services/kv/redis/input_queue.h"
 #include "services/kv/redis/job.h"
-#include "services/kv/redis/notifications.h"
-#include "services/kv/redis/request_parser.h"
+#include "services/kv/redis/protocol/request_parser.h"
+#include "services/kv/redis/subscriptions.h"
 #include "services/security/access.h"
 
 namespace lamppost::kv::redis {
@@ -67,6 +69,7 @@ class Session {
 
   // For the transport. Call Advance after each of these events.
   void SetCertificates(std::string certificates);
+  void SetSocket(int fd, std::string local_address);  // For CLIENT LIST.
   void Receive(absl::string_view bytes);
   // No more input follows. The complete requests are still answered, but long scans with an error.
   void EndInput() { has_input_ended_ = true; }
@@ -94,12 +97,14 @@ class Session {
 
   // For the hub.
   void Wake() { transport_->Wake(); }
-  void Deliver(const Notifications::Message& message);
+  void Deliver(const Subscriptions::Message& message);
+  void Show(absl::string_view monitor_line);
   // Ends the session for a limit, which `why` names as for ClosingLog. The client gets the replies to the
   // commands that have begun, and then an error.
   void Abort(absl::string_view why);
-  bool IsWaiting() const { return wait_ != nullptr || (blocked_ != nullptr && blocked_->IsWaiting()); }
-  size_t subscriptions() const { return topics_[0].size() + topics_[1].size(); }
+  bool WantsKeyEvents() const;
+  std::string Address() const;  // As HOST:PORT.
+  const std::string& name() const { return name_; }
 
  private:
   // The commands since MULTI.
@@ -108,6 +113,11 @@ class Session {
     bool has_error = false;
   };
 
+  struct Filter;
+
+  bool IsWaiting() const { return wait_ != nullptr || (blocked_ != nullptr && blocked_->IsWaiting()); }
+  const std::set<std::string>& NamesOf(Topic topic) const { return topics_[static_cast<size_t>(topic)]; }
+  size_t subscription_count() const { return topics_[0].size() + topics_[1].size() + topics_[2].size(); }
   bool IsOutputFull() const;
   bool ParseNext();
   bool MustAwaitBatch(const Hub::Entry* entry) const;
@@ -115,6 +125,10 @@ class Session {
   // Returns the error with which a command is rejected before it runs or is queued.
   std::optional<std::string> Rejection(const Hub::Entry* entry, const Request& request) const;
   std::optional<std::string> MissingRight(absl::string_view name, int flags) const;
+  int Rights() const;  // Of Command::kRights.
+  void ShowToMonitors(const Request& request);
+  // Appends output that no request has asked for, if the client has this right and keeps up with it.
+  void Push(int right, absl::FunctionRef<void(Reply*)> write);
   void Enqueue(const Command* command, Request request, Reply* reply);
   void Run(Job job, Reply* reply);
   // Runs a job on the committed data.
@@ -127,7 +141,7 @@ class Session {
   // Whether WAIT or a blocked command holds up the later commands.
   bool IsHeldUp() const { return wait_ != nullptr || blocked_ != nullptr; }
   void RefreshCaller();
-  bool IsSubscriber() const { return version_ == Resp::k2 && subscriptions() > 0; }
+  bool IsSubscriber() const { return version_ == Resp::k2 && subscription_count() > 0; }
   size_t RequestBytes() const;
   void PaceInput();
   void CountBytes();
@@ -138,7 +152,7 @@ class Session {
   void DropRequests();
   void AnswerEviction();
 
-  // The commands, in session_commands.cc.
+  // The commands, in session_commands.cc and client_command.cc.
   void Multi(const Request& request, Reply* reply);
   void Exec(const Request& request, Reply* reply);
   void Discard(const Request& request, Reply* reply);
@@ -149,11 +163,16 @@ class Session {
   void Subscribe(const Request& request, Reply* reply);
   template <Topic kTopic>
   void Unsubscribe(const Request& request, Reply* reply);
+  void PubSub(const Request& request, Reply* reply);
+  void Monitor(const Request& request, Reply* reply);
+  void ShowSlowLog(const Request& request, Reply* reply);
   void Hello(const Request& request, Reply* reply);
   void Auth(const Request& request, Reply* reply);
   void Quit(const Request& request, Reply* reply);
   void Reset(const Request& request, Reply* reply);
   void Client(const Request& request, Reply* reply);
+  void ListClients(const Request& request, Reply* reply);
+  void KillClients(const Request& request, Reply* reply);
   void Info(const Request& request, Reply* reply);
   void Config(const Request& request, Reply* reply);
   void ListCommands(const Request& request, Reply* reply);
@@ -163,6 +182,7 @@ class Session {
   static bool CheckClientAttribute(absl::string_view what, absl::string_view value, Reply* reply);
   std::string Describe() const;
   void EndTransaction();
+  void ReplySubscription(absl::string_view verb, Topic topic, const std::string* name, Reply* reply) const;
   void RemoveSubscription(Topic topic, const std::string& name);
   void RemoveAllSubscriptions();
 
@@ -172,6 +192,9 @@ class Session {
   const uint64_t generation_;
   const uint64_t id_;
   const uint64_t started_ms_ = MonotonicMs();
+  uint64_t active_ms_ = started_ms_;  // When the latest command began.
+  int fd_ = -1;
+  std::string local_address_;
 
   BufferBudget::Account account_;  // Its bytes also count in Statistics::buffer_bytes.
   InputQueue input_;
@@ -212,8 +235,12 @@ class Session {
   std::optional<Queue> queue_;
   std::vector<Job::WatchedKey> watched_;
   size_t watched_bytes_ = 0;
-  std::array<std::set<std::string>, 2> topics_;  // By Topic.
+  std::array<std::set<std::string>, kTopics.size()> topics_;  // By Topic.
   size_t topic_bytes_ = 0;
+  bool is_monitor_ = false;
+  bool counts_as_blocked_ = false;     // In Hub::Statistics.
+  std::string last_command_ = "NULL";  // For CLIENT LIST.
+  std::string receipt_;                // See Context.
 };
 
 }  // namespace lamppost::kv::redis

@@ -11,7 +11,7 @@
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/redis/collection_command.h"
-#include "services/kv/redis/stream_entry.h"
+#include "services/kv/redis/protocol/stream_entry.h"
 
 namespace lamppost::kv::redis {
 namespace {
@@ -361,8 +361,8 @@ void DescribeStream(const Call& call, const Collection& stream, std::optional<ui
 void XInfo(const Call& call) {
   constexpr int64_t kDefaultCount = 10;
   const size_t words = call.request.size();
-  if (!call.Is(1, "stream")) return ReplyUnknownSubcommand(call.request, &call.reply);
-  if (words == 2) return call.reply.Error(WrongArity("xinfo|stream"));
+  if (Subcommand subcommand(call.request); !subcommand.Is("stream", -3))
+    return subcommand.Reject(&call.reply);
   const Collection* const stream = Open(call, 2, kStream);
   if (stream == nullptr) return;
   if (!stream->Exists()) return call.reply.Error("ERR no such key");

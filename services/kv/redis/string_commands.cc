@@ -1,10 +1,11 @@
 // The commands on strings and counters.
 
 #include <algorithm>
+#include <cmath>
 #include <limits>
 #include <utility>
 
-#include "services/kv/redis/command.h"
+#include "services/kv/redis/collection_command.h"
 
 namespace lamppost::kv::redis {
 namespace {
@@ -179,8 +180,7 @@ size_t SizeOf(const Item* item) {
 
 // Overwrites a part of the value, after padding it with NUL bytes. Replies with the new size.
 void WriteAt(const Call& call, const std::string& key, uint64_t offset, const std::string& part) {
-  if (offset + part.size() > call.turn.value_bytes_max)
-    return call.reply.Error("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+  if (offset + part.size() > call.turn.value_bytes_max) return call.reply.Error(kStringTooLong);
   const Item* const old = call.transaction.Find(key);
   Item item = old == nullptr ? Item() : *old;
   std::string& bytes = item.value.bytes;
@@ -247,6 +247,21 @@ void DecrBy(const Call& call) {
   Add(call, -*delta);
 }
 
+// Only increments of integers merge, so this puts the sum.
+void IncrByFloat(const Call& call) {
+  const std::string key = call.Key(1);
+  if (!IsString(call, key)) return;
+  const Item* const old = call.transaction.Find(key);
+  const std::optional<long double> start = old == nullptr ? 0 : ParseReal<long double>(old->value.bytes);
+  const std::optional<long double> delta = ParseReal<long double>(call.request[2]);
+  if (!start || !delta) return call.reply.Error(kNotAFloat);
+  if (!std::isfinite(*start + *delta)) return call.reply.Error("ERR increment would produce NaN or Infinity");
+  std::string text = DecimalText(*start + *delta);
+  call.transaction.AddSteps(text.size() + SizeOf(old));  // Up to thousands of digits.
+  call.reply.Bulk(text);
+  call.transaction.Put(key, {ValueOf(std::move(text)), old == nullptr ? 0 : old->expires_unix_ms});
+}
+
 }  // namespace
 
 absl::Span<const Command> StringCommands() {
@@ -271,6 +286,7 @@ absl::Span<const Command> StringCommands() {
       {"incr", 2, kWrites, kOneKey, [](const Call& call) { Add(call, 1); }},
       {"decr", 2, kWrites, kOneKey, [](const Call& call) { Add(call, -1); }},
       {"incrby", 3, kWrites, kOneKey, IncrBy},
+      {"incrbyfloat", 3, kWrites, kOneKey, IncrByFloat},
       {"decrby", 3, kWrites, kOneKey, DecrBy},
   };
   return kCommands;

@@ -392,7 +392,8 @@ absl::Status Node::Serve() {
   if (absl::Status status = ServeMetrics(); !status.ok()) return status;
   // The Redis port opens last, because its PING reports health, too.
   if (redis_server_ != nullptr) {
-    if (absl::Status status = redis_server_->Start(*settings_.redis); !status.ok()) return status;
+    if (absl::Status status = redis_server_->Start(*settings_.redis, settings_.redis_socket); !status.ok())
+      return status;
   }
   driver_->Post([this](Replica*) { has_open_ports_ = true; });
   is_running_ = true;

@@ -37,6 +37,7 @@ struct Flags {
   std::string durability = "sync";
   int redis_port = -1;           // -1: not given.
   std::string redis_mode;        // Empty: not given.
+  std::string redis_socket;      // Empty: not given.
   std::string redis_wait;        // Empty: not given.
   std::string clock;             // Empty: not given.
   uint64_t value_bytes_max = 0;  // 0: not given.
@@ -116,6 +117,9 @@ void Declare(CLI::App* app, Flags* flags) {
          "--access-file or --insecure")
       ->check(CLI::Range(0, 65535))
       ->type_name("PORT");
+  app->add_option("--redis-socket", flags->redis_socket,
+                  "Also serve Redis clients at this Unix socket, for the user and the group of the node")
+      ->type_name("PATH");
   app->add_option("--redis-mode", flags->redis_mode,
                   "Choose where Redis commands run. primary: at one node, so that connected nodes act as one "
                   "Redis; independent: at the client's node, for distant sites; if not given, primary")
@@ -246,10 +250,14 @@ absl::Status TakeRedisPort(const Flags& flags, Settings* settings) {
 
 absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
   if (!settings->redis) {
-    if (flags.redis_mode.empty() && flags.redis_wait.empty()) return absl::OkStatus();
-    return UsageError(
-        absl::StrCat(flags.redis_mode.empty() ? "--redis-wait" : "--redis-mode", " requires --redis-port"));
+    for (const auto& [name, value] : {std::pair("--redis-mode", flags.redis_mode),
+                                      {"--redis-wait", flags.redis_wait},
+                                      {"--redis-socket", flags.redis_socket}}) {
+      if (!value.empty()) return UsageError(absl::StrCat(name, " requires --redis-port"));
+    }
+    return absl::OkStatus();
   }
+  settings->redis_socket = flags.redis_socket;
   FailoverOptions options;
   if (flags.redis_wait == "forever") {
     options.wait_ms = UINT64_MAX;

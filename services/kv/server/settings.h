@@ -36,6 +36,7 @@ struct Settings : ServerSettings {
   uint64_t tombstone_retention_ms = 0;
   FaultMode faults = FaultMode::kDisabled;
   std::optional<Address> redis;             // Of the Redis port; port 0 selects any free port.
+  std::string redis_socket;                 // The path of a Unix socket for the same clients. Empty: none.
   std::string redis_access_file;            // Without TLS: the users of that port. Empty: none.
   std::optional<FailoverOptions> failover;  // Only with a Redis port in the mode primary.
 };

@@ -2,7 +2,7 @@
 # Runs unmodified Redis clients and frameworks against two nodes. tools/run.d/lib/registry_tools.sh installs them and
 # sets $REDIS_PYTHON, $REDIS_NODE and $REDIS_GO. If the software of a suite is missing, the suite is skipped.
 #
-# usage: apps_test.sh cli|python|javascript|cable|go LAMPPOST_KV LAMPPOST
+# usage: apps_test.sh SUITE LAMPPOST_KV LAMPPOST
 set -euo pipefail
 tests=$PWD/tests/redis/apps
 export LAMPPOST_KV=$2 LAMPPOST=$3 PYTHONPATH=$PWD:$tests PYTHONDONTWRITEBYTECODE=1
@@ -14,7 +14,13 @@ skip() {
 
 need() { [ -n "${!1:-}" ] || skip "\$$1 is not set; ./run test --extended or --all installs the software"; }
 
-with_nodes() { python3 "$tests/cluster.py" "$@"; }
+with_nodes() { python3 "$tests/cluster.py" nodes "$@"; }
+
+# A real Redis goes first, so that a fault of the test or of the software is not taken for one of the nodes.
+with_control() {
+  python3 "$tests/cluster.py" redis "$@"
+  with_nodes "$@"
+}
 
 # Node.js imports packages only from a folder node_modules beside or above the real path of a script.
 copy_scripts() {
@@ -32,11 +38,23 @@ case $1 in
   python)
     need REDIS_PYTHON
     with_nodes "$REDIS_PYTHON" -m unittest -v redis_py_test django_test flask_test
+    with_control "$REDIS_PYTHON" -m unittest -v python_software_test
     ;;
   javascript)
     need REDIS_NODE
     copy_scripts
     with_nodes "$REDIS_NODE" --test-reporter=tap "$SCRIPTS/clients_test.mjs"
+    with_control "$REDIS_NODE" --test-reporter=tap "$SCRIPTS/software_test.mjs"
+    ;;
+  php_ruby)
+    command -v php >/dev/null && command -v sidekiq >/dev/null || skip "PHP or Sidekiq is not installed"
+    with_control python3 -m unittest -v php_ruby_test
+    ;;
+  queue_faults)
+    need REDIS_PYTHON
+    need REDIS_NODE
+    copy_scripts
+    python3 -m unittest -v queue_faults_test
     ;;
   cable)
     need REDIS_NODE
@@ -48,7 +66,7 @@ case $1 in
     with_nodes "$REDIS_GO" -test.v
     ;;
   *)
-    echo "there is no suite $1: use cli, python, javascript, cable or go" >&2
+    echo "there is no suite $1: BUILD.bazel lists them" >&2
     exit 2
     ;;
 esac

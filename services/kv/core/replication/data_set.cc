@@ -84,6 +84,7 @@ absl::Status DataSet::Load() {
 }
 
 void DataSet::WriteTo(WriteBatch* batch) {
+  if (node_->CanStore()) table_.CountExpiries(group_->unix_ms);
   group_->changes_state |= table_.WriteTo(batch, &group_->output.grown_keys);
   undo_log_.WriteTo(batch);
 }

@@ -62,6 +62,7 @@ Collections::Loaded* Collections::Load(absl::string_view key, Value::Kind kind) 
   }
   Loaded loaded{
       std::string(key), kind, {&overlay_, key, kind, std::move(index)}, std::move(state), is_stored};
+  loaded.was_emptied = loaded.IsEmptied();
   loaded.needed_sweep = loaded.NeedsSweep();
   return &loaded_.emplace(std::move(prefix), std::move(loaded)).first->second;
 }

@@ -40,7 +40,8 @@ class Collections {
     Value::Kind kind;
     CollectionIndex index;
     CollectionState state;
-    bool was_stored = false;  // These two describe the store.
+    bool was_stored = false;  // These three describe the store.
+    bool was_emptied = false;
     bool needed_sweep = false;
     bool is_changed = false;
     bool has_grown = false;
@@ -59,6 +60,7 @@ class Collections {
   const absl::Status& status() const { return status_; }
   const StoreReader* index_reader() const { return &overlay_; }
 
+  const std::map<std::string, Loaded, std::less<>>& loaded() const { return loaded_; }
   // Never null; valid until WriteTo.
   const Loaded* Find(absl::string_view key, Value::Kind kind) { return Load(key, kind); }
   // The same, after as much of a recount as a command may wait for.

@@ -28,6 +28,7 @@ constexpr absl::string_view kFormatKey = "format";
 constexpr absl::string_view kIdentityKey = "identity";
 constexpr absl::string_view kStateKey = "state";
 constexpr absl::string_view kDictionaryKey = "dictionary";  // A copy of DataState::dictionary for readers.
+constexpr absl::string_view kCountsKey = "counts";          // See key_counts.h.
 constexpr absl::string_view kMembersKey = "members";
 constexpr absl::string_view kStableHistoryKey = "stable";  // See tombstones.h.
 constexpr absl::string_view kEpochKey = "epoch";           // See failover.h.

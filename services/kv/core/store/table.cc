@@ -30,6 +30,9 @@ Table::Table(const StoreReader* store, DataState* state, uint64_t log_bytes_max)
 
 absl::Status Table::Load() {
   for (const Origin& origin : state_->dictionary.origins) expiries_.Note(origin.node_id, 0);
+  absl::StatusOr<KeyCounts> counts = KeyCounts::Read(*store_);
+  if (!counts.ok()) return counts.status();
+  counts_ = *std::move(counts);
   return log_.Load(*store_);
 }
 
@@ -303,6 +306,8 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
   LAMPPOST_CHECK(&version != slot->decoded.get(), "a version does not replace itself");
   AddKeyEvents(slot, &version, arrival.unix_ms);
   const std::optional<VersionSummary> before = slot->now;
+  if (version.replaces_expired && before && before->expires_unix_ms != 0 && IsClientKey(slot->key))
+    counts_.AddExpired();
   Clear(slot);
   slot->record = encoder_.Encode(version, arrival);
   slot->context = version.causal_context;
@@ -320,6 +325,43 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
   state_->max_write = std::max(state_->max_write, version.timestamp.counter);
   if (greatest_key_ && slot->key > *greatest_key_) *greatest_key_ = slot->key;
   UpdateCollections(*slot, before, &version);
+}
+
+// An element can empty or fill a collection without a change of its header. An unreadable header stays in the
+// counts.
+void Table::AddStagedChanges(KeyCounts* counts) {
+  const auto entry_of = [this](const Slot& slot, const VersionSummary& version) {
+    return KeyCounts::Entry{slot.key, OriginOf(version).node_id, version.expires_unix_ms};
+  };
+  for (const auto& slot : slots_) {
+    if (!slot->changed || !IsClientKey(slot->key)) continue;
+    const bool had_value = slot->stored && !slot->stored->is_tombstone;
+    const bool has_value = slot->now && !slot->now->is_tombstone;
+    if (had_value && has_value && slot->stored->expires_unix_ms == 0 && slot->now->expires_unix_ms == 0)
+      continue;
+    if (had_value) counts->Add(entry_of(*slot, *slot->stored), -1);
+    if (has_value) counts->Add(entry_of(*slot, *slot->now), 1);
+  }
+  for (const auto& [prefix, collection] : collections_.loaded()) {
+    if (!collection.was_emptied && !collection.IsEmptied()) continue;
+    const Slot* const slot = SlotOf(collection.key).value_or(nullptr);
+    if (slot == nullptr || (!slot->changed && collection.was_emptied == collection.IsEmptied())) continue;
+    if (collection.was_emptied && slot->stored) counts->AddEmptied(entry_of(*slot, *slot->stored), -1);
+    if (collection.IsEmptied() && slot->now) counts->AddEmptied(entry_of(*slot, *slot->now), 1);
+  }
+}
+
+KeyCounts Table::CountKeys(uint64_t now_unix_ms, size_t visits_max) {
+  counts_.MoveTo(*store_, now_unix_ms, visits_max);
+  KeyCounts counts = counts_;
+  AddStagedChanges(&counts);
+  return counts;
+}
+
+void Table::CountExpiries(uint64_t now_unix_ms) {
+  constexpr size_t kVisitsMax = 20'000;
+  const uint64_t second = now_unix_ms / 1000;
+  if (second != counted_second_ && counts_.MoveTo(*store_, now_unix_ms, kVisitsMax)) counted_second_ = second;
 }
 
 // Removes old index entries first, because two versions of a key can have the same entry: they can expire at
@@ -351,6 +393,8 @@ void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
 
 bool Table::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
   batch->Reserve(slots_.size());
+  AddStagedChanges(&counts_);
+  counts_.WriteTo(batch);
   bool has_records = false;
   for (const auto& slot : slots_) {
     if (!slot->changed) continue;

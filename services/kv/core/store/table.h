@@ -29,6 +29,7 @@
 #include "services/clock/clock.h"
 #include "services/kv/core/store/collections.h"
 #include "services/kv/core/store/expiry_search.h"
+#include "services/kv/core/store/key_counts.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/version_cache.h"
@@ -116,6 +117,11 @@ class Table {
   // Call it when the batch is in the store.
   void Committed();
 
+  // Returns the counts of the keys with all staged changes. visits_max: as for KeyCounts::MoveTo.
+  KeyCounts CountKeys(uint64_t now_unix_ms, size_t visits_max);
+  // Lets the stored counts follow the time. Call it in each group, before WriteTo.
+  void CountExpiries(uint64_t now_unix_ms);
+
   // The number of all tombstones. DataState::tombstones excludes those of system keys.
   uint64_t tombstones() const { return state_->tombstones + system_tombstones_; }
   // Call it for each stored tombstone of a system key before using the table.
@@ -179,6 +185,7 @@ class Table {
   ContentHash& HashOf(const Slot& slot) const;
   // Tells the collections that the slot's version has replaced `before`. after: that version, or null.
   void UpdateCollections(const Slot& slot, const std::optional<VersionSummary>& before, const Version* after);
+  void AddStagedChanges(KeyCounts* counts);
   void WriteSlot(Slot* slot, WriteBatch* batch);
 
   const StoreReader* const store_;
@@ -189,6 +196,8 @@ class Table {
   ExpirySearch expiries_;
   VersionCache cache_;
   Collections collections_;
+  KeyCounts counts_;             // Of the committed versions.
+  uint64_t counted_second_ = 0;  // The time of the latest complete CountExpiries.
   MergeObserver merge_observer_;
   std::vector<std::unique_ptr<Slot>> slots_;               // Of this group.
   std::vector<std::unique_ptr<Slot>> spare_slots_;         // Of earlier groups, for their memory.

@@ -113,7 +113,10 @@ Value Transaction::ReadElement(const std::string& stored_key) {
 
 Transaction::Key* Transaction::Load(const std::string& key) {
   const auto [it, is_new] = keys_.try_emplace(key);
-  if (is_new) it->second = Read(key);
+  if (is_new) {
+    it->second = Read(key);
+    ++(it->second.had_value ? hits_ : misses_);
+  }
   it->second.DropExpiryIfEmptied();
   return &it->second;
 }
@@ -192,11 +195,31 @@ void Transaction::Copy(const std::string& from, const std::string& to) {
 bool Transaction::Exists(const std::string& key) {
   if (!status_.ok() || !CheckKey(key).ok()) return false;
   if (const auto it = keys_.find(key); it != keys_.end()) return it->second.HasValue();
-  if (table_ == nullptr) return Read(key).HasValue();
-  AddSteps(kStepsForALookup);
-  const absl::StatusOr<bool> has_value = table_->HasValue(key, now_unix_ms_);
+  if (table_ != nullptr) AddSteps(kStepsForALookup);
+  const absl::StatusOr<bool> has_value =
+      table_ == nullptr ? Read(key).HasValue() : table_->HasValue(key, now_unix_ms_);
   Fail(has_value.status());
+  ++(has_value.value_or(false) ? hits_ : misses_);
   return has_value.value_or(false);
+}
+
+KeyCounts Transaction::CountKeys() {
+  constexpr size_t kStepsForTheCounts = 1000;
+  AddSteps(kStepsForTheCounts + keys_.size());
+  absl::StatusOr<KeyCounts> counts =
+      table_ == nullptr ? KeyCounts::Read(*store_) : table_->CountKeys(now_unix_ms_, kVisitsMax);
+  Fail(counts.status());
+  if (!status_.ok()) return {};
+  if (table_ == nullptr) counts->MoveTo(*store_, now_unix_ms_, kVisitsMax);
+  const std::string writer;
+  for (auto& [name, key] : keys_) {
+    if (!key.IsWritten()) continue;
+    key.DropExpiryIfEmptied();
+    if (const Key before = Read(name); before.HasValue())
+      counts->Add({name, writer, before.item->expires_unix_ms}, -1);
+    if (key.HasValue()) counts->Add({name, writer, key.item->expires_unix_ms}, 1);
+  }
+  return *std::move(counts);
 }
 
 Timestamp Transaction::VersionOf(const std::string& key) {

@@ -33,6 +33,7 @@
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/store/collection.h"
+#include "services/kv/core/store/key_counts.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/table.h"
 #include "services/kv/core/value/element.h"
@@ -120,6 +121,13 @@ class Transaction {
   // Lets further scans also visit stored values that have expired, but still take up space.
   void ScanExpiredValues() { scans_expired_ = true; }
 
+  // Returns the number of keys in each database, with the transaction's own writes. Right after very many
+  // values have expired at once, some of them still count.
+  KeyCounts CountKeys();
+  // How many of the keys that the transaction has looked up had a value, and how many had none.
+  size_t hits() const { return hits_; }
+  size_t misses() const { return misses_; }
+
   // An expiry that has passed deletes the key. REQUIRES: it is at most kUnixMsMax.
   void Put(const std::string& key, Item item);
   // As Put, unless the write is a renewal: the key has an unexpired string with the same bytes and without
@@ -187,6 +195,8 @@ class Transaction {
   size_t steps_ = 0;
   size_t visits_ = 0;
   size_t scanned_bytes_ = 0;
+  size_t hits_ = 0;
+  size_t misses_ = 0;
   absl::Status status_;
 };
 

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/kv/core/store/collections.h"
+#include "services/kv/core/store/key_counts.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/write_log.h"
@@ -159,6 +160,20 @@ std::string AuditCollections(const StoreReader& store, const std::map<std::strin
   return index_keys.empty() ? "" : "the index of the collections has an entry without an element";
 }
 
+// Compares them before all expiries, and after them.
+std::string AuditKeyCounts(const StoreReader& store) {
+  KeyCounts kept = KeyCounts::Read(store).value();
+  KeyCounts counted = KeyCounts::Recount(store).value();
+  for (const uint64_t unix_ms : {uint64_t{0}, kUnixMsMax}) {
+    kept.MoveTo(store, unix_ms, SIZE_MAX);
+    if (unix_ms != 0) counted.MoveTo(store, unix_ms, SIZE_MAX);
+    for (int database = 0; database < kDatabases; ++database) {
+      if (kept.Of(database) != counted.Of(database)) return "the counts of the keys are wrong";
+    }
+  }
+  return "";
+}
+
 }  // namespace
 
 std::string Audit(const StoreReader& store) {
@@ -195,6 +210,7 @@ std::string Audit(const StoreReader& store) {
   if (wrong.empty()) wrong = Compare(store, Space::kTombstones, std::move(tombstones), "tombstone index");
   if (wrong.empty()) wrong = Compare(store, Space::kExpiries, std::move(expiries), "expiry index");
   if (wrong.empty()) wrong = AuditCollections(store, versions, &counted);
+  if (wrong.empty()) wrong = AuditKeyCounts(store);
   if (!wrong.empty()) return wrong;
   if (counted.recounts != state->recounts || counted.sweeps != state->sweeps)
     return "the state counts the recounts or sweeps wrongly";

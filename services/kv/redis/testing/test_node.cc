@@ -11,27 +11,6 @@
 namespace lamppost::kv::redis {
 namespace {
 
-// Removes one value of RESP2 or RESP3 from the front. Returns false if it is malformed or incomplete.
-bool SkipValue(absl::string_view* bytes) {
-  const absl::string_view line = bytes->substr(0, bytes->find_first_of("\r\n"));
-  bytes->remove_prefix(line.size());
-  if (line.empty() || !absl::ConsumePrefix(bytes, "\r\n")) return false;
-  const char type = line[0];
-  if (type == '+' || type == '-' || line == "_" || line == "$-1" || line == "*-1") return true;
-  int64_t number = 0;
-  if (!absl::SimpleAtoi(line.substr(1), &number)) return false;
-  if (type == ':') return true;
-  if (static_cast<uint64_t>(number) > bytes->size()) return false;
-  if (type == '$' || type == '=') {
-    bytes->remove_prefix(number);
-    return absl::ConsumePrefix(bytes, "\r\n");
-  }
-  for (int64_t left = type == '%' ? 2 * number : number; left > 0; --left) {
-    if (!SkipValue(bytes)) return false;
-  }
-  return absl::StrContains("*%~>", type);
-}
-
 void Follow(Replica* replica, const Timestamp& clock) {
   LAMPPOST_CHECK(replica->clock()->Follow(clock.counter) == LamportClock::Observed::kOk,
                  "the counters of a test stay within the reservation");
@@ -54,6 +33,26 @@ Options PortOptionsOf(const TestNode::Settings& settings, Driver* driver, const 
 }
 
 }  // namespace
+
+bool SkipValue(absl::string_view* bytes) {
+  const absl::string_view line = bytes->substr(0, bytes->find_first_of("\r\n"));
+  bytes->remove_prefix(line.size());
+  if (line.empty() || !absl::ConsumePrefix(bytes, "\r\n")) return false;
+  const char type = line[0];
+  if (absl::StrContains("+-,(#", type) || line == "_" || line == "$-1" || line == "*-1") return true;
+  int64_t number = 0;
+  if (!absl::SimpleAtoi(line.substr(1), &number)) return false;
+  if (type == ':') return true;
+  if (static_cast<uint64_t>(number) > bytes->size()) return false;
+  if (type == '$' || type == '=') {
+    bytes->remove_prefix(number);
+    return absl::ConsumePrefix(bytes, "\r\n");
+  }
+  for (int64_t left = type == '%' ? 2 * number : number; left > 0; --left) {
+    if (!SkipValue(bytes)) return false;
+  }
+  return absl::StrContains("*%~>", type);
+}
 
 TestNode::TestNode(Settings settings, Storage* storage)
     : replica_(Replica::Open(settings.replica, storage).value()),

@@ -24,6 +24,9 @@
 
 namespace lamppost::kv::redis {
 
+// Removes one value of RESP2 or RESP3 from the front. Returns false if it is malformed or incomplete.
+bool SkipValue(absl::string_view* bytes);
+
 class TestNode : private Outbox {
  public:
   struct Settings {

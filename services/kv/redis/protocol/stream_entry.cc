@@ -1,4 +1,4 @@
-#include "services/kv/redis/stream_entry.h"
+#include "services/kv/redis/protocol/stream_entry.h"
 
 #include "services/storage/coding.h"
 

@@ -1,4 +1,4 @@
-#include "services/kv/redis/reply.h"
+#include "services/kv/redis/protocol/reply.h"
 
 #include <algorithm>
 #include <array>
@@ -46,11 +46,20 @@ void Reply::Double(double number) {
   absl::StrAppend(out_, ",", text, "\r\n");
 }
 
-void Reply::Verbatim(absl::string_view text) {
+void Reply::Boolean(bool value) {
+  if (version_ == Resp::k2) return Integer(value ? 1 : 0);
+  out_->append(value ? "#t\r\n" : "#f\r\n");
+}
+
+void Reply::BigNumber(absl::string_view digits) {
+  if (version_ == Resp::k2) return Bulk(digits);
+  absl::StrAppend(out_, "(", digits, "\r\n");
+}
+
+void Reply::Verbatim(absl::string_view text, absl::string_view format) {
   if (version_ == Resp::k2) return Bulk(text);
-  constexpr absl::string_view kFormat = "txt:";
-  Header('=', static_cast<int64_t>(kFormat.size() + text.size()));
-  absl::StrAppend(out_, kFormat, text, "\r\n");
+  Header('=', static_cast<int64_t>(format.size() + 1 + text.size()));
+  absl::StrAppend(out_, format, ":", text, "\r\n");
 }
 
 void Reply::Array(size_t size, absl::string_view elements) {

@@ -5,15 +5,15 @@
 // explained, dumped and resolved through gRPC.
 //
 // Pure and thread-safe.
-#ifndef LAMPPOST_SERVICES_KV_REDIS_DATABASES_H_
-#define LAMPPOST_SERVICES_KV_REDIS_DATABASES_H_
+#ifndef LAMPPOST_SERVICES_KV_CORE_VALUE_DATABASES_H_
+#define LAMPPOST_SERVICES_KV_CORE_VALUE_DATABASES_H_
 
 #include <optional>
 #include <string>
 
 #include "absl/strings/string_view.h"
 
-namespace lamppost::kv::redis {
+namespace lamppost::kv {
 
 inline constexpr int kDatabases = 16;
 
@@ -31,6 +31,13 @@ std::optional<int> PrefixedDatabase(absl::string_view stored_key);
 std::string StoredKey(int database, absl::string_view name);
 // The inverse of StoredKey. Returns nothing for a key with a prefix that StoredKey would spell differently.
 std::optional<DatabaseKey> ParseStoredKey(absl::string_view stored_key);
+// The same without the name.
+std::optional<int> DatabaseOf(absl::string_view stored_key);
+
+// The Redis port keeps its own data under keys that ParseStoredKey rejects, so that no Redis client sees
+// them.
+inline constexpr char kScriptsKey[] = "@db0/scripts";
+inline constexpr char kReceiptsKey[] = "@db0/receipts";
 
 // Names of fields and members are text, too. A name that is not UTF-8, or that begins with "@bytes/", is
 // stored as "@bytes/" and the name with the same escapes.
@@ -38,6 +45,6 @@ std::string StoredField(absl::string_view name);
 // The inverse of StoredField. Returns a name that StoredField would spell differently as it is.
 std::string ParseStoredField(absl::string_view stored_field);
 
-}  // namespace lamppost::kv::redis
+}  // namespace lamppost::kv
 
-#endif  // LAMPPOST_SERVICES_KV_REDIS_DATABASES_H_
+#endif  // LAMPPOST_SERVICES_KV_CORE_VALUE_DATABASES_H_

@@ -2,8 +2,8 @@
 // them. Both are the same in RESP2 and RESP3 (https://redis.io/docs/latest/develop/reference/protocol-spec/).
 //
 // Pure; not thread-safe.
-#ifndef LAMPPOST_SERVICES_KV_REDIS_REQUEST_PARSER_H_
-#define LAMPPOST_SERVICES_KV_REDIS_REQUEST_PARSER_H_
+#ifndef LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_REQUEST_PARSER_H_
+#define LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_REQUEST_PARSER_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -57,4 +57,4 @@ class RequestParser {
 
 }  // namespace lamppost::kv::redis
 
-#endif  // LAMPPOST_SERVICES_KV_REDIS_REQUEST_PARSER_H_
+#endif  // LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_REQUEST_PARSER_H_

@@ -1,4 +1,4 @@
-#include "services/kv/redis/request_parser.h"
+#include "services/kv/redis/protocol/request_parser.h"
 
 #include <algorithm>
 #include <charconv>

@@ -1,4 +1,4 @@
-#include "services/kv/redis/glob.h"
+#include "services/kv/redis/protocol/glob.h"
 
 #include <algorithm>
 

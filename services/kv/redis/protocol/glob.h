@@ -1,6 +1,6 @@
 // The patterns of KEYS, SCAN and PSUBSCRIBE. fnmatch(3) cannot match NUL bytes. Pure and thread-safe.
-#ifndef LAMPPOST_SERVICES_KV_REDIS_GLOB_H_
-#define LAMPPOST_SERVICES_KV_REDIS_GLOB_H_
+#ifndef LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_GLOB_H_
+#define LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_GLOB_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -39,4 +39,4 @@ class Glob {
 
 }  // namespace lamppost::kv::redis
 
-#endif  // LAMPPOST_SERVICES_KV_REDIS_GLOB_H_
+#endif  // LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_GLOB_H_

@@ -5,9 +5,9 @@
 #include <vector>
 
 #include "services/common/text.h"
-#include "services/kv/redis/databases.h"
-#include "services/kv/redis/glob.h"
-#include "services/kv/redis/request_parser.h"
+#include "services/kv/core/value/databases.h"
+#include "services/kv/redis/protocol/glob.h"
+#include "services/kv/redis/protocol/request_parser.h"
 
 namespace lamppost::kv::redis {
 namespace {

@@ -1,4 +1,4 @@
-#include "services/kv/redis/databases.h"
+#include "services/kv/core/value/databases.h"
 
 #include <algorithm>
 #include <charconv>
@@ -7,9 +7,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "services/common/text.h"
-#include "services/kv/redis/request_parser.h"
 
-namespace lamppost::kv::redis {
+namespace lamppost::kv {
 namespace {
 
 constexpr absl::string_view kFieldPrefix = "@bytes/";
@@ -55,11 +54,11 @@ std::string DatabasePrefix(int database) {
 
 std::optional<int> PrefixedDatabase(absl::string_view stored_key) {
   if (!absl::ConsumePrefix(&stored_key, "@db")) return std::nullopt;
-  const size_t slash = stored_key.find('/');
-  if (slash == absl::string_view::npos) return std::nullopt;
-  const int64_t number = ParseInteger(stored_key.substr(0, slash)).value_or(-1);
+  int number = -1;
+  const char* const end = std::from_chars(stored_key.begin(), stored_key.end(), number).ptr;
   if (number < 0 || number >= kDatabases) return std::nullopt;
-  return static_cast<int>(number);
+  const bool is_shortest = end - stored_key.begin() == (number < 10 ? 1 : 2);
+  return is_shortest && end != stored_key.end() && *end == '/' ? std::make_optional(number) : std::nullopt;
 }
 
 std::string StoredKey(int database, absl::string_view name) {
@@ -77,6 +76,12 @@ std::optional<DatabaseKey> ParseStoredKey(absl::string_view stored_key) {
   return key;
 }
 
+std::optional<int> DatabaseOf(absl::string_view stored_key) {
+  if (!PrefixedDatabase(stored_key)) return 0;
+  const std::optional<DatabaseKey> key = ParseStoredKey(stored_key);
+  return key ? std::make_optional(key->database) : std::nullopt;
+}
+
 std::string StoredField(absl::string_view name) {
   const bool is_ordinary = IsUtf8(name) && !absl::StartsWith(name, kFieldPrefix);
   return is_ordinary ? std::string(name) : Escaped(kFieldPrefix, name);
@@ -88,4 +93,4 @@ std::string ParseStoredField(absl::string_view stored_field) {
   return StoredField(name) == stored_field ? name : std::string(stored_field);
 }
 
-}  // namespace lamppost::kv::redis
+}  // namespace lamppost::kv

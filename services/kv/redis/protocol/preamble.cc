@@ -1,4 +1,4 @@
-#include "services/kv/redis/preamble.h"
+#include "services/kv/redis/protocol/preamble.h"
 
 #include <algorithm>
 #include <vector>

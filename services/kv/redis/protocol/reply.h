@@ -1,6 +1,6 @@
 // Encodes replies in RESP2 or RESP3. Pure; not thread-safe.
-#ifndef LAMPPOST_SERVICES_KV_REDIS_REPLY_H_
-#define LAMPPOST_SERVICES_KV_REDIS_REPLY_H_
+#ifndef LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_REPLY_H_
+#define LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_REPLY_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -9,6 +9,10 @@
 #include "absl/strings/string_view.h"
 
 namespace lamppost::kv::redis {
+
+// The version whose replies this port gives. Clients choose their commands by it.
+inline constexpr absl::string_view kRedisVersion = "7.0.15";
+inline constexpr int kRedisVersionNumber = 0x07'00'0F;
 
 enum class Resp { k2 = 2, k3 = 3 };
 
@@ -30,8 +34,12 @@ class Reply {
   // Laid out as by "%.17g", with the fewest digits that give the same number again. A bulk string in RESP2.
   // REQUIRES: it is no NaN.
   void Double(double number);
+  // In RESP2, an integer.
+  void Boolean(bool value);
+  // In RESP2, a bulk string. REQUIRES: the text has no line breaks.
+  void BigNumber(absl::string_view digits);
   // Text for people, which redis-cli shows without quotes.
-  void Verbatim(absl::string_view text);
+  void Verbatim(absl::string_view text, absl::string_view format = "txt");
   void Null() { out_->append(version_ == Resp::k3 ? "_\r\n" : "$-1\r\n"); }
   void NullArray() { out_->append(version_ == Resp::k3 ? "_\r\n" : "*-1\r\n"); }
 
@@ -46,8 +54,8 @@ class Reply {
   void set_version(Resp version) { version_ = version; }
   size_t bytes() const { return out_->size() - start_; }
   size_t bytes_max() const { return bytes_max_; }
-  // Whether something was left out. Then call Clear.
-  bool IsTooLarge() const { return is_too_large_; }
+  // Whether the reply exceeds bytes_max, or something was left out. Then call Clear.
+  bool IsTooLarge() const { return is_too_large_ || bytes() > bytes_max_; }
   size_t errors() const { return errors_; }
   // Removes everything that this object has appended.
   void Clear();
@@ -65,4 +73,4 @@ class Reply {
 
 }  // namespace lamppost::kv::redis
 
-#endif  // LAMPPOST_SERVICES_KV_REDIS_REPLY_H_
+#endif  // LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_REPLY_H_

@@ -1,8 +1,8 @@
 // The stored value of a stream's entry: its fields and values in turn, each after its length as a varint.
 //
 // Pure and thread-safe.
-#ifndef LAMPPOST_SERVICES_KV_REDIS_STREAM_ENTRY_H_
-#define LAMPPOST_SERVICES_KV_REDIS_STREAM_ENTRY_H_
+#ifndef LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_STREAM_ENTRY_H_
+#define LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_STREAM_ENTRY_H_
 
 #include <string>
 #include <vector>
@@ -18,4 +18,4 @@ std::vector<absl::string_view> DecodeStreamEntry(absl::string_view bytes);
 
 }  // namespace lamppost::kv::redis
 
-#endif  // LAMPPOST_SERVICES_KV_REDIS_STREAM_ENTRY_H_
+#endif  // LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_STREAM_ENTRY_H_

@@ -8,8 +8,8 @@
 // client's.
 //
 // Pure.
-#ifndef LAMPPOST_SERVICES_KV_REDIS_PREAMBLE_H_
-#define LAMPPOST_SERVICES_KV_REDIS_PREAMBLE_H_
+#ifndef LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_PREAMBLE_H_
+#define LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_PREAMBLE_H_
 
 #include <cstddef>
 #include <optional>
@@ -40,4 +40,4 @@ struct Preamble {
 
 }  // namespace lamppost::kv::redis
 
-#endif  // LAMPPOST_SERVICES_KV_REDIS_PREAMBLE_H_
+#endif  // LAMPPOST_SERVICES_KV_REDIS_PROTOCOL_PREAMBLE_H_

@@ -1,0 +1,165 @@
+#include "services/kv/core/store/key_counts.h"
+
+#include <algorithm>
+#include <memory>
+#include <optional>
+
+#include "services/kv/core/store/collection_state.h"
+#include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/element.h"
+#include "services/kv/core/value/limits.h"
+#include "services/storage/coding.h"
+
+namespace lamppost::kv {
+namespace {
+
+absl::StatusOr<bool> IsEmptyCollection(const StoreReader& store, absl::string_view key, Value::Kind kind) {
+  if (!IsCollection(kind) || kind == Value::Kind::kStream) return false;
+  const auto bytes = store.Get(Space::kIndex, CollectionIndex::PrefixOf(key, kind));
+  if (!bytes.ok()) return bytes.status();
+  CollectionIndex::State index;
+  CollectionState state;
+  if (!*bytes || !DecodeCollectionState(**bytes, /*only_for_reads=*/true, &index, &state).ok()) return false;
+  return index.size == 0 && !state.is_recounting;
+}
+
+absl::StatusOr<bool> HasEmptyCollection(const StoreReader& store, absl::string_view key) {
+  const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kData, key);
+  if (!bytes.ok()) return bytes.status();
+  const absl::StatusOr<RecordView> record = ParseRecord(*bytes ? absl::string_view(**bytes) : "");
+  if (!record.ok() || !record->kind) return false;
+  return IsEmptyCollection(store, key, *record->kind);
+}
+
+}  // namespace
+
+absl::StatusOr<KeyCounts> KeyCounts::Read(const StoreReader& store) {
+  const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kCountsKey);
+  if (!bytes.ok()) return bytes.status();
+  KeyCounts counts;
+  return *bytes && counts.Decode(**bytes) ? counts : Recount(store);
+}
+
+absl::StatusOr<KeyCounts> KeyCounts::Recount(const StoreReader& store) {
+  const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kDictionaryKey);
+  if (!bytes.ok()) return bytes.status();
+  const Dictionary dictionary = DecodeDictionary(bytes->value_or("")).value_or(Dictionary());
+  KeyCounts counts;
+  const std::unique_ptr<Cursor> cursor = store.Scan(Space::kData, "", kElementKeyPrefix);
+  for (; cursor->Valid(); cursor->Next()) {
+    const absl::StatusOr<RecordView> record = ParseRecord(cursor->value());
+    if (!IsClientKey(cursor->key()) || !record.ok() || !record->kind ||
+        record->origin >= dictionary.origins.size())
+      continue;
+    const Entry entry = {cursor->key(), dictionary.origins[record->origin].node_id, record->expires_unix_ms};
+    const absl::StatusOr<bool> is_empty = IsEmptyCollection(store, entry.key, *record->kind);
+    if (!is_empty.ok()) return is_empty.status();
+    counts.Add(entry, 1);
+    if (*is_empty) counts.AddEmptied(entry, 1);
+  }
+  if (!cursor->status().ok()) return cursor->status();
+  return counts;
+}
+
+void KeyCounts::Change(absl::string_view key, uint64_t expires_unix_ms, int sign) {
+  const std::optional<int> database = DatabaseOf(key);
+  if (!database) return;
+  Count& count = counts_[*database];
+  count.keys += sign;
+  count.expiring += expires_unix_ms == 0 ? 0 : sign;
+  count.expiry_sum_unix_ms += absl::int128(expires_unix_ms) * sign;
+  is_changed_ = true;
+}
+
+// Even a value that does not count changes the record, because the stored position may be before it.
+void KeyCounts::Add(const Entry& entry, int sign) {
+  is_changed_ = true;
+  if (entry.expires_unix_ms != 0) {
+    const auto& [unix_ms, key] = positions_[entry.writer];
+    if (entry.expires_unix_ms == unix_ms ? entry.key < key : entry.expires_unix_ms < unix_ms) return;
+  }
+  Change(entry.key, entry.expires_unix_ms, sign);
+}
+
+void KeyCounts::AddEmptied(const Entry& entry, int sign) {
+  if (entry.expires_unix_ms != 0) expiring_emptied_ += sign;
+  Add(entry, -sign);
+}
+
+bool KeyCounts::MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max) {
+  const Position target = {unix_ms + 1, ""};
+  const bool has_expiring = std::ranges::any_of(counts_, [](const Count& each) { return each.expiring > 0; });
+  for (auto& [writer, position] : positions_) {
+    const bool may_pass_values = position > target || (position < target && has_expiring);
+    if (may_pass_values && !MoveWriter(store, writer, target, &visits_max)) return false;
+    position = target;
+  }
+  return true;
+}
+
+// The position moves backward if the wall clock has done so.
+bool KeyCounts::MoveWriter(const StoreReader& store, const std::string& writer, const Position& target,
+                           size_t* room) {
+  Position& position = positions_.at(writer);
+  const bool is_forward = position < target;
+  const std::string from = EncodeExpiryKey(writer, position.first, position.second);
+  const std::string to = EncodeExpiryKey(writer, target.first, target.second);
+  const std::unique_ptr<Cursor> cursor =
+      is_forward ? store.Scan(Space::kExpiries, from, to) : store.ScanReverse(Space::kExpiries, to, from);
+  for (; cursor->Valid() && *room > 0; cursor->Next(), --*room) {
+    absl::StatusOr<ExpiryKey> entry = DecodeExpiryKey(cursor->key());
+    if (!entry.ok() || !IsClientKey(entry->key)) continue;
+    const absl::StatusOr<bool> is_empty =
+        expiring_emptied_ == 0 ? false : HasEmptyCollection(store, entry->key);
+    if (!is_empty.ok()) return false;
+    if (!*is_empty) Change(entry->key, entry->expires_unix_ms, is_forward ? -1 : 1);
+    position = {entry->expires_unix_ms, std::move(entry->key)};
+    if (is_forward) position.second.push_back('\0');
+  }
+  return !cursor->Valid() && cursor->status().ok();
+}
+
+void KeyCounts::WriteTo(WriteBatch* batch) {
+  if (!std::exchange(is_changed_, false)) return;
+  std::string out;
+  for (const Count& count : counts_) {
+    PutVarint(count.keys, &out);
+    PutVarint(count.expiring, &out);
+    PutVarint(absl::Int128High64(count.expiry_sum_unix_ms), &out);
+    PutVarint(absl::Int128Low64(count.expiry_sum_unix_ms), &out);
+  }
+  PutVarint(expiring_emptied_, &out);
+  PutVarint(expired_, &out);
+  PutVarint(positions_.size(), &out);
+  for (const auto& [writer, position] : positions_) {
+    PutString(writer, &out);
+    PutVarint(position.first, &out);
+    PutString(position.second, &out);
+  }
+  batch->Put(Space::kMeta, std::string(kCountsKey), std::move(out));
+}
+
+bool KeyCounts::Decode(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  bool is_plausible = true;
+  const auto number = [&] {
+    const uint64_t value = decoder.Varint();
+    is_plausible &= value < uint64_t{1} << 48;
+    return static_cast<int64_t>(value);
+  };
+  for (Count& count : counts_) {
+    count.keys = number();
+    count.expiring = number();
+    const int64_t high = number();
+    count.expiry_sum_unix_ms = absl::MakeInt128(high, decoder.Varint());
+  }
+  expiring_emptied_ = number();
+  expired_ = decoder.Varint();
+  for (uint64_t left = decoder.Count(); left > 0; --left) {
+    Position& position = positions_[decoder.String()];
+    position = {decoder.Varint(), decoder.String()};
+  }
+  return decoder.Done() && is_plausible;
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,82 @@
+// The number of keys in each database (databases.h), kept up to date with every change.
+//
+// A value also ends without a change, when it expires. So the counts have a *position* for each writer in the
+// index of expiries, and leave out the values before it. MoveTo passes the entries between that position and
+// the present, and the replica does so regularly. A reader therefore has few entries to pass.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_STORE_KEY_COUNTS_H_
+#define LAMPPOST_SERVICES_KV_CORE_STORE_KEY_COUNTS_H_
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <string>
+#include <utility>
+
+#include "absl/numeric/int128.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/kv/core/store/record.h"
+#include "services/kv/core/value/databases.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+class KeyCounts {
+ public:
+  struct Count {
+    int64_t keys = 0;
+    int64_t expiring = 0;
+    absl::int128 expiry_sum_unix_ms = 0;
+
+    friend bool operator==(const Count&, const Count&) = default;
+  };
+  // The value of a client's key.
+  struct Entry {
+    absl::string_view key;
+    const std::string& writer;  // The node id of the version's origin.
+    uint64_t expires_unix_ms;   // 0: never.
+  };
+
+  // Returns the stored counts. A store without them gets the result of Recount. Errors are the store's.
+  static absl::StatusOr<KeyCounts> Read(const StoreReader& store);
+  // Reads the versions of all keys, and skips damaged ones.
+  static absl::StatusOr<KeyCounts> Recount(const StoreReader& store);
+
+  const Count& Of(int database) const { return counts_[database]; }
+  // The number of expired values that the store has ever replaced by tombstones.
+  uint64_t expired() const { return expired_; }
+
+  // sign: 1 for a new value or header, -1 for one that is gone.
+  void Add(const Entry& entry, int sign);
+  // The same for a header whose collection has become empty, and therefore does not count.
+  void AddEmptied(const Entry& entry, int sign);
+  void AddExpired() { ++expired_; }
+
+  // Makes the counts true for this time. Returns false if it has stopped after visits_max entries or at an
+  // error; the counts then include some expired values. REQUIRES: they describe this store.
+  bool MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max);
+
+  // Adds the record to the batch if the counts have changed.
+  void WriteTo(WriteBatch* batch);
+
+ private:
+  using Position = std::pair<uint64_t, std::string>;  // An expiry and a key.
+
+  bool Decode(absl::string_view bytes);
+  void Change(absl::string_view key, uint64_t expires_unix_ms, int sign);
+  bool MoveWriter(const StoreReader& store, const std::string& writer, const Position& target, size_t* room);
+
+  std::array<Count, kDatabases> counts_;
+  std::map<std::string, Position> positions_;  // By writer.
+  int64_t expiring_emptied_ = 0;               // While there are none, MoveTo need not look for them.
+  uint64_t expired_ = 0;
+  bool is_changed_ = false;
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_STORE_KEY_COUNTS_H_

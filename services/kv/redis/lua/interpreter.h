@@ -1,0 +1,137 @@
+// One state of Lua with its limits, and what the libraries need of it. Only this folder includes it.
+//
+// Lua raises an error with longjmp, and most of its functions can raise one. So while a function of this
+// folder calls Lua, none of its objects may have a destructor.
+//
+// | a script could                           | but | | loop in Lua, or call many slow functions | a hook
+// checks the time at each call, and every few instructions | | loop within one function of a library    |
+// each such function is replaced by one that calls CheckLimits    | | catch the error of a limit | pcall
+// raises it again                                           | | fill the memory                          |
+// the allocator refuses                                           | | change a library for other scripts | it
+// sees only empty tables that forward reads                    |
+//
+// Not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_REDIS_LUA_INTERPRETER_H_
+#define LAMPPOST_SERVICES_KV_REDIS_LUA_INTERPRETER_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <random>
+#include <string>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "services/kv/redis/lua/sandbox.h"
+#include "third_party/compat/lua.h"
+
+namespace lamppost::kv::redis::lua {
+
+class Interpreter {
+ public:
+  // What the libraries share during one run.
+  struct Context {
+    const Invocation* invocation = nullptr;
+    Resp version = Resp::k2;  // Of the replies that the script receives.
+    int log_lines = 0;
+    std::minstd_rand random;
+  };
+
+  Interpreter(size_t memory_bytes_max, std::function<bool()> is_killed);
+  ~Interpreter();
+  Interpreter(const Interpreter&) = delete;
+  Interpreter& operator=(const Interpreter&) = delete;
+
+  // As Sandbox::Add and Sandbox::Run.
+  absl::Status Compile(const Sandbox::Script& script, Deadline* deadline);
+  absl::Status Run(const Sandbox::Script& script, const Invocation& invocation);
+  // False after a limit, after much use of memory, and if a script has left something behind.
+  bool IsReusable() const { return is_reusable_; }
+
+  // The rest is for the libraries.
+  static Interpreter& Of(lua_State* state);
+  Context& context() { return context_; }
+  // Raises an error that ends the script if it has exceeded a limit.
+  void CheckLimits();
+  // Lets the next CheckLimits end the script, unless the status is OK.
+  void Stop(const absl::Status& why) { stop_.Update(why); }
+  // As luaL_loadbuffer, for source code only.
+  int Load(absl::string_view source, const char* name);
+
+  // Holds the text that a library is building, or the reply of a command. Any library may overwrite it.
+  std::string& buffer() { return buffer_; }
+  // Appends to the buffer. Raises an error beyond the limit of a string.
+  void Append(absl::string_view bytes);
+  size_t block_bytes_max() const { return memory_bytes_max_ / 4; }
+
+ private:
+  static void* Allocate(void* self, void* block, size_t old_bytes, size_t new_bytes);
+  bool IsOver();
+  void StopForMemory();
+  void SetHook();
+  absl::Status Protect(Deadline* deadline, absl::FunctionRef<void()> work);
+  void Open();
+  void PushFunction(const Sandbox::Script& script);
+  bool AreProxiesEmpty();
+
+  const size_t memory_bytes_max_;
+  const std::function<bool()> is_killed_;
+  size_t heap_bytes_ = 0;
+  size_t heap_bytes_max_ = SIZE_MAX;
+  size_t largest_block_bytes_ = 1;
+  Deadline* deadline_ = nullptr;  // Null: no limit applies now.
+  absl::Status stop_;
+  bool is_reusable_ = true;
+  Context context_;
+  std::mt19937 seeds_{std::random_device()()};
+  std::string buffer_;
+  lua_State* state_ = nullptr;
+};
+
+// Each of these adds functions to the table on top of the stack, which has the library of that name.
+void OpenBase(lua_State* state);
+void OpenMath(lua_State* state);
+void OpenString(lua_State* state);
+void OpenTable(lua_State* state);
+void OpenBit(lua_State* state);
+void OpenStruct(lua_State* state);
+void OpenJson(lua_State* state);
+void OpenMessagePack(lua_State* state);
+void OpenRedis(lua_State* state);
+// A part of OpenString.
+void OpenPatterns(lua_State* state);
+
+// Appends the value on top of the stack to the reply of the invocation, and pops it.
+void ReplyWithValue(lua_State* state);
+
+// Raises an error unless the argument is a string or a number.
+inline absl::string_view CheckBytes(lua_State* state, int index) {
+  size_t size = 0;
+  const char* const data = luaL_checklstring(state, index, &size);
+  return {data, size};
+}
+
+inline void PushBytes(lua_State* state, absl::string_view bytes) {
+  lua_pushlstring(state, bytes.empty() ? "" : bytes.data(), bytes.size());
+}
+
+// Pushes a field of the table on top of the stack without metamethods, and returns its type.
+inline int PushRawField(lua_State* state, const char* name) {
+  lua_pushstring(state, name);
+  lua_rawget(state, -2);
+  return lua_type(state, -1);
+}
+
+// Drops the fraction. Returns the lowest integer for a number that does not fit, as Redis does on x86.
+inline int64_t Truncate(double number) {
+  return number >= -0x1p63 && number < 0x1p63 ? static_cast<int64_t>(number) : INT64_MIN;
+}
+
+// Returns n if the keys of the table on top of the stack are integers from 1 to n, otherwise -1. Stores the
+// number of its keys in *count.
+int64_t ArrayLength(lua_State* state, int64_t* count);
+
+}  // namespace lamppost::kv::redis::lua
+
+#endif  // LAMPPOST_SERVICES_KV_REDIS_LUA_INTERPRETER_H_
