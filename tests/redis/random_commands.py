@@ -10,7 +10,8 @@ way at every server. The commands stay clear of these differences from Redis:
 - The ids of new stream entries are given, unless the node has no peer.
 - XINFO has the subcommand STREAM and a key. ZRANK and ZREVRANK have no option; a node accepts that of Redis 7.2.
 - All expiries after the year 9999 are equal.
-- SORT has neither BY nor GET, and a bit offset is within the limit of a value.
+- SORT has neither BY nor GET, and ALPHA only with STORE, because Redis then compares bytes.
+- A bit offset is within the limit of a value.
 
 A node follows Redis 7.0. For any other server, the commands also stay clear of the cases in which it differs from that:
 
@@ -223,7 +224,7 @@ class Generator:
                          ["INCRBYFLOAT", key, self.pick(1, -0.5, "1e3", "0.25", "x", "inf")])
 
     def copy_words(self):
-        options = [["DESC"], ["ALPHA"], ["ALPHA"], ["LIMIT", self.index(), self.index()], ["STORE", self.key()]]
+        options = [["DESC"], ["ALPHA", "STORE", self.key()], ["LIMIT", self.index(), self.index()], ["STORE", self.key()]]
         return self.pick(["COPY", self.key(), self.key(), *self.pick([], ["REPLACE"], ["DB", self.pick(*DATABASES, 16)])],
                          ["SORT", self.key(), *self.some(lambda: self.pick(*options), 0, 3)])
 

@@ -4,6 +4,7 @@ import concurrent.futures
 import hashlib
 import random
 
+from tests.redis.network import two_hosts
 from tests.redis.resp import Connection, encode
 from tests.redis.servers import Redis, RedisNode, ServerTest, wait_until_in_sync
 from tests.support.nodes import PROGRAMS, wait_for
@@ -26,6 +27,7 @@ redis.call('set', 'a', 'x') return {redis.pcall('incr', 'a').err, {pcall(redis.c
 redis.call('select', 1) redis.call('set', 'a', 1) return {redis.call('dbsize'), redis.call('scan', 0)}
 return {#redis.call('time'), redis.call('publish', 'c', 'm'), redis.replicate_commands(), redis.sha1hex('')}
 redis.log(redis.LOG_NOTICE, 'a', 1) return redis.log(9, 'a')
+redis.call('rpush', 'l', 'b', 'a', 'c') return redis.call('sort', 'l', 'alpha', 'desc')
 return redis.call()
 return redis.call('get')
 return redis.call('get', {})
@@ -201,10 +203,17 @@ class LimitTest(ServerTest):
             looper.send(encode("EVAL", "while true do end", 0) * 1000)
         self.assertEqual([self.client.call("INCR", "a") for _ in range(3)], [1, 2, 3])
         self.assertEqual([node.roles() for node in self.nodes], [roles] * 2)
-        wait_for("a script to be killed",
-                 lambda: self.client.call("SCRIPT", "KILL") == "OK" and "killed" in loopers[0].read().text)
         for node in self.nodes:
             node.kill()
+
+    def test_a_killed_script_has_no_effect(self):
+        def is_killed():
+            self.client.send(encode("EVAL", "redis.call('set', 'a', 1) while true do end", 0))
+            self.primary.call("SCRIPT", "KILL")
+            return "killed" in self.client.read().text
+
+        wait_for("a script to be killed", is_killed)
+        self.assertIsNone(self.client.call("GET", "a"))
 
     def test_the_cache_is_bounded_and_keeps_loaded_scripts(self):
         loaded = self.client.call("SCRIPT", "LOAD", "return 'loaded'")
@@ -236,6 +245,17 @@ class ClusterTest(ServerTest):
         self.assertEqual(*versions)
         primary.kill()
         self.assertEqual(wait_for("the other node to serve", lambda: other.call("EVALSHA", sha, 0)), 2)
+
+    def test_each_side_of_a_cut_grants_a_lock_and_a_limit_and_pops_a_job(self):
+        script = "return {redis.call('setnx', 'lock', 1), redis.call('incr', 'attempts'), redis.call('rpop', 'jobs')}"
+        a, b, cable = self.enterContext(two_hosts())
+        a.call("LPUSH", "jobs", "job")
+        cable.cut()
+        wait_until_in_sync(a)
+        wait_until_in_sync(b)
+        self.assertEqual([node.call("EVAL", script, 0) for node in (a, b)], [[1, 1, b"job"]] * 2)
+        cable.heal()
+        self.assertEqual(wait_until_in_sync(a, b).call("EVAL", script, 0), [0, 3, None])
 
     def test_a_script_has_the_rights_of_its_caller(self):
         tls = self.folder() / "tls"

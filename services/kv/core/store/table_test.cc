@@ -94,7 +94,7 @@ TEST_F(TableTest, WritesEachKeyOncePerGroup) {
   Apply("x", At(1, "1"));
   Apply("x", At(2, std::nullopt));
   Apply("x", At(3, "3"));
-  EXPECT_EQ(Commit(), 3u) << "its version, a segment of the log and the dictionary";
+  EXPECT_EQ(Commit(), 4u) << "its version, a segment of the log, the counts and the dictionary";
   Apply("x", At(4, "4"));
   Apply("x", At(5, "5"));
   EXPECT_EQ(Commit(), 2u) << "the dictionary has not changed";
