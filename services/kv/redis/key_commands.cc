@@ -327,7 +327,7 @@ void Flush(const Call& call) {
   if (call.request.size() > 1 && !has_mode) return call.reply.Error(kSyntaxError);
   const bool has_steps = call.continue_at != nullptr;
   // Expired values stay while a member is away or full, and then only a deletion frees their space.
-  if (has_steps) call.transaction.ScanExpiredValues();
+  if (has_steps) call.transaction.ScanToDelete();
   const std::string start = std::max(has_steps ? *call.continue_at : "", std::string(kFirstClientKey));
   const size_t visits_max = has_steps ? kFlushedKeysMax + kSkipsMax : SIZE_MAX;
   std::vector<std::string> keys;

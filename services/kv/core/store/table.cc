@@ -112,6 +112,10 @@ void Table::Prefetch(absl::Span<const absl::string_view> keys) {
   });
 }
 
+void Table::Preload(absl::string_view key, absl::string_view record) {
+  if (!slot_of_.contains(key)) AddRead(key, std::string(record)).IgnoreError();
+}
+
 absl::Status Table::ReadRecord(Slot* slot) {
   if (!slot->record.empty()) return absl::OkStatus();
   LAMPPOST_CHECK(!slot->changed, "no key is read between WriteTo and Committed");

@@ -58,6 +58,8 @@ class Table {
 
   // Reads the keys together, which makes the following calls for them faster.
   void Prefetch(absl::Span<const absl::string_view> keys);
+  // The same for a committed record that the caller has just read.
+  void Preload(absl::string_view key, absl::string_view record);
 
   // Returns the key's present version, or null. Valid until the key changes or the group ends. DATA_LOSS if
   // the stored version is damaged.

@@ -93,6 +93,15 @@ std::vector<TombstoneKey> TombstoneCollector::ReadNext(const Store& store, size_
 void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace& pace, uint64_t now_ms,
                                uint64_t unix_ms, Stable stable, Collect collect, WriteBatch* batch) {
   const auto has_too_many = [&] { return table->tombstones() > options_.tombstones_max; };
+  // Collecting costs as much as deleting, so a burst of deletions goes first.
+  constexpr uint64_t kBurstTombstonesMin = 2000;
+  constexpr uint64_t kBurstFactorMax = 8;
+  const uint64_t earlier = std::exchange(tombstones_, table->tombstones());
+  if (tombstones_ >= earlier + kBurstTombstonesMin &&
+      tombstones_ / kBurstFactorMax < options_.tombstones_max) {
+    position_.clear();
+    due_ms_ = now_ms + options_.interval_ms;
+  }
   if (position_.empty()) {
     if (now_ms < due_ms_) return;
     due_ms_ = now_ms + options_.interval_ms;

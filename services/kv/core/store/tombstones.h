@@ -91,11 +91,12 @@ class TombstoneCollector {
 
   Options options_;
   StableHistory stable_history_;
-  uint64_t from_ = 0;       // Where the next sweep starts.
-  uint64_t due_ms_ = 0;     // When the next sweep may begin.
-  std::string position_;    // Where the present sweep continues; empty: no sweep.
-  uint64_t until_ = 0;      // The end of the present sweep.
-  uint64_t remaining_ = 0;  // The lowest tombstone that the sweep has kept.
+  uint64_t from_ = 0;                     // Where the next sweep starts.
+  uint64_t due_ms_ = 0;                   // When the next sweep may begin.
+  std::string position_;                  // Where the present sweep continues; empty: no sweep.
+  uint64_t until_ = 0;                    // The end of the present sweep.
+  uint64_t remaining_ = 0;                // The lowest tombstone that the sweep has kept.
+  uint64_t tombstones_ = UINT64_MAX / 2;  // At the previous call of Sweep.
 };
 
 }  // namespace lamppost::kv

@@ -266,15 +266,16 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
     } else if (!IsSystemKey(key)) {
       const absl::StatusOr<RecordView> record = ParseRecord(stored->value());
       Fail(record.status());
-      if (record.ok() && (scans_expired_ || record->IsVisible(now_unix_ms_))) kind = record->kind;
+      if (record.ok() && (scans_to_delete_ || record->IsVisible(now_unix_ms_))) kind = record->kind;
       if (kind) expires_unix_ms = record->expires_unix_ms;
-      const bool may_be_empty = kind && IsCollection(*kind) && !scans_expired_;
+      const bool may_be_empty = kind && IsCollection(*kind) && !scans_to_delete_;
       if (may_be_empty && !Collection::Stored(this, std::string(key), *kind, record->amendments)->Exists())
         kind.reset();
     }
     if (kind && !visit(key, *kind, expires_unix_ms)) return std::string(key);
     if (stored->Valid() && stored->key() == key) {
       scanned_bytes_ += stored->value().size();
+      if (kind && scans_to_delete_) table_->Preload(key, stored->value());
       stored->Next();
     }
     if (is_changed) ++next;

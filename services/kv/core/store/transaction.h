@@ -118,8 +118,10 @@ class Transaction {
   std::optional<std::string> Scan(const KeyRange& range, size_t visits_max, Visit visit);
   // The size of the stored records that scans have passed.
   size_t scanned_bytes() const { return scanned_bytes_; }
-  // Lets further scans also visit stored values that have expired, but still take up space.
-  void ScanExpiredValues() { scans_expired_ = true; }
+  // For a caller that deletes the keys of further scans. These then also visit stored values that have
+  // expired, but still take up space, and spare the deletions a second read. REQUIRES: the transaction has a
+  // table.
+  void ScanToDelete() { scans_to_delete_ = true; }
 
   // Returns the number of keys in each database, with the transaction's own writes. Right after very many
   // values have expired at once, some of them still count.
@@ -190,7 +192,7 @@ class Transaction {
   std::optional<ListNames> list_names_;
   size_t changed_elements_ = 0;
   std::map<std::string, Key> keys_;
-  bool scans_expired_ = false;
+  bool scans_to_delete_ = false;
   size_t work_bytes_ = 0;
   size_t steps_ = 0;
   size_t visits_ = 0;
