@@ -208,10 +208,10 @@ class AbuseTest(ServerTest):
         subscriber = self.connect(self.node)
         subscriber.pipeline(*[("PSUBSCRIBE", "__key" + "*" * count) for count in range(1, 51)])
         # Each write causes 100 messages of a kilobyte.
-        for i in range(400):
+        for i in range(600):
             self.assertEqual(self.bystander.call("SET", b"%01000d" % i, 1), "OK")
         self.wait_for_closed(1)
-        self.assert_error(subscriber.read_until_closed()[-1], "ERR closing .* 8388608 bytes of notifications")
+        self.assert_error(subscriber.read_until_closed()[-1], "ERR closing .* 33554432 bytes of messages")
 
     def test_a_pattern_with_many_stars_ends(self):
         self.bystander.call("SET", "a" * 1000, 1)

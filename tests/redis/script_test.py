@@ -28,6 +28,7 @@ redis.call('select', 1) redis.call('set', 'a', 1) return {redis.call('dbsize'), 
 return {#redis.call('time'), redis.call('publish', 'c', 'm'), redis.replicate_commands(), redis.sha1hex('')}
 redis.log(redis.LOG_NOTICE, 'a', 1) return redis.log(9, 'a')
 redis.call('rpush', 'l', 'b', 'a', 'c') return redis.call('sort', 'l', 'alpha', 'desc')
+return redis.call('pubsub', 'numsub', 'c')
 return redis.call()
 return redis.call('get')
 return redis.call('get', {})
@@ -86,6 +87,7 @@ local t = {} while true do t[#t + 1] = {} end
 local s = 'x' while true do s = s .. s end
 return ('a'):rep(100):find(('a*'):rep(40) .. 'b')
 return ('a'):rep(1e6):gsub('.-b', '')
+return ('x'):rep(1e5):gsub('[' .. ('a'):rep(1e6) .. ']-', '')
 return ('('):rep(1e6):match('%b()')
 local a, b = ('\0'):rep(4e6), ('\0'):rep(4e6 + 1) while a < b do end
 local a, t = ('\0'):rep(1e5), {} for i = 1, 1e5 do t[i] = a end table.sort(t)
@@ -183,6 +185,13 @@ class LimitTest(ServerTest):
                 self.assert_error(reply, "ERR .*(no effect|nothing was changed)")
         self.assertEqual(self.client.pipeline("KEYS *", "PUBLISH c last"), [[], 1])
         self.assertEqual(subscriber.read(), [b"message", b"c", b"last"])
+
+    def test_arguments_and_compilations_count_as_time(self):
+        colliding = ["x".join(f"{number:016}") + "x" for number in range(150_000)]
+        self.assert_error(self.client.call("EVAL", "return 1", 0, *colliding), "ERR the script has run")
+        self.assert_error(self.client.transaction("SET a 1", ("SCRIPT", "LOAD", "return a" + " and a" * 170_000)),
+                          "ERR the script has run")
+        self.assertIsNone(self.client.call("GET", "a"))
 
     def test_dangerous_functions_are_missing_or_bounded(self):
         for script in REJECTED:

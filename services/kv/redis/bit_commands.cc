@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <cstring>
 #include <utility>
 #include <vector>
 
@@ -13,13 +14,14 @@ namespace lamppost::kv::redis {
 namespace {
 
 // Returns the bytes of a string, which are empty if the key has no value. Otherwise replies with an error.
-// Each use counts as work, because the command may pass or copy all of them.
+// passes_all: the command takes time for each byte.
 std::optional<absl::string_view> ReadBits(const Call& call, size_t key_index, bool passes_all) {
+  constexpr size_t kBytesInAStep = 64;
   const std::string key = call.Key(key_index);
   if (!call.HasType(key, "string")) return std::nullopt;
   const Transaction::Item* const item = call.transaction.Find(key);
   if (item == nullptr) return absl::string_view();
-  if (passes_all) call.transaction.AddSteps(item->value.bytes.size() / 128);
+  if (passes_all) call.transaction.AddSteps(item->value.bytes.size() / kBytesInAStep);
   return item->value.bytes;
 }
 
@@ -130,8 +132,13 @@ void BitCount(const Call& call) {
   const std::optional<BitRange> range = ParseBitRange(call, 2, bytes->size());
   if (!range) return;
   int64_t count = 0;
-  for (uint64_t i = range->begin / 8; 8 * i < range->end && !range->is_reversed; ++i)
-    count += std::popcount<uint8_t>((*bytes)[i] & MaskOf(*range, i));
+  for (uint64_t i = range->begin / 8; 8 * i < range->end && !range->is_reversed;) {
+    uint64_t word = static_cast<uint8_t>((*bytes)[i]) & MaskOf(*range, i);
+    const bool has_whole_word = 8 * i >= range->begin && 8 * (i + sizeof(word)) <= range->end;
+    if (has_whole_word) std::memcpy(&word, &(*bytes)[i], sizeof(word));
+    count += std::popcount(word);
+    i += has_whole_word ? sizeof(word) : 1;
+  }
   call.reply.Integer(count);
 }
 
@@ -146,7 +153,8 @@ void BitPos(const Call& call) {
   const std::optional<BitRange> range = ParseBitRange(call, 3, bytes->size());
   if (!range) return;
   for (uint64_t i = range->begin / 8; 8 * i < range->end; ++i) {
-    const uint8_t found = (*bit == 1 ? (*bytes)[i] : ~(*bytes)[i]) & MaskOf(*range, i);
+    const uint8_t wanted = *bit == 1 ? (*bytes)[i] : ~(*bytes)[i];
+    const uint8_t found = wanted == 0 ? 0 : wanted & MaskOf(*range, i);
     if (found != 0) return call.reply.Integer(static_cast<int64_t>(8 * i + std::countl_zero(found)));
   }
   const bool finds_padding = *bit == 0 && call.request.size() < 5 && range->begin < range->end;

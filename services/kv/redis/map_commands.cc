@@ -7,7 +7,6 @@
 #include <utility>
 #include <vector>
 
-#include "absl/strings/match.h"
 #include "services/kv/core/value/limits.h"
 #include "services/kv/redis/collection_command.h"
 #include "services/kv/redis/redelivery.h"
@@ -36,10 +35,10 @@ void HSet(const Call& call) {
   if (call.request.size() % 2 != 0) return call.reply.Error(WrongArity(kIsHmset ? "hmset" : "hset"));
   Collection* const hash = Open(call, 1, Kind::kMap);
   if (hash == nullptr) return;
+  if (NotesTask(call.request[3])) DropReceipt(call, Name(call, 2));
   int64_t added = 0;
   for (size_t i = 2; i < call.request.size(); i += 2)
     added += hash->Put(AddedName(call, i), ValueOf(std::move(call.request[i + 1]))) ? 1 : 0;
-  if (absl::EndsWith(call.request[1], "unacked")) DropReceipt(call, Name(call, 2));
   if (kIsHmset) return call.reply.Ok();
   call.reply.Integer(added);
 }

@@ -1,6 +1,7 @@
 #include "services/kv/redis/redelivery.h"
 
 #include <utility>
+#include <vector>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
@@ -89,6 +90,22 @@ void KeepReceipt(const Call& call, const std::string& key, absl::string_view ele
 
 void DropReceipt(const Call& call, const std::string& tag) {
   if (Collection* const receipts = OpenOwnMap(call, kReceiptsKey)) receipts->Remove(tag);
+}
+
+bool NotesTask(absl::string_view value) {
+  return absl::StartsWith(value, "[{\"body\":");
+}
+
+void DropReceiptsOfDatabase(const Call& call) {
+  Collection* const receipts = OpenOwnMap(call, kReceiptsKey);
+  if (receipts == nullptr) return;
+  std::vector<std::string> tags;
+  receipts->Walk([&](const Collection::Element& element) {
+    if (DatabaseOf(Receipt::Decode(element.value().bytes).key) == call.database)
+      tags.emplace_back(element.name());
+    return true;
+  });
+  for (const std::string& tag : tags) receipts->Remove(tag);
 }
 
 void Redelivery::Poll(uint64_t generation) {

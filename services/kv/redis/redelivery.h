@@ -21,8 +21,11 @@ namespace lamppost::kv::redis {
 
 // For BRPOP, with the stored key and the element. Does nothing unless the element is a task.
 void KeepReceipt(const Call& call, const std::string& key, absl::string_view element);
-// Does nothing if there is no such receipt.
+// Whether Celery notes a task with this value of a hash. The name of that hash is a setting.
+bool NotesTask(absl::string_view value);
+// These do nothing if there is no such receipt. The second one is for FLUSHDB.
 void DropReceipt(const Call& call, const std::string& tag);
+void DropReceiptsOfDatabase(const Call& call);
 
 // Belongs to the server's thread.
 class Redelivery {

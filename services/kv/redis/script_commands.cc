@@ -24,8 +24,10 @@ constexpr uint64_t kStoredScriptsMax = 1000;
 // Replies with an error if it returns null.
 const Script* Compile(const Call& call, absl::string_view source) {
   const absl::StatusOr<const Script*> script = call.turn.hub->sandbox()->Add(source, &call.context.deadline);
-  if (!script.ok()) call.reply.Error(ErrorText(script.status()));
-  return script.value_or(nullptr);
+  if (script.ok()) return *script;
+  call.reply.Error(ErrorText(script.status()));
+  if (!absl::IsInvalidArgument(script.status())) call.transaction.Fail(script.status());
+  return nullptr;
 }
 
 // Replies with an error if it returns null.
@@ -34,7 +36,7 @@ const Script* FindScript(const Call& call, absl::string_view digits) {
   if (const Script* const cached = call.turn.hub->sandbox()->Find(sha)) return cached;
   const Collection* const stored = OpenOwnMap(call, kScriptsKey);
   const std::optional<Value> source = stored == nullptr ? std::nullopt : stored->Find(sha);
-  if (source) return Compile(call, source->bytes);
+  if (source && lua::Sha1Hex(source->bytes) == sha) return Compile(call, source->bytes);
   call.reply.Error("NOSCRIPT No matching script. Please use EVAL.");
   return nullptr;
 }

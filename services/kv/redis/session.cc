@@ -20,7 +20,7 @@ constexpr size_t kTurnWorkBytesMax = size_t{4} << 20;
 // While this much is unsent, no further command runs.
 constexpr size_t kOutputBytesMax = size_t{1} << 20;
 constexpr size_t kTightOutputBytesMax = size_t{16} << 10;  // For strangers, and while memory is tight.
-constexpr size_t kSubscriberBytesMax = size_t{8} << 20;
+constexpr size_t kSubscriberBytesMax = size_t{32} << 20;   // As in Redis.
 constexpr size_t kLargeOutputBytes = size_t{64} << 10;
 constexpr size_t kLargeInputBytes = size_t{64} << 10;
 constexpr uint64_t kRushPollMs = 10;

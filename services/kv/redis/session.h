@@ -163,7 +163,6 @@ class Session {
   void Subscribe(const Request& request, Reply* reply);
   template <Topic kTopic>
   void Unsubscribe(const Request& request, Reply* reply);
-  void PubSub(const Request& request, Reply* reply);
   void Monitor(const Request& request, Reply* reply);
   void ShowSlowLog(const Request& request, Reply* reply);
   void Hello(const Request& request, Reply* reply);

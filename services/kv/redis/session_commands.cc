@@ -59,7 +59,40 @@ void Publish(const Call& call) {
   call.context.publications.push_back(std::move(publication));
 }
 
+void PubSub(const Call& call) {
+  const Request& request = call.request;
+  const Subscriptions& subscriptions = *call.turn.hub->subscriptions();
+  const Topic topic = absl::StartsWithIgnoreCase(request[1], "shard") ? Topic::kShard : Topic::kChannel;
+  Subcommand subcommand(request);
+  if (subcommand.Is("numpat", 2))
+    return call.reply.Integer(static_cast<int64_t>(subscriptions.CountNames(Topic::kPattern)));
+  if (subcommand.Is("numsub", -2) || subcommand.Is("shardnumsub", -2)) {
+    call.reply.Array(2 * (request.size() - 2));
+    for (size_t i = 2; i < request.size(); ++i) {
+      call.reply.Bulk(request[i]);
+      call.reply.Integer(static_cast<int64_t>(subscriptions.CountSubscribers(topic, request[i])));
+    }
+    return;
+  }
+  const int arity = request.size() == 2 ? 2 : 3;
+  if (!subcommand.Is("channels", arity) && !subcommand.Is("shardchannels", arity))
+    return subcommand.Reject(&call.reply);
+  if (!CheckPattern(call, request.back())) return;
+  NameFilter filter(call, arity == 2 ? "*" : request[2]);
+  std::string names;
+  size_t count = 0;
+  subscriptions.VisitNames(topic, [&](absl::string_view name) {
+    call.transaction.AddSteps(1);
+    if (!filter.Matches(name)) return;
+    Reply(&names, Resp::k2).Bulk(name);
+    ++count;
+  });
+  call.reply.Array(count, names);
+}
+
 void InfoInTransaction(const Call& call) {
+  constexpr size_t kStepsForInfo = 500;
+  call.transaction.AddSteps(kStepsForInfo);
   ReplyInfo(call.turn.hub, call.request, call.context.rights, &call.transaction, &call.reply);
 }
 
@@ -248,30 +281,6 @@ void Session::RemoveAllSubscriptions() {
   }
 }
 
-void Session::PubSub(const Request& request, Reply* reply) {
-  const Subscriptions& subscriptions = *hub_->subscriptions();
-  const Topic topic = absl::StartsWithIgnoreCase(request[1], "shard") ? Topic::kShard : Topic::kChannel;
-  Subcommand subcommand(request);
-  if (subcommand.Is("numpat", 2))
-    return reply->Integer(static_cast<int64_t>(subscriptions.CountNames(Topic::kPattern)));
-  if (subcommand.Is("numsub", -2) || subcommand.Is("shardnumsub", -2)) {
-    reply->Array(2 * (request.size() - 2));
-    for (size_t i = 2; i < request.size(); ++i) {
-      reply->Bulk(request[i]);
-      reply->Integer(static_cast<int64_t>(subscriptions.CountSubscribers(topic, request[i])));
-    }
-    return;
-  }
-  const int arity = request.size() == 2 ? 2 : 3;
-  if (!subcommand.Is("channels", arity) && !subcommand.Is("shardchannels", arity))
-    return subcommand.Reject(reply);
-  if (request.back().size() > kPatternBytesMax) return reply->Error(NameTooLong());
-  const std::vector<absl::string_view> names =
-      subscriptions.Names(topic, Glob(arity == 2 ? "*" : request[2], &turn_work_bytes_), &turn_work_bytes_);
-  reply->Array(names.size());
-  for (const absl::string_view name : names) reply->Bulk(name);
-}
-
 void Session::Monitor(const Request&, Reply* reply) {
   hub_->SetMonitor(id_, is_monitor_ = true);
   reply->Ok();
@@ -431,7 +440,7 @@ absl::Span<const SessionCommand> Session::Commands() {
       {{"sunsubscribe", -1}, &Session::Unsubscribe<Topic::kShard>},
       {{"publish", 3, kWrites, {}, Publish<Topic::kChannel>}},
       {{"spublish", 3, kWrites, {}, Publish<Topic::kShard>}},
-      {{"pubsub", -2, kReads}, &Session::PubSub},
+      {{"pubsub", -2, kReads, {}, PubSub}},
       {{"monitor", 1, kAdministers}, &Session::Monitor},
       {{"slowlog", -2, kAdministers}, &Session::ShowSlowLog},
       {{"hello", -1, kAnyUser}, &Session::Hello},

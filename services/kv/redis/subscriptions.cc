@@ -123,15 +123,13 @@ void Subscriptions::Unsubscribe(ClientId client, Topic topic, const std::string&
   Of(topic).erase(name);
 }
 
-std::vector<absl::string_view> Subscriptions::Names(Topic topic, const Glob& pattern, size_t* work) const {
-  std::vector<absl::string_view> names;
-  for (const auto& [name, subscribers] : Of(topic)) {
-    if (pattern.Matches(name, work)) names.push_back(name);
-  }
-  return names;
+void Subscriptions::VisitNames(Topic topic, absl::FunctionRef<void(absl::string_view)> visit) const {
+  absl::MutexLock lock(&mutex_);
+  for (const auto& [name, subscribers] : Of(topic)) visit(name);
 }
 
 size_t Subscriptions::CountSubscribers(Topic topic, const std::string& name) const {
+  absl::MutexLock lock(&mutex_);
   const auto it = Of(topic).find(name);
   return it == Of(topic).end() ? 0 : it->second.clients.size();
 }

@@ -13,7 +13,6 @@
 #include <optional>
 #include <set>
 #include <string>
-#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
@@ -67,11 +66,10 @@ class Subscriptions {
   void Unsubscribe(ClientId client, Topic topic, const std::string& name);
   bool HasSubscribers() const { return !names_[0].empty() || !names_[1].empty() || !names_[2].empty(); }
   bool WantsKeyEvents() const { return names_for_key_events_ > 0; }
-  // Returns the names with subscribers that the pattern matches.
-  std::vector<absl::string_view> Names(Topic topic, const Glob& pattern, size_t* work) const;
-  size_t CountSubscribers(Topic topic, const std::string& name) const;
-  // These two are thread-safe. The second returns the number of messages that Publish would deliver.
+  // These four are thread-safe. The last one returns the number of messages that Publish would deliver.
+  void VisitNames(Topic topic, absl::FunctionRef<void(absl::string_view)> visit) const;
   size_t CountNames(Topic topic) const;
+  size_t CountSubscribers(Topic topic, const std::string& name) const;
   size_t CountReceivers(const Publication& publication, size_t* work) const;
   size_t pattern_bytes() const { return pattern_bytes_; }
   // Returns the client with the largest share of the patterns, unless all patterns together are cheap.

@@ -204,22 +204,24 @@ bool Transaction::Exists(const std::string& key) {
 }
 
 KeyCounts Transaction::CountKeys() {
-  constexpr size_t kStepsForTheCounts = 1000;
-  AddSteps(kStepsForTheCounts + keys_.size());
-  absl::StatusOr<KeyCounts> counts =
-      table_ == nullptr ? KeyCounts::Read(*store_) : table_->CountKeys(now_unix_ms_, kVisitsMax);
-  Fail(counts.status());
-  if (!status_.ok()) return {};
-  if (table_ == nullptr) counts->MoveTo(*store_, now_unix_ms_, kVisitsMax);
+  AddSteps(kStepsForALookup + keys_.size());
+  if (counts_ == nullptr) {
+    absl::StatusOr<KeyCounts> read =
+        table_ == nullptr ? KeyCounts::Read(*store_) : table_->CountKeys(now_unix_ms_, kVisitsMax);
+    Fail(read.status());
+    counts_ = std::make_unique<KeyCounts>(std::move(read).value_or(KeyCounts()));
+    if (table_ == nullptr) counts_->MoveTo(*store_, now_unix_ms_, kVisitsMax);
+  }
+  KeyCounts counts = *counts_;
   const std::string writer;
   for (auto& [name, key] : keys_) {
     if (!key.IsWritten()) continue;
     key.DropExpiryIfEmptied();
     if (const Key before = Read(name); before.HasValue())
-      counts->Add({name, writer, before.item->expires_unix_ms}, -1);
-    if (key.HasValue()) counts->Add({name, writer, key.item->expires_unix_ms}, 1);
+      counts.Add({name, writer, before.item->expires_unix_ms}, -1);
+    if (key.HasValue()) counts.Add({name, writer, key.item->expires_unix_ms}, 1);
   }
-  return *std::move(counts);
+  return counts;
 }
 
 Timestamp Transaction::VersionOf(const std::string& key) {

@@ -197,6 +197,7 @@ class Transaction {
   size_t steps_ = 0;
   size_t visits_ = 0;
   size_t scanned_bytes_ = 0;
+  std::unique_ptr<KeyCounts> counts_;  // Before the transaction. Null until they are needed.
   size_t hits_ = 0;
   size_t misses_ = 0;
   absl::Status status_;

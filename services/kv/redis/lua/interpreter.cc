@@ -57,6 +57,7 @@ void SetGlobalList(lua_State* state, const char* name, absl::Span<const std::str
   lua_pushstring(state, name);
   lua_createtable(state, static_cast<int>(strings.size()), 0);
   for (size_t i = 0; i < strings.size(); ++i) {
+    if (i % 64 == 63) Interpreter::Of(state).CheckLimits();  // Lua's hashes of long strings can collide.
     PushBytes(state, strings[i]);
     lua_rawseti(state, -2, static_cast<int>(i) + 1);
   }

@@ -204,6 +204,7 @@ class Matcher {
       if (pattern[0] == ')') return CloseCapture(position, pattern.substr(1), depth);
       if (pattern == "$") return position == text_.size() ? position : kNoMatch;
       const absl::string_view item = FirstItem(pattern);
+      AddWork(item.size());
       const char suffix = item.size() < pattern.size() ? pattern[item.size()] : '\0';
       if (item == "%b") {
         position = SkipBalanced(position, &pattern);
