@@ -150,9 +150,9 @@ class OneNodeTest(ServerTest):
 
     def test_unsupported_commands_fail_and_name_the_documentation(self):
         client = self.connect(self.start_node())
-        for reply in client.pipeline("EVAL return 0", "PFADD visitors a", "PUBLISH news a", "REPLICAOF no one"):
+        for reply in client.pipeline("FCALL f 0", "PFADD visitors a", "REPLICAOF no one"):
             self.assert_error(reply, r"ERR unknown command .*docs/redis\.md")
-        for reply in client.pipeline("SUBSCRIBE news", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
+        for reply in client.pipeline("SORT a BY b", "CONFIG SET maxmemory 1", "CLIENT TRACKING on"):
             self.assert_error(reply, "ERR")
 
     def test_an_independent_node_that_is_not_ready_answers_loading(self):

@@ -29,6 +29,7 @@ return {#redis.call('time'), redis.call('publish', 'c', 'm'), redis.replicate_co
 redis.log(redis.LOG_NOTICE, 'a', 1) return redis.log(9, 'a')
 redis.call('rpush', 'l', 'b', 'a', 'c') return redis.call('sort', 'l', 'alpha', 'desc')
 return redis.call('pubsub', 'numsub', 'c')
+redis.call('hset', 'h', 'a', 1, 'b', 2, 'c', 3, 'd', 4, 'e', 5) return redis.call('hscan', 'h', 0)
 return redis.call()
 return redis.call('get')
 return redis.call('get', {})

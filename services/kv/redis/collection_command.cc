@@ -222,24 +222,24 @@ void ScanElements(const Call& call, Kind kind) {
   if (!options) return;
   const bool is_small = collection->size() <= kSmallSizeMax;
   NameFilter filter(call, options->pattern);
-  std::string matches;
-  Reply writer(&matches, Resp::k2);
+  std::vector<std::pair<std::string, std::string>> matches;  // Names, and their part of the reply.
+  size_t bytes = 0;
   size_t visits = 0;
-  size_t match_count = 0;
   uint64_t position = 0;
   uint64_t next = 0;
   const auto visit = [&](const Element& element) {
     const uint64_t previous = std::exchange(position, PositionOf(element.name()));
-    if (!is_small && (visits++ >= options->count || matches.size() > kStepBytesMax) && position != previous) {
+    if (!is_small && (visits++ >= options->count || bytes > kStepBytesMax) && position != previous) {
       next = position;
       return false;
     }
     const std::string name = ClientName(kind, element.name());
     if (!filter.Matches(name)) return true;
-    ++match_count;
+    Reply writer(&matches.emplace_back(name, "").second, Resp::k2);
     writer.Bulk(name);
     if (kind == Kind::kMap) writer.Bulk(element.value().bytes);
     if (kind == Kind::kSortedSet) writer.Double(element.score());
+    bytes += writer.bytes();
     return true;
   };
   if (is_small && kind == Kind::kSortedSet) {
@@ -247,9 +247,12 @@ void ScanElements(const Call& call, Kind kind) {
   } else {
     collection->Walk(Order::kNatural, {PositionKey(is_small ? 0 : *cursor), ""}, Direction::kForward, visit);
   }
+  if (is_small && kind != Kind::kSortedSet) std::ranges::sort(matches);
+  std::string elements;
+  for (const auto& [name, part] : matches) elements += part;
   call.reply.Array(2);
   call.reply.Bulk(absl::StrCat(next));
-  call.reply.Array(match_count * (kind == Kind::kSet ? 1 : 2), matches);
+  call.reply.Array(matches.size() * (kind == Kind::kSet ? 1 : 2), elements);
 }
 
 std::optional<uint64_t> ParseTimeout(const Call& call, size_t index) {

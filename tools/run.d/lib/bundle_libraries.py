@@ -14,6 +14,8 @@ import sys
 from pathlib import Path
 
 GLIBC = re.compile(r"(ld-linux.*|libc|libdl|libm|libpthread|librt)\.so\.\d")
+# Lua's library names these although only Lua's own command uses them. Their licence is the GPL.
+UNUSED = re.compile(r"lib(readline|history)\.so\.\d+")
 # The programs contain code from the headers of these packages.
 COMPILED_IN = ["cli11", "libboost-headers", "nlohmann_json", "xxhash"]
 # Replaces the environment's directory in the libraries. OpenSSL loads its configuration and modules from below this
@@ -93,7 +95,11 @@ def copy_libraries(environment, programs, target):
     packages = set()
     unread = list(programs)
     while unread:
-        for name in environment.run("patchelf", "--print-needed", unread.pop()).split():
+        user = unread.pop()
+        for name in environment.run("patchelf", "--print-needed", user).split():
+            if UNUSED.fullmatch(name):
+                environment.run("patchelf", "--remove-needed", name, user)
+                continue
             if GLIBC.fullmatch(name) or (target / name).exists():
                 continue
             package, path = environment.find_library(name)
