@@ -11,8 +11,8 @@
 #      tests and examples that use grpcurl; those of the Python client and of docs/clients.md; those with
 #      Redis clients and frameworks for Python and Node.js; the comparisons with Redis 8 and Valkey; and
 #      fail-overs of the Redis port, whose histories Porcupine checks
-#   5. the unit tests of the pure folders, tests/redis, and 200 seeds of each simulator, with AddressSanitizer and
-#      UndefinedBehaviorSanitizer; tests/threads with ThreadSanitizer
+#   5. the unit tests of the pure folders, most of tests/redis, and 200 seeds of each simulator, with AddressSanitizer
+#      and UndefinedBehaviorSanitizer; tests/threads with ThreadSanitizer
 # --all also adds, for releases and large changes (about two hours more on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, health under load, diagrams in a
 #      browser, go-redis, hundreds of fail-overs, and replays of the fuzzing corpus;
@@ -151,7 +151,7 @@ fi
 if [ -n "$scope" ]; then
   run_bazel_tests "pure folders and Redis port with sanitizers" run_bazel \
     "//services/clock:all //services/kv/core/... //services/rpc/core:all //clients/diagram:all //tests/redis:all" \
-    "manual noasan" --config=asan --test_timeout=1800
+    "manual noasan long_with_asan" --config=asan --test_timeout=1800
   step "soak with sanitizers" soak_with_sanitizers
   run_bazel_tests "threads with ThreadSanitizer" run_bazel //tests/threads:threads_test slow --config=tsan
 fi

@@ -30,7 +30,7 @@ def main():
     for number in range(*map(int, sys.argv[1:])):
         try:
             record_task.delay(number)
-            print(number, flush=True)
+            os.write(1, b"%d\n" % number)
         except (kombu.exceptions.OperationalError, redis.ConnectionError):
             time.sleep(0.5)
 

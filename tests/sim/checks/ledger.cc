@@ -182,7 +182,7 @@ bool LosingWritesAreRecorded::WasReplaced(const Write& write, const std::string&
 }
 
 // An expiry does not count if a merge has added the write after it had passed, or if a client has replaced
-// it in time.
+// it in time. An increment on top of a merge replaces none: it only carries the expiry of another value.
 bool LosingWritesAreRecorded::HasExpired(const std::string& key, const Versions& carriers) const {
   return absl::c_any_of(carriers, [&](const Write* version) {
     const model::Reading content = version->Find(key)->state->header.Content();
@@ -190,6 +190,9 @@ bool LosingWritesAreRecorded::HasExpired(const std::string& key, const Versions&
     if (version->internal && content.IsExpired(version->unix_ms)) return false;
     return absl::c_none_of(carriers, [&](const Write* later) {
       const model::Header& header = later->Find(key)->state->header;
+      const Edit* const edit = later->Find(key)->edit;
+      if (edit != nullptr && edit->verb == model::Verb::kIncrement && edit->expires_unix_ms == 0)
+        return false;
       return later->committed && !later->gone && !later->internal && header.Knew(version->timestamp) &&
              !content.IsExpired(later->unix_ms) && !header.Content().IsExpired(facts().HighestWallMs());
     });
