@@ -257,9 +257,12 @@ class ClusterTest(ServerTest):
             wait_until_in_sync(a)
             wait_until_in_sync(b)
             ids += [next_id(a), next_id(b), next_id(b)]
-            self.assertEqual(ids[2:], [3, ids[3], ids[3] + 1])
+            self.assertEqual(ids[4], ids[3] + 1)
             self.assertNotEqual(next_id(a, "new:id"), next_id(b, "new:id"))
             self.assertEqual(next_id(b, "visits"), 1)
+            b.cli("incr", "jobs:id")  # As an increment of A that arrives while both nodes are primaries.
+            ids.append(next_id(b))
+            self.assertGreater(ids[5], ids[4] + 10**8)
             cable.heal()
             wait_until_in_sync(a, b)
             ids.append(next_id(a))

@@ -24,6 +24,7 @@
 #include "services/kv/driver/driver.h"
 #include "services/kv/redis/blocked_clients.h"
 #include "services/kv/redis/command.h"
+#include "services/kv/redis/job_ids.h"
 #include "services/kv/redis/options.h"
 #include "services/kv/redis/pause_watch.h"
 #include "services/kv/redis/scan_cursors.h"
@@ -93,8 +94,9 @@ class Hub {
   std::atomic<size_t>& batch_work_bytes() { return batch_work_bytes_; }
   uint64_t started_ms() const { return started_ms_; }
   uint64_t run_id() const { return run_id_; }  // Random.
-  // These three say themselves which threads may use them. Scripts run on the driver's thread.
+  // These four say themselves which threads may use them. Scripts run on the driver's thread.
   lua::Sandbox* sandbox() { return &sandbox_; }
+  JobIds* job_ids() { return &job_ids_; }
   SlowLog* slow_log() { return &slow_log_; }
   Subscriptions* subscriptions() { return &subscriptions_; }
   bool HasMonitors() const { return has_monitors_.load(std::memory_order_relaxed); }
@@ -175,6 +177,7 @@ class Hub {
   std::atomic<bool> has_monitors_{false};
   std::atomic<uint64_t> last_id_{0};
   lua::Sandbox sandbox_{options_.ReplyBytesMax()};
+  JobIds job_ids_;
   SlowLog slow_log_;
 
   int port_ = 0;

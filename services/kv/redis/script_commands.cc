@@ -54,17 +54,6 @@ const char* RejectionInScript(const Command& command, const Request& request, in
   return nullptr;
 }
 
-// BullMQ and its relatives name each job after `INCR <queue>:id`. Two sides of a cut would give the same name
-// to different jobs, and the merge would keep only one of them. So a node that has taken over first moves
-// such a counter into a range of its own. Increments add up, so the merged counter is above all ranges.
-void SkipIdsOfOtherSides(const Call& call, const std::string& key) {
-  constexpr int64_t kRange = 1'000'000'000;
-  const uint64_t takeover_counter = call.turn.hub->route().route().takeover_counter;
-  if (call.transaction.VersionOf(key).counter >= takeover_counter) return;
-  const auto ranges = static_cast<int64_t>(call.transaction.writer_rank() + 1);
-  call.transaction.Increment(key, ranges * kRange).IgnoreError();  // INCR reports the error.
-}
-
 // database: the script's own, which SELECT changes.
 void RunInScript(const Call& call, bool is_read_only, int* database, Request request, Reply* reply) {
   constexpr size_t kMonitoredBytesMax = size_t{1} << 20;
@@ -84,7 +73,7 @@ void RunInScript(const Call& call, bool is_read_only, int* database, Request req
       call.turn.hub->HasMonitors() && lines.size() < kMonitoredBytesMax)
     absl::StrAppend(&lines, MonitorLine(*database, "lua", request), "\n");
   if (command.name == "incr" && request[1].ends_with(":id"))
-    SkipIdsOfOtherSides(call, StoredKey(*database, request[1]));
+    call.turn.hub->job_ids()->PrepareIncrement(call, StoredKey(*database, request[1]));
   ScanState scan;
   RunMeasured(command, {request, call.transaction, *reply, *database, call.turn, scan, nullptr, nullptr,
                         call.context});

@@ -524,12 +524,6 @@ void Failover::Report(std::string line, Severity severity) {
 }
 
 void Failover::UpdateRoute() {
-  const size_t members = replica_->member_count();
-  if (stance_.role != Role::kPrimary || stance_.epoch.in_sync.size() == members) {
-    route_.takeover_counter = 0;
-  } else if (status_.primary != stance_.leader.node_id && contacts_.reached().size() + 1 < members) {
-    route_.takeover_counter = replica_->clock()->now() + 1;
-  }
   const Contact* const next_hop = contacts_.Find(next_hop_);
   if (next_hop != nullptr) {
     route_.kind = Route::Kind::kTunnel;

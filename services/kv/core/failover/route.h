@@ -31,9 +31,6 @@ struct Route {
   bool is_direct = false;  // It is the primary. Only then are tunnels of other nodes passed on, too.
   // The members that this node reaches. It refuses and closes the tunnels of all others.
   std::vector<std::string> reached;
-  // Not 0 if this node has become the primary without some members, which may still serve their own clients.
-  // Versions from before that moment have lower counters. 0 again once all members are in sync.
-  uint64_t takeover_counter = 0;
 
   friend bool operator==(const Route&, const Route&) = default;
 };
