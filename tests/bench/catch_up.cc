@@ -58,6 +58,7 @@ class CatchUp {
     for (const int sender : {0, 1}) cluster_.process(sender).ResetPeakMemory();
     if (status.ok()) status = CopyDirectory(Directory(), OldDirectory());
     if (status.ok()) status = MeasureFromStart(&result_.keys_per_second);
+    result_.cpu_seconds = cpu_seconds_;
     if (status.ok()) status = CopyDirectory("", Directory());
     if (status.ok()) status = MeasureFromStart(&result_.copy_keys_per_second);
     if (status.ok()) status = CopyDirectory(OldDirectory(), Directory());
@@ -150,9 +151,11 @@ class CatchUp {
   // Starts the node, and stops it again when it has all keys.
   absl::Status MeasureFromStart(double* keys_per_second) {
     const Clock::time_point start = Clock::now();
+    const double earlier_cpu_seconds = cluster_.CpuSeconds();
     absl::Status status = cluster_.StartNode(kStopped);
     if (status.ok()) status = WaitAllKeys(kStopped, kDeadlineMs);
     *keys_per_second = static_cast<double>(result_.keys) / SecondsSince(start);
+    cpu_seconds_ = cluster_.CpuSeconds() - earlier_cpu_seconds;
     if (status.ok()) status = cluster_.WaitConverged(kDeadlineMs);
     if (!status.ok()) return status;
     ReadPeaks();
@@ -171,6 +174,7 @@ class CatchUp {
   CatchUpResult& result_;
   uint64_t live_keys_ = 0;  // That the node received during live Puts, in live_seconds_.
   double live_seconds_ = 0;
+  double cpu_seconds_ = 0;  // Of the latest MeasureFromStart.
 };
 
 absl::StatusOr<RedisCopy> MeasureRedisCopy(const KeySpace& space, const RedisPrograms& programs,

@@ -29,6 +29,7 @@ struct CatchUpResult {
   // Without other load, from the start of the node: with its old data, and with an empty disk.
   double keys_per_second = 0;
   double copy_keys_per_second = 0;
+  double cpu_seconds = 0;  // Of all nodes, for the first of these two.
   // Of the first node, empty and with all keys. Measured before the catch-up.
   uint64_t resident_empty = 0;
   uint64_t resident_full = 0;

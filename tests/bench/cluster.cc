@@ -43,11 +43,12 @@ Cluster::Cluster(std::string program, std::string durability, std::string direct
 absl::StatusOr<std::unique_ptr<Cluster>> Cluster::Start(const std::string& program,
                                                         const std::string& durability,
                                                         const std::string& directory, int nodes,
-                                                        RedisPorts redis) {
+                                                        RedisPorts redis, std::vector<std::string> flags) {
   std::filesystem::create_directories(directory);
   absl::StatusOr<std::vector<int>> ports = testing::ReservePorts(nodes);
   if (!ports.ok()) return ports.status();
   std::unique_ptr<Cluster> cluster(new Cluster(program, durability, directory, *std::move(ports)));
+  cluster->flags_ = std::move(flags);
   cluster->redis_ = redis;
   if (redis != RedisPorts::kWithout) {
     ports = testing::ReservePorts(nodes);
@@ -78,6 +79,7 @@ absl::Status Cluster::StartNode(int node) {
                                       "--log-level",
                                       "warn"};
   if (!peers.empty()) command.insert(command.end(), {"--peers", peers});
+  command.insert(command.end(), flags_.begin(), flags_.end());
   if (redis_ != RedisPorts::kWithout) {
     command.insert(command.end(), {"--redis-port", absl::StrCat(redis_ports_[node]), "--redis-mode",
                                    redis_ == RedisPorts::kPrimary ? "primary" : "independent"});

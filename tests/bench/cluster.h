@@ -28,7 +28,8 @@ class Cluster {
   static absl::StatusOr<std::unique_ptr<Cluster>> Start(const std::string& program,
                                                         const std::string& durability,
                                                         const std::string& directory, int nodes,
-                                                        RedisPorts redis = RedisPorts::kWithout);
+                                                        RedisPorts redis = RedisPorts::kWithout,
+                                                        std::vector<std::string> flags = {});
 
   absl::Status StartNode(int node);
   // Sends SIGTERM, so that the node shuts down in order.
@@ -61,6 +62,7 @@ class Cluster {
   const std::string durability_;
   const std::string directory_;
   const std::vector<int> ports_;
+  std::vector<std::string> flags_;  // Further ones for each node.
   RedisPorts redis_ = RedisPorts::kWithout;
   std::vector<int> redis_ports_;  // Empty with RedisPorts::kWithout.
   std::vector<std::unique_ptr<kv::v1::KvService::Stub>> stubs_;

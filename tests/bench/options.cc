@@ -95,6 +95,9 @@ std::variant<Options, EchoServerCommand, ExitNow> ParseCommandLine(int argc, con
   app.add_option("--key-space", options.key_space, "Number of keys from which Put and Get choose randomly")
       ->capture_default_str()
       ->check(CLI::Range(uint64_t{1000}, uint64_t{10'000'000}));
+  app.add_option("--command-keys", options.command_keys, "Number of keys for the part redis-protocol")
+      ->capture_default_str()
+      ->check(CLI::Range(uint64_t{1000}, uint64_t{100'000'000}));
   app.add_option("--pairs", options.pairs, "Number of pairs of rounds for each ratio")
       ->capture_default_str()
       ->check(CLI::Range(1, 100));

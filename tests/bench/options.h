@@ -41,6 +41,7 @@ struct Options {
   int concurrency = 128;
   uint64_t value_bytes = 100;
   uint64_t key_space = 100'000;
+  uint64_t command_keys = 500'000;  // Of the part redis-protocol.
   int pairs = 5;
   int64_t round_ms = 3000;
   int64_t warm_up_ms = 2000;

@@ -43,6 +43,8 @@ class Record {
     return result->calls_per_second;
   }
 
+  const std::vector<double>& per_second() const { return per_second_; }
+
   void ClearRounds() {
     per_second_.clear();
     p50_us_.clear();
@@ -104,29 +106,31 @@ Contender LoadOf(std::string name, Lanes lanes, std::function<double()> server_c
 }
 
 absl::StatusOr<Ratio> MeasurePairs(const Contender& base, const Contender& subject, const PairPlan& plan) {
-  Record base_record(&base);
-  Record subject_record(&subject);
-  if (plan.warm_up_ms > 0) {
-    for (Record* record : {&base_record, &subject_record}) {
-      if (absl::StatusOr<double> warm = record->Round(plan.warm_up_ms); !warm.ok()) return warm.status();
-      record->ClearRounds();
+  const absl::StatusOr<std::vector<Ratio>> ratios = MeasureInTurns({base, subject}, {{0, 1}}, plan);
+  if (!ratios.ok()) return ratios.status();
+  return ratios->front();
+}
+
+absl::StatusOr<std::vector<Ratio>> MeasureInTurns(const std::vector<Contender>& contenders,
+                                                  const std::vector<Pair>& pairs, const PairPlan& plan) {
+  std::vector<Record> records;
+  for (const Contender& contender : contenders) records.emplace_back(&contender);
+  for (int turn = plan.warm_up_ms > 0 ? -1 : 0; turn < plan.pairs; ++turn) {
+    for (Record& record : records) {
+      const absl::Status status = record.Round(turn < 0 ? plan.warm_up_ms : plan.round_ms).status();
+      if (!status.ok()) return status;
+      if (turn < 0) record.ClearRounds();
     }
   }
-  std::vector<double> ratios;
-  for (int pair = 0; pair < plan.pairs; ++pair) {
-    const absl::StatusOr<double> base_rate = base_record.Round(plan.round_ms);
-    if (!base_rate.ok()) return base_rate.status();
-    const absl::StatusOr<double> subject_rate = subject_record.Round(plan.round_ms);
-    if (!subject_rate.ok()) return subject_rate.status();
-    ratios.push_back(*subject_rate / *base_rate);
+  std::vector<Ratio> result;
+  for (const auto& [base, subject] : pairs) {
+    std::vector<double> ratios;
+    for (int turn = 0; turn < plan.pairs; ++turn)
+      ratios.push_back(records[subject].per_second()[turn] / records[base].per_second()[turn]);
+    result.push_back({records[subject].Summary(), records[base].Summary(), Median(ratios),
+                      std::ranges::min(ratios), std::ranges::max(ratios)});
   }
-  Ratio ratio;
-  ratio.base = base_record.Summary();
-  ratio.subject = subject_record.Summary();
-  ratio.median = Median(ratios);
-  ratio.min = *std::min_element(ratios.begin(), ratios.end());
-  ratio.max = *std::max_element(ratios.begin(), ratios.end());
-  return ratio;
+  return result;
 }
 
 }  // namespace lamppost::bench

@@ -59,6 +59,14 @@ struct PairPlan {
 // error.
 absl::StatusOr<Ratio> MeasurePairs(const Contender& base, const Contender& subject, const PairPlan& plan);
 
+// The same for any number of contenders, which take turns. Returns the ratios of these pairs of indexes.
+struct Pair {
+  size_t base;
+  size_t subject;
+};
+absl::StatusOr<std::vector<Ratio>> MeasureInTurns(const std::vector<Contender>& contenders,
+                                                  const std::vector<Pair>& pairs, const PairPlan& plan);
+
 double Median(std::vector<double> values);
 
 }  // namespace lamppost::bench

@@ -10,10 +10,10 @@
 #include <fstream>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
-#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
@@ -64,9 +64,10 @@ struct CsvFigures {
 absl::StatusOr<CsvFigures> ParseCsv(const std::string& text, const std::string& command) {
   std::vector<std::string> names;
   for (absl::string_view line : absl::StrSplit(text, '\n', absl::SkipEmpty())) {
-    std::vector<std::string> cells = absl::StrSplit(absl::StrReplaceAll(line, {{"\"", ""}, {"\r", ""}}), ',');
+    std::vector<std::string> cells =
+        absl::StrSplit(absl::StripSuffix(absl::StripPrefix(line, "\""), "\""), "\",\"");
     if (cells[0] == "test") names = cells;
-    if (cells[0] != command || names.size() != cells.size()) continue;
+    if (!absl::StartsWith(cells[0], command) || names.size() != cells.size()) continue;
     CsvFigures figures;
     for (size_t i = 0; i < cells.size(); ++i) {
       double* const into = names[i] == "rps"              ? &figures.per_second
@@ -84,14 +85,23 @@ absl::StatusOr<LoadResult> RunRedisBenchmark(const std::string& program, int por
                                              uint64_t calls, const std::string& output_path) {
   std::filesystem::remove(output_path);
   const auto start = std::chrono::steady_clock::now();
-  auto process = testing::Process::Start(
-      {.command = {program, "-p", absl::StrCat(port), "-t", load.command, "-n", absl::StrCat(calls), "-c",
-                   absl::StrCat(load.connections), "-P", absl::StrCat(load.pipeline), "-d",
-                   absl::StrCat(load.space.value_bytes), "-r", absl::StrCat(load.space.keys), "-q", "--csv"},
-       .output_path = output_path});
+  std::vector<std::string> argv = {program,
+                                   "-p",
+                                   absl::StrCat(port),
+                                   "-n",
+                                   absl::StrCat(calls),
+                                   "-c",
+                                   absl::StrCat(load.connections),
+                                   "-P",
+                                   absl::StrCat(load.pipeline),
+                                   "-r",
+                                   absl::StrCat(load.keys),
+                                   "--csv"};
+  argv.insert(argv.end(), load.command.begin(), load.command.end());
+  auto process = testing::Process::Start({.command = argv, .output_path = output_path});
   if (!process.ok()) return process.status();
   if ((*process)->Wait(absl::InfiniteDuration()).value() != 0) return (*process)->CheckRunning();
-  const absl::StatusOr<CsvFigures> figures = ParseCsv(testing::ReadFile(output_path), load.command);
+  const absl::StatusOr<CsvFigures> figures = ParseCsv(testing::ReadFile(output_path), load.command[0]);
   if (!figures.ok()) return figures.status();
   LoadResult result;
   result.calls = calls;
@@ -109,7 +119,7 @@ Contender RedisBenchmarkOf(std::string name, const RedisPrograms& programs, int 
   Contender contender;
   contender.name = std::move(name);
   // redis-benchmark takes a number of calls instead of a duration, so each round uses the previous rate.
-  contender.run = [=, per_second = 50'000.0](int64_t duration_ms) mutable {
+  contender.run = [=, per_second = 30'000.0](int64_t duration_ms) mutable {
     const double calls = std::max(1000.0, per_second * static_cast<double>(duration_ms) / 1000);
     absl::StatusOr<LoadResult> result = RunRedisBenchmark(
         programs.benchmark, port, load, static_cast<uint64_t>(calls), directory + "/redis-benchmark.csv");
@@ -138,6 +148,14 @@ absl::Status FillWithMset(int port, const KeySpace& space,
       return absl::InternalError(absl::StrCat("the server rejected an MSET: ", answer));
   }
   return absl::OkStatus();
+}
+
+std::string ChangingValue(size_t bytes) {
+  constexpr absl::string_view kDigits = "__rand_int__";
+  Random random(1);
+  std::string text;
+  while (text.size() + kDigits.size() < bytes) text.push_back(static_cast<char>('a' + random.Below(26)));
+  return absl::StrCat(text, kDigits);
 }
 
 std::string RedisBenchmarkKeyAt(uint64_t index) {
@@ -183,23 +201,17 @@ absl::StatusOr<std::unique_ptr<RedisServers>> RedisServers::Start(const RedisPro
 absl::Status RedisServers::StartServer() {
   const std::string own = absl::StrCat(directory_, "/r", processes_.size());
   std::filesystem::create_directories(own);
-  // By default, a master waits 5 s for more replicas before it sends its data to a new one.
-  std::vector<std::string> argv = {programs_.server,
-                                   "--port",
-                                   absl::StrCat(ports_[processes_.size()]),
-                                   "--bind",
-                                   "127.0.0.1",
-                                   "--dir",
-                                   own,
-                                   "--appendonly",
-                                   "yes",
-                                   "--appendfsync",
-                                   appendfsync_,
-                                   "--repl-diskless-sync-delay",
-                                   "0",
-                                   "--save",
-                                   ""};
-  if (!processes_.empty()) argv.insert(argv.end(), {"--replicaof", "127.0.0.1", absl::StrCat(ports_[0])});
+  std::vector<std::string> argv = {
+      programs_.server, "--port", absl::StrCat(ports_[processes_.size()]), "--bind", "127.0.0.1",
+      "--dir",          own};
+  if (absl::EndsWith(programs_.server, "kvrocks")) {
+    if (!processes_.empty()) argv.insert(argv.end(), {"--slaveof", absl::StrCat("127.0.0.1 ", ports_[0])});
+  } else {
+    // By default, a master waits 5 s for more replicas before it sends its data to a new one.
+    argv.insert(argv.end(), {"--appendonly", "yes", "--appendfsync", appendfsync_,
+                             "--repl-diskless-sync-delay", "0", "--save", ""});
+    if (!processes_.empty()) argv.insert(argv.end(), {"--replicaof", "127.0.0.1", absl::StrCat(ports_[0])});
+  }
   auto process = testing::Process::Start({.command = argv, .output_path = absl::StrCat(own, ".log")});
   if (!process.ok()) return process.status();
   processes_.push_back(*std::move(process));

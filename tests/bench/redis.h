@@ -22,11 +22,14 @@ struct RedisPrograms {
   std::string benchmark;
 };
 
+inline constexpr char kRandomKey[] = "key:__rand_int__";
+
 struct RedisLoad {
-  std::string command;  // SET, GET or INCR.
+  // redis-benchmark replaces each __rand_int__ by twelve digits, which name one of the keys.
+  std::vector<std::string> command;
   int connections = 0;
   int pipeline = 1;  // The calls in flight on each connection.
-  KeySpace space;
+  uint64_t keys = 0;
 };
 
 // Returns a contender that runs redis-benchmark with random keys against a port on loopback. A round lasts
@@ -37,6 +40,9 @@ Contender RedisBenchmarkOf(std::string name, const RedisPrograms& programs, int 
 // Writes all keys of a key space with MSET to a port on loopback. `key_at` names the keys.
 absl::Status FillWithMset(int port, const KeySpace& space,
                           const std::function<std::string(uint64_t)>& key_at);
+
+// Returns a word for RedisLoad that becomes one of many values of about this size.
+std::string ChangingValue(size_t bytes);
 
 // The index-th key that redis-benchmark uses for SET and GET.
 std::string RedisBenchmarkKeyAt(uint64_t index);
@@ -50,7 +56,8 @@ struct Haproxy {
 absl::StatusOr<Haproxy> StartHaproxy(const std::string& program, int server_port, int connections,
                                      const std::string& directory);
 
-// All servers use append-only files. The destructor kills them. Not thread-safe.
+// Redis and Valkey use append-only files; a server called kvrocks has its defaults.
+// The destructor kills them. Not thread-safe.
 class RedisServers {
  public:
   static constexpr int kReplicasMax = 2;

@@ -1,6 +1,7 @@
 #include "tests/bench/report.h"
 
 #include <nlohmann/json.hpp>
+#include <set>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
@@ -51,8 +52,10 @@ std::string ThroughputLines(const Report& report) {
   constexpr char kHead[] = "%-42s %8s %8s %8s %10s %10s %8s %6s\n";
   std::string text = absl::StrFormat(kHead, "ON THIS MACHINE", "calls/s", "p50 ms", "p99 ms", "client us",
                                      "servers us", "level ms", "errors");
+  std::set<std::pair<std::string, double>> shown;  // Several ratios can share their rounds.
   for (const Ratio& ratio : report.ratios) {
     for (const Throughput* side : {&ratio.base, &ratio.subject}) {
+      if (!shown.emplace(side->name, side->per_second).second) continue;
       absl::StrAppendFormat(&text, "%-42s %8.0f %8.2f %8.2f %10.1f %10.1f %8.0f %6d\n", side->name,
                             side->per_second, side->p50_us / 1000, side->p99_us / 1000, side->client_cpu_us,
                             side->server_cpu_us, side->settle_ms_max, side->errors);
@@ -73,6 +76,7 @@ std::string CatchUpLines(const CatchUpResult& c) {
                         c.live_keys_per_second);
   absl::StrAppendFormat(&text, "  without live Puts                          %.0f keys/s\n",
                         c.keys_per_second);
+  absl::StrAppendFormat(&text, "  its processor time at all nodes            %.1f s\n", c.cpu_seconds);
   absl::StrAppendFormat(&text, "  the same keys to an empty node             %.0f keys/s\n",
                         c.copy_keys_per_second);
   if (c.redis) {
@@ -130,6 +134,7 @@ ordered_json Json(const CatchUpResult& c) {
                        {"fill_keys_per_second", c.fill_keys_per_second},
                        {"live_keys_per_second", c.live_keys_per_second},
                        {"keys_per_second", c.keys_per_second},
+                       {"cpu_seconds", c.cpu_seconds},
                        {"empty_node_keys_per_second", c.copy_keys_per_second},
                        {"resident_bytes_empty", c.resident_empty},
                        {"resident_bytes_full", c.resident_full},

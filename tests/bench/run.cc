@@ -23,6 +23,7 @@
 #include "tests/bench/churn.h"
 #include "tests/bench/cluster.h"
 #include "tests/bench/collections.h"
+#include "tests/bench/commands.h"
 #include "tests/bench/etcd.h"
 #include "tests/bench/files.h"
 #include "tests/bench/keys.h"
@@ -125,8 +126,8 @@ class Runner {
     if (status.ok()) status = MeasureMaps();
     if (status.ok()) status = MeasureIntervalNodes();
     if (status.ok()) status = MeasureSingleNode();
-    if (status.ok()) status = MeasureRedisPort("sync", "always");
-    if (status.ok()) status = MeasureRedisPort("interval", "everysec");
+    if (status.ok() && options_.parts.redis_protocol && !redis_programs_.server.empty())
+      status = MeasureCommands(redis_programs_, Path("commands"), report_);
     if (status.ok()) status = MeasurePrimary();
     if (status.ok()) status = MeasureCollections();
     if (status.ok()) status = MeasureIf(options_.parts.queue, &Runner::MeasureQueue);
@@ -349,30 +350,6 @@ class Runner {
     return status;
   }
 
-  // Runs redis-benchmark against one of two independent nodes, and against a Redis master with one replica.
-  absl::Status MeasureRedisPort(const std::string& durability, const std::string& appendfsync) {
-    if (!options_.parts.redis_protocol || redis_programs_.server.empty()) return absl::OkStatus();
-    PrintProgress(absl::StrCat("two nodes, --durability ", durability, "; Redis, appendfsync ", appendfsync));
-    auto nodes = StartRedisNodes(options_.node_program, durability, RedisPorts::kIndependent);
-    if (!nodes.ok()) return nodes.status();
-    auto redis = StartRedisPair(appendfsync);
-    if (!redis.ok()) return redis.status();
-    absl::Status status;
-    std::vector<RedisLoad> loads = {RedisLoadOf("SET", 1), RedisLoadOf("INCR", 1), RedisLoadOf("SET", 16)};
-    // Reads do not depend on the durability, so they are measured only once.
-    if (durability == "sync") loads.push_back(RedisLoadOf("GET", 1));
-    for (const RedisLoad& load : loads) {
-      if (!status.ok()) return status;
-      const std::string what =
-          load.pipeline == 1 ? load.command : absl::StrCat(load.command, " -P ", load.pipeline);
-      status = Compare(RedisCalls(absl::StrCat("Redis ", what, ", ", appendfsync), **redis, load),
-                       RedisCalls(absl::StrCat("Redis port, ", what, ", ", durability), **nodes,
-                                  (*nodes)->redis_port(0), load));
-    }
-    status.Update((*nodes)->Stop());
-    return status;
-  }
-
   // Measures the price of one primary: for reads, for writes, and for the clients of a replica.
   absl::Status MeasurePrimary() {
     if (!options_.parts.redis_primary || redis_programs_.server.empty()) return absl::OkStatus();
@@ -551,8 +528,11 @@ class Runner {
     return redis;
   }
 
-  RedisLoad RedisLoadOf(std::string command, int pipeline) const {
-    return {std::move(command), options_.concurrency, pipeline, space_};
+  // command: GET or SET.
+  RedisLoad RedisLoadOf(const std::string& command, int pipeline) const {
+    RedisLoad load = {{command, kRandomKey}, options_.concurrency, pipeline, space_.keys};
+    if (command == "SET") load.command.push_back(ChangingValue(space_.value_bytes));
+    return load;
   }
 
   Contender RedisCalls(std::string name, RedisServers& redis, const RedisLoad& load) {

@@ -3,11 +3,13 @@
 #
 # usage: ./run bench [--quick] [--json FILE] [OPTION…]      ./run bench --help lists all options
 # Installs missing packages, builds, starts all servers on loopback, measures and stops them. docs/benchmarks.md
-# explains the results. etcd, Redis and HAProxy are measured, too, if they are installed. A full run takes about
-# twenty-five minutes, --quick about eight. The data is in TMPDIR or /var/tmp, which should be on a real disk.
+# explains the results. etcd, Redis and HAProxy are measured, too, if they are installed, and Valkey and Kvrocks if
+# micromamba can install them. A full run takes about forty minutes, --quick about twelve.
+# The data is in TMPDIR or /var/tmp, which should be on a real disk.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/bazel.sh"
+source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
 
 node=//services/kv/server:lamppost-kv
 bench=//tests/bench:bench
@@ -22,5 +24,7 @@ bin=$(bazel_bin)
 work=$(mktemp -d -p "${TMPDIR:-/var/tmp}" lamppost-bench.XXXXXX)
 at_exit rm -rf "$work"
 cp "$bin/services/kv/server/lamppost-kv" "$bin/tests/bench/bench" "$work"
+find_valkey && ln -s "$VALKEY" "$work"
+find_kvrocks && ln -s "$KVROCKS" "$work"
 say "measuring: do not use the machine for anything else"
-PATH=$PATH:/usr/sbin "$work/bench" --node-program "$work/lamppost-kv" --work-dir "$work" "$@"
+PATH=$PATH:/usr/sbin:$work "$work/bench" --node-program "$work/lamppost-kv" --work-dir "$work" "$@"

@@ -20,11 +20,13 @@ HELM_VERSION=4.2.0
 KUBERNETES_VERSION=1.34.3
 REDIS_8_VERSION=8.8.0
 VALKEY_VERSION=9.1.0
+KVROCKS_VERSION=2.14.0
 
 export BUF='' BUILDIFIER='' GRPCURL='' CFN_LINT='' CLANG_FORMAT='' GRPC_PYTHON='' OLDEST_GRPC_PYTHON=''
 export WHY_NO_BUF='' WHY_NO_BUILDIFIER='' WHY_NO_GRPCURL='' WHY_NO_CFN_LINT='' WHY_NO_CLANG_FORMAT='' WHY_NO_GRPC_PYTHON=''
 export WHY_NO_OLDEST_GRPC_PYTHON=''
 export REDIS_PYTHON='' REDIS_NODE='' REDIS_GO='' WHY_NO_REDIS_PYTHON='' WHY_NO_REDIS_NODE='' WHY_NO_REDIS_GO=''
+export KVROCKS='' WHY_NO_KVROCKS=''
 export REDIS_SERVER='' REDIS_8='' VALKEY='' WHY_NO_REDIS_SERVER='' WHY_NO_REDIS_8='' WHY_NO_VALKEY=''
 export PORCUPINE='' WHY_NO_PORCUPINE=''
 export ACTIONLINT='' HELM='' KUBE_APISERVER='' KUBECTL=''
@@ -241,6 +243,7 @@ find_redis_python() {
 find_redis_server() { _find REDIS_SERVER _system_tool redis-server; }
 find_redis_8() { _find REDIS_8 _conda_tool redis-server "$REDIS_8_VERSION"; }
 find_valkey() { _find VALKEY _conda_tool valkey-server "$VALKEY_VERSION"; }
+find_kvrocks() { _find KVROCKS _conda_tool kvrocks "$KVROCKS_VERSION"; }
 find_redis_node() { _find REDIS_NODE _redis_node; }
 find_redis_go() { _find REDIS_GO _go_program redis-apps tests/redis/apps/go test -c -vet=off; }
 find_porcupine() { _find PORCUPINE _go_program porcupine tests/redis/porcupine build -buildvcs=false; }

@@ -1,0 +1,164 @@
+#include "tests/bench/commands.h"
+
+#include <iostream>
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "tests/bench/cluster.h"
+#include "tests/bench/files.h"
+#include "tests/bench/redis_calls.h"
+
+namespace lamppost::bench {
+namespace {
+
+constexpr int kCommandConnections = 50;
+constexpr int64_t kCommandsConvergeMs = 600'000;
+constexpr uint64_t kRecordOverheadBytes = 80;  // The key, the version, and the entry of the cache.
+constexpr char kLimiterScript[] =
+    "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 3600) end return n";
+
+struct CommandRow {
+  std::string name;
+  std::vector<std::string> command;  // Empty: the queue.
+  int pipeline = 1;
+};
+
+// Renewals come first, while each key still has this value.
+std::vector<CommandRow> CommandRows(const std::string& same_value) {
+  const std::string value = ChangingValue(same_value.size());
+  return {
+      {"SET EX, same value", {"SET", kRandomKey, same_value, "EX", "3600"}},
+      {"SET EX", {"SET", kRandomKey, value, "EX", "3600"}},
+      {"SET EX -P 16", {"SET", kRandomKey, value, "EX", "3600"}, 16},
+      {"EXPIRE", {"EXPIRE", kRandomKey, "3600"}},
+      {"GET", {"GET", kRandomKey}},
+      {"GET -P 16", {"GET", kRandomKey}, 16},
+      {"INCR", {"INCR", "counter:__rand_int__"}},
+      {"HSET", {"HSET", "hash", "field:__rand_int__", value}},
+      {"ZADD", {"ZADD", "scores", "__rand_int__", "member:__rand_int__"}},
+      {"LPUSH+RPOP", {}},
+      {"script", {"EVAL", kLimiterScript, "1", "limit:__rand_int__"}},
+  };
+}
+
+class CommandBench {
+ public:
+  CommandBench(const RedisPrograms& redis, std::string directory, Report* report)
+      : redis_(redis), directory_(std::move(directory)), report_(report), options_(report->options) {
+    same_value_ = ChangingValue(options_.value_bytes);
+    same_value_.back() = '.';
+  }
+
+  absl::Status Run() {
+    const uint64_t tenth_bytes = options_.command_keys * (options_.value_bytes + kRecordOverheadBytes) / 10;
+    absl::Status status = AddNodes("independent", RedisPorts::kIndependent, {});
+    if (status.ok()) status = AddNodes("primary", RedisPorts::kPrimary, {});
+    if (status.ok()) {
+      status = AddNodes("small cache", RedisPorts::kIndependent,
+                        {"--cache-bytes", absl::StrCat(std::max(tenth_bytes, uint64_t{2} << 20))});
+    }
+    if (status.ok()) status = AddReference("Redis", "redis-server");
+    if (status.ok()) status = AddReference("Valkey", "valkey-server");
+    if (status.ok()) status = AddReference("Kvrocks", "kvrocks");
+    for (const CommandRow& row : CommandRows(same_value_)) {
+      if (status.ok()) status = Measure(row);
+    }
+    for (const std::unique_ptr<Cluster>& nodes : clusters_) status.Update(nodes->Stop());
+    return status;
+  }
+
+ private:
+  struct Server {
+    int port;
+    Contender contender;  // Without `run`.
+  };
+
+  absl::Status AddNodes(const std::string& name, RedisPorts mode, std::vector<std::string> flags) {
+    auto started =
+        Cluster::Start(options_.node_program, "interval", NextDirectory(), 2, mode, std::move(flags));
+    if (!started.ok()) return started.status();
+    Cluster* const nodes = clusters_.emplace_back(*std::move(started)).get();
+    const absl::StatusOr<int> node = mode == RedisPorts::kPrimary ? nodes->WaitForPrimary() : 0;
+    if (!node.ok()) return node.status();
+    return Add({nodes->redis_port(*node),
+                {name, nullptr, [nodes] { return nodes->CpuSeconds(); },
+                 [nodes] { return nodes->WaitConverged(kCommandsConvergeMs); }}});
+  }
+
+  absl::Status AddReference(const std::string& name, const std::string& program) {
+    const std::string path = FindProgram(program);
+    if (path.empty()) {
+      report_->notes.push_back(absl::StrCat(name, ": skipped, because it is not installed"));
+      return absl::OkStatus();
+    }
+    auto started = RedisServers::Start({path, redis_.benchmark}, NextDirectory(), 1);
+    if (!started.ok()) return started.status();
+    RedisServers* const pair = references_.emplace_back(*std::move(started)).get();
+    return Add(
+        {pair->master_port(),
+         {name, nullptr, [pair] { return pair->CpuSeconds(); }, [pair] { return pair->WaitConverged(); }}});
+  }
+
+  std::string NextDirectory() const { return absl::StrCat(directory_, "/", servers_.size()); }
+
+  // Gives the server all keys, and a queue that never runs empty.
+  absl::Status Add(Server server) {
+    constexpr uint64_t kKeysInACall = 100;
+    uint64_t next = 0;
+    absl::Status status = MakeRedisCalls(server.port, options_.command_keys / kKeysInACall, [&](Random*) {
+      RedisCall call;
+      for (uint64_t i = 0; i < kKeysInACall; ++i)
+        call.Add({"SET", RedisBenchmarkKeyAt(next++), same_value_, "EX", "3600"});
+      return call.Add({"LPUSH", "queue", same_value_});
+    });
+    status.Update(server.contender.settle());
+    servers_.push_back(std::move(server));
+    return status;
+  }
+
+  Contender ContenderOf(const Server& server, const CommandRow& row) const {
+    const auto push_and_pop = [this](Random*) {
+      return RedisCall().Add({"LPUSH", "queue", same_value_}).Add({"RPOP", "queue"}, /*lines=*/2);
+    };
+    const RedisLoad load = {row.command, kCommandConnections, row.pipeline, options_.command_keys};
+    Contender contender = server.contender;
+    contender.name = absl::StrCat(row.name, ": ", contender.name);
+    contender.run = row.command.empty() ? RedisCallsOf("", server.port, kCommandConnections, push_and_pop).run
+                                        : RedisBenchmarkOf("", redis_, server.port, load, directory_).run;
+    return contender;
+  }
+
+  // Compares the independent nodes with each reference, and the other nodes with the independent ones.
+  absl::Status Measure(const CommandRow& row) {
+    std::cerr << "bench: " << row.name << std::endl;
+    std::vector<Contender> contenders;
+    std::vector<Pair> pairs;
+    for (size_t i = 0; i < servers_.size(); ++i) {
+      contenders.push_back(ContenderOf(servers_[i], row));
+      if (i > 0) pairs.push_back(i < clusters_.size() ? Pair{0, i} : Pair{i, 0});
+    }
+    const absl::StatusOr<std::vector<Ratio>> ratios =
+        MeasureInTurns(contenders, pairs, {options_.pairs, options_.round_ms, options_.warm_up_ms});
+    if (ratios.ok()) report_->ratios.insert(report_->ratios.end(), ratios->begin(), ratios->end());
+    return ratios.status();
+  }
+
+  const RedisPrograms redis_;
+  const std::string directory_;
+  Report* const report_;
+  const Options& options_;
+  std::string same_value_;
+  std::vector<std::unique_ptr<Cluster>> clusters_;
+  std::vector<std::unique_ptr<RedisServers>> references_;
+  std::vector<Server> servers_;  // Of the clusters, and then of the references.
+};
+
+}  // namespace
+
+absl::Status MeasureCommands(const RedisPrograms& redis, const std::string& directory, Report* report) {
+  return CommandBench(redis, directory, report).Run();
+}
+
+}  // namespace lamppost::bench
