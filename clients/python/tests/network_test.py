@@ -68,6 +68,7 @@ class HangingServerTest(ServerTest):
             self.make_client(servers=server.address).call("echo")
         # The first server works on the call, so neither broken connections nor the timeout may move it.
         client = self.make_client(servers=[first.address, second.address], timeout_s=2)
+        client.call("echo")  # Otherwise the first cut can come before the connection on a busy machine.
         for delay_s in (0.4, 0.8):
             threading.Timer(delay_s, first.cut).start()
         with self.assertRaises(lamppost.OutcomeUnknown) as caught:
