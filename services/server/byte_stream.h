@@ -33,6 +33,17 @@ class ByteStream {
     tls_.emplace(socket_, context_.emplace(context));
   }
 
+  // Lets another context run the later operations. Closes the stream if the system refuses. REQUIRES: no
+  // operation is pending.
+  void MoveTo(boost::asio::io_context* context) {
+    boost::asio::ip::tcp::socket moved(*context);
+    boost::system::error_code error;
+    moved.assign(boost::asio::ip::tcp::v6(), socket_.native_handle(), error);
+    if (error) return void(socket_.close(error));
+    socket_.release(error);
+    socket_ = std::move(moved);
+  }
+
   executor_type get_executor() { return socket_.get_executor(); }
   boost::asio::ip::tcp::socket& socket() { return socket_; }
   bool is_encrypted() const { return tls_.has_value(); }

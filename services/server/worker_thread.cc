@@ -7,10 +7,12 @@
 namespace lamppost {
 
 struct WorkerThread::State {
-  boost::asio::thread_pool pool{1};
+  explicit State(size_t threads) : pool(threads) {}
+
+  boost::asio::thread_pool pool;
 };
 
-WorkerThread::WorkerThread() : state_(std::make_unique<State>()) {}
+WorkerThread::WorkerThread(size_t threads) : state_(std::make_unique<State>(threads)) {}
 
 WorkerThread::~WorkerThread() {
   state_->pool.join();

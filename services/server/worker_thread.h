@@ -1,7 +1,8 @@
-// Runs functions one after the other on a thread of its own. Thread-safe.
+// Runs functions in the order of their arrival, on threads of its own. Thread-safe.
 #ifndef LAMPPOST_SERVICES_SERVER_WORKER_THREAD_H_
 #define LAMPPOST_SERVICES_SERVER_WORKER_THREAD_H_
 
+#include <cstddef>
 #include <functional>
 #include <memory>
 
@@ -9,7 +10,7 @@ namespace lamppost {
 
 class WorkerThread {
  public:
-  WorkerThread();
+  explicit WorkerThread(size_t threads = 1);
   ~WorkerThread();  // Runs all functions first.
   WorkerThread(const WorkerThread&) = delete;
   WorkerThread& operator=(const WorkerThread&) = delete;

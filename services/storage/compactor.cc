@@ -76,18 +76,17 @@ Compactor::~Compactor() {
 }
 
 // The writer has just read the old value, so it is in a cache.
-void Compactor::NoteWrite(const rocksdb::SliceParts& key, std::optional<size_t> value_bytes) {
+void Compactor::NoteWrite(const StoreReader& store, absl::string_view key,
+                          std::optional<size_t> value_bytes) {
   if (!value_bytes) uncommitted_bytes_ += kDeletionBytes;
   const uint64_t writes_per_sample = std::min(1 + writes_++ / kMeasuredWrites, kWritesPerSampleMax);
   if (random_() % writes_per_sample != 0) return;
-  std::string joined;
-  rocksdb::PinnableSlice old;
-  const rocksdb::Status status = db_->Get({}, db_->DefaultColumnFamily(), rocksdb::Slice(key, &joined), &old);
-  if (status.IsNotFound() && value_bytes)
-    uncommitted_new_bytes_ += writes_per_sample * (kDeletionBytes + *value_bytes);
-  if (!status.ok()) return;
+  const absl::StatusOr<std::optional<std::string>> old = store.Get(Space::kData, key);
+  if (!old.ok()) return;
+  if (!*old && value_bytes) uncommitted_new_bytes_ += writes_per_sample * (kDeletionBytes + *value_bytes);
   // Larger writes trigger RocksDB's own compactions soon enough.
-  if (old.size() > 2 * value_bytes.value_or(0)) uncommitted_bytes_ += writes_per_sample * old.size();
+  if (*old && (*old)->size() > 2 * value_bytes.value_or(0))
+    uncommitted_bytes_ += writes_per_sample * (*old)->size();
 }
 
 void Compactor::NoteCommit(uint64_t bytes) {

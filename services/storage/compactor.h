@@ -17,6 +17,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "rocksdb/db.h"
+#include "services/storage/storage.h"
 
 namespace lamppost::kv {
 
@@ -44,7 +45,7 @@ class Compactor {
   Compactor& operator=(const Compactor&) = delete;
 
   // Call it before a key of the data is written. value_bytes: unset for a deletion. Committing thread only.
-  void NoteWrite(const rocksdb::SliceParts& key, std::optional<size_t> value_bytes);
+  void NoteWrite(const StoreReader& store, absl::string_view key, std::optional<size_t> value_bytes);
   // Call it after the noted writes have been committed. While a full disk is being compacted, it blocks for
   // up to half a second, so that deletions do not use up the room. Committing thread only.
   void NoteCommit(uint64_t bytes);

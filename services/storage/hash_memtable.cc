@@ -422,8 +422,8 @@ class HashMemTableFactory : public rocksdb::MemTableRepFactory {
 }  // namespace
 
 std::shared_ptr<rocksdb::MemTableRepFactory> NewHashMemTableFactory(size_t memtable_bytes) {
-  // One bucket per 256 bytes, the typical size of a small write.
-  constexpr size_t kBytesPerBucket = 256;
+  // One bucket per 128 bytes, the typical size of an entry of an index.
+  constexpr size_t kBytesPerBucket = 128;
   return std::make_shared<HashMemTableFactory>(
       absl::bit_ceil(std::max<size_t>(memtable_bytes / kBytesPerBucket, 64)));
 }
@@ -506,7 +506,11 @@ void SortedRuns::Add(std::vector<const char*> entries) {
     runs_.pop_back();
     Run merged;
     merged.reserve(last->size() + entries.size());
-    std::merge(last->begin(), last->end(), entries.begin(), entries.end(), std::back_inserter(merged), less);
+    // Keys that begin with a time or a counter arrive nearly in order, so their runs overlap only at the
+    // ends.
+    const auto overlap = std::lower_bound(last->begin(), last->end(), entries.front(), less);
+    merged.assign(last->begin(), overlap);
+    std::merge(overlap, last->end(), entries.begin(), entries.end(), std::back_inserter(merged), less);
     entries = std::move(merged);
   }
   runs_.push_back(std::make_shared<const Run>(std::move(entries)));

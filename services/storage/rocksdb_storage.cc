@@ -31,6 +31,7 @@
 #include "services/storage/log_end.h"
 #include "services/storage/rocksdb_log.h"
 #include "services/storage/rocksdb_status.h"
+#include "services/storage/scratch_file.h"
 #include "services/storage/table_check.h"
 #include "third_party/compat/rocksdb.h"
 
@@ -119,14 +120,6 @@ std::string DbEnd(Space space) {
   return std::string(1, static_cast<char>(static_cast<char>(space) + 1));
 }
 
-rocksdb::ReadOptions Reading(const rocksdb::Snapshot* snapshot) {
-  rocksdb::ReadOptions options;
-  options.verify_checksums = true;
-  options.snapshot = snapshot;
-  options.ignore_range_deletions = true;  // There are none.
-  return options;
-}
-
 rocksdb::CompressionType BestCompression() {
   const std::vector<rocksdb::CompressionType> supported = rocksdb::GetSupportedCompressions();
   const bool lz4 = std::find(supported.begin(), supported.end(), rocksdb::kLZ4Compression) != supported.end();
@@ -213,90 +206,155 @@ absl::Status CheckOptions(const RocksDbOptions& options) {
 
 }  // namespace
 
-class RocksDbStorage::DbCursor : public Cursor {
+// All reads: of the present data or of a snapshot, and with or without the disk.
+class RocksDbStorage::Reader : public Store {
  public:
-  DbCursor(const RocksDbStorage* storage, const rocksdb::Snapshot* snapshot, Space space,
-           absl::string_view start, absl::string_view end)
-      : storage_(storage), end_(end.empty() ? DbEnd(space) : DbKey(space, end)), end_slice_(end_) {
-    rocksdb::ReadOptions options = Reading(snapshot);
-    options.iterate_upper_bound = &end_slice_;
-    iterator_.reset(storage_->db_->NewIterator(options));
-    iterator_->Seek(DbKey(space, start));
+  // needs_disk: as for WithoutDisk; null if reads may wait.
+  explicit Reader(const RocksDbStorage* storage, bool* needs_disk = nullptr)
+      : storage_(storage), needs_disk_(needs_disk) {}
+  ~Reader() override {
+    if (snapshot_ != nullptr) db()->ReleaseSnapshot(snapshot_);
   }
+  Reader(const Reader&) = delete;
+  Reader& operator=(const Reader&) = delete;
 
-  bool Valid() const override { return iterator_->Valid(); }
-  void Next() override { iterator_->Next(); }
-  absl::string_view key() const override { return ToView(iterator_->key()).substr(1); }
-  absl::string_view value() const override { return ToView(iterator_->value()); }
-  absl::Status status() const override { return storage_->Translate(iterator_->status()); }
-
- private:
-  const RocksDbStorage* const storage_;
-  const std::string end_;
-  const rocksdb::Slice end_slice_;  // The iterator keeps a pointer to it.
-  std::unique_ptr<rocksdb::Iterator> iterator_;
-};
-
-class RocksDbStorage::DbReverseCursor : public Cursor {
- public:
-  DbReverseCursor(const RocksDbStorage* storage, const rocksdb::Snapshot* snapshot, Space space,
-                  absl::string_view start, absl::string_view end)
-      : storage_(storage),
-        start_(DbKey(space, start)),
-        end_(end.empty() ? DbEnd(space) : DbKey(space, end)),
-        start_slice_(start_),
-        end_slice_(end_) {
-    if (start_ >= end_) return;  // RocksDB does not define the result of swapped bounds.
-    rocksdb::ReadOptions options = Reading(snapshot);
-    options.iterate_lower_bound = &start_slice_;
-    options.iterate_upper_bound = &end_slice_;
-    iterator_.reset(storage_->db_->NewIterator(options));
-    iterator_->SeekToLast();
+  std::unique_ptr<StoreReader> Snapshot() const override {
+    auto reader = std::make_unique<Reader>(storage_, needs_disk_);
+    reader->moment_ = cache().moment();
+    reader->snapshot_ = db()->GetSnapshot();
+    return reader;
   }
-
-  bool Valid() const override { return iterator_ != nullptr && iterator_->Valid(); }
-  void Next() override { iterator_->Prev(); }
-  absl::string_view key() const override { return ToView(iterator_->key()).substr(1); }
-  absl::string_view value() const override { return ToView(iterator_->value()); }
-  absl::Status status() const override {
-    return iterator_ == nullptr ? absl::OkStatus() : storage_->Translate(iterator_->status());
-  }
-
- private:
-  const RocksDbStorage* const storage_;
-  const std::string start_;
-  const std::string end_;
-  const rocksdb::Slice start_slice_;  // The iterator keeps pointers to them.
-  const rocksdb::Slice end_slice_;
-  std::unique_ptr<rocksdb::Iterator> iterator_;
-};
-
-class RocksDbStorage::DbSnapshot : public StoreReader {
- public:
-  explicit DbSnapshot(const RocksDbStorage* storage)
-      : storage_(storage), snapshot_(storage->db_->GetSnapshot()) {}
-  ~DbSnapshot() override { storage_->db_->ReleaseSnapshot(snapshot_); }
-  DbSnapshot(const DbSnapshot&) = delete;
-  DbSnapshot& operator=(const DbSnapshot&) = delete;
 
   absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override {
-    return storage_->GetWith(Reading(snapshot_), space, key);
+    const uint64_t moment = Moment();
+    std::optional<std::string> value = cache().Find(space, key, moment);
+    if (value) return value;
+    const rocksdb::Status status = Read(DbKey(space, key), &value.emplace());
+    if (status.IsNotFound()) return std::optional<std::string>();
+    if (!status.ok()) return Translate(storage_, status, needs_disk_);
+    cache().Fill(space, key, *value, moment);
+    return value;
   }
+
   void GetMany(Space space, absl::Span<const absl::string_view> keys, size_t bytes_max,
                OnRead on_read) const override {
-    storage_->GetManyWith(Reading(snapshot_), space, keys, bytes_max, on_read);
+    if (needs_disk_ != nullptr) return Store::GetMany(space, keys, bytes_max, on_read);
+    const uint64_t moment = Moment();
+    size_t bytes = 0;
+    std::vector<size_t> missing;
+    std::string joined;
+    for (size_t i = 0; i < keys.size(); ++i) {
+      constexpr size_t kPrefetchedKeys = 32;
+      if (i % kPrefetchedKeys == 0) cache().Prefetch(space, keys.subspan(i, kPrefetchedKeys));
+      if (std::optional<std::string> value = cache().Find(space, keys[i], moment)) {
+        bytes += value->size();
+        on_read(i, std::move(value));
+        if (bytes > bytes_max) return;
+      } else {
+        missing.push_back(i);
+        joined.append(1, static_cast<char>(space)).append(keys[i].data(), keys[i].size());
+      }
+    }
+    if (missing.empty()) return;
+    std::vector<rocksdb::Slice> slices;
+    slices.reserve(missing.size());
+    for (const char* next = joined.data(); const size_t i : missing)
+      next += slices.emplace_back(next, 1 + keys[i].size()).size();
+    std::vector<rocksdb::PinnableSlice> values(missing.size());
+    std::vector<rocksdb::Status> statuses(missing.size());
+    rocksdb::ReadOptions options = Options();
+    options.value_size_soft_limit = bytes_max - bytes;
+    db()->MultiGet(options, db()->DefaultColumnFamily(), missing.size(), slices.data(), values.data(),
+                   statuses.data());
+    for (size_t i = 0; i < missing.size(); ++i) {
+      if (statuses[i].IsNotFound()) on_read(missing[i], std::nullopt);
+      if (!statuses[i].ok()) continue;
+      cache().Fill(space, keys[missing[i]], ToView(values[i]), moment);
+      on_read(missing[i], values[i].ToString());
+    }
   }
+
   std::unique_ptr<Cursor> Scan(Space space, absl::string_view start, absl::string_view end) const override {
-    return std::make_unique<DbCursor>(storage_, snapshot_, space, start, end);
+    return std::make_unique<DbCursor>(*this, space, start, end, /*is_forward=*/true);
   }
   std::unique_ptr<Cursor> ScanReverse(Space space, absl::string_view start,
                                       absl::string_view end) const override {
-    return std::make_unique<DbReverseCursor>(storage_, snapshot_, space, start, end);
+    return std::make_unique<DbCursor>(*this, space, start, end, /*is_forward=*/false);
+  }
+  std::unique_ptr<Scratch> NewScratch() const override {
+    return NewScratchFile(storage_->directory_, storage_->reserve_bytes_);
   }
 
  private:
+  // May outlive a reader without a snapshot.
+  class DbCursor : public Cursor {
+   public:
+    DbCursor(const Reader& reader, Space space, absl::string_view start, absl::string_view end,
+             bool is_forward)
+        : storage_(reader.storage_),
+          needs_disk_(reader.needs_disk_),
+          is_forward_(is_forward),
+          start_(DbKey(space, start)),
+          end_(end.empty() ? DbEnd(space) : DbKey(space, end)) {
+      if (start_ >= end_) return;  // RocksDB does not define the result of swapped bounds.
+      rocksdb::ReadOptions options = reader.Options();
+      if (!is_forward) options.iterate_lower_bound = &start_slice_;
+      options.iterate_upper_bound = &end_slice_;
+      iterator_.reset(reader.db()->NewIterator(options));
+      is_forward ? iterator_->Seek(start_slice_) : iterator_->SeekToLast();
+    }
+
+    bool Valid() const override { return iterator_ != nullptr && iterator_->Valid(); }
+    void Next() override { is_forward_ ? iterator_->Next() : iterator_->Prev(); }
+    absl::string_view key() const override { return ToView(iterator_->key()).substr(1); }
+    absl::string_view value() const override { return ToView(iterator_->value()); }
+    absl::Status status() const override {
+      return iterator_ == nullptr ? absl::OkStatus() : Translate(storage_, iterator_->status(), needs_disk_);
+    }
+
+   private:
+    const RocksDbStorage* const storage_;
+    bool* const needs_disk_;
+    const bool is_forward_;
+    const std::string start_;
+    const std::string end_;
+    const rocksdb::Slice start_slice_{start_};  // The iterator keeps pointers to them.
+    const rocksdb::Slice end_slice_{end_};
+    std::unique_ptr<rocksdb::Iterator> iterator_;
+  };
+
+  static absl::Status Translate(const RocksDbStorage* storage, const rocksdb::Status& status,
+                                bool* needs_disk) {
+    if (needs_disk == nullptr || !status.IsIncomplete()) return storage->Translate(status);
+    *needs_disk = true;
+    return absl::AbortedError("the data is not in memory");
+  }
+
+  rocksdb::DB* db() const { return storage_->db_.get(); }
+  const RecordCache& cache() const { return storage_->record_cache_; }
+  uint64_t Moment() const { return snapshot_ == nullptr ? cache().moment() : moment_; }
+
+  rocksdb::ReadOptions Options() const {
+    rocksdb::ReadOptions options;
+    options.verify_checksums = true;
+    options.snapshot = snapshot_;
+    options.ignore_range_deletions = true;  // There are none.
+    if (needs_disk_ != nullptr) options.read_tier = rocksdb::kBlockCacheTier;
+    return options;
+  }
+
+  // For some blocks that are not in memory, RocksDB 7.8 reports that it has found an empty value.
+  rocksdb::Status Read(const std::string& key, std::string* value) const {
+    if (needs_disk_ == nullptr) return db()->Get(Options(), key, value);
+    bool is_found = false;
+    if (!db()->KeyMayExist(Options(), key, value, &is_found)) return rocksdb::Status::NotFound();
+    return is_found && !value->empty() ? rocksdb::Status::OK() : rocksdb::Status::Incomplete();
+  }
+
   const RocksDbStorage* const storage_;
-  const rocksdb::Snapshot* const snapshot_;
+  bool* const needs_disk_;
+  const rocksdb::Snapshot* snapshot_ = nullptr;
+  uint64_t moment_ = 0;  // Of the snapshot, for the cache.
 };
 
 absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::string& directory,
@@ -309,7 +367,7 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   };
   if (absl::Status status = WithLock(*canonical, check); !status.ok()) return status;
 
-  std::unique_ptr<RocksDbStorage> storage(new RocksDbStorage(*std::move(canonical), options.on_damage));
+  std::unique_ptr<RocksDbStorage> storage(new RocksDbStorage(*std::move(canonical), options));
   storage->block_cache_ = rocksdb::NewLRUCache(options.block_cache_bytes);
   const rocksdb::Status status =
       OpenRocksDb(DbOptions(storage->directory_, options, storage->block_cache_, &storage->wal_continuity_),
@@ -329,8 +387,10 @@ absl::StatusOr<std::unique_ptr<RocksDbStorage>> RocksDbStorage::Open(const std::
   return storage;
 }
 
-RocksDbStorage::RocksDbStorage(std::string directory, std::function<void(const absl::Status&)> on_damage)
-    : directory_(std::move(directory)), on_damage_(std::move(on_damage)) {}
+RocksDbStorage::RocksDbStorage(std::string directory, const RocksDbOptions& options)
+    : directory_(std::move(directory)),
+      on_damage_(options.on_damage),
+      record_cache_(options.record_cache_bytes) {}
 
 RocksDbStorage::~RocksDbStorage() {
   if (db_ == nullptr) return;
@@ -341,58 +401,30 @@ RocksDbStorage::~RocksDbStorage() {
 }
 
 absl::StatusOr<std::optional<std::string>> RocksDbStorage::Get(Space space, absl::string_view key) const {
-  return GetWith(Reading(nullptr), space, key);
-}
-
-absl::StatusOr<std::optional<std::string>> RocksDbStorage::GetWith(const rocksdb::ReadOptions& options,
-                                                                   Space space, absl::string_view key) const {
-  std::string value;
-  const rocksdb::Status status = db_->Get(options, DbKey(space, key), &value);
-  if (status.IsNotFound()) return std::optional<std::string>();
-  if (!status.ok()) return Translate(status);
-  return std::optional<std::string>(std::move(value));
+  return Reader(this).Get(space, key);
 }
 
 void RocksDbStorage::GetMany(Space space, absl::Span<const absl::string_view> keys, size_t bytes_max,
                              OnRead on_read) const {
-  GetManyWith(Reading(nullptr), space, keys, bytes_max, on_read);
-}
-
-void RocksDbStorage::GetManyWith(rocksdb::ReadOptions options, Space space,
-                                 absl::Span<const absl::string_view> keys, size_t bytes_max,
-                                 OnRead on_read) const {
-  std::string joined;
-  for (const absl::string_view key : keys)
-    joined.append(1, static_cast<char>(space)).append(key.data(), key.size());
-  std::vector<rocksdb::Slice> slices;
-  slices.reserve(keys.size());
-  for (const char* next = joined.data(); const absl::string_view key : keys) {
-    slices.emplace_back(next, 1 + key.size());
-    next += 1 + key.size();
-  }
-  std::vector<rocksdb::PinnableSlice> values(keys.size());
-  std::vector<rocksdb::Status> statuses(keys.size());
-  options.value_size_soft_limit = bytes_max;
-  db_->MultiGet(options, db_->DefaultColumnFamily(), keys.size(), slices.data(), values.data(),
-                statuses.data());
-  for (size_t i = 0; i < keys.size(); ++i) {
-    if (statuses[i].ok()) on_read(i, values[i].ToString());
-    if (statuses[i].IsNotFound()) on_read(i, std::nullopt);
-  }
+  Reader(this).GetMany(space, keys, bytes_max, on_read);
 }
 
 std::unique_ptr<Cursor> RocksDbStorage::Scan(Space space, absl::string_view start,
                                              absl::string_view end) const {
-  return std::make_unique<DbCursor>(this, nullptr, space, start, end);
+  return Reader(this).Scan(space, start, end);
 }
 
 std::unique_ptr<Cursor> RocksDbStorage::ScanReverse(Space space, absl::string_view start,
                                                     absl::string_view end) const {
-  return std::make_unique<DbReverseCursor>(this, nullptr, space, start, end);
+  return Reader(this).ScanReverse(space, start, end);
 }
 
 std::unique_ptr<StoreReader> RocksDbStorage::Snapshot() const {
-  return std::make_unique<DbSnapshot>(this);
+  return Reader(this).Snapshot();
+}
+
+std::unique_ptr<Store> RocksDbStorage::WithoutDisk(bool* needs_disk) const {
+  return std::make_unique<Reader>(this, needs_disk);
 }
 
 absl::Status RocksDbStorage::Commit(const WriteBatch& batch, Durability durability) {
@@ -404,7 +436,7 @@ absl::Status RocksDbStorage::Commit(const WriteBatch& batch, Durability durabili
     const std::array<rocksdb::Slice, 2> key = {rocksdb::Slice(&letter, 1), ToSlice(operation.key)};
     const rocksdb::SliceParts key_parts(key.data(), static_cast<int>(key.size()));
     if (operation.space == Space::kData) {
-      compactor_->NoteWrite(key_parts,
+      compactor_->NoteWrite(*this, operation.key,
                             operation.value ? std::make_optional(operation.value->size()) : std::nullopt);
     }
     rocksdb::Status status;
@@ -426,7 +458,9 @@ absl::Status RocksDbStorage::Commit(const WriteBatch& batch, Durability durabili
     const uint64_t committed = db_->GetLatestSequenceNumber();
     mark_->Begin(committed, committed + static_cast<uint64_t>(write_batch_.Count()));
   }
+  record_cache_.BeginCommit(batch);
   const rocksdb::Status status = db_->Write(options, &write_batch_);
+  if (status.ok()) record_cache_.EndCommit(batch);
   if (is_marked_ && status.ok()) mark_->End(db_->GetLatestSequenceNumber());
   if (status.ok()) RecordLogEnd(durability);
   compactor_->NoteCommit(write_batch_.GetDataSize());
@@ -467,6 +501,7 @@ RocksDbFacts RocksDbStorage::Facts() const {
   RocksDbFacts facts;
   facts.block_cache_bytes = block_cache_->GetUsage();
   facts.block_cache_bytes_max = block_cache_->GetCapacity();
+  facts.record_cache = record_cache_.usage();
   facts.memtable_bytes = read(Properties::kSizeAllMemTables);
   facts.table_reader_bytes = read(Properties::kEstimateTableReadersMem);
   facts.table_file_bytes = read(Properties::kLiveSstFilesSize);
@@ -526,6 +561,7 @@ absl::Status RocksDbStorage::CheckTables(Pace* pace) const {
 }
 
 uint64_t RocksDbStorage::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
+  reserve_bytes_ = reserve_bytes;
   return compactor_->CheckSpace(free_bytes, reserve_bytes);
 }
 

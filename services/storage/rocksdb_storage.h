@@ -21,6 +21,7 @@
 #include "rocksdb/status.h"
 #include "rocksdb/wal_filter.h"
 #include "rocksdb/write_batch.h"
+#include "services/storage/record_cache.h"
 #include "services/storage/storage.h"
 #include "services/storage/table_check.h"
 
@@ -91,6 +92,7 @@ class CommitMark {
 struct RocksDbOptions {
   // Cached blocks of tables, including their indexes and filters.
   uint64_t block_cache_bytes = uint64_t{64} << 20;
+  uint64_t record_cache_bytes = 0;  // See RecordCache.
   // Size of each of the two memtables. One takes writes while the other is flushed.
   uint64_t memtable_bytes = uint64_t{64} << 20;
   int open_files_max = 256;
@@ -106,6 +108,7 @@ struct RocksDbOptions {
 struct RocksDbFacts {
   uint64_t block_cache_bytes = 0;
   uint64_t block_cache_bytes_max = 0;
+  RecordCache::Usage record_cache;
   uint64_t memtable_bytes = 0;
   uint64_t table_reader_bytes = 0;
   uint64_t table_file_bytes = 0;
@@ -146,6 +149,7 @@ class RocksDbStorage : public Storage {
   std::unique_ptr<Cursor> ScanReverse(Space space, absl::string_view start,
                                       absl::string_view end) const override;
   std::unique_ptr<StoreReader> Snapshot() const override;
+  std::unique_ptr<Store> WithoutDisk(bool* needs_disk) const override;
   absl::Status Commit(const WriteBatch& batch, Durability durability) override;
   absl::Status Flush() override;
   void MarkLatest() override;
@@ -167,18 +171,12 @@ class RocksDbStorage : public Storage {
   uint64_t EstimatedDataBytes() const;
 
  private:
-  class DbCursor;
-  class DbReverseCursor;
-  class DbSnapshot;
+  class Reader;
 
-  RocksDbStorage(std::string directory, std::function<void(const absl::Status&)> on_damage);
+  RocksDbStorage(std::string directory, const RocksDbOptions& options);
   // As FromRocksDb. Reports damage to on_damage.
   absl::Status Translate(const rocksdb::Status& status) const;
 
-  absl::StatusOr<std::optional<std::string>> GetWith(const rocksdb::ReadOptions& options, Space space,
-                                                     absl::string_view key) const;
-  void GetManyWith(rocksdb::ReadOptions options, Space space, absl::Span<const absl::string_view> keys,
-                   size_t bytes_max, OnRead on_read) const;
   // Call it after a successful commit, before the commit is acknowledged.
   void RecordLogEnd(Durability durability);
   absl::Status CheckWritable() const;
@@ -187,12 +185,14 @@ class RocksDbStorage : public Storage {
 
   const std::string directory_;  // Canonical.
   const std::function<void(const absl::Status&)> on_damage_;
+  RecordCache record_cache_;
   std::shared_ptr<rocksdb::Cache> block_cache_;
   WalContinuity wal_continuity_;
   std::unique_ptr<rocksdb::DB> db_;
   std::unique_ptr<Compactor> compactor_;
   std::unique_ptr<LogEnd> log_end_;
-  std::unique_ptr<CommitMark> mark_;  // May be null.
+  std::unique_ptr<CommitMark> mark_;        // May be null.
+  std::atomic<uint64_t> reserve_bytes_{0};  // Of the latest CheckSpace.
   bool is_latest_ = false;
   bool is_marked_ = false;           // True if every commit updates the mark.
   rocksdb::WriteBatch write_batch_;  // Reused for its memory. Committing thread only.

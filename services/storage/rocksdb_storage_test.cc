@@ -494,6 +494,39 @@ TEST_F(RocksDbStorageTest, RejectsInvalidOptions) {
 }
 
 // Uses a small file system of its own.
+// Reopening puts the values into a table, and empties the caches.
+TEST_F(RocksDbStorageTest, AReadWithoutTheDiskIsRightOrFails) {
+  Open();
+  for (int i = 0; i < 5000; ++i) ASSERT_TRUE(TryPut(std::to_string(2 * i), std::string(100, 'v')).ok());
+  Open({.record_cache_bytes = 1 << 20});
+  bool needs_disk = false;
+  const std::unique_ptr<Store> memory = storage_->WithoutDisk(&needs_disk);
+  EXPECT_TRUE(absl::IsAborted(memory->Scan(Space::kData, "5", "")->status()));
+  int failures = 0;
+  for (int i = 0; i < 10'000; i += 7) {
+    const std::string key = std::to_string(i);
+    needs_disk = false;
+    const auto first = memory->Get(Space::kData, key);
+    const std::optional<std::string> value = storage_->Get(Space::kData, key).value();
+    EXPECT_EQ(needs_disk, !first.ok());
+    EXPECT_EQ(first.value_or(value), value) << key;
+    failures += first.ok() ? 0 : 1;
+    if (value) EXPECT_EQ(memory->Snapshot()->Get(Space::kData, key).value(), value);
+  }
+  EXPECT_GT(failures, 10);
+}
+
+TEST_F(RocksDbStorageTest, ScratchSpaceHasNoName) {
+  Open();
+  const auto files = [this] { return std::distance(fs::directory_iterator(directory_), {}); };
+  const auto earlier = files();
+  const std::unique_ptr<Scratch> scratch = storage_->Snapshot()->NewScratch();
+  const size_t first = scratch->Append("first").value();
+  EXPECT_EQ(scratch->Read(scratch->Append("second").value()).value(), "second");
+  EXPECT_EQ(scratch->Read(first).value(), "first");
+  EXPECT_EQ(files(), earlier);
+}
+
 class FullDiskTest : public RocksDbStorageTest {
  protected:
   void SetUp() override {

@@ -30,8 +30,8 @@ enum class Space : char {
   kData = 'd',        // key -> version.
   kLog = 'l',         // The keys of recent writes, by origin and counter.
   kRequests = 'r',    // Recent request ids and their results.
-  kTombstones = 't',  // (counter, key) of the tombstones in kData.
-  kExpiries = 'e',    // (node id of the origin, expiry, key) of the versions in kData that expire.
+  kTombstones = 't',  // The tombstones in kData, by counter.
+  kExpiries = 'e',    // (node id of the origin, time, key) of the versions in kData that expire.
   kIndex = 'i',       // The live elements of the collections in kData, and their counts.
 };
 
@@ -48,6 +48,16 @@ class Cursor {
   virtual absl::string_view value() const = 0;
   // DATA_LOSS if the store is damaged.
   virtual absl::Status status() const = 0;
+};
+
+// Temporary space on the store's disk, for numbered blocks. Not thread-safe.
+class Scratch {
+ public:
+  virtual ~Scratch() = default;
+  // Returns the number of the new block, or nothing if there is no room for it.
+  virtual std::optional<size_t> Append(absl::string_view block) = 0;
+  // UNAVAILABLE if the disk fails; damaged data is never returned.
+  virtual absl::StatusOr<std::string> Read(size_t number) const = 0;
 };
 
 class StoreReader {
@@ -73,12 +83,18 @@ class StoreReader {
   // As Scan, in descending order.
   virtual std::unique_ptr<Cursor> ScanReverse(Space space, absl::string_view start,
                                               absl::string_view end) const = 0;
+  // Returns null if there is no such space.
+  virtual std::unique_ptr<Scratch> NewScratch() const { return nullptr; }
 };
 
 class Store : public StoreReader {
  public:
   // Returns a view of the present moment that later writes do not change. Must not outlive the store.
   virtual std::unique_ptr<StoreReader> Snapshot() const = 0;
+  // Returns the same data for a thread that must not wait. A read that would need the disk fails with
+  // ABORTED, and sets *needs_disk. Null: no read waits. Must not outlive the store or the flag; not
+  // thread-safe.
+  virtual std::unique_ptr<Store> WithoutDisk(bool* needs_disk) const { return nullptr; }
 };
 
 // Whether a batch may put a key of the space only while it is absent, and remove it only while it is present.
@@ -106,12 +122,16 @@ class WriteBatch {
   }
   // Makes room for this many further operations.
   void Reserve(size_t count) { operations_.reserve(operations_.size() + count + kUsualOperations); }
+  // Tells the store that no client has asked for these values, so they need not displace others in a cache.
+  void MarkCold() { is_cold_ = true; }
   void Clear() {
+    is_cold_ = false;
     operations_.clear();
     bytes_ = 0;
   }
 
   bool empty() const { return operations_.empty(); }
+  bool is_cold() const { return is_cold_; }
   // The size of all keys and values.
   size_t bytes() const { return bytes_; }
   const std::vector<Operation>& operations() const { return operations_; }
@@ -121,6 +141,7 @@ class WriteBatch {
 
   std::vector<Operation> operations_;
   size_t bytes_ = 0;
+  bool is_cold_ = false;
 };
 
 // When a committed batch reaches stable storage.

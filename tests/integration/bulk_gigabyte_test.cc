@@ -52,7 +52,7 @@ std::vector<kv::v1::WriteOperation> BatchAt(uint64_t first, const Values& values
 
 TEST(GigabyteBulkWrite, StaysWithinTheMemoryLimitWhileANodeIsFrozen) {
   ClusterOptions options;
-  options.flags = {"--block-cache-bytes", "16777216", "--memtable-bytes", "16777216"};
+  options.flags = {"--cache-bytes", "16777216", "--memtable-bytes", "16777216"};
   Cluster cluster(options);
   ASSERT_OK(cluster.StartAll());
   cluster.node("C")->Pause();

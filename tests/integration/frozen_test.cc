@@ -25,7 +25,7 @@ TEST(FrozenNode, LosesItsLinksBeforeTheMinuteThatGrpcWouldWait) {
 
 TEST(FrozenNode, DoesNotDelayOtherNodesAndCatchesUp) {
   ClusterOptions options;
-  options.flags = {"--block-cache-bytes", "16777216", "--memtable-bytes", "16777216"};
+  options.flags = {"--cache-bytes", "16777216", "--memtable-bytes", "16777216"};
   Cluster cluster(options);
   ASSERT_OK(cluster.StartAll());
   cluster.node("C")->Pause();

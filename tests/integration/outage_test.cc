@@ -14,7 +14,7 @@ namespace {
 constexpr int kMissedKeys = 200000;
 const std::vector<std::string>& SmallMemory() {
   static const auto* const flags =
-      new std::vector<std::string>{"--block-cache-bytes", "16777216", "--memtable-bytes", "16777216"};
+      new std::vector<std::string>{"--cache-bytes", "16777216", "--memtable-bytes", "16777216"};
   return *flags;
 }
 

@@ -347,7 +347,7 @@ TEST_F(Watch, RejectsASessionOlderThanACollectedTombstone) {
 TEST_F(Watch, DoesNotBufferEventsForAClientThatDoesNotRead) {
   ClusterOptions options;
   options.ids = {"A"};
-  options.flags = {"--memtable-bytes", "16777216", "--block-cache-bytes", "8388608"};
+  options.flags = {"--memtable-bytes", "16777216", "--cache-bytes", "8388608"};
   Start(options);
   const std::string text(1000, 'x');
   ASSERT_OK(client("A")->Fill("k", 10'000, text));  // Brings the node to its normal memory usage.

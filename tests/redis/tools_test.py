@@ -109,6 +109,14 @@ class ToolsTest(ServerTest):
 
 
 class CountTest(ServerTest):
+    def test_a_key_that_is_written_again_counts_as_expired(self):
+        a, b = self.start_pair(*INDEPENDENT)
+        b.kill()  # So that the value stays.
+        a.call("SET", "limit", 1, "PX", 1)
+        wait_for("the key to expire", lambda: a.call("GET", "limit") is None)
+        a.call("INCR", "limit")
+        self.assertEqual(info_of(self.connect(a))["expired_keys"], "1")
+
     def test_expired_keys_do_not_count_while_they_wait_for_a_member(self):
         a, b = self.start_pair(*INDEPENDENT)
         b.kill()

@@ -63,6 +63,7 @@ class Disk::View : public kv::StoreReader {
                                           absl::string_view end) const override {
     return std::make_unique<DamagedCursor>(disk_, space, inner_->ScanReverse(space, start, end));
   }
+  std::unique_ptr<kv::Scratch> NewScratch() const override { return inner_->NewScratch(); }
 
  private:
   const Disk* const disk_;

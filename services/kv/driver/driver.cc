@@ -293,6 +293,7 @@ std::vector<Driver::Input> Driver::NextInputs() {
   std::vector<Input> inputs;
   if (queue_.size() <= options_.group_inputs_max && queued_bytes_ <= options_.group_bytes_max) {
     inputs.swap(queue_);
+    queue_.reserve(inputs.size());
     queued_writes_ = 0;
     queued_bytes_ = 0;
     return inputs;
@@ -365,6 +366,7 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
   // inputs, too.
   bool has_polled = std::exchange(is_quiet_, false);
   if (has_polled) Poll(now_ms);
+  if (!failed_ && !MustDefer()) Prefetch(*inputs);
   size_t writes = 0;
   const uint64_t full_at_bytes = replica_->written_bytes() + options_.group_bytes_max;
   for (; !inputs->empty() && replica_->written_bytes() <= full_at_bytes; inputs->remove_prefix(1)) {
@@ -396,6 +398,19 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
   is_quiet_ = has_polled && outbox_->IsQuiet(QuietTickMs());
 }
 
+// A proposal with several operations reads its keys together by itself.
+void Driver::Prefetch(absl::Span<const Input> inputs) {
+  std::vector<absl::string_view> keys;
+  keys.reserve(inputs.size());
+  for (const Input& input : inputs) {
+    const auto* write = std::get_if<QueuedWrite>(&input);
+    if (write == nullptr) continue;
+    if (write->proposal.operations.size() == 1) keys.push_back(write->proposal.operations[0].key);
+    if (!write->key.empty()) keys.push_back(write->key);
+  }
+  replica_->Prefetch(keys);
+}
+
 void Driver::Poll(uint64_t now_ms) {
   next_poll_ms_ = now_ms + options_.tick_ms;
   published_.SetClusterWriteBound(replica_->ClusterWriteBound());
@@ -406,7 +421,7 @@ bool Driver::MustDefer() const {
   return replica_->IsCongested() || (has_run_undoable_ && MonotonicMs() >= group_began_ms_ + kGroupMs);
 }
 
-void Driver::Apply(Input input) {
+void Driver::Apply(Input&& input) {
   if (auto* task = std::get_if<Task>(&input)) {
     if (!failed_) (*task)(replica_);
     return;
@@ -418,7 +433,7 @@ void Driver::Apply(Input input) {
   ApplyWrite(std::move(write));
 }
 
-void Driver::ApplyWrite(QueuedWrite write) {
+void Driver::ApplyWrite(QueuedWrite&& write) {
   has_run_undoable_ |= write.proposal.is_undoable;
   write.proposal.id = next_proposal_++;
   waiters_.emplace(write.proposal.id, AppliedWrite{write.waiter, write.began});

@@ -126,6 +126,7 @@ class Driver {
     Proposal proposal;
     uint64_t bytes;
     WriteWaiter* waiter;
+    absl::string_view key = {};  // That its transaction will probably use. Valid until Done.
     RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
   };
 
@@ -218,13 +219,14 @@ class Driver {
   uint64_t QuietTickMs() const;
   // Removes the inputs that fit into the group: at least one, if there are any.
   void RunGroup(absl::Span<Input>* inputs);
+  void Prefetch(absl::Span<const Input> inputs);
   void Poll(uint64_t now_ms);
   void RunBetweenGroups() ABSL_LOCKS_EXCLUDED(mutex_);
   void StepFailover() ABSL_LOCKS_EXCLUDED(mutex_);
   void ReserveCounters() ABSL_LOCKS_EXCLUDED(mutex_);
   bool MustDefer() const;
-  void Apply(Input input);
-  void ApplyWrite(QueuedWrite write);
+  void Apply(Input&& input);
+  void ApplyWrite(QueuedWrite&& write);
   absl::Status Commit(const Output& output);
   void Dispatch(Output output);
   void Fail(const absl::Status& status);

@@ -21,9 +21,10 @@ bool Batch::IsOpen() const {
   return !is_closed_ && entries_.size() < kBatchJobsMax && bytes_ < kBatchBytesMax;
 }
 
-void Batch::Add(Job job, Resp version) {
+void Batch::Add(Job&& job, Resp version) {
   is_closed_ = std::any_of(job.invocations.begin(), job.invocations.end(),
                            [](const Job::Invocation& each) { return each.command->name == "select"; });
+  writes_ = job.NeedsDriver() || (writes_ && !empty());
   bytes_ += job.bytes;
   entries_.emplace_back(this, std::move(job), version);
 }
@@ -43,7 +44,10 @@ void Batch::Start(std::function<void()> on_done) {
       std::count_if(entries_.begin(), entries_.end(), [](const Entry& entry) { return !entry.is_finished; });
   writes_ = std::any_of(entries_.begin(), entries_.end(),
                         [](const Entry& entry) { return entry.job.NeedsDriver(); });
-  if (!writes_) return hub_->RunScan([this] { RunScans(); });
+  if (!writes_ && (entries_.front().job.flags & Command::kScans) != 0)
+    return hub_->RunScan([this] { RunReads(); });
+  if (!writes_) return hub_->RunRead([this] { RunReads(); });
+  const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
   for (Entry& entry : entries_) {
     if (entry.is_finished) continue;
     Proposal proposal;
@@ -53,21 +57,34 @@ void Batch::Start(std::function<void()> on_done) {
       hub_->blocked_clients()->OnWrite(operations);
       return operations;
     };
-    hub_->Propose({std::move(proposal), entry.job.bytes, &entry});
+    hub_->Propose({std::move(proposal), entry.job.bytes, &entry, entry.first_key, now});
   }
 }
 
 // The last Done hands the batch back, so the loop must not touch it afterwards.
-void Batch::RunScans() {
+void Batch::RunReads() {
   std::vector<Entry*> unfinished;
   for (Entry& entry : entries_) {
     if (!entry.is_finished) unfinished.push_back(&entry);
   }
+  Prefetch(unfinished);
   for (Entry* const entry : unfinished) {
     const absl::Status status = is_paused_ ? absl::OkStatus() : RunTurn(entry);
     if (!status.ok() || entry->is_finished) view_.reset();
     entry->Done(status.ok() ? absl::StatusOr<WriteResult>(WriteResult()) : status);
   }
+}
+
+// Brings the records into the store's cache.
+void Batch::Prefetch(const std::vector<Entry*>& entries) const {
+  constexpr size_t kKeysMax = 64;
+  std::vector<absl::string_view> keys;
+  for (const Entry* const entry : entries) {
+    if (!entry->first_key.empty() && keys.size() < kKeysMax) keys.push_back(entry->first_key);
+  }
+  if (keys.size() > 1)
+    hub_->options().store->GetMany(Space::kData, keys, kBatchBytesMax,
+                                   [](size_t, std::optional<std::string>) {});
 }
 
 absl::Status Batch::RunTurn(Entry* entry) {
@@ -124,7 +141,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
   if (--batch_->unanswered_ > 0) return;
   // On the server's thread, the ticket could already include the next group.
   batch_->ticket_ = batch_->hub_->route().ticket();
-  batch_->hub_->RunOnServerThread([batch = batch_] { batch->Finish(); });
+  batch_->hub_->Return(batch_);
 }
 
 void Batch::Finish() {

@@ -34,18 +34,23 @@ class Batch {
   bool empty() const { return entries_.empty(); }
   bool IsRunning() const { return on_done_ != nullptr; }
   bool IsCommitting() const { return IsRunning() && writes_; }
+  // Whether it has jobs, and none of them needs the driver.
+  bool OnlyReads() const { return !empty() && !writes_; }
   // Whether the next command may join. Not after an EXEC that may select another database.
   bool IsOpen() const;
   size_t bytes() const { return bytes_ + paused_bytes_; }
 
   // REQUIRES: empty or IsOpen.
-  void Add(Job job, Resp version);
+  void Add(Job&& job, Resp version);
   // Appends the reply of a command that was answered at once. It follows that of the last job.
   void AddReply(const std::string& reply);
 
-  // Runs the jobs on the driver's thread, or on the thread for scans if none of them needs the driver. Then
+  // Runs the jobs on the driver's thread, or on one for scans or reads if none of them needs the driver. Then
   // calls on_done on the server's thread, which must keep the batch alive until then. REQUIRES: not empty.
   void Start(std::function<void()> on_done);
+
+  // For the hub: ends the run.
+  void Finish();
 
   // Skips the scans that have not begun, because the client is gone.
   void Cancel() { is_cancelled_ = true; }
@@ -64,7 +69,7 @@ class Batch {
  private:
   class Entry : public WriteWaiter {
    public:
-    Entry(Batch* batch, Job job, Resp version)
+    Entry(Batch* batch, Job&& job, Resp version)
         : job(std::move(job)),
           batch_(batch),
           version_(version),
@@ -76,6 +81,7 @@ class Batch {
 
     Job job;
     const int first_database = job.database;
+    const std::string first_key = job.FirstKey();
     bool is_finished = false;
     std::string reply;
     std::string later_replies;
@@ -92,9 +98,9 @@ class Batch {
     RequestMeter::Clock::time_point began;
   };
 
-  void RunScans();
+  void RunReads();
   absl::Status RunTurn(Entry* entry);
-  void Finish();
+  void Prefetch(const std::vector<Entry*>& entries) const;
 
   Hub* const hub_;
   const uint64_t generation_;

@@ -77,7 +77,9 @@ uint64_t RunMeasured(const Command& command, const Call& call) {
   const uint64_t duration_ns = std::chrono::nanoseconds(std::chrono::steady_clock::now() - began).count();
   if (command.statistics == nullptr) return duration_ns;
   command.statistics->duration_ns.fetch_add(duration_ns, std::memory_order_relaxed);
-  if (call.reply.errors() > errors || !call.transaction.status().ok()) ++command.statistics->failed_calls;
+  const absl::Status& status = call.transaction.status();
+  if (status.ok() ? call.reply.errors() > errors : !absl::IsAborted(status))
+    ++command.statistics->failed_calls;
   if ((command.flags & (Command::kWrites | Command::kScripts)) == 0 && command.keys.first != 0) {
     call.context.hits += call.transaction.hits() - hits;
     call.context.misses += call.transaction.misses() - misses;

@@ -1,6 +1,10 @@
 // The channel that moves bytes between a socket and its session.
+//
+// If the port has further threads for sockets, one of them makes all calls on the stream, including those of
+// TLS. Everything else stays on the server's thread.
 
 #include <algorithm>
+#include <boost/asio/bind_executor.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <utility>
@@ -34,10 +38,11 @@ class Connection final : public Channel, public Session::Transport {
     const int fd = inbound_.stream->socket().native_handle();
     session_.SetSocket(fd, LocalAddressOf(fd));
     port_->AddSession();
+    if (socket_context_ != nullptr) inbound_.stream->MoveTo(socket_context_);
   }
 
   ~Connection() override {
-    Close();
+    if (!is_closed_) session_.Close();
     port_->RemoveSession();
   }
 
@@ -55,8 +60,11 @@ class Connection final : public Channel, public Session::Transport {
   void Close() override {
     if (std::exchange(is_closed_, true)) return;
     session_.Close();
-    error_code ignored;
-    inbound_.stream->socket().close(ignored);
+    OnSocketThread([this](auto done) {
+      error_code ignored;
+      inbound_.stream->socket().close(ignored);
+      done(ignored, size_t{0});
+    });
     timer_.cancel();
     linger_timer_.reset();
   }
@@ -87,6 +95,23 @@ class Connection final : public Channel, public Session::Transport {
  private:
   void Begin() override { Pump(); }
 
+  // Calls `start` with a completion handler, which calls `then` on the server's thread. The owner of this
+  // object goes along, so the object is never destroyed on another thread.
+  void OnSocketThread(auto start, void (Connection::*then)(error_code, size_t) = nullptr) {
+    auto done = [self = Share(this), then](error_code error, size_t bytes) {
+      if (then != nullptr) ((*self).*then)(error, bytes);
+    };
+    if (socket_context_ == nullptr) return start(std::move(done));
+    auto go_back = [done = std::move(done), port = port_](error_code error, size_t bytes) mutable {
+      asio::post(port->context(), [done = std::move(done), error, bytes] { done(error, bytes); });
+    };
+    // Without the binding, TLS would continue on the thread that has begun its handshake.
+    asio::post(*socket_context_,
+               [start, bound = asio::bind_executor(*socket_context_, std::move(go_back))]() mutable {
+                 start(std::move(bound));
+               });
+  }
+
   void LimitLingering() {
     linger_timer_.emplace(port_->context(), kLingerTime).async_wait([self = Share(this)](error_code) {
       self->Close();
@@ -104,8 +129,11 @@ class Connection final : public Channel, public Session::Transport {
     if (session_.IsOver()) {
       if (!session_.EndsWithError() || !session_.WantsInput() || is_draining_) return Close();
       // Closing now would fail the client's writes, and it would never read the error.
-      error_code ignored;
-      inbound_.stream->socket().shutdown(asio::socket_base::shutdown_send, ignored);
+      OnSocketThread([this](auto done) {
+        error_code ignored;
+        inbound_.stream->socket().shutdown(asio::socket_base::shutdown_send, ignored);
+        done(ignored, size_t{0});
+      });
     }
     if (const absl::string_view bytes = session_.BeginWrite(); !bytes.empty()) {
       Write(bytes);
@@ -130,28 +158,43 @@ class Connection final : public Channel, public Session::Transport {
 
   void Read() {
     is_reading_ = true;
-    inbound_.stream->async_read_some(asio::buffer(buffer_),
-                                     [self = Share(this)](error_code error, size_t bytes) {
-                                       self->is_reading_ = false;
-                                       if (self->is_closed_) return;
-                                       if (error && !IsEndOfInput(error)) return self->Close();
-                                       if (error) self->session_.EndInput();
-                                       self->session_.Receive({self->buffer_.data(), bytes});
-                                       if (bytes == self->buffer_.size())
-                                         self->buffer_.resize(std::min(4 * bytes, kReadBytesMax));
-                                       self->Pump();
-                                     });
+    OnSocketThread(
+        [this](auto done) { inbound_.stream->async_read_some(asio::buffer(buffer_), std::move(done)); },
+        &Connection::OnRead);
   }
 
+  void OnRead(error_code error, size_t bytes) {
+    is_reading_ = false;
+    if (is_closed_) return;
+    if (error && !IsEndOfInput(error)) return Close();
+    if (error) session_.EndInput();
+    session_.Receive({buffer_.data(), bytes});
+    if (bytes == buffer_.size()) buffer_.resize(std::min(4 * bytes, kReadBytesMax));
+    Pump();
+  }
+
+  // A plain socket usually takes all bytes at once, which saves a handler.
   void Write(absl::string_view bytes) {
-    inbound_.stream->WriteAll(asio::buffer(bytes.data(), bytes.size()),
-                              [self = Share(this)](error_code error, size_t) {
-                                if (error) return self->Close();
-                                self->session_.EndWrite();
-                                self->Pump();
-                              });
+    if (socket_context_ == nullptr && !inbound_.stream->is_encrypted()) {
+      const ssize_t sent = send(inbound_.stream->socket().native_handle(), bytes.data(), bytes.size(),
+                                MSG_DONTWAIT | MSG_NOSIGNAL);
+      if (sent == std::ssize(bytes)) return session_.EndWrite();
+      if (sent > 0) bytes.remove_prefix(static_cast<size_t>(sent));
+    }
+    OnSocketThread(
+        [this, bytes](auto done) {
+          inbound_.stream->WriteAll(asio::buffer(bytes.data(), bytes.size()), std::move(done));
+        },
+        &Connection::OnWritten);
   }
 
+  void OnWritten(error_code error, size_t) {
+    if (error) return Close();
+    session_.EndWrite();
+    Pump();
+  }
+
+  asio::io_context* const socket_context_ = port_->NextSocketContext();  // Null: the server's thread.
   const uint64_t generation_;
   asio::steady_timer timer_;
   std::optional<asio::steady_timer> linger_timer_;

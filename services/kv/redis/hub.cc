@@ -109,7 +109,7 @@ void Hub::PollRoom() {
   awaiting_room_.clear();
 }
 
-void Hub::Propose(Driver::QueuedWrite write) {
+void Hub::Propose(Driver::QueuedWrite&& write) {
   if (writes_.empty()) post_(0, [this] { OfferWrites(); });
   writes_.push_back(std::move(write));
 }
@@ -127,6 +127,22 @@ void Hub::OfferWrites() {
   }
   writes_.erase(writes_.begin(), writes_.begin() + static_cast<ptrdiff_t>(offered));
   if (!writes_.empty()) post_(kOfferRetryMs, [this] { OfferWrites(); });
+}
+
+void Hub::Return(Batch* batch) {
+  {
+    absl::MutexLock lock(&returned_mutex_);
+    returned_.push_back(batch);
+    if (returned_.size() > 1) return;
+  }
+  post_(0, [this] {
+    std::vector<Batch*> batches;
+    {
+      absl::MutexLock lock(&returned_mutex_);
+      batches.swap(returned_);
+    }
+    for (Batch* const each : batches) each->Finish();
+  });
 }
 
 void Hub::RequestGroup() {

@@ -19,6 +19,7 @@
 #include "absl/container/node_hash_map.h"
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
+#include "absl/synchronization/mutex.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/value/key_events.h"
 #include "services/kv/driver/driver.h"
@@ -34,6 +35,7 @@
 
 namespace lamppost::kv::redis {
 
+class Batch;
 class Session;
 
 // A command with the function that runs it outside of MULTI, if that needs the session.
@@ -132,9 +134,17 @@ class Hub {
 
   // Passes the write to the driver, together with those of all sessions that are ready now, and after all
   // earlier ones. While the driver is overloaded, the writes wait here.
-  void Propose(Driver::QueuedWrite write);
+  void Propose(Driver::QueuedWrite&& write);
   // Runs the work on the thread for scans, so that it delays neither other clients nor the driver.
   void RunScan(std::function<void()> work) { scanner_.Post(std::move(work)); }
+  // The same for reads that need the disk. They have several threads.
+  void RunRead(std::function<void()> work) { readers_.Post(std::move(work)); }
+  // The store for the server's thread, and whether one of its reads has failed since the last call because
+  // it would need the disk.
+  const Store& store_without_disk() const { return without_disk_ ? *without_disk_ : *options_.store; }
+  bool TakeNeedsDisk() { return std::exchange(needs_disk_, false); }
+  // Calls Batch::Finish on the server's thread. Thread-safe. The batches of a group go there together.
+  void Return(Batch* batch);
   // Keeps `holders` up to date until the wait is over. Wakes the session when it changes. Errors as for
   // Driver::PostCall.
   absl::Status BeginWait(std::shared_ptr<ReplicaWait> wait);
@@ -180,6 +190,8 @@ class Hub {
   JobIds job_ids_;
   SlowLog slow_log_;
 
+  bool needs_disk_ = false;
+  const std::unique_ptr<Store> without_disk_ = options_.store->WithoutDisk(&needs_disk_);
   int port_ = 0;
   std::set<uint64_t> monitors_;
   std::map<uint64_t, Session*> sessions_;
@@ -194,9 +206,14 @@ class Hub {
   Subscriptions subscriptions_;
   std::deque<KeyEvent> events_;  // Not published yet.
 
+  absl::Mutex returned_mutex_;
+  std::vector<Batch*> returned_ ABSL_GUARDED_BY(returned_mutex_);
+
   std::vector<std::shared_ptr<ReplicaWait>> waits_;  // Driver's thread only.
   BlockedClients blocked_clients_{this};
-  WorkerThread scanner_;  // Last, so that it ends first.
+  // Last, so that they end first.
+  WorkerThread scanner_;
+  WorkerThread readers_{2 * options_.threads};
 };
 
 }  // namespace lamppost::kv::redis

@@ -7,6 +7,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/redis/hub.h"
 
 namespace lamppost::kv::redis {
@@ -15,6 +16,14 @@ void Job::Add(const Command* command, Request request) {
   flags |= command->FlagsFor(request);
   bytes += sizeof(Invocation) + BytesOf(request);
   invocations.push_back({command, std::move(request)});
+}
+
+std::string Job::FirstKey() const {
+  if (invocations.empty()) return "";
+  const auto& [command, request] = invocations.front();
+  const auto index = static_cast<size_t>(command->keys.first);
+  if (index == 0 || index >= request.size() || request[index].size() > kKeyBytesMax) return "";
+  return StoredKey(database, request[index]);
 }
 
 absl::Status Job::CheckAllowed(NodeState state) const {

@@ -49,6 +49,8 @@ struct Job {
   Context context;
 
   void Add(const Command* command, Request request);
+  // Returns the first stored key of the first command; empty if it has none, or a long one.
+  std::string FirstKey() const;
   bool NeedsDriver() const { return (flags & (Command::kWrites | Command::kScripts)) != 0; }
   // Whether a node in this state runs the job. Errors as for CheckState.
   absl::Status CheckAllowed(NodeState state) const;

@@ -22,6 +22,8 @@ struct Options {
   const Store* store = nullptr;
   security::Gate* gate = nullptr;  // Null: every client has full access.
 
+  // For sockets, including the server's thread. Reads from disk have twice as many.
+  size_t threads = 1;
   size_t value_bytes_max = size_t{3} << 20;
   // For the requests and replies of all connections.
   std::shared_ptr<BufferBudget> budget = std::make_shared<BufferBudget>(size_t{256} << 20);

@@ -3,7 +3,6 @@
 #include <netinet/tcp.h>
 
 #include <algorithm>
-#include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <utility>
@@ -61,6 +60,7 @@ bool Channel::IsCutOff() const {
 Port::Port(Options options, const security::ServerTls* tls, ConnectionGuard* guard)
     : tls_(tls),
       guard_(guard),
+      socket_threads_(options.threads - 1),
       hub_(std::move(options), std::bind_front(&Port::Post, this)),
       next_hop_(&context_, tls, hub_.options().gate) {}
 
@@ -68,6 +68,11 @@ void Port::Post(uint64_t delay_ms, std::function<void()> work) {
   if (delay_ms == 0) return boost::asio::post(context_, std::move(work));
   auto timer = std::make_shared<boost::asio::steady_timer>(context_, std::chrono::milliseconds(delay_ms));
   timer->async_wait([timer, work = std::move(work)](boost::system::error_code) { work(); });
+}
+
+boost::asio::io_context* Port::NextSocketContext() {
+  if (socket_threads_.empty()) return nullptr;
+  return &socket_threads_[socket_turn_++ % socket_threads_.size()].context;
 }
 
 void Port::OnCommit() {

@@ -13,15 +13,18 @@
 #define LAMPPOST_SERVICES_KV_REDIS_PORT_H_
 
 #include <atomic>
+#include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/io_context.hpp>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <optional>
 #include <set>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "absl/strings/string_view.h"
@@ -122,6 +125,8 @@ class Port {
 
   // May lag behind the driver's route.
   const Route& route() const { return route_; }
+  // Returns the context of one of the further threads for sockets, in turn; null if there are none.
+  boost::asio::io_context* NextSocketContext();
   NextHop* next_hop() { return &next_hop_; }
   // Calls `retry` after the next commit. Check the awaited condition again after this call.
   void AwaitCommit(std::function<void()> retry);
@@ -134,6 +139,20 @@ class Port {
  private:
   friend class Channel;
 
+  // Only moves bytes. Its handlers return to the server's thread, which destroys all channels.
+  struct SocketThread {
+    ~SocketThread() {
+      context.stop();
+      thread.join();
+    }
+
+    boost::asio::io_context context{1};
+    std::thread thread{[this] {
+      const auto work = boost::asio::make_work_guard(context);
+      context.run();
+    }};
+  };
+
   void Refresh();
   void FollowRoute();
   void Tick();
@@ -145,6 +164,8 @@ class Port {
   const security::ServerTls* const tls_;
   ConnectionGuard* const guard_;
   boost::asio::io_context context_{1};
+  std::deque<SocketThread> socket_threads_;
+  size_t socket_turn_ = 0;
   Hub hub_;
   Redelivery redelivery_{&hub_};
   std::set<Channel*> channels_;

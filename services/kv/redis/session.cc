@@ -248,10 +248,12 @@ bool Session::ParseNext() {
 bool Session::MustAwaitBatch(const Hub::Entry* entry) const {
   if (entry == nullptr || batch_.empty()) return false;
   const Command& command = entry->command;
-  if (command.name == "exec" && queue_) return (queue_->job.flags & Command::kScans) != 0;
+  // A write would move the reads before it to the driver.
+  const int flags = Command::kScans | (batch_.OnlyReads() ? Command::kWrites | Command::kScripts : 0);
+  if (command.name == "exec" && queue_) return (queue_->job.flags & flags) != 0;
   if (queue_ && !ControlsTransaction(command.name)) return false;
   if (entry->run != nullptr) return !IsOneOf(command.name, {"multi", "exec", "discard", "unwatch"});
-  return (command.flags & (Command::kScans | Command::kBlocks)) != 0;
+  return (command.flags & (flags | Command::kBlocks)) != 0;
 }
 
 int Session::Rights() const {
@@ -333,7 +335,7 @@ void Session::Enqueue(const Command* command, Request request, Reply* reply) {
   reply->Error(absl::StrCat("ERR the transaction has more than the allowed ", bytes_max, " bytes; split it"));
 }
 
-void Session::Run(Job job, Reply* reply) {
+void Session::Run(Job&& job, Reply* reply) {
   if (const absl::Status status = job.CheckAllowed(hub_->options().driver->state()); !status.ok())
     return reply->Error(ErrorText(status));
   job.database = database_;
@@ -348,6 +350,12 @@ void Session::Run(Job job, Reply* reply) {
     return;
   }
   const absl::Status status = Read(&job, reply);
+  if (hub_->TakeNeedsDisk()) {
+    reply->Clear();
+    job.database = database_;
+    job.context.hits = job.context.misses = 0;
+    return batch_.Add(std::move(job), version_);
+  }
   if (status.ok() && !job.block.keys.empty()) return BeginBlocked(std::move(job));
   if (status.ok() && reply->bytes() > kLargeOutputBytes && job.UsesKeys() && delayed_until_ms_ == 0 &&
       hub_->IsInRush()) {
@@ -370,7 +378,6 @@ void Session::Run(Job job, Reply* reply) {
 // Several reads of the store could see different moments, so they need a snapshot.
 absl::Status Session::Read(Job* job, Reply* reply) {
   const Options& options = hub_->options();
-  const RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
   const auto run = [&](const StoreReader* store, uint64_t unix_ms) {
     Transaction transaction(store, /*table=*/nullptr, unix_ms);
     job->context.hits = job->context.misses = 0;
@@ -382,14 +389,16 @@ absl::Status Session::Read(Job* job, Reply* reply) {
   if (!job->UsesKeys()) return run(options.store, clock.UnixMs());
   const bool may_read_once = !job->is_exec && (job->flags & Command::kReadsOneRecord) != 0 &&
                              job->invocations[0].request.size() == 2;
-  const CountingReader counter(options.store);
+  // Only this thread can make a command wait for elements.
+  const Store& store = (job->flags & Command::kBlocks) != 0 ? *options.store : hub_->store_without_disk();
+  const CountingReader counter(&store);
   absl::Status status = may_read_once ? run(&counter, clock.UnixMs()) : absl::OkStatus();
   if (!may_read_once || counter.reads() > 1) {
     reply->Clear();
-    const TimedSnapshot snapshot = clock.Snapshot(*options.store);
+    const TimedSnapshot snapshot = clock.Snapshot(store);
     status = run(snapshot.store.get(), snapshot.unix_ms);
   }
-  options.driver->requests()->RecordSince(began);
+  options.driver->requests()->Record(std::chrono::nanoseconds(std::exchange(job->context.duration_ns, 0)));
   return status;
 }
 

@@ -8,6 +8,7 @@
 // | may block                               | as a BlockedCommand, once the batch is done               |
 // | scans                                   | on the thread for scans, once the batch is done           |
 // | only reads                              | at once, on the committed data                            |
+// | only reads, but needs the disk          | in the Batch, on a thread for reads                       |
 // | concerns only the connection            | at once; if it depends on earlier writes, after the batch |
 //
 // All output is held until the in-sync replicas have the writes that preceded it; see Release.
@@ -130,7 +131,7 @@ class Session {
   // Appends output that no request has asked for, if the client has this right and keeps up with it.
   void Push(int right, absl::FunctionRef<void(Reply*)> write);
   void Enqueue(const Command* command, Request request, Reply* reply);
-  void Run(Job job, Reply* reply);
+  void Run(Job&& job, Reply* reply);
   // Runs a job on the committed data.
   absl::Status Read(Job* job, Reply* reply);
   void ResumeDelayed();

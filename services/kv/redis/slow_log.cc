@@ -30,18 +30,19 @@ void AppendQuoted(absl::string_view word, std::string* out) {
 
 }  // namespace
 
-Excerpt::Excerpt(const Request& request) : word_count_(request.size()) {
-  for (size_t i = 0; i < (word_count_ > kWordsMax ? kWordsMax - 1 : word_count_); ++i) {
-    sizes_.push_back(request[i].size());
-    bytes_.insert(bytes_.end(), request[i].data(),
-                  request[i].data() + std::min(request[i].size(), kWordBytesMax));
+Excerpt::Excerpt(const Request& request)
+    : word_count_(request.size()), kept_count_(word_count_ > kWordsMax ? kWordsMax - 1 : word_count_) {
+  char* next = bytes_.data();
+  for (size_t i = 0; i < kept_count_; ++i) {
+    sizes_[i] = request[i].size();
+    next += request[i].copy(next, kWordBytesMax);
   }
 }
 
 Request Excerpt::Words() const {
   Request words;
   const char* next = bytes_.data();
-  for (const size_t size : sizes_) {
+  for (const size_t size : absl::MakeConstSpan(sizes_).first(kept_count_)) {
     std::string& word = words.emplace_back(next, std::min(size, kWordBytesMax));
     next += word.size();
     if (size > kWordBytesMax) absl::StrAppend(&word, "... (", size - kWordBytesMax, " more bytes)");

@@ -2,6 +2,7 @@
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SLOW_LOG_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SLOW_LOG_H_
 
+#include <array>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
@@ -9,7 +10,6 @@
 #include <string>
 #include <utility>
 
-#include "absl/container/inlined_vector.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/redis/protocol/reply.h"
 #include "services/kv/redis/protocol/request_parser.h"
@@ -17,7 +17,7 @@
 namespace lamppost::kv::redis {
 
 // The beginning of a request, as the slow log shows it. A command may move from its arguments, so this is
-// taken before each run, usually without an allocation.
+// taken before each run, without an allocation.
 class Excerpt {
  public:
   explicit Excerpt(const Request& request);
@@ -29,8 +29,10 @@ class Excerpt {
   static constexpr size_t kWordBytesMax = 128;
 
   size_t word_count_;
-  absl::InlinedVector<size_t, 8> sizes_;  // In the request.
-  absl::InlinedVector<char, 384> bytes_;
+  size_t kept_count_;
+  // Only partly initialized.
+  std::array<size_t, kWordsMax> sizes_;  // In the request.
+  std::array<char, kWordsMax * kWordBytesMax> bytes_;
 };
 
 // Belongs to the server's thread, except for IsSlow.

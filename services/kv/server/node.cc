@@ -250,7 +250,7 @@ absl::Status Node::OpenTls() {
 
 absl::Status Node::OpenStorage() {
   RocksDbOptions storage_options;
-  storage_options.block_cache_bytes = settings_.block_cache_bytes;
+  storage_options.block_cache_bytes = storage_options.record_cache_bytes = settings_.cache_bytes / 2;
   storage_options.memtable_bytes = settings_.memtable_bytes;
   storage_options.on_damage = [this](const absl::Status& why) { SuspectDamage(why); };
   storage_options.mark_directory = kMemoryDirectory;
@@ -407,6 +407,7 @@ void Node::CreateRedisServer() {
   options.driver = driver_.get();
   options.store = storage_.get();
   options.value_bytes_max = settings_.value_bytes_max;
+  options.threads = settings_.redis_threads;
   options.budget = server_->unread_answers()->budget();
   if (token_gate_ != nullptr) options.gate = token_gate_->gate();
   if (tls_ != nullptr) options.gate = tls_->gate();

@@ -3,6 +3,7 @@
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <set>
+#include <thread>
 #include <utility>
 
 #include "absl/status/status.h"
@@ -38,16 +39,19 @@ struct Flags {
   int redis_port = -1;           // -1: not given.
   std::string redis_mode;        // Empty: not given.
   std::string redis_socket;      // Empty: not given.
+  int redis_threads = 0;         // 0: not given.
   std::string redis_wait;        // Empty: not given.
   std::string clock;             // Empty: not given.
   uint64_t value_bytes_max = 0;  // 0: not given.
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;
-  uint64_t block_cache_bytes = 0;  // 0: not given.
-  uint64_t memtable_bytes = 0;     // 0: not given.
+  uint64_t cache_bytes = 0;     // 0: not given.
+  uint64_t memtable_bytes = 0;  // 0: not given.
   std::string scrub_interval = "24h";
   std::string tombstone_retention = "1h";
   bool enable_faults = false;
 };
+
+constexpr uint64_t kCacheBytesMin = uint64_t{2} << 20;
 
 void DeclareStorage(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Storage");
@@ -80,9 +84,9 @@ void DeclareLimits(CLI::App* app, Flags* flags) {
       "Reject values that are larger than this, at most 3MiB; if not given, 1MiB, or 3MiB with --redis-port");
   AddSizeOption(app, "--disk-reserve-bytes", &flags->disk_reserve_bytes, {},
                 "Accept only deletions while less than this is free, besides the room for compactions");
-  AddSizeOption(
-      app, "--block-cache-bytes", &flags->block_cache_bytes, {uint64_t{1} << 20, uint64_t{1} << 40},
-      "Cache this much data from disk; if not given, an eighth of --memory-bytes-max, at most 64MiB");
+  AddSizeOption(app, "--cache-bytes", &flags->cache_bytes, {kCacheBytesMin, uint64_t{1} << 40},
+                "Keep this much data in memory, half as records and half as blocks of files; if not given, "
+                "an eighth of --memory-bytes-max");
   AddSizeOption(app, "--memtable-bytes", &flags->memtable_bytes, {uint64_t{1} << 20, uint64_t{1} << 33},
                 "Use this much memory for each of the two write buffers; if not given, a sixteenth of "
                 "--memory-bytes-max, at most 64MiB");
@@ -120,6 +124,11 @@ void Declare(CLI::App* app, Flags* flags) {
   app->add_option("--redis-socket", flags->redis_socket,
                   "Also serve Redis clients at this Unix socket, for the user and the group of the node")
       ->type_name("PATH");
+  app->add_option("--redis-threads", flags->redis_threads,
+                  "Serve the sockets of Redis clients with this many threads, and their reads from disk with "
+                  "twice as many; if not given, one for every two processors")
+      ->check(CLI::Range(1, 64))
+      ->type_name("N");
   app->add_option("--redis-mode", flags->redis_mode,
                   "Choose where Redis commands run. primary: at one node, so that connected nodes act as one "
                   "Redis; independent: at the client's node, for distant sites; if not given, primary")
@@ -207,19 +216,20 @@ absl::StatusOr<uint64_t> ParseMs(absl::string_view flag, const std::string& text
   return static_cast<uint64_t>(absl::ToInt64Milliseconds(duration));
 }
 
-// The caches get a quarter of the memory. The rest is for the program itself, for the copies of a write on
-// its way to the disk and to the peers, and for connections.
+// The caches get up to a quarter of the memory. The rest is for the program itself, for the copies of a write
+// on its way to the disk and to the peers, and for connections.
 absl::Status DivideMemory(const Flags& flags, Settings* settings) {
   const auto share = [&](uint64_t parts) {
     return std::clamp(settings->memory_bytes_max / parts, uint64_t{1} << 20, uint64_t{64} << 20);
   };
-  settings->block_cache_bytes = flags.block_cache_bytes > 0 ? flags.block_cache_bytes : share(8);
+  settings->cache_bytes =
+      flags.cache_bytes > 0 ? flags.cache_bytes : std::max(kCacheBytesMin, settings->memory_bytes_max / 8);
   settings->memtable_bytes = flags.memtable_bytes > 0 ? flags.memtable_bytes : share(16);
   settings->queued_bytes_max = share(32);
-  const uint64_t cache_bytes = settings->block_cache_bytes + 2 * settings->memtable_bytes;
+  const uint64_t cache_bytes = settings->cache_bytes + 2 * settings->memtable_bytes;
   if (cache_bytes <= settings->memory_bytes_max / 4 * 3) return absl::OkStatus();
-  return UsageError(absl::StrCat("--block-cache-bytes and two times --memtable-bytes need ",
-                                 cache_bytes >> 20, " MiB, which leaves too little of the node's ",
+  return UsageError(absl::StrCat("--cache-bytes and two times --memtable-bytes need ", cache_bytes >> 20,
+                                 " MiB, which leaves too little of the node's ",
                                  settings->memory_bytes_max >> 20,
                                  " MiB for clients: reduce them, or raise --memory-bytes-max"));
 }
@@ -255,9 +265,11 @@ absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
                                       {"--redis-socket", flags.redis_socket}}) {
       if (!value.empty()) return UsageError(absl::StrCat(name, " requires --redis-port"));
     }
-    return absl::OkStatus();
+    return flags.redis_threads == 0 ? absl::OkStatus() : UsageError("--redis-threads requires --redis-port");
   }
   settings->redis_socket = flags.redis_socket;
+  const int processors = static_cast<int>(std::thread::hardware_concurrency());
+  settings->redis_threads = flags.redis_threads > 0 ? flags.redis_threads : std::clamp(processors / 2, 1, 16);
   FailoverOptions options;
   if (flags.redis_wait == "forever") {
     options.wait_ms = UINT64_MAX;

@@ -29,14 +29,15 @@ struct Settings : ServerSettings {
   ClockKind clock = ClockKind::kLogical;
   uint64_t value_bytes_max = 0;
   uint64_t disk_reserve_bytes = 0;
-  uint64_t block_cache_bytes = 0;
+  uint64_t cache_bytes = 0;
   uint64_t memtable_bytes = 0;
   uint64_t queued_bytes_max = 0;   // Of writes that wait for a commit. Beyond it, writers have to slow down.
   uint64_t scrub_interval_ms = 0;  // 0: never.
   uint64_t tombstone_retention_ms = 0;
   FaultMode faults = FaultMode::kDisabled;
-  std::optional<Address> redis;             // Of the Redis port; port 0 selects any free port.
-  std::string redis_socket;                 // The path of a Unix socket for the same clients. Empty: none.
+  std::optional<Address> redis;  // Of the Redis port; port 0 selects any free port.
+  std::string redis_socket;      // The path of a Unix socket for the same clients. Empty: none.
+  int redis_threads = 1;
   std::string redis_access_file;            // Without TLS: the users of that port. Empty: none.
   std::optional<FailoverOptions> failover;  // Only with a Redis port in the mode primary.
 };

@@ -35,8 +35,9 @@ std::string UsageErrorText(std::vector<const char*> arguments) {
 
 TEST(SettingsTest, SizesTheCachesByTheMemoryLimit) {
   const Settings small = ParseValid({"--id", "A", "--port", "1", "--memory-bytes-max", "128MiB"});
-  EXPECT_EQ(small.block_cache_bytes + 2 * small.memtable_bytes, uint64_t{32} << 20);
+  EXPECT_EQ(small.cache_bytes + 2 * small.memtable_bytes, uint64_t{32} << 20);
   const Settings large = ParseValid({"--id", "A", "--port", "1", "--memory-bytes-max", "100000000000"});
+  EXPECT_EQ(large.cache_bytes, 12'500'000'000u);
   EXPECT_EQ(large.memtable_bytes, uint64_t{64} << 20);
   const std::string error = UsageErrorText(
       {"--id", "A", "--port", "1", "--memory-bytes-max", "134217728", "--memtable-bytes", "67108864"});

@@ -99,8 +99,23 @@ class MemoryStorage::View : public StoreReader {
                                       absl::string_view end) const override {
     return std::make_unique<MomentCursor>(moment_, MomentCursor::Order::kDescending, space, start, end);
   }
+  std::unique_ptr<Scratch> NewScratch() const override { return std::make_unique<SmallScratch>(); }
 
  private:
+  // Tests can fill it.
+  class SmallScratch : public Scratch {
+   public:
+    std::optional<size_t> Append(absl::string_view block) override {
+      if (blocks_.size() == kScratchBlocksMax) return std::nullopt;
+      blocks_.emplace_back(block);
+      return blocks_.size() - 1;
+    }
+    absl::StatusOr<std::string> Read(size_t number) const override { return blocks_.at(number); }
+
+   private:
+    std::vector<std::string> blocks_;
+  };
+
   const std::shared_ptr<const Moment> moment_;
 };
 

@@ -29,6 +29,8 @@ namespace lamppost::kv {
 // Nothing outlives the process, not even after Commit or Flush. Everything but Commit is thread-safe.
 class MemoryStorage : public Storage {
  public:
+  static constexpr size_t kScratchBlocksMax = 64;
+
   MemoryStorage() = default;
   MemoryStorage(const MemoryStorage&) = delete;
   MemoryStorage& operator=(const MemoryStorage&) = delete;

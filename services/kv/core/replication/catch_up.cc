@@ -45,7 +45,7 @@ void CatchUp::Prefetch(uint64_t bytes_max) {
   std::vector<size_t> positions;
   for (size_t i = 0; i < prefetched_.size(); ++i) {
     const ChangeSearch::Change change = search_.Peek(i);
-    if (IsKnownReplaced(change)) continue;
+    if (!change.record.empty() || IsKnownReplaced(change)) continue;
     keys.push_back(change.key);
     positions.push_back(i);
   }
@@ -59,18 +59,21 @@ absl::Status CatchUp::Take(const ChangeSearch::Change& change, Chunk* chunk, uin
   std::optional<std::optional<std::string>> prefetched = std::move(prefetched_.front());
   prefetched_.pop_front();
   if (IsKnownReplaced(change)) return absl::OkStatus();
-  const absl::StatusOr<std::optional<std::string>> record =
-      prefetched ? *std::move(prefetched) : snapshot_->Get(Space::kData, change.key);
-  if (!record.ok() || !*record) return record.status();
-  const absl::StatusOr<RecordView> view = ParseRecord(**record);
+  absl::StatusOr<std::optional<std::string>> read;
+  if (change.record.empty()) {
+    read = prefetched ? *std::move(prefetched) : snapshot_->Get(Space::kData, change.key);
+    if (!read.ok() || !*read) return read.status();
+  }
+  const absl::string_view record = change.record.empty() ? absl::string_view(**read) : change.record;
+  const absl::StatusOr<RecordView> view = ParseRecord(record);
   if (!view.ok()) return view.status();
   if (view->counter != change.counter) {
     if (replaced_.size() == kReplacedMax) replaced_.clear();
     replaced_.emplace(change.key, view->counter);
-    *skipped_bytes += (*record)->size();
+    *skipped_bytes += record.size();
     return absl::OkStatus();
   }
-  absl::StatusOr<Version> version = versions_->Decode(**record);
+  absl::StatusOr<Version> version = versions_->Decode(record);
   if (!version.ok() || version->timestamp.origin != change.origin) return version.status();
   chunk->entries.push_back({std::string(change.key), *std::move(version)});
   const absl::Status status =

@@ -271,5 +271,49 @@ TEST_F(CatchUpTest, SendsEveryKeyWhenResumedOnLaterSnapshots) {
   }
 }
 
+class ScanCounter : public testing::CountingReader {
+ public:
+  ScanCounter(const Store& store, size_t* visits)
+      : CountingReader(&store, Space::kData, visits), snapshot_(store.Snapshot()) {}
+
+  std::unique_ptr<Scratch> NewScratch() const override { return snapshot_->NewScratch(); }
+
+ private:
+  const std::unique_ptr<StoreReader> snapshot_;
+};
+
+// The second number of keys exceeds the scratch space.
+TEST(CatchUpBeyondTheLog, ScansTheRecordsOnceIfTheyFitOnDisk) {
+  for (const size_t keys : {MemoryStorage::kScratchBlocksMax, 5 * MemoryStorage::kScratchBlocksMax}) {
+    testing::TableStore store(/*log_bytes_max=*/0);
+    std::map<std::pair<uint64_t, std::string>, std::string> written;
+    for (size_t i = 0; i < keys; ++i) {
+      Version version;
+      version.timestamp = {1 + i * 7919 % (keys / 3), kA};
+      version.value = Value{Value::Kind::kText, std::string(i == 9 ? 2000 : i % 20, 'v')};
+      store.Stage(absl::StrCat(i), version);
+      written[{version.timestamp.counter, absl::StrCat(i)}] = version.value->bytes;
+    }
+    store.Commit();
+    size_t visits = 0;
+    CatchUpOptions options;
+    options.sorts_on_disk = true;
+    options.search_bytes_max = 400;
+    CatchUp catch_up(std::make_unique<ScanCounter>(store.storage, &visits), {}, {{kA, keys}}, options);
+    auto expected = written.begin();
+    for (CatchUp::Chunk chunk; !chunk.last;) {
+      chunk = catch_up.Next(1).value();
+      for (const auto& [key, version] : chunk.entries) {
+        ASSERT_NE(expected, written.end());
+        EXPECT_EQ(std::pair(version.timestamp.counter, key), expected->first);
+        EXPECT_EQ(version.value->bytes, (expected++)->second);
+      }
+      if (expected != written.end()) ASSERT_GT(expected->first.first, chunk.progress) << "an event is split";
+    }
+    EXPECT_EQ(expected, written.end());
+    EXPECT_EQ(visits == keys, keys == MemoryStorage::kScratchBlocksMax) << visits;
+  }
+}
+
 }  // namespace
 }  // namespace lamppost::kv

@@ -143,7 +143,7 @@ TEST(ChangeFeed, ContinuesASuspendedRound) {
 // The round is suspended before, during and after its search of the log.
 TEST(ChangeFeed, SuspendedRoundSurvivesTheTrimmingOfTheLog) {
   for (int steps = 0; steps <= 5; ++steps) {
-    WatchedReplica replica(/*log_bytes_max=*/4000);
+    WatchedReplica replica(/*log_bytes_max=*/1000);
     for (uint64_t i = 1; i <= 9; ++i) replica.ApplyAndCover(Write(absl::StrCat("k", 10 - i), i, kA));
     ASSERT_TRUE(replica.log_start().empty());
     ChangeFeedOptions options;

@@ -22,6 +22,8 @@ constexpr size_t kSessionOriginsMax = 64;
 // The number of keys that one message of a full Sync may delete. If there are more, the sender repeats the
 // message for the rest.
 constexpr size_t kDropsMax = 10000;
+// The values that a group without writes reads for the counts of the keys.
+constexpr size_t kCountedReadsMax = 2500;
 
 // Moves the content that an action brings along into its version. Amend computes all other content.
 void MoveContent(Action* action, uint64_t unix_ms, Version* version) {
@@ -84,7 +86,7 @@ absl::Status DataSet::Load() {
 }
 
 void DataSet::WriteTo(WriteBatch* batch) {
-  if (node_->CanStore()) table_.CountExpiries(group_->unix_ms);
+  if (node_->CanStore()) table_.CountExpiries(group_->unix_ms, pace_.VisitsMax(kCountedReadsMax));
   group_->changes_state |= table_.WriteTo(batch, &group_->output.grown_keys);
   undo_log_.WriteTo(batch);
 }
@@ -100,34 +102,6 @@ absl::StatusOr<const Version*> DataSet::FindVisible(const std::string& key) {
   const absl::StatusOr<bool> has_value = table_.HasValue(key, group_->unix_ms);
   if (!has_value.ok()) return has_value.status();
   return *has_value ? table_.Find(key) : nullptr;
-}
-
-// Appends the operations on the header and the elements. Deletions of absent fields only change the expiry.
-absl::StatusOr<MapEffect> DataSet::ExpandMap(Operation operation, std::vector<Operation>* expanded) {
-  if (operation.ReadsKey()) {
-    const absl::StatusOr<const Version*> visible = FindVisible(operation.key);
-    if (!visible.ok()) return visible.status();
-    if (absl::Status status = CheckCondition(operation, *visible); !status.ok()) return status;
-  }
-  Transaction transaction(store_, &table_, group_->unix_ms);
-  absl::StatusOr<MapEffect> effect = MapEffect();
-  const auto* change = operation.As<action::ChangeFields>();
-  if (auto* put = std::get_if<action::Put>(&operation.action)) {
-    transaction.Put(operation.key, {std::move(put->value), put->expiry.UnixMs(group_->unix_ms)});
-  } else if (effect = transaction.ChangeFields(operation.key, change->map); !effect.ok()) {
-    return transaction.status().ok() ? effect : transaction.status();
-  }
-  absl::StatusOr<std::vector<Operation>> operations = transaction.TakeOperations(SIZE_MAX);
-  if (!operations.ok()) return operations.status();
-  if (change != nullptr && change->expiry) {
-    if (operations->empty()) {
-      operations->emplace_back(operation.key, action::Expire{*change->expiry});
-    } else {
-      std::get<action::ChangeCollection>(operations->front().action).expiry = change->expiry;
-    }
-  }
-  std::move(operations->begin(), operations->end(), std::back_inserter(*expanded));
-  return effect;
 }
 
 absl::Status DataSet::ExpandMaps(std::vector<Operation>* operations, WriteResult* result) {
@@ -249,24 +223,22 @@ absl::Status DataSet::ReadReplaced(const std::vector<Step>& steps) {
   return absl::OkStatus();
 }
 
-absl::Status DataSet::ReadForResult(const Operation& operation, WriteResult* result) {
-  const auto* expire = operation.As<action::Expire>();
-  if (expire == nullptr) return absl::OkStatus();
-  const absl::StatusOr<const Version*> current = FindVisible(operation.key);
-  if (!current.ok() || *current == nullptr) return current.status();
-  result->expires_unix_ms = (*current)->expires_unix_ms;
-  if (!expire->returns_value) return absl::OkStatus();
-  result->value = (*current)->value;
-  if (!(*current)->IsHeader()) return absl::OkStatus();
-  Transaction transaction(store_, &table_, group_->unix_ms);
-  const Collection* const collection = transaction.Open(operation.key, result->value->kind);
-  result->size = collection->size();
-  if (HasFields(collection->kind())) {
-    Collection::Page page = collection->ReadPage();
-    result->value = std::move(page.value);
-    result->next_position = page.next_position;
-  }
-  return transaction.status();
+// A write needs an event of its own if
+// - it has already taken a timestamp, or has a request id, which names its event;
+// - it is large, or the event is, because no message splits an event;
+// - the event has written one of its keys, so that the new version would not be higher;
+// - it knows more than the event, or ends writes up to the event's counter, which would include its own.
+bool DataSet::MayJoinEvent(const Proposal& proposal, const std::vector<Step>& steps) {
+  constexpr size_t kStepsMax = 64;
+  constexpr uint64_t kBytesMax = uint64_t{32} << 10;
+  if (!open_event_ || !proposal.is_undoable || proposal.counter != 0 || !proposal.request_id.empty())
+    return false;
+  if (steps.size() > kStepsMax || open_event_->bytes > kBytesMax) return false;
+  const Timestamp& event = open_event_->timestamp;
+  return std::ranges::none_of(steps, [&](const Step& step) {
+    return step.known || *table_.TimestampOf(step.operation->key) == event ||  // Prepare has read the key.
+           (step.amendments && !step.amendments->cutoff.IsLive(event));
+  });
 }
 
 absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
@@ -310,9 +282,13 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
   }
   if (!tag.id.empty() && result.found) tag.before = RequestTag::Before::kPresent;
 
-  result.version = {proposal.counter != 0 ? proposal.counter : node_->Tick(least_counter), node_->me()};
+  if (!MayJoinEvent(proposal, steps)) {
+    const uint64_t next = proposal.counter != 0 ? proposal.counter : node_->Tick(least_counter);
+    open_event_ = {{next, node_->me()}, CausalContext(state_.version_vector, next)};
+  }
+  result.version = open_event_->timestamp;
   const auto& [counter, self] = result.version;
-  const CausalContext causal_context(state_.version_vector, counter);
+  const CausalContext& causal_context = open_event_->causal_context;
   const Arrival arrival{Arrival::Way::kWritten, "", group_->unix_ms};
   written.entries.reserve(steps.size());
   for (Step& step : steps) {
@@ -334,7 +310,9 @@ absl::StatusOr<DataSet::Written> DataSet::Write(Proposal proposal, RequestTag ta
     }
     const absl::StatusOr<MergeResult> merge = table_.Apply(key, version, arrival);
     LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
+    open_event_->bytes += ApproximateBytes(written.entries.back());
   }
+  if (!proposal.is_undoable || !tag.id.empty()) EndEvent();
   state_.version_vector.Raise(self, counter);
   last_writes_.Raise(self, counter);
   if (proposal.is_undoable) last_undoable_counter_ = counter;
@@ -384,6 +362,7 @@ void DataSet::AdvanceIdleVersionVector() {
 Refusal DataSet::Merge(const SyncMessage& message, Condition others_may_know_more, OnLoss on_loss) {
   LAMPPOST_CHECK(siblings_.empty(), "the siblings of a message are merged before the next message");
   if (MayRestoreDeletedKeys(message, others_may_know_more)) return Refusal::kBusy;
+  if (message.IsCatchUp()) group_->output.batch.MarkCold();
   if (message.full) return MergeFull(message, on_loss);
   if (message.repair_buckets != 0) return MergeRepair(message, on_loss);
   pace_.NoteWrites(EntriesOf(message).size(), group_->now_ms);
@@ -671,12 +650,13 @@ void DataSet::CollectTombstones(TombstoneCollector::Stable stable) {
       [this](const TombstoneKey& tombstone) { return CollectTombstone(tombstone); }, &group_->output.batch);
 }
 
-// Returns true if the tombstone was collected. Keeps tombstones of unfinished Syncs, and those that are not
+// Returns true if the tombstone is gone now. Keeps tombstones of unfinished Syncs, and those that are not
 // yet durable on this node: the stable counter is the lowest one among incarnations with durable writes, so
 // it can be above a tombstone of an incarnation that has none yet.
 bool DataSet::CollectTombstone(const TombstoneKey& tombstone) {
-  const absl::StatusOr<std::optional<Timestamp>> held = table_.TimestampOf(tombstone.key);
-  if (!held.ok() || !*held || (*held)->counter != tombstone.counter) return false;
+  const absl::StatusOr<std::optional<Timestamp>> held = table_.TombstoneOf(tombstone.key);
+  if (!held.ok()) return false;
+  if (!*held || (*held)->counter != tombstone.counter) return true;
   if (!state_.version_vector.Covers(**held) || !durable_.Covers(**held)) return false;
   if (IsClientKey(tombstone.key) && table_.collections()->IsSweeping(tombstone.key)) return false;
   if (!table_.Drop(tombstone.key).ok()) return false;
@@ -696,6 +676,7 @@ std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_h
   ExpirySearch* const search = table_.expiries();
   search->Sweep(*store_, horizon.unix_ms, pace_.VisitsMax(options_.expiries_max), expires_for,
                 [&](ExpiryKey entry) {
+                  if (table_.MoveExpiryEntry(entry.key)) return false;
                   const absl::StatusOr<const Version*> version = table_.Find(entry.key);
                   if (!version.ok() || undo_log_.Contains(entry.key)) return true;
                   // This group may have changed the key.

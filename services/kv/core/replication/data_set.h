@@ -67,6 +67,9 @@ class DataSet {
   };
   absl::StatusOr<Written> Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
                                 NodePredicate is_node, Increments::IsFinished may_fold);
+  // Until this call, an undoable write joins the event of the previous one if it can. Call it before anything
+  // else changes the version vector, and before the event leaves the node.
+  void EndEvent() { open_event_.reset(); }
   // If the operation changes an expiry, puts the present expiry and value of its key into the result.
   // DATA_LOSS: the version is unreadable.
   absl::Status ReadForResult(const Operation& operation, WriteResult* result);
@@ -167,6 +170,14 @@ class DataSet {
     bool has_value = false;                // For an amendment: the key had a value before.
   };
 
+  // The event of the latest write, which further ones may join.
+  struct OpenEvent {
+    Timestamp timestamp;
+    CausalContext causal_context;
+    uint64_t bytes = 0;  // The sum of ApproximateBytes over its versions.
+  };
+
+  bool MayJoinEvent(const Proposal& proposal, const std::vector<Step>& steps);
   absl::StatusOr<const Version*> FindVisible(const std::string& key);
   absl::Status ExpandMaps(std::vector<Operation>* operations, WriteResult* result);
   absl::StatusOr<MapEffect> ExpandMap(Operation operation, std::vector<Operation>* expanded);
@@ -201,6 +212,7 @@ class DataSet {
   Table table_;
   RequestTable requests_;
   UndoLog undo_log_;
+  std::optional<OpenEvent> open_event_;
   bool logs_undoable_ = false;
   uint64_t replaced_bytes_ = 0;
   uint64_t last_undoable_counter_ = 0;

@@ -138,7 +138,7 @@ TEST_F(FindExpiredTest, FollowsThePaceOfWritesWhileThereAreSome) {
     return FindAt(group_.now_ms, 1000).size();
   };
   const size_t after_one = find_after_writes(1);
-  EXPECT_LT(after_one, 20u) << "a single write does not wait for a long sweep";
+  EXPECT_LT(after_one, 40u) << "a single write does not wait for a long sweep";
   EXPECT_GT(data_.NextTimeoutMs(), 0u);
   EXPECT_GT(find_after_writes(100), 100u) << "the sweep keeps up with many writes";
   group_.now_ms += 1000;

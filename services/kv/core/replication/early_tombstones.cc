@@ -36,16 +36,20 @@ absl::StatusOr<EarlyTombstones::Chunk> EarlyTombstones::Next(
   Chunk chunk;
   VersionReader versions(&store);
   const auto cursor = store.Scan(Space::kTombstones, end_, "");
-  for (size_t visits = 0; cursor->Valid() && visits < kVisitsMax && chunk.bytes < bytes_max;
-       cursor->Next(), ++visits) {
-    absl::StatusOr<TombstoneKey> tombstone = DecodeTombstoneKey(cursor->key());
-    if (!tombstone.ok()) return tombstone.status();
-    absl::StatusOr<std::optional<Version>> version = versions.Get(tombstone->key);
-    if (!version.ok()) return version.status();
+  for (size_t visits = 0; cursor->Valid() && visits < kVisitsMax && chunk.bytes < bytes_max; cursor->Next()) {
+    absl::StatusOr<TombstoneEntry> entry = DecodeTombstoneEntry(cursor->key(), cursor->value());
+    if (!entry.ok()) return entry.status();
+    visits += entry->keys.size();
+    for (std::string& key : entry->keys) {
+      absl::StatusOr<std::optional<Version>> version = versions.Get(key);
+      if (!version.ok()) return version.status();
+      const bool is_named =
+          *version && (*version)->IsTombstone() && (*version)->timestamp.counter == entry->counter;
+      if (!is_named || !is_needed((*version)->timestamp)) continue;
+      chunk.entries.push_back({std::move(key), **std::move(version)});
+      chunk.bytes += ApproximateBytes(chunk.entries.back());
+    }
     end_ = std::string(cursor->key()) + '\0';
-    if (!*version || !(*version)->IsTombstone() || !is_needed((*version)->timestamp)) continue;
-    chunk.entries.push_back({std::move(tombstone->key), **std::move(version)});
-    chunk.bytes += ApproximateBytes(chunk.entries.back());
   }
   if (!cursor->status().ok()) return cursor->status();
   has_more_ = cursor->Valid();

@@ -257,7 +257,7 @@ void Replica::Propose(Proposal proposal) {
                                        "the node is starting, and too many writes are waiting", 500)});
 }
 
-void Replica::Write(Proposal proposal) {
+void Replica::Write(Proposal&& proposal) {
   Proposal request;  // The fields that the reply needs.
   request.id = proposal.id;
   request.replicas = proposal.replicas;
@@ -271,7 +271,7 @@ void Replica::Write(Proposal proposal) {
   group_.output.replies.push_back({request.id, std::move(result)});
 }
 
-absl::StatusOr<WriteResult> Replica::WriteNow(Proposal proposal) {
+absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
   RequestTag tag = RequestTable::TagOf(proposal);
   if (auto replayed = data_.requests().Replay(tag)) {
     if (!replayed->ok() || proposal.operations.empty()) return *std::move(replayed);
@@ -303,7 +303,7 @@ absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, R
   const absl::StatusOr<Ledger::PlannedResolution> plan =
       ledger_.PlanResolution(request, data_.version_vector());
   if (!plan.ok()) return plan.status();
-  absl::StatusOr<WriteResult> result = WriteUnchecked(plan->proposal, std::move(tag));
+  absl::StatusOr<WriteResult> result = WriteUnchecked(Proposal(plan->proposal), std::move(tag));
   if (!result.ok()) return result;
   result->resolved = plan->conflicts;
   result->has_more = plan->has_more;
@@ -314,7 +314,7 @@ uint64_t Replica::LeastCounter() const {
   return options_.clock == ClockKind::kHybrid ? members_.PlausibleUnixUs() : 0;
 }
 
-absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal proposal, RequestTag tag) {
+absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal&& proposal, RequestTag tag) {
   if (floors_.size() > 0 && !proposal.session.IsCoveredBy(data_.version_vector()))
     proposal.session = floors_.Expand(std::move(proposal.session));
   absl::StatusOr<DataSet::Written> written = data_.Write(
@@ -324,11 +324,13 @@ absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal proposal, RequestTa
   if (!written.ok()) return written.status();
   if (written->entries.empty()) return std::move(written->result);
   if (node_.tracer()->IsOn()) node_.tracer()->Wrote(written->result.version.counter, written->entries);
-  sender_.Add(std::move(written->entries));
+  const bool completes_push = sender_.Add(std::move(written->entries));
+  if (completes_push || node_.tracer()->IsOn()) data_.EndEvent();
   return std::move(written->result);
 }
 
 void Replica::Receive(LinkId link, const SyncMessage& message) {
+  data_.EndEvent();
   const std::string& sender = message.clock.origin.node_id;
   Refusal refusal = members_.CheckSender(message);
   if (refusal == Refusal::kDuplicateNodeId) receiver_.OnProcessRejected(sender, message.boot_id);
@@ -443,6 +445,7 @@ void Replica::SetFence(uint64_t fence) {
 
 absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
   LAMPPOST_CHECK(node_.IsDecided(), "a node undoes writes only after it has decided on its incarnation");
+  data_.EndEvent();
   absl::StatusOr<std::map<std::string, UndoLog::Step>> steps = data_.PlanUndo(kept_counter);
   if (!steps.ok()) return steps.status();
   Confirm(UINT64_MAX);
@@ -468,6 +471,7 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   LAMPPOST_CHECK(index < peers().size(), "the index names a peer");
+  data_.EndEvent();
   const bool is_first_answer = !peers()[index].has_answered();
   if (!members_.AcceptAnswer(index, answer)) return;
   node_.Received(answer, /*has_entries=*/false, Refusal::kNone);
@@ -575,7 +579,8 @@ void Replica::CorrectRecords() {
     Proposal proposal;
     proposal.operations.emplace_back(key, action::Put{{Value::Kind::kData, *std::move(corrected)},
                                                       Expiry::At((*present)->expires_unix_ms)});
-    const auto written = IsLedgerKey(key) ? WriteUnchecked(proposal, RequestTag()) : WriteNow(proposal);
+    const auto written =
+        IsLedgerKey(key) ? WriteUnchecked(std::move(proposal), RequestTag()) : WriteNow(std::move(proposal));
     if (!written.ok()) {
       group_.Note(absl::StrCat("cannot correct the record ", name, ": ", written.status().message()));
     }
@@ -591,7 +596,7 @@ void Replica::RecordPeers() {
   Proposal missing;
   members_.AddMissingRecords(&missing);
   if (missing.operations.empty()) return;
-  if (const auto written = WriteNow(missing); !written.ok()) {
+  if (const auto written = WriteNow(std::move(missing)); !written.ok()) {
     group_.Note(absl::StrCat("cannot record the members: ", written.status().message()));
   }
 }
@@ -665,6 +670,7 @@ void Replica::WriteRecords() {
 }
 
 Output Replica::TakeOutput() {
+  data_.EndEvent();
   ProcessChangedRecords();
   if (!node_.IsClockReleased()) WriteRecords();
   sender_.PushWrites(/*is_awaited=*/!held_replies_.replies().empty() || data_.HasUnconfirmed());

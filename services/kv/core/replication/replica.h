@@ -73,6 +73,8 @@ class Replica {
   // asks for several replicas, the reply comes when they have it or when its time is up (DEADLINE_EXCEEDED,
   // REPLICAS_PENDING; the write stays valid). REQUIRES: it has passed CheckProposal.
   void Propose(Proposal proposal);
+  // Reads keys of this group's proposals together, which is faster.
+  void Prefetch(absl::Span<const absl::string_view> keys) { data_.table()->Prefetch(keys); }
   // Ends all waits for other members. Their writes are answered with the replicas known so far.
   void EndReplicaWaits() { held_replies_.EndWaits(); }
 
@@ -199,11 +201,11 @@ class Replica {
   void BecomeRemoved();
 
   std::optional<absl::Status> DeletionRefusal() const { return node_.DeletionRefusal(member_count()); }
-  void Write(Proposal proposal);
-  absl::StatusOr<WriteResult> WriteNow(Proposal proposal);
+  void Write(Proposal&& proposal);
+  absl::StatusOr<WriteResult> WriteNow(Proposal&& proposal);
   absl::StatusOr<WriteResult> ResolveConflicts(const Proposal& request, RequestTag tag);
   // Writes even while client writes are rejected.
-  absl::StatusOr<WriteResult> WriteUnchecked(Proposal proposal, RequestTag tag);
+  absl::StatusOr<WriteResult> WriteUnchecked(Proposal&& proposal, RequestTag tag);
   uint64_t LeastCounter() const;
   Horizon AdvanceHorizon();
   void ExpireDue();

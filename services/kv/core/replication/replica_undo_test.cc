@@ -168,5 +168,31 @@ TEST_F(UndoTest, BoundsTheValuesThatOneWriteReplaces) {
   EXPECT_FALSE(cluster_.replica(kA).HasUnconfirmed());
 }
 
+TEST_F(UndoTest, ARunOfUndoableWritesIsOneEventUntilAKeyRepeats) {
+  Write(kA, "ended", testing::PutText("1", Expiry::After(1)));
+  cluster_.Advance(2);
+  const std::vector<std::pair<std::string, Action>> writes = {
+      {"a", testing::PutText("text")}, {"a", action::Increment{1}},  // Fails.
+      {"b", action::Increment{1}},     {"b", action::Increment{2}},     {"c", testing::PutText("3")},
+      {"ended", action::Increment{4}}, {"grpc", testing::PutText("5")}, {"d", testing::PutText("6")}};
+  cluster_.Run(kA, [&](Replica* replica) {
+    for (const auto& [key, action] : writes) {
+      Proposal proposal;
+      proposal.operations.emplace_back(key, action);
+      proposal.is_undoable = key != "grpc";
+      replica->Propose(proposal);
+    }
+  });
+  Settle();
+  EXPECT_EQ(ValuesAt(kB),
+            (Values{{"a", "text"}, {"b", "3"}, {"c", "3"}, {"d", "6"}, {"ended", "4"}, {"grpc", "5"}}));
+  std::map<uint64_t, std::string> events;
+  for (const auto& [key, version] : testing::Dump(cluster_.disk(kB), testing::Tombstones::kLeftOut))
+    events[version.timestamp.counter] += key;
+  std::string keys;
+  for (const auto& [counter, of_event] : events) absl::StrAppend(&keys, of_event, " ");
+  EXPECT_EQ(keys, "a bc ended grpc d ");
+}
+
 }  // namespace
 }  // namespace lamppost::kv

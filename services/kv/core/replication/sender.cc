@@ -15,9 +15,10 @@ constexpr uint64_t kPushBytesMax = uint64_t{1} << 20;
 // After a push with this many writes, the node counts as busy. It then gathers writes even for peers that
 // have answered, because a message costs as much as tens of writes.
 constexpr size_t kBusyPushWrites = 8;
-// The size of a message of a full Sync, as a multiple of `chunk_bytes`. Its receiver serves no reads, so
-// fewer fsyncs matter more than short commits.
-constexpr uint64_t kFullSyncChunks = 4;
+constexpr size_t kReservedWritesMax = 1024;
+// The size of a message that is read in the background, as a multiple of `chunk_bytes`. Its receiver is far
+// behind, so fewer fsyncs matter more than short commits.
+constexpr uint64_t kBackgroundChunks = 4;
 // The limit for the backlog, as a multiple of `window_bytes`.
 constexpr uint64_t kBacklogWindows = 4;
 
@@ -97,18 +98,18 @@ void Sender::Heartbeat(Peer* peer) {
   SendPush(peer, {nullptr, 0, has_unsent ? link.own_sent() : data_->version_vector().At(node_->me())});
 }
 
-void Sender::Add(std::vector<KeyedVersion> writes) {
+bool Sender::Add(std::vector<KeyedVersion> writes) {
   LAMPPOST_CHECK(node_->IsDecided(), "a node writes only after it has decided on its incarnation");
   uint64_t bytes = 0;
   for (const KeyedVersion& write : writes) bytes += ApproximateBytes(write);
   own_bytes_ += bytes;
   added_bytes_ += bytes;
-  if (own_writes_.empty()) {
-    own_writes_ = std::move(writes);
-  } else {
-    std::move(writes.begin(), writes.end(), std::back_inserter(own_writes_));
-  }
-  if (own_bytes_ >= kPushBytesMax) CompletePush();
+  if (own_writes_.empty())
+    own_writes_.reserve(std::max(writes.size(), std::min(last_push_writes_, kReservedWritesMax)));
+  std::move(writes.begin(), writes.end(), std::back_inserter(own_writes_));
+  if (own_bytes_ < kPushBytesMax) return false;
+  CompletePush();
+  return true;
 }
 
 void Sender::CompletePush() {
@@ -339,7 +340,10 @@ void Sender::ContinueCatchUp(Peer* peer) {
     SendChunk(peer, std::move(message), chunk->bytes);
   }
   if (chunk->last) return FinishRound(&link, VersionVector(round->scan().to()));
-  if (link.TakeBackgroundRead()) ReadInBackground(round, options_.chunk_bytes);
+  // The reader pauses after each message, so small ones leave more of the machine to the clients.
+  const bool clients_write = group_->now_ms - last_push_ms_ < options_.heartbeat_ms;
+  if (link.TakeBackgroundRead())
+    ReadInBackground(round, (clients_write ? 1 : kBackgroundChunks) * options_.chunk_bytes);
 }
 
 // At the start of a group, the store contains exactly what is committed. Only this node's idle counter may
@@ -349,6 +353,7 @@ std::unique_ptr<CatchUp> Sender::ScanFrom(VersionVector from, bool sends_partial
   CatchUpOptions options;
   options.visits_max = options_.search_visits_max;
   options.search_bytes_max = options_.search_bytes_max;
+  options.sorts_on_disk = true;
   if (!sends_partial) {
     options.uncovered = CatchUpOptions::Uncovered::kLeftOut;
   }
@@ -471,7 +476,7 @@ void Sender::ContinueFull(Peer* peer) {
   SendChunk(peer, std::move(message), chunk->bytes);
   full.RecordChunk(link.last_chunk_sequence(), *chunk);
   if (chunk->last) return FinishRound(&link, full.to());
-  if (link.TakeBackgroundRead()) ReadInBackground(full.scan(), kFullSyncChunks * options_.chunk_bytes);
+  if (link.TakeBackgroundRead()) ReadInBackground(full.scan(), kBackgroundChunks * options_.chunk_bytes);
 }
 
 // Repair of different contents. Nodes with the same version vector must hold the same data. If they do not,

@@ -51,7 +51,8 @@ class Sender {
 
   // Collects new writes of this node. PushWrites sends them to the peers once they are due. is_awaited: a
   // reply waits for other members. REQUIRES: the incarnation is decided.
-  void Add(std::vector<KeyedVersion> writes);
+  // Returns whether they complete a push.
+  bool Add(std::vector<KeyedVersion> writes);
   // The approximate size of all writes that were ever added.
   uint64_t added_bytes() const { return added_bytes_; }
   // Whether so many writes wait for a slow peer that it may soon have to get them from the store.

@@ -8,6 +8,7 @@
 #include "services/common/check.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/write_log.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 
@@ -16,12 +17,14 @@ ChangeSearch::ChangeSearch(VersionVector from, VersionVector to, ChangeFilter fi
 
 absl::Status ChangeSearch::Step(const StoreReader& snapshot, size_t visits_max, size_t bytes_max) {
   LAMPPOST_CHECK(!HasChange() && !IsDone(), "a search continues only when its changes have been taken");
+  if (!is_in_pass_ && !blocks_.empty()) return MergeBlocks();
   const absl::StatusOr<State> state = ReadState(snapshot);
   if (!state.ok()) return state.status();
   if (!is_in_pass_) after_counter_ = through_counter_;
   // A newer snapshot may have lost segments that this pass has yet to read.
   if (!is_in_pass_ || (reads_log_ && !LogReachesBack(*state))) BeginPass(*state);
   bytes_max_ = bytes_max;
+  snapshot_ = &snapshot;
   return reads_log_ ? ReadLog(snapshot, visits_max) : ReadRecords(snapshot, visits_max);
 }
 
@@ -44,7 +47,9 @@ void ChangeSearch::BeginPass(const DataState& state) {
   position_ = reads_log_ ? "" : filter_.keys.start;
   found_.clear();
   keys_.clear();
-  taken_ = 0;
+  ready_ = taken_ = 0;
+  scratch_.reset();
+  runs_ = 0;
 }
 
 bool ChangeSearch::LogReachesBack(const DataState& state) const {
@@ -89,20 +94,84 @@ absl::Status ChangeSearch::ReadRecords(const StoreReader& snapshot, size_t visit
     const absl::StatusOr<RecordView> view = ParseRecord(cursor->value());
     if (!view.ok()) return view.status();
     // An origin that is newer than the pass has no version that `to` covers.
-    if (view->origin < spans_.size()) Consider(view->origin, view->counter, cursor->key());
+    if (view->origin < spans_.size()) Consider(view->origin, view->counter, cursor->key(), cursor->value());
   }
   if (!cursor->status().ok()) return cursor->status();
   EndPass();
   return absl::OkStatus();
 }
 
-void ChangeSearch::Consider(OriginNumber origin, uint64_t counter, absl::string_view key) {
+void ChangeSearch::Consider(OriginNumber origin, uint64_t counter, absl::string_view key,
+                            absl::string_view record) {
+  constexpr size_t kRecordBytesMax = 1023;
   const Span& span = spans_[origin];
   if (counter <= span.after || counter > std::min(span.through, through_counter_)) return;
   if (filter_.wants && !filter_.wants(key)) return;
-  found_.push_back({counter, keys_.size(), static_cast<uint32_t>(key.size()), origin});
-  keys_.append(key.data(), key.size());
-  if (bytes() > bytes_max_) DropHigherHalf();
+  Add(origin, counter, key, spills_ && record.size() <= kRecordBytesMax ? record : "");
+  if (bytes() > bytes_max_ && !SpillRun()) DropHigherHalf();
+}
+
+void ChangeSearch::Add(OriginNumber origin, uint64_t counter, absl::string_view key,
+                       absl::string_view record) {
+  found_.push_back({counter, keys_.size(), static_cast<uint32_t>(key.size()),
+                    static_cast<uint32_t>(record.size()), origin});
+  keys_.append(key.data(), key.size()).append(record.data(), record.size());
+}
+
+// Moves all found changes into the scratch space. Returns false, without an effect, if they do not fit.
+bool ChangeSearch::SpillRun() {
+  constexpr size_t kBlocksInARun = 1024;
+  if (spills_ && scratch_ == nullptr) scratch_ = snapshot_->NewScratch();
+  spills_ &= scratch_ != nullptr;
+  if (!spills_) return false;
+  Sort();
+  const size_t earlier_blocks = blocks_.size();
+  std::string block;
+  for (size_t next = 0; next < found_.size(); block.clear()) {
+    const uint64_t first_counter = found_[next].counter;
+    for (; next < found_.size() && block.size() <= bytes_max_ / kBlocksInARun; ++next) {
+      PutVarint(found_[next].origin, &block);
+      PutVarint(found_[next].counter - first_counter, &block);
+      PutString(KeyOf(found_[next]), &block);
+      PutString(RecordOf(found_[next]), &block);
+    }
+    const std::optional<size_t> number = scratch_->Append(block);
+    if (!number) {
+      blocks_.resize(earlier_blocks);
+      return spills_ = false;
+    }
+    blocks_.push_back({first_counter, *number});
+  }
+  ++runs_;
+  found_.clear();
+  keys_.clear();
+  return true;
+}
+
+// Reads the blocks in the order of their first counters. All changes below the first counter of the next
+// block are then in memory, and at most one block of each run is left over.
+absl::Status ChangeSearch::MergeBlocks() {
+  constexpr size_t kExtraBlocks = 16;
+  found_.erase(found_.begin(), found_.begin() + static_cast<ptrdiff_t>(taken_));
+  Compact();
+  for (size_t left = runs_ + kExtraBlocks; left > 0 && !blocks_.empty(); --left, blocks_.pop_back()) {
+    const absl::StatusOr<std::string> block = scratch_->Read(blocks_.back().number);
+    if (!block.ok()) return block.status();
+    for (Decoder decoder(*block); !decoder.rest().empty();) {
+      const auto origin = static_cast<OriginNumber>(decoder.Varint());
+      const uint64_t counter = blocks_.back().first_counter + decoder.Varint();
+      const absl::string_view key = decoder.StringView();
+      const absl::string_view record = decoder.StringView();
+      if (counter <= through_counter_) Add(origin, counter, key, record);
+    }
+  }
+  Sort();
+  const auto is_ready = [this](const Found& found) {
+    return blocks_.empty() || found.counter < blocks_.back().first_counter;
+  };
+  ready_ = std::ranges::partition_point(found_, is_ready) - found_.begin();
+  taken_ = 0;
+  return absl::OkStatus();
 }
 
 // Leaves the higher counters to a later pass.
@@ -113,19 +182,21 @@ void ChangeSearch::DropHigherHalf() {
   const uint64_t lowest = std::min_element(found_.begin(), middle + 1, by_counter)->counter;
   through_counter_ = std::max(lowest, middle->counter - 1);
   std::erase_if(found_, [this](const Found& found) { return found.counter > through_counter_; });
-  std::string kept;
-  kept.reserve(keys_.size());
-  for (Found& found : found_) {
-    const absl::string_view key = KeyOf(found);
-    found.key_offset = kept.size();
-    kept.append(key.data(), key.size());
-  }
-  keys_ = std::move(kept);
+  Compact();
   bytes_max_ = std::max(bytes_max_, 2 * bytes());  // One event may exceed the limit.
 }
 
+void ChangeSearch::Compact() {
+  std::string kept;
+  for (Found& found : found_) {
+    const size_t offset = std::exchange(found.key_offset, kept.size());
+    kept.append(keys_, offset, found.key_bytes + found.record_bytes);
+  }
+  keys_ = std::move(kept);
+}
+
 // The log names a version twice if a repair or a full Sync has stored it again.
-void ChangeSearch::EndPass() {
+void ChangeSearch::Sort() {
   std::sort(found_.begin(), found_.end(), [this](const Found& a, const Found& b) {
     if (a.counter != b.counter) return a.counter < b.counter;
     if (a.origin != b.origin) return origins_[a.origin] < origins_[b.origin];
@@ -135,13 +206,22 @@ void ChangeSearch::EndPass() {
     return a.counter == b.counter && a.origin == b.origin && KeyOf(a) == KeyOf(b);
   };
   found_.erase(std::unique(found_.begin(), found_.end(), is_same), found_.end());
+}
+
+// If the last run does not fit into the scratch space, it takes part in the merge from memory.
+void ChangeSearch::EndPass() {
   is_in_pass_ = false;
+  if (!blocks_.empty()) SpillRun();
+  std::erase_if(blocks_, [this](const Block& block) { return block.first_counter > through_counter_; });
+  std::ranges::stable_sort(blocks_, std::greater(), &Block::first_counter);
+  Sort();
+  ready_ = blocks_.empty() ? found_.size() : 0;
 }
 
 ChangeSearch::Change ChangeSearch::Peek(size_t index) const {
   LAMPPOST_CHECK(index < changes(), "a change is left");
   const Found& found = found_[taken_ + index];
-  return {found.counter, origins_[found.origin], KeyOf(found)};
+  return {found.counter, origins_[found.origin], KeyOf(found), RecordOf(found)};
 }
 
 }  // namespace lamppost::kv

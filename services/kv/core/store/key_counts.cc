@@ -23,12 +23,22 @@ absl::StatusOr<bool> IsEmptyCollection(const StoreReader& store, absl::string_vi
   return index.size == 0 && !state.is_recounting;
 }
 
-absl::StatusOr<bool> HasEmptyCollection(const StoreReader& store, absl::string_view key) {
+// What the index does not tell about a value.
+struct ValueFacts {
+  uint64_t extension_ms = 0;
+  bool is_empty = false;
+  size_t bytes = 0;
+};
+
+absl::StatusOr<ValueFacts> ReadValueFacts(const StoreReader& store, absl::string_view key,
+                                          bool may_be_empty) {
   const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kData, key);
   if (!bytes.ok()) return bytes.status();
   const absl::StatusOr<RecordView> record = ParseRecord(*bytes ? absl::string_view(**bytes) : "");
-  if (!record.ok() || !record->kind) return false;
-  return IsEmptyCollection(store, key, *record->kind);
+  if (!record.ok() || !record->kind) return ValueFacts();
+  const absl::StatusOr<bool> is_empty = may_be_empty ? IsEmptyCollection(store, key, *record->kind) : false;
+  if (!is_empty.ok()) return is_empty.status();
+  return ValueFacts{record->extension_ms, *is_empty, record->value.size()};
 }
 
 }  // namespace
@@ -51,7 +61,8 @@ absl::StatusOr<KeyCounts> KeyCounts::Recount(const StoreReader& store) {
     if (!IsClientKey(cursor->key()) || !record.ok() || !record->kind ||
         record->origin >= dictionary.origins.size())
       continue;
-    const Entry entry = {cursor->key(), dictionary.origins[record->origin].node_id, record->expires_unix_ms};
+    const Entry entry = {cursor->key(), dictionary.origins[record->origin].node_id, record->expires_unix_ms,
+                         record->extension_ms};
     const absl::StatusOr<bool> is_empty = IsEmptyCollection(store, entry.key, *record->kind);
     if (!is_empty.ok()) return is_empty.status();
     counts.Add(entry, 1);
@@ -71,27 +82,38 @@ void KeyCounts::Change(absl::string_view key, uint64_t expires_unix_ms, int sign
   is_changed_ = true;
 }
 
-// Even a value that does not count changes the record, because the stored position may be before it.
+bool KeyCounts::HasPassed(const Entry& entry) const {
+  const auto it = positions_.find(entry.writer);
+  if (it == positions_.end()) return false;
+  const auto& [unix_ms, key] = it->second;
+  return entry.IndexedUnixMs() == unix_ms ? entry.key < key : entry.IndexedUnixMs() < unix_ms;
+}
+
 void KeyCounts::Add(const Entry& entry, int sign) {
-  is_changed_ = true;
-  if (entry.expires_unix_ms != 0) {
-    const auto& [unix_ms, key] = positions_[entry.writer];
-    if (entry.expires_unix_ms == unix_ms ? entry.key < key : entry.expires_unix_ms < unix_ms) return;
-  }
-  Change(entry.key, entry.expires_unix_ms, sign);
+  if (entry.extension_ms != 0) extended_ += sign;
+  AddUnlessPassed(entry, sign);
 }
 
 void KeyCounts::AddEmptied(const Entry& entry, int sign) {
   if (entry.expires_unix_ms != 0) expiring_emptied_ += sign;
-  Add(entry, -sign);
+  AddUnlessPassed(entry, -sign);
 }
 
-bool KeyCounts::MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max) {
+// Even a value that does not count changes the record, because the stored position may be before it.
+void KeyCounts::AddUnlessPassed(const Entry& entry, int sign) {
+  is_changed_ = true;
+  if (entry.expires_unix_ms != 0) positions_.try_emplace(entry.writer);
+  if (entry.expires_unix_ms == 0 || !HasPassed(entry)) Change(entry.key, entry.expires_unix_ms, sign);
+}
+
+bool KeyCounts::MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max,
+                       const OnPassed& on_passed) {
   const Position target = {unix_ms + 1, ""};
-  const bool has_expiring = std::ranges::any_of(counts_, [](const Count& each) { return each.expiring > 0; });
+  const bool has_expiring = expiring_emptied_ > 0 ||
+                            std::ranges::any_of(counts_, [](const Count& each) { return each.expiring > 0; });
   for (auto& [writer, position] : positions_) {
     const bool may_pass_values = position > target || (position < target && has_expiring);
-    if (may_pass_values && !MoveWriter(store, writer, target, &visits_max)) return false;
+    if (may_pass_values && !MoveWriter(store, writer, target, &visits_max, on_passed)) return false;
     position = target;
   }
   return true;
@@ -99,20 +121,27 @@ bool KeyCounts::MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits
 
 // The position moves backward if the wall clock has done so.
 bool KeyCounts::MoveWriter(const StoreReader& store, const std::string& writer, const Position& target,
-                           size_t* room) {
+                           size_t* room, const OnPassed& on_passed) {
+  constexpr size_t kBytesForAVisit = 1024;
   Position& position = positions_.at(writer);
   const bool is_forward = position < target;
+  const bool reads_values = expiring_emptied_ > 0 || extended_ > 0;
   const std::string from = EncodeExpiryKey(writer, position.first, position.second);
   const std::string to = EncodeExpiryKey(writer, target.first, target.second);
   const std::unique_ptr<Cursor> cursor =
       is_forward ? store.Scan(Space::kExpiries, from, to) : store.ScanReverse(Space::kExpiries, to, from);
-  for (; cursor->Valid() && *room > 0; cursor->Next(), --*room) {
+  for (; cursor->Valid() && *room > 0; cursor->Next()) {
+    *room -= std::min(*room, reads_values && on_passed ? kVisitsForARead : 1);
     absl::StatusOr<ExpiryKey> entry = DecodeExpiryKey(cursor->key());
     if (!entry.ok() || !IsClientKey(entry->key)) continue;
-    const absl::StatusOr<bool> is_empty =
-        expiring_emptied_ == 0 ? false : HasEmptyCollection(store, entry->key);
-    if (!is_empty.ok()) return false;
-    if (!*is_empty) Change(entry->key, entry->expires_unix_ms, is_forward ? -1 : 1);
+    const absl::StatusOr<ValueFacts> facts =
+        reads_values ? ReadValueFacts(store, entry->key, expiring_emptied_ > 0) : ValueFacts();
+    if (!facts.ok()) return false;
+    *room -= std::min(*room, facts->bytes / kBytesForAVisit);
+    const uint64_t expires_unix_ms = entry->expires_unix_ms + facts->extension_ms;
+    const bool stays = is_forward && !on_passed && expires_unix_ms >= target.first;
+    if (!facts->is_empty && !stays) Change(entry->key, expires_unix_ms, is_forward ? -1 : 1);
+    if (is_forward && on_passed) on_passed(entry->key, facts->extension_ms != 0);
     position = {entry->expires_unix_ms, std::move(entry->key)};
     if (is_forward) position.second.push_back('\0');
   }
@@ -129,6 +158,7 @@ void KeyCounts::WriteTo(WriteBatch* batch) {
     PutVarint(absl::Int128Low64(count.expiry_sum_unix_ms), &out);
   }
   PutVarint(expiring_emptied_, &out);
+  PutVarint(extended_, &out);
   PutVarint(expired_, &out);
   PutVarint(positions_.size(), &out);
   for (const auto& [writer, position] : positions_) {
@@ -154,6 +184,7 @@ bool KeyCounts::Decode(absl::string_view bytes) {
     count.expiry_sum_unix_ms = absl::MakeInt128(high, decoder.Varint());
   }
   expiring_emptied_ = number();
+  extended_ = number();
   expired_ = decoder.Varint();
   for (uint64_t left = decoder.Count(); left > 0; --left) {
     Position& position = positions_[decoder.String()];

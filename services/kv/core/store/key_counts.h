@@ -4,6 +4,9 @@
 // index of expiries, and leave out the values before it. MoveTo passes the entries between that position and
 // the present, and the replica does so regularly. A reader therefore has few entries to pass.
 //
+// The entry of an extended value is earlier than its expiry (RecordView::extension_ms). When the replica
+// passes such an entry, it stores the value again with a new one.
+//
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_KEY_COUNTS_H_
 #define LAMPPOST_SERVICES_KV_CORE_STORE_KEY_COUNTS_H_
@@ -11,6 +14,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
 #include <utility>
@@ -27,6 +31,9 @@ namespace lamppost::kv {
 
 class KeyCounts {
  public:
+  // When the replica moves the counts, an entry whose value it reads counts as this many visits.
+  static constexpr size_t kVisitsForARead = 8;
+
   struct Count {
     int64_t keys = 0;
     int64_t expiring = 0;
@@ -39,7 +46,11 @@ class KeyCounts {
     absl::string_view key;
     const std::string& writer;  // The node id of the version's origin.
     uint64_t expires_unix_ms;   // 0: never.
+    uint64_t extension_ms = 0;
+
+    uint64_t IndexedUnixMs() const { return expires_unix_ms - extension_ms; }
   };
+  using OnPassed = std::function<void(const std::string& key, bool is_extended)>;
 
   // Returns the stored counts. A store without them gets the result of Recount. Errors are the store's.
   static absl::StatusOr<KeyCounts> Read(const StoreReader& store);
@@ -47,7 +58,7 @@ class KeyCounts {
   static absl::StatusOr<KeyCounts> Recount(const StoreReader& store);
 
   const Count& Of(int database) const { return counts_[database]; }
-  // The number of expired values that the store has ever replaced by tombstones.
+  // The number of expired values that the store has ever replaced.
   uint64_t expired() const { return expired_; }
 
   // sign: 1 for a new value or header, -1 for one that is gone.
@@ -58,7 +69,11 @@ class KeyCounts {
 
   // Makes the counts true for this time. Returns false if it has stopped after visits_max entries or at an
   // error; the counts then include some expired values. REQUIRES: they describe this store.
-  bool MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max);
+  // on_passed: for the replica, which must then move the entries of extended values. Without it, the counts
+  // are only for reading afterwards.
+  bool MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max, const OnPassed& on_passed = {});
+  // Whether the value's entry in the index is before the position.
+  bool HasPassed(const Entry& entry) const;
 
   // Adds the record to the batch if the counts have changed.
   void WriteTo(WriteBatch* batch);
@@ -67,12 +82,16 @@ class KeyCounts {
   using Position = std::pair<uint64_t, std::string>;  // An expiry and a key.
 
   bool Decode(absl::string_view bytes);
+  void AddUnlessPassed(const Entry& entry, int sign);
   void Change(absl::string_view key, uint64_t expires_unix_ms, int sign);
-  bool MoveWriter(const StoreReader& store, const std::string& writer, const Position& target, size_t* room);
+  bool MoveWriter(const StoreReader& store, const std::string& writer, const Position& target, size_t* room,
+                  const OnPassed& on_passed);
 
   std::array<Count, kDatabases> counts_;
   std::map<std::string, Position> positions_;  // By writer.
-  int64_t expiring_emptied_ = 0;               // While there are none, MoveTo need not look for them.
+  // While there are none of these, MoveTo need not read the values.
+  int64_t expiring_emptied_ = 0;
+  int64_t extended_ = 0;
   uint64_t expired_ = 0;
   bool is_changed_ = false;
 };

@@ -40,6 +40,7 @@ struct Proposal {
   // the result of Transaction::TakeOperations. No other write comes in between.
   std::function<absl::StatusOr<std::vector<Operation>>(Transaction*)> transact = {};
   // Its reply waits until the in-sync replicas have it, so a former primary may undo it; see Replica::Undo.
+  // Consecutive such proposals of a group may share one event.
   bool is_undoable = false;
 
   uint64_t counter = 0;  // Of the event, if its transaction has already needed it.

@@ -153,7 +153,8 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
                                   (data.filling ? kFilling : 0) | (has_hidden_hash ? kHasHiddenHash : 0)));
   data.hash.EncodeTo(&out);
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
-  for (const uint64_t number : {data.recounts, data.sweeps, data.index_generation}) PutVarint(number, &out);
+  for (const uint64_t number : {data.recounts, data.sweeps, data.index_generation, data.outdated_tombstones})
+    PutVarint(number, &out);
   return out;
 }
 
@@ -179,7 +180,8 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.filling = (flags & kFilling) != 0;
   state.hash.DecodeFrom(&decoder);
   if (flags & kHasHiddenHash) state.hidden_hash.DecodeFrom(&decoder);
-  for (uint64_t* number : {&state.recounts, &state.sweeps, &state.index_generation})
+  for (uint64_t* number :
+       {&state.recounts, &state.sweeps, &state.index_generation, &state.outdated_tombstones})
     *number = decoder.Varint();
   if (!decoder.Done() || (flags & ~kKnownStateFlags) != 0) return DamagedRecord("state");
   return state;
@@ -272,6 +274,24 @@ absl::StatusOr<TombstoneKey> DecodeTombstoneKey(absl::string_view bytes) {
   if (!decoder.ok()) return DamagedRecord("tombstone");
   tombstone.key = std::string(decoder.rest());
   return tombstone;
+}
+
+// No stored key begins with two NULs.
+std::string EncodeTombstoneListKey(uint64_t counter, uint64_t number) {
+  std::string out = EncodeTombstoneKey(counter, absl::string_view("\0\0", 2));
+  PutBigEndian64(number, &out);
+  return out;
+}
+
+absl::StatusOr<TombstoneEntry> DecodeTombstoneEntry(absl::string_view key, absl::string_view value) {
+  absl::StatusOr<TombstoneKey> first = DecodeTombstoneKey(key);
+  if (!first.ok()) return first.status();
+  TombstoneEntry entry = {first->counter, {}, /*is_list=*/!value.empty()};
+  if (!entry.is_list) entry.keys.push_back(std::move(first->key));
+  Decoder decoder(value);
+  while (!decoder.rest().empty()) entry.keys.push_back(decoder.String());
+  if (!decoder.ok()) return DamagedRecord("tombstone index");
+  return entry;
 }
 
 std::string EncodeExpiryKey(absl::string_view node_id, uint64_t expires_unix_ms, absl::string_view key) {

@@ -21,7 +21,7 @@
 
 namespace lamppost::kv {
 
-constexpr uint32_t kFormatVersion = 8;
+constexpr uint32_t kFormatVersion = 9;
 
 // Keys in Space::kMeta.
 constexpr absl::string_view kFormatKey = "format";
@@ -82,7 +82,9 @@ struct DataState {
   ContentHash hidden_hash;
   uint64_t recounts = 0;  // Collections with a recount. Until it ends, `hash` lacks some of their elements.
   uint64_t sweeps = 0;    // Keys whose collections need the sweep.
-  uint64_t index_generation = 0;  // The latest one; see collection_index.h.
+  uint64_t index_generation = 0;  // The latest one (collection_index.h). Also numbers lists of tombstones.
+  // The keys in the lists of Space::kTombstones that no longer have that tombstone; see TombstoneEntry.
+  uint64_t outdated_tombstones = 0;
   // The GC watermark: for each origin, the greatest counter of a collected tombstone. A peer whose version
   // vector is below it may still hold deleted keys and gets a full Sync. Never falls.
   VersionVector gc_watermark;
@@ -171,7 +173,19 @@ struct TombstoneKey {
 std::string EncodeTombstoneKey(uint64_t counter, absl::string_view key);
 absl::StatusOr<TombstoneKey> DecodeTombstoneKey(absl::string_view bytes);
 
-// Keys of Space::kExpiries, ordered by the node id of the version's origin, its expiry and its key.
+// An entry of Space::kTombstones. A deletion has an entry of its own, which goes with its tombstone. Expired
+// values are removed in bulk, so their tombstones share a *list*, which stays until it is collected.
+struct TombstoneEntry {
+  uint64_t counter = 0;
+  std::vector<std::string> keys;
+  bool is_list = false;
+};
+// The value of a list is a sequence of strings. number: unique in the store.
+std::string EncodeTombstoneListKey(uint64_t counter, uint64_t number);
+absl::StatusOr<TombstoneEntry> DecodeTombstoneEntry(absl::string_view key, absl::string_view value);
+
+// Keys of Space::kExpiries, ordered by the node id of the version's origin, a time and its key. The time is
+// the expiry, or an earlier one; see RecordView::extension_ms.
 struct ExpiryKey {
   std::string node_id;
   uint64_t expires_unix_ms = 0;

@@ -17,7 +17,8 @@ constexpr uint8_t kHasAmendments = 0x08;
 constexpr uint8_t kHasRequest = 0x10;
 constexpr uint8_t kExpires = 0x20;
 constexpr uint8_t kHasArrival = 0x40;
-constexpr uint8_t kReplacesExpired = 0x80;
+constexpr uint8_t kReplacesExpired = 0x80;  // Of a tombstone.
+constexpr uint8_t kIsExtended = 0x80;       // Of a value.
 
 // The first byte of an arrival: the way, and where the sender's node id is.
 constexpr uint8_t kWayMask = 0x0f;
@@ -39,24 +40,8 @@ uint8_t FlagsOf(const RecordView& view) {
   if (view.expires_unix_ms != 0) flags |= kExpires;
   if (!view.arrival.empty()) flags |= kHasArrival;
   if (view.replaces_expired) flags |= kReplacesExpired;
+  if (view.extension_ms != 0) flags |= kIsExtended;
   return flags;
-}
-
-// The inverse of ParseRecord.
-std::string JoinRecord(const RecordView& view) {
-  std::string out;
-  out.reserve(kNumbersBytes + view.context.size() + view.request.size() + view.arrival.size() +
-              view.amendments.size() + view.value.size());
-  out.push_back(static_cast<char>(FlagsOf(view)));
-  PutVarint(view.counter, &out);
-  PutVarint(view.origin, &out);
-  PutString(view.context, &out);
-  if (!view.request.empty()) PutString(view.request, &out);
-  if (view.expires_unix_ms != 0) PutVarint(view.expires_unix_ms, &out);
-  if (!view.arrival.empty()) PutString(view.arrival, &out);
-  if (!view.amendments.empty()) PutString(view.amendments, &out);
-  out.append(view.value.data(), view.value.size());
-  return out;
 }
 
 std::string EncodeArrival(const Arrival& arrival, const Origin& writer) {
@@ -102,23 +87,44 @@ absl::StatusOr<RecordView> ParseRecord(absl::string_view record) {
   view.context = decoder.StringView();
   if (flags & kHasRequest) view.request = decoder.StringView();
   if (flags & kExpires) view.expires_unix_ms = decoder.Varint();
+  const uint8_t kind = flags & kKindMask;
+  if (kind != kTombstone && (flags & kIsExtended)) view.extension_ms = decoder.Varint();
   if (flags & kHasArrival) view.arrival = decoder.StringView();
   if (flags & kHasAmendments) view.amendments = decoder.StringView();
-  view.replaces_expired = (flags & kReplacesExpired) != 0;
-  const uint8_t kind = flags & kKindMask;
+  view.replaces_expired = kind == kTombstone && (flags & kReplacesExpired) != 0;
   if (kind != kTombstone) view.kind = static_cast<Value::Kind>(kind - 1);
   view.value = decoder.rest();
-  const bool is_possible =
-      view.kind ? !view.replaces_expired : view.value.empty() && view.expires_unix_ms == 0;
+  const bool is_possible = view.kind ? view.extension_ms == 0 || view.extension_ms < view.expires_unix_ms
+                                     : view.value.empty() && view.expires_unix_ms == 0;
   // Comparing the flags rejects fields that the encoder would have omitted.
   if (!decoder.ok() || view.origin != origin || !is_possible || FlagsOf(view) != flags)
     return DamagedVersion();
   return view;
 }
 
+std::string JoinRecord(const RecordView& view, std::string out) {
+  const size_t bytes = kNumbersBytes + view.context.size() + view.request.size() + view.arrival.size() +
+                       view.amendments.size() + view.value.size();
+  out.clear();
+  if (out.capacity() < bytes) std::string().swap(out);  // Otherwise it would double.
+  out.reserve(bytes);
+  out.push_back(static_cast<char>(FlagsOf(view)));
+  PutVarint(view.counter, &out);
+  PutVarint(view.origin, &out);
+  PutString(view.context, &out);
+  if (!view.request.empty()) PutString(view.request, &out);
+  if (view.expires_unix_ms != 0) PutVarint(view.expires_unix_ms, &out);
+  if (view.extension_ms != 0) PutVarint(view.extension_ms, &out);
+  if (!view.arrival.empty()) PutString(view.arrival, &out);
+  if (!view.amendments.empty()) PutString(view.amendments, &out);
+  out.append(view.value.data(), view.value.size());
+  return out;
+}
+
 std::string WithoutRequestAndArrival(RecordView view) {
   view.request = {};
   view.arrival = {};
+  view.extension_ms = 0;
   return JoinRecord(view);
 }
 
@@ -182,7 +188,8 @@ void RecordEncoder::EncodeContext(uint64_t counter, const CausalContext& context
   context_ = context;
 }
 
-std::string RecordEncoder::Encode(const Version& version, const Arrival& arrival) {
+std::string RecordEncoder::Encode(const Version& version, const Arrival& arrival, uint64_t extension_ms,
+                                  std::string out) {
   const auto& [counter, origin] = version.timestamp;
   origin_ = NumberOf(origin);
   if (context_bytes_.empty() || counter != counter_ || version.causal_context != context_)
@@ -201,12 +208,13 @@ std::string RecordEncoder::Encode(const Version& version, const Arrival& arrival
     view.value = version.value->bytes;
   }
   view.expires_unix_ms = version.expires_unix_ms;
+  view.extension_ms = extension_ms;
   view.replaces_expired = version.replaces_expired;
   view.amendments = version.amendments;
   view.context = context_bytes_;
   view.request = request_bytes_;
   view.arrival = arrival_bytes;
-  return JoinRecord(view);
+  return JoinRecord(view, std::move(out));
 }
 
 std::optional<CausalContext> RecordDecoder::DecodeContext(const RecordView& view) {
@@ -239,13 +247,17 @@ std::optional<CausalContext> RecordDecoder::DecodeContext(const RecordView& view
 absl::StatusOr<Version> RecordDecoder::Decode(absl::string_view record) {
   const absl::StatusOr<RecordView> view = ParseRecord(record);
   if (!view.ok()) return view.status();
-  std::optional<CausalContext> context = DecodeContext(*view);
-  if (!context || view->origin >= dictionary_->origins.size()) return DamagedVersion();
+  if (!context_ || view->counter != counter_ || view->context != context_bytes_) {
+    context_ = DecodeContext(*view);
+    counter_ = view->counter;
+    context_bytes_.assign(view->context.data(), view->context.size());
+  }
+  if (!context_ || view->origin >= dictionary_->origins.size()) return DamagedVersion();
   absl::StatusOr<Version> result(absl::in_place);
   Version& version = *result;
   version.timestamp.counter = view->counter;
   version.timestamp.origin = dictionary_->origins[view->origin];
-  version.causal_context = *std::move(context);
+  version.causal_context = *context_;
   if (view->kind) version.value = Value{*view->kind, std::string(view->value)};
   version.expires_unix_ms = view->expires_unix_ms;
   version.replaces_expired = view->replaces_expired;
@@ -260,6 +272,29 @@ absl::StatusOr<Version> RecordDecoder::Decode(absl::string_view record) {
   version.amendments = std::string(view->amendments);
   if (!is_valid || !HasValidAmendments(version)) result = DamagedVersion();
   return result;
+}
+
+bool RecordDecoder::IsWithinCovered(const RecordView& view) const {
+  Decoder decoder(view.context);
+  if (view.origin >= covered_.size() || covered_[view.origin] < view.counter) return false;
+  if (decoder.Varint() > covered_floor_) return false;
+  while (!decoder.rest().empty()) {
+    const uint64_t number = decoder.Varint();
+    const uint64_t known = view.counter - decoder.Varint();
+    if (number >= covered_.size() || covered_[number] < known) return false;
+  }
+  return decoder.ok();
+}
+
+bool RecordDecoder::IsWithin(const VersionVector& version_vector, const RecordView& view) {
+  if (IsWithinCovered(view)) return true;
+  covered_.clear();
+  for (const Origin& origin : dictionary_->origins) covered_.push_back(version_vector.At(origin));
+  const std::vector<Dictionary::FloorEntry>& floor = dictionary_->floor;
+  while (covered_floor_ < floor.size() &&
+         floor[covered_floor_].counter <= covered_[floor[covered_floor_].origin])
+    ++covered_floor_;
+  return IsWithinCovered(view);
 }
 
 absl::Status VersionReader::Reload() {

@@ -37,6 +37,8 @@ struct RecordView {
   uint64_t expires_unix_ms = 0;  // These three as in Version.
   bool replaces_expired = false;
   absl::string_view amendments;
+  // Local to the store: the expiry has been extended by this time since the value got its entry in the index.
+  uint64_t extension_ms = 0;
   // These three are still encoded. The last two may be empty.
   absl::string_view context;
   absl::string_view request;
@@ -50,8 +52,10 @@ struct RecordView {
 
 // Splits a record into its fields without copying. Does not look into the context and the amendments.
 absl::StatusOr<RecordView> ParseRecord(absl::string_view record);
-// Returns the record without its request tag and its arrival, which a snapshot file omits.
+// Returns the record without its request tag, arrival and extension, which a snapshot file omits.
 std::string WithoutRequestAndArrival(RecordView view);
+// The inverse of ParseRecord. Reuses the memory of `out`.
+std::string JoinRecord(const RecordView& view, std::string out = {});
 // As ContentHash::PartOf. origin: the one that the view names.
 std::optional<Hash128> HashPartOf(absl::string_view key, const RecordView& view, const Origin& origin);
 
@@ -62,7 +66,9 @@ class RecordEncoder {
 
   // Returns the version's record, with `arrival` in place of the version's own. Adds unknown origins to the
   // dictionary. Consecutive versions of one event share the work for their timestamp, context and tag.
-  std::string Encode(const Version& version, const Arrival& arrival);
+  // extension_ms: as in RecordView. Reuses the memory of `out`.
+  std::string Encode(const Version& version, const Arrival& arrival, uint64_t extension_ms = 0,
+                     std::string out = {});
   // Adds the origin to the dictionary if it is new.
   OriginNumber NumberOf(const Origin& origin);
   // Lets later records omit these entries of their contexts. Any vector is correct, but only the final
@@ -94,14 +100,26 @@ class RecordDecoder {
   // The dictionary must outlive the decoder. It may grow between calls.
   explicit RecordDecoder(const Dictionary* dictionary) : dictionary_(dictionary) {}
 
+  // Consecutive versions of one event share their causal context.
   absl::StatusOr<Version> Decode(absl::string_view record);
+  // True only if IsWithin holds for the decoded version, and nearly always then. Takes no time for the floor.
+  // REQUIRES: the vector covers those of all earlier calls.
+  bool IsWithin(const VersionVector& version_vector, const RecordView& view);
 
  private:
   std::optional<CausalContext> DecodeContext(const RecordView& view);
+  bool IsWithinCovered(const RecordView& view) const;
 
   const Dictionary* const dictionary_;
   std::vector<OriginNumber> sorted_;  // All numbers, in the order of their origins.
   std::vector<uint64_t> known_;       // Counters by origin number. A member only for its memory.
+  // The previous version.
+  uint64_t counter_ = 0;
+  std::string context_bytes_;
+  std::optional<CausalContext> context_;
+  // An earlier argument of IsWithin by origin number, and how many entries of the floor it covers.
+  std::vector<uint64_t> covered_;
+  size_t covered_floor_ = 0;
 };
 
 // Decodes the records of a store. Reads the store's dictionary at the first call, and again if a record needs

@@ -40,8 +40,8 @@ class SweepPace {
 
  private:
   static constexpr uint64_t kBusyMs = 20;
-  static constexpr uint64_t kBusyPauseMs = 4;
-  static constexpr size_t kBusyVisitsMin = 16;
+  static constexpr uint64_t kBusyPauseMs = 8;
+  static constexpr size_t kBusyVisitsMin = 32;
 
   size_t keys_ = 0;
   size_t previous_keys_ = 0;

@@ -1,10 +1,9 @@
 #include "services/kv/core/store/table.h"
 
-#include <xxhash.h>
-
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -12,11 +11,11 @@
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
+
 namespace {
 
-uint16_t ValueHashOf(absl::string_view bytes) {
-  return static_cast<uint16_t>(XXH3_64bits(bytes.data(), bytes.size()));
-}
+// Of a stored record. Most writes need only its summary, and a group may overwrite thousands of large values.
+constexpr size_t kKeptBytesMax = 4096;
 
 }  // namespace
 
@@ -65,9 +64,7 @@ Table::Slot* Table::SlotWithoutRead(absl::string_view key) {
   // A write uses its key several times in a row.
   if (!slots_.empty() && slots_.back()->key == key) return slots_.back().get();
   if (const auto it = slot_of_.find(key); it != slot_of_.end()) return it->second;
-  if (greatest_key_ && key > *greatest_key_) return AddSlot(key, std::nullopt);
-  const VersionSummary* const cached = cache_.Find(key);
-  return cached == nullptr ? nullptr : AddSlot(key, *cached);
+  return greatest_key_ && key > *greatest_key_ ? AddSlot(key, std::nullopt) : nullptr;
 }
 
 absl::StatusOr<Table::Slot*> Table::AddRead(absl::string_view key, std::optional<std::string> record) {
@@ -79,13 +76,13 @@ absl::StatusOr<Table::Slot*> Table::AddRead(absl::string_view key, std::optional
   Slot* const slot =
       AddSlot(key, VersionSummary{.counter = view->counter,
                                   .expires_unix_ms = view->expires_unix_ms,
+                                  .extension_ms = view->extension_ms,
                                   .part = HashPartOf(key, *view, origins[view->origin]).value_or(Hash128()),
                                   .origin = view->origin,
-                                  .value_hash = ValueHashOf(view->value),
                                   .is_tombstone = !view->kind,
+                                  .replaces_expired = view->replaces_expired,
                                   .kind = view->kind.value_or(Value::Kind::kText)});
-  // Most writes need only the summary, and a group may overwrite thousands of large values.
-  constexpr size_t kKeptBytesMax = 4096;
+  slot->is_covered = decoder_.IsWithin(state_->version_vector, *view);
   if (record->size() <= kKeptBytesMax) slot->record = *std::move(record);
   return slot;
 }
@@ -101,7 +98,6 @@ absl::StatusOr<Table::Slot*> Table::SlotOf(const std::string& key) {
 void Table::Prefetch(absl::Span<const absl::string_view> keys) {
   constexpr size_t kBytesMax = size_t{4} << 20;
   if (keys.size() < 2) return;
-  for (const absl::string_view key : keys) cache_.Prefetch(key);
   std::vector<absl::string_view> unknown;
   for (const absl::string_view key : keys) {
     if (SlotWithoutRead(key) == nullptr) unknown.push_back(key);
@@ -154,7 +150,9 @@ absl::StatusOr<const Version*> Table::FindWithBytes(const std::string& key, absl
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   if (!slot.ok()) return slot.status();
   const std::optional<VersionSummary>& now = (*slot)->now;
-  if (!now || now->is_tombstone || now->value_hash != ValueHashOf(bytes)) return nullptr;
+  if (!now || now->is_tombstone) return nullptr;
+  if (absl::Status status = ReadRecord(*slot); !status.ok()) return status;
+  if (!absl::EndsWith((*slot)->record, bytes)) return nullptr;
   const absl::StatusOr<const Version*> version = Decoded(*slot);
   if (!version.ok()) return version;
   return (*version)->value && (*version)->value->bytes == bytes ? *version : nullptr;
@@ -179,6 +177,12 @@ absl::StatusOr<std::optional<Timestamp>> Table::TimestampOf(const std::string& k
   return TimestampIn(**slot);
 }
 
+absl::StatusOr<std::optional<Timestamp>> Table::TombstoneOf(const std::string& key) {
+  const absl::StatusOr<Slot*> slot = SlotOf(key);
+  if (!slot.ok()) return slot.status();
+  return (*slot)->now && (*slot)->now->is_tombstone ? TimestampIn(**slot) : std::nullopt;
+}
+
 std::vector<std::string> Table::ChangedKeys(absl::string_view start, absl::string_view end) const {
   std::vector<std::string> keys;
   for (const auto& slot : slots_) {
@@ -199,7 +203,7 @@ uint64_t Table::NextExpiryInGroup(uint64_t now_unix_ms) const {
 absl::StatusOr<const Version*> Table::FindBeyondVersionVector(const std::string& key) {
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   if (!slot.ok()) return slot.status();
-  if (!(*slot)->now || (*slot)->now->is_covered) return nullptr;
+  if (!(*slot)->now || (*slot)->is_covered) return nullptr;
   const absl::StatusOr<const Version*> version = Decoded(*slot);
   if (!version.ok()) return version;
   return IsWithin(state_->version_vector, **version) ? nullptr : *version;
@@ -293,6 +297,7 @@ void Table::UpdateCollections(const Slot& slot, const std::optional<VersionSumma
 }
 
 void Table::Clear(Slot* slot) {
+  if (!slot->changed && slot->stored && slot->stored->replaces_expired) ++state_->outdated_tombstones;
   if (slot->now) {
     if (!slot->now->is_tombstone) HashOf(*slot).Remove(slot->key, slot->now->part);
     // The counts come from the disk, so damage can make them too low. That is no reason for an assertion.
@@ -302,27 +307,60 @@ void Table::Clear(Slot* slot) {
   slot->now.reset();
   std::string().swap(slot->record);
   slot->decoded.reset();
-  slot->changed = true;
+  slot->is_covered = false;
+  slot->changed = slot->is_replaced = true;
   if (IsSystemKey(slot->key)) changed_system_keys_.push_back(slot->key);
+}
+
+// No entry before the position of the counts belongs to an extended value, because it would never move.
+// A large value gets a new entry at once, because a move writes the value again, and many can be due
+// together.
+uint64_t Table::ExtensionOf(const Slot& slot, const Version& version) const {
+  constexpr size_t kMovedBytesMax = 2048;
+  if (!version.value || version.value->bytes.size() + version.amendments.size() > kMovedBytesMax) return 0;
+  if (!slot.stored || slot.stored->expires_unix_ms == 0 || !IsClientKey(slot.key) || !DatabaseOf(slot.key))
+    return 0;
+  const KeyCounts::Entry entry = EntryOf(slot, *slot.stored);
+  const bool may_stay = version.expires_unix_ms > entry.IndexedUnixMs() &&
+                        entry.writer == version.timestamp.origin.node_id && !counts_.HasPassed(entry);
+  return may_stay ? version.expires_unix_ms - entry.IndexedUnixMs() : 0;
+}
+
+// An unreadable version keeps its entry.
+bool Table::MoveExpiryEntry(const std::string& key) {
+  Slot* const slot = SlotOf(key).value_or(nullptr);
+  if (slot == nullptr || !slot->now || slot->now->extension_ms == 0 || !ReadRecord(slot).ok()) return false;
+  absl::StatusOr<RecordView> view = ParseRecord(slot->record);
+  if (!view.ok()) return false;
+  view->extension_ms = slot->now->extension_ms = 0;
+  slot->record = JoinRecord(*view);
+  slot->changed = true;
+  if (IsCollection(slot->now->kind)) collections_.Find(key, slot->now->kind);  // For AddStagedChanges.
+  return true;
 }
 
 void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) {
   LAMPPOST_CHECK(&version != slot->decoded.get(), "a version does not replace itself");
   AddKeyEvents(slot, &version, arrival.unix_ms);
   const std::optional<VersionSummary> before = slot->now;
-  if (version.replaces_expired && before && before->expires_unix_ms != 0 && IsClientKey(slot->key))
+  // A version from a peer may have extended the value in time.
+  const uint64_t now_unix_ms = arrival.way == Arrival::Way::kWritten ? arrival.unix_ms : 0;
+  if (before && before->expires_unix_ms != 0 && IsClientKey(slot->key) &&
+      (version.replaces_expired || before->expires_unix_ms <= now_unix_ms))
     counts_.AddExpired();
+  std::string memory = slot->record.size() <= kKeptBytesMax ? std::move(slot->record) : "";
   Clear(slot);
-  slot->record = encoder_.Encode(version, arrival);
-  slot->context = version.causal_context;
+  const uint64_t extension_ms = ExtensionOf(*slot, version);
+  slot->record = encoder_.Encode(version, arrival, extension_ms, std::move(memory));
   slot->is_copied = arrival.way == Arrival::Way::kFull || arrival.way == Arrival::Way::kRestored;
   const std::optional<Hash128> part = ContentHash::PartOf(slot->key, version);
   slot->now = {.counter = version.timestamp.counter,
                .expires_unix_ms = version.expires_unix_ms,
+               .extension_ms = extension_ms,
                .part = part.value_or(Hash128()),
                .origin = encoder_.NumberOf(version.timestamp.origin),
-               .value_hash = version.value ? ValueHashOf(version.value->bytes) : uint16_t{0},
                .is_tombstone = version.IsTombstone(),
+               .replaces_expired = version.replaces_expired,
                .kind = version.value ? version.value->kind : Value::Kind::kText};
   if (part) HashOf(*slot).Add(slot->key, *part);
   if (uint64_t* const count = CountOf(*slot)) ++*count;
@@ -334,65 +372,100 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
 // An element can empty or fill a collection without a change of its header. An unreadable header stays in the
 // counts.
 void Table::AddStagedChanges(KeyCounts* counts) {
-  const auto entry_of = [this](const Slot& slot, const VersionSummary& version) {
-    return KeyCounts::Entry{slot.key, OriginOf(version).node_id, version.expires_unix_ms};
-  };
   for (const auto& slot : slots_) {
     if (!slot->changed || !IsClientKey(slot->key)) continue;
     const bool had_value = slot->stored && !slot->stored->is_tombstone;
     const bool has_value = slot->now && !slot->now->is_tombstone;
     if (had_value && has_value && slot->stored->expires_unix_ms == 0 && slot->now->expires_unix_ms == 0)
       continue;
-    if (had_value) counts->Add(entry_of(*slot, *slot->stored), -1);
-    if (has_value) counts->Add(entry_of(*slot, *slot->now), 1);
+    if (had_value) counts->Add(EntryOf(*slot, *slot->stored), -1);
+    if (has_value) counts->Add(EntryOf(*slot, *slot->now), 1);
   }
   for (const auto& [prefix, collection] : collections_.loaded()) {
     if (!collection.was_emptied && !collection.IsEmptied()) continue;
     const Slot* const slot = SlotOf(collection.key).value_or(nullptr);
     if (slot == nullptr || (!slot->changed && collection.was_emptied == collection.IsEmptied())) continue;
-    if (collection.was_emptied && slot->stored) counts->AddEmptied(entry_of(*slot, *slot->stored), -1);
-    if (collection.IsEmptied() && slot->now) counts->AddEmptied(entry_of(*slot, *slot->now), 1);
+    if (collection.was_emptied && slot->stored) counts->AddEmptied(EntryOf(*slot, *slot->stored), -1);
+    if (collection.IsEmptied() && slot->now) counts->AddEmptied(EntryOf(*slot, *slot->now), 1);
   }
 }
 
+bool Table::MoveCounts(uint64_t now_unix_ms, size_t visits_max) {
+  return counts_.MoveTo(*store_, now_unix_ms, visits_max, [this](const std::string& key, bool is_extended) {
+    if (is_extended || slot_of_.contains(key)) MoveExpiryEntry(key);
+  });
+}
+
 KeyCounts Table::CountKeys(uint64_t now_unix_ms, size_t visits_max) {
-  counts_.MoveTo(*store_, now_unix_ms, visits_max);
+  MoveCounts(now_unix_ms, visits_max);
   KeyCounts counts = counts_;
   AddStagedChanges(&counts);
   return counts;
 }
 
-void Table::CountExpiries(uint64_t now_unix_ms) {
-  constexpr size_t kVisitsMax = 20'000;
-  const uint64_t second = now_unix_ms / 1000;
-  if (second != counted_second_ && counts_.MoveTo(*store_, now_unix_ms, kVisitsMax)) counted_second_ = second;
+void Table::CountExpiries(uint64_t now_unix_ms, size_t reads_max) {
+  constexpr uint64_t kIntervalMs = 100;
+  const uint64_t interval = now_unix_ms / kIntervalMs;
+  if (interval != counted_interval_ && MoveCounts(now_unix_ms, reads_max * KeyCounts::kVisitsForARead))
+    counted_interval_ = interval;
 }
 
 // Removes old index entries first, because two versions of a key can have the same entry: they can expire at
 // the same moment, or be tombstones with the same counter.
 void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
   const std::string& key = slot->key;
+  const auto expiry_key_of = [&](const VersionSummary& version) {
+    return EncodeExpiryKey(OriginOf(version).node_id, version.expires_unix_ms - version.extension_ms, key);
+  };
+  const bool keeps_entry = slot->now && slot->now->extension_ms != 0;
   if (const std::optional<VersionSummary>& stored = slot->stored) {
-    if (stored->is_tombstone) batch->Remove(Space::kTombstones, EncodeTombstoneKey(stored->counter, key));
-    if (stored->expires_unix_ms != 0)
-      batch->Remove(Space::kExpiries,
-                    EncodeExpiryKey(OriginOf(*stored).node_id, stored->expires_unix_ms, key));
+    if (stored->is_tombstone && !stored->replaces_expired)
+      batch->Remove(Space::kTombstones, EncodeTombstoneKey(stored->counter, key));
+    if (stored->expires_unix_ms != 0 && !keeps_entry) batch->Remove(Space::kExpiries, expiry_key_of(*stored));
     if (!slot->now) batch->Remove(Space::kData, key);
   }
   if (!slot->now) return;
   const VersionSummary& now = *slot->now;
   if (slot->is_copied) {
     log_.Omit(now.origin, now.counter);
-  } else {
+  } else if (slot->is_replaced) {
     log_.Add(now.origin, now.counter, key);
   }
-  if (now.is_tombstone) batch->Put(Space::kTombstones, EncodeTombstoneKey(now.counter, key), "");
+  if (now.is_tombstone && !now.replaces_expired)
+    batch->Put(Space::kTombstones, EncodeTombstoneKey(now.counter, key), "");
   if (now.expires_unix_ms != 0) {
-    const std::string& writer = OriginOf(now).node_id;
-    batch->Put(Space::kExpiries, EncodeExpiryKey(writer, now.expires_unix_ms, key), "");
-    expiries_.Note(writer, now.expires_unix_ms);
+    if (!keeps_entry) batch->Put(Space::kExpiries, expiry_key_of(now), "");
+    expiries_.Note(OriginOf(now).node_id, now.expires_unix_ms - now.extension_ms);
   }
   batch->Put(Space::kData, key, std::exchange(slot->record, {}));
+}
+
+void Table::RemoveTombstoneList(std::string index_key, size_t size) {
+  removed_lists_.push_back(std::move(index_key));
+  state_->outdated_tombstones -= std::min<uint64_t>(size, state_->outdated_tombstones);
+}
+
+// The tombstones of an event are usually adjacent.
+bool Table::WriteTombstoneLists(WriteBatch* batch) {
+  constexpr size_t kListBytesMax = 4096;
+  const bool has_removals = !removed_lists_.empty();
+  for (std::string& key : std::exchange(removed_lists_, {}))
+    batch->Remove(Space::kTombstones, std::move(key));
+  uint64_t counter = 0;
+  std::string list;
+  const auto end_list = [&] {
+    if (list.empty()) return;
+    batch->Put(Space::kTombstones, EncodeTombstoneListKey(counter, state_->index_generation += 2),
+               std::exchange(list, {}));
+  };
+  for (const auto& slot : slots_) {
+    if (!slot->changed || !slot->now || !slot->now->replaces_expired) continue;
+    if (slot->now->counter != counter || list.size() >= kListBytesMax) end_list();
+    counter = slot->now->counter;
+    PutString(slot->key, &list);
+  }
+  end_list();
+  return has_removals || counter != 0;
 }
 
 bool Table::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
@@ -412,31 +485,14 @@ bool Table::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
     batch->Put(Space::kMeta, std::string(kDictionaryKey), EncodeDictionary(dictionary));
     stored_dictionary_size_ = dictionary_size;
   }
-  return collections_.WriteTo(batch, grown_keys);
+  const bool has_lists = WriteTombstoneLists(batch);
+  return collections_.WriteTo(batch, grown_keys) || has_lists;
 }
 
 void Table::Committed() {
   const size_t count = slots_.size();
   slot_of_.clear();
   slot_of_.reserve(count);
-  const Slot* previous = nullptr;  // The versions of one event are usually adjacent.
-  for (const auto& slot : slots_) {
-    if (!slot->now || slot->is_copied) {
-      if (slot->stored) cache_.Erase(slot->key);
-      continue;
-    }
-    VersionSummary& now = *slot->now;
-    if (slot->changed) {
-      const bool is_same_event = previous != nullptr && previous->now->counter == now.counter &&
-                                 previous->now->origin == now.origin && previous->context == slot->context;
-      now.is_covered = is_same_event ? previous->now->is_covered
-                                     : IsWithin(state_->version_vector, *TimestampIn(*slot), slot->context);
-      previous = slot.get();
-    } else if (slot->decoded) {
-      now.is_covered = IsWithin(state_->version_vector, *slot->decoded);
-    }
-    cache_.Put(slot->key, now);
-  }
   constexpr size_t kSpareSlotsMax = 4096;
   for (std::unique_ptr<Slot>& slot : slots_) {
     if (spare_slots_.size() == kSpareSlotsMax) break;

@@ -2,9 +2,12 @@
 // inputs that share a commit).
 //
 // The table encodes a version once, when it is staged. WriteTo moves these records into a batch, and
-// Committed ends the group once the batch is in the store. A batch writes each key at most once. An overwrite
-// needs only a summary of the old version, which is often cached. The table also maintains the log, the
-// dictionary, the indexes of tombstones and expiries, the counts, the content hash and the collections.
+// Committed ends the group once the batch is in the store. A batch writes each key at most once. The table
+// also maintains the log, the dictionary, the indexes of tombstones and expiries, the counts, the content
+// hash and the collections.
+//
+// An extension of an expiry leaves the value's entry in the index where it is. The entry moves only when its
+// time has come, so a session that is renewed with every request changes the index once in its lifetime.
 //
 // Nothing else may change the store's versions while a table is in use.
 //
@@ -32,7 +35,6 @@
 #include "services/kv/core/store/key_counts.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
-#include "services/kv/core/store/version_cache.h"
 #include "services/kv/core/store/write_log.h"
 #include "services/kv/core/value/key_events.h"
 #include "services/kv/core/value/version.h"
@@ -68,15 +70,17 @@ class Table {
   // Returns the record of the key's present version, or an empty view. Validity and DATA_LOSS as for Find.
   absl::StatusOr<absl::string_view> RecordOf(const std::string& key);
 
-  // As Find, but null unless the version has a value with these bytes. Rarely reads other values.
+  // As Find, but null unless the version has a value with these bytes. Rarely decodes other values.
   absl::StatusOr<const Version*> FindWithBytes(const std::string& key, absl::string_view bytes);
 
-  // Whether the key has a value that has not expired and is no empty collection. Does not read the store for
-  // a cached string. DATA_LOSS as for Find.
+  // Whether the key has a value that has not expired and is no empty collection. DATA_LOSS as for Find.
   absl::StatusOr<bool> HasValue(const std::string& key, uint64_t now_unix_ms);
 
   // Returns the timestamp of the key's present version, if there is one. DATA_LOSS as for HasValue.
   absl::StatusOr<std::optional<Timestamp>> TimestampOf(const std::string& key);
+
+  // Returns the timestamp of the key's present version if that is a tombstone. DATA_LOSS as for HasValue.
+  absl::StatusOr<std::optional<Timestamp>> TombstoneOf(const std::string& key);
 
   // Whether neither the store nor this group has a version of this key or a greater one. May be false
   // although they have none.
@@ -108,11 +112,14 @@ class Table {
   // Removes the key's version. No effect after an error. DATA_LOSS as for Find.
   absl::Status Drop(const std::string& key);
 
+  // If the key's expiry has been extended, moves its entry in the index to that expiry, and returns true.
+  bool MoveExpiryEntry(const std::string& key);
+
   // See RecordEncoder::ExtendFloor.
   void ExtendFloor(const VersionVector& finished) { encoder_.ExtendFloor(finished); }
 
   // Moves all staged changes into the batch. If there are any, the batch must also store the state; the
-  // result says whether the collections have changed it. grown_keys: see Collections::WriteTo. Until
+  // result says whether the indexes have changed it. grown_keys: see Collections::WriteTo. Until
   // Committed, do not read or change any key. Do not commit the batch unless the status of the collections is
   // OK.
   bool WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys = nullptr);
@@ -122,10 +129,15 @@ class Table {
   // Returns the counts of the keys with all staged changes. visits_max: as for KeyCounts::MoveTo.
   KeyCounts CountKeys(uint64_t now_unix_ms, size_t visits_max);
   // Lets the stored counts follow the time. Call it in each group, before WriteTo.
-  void CountExpiries(uint64_t now_unix_ms);
+  void CountExpiries(uint64_t now_unix_ms, size_t reads_max);
 
-  // The number of all tombstones. DataState::tombstones excludes those of system keys.
-  uint64_t tombstones() const { return state_->tombstones + system_tombstones_; }
+  // The number of all tombstones that the index names. DataState::tombstones excludes those of system keys.
+  uint64_t tombstones() const {
+    return state_->tombstones + system_tombstones_ + state_->outdated_tombstones;
+  }
+  // Removes a list from that index. REQUIRES: none of its keys still has that tombstone, also in the store
+  // once this group is committed.
+  void RemoveTombstoneList(std::string index_key, size_t size);
   // Call it for each stored tombstone of a system key before using the table.
   void CountStoredSystemTombstone() { ++system_tombstones_; }
 
@@ -147,6 +159,17 @@ class Table {
   std::vector<KeyEvent>* key_events() { return reports_key_events_ ? &key_events_ : nullptr; }
 
  private:
+  // The fields of a version that an overwrite needs.
+  struct VersionSummary {
+    uint64_t counter = 0;
+    uint64_t expires_unix_ms = 0;  // These two as in RecordView.
+    uint64_t extension_ms = 0;
+    Hash128 part = {};  // The version's part of the content hash, unless it is a tombstone.
+    OriginNumber origin = 0;
+    bool is_tombstone = false;
+    bool replaces_expired = false;
+    Value::Kind kind = Value::Kind::kText;  // Unless it is a tombstone.
+  };
   // A key that this group has read or written.
   struct Slot {
     std::string key;
@@ -155,9 +178,10 @@ class Table {
     // These three belong to the present version.
     std::string record;                // May be empty unless `changed`.
     std::unique_ptr<Version> decoded;  // Null until it is needed.
-    CausalContext context;             // Only if `changed`.
+    bool is_covered = false;           // The version vector is known to cover it and its causal context.
     bool changed = false;
-    bool is_copied = false;  // By a full Sync or a restore, so that neither the log nor the cache gains.
+    bool is_replaced = false;  // Otherwise a change has only moved the entry of the expiry.
+    bool is_copied = false;    // By a full Sync or a restore, so that the log does not gain.
   };
 
   absl::StatusOr<Slot*> SlotOf(const std::string& key);
@@ -178,6 +202,12 @@ class Table {
   const Origin& OriginOf(const VersionSummary& summary) const {
     return state_->dictionary.origins[summary.origin];
   }
+  // As RecordView::extension_ms, for a new version of the slot.
+  uint64_t ExtensionOf(const Slot& slot, const Version& version) const;
+  KeyCounts::Entry EntryOf(const Slot& slot, const VersionSummary& version) const {
+    return {slot.key, OriginOf(version).node_id, version.expires_unix_ms, version.extension_ms};
+  }
+  bool MoveCounts(uint64_t now_unix_ms, size_t visits_max);
   // Returns the count that includes the slot's present version, or null. REQUIRES: it has a version.
   uint64_t* CountOf(const Slot& slot);
   // Removes the slot's present version, also from the counts and the hash.
@@ -189,6 +219,8 @@ class Table {
   void UpdateCollections(const Slot& slot, const std::optional<VersionSummary>& before, const Version* after);
   void AddStagedChanges(KeyCounts* counts);
   void WriteSlot(Slot* slot, WriteBatch* batch);
+  // Returns whether the state has changed.
+  bool WriteTombstoneLists(WriteBatch* batch);
 
   const StoreReader* const store_;
   DataState* const state_;
@@ -196,10 +228,9 @@ class Table {
   RecordDecoder decoder_;
   WriteLog log_;
   ExpirySearch expiries_;
-  VersionCache cache_;
   Collections collections_;
-  KeyCounts counts_;             // Of the committed versions.
-  uint64_t counted_second_ = 0;  // The time of the latest complete CountExpiries.
+  KeyCounts counts_;               // Of the committed versions.
+  uint64_t counted_interval_ = 0;  // The time of the latest complete CountExpiries.
   MergeObserver merge_observer_;
   std::vector<std::unique_ptr<Slot>> slots_;               // Of this group.
   std::vector<std::unique_ptr<Slot>> spare_slots_;         // Of earlier groups, for their memory.
@@ -207,6 +238,7 @@ class Table {
   std::optional<std::string> greatest_key_;  // No key with a version is greater; unset: unknown.
   size_t stored_dictionary_size_ = 0;
   uint64_t system_tombstones_ = 0;
+  std::vector<std::string> removed_lists_;
   std::vector<std::string> changed_system_keys_;
   bool reports_key_events_ = false;
   std::vector<KeyEvent> key_events_;

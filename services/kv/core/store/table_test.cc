@@ -8,6 +8,7 @@
 #include "gtest/gtest.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/testing/table_store.h"
+#include "services/kv/core/value/amendments.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
@@ -284,6 +285,74 @@ TEST_F(TableTest, ReportsChangedSystemKeys) {
   EXPECT_EQ(table_.TakeChangedSystemKeys().size(), 1u);
   Commit();
   EXPECT_EQ(state_.keys, 1u);
+}
+
+TEST_F(TableTest, AnExtensionLeavesTheIndexAloneUntilItsEntryIsDue) {
+  const auto put = [this](uint64_t counter, uint64_t expires_unix_ms) {
+    Version version = At(counter, "session");
+    version.expires_unix_ms = expires_unix_ms;
+    Apply("key", version);
+  };
+  const auto indexed_unix_ms = [this] {
+    Commit();
+    return DecodeExpiryKey(storage_.Scan(Space::kExpiries, "", "")->key())->expires_unix_ms;
+  };
+  const auto stored_keys_at = [this](uint64_t unix_ms) {
+    KeyCounts counts = KeyCounts::Read(storage_).value();
+    counts.MoveTo(storage_, unix_ms, SIZE_MAX);
+    return counts.Of(0).keys;
+  };
+  put(1, 1000);
+  EXPECT_EQ(indexed_unix_ms(), 1000u);
+  put(2, 5000);
+  EXPECT_EQ(indexed_unix_ms(), 1000u);
+  EXPECT_EQ(stored_keys_at(4999), 1);
+  EXPECT_EQ(stored_keys_at(5000), 0);
+  table_.CountExpiries(1000, /*reads_max=*/10);
+  EXPECT_EQ(indexed_unix_ms(), 5000u);
+  put(3, 4000);
+  EXPECT_EQ(indexed_unix_ms(), 4000u);
+  put(4, 9000);  // In the group that passes the entry.
+  EXPECT_EQ(table_.CountKeys(4500, SIZE_MAX).Of(0), (KeyCounts::Count{1, 1, 9000}));
+  EXPECT_EQ(indexed_unix_ms(), 9000u);
+  Version large = At(5, std::string(1 << 20, 'v'));
+  large.expires_unix_ms = 20'000;
+  Apply("key", large);
+  EXPECT_EQ(indexed_unix_ms(), 20'000u);
+}
+
+TEST_F(TableTest, AnEmptyCollectionStaysUncountedWhenItsEntryMoves) {
+  for (const uint64_t counter : {1, 2}) {
+    Version header = At(counter, "");
+    header.value->kind = Value::Kind::kMap;
+    header.expires_unix_ms = 1000 * counter;
+    Amendments amendments;
+    amendments.additions = {header.timestamp};
+    header.amendments = EncodeAmendments(amendments);
+    Apply("key", header);
+    Commit();
+  }
+  table_.CountExpiries(1000, /*reads_max=*/10);
+  Commit();
+  EXPECT_EQ(table_.CountKeys(1001, SIZE_MAX).Of(0).keys, 0);
+}
+
+TEST_F(TableTest, TheTombstonesOfExpiredValuesShareAnEntryUntilItIsCollected) {
+  Version removal = At(5, std::nullopt);
+  removal.replaces_expired = true;
+  for (const char* key : {"a", "b", "c"}) Apply(key, removal);
+  Commit();
+  const std::unique_ptr<Cursor> list = storage_.Scan(Space::kTombstones, "", "");
+  EXPECT_EQ(DecodeTombstoneEntry(list->key(), list->value())->keys,
+            (std::vector<std::string>{"a", "b", "c"}));
+  Apply("b", At(5, "concurrent", "B"));
+  Commit();
+  EXPECT_EQ(table_.tombstones(), 3u);
+  EXPECT_EQ(table_.TombstoneOf("b").value(), std::nullopt);
+  for (const char* key : {"a", "c"}) ASSERT_TRUE(table_.Drop(key).ok());
+  table_.RemoveTombstoneList(std::string(list->key()), 3);
+  Commit();
+  EXPECT_EQ(table_.tombstones(), 0u);
 }
 
 }  // namespace

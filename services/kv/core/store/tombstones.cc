@@ -72,22 +72,24 @@ void TombstoneCollector::Stored(uint64_t counter) {
   remaining_ = std::min(remaining_, counter);
 }
 
-std::vector<TombstoneKey> TombstoneCollector::ReadNext(const Store& store, size_t count_max, uint64_t aged,
-                                                       uint64_t excess) {
-  std::vector<TombstoneKey> tombstones;
+std::vector<TombstoneCollector::Indexed> TombstoneCollector::ReadNext(const Store& store, size_t count_max,
+                                                                      uint64_t aged, uint64_t excess) {
+  std::vector<Indexed> entries;
   const auto cursor = store.Scan(Space::kTombstones, position_, EncodeTombstoneKey(until_ + 1, ""));
   position_.clear();
-  for (; cursor->Valid(); cursor->Next()) {
-    const bool last_stays = tombstones.size() > excess && tombstones.back().counter > aged;
-    if (tombstones.size() == count_max || last_stays) {
+  for (size_t count = 0; cursor->Valid(); cursor->Next()) {
+    const bool last_stays = count > excess && entries.back().counter > aged;
+    if (count >= count_max || last_stays) {
       position_ = std::string(cursor->key());
       break;
     }
-    absl::StatusOr<TombstoneKey> tombstone = DecodeTombstoneKey(cursor->key());
-    if (!tombstone.ok()) break;
-    tombstones.push_back(*std::move(tombstone));
+    absl::StatusOr<TombstoneEntry> entry = DecodeTombstoneEntry(cursor->key(), cursor->value());
+    if (!entry.ok()) break;
+    count += entry->keys.size();
+    std::string index_key(entry->is_list ? cursor->key() : "");
+    entries.push_back({*std::move(entry), std::move(index_key)});
   }
-  return tombstones;
+  return entries;
 }
 
 void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace& pace, uint64_t now_ms,
@@ -116,13 +118,16 @@ void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace
   }
   const uint64_t aged = stable_history_.AgedUpTo(now_ms);
   const uint64_t excess = has_too_many() ? table->tombstones() - options_.tombstones_max : 0;
-  const std::vector<TombstoneKey> tombstones = ReadNext(store, pace.VisitsMax(kVisitedMax), aged, excess);
+  std::vector<Indexed> entries = ReadNext(store, pace.VisitsMax(kVisitedMax), aged, excess);
   std::vector<absl::string_view> keys;
-  for (const TombstoneKey& tombstone : tombstones) keys.push_back(tombstone.key);
+  for (const Indexed& entry : entries) keys.insert(keys.end(), entry.keys.begin(), entry.keys.end());
   table->Prefetch(keys);
-  for (const TombstoneKey& tombstone : tombstones) {
-    const bool may_go = tombstone.counter <= aged || has_too_many();
-    if (!may_go || !collect(tombstone)) remaining_ = std::min(remaining_, tombstone.counter);
+  for (Indexed& entry : entries) {
+    const bool may_go = entry.counter <= aged || has_too_many();
+    bool is_gone = may_go;
+    for (std::string& key : entry.keys) is_gone &= may_go && collect({entry.counter, std::move(key)});
+    if (!is_gone) remaining_ = std::min(remaining_, entry.counter);
+    if (is_gone && entry.is_list) table->RemoveTombstoneList(std::move(entry.index_key), entry.keys.size());
     if (may_go) continue;
     position_.clear();
     break;

@@ -60,7 +60,7 @@ class TombstoneCollector {
  public:
   // Returns the counter up to which all writes are stable.
   using Stable = absl::FunctionRef<uint64_t()>;
-  // Collects a tombstone if nothing prevents it. Returns whether it did.
+  // Collects a tombstone if nothing prevents it. Returns whether the key is without it now.
   using Collect = absl::FunctionRef<bool(const TombstoneKey&)>;
 
   struct Options {
@@ -85,9 +85,13 @@ class TombstoneCollector {
              Stable stable, Collect collect, WriteBatch* batch);
 
  private:
+  struct Indexed : TombstoneEntry {
+    std::string index_key;  // Of a list.
+  };
+
   // Reads the next entries of the index, and moves position_ behind them. Stops at the first one that will
   // probably stay: it is above `aged`, and `excess` others precede it.
-  std::vector<TombstoneKey> ReadNext(const Store& store, size_t count_max, uint64_t aged, uint64_t excess);
+  std::vector<Indexed> ReadNext(const Store& store, size_t count_max, uint64_t aged, uint64_t excess);
 
   Options options_;
   StableHistory stable_history_;

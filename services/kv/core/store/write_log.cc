@@ -11,7 +11,7 @@ namespace lamppost::kv {
 namespace {
 
 // Counted for each segment besides its entries, so that the limit also bounds the list of segments in memory.
-constexpr uint64_t kSegmentOverheadBytes = 256;
+constexpr uint64_t kSegmentOverheadBytes = 64;
 
 }  // namespace
 

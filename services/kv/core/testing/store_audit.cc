@@ -49,6 +49,28 @@ std::string Compare(const StoreReader& store, Space space, std::set<std::string>
   return expected.empty() ? "" : absl::StrCat("the ", name, " lacks a version");
 }
 
+// Checks that the index has an entry for each tombstone, which is a list exactly for those of expired values.
+std::string CompareTombstones(const StoreReader& store, const std::map<std::string, Version>& versions,
+                              uint64_t outdated) {
+  std::set<std::string> indexed;
+  for (const auto cursor = store.Scan(Space::kTombstones, "", ""); cursor->Valid(); cursor->Next()) {
+    const absl::StatusOr<TombstoneEntry> entry = DecodeTombstoneEntry(cursor->key(), cursor->value());
+    if (!entry.ok()) return "the tombstone index has an invalid entry";
+    for (const std::string& key : entry->keys) {
+      const auto held = versions.find(key);
+      const bool is_held = held != versions.end() && held->second.IsTombstone() &&
+                           held->second.timestamp.counter == entry->counter &&
+                           held->second.replaces_expired == entry->is_list && indexed.insert(key).second;
+      if (!is_held && (!entry->is_list || outdated-- == 0))
+        return "the tombstone index has an entry without a version";
+    }
+  }
+  for (const auto& [key, version] : versions) {
+    if (version.IsTombstone() && !indexed.contains(key)) return "the tombstone index lacks a version";
+  }
+  return outdated == 0 ? "" : "the state counts too many outdated tombstones";
+}
+
 // Checks that the log names these versions. Returns the difference, or an empty string.
 std::string CompareLog(const StoreReader& store, const Dictionary& dictionary,
                        std::set<std::pair<Timestamp, std::string>> expected) {
@@ -188,15 +210,19 @@ std::string Audit(const StoreReader& store) {
 
   State counted;
   std::set<std::pair<Timestamp, std::string>> unlogged;
-  std::set<std::string> tombstones;
   std::set<std::string> expiries;
+  const KeyCounts counts = KeyCounts::Read(store).value();
   const std::map<std::string, Version> versions = Dump(store, Tombstones::kIncluded);
   for (const auto& [key, version] : versions) {
     if (!IsValidVersionOf(key, version)) return "a version does not fit its key";
     if (!IsSystemKey(key) && version.IsTombstone()) ++counted.tombstones;
     if (IsClientKey(key) && version.value) ++counted.keys;
     if (version.expires_unix_ms != 0) {
-      expiries.insert(EncodeExpiryKey(version.timestamp.origin.node_id, version.expires_unix_ms, key));
+      const KeyCounts::Entry entry = {key, version.timestamp.origin.node_id, version.expires_unix_ms,
+                                      ParseRecord(**store.Get(Space::kData, key))->extension_ms};
+      if (entry.extension_ms != 0 && counts.HasPassed(entry))
+        return "an extended value has kept an old entry";
+      expiries.insert(EncodeExpiryKey(entry.writer, entry.IndexedUnixMs(), key));
     }
     counted.max_write = std::max(counted.max_write, version.timestamp.counter);
     if (const auto part = ContentHash::PartOf(key, version); part && !IsElementKey(key))
@@ -204,10 +230,9 @@ std::string Audit(const StoreReader& store) {
     if (!state->log_start.Covers(version.timestamp)) unlogged.emplace(version.timestamp, key);
     if (!state->version_vector.Covers(version.timestamp) && !state->received.Covers(version.timestamp))
       return "the state does not account for a partially synced version";
-    if (version.IsTombstone()) tombstones.insert(EncodeTombstoneKey(version.timestamp.counter, key));
   }
   std::string wrong = CompareLog(store, state->dictionary, std::move(unlogged));
-  if (wrong.empty()) wrong = Compare(store, Space::kTombstones, std::move(tombstones), "tombstone index");
+  if (wrong.empty()) wrong = CompareTombstones(store, versions, state->outdated_tombstones);
   if (wrong.empty()) wrong = Compare(store, Space::kExpiries, std::move(expiries), "expiry index");
   if (wrong.empty()) wrong = AuditCollections(store, versions, &counted);
   if (wrong.empty()) wrong = AuditKeyCounts(store);

@@ -145,8 +145,9 @@ class InboundStream : public SyncReactor {
   }
 
   void Deliver(Replica* replica) {
-    if (node_context_->Admits(message_)) replica->Receive(link_, message_);
+    const SyncMessage message = std::move(message_);
     Read();
+    if (node_context_->Admits(message)) replica->Receive(link_, message);
   }
 
   void WriteNext() {

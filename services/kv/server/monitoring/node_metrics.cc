@@ -264,6 +264,12 @@ void AddRocksDb(const RocksDbFacts& facts, MetricFamilies* families) {
   const auto add = [families](const char* name, const char* help, uint64_t value) {
     AddGauge(families, name, help, static_cast<double>(value));
   };
+  add("lamppost_kv_record_cache_bytes", "Recently used records; at most half of --cache-bytes.",
+      facts.record_cache.bytes);
+  AddCounter(families, "lamppost_kv_record_cache_hits_total", "Records that were read from that cache.",
+             static_cast<double>(facts.record_cache.hits));
+  AddCounter(families, "lamppost_kv_record_cache_misses_total", "Records that were read from RocksDB.",
+             static_cast<double>(facts.record_cache.misses));
   add("lamppost_kv_rocksdb_block_cache_bytes", "RocksDB's block cache.", facts.block_cache_bytes);
   add("lamppost_kv_rocksdb_block_cache_max_bytes", "Limit of RocksDB's block cache.",
       facts.block_cache_bytes_max);

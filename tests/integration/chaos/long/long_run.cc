@@ -110,7 +110,7 @@ class LongRun {
       std::vector<std::string>* flags = arena_->node(i)->flags();
       // The run tests merging, so each node runs the commands of its own clients.
       flags->insert(flags->end(), {"--clock", "hybrid", "--redis-port", absl::StrCat(*port), "--redis-mode",
-                                   "independent", "--block-cache-bytes", "8MiB"});
+                                   "independent", "--cache-bytes", "8MiB"});
       // In a namespace, clients reach the Redis port from outside.
       if (place.control_host != "127.0.0.1") flags->push_back("--insecure");
       if (absl::Status status = arena_->node(i)->Launch(); !status.ok()) return status;
