@@ -103,7 +103,6 @@ class Hub {
   Subscriptions* subscriptions() { return &subscriptions_; }
   bool HasMonitors() const { return has_monitors_.load(std::memory_order_relaxed); }
   uint64_t last_id() const { return last_id_; }
-  void RunOnServerThread(std::function<void()> work) const { post_(0, std::move(work)); }
   // Returns null for an unsupported command. The name may have any case.
   const Entry* Find(absl::string_view name) const;
   int port() const { return port_; }

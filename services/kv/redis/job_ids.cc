@@ -20,8 +20,9 @@ void JobIds::PrepareIncrement(const Call& call, const std::string& key) {
   if (generation_ != route.generation() || latest_.size() > kQueuesMax) latest_.clear();
   generation_ = route.generation();
   absl::StatusOr<int64_t> id = transaction.Increment(key, 0);
+  if (!id.ok() || !transaction.status().ok()) return;  // Such as for a key that is too long.
   const auto [latest, is_new] = latest_.try_emplace(key);
-  if (id.ok() && (is_new || *id != latest->second)) {
+  if (is_new || *id != latest->second) {
     const uint64_t distance = (transaction.writer_rank() + 1) * kDistance + RandomNumber() % (kDistance / 2);
     id = transaction.Increment(key, static_cast<int64_t>(distance));
   }

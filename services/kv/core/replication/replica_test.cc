@@ -581,7 +581,7 @@ TEST_F(ReplicaTest, DamagedExpiredValuesDoNotDelayOtherExpiries) {
   };
   for (int i = 0; i < kDamaged; ++i) put("damaged" + std::to_string(i));
   put("sound");
-  cluster_.Crash(0, testing::Notice::kAtOnce);  // Clears the cache.
+  cluster_.Crash(0, testing::Notice::kAtOnce);
   WriteBatch damage;
   for (int i = 0; i < kDamaged; ++i) damage.Put(Space::kData, "damaged" + std::to_string(i), "?");
   ASSERT_TRUE(cluster_.mutable_disk(0)->Commit(damage, Durability::kSync).ok());

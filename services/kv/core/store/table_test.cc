@@ -117,7 +117,7 @@ TEST_F(TableTest, KeepsCountsIndexAndHashConsistentUnderRandomWrites) {
   }
 }
 
-// The result is the same for a version in the group, in the cache and in the store.
+// The result is the same for a version in the group and in the store.
 TEST_F(TableTest, FindsAVersionWithAnUncoveredCausalContext) {
   const Origin a{"A", 1};
   const Origin b{"B", 1};
@@ -166,7 +166,7 @@ TEST_F(TableTest, RemovesAllRecordsOfADroppedKey) {
   EXPECT_EQ(state_.tombstones, 0u);
 }
 
-// This also holds if the cache knows the key, and if the same group has written it.
+// This also holds if the same group has written it.
 TEST_F(TableTest, TreatsADroppedKeyAsNewWhenWrittenAgain) {
   Apply("x", At(9, "nine"));
   Commit();
