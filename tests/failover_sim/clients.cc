@@ -7,7 +7,8 @@
 
 namespace lamppost::kv::failover_sim {
 
-Clients::Clients(Cluster* cluster) : cluster_(cluster), run_(&cluster->run) {
+Clients::Clients(Cluster* cluster)
+    : cluster_(cluster), run_(&cluster->run), large_percent_(run_->random.Percent(40) ? 70 : 0) {
   for (size_t i = 0; i < run_->setup.clients; ++i) {
     clients_.push_back({.home = run_->random.Percent(70) ? i % run_->setup.nodes : kNoNode,
                         .read_percent = run_->random.Pick<uint64_t>({10, 30, 30, 100})});
@@ -72,8 +73,9 @@ CallPtr Clients::DrawCall(const Client& client) {
   call->id = next_id_++;
   const bool reads = run_->random.Percent(client.read_percent);
   for (uint64_t i = run_->random.Percent(reads ? 70 : 25) ? run_->random.Between(2, 4) : 1; i > 0; --i) {
+    const auto draw = run_->random.Percent(large_percent_) ? DrawLargeCommand : DrawCommand;
     call->commands.push_back(reads ? Command{.key = run_->random.Pick(kRedisKeys)}
-                                   : DrawCommand(absl::StrCat(call->id), &run_->random));
+                                   : draw(absl::StrCat(call->id), &run_->random));
   }
   return call;
 }

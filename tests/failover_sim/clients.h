@@ -48,6 +48,7 @@ class Clients {
 
   Cluster* const cluster_;
   Run* const run_;
+  const uint64_t large_percent_;  // Of the writes. Without a bias, hardly any run undoes a large one.
   std::deque<Client> clients_;
   std::vector<std::string> grpc_keys_;
   uint64_t next_id_ = 1;

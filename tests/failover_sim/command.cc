@@ -151,6 +151,12 @@ Command DrawCommand(const std::string& value, sim::Random* random) {
   return command;
 }
 
+Command DrawLargeCommand(const std::string& value, sim::Random* random) {
+  return {.kind = random->Pick({Kind::kAddMany, Kind::kDel, Kind::kRename}),
+          .key = random->Pick({"h0", "h1", "z0", "z1"}),
+          .value = value};
+}
+
 std::string ToText(const Call& call) {
   constexpr const char* kNames[] = {"GET", "SET",    "SETNX", "RENEW",   "EXPIRE", "INCR",
                                     "DEL", "RENAME", "ADD",   "ADDMANY", "REMOVE"};

@@ -49,6 +49,8 @@ using CallPtr = std::shared_ptr<Call>;
 
 // value: a number, for commands that write one.
 Command DrawCommand(const std::string& value, sim::Random* random);
+// Fills, deletes or renames a large collection.
+Command DrawLargeCommand(const std::string& value, sim::Random* random);
 std::string ToText(const Call& call);
 
 // Returns the reply.
