@@ -182,7 +182,8 @@ bool LosingWritesAreRecorded::WasReplaced(const Write& write, const std::string&
 }
 
 // An expiry does not count if a merge has added the write after it had passed, or if a client has replaced
-// it in time. An increment on top of a merge replaces none: it only carries the expiry of another value.
+// it in time. An increment on top of a merge replaces none: it only carries the expiry of another value. A
+// replacement also comes too late if a higher base has ended the value at a node that did not know of it.
 bool LosingWritesAreRecorded::HasExpired(const std::string& key, const Versions& carriers) const {
   return absl::c_any_of(carriers, [&](const Write* version) {
     const model::Reading content = version->Find(key)->state->header.Content();
@@ -193,8 +194,14 @@ bool LosingWritesAreRecorded::HasExpired(const std::string& key, const Versions&
       const Edit* const edit = later->Find(key)->edit;
       if (edit != nullptr && edit->verb == model::Verb::kIncrement && edit->expires_unix_ms == 0)
         return false;
+      const auto has_ended_it = [&](const Write* other) {
+        const model::Header& winner = other->Find(key)->state->header;
+        return winner.base() != header.base() && winner.Knew(version->timestamp) &&
+               !winner.Knew(later->timestamp) && !header.Knew(other->timestamp);
+      };
       return later->committed && !later->gone && !later->internal && header.Knew(version->timestamp) &&
-             !content.IsExpired(later->unix_ms) && !header.Content().IsExpired(facts().HighestWallMs());
+             !content.IsExpired(later->unix_ms) && !header.Content().IsExpired(facts().HighestWallMs()) &&
+             absl::c_none_of(facts().changes().at(key), has_ended_it);
     });
   });
 }
