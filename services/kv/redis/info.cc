@@ -117,8 +117,11 @@ void ReplyInfo(Hub* hub, const Request& request, int rights, Transaction* transa
   const Hub::Statistics& statistics = hub->statistics();
   const NodeState state = hub->options().driver->state();
   const bool can_count = CheckState(state, Need::kKeys).ok() && (rights & Command::kReads) != 0;
-  const KeyCounts counts =
-      can_count && (wants("Stats") || wants("Keyspace")) ? transaction->CountKeys() : KeyCounts();
+  // Each visit may read the disk while all other clients wait. The stored counts are about 100 ms old.
+  constexpr size_t kExpiredVisitsMax = 500;
+  const KeyCounts counts = can_count && (wants("Stats") || wants("Keyspace"))
+                               ? transaction->CountKeys(kExpiredVisitsMax)
+                               : KeyCounts();
   rusage usage = {};
   getrusage(RUSAGE_SELF, &usage);
   const auto seconds = [](timeval time) { return absl::ToDoubleSeconds(absl::DurationFromTimeval(time)); };

@@ -85,8 +85,8 @@ void DeclareLimits(CLI::App* app, Flags* flags) {
   AddSizeOption(app, "--disk-reserve-bytes", &flags->disk_reserve_bytes, {},
                 "Accept only deletions while less than this is free, besides the room for compactions");
   AddSizeOption(app, "--cache-bytes", &flags->cache_bytes, {kCacheBytesMin, uint64_t{1} << 40},
-                "Keep this much data in memory, half as records and half as blocks of files; if not given, "
-                "an eighth of --memory-bytes-max");
+                "Keep this much data in memory, at least 2MiB, half as records and half as blocks of files; "
+                "if not given, an eighth of --memory-bytes-max");
   AddSizeOption(app, "--memtable-bytes", &flags->memtable_bytes, {uint64_t{1} << 20, uint64_t{1} << 33},
                 "Use this much memory for each of the two write buffers; if not given, a sixteenth of "
                 "--memory-bytes-max, at most 64MiB");
@@ -230,8 +230,9 @@ absl::Status DivideMemory(const Flags& flags, Settings* settings) {
   if (cache_bytes <= settings->memory_bytes_max / 4 * 3) return absl::OkStatus();
   return UsageError(absl::StrCat("--cache-bytes and two times --memtable-bytes need ", cache_bytes >> 20,
                                  " MiB, which leaves too little of the node's ",
-                                 settings->memory_bytes_max >> 20,
-                                 " MiB for clients: reduce them, or raise --memory-bytes-max"));
+                                 settings->memory_bytes_max >> 20, " MiB for clients: reduce them to ",
+                                 settings->memory_bytes_max / 4 * 3 >> 20,
+                                 " MiB, or raise --memory-bytes-max"));
 }
 
 // Peers on other hosts open the gRPC port, but not this one: scanners look for Redis without a password.

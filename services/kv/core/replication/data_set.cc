@@ -674,20 +674,28 @@ std::vector<std::string> DataSet::FindExpired(absl::FunctionRef<Horizon()> get_h
   const Horizon horizon = get_horizon();
   stable_counter_ = horizon.stable;
   ExpirySearch* const search = table_.expiries();
-  search->Sweep(*store_, horizon.unix_ms, pace_.VisitsMax(options_.expiries_max), expires_for,
-                [&](ExpiryKey entry) {
-                  if (table_.MoveExpiryEntry(entry.key)) return false;
-                  const absl::StatusOr<const Version*> version = table_.Find(entry.key);
-                  if (!version.ok() || undo_log_.Contains(entry.key)) return true;
-                  // This group may have changed the key.
-                  if (*version == nullptr || (*version)->expires_unix_ms != entry.expires_unix_ms)
-                    return false;
-                  // A member that lacks a Put cannot amend it.
-                  const bool is_put = (*version)->amendments.empty() && !IsSystemKey(entry.key);
-                  if (is_put || (*version)->timestamp.counter <= horizon.stable)
-                    keys.push_back(std::move(entry.key));
-                  return true;
-                });
+  std::vector<ExpiryKey> entries =
+      search->Sweep(*store_, horizon.unix_ms, pace_.VisitsMax(options_.expiries_max), expires_for);
+  std::vector<absl::string_view> due;
+  for (const ExpiryKey& entry : entries) due.push_back(entry.key);
+  table_.Prefetch(due);
+  for (ExpiryKey& entry : entries) {
+    if (table_.MoveExpiryEntry(entry.key)) continue;
+    const absl::StatusOr<const Version*> version = table_.Find(entry.key);
+    bool must_wait = !version.ok() || undo_log_.Contains(entry.key);
+    if (!must_wait) {
+      // This group may have changed the key.
+      if (*version == nullptr || (*version)->expires_unix_ms != entry.expires_unix_ms) continue;
+      // A member that lacks a Put cannot amend it.
+      const bool is_put = (*version)->amendments.empty() && !IsSystemKey(entry.key);
+      must_wait = !is_put && (*version)->timestamp.counter > horizon.stable;
+    }
+    if (must_wait) {
+      search->Note(entry.node_id, entry.expires_unix_ms);
+    } else {
+      keys.push_back(std::move(entry.key));
+    }
+  }
   if (!search->IsSweeping()) expiry_due_ms_ = group_->now_ms + options_.expiry_ms;
   // A damaged index can list a key under two writers.
   std::sort(keys.begin(), keys.end());
@@ -703,8 +711,9 @@ std::vector<std::string> DataSet::SweepCollections(absl::FunctionRef<Horizon()> 
   if (!collections->IsSweeping() && (state_.sweeps == 0 || !is_due)) return {};
   collections_due_ms_ = group_->now_ms + options_.expiry_ms;
   const uint64_t stable = get_horizon().stable;
-  const size_t visits_max =
-      state_.recounts > 0 ? options_.element_visits_max : pace_.VisitsMax(options_.element_visits_max);
+  const size_t visits_max = state_.recounts > 0
+                                ? options_.element_visits_max
+                                : pace_.VisitsMax(options_.element_visits_max, /*entries_per_key=*/2);
   std::vector<std::string> keys = collections->Sweep({visits_max, stable, undo_log_.FirstCounter()});
   std::erase_if(keys, [&](const std::string& key) {
     const absl::StatusOr<const Version*> header = table_.Find(key);

@@ -118,8 +118,9 @@ class DataSet {
   // No version of this node expires earlier.
   uint64_t first_expiry_unix_ms() const { return table_.expiries().FirstExpiryUnixMs(options_.node_id); }
   // Returns the keys of some values that have expired within the horizon. expires_for: whether this node
-  // removes the values of a writer.
+  // removes the values of a writer. Call FindExpiredAgain unless the values are then removed.
   std::vector<std::string> FindExpired(absl::FunctionRef<Horizon()> get_horizon, NodePredicate expires_for);
+  void FindExpiredAgain() { table_.expiries()->Restart(); }
   // Drops dead elements. Returns the keys of some collections that have been empty within the horizon.
   std::vector<std::string> SweepCollections(absl::FunctionRef<Horizon()> get_horizon,
                                             NodePredicate expires_for);

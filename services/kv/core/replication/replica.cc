@@ -439,6 +439,7 @@ void Replica::CorrectKeyEvents(size_t first, const std::map<std::string, DataSet
 }
 
 void Replica::SetFence(uint64_t fence) {
+  data_.EndEvent();
   node_.SetFence(fence);
   sender_.Renegotiate();
 }
@@ -650,8 +651,7 @@ void Replica::ExpireDue() {
   std::ranges::set_union(expired, emptied, std::back_inserter(keys));
   Proposal proposal;
   for (std::string& key : keys) proposal.operations.emplace_back(std::move(key), action::RemoveExpired());
-  // After an error the values stay, and the next sweep finds them again.
-  if (!proposal.operations.empty()) (void)WriteNow(std::move(proposal));
+  if (!proposal.operations.empty() && !WriteNow(std::move(proposal)).ok()) data_.FindExpiredAgain();
 }
 
 // Writes the system records that this group requires.

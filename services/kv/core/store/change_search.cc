@@ -49,6 +49,7 @@ void ChangeSearch::BeginPass(const DataState& state) {
   keys_.clear();
   ready_ = taken_ = 0;
   scratch_.reset();
+  blocks_.clear();
   runs_ = 0;
 }
 

@@ -73,6 +73,7 @@ std::unique_ptr<Collection> Collection::Stored(Transaction* transaction, const s
     transaction->Fail(ContinueRecount(
         kind, find, [](absl::string_view, const Version&) {}, &collection->index_, &state, &budget));
   }
+  collection->table_ = transaction->table_;
   collection->is_recounting_ = state.is_recounting;
   collection->has_stream_ = kind == Value::Kind::kStream;
   if (collection->has_stream_)
@@ -140,12 +141,20 @@ Collection::Page Collection::ReadPage(uint64_t position, size_t bytes_max) const
   return page;
 }
 
+// The write reads the element's version anyway, so a new element needs no lookup in the index.
+bool Collection::IsKnownAbsent(const std::string& name) const {
+  if (table_ == nullptr || changes_.contains(name)) return false;
+  const absl::StatusOr<std::optional<Timestamp>> held =
+      table_->TimestampOf(EncodeElementKey({key_, kind_, name}));
+  return held.ok() && !*held;
+}
+
 bool Collection::Write(const std::string& name, std::optional<Value> value,
                        const std::optional<Delta>& delta) {
   if (value) transaction_->Fail(CheckKey(key_));
   if (!transaction_->status().ok()) return false;
   const absl::StatusOr<bool> existed =
-      value ? index_.Put({name, 0, value->kind, value->bytes}, /*is_new=*/false) : index_.Remove(name);
+      value ? index_.Put({name, 0, value->kind, value->bytes}, IsKnownAbsent(name)) : index_.Remove(name);
   transaction_->Fail(existed.status());
   transaction_->AddSteps(Transaction::kStepsForALookup + overlay_.TakeSkips());
   if (!existed.ok() || (!value && !*existed)) return false;

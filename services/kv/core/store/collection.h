@@ -26,6 +26,7 @@
 
 namespace lamppost::kv {
 
+class Table;
 class Transaction;
 
 class Collection {
@@ -105,6 +106,7 @@ class Collection {
   // The result points into the arguments.
   std::optional<IndexEntry> FindEntry(absl::string_view name, std::string* buffer) const;
   Value ValueOf(const IndexEntry& entry) const;
+  bool IsKnownAbsent(const std::string& name) const;
   // Returns whether the element existed.
   bool Write(const std::string& name, std::optional<Value> value, const std::optional<Delta>& delta);
   bool IsChanged() const { return !changes_.empty() || is_stream_changed_; }
@@ -119,6 +121,7 @@ class Collection {
   CollectionIndex index_;
   std::map<std::string, Change, std::less<>> changes_;
   StreamState stream_;
+  Table* table_ = nullptr;  // Set if the index continues that of the table.
   bool has_stream_ = false;
   bool is_stream_changed_ = false;
   bool is_recounting_ = false;  // The index is incomplete, so only Exists is known.

@@ -382,7 +382,9 @@ bool Collections::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_key
       grown_keys->push_back(collection.key);
   }
   loaded_.clear();
+  const size_t first = batch->operations().size();
   overlay_.WriteTo(batch);
+  scans_.Apply(absl::MakeSpan(batch->operations()).subspan(first));
   return has_changes;
 }
 

@@ -22,6 +22,7 @@
 #include "services/kv/core/store/collection_index.h"
 #include "services/kv/core/store/collection_state.h"
 #include "services/kv/core/store/record.h"
+#include "services/kv/core/store/scan_cache.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/key_events.h"
 
@@ -53,7 +54,7 @@ class Collections {
 
   // All arguments must outlive this object.
   Collections(const StoreReader* store, DataState* state, Table* table)
-      : state_(state), table_(table), overlay_(store) {}
+      : state_(state), table_(table), scans_(store), overlay_(&scans_) {}
 
   // The first error of the index. The index may then contradict the versions, so the group must not be
   // committed.
@@ -114,6 +115,7 @@ class Collections {
 
   DataState* const state_;
   Table* const table_;
+  ScanCache scans_;
   IndexOverlay overlay_;
   std::map<std::string, Loaded, std::less<>> loaded_;  // By prefix.
   absl::Status status_;

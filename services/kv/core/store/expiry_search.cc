@@ -21,19 +21,25 @@ void ExpirySearch::Note(const std::string& node_id, uint64_t expires_unix_ms) {
   if (IsSweeping() && node_id == node_id_) remaining_unix_ms_ = std::min(remaining_unix_ms_, expires_unix_ms);
 }
 
-void ExpirySearch::Sweep(const StoreReader& store, uint64_t until_unix_ms, size_t visits_max,
-                         IsResponsible is_responsible, Visit visit) {
+void ExpirySearch::Restart() {
+  for (const auto& [node_id, writer] : writers_) Note(node_id, 0);
+}
+
+std::vector<ExpiryKey> ExpirySearch::Sweep(const StoreReader& store, uint64_t until_unix_ms,
+                                           size_t visits_max, IsResponsible is_responsible) {
+  std::vector<ExpiryKey> due;
   size_t room = visits_max;
   for (auto it = writers_.lower_bound(IsSweeping() ? node_id_ : ""); it != writers_.end(); ++it) {
     const auto& [node_id, writer] = *it;
     const bool is_due = writer.first_unix_ms <= until_unix_ms && is_responsible(node_id);
-    if (is_due && !SweepWriter(store, node_id, until_unix_ms, &room, visit)) return;
+    if (is_due && !SweepWriter(store, node_id, until_unix_ms, &room, &due)) break;
     position_.clear();
   }
+  return due;
 }
 
 bool ExpirySearch::SweepWriter(const StoreReader& store, const std::string& node_id, uint64_t until_unix_ms,
-                               size_t* room, Visit visit) {
+                               size_t* room, std::vector<ExpiryKey>* due) {
   Writer& writer = writers_.at(node_id);
   if (!IsSweeping()) {
     node_id_ = node_id;
@@ -56,7 +62,7 @@ bool ExpirySearch::SweepWriter(const StoreReader& store, const std::string& node
       next_unix_ms = expires_unix_ms;
       break;
     }
-    if (visit(*std::move(entry))) remaining_unix_ms_ = std::min(remaining_unix_ms_, expires_unix_ms);
+    due->push_back(*std::move(entry));
   }
   if (!cursor->status().ok()) return true;
   writer.first_unix_ms = std::min(remaining_unix_ms_, next_unix_ms);

@@ -23,17 +23,18 @@ class ExpirySearch {
  public:
   // Whether this node removes the expired values of a writer.
   using IsResponsible = absl::FunctionRef<bool(const std::string& node_id)>;
-  // Handles an entry of the index. Returns whether a later sweep must visit it again if it still exists.
-  using Visit = absl::FunctionRef<bool(ExpiryKey entry)>;
 
   // Call it for each version with an expiry that is stored, and with the time 0 for each writer whose
   // versions the store may already have.
   void Note(const std::string& node_id, uint64_t expires_unix_ms);
 
-  // Continues the present sweep, or begins one. Visits up to visits_max entries that expire at or before
-  // until_unix_ms. Skips damaged entries.
-  void Sweep(const StoreReader& store, uint64_t until_unix_ms, size_t visits_max,
-             IsResponsible is_responsible, Visit visit);
+  // Makes the next sweep of each writer begin with its first entry.
+  void Restart();
+
+  // Continues the present sweep, or begins one. Returns up to visits_max entries that expire at or before
+  // until_unix_ms. Skips damaged entries. Later sweeps omit the entries, so call Note for each that stays.
+  std::vector<ExpiryKey> Sweep(const StoreReader& store, uint64_t until_unix_ms, size_t visits_max,
+                               IsResponsible is_responsible);
   // Whether Sweep has stopped at visits_max.
   bool IsSweeping() const { return !position_.empty(); }
 
@@ -48,7 +49,7 @@ class ExpirySearch {
 
   // Returns false if it has used up `*room` before the end.
   bool SweepWriter(const StoreReader& store, const std::string& node_id, uint64_t until_unix_ms, size_t* room,
-                   Visit visit);
+                   std::vector<ExpiryKey>* due);
 
   std::map<std::string, Writer> writers_;  // By node id.
   // Where the present sweep continues; an empty position: there is no sweep.

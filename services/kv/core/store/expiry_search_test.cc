@@ -24,13 +24,12 @@ class ExpirySearchTest : public ::testing::Test {
   std::string Sweep(uint64_t until_unix_ms, size_t visits_max = 1000) {
     std::string keys;
     read_ = 0;
-    search_.Sweep(
-        testing::CountingReader(&store_.storage, Space::kExpiries, &read_), until_unix_ms, visits_max,
-        [this](const std::string& node_id) { return responsible_.count(node_id) > 0; },
-        [&](ExpiryKey entry) {
-          keys += entry.key;
-          return postponed_.count(entry.key) > 0;
-        });
+    const testing::CountingReader reader(&store_.storage, Space::kExpiries, &read_);
+    const auto is_responsible = [this](const std::string& node_id) { return responsible_.contains(node_id); };
+    for (const ExpiryKey& entry : search_.Sweep(reader, until_unix_ms, visits_max, is_responsible)) {
+      keys += entry.key;
+      if (postponed_.contains(entry.key)) search_.Note(entry.node_id, entry.expires_unix_ms);
+    }
     return keys;
   }
 
@@ -110,6 +109,8 @@ TEST_F(ExpirySearchTest, ReturnsToAPostponedEntry) {
   postponed_.clear();
   EXPECT_EQ(Sweep(30), "b");
   EXPECT_EQ(Sweep(30), "");
+  search_.Restart();
+  EXPECT_EQ(Sweep(30), "ab");
 }
 
 // A catch-up can deliver a value long after its expiry.

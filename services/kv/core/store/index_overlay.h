@@ -31,7 +31,7 @@ class IndexOverlay : public StoreReader {
   // is_new: the key is known to be absent, so that a removal before the next batch leaves no trace.
   void Put(std::string key, std::string value, bool is_new = false);
   void Remove(std::string key);
-  // Moves all changes into the batch.
+  // Moves all changes into the batch, in the order of their keys.
   void WriteTo(WriteBatch* batch);
 
   // Returns the number of removals that cursors have passed since the last call.

@@ -174,7 +174,7 @@ std::string EncodeTombstoneKey(uint64_t counter, absl::string_view key);
 absl::StatusOr<TombstoneKey> DecodeTombstoneKey(absl::string_view bytes);
 
 // An entry of Space::kTombstones. A deletion has an entry of its own, which goes with its tombstone. Expired
-// values are removed in bulk, so their tombstones share a *list*, which stays until it is collected.
+// values are removed in bulk, so their tombstones share a *list*, which a new version of a key leaves alone.
 struct TombstoneEntry {
   uint64_t counter = 0;
   std::vector<std::string> keys;

@@ -30,10 +30,13 @@ class SweepPace {
     is_busy_ = now_ms < busy_until_ms_;
   }
 
-  // How many entries a sweep may visit in this group. idle_max: the number without writes.
-  size_t VisitsMax(size_t idle_max) const {
+  // How many entries a sweep may visit in this group. idle_max: the number without writes. entries_per_key:
+  // how many entries a written key can leave to this sweep. The sweep gains a quarter on the writes; more
+  // would make it run in bursts, which clients notice.
+  size_t VisitsMax(size_t idle_max, size_t entries_per_key = 1) const {
     if (!is_busy_) return idle_max;
-    return std::min(kOperationsMax, std::min(idle_max, kBusyVisitsMin) + 2 * previous_keys_);
+    const size_t entries = entries_per_key * previous_keys_;
+    return std::clamp(entries + entries / 4, std::min(idle_max, kBusyVisitsMin), kOperationsMax);
   }
   // How long the next group may wait while a sweep is in progress.
   uint64_t PauseMs() const { return is_busy_ ? kBusyPauseMs : 0; }

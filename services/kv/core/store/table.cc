@@ -440,17 +440,20 @@ void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
   batch->Put(Space::kData, key, std::exchange(slot->record, {}));
 }
 
-void Table::RemoveTombstoneList(std::string index_key, size_t size) {
-  removed_lists_.push_back(std::move(index_key));
-  state_->outdated_tombstones -= std::min<uint64_t>(size, state_->outdated_tombstones);
+void Table::ShortenTombstoneList(std::string index_key, size_t size, absl::Span<const std::string> kept) {
+  std::string& list = shortened_lists_.emplace_back(std::move(index_key), "").second;
+  for (const std::string& key : kept) PutString(key, &list);
+  state_->outdated_tombstones -= std::min<uint64_t>(size - kept.size(), state_->outdated_tombstones);
 }
 
 // The tombstones of an event are usually adjacent.
 bool Table::WriteTombstoneLists(WriteBatch* batch) {
   constexpr size_t kListBytesMax = 4096;
-  const bool has_removals = !removed_lists_.empty();
-  for (std::string& key : std::exchange(removed_lists_, {}))
-    batch->Remove(Space::kTombstones, std::move(key));
+  const bool has_removals = !shortened_lists_.empty();
+  for (auto& [key, kept] : std::exchange(shortened_lists_, {})) {
+    batch->Remove(Space::kTombstones, key);
+    if (!kept.empty()) batch->Put(Space::kTombstones, std::move(key), std::move(kept));
+  }
   uint64_t counter = 0;
   std::string list;
   const auto end_list = [&] {

@@ -131,13 +131,13 @@ class Table {
   // Lets the stored counts follow the time. Call it in each group, before WriteTo.
   void CountExpiries(uint64_t now_unix_ms, size_t reads_max);
 
-  // The number of all tombstones that the index names. DataState::tombstones excludes those of system keys.
-  uint64_t tombstones() const {
-    return state_->tombstones + system_tombstones_ + state_->outdated_tombstones;
-  }
-  // Removes a list from that index. REQUIRES: none of its keys still has that tombstone, also in the store
-  // once this group is committed.
-  void RemoveTombstoneList(std::string index_key, size_t size);
+  // The number of all tombstones. DataState::tombstones excludes those of system keys.
+  uint64_t tombstones() const { return state_->tombstones + system_tombstones_; }
+  // The number of keys in the lists of tombstones that no longer have that tombstone.
+  uint64_t outdated_tombstones() const { return state_->outdated_tombstones; }
+  // Leaves only the keys `kept` in a list that has `size` keys. REQUIRES: the others are outdated, also in
+  // the store once this group is committed.
+  void ShortenTombstoneList(std::string index_key, size_t size, absl::Span<const std::string> kept = {});
   // Call it for each stored tombstone of a system key before using the table.
   void CountStoredSystemTombstone() { ++system_tombstones_; }
 
@@ -238,7 +238,7 @@ class Table {
   std::optional<std::string> greatest_key_;  // No key with a version is greater; unset: unknown.
   size_t stored_dictionary_size_ = 0;
   uint64_t system_tombstones_ = 0;
-  std::vector<std::string> removed_lists_;
+  std::vector<std::pair<std::string, std::string>> shortened_lists_;  // Their keys and new values.
   std::vector<std::string> changed_system_keys_;
   bool reports_key_events_ = false;
   std::vector<KeyEvent> key_events_;

@@ -347,12 +347,13 @@ TEST_F(TableTest, TheTombstonesOfExpiredValuesShareAnEntryUntilItIsCollected) {
             (std::vector<std::string>{"a", "b", "c"}));
   Apply("b", At(5, "concurrent", "B"));
   Commit();
-  EXPECT_EQ(table_.tombstones(), 3u);
+  EXPECT_EQ(table_.tombstones(), 2u);
+  EXPECT_EQ(table_.outdated_tombstones(), 1u);
   EXPECT_EQ(table_.TombstoneOf("b").value(), std::nullopt);
   for (const char* key : {"a", "c"}) ASSERT_TRUE(table_.Drop(key).ok());
-  table_.RemoveTombstoneList(std::string(list->key()), 3);
+  table_.ShortenTombstoneList(std::string(list->key()), 3);
   Commit();
-  EXPECT_EQ(table_.tombstones(), 0u);
+  EXPECT_EQ(table_.tombstones() + table_.outdated_tombstones(), 0u);
 }
 
 }  // namespace

@@ -92,6 +92,25 @@ std::vector<TombstoneCollector::Indexed> TombstoneCollector::ReadNext(const Stor
   return entries;
 }
 
+// An unreadable version stays in its list.
+void TombstoneCollector::Thin(const Store& store, Table* table, size_t count_max) {
+  const auto cursor = store.Scan(Space::kTombstones, std::exchange(thinning_position_, ""), "");
+  for (size_t count = 0; cursor->Valid() && count < count_max; cursor->Next()) {
+    absl::StatusOr<TombstoneEntry> entry = DecodeTombstoneEntry(cursor->key(), cursor->value());
+    if (!entry.ok()) return;
+    const size_t size = entry->keys.size();
+    count += size;
+    if (!entry->is_list) continue;
+    table->Prefetch(std::vector<absl::string_view>(entry->keys.begin(), entry->keys.end()));
+    std::erase_if(entry->keys, [&](const std::string& key) {
+      const absl::StatusOr<std::optional<Timestamp>> held = table->TombstoneOf(key);
+      return held.ok() && (!*held || (*held)->counter != entry->counter);
+    });
+    if (entry->keys.size() < size) table->ShortenTombstoneList(std::string(cursor->key()), size, entry->keys);
+  }
+  if (cursor->Valid()) thinning_position_ = std::string(cursor->key());
+}
+
 void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace& pace, uint64_t now_ms,
                                uint64_t unix_ms, Stable stable, Collect collect, WriteBatch* batch) {
   const auto has_too_many = [&] { return table->tombstones() > options_.tombstones_max; };
@@ -104,8 +123,15 @@ void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace
     position_.clear();
     due_ms_ = now_ms + options_.interval_ms;
   }
+  if (!IsSweeping() && now_ms >= due_ms_ && !has_thinned_ &&
+      table->outdated_tombstones() > std::max(options_.tombstones_max, table->tombstones())) {
+    thinning_position_ = EncodeTombstoneKey(from_, "");
+    has_thinned_ = true;
+  }
+  if (!thinning_position_.empty()) return Thin(store, table, pace.VisitsMax(kVisitedMax));
   if (position_.empty()) {
     if (now_ms < due_ms_) return;
+    has_thinned_ = false;
     due_ms_ = now_ms + options_.interval_ms;
     const uint64_t stable_counter = stable();
     if (stable_history_.Note(stable_counter, now_ms) && table->tombstones() > 0)
@@ -127,7 +153,7 @@ void TombstoneCollector::Sweep(const Store& store, Table* table, const SweepPace
     bool is_gone = may_go;
     for (std::string& key : entry.keys) is_gone &= may_go && collect({entry.counter, std::move(key)});
     if (!is_gone) remaining_ = std::min(remaining_, entry.counter);
-    if (is_gone && entry.is_list) table->RemoveTombstoneList(std::move(entry.index_key), entry.keys.size());
+    if (is_gone && entry.is_list) table->ShortenTombstoneList(std::move(entry.index_key), entry.keys.size());
     if (may_go) continue;
     position_.clear();
     break;

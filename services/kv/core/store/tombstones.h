@@ -55,7 +55,8 @@ class StableHistory {
   uint64_t aged_ = 0;
 };
 
-// Finds tombstones to collect, in sweeps from the lowest counter to the highest.
+// Finds tombstones to collect, in sweeps from the lowest counter to the highest. If most keys in the lists of
+// tombstones have been written again, a *thinning* pass precedes the sweep and removes them from the lists.
 class TombstoneCollector {
  public:
   // Returns the counter up to which all writes are stable.
@@ -79,7 +80,7 @@ class TombstoneCollector {
   void Stored(uint64_t counter);
   void set_tombstones_max(uint64_t count) { options_.tombstones_max = count; }
   // Whether a sweep is in progress, so that the next group should not wait for inputs.
-  bool IsSweeping() const { return !position_.empty(); }
+  bool IsSweeping() const { return !position_.empty() || !thinning_position_.empty(); }
   // Continues the sweep, or starts one if it is due. Saves the ages of the tombstones in `batch`.
   void Sweep(const Store& store, Table* table, const SweepPace& pace, uint64_t now_ms, uint64_t unix_ms,
              Stable stable, Collect collect, WriteBatch* batch);
@@ -92,12 +93,15 @@ class TombstoneCollector {
   // Reads the next entries of the index, and moves position_ behind them. Stops at the first one that will
   // probably stay: it is above `aged`, and `excess` others precede it.
   std::vector<Indexed> ReadNext(const Store& store, size_t count_max, uint64_t aged, uint64_t excess);
+  void Thin(const Store& store, Table* table, size_t count_max);
 
   Options options_;
   StableHistory stable_history_;
   uint64_t from_ = 0;                     // Where the next sweep starts.
   uint64_t due_ms_ = 0;                   // When the next sweep may begin.
   std::string position_;                  // Where the present sweep continues; empty: no sweep.
+  std::string thinning_position_;         // The same for a thinning pass.
+  bool has_thinned_ = false;              // Since the latest sweep began.
   uint64_t until_ = 0;                    // The end of the present sweep.
   uint64_t remaining_ = 0;                // The lowest tombstone that the sweep has kept.
   uint64_t tombstones_ = UINT64_MAX / 2;  // At the previous call of Sweep.

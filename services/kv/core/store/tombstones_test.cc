@@ -91,10 +91,12 @@ TEST(StableHistory, StartsAgainAfterADamagedRecord) {
 
 class TombstoneCollectorTest : public ::testing::Test {
  protected:
-  void Delete(const std::string& key, uint64_t counter) {
+  void Delete(const std::string& key, uint64_t counter) { Remove({key}, counter, /*has_expired=*/false); }
+  void Remove(const std::vector<std::string>& keys, uint64_t counter, bool has_expired) {
     Version tombstone;
     tombstone.timestamp = {counter, {"A", 1}};
-    ASSERT_TRUE(table_.Apply(key, tombstone, Arrival()).ok());
+    tombstone.replaces_expired = has_expired;
+    for (const std::string& key : keys) ASSERT_TRUE(table_.Apply(key, tombstone, Arrival()).ok());
     collector_.Stored(counter);
     Commit();
   }
@@ -106,6 +108,8 @@ class TombstoneCollectorTest : public ::testing::Test {
     collector_.Sweep(
         storage_, &table_, SweepPace(), now_ms, kUnixMs + now_ms, [stable] { return stable; },
         [&](const TombstoneKey& tombstone) {
+          const std::optional<Timestamp> held = table_.TombstoneOf(tombstone.key).value();
+          if (!held || held->counter != tombstone.counter) return true;
           collected.push_back(tombstone.key);
           return table_.Drop(tombstone.key).ok();
         },
@@ -139,6 +143,20 @@ TEST_F(TombstoneCollectorTest, CollectsATombstoneOnceStableForTheRetentionTime) 
 TEST_F(TombstoneCollectorTest, CollectsStableTombstonesEarlyOverTheLimit) {
   for (uint64_t counter = 1; counter <= 5; ++counter) Delete(std::string(counter, 'k'), counter);
   EXPECT_EQ(Sweep(0, 4), Keys({"k", "kk"})) << "three are within the limit";
+}
+
+TEST_F(TombstoneCollectorTest, AKeyThatExpiresAgainAndAgainNeitherEndsTheRetentionNorFillsTheIndex) {
+  Delete("deleted", 1);
+  Remove({"expired", "limit"}, 2, /*has_expired=*/true);
+  for (uint64_t counter = 3; counter < 50; ++counter) {
+    Remove({"limit"}, counter, /*has_expired=*/true);
+    ASSERT_EQ(Sweep(counter, /*stable=*/counter < 25 ? 0 : counter), Keys());
+    ASSERT_LE(table_.outdated_tombstones(), 3u);
+  }
+  Sweep(kRetentionMs, 50);
+  EXPECT_EQ(Sweep(3 * kRetentionMs, 50).front(), "deleted");
+  EXPECT_EQ(table_.tombstones() + table_.outdated_tombstones(), 0u);
+  EXPECT_FALSE(storage_.Scan(Space::kTombstones, "", "")->Valid());
 }
 
 TEST_F(TombstoneCollectorTest, CollectsATombstoneThatArrivesLate) {

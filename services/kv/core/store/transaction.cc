@@ -203,14 +203,14 @@ bool Transaction::Exists(const std::string& key) {
   return has_value.value_or(false);
 }
 
-KeyCounts Transaction::CountKeys() {
+KeyCounts Transaction::CountKeys(size_t visits_max) {
   AddSteps(kStepsForALookup + keys_.size());
   if (counts_ == nullptr) {
     absl::StatusOr<KeyCounts> read =
-        table_ == nullptr ? KeyCounts::Read(*store_) : table_->CountKeys(now_unix_ms_, kVisitsMax);
+        table_ == nullptr ? KeyCounts::Read(*store_) : table_->CountKeys(now_unix_ms_, visits_max);
     Fail(read.status());
     counts_ = std::make_unique<KeyCounts>(std::move(read).value_or(KeyCounts()));
-    if (table_ == nullptr) counts_->MoveTo(*store_, now_unix_ms_, kVisitsMax);
+    if (table_ == nullptr) counts_->MoveTo(*store_, now_unix_ms_, visits_max);
   }
   KeyCounts counts = *counts_;
   const std::string writer;

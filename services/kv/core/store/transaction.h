@@ -124,8 +124,9 @@ class Transaction {
   void ScanToDelete() { scans_to_delete_ = true; }
 
   // Returns the number of keys in each database, with the transaction's own writes. Right after very many
-  // values have expired at once, some of them still count.
-  KeyCounts CountKeys();
+  // values have expired at once, some of them still count: the first call looks at visits_max of them at
+  // most.
+  KeyCounts CountKeys(size_t visits_max = kVisitsMax);
   // How many of the keys that the transaction has looked up had a value, and how many had none.
   size_t hits() const { return hits_; }
   size_t misses() const { return misses_; }
