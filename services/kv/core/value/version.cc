@@ -29,8 +29,12 @@ bool CausalContext::Includes(uint64_t own_counter, const Timestamp& other) const
 bool IsWithin(const VersionVector& version_vector, const Timestamp& timestamp, const CausalContext& context) {
   if (!version_vector.Covers(timestamp)) return false;
   const uint64_t counter = timestamp.counter;
+  // Both are ordered by origin, and usually have the same origins.
+  auto known = version_vector.begin();
   for (const auto& [origin, lag] : context.lags()) {
-    if (lag < counter && version_vector.At(origin) < counter - lag) return false;
+    if (lag >= counter) continue;
+    while (known != version_vector.end() && known->first != origin) ++known;
+    if (known == version_vector.end() || (known++)->second < counter - lag) return false;
   }
   return true;
 }
