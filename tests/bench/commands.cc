@@ -54,7 +54,7 @@ class CommandBench {
   absl::Status Run() {
     const uint64_t tenth_bytes = options_.command_keys * (options_.value_bytes + kRecordOverheadBytes) / 10;
     absl::Status status = AddNodes("independent", RedisPorts::kIndependent, {});
-    if (status.ok()) status = AddNodes("primary", RedisPorts::kPrimary, {});
+    if (status.ok()) status = AddNodes("defaults", RedisPorts::kPrimary, {});
     if (status.ok()) {
       status = AddNodes("small cache", RedisPorts::kIndependent,
                         {"--cache-bytes", absl::StrCat(std::max(tenth_bytes, uint64_t{2} << 20))});
@@ -76,8 +76,9 @@ class CommandBench {
   };
 
   absl::Status AddNodes(const std::string& name, RedisPorts mode, std::vector<std::string> flags) {
+    const std::string durability = mode == RedisPorts::kPrimary ? "sync" : "interval";
     auto started =
-        Cluster::Start(options_.node_program, "interval", NextDirectory(), 2, mode, std::move(flags));
+        Cluster::Start(options_.node_program, durability, NextDirectory(), 2, mode, std::move(flags));
     if (!started.ok()) return started.status();
     Cluster* const nodes = clusters_.emplace_back(*std::move(started)).get();
     const absl::StatusOr<int> node = mode == RedisPorts::kPrimary ? nodes->WaitForPrimary() : 0;
@@ -130,14 +131,16 @@ class CommandBench {
     return contender;
   }
 
-  // Compares the independent nodes with each reference, and the other nodes with the independent ones.
+  // Compares the independent nodes with each reference, the nodes with the defaults with Redis, and the small
+  // cache with the large one.
   absl::Status Measure(const CommandRow& row) {
     std::cerr << "bench: " << row.name << std::endl;
     std::vector<Contender> contenders;
-    std::vector<Pair> pairs;
+    enum : size_t { kIndependent, kDefaults, kSmallCache, kRedis };
+    std::vector<Pair> pairs = {{kRedis, kDefaults}, {kIndependent, kSmallCache}};
     for (size_t i = 0; i < servers_.size(); ++i) {
       contenders.push_back(ContenderOf(servers_[i], row));
-      if (i > 0) pairs.push_back(i < clusters_.size() ? Pair{0, i} : Pair{i, 0});
+      if (i >= kRedis) pairs.push_back({i, kIndependent});
     }
     const absl::StatusOr<std::vector<Ratio>> ratios =
         MeasureInTurns(contenders, pairs, {options_.pairs, options_.round_ms, options_.warm_up_ms});
