@@ -10,7 +10,8 @@
 # its history in chaos-out/, or in the file given with --history. Exit status 0: all runs passed.
 #
 # --long is one continuous run of three nodes for 60 minutes, or for M. Clients use sessions, counters, maps and sets
-# over gRPC and the Redis protocol. The run fails if a write is lost, or if memory or disk usage does not level off.
+# over gRPC and at the Redis primary, where scripts also work on a queue and on a hash of a million fields. The run
+# fails if a write is lost, or if memory or disk usage does not level off.
 # It tests the archive that ./run package builds, or FILE. A failed run keeps the nodes' logs and data in chaos-out/.
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"

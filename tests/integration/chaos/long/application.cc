@@ -5,7 +5,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "clients/cli/bulk/redis_connection.h"
 #include "clients/cpp/client.h"
 
 namespace lamppost::chaos {
@@ -101,41 +100,17 @@ cli::RedisCommand RedisCommandOf(const Step& step) {
 
 class RedisApplication final : public Application {
  public:
-  explicit RedisApplication(std::vector<Address> nodes) : nodes_(std::move(nodes)) {}
+  explicit RedisApplication(std::vector<Address> nodes) : client_(std::move(nodes)) {}
 
   absl::StatusOr<Answer> Perform(const Step& step) override {
-    if (node_ != 0 && absl::Now() > moved_at_ + kReturnDelay) MoveTo(0);
-    const absl::StatusOr<cli::RedisReply> reply = Call(RedisCommandOf(step));
-    if (!reply.ok()) {
-      MoveTo((node_ + 1) % nodes_.size());
-      return reply.status();
-    }
+    const absl::StatusOr<cli::RedisReply> reply = client_.Call(RedisCommandOf(step));
+    if (!reply.ok()) return reply.status();
     // No session is empty, so an empty text is nil.
     return Answer{reply->integer == 1 || !reply->text.empty(), reply->text};
   }
 
  private:
-  absl::StatusOr<cli::RedisReply> Call(const cli::RedisCommand& command) {
-    if (!connection_) {
-      cli::RedisUrl url;
-      url.address = nodes_[node_];
-      absl::StatusOr<cli::RedisConnection> opened = cli::RedisConnection::Open(url, kAttemptTimeoutMs);
-      if (!opened.ok()) return opened.status();
-      connection_ = *std::move(opened);
-    }
-    return connection_->Call(command);
-  }
-
-  void MoveTo(size_t node) {
-    connection_.reset();
-    node_ = node;
-    moved_at_ = absl::Now();
-  }
-
-  const std::vector<Address> nodes_;
-  size_t node_ = 0;
-  absl::Time moved_at_;
-  std::optional<cli::RedisConnection> connection_;
+  RedisClient client_;
 };
 
 StoredValue StoredValueOf(const kv::v1::KeyValue& entry) {
@@ -151,6 +126,32 @@ StoredValue StoredValueOf(const kv::v1::KeyValue& entry) {
 }
 
 }  // namespace
+
+absl::StatusOr<cli::RedisReply> RedisClient::Call(const cli::RedisCommand& command) {
+  if (node_ != 0 && absl::Now() > moved_at_ + kReturnDelay) MoveTo(0);
+  absl::StatusOr<cli::RedisReply> reply = Exchange(command);
+  if (!reply.ok()) MoveTo((node_ + 1) % nodes_.size());
+  return reply;
+}
+
+absl::StatusOr<cli::RedisReply> RedisClient::Exchange(const cli::RedisCommand& command) {
+  const absl::Duration timeout = absl::Milliseconds(kAttemptTimeoutMs);
+  if (!socket_) {
+    absl::StatusOr<cli::RedisSocket> opened = cli::RedisSocket::Open(nodes_[node_], /*tls=*/nullptr, timeout);
+    if (!opened.ok()) return opened.status();
+    socket_ = *std::move(opened);
+  }
+  absl::StatusOr<std::vector<cli::RedisReply>> replies = socket_->Exchange({command}, timeout);
+  if (!replies.ok()) return replies.status();
+  if (replies->front().is_error) return absl::UnavailableError(replies->front().text);
+  return std::move(replies->front());
+}
+
+void RedisClient::MoveTo(size_t node) {
+  socket_.reset();
+  node_ = node;
+  moved_at_ = absl::Now();
+}
 
 std::unique_ptr<Application> MakeGrpcApplication(std::vector<Address> nodes) {
   return std::make_unique<GrpcApplication>(std::move(nodes));

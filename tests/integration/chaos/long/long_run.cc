@@ -15,6 +15,7 @@
 #include "tests/integration/chaos/environment.h"
 #include "tests/integration/chaos/long/application.h"
 #include "tests/integration/chaos/long/growth.h"
+#include "tests/integration/chaos/long/jobs.h"
 #include "tests/integration/chaos/long/workload.h"
 #include "tests/integration/chaos/nemesis.h"
 #include "tests/integration/testing/ports.h"
@@ -28,6 +29,7 @@ constexpr int64_t kFaultsMs = 30'000;
 constexpr int kOperationsPerSecond = 270;
 // A client that was blocked makes up for at most this much time.
 constexpr absl::Duration kBacklogMax = absl::Seconds(2);
+constexpr absl::Duration kJobInterval = absl::Milliseconds(40);
 constexpr absl::Duration kSampleInterval = absl::Milliseconds(500);
 // The run does not measure speed, so it waits long for a node on a busy machine.
 constexpr absl::Duration kRecoveryLimit = absl::Minutes(3);
@@ -108,23 +110,24 @@ class LongRun {
       grpc_addresses.push_back(ParseAddress(place.client_address).value());
       redis_addresses.push_back(ParseAddress(absl::StrCat(place.control_host, ":", *port)).value());
       std::vector<std::string>* flags = arena_->node(i)->flags();
-      // The run tests merging, so each node runs the commands of its own clients.
-      flags->insert(flags->end(), {"--clock", "hybrid", "--redis-port", absl::StrCat(*port), "--redis-mode",
-                                   "independent", "--cache-bytes", "8MiB"});
+      flags->insert(flags->end(), {"--redis-port", absl::StrCat(*port), "--cache-bytes", "8MiB"});
       // In a namespace, clients reach the Redis port from outside.
       if (place.control_host != "127.0.0.1") flags->push_back("--insecure");
       if (absl::Status status = arena_->node(i)->Launch(); !status.ok()) return status;
       usage_.push_back({Growth(length_), Growth(length_)});
     }
-    // Each node is the first choice of three clients.
+    // Each node is the first choice of four clients.
     for (int i = 0; i < arena_->size(); ++i) {
       workers_.push_back({Protocol::kGrpc, MakeGrpcApplication(grpc_addresses)});
       workers_.push_back({Protocol::kGrpc, MakeGrpcApplication(grpc_addresses)});
       workers_.push_back({Protocol::kRedis, MakeRedisApplication(redis_addresses)});
+      job_clients_.emplace_back(redis_addresses);
       std::rotate(grpc_addresses.begin(), grpc_addresses.begin() + 1, grpc_addresses.end());
       std::rotate(redis_addresses.begin(), redis_addresses.begin() + 1, redis_addresses.end());
     }
-    return WaitForEqualHashes();
+    absl::Status status = WaitForEqualHashes();
+    if (status.ok()) status = jobs_.Fill(&job_clients_.front());
+    return status.ok() ? WaitForEqualHashes() : status;
   }
 
   Tally RunEpoch() {
@@ -143,6 +146,11 @@ class LongRun {
     std::vector<std::thread> threads;
     for (size_t i = 0; i < workers_.size(); ++i)
       threads.emplace_back([&, i] { tallies[i] = Work(workers_[i], is_over); });
+    for (RedisClient& client : job_clients_) {
+      threads.emplace_back([&] {
+        for (; !is_over; absl::SleepFor(kJobInterval)) jobs_.Work(&client).IgnoreError();
+      });
+    }
     nemesis.Run(kEpochMs, [this] { SampleUsage(); });
     is_over = true;
     for (std::thread& thread : threads) thread.join();
@@ -208,16 +216,19 @@ class LongRun {
       testing::Node* node = arena_->node(i);
       contents = ReadNodeContents(ParseAddress(node->address()).value());
       if (!contents.ok()) return Fail(contents.status().ToString());
+      std::erase_if(contents->keys, [](const auto& key) { return key.first.starts_with(Jobs::kKeyPrefix); });
       for (const std::string& difference : workload_.Check(*contents))
         Fail(absl::StrCat("node ", node->id(), ", ", difference));
       absl::StrAppendFormat(&usage, " %s %.0f/%.1f", node->id(), Mebibytes(node->process()->MemoryBytes()),
                             Mebibytes(DirectoryBytes(node->data_directory())));
     }
+    const absl::StatusOr<std::string> jobs = jobs_.Check(&job_clients_.front());
+    if (!jobs.ok()) Fail(jobs.status().ToString());
     if (!failures_.empty()) return;
     workload_.Settle(*contents);
     Log(absl::StrFormat(
-        "checkpoint %d: %s; equal hashes after %.1f s; %d keys correct; memory/disk in MiB:%s", epochs_,
-        tally.ToString(), converged_s, contents->keys.size(), usage));
+        "checkpoint %d: %s; equal hashes after %.1f s; %d keys correct; %s; memory/disk in MiB:%s", epochs_,
+        tally.ToString(), converged_s, contents->keys.size(), *jobs, usage));
   }
 
   void JudgeGrowth() {
@@ -261,6 +272,8 @@ class LongRun {
   LongWorkload workload_;
   std::unique_ptr<Arena> arena_;
   std::vector<Worker> workers_;
+  Jobs jobs_;
+  std::vector<RedisClient> job_clients_;
   std::vector<Usage> usage_;  // By node index.
   absl::Duration next_sample_;
   int epochs_ = 0;
