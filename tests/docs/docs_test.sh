@@ -3,7 +3,7 @@
 # console blocks, the curl and grpcurl calls in tables, and the lamppost commands in the last column of tables. A code block with a path after its language is a file,
 # which is written first. Programs in dist/ are replaced by the built ones, and the ports 8000 to 8003, 8080, 8100, 8101,
 # 5000 to 5003, 6379, 6380, 6382 and 6383 by free ones. Commands of ./run are not executed; the test only checks that
-# their verbs exist.
+# their verbs exist. $! is the latest server.
 # PAGE#SECTION stands for the beginning of a page and one of its sections.
 #
 # usage: docs_test.sh [--check-output] LAMPPOST_KV LAMPPOST_RPC LAMPPOST RUN_D PAGE…
@@ -130,6 +130,10 @@ for page in "$@"; do
     local_command=$(to_local <<<"$command")
     case $command in
       '') continue ;;
+      'kill -9 $!'*)
+        run_command "${local_command/'$!'/${pids[-1]}}"
+        unset 'pids[-1]'
+        ;;
       './run '*)
         verb=$(cut -d' ' -f2 <<<"$command")
         [ -f "$run_d/$verb.sh" ] || { echo "$page: ./run has no verb '$verb'" >&2; exit 1; }
@@ -143,8 +147,7 @@ for page in "$@"; do
           echo "SKIPPED the grpcurl calls of $name: \$GRPCURL is not set; ./run test --extended installs grpcurl"
           continue
         fi
-        run_command "$local_command"
-        ;;
+        ;&
       *)
         run_command "$local_command"
         [ "$checks_output" = no ] || check_output "$page" "$number"

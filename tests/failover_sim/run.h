@@ -1,6 +1,6 @@
 // What all parts of one simulated run share: its setup, its time, its random numbers and its findings.
 //
-// | check        | promise (the numbers are those of docs/failover.md)                                      |
+// | check        | promise (the numbers are those of docs/guarantees.md)                                    |
 // | linearizable | 1 to 3: one order of the commands explains all replies and the final data                |
 // | stale        | 4: a command that has waited throughout a long hang has no effect                        |
 // | serves       | 7, and after a cut or a full disk: new connections are served in time                    |

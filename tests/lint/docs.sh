@@ -1,13 +1,31 @@
-# Every link to the documentation resolves, and docs/ stays within its limit of words (tests/docs/check_links.py).
+# Every link to the documentation resolves (tests/docs/check_links.py), the tests that it names exist, and it stays within
+# its limits of words.
 # shellcheck shell=bash
 status=0
 project_files | /usr/bin/env python3 tests/docs/check_links.py || status=1
 
 # A short manual gets read. To add a topic, cut another one.
-words_max=35000
-words=$(cat docs/*.md | wc -w)
-if [ "$words" -gt "$words_max" ]; then
-  echo "docs/*.md has $words words, above $words_max"
+check_words() {
+  local words_max=$1 words
+  shift
+  words=$(cat "$@" | wc -w)
+  [ "$words" -le "$words_max" ] && return
+  echo "$* has $words words, above $words_max"
   status=1
-fi
+}
+check_words 29300 docs/*.md
+check_words 800 README.md
+
+while read -r name file; do
+  grep -qF "$name" "$file" && continue
+  echo "docs/guarantees.md names $name, which is not in $file"
+  status=1
+done < <(grep -oP '\[`\w+`\]\(\.\./[^)]+' docs/guarantees.md | sed -E 's|\[`(\w+)`\]\(\.\./|\1 |')
+
+# ./run hosts and ./run chart run the commands of these two pages.
+while read -r command; do
+  grep -qxF "$command" docs/packages.md docs/kubernetes.md && continue
+  echo "no test runs this command of README.md: $command"
+  status=1
+done < <(sed -n '/^## Production/,/^## /s/^\$ //p' README.md)
 exit "$status"

@@ -24,13 +24,13 @@ ALERTS_SECTION = "## What each alert means"
 # Metrics that Prometheus itself adds.
 OF_PROMETHEUS = {"up"}
 METRIC = re.compile(r"\b(?:lamppost|process)_[a-z0-9_]+\b|\bup\b(?=\{)")
-SUFFIXES = {"histogram": ["_bucket", "_sum", "_count"], "summary": ["_sum", "_count", ""], "counter": [""], "gauge": [""]}
+HISTOGRAM_SUFFIXES = ["_bucket", "_sum", "_count"]
 
 
 def documented(page):
-    """Returns the names of all series that the tables of docs/metrics.md describe."""
-    rows = re.findall(r"^\| `([a-z0-9_]+)` \| ([a-z]+) \|", page, re.MULTILINE)
-    return {name + suffix for name, kind in rows for suffix in SUFFIXES[kind]}
+    """Returns the names of all series that the lists of docs/metrics.md describe."""
+    items = re.findall(r"^- `([a-z0-9_]+)[^`]*`( \(histogram\))?", page, re.MULTILINE)
+    return {name + suffix for name, is_histogram in items for suffix in (HISTOGRAM_SUFFIXES if is_histogram else [""])}
 
 
 def unknown_metrics(text, where, known):

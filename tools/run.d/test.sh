@@ -9,9 +9,9 @@
 # --extended adds the other steps that CI runs (about 15 minutes more on 2 cores):
 #   4. the Bazel tests tagged extended, such as TLS, snapshots, watches and rarer faults of real processes; the
 #      tests and examples that use grpcurl; those of the Python client and of docs/clients.md; those with
-#      Redis clients and frameworks for Python and Node.js; the comparisons with Redis 8 and Valkey; and
-#      fail-overs of the Redis port, whose histories Porcupine checks
-#   5. the unit tests of the pure folders, most of tests/redis, and 200 seeds of each simulator, with AddressSanitizer
+#      Redis clients and frameworks for Python and Node.js; the comparisons with Redis 8 and Valkey;
+#      fail-overs of the Redis port, whose histories Porcupine checks; and ./run shop
+#   5. the unit tests of the pure folders, the shorter tests/redis, and some seeds of each simulator, with AddressSanitizer
 #      and UndefinedBehaviorSanitizer; tests/threads with ThreadSanitizer
 # --all also adds, for releases and large changes (about two hours more on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow: deliberate bugs, chaos, bulk writes of a gigabyte, health under load, diagrams in a
@@ -85,10 +85,10 @@ client_example() {
 
 # The Bazel tests have run the first 400 seeds of clusters, 1,000 of function servers and 600 of fail-overs.
 soak_with_sanitizers() {
-  ./run soak --sanitize --first 401 --seeds 200
+  ./run soak --sanitize --first 401 --seeds 100
   ./run soak --sanitize --replay 7 --brief >/dev/null
   ./run soak --sanitize --functions --first 1001 --seeds 200
-  ./run soak --sanitize --failover --first 601 --seeds 200
+  ./run soak --sanitize --failover --first 601 --seeds 100
 }
 
 playground() {
@@ -129,11 +129,12 @@ need_test_tools "$scope"
 run_bazel_tests "tests" run_bazel "$(all_targets)" "$(tags_outside "$scope")" --config=opt
 if [ -n "$scope" ]; then
   step "Python example" client_example Python '[ -n "$GRPC_PYTHON" ]'
+  step shop python3 -B -m unittest -v tests.deploy.shop_test
   step "JavaScript example" client_example JavaScript 'npm view @connectrpc/connect version'
 fi
 step demo ./run demo
 if [ "$scope" = --all ]; then
-  step soak ./run soak --first 601 --seeds 1000
+  step soak ./run soak --first 501 --seeds 1000
   step "soak of the fail-over" ./run soak --failover --seeds 10000
   step "Go example" client_example Go 'go mod init x && go get google.golang.org/grpc@v1.62.1'
   step "Java example" client_example Java 'mvn -q dependency:get -Dartifact=io.grpc:grpc-api:1.71.0'

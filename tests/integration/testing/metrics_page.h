@@ -22,18 +22,19 @@ struct DocumentedMetric {
   std::set<std::string> labels;
 };
 
-// Reads the tables below "## Both servers" and below the program's own heading.
+// Reads the lists below "## Both servers" and below the program's own heading.
 inline std::map<std::string, DocumentedMetric> DocumentedMetricsOf(const std::string& program) {
   std::map<std::string, DocumentedMetric> documented;
   bool is_in_section = false;
   for (const absl::string_view line : absl::StrSplit(ReadFile("docs/metrics.md"), '\n')) {
     if (absl::StartsWith(line, "## ")) is_in_section = line == "## Both servers" || line == "## " + program;
-    if (!is_in_section || !absl::StartsWith(line, "| `")) continue;
-    const std::vector<std::string> cells = absl::StrSplit(line, " | ");
-    const std::vector<std::string> labels = absl::StrSplit(cells[2], ", ", absl::SkipEmpty());
-    std::string name = cells[0].substr(3);
-    name.pop_back();
-    documented[name] = {cells[1], {labels.begin(), labels.end()}};
+    if (!is_in_section || !absl::StartsWith(line, "- `")) continue;
+    const std::vector<absl::string_view> spans = absl::StrSplit(line, '`');
+    const std::vector<std::string> words =
+        absl::StrSplit(spans[1], absl::ByAnyChar("{,}"), absl::SkipEmpty());
+    const char* const type = absl::EndsWith(words[0], "_total") ? "counter" : "gauge";
+    documented[words[0]] = {absl::StartsWith(spans[2], " (histogram)") ? "histogram" : type,
+                            {words.begin() + 1, words.end()}};
   }
   return documented;
 }
