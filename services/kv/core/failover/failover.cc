@@ -179,7 +179,11 @@ const Contact* Failover::Deposer() const {
 bool Failover::SettleUnconfirmed() {
   const bool may_be_deposed = stance_.role == Role::kPrimary || replica_->HasUnconfirmed();
   const Contact* const deposer = may_be_deposed ? Deposer() : nullptr;
-  if (deposer == nullptr) {
+  // A late heartbeat can make the others follow this node for a moment. Its vote may still be counted.
+  const auto has_higher_fence = [this](const Contact* each) { return each->stance().fence > stance_.fence; };
+  const bool stays_deposed = deposed_since_ms_ && stance_.role != Role::kPrimary && may_be_deposed &&
+                             std::ranges::any_of(contacts_.reached(), has_higher_fence);
+  if (deposer == nullptr && !stays_deposed) {
     deposed_since_ms_.reset();
     return true;
   }
