@@ -1,0 +1,123 @@
+// Orders of heartbeats that tests/failover_sim reaches too rarely. Node A is real; the test speaks for B and
+// C.
+#include "services/kv/core/failover/failover.h"
+
+#include <memory>
+#include <utility>
+
+#include "gtest/gtest.h"
+#include "services/kv/core/testing/cluster.h"
+#include "services/kv/core/testing/replica_fixture.h"
+
+namespace lamppost::kv {
+namespace {
+
+constexpr testing::NodeIndex kA = 0, kB = 1, kC = 2;
+
+class FailoverTest : public ::testing::Test {
+ protected:
+  FailoverTest() : cluster_(testing::FullMesh({"A", "B", "C"}), {}, &recorder_) {
+    for (const testing::NodeIndex node : {kA, kB, kC}) {
+      EXPECT_TRUE(cluster_.Start(node).ok());
+      cluster_.Run(node, [](Replica* replica) { replica->SetFence(1); });
+    }
+    for (int round = 0; round < 20; ++round) {
+      for (const testing::Packet& packet : std::exchange(cluster_.wire(), {}))
+        cluster_.Receive(packet.to, {packet});
+      cluster_.Advance(250);
+      for (const testing::NodeIndex node : {kA, kB, kC}) cluster_.RunUntilIdle(node);
+    }
+    cluster_.Run(kA,
+                 [this](Replica* replica) { a_ = Failover::Open({}, replica, cluster_.disk(kA)).value(); });
+  }
+
+  Origin OriginOf(testing::NodeIndex node) const { return cluster_.replica(node).me(); }
+  Epoch EpochOf(uint64_t number, testing::NodeIndex primary) const {
+    return {number, OriginOf(primary), {OriginOf(kA), OriginOf(kB), OriginOf(kC)}};
+  }
+  // Returns the stance of a node that knows `epoch_`.
+  Stance StanceOf(Role role, Origin leader, uint64_t fence) const {
+    Stance stance;
+    stance.role = role;
+    stance.leader = leader;
+    stance.epoch = epoch_;
+    stance.fence = fence;
+    stance.fitness = Fitness::kFit;
+    stance.is_in_sync = epoch_.number > 0;
+    return stance;
+  }
+
+  // Gives A three heartbeats of each peer. The peers receive no writes.
+  void Hear(const Stance& of_b, const Stance& of_c) {
+    for (int round = 0; round < 3; ++round) {
+      cluster_.Advance(FailoverOptions().heartbeat_ms);
+      cluster_.Run(kA, [&](Replica*) {
+        a_->Receive(HeartbeatOf(kB, of_b));
+        a_->Receive(HeartbeatOf(kC, of_c));
+        a_->Step(cluster_.now_ms(), Fitness::kFit);
+      });
+    }
+  }
+  void Hear(const Stance& of_both) { Hear(of_both, of_both); }
+
+  Heartbeat HeartbeatOf(testing::NodeIndex node, const Stance& stance) const {
+    const uint64_t now_ms = cluster_.now_ms();
+    return {.sender = OriginOf(node),
+            .cluster = "test",
+            .boot_id = cluster_.replica(node).options().boot_id,
+            .sequence = now_ms,
+            .sent_ms = now_ms,
+            .heard = {cluster_.replica(kA).options().boot_id, now_ms},
+            .lease_ms = now_ms,
+            .stance = stance,
+            .version_vector = cluster_.replica(node).version_vector()};
+  }
+
+  testing::Recorder recorder_;
+  testing::Cluster cluster_;
+  std::unique_ptr<Failover> a_;
+  Epoch epoch_;
+};
+
+TEST_F(FailoverTest, CandidateWaitsForTheVoteOfAFormerPrimaryWithUnconfirmedWrites) {
+  epoch_ = EpochOf(2, kC);
+  Hear(StanceOf(Role::kReplica, OriginOf(kC), 2), StanceOf(Role::kPrimary, OriginOf(kC), 2));
+  Stance former = StanceOf(Role::kWaiting, {}, 2);
+  former.is_in_sync = false;
+  former.may_undo = true;
+  Hear(StanceOf(Role::kWaiting, {}, 2), former);
+  const Stance vote = StanceOf(Role::kVoter, OriginOf(kA), 3);
+  Hear(vote, former);
+  EXPECT_EQ(a_->stance().role, Role::kCandidate);
+
+  former.role = Role::kVoter;
+  former.leader = OriginOf(kA);
+  Hear(vote, former);
+  EXPECT_EQ(a_->stance().role, Role::kPrimary);
+}
+
+TEST_F(FailoverTest, DeposedPrimaryUndoesItsWriteAlthoughThePeersFollowItForAMoment) {
+  Hear(StanceOf(Role::kWaiting, {}, 1));
+  Hear(StanceOf(Role::kVoter, OriginOf(kA), 2));
+  epoch_ = EpochOf(2, kA);
+  Hear(StanceOf(Role::kReplica, OriginOf(kA), 2));
+  ASSERT_EQ(a_->status().in_sync.size(), 3u);
+  Proposal proposal;
+  proposal.operations.push_back({"x", action::Put{{Value::Kind::kText, "unconfirmed"}}});
+  proposal.is_undoable = true;
+  cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+
+  const uint64_t fence = a_->stance().epoch.number + 1;
+  Hear(StanceOf(Role::kCandidate, OriginOf(kB), fence), StanceOf(Role::kVoter, OriginOf(kB), fence));
+  ASSERT_EQ(a_->stance().role, Role::kVoter);
+  Hear(StanceOf(Role::kReplica, OriginOf(kA), fence));
+  EXPECT_EQ(a_->stance().fence, 2u);
+
+  epoch_ = EpochOf(fence, kB);
+  Hear(StanceOf(Role::kPrimary, OriginOf(kB), fence), StanceOf(Role::kReplica, OriginOf(kB), fence));
+  EXPECT_EQ(a_->status().undone_keys, 1u);
+  EXPECT_EQ(a_->status().primary, "B");
+}
+
+}  // namespace
+}  // namespace lamppost::kv
