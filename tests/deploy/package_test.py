@@ -7,13 +7,13 @@ import tempfile
 import unittest
 
 import hosts
+from procedures import blocks_of, output_in_readme
 
 PACKAGE = os.environ["LAMPPOST_PACKAGE"]
 ARCHIVE = os.environ["LAMPPOST_ARCHIVE"]
 CACHE = os.environ["LAMPPOST_HOSTS"]
 DEB = "/root/lamppost.deb"
 NEWER = "/root/lamppost-newer.deb"
-PAGE = os.path.join(os.environ["LAMPPOST_TOP"], "docs", "packages.md")
 NODE = "LAMPPOST_KV_PORT=8000\n"
 BACKUPS = "/var/lib/lamppost-backups"
 
@@ -29,15 +29,6 @@ def newer_package(target):
         with open(control, "w", encoding="utf-8") as file:
             file.write(text)
         subprocess.run(["dpkg-deb", "--root-owner-group", "-b", tree, target], check=True, stdout=subprocess.DEVNULL)
-
-
-def commands_of(heading):
-    """Returns the blocks of shell commands in a section of docs/packages.md."""
-    with open(PAGE, encoding="utf-8") as page:
-        section = re.search(rf"(?ms)^#+ {heading}\n(.*?)^#", page.read()).group(1)
-    blocks = re.findall(r"(?ms)^```sh\n(.*?)^```", section)
-    assert blocks, heading
-    return blocks
 
 
 class PackageTest(unittest.TestCase):
@@ -196,16 +187,17 @@ class PackageTest(unittest.TestCase):
 
     def test_documented_commands_work(self):
         self.host.copy_in(PACKAGE, "/root/" + os.path.basename(PACKAGE))
-        for block in commands_of("A node") + commands_of("A function server"):
-            # A test host cannot reach package repositories, but it already has the package's dependencies.
-            self.host.run("cd /root; set -e\n" + block.replace("apt-get install", "dpkg -i"))
+        commands = "".join(blocks_of("packages", "A node") + blocks_of("packages", "A function server"))
+        # A test host cannot reach package repositories, but it already has the package's dependencies.
+        output = self.host.run("cd /root; set -e\n" + commands.replace("apt-get install", "dpkg -i"))
+        self.assertRegex(output, output_in_readme("lamppost put"))
         self.assertEqual(self.host.run("lamppost get x").strip(), "10")
 
     def test_documented_commands_install_the_archive(self):
         self.host.copy_in(ARCHIVE, "/root/" + os.path.basename(ARCHIVE))
         self.host.ask("userdel lamppost")
         self.addCleanup(self.host.ask, "systemctl disable --now lamppost-kv@A; find /usr/local -name '*lamppost*' | xargs rm -rf")
-        for block in commands_of("The archive as a service"):
+        for block in blocks_of("packages", "The archive as a service"):
             self.host.run("cd /root; set -e\n" + block)
         self.assertEqual(self.host.run("/usr/local/bin/lamppost get x").strip(), "10")
         self.host.run("systemctl cat lamppost-backup.timer && systemctl start lamppost-backup")
