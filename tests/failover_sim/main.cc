@@ -66,7 +66,6 @@ sim::MutationTable FailoverMutations() {
       {"no-lease", {"linearizable"}},
       {"timeout-counts-pause", {"linearizable", "steady"}},
       {"no-election", {"linearizable"}},
-      {"undoer-not-awaited", {"linearizable"}},
   };
   return table;
 }

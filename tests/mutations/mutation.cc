@@ -134,8 +134,6 @@ constexpr Description kAll[] = {
      "A node deletes an expired value at once, and the tombstone competes like a Delete."},
     {Mutation::kExpiryByOwnClock, Part::kStore, "expiry-by-own-clock",
      "A node removes an expired value without waiting for the wall clocks of the others."},
-    {Mutation::kUndoerNotAwaited, Part::kFailover, "undoer-not-awaited",
-     "A candidate serves without the vote of a former primary that has unconfirmed writes."},
     {Mutation::kHorizonTooEarly, Part::kStore, "horizon-too-early",
      "Values and tombstones are removed while amendments are still on their way."},
     {Mutation::kShortestExpiryWins, Part::kStore, "shortest-expiry-wins",

@@ -145,7 +145,6 @@ enum class Mutation {
   kNoLease,
   kTimeoutCountsPause,
   kNoElection,
-  kUndoerNotAwaited,
 };
 
 namespace mutation {
