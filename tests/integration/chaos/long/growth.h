@@ -1,7 +1,7 @@
 // Decides whether a quantity, such as the memory of a node, has levelled off during a run.
 //
 // It compares the medians of the last two quarters. The first half is left for caches and tables to fill.
-// Medians ignore the peaks of compactions and the dips of restarts.
+// Medians ignore the peaks of compactions.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_INTEGRATION_CHAOS_LONG_GROWTH_H_

@@ -151,7 +151,7 @@ class LongRun {
         for (; !is_over; absl::SleepFor(kJobInterval)) jobs_.Work(&client).IgnoreError();
       });
     }
-    nemesis.Run(kEpochMs, [this] { SampleUsage(); });
+    nemesis.Run(kEpochMs, [this] { SampleDisks(); });
     is_over = true;
     for (std::thread& thread : threads) thread.join();
 
@@ -184,14 +184,11 @@ class LongRun {
     return tally;
   }
 
-  void SampleUsage() {
+  void SampleDisks() {
     if (Elapsed() < next_sample_) return;
     next_sample_ = Elapsed() + kSampleInterval;
-    for (int i = 0; i < arena_->size(); ++i) {
-      const uint64_t memory_bytes = arena_->node(i)->process()->MemoryBytes();
-      if (memory_bytes > 0) usage_[i].memory.Add(Elapsed(), memory_bytes);
+    for (int i = 0; i < arena_->size(); ++i)
       usage_[i].disk.Add(Elapsed(), DirectoryBytes(arena_->node(i)->data_directory()));
-    }
   }
 
   absl::Status WaitForEqualHashes() {
@@ -219,7 +216,10 @@ class LongRun {
       std::erase_if(contents->keys, [](const auto& key) { return key.first.starts_with(Jobs::kKeyPrefix); });
       for (const std::string& difference : workload_.Check(*contents))
         Fail(absl::StrCat("node ", node->id(), ", ", difference));
-      absl::StrAppendFormat(&usage, " %s %.0f/%.1f", node->id(), Mebibytes(node->process()->MemoryBytes()),
+      // Between checkpoints, a sample would mostly show how far the node has come with its restart.
+      const uint64_t memory_bytes = node->process()->MemoryBytes();
+      usage_[i].memory.Add(Elapsed(), memory_bytes);
+      absl::StrAppendFormat(&usage, " %s %.0f/%.1f", node->id(), Mebibytes(memory_bytes),
                             Mebibytes(DirectoryBytes(node->data_directory())));
     }
     const absl::StatusOr<std::string> jobs = jobs_.Check(&job_clients_.front());
