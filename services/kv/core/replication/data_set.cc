@@ -4,6 +4,7 @@
 #include <iterator>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
@@ -235,7 +236,7 @@ bool DataSet::MayJoinEvent(const Proposal& proposal, const std::vector<Step>& st
     return false;
   if (steps.size() > kStepsMax || open_event_->bytes > kBytesMax) return false;
   const Timestamp& event = open_event_->timestamp;
-  return std::ranges::none_of(steps, [&](const Step& step) {
+  return absl::c_none_of(steps, [&](const Step& step) {
     return step.known || *table_.TimestampOf(step.operation->key) == event ||  // Prepare has read the key.
            (step.amendments && !step.amendments->cutoff.IsLive(event));
   });

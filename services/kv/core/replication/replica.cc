@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
@@ -467,7 +468,7 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
     if (undone) ledger_.AddUndone(key, *data_.table()->Find(key), *undone);
   }
   return static_cast<size_t>(
-      std::ranges::count_if(*steps, [](const auto& step) { return IsClientKey(step.first); }));
+      absl::c_count_if(*steps, [](const auto& step) { return IsClientKey(step.first); }));
 }
 
 void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
@@ -640,7 +641,7 @@ void Replica::ExpireDue() {
     const auto is_full = [&](const Peer& peer) {
       return peer.node_id() == node_id && peer.link().early_tombstones().IsPeerFull(group_.now_ms);
     };
-    return node_id == options_.node_id || std::ranges::any_of(peers(), is_full) ||
+    return node_id == options_.node_id || absl::c_any_of(peers(), is_full) ||
            (members_.IsRemoved(node_id) && members_.IsFirstResponding());
   };
   const auto get_horizon = [this] { return AdvanceHorizon(); };
@@ -648,7 +649,7 @@ void Replica::ExpireDue() {
   if (DeletionRefusal()) return;
   const std::vector<std::string> expired = data_.FindExpired(get_horizon, expires_for);
   std::vector<std::string> keys;
-  std::ranges::set_union(expired, emptied, std::back_inserter(keys));
+  absl::c_set_union(expired, emptied, std::back_inserter(keys));
   Proposal proposal;
   for (std::string& key : keys) proposal.operations.emplace_back(std::move(key), action::RemoveExpired());
   if (!proposal.operations.empty() && !WriteNow(std::move(proposal)).ok()) data_.FindExpiredAgain();

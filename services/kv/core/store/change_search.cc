@@ -4,6 +4,7 @@
 #include <memory>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/status/statusor.h"
 #include "services/common/check.h"
 #include "services/kv/core/store/record_codec.h"
@@ -170,7 +171,7 @@ absl::Status ChangeSearch::MergeBlocks() {
   const auto is_ready = [this](const Found& found) {
     return blocks_.empty() || found.counter < blocks_.back().first_counter;
   };
-  ready_ = std::ranges::partition_point(found_, is_ready) - found_.begin();
+  ready_ = absl::c_partition_point(found_, is_ready) - found_.begin();
   taken_ = 0;
   return absl::OkStatus();
 }
@@ -214,7 +215,8 @@ void ChangeSearch::EndPass() {
   is_in_pass_ = false;
   if (!blocks_.empty()) SpillRun();
   std::erase_if(blocks_, [this](const Block& block) { return block.first_counter > through_counter_; });
-  std::ranges::stable_sort(blocks_, std::greater(), &Block::first_counter);
+  absl::c_stable_sort(blocks_,
+                      [](const Block& a, const Block& b) { return a.first_counter > b.first_counter; });
   Sort();
   ready_ = blocks_.empty() ? found_.size() : 0;
 }

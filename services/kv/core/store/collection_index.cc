@@ -3,10 +3,10 @@
 #include <xxhash.h>
 
 #include <algorithm>
-#include <bit>
 #include <deque>
 #include <utility>
 
+#include "absl/base/casts.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/value/element.h"
 
@@ -26,12 +26,12 @@ std::string BigEndian(uint64_t number) {
 
 // The results sort as the scores do.
 uint64_t SortableBits(double score) {
-  const auto bits = std::bit_cast<uint64_t>(score == 0 ? 0.0 : score);
+  const auto bits = absl::bit_cast<uint64_t>(score == 0 ? 0.0 : score);
   return (bits & kSignBit) != 0 ? ~bits : bits | kSignBit;
 }
 
 double ScoreOfBits(uint64_t sortable) {
-  return std::bit_cast<double>((sortable & kSignBit) != 0 ? sortable & ~kSignBit : ~sortable);
+  return absl::bit_cast<double>((sortable & kSignBit) != 0 ? sortable & ~kSignBit : ~sortable);
 }
 
 bool IsOrderedByName(Value::Kind kind) {

@@ -4,6 +4,7 @@
 #include <memory>
 #include <optional>
 
+#include "absl/algorithm/container.h"
 #include "services/kv/core/store/collection_state.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/element.h"
@@ -109,8 +110,8 @@ void KeyCounts::AddUnlessPassed(const Entry& entry, int sign) {
 bool KeyCounts::MoveTo(const StoreReader& store, uint64_t unix_ms, size_t visits_max,
                        const OnPassed& on_passed) {
   const Position target = {unix_ms + 1, ""};
-  const bool has_expiring = expiring_emptied_ > 0 ||
-                            std::ranges::any_of(counts_, [](const Count& each) { return each.expiring > 0; });
+  const bool has_expiring =
+      expiring_emptied_ > 0 || absl::c_any_of(counts_, [](const Count& each) { return each.expiring > 0; });
   for (auto& [writer, position] : positions_) {
     const bool may_pass_values = position > target || (position < target && has_expiring);
     if (may_pass_values && !MoveWriter(store, writer, target, &visits_max, on_passed)) return false;

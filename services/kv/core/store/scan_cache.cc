@@ -5,6 +5,8 @@
 #include <iterator>
 #include <map>
 
+#include "absl/algorithm/container.h"
+
 namespace lamppost::kv {
 namespace {
 
@@ -109,7 +111,7 @@ class ScanCache::WindowCursor : public Cursor {
 };
 
 std::shared_ptr<ScanCache::Window> ScanCache::WindowAt(absl::string_view key) const {
-  auto it = std::ranges::find_if(
+  auto it = absl::c_find_if(
       windows_, [&](const std::shared_ptr<Window>& each) { return each->start <= key && key <= each->end; });
   if (it == windows_.end()) {
     if (windows_.size() == kWindowsMax) windows_.pop_back();
@@ -133,7 +135,8 @@ std::unique_ptr<Cursor> ScanCache::ScanReverse(Space space, absl::string_view st
 
 void ScanCache::Apply(absl::Span<const WriteBatch::Operation> changes) {
   for (const std::shared_ptr<Window>& window : windows_) {
-    for (auto change = std::ranges::lower_bound(changes, window->start, {}, &WriteBatch::Operation::key);
+    const auto is_before = [&](const WriteBatch::Operation& change) { return change.key < window->start; };
+    for (auto change = absl::c_partition_point(changes, is_before);
          change != changes.end() && change->key < window->end && window->bytes <= kWindowBytesMax; ++change) {
       change->value ? window->Put(change->key, *change->value) : window->Remove(change->key);
     }

@@ -183,7 +183,7 @@ void Transaction::Copy(const std::string& from, const std::string& to) {
   if (!IsCollection(item->value.kind) || !status_.ok()) return;
   const Collection* const source = Open(from, item->value.kind);
   Collection* const target = Open(to, item->value.kind);
-  Fail(EventSize{.versions = source->size()}.Check());
+  Fail(EventSize{.versions = static_cast<size_t>(source->size())}.Check());
   if (source->kind() == Value::Kind::kStream) target->SetStream(source->stream());
   source->Walk([&](const Collection::Element& element) {
     const bool is_list = source->kind() == Value::Kind::kList;

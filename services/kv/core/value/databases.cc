@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
@@ -19,7 +20,7 @@ std::string Escaped(absl::string_view prefix, absl::string_view name) {
   std::string stored(prefix);
   // A growing string would need almost twice its size in memory.
   stored.reserve(prefix.size() + name.size() +
-                 2 * static_cast<size_t>(std::ranges::count_if(name, may_be_escaped)));
+                 2 * static_cast<size_t>(absl::c_count_if(name, may_be_escaped)));
   while (!name.empty()) {
     const size_t bytes = FirstUtf8Character(name).bytes;
     if (bytes == 0 || name[0] == '\0' || name[0] == '%') {

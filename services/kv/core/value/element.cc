@@ -3,7 +3,6 @@
 #include <xxhash.h>
 
 #include <algorithm>
-#include <bit>
 #include <charconv>
 #include <cmath>
 #include <limits>
@@ -11,13 +10,37 @@
 #include <utility>
 
 #include "absl/algorithm/container.h"
+#include "absl/base/casts.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
 #include "services/common/text.h"
 #include "services/kv/core/value/increments.h"
 
 namespace lamppost::kv {
 namespace {
+
+enum class Exponent { kNever, kIfShorter };
+
+// Returns the shortest text that reads back as the same number. REQUIRES: it is not NaN.
+std::string ShortestText(double number, Exponent exponent) {
+#ifdef __cpp_lib_to_chars
+  char digits[400];  // Enough for every double without an exponent.
+  return {digits, exponent == Exponent::kNever
+                      ? std::to_chars(digits, std::end(digits), number, std::chars_format::fixed).ptr
+                      : std::to_chars(digits, std::end(digits), number).ptr};
+#else  // The playground's standard library converts only integers.
+  const auto shortest = [number](const absl::FormatSpec<int, double>& format) {
+    for (int precision = 0;; ++precision) {
+      const std::string text = absl::StrFormat(format, precision, number);
+      if (double read = 0; absl::SimpleAtod(text, &read) && read == number) return text;
+    }
+  };
+  const std::string fixed = shortest("%.*f");
+  const std::string scientific = shortest("%.*e");
+  return exponent == Exponent::kNever || fixed.size() <= scientific.size() ? fixed : scientific;
+#endif
+}
 
 // The first byte of an encoded ElementState. That of a header's amendments is lower.
 constexpr uint8_t kElementWithoutValue = 0x10;  // One more for a text, and two more for data.
@@ -35,7 +58,7 @@ std::string EncodeElementState(const ElementState& state) {
     PutVarint(run.first, &out);
     PutSum(run.sum.integer, &out);
     out.push_back(run.sum.real ? 1 : 0);
-    if (run.sum.real) PutBigEndian64(std::bit_cast<uint64_t>(*run.sum.real), &out);
+    if (run.sum.real) PutBigEndian64(absl::bit_cast<uint64_t>(*run.sum.real), &out);
   }
   return out;
 }
@@ -54,7 +77,7 @@ std::optional<ElementState> DecodeElementState(const Version& version) {
     Timestamp last = decoder.GetTimestamp();
     ElementState::Run run{decoder.Varint(), last.counter, {GetSum(&decoder)}};
     const uint8_t is_real = decoder.Byte();
-    if (is_real == 1) run.sum.real = std::bit_cast<double>(decoder.BigEndian64());
+    if (is_real == 1) run.sum.real = absl::bit_cast<double>(decoder.BigEndian64());
     decoder.Require(is_real <= 1 && run.first != 0 && run.first <= run.last);
     state.runs.emplace(std::move(last.origin), run);
   }
@@ -95,10 +118,7 @@ std::optional<Value> ValueOf(const ElementState& state) {
   if (!sum.real) return Value{Value::Kind::kText, absl::StrCat(ClampTo64Bits(sum.integer))};
   constexpr double kRealMax = std::numeric_limits<double>::max();
   const double total = std::clamp(*sum.real + static_cast<double>(sum.integer), -kRealMax, kRealMax);
-  char digits[400];  // Enough for every double without an exponent, as HINCRBYFLOAT writes it.
-  char* const end =
-      std::to_chars(digits, std::end(digits), std::isnan(total) ? 0 : total, std::chars_format::fixed).ptr;
-  return Value{Value::Kind::kText, std::string(digits, end)};
+  return Value{Value::Kind::kText, ShortestText(std::isnan(total) ? 0 : total, Exponent::kNever)};
 }
 
 // Whether the side has no trace of a write that it knew, because it has collected the removal of that write.
@@ -168,8 +188,7 @@ absl::uint128 StreamIdOf(absl::string_view name) {
 }
 
 std::string ScoreText(double score) {
-  char digits[32];
-  return std::string(digits, std::to_chars(digits, std::end(digits), score).ptr);
+  return ShortestText(score, Exponent::kIfShorter);
 }
 
 double ScoreOf(absl::string_view text) {

@@ -36,7 +36,10 @@ struct Value {
   Kind kind = Kind::kText;
   std::string bytes;
 
-  friend auto operator<=>(const Value&, const Value&) = default;
+  friend bool operator==(const Value&, const Value&) = default;
+  friend bool operator<(const Value& a, const Value& b) {
+    return a.kind != b.kind ? a.kind < b.kind : a.bytes < b.bytes;
+  }
 };
 
 inline bool IsCollection(Value::Kind kind) {
