@@ -144,7 +144,8 @@ class Chromium(InEveryBrowser, InChromium):
         player.sees("#cell-A-x", r"^1 \(\d+@A\)$")
 
     def test_size(self):
-        self.assertLessEqual(sum(len(gzip.compress(path.read_bytes())) for path in FOLDER.iterdir()), 400_000)
+        loaded = [path for path in FOLDER.iterdir() if path.name != "LICENSES.txt"]
+        self.assertLessEqual(sum(len(gzip.compress(path.read_bytes())) for path in loaded), 400_000)
 
     def test_messages_by_keyboard(self):
         player = self.player
