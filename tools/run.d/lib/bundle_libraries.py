@@ -53,8 +53,9 @@ class Package:
     def read_library(self, path):
         """Returns the library as conda would install it into INSTALLED_PREFIX."""
         content = self.original(path).read_bytes()
+        # Lua's package declares its placeholder only for other files.
         for entry in json.loads(self.original("info/paths.json").read_bytes())["paths"]:
-            if entry["_path"] == path and "prefix_placeholder" in entry:
+            if "_placehold_" in entry.get("prefix_placeholder", ""):
                 return replace_in_strings(content, entry["prefix_placeholder"].encode(), INSTALLED_PREFIX)
         return content
 
