@@ -20,13 +20,13 @@ redis.setresp(3) return {true, false, redis.call('get', 'a') == nil}
 redis.setresp(3) redis.call('hset', 'a', 'f', 1) return redis.call('hgetall', 'a').map.f
 redis.setresp(3) redis.call('zadd', 'a', 1.5, 'm') return redis.call('zscore', 'a', 'm').double * 2
 redis.setresp(3) redis.call('sadd', 'a', 'm') return redis.call('smembers', 'a')
-return {redis.call('set', 'a', 0.1).ok, redis.call('get', 'a'), redis.call('get', 'b') == false, redis.call('mget', 'b')}
-redis.call('mset', 'a', 2^53, 'b', 1e17) return redis.call('mget', 'a', 'b')
+return {redis.call('set', 'a', 0.5).ok, redis.call('get', 'a'), redis.call('get', 'b') == false, redis.call('mget', 'b')}
+redis.call('mset', 'a', 2^53, 'b', -7) return redis.call('mget', 'a', 'b')
 redis.call('set', 'a', 'x') redis.call('set', 'b', 'kept') return redis.call('incr', 'a')
 redis.call('set', 'a', 'x') return {redis.pcall('incr', 'a').err, {pcall(redis.call, 'incr', 'a')}}
 redis.call('select', 1) redis.call('set', 'a', 1) return {redis.call('dbsize'), redis.call('scan', 0)}
 return {#redis.call('time'), redis.call('publish', 'c', 'm'), redis.replicate_commands(), redis.sha1hex('')}
-redis.log(redis.LOG_NOTICE, 'a', 1) return redis.log(9, 'a')
+redis.log(redis.LOG_NOTICE, 'a', 1) return (pcall(redis.log, 9, 'a'))
 redis.call('rpush', 'l', 'b', 'a', 'c') return redis.call('sort', 'l', 'alpha', 'desc')
 return redis.call('pubsub', 'numsub', 'c')
 redis.call('hset', 'h', 'a', 1, 'b', 2, 'c', 3, 'd', 4, 'e', 5) return redis.call('hscan', 'h', 0)
@@ -152,6 +152,11 @@ class ComparisonTest(ServerTest):
                 client.call("HELLO", protocol)
             for script in SAME_AS_REDIS:
                 self.assert_same("FLUSHALL", ("EVAL", script, 2, "a", "b", 1, "two"), "MGET a b")
+
+    def test_numbers_become_arguments_as_in_redis_7_0(self):
+        """Redis 8 writes 0.1 and 100000000000000000."""
+        script = "redis.call('mset', 'a', 0.1, 'b', 1e17) return redis.call('mget', 'a', 'b')"
+        self.assertEqual(self.clients[0].call("EVAL", script, 0), [b"0.10000000000000001", b"1e+17"])
 
     def test_random_patterns(self):
         choose = random.Random(1)
