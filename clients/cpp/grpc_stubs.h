@@ -64,8 +64,8 @@ class NodeStub {
 
 using NodeStubFactory = std::function<std::unique_ptr<NodeStub>(const Address&)>;
 
-// A message of a watch never splits an event, which may have 8 MiB.
-inline constexpr int kReceiveBytesMax = 16 << 20;
+// A message of a watch never splits an event, which only the memory of the nodes limits.
+inline constexpr int kReceiveBytesMax = INT32_MAX;
 
 // Connects at the first call. An RPC only starts on a connected channel. Otherwise the attempt ends with
 // UNAVAILABLE (NOT_CONNECTED) and Reach::kNotSent, because nothing was sent: at once if the connection is

@@ -27,7 +27,7 @@ class MethodDescriptor;
 
 namespace lamppost {
 
-// For HttpLimits: enough for the largest value (3 MiB) in base64.
+// For HttpLimits: enough for a value of 3 MiB in base64.
 inline constexpr size_t kConnectBodyBytesMax = 5 << 20;
 
 // Whether the gRPC server receives the message of a request.

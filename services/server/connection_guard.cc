@@ -429,8 +429,9 @@ void ConnectionGuard::CheckMemory() {
     return bytes + std::min(bytes - usual_bytes_, bytes_max / 6);
   };
   uint64_t expected_bytes = expect();
-  if (expected_bytes > bytes_max) {
-    ReleaseFreeMemory();  // Freed memory may be the only excess.
+  // Freed memory may be the only excess. It goes early, because each phase of a large command frees much.
+  if (expected_bytes > bytes_max / 8 * 7) {
+    ReleaseFreeMemory();
     expected_bytes = expect();
   }
   const bool is_short = expected_bytes > bytes_max;
@@ -463,8 +464,16 @@ void ConnectionGuard::CloseSenders(uint64_t excess_bytes, absl::Time now) {
   // The memory of closed strangers takes time to return, so the other clients are spared for a while. That
   // ends far above the limit, or a few strangers could shield a client that fills the memory.
   const bool is_far_above = excess_bytes > options_.process_bytes_max / 2;
+  // The server's own work, such as a large Redis command, can grow fast but stays within the limit. Clients
+  // that have sent little in total are not its cause.
+  uint64_t grpc_bytes = 0;
+  for (const auto& [is_stranger, sent_bytes, entry] : senders)
+    grpc_bytes += entry->second.is_grpc ? sent_bytes : 0;
+  const bool is_own_work =
+      grpc_bytes < options_.process_bytes_max / 128 && ResidentBytes() <= options_.process_bytes_max;
   size_t closed = 0;
   for (const auto& [is_stranger, sent_bytes, entry] : senders) {
+    if (!is_stranger && is_own_work) return;
     // The requests of the other protocols have limits of their own, so they are hardly the cause.
     if (!is_stranger && !entry->second.is_grpc && !is_far_above) continue;
     if (closed++ >= options_.senders_min && excess_bytes == 0) return;

@@ -178,6 +178,7 @@ HttpGatewayOptions Server::GatewayOptions() {
   gateway.plain_http = options_.tls == nullptr ? PlainHttp::kServe : PlainHttp::kReject;
   gateway.gate = options_.tls == nullptr ? nullptr : options_.tls->gate();
   gateway.process_bytes_max = options_.process_bytes_max;
+  gateway.body_bytes_max = options_.http_body_bytes_max;
   gateway.page = options_.page;
   gateway.allowed_origins = options_.allowed_origins;
   gateway.is_serving = [this] { return health_.IsServing(); };

@@ -55,9 +55,10 @@ struct ServerOptions {
   // not block. May be empty.
   std::function<void(int fd, Transport transport)> on_tunnel;
 
-  int message_bytes_max = 4 << 20;                 // Of a received message.
-  uint64_t process_bytes_max = uint64_t{1} << 40;  // Resident memory; see connection_guard.h.
-  int streams_per_connection_max = 1024;           // Concurrent calls. Further ones wait at the client.
+  int message_bytes_max = 4 << 20;                    // Of a received message.
+  size_t http_body_bytes_max = kConnectBodyBytesMax;  // The same for HTTP.
+  uint64_t process_bytes_max = uint64_t{1} << 40;     // Resident memory; see connection_guard.h.
+  int streams_per_connection_max = 1024;              // Concurrent calls. Further ones wait at the client.
   HealthLimits health;
   int keepalive_time_ms = 10'000;           // A silent connection is pinged after this time
   int keepalive_timeout_ms = 5'000;         // and dropped after this time without an answer.

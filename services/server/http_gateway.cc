@@ -17,7 +17,7 @@ namespace {
 
 HttpLimits LimitsFor(const HttpGatewayOptions& options) {
   HttpLimits limits;
-  limits.body_bytes_max = kConnectBodyBytesMax;
+  limits.body_bytes_max = options.body_bytes_max;
   limits.large_bodies_bytes_max = std::clamp<uint64_t>(options.process_bytes_max / 16, limits.body_bytes_max,
                                                        limits.large_bodies_bytes_max);
   limits.accepts_bare_json = options.page.short_form.has_value();

@@ -41,6 +41,7 @@ struct HttpGatewayOptions {
   const security::Gate* gate = nullptr;
   std::vector<std::string> allowed_origins;  // Sites whose pages can call the server, besides its own pages.
   uint64_t process_bytes_max = UINT64_MAX;   // The bodies of requests may take a share of this memory.
+  size_t body_bytes_max = kConnectBodyBytesMax;  // At most HttpLimits::large_bodies_bytes_max.
   HttpHooks hooks;
   HttpPage page;
   std::function<bool()> is_serving;  // For /healthz; must not block.

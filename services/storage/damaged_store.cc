@@ -34,7 +34,7 @@ namespace fs = std::filesystem;
 //   batch = sequence:8 count:4 {type:1 user_key:string value:string?}
 constexpr size_t kEntriesPerRestart = 16;
 constexpr size_t kBlockTrailerBytes = 5;
-constexpr size_t kTableBlockBytesMax = size_t{64} << 20;
+constexpr size_t kTableBlockBytesMax = size_t{128} << 20;
 constexpr uint8_t kPutType = 1;  // The other types are removals.
 
 struct RawEntry {

@@ -449,10 +449,11 @@ class EntrySorter {
   };
   static constexpr size_t kWordBytes = 8;
   static constexpr size_t kFewEntries = 12;  // Too few for another round.
+  static constexpr size_t kDepthMax = 256;   // Limits the recursion, because keys can share megabytes.
 
   // Sorts entries [begin, end), whose user keys share their first `depth` bytes and are not shorter.
   void SortRange(size_t begin, size_t end, size_t depth) {
-    if (end - begin <= kFewEntries) return SortByComparison(begin, end);
+    if (end - begin <= kFewEntries || depth >= kDepthMax) return SortByComparison(begin, end);
     for (size_t i = begin; i < end; ++i) words_[i] = {WordOf(entries_[i], depth), entries_[i]};
     const auto less = [](const Word& a, const Word& b) { return a.number < b.number; };
     std::sort(words_.begin() + begin, words_.begin() + end, less);

@@ -218,6 +218,17 @@ void RecordCache::BeginCommit(const WriteBatch& batch) {
   }
 }
 
+// No Fill brings the old value back, because its moment precedes the stripe's commit.
+void RecordCache::BeginUncachedWrite(Space space, absl::string_view name) {
+  if (!IsCached(space)) return;
+  const uint64_t number = committed_.load() + 1;
+  const Key key(space, name, seed_);
+  Shard& shard = ShardOf(key);
+  absl::MutexLock lock(&shard.mutex());
+  StripeOf(key).store(number);
+  shard.Put(key, "", number);
+}
+
 void RecordCache::EndCommit(const WriteBatch& batch) {
   const uint64_t number = committed_.load() + 1;
   for (const WriteBatch::Operation& operation : batch.operations()) {

@@ -43,6 +43,8 @@ class RecordCache {
   // call neither of them again.
   void BeginCommit(const WriteBatch& batch);
   void EndCommit(const WriteBatch& batch);
+  // In place of BeginCommit for one key, which EndCommit then need not get.
+  void BeginUncachedWrite(Space space, absl::string_view key);
 
   struct Usage {
     uint64_t bytes = 0;

@@ -12,6 +12,7 @@
 #include <cerrno>
 #include <cstddef>
 #include <fstream>
+#include <map>
 #include <system_error>
 #include <utility>
 #include <vector>
@@ -170,6 +171,8 @@ rocksdb::Options DbOptions(const std::string& directory, const RocksDbOptions& o
   rocksdb::BlockBasedTableOptions table;
   table.format_version = 5;  // The latest that RocksDB 7.8 reads, so that every build opens the directory.
   table.checksum = rocksdb::kXXH3;  // damaged_store.cc depends on the format, the checksum and LZ4.
+  // A large value begins a block, so that a read of its neighbours does not load it.
+  table.block_size_deviation = 99;
   table.block_cache = cache;
   table.cache_index_and_filter_blocks = true;
   table.pin_l0_filter_and_index_blocks_in_cache = true;
@@ -457,35 +460,58 @@ absl::Status RocksDbStorage::Commit(const WriteBatch& batch, Durability durabili
   if (batch.empty()) return absl::OkStatus();
   write_batch_.Clear();
   for (const WriteBatch::Operation& operation : batch.operations()) {
-    const char letter = static_cast<char>(operation.space);
-    const std::array<rocksdb::Slice, 2> key = {rocksdb::Slice(&letter, 1), ToSlice(operation.key)};
-    const rocksdb::SliceParts key_parts(key.data(), static_cast<int>(key.size()));
-    if (operation.space == Space::kData) {
-      compactor_->NoteWrite(*this, operation.key,
-                            operation.value ? std::make_optional(operation.value->size()) : std::nullopt);
-    }
-    rocksdb::Status status;
-    if (operation.value) {
-      const rocksdb::Slice value = ToSlice(*operation.value);
-      status = write_batch_.Put(key_parts, rocksdb::SliceParts(&value, 1));
-    } else if (IsPutOnce(operation.space)) {
-      // Works only for keys that were put once. RocksDB drops the key and its deletion as soon as they meet
-      // in a compaction, not only at the last level.
-      status = write_batch_.SingleDelete(key_parts);
-    } else {
-      status = write_batch_.Delete(key_parts);
-    }
-    if (!status.ok()) return FinishWrite(status);
+    if (const rocksdb::Status status = Stage(operation); !status.ok()) return FinishWrite(status);
   }
+  return WriteStaged(batch, durability);
+}
+
+// RocksDB's batch and its memtable are two further copies of the operations.
+absl::Status RocksDbStorage::Consume(WriteBatch* batch, Durability durability) {
+  constexpr size_t kLargeBatchBytes = size_t{8} << 20;
+  constexpr size_t kFramingBytes = 12;  // The most that RocksDB adds to an operation, and to the batch.
+  if (batch->bytes() < kLargeBatchBytes) return Commit(*batch, durability);
+  if (absl::Status status = CheckWritable(); !status.ok()) return status;
+  write_batch_ = rocksdb::WriteBatch(batch->bytes() + kFramingBytes * (batch->operations().size() + 1));
+  std::map<Space, std::string> first_keys;
+  for (WriteBatch::Operation& each : batch->TakeOperations()) {
+    const WriteBatch::Operation operation = std::move(each);
+    if (const rocksdb::Status status = Stage(operation); !status.ok()) return FinishWrite(status);
+    record_cache_.BeginUncachedWrite(operation.space, operation.key);
+    first_keys.try_emplace(operation.space, operation.key);
+  }
+  const absl::Status status = WriteStaged(WriteBatch(), durability);
+  // The first scan of a space sorts its part of the memtable, which no later caller expects to take seconds.
+  for (const auto& [space, key] : first_keys) Scan(space, key, key + '\0');
+  return status;
+}
+
+rocksdb::Status RocksDbStorage::Stage(const WriteBatch::Operation& operation) {
+  const char letter = static_cast<char>(operation.space);
+  const std::array<rocksdb::Slice, 2> key = {rocksdb::Slice(&letter, 1), ToSlice(operation.key)};
+  const rocksdb::SliceParts key_parts(key.data(), static_cast<int>(key.size()));
+  if (operation.space == Space::kData) {
+    compactor_->NoteWrite(*this, operation.key,
+                          operation.value ? std::make_optional(operation.value->size()) : std::nullopt);
+  }
+  if (operation.value) {
+    const rocksdb::Slice value = ToSlice(*operation.value);
+    return write_batch_.Put(key_parts, rocksdb::SliceParts(&value, 1));
+  }
+  // SingleDelete works only for keys that were put once. RocksDB drops the key and its deletion as soon as
+  // they meet in a compaction, not only at the last level.
+  return IsPutOnce(operation.space) ? write_batch_.SingleDelete(key_parts) : write_batch_.Delete(key_parts);
+}
+
+absl::Status RocksDbStorage::WriteStaged(const WriteBatch& cached, Durability durability) {
   rocksdb::WriteOptions options;
   options.sync = durability == Durability::kSync;
   if (is_marked_) {
     const uint64_t committed = db_->GetLatestSequenceNumber();
     mark_->Begin(committed, committed + static_cast<uint64_t>(write_batch_.Count()));
   }
-  record_cache_.BeginCommit(batch);
+  record_cache_.BeginCommit(cached);
   const rocksdb::Status status = db_->Write(options, &write_batch_);
-  if (status.ok()) record_cache_.EndCommit(batch);
+  if (status.ok()) record_cache_.EndCommit(cached);
   if (is_marked_ && status.ok()) mark_->End(db_->GetLatestSequenceNumber());
   if (status.ok()) RecordLogEnd(durability);
   compactor_->NoteCommit(write_batch_.GetDataSize());

@@ -152,6 +152,7 @@ class RocksDbStorage : public Storage {
   std::unique_ptr<StoreReader> Snapshot() const override;
   std::unique_ptr<Store> WithoutDisk(bool* needs_disk) const override;
   absl::Status Commit(const WriteBatch& batch, Durability durability) override;
+  absl::Status Consume(WriteBatch* batch, Durability durability) override;
   absl::Status Flush() override;
   void MarkLatest() override;
 
@@ -182,6 +183,10 @@ class RocksDbStorage : public Storage {
   void RecordLogEnd(Durability durability);
   // is_sealed: the caller is RocksDB, which is about to write to the next log.
   rocksdb::Status SyncLog(bool is_sealed = false);
+  // Adds the operation to write_batch_.
+  rocksdb::Status Stage(const WriteBatch::Operation& operation);
+  // Commits write_batch_. cached: its operations, unless the cache has already dropped their keys.
+  absl::Status WriteStaged(const WriteBatch& cached, Durability durability);
   absl::Status CheckWritable() const;
   // Translates the result of a write. After an error, the store rejects all further writes.
   absl::Status FinishWrite(const rocksdb::Status& status);

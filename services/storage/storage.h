@@ -130,7 +130,10 @@ class WriteBatch {
     bytes_ = 0;
   }
 
-  bool empty() const { return operations_.empty(); }
+  // Afterwards, empty() and bytes() still describe the whole batch.
+  std::vector<Operation> TakeOperations() { return std::exchange(operations_, {}); }
+
+  bool empty() const { return operations_.empty() && bytes_ == 0; }
   bool is_cold() const { return is_cold_; }
   // The size of all keys and values.
   size_t bytes() const { return bytes_; }
@@ -158,6 +161,10 @@ class Storage : public Store {
   // (FAILED_PRECONDITION) until the process restarts. RESOURCE_EXHAUSTED: the disk is full. DATA_LOSS: the
   // store is damaged. Otherwise UNAVAILABLE. One thread at a time.
   virtual absl::Status Commit(const WriteBatch& batch, Durability durability) = 0;
+  // As Commit, but may take the operations out of a large batch, to free their memory early.
+  virtual absl::Status Consume(WriteBatch* batch, Durability durability) {
+    return Commit(*batch, durability);
+  }
 
   // Flushes all committed batches to stable storage. Errors and their consequences as for Commit.
   // Thread-safe, also with Commit.

@@ -438,6 +438,23 @@ TEST_P(StorageContractTest, FlushRunsConcurrentlyWithCommits) {
   EXPECT_EQ(Scan(*storage_, Space::kData).size(), 500u);
 }
 
+TEST_P(StorageContractTest, ConsumesALargeBatchWithLongKeys) {
+  Put(Space::kData, "changed", "old");
+  Put(Space::kData, "removed", "old");
+  const std::unique_ptr<StoreReader> before = storage_->Snapshot();
+  WriteBatch batch;
+  batch.Put(Space::kData, "changed", "new");
+  batch.Remove(Space::kData, "removed");
+  const std::string prefix(1 << 20, 'k');
+  for (int i = 10; i < 30; ++i) batch.Put(Space::kData, absl::StrCat(prefix, i), "long");
+  ASSERT_TRUE(storage_->Consume(&batch, Durability::kInterval).ok());
+  EXPECT_FALSE(batch.empty());
+  EXPECT_EQ(Get(*before, Space::kData, "changed"), "old");
+  EXPECT_EQ(Get(*storage_, Space::kData, "changed"), "new");
+  EXPECT_EQ(Get(*storage_, Space::kData, "removed"), std::nullopt);
+  EXPECT_TRUE(storage_->Scan(Space::kData, "k", "")->key() == prefix + "10");
+}
+
 INSTANTIATE_TEST_SUITE_P(All, StorageContractTest, ::testing::Values(Kind::kMemory, Kind::kRocksDb),
                          KindName);
 

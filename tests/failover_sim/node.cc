@@ -59,6 +59,7 @@ void Node::Start(RedisMode mode) {
   options.incarnation_seed = run_->random.Next();
   if (disk_->IsLatest() && setup.proves_continuity) options.continuity = Continuity::kProven;
   if (setup.has_hybrid_clocks) options.clock = ClockKind::kHybrid;
+  options.index_page_bytes = 256;  // A large collection has three levels.
   options.durability = setup.durability;
   options.chunk_bytes = setup.chunk_bytes;
   options.window_bytes = setup.window_bytes;
@@ -68,6 +69,8 @@ void Node::Start(RedisMode mode) {
   replica_ = Replica::Open(std::move(options), disk_.get()).value();
   replica_->ObserveMerges(
       [this](const std::string& key, const std::optional<Timestamp>& held, const Version& version) {
+        if (held == version.timestamp && version.arrival.way == Arrival::Way::kWritten)
+          run_->Count("event a write shares a header");
         if (held && version.replaces_expired && version.arrival.way == Arrival::Way::kWritten)
           CheckSweep(key, *held);
       });
@@ -102,6 +105,7 @@ void Node::Kill() {
   threads_ = {};
   streams_.clear();
   inbound_.clear();
+  frame_readers_.clear();
   inputs_.clear();
   deferred_.clear();
   failover_inputs_.clear();
@@ -341,10 +345,14 @@ void Node::Commit() {
   published_.version_vector = replica_->version_vector();
   published_.unix_ms_max = UINT64_MAX;
   if (has_undone_) CheckUndo(before);
+  Timestamp previous;
   for (const Reply& reply : output_->replies) {
     const auto it = executions_.find(reply.id);
     if (it == executions_.end() || !reply.result.ok()) continue;
-    it->second.call->write = it->second.write = reply.result->version;
+    const Timestamp& version = reply.result->version;
+    if (version.counter != 0 && std::exchange(previous, version) == version)
+      run_->Count("event a write shares an event");
+    it->second.call->write = it->second.write = version;
     run_->Log(NodeId(index_), " commits #", it->second.call->id, " as ", ToString(it->second.write));
     cluster_->history.Add(it->second);
   }
@@ -463,6 +471,10 @@ void Node::Send(CommitPipeline::Released released) {
   for (OutgoingMessage& outgoing : released.messages) {
     const ConnectionPtr& connection = streams_[outgoing.peer][kSyncs].connection;
     if (connection == nullptr) continue;
+    if (run_->setup.frame_bytes != 0) {
+      SendFrames(cluster_->nodes[NodeAt(outgoing.peer)].get(), connection, outgoing.message);
+      continue;
+    }
     network.Occupy(connection, EntriesOf(outgoing.message).size() * run_->setup.entry_us);
     network.Send(connection, kOpener,
                  [to = cluster_->nodes[NodeAt(outgoing.peer)].get(), connection,
@@ -591,6 +603,8 @@ void Node::Connect(PeerIndex peer, StreamKind kind) {
   }
   other.inbound_[connection->id] = connection;
   connection->ends[kAcceptor].on_closed = other.On(Thread::kLinks, [&other, link = connection->id] {
+    if (other.frame_readers_[link].frames() > 0) other.run_->Count("event a broken link discards frames");
+    other.frame_readers_.erase(link);
     other.Enqueue(0, [&other, link] { other.replica_->InboundDown(link); });
   });
   Enqueue(0, [this, peer, connection] {
@@ -605,6 +619,38 @@ void Node::Reconnect(PeerIndex peer, StreamKind kind) {
   backoff_ms = std::clamp(2 * backoff_ms, kBackoffMs, run_->setup.backoff_max_ms);
   After(1000 * run_->random.Between(backoff_ms / 2, backoff_ms), Thread::kLinks,
         [this, peer, kind] { Connect(peer, kind); });
+}
+
+void Node::SendFrames(Node* to, const ConnectionPtr& connection, const SyncMessage& message) {
+  const Setup& setup = run_->setup;
+  std::vector<std::string> requests;
+  SyncEncoder encoder({.frame_bytes = setup.frame_bytes, .part_bytes = 8 * setup.frame_bytes});
+  for (FrameWriter writer = encoder.Encode(message); !writer.IsDone();) requests.push_back(writer.Next());
+  const std::vector<KeyedVersion>& entries = EntriesOf(message);
+  if (requests.size() > 1 && entries.front().version.timestamp == entries.back().version.timestamp)
+    run_->Count("event an event has several frames");
+  for (const std::string& request : requests) {
+    cluster_->network.Occupy(connection, entries.size() * setup.entry_us / requests.size());
+    cluster_->network.Send(connection, kOpener, to->On(Thread::kLinks, [this, to, connection, request] {
+      to->ReceiveRequest(this, connection, request);
+    }));
+  }
+}
+
+void Node::ReceiveRequest(Node* sender, const ConnectionPtr& connection, const std::string& request) {
+  FrameReader& reader = frame_readers_[connection->id];
+  std::optional<SyncMessage> message = reader.Read(request).value();
+  if (message) return ReceiveSync(connection, *std::move(message));
+  const uint64_t frame = reader.frames();
+  Enqueue(0, [this, frame] { replica_->NoteFrame(frame); });
+  cluster_->network.Send(connection, kAcceptor,
+                         [this, sender, frame] { sender->ReceiveReceipt(index_, frame); });
+}
+
+void Node::ReceiveReceipt(NodeIndex from, uint64_t frame) {
+  RunOn(Thread::kLinks, [this, peer = from < index_ ? from : from - 1, frame] {
+    Enqueue(0, [this, peer, frame] { replica_->ReceiveReceipt(peer, frame); });
+  });
 }
 
 void Node::ReceiveSync(const ConnectionPtr& connection, SyncMessage message) {

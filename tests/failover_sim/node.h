@@ -23,6 +23,7 @@
 #include "services/kv/core/replication/commit_pipeline.h"
 #include "services/kv/core/replication/replica.h"
 #include "services/kv/core/replication/state_judge.h"
+#include "services/kv/server/codec/sync_frames.h"
 #include "tests/failover_sim/history.h"
 #include "tests/failover_sim/network.h"
 #include "tests/failover_sim/run.h"
@@ -163,6 +164,9 @@ class Node {
   void Connect(PeerIndex peer, StreamKind kind);
   void Reconnect(PeerIndex peer, StreamKind kind);
   NodeIndex NodeAt(PeerIndex peer) const { return peer < index_ ? peer : peer + 1; }
+  void SendFrames(Node* to, const ConnectionPtr& connection, const SyncMessage& message);
+  void ReceiveRequest(Node* sender, const ConnectionPtr& connection, const std::string& request);
+  void ReceiveReceipt(NodeIndex from, uint64_t frame);
   void ReceiveSync(const ConnectionPtr& connection, SyncMessage message);
   void ReceiveAnswer(const ConnectionPtr& connection, SyncAnswer answer);
   void ReceiveHeartbeat(Heartbeat heartbeat);
@@ -195,6 +199,7 @@ class Node {
   std::array<ThreadState, 4> threads_;
   std::vector<std::array<Stream, 2>> streams_;  // By PeerIndex and StreamKind.
   std::map<LinkId, ConnectionPtr> inbound_;
+  std::map<LinkId, FrameReader> frame_readers_;
   std::deque<Input> inputs_;
   std::deque<Proposal> deferred_;
   std::vector<Action> failover_inputs_;

@@ -7,8 +7,9 @@ namespace {
 
 constexpr uint64_t kRunEventsMax = 3'000'000;
 
-Setup DrawSetup(sim::Random* random) {
+Setup DrawSetup(uint64_t seed, sim::Random* random) {
   Setup setup;
+  if (seed % 4 == 1) setup.frame_bytes = sim::Random(seed).Pick<size_t>({100, 400});
   setup.weather =
       random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,
                     Weather::kDisks, Weather::kCuts, Weather::kChaos, Weather::kChaos});
@@ -39,7 +40,7 @@ Setup DrawSetup(sim::Random* random) {
 }  // namespace
 
 Run::Run(uint64_t seed, std::ostream* log)
-    : scheduler(kRunEventsMax), random(seed), setup(DrawSetup(&random)), log_(log) {
+    : scheduler(kRunEventsMax), random(seed), setup(DrawSetup(seed, &random)), log_(log) {
   constexpr const char* kWeathers[] = {"promised", "disks", "cuts", "chaos"};
   const char* const weather = kWeathers[static_cast<size_t>(setup.weather)];
   Count(absl::StrCat("weather ", weather));

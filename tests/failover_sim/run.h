@@ -72,6 +72,7 @@ struct Setup {
   uint64_t timeout_max_ms = 2000;
   uint64_t chunk_bytes = 0;
   uint64_t window_bytes = 0;
+  size_t frame_bytes = 0;  // 0: Syncs travel whole, and are not encoded.
   uint64_t tombstone_retention_ms = 0;
 
   uint64_t FailOverMs() const { return timeout_max_ms + 3000; }  // The limit of promise 7.

@@ -7,7 +7,9 @@ set -euo pipefail
 counts=$("$1" --seeds 300 --jobs 2 | tee /dev/stderr)
 grep -q 'undo of a large DEL' <<<"$counts"
 grep -q 'undo of a large RENAME' <<<"$counts"
+grep -q 'a write shares a header' <<<"$counts"
 grep -q 'a write waits for the backlog' <<<"$counts"
+grep -q 'an event has several frames' <<<"$counts"
 grep -q 'an in-sync replica refuses a catch-up' <<<"$counts"
 grep -q 'a power failure removes a write that a replica has' <<<"$counts"
 "$1" --first 9328 --seeds 1 # The catch-up of a new primary overtakes its first heartbeat.

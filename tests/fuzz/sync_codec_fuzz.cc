@@ -2,6 +2,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/server/codec/sync_codec.h"
+#include "services/kv/server/codec/sync_frames.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/sync_input.h"
 
@@ -23,6 +24,14 @@ void CheckMessage(const absl::StatusOr<Decoded>& decoded) {
   FUZZ_CHECK(Same(*decoded, *again), "a message changed when it was forwarded");
 }
 
+// Takes the bytes as the only part of a Sync, which has no checksum of its own.
+void CheckPart(absl::string_view part) {
+  kv::FrameReader reader(/*memory_bytes_max=*/1 << 20);
+  if (!reader.Read(kv::EncodeFrame({/*versions=*/1, part.size(), std::string(part)})).ok()) return;
+  const absl::StatusOr<std::optional<kv::SyncMessage>> message = reader.Read(EncodeMessage({}));
+  if (message.ok()) CheckMessage<kv::SyncMessage>(message->value());
+}
+
 }  // namespace
 }  // namespace lamppost::fuzz
 
@@ -31,6 +40,7 @@ FUZZ_TARGET(sync_codec) {
   fuzz::Input input(fuzz::BytesOf(data, size));
   if (input.Byte() % 2 == 0) {
     fuzz::CheckMessage(fuzz::MessageFrom(input.rest()));
+    fuzz::CheckPart(input.rest());
   } else {
     fuzz::CheckMessage(fuzz::AnswerFrom(input.rest()));
   }

@@ -82,8 +82,8 @@ TEST_F(RequestValidationTest, RejectsAKeyWithANulByte) {
 }
 
 TEST_F(RequestValidationTest, RejectsAKeyOverTheSizeLimit) {
-  ExpectKeyRefused(std::string(1025, 'k'), "KEY_TOO_LONG");
-  EXPECT_OK(client()->Put(std::string(1024, 'k'), "v").status());
+  ExpectKeyRefused(std::string(16'385, 'k'), "KEY_TOO_LONG");
+  EXPECT_OK(client()->Put(std::string(16'384, 'k'), "v").status());
 }
 
 TEST_F(RequestValidationTest, RejectsAValueOverTheSizeLimit) {

@@ -241,7 +241,7 @@ TEST_F(ConflictTest, RejectsInvalidRequestsWithoutChangingTheLedger) {
   expect(with("x"), absl::StatusCode::kFailedPrecondition, "CONFLICT_AMBIGUOUS");
   expect(with("y"), absl::StatusCode::kNotFound, "CONFLICT_UNKNOWN");
   expect(with(""), absl::StatusCode::kInvalidArgument, "KEY_EMPTY");
-  expect(with(std::string(1025, 'k')), absl::StatusCode::kInvalidArgument, "KEY_TOO_LONG");
+  expect(with(std::string(16'385, 'k')), absl::StatusCode::kInvalidArgument, "KEY_TOO_LONG");
   kv::v1::ResolveConflictRequest request = with("x");
   request.mutable_loser()->set_counter(1);
   expect(request, absl::StatusCode::kNotFound, "CONFLICT_UNKNOWN");
@@ -262,7 +262,7 @@ TEST_F(ConflictTest, RejectsInvalidRequestsWithoutChangingTheLedger) {
   list.set_page_token("no token");
   EXPECT_EQ(ReasonOf(List("A", list).status()), "PAGE_TOKEN_INVALID");
   list.Clear();
-  list.set_key(std::string(1025, 'k'));
+  list.set_key(std::string(16'385, 'k'));
   EXPECT_EQ(ReasonOf(List("A", list).status()), "KEY_TOO_LONG");
   kv::v1::PutRequest put;
   put.set_key(std::string("\0conflict/x", 11));

@@ -458,7 +458,7 @@ TEST_F(Watch, RejectsInvalidRequests) {
   prefix.set_prefix(std::string("a\0b", 3));
   EXPECT_EQ(refusal(prefix, kInvalid), "KEY_HAS_NUL");
   v1::WatchRequest key;
-  key.set_key(std::string(1025, 'k'));
+  key.set_key(std::string(16'385, 'k'));
   EXPECT_EQ(refusal(key, kInvalid), "KEY_TOO_LONG");
   for (const auto& [seconds, nanos] : std::vector<std::pair<int64_t, int32_t>>{
            {0, 99'000'000}, {3601, 0}, {-1, 0}, {0, -5}, {INT64_MAX, 0}, {1, 2'000'000'000}}) {

@@ -66,15 +66,21 @@ class ImportTest(ServerTest):
         self.assertEqual(differing_keys(contents(self.target), expected), [])
         self.assertAlmostEqual(self.target.call("EXPIRETIME", "small:stream"), 9999999999, delta=TIMEOUT_S)
 
+    def test_copies_the_largest_keys_and_values(self):
+        key, value = b"\xff" * 16384, os.urandom(32 * MIB)
+        self.source.pipeline(("SET", key, value), ("HSET", "hash", "field", value))
+        self.assertEqual(self.imported()["keys_written"], 2)
+        self.assertTrue(self.target.call("GET", key) == value and self.target.call("HGET", "hash", "field") == value)
+
     def test_lists_what_it_leaves_out_and_fetches_nothing_huge(self):
         limit = 3 * MIB
         self.source.pipeline(
-            ("SET", "k" * 1025, 1), ("SETRANGE", "huge-string", 20 * MIB, "x"),
+            ("SET", "k" * 16385, 1), ("SETRANGE", "huge-string", 20 * MIB, "x"),
             ("HSET", "huge-hash", "a", "x" * 20 * MIB), ("HSET", "fits", "a", "x" * limit),
             ("RPUSH", "too-large-at-its-end", *range(2000), "x" * (limit + 1)), "SELECT 16", "SET x 1")
-        summary = self.imported(exit_code=7)
+        summary = self.imported("--value-bytes-max", str(limit), exit_code=7)
         self.assertEqual({each["key"]: each["reason"] for each in summary["left_out"]}, {
-            "k" * 1025: "too long: the key has 1025 bytes, more than 1024",
+            "k" * 16385: "too long: the key has 16385 bytes, more than 16384",
             "huge-string": f"too large: a value has {20 * MIB + 1} bytes, more than {limit}",
             "huge-hash": f"too large: an element has more than {limit} bytes",
             "too-large-at-its-end": f"too large: a value has {limit + 1} bytes, more than {limit}",

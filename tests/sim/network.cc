@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "services/kv/server/codec/sync_codec.h"
+#include "services/kv/server/codec/sync_frames.h"
 
 namespace lamppost::sim {
 namespace {
@@ -14,18 +15,19 @@ constexpr size_t kLateMax = 2000;
 constexpr uint64_t kFirstHit = 15;  // The latest message for the first effect of a rate.
 constexpr uint64_t kFaultsSalt = 'f';
 
-// Replaces a message by its decoded bytes, as between two processes. For Rate::kFlip, flips one of its bits.
-template <typename Body>
-bool ThroughBytes(std::string bytes, absl::StatusOr<Body> (*decode)(absl::string_view), Rate rate,
-                  Random* random, Body* body) {
-  if (rate == Rate::kFlip && !bytes.empty()) {
-    const uint64_t bit = random->Below(bytes.size() * 8);
-    bytes[bit / 8] = static_cast<char>(bytes[bit / 8] ^ (1 << (bit % 8)));
-  }
-  absl::StatusOr<Body> decoded = decode(bytes);
-  if (!decoded.ok()) return false;
-  *body = *std::move(decoded);
-  return true;
+// The requests of a message, or the single response with an answer.
+using WireBytes = std::vector<std::string>;
+
+void FlipABit(Random* random, WireBytes* wire) {
+  const uint64_t number = random->Next();
+  std::string& bytes = (*wire)[(number >> 32) % wire->size()];
+  const uint64_t bit = number % (bytes.size() * 8);
+  bytes[bit / 8] = static_cast<char>(bytes[bit / 8] ^ (1 << (bit % 8)));
+}
+
+// In such a run, all entries travel as bytes, and most of them in frames.
+bool HasTinyFrames(const Plan& plan) {
+  return plan.seed % 4 == 1;
 }
 
 }  // namespace
@@ -70,8 +72,10 @@ void Network::Send(Packet packet) {
   if (it == links_.end()) return Lose(packet, Mishap::Cause::kLinkGone);
   if (packet.IsAnswer()) packet.to = it->second.from;
   if (Strikes(Rate::kDrop)) return Drop(packet, Mishap::Cause::kChance);
+  const bool has_entries = !packet.IsAnswer() && std::get<kv::SyncMessage>(packet.body).entries != nullptr;
   for (const Rate rate : {Rate::kRecode, Rate::kFlip}) {
-    if (!Strikes(rate) || Recode(&packet, rate)) continue;
+    const bool is_recoded = Strikes(rate) || (rate == Rate::kRecode && has_entries && HasTinyFrames(plan_));
+    if (!is_recoded || Recode(&packet, rate)) continue;
     Lose(packet, Mishap::Cause::kGarbled);
     return Break(packet.link);
   }
@@ -130,12 +134,31 @@ void Network::Arrive(Packet packet) {
 }
 
 bool Network::Recode(Packet* packet, Rate rate) {
-  if (auto* answer = std::get_if<kv::SyncAnswer>(&packet->body))
-    return ThroughBytes(kv::EncodeAnswer(*answer), kv::DecodeAnswer, rate, &random_, answer);
-  auto* const message = &std::get<kv::SyncMessage>(packet->body);
-  const std::string entries = kv::EncodeEntries(kv::EntriesOf(*message));
-  return ThroughBytes(entries + kv::EncodeEnvelope(*message, entries), kv::DecodeSync, rate, &random_,
-                      message);
+  WireBytes wire;
+  if (auto* answer = std::get_if<kv::SyncAnswer>(&packet->body)) {
+    wire.push_back(kv::EncodeAnswer(*answer));
+    if (rate == Rate::kFlip) FlipABit(&random_, &wire);
+    const absl::StatusOr<kv::SyncAnswer> decoded = kv::DecodeAnswer(wire.front());
+    if (decoded.ok()) *answer = *decoded;
+    return decoded.ok();
+  }
+  const kv::SyncMessage& message = std::get<kv::SyncMessage>(packet->body);
+  kv::SyncEncoder encoder(HasTinyFrames(plan_) ? kv::FrameSizes{.frame_bytes = 80, .part_bytes = 300}
+                                               : kv::FrameSizes());
+  for (kv::FrameWriter writer = encoder.Encode(message); !writer.IsDone();) wire.push_back(writer.Next());
+  const std::vector<kv::KeyedVersion>& entries = kv::EntriesOf(message);
+  if (wire.size() > 1 && entries.front().version.timestamp == entries.back().version.timestamp)
+    ++tally_->other["events of several frames"];
+  if (rate == Rate::kFlip) FlipABit(&random_, &wire);
+  kv::FrameReader reader(/*memory_bytes_max=*/uint64_t{1} << 30);
+  for (const std::string& request : wire) {
+    absl::StatusOr<std::optional<kv::SyncMessage>> decoded = reader.Read(request);
+    if (!decoded.ok()) return false;
+    if (!*decoded) continue;
+    packet->body = **std::move(decoded);
+    return true;
+  }
+  return false;
 }
 
 void Network::Break(kv::LinkId link) {

@@ -43,6 +43,9 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   // The runs must also collect tombstones, and need the kinds of recovery that this makes necessary.
   for (const auto& [what, at_least] : {std::pair<const char*, uint64_t>{"tombstones collected", 10000},
                                        {"full Syncs", 50},
+                                       {"events of several frames", 1000},
+                                       {"writes that share an event", 500},
+                                       {"writes that share a header", 200},
                                        {"elements dropped", 1000},
                                        {"commits during a recount", 100},
                                        {"values removed by a full Sync", 1},

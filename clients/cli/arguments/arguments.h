@@ -89,7 +89,7 @@ struct RescueArguments {
 struct ImportArguments {
   std::string url;  // As typed.
   security::TlsFiles tls;
-  uint64_t value_bytes_max = uint64_t{3} << 20;
+  uint64_t value_bytes_max = uint64_t{32} << 20;
 };
 
 enum class Verb {

@@ -149,13 +149,12 @@ absl::Status RedisReader::Scan() {
   cursor_ = reply->elements[0].text;
   is_scanned_ = cursor_ == "0";
   for (RedisReply& name : reply->elements[1].elements) {
-    const size_t stored_bytes = kv::StoredKey(database_, name.text).size();
+    const size_t bytes = name.text.size();
     Key& key = keys_.emplace_back(Key{std::move(name.text)});
     if (database_ >= kv::kDatabases) {
       key.problem = absl::StrCat("a node has only the databases 0 to ", kv::kDatabases - 1);
-    } else if (stored_bytes > kv::kKeyBytesMax) {
-      key.problem =
-          absl::StrCat("too long: the key has ", stored_bytes, " bytes, more than ", kv::kKeyBytesMax);
+    } else if (bytes > kv::kKeyBytesMax) {
+      key.problem = absl::StrCat("too long: the key has ", bytes, " bytes, more than ", kv::kKeyBytesMax);
     }
   }
   return absl::OkStatus();

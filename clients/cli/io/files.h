@@ -74,8 +74,8 @@ class AtomicFile {
   bool committed_ = false;
 };
 
-// The size limit of ReadStream and ReadFile. gRPC messages have at most 4 MiB by default.
-inline constexpr size_t kInputBytesMax = 16 << 20;
+// The size limit of ReadStream and ReadFile: enough for the largest value, also in base64.
+inline constexpr size_t kInputBytesMax = 48 << 20;
 
 // Read a whole stream or file. INVALID_ARGUMENT if it is unreadable or longer than kInputBytesMax. `name`
 // appears in the error message.
@@ -114,8 +114,8 @@ class LiveInput {
   const std::function<bool()> on_pause_;
 };
 
-// The maximum length of a line: enough for a page of elements and a value of 3 MiB, with every byte escaped.
-inline constexpr size_t kLineBytesMax = 32 << 20;
+// The maximum length of a line: enough for a page of elements and a value of 32 MiB, with every byte escaped.
+inline constexpr size_t kLineBytesMax = 208 << 20;
 
 // Reads up to bytes_max bytes, and blocks until there is at least one. Returns 0 at the end.
 using ReadFn = std::function<absl::StatusOr<size_t>(char* buffer, size_t bytes_max)>;

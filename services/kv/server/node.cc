@@ -66,7 +66,7 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
   status->set_node_id(peer.node_id());
   status->set_address(peer.address());
   status->set_state(is_silent ? v1::PEER_STATE_SILENT : ToProto(peer.link().state()));
-  status->set_detail(peer.link().detail());
+  status->set_detail(peer.link().detail().empty() ? peer.memory_problem() : peer.link().detail());
   status->set_lag(LagOf(peer, replica));
   status->set_catch_up_bytes_sent(peer.link().catch_up_bytes_sent());
   status->set_full_syncs_sent(peer.link().full_syncs_sent());
@@ -78,7 +78,7 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
   status->set_content_hash(ToHex(peer.report().content_hash));
   status->set_recounting(peer.report().is_recounting);
   status->set_clock_offset_ms(peer.clock_offset().ms());
-  status->set_last_answer_ms(now_ms - peer.last_answer_ms());
+  status->set_last_answer_ms(now_ms - peer.last_heard_ms());
 }
 
 // failover: null in the mode independent.
@@ -151,8 +151,15 @@ void FillStatus(const NodeFacts& facts, uint64_t now_ms, const Replica& replica,
 
 namespace {
 
-// Enough for the largest Sync, which never splits the writes of one event.
-constexpr int kMessageBytesMax = 16 << 20;
+// Lets a request have the largest value that the node can store. A small node takes no larger requests than
+// it needs, because it has to hold them before it can reject them.
+void SetRequestLimits(const Settings& settings, ServerOptions* options) {
+  constexpr uint64_t kMessageBytesMin = uint64_t{16} << 20;
+  const uint64_t value_bytes = std::min(settings.value_bytes_max, settings.memory_bytes_max / 16);
+  const uint64_t bytes = value_bytes + Limits().batch_bytes_max;
+  options->message_bytes_max = static_cast<int>(std::max(kMessageBytesMin, bytes));
+  options->http_body_bytes_max = std::max<size_t>(options->http_body_bytes_max, bytes / 3 * 4);  // Base64.
+}
 
 // On Linux, a directory in memory that every process can use.
 constexpr char kMemoryDirectory[] = "/dev/shm";
@@ -179,6 +186,11 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage
   options.clock = settings.clock;
   options.durability = settings.durability;
   options.tombstone_retention_ms = settings.tombstone_retention_ms;
+  options.memory_bytes_max = settings.memory_bytes_max;
+  // A conflict has two values. One group can find enough conflicts to fill the ledger, and holds them in
+  // memory.
+  options.ledger.bytes_max = std::max(options.ledger.bytes_max,
+                                      std::min(3 * settings.value_bytes_max, settings.memory_bytes_max / 12));
   // Deletions do not shrink the log, so it must not fill a small disk.
   std::error_code error;
   const uint64_t disk_bytes = std::filesystem::space(storage.directory(), error).capacity;
@@ -304,6 +316,7 @@ absl::Status Node::Open() {
     if (redis_server_ != nullptr) redis_server_->OnPublish();
     node_context_->set_incarnation(replica_->me().incarnation);
     UpdateHealth();
+    ReportAlive();
   };
   Outbox* outbox = this;
   if (settings_.faults == FaultMode::kEnabled) {
@@ -367,7 +380,7 @@ absl::Status Node::Serve() {
   options.page.examples = {{"lamppost.kv.v1.KvService/Put", R"({"key":"x","value":{"text":"10"}})"},
                            {"lamppost.kv.v1.KvService/Get", R"({"key":"x"})"}};
   options.listen = settings_.listen;
-  options.message_bytes_max = kMessageBytesMax;
+  SetRequestLimits(settings_, &options);
   options.process_bytes_max = settings_.memory_bytes_max;
   options.client_ping_interval_min_ms = PeerLink::kKeepaliveTimeMs / 2;
   options.initial_state = ServingState::kNotServing;
@@ -414,6 +427,7 @@ void Node::CreateRedisServer() {
   options.driver = driver_.get();
   options.store = storage_.get();
   options.value_bytes_max = settings_.value_bytes_max;
+  options.command_timeout_ms = settings_.redis_command_timeout_ms;
   options.socket_threads = settings_.redis_threads;
   options.read_threads = 2 * settings_.redis_threads;
   options.failover_timeout_ms = settings_.failover.value_or(FailoverOptions()).timeout_ms;
@@ -548,11 +562,18 @@ void Node::Poll(uint64_t now_ms) {
   ObserveActivity(now_ms);
   const uint64_t counter = replica_->clock()->now();
   had_events_ = counter != std::exchange(polled_counter_, counter);
-  if (environment_.on_alive && has_open_ports_ && !driver_->HasDiskStalled())
-    environment_.on_alive(Health(), now_ms);
   snapshot_calls_->Poll(now_ms);
   traces_->Poll(now_ms);
   links_->Poll(replica_->peers(), now_ms);
+}
+
+// Also runs during a long command, which must not look like a hang to systemd's watchdog.
+void Node::ReportAlive() {
+  const uint64_t now_ms = MonotonicMs();
+  if (!environment_.on_alive || !has_open_ports_ || now_ms < next_alive_ms_ || driver_->HasDiskStalled())
+    return;
+  next_alive_ms_ = now_ms + driver_->options().tick_ms / 2;
+  environment_.on_alive(Health(), now_ms);
 }
 
 void Node::SuspectDamage(const absl::Status& why) {

@@ -11,6 +11,7 @@
 #include "absl/time/time.h"
 #include "services/common/byte_size.h"
 #include "services/kv/core/value/limits.h"
+#include "services/kv/redis/session/limits.h"
 
 namespace lamppost::kv {
 namespace {
@@ -24,8 +25,6 @@ Example, a cluster of two nodes on this machine:
   lamppost-kv --id B --port 8001 --peers http://127.0.0.1:8000 &)";
 
 constexpr absl::Duration kDurationMax = absl::Hours(24 * 365);
-// The highest --value-bytes-max: such a value fits into a message within gRPC's default limit of 4 MiB.
-constexpr uint64_t kValueBytesMaxMax = uint64_t{3} << 20;
 
 // The command line as given.
 struct Flags {
@@ -36,14 +35,15 @@ struct Flags {
   std::string backup_dir;
   std::string cluster = "lamppost";
   std::string durability = "sync";
-  int redis_port = -1;           // -1: not given.
-  std::string redis_mode;        // Empty: not given.
-  std::string redis_socket;      // Empty: not given.
-  int redis_threads = 0;         // 0: not given.
-  std::string redis_timeout;     // Empty: not given.
-  std::string redis_wait;        // Empty: not given.
-  std::string clock;             // Empty: not given.
-  uint64_t value_bytes_max = 0;  // 0: not given.
+  int redis_port = -1;                // -1: not given.
+  std::string redis_mode;             // Empty: not given.
+  std::string redis_socket;           // Empty: not given.
+  int redis_threads = 0;              // 0: not given.
+  std::string redis_timeout;          // Empty: not given.
+  std::string redis_command_timeout;  // Empty: not given.
+  std::string redis_wait;             // Empty: not given.
+  std::string clock;                  // Empty: not given.
+  uint64_t value_bytes_max = 0;       // 0: not given.
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;
   uint64_t cache_bytes = 0;     // 0: not given.
   uint64_t memtable_bytes = 0;  // 0: not given.
@@ -80,9 +80,9 @@ void DeclareStorage(CLI::App* app, Flags* flags) {
 
 void DeclareLimits(CLI::App* app, Flags* flags) {
   app->option_defaults()->group("Limits");
-  AddSizeOption(
-      app, "--value-bytes-max", &flags->value_bytes_max, {1, kValueBytesMaxMax},
-      "Reject values that are larger than this, at most 3MiB; if not given, 1MiB, or 3MiB with --redis-port");
+  AddSizeOption(app, "--value-bytes-max", &flags->value_bytes_max, {1, kValueBytesMax},
+                "Reject values that are larger than this, at most 32MiB; if not given, 1MiB, or 32MiB with "
+                "--redis-port");
   AddSizeOption(app, "--disk-reserve-bytes", &flags->disk_reserve_bytes, {},
                 "Accept only deletions while less than this is free, besides the room for compactions");
   AddSizeOption(app, "--cache-bytes", &flags->cache_bytes, {kCacheBytesMin, uint64_t{1} << 40},
@@ -142,6 +142,10 @@ void Declare(CLI::App* app, Flags* flags) {
                   "Wait this long for members that may have newer writes, and then serve Redis clients "
                   "without them; if not given, 30s")
       ->type_name("DURATION|forever");
+  app->add_option("--redis-command-timeout", flags->redis_command_timeout,
+                  "End a Redis command, transaction or script without effect after this time, during which "
+                  "other writes wait; if not given, 30s")
+      ->type_name("DURATION");
 
   DeclareStorage(app, flags);
   DeclareLimits(app, flags);
@@ -275,11 +279,21 @@ absl::StatusOr<uint64_t> ParseRedisTimeoutMs(const std::string& text) {
   return static_cast<uint64_t>(absl::ToInt64Milliseconds(timeout));
 }
 
+absl::StatusOr<uint64_t> ParseCommandTimeoutMs(const std::string& text) {
+  absl::Duration timeout = absl::Milliseconds(redis::kCommandTimeoutMs);
+  if ((!text.empty() && !absl::ParseDuration(text, &timeout)) || timeout < absl::Milliseconds(100) ||
+      timeout > absl::Hours(1))
+    return UsageError(
+        absl::StrCat("--redis-command-timeout: '", text, "' is not a duration from 100ms to 1h"));
+  return static_cast<uint64_t>(absl::ToInt64Milliseconds(timeout));
+}
+
 absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
   if (!settings->redis) {
     for (const auto& [name, value] : {std::pair("--redis-mode", flags.redis_mode),
                                       {"--redis-timeout", flags.redis_timeout},
                                       {"--redis-wait", flags.redis_wait},
+                                      {"--redis-command-timeout", flags.redis_command_timeout},
                                       {"--redis-socket", flags.redis_socket}}) {
       if (!value.empty()) return UsageError(absl::StrCat(name, " requires --redis-port"));
     }
@@ -288,6 +302,9 @@ absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
   settings->redis_socket = flags.redis_socket;
   const int processors = static_cast<int>(std::thread::hardware_concurrency());
   settings->redis_threads = flags.redis_threads > 0 ? flags.redis_threads : std::clamp(processors / 2, 1, 16);
+  const absl::StatusOr<uint64_t> command_timeout_ms = ParseCommandTimeoutMs(flags.redis_command_timeout);
+  if (!command_timeout_ms.ok()) return command_timeout_ms.status();
+  settings->redis_command_timeout_ms = *command_timeout_ms;
   FailoverOptions options;
   if (!flags.redis_timeout.empty()) {
     const absl::StatusOr<uint64_t> timeout_ms = ParseRedisTimeoutMs(flags.redis_timeout);
@@ -350,7 +367,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   settings.durability = flags.durability == "sync" ? Durability::kSync : Durability::kInterval;
   const bool is_hybrid = flags.clock.empty() ? settings.redis.has_value() : flags.clock == "hybrid";
   settings.clock = is_hybrid ? ClockKind::kHybrid : ClockKind::kLogical;
-  const uint64_t default_value_bytes_max = settings.redis ? kValueBytesMaxMax : uint64_t{1} << 20;
+  const uint64_t default_value_bytes_max = settings.redis ? kValueBytesMax : uint64_t{1} << 20;
   settings.value_bytes_max = flags.value_bytes_max != 0 ? flags.value_bytes_max : default_value_bytes_max;
   settings.disk_reserve_bytes = flags.disk_reserve_bytes;
   if (absl::Status memory = DivideMemory(flags, &settings); !memory.ok()) return memory;

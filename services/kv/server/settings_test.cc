@@ -46,7 +46,7 @@ TEST(SettingsTest, SizesTheCachesByTheMemoryLimit) {
 
 TEST(SettingsTest, TheRedisPortRaisesTheDefaultSizeOfAValue) {
   EXPECT_EQ(ParseValid({"--id", "A", "--port", "1"}).value_bytes_max, 1u << 20);
-  EXPECT_EQ(ParseValid({"--id", "A", "--port", "1", "--redis-port", "2"}).value_bytes_max, 3u << 20);
+  EXPECT_EQ(ParseValid({"--id", "A", "--port", "1", "--redis-port", "2"}).value_bytes_max, 32u << 20);
   EXPECT_EQ(
       ParseValid({"--id", "A", "--port", "1", "--redis-port", "2", "--value-bytes-max", "9"}).value_bytes_max,
       9u);
@@ -136,8 +136,8 @@ TEST(SettingsTest, ErrorNamesTheInvalidOrMissingOption) {
       {{"--id", "A", "--port", "1", "--listen", "example.com"}, "--listen"},
       {{"--id", "A", "--port", "1", "--log-level", "loud"}, "--log-level"},
       {{"--id", "A", "--port", "1", "--value-bytes-max", "0"}, "--value-bytes-max"},
-      {{"--id", "A", "--port", "1", "--value-bytes-max", "4MiB"},
-       "--value-bytes-max: 4MiB is more than 3MiB"},
+      {{"--id", "A", "--port", "1", "--value-bytes-max", "33MiB"},
+       "--value-bytes-max: 33MiB is more than 32MiB"},
       {{"--id", "A", "--port", "1", "--memtable-bytes", "64M"}, "--memtable-bytes: '64M' is not a size"},
       {{"--id", "A", "--port", "1", "--tombstone-retention", "60"},
        "--tombstone-retention: '60' is not a duration"},

@@ -147,7 +147,7 @@ absl::Status SnapshotReader::TakeBlock(absl::string_view payload) {
     if (!decoder.ok() || !version.ok()) {
       return DamagedSnapshot(absl::StrCat("a record cannot be read, in the block at byte ", offset_));
     }
-    if (key.empty() || OwnerOf(key).size() > kKeyBytesMax || key <= last_key_) {
+    if (key.empty() || IsKeyTooLong(OwnerOf(key)) || key <= last_key_) {
       return DamagedSnapshot(absl::StrCat("its keys are not in order, in the block at byte ", offset_));
     }
     if ((IsElementKey(key) && !CheckStoredKey(key).ok()) || !IsValidVersionOf(key, *version))

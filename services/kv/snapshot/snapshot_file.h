@@ -13,6 +13,7 @@
 #include "absl/strings/string_view.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/core/value/version.h"
 #include "services/storage/storage.h"
 
@@ -23,8 +24,9 @@ constexpr uint64_t kSnapshotFormat = 1;
 
 // The approximate size of a block of records.
 constexpr size_t kSnapshotBlockBytes = size_t{128} << 10;
-// The maximum size of a frame. Larger than any record, because a block has at least one record.
-constexpr size_t kSnapshotFrameBytesMax = size_t{16} << 20;
+// The maximum size of a frame. Larger than any record, because a block has at least one record. The
+// largest record is an entry of the ledger, with the name of a field and two values.
+constexpr size_t kSnapshotFrameBytesMax = 4 * kValueBytesMax;
 
 // The node and the moment of a snapshot.
 struct SnapshotHeader {

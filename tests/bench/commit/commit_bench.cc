@@ -58,7 +58,8 @@ int Run(const std::string& directory, int writes, int group, uint64_t keys) {
                                      action::Put{{Value::Kind::kData, std::string(100, 'v')}}});
       (*replica)->Propose(std::move(proposal));
     }
-    return (*replica)->Commit((*replica)->TakeOutput(), storage->get());
+    auto output = (*replica)->TakeOutput();
+    return (*replica)->Commit(&output.batch, storage->get());
   };
   absl::Status status = commit_group(0);  // The first group takes no writes.
   const double thread_start = CpuSeconds(CLOCK_THREAD_CPUTIME_ID);

@@ -1,6 +1,7 @@
 #include "services/kv/core/failover/in_sync_set.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
 
@@ -13,7 +14,8 @@ constexpr uint64_t kLongRoundMs = 3000;
 // that has stayed in sync for the second one starts without a delay again.
 constexpr uint64_t kRejoinDelayMinMs = 2000;
 constexpr uint64_t kRejoinDelayMaxMs = 60'000;
-// Writes on the way to a replica extend its timeout as if the link had 8 Mbit/s.
+// Writes on the way to a replica extend its timeout as if the link had 8 Mbit/s. That also gives it
+// the time to merge and commit a large event after the last frame.
 constexpr uint64_t kSlowLinkBytesPerMs = 1024;
 // While a peer cannot catch up, replies leave only in the first quarter of each period.
 constexpr uint64_t kThrottlePeriodMs = 200;
@@ -123,6 +125,8 @@ void InSyncSet::Observe(const Contact& contact, Follower* follower) {
   const uint64_t now_ms = contacts_.running_ms();
   follower->lag.Update(now_ms, contacts_.Has(contact, follower->lag.target()), replica_.confirmable());
   ObserveEcho(contact, contacts_.now_ms(), follower);
+  const uint64_t frame = replica_.peers()[contact.index].furthest_frame();
+  if (std::exchange(follower->furthest_frame, frame) < frame) follower->progress_ms = now_ms;
   if (follower->state == State::kOut) return;
   if (follower->state == State::kJoining && !contacts_.Has(contact, follower->base)) return;
   const uint64_t confirmed = contacts_.CounterAt(contact, replica_.me()) + 1;

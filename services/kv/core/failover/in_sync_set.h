@@ -78,12 +78,13 @@ class InSyncSet {
     Origin origin;
     State state = State::kOut;
     LagMeter lag;
-    VersionVector base;        // In kJoining: the writes from before it joined.
-    uint64_t confirmed = 0;    // Unless kOut: its latest position.
-    uint64_t progress_ms = 0;  // When it last confirmed something, or had nothing to confirm.
-    uint64_t lease_ms = 0;     // Its latest Heartbeat::lease_ms as a replica of this node.
-    uint64_t followed_ms = 0;  // When it last renewed the lease in time.
-    bool is_late = false;      // Its latest echo came too late for that.
+    VersionVector base;           // In kJoining: the writes from before it joined.
+    uint64_t confirmed = 0;       // Unless kOut: its latest position.
+    uint64_t progress_ms = 0;     // When it last confirmed a write or a frame, or had nothing to confirm.
+    uint64_t furthest_frame = 0;  // As in Peer, at the latest Update.
+    uint64_t lease_ms = 0;        // Its latest Heartbeat::lease_ms as a replica of this node.
+    uint64_t followed_ms = 0;     // When it last renewed the lease in time.
+    bool is_late = false;         // Its latest echo came too late for that.
     uint64_t dropped_ms = 0;
     std::optional<uint64_t> delay_ms;  // Before it may join again. Unset: it was never dropped.
   };

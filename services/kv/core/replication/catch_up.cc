@@ -82,10 +82,10 @@ absl::Status CatchUp::Take(const ChangeSearch::Change& change, Chunk* chunk, uin
   return status;
 }
 
-absl::StatusOr<CatchUp::Chunk> CatchUp::Next(uint64_t bytes_max) {
+absl::StatusOr<CatchUp::Chunk> CatchUp::Next(uint64_t bytes_max, OnProgress on_progress) {
   LAMPPOST_CHECK(HasSnapshot(), "a catch-up reads from a snapshot");
   if (!search_.HasChange()) {
-    const absl::Status status = search_.Step(*snapshot_, visits_max_, search_bytes_max_);
+    const absl::Status status = search_.Step(*snapshot_, visits_max_, search_bytes_max_, on_progress);
     if (!status.ok()) return status;
   }
   Chunk chunk;
@@ -101,7 +101,9 @@ absl::StatusOr<CatchUp::Chunk> CatchUp::Next(uint64_t bytes_max) {
     chunk.progress = change.counter;
     chunk.visited.Raise(change.origin, change.counter);
     if (prefetched_.empty()) Prefetch(bytes_max);
+    const uint64_t bytes_before = chunk.bytes + skipped_bytes;
     if (absl::Status status = Take(change, &chunk, &skipped_bytes); !status.ok()) return status;
+    on_progress(StepsForARecord(chunk.bytes + skipped_bytes - bytes_before));
   }
   chunk.last = search_.IsDone();
   if (chunk.last) chunk.progress = std::max(chunk.progress, to().Max());

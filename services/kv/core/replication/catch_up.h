@@ -61,7 +61,7 @@ class CatchUp {
 
   // Returns the next chunk of about bytes_max, or more if a single event is larger. DATA_LOSS if the store is
   // damaged. Do not call it after the last chunk or an error, or without a snapshot.
-  absl::StatusOr<Chunk> Next(uint64_t bytes_max);
+  absl::StatusOr<Chunk> Next(uint64_t bytes_max, OnProgress on_progress = IgnoreProgress);
 
   // Releases the snapshot, and continues with the new one, which may be null. Only for Uncovered::kLeftOut.
   void ReplaceSnapshot(std::unique_ptr<StoreReader> snapshot);

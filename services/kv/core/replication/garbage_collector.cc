@@ -72,7 +72,13 @@ std::vector<std::string> GarbageCollector::FindExpired(absl::FunctionRef<Horizon
   std::vector<absl::string_view> due;
   for (const ExpiryKey& entry : entries) due.push_back(entry.key);
   table_->Prefetch(due);
+  constexpr uint64_t kReadBytesMax = uint64_t{32} << 20;  // The group keeps the expired values in memory.
+  const uint64_t read_bytes_end = table_->read_bytes() + kReadBytesMax;
   for (ExpiryKey& entry : entries) {
+    if (table_->read_bytes() >= read_bytes_end) {
+      search->Note(entry.node_id, entry.expires_unix_ms);
+      continue;
+    }
     if (table_->MoveExpiryEntry(entry.key)) continue;
     const absl::StatusOr<const Version*> version = table_->Find(entry.key);
     bool must_wait = !version.ok() || data_->undo_log()->Contains(entry.key);

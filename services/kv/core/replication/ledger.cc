@@ -199,6 +199,10 @@ void Ledger::Queue(Conflict conflict) {
   if (IsRecorded(entry_key)) return;  // Another node, or another path, was faster.
   if (losses_keys_.contains(entry_key)) return;
   losses_keys_.insert(entry_key);
+  if (BytesOf(conflict) > limits().bytes_max) {  // It must not displace all others.
+    ++dropped_losses_;
+    return;
+  }
   losses_.push_back(std::move(conflict));
   losses_bytes_ += BytesOf(losses_.back());
   while (losses_.size() > limits().entries_max || losses_bytes_ > limits().bytes_max) {

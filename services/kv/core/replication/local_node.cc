@@ -190,4 +190,17 @@ std::optional<absl::Status> LocalNode::DeletionRefusal(size_t members) const {
   return CanStore() ? std::nullopt : write_refusal_;
 }
 
+// The disk has the records twice for a while, in RocksDB's log and in a table. The memory has about five
+// copies. Smaller events are left to the reserve, which RefuseWrites protects.
+absl::Status LocalNode::CheckDiskRoom(uint64_t memory_bytes) const {
+  constexpr uint64_t kSmallBytes = uint64_t{16} << 20;
+  const uint64_t bytes = memory_bytes / 5 * 2;
+  if (bytes <= kSmallBytes || bytes <= free_disk_bytes_) return absl::OkStatus();
+  return MakeRetryableError(absl::StatusCode::kResourceExhausted, reasons::kDiskFull,
+                            absl::StrCat("the disk is too full for this write: ", free_disk_bytes_ >> 20,
+                                         " MiB are free, but it may need ", bytes >> 20,
+                                         " MiB; split the write, or enlarge the volume"),
+                            1000);
+}
+
 }  // namespace lamppost::kv

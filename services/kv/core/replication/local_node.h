@@ -111,6 +111,9 @@ class LocalNode {
   bool CanStore() const { return !write_refusal_ || exempt_ != Exempt::kNothing; }
   bool CanStoreAll() const { return !write_refusal_; }
   bool CanStoreValuesOfPeers() const { return !write_refusal_ || exempt_ == Exempt::kDeletionsAndPeers; }
+  void set_free_disk_bytes(uint64_t bytes) { free_disk_bytes_ = bytes; }
+  // RESOURCE_EXHAUSTED (DISK_FULL) if a large event with this sum of VersionMemoryBytes may fill the disk.
+  absl::Status CheckDiskRoom(uint64_t memory_bytes) const;
   // Returns the error with which writes are rejected at present, if any. `members`: including this node.
   std::optional<absl::Status> WriteRefusal(size_t members) const;
   // The same for deletions.
@@ -138,6 +141,7 @@ class LocalNode {
   bool is_nonmember_ = false;  // The peers reject this node, and it has to wait until it is added.
   std::optional<absl::Status> write_refusal_;
   Exempt exempt_ = Exempt::kNothing;
+  uint64_t free_disk_bytes_ = UINT64_MAX;
 };
 
 }  // namespace lamppost::kv

@@ -10,11 +10,14 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/value/limits.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 namespace {
 
 constexpr uint64_t kClockLeadMaxMs = 60'000;
+// In Space::kMeta, followed by the node id of a peer.
+constexpr absl::string_view kMemoryKeyPrefix = "memory/";
 
 Operation RecordOperation(const std::string& node_id, const MemberRecord& record) {
   return {MemberKey(node_id), action::Put{{Value::Kind::kData, EncodeMemberRecord(record)}}};
@@ -64,6 +67,11 @@ bool IsBarred(const MemberRecord& record, uint64_t birth) {
   return birth != 0 && birth <= record.barred_birth;
 }
 
+std::string DescribeMemoryProblem(absl::string_view who, uint64_t needed_bytes) {
+  return absl::StrCat(who, " cannot catch up, because it has too little memory for a large write; ",
+                      "restart it with --memory-bytes-max ", (needed_bytes >> 20) + 1, "MiB or more");
+}
+
 Membership::Membership(const ReplicaOptions& options, const DataSet* data, Group* group)
     : options_(options), data_(data), group_(group) {
   for (const std::string& address : options.peer_addresses) peers_.emplace_back(address);
@@ -71,6 +79,7 @@ Membership::Membership(const ReplicaOptions& options, const DataSet* data, Group
 
 absl::Status Membership::Load(const Store& store) {
   was_filling_ = data_->state().filling;
+  if (absl::Status status = LoadMemory(store); !status.ok()) return status;
   absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, kMembersKey);
   if (!bytes.ok()) return bytes.status();
   if (!*bytes) return absl::OkStatus();
@@ -90,6 +99,44 @@ void Membership::Save() {
     if (!peer.node_id().empty()) members.push_back({peer.address(), peer.node_id()});
   }
   group_->output.batch.Put(Space::kMeta, std::string(kMembersKey), EncodeMembers(members));
+}
+
+absl::Status Membership::LoadMemory(const Store& store) {
+  const KeyRange range = KeysWithPrefix(kMemoryKeyPrefix);
+  const std::unique_ptr<Cursor> cursor = store.Scan(Space::kMeta, range.start, range.end);
+  for (; cursor->Valid(); cursor->Next()) {
+    Decoder decoder(cursor->value());
+    memory_bytes_[std::string(cursor->key().substr(kMemoryKeyPrefix.size()))] = decoder.Varint();
+    if (!decoder.Done()) return DamagedRecord("memory");
+  }
+  return cursor->status();
+}
+
+void Membership::RememberMemory(const Peer& peer) {
+  const uint64_t bytes = peer.report().memory_bytes_max;
+  if (bytes == 0 || std::exchange(memory_bytes_[peer.node_id()], bytes) == bytes) return;
+  std::string record;
+  PutVarint(bytes, &record);
+  group_->output.batch.Put(Space::kMeta, absl::StrCat(kMemoryKeyPrefix, peer.node_id()), std::move(record));
+}
+
+std::optional<uint64_t> Membership::SmallestMemoryBytes() const {
+  std::optional<uint64_t> smallest;
+  if (options_.memory_bytes_max != 0) smallest = options_.memory_bytes_max;
+  for (const auto& [node_id, bytes] : memory_bytes_) {
+    if (FindMember(node_id) != nullptr) smallest = std::min(smallest.value_or(bytes), bytes);
+  }
+  return smallest;
+}
+
+void Membership::NoteNeededMemory(const SyncMessage& message) {
+  const uint64_t bytes = message.needed_memory_bytes;
+  const std::string problem = bytes == 0 ? "" : DescribeMemoryProblem("this node", bytes);
+  for (Peer& peer : peers_) {
+    if (peer.memory_problem() == problem || peer.node_id() != message.clock.origin.node_id) continue;
+    peer.set_memory_problem(problem);
+    if (bytes != 0) group_->Warn(problem);
+  }
 }
 
 Peer* Membership::mutable_peer(PeerIndex index) {
@@ -123,7 +170,7 @@ const Peer* Membership::FindMember(const std::string& node_id) const {
 
 bool Membership::IsAnswering(const Peer& peer) const {
   return peer.link().IsUp() && peer.has_answered() &&
-         group_->now_ms - peer.last_answer_ms() <= options_.answer_fresh_ms;
+         group_->now_ms - peer.last_heard_ms() <= options_.answer_fresh_ms;
 }
 
 bool Membership::IsFirstResponding() const {
@@ -241,6 +288,7 @@ bool Membership::AcceptAnswer(PeerIndex index, const SyncAnswer& answer) {
     Save();
   }
   peer.RecordAnswer(answer, group_->now_ms);
+  RememberMemory(peer);
   if (sent_ms) MeasureClockOffset(&peer, group_->now_ms - *sent_ms);
   return true;
 }

@@ -40,6 +40,9 @@ std::optional<std::string> CorrectedMemberRecord(absl::string_view winner, absl:
 // Whether a data directory that was created in this incarnation (0: empty) is barred from the cluster.
 bool IsBarred(const MemberRecord& record, uint64_t birth);
 
+// For people. who: "this node" or "the peer". needed_bytes: as SyncMessage::needed_memory_bytes.
+std::string DescribeMemoryProblem(absl::string_view who, uint64_t needed_bytes);
+
 // Whether to remove a member that is responding.
 enum class Removal { kIfAway, kForced };
 
@@ -55,7 +58,7 @@ class Membership {
   // All arguments must outlive this object.
   Membership(const ReplicaOptions& options, const DataSet* data, Group* group);
 
-  // Reads the node ids of the peers, as known before the restart.
+  // Reads the node ids and the memory of the peers, as known before the restart.
   absl::Status Load(const Store& store);
 
   // Only grows; a peer keeps its index as long as the process runs. Retired peers are not members.
@@ -67,10 +70,15 @@ class Membership {
   size_t rank() const;   // The number of members with a lower node id.
   // Whether this node or a peer, even a retired one, has the node id.
   bool IsKnown(const std::string& node_id) const;
-  // Whether the peer is connected and has answered recently.
+  // Whether the peer is connected, and has recently answered or confirmed a frame.
   bool IsAnswering(const Peer& peer) const;
   // Whether this node has the lowest id of all responding members, and so does the work for all of them.
   bool IsFirstResponding() const;
+
+  // Returns the smallest --memory-bytes-max of this node and of all members that have ever reported theirs.
+  std::optional<uint64_t> SmallestMemoryBytes() const;
+  // Updates Peer::memory_problem, and logs a new one. REQUIRES: CheckSender has accepted the message.
+  void NoteNeededMemory(const SyncMessage& message);
 
   // Validates the sender of a message: whether it is a member, and in which incarnation.
   Refusal CheckSender(const SyncMessage& message) const;
@@ -154,6 +162,8 @@ class Membership {
   };
 
   void Save();
+  absl::Status LoadMemory(const Store& store);
+  void RememberMemory(const Peer& peer);
   const Peer* FindMember(const std::string& node_id) const;
   bool IsRefused(const std::string& node_id, uint64_t birth) const;
   bool CheckIdentity(Peer* peer, const SyncAnswer& answer);
@@ -172,6 +182,7 @@ class Membership {
   std::vector<Peer> peers_;
   // The node was filling before its restart, and has forgotten what its peers had reported.
   bool was_filling_ = false;
+  std::map<std::string, uint64_t> memory_bytes_;           // By node id: the latest report, which is stored.
   std::map<std::string, RecordedMember> records_;          // By node id.
   std::map<ProcessId, std::optional<uint64_t>> rejected_;  // Since when; unset once that has been logged.
 };

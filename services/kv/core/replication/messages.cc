@@ -1,6 +1,7 @@
 #include "services/kv/core/replication/messages.h"
 
 #include "services/common/reasons.h"
+#include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
 
@@ -9,6 +10,13 @@ uint64_t ApproximateBytes(const KeyedVersion& entry) {
   const Version& version = entry.version;
   return kEntryOverheadBytes + kCausalContextEntryBytes * version.causal_context.lags().size() +
          entry.key.size() + version.amendments.size() + (version.value ? version.value->bytes.size() : 0);
+}
+
+uint64_t MemoryBytesOf(absl::Span<const KeyedVersion> entries) {
+  uint64_t bytes = 0;
+  for (const auto& [key, version] : entries)
+    bytes += VersionMemoryBytes(key.size(), version.value ? version.value->bytes.size() : 0);
+  return bytes;
 }
 
 const std::vector<KeyedVersion>& EntriesOf(const SyncMessage& message) {

@@ -13,6 +13,7 @@
 #include <tuple>
 #include <vector>
 
+#include "absl/types/span.h"
 #include "services/clock/clock.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/content_hash.h"
@@ -33,6 +34,8 @@ using Entries = std::shared_ptr<const std::vector<KeyedVersion>>;
 // of their causal contexts.
 uint64_t ApproximateBytes(const KeyedVersion& entry);
 inline constexpr uint64_t kCausalContextEntryBytes = 4;
+// The sum of VersionMemoryBytes. A node takes no message for which it exceeds its --memory-bytes-max.
+uint64_t MemoryBytesOf(absl::Span<const KeyedVersion> entries);
 
 // One process of a node. A restarted node is a new process.
 struct ProcessId {
@@ -76,6 +79,8 @@ struct SyncMessage {
   VersionVector gc_watermark;   // Of a full Sync: the sender's GC watermark.
   uint64_t repair_buckets = 0;  // Bit i selects bucket i of the content hash.
   bool wants_buckets = false;
+  // Not 0: the sender holds back a message whose MemoryBytesOf is this large.
+  uint64_t needed_memory_bytes = 0;
   uint64_t fence = 0;  // See Replica::SetFence.
   Trace trace;         // Null: the sender is not traced.
   // The receiver's address as the sender knows it, or empty. Sent as metadata of the link.
@@ -133,7 +138,8 @@ struct NodeReport {
   uint64_t birth = 0;          // As in SyncMessage.
   uint64_t unix_ms = 0;        // The wall clock. The version vector covers all earlier writes of the node.
   ServiceLevel service_level = ServiceLevel::kUnready;
-  uint64_t fence = 0;  // As in SyncMessage.
+  uint64_t fence = 0;             // As in SyncMessage.
+  uint64_t memory_bytes_max = 0;  // As in ReplicaOptions.
 };
 
 struct SyncAnswer : NodeReport {

@@ -45,6 +45,7 @@ void OutgoingLink::ResetConnection() {
   window_ = SendWindow();
   first_current_sequence_ = 0;
   duplicate_since_ms_ = 0;
+  withheld_until_ms_ = 0;
   ForgetFullySynced();
   partial_sent_ = 0;
   early_tombstones_ = EarlyTombstones();
@@ -167,6 +168,11 @@ void OutgoingLink::RecordChunk(uint64_t bytes) {
 
 void OutgoingLink::RecordDuplicate(uint64_t now_ms) {
   if (duplicate_since_ms_ == 0) duplicate_since_ms_ = now_ms;
+}
+
+void OutgoingLink::Withhold(uint64_t needed_memory_bytes, uint64_t until_ms) {
+  needed_memory_bytes_ = needed_memory_bytes;
+  withheld_until_ms_ = until_ms;
 }
 
 void OutgoingLink::RecordRelayCheck(RelayCheck check) {

@@ -132,6 +132,13 @@ class OutgoingLink {
   void RecordDuplicate(uint64_t now_ms);
   void ClearDuplicate() { duplicate_since_ms_ = 0; }
 
+  // The peer is too small for its next message, and gets no data until that time or a new connection.
+  void Withhold(uint64_t needed_memory_bytes, uint64_t until_ms);
+  // Returns 0 unless the link withholds a message.
+  uint64_t NeededMemoryBytes(uint64_t now_ms) const {
+    return now_ms < withheld_until_ms_ ? needed_memory_bytes_ : 0;
+  }
+
   // The peer has been sent this node's writes up to this counter, or the open round will send them.
   uint64_t own_sent() const { return own_sent_; }
   // A full Sync on this connection has sent everything up to this vector. Empty: there was none.
@@ -209,6 +216,8 @@ class OutgoingLink {
   SendWindow window_;                    // Empty in kDown.
   uint64_t first_current_sequence_ = 0;  // At most window_.last_sequence() + 1.
   uint64_t duplicate_since_ms_ = 0;
+  uint64_t needed_memory_bytes_ = 0;
+  uint64_t withheld_until_ms_ = 0;
   VersionVector fully_synced_;
   bool has_completed_round_ = false;
   uint64_t partial_sent_ = 0;

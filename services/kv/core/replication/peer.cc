@@ -50,6 +50,11 @@ VersionVector Peer::Known() const {
   return known;
 }
 
+void Peer::RecordReceipt(uint64_t frame, uint64_t now_ms) {
+  last_receipt_ms_ = now_ms;
+  furthest_frame_ = std::max(furthest_frame_, frame);
+}
+
 void Peer::RecordAnswer(const SyncAnswer& answer, uint64_t now_ms) {
   LAMPPOST_CHECK(link_.IsUp() && !is_retired_, "an answer counts only while its link is up");
   LAMPPOST_CHECK(answer.clock.origin.node_id == node_id_, "the identity is checked before an answer counts");

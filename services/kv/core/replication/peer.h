@@ -4,6 +4,7 @@
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_PEER_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_PEER_H_
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <utility>
@@ -77,6 +78,19 @@ class Peer {
   // Forgets which process has answered, so that Membership::CheckSender rejects its messages.
   void ForgetProcess() { report_.boot_id = 0; }
 
+  // The peer cannot answer while a large message is on its way, but it confirms the frames.
+  void RecordReceipt(uint64_t frame, uint64_t now_ms);
+  // The time of the latest answer or receipt.
+  uint64_t last_heard_ms() const { return std::max(last_answer_ms_, last_receipt_ms_); }
+  // The highest frame that the peer has confirmed since it last took a write of this node. A change shows
+  // progress, which repetitions of a message do not.
+  uint64_t furthest_frame() const { return furthest_frame_; }
+  void ResetFurthestFrame() { furthest_frame_ = 0; }
+
+  // For people: that the peer has a write for which this node is too small. Usually empty.
+  const std::string& memory_problem() const { return memory_problem_; }
+  void set_memory_problem(std::string problem) { memory_problem_ = std::move(problem); }
+
   // kOut unless this node is the primary.
   FollowerState follower_state() const { return follower_state_; }
   void set_follower_state(FollowerState state) { follower_state_ = state; }
@@ -103,6 +117,9 @@ class Peer {
   bool has_answered_ = false;  // Implies a node id. While it is false, report_ is empty.
   NodeReport report_;          // Its unix_ms is at most kUnixMsMax.
   uint64_t last_answer_ms_ = 0;
+  uint64_t last_receipt_ms_ = 0;
+  uint64_t furthest_frame_ = 0;
+  std::string memory_problem_;
   Refusal last_refusal_ = Refusal::kNone;
   FollowerState follower_state_ = FollowerState::kOut;
   ClockOffset clock_offset_;

@@ -28,10 +28,11 @@ class ReadAhead {
   ReadAhead(ReadAhead&&) = default;
   ReadAhead& operator=(ReadAhead&&) = default;
 
-  // Returns the next chunk, and reads it if ReadNext was not called. REQUIRES: !IsReading().
-  absl::StatusOr<Chunk> Next(uint64_t bytes_max) {
+  // Returns the next chunk, and reads it if ReadNext was not called. The arguments are those of Scan::Next.
+  // REQUIRES: !IsReading().
+  absl::StatusOr<Chunk> Next(const auto&... arguments) {
     LAMPPOST_CHECK(!IsReading(), "a scan belongs to one thread at a time");
-    if (!state_->next) return state_->scan->Next(bytes_max);
+    if (!state_->next) return state_->scan->Next(arguments...);
     return *std::exchange(state_->next, std::nullopt);
   }
 

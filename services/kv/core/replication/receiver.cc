@@ -50,7 +50,7 @@ Refusal CheckFull(const SyncMessage& message, const VersionVector& known) {
 
 }  // namespace
 
-Refusal CheckContent(const SyncMessage& message, const VersionVector& known) {
+Refusal CheckContent(const SyncMessage& message, const VersionVector& known, OnProgress on_progress) {
   if (message.clock.origin.incarnation == 0) return Refusal::kInvalid;
   for (const auto& [origin, counter] : message.to) {
     if (counter > message.clock.counter || !IsPlausible(origin, known) || origin.incarnation == 0) {
@@ -62,6 +62,7 @@ Refusal CheckContent(const SyncMessage& message, const VersionVector& known) {
   }
   const Origin* plausible = nullptr;
   for (const KeyedVersion& entry : EntriesOf(message)) {
+    on_progress(StepsForARecord(entry.key.size()));
     const Timestamp& timestamp = entry.version.timestamp;
     if (timestamp.counter == 0 || timestamp.counter > message.clock.counter) return Refusal::kInvalid;
     if (plausible == nullptr || timestamp.origin != *plausible) {

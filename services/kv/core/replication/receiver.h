@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "services/kv/core/replication/messages.h"
+#include "services/kv/core/store/progress.h"
 #include "services/kv/core/value/version_vector.h"
 
 namespace lamppost::kv {
@@ -31,7 +32,8 @@ struct IncomingFull {
 
 // Checks that no counter exceeds the message's own and that all entries respect the store's limits. `known`:
 // this node's version vector.
-Refusal CheckContent(const SyncMessage& message, const VersionVector& known);
+Refusal CheckContent(const SyncMessage& message, const VersionVector& known,
+                     OnProgress on_progress = IgnoreProgress);
 // Whether a node that covers a floor record of the message afterwards also covers that record's list; see
 // session_floors.h. REQUIRES: the message has passed CheckContent.
 bool CompletesFloors(const SyncMessage& message, const VersionVector& known);

@@ -184,6 +184,8 @@ void Replica::Begin(uint64_t now_ms, uint64_t unix_us) {
   group_.unix_us = unix_us;
   group_.unix_ms = unix_us / 1000;
   group_.now_ms = std::max(group_.now_ms, now_ms);
+  if (const std::optional<uint64_t> bytes = members_.SmallestMemoryBytes())
+    data_.table()->set_command_bytes_max(CommandBytesMax(*bytes));
   if (is_first_group_) {
     is_first_group_ = false;
     group_.output.urgency = Urgency::kMustBeStable;
@@ -298,10 +300,8 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
     if (absl::Status status = CheckReady(readiness()); !status.ok()) return status;
   }
   if (proposal.transact) {
-    const auto take_timestamp = [&] {
-      return Timestamp{proposal.counter = node_.Tick(LeastCounter()), me()};
-    };
-    const Transaction::Writer writer{std::ref(take_timestamp), members_.rank(), member_count()};
+    const auto list_names = [&] { return writer_.ListNamesFor(&proposal, LeastCounter()); };
+    const Transaction::Writer writer{std::ref(list_names), members_.rank(), member_count()};
     Transaction transaction(store_, data_.table(), group_.unix_ms, &writer);
     absl::StatusOr<std::vector<Operation>> operations = proposal.transact(&transaction);
     if (!operations.ok()) return operations.status();
@@ -338,6 +338,7 @@ absl::StatusOr<WriteResult> Replica::WriteUnchecked(Proposal&& proposal, Request
       [this](const std::string& node_id) { return members_.IsKnown(node_id); },
       [this](const Timestamp& last) { return members_.MayFold(last); });
   if (!written.ok()) return written.status();
+  for (KeyedVersion& header : written->revised_headers) sender_.Revise(std::move(header));
   if (written->entries.empty()) return std::move(written->result);
   if (node_.tracer()->IsOn()) node_.tracer()->Wrote(written->result.version.counter, written->entries);
   const bool completes_push = sender_.Add(std::move(written->entries));
@@ -352,6 +353,7 @@ void Replica::Receive(LinkId link, const SyncMessage& message) {
   if (refusal == Refusal::kDuplicateNodeId) receiver_.OnProcessRejected(sender, message.boot_id);
   if (refusal == Refusal::kNone) refusal = receiver_.CheckLink(link, sender, message.boot_id);
   members_.LogRejectedProcess(message, refusal);
+  if (refusal == Refusal::kNone) members_.NoteNeededMemory(message);
   if (refusal == Refusal::kNone && !message.reached_at.empty()) members_.DropOwnEntry(message.reached_at);
   if (refusal == Refusal::kNone && receiver_.IsBusyFor(message, group_.now_ms)) refusal = Refusal::kBusy;
   const bool is_greeting = message.IsGreeting();
@@ -367,12 +369,13 @@ void Replica::Receive(LinkId link, const SyncMessage& message) {
 }
 
 // Whether the message can be merged in its present order.
-Refusal Replica::Admit(LinkId link, const SyncMessage& message) const {
+Refusal Replica::Admit(LinkId link, const SyncMessage& message) {
   const bool is_for_this_incarnation = message.receiver_incarnation == node_.state().incarnation;
   if (!node_.IsDecided() || !is_for_this_incarnation) return Refusal::kOtherIncarnation;
   if (node_.IsFencedFrom(message.fence)) return Refusal::kOtherFence;
   if (!node_.CanStore() || node_.state().removed) return Refusal::kStorage;
-  if (Refusal refusal = CheckContent(message, data_.version_vector()); refusal != Refusal::kNone)
+  const auto on_progress = [this](size_t steps) { data_.table()->NoteProgress(steps); };
+  if (Refusal refusal = CheckContent(message, data_.version_vector(), on_progress); refusal != Refusal::kNone)
     return refusal;
   if (!CompletesFloors(message, data_.version_vector())) return Refusal::kGap;
   const bool fits =
@@ -382,6 +385,7 @@ Refusal Replica::Admit(LinkId link, const SyncMessage& message) const {
 
 Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
   if (!node_.CanStoreValuesOfPeers() && !MakesRoom(message, data_.table())) return Refusal::kStorage;
+  if (!node_.CheckDiskRoom(MemoryBytesOf(EntriesOf(message))).ok()) return Refusal::kStorage;
   // A part of its first copy would make a full node reject even deletions; see IsFilling.
   if (!node_.CanStoreAll() && !data_.HasCountersOfOthers() && !IsFilling() && !EntriesOf(message).empty() &&
       (!message.last || message.to.IsCoveredBy(version_vector())))
@@ -399,6 +403,7 @@ Refusal Replica::Merge(LinkId link, const SyncMessage& message) {
     data_.RaiseVersionVector(message.to);
   }
   receiver_.Merged(link, message, group_.now_ms);
+  if (!EntriesOf(message).empty()) furthest_frame_ = 0;
   if (message.full && !message.last) data_.SetFilling(true);
   if (message.last) EndFillingIfComplete();
   return refusal;
@@ -471,7 +476,7 @@ absl::StatusOr<size_t> Replica::Undo(uint64_t kept_counter) {
   for (auto& [key, step] : *steps) {
     const Version* const present = *data_.table()->Find(key);
     const std::optional<Version> undone = present == nullptr ? std::nullopt : std::make_optional(*present);
-    merger_.Restore(key, step.before);
+    merger_.Restore(key, std::exchange(step.before, std::nullopt));
     for (Version& received : step.received) {
       const std::vector<KeyEvent>* const events = data_.table()->key_events();
       const size_t first_key_event = events == nullptr ? 0 : events->size();
@@ -491,7 +496,9 @@ void Replica::ReceiveAnswer(PeerIndex index, const SyncAnswer& answer) {
   LAMPPOST_CHECK(index < peers().size(), "the index names a peer");
   writer_.EndEvent();
   const bool is_first_answer = !peers()[index].has_answered();
+  const uint64_t taken_before = peers()[index].report().version_vector.At(me());
   if (!members_.AcceptAnswer(index, answer)) return;
+  if (answer.version_vector.At(me()) > taken_before) members_.mutable_peer(index)->ResetFurthestFrame();
   node_.Received(answer, /*has_entries=*/false, Refusal::kNone);
   CompareOwnWrites(std::max(answer.version_vector.At(me()), answer.incoming.At(me())));
   if (ImpliesMembership(answer.refusal)) {
@@ -706,6 +713,7 @@ Output Replica::TakeOutput() {
   }
   group_.output.next_expiry_unix_ms = data_.table()->NextExpiryInGroup(group_.unix_ms);
   group_.output.key_events = data_.table()->TakeKeyEvents();
+  data_.table()->ReleaseLargeGroup();
   if (node_.tracer()->IsOn()) group_.output.trace = node_.tracer()->Take();
   return std::exchange(group_.output, Output());
 }
@@ -718,6 +726,7 @@ void Replica::CompleteAnswers() {
     SyncAnswer& answer = outgoing.answer;
     node_.Stamp(outgoing.to, /*has_entries=*/false, &answer);
     answer.unix_ms = group_.unix_ms;
+    answer.memory_bytes_max = options_.memory_bytes_max;
     answer.content_hash = data.hash.Total();
     answer.is_recounting = data.recounts > 0;
     if (answer.buckets) answer.buckets = data.hash.buckets();
@@ -726,10 +735,10 @@ void Replica::CompleteAnswers() {
   }
 }
 
-absl::Status Replica::Commit(const Output& output, Storage* storage) {
+absl::Status Replica::Commit(WriteBatch* batch, Storage* storage) {
   if (const absl::Status& status = data_.table()->collections()->status(); !status.ok()) return status;
-  if (!output.batch.empty()) {
-    const absl::Status status = storage->Commit(output.batch, Durability::kInterval);
+  if (!batch->empty()) {
+    const absl::Status status = storage->Consume(batch, Durability::kInterval);
     if (!status.ok()) return status;
   }
   data_.Committed();
@@ -739,7 +748,8 @@ absl::Status Replica::Commit(const Output& output, Storage* storage) {
 }
 
 absl::Status Replica::CommitAndFlush(const Output& output, Storage* storage) {
-  absl::Status status = Commit(output, storage);
+  WriteBatch batch = output.batch;
+  absl::Status status = Commit(&batch, storage);
   if (status.ok() && !output.batch.empty()) status = storage->Flush();
   if (!status.ok()) return status;
   clock()->Reserve(output.clock_limit);

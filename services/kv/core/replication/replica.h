@@ -18,6 +18,7 @@
 #ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_H_
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_REPLICA_H_
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -86,9 +87,16 @@ class Replica {
   void LinkUp(PeerIndex peer) { sender_.LinkUp(peer); }
   void LinkDown(PeerIndex peer, std::string why) { sender_.LinkDown(peer, std::move(why)); }
   void ReceiveAnswer(PeerIndex peer, const SyncAnswer& answer);
+  // The peer has confirmed this frame of a large message. The frames of each message count from 1, and not
+  // all of them need to be reported.
+  void ReceiveReceipt(PeerIndex peer, uint64_t frame) {
+    members_.mutable_peer(peer)->RecordReceipt(frame, group_.now_ms);
+  }
 
   // Events of a link from a peer.
   void Receive(LinkId link, const SyncMessage& message);
+  // A frame of a member's large message has arrived. Otherwise as ReceiveReceipt.
+  void NoteFrame(uint64_t frame) { furthest_frame_ = std::max(furthest_frame_, frame); }
   void InboundDown(LinkId link) { receiver_.LinkDown(link, group_.now_ms); }
 
   // Makes counters well beyond `counter` available with this group, which becomes urgent.
@@ -104,6 +112,9 @@ class Replica {
   void RefuseWrites(std::optional<absl::Status> why, Exempt exempt = Exempt::kNothing) {
     if (!options_.extract_base) node_.RefuseWrites(std::move(why), exempt);
   }
+
+  // Sets the room on the disk. The replica rejects large writes and messages that may need more.
+  void SetFreeDiskBytes(uint64_t bytes) { node_.set_free_disk_bytes(bytes); }
 
   // For Failover. The node exchanges writes only with peers that have the same fence, so it gets none of a
   // former primary. The fence 0, with which a replica opens, matches all others. Set the stored fence before
@@ -156,10 +167,10 @@ class Replica {
 
   // Ends the group.
   Output TakeOutput();
-  // Commits the output's batch to the storage that was passed to Open, without a flush. Until the next group
+  // Commits an output's batch to the storage that was passed to Open, without a flush. Until the next group
   // begins, version_vector() describes the committed data. After an error, use neither the replica nor the
-  // storage.
-  absl::Status Commit(const Output& output, Storage* storage);
+  // storage. The storage may consume the batch.
+  absl::Status Commit(WriteBatch* batch, Storage* storage);
   // For an owner without a CommitPipeline: also flushes, so that all of the output may leave afterwards.
   absl::Status CommitAndFlush(const Output& output, Storage* storage);
 
@@ -201,6 +212,8 @@ class Replica {
   // The approximate size of all versions that this process has written. A small amendment of a large value
   // writes all of it, and a group keeps its versions in memory. Includes the undo log.
   uint64_t written_bytes() const { return sender_.added_bytes() + writer_.replaced_bytes(); }
+  // The highest argument of NoteFrame since the node last merged entries. A change shows progress.
+  uint64_t furthest_frame() const { return furthest_frame_; }
   const Ledger& ledger() const { return ledger_; }
   // The number of versions that this process has written to merge amendments.
   uint64_t merges() const { return merges_; }
@@ -240,7 +253,7 @@ class Replica {
   void RaiseFloors();
 
   bool IsReceiving() const { return receiver_.IsReceiving(); }
-  Refusal Admit(LinkId link, const SyncMessage& message) const;
+  Refusal Admit(LinkId link, const SyncMessage& message);
   Refusal Merge(LinkId link, const SyncMessage& message);
   void OnLoss(const std::string& key, const Version& winner, const Version& loser);
   void MergeSiblings(size_t first_key_event);
@@ -281,6 +294,7 @@ class Replica {
   std::vector<std::pair<std::string, std::string>> corrections_;
   std::optional<Origin> whole_origin_;  // See RequireWholeEvents.
   uint64_t merges_ = 0;
+  uint64_t furthest_frame_ = 0;
   uint64_t floors_due_ms_ = 0;
 };
 

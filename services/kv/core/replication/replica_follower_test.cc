@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "services/common/error.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/testing/replica_fixture.h"
 
@@ -53,6 +54,37 @@ class FollowerTest : public ::testing::Test {
   testing::Cluster cluster_;
   size_t written_ = 0;
 };
+
+// Otherwise a link that always breaks in the middle of a large event would hold up all writes for good.
+TEST_F(FollowerTest, RepeatedFramesAreNoProgressUntilThePeerTakesAWrite) {
+  const auto furthest_after = [&](uint64_t frame) {
+    cluster_.Run(kA, [&](Replica* replica) { replica->ReceiveReceipt(0, frame); });
+    return cluster_.replica(kA).peers()[0].furthest_frame();
+  };
+  EXPECT_EQ(furthest_after(5), 5u);
+  cluster_.Disconnect(kA, kB);
+  Replicate();
+  EXPECT_EQ(furthest_after(1), 5u);
+  Write(1, 10);
+  Replicate();
+  EXPECT_EQ(furthest_after(1), 1u);
+}
+
+TEST_F(FollowerTest, NoNodeCommitsALargeEventThatMayFillItsDisk) {
+  const auto set_room = [&](testing::NodeIndex node, uint64_t bytes) {
+    cluster_.Run(node, [&](Replica* replica) { replica->SetFreeDiskBytes(bytes); });
+  };
+  for (const auto node : {kA, kB}) set_room(node, 10 << 20);
+  Write(1, 16 << 20);
+  EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "DISK_FULL");
+  set_room(kA, 100 << 20);
+  Write(1, 16 << 20);
+  Replicate();
+  EXPECT_EQ(KeysAt(kB), 0u);
+  set_room(kB, 100 << 20);
+  Replicate();
+  EXPECT_EQ(KeysAt(kB), 1u);
+}
 
 TEST_F(FollowerTest, GetsLostAndUnsentPushesAfterANewConnection) {
   Write(3, 10);

@@ -51,6 +51,9 @@ struct ReplicaOptions {
   Durability durability = Durability::kSync;  // See CommitPipeline.
   uint64_t flush_interval_ms = 1000;          // For the commits that no output waits for.
 
+  // The node's --memory-bytes-max; 0: no limit. The smallest member determines Table::command_bytes_max.
+  uint64_t memory_bytes_max = 0;
+
   // How long to wait for the peers' answers about the stored incarnation.
   uint64_t incarnation_wait_ms = 2000;
   uint64_t undecided_retry_ms = 100;  // How often the peers are greeted until then.
@@ -79,6 +82,7 @@ struct ReplicaOptions {
   size_t waiting_proposals_max = 10000;  // Writes that wait until the incarnation is decided.
   size_t requests_max = 200000;          // The number of stored request ids.
   size_t held_replies_max = 10000;       // Writes that wait for other members.
+  size_t index_page_bytes = 0;           // For tests; see PageTree. 0: each index chooses.
   LedgerLimits ledger;
   // Tombstones are kept for this long after every member has them, so that interrupted watches can resume.
   uint64_t tombstone_retention_ms = 0;

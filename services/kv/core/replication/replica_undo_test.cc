@@ -110,6 +110,21 @@ TEST_F(UndoTest, LeavesExactlyTheValuesOfTheNewPrimary) {
   EXPECT_EQ(ValuesAt(kB)["count"], "1101");
 }
 
+TEST_F(UndoTest, TakesBackAnEventThatFillsSeveralRecords) {
+  Proposal proposal;
+  proposal.is_undoable = true;
+  for (const char* const key : {"a", "b", "c", "d", "e"}) {
+    Put(kA, key, std::string(200'000, *key));
+    proposal.operations.emplace_back(key, testing::PutText("new"));
+  }
+  Settle();
+  SetFence(kB, 2);
+  cluster_.Run(kA, [&](Replica* replica) { replica->Propose(proposal); });
+  Put(kA, "later", "new");
+  EXPECT_EQ(UndoAndRejoin(), 6u);
+  EXPECT_TRUE(ValuesAt(kA) == ValuesAt(kB));
+}
+
 TEST_F(UndoTest, KeepsAcknowledgedWritesOfOtherClients) {
   SetFence(kB, 2);
   Put(kA, "shared", "undoable");

@@ -1,7 +1,6 @@
 #include "services/kv/core/replication/sender.h"
 
 #include <algorithm>
-#include <iterator>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -26,6 +25,12 @@ constexpr uint64_t kBacklogWindows = 4;
 constexpr uint64_t kCongestedWindows = kBacklogWindows + 1;
 // The backlog gives up on the follower. Only writes that cannot wait, such as merges, lead here.
 constexpr uint64_t kOverfullWindows = 2 * kBacklogWindows;
+
+// After this time, a peer that was too small gets another chance. Later writes may have replaced most of the
+// large event.
+constexpr uint64_t kWithholdMs = 300'000;
+// For Table::NoteProgress.
+constexpr size_t kStepsForAnEntry = 8;
 
 // Moves the entries of a chunk into a message for the peer.
 template <typename Chunk>
@@ -67,6 +72,7 @@ void Sender::Continue(bool is_receiving) {
 
 void Sender::Send(Peer* peer, SyncMessage message, uint64_t bytes) {
   node_->Stamp(peer->node_id(), !EntriesOf(message).empty(), &message);
+  message.needed_memory_bytes = peer->link().NeededMemoryBytes(group_->now_ms);
   message.sequence = peer->mutable_link()->RecordMessage(bytes, group_->now_ms);
   group_->output.messages.push_back({static_cast<PeerIndex>(peer - peers().data()), std::move(message)});
 }
@@ -90,6 +96,17 @@ void Sender::SendChunk(Peer* peer, SyncMessage message, uint64_t bytes) {
   peer->mutable_link()->RecordChunk(bytes);
 }
 
+// Returns whether the peer is too small for these entries, or recently was for others. No command makes so
+// large an event while the peer is a member with its present memory.
+bool Sender::RefuseIfTooSmall(Peer* peer, absl::Span<const KeyedVersion> entries) {
+  const uint64_t bytes_max = peer->report().memory_bytes_max;
+  if (const uint64_t bytes = MemoryBytesOf(entries); bytes_max != 0 && bytes > bytes_max)
+    peer->mutable_link()->Withhold(bytes, group_->now_ms + kWithholdMs);
+  const uint64_t needed_bytes = peer->link().NeededMemoryBytes(group_->now_ms);
+  if (needed_bytes != 0) members_->Refuse(peer, DescribeMemoryProblem("the peer", needed_bytes));
+  return needed_bytes != 0;
+}
+
 // Requests an answer from a peer that was sent nothing for a while. If the peer has been sent all writes of
 // this node, also announces its latest counter.
 void Sender::Heartbeat(Peer* peer) {
@@ -111,12 +128,25 @@ bool Sender::Add(std::vector<KeyedVersion> writes) {
   own_bytes_ += bytes;
   added_bytes_ += bytes;
   last_added_ = data_->version_vector().At(node_->me());
-  if (own_writes_.empty())
-    own_writes_.reserve(std::max(writes.size(), std::min(last_push_writes_, kReservedWritesMax)));
-  std::move(writes.begin(), writes.end(), std::back_inserter(own_writes_));
+  if (own_writes_.empty() && writes.size() >= kReservedWritesMax) own_writes_.swap(writes);
+  if (own_writes_.empty() || writes.size() >= kReservedWritesMax)
+    own_writes_.reserve(own_writes_.size() +
+                        std::max(writes.size(), std::min(last_push_writes_, kReservedWritesMax)));
+  for (KeyedVersion& write : writes) {
+    data_->table()->NoteProgress(kStepsForAnEntry);
+    own_writes_.push_back(std::move(write));
+  }
   if (own_bytes_ < kPushBytesMax) return false;
   CompletePush();
   return true;
+}
+
+void Sender::Revise(KeyedVersion write) {
+  const auto it = std::find_if(own_writes_.rbegin(), own_writes_.rend(),
+                               [&](const KeyedVersion& each) { return each.key == write.key; });
+  LAMPPOST_CHECK(it != own_writes_.rend() && it->version.timestamp == write.version.timestamp,
+                 "an event ends before its push is complete");
+  *it = std::move(write);
 }
 
 void Sender::CompletePush() {
@@ -211,7 +241,8 @@ void Sender::PushWrites(bool is_awaited) {
     auto push = std::partition_point(backlog_.begin(), backlog_.end(), [&](const Push& earlier) {
       return earlier.to <= peer.link().own_sent();
     });
-    for (; push != backlog_.end() && HasRoom(peer); ++push) SendPush(&peer, *push);
+    for (; push != backlog_.end() && HasRoom(peer) && !RefuseIfTooSmall(&peer, *push->entries); ++push)
+      SendPush(&peer, *push);
   }
   TrimBacklog();
   for (Peer& peer : peers()) {
@@ -329,6 +360,7 @@ void Sender::HandleAnswer(PeerIndex index, const SyncAnswer& answer, bool is_rec
 // Continues after the peer's latest answer: with pushes for an in-sync replica, and otherwise with a
 // catch-up. If that replica also lacks writes of other nodes, ConsiderRelay notices it.
 void Sender::Resume(Peer* peer) {
+  if (RefuseIfTooSmall(peer)) return;
   const VersionVector& known = peer->report().version_vector;
   const bool pushes_suffice =
       known.At(node_->me()) >= backlog_start_ && data_->gc_watermark().IsCoveredBy(known);
@@ -390,8 +422,10 @@ void Sender::ContinueCatchUp(Peer* peer) {
     if (!MaySendChunk(*peer)) return;
   }
   ReadAhead<CatchUp>* const round = link.round_scan();
-  absl::StatusOr<CatchUp::Chunk> chunk = round->Next(options_.chunk_bytes);
+  absl::StatusOr<CatchUp::Chunk> chunk =
+      round->Next(options_.chunk_bytes, [this](size_t steps) { data_->table()->NoteProgress(steps); });
   if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
+  if (RefuseIfTooSmall(peer, chunk->entries)) return;
   if (!chunk->entries.empty() || chunk->last) {
     SyncMessage message = MessageWith(&*chunk, *peer);
     message.from = std::move(chunk->from);
@@ -447,6 +481,8 @@ void Sender::ConsiderRelay(Peer* peer, bool is_receiving) {
   bool lacks = false;
   for (const auto& [origin, counter] : previous.own) {
     if (origin == node_->me()) continue;
+    // A busy primary answers late. It must not get its own large event back for that.
+    if (origin == peer->origin() && !members_->IsAnswering(*peer)) continue;
     const uint64_t known = peer->report().version_vector.At(origin);
     // For this node's own previous incarnations, `incoming` also includes partially synced writes, which no
     // node may be sending.
@@ -533,6 +569,7 @@ void Sender::ContinueFull(Peer* peer) {
   }
   absl::StatusOr<FullSync::Chunk> chunk = full.scan()->Next(options_.chunk_bytes);
   if (!chunk.ok()) return GiveUpReading(peer, chunk.status());
+  if (RefuseIfTooSmall(peer, chunk->entries)) return;
   SyncMessage message = MessageWith(&*chunk, *peer);
   message.to = full.to();
   message.full = chunk->range;
@@ -609,6 +646,7 @@ void Sender::ContinueRepair(Peer* peer) {
     if (!damage.ok()) group_->output.damage = damage;
     return;
   }
+  if (RefuseIfTooSmall(peer, chunk->entries)) return;
   if (!chunk->entries.empty() || chunk->last) {
     SyncMessage message = MessageWith(&*chunk, *peer);
     message.from = repair.version_vector();

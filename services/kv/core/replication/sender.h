@@ -33,8 +33,7 @@ namespace lamppost::kv {
 class Sender {
  public:
   // All arguments must outlive this object.
-  Sender(const ReplicaOptions& options, const DataSet* data, LocalNode* node, Membership* members,
-         Group* group)
+  Sender(const ReplicaOptions& options, DataSet* data, LocalNode* node, Membership* members, Group* group)
       : options_(options), data_(data), node_(node), members_(members), group_(group) {}
 
   void LinkUp(PeerIndex index);
@@ -58,6 +57,9 @@ class Sender {
   // reply waits for other members. REQUIRES: the incarnation is decided.
   // Returns whether they complete a push.
   bool Add(std::vector<KeyedVersion> writes);
+  // Replaces a write of about the same size. REQUIRES: it has the same key and timestamp, and its push is not
+  // complete.
+  void Revise(KeyedVersion write);
   // The approximate size of all writes that were ever added.
   uint64_t added_bytes() const { return added_bytes_; }
   // As Replica::IsCongested.
@@ -79,6 +81,7 @@ class Sender {
   void Send(Peer* peer, SyncMessage message, uint64_t bytes);
   void SendPush(Peer* peer, const Push& push);
   void SendChunk(Peer* peer, SyncMessage message, uint64_t bytes);
+  bool RefuseIfTooSmall(Peer* peer, absl::Span<const KeyedVersion> entries = {});
   void Heartbeat(Peer* peer);
   void AwaitFence(Peer* peer);
   bool HasRoom(const Peer& peer) const;
@@ -114,7 +117,7 @@ class Sender {
   void ContinueRepair(Peer* peer);
 
   const ReplicaOptions& options_;
-  const DataSet* const data_;
+  DataSet* const data_;
   LocalNode* const node_;
   Membership* const members_;
   Group* const group_;

@@ -51,6 +51,9 @@ void StateJudge::NoteAnswers(const std::vector<OutgoingAnswer>& answers) {
   const std::vector<Peer>& peers = replica_.peers();
   const VersionVector& received = replica_.data_state().received;
   if (!goals_.empty() && std::exchange(received_, received) != received) received_ms_ = now_ms_;
+  if (std::exchange(furthest_frame_, replica_.furthest_frame()) < replica_.furthest_frame()) {
+    for (auto& [index, goal] : goals_) goal.progress_ms = now_ms_;
+  }
   for (const OutgoingAnswer& outgoing : answers) {
     const auto peer = std::find_if(peers.begin(), peers.end(), [&](const Peer& each) {
       return !each.is_retired() && each.node_id() == outgoing.to;

@@ -61,9 +61,10 @@ class StateJudge {
   const Replica& replica_;
   uint64_t now_ms_;
   std::map<PeerIndex, Goal> goals_;
-  VersionVector received_;    // DataState::received at the latest Update with a goal.
-  uint64_t received_ms_ = 0;  // When it last changed.
-  bool is_starting_ = true;   // Until the first wait ends.
+  uint64_t furthest_frame_ = 0;  // As in Replica, at the latest Update.
+  VersionVector received_;       // DataState::received at the latest Update with a goal.
+  uint64_t received_ms_ = 0;     // When it last changed.
+  bool is_starting_ = true;      // Until the first wait ends.
   bool is_damaged_ = false;
   ServiceLevel service_level_ = ServiceLevel::kUnready;
 };

@@ -16,7 +16,9 @@ namespace lamppost::kv {
 ChangeSearch::ChangeSearch(VersionVector from, VersionVector to, ChangeFilter filter)
     : from_(std::move(from)), to_(std::move(to)), filter_(std::move(filter)) {}
 
-absl::Status ChangeSearch::Step(const StoreReader& snapshot, size_t visits_max, size_t bytes_max) {
+absl::Status ChangeSearch::Step(const StoreReader& snapshot, size_t visits_max, size_t bytes_max,
+                                OnProgress on_progress) {
+  on_progress_.emplace(on_progress);
   LAMPPOST_CHECK(!HasChange() && !IsDone(), "a search continues only when its changes have been taken");
   if (!is_in_pass_ && !blocks_.empty()) return MergeBlocks();
   const absl::StatusOr<State> state = ReadState(snapshot);
@@ -115,8 +117,8 @@ void ChangeSearch::Consider(OriginNumber origin, uint64_t counter, absl::string_
 
 void ChangeSearch::Add(OriginNumber origin, uint64_t counter, absl::string_view key,
                        absl::string_view record) {
-  found_.push_back({counter, keys_.size(), static_cast<uint32_t>(key.size()),
-                    static_cast<uint32_t>(record.size()), origin});
+  (*on_progress_)(1);
+  found_.push_back({counter, keys_.size(), record.size(), static_cast<uint32_t>(key.size()), origin});
   keys_.append(key.data(), key.size()).append(record.data(), record.size());
 }
 
@@ -151,12 +153,15 @@ bool ChangeSearch::SpillRun() {
 }
 
 // Reads the blocks in the order of their first counters. All changes below the first counter of the next
-// block are then in memory, and at most one block of each run is left over.
+// block are then in memory, and at most one block of each run is left over. The blocks of a large event
+// are read in one step, because none of them is ready before the last one.
 absl::Status ChangeSearch::MergeBlocks() {
   constexpr size_t kExtraBlocks = 16;
   found_.erase(found_.begin(), found_.begin() + static_cast<ptrdiff_t>(taken_));
   Compact();
-  for (size_t left = runs_ + kExtraBlocks; left > 0 && !blocks_.empty(); --left, blocks_.pop_back()) {
+  const uint64_t last_counter =
+      blocks_[blocks_.size() - std::min(blocks_.size(), runs_ + kExtraBlocks)].first_counter;
+  for (; !blocks_.empty() && blocks_.back().first_counter <= last_counter; blocks_.pop_back()) {
     const absl::StatusOr<std::string> block = scratch_->Read(blocks_.back().number);
     if (!block.ok()) return block.status();
     for (Decoder decoder(*block); !decoder.rest().empty();) {
@@ -191,7 +196,8 @@ void ChangeSearch::DropHigherHalf() {
 void ChangeSearch::Compact() {
   std::string kept;
   for (Found& found : found_) {
-    const size_t offset = std::exchange(found.key_offset, kept.size());
+    const size_t offset = found.key_offset;
+    found.key_offset = kept.size();
     kept.append(keys_, offset, found.key_bytes + found.record_bytes);
   }
   keys_ = std::move(kept);
@@ -200,6 +206,7 @@ void ChangeSearch::Compact() {
 // The log names a version twice if a repair or a full Sync has stored it again.
 void ChangeSearch::Sort() {
   std::sort(found_.begin(), found_.end(), [this](const Found& a, const Found& b) {
+    (*on_progress_)(1);
     if (a.counter != b.counter) return a.counter < b.counter;
     if (a.origin != b.origin) return origins_[a.origin] < origins_[b.origin];
     return KeyOf(a) < KeyOf(b);

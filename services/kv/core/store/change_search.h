@@ -23,6 +23,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "services/clock/clock.h"
+#include "services/kv/core/store/progress.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
@@ -59,7 +60,8 @@ class ChangeSearch {
   // keeps about bytes_max of memory, but always all changes of its lowest counter. With Uncovered::kLeftOut,
   // each step may use a newer snapshot than the previous one. DATA_LOSS if the store is damaged. REQUIRES:
   // !HasChange() && !IsDone().
-  absl::Status Step(const StoreReader& snapshot, size_t visits_max, size_t bytes_max);
+  absl::Status Step(const StoreReader& snapshot, size_t visits_max, size_t bytes_max,
+                    OnProgress on_progress = IgnoreProgress);
 
   // Whether a complete pass has changes left. Changes with the same counter belong to the same pass.
   bool HasChange() const { return changes() > 0; }
@@ -84,9 +86,9 @@ class ChangeSearch {
   };
   struct Found {
     uint64_t counter;
-    uint64_t key_offset;  // In keys_.
-    uint32_t key_bytes : 22;
-    uint32_t record_bytes : 10;  // It follows the key.
+    uint64_t key_offset : 54;    // In keys_.
+    uint64_t record_bytes : 10;  // It follows the key.
+    uint32_t key_bytes;
     OriginNumber origin;
   };
   // A part of a run in the scratch space.
@@ -128,7 +130,8 @@ class ChangeSearch {
   OriginNumber log_origin_ = 0;  // Whose segments are next.
   std::string position_;         // The next key of the source.
   size_t bytes_max_ = 0;
-  const StoreReader* snapshot_ = nullptr;  // Of the present step.
+  const StoreReader* snapshot_ = nullptr;  // These two are valid during a step.
+  std::optional<OnProgress> on_progress_;
 
   std::vector<Found> found_;  // Sorted once the pass is complete.
   std::string keys_;

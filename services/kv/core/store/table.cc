@@ -7,6 +7,7 @@
 #include "services/common/check.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/kv/core/store/progress.h"
 #include "services/kv/core/value/content_hash.h"
 #include "services/kv/core/value/limits.h"
 
@@ -16,8 +17,8 @@ namespace {
 
 // Of a stored record. Most writes need only its summary, and a group may overwrite thousands of large values.
 constexpr size_t kKeptBytesMax = 4096;
-// For NoteProgress. Reading a record may need the disk.
-constexpr size_t kStepsForARecord = 64;
+// For NoteProgress.
+constexpr size_t kStepsForALookup = 8;
 
 }  // namespace
 
@@ -52,7 +53,7 @@ bool Table::IsBeyondAllKeys(absl::string_view key) {
 }
 
 Table::Slot* Table::AddSlot(absl::string_view key, const std::optional<VersionSummary>& stored) {
-  NoteProgress(kStepsForARecord);
+  NoteProgress(StepsForARecord(key.size()));
   if (spare_slots_.empty()) spare_slots_.push_back(std::make_unique<Slot>());
   Slot* const slot = slots_.emplace_back(std::move(spare_slots_.back())).get();
   spare_slots_.pop_back();
@@ -60,10 +61,12 @@ Table::Slot* Table::AddSlot(absl::string_view key, const std::optional<VersionSu
   slot->stored = stored;
   slot->now = stored;
   slot_of_.emplace(slot->key, slot);
+  read_bytes_ += sizeof(Slot) + key.size();
   return slot;
 }
 
 Table::Slot* Table::SlotWithoutRead(absl::string_view key) {
+  NoteProgress(kStepsForALookup);
   // A write uses its key several times in a row.
   if (!slots_.empty() && slots_.back()->key == key) return slots_.back().get();
   if (const auto it = slot_of_.find(key); it != slot_of_.end()) return it->second;
@@ -72,6 +75,7 @@ Table::Slot* Table::SlotWithoutRead(absl::string_view key) {
 
 absl::StatusOr<Table::Slot*> Table::AddRead(absl::string_view key, std::optional<std::string> record) {
   if (!record) return AddSlot(key, std::nullopt);
+  NoteProgress(StepsForARecord(record->size()));
   const absl::StatusOr<RecordView> view = ParseRecord(*record);
   if (!view.ok()) return view.status();
   const std::vector<Origin>& origins = state_->dictionary.origins;
@@ -87,6 +91,7 @@ absl::StatusOr<Table::Slot*> Table::AddRead(absl::string_view key, std::optional
                                   .kind = view->kind.value_or(Value::Kind::kText)});
   slot->is_covered = decoder_.IsWithin(state_->version_vector, *view);
   if (record->size() <= kKeptBytesMax) slot->record = *std::move(record);
+  read_bytes_ += slot->record.size();
   return slot;
 }
 
@@ -100,6 +105,8 @@ absl::StatusOr<Table::Slot*> Table::SlotOf(const std::string& key) {
 // A key that is skipped here is read, or reported as damaged, when it is used.
 void Table::Prefetch(absl::Span<const absl::string_view> keys) {
   constexpr size_t kBytesMax = size_t{4} << 20;
+  constexpr size_t kKeysMax = 4096;  // The store reports no progress.
+  for (; keys.size() > kKeysMax; keys.remove_prefix(kKeysMax)) Prefetch(keys.first(kKeysMax));
   if (keys.size() < 2) return;
   std::vector<absl::string_view> unknown;
   for (const absl::string_view key : keys) {
@@ -123,6 +130,8 @@ absl::Status Table::ReadRecord(Slot* slot) {
   if (!*record)
     return MakeError(absl::StatusCode::kDataLoss, reasons::kDataCorrupt, "a stored version is missing");
   slot->record = **std::move(record);
+  NoteProgress(StepsForARecord(slot->record.size()));
+  read_bytes_ += slot->record.size();
   return absl::OkStatus();
 }
 
@@ -140,6 +149,7 @@ absl::StatusOr<const Version*> Table::Decoded(Slot* slot) {
   absl::StatusOr<Version> version = decoder_.Decode(slot->record);
   if (!version.ok()) return version.status();
   slot->decoded = std::make_unique<Version>(*std::move(version));
+  read_bytes_ += sizeof(Version) + slot->record.size();
   return slot->decoded.get();
 }
 
@@ -224,7 +234,11 @@ absl::StatusOr<const Version*> Table::CurrentFor(const Version& incoming, Slot* 
   return Decoded(slot);
 }
 
+// An element can fill or empty its collection, and the counts of the keys then need the header.
 absl::Status Table::PrepareApply(const std::string& key, const Version& version) {
+  if (IsElementKey(key) && !slot_of_.contains(OwnerOf(key))) {
+    if (absl::Status status = SlotOf(std::string(OwnerOf(key))).status(); !status.ok()) return status;
+  }
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   return slot.ok() ? CurrentFor(version, *slot).status() : slot.status();
 }
@@ -243,6 +257,17 @@ absl::StatusOr<MergeResult> Table::Apply(const std::string& key, const Version& 
   if (merge == MergeResult::kReplaces || merge == MergeResult::kReplacesConcurrent)
     Replace(slot, version, arrival);
   return merge;
+}
+
+// Keeps a decoded copy, because the next command usually reads it.
+void Table::Revise(const std::string& key, const Version& version, const Arrival& arrival) {
+  Slot* const slot = SlotWithoutRead(key);
+  LAMPPOST_CHECK(slot != nullptr && slot->is_replaced && TimestampIn(*slot) == version.timestamp,
+                 "only a staged version is revised");
+  if (merge_observer_) Report(*slot, version, arrival);
+  Replace(slot, version, arrival);
+  slot->decoded = std::make_unique<Version>(version);
+  slot->decoded->arrival = arrival;
 }
 
 absl::StatusOr<bool> Table::Repair(const std::string& key, const Version& version, const Arrival& arrival) {
@@ -344,7 +369,7 @@ bool Table::MoveExpiryEntry(const std::string& key) {
 
 void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) {
   LAMPPOST_CHECK(&version != slot->decoded.get(), "a version does not replace itself");
-  NoteProgress(kStepsForARecord);
+  NoteProgress(StepsForARecord(version.value ? version.value->bytes.size() : 0));
   if (!version.replaces_expired && !IsSystemKey(slot->key)) {
     const KeyHash hash = HashOfKey(OwnerOf(slot->key));
     if (changed_keys_.empty() || changed_keys_.back() != hash) changed_keys_.push_back(hash);
@@ -381,6 +406,7 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
 // counts.
 void Table::AddStagedChanges(KeyCounts* counts) {
   for (const auto& slot : slots_) {
+    NoteProgress(1);
     if (!slot->changed || !IsClientKey(slot->key)) continue;
     const bool had_value = slot->stored && !slot->stored->is_tombstone;
     const bool has_value = slot->now && !slot->now->is_tombstone;
@@ -421,7 +447,7 @@ void Table::CountExpiries(uint64_t now_unix_ms, size_t reads_max) {
 // Removes old index entries first, because two versions of a key can have the same entry: they can expire at
 // the same moment, or be tombstones with the same counter.
 void Table::WriteSlot(Slot* slot, WriteBatch* batch) {
-  NoteProgress(kStepsForARecord);
+  NoteProgress(StepsForARecord(slot->key.size()));
   const std::string& key = slot->key;
   const auto expiry_key_of = [&](const VersionSummary& version) {
     return EncodeExpiryKey(OriginOf(version).node_id, version.expires_unix_ms - version.extension_ms, key);
@@ -467,7 +493,7 @@ bool Table::WriteTombstoneLists(WriteBatch* batch) {
   std::string list;
   const auto end_list = [&] {
     if (list.empty()) return;
-    batch->Put(Space::kTombstones, EncodeTombstoneListKey(counter, state_->index_generation += 2),
+    batch->Put(Space::kTombstones, EncodeTombstoneListKey(counter, ++state_->tombstone_lists),
                std::exchange(list, {}));
   };
   for (const auto& slot : slots_) {
@@ -499,6 +525,19 @@ bool Table::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
   }
   const bool has_lists = WriteTombstoneLists(batch);
   return collections_.WriteTo(batch, grown_keys) || has_lists;
+}
+
+void Table::ReleaseLargeGroup() {
+  constexpr size_t kLargeGroupSlots = 32'768;
+  constexpr size_t kSpareKeyBytesMax = 1024;
+  const auto is_large = [](const std::unique_ptr<Slot>& slot) {
+    return slot->key.size() > kSpareKeyBytesMax ||
+           (slot->decoded && slot->decoded->value && slot->decoded->value->bytes.size() > kKeptBytesMax);
+  };
+  if (slots_.size() < kLargeGroupSlots && std::none_of(slots_.begin(), slots_.end(), is_large)) return;
+  slot_of_ = decltype(slot_of_)();
+  for (; !slots_.empty(); slots_.pop_back()) NoteProgress(kStepsForALookup);
+  slots_.shrink_to_fit();
 }
 
 void Table::Committed() {

@@ -67,6 +67,13 @@ class Table {
     unreported_steps_ = 0;
     if (progress_observer_) progress_observer_();
   }
+  // The memory that one command may take, with its event; see CommandBytesMax.
+  uint64_t command_bytes_max() const { return command_bytes_max_; }
+  void set_command_bytes_max(uint64_t bytes) { command_bytes_max_ = bytes; }
+  // The table keeps each key that it reads until the group ends. This is the memory that all reads have ever
+  // taken.
+  uint64_t read_bytes() const { return read_bytes_; }
+  bool Keeps(absl::string_view key) const { return slot_of_.contains(key); }
   // Returns Output::changed_keys for this group.
   std::vector<KeyHash> TakeChangedKeys() { return std::exchange(changed_keys_, {}); }
 
@@ -116,6 +123,10 @@ class Table {
   absl::StatusOr<MergeResult> Apply(const std::string& key, const Version& version, const Arrival& arrival,
                                     std::optional<Version>* rival = nullptr);
 
+  // Replaces a version that has not left the node. REQUIRES: this group has staged it, with the same
+  // timestamp.
+  void Revise(const std::string& key, const Version& version, const Arrival& arrival);
+
   // Merges a version from a repair. If two versions have the same timestamp but differ, one of them is
   // damaged, and both nodes keep the one with the greater bytes. Returns whether the key has changed. No
   // effect after an error.
@@ -135,6 +146,9 @@ class Table {
   // Committed, do not read or change any key. Do not commit the batch unless the status of the collections is
   // OK.
   bool WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys = nullptr);
+  // If the group has used many or large keys, frees their memory before the commit needs its own. Only
+  // Committed may follow.
+  void ReleaseLargeGroup();
   // Call it when the batch is in the store.
   void Committed();
 
@@ -246,6 +260,8 @@ class Table {
   MergeObserver merge_observer_;
   std::function<void()> progress_observer_;
   size_t unreported_steps_ = 0;
+  uint64_t command_bytes_max_ = UINT64_MAX;
+  uint64_t read_bytes_ = 0;
   std::vector<KeyHash> changed_keys_;
   std::vector<std::unique_ptr<Slot>> slots_;               // Of this group.
   std::vector<std::unique_ptr<Slot>> spare_slots_;         // Of earlier groups, for their memory.

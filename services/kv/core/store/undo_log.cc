@@ -51,52 +51,65 @@ absl::Status UndoLog::Load(const StoreReader& store) {
     Decoder number(cursor->key().substr(kUndoKeyPrefix.size()));
     staged_.number = number.BigEndian64();
     const absl::Status status = ForEachUndoEntry(cursor->value(), [this](const UndoEntry& entry) {
-      if (entry.kind == UndoEntry::kWrite) NoteWrite(std::string(entry.key), entry.counter);
+      if (entry.kind == UndoEntry::kWrite) NoteWrite(entry.key, entry.counter);
     });
     if (!status.ok() || !number.Done()) return DamagedRecord("undo");
-    stored_.push_back(std::exchange(staged_, {staged_.number + 1, staged_.counter, {}}));
+    EndStaged();
   }
   return cursor->status();
 }
 
-void UndoLog::NoteWrite(std::string key, uint64_t counter) {
-  ++keys_[key];
-  staged_.keys.push_back(std::move(key));
+// The store reads a record as a whole, also when it looks for a neighbour.
+std::string* UndoLog::OpenRecord() {
+  constexpr size_t kRecordBytes = size_t{240} << 10;
+  if (!staged_bytes_.empty() && staged_bytes_.back().size() < kRecordBytes) return &staged_bytes_.back();
+  if (!staged_bytes_.empty()) staged_bytes_.back().shrink_to_fit();
+  return &staged_bytes_.emplace_back();
+}
+
+void UndoLog::EndStaged() {
+  stored_.push_back(std::exchange(staged_, {staged_.number + staged_.count, staged_.counter}));
+}
+
+void UndoLog::NoteWrite(absl::string_view key, uint64_t counter) {
+  ++keys_[staged_.keys.emplace_back(HashOfKey(key))];
   staged_.counter = counter;
   staged_.first_counter = std::min(staged_.first_counter, counter);
 }
 
 uint64_t UndoLog::FirstCounter() const {
-  for (const Record& record : stored_) {
-    if (!record.keys.empty()) return record.first_counter;
+  for (const Records& records : stored_) {
+    if (!records.keys.empty()) return records.first_counter;
   }
   return staged_.first_counter;
 }
 
 void UndoLog::AddWrite(const std::string& key, uint64_t counter, absl::string_view before) {
-  PutUndoEntry({UndoEntry::kWrite, key, counter, before}, &staged_bytes_);
+  PutUndoEntry({UndoEntry::kWrite, key, counter, before}, OpenRecord());
   NoteWrite(key, counter);
 }
 
 void UndoLog::AddFinalWrite(const std::string& key) {
-  if (Contains(key)) PutUndoEntry({UndoEntry::kFinalWrite, key}, &staged_bytes_);
+  if (Contains(key)) PutUndoEntry({UndoEntry::kFinalWrite, key}, OpenRecord());
 }
 
 void UndoLog::AddReceived(const std::string& key, const Version& version) {
-  if (Contains(key)) PutUndoEntry({UndoEntry::kReceived, key, 0, EncodeVersion(version)}, &staged_bytes_);
+  if (Contains(key)) PutUndoEntry({UndoEntry::kReceived, key, 0, EncodeVersion(version)}, OpenRecord());
 }
 
-void UndoLog::Forget(const Record& record) {
-  for (const std::string& key : record.keys) {
+void UndoLog::Forget(const Records& records) {
+  constexpr size_t kLargeCommitKeys = 32'768;
+  for (const KeyHash key : records.keys) {
     const auto it = keys_.find(key);
     if (--it->second == 0) keys_.erase(it);
   }
+  if (records.keys.size() >= kLargeCommitKeys) keys_.rehash(0);  // Frees the memory.
 }
 
 void UndoLog::Confirm(uint64_t counter) {
   for (; !stored_.empty() && stored_.front().counter <= counter; stored_.pop_front()) {
     Forget(stored_.front());
-    removed_.push_back(stored_.front().number);
+    for (uint64_t i = 0; i < stored_.front().count; ++i) removed_.push_back(stored_.front().number + i);
   }
   if (staged_.counter > counter) return;
   Forget(staged_);
@@ -127,12 +140,14 @@ absl::StatusOr<std::map<std::string, UndoLog::Step>> UndoLog::Plan(const StoreRe
       if (!entry.version.empty()) step.before = checked(decoder.Decode(entry.version));
     }
   };
-  for (const Record& record : stored_) {
-    const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, UndoKey(record.number));
-    if (!bytes.ok()) return bytes.status();
-    status.Update(*bytes ? ForEachUndoEntry(**bytes, visit) : DamagedRecord("undo"));
+  for (const Records& records : stored_) {
+    for (uint64_t number = records.number; number < records.number + records.count; ++number) {
+      const absl::StatusOr<std::optional<std::string>> bytes = store.Get(Space::kMeta, UndoKey(number));
+      if (!bytes.ok()) return bytes.status();
+      status.Update(*bytes ? ForEachUndoEntry(**bytes, visit) : DamagedRecord("undo"));
+    }
   }
-  status.Update(ForEachUndoEntry(staged_bytes_, visit));
+  for (const std::string& bytes : staged_bytes_) status.Update(ForEachUndoEntry(bytes, visit));
   if (!status.ok()) return status;
   return steps;
 }
@@ -141,8 +156,11 @@ void UndoLog::WriteTo(WriteBatch* batch) {
   for (const uint64_t number : removed_) batch->Remove(Space::kMeta, UndoKey(number));
   removed_.clear();
   if (staged_bytes_.empty()) return;
-  batch->Put(Space::kMeta, UndoKey(staged_.number), std::exchange(staged_bytes_, {}));
-  stored_.push_back(std::exchange(staged_, {staged_.number + 1, staged_.counter, {}}));
+  staged_.count = staged_bytes_.size();
+  for (size_t i = 0; i < staged_bytes_.size(); ++i)
+    batch->Put(Space::kMeta, UndoKey(staged_.number + i), std::move(staged_bytes_[i]));
+  staged_bytes_.clear();
+  EndStaged();
 }
 
 }  // namespace lamppost::kv

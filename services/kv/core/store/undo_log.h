@@ -1,7 +1,8 @@
 // The earlier versions of the keys that a primary has written, until its replicas have confirmed the writes.
 //
-// A former primary uses the log to take back writes that nobody has received. Each commit adds at most one
-// record, and removes the confirmed ones. The log is short, because clients wait for the confirmations.
+// A former primary uses the log to take back writes that nobody has received. Each commit adds its
+// records, usually one, and removes the confirmed ones. The log is short, because clients wait for the
+// confirmations.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_UNDO_LOG_H_
@@ -18,6 +19,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "services/kv/core/store/key_set.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/version.h"
 #include "services/storage/storage.h"
@@ -36,8 +38,8 @@ class UndoLog {
   absl::Status Load(const StoreReader& store);
 
   bool empty() const { return keys_.empty(); }
-  // Whether the key has an unconfirmed write.
-  bool Contains(const std::string& key) const { return !keys_.empty() && keys_.contains(key); }
+  // Whether the key has an unconfirmed write, or shares its hash with such a key.
+  bool Contains(const std::string& key) const { return !keys_.empty() && keys_.contains(HashOfKey(key)); }
 
   // The counter of the first unconfirmed write, or UINT64_MAX.
   uint64_t FirstCounter() const;
@@ -59,22 +61,27 @@ class UndoLog {
   void WriteTo(WriteBatch* batch);
 
  private:
-  struct Record {
-    uint64_t number = 0;
-    uint64_t counter = 0;           // Of the latest write in this record or an earlier one.
-    std::vector<std::string> keys;  // Of its writes.
+  // The records of one commit, or a single one from before a restart.
+  struct Records {
+    uint64_t number = 0;   // Of the first one.
+    uint64_t counter = 0;  // Of the latest write in these records or earlier ones.
+    uint64_t count = 1;
+    std::vector<KeyHash> keys = {};  // Of their writes.
     uint64_t first_counter = UINT64_MAX;
   };
 
-  void NoteWrite(std::string key, uint64_t counter);
-  void Forget(const Record& record);
+  void NoteWrite(absl::string_view key, uint64_t counter);
+  // Returns the staged record for the next entry.
+  std::string* OpenRecord();
+  void EndStaged();
+  void Forget(const Records& records);
 
-  std::deque<Record> stored_;
-  Record staged_;
-  std::string staged_bytes_;
+  std::deque<Records> stored_;
+  Records staged_;
+  std::vector<std::string> staged_bytes_;  // Of each record.
   std::vector<uint64_t> removed_;
   // The number of each key's writes in the log. Only for lookups; the order is never used.
-  absl::flat_hash_map<std::string, size_t> keys_;
+  absl::flat_hash_map<KeyHash, size_t> keys_;
 };
 
 }  // namespace lamppost::kv

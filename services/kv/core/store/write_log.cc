@@ -12,6 +12,8 @@ namespace {
 
 // Counted for each segment besides its entries, so that the limit also bounds the list of segments in memory.
 constexpr uint64_t kSegmentOverheadBytes = 64;
+// A segment ends at this size, because each search reads whole segments.
+constexpr size_t kSegmentBytes = size_t{240} << 10;
 
 }  // namespace
 
@@ -62,11 +64,17 @@ absl::Status WriteLog::Load(const StoreReader& store) {
 }
 
 void WriteLog::Add(OriginNumber origin, uint64_t counter, absl::string_view key) {
-  Staged& staged = staged_[origin];
-  PutVarint(counter ^ staged.previous_counter, &staged.entries);
-  PutString(key, &staged.entries);
-  staged.previous_counter = counter;
-  staged.last_counter = std::max(staged.last_counter, counter);
+  std::vector<NewSegment>& segments = staged_[origin].segments;
+  if (segments.empty() || segments.back().entries.size() >= kSegmentBytes) {
+    if (segments.size() * kSegmentBytes > bytes_max_) return Omit(origin, counter);  // It would not stay.
+    if (!segments.empty()) segments.back().entries.shrink_to_fit();
+    segments.emplace_back();
+  }
+  NewSegment& segment = segments.back();
+  PutVarint(counter ^ segment.previous_counter, &segment.entries);
+  PutString(key, &segment.entries);
+  segment.previous_counter = counter;
+  segment.last_counter = std::max(segment.last_counter, counter);
 }
 
 void WriteLog::Omit(OriginNumber origin, uint64_t counter) {
@@ -82,12 +90,13 @@ void WriteLog::WriteTo(WriteBatch* batch) {
   if (staged_.empty()) return;
   for (auto& [origin, staged] : staged_) {
     if (staged.omitted_counter != 0) RaiseStart(origin, staged.omitted_counter);
-    if (staged.entries.empty()) continue;
-    const SegmentKey key{origin, staged.last_counter, next_sequence_};
-    ++next_sequence_;
-    segments_.push_back({key, kSegmentOverheadBytes + staged.entries.size()});
-    bytes_ += segments_.back().bytes;
-    batch->Put(Space::kLog, EncodeSegmentKey(key), std::move(staged.entries));
+    for (NewSegment& segment : staged.segments) {
+      const SegmentKey key{origin, segment.last_counter, next_sequence_};
+      ++next_sequence_;
+      segments_.push_back({key, kSegmentOverheadBytes + segment.entries.size()});
+      bytes_ += segments_.back().bytes;
+      batch->Put(Space::kLog, EncodeSegmentKey(key), std::move(segment.entries));
+    }
   }
   staged_.clear();
   while (bytes_ > bytes_max_) {

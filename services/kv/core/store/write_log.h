@@ -1,8 +1,9 @@
 // The log of recent writes: the timestamp and the key of each stored version, but not its value. It tells a
 // catch-up or a watch which keys have changed.
 //
-// A commit adds one *segment* for each origin whose versions it stores. Nothing changes a segment, so it also
-// names versions that have since been replaced. Beyond a size limit, the oldest segments are removed.
+// A commit adds one *segment* for each origin whose versions it stores, or several if it is large. Nothing
+// changes a segment, so it also names versions that have since been replaced. Beyond a size limit, the oldest
+// segments are removed.
 //
 // The invariant: the log names every stored version that DataState::log_start does not cover.
 //
@@ -14,6 +15,7 @@
 #include <deque>
 #include <map>
 #include <string>
+#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
@@ -56,10 +58,13 @@ class WriteLog {
     SegmentKey key;
     uint64_t bytes;
   };
-  struct Staged {
+  struct NewSegment {
     std::string entries;
     uint64_t previous_counter = 0;  // Of the latest entry.
     uint64_t last_counter = 0;
+  };
+  struct Staged {
+    std::vector<NewSegment> segments;
     uint64_t omitted_counter = 0;
   };
 

@@ -151,5 +151,23 @@ TEST_F(WriteLogTest, ReturnsDataLossForDamagedSegments) {
   EXPECT_TRUE(absl::IsDataLoss(ReadSegment("\1\5key", fail)));
 }
 
+TEST_F(WriteLogTest, ALargeEventHasSmallSegmentsOrIsLeftOut) {
+  ASSERT_TRUE(Reload(/*bytes_max=*/2'000'000).ok());
+  for (int i = 0; i < 100; ++i) log_->Add(0, 7, std::string(kLongKeyBytes, 'k'));
+  Commit();
+  int keys = 0;
+  for (const auto cursor = storage_.Scan(Space::kLog, "", ""); cursor->Valid(); cursor->Next()) {
+    EXPECT_LT(cursor->value().size(), 300'000u);
+    ASSERT_TRUE(ReadSegment(cursor->value(), [&](uint64_t counter, absl::string_view) {
+                  keys += counter == 7;
+                }).ok());
+  }
+  EXPECT_EQ(keys, 100);
+  EXPECT_EQ(state_.log_start.At(kA), 0u);
+  for (int i = 0; i < 300; ++i) log_->Add(0, 8, std::string(kLongKeyBytes, 'k'));
+  Commit();
+  EXPECT_EQ(state_.log_start.At(kA), 8u);
+}
+
 }  // namespace
 }  // namespace lamppost::kv

@@ -8,6 +8,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/common/text.h"
+#include "services/kv/core/value/databases.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/version_vector.h"
 
@@ -23,8 +24,9 @@ absl::Status CheckName(absl::string_view name, size_t bytes_max, absl::string_vi
 
 absl::Status CheckBytes(Value::Kind kind, absl::string_view bytes, size_t bytes_max) {
   if (bytes.size() > bytes_max) {
-    return InvalidInput(reasons::kValueTooLarge, absl::StrCat("the value has ", bytes.size(),
-                                                              " bytes, more than the allowed ", bytes_max));
+    return InvalidInput(reasons::kValueTooLarge,
+                        absl::StrCat("the value has ", bytes.size(), " bytes, more than the allowed ",
+                                     bytes_max, "; see --value-bytes-max"));
   }
   if (kind == Value::Kind::kText && !IsUtf8(bytes))
     return InvalidInput(reasons::kValueNotUtf8, "a text value is not UTF-8; send it as data");
@@ -52,6 +54,8 @@ absl::Status CheckFieldChanges(const MapChange& change, size_t value_bytes_max) 
   return absl::OkStatus();
 }
 
+}  // namespace
+
 size_t ContentBytesOf(const Operation& operation) {
   if (const auto* put = operation.As<action::Put>()) return put->value.bytes.size();
   if (const auto* increment = operation.As<action::IncrementElement>()) return increment->result.bytes.size();
@@ -62,8 +66,6 @@ size_t ContentBytesOf(const Operation& operation) {
     bytes += field.name.size() + (field.value ? field.value->bytes.size() : 0);
   return bytes;
 }
-
-}  // namespace
 
 absl::Status CheckValue(const Value& value, size_t bytes_max) {
   if (!HasFields(value.kind)) return CheckBytes(value.kind, value.bytes, bytes_max);
@@ -87,9 +89,16 @@ absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max) 
   return put != nullptr ? CheckValue(put->value, value_bytes_max) : absl::OkStatus();
 }
 
+bool IsKeyTooLong(absl::string_view key) {
+  if (key.size() <= kKeyBytesMax) return false;
+  if (key.size() > 4 * kKeyBytesMax) return true;  // An escaped byte takes three.
+  const std::optional<DatabaseKey> parsed = ParseStoredKey(key);
+  return !parsed || parsed->name.size() > kKeyBytesMax;
+}
+
 absl::Status CheckKey(absl::string_view key) {
   if (key.empty()) return InvalidInput(reasons::kKeyEmpty, "the key is empty");
-  if (key.size() > kKeyBytesMax) {
+  if (IsKeyTooLong(key)) {
     return InvalidInput(reasons::kKeyTooLong, absl::StrCat("the key has ", key.size(),
                                                            " bytes, more than the allowed ", kKeyBytesMax));
   }
@@ -146,18 +155,29 @@ absl::Status CheckOperations(const std::vector<Operation>& operations, const Lim
   return absl::OkStatus();
 }
 
-void EventSize::Add(const Operation& operation) {
-  bytes += kBytesForAVersion + operation.key.size() + ContentBytesOf(operation);
-  ++versions;
+// The memory has two peaks. While the writer stages an event, each version is several objects. During the
+// commit, RocksDB has each record twice: in its batch and in its memtable. A key is also part of the records
+// of the log, the undo log and the indexes. A tombstone is in fewer indexes than a value.
+//
+// The numbers are measured at a primary. tests/redis/large_events_test.py checks them.
+uint64_t VersionMemoryBytes(uint64_t key_bytes, uint64_t value_bytes) {
+  const uint64_t staged_bytes = 1200 + 3 * (key_bytes + value_bytes);
+  const uint64_t committed_bytes = (value_bytes == 0 ? 11 : 15) * key_bytes + 5 * value_bytes;
+  return std::max(staged_bytes, committed_bytes);
 }
 
-absl::Status EventSize::Check() const {
-  if (versions <= 1 || (versions <= kEventVersionsMax && bytes <= kEventBytesMax)) return absl::OkStatus();
-  const std::string limit = bytes > kEventBytesMax ? absl::StrCat(kEventBytesMax, " bytes")
-                                                   : absl::StrCat(kEventVersionsMax, " keys and elements");
+// The caches and the memtables take another quarter of the memory.
+uint64_t CommandBytesMax(uint64_t memory_bytes_max) {
+  // One message of a watch has a whole event, and protobuf allows it 2 GiB.
+  constexpr uint64_t kBytesMax = uint64_t{8} << 30;
+  return std::min(memory_bytes_max / 3 * 2, kBytesMax);
+}
+
+absl::Status CommandTooLarge(uint64_t bytes_max) {
   return InvalidInput(reasons::kBatchTooLarge,
-                      absl::StrCat("the request writes more than the allowed ", limit,
-                                   " and has no effect; use several smaller commands or transactions"));
+                      absl::StrCat("the command needs more than the allowed ", bytes_max,
+                                   " bytes of memory and has no effect; raise --memory-bytes-max at all "
+                                   "members, or split the command"));
 }
 
 absl::Status CheckRequestId(absl::string_view id) {

@@ -4,6 +4,7 @@
 #define LAMPPOST_SERVICES_KV_CORE_VALUE_LIMITS_H_
 
 #include <cstddef>
+#include <cstdint>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -14,14 +15,12 @@
 
 namespace lamppost::kv {
 
-constexpr size_t kKeyBytesMax = 1024;
+constexpr size_t kKeyBytesMax = size_t{16} << 10;
+constexpr size_t kValueBytesMax = size_t{32} << 20;  // The greatest Limits::value_bytes_max.
 constexpr size_t kNodeIdBytesMax = 32;
 constexpr size_t kClusterBytesMax = 64;
 constexpr size_t kRequestIdBytesMax = 64;
 constexpr size_t kOperationsMax = 1000;
-// The limits of one event, which no message splits. See EventSize.
-constexpr size_t kEventBytesMax = size_t{8} << 20;
-constexpr size_t kEventVersionsMax = 20'000;
 
 struct Limits {
   size_t value_bytes_max = size_t{1} << 20;
@@ -29,6 +28,8 @@ struct Limits {
   size_t batch_bytes_max = size_t{2} << 20;
 };
 
+// For an escaped key of a Redis client, kKeyBytesMax applies to the client's name; see databases.h.
+bool IsKeyTooLong(absl::string_view key);
 // INVALID_ARGUMENT: KEY_EMPTY, KEY_TOO_LONG, KEY_NOT_UTF8, KEY_HAS_NUL.
 absl::Status CheckKey(absl::string_view key);
 // Whether the key belongs to the store itself. System keys begin with NUL, which client keys cannot contain.
@@ -48,17 +49,18 @@ absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max);
 // Checks the keys, the contents, the number of operations (BATCH_EMPTY, BATCH_TOO_LARGE), and that keys are
 // distinct (KEY_REPEATED).
 absl::Status CheckOperations(const std::vector<Operation>& operations, const Limits& limits);
-// The size of an event in a message, without its amendments and causal contexts.
-struct EventSize {
-  static constexpr size_t kBytesForAVersion = 64;
 
-  size_t bytes = 0;
-  size_t versions = 0;
+// Every node holds an event in memory until it has committed all of it. So the memory of a command, which
+// includes that of its event, is limited by the smallest member.
+//
+// Returns the estimated peak memory that one version of an event takes at any node. The key of an element
+// includes its name.
+uint64_t VersionMemoryBytes(uint64_t key_bytes, uint64_t value_bytes);
+// Returns the limit for a member with this --memory-bytes-max.
+uint64_t CommandBytesMax(uint64_t memory_bytes_max);
+// INVALID_ARGUMENT (BATCH_TOO_LARGE), for a command that needs more memory than bytes_max.
+absl::Status CommandTooLarge(uint64_t bytes_max);
 
-  void Add(const Operation& operation);
-  // INVALID_ARGUMENT (BATCH_TOO_LARGE) beyond the limits. A single version always fits.
-  absl::Status Check() const;
-};
 // At most kRequestIdBytesMax printable ASCII characters without spaces (REQUEST_ID_INVALID).
 absl::Status CheckRequestId(absl::string_view id);
 // 1 to 32 characters of A-Z a-z 0-9 . _ - (NODE_ID_INVALID).

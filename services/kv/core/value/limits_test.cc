@@ -7,6 +7,7 @@
 #include "gtest/gtest.h"
 #include "services/common/error.h"
 #include "services/kv/core/store/proposal.h"
+#include "services/kv/core/value/databases.h"
 
 namespace lamppost::kv {
 namespace {
@@ -31,6 +32,8 @@ TEST(LimitsTest, RejectsInvalidKeys) {
   EXPECT_EQ(KeyReason(std::string(kKeyBytesMax, 'k')), "");
   EXPECT_EQ(KeyReason(""), "KEY_EMPTY");
   EXPECT_EQ(KeyReason(std::string(kKeyBytesMax + 1, 'k')), "KEY_TOO_LONG");
+  EXPECT_EQ(KeyReason(StoredKey(15, std::string(kKeyBytesMax, '\xff'))), "");
+  EXPECT_EQ(KeyReason(StoredKey(15, std::string(kKeyBytesMax + 1, 'k'))), "KEY_TOO_LONG");
   EXPECT_EQ(KeyReason(std::string("a\0b", 3)), "KEY_HAS_NUL");
   EXPECT_EQ(KeyReason("\xFF"), "KEY_NOT_UTF8");
 }

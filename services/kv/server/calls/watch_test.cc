@@ -57,7 +57,7 @@ TEST(WatchRequest, RejectsInvalidScopesAndSessions) {
   request.set_key("b");
   EXPECT_EQ(ReasonOf(request), "WATCH_SCOPE_INVALID");
   request.clear_prefix();
-  request.set_key(std::string(1025, 'k'));
+  request.set_key(std::string(16'385, 'k'));
   EXPECT_EQ(ReasonOf(request), "KEY_TOO_LONG");
   request.clear_key();
   request.set_prefix(std::string("\0member", 7));

@@ -261,8 +261,8 @@ class EventReader {
   uint64_t context_bytes_ = 0;   // Of all contexts so far.
 };
 
-absl::StatusOr<Entries> TakeEntries(v1::SyncRequest* message) {
-  if (message->events_size() == 0) return Entries();
+// Appends them.
+absl::Status TakeEntries(v1::SyncRequest* message, std::vector<KeyedVersion>* entries) {
   if (message->origins_size() > kOriginsMax) return TooManyOrigins();
   // Each version gets its own copy of these ids, so long ones would multiply the size of the message.
   for (const clock::v1::Origin& origin : message->origins()) {
@@ -279,12 +279,11 @@ absl::StatusOr<Entries> TakeEntries(v1::SyncRequest* message) {
     return Invalid("a message contains too many versions");
   EventReader reader(message->origins());
   if (reader.HasRepeatedOrigins()) return Invalid("a message lists an origin twice");
-  auto entries = std::make_shared<std::vector<KeyedVersion>>();
-  entries->reserve(count);
+  entries->reserve(entries->size() + count);
   for (v1::Event& event : *message->mutable_events()) {
-    if (absl::Status status = reader.Take(&event, entries.get()); !status.ok()) return status;
+    if (absl::Status status = reader.Take(&event, entries); !status.ok()) return status;
   }
-  return Entries(std::move(entries));
+  return absl::OkStatus();
 }
 
 // The enumerators of core and protocol have the same numbers.
@@ -321,11 +320,15 @@ uint64_t SyncChecksum(SyncDirection direction, absl::string_view first, absl::st
   return XXH3_64bits_digest(&state);
 }
 
-absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes) {
+absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::string_view bytes) {
   google::protobuf::Arena arena;
   v1::SyncRequest& message = *NewMessage<v1::SyncRequest>(&arena);
   if (absl::Status status = CheckAndParse(bytes, SyncDirection::kRequest, &message); !status.ok())
     return status;
+  if (message.has_frame()) {
+    v1::Frame& frame = *message.mutable_frame();
+    return SyncFrame{frame.versions(), frame.part_bytes(), std::move(*frame.mutable_data())};
+  }
   if (HasTooMany({&message.from(), &message.to(), &message.gc_watermark()})) return TooManyOrigins();
   SyncMessage sync;
   sync.clock = FromProto(message.clock());
@@ -334,9 +337,11 @@ absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes) {
   sync.receiver_incarnation = message.receiver_incarnation();
   sync.from = FromProto(message.from());
   sync.to = FromProto(message.to());
-  absl::StatusOr<Entries> entries = TakeEntries(&message);
-  if (!entries.ok()) return entries.status();
-  sync.entries = *std::move(entries);
+  if (message.events_size() > 0) {
+    const auto entries = std::make_shared<std::vector<KeyedVersion>>();
+    if (absl::Status status = TakeEntries(&message, entries.get()); !status.ok()) return status;
+    sync.entries = entries;
+  }
   sync.last = message.last();
   sync.progress = message.progress();
   sync.after = message.after();
@@ -347,11 +352,34 @@ absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes) {
   sync.gc_watermark = FromProto(message.gc_watermark());
   sync.repair_buckets = message.repair_buckets();
   sync.wants_buckets = message.wants_buckets();
+  sync.needed_memory_bytes = message.needed_memory_bytes();
   sync.trace = TraceFromProto(message.trace());
   return sync;
 }
 
-std::string EncodeEntries(const std::vector<KeyedVersion>& entries) {
+absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes) {
+  absl::StatusOr<std::variant<SyncMessage, SyncFrame>> request = DecodeSyncOrFrame(bytes);
+  if (!request.ok()) return request.status();
+  if (auto* const message = std::get_if<SyncMessage>(&*request)) return std::move(*message);
+  return Invalid("a frame has come before the sender was accepted");
+}
+
+absl::Status DecodeEntries(absl::string_view bytes, std::vector<KeyedVersion>* entries) {
+  google::protobuf::Arena arena;
+  v1::SyncRequest* const message = NewMessage<v1::SyncRequest>(&arena);
+  const bool is_parsed = message->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+  return is_parsed ? TakeEntries(message, entries) : Invalid("the entries of a message cannot be parsed");
+}
+
+std::string EncodeFrame(SyncFrame frame) {
+  v1::SyncRequest message;
+  message.mutable_frame()->set_versions(frame.versions);
+  message.mutable_frame()->set_part_bytes(frame.part_bytes);
+  message.mutable_frame()->set_data(std::move(frame.data));
+  return WithChecksum(message, SyncDirection::kRequest, "");
+}
+
+std::string EncodeEntries(absl::Span<const KeyedVersion> entries) {
   google::protobuf::Arena arena;
   v1::SyncRequest* const message = NewMessage<v1::SyncRequest>(&arena);
   EventWriter writer(message);
@@ -380,6 +408,7 @@ std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_byte
   ToProto(sync.gc_watermark, message.mutable_gc_watermark());
   message.set_repair_buckets(sync.repair_buckets);
   message.set_wants_buckets(sync.wants_buckets);
+  message.set_needed_memory_bytes(sync.needed_memory_bytes);
   if (sync.trace) ToProto(*sync.trace, message.mutable_trace());
   return WithChecksum(message, SyncDirection::kRequest, entry_bytes);
 }
@@ -410,6 +439,7 @@ absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes) {
   answer.birth = message.birth();
   answer.fence = message.fence();
   answer.unix_ms = message.unix_ms();
+  answer.memory_bytes_max = message.memory_bytes_max();
   if (v1::ServiceLevel_IsValid(message.service_level()))
     answer.service_level = static_cast<ServiceLevel>(message.service_level());
   answer.trace = TraceFromProto(message.trace());
@@ -438,6 +468,7 @@ std::string EncodeAnswer(const SyncAnswer& answer) {
   message.set_birth(answer.birth);
   message.set_fence(answer.fence);
   message.set_unix_ms(answer.unix_ms);
+  message.set_memory_bytes_max(answer.memory_bytes_max);
   message.set_service_level(static_cast<v1::ServiceLevel>(answer.service_level));
   if (answer.trace) ToProto(*answer.trace, message.mutable_trace());
   if (answer.buckets) {

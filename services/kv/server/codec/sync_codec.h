@@ -11,25 +11,38 @@
 
 #include <cstdint>
 #include <string>
+#include <variant>
 #include <vector>
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "absl/types/span.h"
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/value/version.h"
 
 namespace lamppost::kv {
 
-// A request consists of two parts. The first one holds the entries and is the same for all peers. The
-// envelope follows it with all other fields. entry_bytes: the first part.
-std::string EncodeEntries(const std::vector<KeyedVersion>& entries);
+// As v1::Frame; see sync_frames.h.
+struct SyncFrame {
+  uint64_t versions = 0;
+  uint64_t part_bytes = 0;
+  std::string data;
+};
+
+// A request begins with its entries, whose bytes are the same for all peers. The envelope follows them with
+// all other fields. entry_bytes: the bytes before the envelope.
+std::string EncodeEntries(absl::Span<const KeyedVersion> entries);
 std::string EncodeEnvelope(const SyncMessage& sync, absl::string_view entry_bytes);
+std::string EncodeFrame(SyncFrame frame);
 std::string EncodeAnswer(const SyncAnswer& answer);
 
 // INVALID_ARGUMENT: MESSAGE_DAMAGED if the checksum is wrong or missing, MESSAGE_INVALID if the message is
 // malformed.
-absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes);
+absl::StatusOr<std::variant<SyncMessage, SyncFrame>> DecodeSyncOrFrame(absl::string_view bytes);
+absl::StatusOr<SyncMessage> DecodeSync(absl::string_view bytes);  // Rejects a frame.
 absl::StatusOr<SyncAnswer> DecodeAnswer(absl::string_view bytes);
+// Appends the entries in a result of EncodeEntries, which has no checksum. MESSAGE_INVALID as above.
+absl::Status DecodeEntries(absl::string_view bytes, std::vector<KeyedVersion>* entries);
 
 // The seed of the checksum, so that the checksum of a request is never valid for a response.
 enum class SyncDirection : uint64_t { kRequest = 1, kResponse = 2 };

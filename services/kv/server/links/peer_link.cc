@@ -12,6 +12,7 @@
 #include "services/common/log.h"
 #include "services/common/reasons.h"
 #include "services/kv/server/codec/sync_codec.h"
+#include "services/kv/server/links/frame_window.h"
 #include "services/kv/server/links/slices.h"
 #include "services/security/tls.h"
 #include "third_party/compat/grpc.h"
@@ -78,13 +79,11 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     StartCall();
   }
 
-  void Send(grpc::ByteBuffer request) {
+  void Send(FrameWriter message) {
     {
       absl::MutexLock lock(&mutex_);
       if (closing_) return;
-      queue_.emplace_back().Swap(&request);
-      if (writing_) return;
-      writing_ = true;
+      queue_.push_back(std::make_unique<FrameWriter>(std::move(message)));
     }
     WriteNext();
   }
@@ -107,6 +106,7 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
 
   void OnReadDone(bool ok) override {
     if (!ok) return EndReads();
+    if (response_.Length() == 0) return TakeReceipt();
     absl::StatusOr<SyncAnswer> answer = DecodeAnswer(ViewOf(Flatten(response_)));
     if (!answer.ok()) return Abort(answer.status());
     if (absl::Status status = CheckPeer(*answer); !status.ok()) return Abort(status);
@@ -125,19 +125,14 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
   }
 
   void OnWriteDone(bool ok) override {
-    bool more = false;
+    request_.Clear();
     {
       absl::MutexLock lock(&mutex_);
-      queue_.pop_front();
       if (!ok) closing_ = true;
-      more = !closing_ && !queue_.empty();
-      writing_ = more;
+      writing_ = false;
     }
-    if (more) {
-      WriteNext();
-    } else {
-      ReleaseIfIdle();
-    }
+    WriteNext();
+    ReleaseIfIdle();
   }
 
   void OnDone(const grpc::Status& status) override {
@@ -193,13 +188,45 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
     RemoveHold();
   }
 
-  void WriteNext() {
-    const grpc::ByteBuffer* next = nullptr;
+  void TakeReceipt() {
+    const uint64_t now_ms = MonotonicMs();
+    std::optional<uint64_t> frame;
     {
       absl::MutexLock lock(&mutex_);
-      next = &queue_.front();  // Stays in place while others are added behind it.
+      frame = window_.Confirm(now_ms);
     }
-    StartWrite(next);
+    if (!frame)
+      return Abort(InvalidInput(reasons::kMessageInvalid, "the peer has confirmed an unknown frame"));
+    if (now_ms >= next_report_ms_) {
+      next_report_ms_ = now_ms + kFrameReportMs;
+      node_context_->driver()->Post([this, self = self_, frame](Replica* replica) {
+        if (connected_ && !ended_) replica->ReceiveReceipt(peer_, *frame);
+      });
+    }
+    WriteNext();
+    StartRead(&response_);
+  }
+
+  // Starts a write, unless one is in progress or has to wait.
+  void WriteNext() {
+    {
+      absl::MutexLock lock(&mutex_);
+      if (writing_ || closing_ || (!message_ && queue_.empty()) || !window_.HasRoom(MonotonicMs())) return;
+      writing_ = true;
+      if (!message_) {
+        message_ = std::move(queue_.front());
+        queue_.pop_front();
+      }
+    }
+    const grpc::Slice bytes = SliceOf(message_->Next());
+    if (message_->IsDone()) {
+      message_.reset();
+    } else {
+      absl::MutexLock lock(&mutex_);
+      window_.Add(message_->frames());
+    }
+    request_ = grpc::ByteBuffer(&bytes, 1);
+    StartWrite(&request_);
   }
 
   const PeerIndex peer_;
@@ -208,7 +235,8 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
   StreamCount* const streams_;
   security::StreamAuthorizer authorizer_;
   grpc::ClientContext context_;
-  // The next two members are only used when a read has ended.
+  // The next three members are only used when a read has ended.
+  uint64_t next_report_ms_ = 0;
   std::optional<security::Identity> certified_;  // The identity in the peer's certificate, once it was read.
   absl::Status abort_reason_;                    // OK unless this node has cancelled the call.
   std::shared_ptr<OutboundStream> self_;
@@ -217,8 +245,13 @@ class OutboundStream : public grpc::ClientBidiReactor<grpc::ByteBuffer, grpc::By
   bool was_denied_ = false;    // Driver thread only.
   bool ended_ = false;         // Driver thread only.
 
+  // These two belong to the thread that has set writing_.
+  std::unique_ptr<FrameWriter> message_;  // Null unless some of its frames have been written.
+  grpc::ByteBuffer request_;
+
   absl::Mutex mutex_;
-  std::deque<grpc::ByteBuffer> queue_ ABSL_GUARDED_BY(mutex_);
+  std::deque<std::unique_ptr<FrameWriter>> queue_ ABSL_GUARDED_BY(mutex_);
+  FrameWindow window_ ABSL_GUARDED_BY(mutex_);
   bool writing_ ABSL_GUARDED_BY(mutex_) = false;
   bool closing_ ABSL_GUARDED_BY(mutex_) = false;  // No further write is started.
   bool reads_ended_ ABSL_GUARDED_BY(mutex_) = false;
@@ -325,8 +358,8 @@ std::shared_ptr<OutboundStream> PeerLink::ConnectedStream() {
   return !shutdown_ && stream_ && stream_->connected() && !stream_->ended() ? stream_ : nullptr;
 }
 
-void PeerLink::Send(grpc::ByteBuffer request) {
-  if (const auto stream = ConnectedStream()) stream->Send(std::move(request));
+void PeerLink::Send(FrameWriter message) {
+  if (const auto stream = ConnectedStream()) stream->Send(std::move(message));
 }
 
 void PeerLink::SendHeartbeat(const Heartbeat& heartbeat) {
@@ -347,25 +380,6 @@ void PeerLink::Shutdown() {
 bool PeerLink::IsOver() {
   absl::MutexLock lock(&mutex_);
   return shutdown_ && (stream_ == nullptr || stream_->ended());
-}
-
-// Peers are usually sent the latest entries, so the search begins there.
-grpc::Slice RequestEncoder::BytesOf(const Entries& entries) {
-  if (entries == nullptr) return grpc::Slice();
-  const auto is_same = [&](const Encoded& encoded) { return encoded.entries.lock() == entries; };
-  const auto found = std::find_if(encoded_.rbegin(), encoded_.rend(), is_same);
-  if (found != encoded_.rend()) return found->bytes;
-  encoded_.push_back({entries, SliceOf(EncodeEntries(*entries))});
-  return encoded_.back().bytes;
-}
-
-grpc::ByteBuffer RequestEncoder::Encode(const SyncMessage& message) {
-  constexpr size_t kEncodedMax = 64;
-  std::erase_if(encoded_, [](const Encoded& encoded) { return encoded.entries.expired(); });
-  if (encoded_.size() == kEncodedMax) encoded_.pop_front();
-  const grpc::Slice entries = BytesOf(message.entries);
-  const grpc::Slice parts[] = {entries, SliceOf(EncodeEnvelope(message, ViewOf(entries)))};
-  return entries.size() == 0 ? grpc::ByteBuffer(&parts[1], 1) : grpc::ByteBuffer(parts, 2);
 }
 
 // If a removed member is added again, it gets a new link once the replica has processed the end of the old
@@ -394,10 +408,10 @@ void PeerLinks::Poll(const std::vector<Peer>& peers, uint64_t now_ms) {
   }
 }
 
-void PeerLinks::Send(PeerIndex peer, const SyncMessage& message) {
-  grpc::ByteBuffer request = encoder_.Encode(message);
+void PeerLinks::Send(PeerIndex peer, SyncMessage message) {
+  FrameWriter writer = encoder_.Encode(std::move(message));
   absl::MutexLock lock(&mutex_);
-  if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->Send(std::move(request));
+  if (peer < slots_.size() && slots_[peer].link != nullptr) slots_[peer].link->Send(std::move(writer));
 }
 
 void PeerLinks::SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat) {

@@ -4,7 +4,6 @@
 #define LAMPPOST_SERVICES_KV_SERVER_LINKS_PEER_LINK_H_
 
 #include <cstdint>
-#include <deque>
 #include <memory>
 #include <string>
 #include <utility>
@@ -17,6 +16,7 @@
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/replication/peer.h"
 #include "services/kv/server/calls/node_context.h"
+#include "services/kv/server/codec/sync_frames.h"
 #include "services/kv/server/links/heartbeat_link.h"
 #include "services/kv/server/links/name_resolver.h"
 #include "services/kv/server/links/stream_count.h"
@@ -59,7 +59,7 @@ class PeerLink {
   // Opens a stream if there is none and the back-off has passed.
   void Poll(uint64_t now_ms);
   // Sends the message on the present stream. Drops it if there is none, as the replica expects.
-  void Send(grpc::ByteBuffer request);
+  void Send(FrameWriter message);
   void SendHeartbeat(const Heartbeat& heartbeat);
   const HeartbeatLink& heartbeats() const { return heartbeats_; }
   // Ends the stream and opens no more.
@@ -99,23 +99,6 @@ class PeerLink {
   uint64_t jitter_ = 0;
 };
 
-// Encodes requests. The messages to different peers share the bytes of their entries. Not thread-safe.
-class RequestEncoder {
- public:
-  grpc::ByteBuffer Encode(const SyncMessage& message);
-
- private:
-  struct Encoded {
-    std::weak_ptr<const std::vector<KeyedVersion>> entries;
-    grpc::Slice bytes;
-  };
-
-  grpc::Slice BytesOf(const Entries& entries);
-
-  // For entries that still exist, so the backlog of the replica limits the memory. The oldest first.
-  std::deque<Encoded> encoded_;
-};
-
 // The links to all peers. Opens a link when a node becomes a member, and ends it when the node is removed.
 //
 // Driver thread only, except for Shutdown and AwaitEnd.
@@ -132,7 +115,7 @@ class PeerLinks {
   // Opens links to new peers and ends those to retired ones. The order of the peers never changes.
   void Poll(const std::vector<Peer>& peers, uint64_t now_ms);
   // Drops the message if there is no link to the peer, as the replica expects.
-  void Send(PeerIndex peer, const SyncMessage& message);
+  void Send(PeerIndex peer, SyncMessage message);
   void SendHeartbeat(PeerIndex peer, const Heartbeat& heartbeat);
   // As in HeartbeatLink, for any peer.
   bool IsSendingSince(uint64_t ms);
@@ -146,7 +129,7 @@ class PeerLinks {
 
   NodeContext* const node_context_;
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
-  RequestEncoder encoder_;
+  SyncEncoder encoder_;
   StreamCount streams_;  // Destroyed after the links.
   absl::Mutex mutex_;
   bool shutdown_ ABSL_GUARDED_BY(mutex_) = false;

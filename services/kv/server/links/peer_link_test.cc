@@ -12,9 +12,8 @@
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
 #include "lamppost/kv/v1/replication_service.grpc.pb.h"
-#include "services/kv/core/testing/samples.h"
 #include "services/kv/server/codec/sync_codec.h"
-#include "services/kv/server/links/slices.h"
+#include "services/kv/server/links/frame_window.h"
 #include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
@@ -58,7 +57,7 @@ class SingleLinkOutbox : public Outbox {
   void SendAnswer(const OutgoingAnswer&) override {}
   void Poll(uint64_t now_ms) override { link->Poll(now_ms); }
 
-  RequestEncoder encoder;
+  SyncEncoder encoder;
   std::unique_ptr<PeerLink> link;
 };
 
@@ -104,51 +103,19 @@ TEST(PeerLink, FollowsAnUnreservedCounterEvenIfItsCallHasEnded) {
   EXPECT_GE(replica->clock()->now(), 100 * LamportClock::kBlock);
 }
 
-SyncMessage PushOf(const std::string& key) {
-  SyncMessage message;
-  message.entries =
-      std::make_shared<std::vector<KeyedVersion>>(1, testing::TextEntry(key, std::string(100, 'v')));
-  return message;
-}
-
-SyncMessage Received(const grpc::ByteBuffer& request) {
-  return DecodeSync(ViewOf(Flatten(request))).value();
-}
-
-TEST(RequestEncoderTest, GivesAllPeersTheSameEntryBytes) {
-  RequestEncoder encoder;
-  SyncMessage message = PushOf("k");
-  message.sequence = 1;
-  const grpc::ByteBuffer to_one = encoder.Encode(message);
-  const SyncMessage later = PushOf("later");
-  encoder.Encode(later);
-  message.sequence = 2;
-  const grpc::ByteBuffer to_other = encoder.Encode(message);
-
-  std::vector<grpc::Slice> one;
-  std::vector<grpc::Slice> other;
-  ASSERT_TRUE(to_one.Dump(&one).ok() && to_other.Dump(&other).ok());
-  EXPECT_EQ(ViewOf(one.at(0)), EncodeEntries(*message.entries));
-  EXPECT_TRUE(one.at(0).begin() == other.at(0).begin())
-      << "the requests must share the memory of the entries";
-  EXPECT_EQ(Received(to_one).sequence, 1u);
-  EXPECT_EQ(Received(to_other).sequence, 2u);
-  EXPECT_EQ(EntriesOf(Received(to_other)).at(0).key, "k");
-}
-
-// New entries can have the address of freed ones, and a slow peer can need entries that the encoder forgot.
-TEST(RequestEncoderTest, NeverSendsTheBytesOfOtherEntries) {
-  RequestEncoder encoder;
-  std::vector<SyncMessage> kept;
-  for (int i = 0; i < 400; ++i) {
-    const SyncMessage message = PushOf(absl::StrCat(i));
-    EXPECT_EQ(EntriesOf(Received(encoder.Encode(message))).at(0).key, absl::StrCat(i));
-    if (i % 2 == 0) kept.push_back(message);
-  }
-  for (const SyncMessage& message : kept) {
-    EXPECT_EQ(EntriesOf(Received(encoder.Encode(message))).at(0).key, message.entries->at(0).key);
-  }
-  EXPECT_EQ(Received(encoder.Encode({})).entries, nullptr);
+TEST(FrameWindowTest, HoldsAboutAsManyFramesAsTheLinkCarriesInASecond) {
+  FrameWindow window;
+  EXPECT_EQ(window.Confirm(0), std::nullopt);
+  uint64_t now_ms = 0, sent = 0, confirmed = 0;
+  const auto frames_on_the_way = [&](uint64_t frame_ms) {
+    for (int i = 0; i < 100; ++i) {
+      while (window.HasRoom(now_ms)) window.Add(++sent);
+      EXPECT_EQ(window.Confirm(now_ms += frame_ms), ++confirmed);
+    }
+    return sent - confirmed;
+  };
+  EXPECT_GE(frames_on_the_way(/*frame_ms=*/1), 32u);
+  EXPECT_LE(frames_on_the_way(/*frame_ms=*/500), 4u);
 }
 
 }  // namespace

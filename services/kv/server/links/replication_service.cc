@@ -11,6 +11,8 @@
 #include "services/common/reasons.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/kv/server/codec/sync_codec.h"
+#include "services/kv/server/codec/sync_frames.h"
+#include "services/kv/server/links/frame_window.h"
 #include "services/kv/server/links/peer_link.h"
 #include "services/kv/server/links/slices.h"
 #include "services/server/stream.h"
@@ -46,13 +48,14 @@ class InboundStream : public SyncReactor {
     Read();
   }
 
-  void SendAnswer(const SyncAnswer& answer) {
+  // Without an answer, sends the receipt for a frame.
+  void SendAnswer(std::optional<SyncAnswer> answer) {
     bool is_full = false;
     {
       absl::MutexLock lock(&mutex_);
       is_full = queue_.size() >= ReplicationServiceImpl::kQueuedAnswersMax;
       if (!is_full) {
-        queue_.push_back(answer);
+        queue_.push_back(std::move(answer));
         if (writing_) return;
         writing_ = true;
       }
@@ -106,15 +109,34 @@ class InboundStream : public SyncReactor {
     StartRead(&request_);
   }
 
+  // Returns nothing for a frame.
+  absl::StatusOr<std::optional<SyncMessage>> Decode(absl::string_view request) {
+    if (frames_) return frames_->Read(request);
+    absl::StatusOr<SyncMessage> message = DecodeSync(request);
+    if (!message.ok()) return message.status();
+    return std::make_optional(*std::move(message));
+  }
+
+  void ConfirmFrame() {
+    if (const uint64_t now_ms = MonotonicMs(); now_ms >= next_report_ms_) {
+      next_report_ms_ = now_ms + kFrameReportMs;
+      node_context_->driver()->Post(
+          [frame = frames_->frames()](Replica* replica) { replica->NoteFrame(frame); });
+    }
+    SendAnswer(std::nullopt);
+    Read();
+  }
+
   void Receive() {
     // Decodes first, because a damaged message must not move the clock.
-    absl::StatusOr<SyncMessage> message = DecodeSync(ViewOf(Flatten(request_)));
+    absl::StatusOr<std::optional<SyncMessage>> message = Decode(ViewOf(Flatten(request_)));
     if (!message.ok()) return Close(message.status());
     if (absl::Status denied = authorizer_.Check(); !denied.ok()) return Close(denied);
-    if (absl::Status status = CheckSender(*message); !status.ok()) return Close(status);
+    if (!*message) return ConfirmFrame();
+    if (absl::Status status = CheckSender(**message); !status.ok()) return Close(status);
     if (protection_ == nullptr) protection_ = node_context_->ProtectLink(*context_);
     node_context_->CountAnswer(*context_);
-    message_ = *std::move(message);
+    message_ = **std::move(message);
     message_.reached_at = reached_at_;
     node_context_->driver()->Post([this, self = self_](Replica* replica) { Deliver(replica); });
   }
@@ -127,6 +149,8 @@ class InboundStream : public SyncReactor {
       if (absl::Status status = node_context_->Follow(counter, &service_->jumps_); !status.ok())
         return Close(status);
     }
+    if (!frames_ && replica->members().CheckSender(message_) == Refusal::kNone)
+      frames_.emplace(replica->options().memory_bytes_max);
     const SyncMessage message = std::move(message_);
     Read();
     if (node_context_->Admits(message)) replica->Receive(link_, message);
@@ -134,12 +158,12 @@ class InboundStream : public SyncReactor {
 
   void WriteNext() {
     if (!lifecycle_.Begin()) return;
-    const SyncAnswer* next = nullptr;
+    const std::optional<SyncAnswer>* next = nullptr;
     {
       absl::MutexLock lock(&mutex_);
       next = &queue_.front();  // Stays in place while others are added behind it.
     }
-    const grpc::Slice bytes = SliceOf(EncodeAnswer(*next));
+    const grpc::Slice bytes = *next ? SliceOf(EncodeAnswer(**next)) : grpc::Slice();
     response_ = grpc::ByteBuffer(&bytes, 1);
     StartWrite(&response_);
   }
@@ -156,10 +180,13 @@ class InboundStream : public SyncReactor {
   grpc::ByteBuffer request_;          // The message of the read in progress.
   SyncMessage message_;               // The latest message that was read.
   grpc::ByteBuffer response_;         // The message of the write in progress.
+  // Unset until the sender has proved to be a member, so that no stranger fills the memory with frames.
+  std::optional<FrameReader> frames_;
+  uint64_t next_report_ms_ = 0;
   StreamLifecycle lifecycle_;
 
   absl::Mutex mutex_;
-  std::deque<SyncAnswer> queue_ ABSL_GUARDED_BY(mutex_);
+  std::deque<std::optional<SyncAnswer>> queue_ ABSL_GUARDED_BY(mutex_);
   bool writing_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
@@ -186,6 +213,7 @@ SyncReactor* ReplicationServiceImpl::Sync(grpc::CallbackServerContext* context) 
     stream = std::make_shared<InboundStream>(link, this, node_context_, context, std::move(node_id));
     streams_.emplace(link, stream);
   }
+  node_context_->driver()->NoteNewLink();
   stream->Begin(stream);
   return stream.get();
 }
