@@ -3,8 +3,6 @@
 import contextlib
 import itertools
 import os
-import pathlib
-import re
 import resource
 import select
 import socket
@@ -18,7 +16,6 @@ MIB = 1 << 20
 MEMORY_BYTES_MAX = 256 * MIB
 CONNECTIONS_MAX = 4096  # With this much memory.
 LARGE = b"v" * MIB
-TOO_MUCH_WORK = "ERR the request (handles|visits) more"
 ADD_MANY = [("SADD", "many", *range(start, start + 10_000)) for start in range(0, 40_000, 10_000)]
 
 # By default, AddressSanitizer holds back as much freed memory as the node may use in total.
@@ -52,8 +49,7 @@ class AbuseTest(ServerTest):
 
     def tearDown(self):
         self.assert_others_are_served()
-        status = pathlib.Path(f"/proc/{self.node.process.pid}/status").read_text()
-        self.assertLess(int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) * 1024, MEMORY_BYTES_MAX)
+        self.assertLess(self.node.peak_memory_bytes(), MEMORY_BYTES_MAX)
 
     def assert_others_are_served(self):
         self.assertEqual(self.bystander.pipeline("SET mine 1", "INCR mine"), ["OK", 2])
@@ -63,11 +59,12 @@ class AbuseTest(ServerTest):
         wait_for("connections to be closed", lambda: self.node.metric("lamppost_kv_redis_closed_total") >= count)
 
     def test_huge_lengths_are_rejected(self):
-        for data in [b"*2000000\r\n", b"*9223372036854775807\r\n", b"*1\r\n$17000000\r\n",
-                     b"*1\r\n$" + b"9" * 30 + b"\r\n"]:
+        for data, error in [(b"*3000000000\r\n", "Protocol error"), (b"*9223372036854775807\r\n", "Protocol error"),
+                            (b"*1\r\n$17000000\r\n", "the request .* --memory-bytes-max"),
+                            (b"*1\r\n$" + b"9" * 30 + b"\r\n", "Protocol error")]:
             client = self.connect(self.node)
             client.send(data)
-            self.assert_error(client.read_until_closed()[0], "ERR Protocol error")
+            self.assert_error(client.read_until_closed()[0], "ERR " + error)
 
     def test_announced_lengths_take_no_memory(self):
         for _ in range(200):
@@ -144,19 +141,28 @@ class AbuseTest(ServerTest):
         replies = self.connect(self.node).pipeline(*[f"SETRANGE padded:{i} 999999 x" for i in range(150)])
         self.assertEqual(replies, [1_000_000] * 150)
 
+    def assert_each_times_out(self, *requests):
+        """A request is a list of commands, of which the last one must fail."""
+        self.node.stop()
+        self.node.options += ["--redis-command-timeout", "400ms"]
+        self.node.start().wait_until_ready()
+        self.bystander = self.connect(self.node)
+        for commands in requests:
+            with self.subTest(repr(commands[:2])[:50]):
+                self.assert_error(self.connect(self.node).pipeline(*commands)[-1], "ERR .*--redis-command-timeout")
+
     def test_a_command_cannot_work_without_an_end(self):
-        for commands in ([("EXISTS", *["large"] * 1000)], [("WATCH", *["large"] * 1000)],
-                         ["MULTI", *["SETRANGE large 0 x"] * 1000, "EXEC"]):
-            self.assert_error(self.connect(self.node).pipeline(*commands)[-1], TOO_MUCH_WORK)
+        self.assert_each_times_out([("EXISTS", *["large"] * 300_000)],
+                                   ["MULTI", *["SETRANGE large 0 x"] * 50_000, "EXEC"])
+        self.assert_error(self.node.call("WATCH", *["large"] * 100_000), "ERR WATCH has run for more than")
         patterns = ["*[%s]%d" % ("~" * 2000, i) for i in range(100)]
         self.assert_error(self.connect(self.node).call("PSUBSCRIBE", *patterns), "ERR the patterns")
 
     def test_a_command_on_a_hash_or_set_cannot_work_without_an_end(self):
         self.bystander.pipeline(*ADD_MANY, ("HSET", "wide", "f", LARGE[:-100]), ("SADD", "long", LARGE[:-100]))
-        for commands in (["SINTERCARD 1 many"], ["SSCAN many 0 COUNT 10000 MATCH x"], ["HINCRBY wide f 1"],
-                         [("SSCAN", "long", 0, "MATCH", "*" + "v" * 2000 + "x")]):
-            with self.subTest(repr(commands)[:40]):
-                self.assert_error(self.connect(self.node).transaction(*commands * 1000), TOO_MUCH_WORK)
+        self.assert_each_times_out(*(["MULTI", *[command] * count, "EXEC"] for command, count in [
+            ("SINTERCARD 1 many", 20_000), ("SSCAN many 0 COUNT 10000 MATCH x", 20_000), ("HINCRBY wide f 1", 50_000),
+            (("SSCAN", "long", 0, "MATCH", "*" + "v" * 2000 + "x"), 1000)]))
 
     def test_a_transaction_reads_a_large_set_only_once_for_many_changes(self):
         self.bystander.pipeline(*ADD_MANY)
@@ -174,7 +180,7 @@ class AbuseTest(ServerTest):
 
     def test_a_huge_field_is_refused(self):
         for command in "HSET", "HSETNX", "HINCRBY", "HINCRBYFLOAT":
-            self.assert_error(self.bystander.call(command, "huge", b"\xff" * 15_000_000, 1), "ERR the value has")
+            self.assert_error(self.bystander.call(command, "huge", b"\xff" * 15_000_000, 1), "ERR .* more than the allowed")
 
     def test_clients_may_leave_while_wait_counts(self):
         for _ in range(30):

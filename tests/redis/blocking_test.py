@@ -50,10 +50,8 @@ class OneNodeTest(BlockingTest):
         self.client = self.connect(self.node)
 
     def test_a_retry_reads_only_the_keys_that_have_grown(self):
-        keys = [f"other{i}" for i in range(23)]  # Their values exceed what one command may read.
-        blocked = self.block(self.node, f"BLPOP {' '.join(keys)} k 0")
-        for key in keys:
-            self.client.call("SET", key, b"v" * 3 * MIB)
+        blocked = self.block(self.node, "BLPOP other k 0")
+        self.client.call("SET", "other", "has the wrong type")
         self.client.call("RPUSH", "k", "a")
         self.assertEqual(blocked.read(), [b"k", b"a"])
 
@@ -157,8 +155,7 @@ class OneNodeTest(BlockingTest):
         self.wait_for_blocked(self.node, len(readers))
         self.client.call("XADD", "k", "*", "f", b"v" * 2 * MIB)
         wait_for("the node to answer", lambda: all(map(has_reply, readers)))
-        status = pathlib.Path(f"/proc/{self.node.process.pid}/status").read_text()
-        self.assertLess(int(status.split("VmHWM:")[1].split()[0]) * 1024, 256 * MIB)
+        self.assertLess(self.node.peak_memory_bytes(), 256 * MIB)
 
     def test_the_keys_of_blocked_clients_count_as_memory(self):
         for _ in range(20):

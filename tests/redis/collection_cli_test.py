@@ -115,7 +115,7 @@ class CopyTest(ServerTest):
         node.call("SET", "k", "ends the subscription")
         self.assertEqual([subscriber.read()[-1] for _ in range(4)], [b"rpush", b"lpop", b"del", b"set"])
 
-    def test_the_largest_events_and_conflicts_reach_peers_and_clients(self):
+    def test_large_events_and_conflicts_reach_peers_and_clients(self):
         a, b = nodes = self.start_pair(*INDEPENDENT)
         a.cli("fault", "cut", "A", "B")
         a.call("SET", "batch:first", "x" * 60_000)

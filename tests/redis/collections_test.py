@@ -9,8 +9,6 @@ from tests.redis.servers import ServerTest, make_primary, wait_until_in_sync
 from tests.support.nodes import wait_until_converged
 
 MIB = 1 << 20
-EVENT_VERSIONS_MAX = 20_000
-TOO_MANY = f"ERR the request writes more than the allowed {EVENT_VERSIONS_MAX} keys and elements"
 # For each type: a command that adds an element to KEY, one that counts, and one that removes the element.
 TYPES = {"hash": ("HSET KEY f v", "HLEN KEY", "HDEL KEY f"), "set": ("SADD KEY m", "SCARD KEY", "SPOP KEY"),
          "list": ("RPUSH KEY e", "LLEN KEY", "LPOP KEY"), "zset": ("ZADD KEY 1 m", "ZCARD KEY", "ZPOPMIN KEY"),
@@ -87,33 +85,14 @@ class CollectionsTest(ServerTest):
                     self.assertTrue(exists and text)
             writes.result()
 
-    def test_a_command_that_exceeds_one_event_has_no_effect(self):
-        half = EVENT_VERSIONS_MAX // 2 + 1
-        for start in 0, half:
-            self.client.pipeline(*[(name, key, *range(start, start + half))
-                                   for name, key in (("RPUSH", "list"), ("SADD", "set"))])
-        for reply in self.client.pipeline(("RPUSH", "new", *range(2 * half)), f"LPOP list {2 * half}", "LTRIM list 0 0",
-                                          f"SPOP set {2 * half}", "SUNIONSTORE new set", "RENAME list new",
-                                          "ZUNIONSTORE new 1 set"):
-            self.assert_error(reply, TOO_MANY)
-        self.assert_error(self.client.call("RPUSH", "new", *[b"v" * 3 * MIB] * 3), f"ERR .* allowed {8 * MIB} bytes")
-        self.assertEqual(self.client.pipeline("LLEN list", "SCARD set", "EXISTS new", "DEL list set", "LLEN list"),
-                         [2 * half, 2 * half, 0, 2, 0])
-
-    def test_the_visits_of_a_transaction_are_bounded(self):
-        self.client.call("SADD", "k", *range(10_000))
-        self.assertEqual(self.client.call("SINTERSTORE", "copy", *["k"] * 1000), 10_000)
-        for reply in (self.client.call("ZINTERSTORE", "new", 1000, *["k"] * 1000),
-                      self.client.transaction("SPOP k 9999", *["SRANDMEMBER k"] * 10_000, *["SMEMBERS k"] * 10_000)):
-            self.assert_error(reply, "ERR the request visits more than the allowed 1500000 elements")
-        self.assertEqual(self.client.pipeline("SCARD k", "EXISTS new"), [10_000, 0])
-
-    def test_approximate_trimming_fits_into_an_event(self):
-        key = "k" * 1000
-        for _ in range(2):
-            self.client.transaction(*[f"XADD {key} * f v"] * 5000)
-        self.assertIsInstance(self.client.call("XADD", key, "MAXLEN", "~", 10, "*", "f", b"v" * 2 * MIB), bytes)
-        self.assertEqual(self.client.pipeline(f"XTRIM {key} MAXLEN ~ 10 LIMIT 0", f"XLEN {key}"), [3800, 2401])
+    def test_commands_copy_move_and_remove_many_elements(self):
+        count = 21_000
+        self.assertEqual(self.client.pipeline(("RPUSH", "list", *range(count)), ("SADD", "set", *range(count)),
+                                              "SUNIONSTORE copy set", "ZUNIONSTORE scored 1 set", "RENAME list new"),
+                         [count] * 4 + ["OK"])
+        for popped in self.client.pipeline(f"LPOP new {count}", f"SPOP copy {count}"):
+            self.assertTrue(sorted(map(int, popped)) == list(range(count)))
+        self.assertCountEqual(self.client.call("KEYS", "*"), [b"set", b"scored"])
 
     def test_indexes_count_from_both_ends_of_a_long_list(self):
         words = [b"%d" % i for i in range(5000)]
@@ -137,8 +116,9 @@ class CollectionsTest(ServerTest):
             self.assertCountEqual(sum(popped, []), members)
 
     def test_a_negative_count_is_bounded(self):
-        self.client.pipeline("SADD set m", ("HSET", "hash", "f", b"v" * MIB))
-        for reply in self.client.pipeline(f"SRANDMEMBER set {1 - 2**63}", "HRANDFIELD hash -1000 WITHVALUES"):
+        client = self.connect(self.start_node("--memory-bytes-max", "256MiB"))
+        client.pipeline("SADD set m", ("HSET", "hash", "f", b"v" * MIB))
+        for reply in client.pipeline(f"SRANDMEMBER set {1 - 2**63}", "HRANDFIELD hash -1000 WITHVALUES"):
             self.assert_error(reply, "ERR .* more than the allowed")
 
     def test_a_range_of_names_selects_only_these_names_although_the_scores_differ(self):

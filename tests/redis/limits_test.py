@@ -6,7 +6,6 @@ import http.client
 import json
 import os
 import pathlib
-import re
 import resource
 import select
 import socket
@@ -87,8 +86,7 @@ class MemoryTest(LimitTest):
     def tearDown(self):
         self.assertTrue(self.honest.call("GET", "large") == LARGE)
         self.node.cli("put", "x", 10)
-        status = pathlib.Path(f"/proc/{self.node.process.pid}/status").read_text()
-        self.assertLess(int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) * 1024, MEMORY_BYTES_MAX)
+        self.assertLess(self.node.peak_memory_bytes(), MEMORY_BYTES_MAX)
 
     def leave_unread(self, *groups):
         """A group is a port, a number of clients, and the request of each. The node finds all requests at once."""

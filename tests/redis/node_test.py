@@ -13,6 +13,7 @@ from tests.support.nodes import PROGRAMS, TIMEOUT_S, wait_for, wait_until_conver
 HOUR_S = 3600
 WAIT_MS = TIMEOUT_S * 1000 // 2
 MIB = 1 << 20
+KEY_BYTES_MAX = 16 << 10
 
 
 def fields_of(client, key):
@@ -91,21 +92,20 @@ class OneNodeTest(ServerTest):
         self.assertCountEqual(results, [[b"x" * i or None, i + 1, i + 1] for i in range(200)])
 
     def test_writes_beyond_the_limits_have_no_effect(self):
-        client = self.connect(self.start_node())
-        largest = b"v" * 3 * MIB
-        self.assertEqual(client.pipeline(("SET", "k" * 1024, 1), ("SET", "full", largest)), ["OK", "OK"])
-        for words in [("SET", "k" * 1025, 1), ("MSET", "a", 1, "k" * 1025, 1), ("SET", "a", largest + b"v"),
-                      ("APPEND", "full", "v"), ("SETRANGE", "a", 3 * MIB, "v"), ("RENAME", "full", "k" * 1025),
-                      ("HSET", "a", "f", largest + b"v"), ("SADD", "a", largest + b"v"), ("RPUSH", "k" * 1025, 1),
-                      ("MSET", "a", largest, "b", largest, "c", largest)]:
+        client = self.connect(self.start_node("--memory-bytes-max", "1GiB"))
+        largest, long_key = b"v" * 32 * MIB, "k" * (KEY_BYTES_MAX + 1)
+        self.assertEqual(client.pipeline(("SET", long_key[1:], 1), ("SET", "full", largest)), ["OK", "OK"])
+        for words in [("SET", long_key, 1), ("MSET", "a", 1, long_key, 1), ("SET", "a", largest + b"v"),
+                      ("APPEND", "full", "v"), ("SETRANGE", "a", len(largest), "v"), ("RENAME", "full", long_key),
+                      ("HSET", "a", "f", largest + b"v"), ("SADD", "a", largest + b"v"), ("RPUSH", long_key, 1)]:
             self.assert_error(client.call(*words), "ERR")
-        self.assert_error(client.transaction("DEL full", *[("SET", key, largest) for key in "abc"]), "ERR|EXECABORT")
-        self.assertEqual(client.pipeline("DBSIZE", "STRLEN full", ("GET", "k" * 1025)), [2, 3 * MIB, None])
+        self.assert_error(client.transaction("DEL full", *[("SET", key, largest) for key in "ab"]), "ERR|EXECABORT")
+        self.assertEqual(client.pipeline("DBSIZE", "STRLEN full", ("GET", long_key)), [2, len(largest), None])
 
     def test_hscan_and_sscan_return_every_lasting_field_while_others_change(self):
         client = self.connect(self.start_node("--durability", "interval"))
         # Cursors must also work for names that are stored in another form, or are longer than a key.
-        names = [b"%d%b" % (i, [b"", b"\xff", b"x" * 1100][i % 3]) for i in range(600)]
+        names = [b"%d%b" % (i, [b"", b"\xff", b"x" * KEY_BYTES_MAX][i % 3]) for i in range(600)]
         for scan, add, remove, value in ("HSCAN", "HSET", "HDEL", [b"v"]), ("SSCAN", "SADD", "SREM", []):
             client.pipeline("DEL k", (add, "k", *[word for name in names for word in (name, *value)]))
             cursor, seen = b"0", []

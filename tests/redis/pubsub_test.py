@@ -49,7 +49,7 @@ class PubSubTest(ServerTest):
         node = self.start_node()
         client = self.subscribe(node, "HELLO", 3)
         client.call("SUBSCRIBE", "c")
-        self.assert_error(client.transaction("PUBLISH c lost", ("SET", "k" * 2000, 1)), "ERR ")
+        self.assert_error(client.transaction("PUBLISH c lost", ("SET", "k" * 20_000, 1)), "ERR ")
         self.assertEqual([client.call("PUBLISH", "c", "own"), client.read()], [1, Other(b">", [b"message", b"c", b"own"])])
 
     def test_a_subscriber_that_does_not_read_loses_only_its_own_connection(self):

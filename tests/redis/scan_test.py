@@ -124,11 +124,11 @@ class TurnTest(ServerTest):
         self.assertEqual(sizes, [len(found)] * 5)
         self.assertTrue(found == keys[:len(found)])
 
-    def test_a_transaction_that_writes_matches_only_so_much(self):
-        fill(self.client, 500, b"%01000d")
-        for pattern in "*" + "0" * 900 + "x", "[" + "a-z" * 680:
-            reply = self.client.transaction("SET a 1", *[("SCAN", 0, "MATCH", pattern)] * 1000)
-            self.assert_error(reply, "ERR the request handles more")
+    def test_costly_patterns_do_not_outlast_the_time_of_a_transaction(self):
+        client = self.connect(self.start_node("--redis-command-timeout", "400ms"))
+        fill(client, 500, b"%01000d")
+        reply = client.transaction("SET a 1", *[("KEYS", "*" + "0" * 900 + "x")] * 10_000)
+        self.assert_error(reply, "ERR .*--redis-command-timeout")
 
     def test_clients_are_served_between_notifications_with_costly_patterns(self):
         self.subscribe(*[f"*x{i}" for i in range(1000)])

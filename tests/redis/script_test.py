@@ -6,8 +6,8 @@ import random
 
 from tests.redis.network import two_hosts
 from tests.redis.resp import Connection, encode
-from tests.redis.servers import Redis, RedisNode, ServerTest, wait_until_in_sync
-from tests.support.nodes import PROGRAMS, Node, cluster, wait_for
+from tests.redis.servers import NodeWithPassword, Redis, RedisNode, ServerTest, wait_until_in_sync
+from tests.support.nodes import PROGRAMS, cluster, wait_for
 
 # Each line is a script. KEYS is {'a', 'b'}, and ARGV is {'1', 'two'}.
 SAME_AS_REDIS = r"""
@@ -182,7 +182,8 @@ class ComparisonTest(ServerTest):
 
 class LimitTest(ServerTest):
     def setUp(self):
-        self.nodes = self.start_pair("--durability", "interval")
+        self.nodes = self.start_pair("--durability", "interval", "--memory-bytes-max", "256MiB",
+                                     "--redis-command-timeout", "400ms")
         self.primary = wait_until_in_sync(*self.nodes)
         self.client = self.connect(self.primary)
 
@@ -200,9 +201,9 @@ class LimitTest(ServerTest):
         colliding = ["x".join(f"{number:016}") + "x" for number in range(150_000)]
         reply = self.client.call("EVAL", "return 1", 0, *colliding)
         if reply != 1:  # LuaJIT changes its hash function when strings collide.
-            self.assert_error(reply, "ERR the script has run")
+            self.assert_error(reply, "ERR .*--redis-command-timeout")
         self.assert_error(self.client.transaction("SET a 1", ("SCRIPT", "LOAD", "return a" + " and a" * 170_000)),
-                          "ERR the script has run")
+                          "ERR .*--redis-command-timeout")
         self.assertIsNone(self.client.call("GET", "a"))
 
     def test_dangerous_functions_are_missing_or_bounded(self):
@@ -227,25 +228,12 @@ class LimitTest(ServerTest):
         for node in self.nodes:
             node.kill()
 
-    def test_a_killed_script_has_no_effect(self):
-        def is_killed():
-            self.client.send(encode("EVAL", "redis.call('set', 'a', 1) while true do end", 0))
-            self.primary.call("SCRIPT", "KILL")
-            return "killed" in self.client.read().text
-
-        wait_for("a script to be killed", is_killed)
-        self.assertIsNone(self.client.call("GET", "a"))
-
     def test_the_cache_is_bounded_and_keeps_loaded_scripts(self):
         loaded = self.client.call("SCRIPT", "LOAD", "return 'loaded'")
         scripts = [f"return {number}" for number in range(2100)]
         self.assertEqual(self.client.pipeline(*[("EVAL", script, 0) for script in scripts]), list(range(2100)))
         self.assertEqual(self.client.call("SCRIPT", "EXISTS", sha_of(scripts[0]), sha_of(scripts[-1])), [0, 1])
         self.assertEqual(self.client.call("EVALSHA", loaded, 0), b"loaded")
-
-
-class NodeWithPassword(RedisNode):
-    is_ready = Node.is_ready  # The check of RedisNode does not log in.
 
 
 class CrashTest(ServerTest):

@@ -85,6 +85,10 @@ class RedisNode(RedisPort, Node):
         return answer.get("value", {}).get("text")
 
 
+class NodeWithPassword(RedisNode):
+    is_ready = Node.is_ready  # The check of RedisNode does not log in.
+
+
 def environment_with_clock(offset):
     """Returns the environment for a wall clock with an offset such as "+1h". Skips the test without libfaketime."""
     libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
@@ -121,6 +125,16 @@ def wait_until_in_sync(*nodes):
         return None
 
     return wait_for(f"{[node.id for node in nodes]} to be in sync", find_primary)
+
+
+@contextlib.contextmanager
+def same_roles(*nodes):
+    """Fails if the primary, the epoch or the in-sync set changes within the context."""
+    wait_until_in_sync(*nodes)
+    before = [node.roles() for node in nodes]
+    yield
+    after = [node.roles() for node in nodes]
+    assert after == before, f"the roles have changed from {before} to {after}"
 
 
 def make_primary(node, nodes):

@@ -4,7 +4,6 @@ $LOAD_S shortens the ten minutes of each load.
 """
 
 import concurrent.futures
-import contextlib
 import os
 import subprocess
 import sys
@@ -12,7 +11,7 @@ import time
 
 from tests.redis.network import two_hosts
 from tests.redis.resp import Connection
-from tests.redis.servers import ServerTest, logs_after_failure, wait_until_in_sync
+from tests.redis.servers import ServerTest, logs_after_failure, same_roles
 
 LOAD_S = float(os.environ.get("LOAD_S", 600))
 MIB = 1 << 20
@@ -34,17 +33,10 @@ def write_and_read(node, number, end_s):
 
 
 class StabilityTest(ServerTest):
-    @contextlib.contextmanager
-    def same_roles(self, *nodes):
-        wait_until_in_sync(*nodes)
-        before = [node.roles() for node in nodes]
-        yield
-        self.assertEqual([node.roles() for node in nodes], before)
-
     def load(self, *nodes):
         end_s = time.monotonic() + LOAD_S
         homes = nodes * CLIENTS_PER_NODE
-        with self.same_roles(*nodes), concurrent.futures.ThreadPoolExecutor(len(homes)) as pool:
+        with same_roles(*nodes), concurrent.futures.ThreadPoolExecutor(len(homes)) as pool:
             results = [pool.submit(write_and_read, node, number, end_s) for number, node in enumerate(homes)]
             print(f"{sum(result.result() for result in results) / LOAD_S:.0f} writes per second")
 
@@ -67,17 +59,17 @@ class StabilityTest(ServerTest):
 
         with two_hosts() as (a, b, cable), concurrent.futures.ThreadPoolExecutor(24) as pool:
             cable.limit(20e6)
-            with self.same_roles(a, b):
+            with same_roles(a, b):
                 self.assertEqual(list(pool.map(write, range(24))), ["OK"] * 24)
 
-    def test_the_largest_commands_on_a_link_of_20_mbit(self):
+    def test_large_commands_on_a_link_of_20_mbit(self):
         value = os.urandom(3 * MIB)
         long_keys = [os.urandom(500).hex() for _ in range(15_000)]
-        with two_hosts("--value-bytes-max", "3MiB", "--memory-bytes-max", "2GiB") as (a, b, cable):
+        with two_hosts("--memory-bytes-max", "2GiB") as (a, b, cable):
             cable.limit(20e6)
             for node in a, b:
                 client = self.connect(node)
-                with self.same_roles(a, b):
+                with same_roles(a, b):
                     self.assertEqual(client.call("SET", "large", value), "OK")
                     writes = [("SET", f"k{i}", os.urandom(MIB)) for i in range(16)]
                     self.assertEqual(client.pipeline(*writes), ["OK"] * len(writes))
