@@ -58,6 +58,13 @@ case $1 in
     copy_scripts
     python3 -m unittest -v queue_faults_test
     ;;
+  backlog)
+    need REDIS_PYTHON
+    need REDIS_NODE
+    command -v php >/dev/null || skip "PHP is not installed"
+    copy_scripts
+    "$REDIS_PYTHON" -m unittest -v -k "${TESTBRIDGE_TEST_ONLY:-test}" backlog_test
+    ;;
   cable)
     need REDIS_NODE
     copy_scripts

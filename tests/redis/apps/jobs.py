@@ -22,7 +22,7 @@ app.conf.update(task_acks_late=True, worker_prefetch_multiplier=4, broker_connec
                 beat_schedule={"tick": {"task": "jobs.record", "schedule": 0.5, "args": [-1]}})
 
 
-def record(number):
+def record(number, attachment=None):
     with open(os.environ["RUNS"], "a") as runs:
         runs.write(f"{number}\n")
     return number * 2

@@ -18,6 +18,14 @@ class RecordJob
     }
 }
 
+class MeasureJob extends RecordJob
+{
+    public function fire($job, $text)
+    {
+        parent::fire($job, strlen($text));
+    }
+}
+
 function visit($port)
 {
     ini_set('session.save_handler', 'redis');
@@ -47,6 +55,9 @@ for ($i = 0; $i < $count; ++$i) {
             record($cache->get('count'));
         }),
         'push' => $i % 10 == 0 ? $queue->later(1, 'RecordJob', $i) : $queue->push('RecordJob', $i),
+        'push_due' => $queue->later(0, 'RecordJob', $i),
+        'push_large' => $queue->push('MeasureJob', bin2hex(random_bytes(2_500_000))),
+        'take' => ($queue->pop() ?? throw new Exception('the queue returns no job'))->fire(),
         'work' => ($job = $queue->pop()) ? $job->fire() : usleep(20000),
     };
 }
