@@ -11,7 +11,9 @@ DataSet::DataSet(const ReplicaOptions& options, const Store* store, LocalNode* n
       node_(node),
       group_(group),
       table_(store, &state_, options.log_bytes_max),
-      requests_(options.node_id, options.requests_max) {}
+      requests_(options.node_id, options.requests_max) {
+  table_.collections()->set_page_bytes(options.index_page_bytes);
+}
 
 void DataSet::SetState(const DataState& state) {
   state_ = state;

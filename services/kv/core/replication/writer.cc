@@ -14,6 +14,9 @@
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
+
+size_t ContentBytesOf(const Operation& operation);
+
 namespace {
 
 // The number of incarnations that are only known from sessions and that causal contexts may contain. Clients
@@ -99,7 +102,8 @@ absl::StatusOr<MapEffect> Writer::ExpandMap(Operation operation, std::vector<Ope
 absl::Status Writer::ExpandMaps(std::vector<Operation>* operations, WriteResult* result) {
   if (std::none_of(operations->begin(), operations->end(), WritesMap)) return absl::OkStatus();
   std::vector<Operation> expanded;
-  EventSize size;
+  size_t counted = 0;
+  uint64_t bytes = 0;
   for (Operation& operation : *operations) {
     if (!WritesMap(operation)) {
       expanded.push_back(std::move(operation));
@@ -111,8 +115,8 @@ absl::Status Writer::ExpandMaps(std::vector<Operation>* operations, WriteResult*
       result->removed = effect->removed;
       result->sum = effect->sum;
     }
-    while (size.versions < expanded.size()) size.Add(expanded[size.versions]);
-    if (absl::Status status = size.Check(); !status.ok()) return status;
+    for (; counted < expanded.size(); ++counted) bytes += VersionMemoryBytes(expanded[counted].key.size(), 0);
+    if (bytes > table_->command_bytes_max()) return CommandTooLarge(table_->command_bytes_max());
   }
   *operations = std::move(expanded);
   return absl::OkStatus();
@@ -129,7 +133,7 @@ absl::Status Writer::ExpandMaps(std::vector<Operation>* operations, WriteResult*
 absl::StatusOr<std::optional<Writer::Step>> Writer::Prepare(Operation* planned,
                                                             const VersionVector& session) {
   const Operation& operation = *planned;
-  Step step{planned, std::nullopt, std::nullopt};
+  Step step{planned, std::nullopt, nullptr};
   const absl::StatusOr<const Version*> beyond = table_->FindBeyondVersionVector(operation.key);
   if (!beyond.ok()) return beyond.status();
   if (*beyond != nullptr) step.known = RaisedBy(**beyond, data_->version_vector());
@@ -165,7 +169,10 @@ absl::StatusOr<std::optional<Writer::Step>> Writer::Prepare(Operation* planned,
       PrepareAmendment(operation, {*current, step.has_value, unix_ms, data_->version_vector(),
                                    collector_->stable_counter(), data_->gc_watermark().Max()});
   if (!amendments.ok()) return amendments.status();
-  step.amendments = *std::move(amendments);
+  step.amendments = std::make_unique<Amendments>(*std::move(amendments));
+  const auto* change = operation.As<action::ChangeCollection>();
+  step.revises_header = change != nullptr && !change->is_base && step.has_value && open_event_ &&
+                        visible->timestamp == open_event_->timestamp;
   return step;
 }
 
@@ -174,7 +181,7 @@ void Writer::Complete(Step* step, const std::string& key, Increments::IsFinished
   Operation& operation = *step->operation;
   MoveContent(&operation.action, group_->unix_ms, version);
   if (step->amendments)
-    Amend(operation, *table_->Find(key), *std::move(step->amendments), group_->unix_ms, may_fold, version);
+    Amend(operation, *table_->Find(key), std::move(*step->amendments), group_->unix_ms, may_fold, version);
   if (const auto* increment = operation.As<action::IncrementElement>()) {
     const ElementKey element = *ParseElementKey(key);
     AmendElement(*increment, *table_->Find(key),
@@ -182,42 +189,63 @@ void Writer::Complete(Step* step, const std::string& key, Increments::IsFinished
   }
 }
 
-// An amendment replicates with the whole value, and no message splits an event.
-absl::Status Writer::CheckAmendedBytes(const std::vector<Step>& steps) {
-  if (steps.size() == 1) return absl::OkStatus();
-  size_t bytes = 0;
-  size_t values = 0;
-  for (const Step& step : steps) {
-    if (!step.has_value || step.operation->Is<action::RemoveExpired>()) continue;
-    ++values;
-    bytes += (*table_->Find(step.operation->key))->value->bytes.size();  // Prepare has read it.
-  }
-  if (values <= 1 || bytes <= kEventBytesMax) return absl::OkStatus();
-  return InvalidInput(reasons::kBatchTooLarge,
-                      absl::StrCat("the batch changes the expiries of values with ", bytes,
-                                   " bytes, more than the allowed ", kEventBytesMax, "; split it"));
+// Returns the estimated peak memory of the step's version. An amendment replicates with the whole value.
+// is_logged: also reads the present record, which the undo log copies.
+absl::StatusOr<uint64_t> Writer::MemoryOf(const Step& step, bool is_logged) {
+  constexpr uint64_t kCopiesOfAReplacedRecord = 4;
+  const Operation& operation = *step.operation;
+  // The node sizes its own writes, which must not fail.
+  if (operation.Is<action::StoreMerge, action::RemoveExpired>()) return 0;
+  size_t bytes = ContentBytesOf(operation);
+  if (step.has_value) bytes += (*table_->Find(operation.key))->value->bytes.size();  // Prepare has read it.
+  if (!is_logged) return VersionMemoryBytes(operation.key.size(), bytes);
+  const absl::StatusOr<absl::string_view> record = table_->RecordOf(operation.key);
+  if (!record.ok()) return record.status();
+  replaced_bytes_ += record->size();
+  return VersionMemoryBytes(operation.key.size(), bytes) + kCopiesOfAReplacedRecord * record->size();
 }
 
-// The undo log needs the present records, which are in memory until the commit.
-absl::Status Writer::ReadReplaced(const std::vector<Step>& steps) {
-  const uint64_t end = replaced_bytes_ + Transaction::kWorkBytesMax;
-  for (const Step& step : steps) {
-    const absl::StatusOr<absl::string_view> record = table_->RecordOf(step.operation->key);
-    if (!record.ok()) return record.status();
-    replaced_bytes_ += record->size();
-    if (replaced_bytes_ <= end) continue;
-    return InvalidInput(
-        reasons::kBatchTooLarge,
-        absl::StrCat("the request replaces or deletes more than the allowed ", Transaction::kWorkBytesMax,
-                     " bytes and has no effect; use smaller ones"));
+void Writer::EndEvent() {
+  open_event_.reset();
+  list_names_.reset();
+}
+
+// A write may take names of the open event, and then need an event of its own. Its names are still unique,
+// and later than all earlier ones.
+ListNames* Writer::ListNamesFor(Proposal* proposal, uint64_t least_counter) {
+  if (!proposal->is_undoable && proposal->counter == 0) EndEvent();
+  if (list_names_) return &*list_names_;
+  if (open_event_) return &list_names_.emplace(open_event_->timestamp);
+  proposal->counter = node_->Tick(least_counter);
+  return &list_names_.emplace(Timestamp{proposal->counter, node_->me()});
+}
+
+void Writer::BeginEvent(const Proposal& proposal, uint64_t least_counter) {
+  if (proposal.counter == 0) list_names_.reset();
+  const uint64_t counter = proposal.counter != 0 ? proposal.counter : node_->Tick(least_counter);
+  open_event_ = {{counter, node_->me()}, CausalContext(data_->version_vector(), counter)};
+}
+
+// Prepare has read the key.
+void Writer::Stage(const Step& step, const KeyedVersion& entry, bool is_logged) {
+  const auto& [key, version] = entry;
+  const Arrival arrival{Arrival::Way::kWritten, "", group_->unix_ms};
+  if (step.revises_header) return table_->Revise(key, version, arrival);
+  if (is_logged) {
+    data_->undo_log()->AddWrite(key, version.timestamp.counter, *table_->RecordOf(key));
+  } else if (!step.operation->Is<action::StoreMerge>()) {
+    data_->undo_log()->AddFinalWrite(key);
   }
-  return absl::OkStatus();
+  const absl::StatusOr<MergeResult> merge = table_->Apply(key, version, arrival);
+  LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
+  open_event_->bytes += ApproximateBytes(entry);
 }
 
 // A write needs an event of its own if
 // - it has already taken a timestamp, or has a request id, which names its event;
 // - it is large, or the event is, because no message splits an event;
-// - the event has written one of its keys, so that the new version would not be higher;
+// - the event has written one of its keys, so that the new version would not be higher. Only the header
+//   of a collection that goes on can be revised, with the result that one transaction would have had;
 // - it knows more than the event, or ends writes up to the event's counter, which would include its own.
 bool Writer::MayJoinEvent(const Proposal& proposal, const std::vector<Step>& steps) {
   constexpr size_t kStepsMax = 64;
@@ -227,8 +255,9 @@ bool Writer::MayJoinEvent(const Proposal& proposal, const std::vector<Step>& ste
   if (steps.size() > kStepsMax || open_event_->bytes > kBytesMax) return false;
   const Timestamp& event = open_event_->timestamp;
   return absl::c_none_of(steps, [&](const Step& step) {
-    return step.known || *table_->TimestampOf(step.operation->key) == event ||  // Prepare has read the key.
-           (step.amendments && !step.amendments->cutoff.IsLive(event));
+    const bool repeats_key =
+        !step.revises_header && *table_->TimestampOf(step.operation->key) == event;  // Prepare has read it.
+    return step.known || repeats_key || (step.amendments && !step.amendments->cutoff.IsLive(event));
   });
 }
 
@@ -254,17 +283,20 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   if (absl::Status status = ExpandMaps(&proposal.operations, &result); !status.ok()) return status;
   std::vector<Step> steps;
   steps.reserve(proposal.operations.size());
+  const bool is_logged = proposal.is_undoable && logs_undoable_;
+  uint64_t memory_bytes = 0;
   for (Operation& operation : proposal.operations) {
     absl::StatusOr<std::optional<Step>> step = Prepare(&operation, proposal.session);
     if (!step.ok()) return step.status();
-    if (*step) steps.push_back(**std::move(step));
+    if (!*step) continue;
+    const absl::StatusOr<uint64_t> bytes = MemoryOf(**step, is_logged);
+    if (!bytes.ok()) return bytes.status();
+    if ((memory_bytes += *bytes) > table_->command_bytes_max())
+      return CommandTooLarge(table_->command_bytes_max());
+    steps.push_back(**std::move(step));
   }
-  if (absl::Status status = CheckAmendedBytes(steps); !status.ok()) return status;
   if (steps.empty()) return written;
-  const bool is_logged = proposal.is_undoable && logs_undoable_;
-  if (is_logged) {
-    if (absl::Status status = ReadReplaced(steps); !status.ok()) return status;
-  }
+  if (absl::Status status = node_->CheckDiskRoom(memory_bytes); !status.ok()) return status;
   const bool is_session_ahead = !proposal.session.IsCoveredBy(data_->version_vector());
   if (is_session_ahead) {
     for (Step& step : steps) {
@@ -274,17 +306,17 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
   if (!tag.id.empty() && result.found) tag.before = RequestTag::Before::kPresent;
 
   if (!MayJoinEvent(proposal, steps)) {
-    const uint64_t next = proposal.counter != 0 ? proposal.counter : node_->Tick(least_counter);
-    open_event_ = {{next, node_->me()}, CausalContext(data_->version_vector(), next)};
+    BeginEvent(proposal, least_counter);
+    for (Step& step : steps) step.revises_header = false;
   }
   result.version = open_event_->timestamp;
   const uint64_t counter = result.version.counter;
   const CausalContext& causal_context = open_event_->causal_context;
-  const Arrival arrival{Arrival::Way::kWritten, "", group_->unix_ms};
   written.entries.reserve(steps.size());
   for (Step& step : steps) {
     Operation& operation = *step.operation;
-    auto& [key, version] = written.entries.emplace_back();
+    KeyedVersion& entry = (step.revises_header ? written.revised_headers : written.entries).emplace_back();
+    auto& [key, version] = entry;
     key = std::move(operation.key);
     version.timestamp = result.version;
     version.causal_context = step.known ? CausalContext(*step.known, counter) : causal_context;
@@ -294,19 +326,12 @@ absl::StatusOr<Writer::Written> Writer::Write(Proposal proposal, RequestTag tag,
       if (operation.Is<action::Increment>()) result.sum = SumAfter(version);
       if (operation.Is<action::Expire>()) result.expires_unix_ms = version.expires_unix_ms;
     }
-    if (is_logged) {
-      data_->undo_log()->AddWrite(key, counter, *table_->RecordOf(key));
-    } else if (!operation.Is<action::StoreMerge>()) {
-      data_->undo_log()->AddFinalWrite(key);
-    }
-    const absl::StatusOr<MergeResult> merge = table_->Apply(key, version, arrival);
-    LAMPPOST_CHECK(merge.ok(), "a key that has just been read is in the table");
-    open_event_->bytes += ApproximateBytes(written.entries.back());
+    Stage(step, entry, is_logged);
   }
   if (!proposal.is_undoable || !tag.id.empty()) EndEvent();
   data_->NoteWritten(result.version);
   if (proposal.is_undoable) last_undoable_counter_ = counter;
-  if (!written.entries.front().version.replaces_expired) collector_->NoteWrites(steps.size());
+  if (!steps.front().operation->Is<action::RemoveExpired>()) collector_->NoteWrites(steps.size());
   if (!tag.id.empty())
     data_->requests()->Record({tag, result.version, result.sum, result.added, result.removed},
                               &group_->output.batch);

@@ -6,6 +6,7 @@
 #define LAMPPOST_SERVICES_KV_CORE_REPLICATION_WRITER_H_
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <set>
 #include <string>
@@ -21,6 +22,7 @@
 #include "services/kv/core/store/proposal.h"
 #include "services/kv/core/store/table.h"
 #include "services/kv/core/value/amendments.h"
+#include "services/kv/core/value/element.h"
 #include "services/kv/core/value/version.h"
 #include "services/kv/core/value/version_vector.h"
 #include "services/storage/storage.h"
@@ -48,13 +50,18 @@ class Writer {
   // and the proposal has operations.
   struct Written {
     WriteResult result;
-    std::vector<KeyedVersion> entries;  // Empty if no operation had an effect.
+    std::vector<KeyedVersion> entries;
+    // These replace entries of earlier writes with the same event.
+    std::vector<KeyedVersion> revised_headers;
   };
   absl::StatusOr<Written> Write(Proposal proposal, RequestTag tag, uint64_t least_counter,
                                 NodePredicate is_node, Increments::IsFinished may_fold);
   // Until this call, an undoable write joins the event of the previous one if it can. Call it before anything
   // else changes the version vector, and before the event leaves the node.
-  void EndEvent() { open_event_.reset(); }
+  void EndEvent();
+  // For the proposal's transaction; valid until Write or EndEvent. Sets the proposal's counter if the names
+  // need a new timestamp.
+  ListNames* ListNamesFor(Proposal* proposal, uint64_t least_counter);
   // If the operation changes an expiry, puts the present expiry and value of its key into the result.
   // DATA_LOSS: the version is unreadable.
   absl::Status ReadForResult(const Operation& operation, WriteResult* result);
@@ -69,9 +76,10 @@ class Writer {
   // An operation that will have an effect.
   struct Step {
     Operation* operation;
-    std::optional<VersionVector> known;    // Its causal context, where that exceeds the version vector.
-    std::optional<Amendments> amendments;  // Unset: it writes a base, or the result of a merge.
-    bool has_value = false;                // For an amendment: the key had a value before.
+    std::optional<VersionVector> known;      // Its causal context, where that exceeds the version vector.
+    std::unique_ptr<Amendments> amendments;  // Null: it writes a base, or the result of a merge.
+    bool has_value = false;                  // For an amendment: the key had a value before.
+    bool revises_header = false;  // It continues a collection whose header the open event has written.
   };
 
   // The event of the latest write, which further ones may join.
@@ -82,13 +90,14 @@ class Writer {
   };
 
   bool MayJoinEvent(const Proposal& proposal, const std::vector<Step>& steps);
+  void BeginEvent(const Proposal& proposal, uint64_t least_counter);
+  void Stage(const Step& step, const KeyedVersion& entry, bool is_logged);
   absl::StatusOr<const Version*> FindVisible(const std::string& key);
   absl::Status ExpandMaps(std::vector<Operation>* operations, WriteResult* result);
   absl::StatusOr<MapEffect> ExpandMap(Operation operation, std::vector<Operation>* expanded);
   void Complete(Step* step, const std::string& key, Increments::IsFinished may_fold, Version* version);
   absl::StatusOr<std::optional<Step>> Prepare(Operation* operation, const VersionVector& session);
-  absl::Status ReadReplaced(const std::vector<Step>& steps);
-  absl::Status CheckAmendedBytes(const std::vector<Step>& steps);
+  absl::StatusOr<uint64_t> MemoryOf(const Step& step, bool is_logged);
   VersionVector RaisedBySession(const VersionVector& session, VersionVector version_vector,
                                 NodePredicate is_node);
   bool HasRoomFor(const Origin& incarnation);
@@ -100,6 +109,7 @@ class Writer {
   LocalNode* const node_;
   Group* const group_;
   std::optional<OpenEvent> open_event_;
+  std::optional<ListNames> list_names_;  // Their timestamp is the latest that this writer has taken.
   bool logs_undoable_ = false;
   uint64_t replaced_bytes_ = 0;
   uint64_t last_undoable_counter_ = 0;

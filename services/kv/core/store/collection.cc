@@ -1,5 +1,6 @@
 #include "services/kv/core/store/collection.h"
 
+#include <algorithm>
 #include <deque>
 #include <utility>
 
@@ -17,10 +18,10 @@ namespace lamppost::kv {
 namespace {
 
 constexpr size_t kStepsForASeek = 2 * Transaction::kStepsForALookup;
-// The memory that a caller may need for a visited element, besides its bytes.
-constexpr size_t kBytesForAVisit = 8;
-// The memory of a change, besides its bytes.
-constexpr size_t kBytesForAChange = 256;
+// The memory of rewritten pages, with their copies in the commit. Scattered changes rewrite a few pages each,
+// but together no more than the whole index.
+constexpr uint64_t kPageBytesForAChange = 4096;
+constexpr uint64_t kPageBytesForAnElement = 384;
 
 }  // namespace
 
@@ -28,71 +29,93 @@ double Collection::Element::score() const {
   return entry_.bytes ? ScoreOf(*entry_.bytes) : entry_.score;
 }
 
-Collection::Collection(Transaction* transaction, const std::string& key, Value::Kind kind,
-                       const StoreReader* base, CollectionIndex::State state)
-    : transaction_(transaction),
-      key_(key),
-      kind_(kind),
-      overlay_(base),
-      index_(&overlay_, key, kind, std::move(state)) {}
-
 std::unique_ptr<Collection> Collection::Empty(Transaction* transaction, const std::string& key,
                                               Value::Kind kind) {
-  return std::unique_ptr<Collection>(new Collection(transaction, key, kind, nullptr, {}));
+  std::unique_ptr<Collection> collection(new Collection(transaction, key, kind));
+  collection->index_ =
+      &collection->own_index_.emplace(PageTree::Options(), key, kind, CollectionIndex::State());
+  return collection;
 }
 
 // The table keeps the progress of a recount. A transaction on the committed data has to repeat it.
-std::unique_ptr<Collection> Collection::Stored(Transaction* transaction, const std::string& key,
-                                               Value::Kind kind, absl::string_view amendments) {
-  const StoreReader* base = transaction->store_;
+void Collection::ReadCommittedIndex() {
+  const StoreReader* const store = transaction_->store_;
   CollectionIndex::State index;
   CollectionState state;
+  const absl::StatusOr<std::optional<std::string>> bytes =
+      store->Get(Space::kIndex, CollectionIndex::PrefixOf(key_, kind_));
+  transaction_->Fail(bytes.status());
+  if (bytes.ok() && *bytes)
+    transaction_->Fail(DecodeCollectionState(**bytes, /*only_for_reads=*/true, &index, &state));
+  index_ = &own_index_.emplace(PageTree::Options{store}, key_, kind_, std::move(index));
+  if (!state.is_recounting) return;
+  VersionReader versions(store);
+  absl::StatusOr<std::optional<Version>> version;
+  const auto find = [&](absl::string_view name) -> absl::StatusOr<const Version*> {
+    version = versions.Get(EncodeElementKey({key_, kind_, name}));
+    if (!version.ok()) return version.status();
+    return *version ? &**version : nullptr;
+  };
+  size_t budget = kRecountBudgetMax;
+  transaction_->Fail(ContinueRecount(
+      kind_, find, [](absl::string_view, const Version&) {}, &*own_index_, &state, &budget));
+  is_recounting_ = state.is_recounting;
+}
+
+std::unique_ptr<Collection> Collection::Stored(Transaction* transaction, const std::string& key,
+                                               Value::Kind kind, absl::string_view amendments) {
+  std::unique_ptr<Collection> collection(new Collection(transaction, key, kind));
   if (Table* const table = transaction->table_) {
     const Collections::Loaded* const loaded = table->collections()->FindCounted(key, kind);
     transaction->Fail(table->collections()->status());
-    base = table->collections()->index_reader();
-    index = loaded->index.state();
-    state.is_recounting = loaded->state.is_recounting;
+    collection->index_ = &loaded->index;
+    collection->is_recounting_ = loaded->state.is_recounting;
   } else {
-    const absl::StatusOr<std::optional<std::string>> bytes =
-        base->Get(Space::kIndex, CollectionIndex::PrefixOf(key, kind));
-    transaction->Fail(bytes.status());
-    if (bytes.ok() && *bytes)
-      transaction->Fail(DecodeCollectionState(**bytes, /*only_for_reads=*/true, &index, &state));
+    collection->ReadCommittedIndex();
   }
-  std::unique_ptr<Collection> collection(new Collection(transaction, key, kind, base, std::move(index)));
-  if (state.is_recounting && transaction->table_ == nullptr) {
-    VersionReader versions(base);
-    absl::StatusOr<std::optional<Version>> version;
-    const auto find = [&](absl::string_view name) -> absl::StatusOr<const Version*> {
-      version = versions.Get(EncodeElementKey({key, kind, name}));
-      if (!version.ok()) return version.status();
-      return *version ? &**version : nullptr;
-    };
-    size_t budget = kRecountBudgetMax;
-    transaction->Fail(ContinueRecount(
-        kind, find, [](absl::string_view, const Version&) {}, &collection->index_, &state, &budget));
-  }
-  collection->table_ = transaction->table_;
-  collection->is_recounting_ = state.is_recounting;
+  collection->size_ = collection->index_->size();
+  collection->uncounted_page_bytes_ = kPageBytesForAnElement * collection->size_;
   collection->has_stream_ = kind == Value::Kind::kStream;
   if (collection->has_stream_)
     collection->stream_ = DecodeAmendments(amendments, UINT64_MAX).value_or(Amendments()).stream;
   return collection;
 }
 
+// Only a score matters for the order. ValueOf finds the other values among the changes.
+void Collection::AddToIndex(const std::string& name, const Change& change) const {
+  transaction_->NoteProgress(kStepsForASeek + name.size() / Transaction::kBytesInAStep);
+  if (!transaction_->status().ok()) return;
+  IndexEntry entry{name};
+  if (change.value && kind_ == Value::Kind::kSortedSet) entry.bytes = change.value->bytes;
+  transaction_->Fail((change.value ? own_index_->Put(entry) : own_index_->Remove(name)).status());
+}
+
+const CollectionIndex& Collection::ChangedIndex() const {
+  if (indexes_changes_ || changes_.empty()) return *index_;
+  if (!own_index_) index_ = &own_index_.emplace(index_->Fork());
+  indexes_changes_ = true;
+  for (const auto& [name, change] : changes_) AddToIndex(name, change);
+  return *index_;
+}
+
 Value Collection::ValueOf(const IndexEntry& entry) const {
   Value value{entry.kind, std::string(entry.bytes.value_or(""))};
-  if (!entry.bytes) value = transaction_->ReadElement(EncodeElementKey({key_, kind_, entry.name}));
-  transaction_->AddWork(value.bytes.size());
+  if (!entry.bytes) {
+    const auto changed = changes_.find(entry.name);
+    value = changed != changes_.end()
+                ? changed->second.value.value_or(Value())
+                : transaction_->ReadElement(EncodeElementKey({key_, kind_, entry.name}));
+  }
+  transaction_->NoteProgress(value.bytes.size() / Transaction::kBytesInAStep);
   return value;
 }
 
 std::optional<IndexEntry> Collection::FindEntry(absl::string_view name, std::string* buffer) const {
-  transaction_->AddWork(name.size());
-  transaction_->AddSteps(Transaction::kStepsForALookup);
+  transaction_->NoteProgress(Transaction::kStepsForALookup + name.size() / Transaction::kBytesInAStep);
   if (!transaction_->status().ok()) return std::nullopt;
-  const absl::StatusOr<std::optional<IndexEntry>> entry = index_.Find(name, buffer);
+  if (const auto changed = changes_.find(name); changed != changes_.end())
+    return changed->second.value ? std::make_optional(IndexEntry{name}) : std::nullopt;
+  const absl::StatusOr<std::optional<IndexEntry>> entry = index_->Find(name, buffer);
   transaction_->Fail(entry.status());
   return entry.value_or(std::nullopt);
 }
@@ -108,15 +131,24 @@ std::optional<Value> Collection::Find(absl::string_view name) const {
   return entry ? std::make_optional(ValueOf(*entry)) : std::nullopt;
 }
 
-void Collection::Walk(Order order, const KeyRange& range, Direction direction, Visit visit) const {
-  transaction_->AddSteps(kStepsForASeek);
+void Collection::Walk(Order order, const KeyRange& range, Direction direction, Visit visit,
+                      uint64_t skips) const {
+  const CollectionIndex& index = ChangedIndex();
+  transaction_->NoteProgress(kStepsForASeek);
   if (!transaction_->status().ok()) return;
-  transaction_->Fail(index_.Walk(order, range, direction, [&](const IndexEntry& entry) {
-    transaction_->AddWork(kBytesForAVisit + entry.name.size());
-    transaction_->AddSteps(1);
+  transaction_->Fail(index.Walk(order, range, direction, skips, [&](const IndexEntry& entry) {
+    transaction_->NoteProgress(1 + entry.name.size() / Transaction::kBytesInAStep);
     return transaction_->status().ok() && visit(Element(*this, entry));
   }));
-  transaction_->AddSteps(overlay_.TakeSkips());
+}
+
+uint64_t Collection::Count(const KeyRange& range) const {
+  const CollectionIndex& index = ChangedIndex();
+  transaction_->NoteProgress(kStepsForASeek);
+  if (!transaction_->status().ok()) return 0;
+  const absl::StatusOr<uint64_t> count = index.Count(range);
+  transaction_->Fail(count.status());
+  return count.value_or(0);
 }
 
 // A page does not end between two names with the same position.
@@ -135,41 +167,36 @@ Collection::Page Collection::ReadPage(uint64_t position, size_t bytes_max) const
     bytes += kBytesForAField + name.size() + value.bytes.size();
     return true;
   });
+  transaction_->AddScratch(bytes);
   std::vector<Field> fields;
   for (const auto& [name, value] : elements) fields.push_back({name, value.bytes, value.kind});
   page.value = MapOf(kind_, std::move(fields));
   return page;
 }
 
-// The write reads the element's version anyway, so a new element needs no lookup in the index.
-bool Collection::IsKnownAbsent(const std::string& name) const {
-  if (table_ == nullptr || changes_.contains(name)) return false;
-  const absl::StatusOr<std::optional<Timestamp>> held =
-      table_->TimestampOf(EncodeElementKey({key_, kind_, name}));
-  return held.ok() && !*held;
-}
-
 bool Collection::Write(const std::string& name, std::optional<Value> value,
                        const std::optional<Delta>& delta) {
   if (value) transaction_->Fail(CheckKey(key_));
-  if (!transaction_->status().ok()) return false;
-  const absl::StatusOr<bool> existed =
-      value ? index_.Put({name, 0, value->kind, value->bytes}, IsKnownAbsent(name)) : index_.Remove(name);
-  transaction_->Fail(existed.status());
-  transaction_->AddSteps(Transaction::kStepsForALookup + overlay_.TakeSkips());
-  if (!existed.ok() || (!value && !*existed)) return false;
-  transaction_->AddWork(kBytesForAChange + name.size() + (value ? value->bytes.size() : 0));
+  const bool existed = Contains(name);
+  if (!transaction_->status().ok() || (!value && !existed)) return false;
+  if (!value) --size_;
+  if (!existed) ++size_;
   has_stream_ |= kind_ == Value::Kind::kStream;
   was_emptied_ |= !Exists();
-  const auto [it, is_first] = changes_.try_emplace(name, Change{std::nullopt, Delta(), *existed});
-  if (is_first) transaction_->CountElement();
+  const auto [it, is_first] = changes_.try_emplace(name, Change{std::nullopt, Delta(), existed});
+  const uint64_t page_bytes = is_first ? std::min(uncounted_page_bytes_, kPageBytesForAChange) : 0;
+  uncounted_page_bytes_ -= page_bytes;
+  transaction_->AddMemory(page_bytes);
   Change& change = it->second;
+  transaction_->CountVersion(key_.size() + name.size(), value ? value->bytes.size() : 0,
+                             &change.counted_bytes);
   change.value = std::move(value);
   if (!delta) change.delta.reset();
   if (change.delta) change.delta->Add(*delta);
+  if (indexes_changes_) AddToIndex(name, change);
   // No other node can have this name.
   if (!change.value && !change.existed && kind_ == Value::Kind::kList) changes_.erase(it);
-  return *existed;
+  return existed;
 }
 
 bool Collection::Put(const std::string& name, Value value) {
@@ -211,6 +238,7 @@ void Collection::TakeOperations(bool is_base, const std::optional<ExpiryChange>&
   operations->emplace_back(key_, action::Delete());
   std::vector<Operation> removals;
   for (auto& [name, change] : changes_) {
+    transaction_->NoteProgress(1);
     std::string stored_key = EncodeElementKey({key_, kind_, name});
     if (!change.value) {
       if (!is_base) removals.emplace_back(std::move(stored_key), action::Delete());

@@ -1,6 +1,10 @@
 // One collection within a Transaction: its elements, with the transaction's own changes. element.h lists the
 // names and values of each kind.
 //
+// A change is only noted here, so a failed transaction leaves no trace. The table changes its index once,
+// when it gets the versions. Only a transaction that walks or counts after a change needs a fork of the
+// index.
+//
 // An error fails the transaction. After it, reads find nothing.
 //
 // Pure; not thread-safe.
@@ -20,7 +24,6 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/core/store/collection_index.h"
-#include "services/kv/core/store/index_overlay.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/value/operation.h"
 
@@ -51,17 +54,21 @@ class Collection {
   Collection& operator=(const Collection&) = delete;
 
   Value::Kind kind() const { return kind_; }
-  uint64_t size() const { return index_.size(); }
+  uint64_t size() const { return size_; }
   // Only a stream exists while it is empty.
   bool Exists() const { return size() > 0 || is_recounting_ || has_stream_; }
 
   bool Contains(absl::string_view name) const;
   std::optional<Value> Find(absl::string_view name) const;
   // Visits the elements in a range of order keys (collection_index.h) until `visit` returns false. `visit`
-  // may read the collection, but not change it. Each visit is a step of the transaction.
+  // may read the collection, but not change it. Each visit is a step of the transaction. The walk passes the
+  // first `skips` elements in logarithmic time. REQUIRES: with skips, the order is RankedOrderOf the kind.
   using Visit = absl::FunctionRef<bool(const Element&)>;
-  void Walk(Order order, const KeyRange& range, Direction direction, Visit visit) const;
+  void Walk(Order order, const KeyRange& range, Direction direction, Visit visit, uint64_t skips = 0) const;
   void Walk(Visit visit) const { Walk(Order::kNatural, {}, Direction::kForward, visit); }
+  // Returns the number of elements in a range of the ranked order, in logarithmic time. REQUIRES: there is
+  // one.
+  uint64_t Count(const KeyRange& range) const;
 
   // A part of a map or set, as gRPC clients receive it.
   struct Page {
@@ -93,6 +100,7 @@ class Collection {
     std::optional<Value> value;  // Unset: removed.
     std::optional<Delta> delta;  // Set if the element has only been incremented.
     bool existed = false;        // Before the transaction.
+    uint64_t counted_bytes = 0;  // See Transaction::CountVersion.
   };
 
   // Returns the stored collection that has this header, or an empty one.
@@ -100,13 +108,16 @@ class Collection {
                                             Value::Kind kind, absl::string_view amendments);
   static std::unique_ptr<Collection> Empty(Transaction* transaction, const std::string& key,
                                            Value::Kind kind);
-  Collection(Transaction* transaction, const std::string& key, Value::Kind kind, const StoreReader* base,
-             CollectionIndex::State state);
+  Collection(Transaction* transaction, const std::string& key, Value::Kind kind)
+      : transaction_(transaction), key_(key), kind_(kind) {}
+  void ReadCommittedIndex();
 
+  // Returns an index that has the transaction's changes.
+  const CollectionIndex& ChangedIndex() const;
+  void AddToIndex(const std::string& name, const Change& change) const;
   // The result points into the arguments.
   std::optional<IndexEntry> FindEntry(absl::string_view name, std::string* buffer) const;
   Value ValueOf(const IndexEntry& entry) const;
-  bool IsKnownAbsent(const std::string& name) const;
   // Returns whether the element existed.
   bool Write(const std::string& name, std::optional<Value> value, const std::optional<Delta>& delta);
   bool IsChanged() const { return !changes_.empty() || is_stream_changed_; }
@@ -117,11 +128,13 @@ class Collection {
   Transaction* const transaction_;
   const std::string key_;
   const Value::Kind kind_;
-  IndexOverlay overlay_;
-  CollectionIndex index_;
+  mutable const CollectionIndex* index_ = nullptr;  // The table's, or the next field.
+  mutable std::optional<CollectionIndex> own_index_;
+  mutable bool indexes_changes_ = false;  // own_index_ has all changes.
+  uint64_t size_ = 0;
+  uint64_t uncounted_page_bytes_ = 0;  // The estimated memory of the pages that no change has paid for.
   std::map<std::string, Change, std::less<>> changes_;
   StreamState stream_;
-  Table* table_ = nullptr;  // Set if the index continues that of the table.
   bool has_stream_ = false;
   bool is_stream_changed_ = false;
   bool is_recounting_ = false;  // The index is incomplete, so only Exists is known.

@@ -3,17 +3,22 @@
 #include <xxhash.h>
 
 #include <algorithm>
-#include <deque>
 #include <utility>
 
 #include "absl/base/casts.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/check.h"
 #include "services/kv/core/value/element.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 namespace {
 
-constexpr size_t kNumberBytes = 8;  // Of a generation, a position or a score.
+// A change at a random place rewrites a whole page. The changes of a list or stream share the pages at its
+// ends.
+constexpr size_t kIndexPageBytes = 768;
+constexpr size_t kQueuePageBytes = 2048;
+
 constexpr uint64_t kSignBit = uint64_t{1} << 63;
 // In an entry's value, the byte behind the counter is the kind of the copied bytes, or this.
 constexpr uint8_t kNotCopied = 2;
@@ -46,11 +51,72 @@ std::string ValueOf(const IndexEntry& entry) {
   return value;
 }
 
-std::string ScoreKeyOf(const IndexEntry& entry) {
-  return ScoreKey(ScoreOf(entry.bytes.value_or("")), entry.name);
+// Returns false if the value is damaged.
+bool ParseIndexValue(absl::string_view value, IndexEntry* entry) {
+  Decoder decoder(value);
+  entry->counter = decoder.Varint();
+  const uint8_t kind = decoder.Byte();
+  if (kind == static_cast<uint8_t>(Value::Kind::kData)) entry->kind = Value::Kind::kData;
+  if (kind != kNotCopied) entry->bytes = decoder.rest();
+  return decoder.ok();
+}
+
+// The generation has its length in front, so that it is short and sorts as a number.
+std::string PlaceOf(uint64_t generation, Order order, absl::string_view order_key = "") {
+  std::string place(1, static_cast<char>(order));
+  for (; generation != 0; generation >>= 8) place.insert(place.begin(), static_cast<char>(generation));
+  place.insert(place.begin(), static_cast<char>(place.size() - 1));
+  place.append(order_key.data(), order_key.size());
+  return place;
+}
+
+std::string NaturalPlace(uint64_t generation, Value::Kind kind, absl::string_view name) {
+  std::string place = PlaceOf(generation, Order::kNatural);
+  if (!IsOrderedByName(kind)) PutBigEndian64(PositionOf(name), &place);
+  place.append(name.data(), name.size());
+  return place;
+}
+
+// value: that of the member in the natural order.
+std::string ScorePlace(uint64_t generation, absl::string_view member, absl::string_view value) {
+  IndexEntry entry;
+  ParseIndexValue(value, &entry);
+  std::string place = PlaceOf(generation, Order::kByScore, ScoreKey(ScoreOf(entry.bytes.value_or(""))));
+  place.append(member.data(), member.size());
+  return place;
+}
+
+// Visits the entries in a range of places.
+absl::Status WalkPlaces(const PageTree& tree, Value::Kind kind, const KeyRange& places, Direction direction,
+                        uint64_t skips,
+                        absl::FunctionRef<bool(absl::string_view place, Order, const IndexEntry&)> visit) {
+  bool is_valid = true;
+  absl::Status status =
+      tree.Walk(places, direction, skips, [&](absl::string_view place, absl::string_view value) {
+        Decoder key(place);
+        key.Take(key.Byte());
+        const auto order = static_cast<Order>(key.Byte());
+        const uint64_t number = IsOrderedByName(kind) ? 0 : key.BigEndian64();
+        IndexEntry entry{key.rest()};
+        if (order == Order::kByScore) entry.score = ScoreOfBits(number);
+        is_valid =
+            key.ok() && place >= places.start && (order == Order::kByScore || ParseIndexValue(value, &entry));
+        return is_valid && visit(place, order, entry);
+      });
+  return is_valid ? status : DamagedRecord("index");
+}
+
+PageTree::Options WithPageSize(PageTree::Options options, Value::Kind kind) {
+  if (options.page_bytes == 0) options.page_bytes = IsOrderedByName(kind) ? kQueuePageBytes : kIndexPageBytes;
+  return options;
 }
 
 }  // namespace
+
+std::optional<Order> RankedOrderOf(Value::Kind kind) {
+  if (kind == Value::Kind::kSortedSet) return Order::kByScore;
+  return IsOrderedByName(kind) ? std::make_optional(Order::kNatural) : std::nullopt;
+}
 
 uint64_t PositionOf(absl::string_view name) {
   return XXH3_64bits(name.data(), name.size()) >> 12;
@@ -58,10 +124,6 @@ uint64_t PositionOf(absl::string_view name) {
 
 std::string PositionKey(uint64_t position) {
   return BigEndian(position);
-}
-
-std::string NaturalKey(Value::Kind kind, absl::string_view name) {
-  return IsOrderedByName(kind) ? std::string(name) : absl::StrCat(PositionKey(PositionOf(name)), name);
 }
 
 std::string ScoreKey(double score, absl::string_view member) {
@@ -76,193 +138,105 @@ std::string CollectionIndex::PrefixOf(absl::string_view key, Value::Kind kind) {
   return EncodeElementKey({key, kind, ""}).substr(kElementKeyPrefix.size());
 }
 
-std::string CollectionIndex::PlaceOf(uint64_t generation) {
-  return BigEndian(generation);
-}
-
-std::string CollectionIndex::KeyOf(uint64_t generation, Order order, absl::string_view order_key) const {
-  const char letter = static_cast<char>(order);
-  return absl::StrCat(prefix_, PlaceOf(generation), absl::string_view(&letter, 1), order_key);
-}
-
-absl::StatusOr<IndexEntry> CollectionIndex::Parse(Order order, absl::string_view order_key,
-                                                  absl::string_view value) const {
-  Decoder key(order_key);
-  const uint64_t number = IsOrderedByName(kind_) ? 0 : key.BigEndian64();
-  IndexEntry entry{key.rest()};
-  Decoder decoder(value);
-  if (order == Order::kByScore) {
-    entry.score = ScoreOfBits(number);
-  } else {
-    entry.counter = decoder.Varint();
-    const uint8_t kind = decoder.Byte();
-    if (kind == static_cast<uint8_t>(Value::Kind::kData)) entry.kind = Value::Kind::kData;
-    if (kind != kNotCopied) entry.bytes = decoder.rest();
-  }
-  if (!key.ok() || !decoder.ok()) return DamagedRecord("index");
-  return entry;
-}
+CollectionIndex::CollectionIndex(const PageTree::Options& options, absl::string_view key, Value::Kind kind,
+                                 State state)
+    : kind_(kind),
+      generation_(state.generation),
+      size_(state.size),
+      tree_(WithPageSize(options, kind), PrefixOf(key, kind), std::move(state.tree)) {}
 
 absl::StatusOr<std::optional<IndexEntry>> CollectionIndex::Find(absl::string_view name,
                                                                 std::string* buffer) const {
-  if (state_.size == 0) return std::nullopt;
-  const std::string order_key = NaturalKey(kind_, name);
-  absl::StatusOr<std::optional<std::string>> value =
-      overlay_->Get(Space::kIndex, KeyOf(state_.generation, Order::kNatural, order_key));
+  if (size_ == 0) return std::nullopt;
+  absl::StatusOr<std::optional<std::string>> value = tree_.Find(NaturalPlace(generation_, kind_, name));
   if (!value.ok()) return value.status();
   if (!*value) return std::nullopt;
   *buffer = **std::move(value);
-  absl::StatusOr<IndexEntry> entry = Parse(Order::kNatural, order_key, *buffer);
-  if (!entry.ok()) return entry.status();
-  entry->name = name;
-  return *entry;
+  IndexEntry entry{name};
+  if (!ParseIndexValue(*buffer, &entry)) return DamagedRecord("index");
+  return entry;
 }
 
-std::unique_ptr<Cursor> CollectionIndex::Open(Order order, const KeyRange& range, Direction direction) const {
-  const std::string start = KeyOf(state_.generation, order, range.start);
-  const std::string end = range.end.empty() ? KeysWithPrefix(KeyOf(state_.generation, order, "")).end
-                                            : KeyOf(state_.generation, order, range.end);
-  return direction == Direction::kForward ? overlay_->Scan(Space::kIndex, start, end)
-                                          : overlay_->ScanReverse(Space::kIndex, start, end);
-}
-
-absl::Status CollectionIndex::Walk(Order order, const KeyRange& range, Direction direction,
+absl::Status CollectionIndex::Walk(Order order, const KeyRange& range, Direction direction, uint64_t skips,
                                    absl::FunctionRef<bool(const IndexEntry&)> visit) const {
-  std::vector<KeyRange> parts = HasExtent(order) ? state_.extent.Ranges() : std::vector<KeyRange>(1);
-  if (direction == Direction::kBackward) std::reverse(parts.begin(), parts.end());
-  uint64_t unvisited = state_.size;
-  for (KeyRange& part : parts) {
-    part.start = std::max(part.start, range.start);
-    if (part.end.empty() || (!range.end.empty() && range.end < part.end)) part.end = range.end;
-    if (unvisited == 0 || (!part.end.empty() && part.end <= part.start)) continue;
-    const std::unique_ptr<Cursor> cursor = Open(order, part, direction);
-    for (; cursor->Valid(); cursor->Next()) {
-      const absl::StatusOr<IndexEntry> entry =
-          Parse(order, cursor->key().substr(prefix_.size() + kNumberBytes + 1), cursor->value());
-      if (!entry.ok()) return entry.status();
-      if (!visit(*entry) || --unvisited == 0) return absl::OkStatus();
-    }
-    if (!cursor->status().ok()) return cursor->status();
-  }
-  return absl::OkStatus();
+  LAMPPOST_CHECK(skips == 0 || order == RankedOrderOf(kind_), "a walk skips only in the ranked order");
+  if (skips >= size_) return absl::OkStatus();
+  KeyRange places{PlaceOf(generation_, order, range.start), PlaceOf(generation_, order, range.end)};
+  if (range.end.empty()) ++places.end.back();
+  return WalkPlaces(tree_, kind_, places, direction, skips,
+                    [&](absl::string_view, Order, const IndexEntry& entry) { return visit(entry); });
 }
 
-absl::Status CollectionIndex::NoteRemoval() {
-  absl::Status status;
-  if (!state_.extent.NoteRemoval()) return status;
-  state_.extent.Shrink([&](const KeyRange& range, Direction direction) -> std::optional<std::string> {
-    const std::unique_ptr<Cursor> cursor = Open(ExtentOrder(), range, direction);
-    status.Update(cursor->status());
-    if (!cursor->Valid()) return std::nullopt;
-    return std::string(cursor->key().substr(prefix_.size() + kNumberBytes + 1));
-  });
-  return status;
+// The ranked order of the present generation is the end of the tree, so no stale entry counts.
+absl::StatusOr<uint64_t> CollectionIndex::Count(const KeyRange& range) const {
+  const std::optional<Order> order = RankedOrderOf(kind_);
+  LAMPPOST_CHECK(order.has_value(), "only a ranked order has counts");
+  const absl::StatusOr<uint64_t> from_start =
+      range.start.empty() ? size_ : tree_.CountFrom(PlaceOf(generation_, *order, range.start));
+  if (!from_start.ok() || range.end.empty()) return from_start;
+  const absl::StatusOr<uint64_t> from_end = tree_.CountFrom(PlaceOf(generation_, *order, range.end));
+  if (!from_end.ok()) return from_end;
+  return *from_start - std::min(*from_start, *from_end);
 }
 
-absl::StatusOr<bool> CollectionIndex::Put(const IndexEntry& entry, bool is_new) {
-  std::string buffer;
-  const absl::StatusOr<std::optional<IndexEntry>> old =
-      is_new ? std::optional<IndexEntry>() : Find(entry.name, &buffer);
+absl::StatusOr<bool> CollectionIndex::Put(const IndexEntry& entry) {
+  using Weight = PageTree::Weight;
+  const std::string value = ValueOf(entry);
+  const absl::StatusOr<std::optional<std::string>> old =
+      tree_.Put(NaturalPlace(generation_, kind_, entry.name), value,
+                IsOrderedByName(kind_) ? Weight::kCounted : Weight::kUncounted);
   if (!old.ok()) return old.status();
   const bool existed = old->has_value();
-  const uint64_t generation = state_.generation;
-  if (!existed) ++state_.size;
-  overlay_->Put(KeyOf(generation, Order::kNatural, NaturalKey(kind_, entry.name)), ValueOf(entry), !existed);
-  if (IsOrderedByName(kind_)) state_.extent.Add(entry.name);
+  if (!existed) ++size_;
   if (kind_ != Value::Kind::kSortedSet) return existed;
-  const std::string score_key = ScoreKeyOf(entry);
-  if (existed && ScoreKeyOf(**old) == score_key) return true;
-  overlay_->Put(KeyOf(generation, Order::kByScore, score_key), "", /*is_new=*/true);
-  state_.extent.Add(score_key);
-  if (!existed) return false;
-  overlay_->Remove(KeyOf(generation, Order::kByScore, ScoreKeyOf(**old)));
-  if (absl::Status status = NoteRemoval(); !status.ok()) return status;
-  return true;
-}
-
-void CollectionIndex::RemoveKeys(const IndexEntry& entry) {
-  overlay_->Remove(KeyOf(state_.generation, Order::kNatural, NaturalKey(kind_, entry.name)));
-  if (kind_ == Value::Kind::kSortedSet)
-    overlay_->Remove(KeyOf(state_.generation, Order::kByScore, ScoreKeyOf(entry)));
+  const std::string place = ScorePlace(generation_, entry.name, value);
+  const std::string old_place = existed ? ScorePlace(generation_, entry.name, **old) : "";
+  if (place == old_place) return true;
+  absl::Status status = existed ? tree_.Remove(old_place).status() : absl::OkStatus();
+  if (status.ok()) status = tree_.Put(place, "", Weight::kCounted).status();
+  if (!status.ok()) return status;
+  return existed;
 }
 
 absl::StatusOr<bool> CollectionIndex::Remove(absl::string_view name) {
-  std::string buffer;
-  const absl::StatusOr<std::optional<IndexEntry>> old = Find(name, &buffer);
+  if (size_ == 0) return false;
+  absl::StatusOr<std::optional<std::string>> old = tree_.Remove(NaturalPlace(generation_, kind_, name));
+  if (old.ok() && !*old) return false;
+  if (old.ok() && kind_ == Value::Kind::kSortedSet) old = tree_.Remove(ScorePlace(generation_, name, **old));
   if (!old.ok()) return old.status();
-  if (!*old) return false;
-  RemoveKeys(**old);
-  if (--state_.size == 0) {
-    state_.extent = {};
-  } else if (absl::Status status = NoteRemoval(); !status.ok()) {
-    return status;
-  }
+  --size_;
   return true;
 }
 
-// Scans pass the store's markers of removed entries, except those that the extent skips. A move costs at most
-// one entry for every four removals. An index that is too large to move at once relies on the compactions of
-// the store.
-bool CollectionIndex::IsTimeToMove() const {
-  constexpr uint64_t kMovedSizeMax = 16'384;
-  constexpr uint64_t kRemovalsForAnEntry = 4;
-  constexpr uint64_t kExtraRemovals = 64;
-  return state_.size <= kMovedSizeMax &&
-         state_.extent.removals() >= kRemovalsForAnEntry * state_.size + kExtraRemovals;
-}
-
-absl::Status CollectionIndex::MoveTo(uint64_t generation) {
-  constexpr size_t kMovedBytesMax = size_t{4} << 20;
-  std::deque<std::string> texts;
-  std::vector<IndexEntry> entries;
-  size_t bytes = 0;
-  absl::Status status = Walk(Order::kNatural, {}, Direction::kForward, [&](IndexEntry entry) {
-    bytes += prefix_.size() + entry.name.size() + entry.bytes.value_or("").size();
-    entry.name = texts.emplace_back(entry.name);
-    if (entry.bytes) entry.bytes = texts.emplace_back(*entry.bytes);
-    entries.push_back(entry);
-    return bytes <= kMovedBytesMax;
-  });
-  state_.extent.ResetRemovals();
-  if (!status.ok() || bytes > kMovedBytesMax) return status;
-  for (const IndexEntry& entry : entries) RemoveKeys(entry);
-  StartGeneration(generation);
-  for (const IndexEntry& entry : entries) status.Update(Put(entry, /*is_new=*/true).status());
-  return status;
+std::string CollectionIndex::StartGeneration() {
+  size_ = 0;
+  return PlaceOf(std::exchange(generation_, generation_ + 2), Order::kNatural);
 }
 
 // Uses the odd generation below the present one.
-std::string CollectionIndex::AddStale(absl::string_view name, uint64_t counter) {
-  const std::string key = KeyOf(state_.generation - 1, Order::kNatural, NaturalKey(kind_, name));
-  overlay_->Put(key, ValueOf({name, counter}));
-  return key.substr(prefix_.size());
+absl::StatusOr<std::string> CollectionIndex::AddStale(absl::string_view name, uint64_t counter) {
+  std::string place = NaturalPlace(generation_ - 1, kind_, name);
+  const absl::Status status =
+      tree_.Put(place, ValueOf({name, counter}), PageTree::Weight::kUncounted).status();
+  if (!status.ok()) return status;
+  return place;
 }
 
 absl::StatusOr<std::vector<CollectionIndex::StaleEntry>> CollectionIndex::ReadStale(absl::string_view from,
                                                                                     size_t count_max) const {
   constexpr size_t kBytesMax = size_t{1} << 20;
   std::vector<StaleEntry> stale;
-  const std::unique_ptr<Cursor> cursor =
-      overlay_->Scan(Space::kIndex, absl::StrCat(prefix_, from), prefix_ + PlaceOf(state_.generation));
-  for (size_t bytes = 0; cursor->Valid(); cursor->Next()) {
-    const absl::string_view place = cursor->key().substr(prefix_.size());
-    stale.push_back({std::string(place), std::nullopt});
-    if (place.size() > kNumberBytes && place[kNumberBytes] == static_cast<char>(Order::kNatural)) {
-      const absl::StatusOr<IndexEntry> entry =
-          Parse(Order::kNatural, place.substr(kNumberBytes + 1), cursor->value());
-      if (!entry.ok()) return entry.status();
-      stale.back().name = std::string(entry->name);
-      stale.back().counter = entry->counter;
-    }
+  size_t bytes = 0;
+  const auto visit = [&](absl::string_view place, Order order, const IndexEntry& entry) {
+    stale.push_back({std::string(place), std::nullopt, entry.counter});
+    if (order == Order::kNatural) stale.back().name.emplace(entry.name);
     bytes += place.size();
-    if (stale.size() >= count_max || bytes >= kBytesMax) break;
-  }
-  if (!cursor->status().ok()) return cursor->status();
+    return stale.size() < count_max && bytes < kBytesMax;
+  };
+  const KeyRange places{std::string(from), PlaceOf(generation_, Order::kNatural)};
+  const absl::Status status = WalkPlaces(tree_, kind_, places, Direction::kForward, /*skips=*/0, visit);
+  if (!status.ok()) return status;
   return stale;
-}
-
-void CollectionIndex::RemoveStale(absl::string_view place) {
-  overlay_->Remove(absl::StrCat(prefix_, place));
 }
 
 }  // namespace lamppost::kv

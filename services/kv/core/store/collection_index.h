@@ -1,9 +1,9 @@
 // The live elements of one collection in the order of reads, and their number.
 //
 // The index is local to a node, and derived from the versions of the elements. Reads need nothing else, so
-// they pass neither tombstones nor deleted elements. Its keys begin with a *generation*. A new generation
-// empties the index at once; the entries of older ones are *stale* until a sweep has looked at their
-// elements. docs/on-disk-format.md specifies the bytes.
+// they pass neither tombstones nor deleted elements. It is one PageTree, whose keys begin with a
+// *generation*. A new generation empties the index at once; the entries of older ones are *stale* until a
+// sweep has looked at their elements. docs/on-disk-format.md specifies the bytes.
 //
 // Pure; not thread-safe.
 #ifndef LAMPPOST_SERVICES_KV_CORE_STORE_COLLECTION_INDEX_H_
@@ -13,14 +13,14 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/core/store/extent.h"
-#include "services/kv/core/store/index_overlay.h"
+#include "services/kv/core/store/page_tree.h"
 #include "services/kv/core/value/version.h"
 
 namespace lamppost::kv {
@@ -33,13 +33,15 @@ enum class Order : char {
   kByScore = 's',  // Only sorted sets: by score, and then by member.
 };
 
+// Returns the order in which the elements have ranks. Maps and sets have none, so their changes rewrite fewer
+// pages.
+std::optional<Order> RankedOrderOf(Value::Kind kind);
+
 // A hash of the name, below kPositionsEnd. JavaScript clients hold it exactly in a number.
 inline constexpr uint64_t kPositionsEnd = uint64_t{1} << 52;
 uint64_t PositionOf(absl::string_view name);
 // The natural order key of a map, set or sorted set that precedes all names at this position.
 std::string PositionKey(uint64_t position);
-// The natural order key of an element.
-std::string NaturalKey(Value::Kind kind, absl::string_view name);
 // The order key of a member by score. REQUIRES: the score is no NaN.
 std::string ScoreKey(double score, absl::string_view member = "");
 // The order key that follows all members with this score.
@@ -57,9 +59,9 @@ struct IndexEntry {
 class CollectionIndex {
  public:
   struct State {
-    uint64_t generation = 0;  // Even.
+    uint64_t generation = 2;  // Even.
     uint64_t size = 0;
-    Extent extent;  // Has ranges for a list or stream, and for a sorted set by score.
+    PageTree::State tree;
   };
 
   // Longer values are not copied into the index.
@@ -68,35 +70,33 @@ class CollectionIndex {
   // Returns the common prefix of all keys of a collection in Space::kIndex.
   static std::string PrefixOf(absl::string_view key, Value::Kind kind);
 
-  // The overlay must outlive the index. Errors of all functions are those of its base, and DATA_LOSS.
-  CollectionIndex(IndexOverlay* overlay, absl::string_view key, Value::Kind kind, State state)
-      : overlay_(overlay), prefix_(PrefixOf(key, kind)), kind_(kind), state_(std::move(state)) {}
+  // With a page size of 0, the index chooses it. Errors of all functions are those of PageTree.
+  CollectionIndex(const PageTree::Options& options, absl::string_view key, Value::Kind kind, State state);
+  // As PageTree::Fork and PageTree::WriteTo.
+  CollectionIndex Fork() const { return {*this, tree_.Fork()}; }
+  void WriteTo(WriteBatch* batch) { tree_.WriteTo(batch); }
 
-  const State& state() const { return state_; }
-  uint64_t size() const { return state_.size; }
+  State state() const { return {generation_, size_, tree_.state()}; }
+  uint64_t size() const { return size_; }
 
   // Returns nothing if the index lacks the element. The result points into `name` and `buffer`.
   absl::StatusOr<std::optional<IndexEntry>> Find(absl::string_view name, std::string* buffer) const;
-  // Visits the entries in a range of order keys until `visit` returns false. It must not change the index.
-  absl::Status Walk(Order order, const KeyRange& range, Direction direction,
+  // Visits the entries in a range of order keys, except for the first `skips`, until `visit` returns false.
+  // It must not change the index. REQUIRES: with skips, the order is ranked.
+  absl::Status Walk(Order order, const KeyRange& range, Direction direction, uint64_t skips,
                     absl::FunctionRef<bool(const IndexEntry&)> visit) const;
+  // Returns the number of entries in a range of the ranked order. REQUIRES: there is one.
+  absl::StatusOr<uint64_t> Count(const KeyRange& range) const;
 
-  // These two return whether the index had the element. is_new: it is known not to.
-  absl::StatusOr<bool> Put(const IndexEntry& entry, bool is_new);
+  // These two return whether the index had the element.
+  absl::StatusOr<bool> Put(const IndexEntry& entry);
   absl::StatusOr<bool> Remove(absl::string_view name);
 
-  // Makes all entries stale. REQUIRES: the generation is even, and above all earlier ones of this prefix.
-  void StartGeneration(uint64_t generation) { state_ = {generation, 0, {}}; }
-  // Whether the index has had so many removals that MoveTo pays off.
-  bool IsTimeToMove() const;
-  // Moves all entries to a new generation, away from the store's markers of removed entries. Entries with
-  // several MiB in total stay. REQUIRES: as for StartGeneration.
-  absl::Status MoveTo(uint64_t generation);
+  // Makes all entries stale, and returns a place before them. A *place* is a key of the tree.
+  std::string StartGeneration();
   // Adds a stale entry for an element that the index lacks. Returns the place of the entry.
-  std::string AddStale(absl::string_view name, uint64_t counter);
+  absl::StatusOr<std::string> AddStale(absl::string_view name, uint64_t counter);
 
-  // A *place* is a key without the prefix.
-  static std::string PlaceOf(uint64_t generation);
   struct StaleEntry {
     std::string place;
     std::optional<std::string> name;  // Unset: the entry belongs to Order::kByScore.
@@ -105,21 +105,16 @@ class CollectionIndex {
   // Returns up to count_max stale entries from a place on; fewer if their names are long, none only at the
   // end.
   absl::StatusOr<std::vector<StaleEntry>> ReadStale(absl::string_view from, size_t count_max) const;
-  void RemoveStale(absl::string_view place);
+  absl::Status RemoveStale(absl::string_view place) { return tree_.Remove(place).status(); }
 
  private:
-  std::string KeyOf(uint64_t generation, Order order, absl::string_view order_key) const;
-  Order ExtentOrder() const { return kind_ == Value::Kind::kSortedSet ? Order::kByScore : Order::kNatural; }
-  bool HasExtent(Order order) const { return !HasFields(kind_) && order == ExtentOrder(); }
-  std::unique_ptr<Cursor> Open(Order order, const KeyRange& range, Direction direction) const;
-  absl::StatusOr<IndexEntry> Parse(Order order, absl::string_view order_key, absl::string_view value) const;
-  void RemoveKeys(const IndexEntry& entry);
-  absl::Status NoteRemoval();
+  CollectionIndex(const CollectionIndex& base, PageTree fork)
+      : kind_(base.kind_), generation_(base.generation_), size_(base.size_), tree_(std::move(fork)) {}
 
-  IndexOverlay* const overlay_;
-  const std::string prefix_;
-  const Value::Kind kind_;
-  State state_;
+  Value::Kind kind_;
+  uint64_t generation_;
+  uint64_t size_;
+  PageTree tree_;
 };
 
 }  // namespace lamppost::kv

@@ -1,6 +1,7 @@
 #include "services/kv/core/store/collection_state.h"
 
 #include <algorithm>
+#include <utility>
 #include <vector>
 
 #include "services/kv/core/value/element.h"
@@ -8,10 +9,13 @@
 namespace lamppost::kv {
 
 std::string EncodeCollectionState(const CollectionIndex::State& index, const CollectionState& state) {
+  constexpr size_t kUsualBytes = 128;
   std::string out;
+  out.reserve(kUsualBytes + index.tree.root.size());
   PutVarint(index.generation, &out);
   PutVarint(index.size, &out);
-  index.extent.EncodeTo(&out);
+  PutVarint(index.tree.last_number, &out);
+  PutString(index.tree.root, &out);
   out.push_back(state.is_recounting ? 1 : 0);
   out.push_back(state.has_header ? 1 : 0);
   PutCutoff(state.cutoff, &out);
@@ -35,7 +39,11 @@ absl::Status DecodeCollectionState(absl::string_view bytes, bool only_for_reads,
   TimestampDecoder decoder(bytes);
   index->generation = decoder.Varint();
   index->size = decoder.Varint();
-  index->extent.DecodeFrom(&decoder);
+  PageTree::State tree;
+  tree.last_number = decoder.Varint();
+  tree.root = decoder.String();
+  if (!tree.IsValid()) return DamagedRecord("collection");
+  index->tree = std::move(tree);
   state->is_recounting = decoder.Byte() != 0;
   if (only_for_reads && !state->is_recounting && decoder.ok()) return absl::OkStatus();
   state->has_header = decoder.Byte() != 0;
@@ -68,26 +76,32 @@ absl::Status ContinueRecount(Value::Kind kind, FindElement find, OnRecounted on_
                              CollectionIndex* index, CollectionState* state, size_t* budget) {
   constexpr size_t kEntriesAtOnce = 1024;
   constexpr size_t kSkippedForOne = 16;
+  constexpr size_t kBytesForOne = 4096;
   while (state->is_recounting && *budget > 0) {
     const absl::StatusOr<std::vector<CollectionIndex::StaleEntry>> stale =
         index->ReadStale(state->cursor, std::min(*budget, kEntriesAtOnce));
     if (!stale.ok()) return stale.status();
     size_t cost = 1 + stale->size() / kSkippedForOne;
+    size_t bytes = 0;
+    absl::string_view last_place;
     for (const auto& [place, name, counter] : *stale) {
+      if (bytes / kBytesForOne >= *budget) break;
+      last_place = place;
+      bytes += place.size();
       if (!name || state->cutoff.EndsAllUpTo(counter)) continue;
       ++cost;
       const absl::StatusOr<const Version*> version = find(*name);
       if (!version.ok()) return version.status();
+      if (*version != nullptr && (*version)->value) bytes += (*version)->value->bytes.size();
       const std::optional<Value> shown = *version ? ShownValue(**version, state->cutoff) : std::nullopt;
       if (!shown) continue;
-      const absl::StatusOr<bool> existed =
-          index->Put(IndexEntryOf(*name, **version, *shown, kind), /*is_new=*/false);
+      const absl::StatusOr<bool> existed = index->Put(IndexEntryOf(*name, **version, *shown, kind));
       if (!existed.ok()) return existed.status();
       if (!*existed) on_recounted(*name, **version);
     }
     state->is_recounting = !stale->empty();
-    state->cursor = stale->empty() ? "" : stale->back().place + '\0';
-    *budget -= std::min(*budget, cost);
+    state->cursor = stale->empty() ? "" : std::string(last_place) + '\0';
+    *budget -= std::min(*budget, cost + bytes / kBytesForOne);
   }
   return absl::OkStatus();
 }

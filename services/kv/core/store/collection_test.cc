@@ -15,6 +15,8 @@
 #include "services/common/error.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/testing/transaction_fixture.h"
+#include "services/kv/core/value/amendments.h"
+#include "services/storage/testing/memory_storage.h"
 
 namespace lamppost::kv {
 namespace {
@@ -126,6 +128,10 @@ TEST_F(CollectionTest, ASortedSetFollowsItsScores) {
     for (const auto& [member, score] : scores) expected.push_back(member);
     std::ranges::stable_sort(expected, {}, [&](const std::string& member) { return scores.at(member); });
     ASSERT_EQ(NamesOf(*t->Open("k", Kind::kSortedSet), Order::kByScore), expected);
+    for (size_t rank = 0; rank < expected.size(); ++rank) {
+      const std::string key = ScoreKey(scores.at(expected[rank]), expected[rank]);
+      ASSERT_EQ(t->Open("k", Kind::kSortedSet)->Count({"", key}), rank);
+    }
   };
   const Steps change = [&](Transaction* t) {
     Collection* const set = t->Open("k", Kind::kSortedSet);
@@ -215,7 +221,24 @@ TEST_F(CollectionTest, EmptiedAndExpiredCollectionsLeaveNothing) {
   ExpectNothingLeft();
 }
 
-TEST_F(CollectionTest, EachKindLeavesTheMarkersOfItsRemovalsBehind) {
+// Only a scan of the store can meet the markers of deleted records.
+TEST_F(CollectionTest, NoKindScansTheStoreOrReadsRemovedElements) {
+  struct PointReader : StoreReader {
+    absl::StatusOr<std::optional<std::string>> Get(Space space, absl::string_view key) const override {
+      ++reads;
+      return store->Get(space, key);
+    }
+    std::unique_ptr<Cursor> Scan(Space space, absl::string_view start, absl::string_view end) const override {
+      ADD_FAILURE();
+      return store->Scan(space, start, end);
+    }
+    std::unique_ptr<Cursor> ScanReverse(Space space, absl::string_view start,
+                                        absl::string_view end) const override {
+      return Scan(space, start, end);
+    }
+    const StoreReader* store = nullptr;
+    mutable size_t reads = 0;
+  };
   for (const Kind kind : {Kind::kMap, Kind::kSet, Kind::kList, Kind::kSortedSet, Kind::kStream}) {
     const std::string key(NameOf(kind));
     Texts names;
@@ -227,54 +250,75 @@ TEST_F(CollectionTest, EachKindLeavesTheMarkersOfItsRemovalsBehind) {
                  t->Open(key, kind)->Put(names.back(), Text(kind == Kind::kSet ? "" : ScoreText(i)).value);
                }
              }});
-    const uint64_t generation = StateAt(0).index_generation;
     Transact(0, {[&](Transaction* t) {
                for (size_t i = 1; i + 1 < names.size(); ++i) t->Open(key, kind)->Remove(names[i]);
              }});
-    EXPECT_GT(StateAt(0).index_generation, generation) << key;
-    EXPECT_LE(StateAt(0).index_generation, generation + 10) << key;
-    ExpectConverged();
-    Read(1, [&](Transaction* t) {
-      EXPECT_TRUE(std::ranges::is_permutation(NamesOf(*t->Open(key, kind), Order::kNatural),
-                                              Texts{names.front(), names.back()}));
-    });
+    PointReader store;
+    store.store = &cluster_.disk(0);
+    Transaction reader(&store, /*table=*/nullptr, /*now_unix_ms=*/0);
+    EXPECT_TRUE(std::ranges::is_permutation(NamesOf(*reader.Open(key, kind), Order::kNatural),
+                                            Texts{names.front(), names.back()}));
+    EXPECT_EQ(store.reads, 2u) << key;
   }
-}
-
-TEST_F(CollectionTest, ChangedScoresCountAsRemovals) {
-  const auto put = [](const char* member, int score) -> Steps {
-    return [=](Transaction* t) { t->Open("k", Kind::kSortedSet)->Put(member, Text(ScoreText(score)).value); };
-  };
-  Transact(0, {put("low", -1), put("high", 1000)});
-  const uint64_t generation = StateAt(0).index_generation;
-  for (int score = 0; score < 100; ++score) Transact(0, {put("moving", score)});
-  EXPECT_EQ(StateAt(0).index_generation, generation + 2);
   ExpectConverged();
 }
 
-TEST_F(CollectionTest, TheReplicaAllowsFewerLookupsThanAReader) {
-  Transact(0, {AddMembers(0, 1)});
-  const Steps look_up = [](Transaction* t) {
-    const Collection* const set = t->Open("k", Kind::kSet);
-    for (size_t i = 0; i < Transaction::kReplicaStepsMax / Transaction::kStepsForALookup; ++i)
-      set->Contains("0");
+TEST_F(CollectionTest, TheCommandsOfAGroupOnOneQueueWriteOneHeader) {
+  const auto push = [](const char* job) -> Steps {
+    return [=](Transaction* t) { t->Open("k", Kind::kList)->Put(t->list_names()->Last(), Text(job).value); };
   };
-  Read(0, look_up);
-  Transact(0, {look_up});
-  EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
+  const Steps pop = [](Transaction* t) {
+    Collection* const list = t->Open("k", Kind::kList);
+    list->Remove(NamesOf(*list, Order::kNatural).at(0));
+  };
+  const Steps fail = [&](Transaction* t) {
+    for (const Steps& step : {push("lost"), pop, pop}) step(t);
+    t->Fail(absl::CancelledError());
+  };
+  Transact(0, {push("a"), push("b"), push("c")});
+  Settle();
+  std::vector<uint64_t> received_sizes;
+  cluster_.Run(1, [&](Replica* replica) {
+    replica->ObserveMerges([&](const std::string& key, const auto&, const Version& version) {
+      if (key == "k") received_sizes.push_back(AmendmentsOf(version).size);
+    });
+  });
+  cluster_.Run(0, [](Replica* replica) { replica->ReportKeyEvents(true); });
+  Transact(0, {pop, push("d"), push("e"), fail, pop, push("f")});
+  ExpectConverged();
+  EXPECT_EQ(received_sizes, std::vector<uint64_t>{4});
+  EXPECT_EQ(recorder_.key_events.size(), 5u);
+  const Steps check = [](Transaction* t) {
+    EXPECT_EQ(ValuesOf(*t->Open("k", Kind::kList)), (Texts{"c", "d", "e", "f"}));
+  };
+  Read(1, check);
+
+  cluster_.Pause(0);
+  cluster_.Run(0, [](Replica* replica) { replica->LogUndoableWrites(true); });
+  Transact(0, {pop, push("g"), pop});
+  cluster_.Run(0, [](Replica* replica) { EXPECT_EQ(replica->Undo(0).value_or(0), 1u); });
+  Read(0, check);
 }
 
-TEST_F(CollectionTest, AWalkCountsTheElementsThatItsTransactionHasRemoved) {
-  Transact(0, {AddMembers(0, 1000)});
-  Read(0, [](Transaction* t) {
-    Collection* const set = t->Open("k", Kind::kSet);
-    Texts names = NamesOf(*set, Order::kNatural);
-    names.pop_back();
-    for (const std::string& name : names) set->Remove(name);
-    const size_t steps = t->steps();
-    EXPECT_EQ(NamesOf(*set, Order::kNatural).size(), 1u);
-    EXPECT_GT(t->steps() - steps, names.size());
-  });
+TEST_F(CollectionTest, ALaterCommandOfTheGroupCanReplaceTheCollection) {
+  Transact(0, {AddMembers(0, 2),
+               [](Transaction* t) {
+                 t->Delete("k");
+                 AddMembers(2, 3)(t);
+               },
+               AddMembers(3, 4)});
+  ExpectConverged();
+  EXPECT_EQ(SizeAt(1), 2u);
+}
+
+TEST_F(CollectionTest, AnObserverCanEndALongTransaction) {
+  Transact(0, {[](Transaction* t) {
+             t->ObserveProgress([] { return absl::CancelledError(); });
+             AddMembers(0, 1)(t);
+             for (int i = 0; i < 10'000; ++i) t->Open("k", Kind::kSet)->Contains("0");
+           }});
+  EXPECT_TRUE(absl::IsCancelled(recorder_.last_reply.status()));
+  EXPECT_EQ(Shown(0, "k"), "absent");
 }
 
 TEST_F(CollectionTest, TheCopyOfAListHasShortNames) {
@@ -307,6 +351,16 @@ TEST_F(CollectionTest, ConcurrentIncrementsStayFinite) {
   Read(0, [&](Transaction* t) { EXPECT_EQ(ScoreOf(ValuesOf(*t->Open("k", Kind::kMap)).at(0)), kMax); });
 }
 
+TEST(DamagedHeaderTest, KeepsTheElementsOfPeersOut) {
+  MemoryStorage store;
+  WriteBatch damage;
+  damage.Put(Space::kData, "k", "\xff");
+  ASSERT_TRUE(store.Commit(damage, Durability::kInterval).ok());
+  DataState state;
+  Table table(&store, &state, /*log_bytes_max=*/0);
+  EXPECT_TRUE(absl::IsDataLoss(table.PrepareApply(EncodeElementKey({"k", Value::Kind::kSet, "a"}), {})));
+}
+
 TEST_F(CollectionTest, AnEmptyStreamStays) {
   Transact(0, {[](Transaction* t) { t->Open("k", Kind::kStream)->SetStream({.last_id = 7}); }});
   ExpectConverged();
@@ -332,41 +386,12 @@ TEST_F(CollectionTest, PagesReturnEachFieldOnce) {
 }
 
 TEST_F(CollectionTest, TooManyChangesHaveNoEffect) {
-  Transact(0, {AddMembers(0, kEventVersionsMax)});
+  Transact(0, {[](Transaction* t) {
+             t->set_memory_bytes_max(1000 * VersionMemoryBytes(0, 0));
+             AddMembers(0, 1000)(t);
+           }});
   EXPECT_EQ(ErrorReason(recorder_.last_reply.status()), "BATCH_TOO_LARGE");
   EXPECT_EQ(Shown(0, "k"), "absent");
-}
-
-// A queue with a backlog, to whose popping end a job returns again and again.
-TEST(ExtentTest, SkipsTheRemovedKeysOfAQueue) {
-  std::set<std::string> keys;
-  std::set<std::string> removed;
-  Extent extent;
-  const auto add = [&](int number) { extent.Add(*keys.insert(absl::StrCat(number)).first); };
-  const auto pop = [&] {
-    removed.insert(keys.extract(std::prev(keys.end())).value());
-    if (!extent.NoteRemoval()) return;
-    extent.Shrink([&](const KeyRange& range, Direction direction) -> std::optional<std::string> {
-      const auto first = keys.lower_bound(range.start);
-      const auto end = keys.lower_bound(range.end);
-      if (first == end) return std::nullopt;
-      return direction == Direction::kForward ? *first : *std::prev(end);
-    });
-  };
-  const auto count_within = [&](const std::set<std::string>& some) {
-    ptrdiff_t count = 0;
-    for (const KeyRange& range : extent.Ranges())
-      count += std::distance(some.lower_bound(range.start), some.lower_bound(range.end));
-    return static_cast<size_t>(count);
-  };
-  for (int i = 0; i < 1000; ++i) add(500'000 - i);
-  for (int i = 0; i < 900; ++i) {
-    add(600'000 + i);
-    pop();
-    pop();
-    ASSERT_EQ(count_within(keys), keys.size());
-    ASSERT_LE(count_within(removed), 32u);
-  }
 }
 
 }  // namespace

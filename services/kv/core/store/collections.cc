@@ -13,6 +13,9 @@ namespace {
 // No client's key begins with it.
 constexpr absl::string_view kSweepPrefix("\0", 1);
 
+// The pages that a group keeps after reading them, because a change usually follows.
+constexpr size_t kKeptPageBytesMax = size_t{4} << 20;
+
 bool HasLiveWrite(const VersionVector& newest, const Cutoff& cutoff) {
   return absl::c_any_of(newest, [&](const auto& last) { return cutoff.IsLive({last.second, last.first}); });
 }
@@ -47,24 +50,26 @@ bool Collections::Loaded::NeedsSweep() const {
   return !state.stale_from.empty() || IsEmptied() || (!state.has_header && index.size() > 0);
 }
 
+Collections::Collections(const StoreReader* store, DataState* state, Table* table)
+    : state_(state),
+      table_(table),
+      spare_page_bytes_(kKeptPageBytesMax),
+      pages_{.store = store, .spare_bytes = &spare_page_bytes_} {}
+
 Collections::Loaded* Collections::Load(absl::string_view key, Value::Kind kind) {
+  if (last_loaded_ != nullptr && last_loaded_->kind == kind && last_loaded_->key == key) return last_loaded_;
   std::string prefix = CollectionIndex::PrefixOf(key, kind);
-  if (const auto it = loaded_.find(prefix); it != loaded_.end()) return &it->second;
-  const absl::StatusOr<std::optional<std::string>> bytes = overlay_.Get(Space::kIndex, prefix);
+  if (const auto it = loaded_.find(prefix); it != loaded_.end()) return last_loaded_ = &it->second;
+  const absl::StatusOr<std::optional<std::string>> bytes = pages_.store->Get(Space::kIndex, prefix);
   status_.Update(bytes.status());
   const bool is_stored = bytes.ok() && *bytes;
   CollectionIndex::State index;
   CollectionState state;
-  if (is_stored) {
-    status_.Update(DecodeCollectionState(**bytes, /*only_for_reads=*/false, &index, &state));
-  } else {
-    index.generation = state_->index_generation += 2;
-  }
-  Loaded loaded{
-      std::string(key), kind, {&overlay_, key, kind, std::move(index)}, std::move(state), is_stored};
+  if (is_stored) status_.Update(DecodeCollectionState(**bytes, /*only_for_reads=*/false, &index, &state));
+  Loaded loaded{std::string(key), kind, {pages_, key, kind, std::move(index)}, std::move(state), is_stored};
   loaded.was_emptied = loaded.IsEmptied();
   loaded.needed_sweep = loaded.NeedsSweep();
-  return &loaded_.emplace(std::move(prefix), std::move(loaded)).first->second;
+  return last_loaded_ = &loaded_.emplace(std::move(prefix), std::move(loaded)).first->second;
 }
 
 const Collections::Loaded* Collections::FindCounted(absl::string_view key, Value::Kind kind) {
@@ -100,17 +105,16 @@ void Collections::Count(Loaded* collection, const Version& version, const Hash12
   collection->has_grown = true;
 }
 
-// Also serves an index that has become empty, so that scans leave the markers of its entries behind.
+// For an empty index, it only resets the bounds of the writes.
 void Collections::StartGeneration(Loaded* collection) {
   CollectionState& state = collection->state;
   if (collection->index.size() > 0) {
-    NoteStale(CollectionIndex::PlaceOf(collection->index.state().generation), &state);
+    NoteStale(collection->index.StartGeneration(), &state);
     state.stale_writes = NewestWrites(state);
     if (state.has_header) Hide(*collection, state.indexed_hash);
   }
   state.indexed_writes.clear();
   state.indexed_hash = {};
-  collection->index.StartGeneration(state_->index_generation += 2);
 }
 
 void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_view name,
@@ -123,7 +127,7 @@ void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_v
   if (is_repeated) return;
   const auto has_any = [&](const KeyRange& range, Direction direction) {
     bool is_found = false;
-    status_.Update(collection->index.Walk(Order::kNatural, range, direction,
+    status_.Update(collection->index.Walk(Order::kNatural, range, direction, /*skips=*/0,
                                           [&](const IndexEntry&) { return !(is_found = true); }));
     return is_found;
   };
@@ -148,16 +152,15 @@ void Collections::OnElement(const ElementKey& element, const std::optional<Hash1
   const std::optional<Value> shown = part_after ? ShownValue(*after, state.cutoff) : std::nullopt;
   absl::StatusOr<bool> was_indexed = false;
   if (shown) {
-    was_indexed = index.Put(IndexEntryOf(element.name, *after, *shown, element.kind), !part_before);
+    was_indexed = index.Put(IndexEntryOf(element.name, *after, *shown, element.kind));
   } else if (part_before) {
     was_indexed = index.Remove(element.name);
   }
   if (!was_indexed.ok()) return status_.Update(was_indexed.status());
+  if (*was_indexed && !part_before) return status_.Update(DamagedRecord("index"));
   if (*was_indexed) {
     state.indexed_hash = Subtract(state.indexed_hash, *part_before);
     if (state.has_header) Hide(*collection, *part_before);
-    if (index.IsTimeToMove() && !state.is_recounting)
-      status_.Update(index.MoveTo(state_->index_generation += 2));
   }
   const Timestamp version = after == nullptr ? Timestamp() : after->timestamp;
   if (shown) {
@@ -165,7 +168,9 @@ void Collections::OnElement(const ElementKey& element, const std::optional<Hash1
     return Report(collection, KeyEvent::Kind::kElementsAdded, element.name, version);
   }
   if (part_after) {
-    NoteStale(index.AddStale(element.name, version.counter), &state);
+    const absl::StatusOr<std::string> place = index.AddStale(element.name, version.counter);
+    if (!place.ok()) return status_.Update(place.status());
+    NoteStale(*place, &state);
     for (const Timestamp& write : WritesOf(*after)) state.stale_writes.Raise(write.origin, write.counter);
     RepeatSweep();
   }
@@ -202,6 +207,7 @@ void Collections::SetCutoff(Loaded* collection, Cutoff cutoff) {
 void Collections::SetHeader(Loaded* collection, bool has_header, Cutoff cutoff) {
   SetCutoff(collection, std::move(cutoff));
   CollectionState& state = collection->state;
+  collection->reported = {};
   if (state.has_header == has_header) return;
   state.has_header = has_header;
   collection->is_changed = true;
@@ -292,16 +298,20 @@ void Collections::DropStale(Loaded* collection, uint64_t stable_counter, size_t*
       return state.cursor.clear();
     }
     for (const auto& [place, name, counter] : *stale) {
+      constexpr uint64_t kBytesForAVisit = 4096;
+      if (*budget == 0) break;
+      const uint64_t read_bytes = table_->read_bytes();
       const uint64_t awaited =
           name ? DropIfDead(*collection, EncodeElementKey({collection->key, collection->kind, *name}),
                             stable_counter)
                : 0;
-      if (awaited == 0) collection->index.RemoveStale(place);
+      if (awaited == 0) status_.Update(collection->index.RemoveStale(place));
       if (awaited == 0 && state.stale_from >= state.cursor) state.stale_from = place + '\0';
       if (awaited != UINT64_MAX) state.awaited_counter = std::max(state.awaited_counter, awaited);
       state.cursor = place + '\0';
+      const uint64_t bytes = place.size() + table_->read_bytes() - read_bytes;
+      *budget -= std::min<uint64_t>(*budget, 1 + bytes / kBytesForAVisit);
     }
-    *budget -= stale->size();
   }
 }
 
@@ -322,7 +332,7 @@ bool Collections::Visit(Loaded* collection, const SweepLimits& limits, size_t* b
 
 bool Collections::IsSweeping(absl::string_view key) const {
   if (state_->sweeps == 0) return false;
-  const absl::StatusOr<std::optional<std::string>> kinds = overlay_.Get(Space::kIndex, SweepKey(key));
+  const absl::StatusOr<std::optional<std::string>> kinds = pages_.store->Get(Space::kIndex, SweepKey(key));
   return !kinds.ok() || kinds->has_value();
 }
 
@@ -333,7 +343,6 @@ std::vector<std::string> Collections::Sweep(const SweepLimits& limits) {
     swept_stable_counter_ = limits.stable_counter;
     sweep_position_ = std::string(kSweepPrefix);
   }
-  // The cursor reads the store, because the sweep changes the overlay.
   const std::unique_ptr<Cursor> cursor =
       table_->store()->Scan(Space::kIndex, sweep_position_, KeysWithPrefix(kSweepPrefix).end);
   for (size_t budget = limits.visits_max; cursor->Valid(); cursor->Next()) {
@@ -352,39 +361,51 @@ std::vector<std::string> Collections::Sweep(const SweepLimits& limits) {
   return emptied;
 }
 
-void Collections::Schedule(const Loaded& collection) {
-  std::string sweep_key = SweepKey(collection.key);
-  const absl::StatusOr<std::optional<std::string>> stored = overlay_.Get(Space::kIndex, sweep_key);
-  if (!stored.ok()) return status_.Update(stored.status());
-  std::string kinds = stored->value_or("");
+void Collections::Schedule(const Loaded& collection, std::map<std::string, std::string>* lists) {
+  const auto [it, is_new] = lists->try_emplace(SweepKey(collection.key));
+  auto& [sweep_key, kinds] = *it;
+  if (is_new) {
+    const absl::StatusOr<std::optional<std::string>> stored = pages_.store->Get(Space::kIndex, sweep_key);
+    if (!stored.ok()) return status_.Update(stored.status());
+    kinds = stored->value_or("");
+  }
+  if (!kinds.empty() && state_->sweeps > 0) --state_->sweeps;
   std::erase(kinds, static_cast<char>(collection.kind));
   if (collection.NeedsSweep()) kinds.push_back(static_cast<char>(collection.kind));
-  if (*stored && state_->sweeps > 0) --state_->sweeps;
-  if (kinds.empty()) return overlay_.Remove(std::move(sweep_key));
+  if (kinds.empty()) return;
   ++state_->sweeps;
-  overlay_.Put(std::move(sweep_key), std::move(kinds));
   RepeatSweep();
 }
 
 bool Collections::WriteTo(WriteBatch* batch, std::vector<std::string>* grown_keys) {
+  constexpr size_t kStepsForACollection = 16;
   bool has_changes = false;
-  for (const auto& [prefix, collection] : loaded_) {
+  std::map<std::string, std::string> sweep_lists;
+  for (auto& [prefix, collection] : loaded_) {
     if (!collection.is_changed) continue;
     has_changes = true;
-    if (collection.NeedsSweep() != collection.needed_sweep) Schedule(collection);
+    table_->NoteProgress(kStepsForACollection);
+    if (collection.NeedsSweep() != collection.needed_sweep) Schedule(collection, &sweep_lists);
     if (collection.state.has_header || collection.NeedsSweep()) {
-      overlay_.Put(prefix, EncodeCollectionState(collection.index.state(), collection.state));
+      batch->Put(Space::kIndex, prefix, EncodeCollectionState(collection.index.state(), collection.state));
     } else if (collection.was_stored) {
-      overlay_.Remove(prefix);
+      batch->Remove(Space::kIndex, prefix);
     }
+    collection.index.WriteTo(batch);
     if (grown_keys != nullptr && collection.has_grown && collection.state.has_header &&
         !HasFields(collection.kind))
       grown_keys->push_back(collection.key);
   }
+  for (const auto& [sweep_key, kinds] : sweep_lists) {
+    if (kinds.empty()) {
+      batch->Remove(Space::kIndex, sweep_key);
+    } else {
+      batch->Put(Space::kIndex, sweep_key, kinds);
+    }
+  }
   loaded_.clear();
-  const size_t first = batch->operations().size();
-  overlay_.WriteTo(batch);
-  scans_.Apply(absl::MakeSpan(batch->operations()).subspan(first));
+  last_loaded_ = nullptr;
+  spare_page_bytes_ = kKeptPageBytesMax;
   return has_changes;
 }
 

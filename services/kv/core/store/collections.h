@@ -22,7 +22,6 @@
 #include "services/kv/core/store/collection_index.h"
 #include "services/kv/core/store/collection_state.h"
 #include "services/kv/core/store/record.h"
-#include "services/kv/core/store/scan_cache.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/key_events.h"
 
@@ -46,20 +45,20 @@ class Collections {
     bool needed_sweep = false;
     bool is_changed = false;
     bool has_grown = false;
-    Timestamp reported = {};  // The version of the latest key event.
+    Timestamp reported = {};  // The version of the latest key event since the header was written.
 
     bool IsEmptied() const;  // Its header has no purpose any more.
     bool NeedsSweep() const;
   };
 
   // All arguments must outlive this object.
-  Collections(const StoreReader* store, DataState* state, Table* table)
-      : state_(state), table_(table), scans_(store), overlay_(&scans_) {}
+  Collections(const StoreReader* store, DataState* state, Table* table);
+  // As in ReplicaOptions.
+  void set_page_bytes(size_t bytes) { pages_.page_bytes = bytes; }
 
   // The first error of the index. The index may then contradict the versions, so the group must not be
   // committed.
   const absl::Status& status() const { return status_; }
-  const StoreReader* index_reader() const { return &overlay_; }
 
   const std::map<std::string, Loaded, std::less<>>& loaded() const { return loaded_; }
   // Never null; valid until WriteTo.
@@ -111,13 +110,15 @@ class Collections {
   void DropStale(Loaded* collection, uint64_t stable_counter, size_t* budget);
   // Returns the Horizon::stable that the element has to wait for, or 0 if its stale entry can go.
   uint64_t DropIfDead(const Loaded& collection, const std::string& stored_key, uint64_t stable_counter);
-  void Schedule(const Loaded& collection);
+  // lists: the new values of the SweepKeys.
+  void Schedule(const Loaded& collection, std::map<std::string, std::string>* lists);
 
   DataState* const state_;
   Table* const table_;
-  ScanCache scans_;
-  IndexOverlay overlay_;
+  size_t spare_page_bytes_;
+  PageTree::Options pages_;
   std::map<std::string, Loaded, std::less<>> loaded_;  // By prefix.
+  Loaded* last_loaded_ = nullptr;                      // A write uses its collection several times in a row.
   absl::Status status_;
   std::string sweep_position_;                    // Where the present sweep continues; empty: no sweep.
   std::optional<uint64_t> swept_stable_counter_;  // At the start of the last sweep, if nothing is new since.

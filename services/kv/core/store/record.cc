@@ -153,7 +153,7 @@ std::string EncodeStateOf(const LocalState& node, const DataState& data) {
                                   (data.filling ? kFilling : 0) | (has_hidden_hash ? kHasHiddenHash : 0)));
   data.hash.EncodeTo(&out);
   if (has_hidden_hash) data.hidden_hash.EncodeTo(&out);
-  for (const uint64_t number : {data.recounts, data.sweeps, data.index_generation, data.outdated_tombstones})
+  for (const uint64_t number : {data.recounts, data.sweeps, data.tombstone_lists, data.outdated_tombstones})
     PutVarint(number, &out);
   return out;
 }
@@ -181,7 +181,7 @@ absl::StatusOr<State> DecodeState(absl::string_view bytes) {
   state.hash.DecodeFrom(&decoder);
   if (flags & kHasHiddenHash) state.hidden_hash.DecodeFrom(&decoder);
   for (uint64_t* number :
-       {&state.recounts, &state.sweeps, &state.index_generation, &state.outdated_tombstones})
+       {&state.recounts, &state.sweeps, &state.tombstone_lists, &state.outdated_tombstones})
     *number = decoder.Varint();
   if (!decoder.Done() || (flags & ~kKnownStateFlags) != 0) return DamagedRecord("state");
   return state;

@@ -21,7 +21,7 @@
 
 namespace lamppost::kv {
 
-constexpr uint32_t kFormatVersion = 9;
+constexpr uint32_t kFormatVersion = 10;
 
 // Keys in Space::kMeta.
 constexpr absl::string_view kFormatKey = "format";
@@ -82,7 +82,7 @@ struct DataState {
   ContentHash hidden_hash;
   uint64_t recounts = 0;  // Collections with a recount. Until it ends, `hash` lacks some of their elements.
   uint64_t sweeps = 0;    // Keys whose collections need the sweep.
-  uint64_t index_generation = 0;  // The latest one (collection_index.h). Also numbers lists of tombstones.
+  uint64_t tombstone_lists = 0;  // The number of the latest list of tombstones.
   // The keys in the lists of Space::kTombstones that no longer have that tombstone; see TombstoneEntry.
   uint64_t outdated_tombstones = 0;
   // The GC watermark: for each origin, the greatest counter of a collected tombstone. A peer whose version

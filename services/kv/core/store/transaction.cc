@@ -1,8 +1,8 @@
 #include "services/kv/core/store/transaction.h"
 
+#include <algorithm>
 #include <limits>
 #include <memory>
-#include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -18,11 +18,9 @@
 namespace lamppost::kv {
 namespace {
 
-absl::Status TransactionTooLarge(absl::string_view verb, size_t max, absl::string_view unit) {
-  return InvalidInput(reasons::kBatchTooLarge,
-                      absl::StrCat("the request ", verb, " more than the allowed ", max, " ", unit,
-                                   " and has no effect; use several smaller commands or transactions"));
-}
+// The memory of a key that the transaction has read, and of its collection, besides their bytes.
+constexpr size_t kBytesForAKey = 200;
+constexpr size_t kBytesForACollection = 2000;
 
 bool FitsInto64Bits(absl::int128 number) {
   return number >= std::numeric_limits<int64_t>::min() && number <= std::numeric_limits<int64_t>::max();
@@ -38,24 +36,42 @@ absl::StatusOr<int64_t> Incremented(const std::string& key, const Value* value, 
 
 }  // namespace
 
-void Transaction::AddWork(size_t bytes) {
-  work_bytes_ += bytes;
-  NoteProgress(bytes / kBytesForAStep);
-  if (work_bytes_ > kWorkBytesMax && status_.ok())
-    Fail(TransactionTooLarge("handles", kWorkBytesMax, "bytes"));
+Transaction::Transaction(const StoreReader* store, Table* table, uint64_t now_unix_ms, const Writer* writer)
+    : store_(store), table_(table), now_unix_ms_(now_unix_ms), writer_(writer) {
+  if (table == nullptr) return;
+  memory_bytes_max_ = table->command_bytes_max();
+  first_read_bytes_ = table->read_bytes();
 }
 
-void Transaction::AddSteps(size_t steps) {
-  steps_ += steps;
-  NoteProgress(steps);
-  const size_t max = table_ == nullptr ? kReaderStepsMax : kReplicaStepsMax;
-  if (steps_ <= max || !status_.ok()) return;
-  Fail(TransactionTooLarge("visits", max,
-                           absl::StrCat("elements (a lookup counts as ", kStepsForALookup, ")")));
+uint64_t Transaction::memory_bytes() const {
+  return kept_bytes_ + scratch_bytes_ + (table_ == nullptr ? 0 : table_->read_bytes() - first_read_bytes_);
 }
 
-void Transaction::CountElement() {
-  Fail(EventSize{.versions = ++changed_elements_}.Check());
+void Transaction::AddMemory(uint64_t bytes) {
+  kept_bytes_ += bytes;
+  NoteProgress(bytes / kBytesInAStep);
+}
+
+void Transaction::SetScratch(uint64_t bytes) {
+  const uint64_t growth = bytes - std::min(bytes, scratch_bytes_);
+  scratch_bytes_ = bytes;
+  NoteProgress(growth / kBytesInAStep);
+}
+
+void Transaction::NoteProgress(size_t steps) {
+  constexpr size_t kStepsForACall = 2048;
+  if (table_ != nullptr) table_->NoteProgress(steps);
+  if (!status_.ok()) return;
+  if (memory_bytes() > memory_bytes_max_) return Fail(CommandTooLarge(memory_bytes_max_));
+  if ((unreported_steps_ += steps) < kStepsForACall) return;
+  unreported_steps_ = 0;
+  if (progress_observer_) Fail(progress_observer_());
+}
+
+// A key or element that is written again still has only one version, so only its largest one counts.
+void Transaction::CountVersion(uint64_t key_bytes, uint64_t value_bytes, uint64_t* counted_bytes) {
+  const uint64_t bytes = std::max(VersionMemoryBytes(key_bytes, value_bytes), *counted_bytes);
+  AddMemory(bytes - std::exchange(*counted_bytes, bytes));
 }
 
 void Transaction::Key::DropExpiryIfEmptied() {
@@ -76,32 +92,33 @@ Transaction::Key Transaction::KeyOf(const std::string& key, Value value, uint64_
 }
 
 Transaction::Key Transaction::Read(const std::string& key) {
-  AddSteps(kStepsForALookup);
+  NoteProgress(kStepsForALookup);
   if (!status_.ok() || !CheckKey(key).ok()) return {};
   if (table_ != nullptr) {
     const absl::StatusOr<const Version*> found = table_->Find(key);
     Fail(found.status());
     const Version* const version = found.value_or(nullptr);
     if (version == nullptr || version->IsTombstone()) return {};
-    AddWork(version->value->bytes.size());
     if (version->IsExpired(now_unix_ms_)) return {};
     return KeyOf(key, *version->value, version->expires_unix_ms, version->amendments);
   }
   const absl::StatusOr<std::optional<std::string>> bytes = store_->Get(Space::kData, key);
   Fail(bytes.status());
   if (!bytes.ok() || !*bytes) return {};
-  AddWork((*bytes)->size());
+  NoteProgress((*bytes)->size() / kBytesInAStep);
   const absl::StatusOr<RecordView> record = ParseRecord(**bytes);
   Fail(record.status());
   if (!record.ok() || !record->IsVisible(now_unix_ms_)) return {};
   return KeyOf(key, {*record->kind, std::string(record->value)}, record->expires_unix_ms, record->amendments);
 }
 
+// A pop writes the element that it has read, so the table keeps it. A long walk must not fill the table.
 Value Transaction::ReadElement(const std::string& stored_key) {
-  AddSteps(kStepsForALookup);
+  constexpr uint64_t kKeptBytesMax = uint64_t{1} << 20;
+  NoteProgress(kStepsForALookup);
   absl::StatusOr<std::optional<std::string>> stored;
   absl::StatusOr<absl::string_view> bytes = absl::string_view();
-  if (table_ != nullptr) {
+  if (table_ != nullptr && (memory_bytes() < kKeptBytesMax || table_->Keeps(stored_key))) {
     bytes = table_->RecordOf(stored_key);
   } else if (stored = store_->Get(Space::kData, stored_key); !stored.ok()) {
     bytes = stored.status();
@@ -117,7 +134,9 @@ Transaction::Key* Transaction::Load(const std::string& key) {
   const auto [it, is_new] = keys_.try_emplace(key);
   if (is_new) {
     RecordKey(key);
-    it->second = Read(key);
+    const Key& read = it->second = Read(key);
+    AddMemory(kBytesForAKey + key.size() + (read.item ? read.item->value.bytes.size() : 0) +
+              (read.collection != nullptr ? kBytesForACollection : 0));
     ++(it->second.had_value ? hits_ : misses_);
   }
   it->second.DropExpiryIfEmptied();
@@ -134,8 +153,10 @@ std::optional<Value::Kind> Transaction::KindOf(const std::string& key) {
   return item == nullptr ? std::nullopt : std::make_optional(item->value.kind);
 }
 
+// After an error, a key seems to have no value, so a command may open it with a second kind while it still
+// uses the first collection. It then gets an empty one, under a name that no client's key has.
 Collection* Transaction::Open(const std::string& key, Value::Kind kind) {
-  Key* const opened = Load(key);
+  Key* const opened = status_.ok() ? Load(key) : &keys_[std::string{'\0', static_cast<char>(kind)}];
   if (opened->collection == nullptr || opened->collection->kind() != kind) {
     LAMPPOST_CHECK(!opened->HasValue() || !status_.ok(), "a key is opened with its own kind");
     opened->is_base |= opened->had_value;
@@ -153,8 +174,8 @@ Collection* Transaction::Open(const std::string& key, Value::Kind kind) {
 
 // Without a writer, the operations are never applied.
 ListNames* Transaction::list_names() {
-  if (!list_names_)
-    list_names_.emplace(writer_ == nullptr ? Timestamp{UINT64_MAX, {}} : writer_->take_timestamp());
+  if (writer_ != nullptr) return writer_->list_names();
+  if (!list_names_) list_names_.emplace(Timestamp{UINT64_MAX, {}});
   return &*list_names_;
 }
 
@@ -186,7 +207,6 @@ void Transaction::Copy(const std::string& from, const std::string& to) {
   if (!IsCollection(item->value.kind) || !status_.ok()) return;
   const Collection* const source = Open(from, item->value.kind);
   Collection* const target = Open(to, item->value.kind);
-  Fail(EventSize{.versions = static_cast<size_t>(source->size())}.Check());
   if (source->kind() == Value::Kind::kStream) target->SetStream(source->stream());
   source->Walk([&](const Collection::Element& element) {
     const bool is_list = source->kind() == Value::Kind::kList;
@@ -199,7 +219,7 @@ bool Transaction::Exists(const std::string& key) {
   if (!status_.ok() || !CheckKey(key).ok()) return false;
   if (const auto it = keys_.find(key); it != keys_.end()) return it->second.HasValue();
   RecordKey(key);
-  if (table_ != nullptr) AddSteps(kStepsForALookup);
+  if (table_ != nullptr) NoteProgress(kStepsForALookup);
   const absl::StatusOr<bool> has_value =
       table_ == nullptr ? Read(key).HasValue() : table_->HasValue(key, now_unix_ms_);
   Fail(has_value.status());
@@ -209,7 +229,7 @@ bool Transaction::Exists(const std::string& key) {
 
 KeyCounts Transaction::CountKeys(size_t visits_max) {
   RecordAllKeys();
-  AddSteps(kStepsForALookup + keys_.size());
+  NoteProgress(kStepsForALookup + keys_.size());
   if (counts_ == nullptr) {
     absl::StatusOr<KeyCounts> read =
         table_ == nullptr ? KeyCounts::Read(*store_) : table_->CountKeys(now_unix_ms_, visits_max);
@@ -231,6 +251,7 @@ KeyCounts Transaction::CountKeys(size_t visits_max) {
 
 Timestamp Transaction::VersionOf(const std::string& key) {
   RecordKey(key);
+  NoteProgress(kStepsForALookup);
   if (!status_.ok() || !CheckKey(key).ok()) return {};
   if (table_ != nullptr) {
     const absl::StatusOr<bool> has_value = table_->HasValue(key, now_unix_ms_);
@@ -240,39 +261,35 @@ Timestamp Transaction::VersionOf(const std::string& key) {
   const absl::StatusOr<std::optional<Version>> version = VersionReader(store_).Get(key);
   Fail(version.status());
   if (!version.ok() || !*version || (*version)->IsTombstone()) return {};
-  AddWork((*version)->value->bytes.size());
+  NoteProgress((*version)->value->bytes.size() / kBytesInAStep);
   const bool has_value = (*version)->IsHeader() ? Read(key).HasValue() : !(*version)->IsExpired(now_unix_ms_);
   return has_value ? (*version)->timestamp : Timestamp();
 }
 
-// Merges the keys of the store with those that this transaction or the table has changed.
+// Merges the keys of the store with those that this transaction knows, which include the table's changes.
 std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visits_max, Visit visit) {
   RecordAllKeys();
   const absl::string_view end = range.end.empty() || IsElementKey(range.end) ? kElementKeyPrefix : range.end;
   if (range.start >= end) return std::nullopt;
-  std::set<std::string> changed;
-  if (table_ != nullptr) {
-    for (std::string& key : table_->ChangedKeys(range.start, end)) changed.insert(std::move(key));
+  if (table_ != nullptr && !std::exchange(has_scanned_, true)) {
+    for (const std::string& key : table_->ChangedKeys("", kElementKeyPrefix)) Load(key);
   }
-  for (auto it = keys_.lower_bound(range.start); it != keys_.end(); ++it) {
-    if (it->first >= end) break;
-    if (it->second.IsWritten()) changed.insert(it->first);
-  }
-  constexpr size_t kBytesForASeek = 4096;
-  AddWork(kBytesForASeek + EventSize::kBytesForAVersion * changed.size());
+  NoteProgress(kStepsForALookup);
   const std::unique_ptr<Cursor> stored = store_->Scan(Space::kData, range.start, end);
-  auto next = changed.begin();
-  for (size_t visits = 0; status_.ok() && (stored->Valid() || next != changed.end()); ++visits) {
-    const bool is_changed = next != changed.end() && (!stored->Valid() || *next <= stored->key());
-    const absl::string_view key = is_changed ? absl::string_view(*next) : stored->key();
-    if (visits == visits_max) return std::string(key);
+  auto next = keys_.lower_bound(range.start);
+  const auto last = keys_.lower_bound(std::string(end));
+  for (size_t visits = 0; status_.ok() && (stored->Valid() || next != last); ++visits) {
+    const bool is_known = next != last && (!stored->Valid() || next->first <= stored->key());
+    const absl::string_view key = is_known ? absl::string_view(next->first) : stored->key();
+    // Another node could not continue at a key that was only looked up.
+    const bool is_position = !is_known || next->second.had_value || next->second.IsWritten();
+    if (visits >= visits_max && is_position) return std::string(key);
     NoteProgress(kStepsForALookup);
-    if (table_ != nullptr && ++visits_ > kVisitsMax) Fail(TransactionTooLarge("scans", kVisitsMax, "keys"));
     std::optional<Value::Kind> kind;  // Unset: the key has no value.
     uint64_t expires_unix_ms = 0;
-    if (is_changed) {
-      kind = KindOf(*next);
-      if (kind) expires_unix_ms = Load(*next)->item->expires_unix_ms;
+    if (is_known) {
+      kind = KindOf(next->first);
+      if (kind) expires_unix_ms = next->second.item->expires_unix_ms;
     } else if (!IsSystemKey(key)) {
       const absl::StatusOr<RecordView> record = ParseRecord(stored->value());
       Fail(record.status());
@@ -288,7 +305,7 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
       if (kind && scans_to_delete_) table_->Preload(key, stored->value());
       stored->Next();
     }
-    if (is_changed) ++next;
+    if (is_known) ++next;
   }
   Fail(stored->status());
   return std::nullopt;
@@ -297,6 +314,7 @@ std::optional<std::string> Transaction::Scan(const KeyRange& range, size_t visit
 Transaction::Key* Transaction::Replace(const std::string& key, std::optional<Item> item) {
   RecordKey(key);
   Key& written = keys_[key];
+  CountVersion(key.size(), item ? item->value.bytes.size() : 0, &written.counted_bytes);
   written.item = std::move(item);
   written.collection.reset();
   written.is_base = true;
@@ -306,7 +324,6 @@ Transaction::Key* Transaction::Replace(const std::string& key, std::optional<Ite
 void Transaction::Put(const std::string& key, Item item) {
   Fail(CheckKey(key));
   if (item.expires_unix_ms != 0 && item.expires_unix_ms <= now_unix_ms_) return Delete(key);
-  AddWork(item.value.bytes.size());
   if (!status_.ok()) return;
   Key* const written = Replace(key, std::move(item));
   Value& value = written->item->value;
@@ -320,8 +337,8 @@ void Transaction::Put(const std::string& key, Item item) {
 bool Transaction::IsRenewal(const std::string& key, const Item& item) {
   RecordKey(key);
   const auto known = keys_.find(key);
-  if (table_ == nullptr || (known != keys_.end() && known->second.IsWritten()) || !CheckKey(key).ok())
-    return false;
+  if (table_ == nullptr || (known != keys_.end() && known->second.IsWritten())) return false;
+  if (!status_.ok() || !CheckKey(key).ok()) return false;
   const absl::StatusOr<const Version*> found = table_->FindWithBytes(key, item.value.bytes);
   Fail(found.status());
   const Version* const present = found.value_or(nullptr);
@@ -335,8 +352,8 @@ bool Transaction::IsRenewal(const std::string& key, const Item& item) {
 
 void Transaction::PutOrRenew(const std::string& key, Item item) {
   if (!IsRenewal(key, item)) return Put(key, std::move(item));
-  AddWork(item.value.bytes.size());
   Key& written = keys_[key];
+  CountVersion(key.size(), item.value.bytes.size(), &written.counted_bytes);
   written.item = std::move(item);
   written.had_value = true;
   written.changes_expiry = true;
@@ -344,7 +361,7 @@ void Transaction::PutOrRenew(const std::string& key, Item item) {
 }
 
 void Transaction::Delete(const std::string& key) {
-  if (CheckKey(key).ok()) Replace(key, std::nullopt);
+  if (status_.ok() && CheckKey(key).ok()) Replace(key, std::nullopt);
 }
 
 absl::StatusOr<int64_t> Transaction::Increment(const std::string& key, int64_t delta) {
@@ -390,21 +407,19 @@ void Transaction::AppendOperations(std::string name, Key key, std::vector<Operat
 }
 
 absl::StatusOr<std::vector<Operation>> Transaction::TakeOperations(size_t value_bytes_max) {
-  if (!status_.ok()) return status_;
+  progress_observer_ = nullptr;
+  if (!status_.ok()) {
+    keys_.clear();
+    return status_;
+  }
   std::vector<Operation> operations;
-  EventSize size;
   while (!keys_.empty()) {
     auto entry = keys_.extract(keys_.begin());
-    // An amendment replicates with the whole value, too.
-    const Key& key = entry.mapped();
-    if (key.IsWritten() && !key.is_base && key.item) size.bytes += key.item->value.bytes.size();
     AppendOperations(std::move(entry.key()), std::move(entry.mapped()), &operations);
   }
   for (const Operation& operation : operations) {
     if (absl::Status status = CheckContentOf(operation, value_bytes_max); !status.ok()) return status;
-    size.Add(operation);
   }
-  if (absl::Status status = size.Check(); !status.ok()) return status;
   return operations;
 }
 

@@ -46,17 +46,10 @@ namespace lamppost::kv {
 
 class Transaction {
  public:
-  // Beyond any of these limits, the transaction fails with INVALID_ARGUMENT (BATCH_TOO_LARGE).
-  //
-  // The limit of work_bytes, which bounds the memory.
-  static constexpr size_t kWorkBytesMax = size_t{64} << 20;
-  // The limits of steps, which bound the time. A *step* passes one element in a walk, and takes about 0.3 us.
-  // The lower limit applies to a transaction of the replica, for which all other writes wait.
-  static constexpr size_t kReplicaStepsMax = 1'500'000;
-  static constexpr size_t kReaderStepsMax = 6'000'000;
+  // A *step* passes one element in a walk, and takes about 0.3 us. Steps only decide how often the
+  // transaction reports its progress.
   static constexpr size_t kStepsForALookup = 10;
-  // The keys that a transaction of the replica may visit in scans, while all other writes wait.
-  static constexpr size_t kVisitsMax = 100'000;
+  static constexpr size_t kBytesInAStep = 256;  // For work that copies or compares bytes.
 
   // A key's value that has not expired. A collection has no bytes, except in a Put of a map or set.
   struct Item {
@@ -66,8 +59,8 @@ class Transaction {
 
   // The node that writes.
   struct Writer {
-    // Returns the timestamp of the event. Called at most once.
-    std::function<Timestamp()> take_timestamp;
+    // Returns the names for new elements of lists, which the transactions of one event share.
+    std::function<ListNames*()> list_names;
     // Its position among the members in the order of their ids. Ids that it generates can differ in this way
     // from those of all others.
     size_t rank = 0;
@@ -77,8 +70,7 @@ class Transaction {
   // table: the staged changes on top of the store; null for a transaction that only reads committed data. The
   // store must then be a snapshot, unless the transaction reads a single string: a collection takes several
   // reads. All arguments must outlive the transaction.
-  Transaction(const StoreReader* store, Table* table, uint64_t now_unix_ms, const Writer* writer = nullptr)
-      : store_(store), table_(table), now_unix_ms_(now_unix_ms), writer_(writer) {}
+  Transaction(const StoreReader* store, Table* table, uint64_t now_unix_ms, const Writer* writer = nullptr);
   Transaction(const Transaction&) = delete;
   Transaction& operator=(const Transaction&) = delete;
 
@@ -88,17 +80,26 @@ class Transaction {
   const absl::Status& status() const { return status_; }
   // Keeps the error unless there already is one.
   void Fail(const absl::Status& error) { status_.Update(error); }
-  // The size of all values that were read or put, and of the work that the caller has added.
-  size_t work_bytes() const { return work_bytes_; }
-  void AddWork(size_t bytes);
-  size_t steps() const { return steps_; }
-  void AddSteps(size_t steps);
-  // The bytes and the steps in one number, for callers that limit a series of transactions.
-  size_t cost_bytes() const { return work_bytes_ + kBytesForAStep * steps_; }
-  // As Table::NoteProgress, for work that has a limit of its own.
-  void NoteProgress(size_t steps) {
-    if (table_ != nullptr) table_->NoteProgress(steps);
-  }
+
+  // Beyond memory_bytes_max, the transaction fails with CommandTooLarge. The default is the limit of the
+  // table, or none without a table.
+  uint64_t memory_bytes_max() const { return memory_bytes_max_; }
+  void set_memory_bytes_max(uint64_t bytes) { memory_bytes_max_ = bytes; }
+  // The estimated memory of its reads, of its event, and of its caller.
+  uint64_t memory_bytes() const;
+  // Counts memory that lasts as long as the transaction.
+  void AddMemory(uint64_t bytes);
+  // *Scratch* is memory that the caller frees earlier, such as the intermediate results of a command.
+  uint64_t scratch_bytes() const { return scratch_bytes_; }
+  void SetScratch(uint64_t bytes);
+  void AddScratch(uint64_t bytes) { SetScratch(scratch_bytes_ + bytes); }
+
+  // Sets a function that runs about every millisecond during long work. Its error fails the transaction. It
+  // must not use the transaction's keys.
+  void ObserveProgress(std::function<absl::Status()> observer) { progress_observer_ = std::move(observer); }
+  // Counts work for that function and for Table::NoteProgress. The transaction counts its own work itself.
+  void NoteProgress(size_t steps);
+
   // From now on, adds each key that is read or written to the set, also if it has no value. The set must
   // outlive the transaction's last use. Null ends the recording.
   void RecordKeysIn(KeySet* keys) { used_keys_ = keys; }
@@ -134,7 +135,7 @@ class Transaction {
   // Returns the number of keys in each database, with the transaction's own writes. Right after very many
   // values have expired at once, some of them still count: the first call looks at visits_max of them at
   // most.
-  KeyCounts CountKeys(size_t visits_max = kVisitsMax);
+  KeyCounts CountKeys(size_t visits_max = 100'000);
   // How many of the keys that the transaction has looked up had a value, and how many had none.
   size_t hits() const { return hits_; }
   size_t misses() const { return misses_; }
@@ -159,14 +160,11 @@ class Transaction {
   // No effect if the key has no value. Otherwise as for Put.
   void SetExpiry(const std::string& key, uint64_t expires_unix_ms);
 
-  // Ends the transaction. Returns status(), or errors as for CheckContentOf and EventSize. The result may be
-  // empty.
+  // Ends the transaction. Returns status(), or errors as for CheckContentOf. The result may be empty.
   absl::StatusOr<std::vector<Operation>> TakeOperations(size_t value_bytes_max);
 
  private:
   friend class Collection;
-
-  static constexpr size_t kBytesForAStep = 16;
 
   // A key that the transaction has read or written.
   struct Key {
@@ -177,7 +175,8 @@ class Transaction {
     bool is_base = false;  // Put or deleted, which makes the next three irrelevant.
     std::optional<absl::int128> delta;
     bool changes_expiry = false;
-    bool is_renewed = false;  // Implies changes_expiry.
+    bool is_renewed = false;     // Implies changes_expiry.
+    uint64_t counted_bytes = 0;  // See CountVersion.
 
     bool HasValue() const { return item && (collection == nullptr || collection->Exists()); }
     bool HasChangedElements() const { return collection != nullptr && collection->IsChanged(); }
@@ -197,7 +196,7 @@ class Transaction {
   Key KeyOf(const std::string& key, Value value, uint64_t expires_unix_ms, absl::string_view amendments);
   Key* Replace(const std::string& key, std::optional<Item> item);
   Value ReadElement(const std::string& stored_key);
-  void CountElement();
+  void CountVersion(uint64_t key_bytes, uint64_t value_bytes, uint64_t* counted_bytes);
   static void AppendOperations(std::string name, Key key, std::vector<Operation>* operations);
 
   const StoreReader* const store_;
@@ -205,13 +204,16 @@ class Transaction {
   const uint64_t now_unix_ms_;
   const Writer* const writer_;
   KeySet* used_keys_ = nullptr;
-  std::optional<ListNames> list_names_;
-  size_t changed_elements_ = 0;
+  std::optional<ListNames> list_names_;  // Only without a writer.
   std::map<std::string, Key> keys_;
+  bool has_scanned_ = false;
   bool scans_to_delete_ = false;
-  size_t work_bytes_ = 0;
-  size_t steps_ = 0;
-  size_t visits_ = 0;
+  uint64_t memory_bytes_max_ = UINT64_MAX;
+  uint64_t first_read_bytes_ = 0;  // Table::read_bytes at the beginning.
+  uint64_t kept_bytes_ = 0;
+  uint64_t scratch_bytes_ = 0;
+  std::function<absl::Status()> progress_observer_;
+  size_t unreported_steps_ = 0;
   size_t scanned_bytes_ = 0;
   std::unique_ptr<KeyCounts> counts_;  // Before the transaction. Null until they are needed.
   size_t hits_ = 0;

@@ -97,8 +97,20 @@ std::optional<Cutoff> CutoffOfHeader(const std::map<std::string, Version>& versi
   return AmendmentsOf(header->second).cutoff;
 }
 
+// Returns whether each element is at the rank that the counts give it.
+bool HasExactRanks(const CollectionIndex& index, Order order) {
+  uint64_t rank = 0;
+  const absl::Status status = index.Walk(order, {}, Direction::kForward, 0, [&](const IndexEntry& entry) {
+    const std::string key =
+        order == Order::kByScore ? ScoreKey(entry.score, entry.name) : std::string(entry.name);
+    return index.Count({key, ""}).value_or(0) == index.size() - rank && ++rank > 0;
+  });
+  return status.ok() && rank == index.size();
+}
+
 // Checks the state and the index of one collection, and removes their keys from `index_keys`. Adds the
-// collection to the hashes and counts.
+// collection to the hashes and counts. Removes each expected entry from a copy of the index, which must then
+// be empty and free all of its records.
 std::string AuditCollection(const StoreReader& store, const std::string& key, Value::Kind kind,
                             const std::optional<Cutoff>& header, const Elements& elements,
                             std::set<std::string>* index_keys, State* counted) {
@@ -110,23 +122,22 @@ std::string AuditCollection(const StoreReader& store, const std::string& key, Va
     return "has no state";
   if (state.has_header != header.has_value() || (header && *header != state.cutoff))
     return "has a state that differs from its header";
-  IndexOverlay overlay(&store);
-  const CollectionIndex index(&overlay, key, kind, index_state);
+  const CollectionIndex index({&store}, key, kind, index_state);
+  CollectionIndex rest({&store}, key, kind, index_state);
   index_keys->erase(prefix);
   std::set<std::string> stale;
   for (std::string from = state.stale_from; !from.empty();) {
     const std::vector<CollectionIndex::StaleEntry> entries = *index.ReadStale(from, SIZE_MAX);
     for (const CollectionIndex::StaleEntry& entry : entries) {
-      index_keys->erase(prefix + entry.place);
+      if (!rest.RemoveStale(entry.place).ok()) return "has a damaged index";
       if (entry.name) stale.insert(*entry.name);
     }
     from = entries.empty() ? "" : entries.back().place + '\0';
   }
-  const std::string generation = prefix + CollectionIndex::PlaceOf(index_state.generation);
   uint64_t size = 0;
   for (const auto& [name, version] : elements) {
     const std::optional<Value> shown = ShownValue(version, state.cutoff);
-    const bool is_indexed = index_keys->erase(generation + 'n' + NaturalKey(kind, name)) > 0;
+    const bool is_indexed = rest.Remove(name).value_or(false);
     (is_indexed && header ? counted->hash : counted->hidden_hash)
         .Add(key, *ContentHash::PartOf(EncodeElementKey({key, kind, name}), version));
     if (!is_indexed) {
@@ -139,15 +150,13 @@ std::string AuditCollection(const StoreReader& store, const std::string& key, Va
     const std::optional<IndexEntry> entry = *index.Find(name, &buffer);
     if (!shown || !entry || entry->bytes.value_or(version.value->bytes) != shown->bytes)
       return "has an index entry that differs from its element";
-    if (kind == Value::Kind::kSortedSet &&
-        index_keys->erase(generation + 's' + ScoreKey(ScoreOf(shown->bytes), name)) == 0)
-      return "lacks a score";
   }
-  uint64_t walked = 0;
-  const Order order = kind == Value::Kind::kSortedSet ? Order::kByScore : Order::kNatural;
-  index.Walk(order, {}, Direction::kForward, [&](const IndexEntry&) { return ++walked > 0; }).IgnoreError();
-  if (size != index.size() || size != walked)
-    return absl::StrCat("has ", size, " elements, but counts ", index.size(), " and reads ", walked);
+  if (size != index.size()) return absl::StrCat("has ", size, " elements, but counts ", index.size());
+  if (RankedOrderOf(kind) && !HasExactRanks(index, *RankedOrderOf(kind))) return "has a wrong rank";
+  if (!rest.state().tree.root.empty()) return "has an index entry without an element";
+  WriteBatch removals;
+  rest.WriteTo(&removals);
+  for (const WriteBatch::Operation& removal : removals.operations()) index_keys->erase(removal.key);
   counted->recounts += state.is_recounting ? 1 : 0;
   const bool needs_sweep = Collections::Loaded{key, kind, index, state}.NeedsSweep();
   const std::string kinds = store.Get(Space::kIndex, SweepKey(key))->value_or("");
@@ -179,7 +188,7 @@ std::string AuditCollections(const StoreReader& store, const std::map<std::strin
                                               &index_keys, counted);
     if (!wrong.empty()) return absl::StrCat("the ", NameOf(kind), " ", key, " ", wrong);
   }
-  return index_keys.empty() ? "" : "the index of the collections has an entry without an element";
+  return index_keys.empty() ? "" : "the index of the collections has a record without a use";
 }
 
 // Compares them before all expiries, and after them.

@@ -23,8 +23,6 @@ using Kind = Value::Kind;
 using Element = Collection::Element;
 
 constexpr int64_t kIntegerMax = std::numeric_limits<int64_t>::max();
-// The work of choosing an element, besides its name.
-constexpr size_t kBytesForAChoice = 64;
 // See RandomName.
 constexpr uint64_t kWindow = 16;
 
@@ -54,10 +52,10 @@ bool IsMostOf(const Collection& collection, uint64_t count) {
   return count > 1 && count >= collection.size() / kWindow;
 }
 
-std::vector<std::string> AllNames(const Collection& collection) {
+std::vector<std::string> AllNames(const Call& call, const Collection& collection) {
   std::vector<std::string> names;
   collection.Walk([&](const Element& element) {
-    names.emplace_back(element.name());
+    call.Keep(names.emplace_back(element.name()));
     return true;
   });
   return names;
@@ -69,6 +67,7 @@ std::string ClientName(Kind kind, absl::string_view name) {
 }
 
 void ReplyElement(const Call& call, const Collection& collection, const std::string& name, bool with_value) {
+  call.transaction.NoteProgress(1);
   if (with_value && call.reply.version() == Resp::k3) call.reply.Array(2);
   call.reply.Bulk(ClientName(collection.kind(), name));
   if (!with_value) return;
@@ -87,9 +86,8 @@ void ReplyRandom(const Call& call, const Collection& collection, int64_t count, 
     return;
   }
   uint64_t left = -count;
-  call.transaction.AddWork(std::min<uint64_t>(left, Transaction::kWorkBytesMax) * kBytesForAChoice);
   const std::vector<std::string> all =
-      IsMostOf(collection, left) ? AllNames(collection) : std::vector<std::string>();
+      IsMostOf(collection, left) ? AllNames(call, collection) : std::vector<std::string>();
   call.reply.Array(parts * left);
   for (; left > 0 && call.transaction.status().ok() && !call.reply.IsTooLarge(); --left)
     ReplyElement(call, collection, all.empty() ? RandomName(collection) : all[RandomBelow(all.size())],
@@ -109,10 +107,6 @@ Collection* Open(const Call& call, size_t key_index, Kind kind) {
 
 void ReplySize(const Call& call, Collection* collection) {
   call.reply.Integer(static_cast<int64_t>(collection->size()));
-}
-
-void ExpectChanges(const Call& call, uint64_t count) {
-  call.transaction.Fail(EventSize{.versions = count}.Check());
 }
 
 std::optional<uint64_t> ParseAtLeast(const Call& call, size_t index, int64_t least, absl::string_view error) {
@@ -153,42 +147,24 @@ Ranks RanksBetween(int64_t start, int64_t stop, uint64_t size) {
 }
 
 void WalkRanks(const Collection& collection, Direction direction, Ranks ranks, Collection::Visit visit) {
-  if (ranks.count == 0 || ranks.first >= collection.size()) return;
-  const Order order = collection.kind() == Kind::kSortedSet ? Order::kByScore : Order::kNatural;
-  const bool is_forward = direction == Direction::kForward;
-  KeyRange range;
-  if (uint64_t behind = collection.size() - 1 - ranks.first; behind < ranks.first) {
-    std::string key;
-    collection.Walk(order, {}, is_forward ? Direction::kBackward : Direction::kForward,
-                    [&](const Element& element) {
-                      if (behind-- > 0) return true;
-                      key = order == Order::kByScore ? ScoreKey(element.score(), element.name())
-                                                     : std::string(element.name());
-                      return false;
-                    });
-    range = is_forward ? KeyRange{key, ""} : KeyRange{"", key + '\0'};
-    ranks.first = 0;
-  }
-  collection.Walk(order, range, direction, [&](const Element& element) {
-    if (ranks.first == 0) return visit(element) && --ranks.count > 0;
-    --ranks.first;
-    return true;
-  });
+  if (ranks.count == 0) return;
+  const auto visit_rank = [&](const Element& element) { return visit(element) && --ranks.count > 0; };
+  collection.Walk(*RankedOrderOf(collection.kind()), {}, direction, visit_rank, ranks.first);
 }
 
 std::vector<std::string> RandomNames(const Call& call, const Collection& collection, uint64_t count) {
   count = std::min(count, collection.size());
-  call.transaction.AddWork(count * kBytesForAChoice);
   std::vector<std::string> names;
   if (IsMostOf(collection, count)) {
     uint64_t unvisited = collection.size();
     collection.Walk([&](const Element& element) {
-      if (RandomBelow(unvisited--) < count - names.size()) names.emplace_back(element.name());
+      if (RandomBelow(unvisited--) < count - names.size()) call.Keep(names.emplace_back(element.name()));
       return names.size() < count;
     });
   } else {
     std::set<std::string> chosen;
-    while (chosen.size() < count && call.transaction.status().ok()) chosen.insert(RandomName(collection));
+    while (chosen.size() < count && call.transaction.status().ok())
+      call.Keep(*chosen.insert(RandomName(collection)).first);
     names.assign(chosen.begin(), chosen.end());
   }
   std::shuffle(names.begin(), names.end(), Generator());
@@ -240,6 +216,7 @@ void ScanElements(const Call& call, Kind kind) {
     if (kind == Kind::kMap) writer.Bulk(element.value().bytes);
     if (kind == Kind::kSortedSet) writer.Double(element.score());
     bytes += writer.bytes();
+    call.Keep(matches.back().second);
     return true;
   };
   if (is_small && kind == Kind::kSortedSet) {

@@ -31,9 +31,6 @@ void On(const Call& call) {
 
 void ReplySize(const Call& call, Collection* collection);
 
-// Fails the transaction if one event cannot change this many elements. That ends a hopeless command early.
-void ExpectChanges(const Call& call, uint64_t count);
-
 // Returns an argument that is at least `least`. `error` is the reply to anything else.
 std::optional<uint64_t> ParseAtLeast(const Call& call, size_t index, int64_t least, absl::string_view error);
 inline constexpr absl::string_view kNotPositive = "ERR value is out of range, must be positive";
@@ -52,8 +49,7 @@ struct Ranks {
 };
 // Returns the ranks from start to stop, as LRANGE counts them.
 Ranks RanksBetween(int64_t start, int64_t stop, uint64_t size);
-// Walks through these ranks of a list, a stream, or a sorted set by score. It reaches the first one from the
-// nearer end.
+// Walks through these ranks of a list, a stream, or a sorted set by score.
 void WalkRanks(const Collection& collection, Direction direction, Ranks ranks, Collection::Visit visit);
 
 // REQUIRES: end > 0.
@@ -66,8 +62,6 @@ void RandomElements(const Call& call, Value::Kind kind);
 void ScanElements(const Call& call, Value::Kind kind);
 
 enum class Algebra { kUnion, kIntersection, kDifference };
-// The time to put a member into the result, as Transaction::steps.
-inline constexpr size_t kStepsForAResult = 3;
 
 // Returns an argument in seconds as Block::timeout_ms.
 std::optional<uint64_t> ParseTimeout(const Call& call, size_t index);

@@ -22,8 +22,6 @@ using Element = Collection::Element;
 constexpr Value::Kind kSortedSet = Value::Kind::kSortedSet;
 constexpr Direction kUp = Direction::kForward;
 constexpr Direction kDown = Direction::kBackward;
-// The memory of a member in a result, besides its name.
-constexpr size_t kBytesForAResult = 32;
 
 struct Member {
   double score;
@@ -93,7 +91,7 @@ void ZAdd(const Call& call) {
   for (size_t i = first; i < call.request.size(); i += 2) {
     const std::optional<double> score = ParseReal<double>(call.request[i]);
     if (!score) return call.reply.Error(kNotAFloat);
-    given.push_back({*score, std::move(call.request[i + 1])});
+    given.push_back({*score, call.request[i + 1]});
   }
   Collection* const set = Open(call, 1, kSortedSet);
   if (set == nullptr) return;
@@ -145,13 +143,9 @@ void ZRank(const Call& call) {
   if (set == nullptr) return;
   const std::optional<double> score = FindScore(*set, call.request[2]);
   if (!score) return has_score ? call.reply.NullArray() : call.reply.Null();
-  int64_t rank = -1;
-  set->Walk(Order::kByScore, {}, kDirection, [&](const Element& element) {
-    ++rank;
-    return element.name() != call.request[2];
-  });
+  const uint64_t below = set->Count({"", ScoreKey(*score, call.request[2])});
   if (has_score) call.reply.Array(2);
-  call.reply.Integer(rank);
+  call.reply.Integer(static_cast<int64_t>(kDirection == kUp ? below : set->size() - 1 - below));
   if (has_score) call.reply.Double(*score);
 }
 
@@ -210,18 +204,27 @@ bool ParseBounds(const Call& call, size_t index, MemberRange* range) {
   return true;
 }
 
-// Returns the order keys that include all members with these names, and no others if all scores are equal.
-KeyRange KeysOfNames(const Collection& set, const KeyRange& names) {
-  const auto key_at = [&](Direction direction, const std::string& name) {
-    std::string key;
-    if (name.empty()) return key;
+// The order keys that include all members of a range.
+struct OrderKeys {
+  KeyRange keys;
+  bool has_others = false;  // Only for a range by name, if the scores differ.
+};
+
+// REQUIRES: the range has keys.
+OrderKeys OrderKeysOf(const Collection& set, const MemberRange& range) {
+  if (range.by == By::kScore) return {*range.keys};
+  const auto first_score = [&](Direction direction) {
+    double score = 0;
     set.Walk(Order::kByScore, {}, direction, [&](const Element& element) {
-      key = ScoreKey(element.score(), name);
+      score = element.score();
       return false;
     });
-    return key;
+    return score;
   };
-  return {key_at(kUp, names.start), key_at(kDown, names.end)};
+  const double lowest = first_score(kUp);
+  const double highest = first_score(kDown);
+  const auto& [start, end] = *range.keys;
+  return {{ScoreKey(lowest, start), end.empty() ? "" : ScoreKey(highest, end)}, lowest != highest};
 }
 
 void WalkMembers(const Collection& set, const MemberRange& range,
@@ -234,32 +237,31 @@ void WalkMembers(const Collection& set, const MemberRange& range,
                      });
   }
   if (!range.keys || range.offset < 0 || range.limit == 0) return;
-  const KeyRange& keys = *range.keys;
-  const bool is_by_name = range.by == By::kName;
-  int64_t rank = -range.offset;
-  set.Walk(Order::kByScore, is_by_name ? KeysOfNames(set, keys) : keys, range.direction,
-           [&](const Element& element) {
-             const absl::string_view name = element.name();
-             if (is_by_name && (name < keys.start || (!keys.end.empty() && name >= keys.end))) return true;
-             if (rank++ < 0) return true;
-             visit(element);
-             return rank != range.limit;
-           });
+  const KeyRange& names = *range.keys;
+  const OrderKeys order = OrderKeysOf(set, range);
+  const int64_t skips = order.has_others ? 0 : range.offset;
+  int64_t rank = skips - range.offset;
+  const auto filter = [&](const Element& element) {
+    const absl::string_view name = element.name();
+    if (order.has_others && (name < names.start || (!names.end.empty() && name >= names.end))) return true;
+    if (rank++ < 0) return true;
+    visit(element);
+    return rank != range.limit;
+  };
+  set.Walk(Order::kByScore, order.keys, range.direction, filter, skips);
 }
 
-// writes: the command goes on to store or remove each member.
-Members ReadMembers(const Call& call, const Collection& set, const MemberRange& range, bool writes) {
+Members ReadMembers(const Call& call, const Collection& set, const MemberRange& range) {
   Members members;
   WalkMembers(set, range, [&](const Element& element) {
-    call.transaction.AddWork(kBytesForAResult);
+    call.Keep(element.name());
     members.push_back({element.score(), std::string(element.name())});
-    if (writes) ExpectChanges(call, members.size());
   });
   return members;
 }
 
 Members TakeMembers(const Call& call, Collection* set, const MemberRange& range) {
-  Members members = ReadMembers(call, *set, range, /*writes=*/true);
+  Members members = ReadMembers(call, *set, range);
   for (const Member& member : members) set->Remove(member.name);
   return members;
 }
@@ -296,7 +298,7 @@ void ReadRange(const Call& call, std::optional<By> by, std::optional<Direction> 
   if (!ParseBounds(call, key + 1, &range)) return;
   const Collection* const set = Open(call, key, kSortedSet);
   if (set == nullptr) return;
-  const Members members = ReadMembers(call, *set, range, stores);
+  const Members members = ReadMembers(call, *set, range);
   if (stores) return StoreMembers(call, members);
   ReplyMembers(call, members, WithScores(call, has_scores));
 }
@@ -318,6 +320,9 @@ void ZCount(const Call& call) {
   Collection* const set = Open(call, 1, kSortedSet);
   if (set == nullptr) return;
   if (kRemoves) return call.reply.Integer(std::ssize(TakeMembers(call, set, range)));
+  if (!range.keys) return call.reply.Integer(0);
+  if (const OrderKeys order = OrderKeysOf(*set, range); !order.has_others)
+    return call.reply.Integer(static_cast<int64_t>(set->Count(order.keys)));
   int64_t count = 0;
   WalkMembers(*set, range, [&](const Element&) { ++count; });
   call.reply.Integer(count);
@@ -437,7 +442,7 @@ std::optional<Combination> ParseCombination(const Call& call, Algebra algebra, R
 
 // Returns the members in their order. A union walks all inputs. The others walk one, and look into the rest.
 // As in Redis, scores are added from the smallest input to the largest, which decides how sums are rounded.
-Members CombineMembers(const Call& call, Combination combination, Result result) {
+Members CombineMembers(const Call& call, Combination combination) {
   auto& inputs = combination.inputs;
   if (combination.algebra != Algebra::kDifference)
     std::ranges::stable_sort(inputs, {}, [](const Combination::Input& input) { return input.set->size(); });
@@ -453,11 +458,9 @@ Members CombineMembers(const Call& call, Combination combination, Result result)
         if (found.has_value() != (combination.algebra == Algebra::kIntersection)) return true;
         if (found) score = Aggregated(combination.aggregate, score, other->weight * *found);
       }
-      call.transaction.AddWork(2 * kBytesForAResult);
-      call.transaction.AddSteps(kStepsForAResult);
       const auto [it, is_new] = scores.try_emplace(std::move(name), score);
+      if (is_new) call.Keep(it->first);
       if (!is_new) it->second = Aggregated(combination.aggregate, it->second, score);
-      if (result == Result::kStored) ExpectChanges(call, scores.size());
       return scores.size() != combination.limit;
     });
   }
@@ -471,7 +474,7 @@ template <Algebra kAlgebra, Result kResult>
 void ZCombine(const Call& call) {
   const std::optional<Combination> combination = ParseCombination(call, kAlgebra, kResult);
   if (!combination) return;
-  const Members members = CombineMembers(call, *combination, kResult);
+  const Members members = CombineMembers(call, *combination);
   if (kResult == Result::kSize) return call.reply.Integer(std::ssize(members));
   if (kResult == Result::kStored) return StoreMembers(call, members);
   ReplyMembers(call, members, WithScores(call, combination->has_scores));
