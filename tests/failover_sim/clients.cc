@@ -36,7 +36,9 @@ void Clients::Probe(NodeIndex node, uint64_t limit_ms, uint64_t slow_ms) {
 }
 
 uint64_t Clients::PauseUs() {
-  return run_->random.Below(run_->now_ms() < busy_until_ms_ ? 30'000 : 1'200'000);
+  const uint64_t max_us = run_->now_ms() < busy_until_ms_ ? 30'000 : 1'200'000;
+  if (run_->setup.crowded_key == nullptr) return run_->random.Below(max_us);
+  return max_us - run_->scheduler.now_us() % max_us;
 }
 
 void Clients::Plan(Client* client, uint64_t delay_us) {
@@ -73,6 +75,13 @@ CallPtr Clients::DrawCall(const Client& client) {
   const CallPtr call = std::make_shared<Call>();
   call->id = next_id_++;
   const bool reads = run_->random.Percent(client.read_percent);
+  if (!reads && run_->setup.crowded_key != nullptr && run_->random.Percent(70)) {
+    call->commands.push_back({.kind = run_->random.Percent(55) ? Command::Kind::kAdd : Command::Kind::kRemove,
+                              .key = run_->setup.crowded_key,
+                              .field = absl::StrCat(run_->random.Below(8)),
+                              .value = absl::StrCat(call->id)});
+    return call;
+  }
   for (uint64_t i = run_->random.Percent(reads ? 70 : 25) ? run_->random.Between(2, 4) : 1; i > 0; --i) {
     const auto draw = run_->random.Percent(large_percent_) ? DrawLargeCommand : DrawCommand;
     call->commands.push_back(reads ? Command{.key = run_->random.Pick(kRedisKeys)}

@@ -18,20 +18,22 @@ struct Possibility {
 }  // namespace
 
 void History::Add(Execution execution) {
-  if (execution.write.counter != 0) writers_[execution.write] = execution.call;
+  if (execution.write.counter != 0) writers_.emplace(execution.write, execution.call);
   executions_.push_back(std::move(execution));
 }
 
 bool History::IsUnacknowledged(const Timestamp& write) const {
-  const auto it = writers_.find(write);
-  return it != writers_.end() && !it->second->reply;
+  const auto [first, end] = writers_.equal_range(write);
+  return first != end && std::all_of(first, end, [](const auto& writer) { return !writer.second->reply; });
 }
 
 bool History::Renames(const Timestamp& write, const std::string& key) const {
-  const auto it = writers_.find(write);
-  return it != writers_.end() && std::ranges::any_of(it->second->commands, [&](const Command& command) {
-           return command.kind == Command::Kind::kRename && command.key == key;
-         });
+  const auto renames = [&](const Command& each) {
+    return each.kind == Command::Kind::kRename && each.key == key;
+  };
+  const auto [first, end] = writers_.equal_range(write);
+  return std::any_of(
+      first, end, [&](const auto& writer) { return std::ranges::any_of(writer.second->commands, renames); });
 }
 
 void History::CheckComplete(const VersionVector& primary, Run* run) const {

@@ -47,7 +47,7 @@ class History {
   std::string FindContradiction(StaleCalls stale_calls) const;
 
   std::vector<Execution> executions_;
-  std::map<Timestamp, CallPtr> writers_;
+  std::multimap<Timestamp, CallPtr> writers_;
 };
 
 }  // namespace lamppost::kv::failover_sim

@@ -265,7 +265,7 @@ void Node::Drained(uint64_t route_version) {
 
 void Node::Enqueue(uint64_t counter, Action apply) {
   inputs_.push_back({counter, std::move(apply)});
-  Wake(run_->random.Between(20, 100));
+  Wake(run_->random.Between(20, run_->setup.crowded_key == nullptr ? 100 : 2000));
 }
 
 void Node::Wake(uint64_t delay_us) {

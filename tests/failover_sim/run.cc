@@ -10,6 +10,7 @@ constexpr uint64_t kRunEventsMax = 3'000'000;
 Setup DrawSetup(uint64_t seed, sim::Random* random) {
   Setup setup;
   if (seed % 4 == 1) setup.frame_bytes = sim::Random(seed).Pick<size_t>({100, 400});
+  if (seed % 4 == 2) setup.crowded_key = sim::Random(seed).Pick({"h0", "z0", "l0", "l0", "x0"});
   setup.weather =
       random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,
                     Weather::kDisks, Weather::kCuts, Weather::kChaos, Weather::kChaos});

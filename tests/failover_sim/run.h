@@ -57,6 +57,9 @@ struct Setup {
   Weather weather = Weather::kPromised;
   size_t nodes = 2;
   size_t clients = 3;
+  // If set, the clients call at the same moments, mostly on this collection, and the drivers gather their
+  // inputs. So calls share events.
+  const char* crowded_key = nullptr;
   size_t faults = 1;
   Durability durability = Durability::kSync;
   bool has_hybrid_clocks = true;

@@ -18,10 +18,17 @@ bool AreOfOneWrite(const Operation& first, const Operation& second) {
   return first.replayed || second.replayed;
 }
 
+// Only the writes of one group share an event, so they were at one node at the same time.
+bool MayShareEvent(const Operation& first, const Operation& second) {
+  return first.may_share_event && second.may_share_event && first.node == second.node &&
+         first.start_us < second.end_us && second.start_us < first.end_us;
+}
+
 void CheckTimestamps(const HistoryIndex& index, Verdict* verdict) {
   const Effect* before = nullptr;
   for (const Effect& effect : index.effects()) {
     if (before != nullptr && *before->version == *effect.version && before->operation != effect.operation &&
+        !MayShareEvent(*before->operation, *effect.operation) &&
         !index.MayBeReissued(*effect.version, before->operation->start_us, effect.operation->start_us)) {
       const bool same_key = *before->key == *effect.key;
       if (!AreOfOneWrite(*before->operation, *effect.operation)) {

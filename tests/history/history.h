@@ -57,9 +57,10 @@ struct Operation {
   std::string request_id;     // Of a write; may be empty.
   kv::VersionVector session;  // As sent with the request; empty: none.
   Outcome outcome = Outcome::kUnknown;
-  std::string error;      // The reason of the error, if any.
-  Timestamp version;      // Of an acknowledged write.
-  bool replayed = false;  // The answer repeats that of an earlier attempt.
+  std::string error;             // The reason of the error, if any.
+  Timestamp version;             // Of an acknowledged write.
+  bool replayed = false;         // The answer repeats that of an earlier attempt.
+  bool may_share_event = false;  // A write of the Redis port.
 };
 
 // A node has lost its disk, or its disk was replaced by an older copy. Acknowledged writes that were only on

@@ -141,6 +141,7 @@ Client::Job Client::Prepare(const ClientOperation& client_operation) {
     job.proposal.resolution_request = ResolutionOf(client_operation, &job.proposal.operations.front());
   if (client_operation.may_renew) kv::testing::RunAsSet(&job.proposal);
   if (client_operation.named) job.proposal.request_id = name;
+  job.proposal.is_undoable = IsTransaction(client_operation.act) && plan_.share_ms != 0;
   job.proposal.replicas = client_operation.replicas;
   if (client_operation.act == Act::kReuse && !last_id_.empty()) {
     job.proposal.request_id = last_id_;
@@ -177,6 +178,7 @@ void Client::Record(history::Outcome outcome, const Reply* reply) {
   operation.end_us = env_.scheduler->now_us();
   operation.outcome = outcome;
   operation.request_id = job_->proposal.request_id;
+  operation.may_share_event = job_->proposal.is_undoable;
   operation.session = job_->session;
   for (const kv::Operation& change : job_->proposal.operations) {
     history::Item item;

@@ -220,6 +220,27 @@ void DrawCollections(Plan* plan, Random random) {
   plan->element_visits_max = random.Pick({1, 3, 1000});
 }
 
+// Moves some transactions to the time, the node and often the key of the previous one, but to another client.
+void DrawSharing(Plan* plan, Random random) {
+  plan->index_page_bytes = random.Pick({0, 64, 128});
+  plan->share_ms = random.Pick({0, 5, 5, 50});
+  if (plan->share_ms == 0) return;
+  const ClientOperation* previous = nullptr;
+  for (ClientOperation& operation : plan->client_operations) {
+    if (!IsTransaction(operation.act)) continue;
+    if (previous != nullptr && random.Percent(60)) {
+      operation.at_ms = previous->at_ms + random.Below(2);
+      operation.node = previous->node;
+      operation.client = (previous->client + 1) % plan->clients;
+      if (operation.keys.size() == 1 && random.Percent(70)) {
+        operation.keys = {previous->keys.front()};
+        operation.kind = previous->kind;
+      }
+    }
+    previous = &operation;
+  }
+}
+
 // Turns some Puts and batches into amendments, and gives writes expiries, conditions and equal values.
 void DrawAmendments(Plan* plan, Random random) {
   const uint64_t expiries = random.Pick({0, 20, 60, 90});
@@ -314,6 +335,7 @@ Plan DrawPlan(uint64_t seed) {
   DrawLimits(&plan, random.Fork('s'));
   DrawMaps(&plan, random.Fork('f'));
   DrawCollections(&plan, random.Fork('q'));
+  DrawSharing(&plan, random.Fork('g'));
   AddKeysOfOldDisks(&plan);
   const auto earlier = [](const auto& a, const auto& b) { return a.at_ms < b.at_ms; };
   std::stable_sort(plan.client_operations.begin(), plan.client_operations.end(), earlier);

@@ -32,11 +32,34 @@ std::optional<Timestamp> DoneBy(const kv::Reply& reply) {
   return version;
 }
 
-std::optional<kv::Operation> OperationOn(const std::string& key, const kv::Proposal& proposal) {
-  for (const kv::Operation& operation : proposal.operations) {
-    if (operation.key == kv::OwnerOf(key)) return operation;
+// Extends an operation on a collection by a later one of the same event.
+void AppendChange(const kv::Operation& later, kv::Operation* operation) {
+  const auto* change = later.As<kv::action::ChangeFields>();
+  LAMPPOST_CHECK(change != nullptr, "only a change of elements follows another write of its key in an event");
+  if (change->expiry)
+    kv::testing::AskForExpiry(change->expiry->to, /*if_no_expiry=*/false, &operation->action);
+  if (auto* earlier = std::get_if<kv::action::ChangeFields>(&operation->action))
+    absl::c_copy(change->map.fields, std::back_inserter(earlier->map.fields));
+}
+
+// Returns what the proposals of one event ask of a client's key together, or the operation that names an
+// element.
+std::optional<kv::Operation> OperationOn(const std::string& key,
+                                         const std::vector<const kv::Proposal*>& proposals) {
+  const std::optional<kv::ElementKey> element = kv::ParseElementKey(key);
+  const auto is_element = [&](const kv::FieldChange& field) { return field.name == element->name; };
+  std::optional<kv::Operation> result;
+  for (const kv::Proposal* proposal : proposals) {
+    for (const kv::Operation& operation : proposal->operations) {
+      if (operation.key != kv::OwnerOf(key)) continue;
+      if (result && !element) {
+        AppendChange(operation, &*result);
+      } else if (!result || absl::c_any_of(model::FieldChangesOf(CommandOf(operation)).fields, is_element)) {
+        result = operation;
+      }
+    }
   }
-  return std::nullopt;
+  return result;
 }
 
 bool KeepsLoser(const kv::Proposal& proposal) {
@@ -510,6 +533,13 @@ void Facts::OnMerge(NodeIndex node, const std::string& key, const std::optional<
                     const kv::Version& version) {
   const bool is_written = version.arrival.way == kv::Arrival::Way::kWritten;
   if (!is_written && kv::IsSystemKey(key)) return;
+  if (is_written && held == version.timestamp) {
+    for (Merge& revised : views_[node].merges) {
+      if (revised.key != key || revised.timestamp != version.timestamp || !revised.written) continue;
+      revised.written = version;
+      return;
+    }
+  }
   Merge merge{key, held, std::nullopt, version.timestamp, std::nullopt, {}};
   if (!held) {
     merge.collected = LastCollected(node, key);
@@ -702,12 +732,8 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
       view.thinned.emplace(kv::OwnerOf(operation.key));
   }
   internal_writes_ = std::exchange(view.transactions, 0);
-  // A replay follows its original, so the first proposal with a version has written it.
-  std::map<Timestamp, kv::ProposalId> proposals;
-  const auto note = [&](const Timestamp& version, kv::ProposalId id) {
-    kv::ProposalId& first = proposals.try_emplace(version, id).first->second;
-    first = std::min(first, id);
-  };
+  std::map<Timestamp, std::set<kv::ProposalId>> proposals;
+  const auto note = [&](const Timestamp& version, kv::ProposalId id) { proposals[version].insert(id); };
   for (const kv::Reply& reply : output.replies) {
     if (const std::optional<Timestamp> version = DoneBy(reply)) note(*version, reply.id);
   }
@@ -722,15 +748,20 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
       AddReceived(node, merge);
       continue;
     }
-    const auto id = proposals.find(merge.timestamp);
-    const Proposed* const proposed = id == proposals.end() ? nullptr : &view.proposed.at(id->second);
+    // A replay follows its original, so the first proposal with a version has written it.
+    const std::set<kv::ProposalId>& ids = proposals[merge.timestamp];
+    const Proposed* const proposed = ids.empty() ? nullptr : &view.proposed.at(*ids.begin());
+    std::vector<const kv::Proposal*> writers;
+    for (const kv::ProposalId id : ids) {
+      const kv::Proposal& proposal = view.proposed.at(id).proposal;
+      if (writers.empty() || proposal.request_id.empty()) writers.push_back(&proposal);
+    }
     if (write == nullptr || write->timestamp != merge.timestamp) {
       write = proposed == nullptr ? AddInternal(node, merge.timestamp)
                                   : AddClientWrite(node, *proposed, merge.timestamp);
       write->version_vector.RaiseAll(merge.version_vector);
     }
-    std::optional<kv::Operation> operation;
-    if (proposed != nullptr) operation = OperationOn(merge.key, proposed->proposal);
+    std::optional<kv::Operation> operation = OperationOn(merge.key, writers);
     if (operation && KeepsLoser(proposed->proposal)) {
       operation = kv::IsElementKey(merge.key) ? write->Find(operation->key)->operation
                                               : RestorationOf(node, merge, merges);

@@ -115,6 +115,7 @@ absl::Status Node::Start() {
   options.full_sync_keys_min = plan_.full_sync_keys_min;
   options.floor_entries_min = plan_.floor_entries_min;
   options.element_visits_max = plan_.element_visits_max;
+  options.index_page_bytes = plan_.index_page_bytes;
   if (disk_->IsLatest() && plan_.commit_marks != 0) options.continuity = kv::Continuity::kProven;
   options.durability = plan_.durability;
   auto replica = kv::Replica::Open(std::move(options), disk_.get());
@@ -318,11 +319,17 @@ void Node::Propose(Request request) {
     };
     RunAsTransaction(*request.transaction, on_described, &request.proposal);
   }
-  Enqueue([this, proposal = std::move(request.proposal)](kv::Replica* replica) {
+  const bool may_share = request.proposal.is_undoable;
+  Input input = [this, proposal = std::move(request.proposal)](kv::Replica* replica) {
     env_.observer->OnProposed(index_, proposal, replica->version_vector());
     const bool may_read = replica->readiness() == kv::Readiness::kReady && replica->IsIncarnationDecided() &&
                           proposal.session.IsCoveredBy(replica->version_vector());
     replica->Propose(may_read && proposal.id % 2 == 0 ? AsTransaction(proposal) : proposal);
+  };
+  if (!may_share) return Enqueue(std::move(input));
+  const uint64_t period_us = 1000 * plan_.share_ms;
+  env_.scheduler->After(period_us - env_.scheduler->now_us() % period_us, [=, this, process = process_] {
+    if (process == process_ && waiting_.contains(id)) Enqueue(input);
   });
 }
 

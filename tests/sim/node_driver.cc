@@ -47,6 +47,8 @@ void Node::RunGroup() {
   for (const Input& input : inputs) input(replica_.get());
   PollLinks();
   in_flight_ = replica_->TakeOutput();
+  // No Redis port holds these replies until their flush, so the pipeline has to.
+  for (kv::Reply& reply : in_flight_->replies) reply.is_undoable = false;
   env_.observer->OnAttempted(index_, *in_flight_, replica_->clock()->now());
   BeginCommit();
 }

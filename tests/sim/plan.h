@@ -147,13 +147,16 @@ struct Plan {
   uint64_t ledger_entries_max = 10000;
   uint64_t tombstone_retention_ms = 0;
   uint64_t tombstones_max = 200000;
-  // These six as in ReplicaOptions.
+  // These seven as in ReplicaOptions.
   uint64_t log_bytes_max = 32u << 20;
   uint64_t search_visits_max = 10000;
   uint64_t search_bytes_max = 32u << 20;
   uint64_t full_sync_keys_min = 10000;
   uint64_t floor_entries_min = 3;
   uint64_t element_visits_max = 1000;
+  uint64_t index_page_bytes = 0;
+  // Unless it is 0, transactions may share an event, and wait up to this time for others.
+  uint64_t share_ms = 0;
   // 1: after a restart, a node can prove that its disk is unchanged (Continuity::kProven).
   uint64_t commit_marks = 0;
   uint64_t hybrid_nodes = 0;  // The nodes that start with the hybrid clock, as bits.

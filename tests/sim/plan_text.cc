@@ -39,6 +39,8 @@ constexpr NumberSetting kNumbers[] = {
     {"full_sync_keys_min", &Plan::full_sync_keys_min},
     {"floor_entries_min", &Plan::floor_entries_min},
     {"element_visits_max", &Plan::element_visits_max},
+    {"index_page_bytes", &Plan::index_page_bytes},
+    {"share_ms", &Plan::share_ms},
     {"commit_marks", &Plan::commit_marks},
     {"hybrid_nodes", &Plan::hybrid_nodes},
     {"wall_skew_ms", &Plan::wall_skew_ms},

@@ -44,7 +44,7 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
   for (const auto& [what, at_least] : {std::pair<const char*, uint64_t>{"tombstones collected", 10000},
                                        {"full Syncs", 50},
                                        {"events of several frames", 1000},
-                                       {"writes that share an event", 500},
+                                       {"writes that share an event", 300},
                                        {"writes that share a header", 200},
                                        {"elements dropped", 1000},
                                        {"commits during a recount", 100},

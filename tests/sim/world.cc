@@ -45,7 +45,17 @@ class World::Bookkeeper : public Observer {
     if (lost > 0)
       world_->tally_.other[is_sync ? "batches lost with sync" : "batches lost with interval"] += lost;
   }
+  void OnMerge(NodeIndex, const std::string&, const std::optional<Timestamp>& held,
+               const kv::Version& version) override {
+    if (version.arrival.way == kv::Arrival::Way::kWritten && held == version.timestamp)
+      ++world_->tally_.other["writes that share a header"];
+  }
   void OnCommitted(NodeIndex node, const kv::Output& output) override {
+    std::set<Timestamp> events;
+    for (const kv::Reply& reply : output.replies) {
+      if (!reply.result.ok() || reply.result->replayed || reply.result->version.counter == 0) continue;
+      if (!events.insert(reply.result->version).second) ++world_->tally_.other["writes that share an event"];
+    }
     if (!output.batch.empty()) ++world_->tally_.other["commits"];
     for (const Facts::Removed& removed : world_->facts_.removed()) {
       ++world_->tally_.other[removed.is_tombstone            ? "tombstones collected"
