@@ -61,6 +61,12 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has met another primary after a cut, and their writes have merged"
+      - alert: LamppostCommandsAtLimit
+        expr: increase(lamppost_kv_redis_limit_failures_total[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Redis commands at {{ $labels.instance }} have failed at the limit of {{ $labels.option }}"
       - alert: LamppostClientsRefused
         expr: increase(lamppost_kv_redis_refused_total[10m]) > 0
         labels:

@@ -144,6 +144,24 @@ tests:
       - {series: 'lamppost_kv_redis_primaries_met_total{job="lamppost-kv", instance="a:1"}', values: "0x5 1x90"}
     alert_rule_test:
       - {eval_time: 80m, alertname: LamppostPrimariesMet, exp_alerts: []}
+  - name: LamppostCommandsAtLimit fires
+    interval: 1m
+    input_series:
+      - series: 'lamppost_kv_redis_limit_failures_total{job="lamppost-kv", instance="a:1", option="--memory-bytes-max"}'
+        values: "0x5 1x10"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: LamppostCommandsAtLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1", option: "--memory-bytes-max"}
+            exp_annotations: {summary: "Redis commands at a:1 have failed at the limit of --memory-bytes-max"}
+  - name: LamppostCommandsAtLimit stays quiet
+    interval: 1m
+    input_series:
+      - series: 'lamppost_kv_redis_limit_failures_total{job="lamppost-kv", instance="a:1", option="--memory-bytes-max"}'
+        values: "0x5 1x30"
+    alert_rule_test:
+      - {eval_time: 20m, alertname: LamppostCommandsAtLimit, exp_alerts: []}
   - name: LamppostClientsRefused fires
     interval: 1m
     input_series:

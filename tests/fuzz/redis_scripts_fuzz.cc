@@ -45,17 +45,19 @@ FUZZ_TARGET(redis_scripts) {
   Input input(BytesOf(data, size));
   const uint8_t choice = input.Byte() - '0';
   const std::vector<std::string> arguments = {std::string(input.rest())};
-  redis::lua::Sandbox sandbox(/*memory_bytes_max=*/size_t{1} << 20);
-  redis::lua::Deadline compile_deadline(/*ms=*/60'000);
+  redis::lua::Sandbox sandbox;
+  size_t checks_left = SIZE_MAX;
+  const auto check = [&](size_t) { return --checks_left > 0 ? absl::OkStatus() : absl::CancelledError(); };
+  const redis::lua::Budget budget = {/*memory_bytes_max=*/size_t{1} << 20, check};
   const redis::lua::Sandbox::Script& script =
-      *sandbox.Add(kFuzzedScripts[choice % std::size(kFuzzedScripts)], &compile_deadline).value();
+      *sandbox.Add(kFuzzedScripts[choice % std::size(kFuzzedScripts)], budget).value();
   std::string bytes;
   redis::Reply reply(&bytes, choice < 128 ? redis::Resp::k2 : redis::Resp::k3, /*bytes_max=*/size_t{1} << 20);
-  redis::lua::Deadline deadline(/*ms=*/20);
+  checks_left = 20;
   const auto call = [](redis::Request request, redis::Reply* out) {
     return ReplyWithAllTypes(std::move(request), out);
   };
-  if (!sandbox.Run(script, {{}, arguments, call, &deadline, &reply}).ok() || reply.IsTooLarge()) return;
+  if (!sandbox.Run(script, {{}, arguments, call, budget, &reply}).ok() || reply.IsTooLarge()) return;
   absl::string_view rest = bytes;
   FUZZ_CHECK(redis::SkipValue(&rest) && rest.empty(), "the result is not exactly one reply");
   FUZZ_CHECK(choice != 0 || bytes != "$11\r\nundecodable\r\n", "cjson cannot decode its own output");

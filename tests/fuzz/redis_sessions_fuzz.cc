@@ -147,7 +147,9 @@ class RedisSessions {
     }
     RunUntil([&] { return !node_.HasSessions(); });
     FUZZ_CHECK(statistics.buffer_bytes == 0, "the buffers of an ended session still count");
-    FUZZ_CHECK(node_.hub()->executor.work_bytes() == 0, "the work of an ended batch still counts");
+    for (const redis::Place place : {redis::Place::kPool, redis::Place::kDriver})
+      FUZZ_CHECK(node_.hub()->executor.finished_bytes(place) == 0,
+                 "the memory of an ended batch still counts");
     const redis::Subscriptions& subscriptions = node_.hub()->environment.subscriptions;
     FUZZ_CHECK(!subscriptions.HasSubscribers() && subscriptions.pattern_bytes() == 0,
                "a subscription outlives its session");
@@ -183,6 +185,7 @@ class RedisSessions {
       settings.driver.queued_bytes_max = 1;
     }
     if ((bits & kNeedsToken) != 0) settings.port.gate = &gate_;
+    settings.port.command_timeout_ms = 400;
     if ((bits & kLargeValues) == 0) settings.port.value_bytes_max = 1024;
     return settings;
   }

@@ -9,7 +9,7 @@ import time
 from tests.redis.network import two_hosts
 from tests.redis.resp import encode
 from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, same_roles, two_nodes, wait_until_in_sync
-from tests.support.nodes import PROGRAMS, start, wait_for, wait_until_converged
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, start, wait_for, wait_until_converged
 
 MIB = 1 << 20
 FAST = float("inf")
@@ -135,6 +135,7 @@ class LongTest(ServerTest):
             options = "--memory-bytes-max", 1024 * MIB, *PATIENT
             with self.subTest(call), two_nodes(*options) as nodes, same_roles(*nodes):
                 client, count = self.connect(wait_until_in_sync(*nodes)), too_many
+                client.socket.settimeout(5 * TIMEOUT_S)
                 while reply := client.call("EVAL", f"for i = 1, {count} do redis.call({call}) end", 0):
                     self.assert_error(reply, ".*--memory-bytes-max")
                     count = count * 9 // 10

@@ -138,6 +138,11 @@ class Process(contextlib.AbstractContextManager):
         """Returns the output of all starts."""
         return (self.folder / "log").read_text(errors="replace")
 
+    def peak_memory_bytes(self):
+        """Returns the largest resident size since the latest start."""
+        status = pathlib.Path(f"/proc/{self.process.pid}/status").read_text()
+        return int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) * 1024
+
     def stop(self):
         """Fails unless the program ends cleanly."""
         self.process.terminate()

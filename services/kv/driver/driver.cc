@@ -31,6 +31,9 @@ constexpr uint64_t kGroupMs = 100;
 constexpr size_t kBusyWrites = 8;
 constexpr uint64_t kGatherMs = 2;
 constexpr uint64_t kKeepAliveMs = 20;  // How often a long group looks after the heartbeats.
+// A single step of a command or commit with this many bytes can take longer than that.
+constexpr uint64_t kStandInBytes = uint64_t{8} << 20;
+constexpr uint64_t kLongWriteWaitMs = 1000;
 constexpr uint64_t kShortFlushMs = 5;
 constexpr uint64_t kSlowFlushMs = 250;
 constexpr uint64_t kSlowDiskWarningPauseMs = 60'000;
@@ -212,6 +215,24 @@ absl::Status Driver::PostCall(Task task) {
   return absl::OkStatus();
 }
 
+absl::Status Driver::PostQuery(std::function<void(const Replica&)> query) {
+  absl::MutexLock lock(&mutex_);
+  if (stopping_) return ShuttingDown();
+  if (queries_.size() >= options_.queued_tasks_max) return Overloaded();
+  queries_.push_back(std::move(query));
+  return absl::OkStatus();
+}
+
+void Driver::RunQueries() {
+  std::vector<std::function<void(const Replica&)>> queries;
+  {
+    absl::MutexLock lock(&mutex_);
+    queries.swap(queries_);
+  }
+  if (failed_) return;
+  for (const auto& query : queries) query(*replica_);
+}
+
 void Driver::PostBetweenGroups(Task task) {
   absl::MutexLock lock(&mutex_);
   if (!stopping_) between_groups_.push_back(std::move(task));
@@ -233,6 +254,11 @@ void Driver::RunFailoverTasks() {
   }
   if (failed_) return;
   for (const auto& task : tasks) task(options_.failover);
+}
+
+void Driver::NoteNewLink() {
+  if (options_.failover == nullptr) return;
+  PostToFailover([](Failover* failover) { failover->NoteNewLink(MonotonicMs()); }).IgnoreError();
 }
 
 void Driver::ReportDamage() {
@@ -313,10 +339,10 @@ void Driver::AwaitInputs() {
                                   ? tick_ms
                                   : std::min({tick_ms, replica_->NextTimeoutMs(), outbox_->NextTimeoutMs(),
                                               failover_ms, pipeline_->NextTimeoutMs(MonotonicMs())});
-  if (timeout_ms == 0 || (!deferred_.empty() && !replica_->IsCongested())) return;
+  if (timeout_ms == 0 || (!deferred_.empty() && !replica_->IsCongested() && !DoesLongWriteWait())) return;
   const auto has_more_than_writes = [this]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
     return queue_.size() > queued_writes_ || !flush_results_.empty() || !between_groups_.empty() ||
-           !reservations_.empty() || !failover_tasks_.empty() || stopping_;
+           !reservations_.empty() || !failover_tasks_.empty() || !queries_.empty() || stopping_;
   };
   const auto ready = [&]() ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
     return !queue_.empty() || has_more_than_writes();
@@ -363,7 +389,7 @@ void Driver::Run() {
     } while (!rest.empty());
     if (!inputs.empty()) continue;
     absl::MutexLock lock(&mutex_);
-    if (stopping_ && queue_.empty()) break;
+    if (stopping_ && queue_.empty() && queries_.empty()) break;
   }
   std::vector<Task> dropped;
   std::vector<std::unique_ptr<Reservation>> failed;
@@ -406,7 +432,6 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
   RunBetweenGroups();
   const uint64_t now_ms = group_began_ms_ = MonotonicMs();
   next_keep_alive_ms_ = now_ms + kKeepAliveMs;
-  has_run_undoable_ = false;
   if (now_ms >= next_disk_check_ms_ || meter_.committed_bytes >= next_disk_check_bytes_) {
     next_disk_check_bytes_ = meter_.committed_bytes + kDiskCheckBytes;
     next_disk_check_ms_ = now_ms + kDiskCheckMs;
@@ -426,9 +451,12 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
     if (std::holds_alternative<QueuedWrite>(inputs->front())) ++writes;
     Apply(std::move(inputs->front()));
   }
-  while (!deferred_.empty() && !MustDefer() && replica_->written_bytes() <= full_at_bytes)
+  while (!deferred_.empty() && !MustDefer() && !DoesLongWriteWait() &&
+         replica_->written_bytes() <= full_at_bytes)
     ApplyWrite(TakeDeferred());
+  undoable_writes_ = 0;
   ReserveCounters();
+  RunQueries();
   RunFailoverTasks();
   if (failed_) return;
   const bool has_stalled = HasDiskStalled();
@@ -476,7 +504,15 @@ void Driver::Poll(uint64_t now_ms) {
 }
 
 bool Driver::MustDefer() const {
-  return replica_->IsCongested() || (has_run_undoable_ && MonotonicMs() >= group_began_ms_ + kGroupMs);
+  return replica_->IsCongested() || (undoable_writes_ > 0 && MonotonicMs() >= group_began_ms_ + kGroupMs);
+}
+
+// Writes over gRPC and those of peers may keep some commit unconfirmed all the time. REQUIRES: a write is
+// deferred.
+bool Driver::DoesLongWriteWait() {
+  if (!deferred_.front().is_long) return false;
+  if (!long_write_due_ms_) long_write_due_ms_ = MonotonicMs() + kLongWriteWaitMs;
+  return undoable_writes_ > 0 || (route_.HasUnconfirmed() && MonotonicMs() < *long_write_due_ms_);
 }
 
 void Driver::Apply(Input&& input) {
@@ -486,7 +522,7 @@ void Driver::Apply(Input&& input) {
   }
   auto& write = std::get<QueuedWrite>(input);
   if (failed_) return write.waiter->Done(ShuttingDown());
-  const bool waits = write.proposal.is_undoable ? !deferred_.empty() || MustDefer()
+  const bool waits = write.proposal.is_undoable ? !deferred_.empty() || write.is_long || MustDefer()
                                                 : deferred_writes_ > 0 || replica_->IsCongested();
   if (!waits) return ApplyWrite(std::move(write));
   if (!write.proposal.is_undoable) {
@@ -499,6 +535,7 @@ void Driver::Apply(Input&& input) {
 Driver::QueuedWrite Driver::TakeDeferred() {
   QueuedWrite write = std::move(deferred_.front());
   deferred_.pop_front();
+  if (write.is_long) long_write_due_ms_.reset();
   if (!write.proposal.is_undoable) {
     --deferred_writes_;
     deferred_bytes_ -= write.bytes;
@@ -507,7 +544,7 @@ Driver::QueuedWrite Driver::TakeDeferred() {
 }
 
 void Driver::ApplyWrite(QueuedWrite&& write) {
-  has_run_undoable_ |= write.proposal.is_undoable;
+  if (write.proposal.is_undoable) ++undoable_writes_;
   write.proposal.id = next_proposal_++;
   waiters_.emplace(write.proposal.id, AppliedWrite{write.waiter, write.began});
   replica_->Propose(std::move(write.proposal));
@@ -528,7 +565,9 @@ absl::Status Driver::Commit(Output* output) {
 
   read_clock_.StayBefore(output->next_expiry_unix_ms);
   const Stopwatch stopwatch;
-  if (absl::Status status = pipeline_->Commit(output); !status.ok()) return status;
+  KeepAliveWhileHandling(output->batch.bytes());
+  if (absl::Status status = pipeline_->Commit(output, [this] { stand_in_.reset(); }); !status.ok())
+    return status;
   read_clock_.EndGroup();
   if (!output->batch.empty()) {
     meter_.commit_seconds.Observe(stopwatch.Seconds());
@@ -603,9 +642,11 @@ void Driver::WarnOfSlowDisk(uint64_t flush_ms) {
 
 // Runs in the middle of a long group, or while its commit blocks the pipeline.
 void Driver::KeepAlive() {
+  absl::MutexLock lock(&keep_alive_mutex_);
   const uint64_t now_ms = MonotonicMs();
-  if (now_ms < next_keep_alive_ms_ || is_deciding_) return;
+  if (now_ms < next_keep_alive_ms_) return;
   next_keep_alive_ms_ = now_ms + kKeepAliveMs;
+  if (is_deciding_) return NoteResponsiveness();  // A large undo sends no heartbeats, but is no hang.
   if (!EndFlushes().ok()) return;
   if (pipeline_->HasStalled(now_ms)) return WarnOfSlowDisk(CommitPipeline::kStallMs);
   if (options_.failover != nullptr) {
@@ -616,6 +657,22 @@ void Driver::KeepAlive() {
       outbox_->SendHeartbeat(outgoing.peer, std::move(outgoing.heartbeat));
   }
   NoteResponsiveness();
+}
+
+// Neither RocksDB nor Lua reports progress within one operation. KeepAlive uses no state that a command or
+// the write of a batch changes.
+void Driver::KeepAliveWhileHandling(uint64_t bytes) {
+  if (bytes < kStandInBytes) return;
+  if (!stand_in_) stand_in_.emplace(kKeepAliveMs, [this] { KeepAlive(); });
+  stand_in_->Allow(bytes / CommitPipeline::kSlowDiskBytesPerMs);
+}
+
+const char* Driver::ContinueCommand(uint64_t memory_bytes) {
+  KeepAlive();
+  KeepAliveWhileHandling(memory_bytes);
+  absl::MutexLock lock(&keep_alive_mutex_);
+  RunQueries();
+  return options_.failover == nullptr ? nullptr : options_.failover->WhyStepIsDue(MonotonicMs());
 }
 
 void Driver::PublishRoute() {
@@ -701,6 +758,7 @@ void Driver::CheckDisk() {
   const std::optional<absl::Status> refusal = replica_->WriteRefusal();
   if (refusal && ErrorReason(*refusal) == reasons::kShuttingDown) return;  // That refusal is final.
   const uint64_t spare_bytes = options_.spare_bytes ? options_.spare_bytes(*free_bytes) : *free_bytes;
+  replica_->SetFreeDiskBytes(*free_bytes);
   const bool full = spare_bytes < options_.disk_reserve_bytes;
   if (full != disk_full_) {
     Log(full ? LogLevel::kError : LogLevel::kInfo,

@@ -2,7 +2,10 @@
 // messages and replies when its CommitPipeline releases them. Further threads flush the commits meanwhile, so
 // under load many groups share an fsync. Another one reads the data for peers that catch up.
 //
-// All public members but ProposeFirst and HasDiskStalled are thread-safe, and none waits for the disk.
+// During a large command or commit, a StandIn may send the heartbeats. It then counts as the driver's thread
+// for PostToFailover, Outbox::SendHeartbeat and DriverOptions::on_publish.
+//
+// All public members are thread-safe unless noted, and none waits for the disk.
 #ifndef LAMPPOST_SERVICES_KV_DRIVER_DRIVER_H_
 #define LAMPPOST_SERVICES_KV_DRIVER_DRIVER_H_
 
@@ -39,6 +42,7 @@
 #include "services/kv/driver/published_version_vectors.h"
 #include "services/kv/driver/read_clock.h"
 #include "services/kv/driver/request_meter.h"
+#include "services/kv/driver/stand_in.h"
 #include "services/server/worker_thread.h"
 #include "services/storage/storage.h"
 
@@ -134,6 +138,7 @@ class Driver {
     WriteWaiter* waiter;
     absl::string_view key = {};  // That its transaction will probably use. Valid until Done.
     RequestMeter::Clock::time_point began = RequestMeter::Clock::now();
+    bool is_long = false;  // It runs only once it would not hold up earlier writes, or after a second.
   };
 
   // All must outlive the driver.
@@ -167,6 +172,8 @@ class Driver {
   // As Post, for the tasks of client calls: returns RESOURCE_EXHAUSTED (OVERLOADED) if too many tasks wait,
   // and UNAVAILABLE (SHUTTING_DOWN) after Stop.
   absl::Status PostCall(Task task);
+  // As PostCall, for a task that only looks at the replica. It does not wait for the end of a long command.
+  absl::Status PostQuery(std::function<void(const Replica&)> query);
   // Runs the task on the driver's thread between two groups, when nothing is staged and the store matches the
   // replica's state exactly. The task must not change the replica. Drops it after Stop.
   void PostBetweenGroups(Task task);
@@ -181,6 +188,18 @@ class Driver {
   void FlushThen(std::function<void(absl::Status)> next) { ReserveThen(0, std::move(next)); }
   // Switches the key events of DriverOptions::on_group on or off, at the latest for the next queued write.
   void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
+
+  // For a command that takes long. Call these three only within Proposal::transact.
+  //
+  // Whether earlier writes are unconfirmed. Their replies and the reads of their keys wait for the command.
+  bool HoldsUpEarlierWrites() const { return undoable_writes_ > 1 || route_.HasUnconfirmed(); }
+  // Sends heartbeats and answers queries. Returns why the command should be aborted, or null. memory_bytes:
+  // of the command; the more it has, the longer it may take until the next call.
+  const char* ContinueCommand(uint64_t memory_bytes);
+  // Call it after the last ContinueCommand.
+  void EndCommand() { stand_in_.reset(); }
+  // Reports that some node has opened a link to this one.
+  void NoteNewLink();
 
   // Reports that the store is damaged.
   void ReportDamage();
@@ -244,8 +263,10 @@ class Driver {
   void Poll(uint64_t now_ms);
   void RunBetweenGroups() ABSL_LOCKS_EXCLUDED(mutex_);
   void RunFailoverTasks() ABSL_LOCKS_EXCLUDED(mutex_);
+  void RunQueries() ABSL_LOCKS_EXCLUDED(mutex_);
   void ReserveCounters() ABSL_LOCKS_EXCLUDED(mutex_);
   bool MustDefer() const;
+  bool DoesLongWriteWait();
   void Apply(Input&& input);
   QueuedWrite TakeDeferred();
   void ApplyWrite(QueuedWrite&& write);
@@ -257,7 +278,8 @@ class Driver {
   absl::Status AdvancePipeline() ABSL_LOCKS_EXCLUDED(mutex_);
   void Flush(uint64_t commit) ABSL_LOCKS_EXCLUDED(mutex_);
   void WarnOfSlowDisk(uint64_t flush_ms);
-  void KeepAlive();
+  void KeepAlive() ABSL_LOCKS_EXCLUDED(keep_alive_mutex_);
+  void KeepAliveWhileHandling(uint64_t bytes);
   void PublishRoute();
   void NoteResponsiveness();
   void Dispatch(Output output);
@@ -283,6 +305,7 @@ class Driver {
   std::vector<Input> queue_ ABSL_GUARDED_BY(mutex_);
   std::vector<Task> between_groups_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::function<void(Failover*)>> failover_tasks_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::function<void(const Replica&)>> queries_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::unique_ptr<Reservation>> reservations_ ABSL_GUARDED_BY(mutex_);
   size_t queued_writes_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
@@ -307,9 +330,10 @@ class Driver {
   std::atomic<uint64_t> deferred_bytes_{0};
   std::vector<std::unique_ptr<Reservation>> reserving_;  // Part of the group in progress.
   uint64_t group_began_ms_ = 0;
-  bool has_run_undoable_ = false;  // In the present group.
-  absl::Status flush_status_;      // The first error.
-  bool is_deciding_ = false;       // Within Failover::Step.
+  size_t undoable_writes_ = 0;                 // In the present group.
+  std::optional<uint64_t> long_write_due_ms_;  // While a long write waits.
+  absl::Status flush_status_;                  // The first error.
+  bool is_deciding_ = false;                   // Within Failover::Step.
   uint64_t next_keep_alive_ms_ = UINT64_MAX;
   uint64_t next_slow_disk_warning_ms_ = 0;
   uint64_t next_poll_ms_ = 0;
@@ -319,6 +343,8 @@ class Driver {
   bool disk_full_ = false;
   bool failed_ = false;
 
+  absl::Mutex keep_alive_mutex_;  // Lets the driver's thread and its stand-in take turns.
+  std::optional<StandIn> stand_in_;
   std::thread thread_;
   std::optional<WorkerThread> flushers_;
   std::thread reader_;

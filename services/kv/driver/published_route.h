@@ -29,6 +29,7 @@ class PublishedRoute {
   // The commit number for output that is complete now, and shows these keys or any; see UnconfirmedKeys.
   uint64_t CommitNumberFor(const KeySet& keys) const;
   uint64_t commit_number() const { return commit_number_; }
+  bool HasUnconfirmed() const { return commit_number_ > confirmed_; }
   // Whether output with this commit number may be sent to a connection of this route version. now_ms:
   // MonotonicMs, read after the output was complete.
   bool MayRelease(uint64_t route_version, uint64_t commit_number, uint64_t now_ms) const {

@@ -83,6 +83,7 @@ int Server::port() const {
 void Server::Drain(int64_t timeout_ms) {
   if (!is_open_.exchange(false)) return;
   listener_->Stop();
+  port_->hub()->executor.Stop();
   port_->Post(0, [this, timeout_ms] { port_->Stop(static_cast<uint64_t>(timeout_ms)); });
   thread_.join();
   port_->guard()->DropClosers();
@@ -115,6 +116,11 @@ MetricFamilies Server::Collect() const {
              static_cast<double>(statistics.closed));
   AddCounter(&families, "lamppost_kv_redis_refused_total",
              "New Redis connections beyond the limit of clients", static_cast<double>(statistics.rejected));
+  MetricFamilyBuilder failures(prometheus::MetricType::Counter, "lamppost_kv_redis_limit_failures_total",
+                               "Redis commands that have failed at the limit which this option sets");
+  for (const LimitFailures::Limit& limit : port_->hub()->limit_failures.limits())
+    failures.Add(static_cast<double>(limit.count), {{"option", std::string(limit.option)}});
+  failures.MoveTo(&families);
   MetricFamilyBuilder calls(prometheus::MetricType::Counter, "lamppost_kv_redis_commands_total",
                             "Commands of Redis clients that were run or queued");
   for (const Command& command : port_->hub()->environment.commands.all())

@@ -38,6 +38,7 @@ struct Settings : ServerSettings {
   std::optional<Address> redis;  // Of the Redis port; port 0 selects any free port.
   std::string redis_socket;      // The path of a Unix socket for the same clients. Empty: none.
   int redis_threads = 1;
+  uint64_t redis_command_timeout_ms = 0;
   std::string redis_access_file;            // Without TLS: the users of that port. Empty: none.
   std::optional<FailoverOptions> failover;  // Only with a Redis port in the mode primary.
 };

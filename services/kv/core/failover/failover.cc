@@ -553,6 +553,8 @@ void Failover::StepCandidate() {
   }
   const VersionVector& received = replica_->data_state().received;
   if (std::exchange(collected_, received) != received || AwaitsOfferedWrites()) collected_ms_ = now_ms;
+  if (std::exchange(collected_frame_, replica_->furthest_frame()) < replica_->furthest_frame())
+    collected_ms_ = now_ms;
   if (!is_complete && now_ms - collected_ms_ < 5 * contacts_.timeout_ms()) return;
 
   Become(Role::kPrimary, self);
@@ -701,6 +703,22 @@ Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
   }
   liveness.heartbeats = sent_;
   return liveness;
+}
+
+// A returning member needs several groups of this node to find its primary. Without them, it would give up
+// waiting, and serve alone. A lease may lapse for a moment on a busy machine.
+const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
+  if (state_.is_stopping || resignation_) return "the primary hands over";
+  if (state_.role != Role::kPrimary || replica_->member_count() == 1) return nullptr;
+  if (now_ms >= now_ms_ + options_.long_pause_ms()) return "the node has stood still";
+  const bool has_new_link = new_link_ms_ && now_ms < *new_link_ms_ + 2 * contacts_.timeout_ms();
+  if (!contacts_.ReachesAll() && (has_new_link || is_heartbeat_due_)) return "a member is returning";
+  const bool is_one_stopping = std::ranges::any_of(contacts_.reached(), [this](const Contact* each) {
+    return each->state().is_stopping && state_.epoch.Includes(each->origin());
+  });
+  const uint64_t lapsed_ms = now_ms - std::min(now_ms, release().lease_ends_ms);
+  return is_one_stopping || lapsed_ms >= options_.lease_ms() / 2 ? "a replica is stopping or silent"
+                                                                 : nullptr;
 }
 
 uint64_t Failover::NextTimeoutMs() const {

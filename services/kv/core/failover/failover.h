@@ -59,6 +59,8 @@ class Failover {
   // A damaged member offers its writes, but may need long to send them. For kOfferMs, no timeout lets this
   // node become the primary while it may lack acknowledged writes.
   void AwaitOfferedWrites(const std::string& node_id);
+  // Some node has opened a link to this one.
+  void NoteNewLink(uint64_t now_ms) { new_link_ms_ = now_ms; }
   // Begins an orderly shutdown: a primary hands over, and a replica leaves the in-sync set.
   void Stop() { state_.is_stopping = true; }
 
@@ -75,6 +77,8 @@ class Failover {
     std::optional<uint64_t> lease_ends_ms;  // Publish it at once.
   };
   Liveness KeepAlive(uint64_t now_ms);
+  // Returns why the next Step cannot wait for the end of a long command, or null. Call it after KeepAlive.
+  const char* WhyStepIsDue(uint64_t now_ms) const;
   // How long the next group may wait for inputs.
   uint64_t NextTimeoutMs() const;
 
@@ -148,6 +152,7 @@ class Failover {
   bool is_admitted_ = false;  // The latest word of a primary to this process is that it is in sync.
   // The end of a long pause, until the node knows that it is still in sync.
   std::optional<uint64_t> woke_ms_;
+  std::optional<uint64_t> new_link_ms_;
   bool has_stopped_ = false;
   std::string election_reason_ = "no member had a primary";
 
@@ -164,6 +169,7 @@ class Failover {
   // Only for a candidate.
   std::map<std::string, VersionVector> votes_;  // The writes of each voter when it voted.
   VersionVector collected_;                     // DataState::received, unchanged since collected_ms_.
+  uint64_t collected_frame_ = 0;                // The same for Replica::furthest_frame.
   uint64_t collected_ms_ = 0;
   std::string next_hop_;  // Only for kReplica and kRelayed.
 

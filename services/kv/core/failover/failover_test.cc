@@ -197,6 +197,27 @@ TEST_F(FailoverTest, BusyPrimaryRenewsItsLeaseAndStaysInSync) {
   EXPECT_TRUE(a_->state().is_in_sync);
 }
 
+TEST_F(FailoverTest, ALongCommandMustEndOnlyIfThePrimaryHasToDecide) {
+  WriteAsPrimary();
+  a_->TakeHeartbeats();
+  const auto work = [&](uint64_t duration_ms, std::vector<testing::NodeIndex> heard) {
+    for (const uint64_t end_ms = cluster_.now_ms() + duration_ms; cluster_.now_ms() < end_ms;) {
+      cluster_.Advance(FailoverOptions().heartbeat_ms());
+      for (const testing::NodeIndex node : heard)
+        a_->Receive(HeartbeatOf(node, StateOf(Role::kReplica, OriginOf(kA), 2)));
+      a_->KeepAlive(cluster_.now_ms());
+    }
+    return a_->WhyStepIsDue(cluster_.now_ms());
+  };
+  EXPECT_STREQ(work(30'000, {kB, kC}), nullptr);
+  a_->NoteNewLink(cluster_.now_ms());
+  EXPECT_STREQ(work(1100, {kB}), nullptr);
+  EXPECT_STREQ(work(500, {kB}), "a replica is stopping or silent");
+  EXPECT_STREQ(work(100, {kB, kC}), nullptr);
+  ASSERT_TRUE(a_->HandOver(OriginOf(kB).node_id).ok());
+  EXPECT_STREQ(work(100, {kB, kC}), "the primary hands over");
+}
+
 TEST_F(FailoverTest, NodeThatStoresItsCandidacyNeitherShowsItNorGrantsALease) {
   epoch_ = EpochOf(2, kC);
   const ElectionState primary = StateOf(Role::kPrimary, OriginOf(kC), 2);

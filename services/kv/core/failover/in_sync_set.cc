@@ -14,9 +14,10 @@ constexpr uint64_t kLongRoundMs = 3000;
 // that has stayed in sync for the second one starts without a delay again.
 constexpr uint64_t kRejoinDelayMinMs = 2000;
 constexpr uint64_t kRejoinDelayMaxMs = 60'000;
-// Writes on the way to a replica extend its timeout as if the link had 8 Mbit/s. That also gives it
-// the time to merge and commit a large event after the last frame.
-constexpr uint64_t kSlowLinkBytesPerMs = 1024;
+// Unanswered writes extend a replica's timeout as if the link had 256 kbit/s. That also lets a busy replica
+// merge and commit a large event after the last frame. The time can be generous: a replica without progress
+// stops its heartbeats, and a refusal or a broken link leaves nothing unanswered.
+constexpr uint64_t kSlowLinkBytesPerMs = 32;
 // While a peer cannot catch up, replies leave only in the first quarter of each period.
 constexpr uint64_t kThrottlePeriodMs = 200;
 

@@ -11,13 +11,13 @@ namespace {
 // Beyond these, the driver waits for the disk, so its own queue fills up and rejects further writes.
 constexpr size_t kHeldOutputsMax = 8192;
 constexpr uint64_t kUnflushedBytesMax = uint64_t{8} << 20;
-// A flush gets time for its size as if the disk wrote 4 MB/s.
-constexpr uint64_t kSlowDiskBytesPerMs = 4000;
 
 }  // namespace
 
-absl::Status CommitPipeline::Commit(Output* output) {
-  if (absl::Status status = replica_->Commit(*output, storage_); !status.ok()) return status;
+absl::Status CommitPipeline::Commit(Output* output, const std::function<void()>& on_written) {
+  const absl::Status status = replica_->Commit(&output->batch, storage_);
+  if (on_written) on_written();
+  if (!status.ok()) return status;
   if (!output->batch.empty()) ++committed_;
   committed_bytes_ += output->batch.bytes();
   if (output->clock_limit != 0) clock_limits_.push_back({committed_, output->clock_limit});

@@ -31,6 +31,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <optional>
 #include <vector>
 
@@ -46,6 +47,7 @@ class CommitPipeline {
   static constexpr size_t kFlushesMax = 2;
   // A disk that completes no flush for this time has stalled. A large flush gets more time.
   static constexpr uint64_t kStallMs = 2000;
+  static constexpr uint64_t kSlowDiskBytesPerMs = 4000;
 
   struct Released {
     std::vector<OutgoingMessage> messages;
@@ -58,7 +60,9 @@ class CommitPipeline {
 
   // Commits the batch. Takes the messages, the answers, and the replies except those to undoable writes.
   // Errors as for Replica::Commit. REQUIRES: !IsBlocked().
-  absl::Status Commit(Output* output);
+  // The pipeline does not change before on_written, so another thread may use it as within a group until
+  // then.
+  absl::Status Commit(Output* output, const std::function<void()>& on_written = nullptr);
   // If a flush is due, returns the number of the latest commit. The caller then runs Storage::Flush.
   std::optional<uint64_t> BeginFlush(uint64_t now_ms);
   // Reports the success of a flush. It takes effect once the earlier flushes have succeeded, too.

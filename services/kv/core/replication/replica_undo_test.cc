@@ -171,10 +171,17 @@ TEST_F(UndoTest, ANodeThatStartsWithoutAFenceConfirmsItsWrites) {
 }
 
 TEST_F(UndoTest, BoundsTheValuesThatOneWriteReplaces) {
+  Put(kA, "answered", "by B with its memory");
+  for (const auto node : {kB, kA}) {
+    for (testing::Packet& packet : std::exchange(cluster_.wire(), {})) {
+      if (packet.IsAnswer()) std::get<SyncAnswer>(packet.body).memory_bytes_max = 16 << 20;
+      if (packet.to == node) cluster_.Receive(node, {packet});
+    }
+  }
   cluster_.Crash(kB, testing::Notice::kAtOnce);
   Proposal deletion;
   deletion.is_undoable = true;
-  for (size_t i = 0; i < Transaction::kWorkBytesMax >> 20; ++i) {
+  for (size_t i = 0; i < 8; ++i) {
     Write(kA, absl::StrCat(i), testing::PutText(std::string(size_t{1} << 20, 'v')), /*is_undoable=*/false);
     deletion.operations.emplace_back(absl::StrCat(i), action::Delete());
   }

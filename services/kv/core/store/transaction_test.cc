@@ -137,13 +137,22 @@ TEST_F(TransactionTest, HasNoEffectBeyondALimit) {
   EXPECT_EQ(reason_of([&](Transaction* t) { t->Put(megabyte, Text("v")); }), "KEY_TOO_LONG");
   EXPECT_EQ(reason_of([&](Transaction* t) { t->Put("a", Text(megabyte + "v")); }), "VALUE_TOO_LARGE");
   EXPECT_EQ(reason_of([&](Transaction* t) {
+              t->set_memory_bytes_max(8 * megabyte.size());
               for (int i = 0; i < 8; ++i) t->Put(absl::StrCat(i), Text(megabyte));
             }),
             "BATCH_TOO_LARGE");
-  EXPECT_EQ(reason_of([&](Transaction* t) {
-              for (int i = 0; i < 65; ++i) t->Put("a", Text(megabyte));
-            }),
-            "BATCH_TOO_LARGE");
+}
+
+TEST_F(TransactionTest, AKeyThatIsUsedAgainTakesNoFurtherMemory) {
+  Transact(0, {[](Transaction* t) {
+             t->set_memory_bytes_max(10 * VersionMemoryBytes(0, 1000));
+             for (int i = 0; i < 1000; ++i) {
+               t->Put("a", Text(std::string(1000, 'v')));
+               t->Open("h", Value::Kind::kMap)->Put("f", Text("v").value);
+               t->Exists("absent");
+             }
+           }});
+  EXPECT_TRUE(recorder_.last_reply.ok());
 }
 
 TEST_F(TransactionTest, ReadsWhileWritesAreRefused) {

@@ -15,14 +15,11 @@ namespace lamppost::kv::redis {
 namespace {
 
 // Returns the bytes of a string, which are empty if the key has no value. Otherwise replies with an error.
-// passes_all: the command takes time for each byte.
-std::optional<absl::string_view> ReadBits(const Call& call, size_t key_index, bool passes_all) {
-  constexpr size_t kBytesInAStep = 64;
+std::optional<absl::string_view> ReadBits(const Call& call, size_t key_index) {
   const std::string key = call.Key(key_index);
   if (!call.HasType(key, "string")) return std::nullopt;
   const Transaction::Item* const item = call.transaction.Find(key);
   if (item == nullptr) return absl::string_view();
-  if (passes_all) call.transaction.AddSteps(item->value.bytes.size() / kBytesInAStep);
   return item->value.bytes;
 }
 
@@ -72,7 +69,7 @@ std::optional<std::string> Extended(const Call& call, absl::string_view bytes, u
 
 void GetBit(const Call& call) {
   const std::optional<uint64_t> offset = ParseBitOffset(call, 2);
-  const std::optional<absl::string_view> bytes = offset ? ReadBits(call, 1, false) : std::nullopt;
+  const std::optional<absl::string_view> bytes = offset ? ReadBits(call, 1) : std::nullopt;
   if (bytes) call.reply.Integer(static_cast<int64_t>(BitsAt(*bytes, *offset, 1)));
 }
 
@@ -81,7 +78,7 @@ void SetBit(const Call& call) {
   if (!offset) return;
   if (!call.Is(3, "0") && !call.Is(3, "1"))
     return call.reply.Error("ERR bit is not an integer or out of range");
-  const std::optional<absl::string_view> old = ReadBits(call, 1, true);
+  const std::optional<absl::string_view> old = ReadBits(call, 1);
   std::optional<std::string> bytes = old ? Extended(call, *old, *offset + 1) : std::nullopt;
   if (!bytes) return;
   call.reply.Integer(static_cast<int64_t>(BitsAt(*old, *offset, 1)));
@@ -126,7 +123,7 @@ uint8_t MaskOf(const BitRange& range, uint64_t byte_index) {
 }
 
 void BitCount(const Call& call) {
-  const std::optional<absl::string_view> bytes = ReadBits(call, 1, true);
+  const std::optional<absl::string_view> bytes = ReadBits(call, 1);
   if (!bytes) return;
   if (!call.transaction.Exists(call.Key(1))) return call.reply.Integer(0);
   if (call.request.size() == 3) return call.reply.Error(kSyntaxError);
@@ -148,7 +145,7 @@ void BitPos(const Call& call) {
   const std::optional<int64_t> bit = call.Integer(2);
   if (!bit) return;
   if (*bit != 0 && *bit != 1) return call.reply.Error("ERR The bit argument must be 1 or 0.");
-  const std::optional<absl::string_view> bytes = ReadBits(call, 1, true);
+  const std::optional<absl::string_view> bytes = ReadBits(call, 1);
   if (!bytes) return;
   if (!call.transaction.Exists(call.Key(1))) return call.reply.Integer(-*bit);
   const std::optional<BitRange> range = ParseBitRange(call, 3, bytes->size());
@@ -172,14 +169,15 @@ void BitOp(const Call& call) {
   std::vector<absl::string_view> sources;
   size_t size = 0;
   for (size_t i = 3; i < call.request.size(); ++i) {
-    const std::optional<absl::string_view> bytes = ReadBits(call, i, true);
+    const std::optional<absl::string_view> bytes = ReadBits(call, i);
     if (!bytes) return;
     size = std::max(size, sources.emplace_back(*bytes).size());
   }
-  if (!call.transaction.status().ok()) return;
   std::string result(is_and ? std::ranges::min(sources, {}, &absl::string_view::size).size() : size,
                      is_and || is_not ? '\xFF' : '\0');
   for (const absl::string_view source : sources) {
+    call.transaction.NoteProgress(1 + source.size() / Transaction::kBytesInAStep);
+    if (!call.transaction.status().ok()) return;
     for (size_t i = 0; i < std::min(source.size(), result.size()); ++i)
       result[i] = static_cast<char>(is_and  ? result[i] & source[i]
                                     : is_or ? result[i] | source[i]
@@ -278,7 +276,7 @@ void BitFields(const Call& call) {
   }
   if (kIsReadOnly && written_end > 0)
     return call.reply.Error("ERR BITFIELD_RO only supports the GET subcommand");
-  const std::optional<absl::string_view> old = ReadBits(call, 1, written_end > 0);
+  const std::optional<absl::string_view> old = ReadBits(call, 1);
   std::optional<std::string> bytes =
       old ? Extended(call, written_end > 0 ? *old : "", written_end) : std::nullopt;
   if (!bytes) return;

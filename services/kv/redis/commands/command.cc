@@ -19,6 +19,11 @@ bool Turn::IsOver() const {
   return end_ms && MonotonicMs() >= *end_ms;
 }
 
+void Call::Keep(absl::string_view bytes) const {
+  constexpr size_t kBytesForAResult = 80;
+  transaction.AddScratch(kBytesForAResult + bytes.size());
+}
+
 std::optional<int64_t> Call::Integer(size_t index) const {
   const std::optional<int64_t> number = ParseInteger(request[index]);
   if (!number) reply.Error(kNotAnInteger);
@@ -65,9 +70,12 @@ uint64_t RunMeasured(const Command& command, const Call& call) {
   const size_t hits = call.transaction.hits();
   const size_t misses = call.transaction.misses();
   const size_t errors = call.reply.errors();
+  const uint64_t scratch_bytes = call.transaction.scratch_bytes();
   const auto began = std::chrono::steady_clock::now();
   command.run(call);
   const uint64_t duration_ns = std::chrono::nanoseconds(std::chrono::steady_clock::now() - began).count();
+  call.transaction.SetScratch(scratch_bytes);
+  call.transaction.NoteProgress(duration_ns / kStepNs);
   command.statistics->duration_ns.fetch_add(duration_ns, std::memory_order_relaxed);
   const absl::Status& status = call.transaction.status();
   if (status.ok() ? call.reply.errors() > errors : !absl::IsAborted(status))
@@ -164,17 +172,12 @@ bool CheckPattern(const Call& call, absl::string_view pattern) {
 }
 
 NameFilter::NameFilter(const Call& call, absl::string_view pattern)
-    : transaction_(&call.transaction),
-      counts_matches_(!call.turn.end_ms || !(call.Is(0, "scan") || call.Is(0, "keys"))),
-      rejects_empty_(pattern.size() > 1),
-      glob_(pattern, &work_) {
-  transaction_->AddWork(std::exchange(work_, 0));
-}
+    : transaction_(&call.transaction), rejects_empty_(pattern.size() > 1), glob_(pattern, &work_ns_) {}
 
 bool NameFilter::Matches(absl::string_view name) {
   if (!transaction_->status().ok() || (name.empty() && rejects_empty_)) return false;
-  const bool matches = glob_.Matches(name, &work_);
-  if (counts_matches_) transaction_->AddWork(std::exchange(work_, 0));
+  const bool matches = glob_.Matches(name, &work_ns_);
+  transaction_->NoteProgress(std::exchange(work_ns_, 0) / kStepNs);
   return matches;
 }
 

@@ -22,7 +22,6 @@
 #include "services/kv/redis/commands/scan_cursors.h"
 #include "services/kv/redis/commands/slow_log.h"
 #include "services/kv/redis/commands/subscriptions.h"
-#include "services/kv/redis/lua/sandbox.h"
 #include "services/kv/redis/protocol/glob.h"
 #include "services/kv/redis/protocol/reply.h"
 #include "services/kv/redis/protocol/request_parser.h"
@@ -70,21 +69,21 @@ struct Block {
 struct Context {
   int rights = 0;  // Of Command::kRights.
   bool is_monitored = false;
-  lua::Deadline deadline;  // For all scripts of the job together.
 
   KeySet keys;  // The reply waits for their unconfirmed writes.
   std::vector<Publication> publications;
   std::string monitor_lines;  // Of the commands of scripts. Each ends with a line feed.
   std::vector<SlowLog::Entry> slow_commands;
   uint64_t duration_ns = 0;
-  size_t errors = 0;  // In the reply of a job that has run on another thread.
-  size_t hits = 0;    // As in Transaction, for the commands that only read.
+  absl::Status failure;  // Of the whole job.
+  size_t errors = 0;     // In the reply of a job that has run on another thread.
+  size_t hits = 0;       // As in Transaction, for the commands that only read.
   size_t misses = 0;
 };
 
 // One execution of a command, which appends one value to the reply.
 struct Call {
-  Request& request;  // Has the arity of the command. The command may move from the arguments.
+  Request& request;  // Has the arity of the command. A long job may start over with it.
   Transaction& transaction;
   Reply& reply;
   int& database;
@@ -100,6 +99,8 @@ struct Call {
   bool IsRetry() const { return block != nullptr && block->is_retry; }
   // Returns the stored key for an argument.
   std::string Key(size_t index) const { return StoredKey(database, request[index]); }
+  // Counts a copy of these bytes as an intermediate result, until the command ends.
+  void Keep(absl::string_view bytes) const;
   // Returns an argument as an integer. Otherwise replies with an error.
   std::optional<int64_t> Integer(size_t index) const;
   std::optional<int64_t> IntegerIn(size_t index, int64_t least, int64_t most) const;
@@ -166,6 +167,8 @@ absl::Span<const Command> ScriptCommands();
 absl::Span<const Command> PubSubCommands();
 void Sort(const Call& call);
 
+inline constexpr uint64_t kStepNs = 300;  // The time of a step of a Transaction.
+
 // Runs the command, and counts its time, its errors and its lookups. Returns the time in nanoseconds.
 uint64_t RunMeasured(const Command& command, const Call& call);
 
@@ -204,7 +207,7 @@ std::optional<uint64_t> ParseCursor(const Call& call, size_t index);
 std::optional<ScanOptions> ParseScanOptions(const Call& call, size_t cursor_index);
 bool CheckPattern(const Call& call, absl::string_view pattern);
 
-// Matches keys or fields. That counts as work of the transaction, except for keys in a job that can pause.
+// Matches keys or fields. That counts as progress of the transaction.
 class NameFilter {
  public:
   // REQUIRES: CheckPattern. The call must outlive the filter.
@@ -214,9 +217,8 @@ class NameFilter {
 
  private:
   Transaction* const transaction_;
-  const bool counts_matches_;
   const bool rejects_empty_;  // In Redis, the empty name does not match "**".
-  size_t work_ = 0;           // Not added to the transaction yet.
+  size_t work_ns_ = 0;        // Not reported to the transaction yet.
   const Glob glob_;
 };
 

@@ -41,6 +41,7 @@ class CommandTest : public testing::TransactionTest {
     Reply reply(&bytes, Resp::k2, kReplyBytesMax);
     Proposal proposal;
     proposal.transact = [&](Transaction* transaction) {
+      transaction->set_memory_bytes_max(memory_bytes_max_);
       auto operations = job->Run(transaction, {&environment_, &cluster_.disk(0), end_ms}, &reply);
       if (!operations.ok()) bytes = "-" + ErrorText(operations.status());
       return operations;
@@ -63,10 +64,9 @@ class CommandTest : public testing::TransactionTest {
   }
 
   static constexpr size_t kReplyBytesMax = 1000;
-  Environment environment_{.commands = CommandTable(std::vector<Command>()),
-                           .value_bytes_max = 600,
-                           .cursors = ScanCursors(1),
-                           .sandbox = lua::Sandbox(size_t{4} << 20)};
+  uint64_t memory_bytes_max_ = UINT64_MAX;
+  Environment environment_{
+      .commands = CommandTable(std::vector<Command>()), .value_bytes_max = 600, .cursors = ScanCursors(1)};
 };
 
 TEST_F(CommandTest, Strings) {
@@ -160,8 +160,41 @@ TEST_F(CommandTest, APopBlocksOnlyOutsideOfATransaction) {
 
 TEST_F(CommandTest, ATransactionGoesOnAfterAnErrorButHasNoEffectBeyondALimit) {
   EXPECT_TRUE(absl::EndsWith(Answer({"SETRANGE k 599 x", "LPOP k", "INCR n"}), "value :1"));
-  EXPECT_TRUE(absl::StartsWith(Answer({"INCR n", "MGET k k"}), "-ERR the reply would have more"));
+  EXPECT_TRUE(absl::StartsWith(Answer({"INCR n", "MGET k k"}), "-ERR the reply has more"));
   Expect({{"GET n", "$1 1"}});
+}
+
+// A limit can end a transaction at any of its calls, while the command goes on.
+TEST_F(CommandTest, ACommandCanFailAtAnyMomentWithoutEffect) {
+  for (const absl::string_view line : {"ZUNIONSTORE d 4 s z absent s",
+                                       "ZINTER 3 s absent s",
+                                       "SUNIONSTORE d s absent s",
+                                       "SMOVE s d a",
+                                       "LMOVE l d LEFT RIGHT",
+                                       "LINSERT l AFTER 1 x",
+                                       "LSET l 1 x",
+                                       "LREM l 0 2",
+                                       "SORT l STORE d",
+                                       "RENAME z d",
+                                       "COPY x d",
+                                       "ZRANGESTORE d z 0 -1",
+                                       "ZMPOP 2 absent z MIN",
+                                       "ZRANDMEMBER z -3",
+                                       "SPOP s",
+                                       "XADD x MAXLEN 1 * f v",
+                                       "XINFO STREAM x",
+                                       "BITOP OR d k absent k",
+                                       "APPEND k v",
+                                       "GETDEL k",
+                                       "FLUSHALL"}) {
+    memory_bytes_max_ = UINT64_MAX;
+    Answer({"FLUSHALL", "SADD s a b", "ZADD z 1 a 2 c", "RPUSH l 1 2", "XADD x * f v", "SET k v"});
+    const Hash128 before = cluster_.replica(0).data_state().hash.Total();
+    for (memory_bytes_max_ = 0; absl::StrContains(Answer({line, "PING"}), "--memory-bytes-max");
+         memory_bytes_max_ += 64)
+      ASSERT_TRUE(cluster_.replica(0).data_state().hash.Total() == before) << line;
+    EXPECT_GT(memory_bytes_max_, 0u) << line;
+  }
 }
 
 TEST_F(CommandTest, AChangeOfAWatchedKeyAbortsTheTransaction) {

@@ -20,7 +20,7 @@ struct Environment {
   const CommandTable commands;
   const size_t value_bytes_max;
   ScanCursors cursors;
-  lua::Sandbox sandbox;
+  lua::Sandbox sandbox = {};
   SlowLog slow_log = {};
   Subscriptions subscriptions = {};
   // Answers INFO within a transaction or a script. Thread-safe.

@@ -21,6 +21,9 @@ void Job::Add(const Command* command, Request request) {
 void Job::Rewind(int first_database) {
   database = first_database;
   block = {};
+  pause.reset();
+  context.publications.clear();
+  context.monitor_lines.clear();
   context.slow_commands.clear();
   context.hits = context.misses = 0;
 }
@@ -49,10 +52,6 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const 
   constexpr size_t kSlowCommandsMax = 16;
   LAMPPOST_CHECK(!turn.end_ms || !NeedsDriver(), "a job that writes does not pause");
   transaction->RecordKeysIn(&context.keys);
-  if ((flags & Command::kScripts) != 0) {
-    constexpr size_t kStepsBetweenChecks = 100;
-    context.deadline.ObserveProgress([transaction] { transaction->NoteProgress(kStepsBetweenChecks); });
-  }
   const bool is_aborted =
       pause == nullptr && std::any_of(watched.begin(), watched.end(), [&](const WatchedKey& each) {
         return transaction->VersionOf(each.key) != each.version;
@@ -73,34 +72,36 @@ absl::StatusOr<std::vector<Operation>> Job::Run(Transaction* transaction, const 
                                  is_exec ? nullptr : &continue_at, is_exec ? nullptr : &block, context});
       context.duration_ns += duration_ns;
       state.duration_ns += duration_ns;
+      state.spent_ns += duration_ns;
       const uint64_t duration_us = state.scan.is_paused ? 0 : std::exchange(state.duration_ns, 0) / 1000;
       if (!state.scan.is_paused && turn.environment->slow_log.IsSlow(duration_us) &&
           context.slow_commands.size() < kSlowCommandsMax)
         context.slow_commands.push_back({excerpt.Words(), duration_us, transaction->now_unix_ms() / 1000});
     }
-    // All turns of an EXEC share the limit of one transaction.
-    if (state.work_bytes + transaction->work_bytes() > Transaction::kWorkBytesMax)
-      transaction->AddWork(state.work_bytes);
+    if (reply->IsTooLarge()) transaction->Fail(TooLargeForBuffers("reply", reply->bytes_max()));
     if (!transaction->status().ok()) break;
     if (state.scan.is_paused) {
-      if (is_exec) state.work_bytes += transaction->work_bytes();
       pause = std::make_unique<Pause>(std::move(state));
       break;
     }
     if ((command->flags & Command::kScans) != 0) state.scan = {};
-    if (!reply->IsTooLarge()) continue;
-    return absl::InvalidArgumentError(
-        absl::StrCat("the reply would have more than the allowed ", reply->bytes_max(),
-                     " bytes, so nothing was changed; read fewer keys at once"));
   }
   return transaction->TakeOperations(turn.environment->value_bytes_max);
+}
+
+absl::Status TooLargeForBuffers(absl::string_view part, size_t bytes_max) {
+  return InvalidInput(
+      reasons::kBatchTooLarge,
+      absl::StrCat("the ", part, " has more than the allowed ", bytes_max,
+                   " bytes, so the command has no effect; raise --memory-bytes-max, or split it"));
 }
 
 // Clients retry after LOADING. MISCONF is the error of Redis for a disk that it cannot write to.
 std::string ErrorText(const absl::Status& status) {
   const std::string reason = ErrorReason(status);
   absl::string_view code = "ERR";
-  if (reason == reasons::kStarting || reason == reasons::kFilling || reason == reasons::kNotAMember)
+  if (reason == reasons::kStarting || reason == reasons::kFilling || reason == reasons::kNotAMember ||
+      absl::IsAborted(status))
     code = "LOADING";
   if (reason == reasons::kDiskFull) code = "MISCONF";
   return absl::StrCat(code, " ", status.message());

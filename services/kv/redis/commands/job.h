@@ -31,7 +31,7 @@ struct Job {
   // The state of a job between two turns.
   struct Pause {
     size_t invocation = 0;     // The first one without a reply.
-    size_t work_bytes = 0;     // Of the earlier transactions of an EXEC.
+    uint64_t spent_ns = 0;     // In all earlier turns.
     uint64_t duration_ns = 0;  // Of the earlier turns of that invocation.
     ScanState scan;
   };
@@ -49,8 +49,7 @@ struct Job {
   Context context;
 
   void Add(const Command* command, Request request);
-  // Forgets a run whose reply is dropped, so that Run starts over. REQUIRES: the job does not need the
-  // driver.
+  // Forgets a run whose reply is dropped, so that Run starts over.
   void Rewind(int first_database);
   // Returns the first stored key of the first command; empty if it has none, or a long one.
   std::string FirstKey() const;
@@ -65,6 +64,8 @@ struct Job {
   absl::StatusOr<std::vector<Operation>> Run(Transaction* transaction, const Turn& turn, Reply* reply);
 };
 
+// As CommandTooLarge. part: "request", "transaction" or "reply".
+absl::Status TooLargeForBuffers(absl::string_view part, size_t bytes_max);
 // Returns the text of the Redis error for an error of the node.
 std::string ErrorText(const absl::Status& status);
 

@@ -10,7 +10,6 @@
 #include "services/kv/core/value/limits.h"
 #include "services/kv/redis/commands/collection_command.h"
 #include "services/kv/redis/commands/environment.h"
-#include "services/storage/coding.h"
 
 namespace lamppost::kv::redis {
 namespace {
@@ -19,28 +18,13 @@ namespace {
 constexpr absl::string_view kFirstClientKey = "\x01";
 // A step of SCAN or FLUSHDB skips at most this many deleted and expired keys.
 constexpr size_t kSkipsMax = 4000;
-constexpr size_t kFlushedKeysMax = 4000;  // In one step. They fit into an event even if they are long.
+constexpr size_t kFlushedKeysMax = 4000;  // In one step.
 constexpr size_t kTurnVisitsMax = 10'000;
 
-// Applications delete any number of keys at once. So outside of MULTI, keys that do not fit into one event
-// are deleted in further ones. The position is the next argument and the count so far.
 void Del(const Call& call) {
-  size_t index = 1;
   int64_t deleted = 0;
-  const bool has_steps = call.continue_at != nullptr;
-  if (has_steps && !call.continue_at->empty()) {
-    Decoder position(*call.continue_at);
-    index = position.Varint();
-    deleted = static_cast<int64_t>(position.Varint());
-    call.continue_at->clear();
-  }
-  for (size_t bytes = 0; index < call.request.size(); ++index) {
-    const std::string key = call.Key(index);
-    bytes += EventSize::kBytesForAVersion + std::min(key.size(), kKeyBytesMax);
-    if (has_steps && bytes > Limits().batch_bytes_max) {
-      PutVarint(index, call.continue_at);
-      return PutVarint(static_cast<uint64_t>(deleted), call.continue_at);
-    }
+  for (size_t i = 1; i < call.request.size(); ++i) {
+    const std::string key = call.Key(i);
     if (call.transaction.Exists(key)) ++deleted;
     call.transaction.Delete(key);
   }
@@ -226,13 +210,12 @@ void Keys(const Call& call) {
 
 // Sets ScanState::position to the key of the cursor. Returns false after a pause or an error.
 bool FindCursor(const Call& call, uint64_t cursor) {
-  constexpr size_t kWorkForAKey = Transaction::kWorkBytesMax / Transaction::kVisitsMax;
   ScanState& scan = call.scan;
   if (cursor == 0 || !scan.position.empty()) return true;
   if (!scan.search)
     scan.search = call.environment().cursors.Search(cursor, call.database, KeysOfDatabase(call.database));
   const auto may_continue = [&](size_t bytes) {
-    if (!call.turn.end_ms) call.transaction.AddWork(kWorkForAKey + bytes);
+    call.transaction.NoteProgress(1 + bytes / Transaction::kBytesInAStep);
     return call.transaction.status().ok() && !call.turn.IsOver();
   };
   call.transaction.Fail(scan.search->Continue(*call.turn.store, may_continue));
@@ -335,9 +318,10 @@ void Flush(const Call& call) {
   const auto add = [&](absl::string_view key, Value::Kind, uint64_t) {
     // A primary copies the deleted values into its undo log.
     constexpr size_t kStepBytesMax = size_t{4} << 20;
-    const bool is_full = keys.size() == kFlushedKeysMax || call.transaction.scanned_bytes() > kStepBytesMax;
+    const bool is_full = keys.size() == kFlushedKeysMax ||
+                         call.transaction.scanned_bytes() + call.transaction.scratch_bytes() > kStepBytesMax;
     if (has_steps && is_full && !keys.empty()) return false;
-    if (key != kScriptsKey) keys.emplace_back(key);
+    if (key != kScriptsKey) call.Keep(keys.emplace_back(key));
     return true;
   };
   const std::optional<std::string> next =

@@ -24,19 +24,17 @@ void PushAt(const Call& call, Collection* list, Direction end, Value value) {
 template <Direction kEnd, bool kOnlyIfPresent>
 void Push(const Call& call, Collection* list) {
   if (kOnlyIfPresent && !list->Exists()) return call.reply.Integer(0);
-  for (size_t i = 2; i < call.request.size(); ++i)
-    PushAt(call, list, kEnd, ValueOf(std::move(call.request[i])));
+  for (size_t i = 2; i < call.request.size(); ++i) PushAt(call, list, kEnd, ValueOf(call.request[i]));
   ReplySize(call, list);
 }
 
 // Removes up to `count` elements at one end. `visit` sees each of them before.
 void RemoveAt(const Call& call, Collection* list, Direction end, uint64_t count,
               absl::FunctionRef<void(const Element&)> visit) {
-  ExpectChanges(call, std::min(count, list->size()));
   std::vector<std::string> names;
   WalkRanks(*list, end, {0, count}, [&](const Element& element) {
     visit(element);
-    names.emplace_back(element.name());
+    call.Keep(names.emplace_back(element.name()));
     return true;
   });
   for (const std::string& name : names) list->Remove(name);
@@ -134,7 +132,7 @@ void LSet(const Call& call, Collection* list) {
   std::string name;
   if (!VisitIndex(*list, *index, [&](const Element& element) { name = std::string(element.name()); }))
     return call.reply.Error("ERR index out of range");
-  list->Put(name, ValueOf(std::move(call.request[3])));
+  list->Put(name, ValueOf(call.request[3]));
   call.reply.Ok();
 }
 
@@ -171,10 +169,9 @@ void LRem(const Call& call) {
   const int64_t limit = *count < 0 ? *count : -*count;  // Negative, because that cannot overflow.
   std::vector<std::string> names;
   list->Walk(Order::kNatural, {}, *count < 0 ? kRight : kLeft, [&](const Element& element) {
-    if (element.value().bytes == call.request[3]) names.emplace_back(element.name());
+    if (element.value().bytes == call.request[3]) call.Keep(names.emplace_back(element.name()));
     return limit == 0 || -std::ssize(names) > limit;
   });
-  ExpectChanges(call, names.size());
   for (const std::string& name : names) list->Remove(name);
   call.reply.Integer(std::ssize(names));
 }
@@ -195,7 +192,7 @@ void LInsert(const Call& call) {
     return next.empty();
   });
   if (!has_pivot) return call.reply.Integer(-1);
-  Value value = ValueOf(std::move(call.request[4]));
+  Value value = ValueOf(call.request[4]);
   if (previous.empty() || next.empty()) {
     PushAt(call, list, previous.empty() ? kLeft : kRight, std::move(value));
   } else {

@@ -37,14 +37,14 @@ void HSet(const Call& call) {
   if (hash == nullptr) return;
   int64_t added = 0;
   for (size_t i = 2; i < call.request.size(); i += 2)
-    added += hash->Put(AddedName(call, i), ValueOf(std::move(call.request[i + 1]))) ? 1 : 0;
+    added += hash->Put(AddedName(call, i), ValueOf(call.request[i + 1])) ? 1 : 0;
   if (kIsHmset) return call.reply.Ok();
   call.reply.Integer(added);
 }
 
 void HSetNx(const Call& call, Collection* hash) {
   const std::string name = AddedName(call, 2);
-  const bool is_added = !hash->Contains(name) && hash->Put(name, ValueOf(std::move(call.request[3])));
+  const bool is_added = !hash->Contains(name) && hash->Put(name, ValueOf(call.request[3]));
   call.reply.Integer(is_added ? 1 : 0);
 }
 
@@ -85,7 +85,6 @@ void HIncrByFloat(const Call& call) {
   const long double sum = *start + *delta;
   if (!std::isfinite(sum)) return call.reply.Error("ERR increment would produce NaN or Infinity");
   const std::string text = DecimalText(sum);
-  call.transaction.AddSteps(text.size() + (value ? value->bytes.size() : 0));  // Up to thousands of digits.
   if (std::max(std::abs(*start), std::abs(*delta)) <= std::numeric_limits<double>::max() / 2) {
     hash->Increment(name, {.real = static_cast<double>(*delta)}, text);
   } else {
@@ -145,7 +144,12 @@ void ReadAll(const Call& call, Collection* collection) {
   collection->Walk([&](const Element& element) {
     fields.emplace_back(ParseStoredField(element.name()),
                         kParts == Parts::kNames ? "" : element.value().bytes);
-    if (collection->size() > sorted_max) flush();
+    if (collection->size() > sorted_max) {
+      flush();
+    } else {
+      call.Keep(fields.back().first);
+      call.Keep(fields.back().second);
+    }
     return !call.reply.IsTooLarge();
   });
   const auto integer_of = [](const auto& field) { return ParseInteger(field.first); };
@@ -165,7 +169,6 @@ void SPop(const Call& call) {
   if (!count) return;
   Collection* const set = Open(call, 1, Kind::kSet);
   if (set == nullptr) return;
-  ExpectChanges(call, std::min(*count, set->size()));
   const std::vector<std::string> names = RandomNames(call, *set, *count);
   if (has_count) call.reply.Set(names.size());
   if (!has_count && names.empty()) call.reply.Null();
@@ -188,7 +191,6 @@ void SMove(const Call& call, Collection* from) {
 // Returns up to `limit` members of the result. Returns nothing after a reply with WRONGTYPE.
 std::optional<std::set<std::string>> Combine(const Call& call, Algebra algebra, KeyArguments keys,
                                              uint64_t limit = UINT64_MAX) {
-  constexpr size_t kBytesForAMember = 32;
   std::vector<const Collection*> sets;
   for (size_t i = 0; i < keys.count; ++i) {
     sets.push_back(Open(call, keys.first + i, Kind::kSet));
@@ -209,8 +211,7 @@ std::optional<std::set<std::string>> Combine(const Call& call, Algebra algebra, 
         return other->Contains(element.name()) == (algebra == Algebra::kIntersection);
       });
       if (!is_in_result) return true;
-      call.transaction.AddSteps(kStepsForAResult);
-      if (members.emplace(element.name()).second) call.transaction.AddWork(kBytesForAMember);
+      if (members.emplace(element.name()).second) call.Keep(element.name());
       return members.size() < limit;
     });
   }
@@ -227,10 +228,8 @@ void ReplyCombined(const Call& call) {
 
 template <Algebra kAlgebra>
 void StoreCombined(const Call& call) {
-  const std::optional<std::set<std::string>> members =
-      Combine(call, kAlgebra, {2, call.request.size() - 2}, kEventVersionsMax + 1);
+  const std::optional<std::set<std::string>> members = Combine(call, kAlgebra, {2, call.request.size() - 2});
   if (!members) return;
-  ExpectChanges(call, members->size());
   const std::string key = call.Key(1);
   call.transaction.Delete(key);
   Collection* const set = call.transaction.Open(key, Kind::kSet);

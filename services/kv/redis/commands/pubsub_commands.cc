@@ -15,11 +15,9 @@ template <Topic kTopic>
 void Publish(const Call& call) {
   constexpr size_t kBytesForAPublication = 128;
   if (call.request[1].size() > kPatternBytesMax) return call.reply.Error(ChannelTooLong());
-  Publication publication = {kTopic, call.request[1], std::move(call.request[2])};
-  size_t work = kBytesForAPublication + publication.channel.size() + publication.payload.size();
-  call.reply.Integer(
-      static_cast<int64_t>(call.environment().subscriptions.CountReceivers(publication, &work)));
-  call.transaction.AddWork(work);
+  Publication publication = {kTopic, call.request[1], call.request[2]};
+  call.transaction.AddMemory(kBytesForAPublication + publication.channel.size() + publication.payload.size());
+  call.reply.Integer(static_cast<int64_t>(call.environment().subscriptions.CountReceivers(publication)));
   call.context.publications.push_back(std::move(publication));
 }
 
@@ -46,7 +44,7 @@ void PubSub(const Call& call) {
   std::string names;
   size_t count = 0;
   subscriptions.VisitNames(topic, [&](absl::string_view name) {
-    call.transaction.AddSteps(1);
+    call.transaction.NoteProgress(1);
     if (!filter.Matches(name)) return;
     Reply(&names, Resp::k2).Bulk(name);
     ++count;

@@ -8,6 +8,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "services/common/error.h"
 #include "services/kv/core/store/collection.h"
 #include "services/kv/redis/commands/command.h"
 #include "services/kv/redis/commands/environment.h"
@@ -27,12 +28,24 @@ Collection* OpenStoredScripts(const Call& call) {
   return is_map ? call.transaction.Open(kScriptsKey, Value::Kind::kMap) : nullptr;
 }
 
+// As lua::Budget::check. A script shares the limits of its transaction.
+auto CheckFor(Transaction* transaction) {
+  return [transaction](size_t memory_bytes) {
+    constexpr size_t kStepsInAMs = 1'000'000 / kStepNs;
+    transaction->SetScratch(memory_bytes);
+    transaction->NoteProgress(kStepsInAMs);
+    return transaction->status();
+  };
+}
+
 // Replies with an error if it returns null.
 const Script* Compile(const Call& call, absl::string_view source) {
-  const absl::StatusOr<const Script*> script = call.environment().sandbox.Add(source, &call.context.deadline);
+  const absl::StatusOr<const Script*> script = call.environment().sandbox.Add(
+      source, {call.transaction.memory_bytes_max(), CheckFor(&call.transaction)});
   if (script.ok()) return *script;
   call.reply.Error(ErrorText(script.status()));
-  if (!absl::IsInvalidArgument(script.status())) call.transaction.Fail(script.status());
+  const bool is_invalid = absl::IsInvalidArgument(script.status()) && ErrorReason(script.status()).empty();
+  if (!is_invalid) call.transaction.Fail(script.status());
   return nullptr;
 }
 
@@ -97,10 +110,11 @@ void Eval(const Call& call) {
     RunInScript(call, kIsReadOnly || script->is_read_only, &database, std::move(request), reply);
     return call.transaction.status();
   };
+  const auto check = CheckFor(&call.transaction);
+  const lua::Budget budget = {call.transaction.memory_bytes_max(), check};
   const auto words = absl::MakeConstSpan(call.request).subspan(3);
-  call.transaction.Fail(
-      call.environment().sandbox.Run(*script, {words.first(*key_count), words.subspan(*key_count),
-                                               run_command, &call.context.deadline, &call.reply}));
+  call.transaction.Fail(call.environment().sandbox.Run(
+      *script, {words.first(*key_count), words.subspan(*key_count), run_command, budget, &call.reply}));
 }
 
 void LoadScript(const Call& call) {

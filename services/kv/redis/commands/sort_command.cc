@@ -1,7 +1,6 @@
 // SORT and SORT_RO, without the options that read other keys.
 
 #include <algorithm>
-#include <bit>
 #include <cerrno>
 #include <cmath>
 #include <cstdlib>
@@ -54,15 +53,13 @@ std::optional<SortOptions> ParseSortOptions(const Call& call) {
 std::optional<std::vector<std::pair<double, std::string>>> SortedElements(const Call& call,
                                                                           const Collection& collection,
                                                                           bool is_alphabetic) {
-  constexpr size_t kBytesForAnElement = 48;
   std::vector<std::pair<double, std::string>> elements;
   bool are_numbers = true;
-  call.transaction.AddSteps(collection.size() * std::bit_width(collection.size()) / 4);
   collection.Walk([&](const Collection::Element& element) {
     auto& [number, text] = elements.emplace_back(0, element.name());
     if (collection.kind() == Value::Kind::kList) text = element.value().bytes;
     if (collection.kind() == Value::Kind::kSet) text = ParseStoredField(text);
-    call.transaction.AddWork(kBytesForAnElement);
+    call.Keep(text);
     if (is_alphabetic) return true;
     char* end = nullptr;
     errno = 0;
@@ -95,7 +92,6 @@ void Sort(const Call& call) {
     for (const auto& [number, text] : range) call.reply.Bulk(text);
     return;
   }
-  ExpectChanges(call, range.size());
   const std::string key = call.Key(options->store_index);
   call.transaction.Delete(key);
   Collection* const list = call.transaction.Open(key, Value::Kind::kList);

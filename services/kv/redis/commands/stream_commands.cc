@@ -58,12 +58,15 @@ struct StreamEntry {
 using StreamEntries = std::vector<StreamEntry>;
 
 // A count of 0 is no limit.
-StreamEntries ReadEntries(const Collection& stream, Id first, Id last, Direction direction, uint64_t count) {
+StreamEntries ReadEntries(const Call& call, const Collection& stream, Id first, Id last, Direction direction,
+                          uint64_t count) {
   StreamEntries entries;
   if (first > last) return entries;
   const KeyRange range = {StreamEntryName(first), StreamEntryName(last) + '\0'};
   stream.Walk(Order::kNatural, range, direction, [&](const Element& element) {
-    entries.push_back({StreamIdOf(element.name()), element.value().bytes});
+    std::string fields = element.value().bytes;
+    call.Keep(fields);
+    entries.push_back({StreamIdOf(element.name()), std::move(fields)});
     return entries.size() != count;
   });
   return entries;
@@ -143,8 +146,7 @@ std::optional<StreamOptions> ParseStreamOptions(const Call& call, bool is_xadd) 
   return options;
 }
 
-// Returns the number of removed entries. As in Redis, "~" removes only whole blocks, or the entire stream. It
-// fills at most half of an event, whatever the LIMIT.
+// Returns the number of removed entries. As in Redis, "~" removes only whole blocks, or the entire stream.
 int64_t TrimStream(const Call& call, Collection* stream, const StreamOptions& options) {
   constexpr uint64_t kDefaultLimit = 100 * kBlockEntries;
   const uint64_t removed_before = std::max(stream->stream().entries_added, stream->size()) - stream->size();
@@ -155,16 +157,10 @@ int64_t TrimStream(const Call& call, Collection* stream, const StreamOptions& op
   uint64_t count = stream->size() - std::min(stream->size(), options.size_max.value_or(0));
   if (options.is_approximate && options.limit != 0)
     count = std::min(count, options.limit.value_or(kDefaultLimit));
-  if (options.is_approximate) {
-    const size_t removal_bytes =
-        EventSize::kBytesForAVersion + EncodeElementKey({call.Key(1), kStream, StreamEntryName(0)}).size();
-    count = std::min<uint64_t>(count, std::min(kEventVersionsMax, kEventBytesMax / removal_bytes) / 2);
-  }
   std::vector<std::string> names;
   WalkRanks(*stream, Direction::kForward, {0, in_blocks(count)}, [&](const Element& element) {
     if (options.min_id && StreamIdOf(element.name()) >= *options.min_id) return false;
-    names.emplace_back(element.name());
-    ExpectChanges(call, names.size());
+    call.Keep(names.emplace_back(element.name()));
     return true;
   });
   names.resize(in_blocks(names.size()));
@@ -248,7 +244,7 @@ void XRange(const Call& call) {
   const Collection* const stream = Open(call, 1, kStream);
   if (stream == nullptr) return;
   if (stream->Exists() && count && *count <= 0) return call.reply.NullArray();
-  ReplyEntries(call, ReadEntries(*stream, *first, *last, kDirection, count.value_or(0)));
+  ReplyEntries(call, ReadEntries(call, *stream, *first, *last, kDirection, count.value_or(0)));
 }
 
 struct XReadOptions {
@@ -307,6 +303,7 @@ void XRead(const Call& call) {
     if (stream == nullptr) return;
     std::string& text = call.request[i + keys.count];
     if (!call.transaction.status().ok()) return;  // The last id is unknown, and the command may run again.
+    if (text == "$" && call.block == nullptr) continue;
     if (text == "$") text = IdText(stream->stream().last_id);
     if (text == ">") {
       return call.reply.Error(
@@ -316,7 +313,7 @@ void XRead(const Call& call) {
     const std::optional<Id> id = ParseId(call, text);
     if (!id) return;
     if (*id >= stream->stream().last_id) continue;
-    StreamEntries entries = ReadEntries(*stream, *id + 1, kIdMax, Direction::kForward, options->count);
+    StreamEntries entries = ReadEntries(call, *stream, *id + 1, kIdMax, Direction::kForward, options->count);
     if (!entries.empty()) results.emplace_back(i, std::move(entries));
   }
   if (results.empty() && options->timeout_ms) return BlockOn(call, kStream, keys, *options->timeout_ms);
@@ -336,7 +333,7 @@ void DescribeStream(const Call& call, const Collection& stream, std::optional<ui
     call.reply.Bulk(name);
     return call.reply;
   };
-  const StreamEntries first = ReadEntries(stream, 0, kIdMax, Direction::kForward, count.value_or(1));
+  const StreamEntries first = ReadEntries(call, stream, 0, kIdMax, Direction::kForward, count.value_or(1));
   call.reply.Map(count ? 9 : 10);
   field("length").Integer(static_cast<int64_t>(stream.size()));
   const auto blocks = static_cast<int64_t>((stream.size() + kBlockEntries - 1) / kBlockEntries);
@@ -352,7 +349,7 @@ void DescribeStream(const Call& call, const Collection& stream, std::optional<ui
     return field("groups").Array(0);
   }
   field("groups").Integer(0);
-  const StreamEntries last = ReadEntries(stream, 0, kIdMax, Direction::kBackward, 1);
+  const StreamEntries last = ReadEntries(call, stream, 0, kIdMax, Direction::kBackward, 1);
   for (const auto& [name, entries] : {std::pair("first-entry", &first), std::pair("last-entry", &last)}) {
     field(name);
     entries->empty() ? call.reply.Null() : ReplyEntry(call, entries->front());

@@ -19,7 +19,7 @@ bool IsString(const Call& call, const std::string& key) {
 }
 
 void PutArgument(const Call& call, const std::string& key, size_t index, uint64_t expires_unix_ms) {
-  call.transaction.PutOrRenew(key, {ValueOf(std::move(call.request[index])), expires_unix_ms});
+  call.transaction.PutOrRenew(key, {ValueOf(call.request[index]), expires_unix_ms});
 }
 
 void ReplyValue(const Call& call, const Item* item) {
@@ -156,7 +156,7 @@ void PutPairs(const Call& call) {
     renews = call.transaction.IsRenewal(call.Key(i), {ValueOf(call.request[i + 1])});
   const auto put = renews ? &Transaction::PutOrRenew : &Transaction::Put;
   for (size_t i = 1; i < call.request.size(); i += 2)
-    (call.transaction.*put)(call.Key(i), {ValueOf(std::move(call.request[i + 1]))});
+    (call.transaction.*put)(call.Key(i), {ValueOf(call.request[i + 1])});
 }
 
 void MSet(const Call& call) {
@@ -258,7 +258,6 @@ void IncrByFloat(const Call& call) {
   if (!start || !delta) return call.reply.Error(kNotAFloat);
   if (!std::isfinite(*start + *delta)) return call.reply.Error("ERR increment would produce NaN or Infinity");
   std::string text = DecimalText(*start + *delta);
-  call.transaction.AddSteps(text.size() + SizeOf(old));  // Up to thousands of digits.
   call.reply.Bulk(text);
   call.transaction.Put(key, {ValueOf(std::move(text)), old == nullptr ? 0 : old->expires_unix_ms});
 }

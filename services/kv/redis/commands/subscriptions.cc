@@ -139,12 +139,11 @@ size_t Subscriptions::CountNames(Topic topic) const {
   return Of(topic).size();
 }
 
-size_t Subscriptions::CountReceivers(const Publication& publication, size_t* work) const {
+size_t Subscriptions::CountReceivers(const Publication& publication) const {
   absl::MutexLock lock(&mutex_);
   size_t count = 0;
-  *work += Match(publication, [&](Topic, const std::string&, const std::set<ClientId>& clients) {
-    count += clients.size();
-  });
+  Match(publication,
+        [&](Topic, const std::string&, const std::set<ClientId>& clients) { count += clients.size(); });
   return count;
 }
 

@@ -70,7 +70,7 @@ class Subscriptions {
   void VisitNames(Topic topic, absl::FunctionRef<void(absl::string_view)> visit) const;
   size_t CountNames(Topic topic) const;
   size_t CountSubscribers(Topic topic, const std::string& name) const;
-  size_t CountReceivers(const Publication& publication, size_t* work) const;
+  size_t CountReceivers(const Publication& publication) const;
   size_t pattern_bytes() const { return pattern_bytes_; }
   // Returns the client with the largest share of the patterns, unless all patterns together are cheap.
   std::optional<ClientId> CostliestClient() const;

@@ -8,6 +8,8 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
+#include "services/common/host.h"
+#include "services/kv/core/value/limits.h"
 #include "services/kv/redis/lua/source.h"
 
 namespace lamppost::kv::redis::lua {
@@ -20,6 +22,9 @@ constexpr char kProxies[] = "proxies";  // A list of all tables that scripts sha
 // A larger heap, or a larger block in it, is not kept for the next script.
 constexpr size_t kKeptHeapBytesMax = size_t{24} << 20;
 constexpr size_t kKeptBlockBytesMax = size_t{1} << 20;
+
+// As in Redis. Lua computes some sizes in 32 bits.
+constexpr size_t kBlockBytesMax = size_t{512} << 20;
 
 // Half of the stack that glibc gives a thread if ulimit sets no size. The rest is for the parser, the
 // libraries and the commands, which limit their own depth.
@@ -149,8 +154,7 @@ bool SortedEntries::PushNext() {
 
 // Allocate passes each request on to Lua's own allocator, because LuaJIT cannot use the high addresses that
 // malloc returns on Arm.
-Interpreter::Interpreter(size_t memory_bytes_max, std::function<bool()> is_killed)
-    : memory_bytes_max_(memory_bytes_max), is_killed_(std::move(is_killed)), state_(luaL_newstate()) {
+Interpreter::Interpreter() : state_(luaL_newstate()) {
   LAMPPOST_CHECK(state_ != nullptr, "Lua starts");
   heap_bytes_ = 1024 * lua_gc(state_, LUA_GCCOUNT, 0) + lua_gc(state_, LUA_GCCOUNTB, 0);
   original_allocate_ = lua_getallocf(state_, &original_heap_);
@@ -236,7 +240,7 @@ bool Interpreter::AreProxiesEmpty() {
 // One instruction can compare two strings, or pass all slots of a table. So the larger they are, the more
 // often the hook runs.
 void Interpreter::SetHook() {
-  constexpr size_t kBytesBetweenChecks = size_t{4} << 20;
+  constexpr size_t kBytesBetweenChecks = size_t{64} << 20;
   const size_t instructions = std::clamp<size_t>(kBytesBetweenChecks / largest_block_bytes_, 1, 100);
   const auto hook = [](lua_State* state, lua_Debug*) {
     Interpreter& self = Of(state);
@@ -255,9 +259,12 @@ void Interpreter::CheckStack() {
 
 void* Interpreter::Allocate(void* opaque, void* block, size_t old_bytes, size_t new_bytes) {
   Interpreter& self = *static_cast<Interpreter*>(opaque);
-  if (new_bytes > old_bytes && self.deadline_ != nullptr) {
-    if (new_bytes > self.block_bytes_max() || self.heap_bytes_ + new_bytes - old_bytes > self.heap_bytes_max_)
-      self.StopForMemory();
+  if (new_bytes > old_bytes && self.budget_ != nullptr) {
+    if (new_bytes > self.block_bytes_max()) self.StopForBlock();
+    const size_t heap_bytes = self.heap_bytes_ + new_bytes - old_bytes;
+    if (heap_bytes - std::min(heap_bytes, self.first_heap_bytes_) > self.budget_->memory_bytes_max)
+      self.Stop(CommandTooLarge(self.budget_->memory_bytes_max));
+    if (new_bytes > kKeptBlockBytesMax) self.CheckBudget(new_bytes);
     if (!self.stop_.ok()) return nullptr;
     if (new_bytes > self.largest_block_bytes_) {
       self.largest_block_bytes_ = new_bytes;
@@ -268,20 +275,28 @@ void* Interpreter::Allocate(void* opaque, void* block, size_t old_bytes, size_t 
   return self.original_allocate_(self.original_heap_, block, old_bytes, new_bytes);
 }
 
-void Interpreter::StopForMemory() {
+size_t Interpreter::block_bytes_max() const {
+  return budget_ == nullptr ? kBlockBytesMax
+                            : std::min<uint64_t>(budget_->memory_bytes_max / 4, kBlockBytesMax);
+}
+
+void Interpreter::StopForBlock() {
+  if (block_bytes_max() < kBlockBytesMax) return Stop(CommandTooLarge(budget_->memory_bytes_max));
   Stop(absl::ResourceExhaustedError(
-      absl::StrCat("the script needs more than the allowed ", memory_bytes_max_, " bytes of memory, or ",
-                   block_bytes_max(), " for one string or table, and has no effect; use less data at once")));
+      absl::StrCat("the script needs more than the allowed ", kBlockBytesMax,
+                   " bytes of memory for one string or table, and has no effect; use less data at once")));
+}
+
+// The allocator needs up to a quarter more for small blocks.
+void Interpreter::CheckBudget(size_t further_bytes) {
+  if (budget_ == nullptr || !stop_.ok()) return;
+  const size_t grown_bytes = heap_bytes_ - std::min(heap_bytes_, first_heap_bytes_);
+  Stop(budget_->check(grown_bytes + grown_bytes / 4 + buffer_.capacity() + further_bytes));
 }
 
 bool Interpreter::IsOver() {
-  if (deadline_ == nullptr || !stop_.ok()) return !stop_.ok();
-  if (is_killed_()) Stop(absl::CancelledError("Script killed by user with SCRIPT KILL; it has no effect"));
-  if (deadline_->HasPassed()) {
-    Stop(absl::DeadlineExceededError(
-        absl::StrCat("the script has run for more than the allowed ", deadline_->ms(),
-                     " ms and has no effect; split its work into several calls")));
-  }
+  const uint64_t now_ms = MonotonicMs();
+  if (std::exchange(checked_ms_, now_ms) != now_ms) CheckBudget(0);
   return !stop_.ok();
 }
 
@@ -295,7 +310,11 @@ void Interpreter::CheckLimits() {
 
 void Interpreter::Append(absl::string_view bytes) {
   if (buffer_.size() + bytes.size() > block_bytes_max()) {
-    StopForMemory();
+    StopForBlock();
+    CheckLimits();
+  }
+  if (buffer_.size() + bytes.size() > std::max(buffer_.capacity(), kKeptBlockBytesMax)) {
+    CheckBudget(buffer_.size() + bytes.size());
     CheckLimits();
   }
   buffer_.append(bytes.data(), bytes.size());
@@ -323,10 +342,11 @@ int Interpreter::Load(absl::string_view source, const char* name) {
 }
 
 // Returns the limit that was exceeded, or as INVALID_ARGUMENT the error that the work has raised.
-absl::Status Interpreter::Protect(Deadline* deadline, absl::FunctionRef<void()> work) {
-  deadline_ = deadline;
+absl::Status Interpreter::Protect(const Budget* budget, absl::FunctionRef<void()> work) {
+  budget_ = budget;
+  checked_ms_ = MonotonicMs();
   stack_start_ = StackAddress();
-  heap_bytes_max_ = heap_bytes_ + memory_bytes_max_;
+  first_heap_bytes_ = heap_bytes_;
   const auto run = [](lua_State* state) {
     (*static_cast<absl::FunctionRef<void()>*>(lua_touserdata(state, 1)))();
     return 0;
@@ -335,7 +355,7 @@ absl::Status Interpreter::Protect(Deadline* deadline, absl::FunctionRef<void()> 
   if (lua_cpcall(state_, run, &work) != 0)
     status = absl::InvalidArgumentError(lua_type(state_, -1) == LUA_TSTRING ? lua_tostring(state_, -1) : "");
   lua_settop(state_, 0);
-  deadline_ = nullptr;
+  budget_ = nullptr;
   is_reusable_ &= stop_.ok() && heap_bytes_ <= kKeptHeapBytesMax &&
                   std::max(largest_block_bytes_, buffer_.capacity()) <= kKeptBlockBytesMax;
   return stop_.ok() ? status : stop_;
@@ -352,14 +372,14 @@ void Interpreter::PushFunction(const Sandbox::Script& script) {
   lua_setfield(state_, LUA_REGISTRYINDEX, script.sha.c_str());
 }
 
-absl::Status Interpreter::Compile(const Sandbox::Script& script, Deadline* deadline) {
-  return Protect(deadline, [&] { PushFunction(script); });
+absl::Status Interpreter::Compile(const Sandbox::Script& script, const Budget& budget) {
+  return Protect(&budget, [&] { PushFunction(script); });
 }
 
 absl::Status Interpreter::Run(const Sandbox::Script& script, const Invocation& invocation) {
   context_ = {.invocation = &invocation, .random = std::minstd_rand(seeds_())};
   is_reusable_ = false;
-  return Protect(invocation.deadline, [&] {
+  return Protect(&invocation.budget, [&] {
     SetGlobalList(state_, "KEYS", invocation.keys);
     SetGlobalList(state_, "ARGV", invocation.arguments);
     PushBytes(state_, script.sha);

@@ -22,7 +22,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <functional>
 #include <random>
 #include <string>
 
@@ -44,13 +43,13 @@ class Interpreter {
     std::minstd_rand random;
   };
 
-  Interpreter(size_t memory_bytes_max, std::function<bool()> is_killed);
+  Interpreter();
   ~Interpreter();
   Interpreter(const Interpreter&) = delete;
   Interpreter& operator=(const Interpreter&) = delete;
 
   // As Sandbox::Add and Sandbox::Run.
-  absl::Status Compile(const Sandbox::Script& script, Deadline* deadline);
+  absl::Status Compile(const Sandbox::Script& script, const Budget& budget);
   absl::Status Run(const Sandbox::Script& script, const Invocation& invocation);
   // False after a limit, after much use of memory, and if a script has left something behind.
   bool IsReusable() const { return is_reusable_; }
@@ -69,28 +68,29 @@ class Interpreter {
   std::string& buffer() { return buffer_; }
   // Appends to the buffer. Raises an error beyond the limit of a string.
   void Append(absl::string_view bytes);
-  size_t block_bytes_max() const { return memory_bytes_max_ / 4; }
+  size_t block_bytes_max() const;
+  // As Stop, for a string or table beyond that size.
+  void StopForBlock();
 
  private:
   static void* Allocate(void* self, void* block, size_t old_bytes, size_t new_bytes);
   bool IsOver();
-  void StopForMemory();
+  void CheckBudget(size_t further_bytes);
   void SetHook();
   void CheckStack();
-  absl::Status Protect(Deadline* deadline, absl::FunctionRef<void()> work);
+  absl::Status Protect(const Budget* budget, absl::FunctionRef<void()> work);
   void Open();
   void PushFunction(const Sandbox::Script& script);
   bool AreProxiesEmpty();
 
-  const size_t memory_bytes_max_;
-  const std::function<bool()> is_killed_;
   lua_Alloc original_allocate_ = nullptr;
   void* original_heap_ = nullptr;
   size_t heap_bytes_ = 0;
-  size_t heap_bytes_max_ = SIZE_MAX;
+  size_t first_heap_bytes_ = 0;  // At the beginning of the run.
+  uint64_t checked_ms_ = 0;
   size_t largest_block_bytes_ = 1;
-  uintptr_t stack_start_ = 0;     // The address of the frame of Protect.
-  Deadline* deadline_ = nullptr;  // Null: no limit applies now.
+  uintptr_t stack_start_ = 0;       // The address of the frame of Protect.
+  const Budget* budget_ = nullptr;  // Null: no limit applies now.
   absl::Status stop_;
   bool is_reusable_ = true;
   Context context_;

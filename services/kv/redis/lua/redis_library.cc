@@ -88,10 +88,7 @@ void RunCommand(lua_State* state) {
   }
   if (bytes <= interpreter.block_bytes_max())
     interpreter.Stop(interpreter.context().invocation->call(std::move(request), &reply));
-  if (bytes <= interpreter.block_bytes_max() && !reply.IsTooLarge()) return;
-  interpreter.Stop(absl::ResourceExhaustedError(
-      absl::StrCat("a command of the script, or its reply, has more than the allowed ", reply.bytes_max(),
-                   " bytes, so the script has no effect; use less data at once")));
+  if (bytes > interpreter.block_bytes_max() || reply.IsTooLarge()) interpreter.StopForBlock();
 }
 
 template <bool kRaisesErrors>

@@ -11,11 +11,14 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
-#include "services/common/host.h"
 #include "services/kv/redis/lua/interpreter.h"
 
 namespace lamppost::kv::redis::lua {
 namespace {
+
+absl::Status Killed() {
+  return absl::CancelledError("Script killed by user with SCRIPT KILL; it has no effect");
+}
 
 // Reads a first line such as "#!lua flags=no-writes". The other flags concern features that a node lacks.
 absl::Status ParseShebang(Sandbox::Script* script) {
@@ -48,18 +51,7 @@ std::string Sha1Hex(absl::string_view bytes) {
   return absl::BytesToHexString({reinterpret_cast<const char*>(digest.data()), digest.size()});
 }
 
-// Reading the processor time takes a system call, which most scripts are too short to need.
-bool Deadline::HasPassed() {
-  const uint64_t now_ms = MonotonicMs();
-  if (!began_ms_) began_ms_ = now_ms;
-  if (now_ms < *began_ms_ + ms_ / 100) return false;
-  if (observer_) observer_();
-  if (!began_cpu_seconds_) began_cpu_seconds_ = ThreadCpuSeconds();
-  return now_ms >= *began_ms_ + ms_ &&
-         1000 * (ThreadCpuSeconds() - *began_cpu_seconds_) >= static_cast<double>(ms_ / 4);
-}
-
-Sandbox::Sandbox(size_t memory_bytes_max) : memory_bytes_max_(memory_bytes_max) {}
+Sandbox::Sandbox() = default;
 
 Sandbox::~Sandbox() = default;
 
@@ -70,7 +62,7 @@ const Sandbox::Script* Sandbox::Find(absl::string_view sha) {
   return &scripts_.front();
 }
 
-absl::StatusOr<const Sandbox::Script*> Sandbox::Add(absl::string_view source, Deadline* deadline) {
+absl::StatusOr<const Sandbox::Script*> Sandbox::Add(absl::string_view source, const Budget& budget) {
   if (source.size() > kSourceBytesMax)
     return absl::InvalidArgumentError(
         absl::StrCat("the script has more than the allowed ", kSourceBytesMax, " bytes"));
@@ -79,7 +71,7 @@ absl::StatusOr<const Sandbox::Script*> Sandbox::Add(absl::string_view source, De
   Script script = {std::move(sha), std::string(source)};
   absl::Status status = ParseShebang(&script);
   if (status.ok())
-    status = Use([&](Interpreter* interpreter) { return interpreter->Compile(script, deadline); });
+    status = Use([&](Interpreter* interpreter) { return interpreter->Compile(script, budget); });
   if (!status.ok()) return status;
   cache_bytes_ += source.size();
   scripts_.push_front(std::move(script));
@@ -105,14 +97,16 @@ absl::Status Sandbox::Run(const Script& script, const Invocation& invocation) {
 // A new interpreter takes a fraction of a millisecond, so it replaces one that is in any doubt. That also
 // frees the compiled form of the scripts that have left the cache.
 absl::Status Sandbox::Use(absl::FunctionRef<absl::Status(Interpreter*)> work) {
-  if (interpreter_ == nullptr)
-    interpreter_ =
-        std::make_unique<Interpreter>(memory_bytes_max_, [this] { return activity_ == Activity::kKilled; });
+  if (interpreter_ == nullptr) interpreter_ = std::make_unique<Interpreter>();
   activity_ = Activity::kRunning;
-  const absl::Status status = work(interpreter_.get());
-  activity_ = Activity::kIdle;
+  absl::Status status = work(interpreter_.get());
+  if (activity_.exchange(Activity::kIdle) == Activity::kKilled) status = Killed();
   if (!interpreter_->IsReusable()) interpreter_.reset();
   return status;
+}
+
+absl::Status Sandbox::CheckNotKilled() const {
+  return activity_ == Activity::kKilled ? Killed() : absl::OkStatus();
 }
 
 bool Sandbox::Kill() {

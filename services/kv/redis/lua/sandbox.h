@@ -11,10 +11,8 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
-#include <functional>
 #include <list>
 #include <memory>
-#include <optional>
 #include <string>
 
 #include "absl/container/flat_hash_map.h"
@@ -33,27 +31,11 @@ class Interpreter;
 // Returns 40 hexadecimal digits in lower case.
 std::string Sha1Hex(absl::string_view bytes);
 
-// The time that one or several scripts may take. It starts at the first call of HasPassed. A thread that has
-// mostly waited for the disk or the processor gets more time, so that a busy machine fails no short script.
-class Deadline {
- public:
-  // All writes wait for a script.
-  static constexpr uint64_t kDefaultMs = 400;
-
-  Deadline() = default;
-  explicit Deadline(uint64_t ms) : ms_(ms) {}
-
-  // Call it on one thread only.
-  bool HasPassed();
-  uint64_t ms() const { return ms_; }
-  // Sets a function that HasPassed calls once the scripts have run for a few milliseconds.
-  void ObserveProgress(std::function<void()> observer) { observer_ = std::move(observer); }
-
- private:
-  uint64_t ms_ = kDefaultMs;
-  std::function<void()> observer_;
-  std::optional<uint64_t> began_ms_;
-  std::optional<double> began_cpu_seconds_;
+// The limits of one compilation or run.
+struct Budget {
+  uint64_t memory_bytes_max;  // A single string or table has at most a quarter of it, and at most 512 MiB.
+  // Runs about every millisecond, and before each large allocation. Its error ends the script.
+  absl::FunctionRef<absl::Status(size_t memory_bytes)> check;
 };
 
 // One run of a script.
@@ -62,7 +44,7 @@ struct Invocation {
   absl::Span<const std::string> arguments;
   // Runs a command and appends its reply. After an error, the script ends as it does at a limit.
   absl::FunctionRef<absl::Status(Request, Reply*)> call;
-  Deadline* deadline;
+  Budget budget;
   Reply* reply;
 };
 
@@ -79,14 +61,13 @@ class Sandbox {
     bool is_read_only = false;  // Its first line has the flag no-writes.
   };
 
-  // memory_bytes_max: of one run. A single string or table has at most a quarter of it.
-  explicit Sandbox(size_t memory_bytes_max);
+  Sandbox();
   ~Sandbox();
 
   // Scripts are valid until the next call of Add or Clear. Find returns null for one that is not cached.
   const Script* Find(absl::string_view sha);
-  // Compiles and caches a script. INVALID_ARGUMENT: the message is the one of Redis.
-  absl::StatusOr<const Script*> Add(absl::string_view source, Deadline* deadline);
+  // Compiles and caches a script. INVALID_ARGUMENT without a reason: the message is the one of Redis.
+  absl::StatusOr<const Script*> Add(absl::string_view source, const Budget& budget);
   void Clear();
 
   // Appends the result of the script, or the error that it has raised, to the reply. Returns an error if the
@@ -94,13 +75,14 @@ class Sandbox {
   absl::Status Run(const Script& script, const Invocation& invocation);
   // Ends the running script. Returns false if there is none.
   bool Kill();
+  // CANCELLED if Kill has ended the running script. Budget::check and long commands have to call it.
+  absl::Status CheckNotKilled() const;
 
  private:
   enum class Activity : uint8_t { kIdle, kRunning, kKilled };
 
   absl::Status Use(absl::FunctionRef<absl::Status(Interpreter*)> work);
 
-  const size_t memory_bytes_max_;
   std::unique_ptr<Interpreter> interpreter_;  // Null until it is needed. Has compiled some of the scripts.
   std::list<Script> scripts_;                 // The latest one first.
   absl::flat_hash_map<absl::string_view, std::list<Script>::iterator> script_by_sha_;

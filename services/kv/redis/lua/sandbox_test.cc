@@ -23,9 +23,13 @@ std::string Bulk(absl::string_view text) {
 }
 
 // Returns the reply, or the message of a limit or of the parser. Each command fails.
-std::string EvalIn(Sandbox* sandbox, absl::string_view source, uint64_t limit_ms = 600'000) {
-  Deadline deadline(limit_ms);
-  const absl::StatusOr<const Sandbox::Script*> script = sandbox->Add(source, &deadline);
+std::string EvalIn(Sandbox* sandbox, absl::string_view source, size_t checks_max = SIZE_MAX,
+                   size_t memory_bytes_max = size_t{16} << 20) {
+  const auto check = [&](size_t) {
+    return --checks_max > 0 ? absl::OkStatus() : absl::CancelledError("has no effect");
+  };
+  const Budget budget = {memory_bytes_max, check};
+  const absl::StatusOr<const Sandbox::Script*> script = sandbox->Add(source, budget);
   if (!script.ok()) return std::string(script.status().message());
   std::string bytes;
   Reply reply(&bytes, Resp::k2, /*bytes_max=*/size_t{1} << 20);
@@ -33,7 +37,7 @@ std::string EvalIn(Sandbox* sandbox, absl::string_view source, uint64_t limit_ms
     out->Error("ERR failed");
     return absl::OkStatus();
   };
-  const absl::Status status = sandbox->Run(**script, {{}, {}, call, &deadline, &reply});
+  const absl::Status status = sandbox->Run(**script, {{}, {}, call, budget, &reply});
   return status.ok() ? bytes : std::string(status.message());
 }
 
@@ -53,7 +57,7 @@ class SandboxTest : public ::testing::Test {
     EXPECT_THAT(Eval(source), HasSubstr(text)) << source;
   }
 
-  Sandbox sandbox_{/*memory_bytes_max=*/size_t{16} << 20};
+  Sandbox sandbox_;
 };
 
 // CVE-2014-5461. The collections shrink Lua's stack.
@@ -192,17 +196,18 @@ TEST_F(SandboxTest, EveryLoopEnds) {
         "string.find(('a'):rep(100), ('a*'):rep(40) .. 'b')",
         // Redis hashes all bytes of a string. Lua 5.1 skips some, so these strings collide.
         "local s, t = ('a'):rep(999), {} for i = 1e6, 1e9 do t[i] = s .. i .. 'a' end"})
-    EXPECT_THAT(EvalIn(&sandbox_, loop, /*limit_ms=*/20), HasSubstr("has no effect")) << loop;
+    EXPECT_THAT(EvalIn(&sandbox_, loop, /*checks_max=*/20), HasSubstr("has no effect")) << loop;
 }
 
 TEST_F(SandboxTest, MemoryCanEndAnywhere) {
   for (size_t bytes = 0; bytes < 40'000; bytes += 97) {
-    Sandbox small(bytes);
+    Sandbox small;
     EXPECT_THAT(EvalIn(&small, R"(local function f(t, ...)
                                     pcall(loadstring('error({' .. #t .. '})'))
                                     f({cjson.decode(cjson.encode({a = t})), function() return t end}, 1, ...)
                                   end
-                                  while true do KEYS[#KEYS + 1] = {pcall(f, {})} end)"),
+                                  while true do KEYS[#KEYS + 1] = {pcall(f, {})} end)",
+                       SIZE_MAX, bytes),
                 HasSubstr("bytes of memory"));
   }
 }

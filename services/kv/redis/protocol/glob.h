@@ -16,7 +16,7 @@ inline constexpr size_t kPatternBytesMax = 2048;
 // * matches any bytes, ? one byte, [abc], [^abc] and [a-c] one byte of a set, and \ escapes the next byte.
 // Every pattern is valid. Needs 2 KiB of memory for every 64 bytes of the pattern, rounded up.
 //
-// Both functions add their cost to *work, in the unit of Transaction::work_bytes: about a nanosecond.
+// Both functions add their cost to *work, in a unit of about a nanosecond.
 class Glob {
  public:
   // REQUIRES: the pattern has at most kPatternBytesMax bytes.

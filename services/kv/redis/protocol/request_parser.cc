@@ -7,6 +7,8 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 
 namespace lamppost::kv::redis {
 namespace {
@@ -111,8 +113,9 @@ absl::Status RequestParser::ParseLine(absl::string_view line, const RequestLimit
     constexpr int64_t kLengthMax = 512 << 20;  // As in Redis.
     if (length < 0 || length > kLengthMax) return ProtocolError("invalid bulk length");
     if (bytes_ + static_cast<uint64_t>(length) > limits.bytes_max)
-      return ProtocolError(
-          absl::StrCat("the request has more than the allowed ", limits.bytes_max, " bytes"));
+      return InvalidInput(
+          reasons::kBatchTooLarge,
+          absl::StrCat("Protocol error: the request has more than the allowed ", limits.bytes_max, " bytes"));
     --arguments_left_;
     request_.emplace_back();
     bytes_left_ = static_cast<size_t>(length) + kLineEndBytes;
@@ -121,7 +124,7 @@ absl::Status RequestParser::ParseLine(absl::string_view line, const RequestLimit
   if (absl::ConsumePrefix(&line, "*")) {
     const std::optional<int64_t> count = ParseInteger(line);
     if (!count || *count > INT32_MAX) return ProtocolError("invalid multibulk length");
-    if (*count > static_cast<int64_t>(limits.arguments_max))
+    if (std::cmp_greater(*count, limits.arguments_max))
       return ProtocolError(
           absl::StrCat("the request has more than the allowed ", limits.arguments_max, " arguments"));
     arguments_left_ = static_cast<size_t>(std::max<int64_t>(*count, 0));

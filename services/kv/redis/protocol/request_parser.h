@@ -21,7 +21,7 @@ namespace lamppost::kv::redis {
 using Request = std::vector<std::string>;
 
 struct RequestLimits {
-  size_t arguments_max = size_t{1} << 20;
+  size_t arguments_max = SIZE_MAX;
   size_t bytes_max = size_t{16} << 20;  // As counted by BytesOf. Does not apply to inline commands.
 };
 
@@ -38,7 +38,7 @@ class RequestParser {
  public:
   // Consumes *input up to the end of the next request, and returns it. Returns nothing if all input is
   // consumed before that; the next call then continues the request. INVALID_ARGUMENT: the message is the one
-  // of Redis. Do not call it again after an error.
+  // of Redis, except for BATCH_TOO_LARGE beyond bytes_max. Do not call it again after an error.
   absl::StatusOr<std::optional<Request>> Parse(absl::string_view* input, const RequestLimits& limits);
 
   // The memory of the unfinished request. It grows with the received bytes, not with announced lengths.

@@ -10,17 +10,12 @@
 namespace lamppost::kv::redis {
 namespace {
 
-constexpr size_t kBatchJobsMax = 1024;
-constexpr size_t kBatchBytesMax = size_t{1} << 20;  // Of the requests.
-constexpr size_t kBatchWorkBytesMax = size_t{4} << 20;
-constexpr uint64_t kBatchDurationMaxNs = 50'000'000;
-constexpr uint64_t kTurnMs = 2;
 constexpr std::chrono::seconds kLongScan{1};
 
 }  // namespace
 
 bool Batch::IsOpen() const {
-  return empty() || (!is_closed_ && entries_.size() < kBatchJobsMax && bytes_ < kBatchBytesMax);
+  return empty() || (!is_closed_ && entries_.size() < kBatchJobsMax && bytes_ < kBatchRequestBytesMax);
 }
 
 void Batch::Add(Job&& job, Resp version, size_t expected_reply_bytes) {
@@ -48,7 +43,7 @@ void Batch::Start(std::function<void(Outcome)> on_done) {
       std::count_if(entries_.begin(), entries_.end(), [](const Entry& entry) { return !entry.is_finished; });
   writes_ = std::any_of(entries_.begin(), entries_.end(),
                         [](const Entry& entry) { return entry.job.NeedsDriver(); });
-  if (!writes_) return executor_->RunInPool([this] { RunReads(); });
+  if (!writes_) return executor_->RunInPool(entries_.front().is_long, [this] { RunReads(); });
   const RequestMeter::Clock::time_point now = RequestMeter::Clock::now();
   for (Entry& entry : entries_) {
     if (entry.is_finished) continue;
@@ -59,7 +54,7 @@ void Batch::Start(std::function<void(Outcome)> on_done) {
       blocked_clients_->OnWrite(operations);
       return operations;
     };
-    executor_->Propose({std::move(proposal), entry.job.bytes, &entry, entry.first_key, now});
+    executor_->Propose({std::move(proposal), entry.job.bytes, &entry, entry.first_key, now, entry.is_long});
   }
 }
 
@@ -85,7 +80,7 @@ void Batch::Prefetch(const std::vector<Entry*>& entries) const {
     if (!entry->first_key.empty() && keys.size() < kKeysMax) keys.push_back(entry->first_key);
   }
   if (keys.size() > 1)
-    executor_->options().store->GetMany(Space::kData, keys, kBatchBytesMax,
+    executor_->options().store->GetMany(Space::kData, keys, kBatchRequestBytesMax,
                                         [](size_t, std::optional<std::string>) {});
 }
 
@@ -114,25 +109,36 @@ absl::Status Batch::RunTurn(Entry* entry) {
 absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* transaction, const Turn& turn) {
   Executor* const executor = batch_->executor_;
   batch_->outcome_.is_outdated |= executor->IsOutdated(batch_->validity_);
-  batch_->is_paused_ |= batch_->outcome_.is_outdated || batch_->work_bytes_ >= kBatchWorkBytesMax ||
-                        batch_->duration_ns_ >= kBatchDurationMaxNs || executor->IsSaturated();
+  const Place place = batch_->place();
+  batch_->is_paused_ |= batch_->outcome_.is_outdated || batch_->memory_bytes_ >= kBatchMemoryBytesMax ||
+                        batch_->duration_ns_ >= 1'000'000 * kQuickWriteMs || executor->IsSaturated(place);
   if (batch_->is_paused_) return std::vector<Operation>();
   const size_t earlier_bytes = reply.size();
-  absl::StatusOr<std::vector<Operation>> operations = job.Run(transaction, turn, &writer_);
-  const size_t work_bytes = reply.size() - earlier_bytes + transaction->cost_bytes();
-  batch_->work_bytes_ += work_bytes;
+  const std::string continue_at = job.continue_at;
+  std::optional<Executor::Result> operations =
+      executor->Run(place, /*may_start_over=*/!is_long, &job, transaction, turn, &writer_);
+  if (!operations) {
+    is_long = batch_->is_paused_ = true;
+    writer_.Clear();
+    job.Rewind(first_database);
+    job.continue_at = continue_at;
+    return std::vector<Operation>();
+  }
+  const size_t memory_bytes = reply.size() - earlier_bytes + transaction->memory_bytes();
+  batch_->memory_bytes_ += memory_bytes;
   batch_->duration_ns_ += std::exchange(job.context.duration_ns, 0);
-  executor->work_bytes() += work_bytes;
+  executor->finished_bytes(place) += memory_bytes;
   is_finished = job.continue_at.empty() && job.pause == nullptr;
   job.context.errors = writer_.errors();
   batch_->is_paused_ = !is_finished;
-  return operations;
+  return *std::move(operations);
 }
 
 void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
   if (!result.ok()) {
     std::string().swap(reply);
     Reply(&reply, version_).Error(ErrorText(result.status()));
+    job.context.failure = result.status();
     job.context.errors = 1;
     job.block = {};
     job.database = first_database;
@@ -148,7 +154,7 @@ void Batch::Entry::Done(const absl::StatusOr<WriteResult>& result) {
 }
 
 void Batch::Finish() {
-  executor_->work_bytes() -= std::exchange(work_bytes_, 0);
+  executor_->finished_bytes(place()) -= std::exchange(memory_bytes_, 0);
   std::exchange(on_done_, nullptr)(outcome_);
 }
 

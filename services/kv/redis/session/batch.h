@@ -73,7 +73,7 @@ class Batch {
         : job(std::move(job)),
           batch_(batch),
           version_(version),
-          writer_(&reply, version, batch->executor_->options().ReplyBytesMax()) {}
+          writer_(&reply, version, batch->executor_->options().limits().reply_bytes()) {}
 
     absl::StatusOr<std::vector<Operation>> Transact(Transaction* transaction, const Turn& turn);
     void Done(const absl::StatusOr<WriteResult>& result) override;
@@ -82,6 +82,7 @@ class Batch {
     Job job;
     const int first_database = job.database;
     const std::string first_key = job.FirstKey();
+    bool is_long = false;  // It has started over; see Driver::QueuedWrite.
     bool is_finished = false;
     std::string reply;
     std::string later_replies;
@@ -98,6 +99,7 @@ class Batch {
     RequestMeter::Clock::time_point began;
   };
 
+  Place place() const { return writes_ ? Place::kDriver : Place::kPool; }
   void Finish();
   void RunReads();
   absl::Status RunTurn(Entry* entry);
@@ -118,7 +120,7 @@ class Batch {
 
   // While the batch is running, these belong to the other thread.
   size_t unanswered_ = 0;
-  size_t work_bytes_ = 0;
+  size_t memory_bytes_ = 0;
   uint64_t duration_ns_ = 0;
   bool is_paused_ = false;
   Outcome outcome_;

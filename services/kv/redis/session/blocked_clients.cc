@@ -15,7 +15,7 @@ BlockedCommand::BlockedCommand(Executor* executor, uint64_t client, Validity val
       command_(*job.invocations[0].command),
       bytes_(3 * job.bytes + kBytesForAPlace * job.invocations[0].request.size()),
       job_(std::move(job)),
-      work_bytes_(&executor->work_bytes()) {}
+      finished_bytes_(&executor->finished_bytes(Place::kDriver)) {}
 
 // One run of a command. Done destroys it.
 class BlockedClients::Attempt final : public WriteWaiter {
@@ -39,6 +39,7 @@ class BlockedClients::Attempt final : public WriteWaiter {
     if (!ends_command_ && (result.ok() || command_->is_over_)) return;
     if (!result.ok()) {
       clients_.End(command_.get());
+      command_->job_.context.failure = result.status();
       command_->reply_.clear();
       Reply(&command_->reply_, command_->version_).Error(ErrorText(result.status()));
     }
@@ -87,7 +88,7 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
     return operations;
   }
   const Options& options = executor_->options();
-  Reply reply(&command->reply_, command->version_, options.ReplyBytesMax());
+  Reply reply(&command->reply_, command->version_, options.limits().reply_bytes());
   Block& block = command->job_.block;
   block = {.is_retry = command->arrival_ != 0};
   block.must_yield = [&](const std::string& key, Value::Kind kind) {
@@ -98,13 +99,14 @@ absl::StatusOr<std::vector<Operation>> BlockedClients::Run(const std::shared_ptr
     return line != lines_.end() && line->second.next.has_value();
   };
   if (!block.is_retry || !command->is_given_up_) {
-    operations = command->job_.Run(transaction, executor_->NewTurn(), &reply);
+    operations = *executor_->Run(Place::kDriver, /*may_start_over=*/false, &command->job_, transaction,
+                                 executor_->NewTurn(), &reply);
     transaction->RecordKeysIn(nullptr);
     command->job_.context.keys.RemoveRepetitions();
   }
   if (!operations.ok() || reply.bytes() > 0 || command->is_given_up_) {
     if (reply.bytes() == 0) reply.NullArray();
-    command->work_bytes_.Set(reply.bytes());
+    command->finished_bytes_.Set(reply.bytes());
     End(command.get());
   } else if (!block.is_retry) {
     Join(command);
@@ -180,7 +182,7 @@ void BlockedClients::OnGroup(const std::vector<std::string>& grown_keys) {
 void BlockedClients::RetryNext() {
   const Options& options = executor_->options();
   while (!is_retrying_ && !grown_.empty()) {
-    if (executor_->IsSaturated() || !options.budget->HasRoom()) return;
+    if (executor_->IsSaturated(Place::kDriver) || !options.budget->HasRoom()) return;
     const auto found = lines_.find(grown_.front());
     if (found != lines_.end() && found->second.next) {
       Line& line = found->second;

@@ -66,7 +66,7 @@ class BlockedCommand {
   std::vector<LineName> lines_;
   bool is_over_ = false;
   std::string reply_;
-  GaugeShare work_bytes_;  // Of Executor::work_bytes.
+  GaugeShare finished_bytes_;  // Of Executor::finished_bytes.
 };
 
 class BlockedClients {

@@ -71,11 +71,13 @@ void CountCall(const Command& command, const Request& request, Client* client) {
 }
 
 void Enqueue(const Command* command, const SessionCall& call) {
-  const size_t bytes_max = call.hub.options.RequestBytesMax();
+  const size_t bytes_max = call.hub.options.limits().request_bytes();
+  const bool was_intact = call.client.multi.queued().bytes <= bytes_max;
   if (call.client.multi.Enqueue(command, std::move(call.request), bytes_max))
     return call.reply.Simple("QUEUED");
-  call.reply.Error(
-      absl::StrCat("ERR the transaction has more than the allowed ", bytes_max, " bytes; split it"));
+  const absl::Status error = TooLargeForBuffers("transaction", bytes_max);
+  if (was_intact) call.hub.limit_failures.Add(error, call.client.socket.Address());
+  call.reply.Error(ErrorText(error));
 }
 
 void RunSessionCommand(const Command& command, const SessionCall& call) {
@@ -83,8 +85,9 @@ void RunSessionCommand(const Command& command, const SessionCall& call) {
   call.slice.snapshot.reset();
   const auto began = std::chrono::steady_clock::now();
   SessionCommands()[command.index].run(call);
-  command.statistics->duration_ns +=
-      std::chrono::nanoseconds(std::chrono::steady_clock::now() - began).count();
+  const uint64_t duration_ns = std::chrono::nanoseconds(std::chrono::steady_clock::now() - began).count();
+  command.statistics->duration_ns += duration_ns;
+  call.slice.work_ns += duration_ns;
   if (call.reply.errors() > 0) ++command.statistics->failed_calls;
 }
 

@@ -2,6 +2,9 @@
 
 #include <chrono>
 
+#include "absl/strings/str_cat.h"
+#include "services/kv/redis/commands/environment.h"
+
 namespace lamppost::kv::redis {
 namespace {
 
@@ -13,6 +16,85 @@ constexpr uint64_t kGroupDelayMs = 1;
 
 }  // namespace
 
+// Applies the times of limits.h to one run of a job. They count from the first check, which most jobs are too
+// short to need.
+class Executor::Timekeeper {
+ public:
+  Timekeeper(const Executor* executor, Place place, bool may_start_over, const Job* job)
+      : executor_(*executor),
+        place_(place),
+        may_start_over_(may_start_over),
+        job_(*job),
+        earlier_ms_(job->pause == nullptr ? 0 : job->pause->spent_ns / 1'000'000) {}
+
+  bool starts_over() const { return starts_over_; }
+
+  absl::Status Check(uint64_t memory_bytes) {
+    if (!began_ms_) began_ms_ = MonotonicMs();
+    const uint64_t spent_ms = earlier_ms_ + MonotonicMs() - *began_ms_;
+    if (const uint64_t timeout_ms = executor_.options_.command_timeout_ms; spent_ms >= timeout_ms) {
+      return absl::DeadlineExceededError(
+          absl::StrCat("the command has run for more than the allowed ", timeout_ms,
+                       " ms and has no effect; raise --redis-command-timeout, or split the command"));
+    }
+    if (executor_.is_stopping_ && spent_ms >= kUninterruptedMs) return Interrupted("the node is stopping");
+    return place_ == Place::kDriver ? CheckAtDriver(spent_ms, memory_bytes)
+                                    : StartOverIf(spent_ms - earlier_ms_ >= kQuickReadMs);
+  }
+
+ private:
+  static absl::Status Interrupted(absl::string_view why) {
+    return absl::AbortedError(
+        absl::StrCat("the command was aborted and has no effect, because ", why, "; retry it"));
+  }
+
+  absl::Status StartOverIf(bool is_due) {
+    starts_over_ = is_due && may_start_over_;
+    return starts_over_ ? absl::AbortedError("") : absl::OkStatus();
+  }
+
+  absl::Status CheckAtDriver(uint64_t spent_ms, uint64_t memory_bytes) {
+    if (absl::Status killed = executor_.environment_->sandbox.CheckNotKilled(); !killed.ok()) return killed;
+    Driver* const driver = executor_.options_.driver;
+    const char* const why = driver->ContinueCommand(memory_bytes);
+    if (why != nullptr && spent_ms >= kUninterruptedMs) return Interrupted(why);
+    if ((job_.context.rights & Command::kWrites) == 0 && HasComputed() && spent_ms >= kReadOnlyTimeoutMs) {
+      return absl::ResourceExhaustedError(
+          absl::StrCat("the script of a read-only user has run for more than the allowed ",
+                       kReadOnlyTimeoutMs, " ms and has no effect; split its work into several calls"));
+    }
+    return StartOverIf(spent_ms >= kQuickWriteMs && driver->HoldsUpEarlierWrites());
+  }
+
+  // A busy machine must not fail a short script.
+  bool HasComputed() {
+    const double cpu_seconds = ThreadCpuSeconds();
+    if (!began_cpu_seconds_) began_cpu_seconds_ = cpu_seconds;
+    return 1000 * (cpu_seconds - *began_cpu_seconds_) >= kReadOnlyTimeoutMs / 4.0;
+  }
+
+  const Executor& executor_;
+  const Place place_;
+  const bool may_start_over_;
+  const Job& job_;
+  const uint64_t earlier_ms_;
+  std::optional<uint64_t> began_ms_;
+  std::optional<double> began_cpu_seconds_;
+  bool starts_over_ = false;
+};
+
+std::optional<Executor::Result> Executor::Run(Place place, bool may_start_over, Job* job,
+                                              Transaction* transaction, const Turn& turn, Reply* reply) {
+  if (place != Place::kDriver) transaction->set_memory_bytes_max(options_.limits().read_bytes());
+  Timekeeper timekeeper(this, place, may_start_over, job);
+  transaction->ObserveProgress([&] { return timekeeper.Check(transaction->memory_bytes()); });
+  Result result = job->Run(transaction, turn, reply);
+  transaction->ObserveProgress(nullptr);
+  if (place == Place::kDriver) options_.driver->EndCommand();
+  if (timekeeper.starts_over()) return std::nullopt;
+  return result;
+}
+
 std::optional<absl::Status> Executor::TryRead(Job* job, TimeSlice* slice, Reply* reply) {
   const ReadClock& clock = options_.driver->read_clock();
   std::optional<TimedSnapshot>& snapshot = slice->snapshot;
@@ -20,12 +102,13 @@ std::optional<absl::Status> Executor::TryRead(Job* job, TimeSlice* slice, Reply*
   if (uses_keys && !snapshot) snapshot = clock.Snapshot(without_disk_ ? *without_disk_ : *options_.store);
   Transaction transaction(uses_keys ? snapshot->store.get() : options_.store, /*table=*/nullptr,
                           snapshot ? snapshot->unix_ms : clock.UnixMs());
-  absl::Status status = job->Run(&transaction, NewTurn(), reply).status();
-  slice->work_bytes += transaction.cost_bytes();
+  const std::optional<Result> result =
+      Run(Place::kAtOnce, /*may_start_over=*/true, job, &transaction, NewTurn(), reply);
+  slice->work_ns += job->context.duration_ns;
   const std::chrono::nanoseconds duration(std::exchange(job->context.duration_ns, 0));
-  if (std::exchange(needs_disk_, false)) return std::nullopt;
+  if (std::exchange(needs_disk_, false) || !result) return std::nullopt;
   if (uses_keys) options_.driver->requests()->Record(duration);
-  return status;
+  return result->status();
 }
 
 void Executor::Propose(Driver::QueuedWrite&& write) {

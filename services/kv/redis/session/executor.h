@@ -30,7 +30,7 @@ namespace lamppost::kv::redis {
 
 // The state of one session while it has the server's thread.
 struct TimeSlice {
-  size_t work_bytes = 0;  // Of its reads and patterns.
+  size_t work_ns = 0;  // Of its reads and patterns.
   // All requests of the slice have arrived before it began, so their reads can share one moment.
   std::optional<TimedSnapshot> snapshot;
 };
@@ -41,16 +41,21 @@ struct Validity {
   uint64_t pauses = 0;  // As PauseWatch::pauses.
 };
 
+enum class Place { kAtOnce, kPool, kDriver };
+
 class Executor {
  public:
   // All pointers must outlive this object.
   Executor(const Options* options, Poster post, Environment* environment, const PauseWatch* pause_watch)
       : options_(*options), post_(std::move(post)), environment_(environment), pause_watch_(*pause_watch) {}
 
-  // Runs a job that does not need the driver. Returns nothing if it needs the disk. Unless the result is OK,
-  // the caller must drop the reply.
+  // Runs a job that does not need the driver. Returns nothing if it needs the disk or takes long. Unless the
+  // result is OK, the caller must drop the reply.
   std::optional<absl::Status> TryRead(Job* job, TimeSlice* slice, Reply* reply);
-  void RunInPool(std::function<void()> work) { pool_.Post(std::move(work)); }
+  // Long reads have threads of their own, so that short ones never wait for them.
+  void RunInPool(bool is_long, std::function<void()> work) {
+    (is_long ? long_pool_ : pool_).Post(std::move(work));
+  }
   // Passes the write to the driver, together with those of all sessions that are ready now, and after all
   // earlier ones. While the driver is overloaded, the writes wait here.
   void Propose(Driver::QueuedWrite&& write);
@@ -61,23 +66,39 @@ class Executor {
   Turn NewTurn() const { return {environment_, options_.store}; }
   // Whether a job has come too late to run.
   bool IsOutdated(const Validity& validity) const;
-  // The memory of the jobs on other threads, which no session counts yet.
-  std::atomic<size_t>& work_bytes() { return work_bytes_; }
-  // Whether further jobs on other threads have to wait until earlier ones have returned.
-  bool IsSaturated() const { return work_bytes_ >= options_.RequestBytesMax(); }
+  // Runs a job within the limits of its place. Errors as for Job::Run, and:
+  // - DEADLINE_EXCEEDED after Options::command_timeout_ms; RESOURCE_EXHAUSTED after kReadOnlyTimeoutMs;
+  // - ABORTED if the node needs the thread; CANCELLED after SCRIPT KILL.
+  // With may_start_over, returns nothing if the job is too long for this place or moment (limits.h).
+  using Result = absl::StatusOr<std::vector<Operation>>;
+  std::optional<Result> Run(Place place, bool may_start_over, Job* job, Transaction* transaction,
+                            const Turn& turn, Reply* reply);
+  // Aborts all long jobs from now on, because the node stops.
+  void Stop() { is_stopping_ = true; }
+  // The memory of the jobs that have finished on another thread, which no session counts yet. Each place has
+  // its own, so that reads do not wait for the commit of a large write.
+  std::atomic<size_t>& finished_bytes(Place place) {
+    return place == Place::kDriver ? driver_bytes_ : pool_bytes_;
+  }
+  // Whether further jobs at this place have to wait until earlier ones have returned.
+  bool IsSaturated(Place place) { return finished_bytes(place) >= options_.limits().finished_bytes(); }
   // Calls `done` on the server's thread. The calls for one group of the driver go there together.
   void Return(std::function<void()> done);
   // Makes the driver run another group soon.
   void RequestGroup();
 
  private:
+  class Timekeeper;
+
   void OfferWrites();
 
   const Options& options_;
   const Poster post_;
   Environment* const environment_;
   const PauseWatch& pause_watch_;
-  std::atomic<size_t> work_bytes_{0};
+  std::atomic<size_t> driver_bytes_{0};
+  std::atomic<size_t> pool_bytes_{0};
+  std::atomic<bool> is_stopping_{false};
   std::atomic<bool> is_group_requested_{false};
 
   bool needs_disk_ = false;
@@ -86,7 +107,9 @@ class Executor {
   std::vector<Driver::QueuedWrite> writes_;
   std::vector<std::function<void()>> returned_ ABSL_GUARDED_BY(returned_mutex_);
   absl::Mutex returned_mutex_;
-  WorkerThread pool_{options_.read_threads};  // Last, so that it ends first.
+  // Last, so that they end first.
+  WorkerThread pool_{options_.read_threads};
+  WorkerThread long_pool_{(options_.read_threads + 1) / 2};
 };
 
 }  // namespace lamppost::kv::redis

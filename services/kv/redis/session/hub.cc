@@ -13,7 +13,6 @@ Hub::Hub(Options port_options, const Poster& post)
       environment{.commands = NewCommandTable(),
                   .value_bytes_max = options.value_bytes_max,
                   .cursors = ScanCursors(statistics.run_id),
-                  .sandbox = lua::Sandbox(options.ReplyBytesMax()),
                   .reply_info =
                       [this](const Call& call) {
                         ReplyInfo(*this, call.request, call.context.rights, &call.transaction, &call.reply);

@@ -8,6 +8,7 @@
 #include "services/kv/redis/session/backpressure.h"
 #include "services/kv/redis/session/blocked_clients.h"
 #include "services/kv/redis/session/executor.h"
+#include "services/kv/redis/session/limit_failures.h"
 #include "services/kv/redis/session/options.h"
 #include "services/kv/redis/session/pause_watch.h"
 #include "services/kv/redis/session/publisher.h"
@@ -28,6 +29,7 @@ struct Hub {
   const Options options;
   Statistics statistics;
   ClosingLog closing_log;
+  LimitFailures limit_failures;
   PauseWatch pause_watch;
   Environment environment;
   SessionList sessions;

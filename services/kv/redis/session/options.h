@@ -1,4 +1,4 @@
-// The parts of a node that its Redis port uses, and the limits of that port.
+// The parts of a node that its Redis port uses, and the settings of that port.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_OPTIONS_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SESSION_OPTIONS_H_
 
@@ -11,14 +11,12 @@
 
 #include "services/kv/core/failover/options.h"
 #include "services/kv/driver/driver.h"
+#include "services/kv/redis/session/limits.h"
 #include "services/security/gate.h"
 #include "services/server/buffer_budget.h"
 #include "services/storage/storage.h"
 
 namespace lamppost::kv::redis {
-
-// The memory for an idle client in the worst case: at a replica, with TLS to the client and to the primary.
-inline constexpr size_t kIdleClientBytesMax = size_t{64} << 10;
 
 // Runs a function on the server's thread after a delay. Thread-safe if the delay is 0.
 using Poster = std::function<void(uint64_t delay_ms, std::function<void()>)>;
@@ -34,7 +32,8 @@ struct Options {
   size_t socket_threads = 1;  // Including the server's thread.
   size_t read_threads = 1;    // For scans, and for reads that need the disk.
   uint64_t failover_timeout_ms = FailoverOptions().timeout_ms;
-  size_t value_bytes_max = size_t{3} << 20;
+  size_t value_bytes_max = kValueBytesMax;
+  uint64_t command_timeout_ms = kCommandTimeoutMs;
   size_t clients_max = 10'000;
   size_t descriptors_max = 20'000;  // A client needs one, and its tunnel to the primary another.
   // For the requests and replies of all connections.
@@ -46,10 +45,7 @@ struct Options {
   bool MayKeepBuffers(size_t connections) const {
     return connections * (128 << 10) <= budget->bytes_max() / 8;
   }
-  // Of a request, and of the commands between MULTI and EXEC.
-  size_t RequestBytesMax() const { return std::min<size_t>(size_t{16} << 20, budget->bytes_max() / 4); }
-  // Of one reply.
-  size_t ReplyBytesMax() const { return std::min<size_t>(size_t{64} << 20, budget->bytes_max() / 4); }
+  MemoryLimits limits() const { return {budget->bytes_max(), read_threads}; }
 };
 
 }  // namespace lamppost::kv::redis

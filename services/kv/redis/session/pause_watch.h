@@ -4,7 +4,7 @@
 // The server's thread calls Observe at least every kTickMs. So a pause of less than the timeout never counts,
 // and one that exceeds it by kTickMs always does. Times are those of MonotonicMs.
 //
-// Observe and Stop belong to the server's thread. The other functions are thread-safe.
+// The const functions are thread-safe. The others belong to the server's thread.
 #ifndef LAMPPOST_SERVICES_KV_REDIS_SESSION_PAUSE_WATCH_H_
 #define LAMPPOST_SERVICES_KV_REDIS_SESSION_PAUSE_WATCH_H_
 
@@ -27,6 +27,10 @@ class PauseWatch {
     if (has_paused) ++pauses_;
     awake_ms_ = now_ms;
     return has_paused ? now_ms - awake_ms : 0;
+  }
+  // For long work between two calls of Observe. Leaves a pause to the next one.
+  void NoteProgress(uint64_t now_ms) {
+    if (awake_ms_ != 0 && !IsPause(awake_ms_, now_ms)) awake_ms_ = now_ms;
   }
   // The time until the next Observe is no pause.
   void Stop() { awake_ms_ = 0; }

@@ -1,5 +1,6 @@
 #include "services/kv/redis/session/publisher.h"
 
+#include <algorithm>
 #include <functional>
 #include <optional>
 
@@ -26,11 +27,14 @@ void Publisher::Publish(const Publication& publication) {
 
 void Publisher::OnGroup(std::vector<KeyEvent> events) {
   if (events.empty()) return;
+  largest_bytes_ = std::min<size_t>(largest_bytes_, unpublished_bytes_);
   // Subscribers lose their connections rather than events, so that they notice.
-  if (unpublished_bytes_ > kUnpublishedBytesMax) return post_(0, [this] { CloseSubscribers(); });
+  if (unpublished_bytes_ > largest_bytes_ + kUnpublishedBytesMax)
+    return post_(0, [this] { CloseSubscribers(); });
   size_t bytes = 0;
   for (const KeyEvent& event : events) bytes += BytesOfEvent(event);
   unpublished_bytes_ += bytes;
+  largest_bytes_ = std::max(largest_bytes_, bytes);
   post_(0, [this, events = std::move(events)] {
     const bool is_publishing = !events_.empty();
     events_.insert(events_.end(), events.begin(), events.end());

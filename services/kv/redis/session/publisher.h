@@ -48,6 +48,8 @@ class Publisher {
   std::set<uint64_t> monitors_;
   std::deque<KeyEvent> events_;               // Not published yet.
   std::atomic<size_t> unpublished_bytes_{0};  // Of these, and of the events on their way to this thread.
+  // Of the largest group among them, which does not count, so that one command always fits. Driver's thread.
+  size_t largest_bytes_ = 0;
 };
 
 }  // namespace lamppost::kv::redis

@@ -6,24 +6,14 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
+#include "services/common/error.h"
+#include "services/common/reasons.h"
 #include "services/kv/redis/session/dispatch.h"
 
 namespace lamppost::kv::redis {
 namespace {
 
-// After this many commands, or reads of this size, other clients have their turn.
-constexpr size_t kSliceCommandsMax = 1024;
-constexpr size_t kSliceWorkBytesMax = size_t{4} << 20;
-// While this much is unsent, no further command runs.
-constexpr size_t kOutputBytesMax = size_t{1} << 20;
-constexpr size_t kTightOutputBytesMax = size_t{16} << 10;  // For strangers, and while memory is tight.
-constexpr size_t kSubscriberBytesMax = size_t{32} << 20;   // As in Redis.
-// While the session is busy, it reads this far ahead.
-constexpr size_t kReadAheadBytes = size_t{256} << 10;
 constexpr uint64_t kFirstCountPollMs = 100;
-// The limits of Redis for clients that have not authenticated.
-constexpr RequestLimits kStrangerLimits = {.arguments_max = 10, .bytes_max = size_t{16} << 10};
-constexpr size_t kStrangerInputBytesMax = 2 * kLineBytesMax;
 
 }  // namespace
 
@@ -96,7 +86,7 @@ size_t Session::RunCommands() {
   PollWait();
   for (; Is<Ready>() && phase_ == Phase::kOpen && !is_throttled_ && batch_.IsOpen() && !IsOutputFull();
        ++commands) {
-    if (commands == kSliceCommandsMax || slice.work_bytes >= kSliceWorkBytesMax) {
+    if (commands == kSliceCommandsMax || slice.work_ns >= kSliceWorkNs) {
       Wake();
       break;
     }
@@ -106,7 +96,7 @@ size_t Session::RunCommands() {
     if (command != nullptr && MustAwaitBatch(*command, client_.multi, batch_)) break;
     Request request = input_.Take();
     Reply reply(batch_.empty() ? output_.tail() : &later_reply, client_.version,
-                hub_->options.ReplyBytesMax());
+                hub_->options.limits().reply_bytes());
     Dispatch(command, {request, reply, client_, *this, *hub_, slice});
     if (reply.IsTooLarge()) {
       reply.Clear();
@@ -124,7 +114,7 @@ size_t Session::RunCommands() {
 // Returns null if there is none. Leaves kOpen if there will never be one.
 const Request* Session::NextRequest() {
   const absl::StatusOr<const Request*> next =
-      input_.Peek(client_.login.IsKnown() ? RequestLimits{.bytes_max = hub_->options.RequestBytesMax()}
+      input_.Peek(client_.login.IsKnown() ? RequestLimits{.bytes_max = hub_->options.limits().request_bytes()}
                                           : kStrangerLimits);
   if (next.ok()) {
     if (*next == nullptr && input_.has_ended()) Drain();
@@ -134,7 +124,12 @@ const Request* Session::NextRequest() {
     Disconnect(next.status().message());
   } else {
     ++hub_->statistics.errors;
-    Fail(next.status().message(), ErrorText(next.status()));
+    absl::Status error = next.status();
+    if (client_.login.IsKnown() && ErrorReason(error) == reasons::kBatchTooLarge) {
+      error = TooLargeForBuffers("request", hub_->options.limits().request_bytes());
+      hub_->limit_failures.Add(error, client_.socket.Address());
+    }
+    Fail(error.message(), ErrorText(error));
   }
   return nullptr;
 }
@@ -158,6 +153,7 @@ void Session::Run(Job&& job, TimeSlice* slice, Reply* reply) {
     reply->Clear();
     if (is_large) output_.tail()->shrink_to_fit();
     if (status && !status->ok()) {
+      job.context.failure = *status;
       Finish(&job.context);
       return reply->Error(ErrorText(*status));
     }
@@ -175,10 +171,14 @@ void Session::Finish(Context* context, uint64_t commit_number_max) {
   if (!context->publications.empty()) context->keys.AddAll();
   output_.HoldFor(std::min(hub_->route().CommitNumberFor(context->keys), commit_number_max));
   Statistics& statistics = hub_->statistics;
+  if (!context->failure.ok()) hub_->limit_failures.Add(context->failure, client_.socket.Address());
   if (context->errors > 0) statistics.errors += context->errors;
   if (context->hits > 0) statistics.hits += context->hits;
   if (context->misses > 0) statistics.misses += context->misses;
-  for (const Publication& publication : context->publications) hub_->publisher.Publish(publication);
+  for (const Publication& publication : context->publications) {
+    hub_->publisher.Publish(publication);
+    hub_->pause_watch.NoteProgress(MonotonicMs());
+  }
   hub_->publisher.Show(context->monitor_lines);
   for (SlowLog::Entry& entry : context->slow_commands) {
     entry.client_address = client_.socket.Address();

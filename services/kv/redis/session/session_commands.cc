@@ -47,13 +47,19 @@ void Watch(const SessionCall& call) {
   const TimedSnapshot snapshot = options.driver->read_clock().Snapshot(*options.store);
   Transaction transaction(snapshot.store.get(), /*table=*/nullptr, snapshot.unix_ms);
   transaction.Fail(CheckState(options.driver->state(), Need::kKeys));
+  // All clients wait meanwhile. Only the processor time counts, so that a busy machine fails no WATCH.
+  transaction.ObserveProgress([end_seconds = 0.0]() mutable {
+    if (end_seconds == 0) end_seconds = ThreadCpuSeconds() + kReadOnlyTimeoutMs / 1000.0;
+    if (ThreadCpuSeconds() < end_seconds) return absl::OkStatus();
+    return absl::ResourceExhaustedError(absl::StrCat("WATCH has run for more than the allowed ",
+                                                     kReadOnlyTimeoutMs, " ms; watch fewer keys at once"));
+  });
   for (size_t i = 1; i < call.request.size() && transaction.status().ok(); ++i) {
     std::string key = StoredKey(call.client.database, call.request[i]);
     const Timestamp version = transaction.VersionOf(key);
     call.client.multi.Watch({std::move(key), version});
-    if (call.client.multi.watched_bytes() > options.RequestBytesMax())
-      return call.session.Fail(
-          absl::StrCat("the watched keys take more than the allowed ", options.RequestBytesMax(), " bytes"));
+    if (call.client.multi.watched_bytes() > options.limits().request_bytes())
+      return call.session.Fail(TooLargeForBuffers("transaction", options.limits().request_bytes()).message());
   }
   if (!transaction.status().ok()) return call.reply.Error(ErrorText(transaction.status()));
   call.reply.Ok();
@@ -100,9 +106,9 @@ void Subscribe(const SessionCall& call) {
     const absl::Status room = call.hub.environment.subscriptions.CheckRoom(call.client.id, names);
     if (!room.ok()) return call.reply.Error(ErrorText(room));
   }
-  const size_t bytes_max = call.hub.options.RequestBytesMax();
+  const size_t bytes_max = call.hub.options.limits().request_bytes();
   for (const std::string& name : names) {
-    call.client.subscriber.Add(kTopic, name, &call.slice.work_bytes);
+    call.client.subscriber.Add(kTopic, name, &call.slice.work_ns);
     ReplySubscription(call, "subscribe", kTopic, &name);
     if (call.client.subscriber.bytes() <= bytes_max) continue;
     return call.session.Fail(
@@ -209,12 +215,9 @@ void Info(const SessionCall& call) {
   const TimedSnapshot snapshot = options.driver->read_clock().Snapshot(*options.store);
   Transaction transaction(snapshot.store.get(), /*table=*/nullptr, snapshot.unix_ms);
   ReplyInfo(call.hub, call.request, call.client.login.Rights(), &transaction, &call.reply);
-  call.slice.work_bytes += transaction.cost_bytes();
 }
 
 void InfoInTransaction(const Call& call) {
-  constexpr size_t kStepsForInfo = 500;
-  call.transaction.AddSteps(kStepsForInfo);
   call.environment().reply_info(call);
 }
 
@@ -275,8 +278,7 @@ void SetSetting(Hub* hub, const Request& request, Reply* reply) {
 
 void Config(const SessionCall& call) {
   Subcommand subcommand(call.request);
-  if (subcommand.Is("get", -3))
-    return GetSettings(&call.hub, call.request, &call.reply, &call.slice.work_bytes);
+  if (subcommand.Is("get", -3)) return GetSettings(&call.hub, call.request, &call.reply, &call.slice.work_ns);
   if (!subcommand.Is("set", -4)) return subcommand.Reject(&call.reply);
   // Frameworks switch notifications on when they start. Without a change, that needs no admin.
   Subscriptions wanted;

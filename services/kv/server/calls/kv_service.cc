@@ -159,11 +159,12 @@ ServerUnaryReactor* KvServiceImpl::Status(Context* context, const Bytes* in, Byt
   using Call = RawCall<v1::StatusRequest, v1::StatusResponse>;
   const auto query = [this](std::unique_ptr<Call> call) {
     auto pending = std::make_shared<PendingCall<Call>>(std::move(call));
-    PostCall(node_context_->driver(), pending,
-             [pending, fill_status = status_(pending->call->request())](Replica* replica) {
-               fill_status(*replica, pending->call->response());
-               Call::Answer(std::move(pending->call));
-             });
+    const absl::Status refusal = node_context_->driver()->PostQuery(
+        [pending, fill_status = status_(pending->call->request())](const Replica& replica) {
+          fill_status(replica, pending->call->response());
+          Call::Answer(std::move(pending->call));
+        });
+    if (!refusal.ok()) Call::Fail(std::move(pending->call), refusal);
   };
   return BeginCall<v1::StatusRequest, v1::StatusResponse>(node_context_, context, in, out, Right::kRead,
                                                           query);

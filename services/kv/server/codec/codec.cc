@@ -267,10 +267,11 @@ size_t NamesInSet(const Update& update) {
 
 // Runs before the conversion, in which a name takes many times its size in the request.
 absl::Status CheckNames(size_t names) {
-  if (names <= kEventVersionsMax) return absl::OkStatus();
+  constexpr size_t kNamesMax = 20'000;
+  if (names <= kNamesMax) return absl::OkStatus();
   return InvalidInput(reasons::kBatchTooLarge,
                       absl::StrCat("the write names ", names, " fields, more than the allowed ",
-                                   kEventVersionsMax, "; split it"));
+                                   kNamesMax, "; split it"));
 }
 
 // Completes the change of a map or set with what both have in common. Repeating a member has no effect.

@@ -150,7 +150,7 @@ absl::StatusOr<std::optional<CollectionSummary>> Summarize(const StoreReader& sn
     if (page.next_position == 0) summary.value = std::move(page.value);
   }
   if (parts.element_bytes) summary.element_bytes = EstimateElementBytes(key, collection);
-  summary.read_bytes = transaction.work_bytes();
+  summary.read_bytes = transaction.memory_bytes();
   if (!transaction.status().ok()) return transaction.status();
   return summary;
 }
@@ -293,9 +293,6 @@ struct LoadBatch {
       if (!IsElementKey(operation.key)) operation.condition = conditions.at(operation.key);
     }
     operations->insert(operations->end(), others.begin(), others.end());
-    EventSize size;
-    for (const Operation& operation : *operations) size.Add(operation);
-    if (absl::Status status = size.Check(); !status.ok()) return status;
     return operations;
   }
 };

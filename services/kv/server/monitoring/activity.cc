@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
@@ -26,10 +27,19 @@ constexpr uint64_t kNotableCatchUpBytes = uint64_t{1} << 20;
 constexpr uint64_t kStallMs = 2000;
 constexpr uint64_t kConflictWindowMs = 60'000;
 
-v1::Health HealthOf(const v1::PeerStatus& peer) {
+// During a large command, a primary and its replicas exchange only the heartbeats of the fail-over. Without
+// them, one of the two would leave the in-sync set.
+bool HasHeartbeats(const v1::StatusResponse& status, const v1::PeerStatus& peer) {
+  const v1::RedisStatus& redis = status.redis();
+  const auto is_in_sync = [&](const std::string& id) { return absl::c_linear_search(redis.in_sync(), id); };
+  return is_in_sync(status.node_id()) && is_in_sync(peer.node_id()) &&
+         (redis.primary() == status.node_id() || redis.primary() == peer.node_id());
+}
+
+v1::Health HealthOf(const v1::StatusResponse& status, const v1::PeerStatus& peer) {
   const bool is_connected = peer.state() != v1::PEER_STATE_DOWN && peer.state() != v1::PEER_STATE_REFUSED;
-  if (!is_connected || !peer.has_last_answer_ms() || peer.last_answer_ms() > kSilenceMsMax)
-    return v1::HEALTH_UNREACHABLE;
+  const bool is_silent = peer.last_answer_ms() > kSilenceMsMax && !HasHeartbeats(status, peer);
+  if (!is_connected || !peer.has_last_answer_ms() || is_silent) return v1::HEALTH_UNREACHABLE;
   if (peer.divergent_buckets() > 0) return v1::HEALTH_DIVERGED;
   // A node without writes of its own hears of a peer's progress only at each heartbeat.
   const uint64_t unreported_ms = std::min({peer.lag_ms(), peer.last_answer_ms(), kHeartbeatMs});
@@ -68,7 +78,7 @@ void PushBounded(Item item, size_t size_max, std::deque<Item>* items) {
 void JudgeHealth(v1::StatusResponse* status) {
   v1::Health worst = status->filling() ? v1::HEALTH_BEHIND : v1::HEALTH_IN_SYNC;
   for (v1::PeerStatus& peer : *status->mutable_peers()) {
-    peer.set_health(HealthOf(peer));
+    peer.set_health(HealthOf(*status, peer));
     worst = std::max(worst, peer.health());
   }
   status->set_health(worst);
@@ -81,8 +91,10 @@ void ActivityLog::Observe(const v1::StatusResponse& status, uint64_t unix_ms) {
   const uint64_t pause_ms = status.uptime_ms() - std::exchange(now_ms_, status.uptime_ms());
   unix_ms_ = unix_ms;
   if (pause_ms > kStallMs && !state_.empty()) {
-    Report(v1::SEVERITY_WARNING, absl::StrCat("the node was stalled for ", RoughDuration(pause_ms),
-                                              "; check its disk, its memory and its processors"));
+    Report(v1::SEVERITY_WARNING,
+           absl::StrCat("the node was stalled for ", RoughDuration(pause_ms),
+                        status.has_redis() ? "; unless SLOWLOG shows a large command, " : "; ",
+                        "check its disk, its memory and its processors"));
     judges_from_ms_ = now_ms_ + kSilenceMsMax;
   }
   ObserveNode(status);

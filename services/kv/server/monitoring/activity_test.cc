@@ -58,6 +58,16 @@ TEST_F(ActivityTest, WritesOnTheirWayAreInSync) {
   EXPECT_EQ(HealthNow(), v1::HEALTH_UNREACHABLE);
 }
 
+TEST_F(ActivityTest, ABusyPrimaryIsNotUnreachable) {
+  status_.set_node_id("A");
+  status_.mutable_redis()->set_primary("B");
+  for (const char* id : {"A", "B"}) status_.mutable_redis()->add_in_sync(id);
+  peer_->set_last_answer_ms(20'000);
+  EXPECT_EQ(HealthNow(), v1::HEALTH_IN_SYNC);
+  status_.mutable_redis()->clear_primary();
+  EXPECT_EQ(HealthNow(), v1::HEALTH_UNREACHABLE);
+}
+
 TEST_F(ActivityTest, LogsALostPeerItsReturnAndItsCatchUpOnceEach) {
   answers_ = false;
   peer_->set_state(v1::PEER_STATE_DOWN);

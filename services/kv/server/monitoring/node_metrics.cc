@@ -356,12 +356,15 @@ NodeMetrics::NodeMetrics(NodeMetricsParts parts, NodeMetricsOptions options)
     : parts_(std::move(parts)),
       options_(options),
       coalesced_request_([this](CoalescedRequest<ReplicaFacts>::AnswerFn answer) {
-        parts_.driver->Post(
-            [this, answer = std::move(answer), fill_status = parts_.status()](Replica* replica) {
-              ReplicaFacts facts = FactsOf(*replica);
-              fill_status(*replica, &facts.status);
-              answer(std::move(facts));
-            });
+        const auto query = [this, answer = std::move(answer),
+                            fill_status = parts_.status()](const Replica& replica) {
+          ReplicaFacts facts = FactsOf(replica);
+          fill_status(replica, &facts.status);
+          answer(std::move(facts));
+        };
+        // Further scrapes wait for this answer, so it must come even if too many queries wait.
+        if (!parts_.driver->PostQuery(query).ok())
+          parts_.driver->Post([query](Replica* replica) { query(*replica); });
       }) {}
 
 ReplicaFacts NodeMetrics::FactsOf(const Replica& replica) const {
