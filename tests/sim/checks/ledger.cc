@@ -166,13 +166,19 @@ LosingWritesAreRecorded::Versions LosingWritesAreRecorded::CarriersOf(const std:
   return carriers;
 }
 
-// A client also knows what its session covers, and both versions of the conflicts that it resolves.
+// A client also knows what its session covers, and both versions of the conflicts that it resolves. The
+// causal context omits the session's entry for a member that its node does not know yet, but then still has
+// a later version that carries the write (session_knows_a_new_member.plan).
 bool LosingWritesAreRecorded::WasReplaced(const Write& write, const std::string& key,
                                           const Versions& carriers, bool by_order) const {
   return absl::c_any_of(facts().changes().at(key), [&](const Write* later) {
     const Write::Change& change = *later->Find(key);
     if (later->timestamp <= write.timestamp || change.edit == nullptr || !change.edit->IsBase()) return false;
-    if (!change.causal_context.Includes(later->timestamp.counter, write.timestamp)) return by_order;
+    const auto is_known = [&](const Write* version) {
+      return change.causal_context.Includes(later->timestamp.counter, version->timestamp);
+    };
+    if (later->unapplied_session.Covers(write.timestamp) && absl::c_any_of(carriers, is_known)) return true;
+    if (!is_known(&write)) return by_order;
     if (!change.replaced && !write.Find(key)->value) return true;  // The same group has collected it.
     if (later->unapplied_session.Covers(write.timestamp) || kv::IsConflictKey(later->changes.back().key))
       return true;

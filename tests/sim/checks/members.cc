@@ -10,6 +10,8 @@ namespace lamppost::sim {
 bool UnreadyNodesDoNotRead::IsUnready(NodeIndex node) const {
   const kv::Replica& replica = facts().node(node).replica();
   if (replica.local_state().removed) return true;
+  // After the removal of its last peer, no further data can come (last_peer_removed_while_filling.plan).
+  if (replica.member_count() == 1) return false;
   const std::string id = NodeId(node);
   for (const auto& [origin, counter] : replica.version_vector()) {
     if (origin.node_id != id && counter != 0) return false;
