@@ -12,8 +12,9 @@ namespace {
 
 using testing::ReplicaTest;
 
-// The event would not fit into a message, and replication would stop.
+// The event would not fit into B's memory, and replication would stop.
 TEST_F(ReplicaTest, RejectsABatchThatRenewsTooManyBytes) {
+  ReportMemoryOfB(60 << 20);
   Proposal renewal;
   for (const char* key : {"a", "b", "c"}) {
     const Value value{Value::Kind::kText, std::string(size_t{3} << 20, 'v')};

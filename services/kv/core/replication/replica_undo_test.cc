@@ -171,13 +171,7 @@ TEST_F(UndoTest, ANodeThatStartsWithoutAFenceConfirmsItsWrites) {
 }
 
 TEST_F(UndoTest, BoundsTheValuesThatOneWriteReplaces) {
-  Put(kA, "answered", "by B with its memory");
-  for (const auto node : {kB, kA}) {
-    for (testing::Packet& packet : std::exchange(cluster_.wire(), {})) {
-      if (packet.IsAnswer()) std::get<SyncAnswer>(packet.body).memory_bytes_max = 16 << 20;
-      if (packet.to == node) cluster_.Receive(node, {packet});
-    }
-  }
+  ReportMemoryOfB(16 << 20);
   cluster_.Crash(kB, testing::Notice::kAtOnce);
   Proposal deletion;
   deletion.is_undoable = true;

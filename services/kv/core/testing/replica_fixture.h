@@ -52,6 +52,18 @@ class ReplicaTest : public ::testing::Test {
     Settle();
   }
 
+  // Lets A learn this ReplicaOptions::memory_bytes_max from an answer of B.
+  void ReportMemoryOfB(uint64_t bytes) {
+    cluster_.Advance(250);
+    cluster_.RunUntilIdle(0);
+    while (!cluster_.wire().empty()) {
+      Packet packet = cluster_.wire().front();
+      cluster_.wire().pop_front();
+      if (packet.IsAnswer() && packet.to == 0) std::get<SyncAnswer>(packet.body).memory_bytes_max = bytes;
+      cluster_.Receive(packet.to, {packet});
+    }
+  }
+
   void Settle() {
     for (int round = 0; round < 20; ++round) {
       while (!cluster_.wire().empty()) {
