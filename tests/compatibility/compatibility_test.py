@@ -12,6 +12,9 @@ import unittest
 from tests.compatibility.contents import CLUSTER, answer_to, contents_of
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, FunctionServer, Node, reserve_port, start, wait_for
 
+# docs/upgrades.md says how to move their data.
+RELEASES_WITH_ANOTHER_STORE = {"1.0.0-rc.2"}
+
 
 class FixtureTests:
     """The tests of one release. load_tests sets `fixtures` to its folder."""
@@ -22,18 +25,22 @@ class FixtureTests:
     def setUp(self):
         self.expected = json.loads((self.fixtures / "expected.json").read_bytes())
 
-    def start_from(self, archive, server):
+    def unpack(self, archive, server):
         server.data.mkdir()
         subprocess.run(["tar", "-xmf", self.fixtures / archive, "-C", server.data], check=True)
-        start(server)
 
     def assert_retries_are_recognised(self, server, retries):
         for retry in retries:
             self.assertEqual(answer_to(server, retry["request"]), {**retry["answer"], "replayed": True})
 
-    def test_node_opens_the_data_directory(self):
+    def test_node_opens_the_data_directory_or_names_its_format(self):
         node = self.enterContext(Node("A", "--cluster", CLUSTER))
-        self.start_from("node.tar.gz", node)
+        self.unpack("node.tar.gz", node)
+        if self.fixtures.name in RELEASES_WITH_ANOTHER_STORE:
+            self.assertNotEqual(node.start().process.wait(TIMEOUT_S), 0)
+            self.assertIn("the data has format", node.log())
+            return
+        start(node)
         self.assertEqual(contents_of(node), self.expected["node"])
         self.assert_retries_are_recognised(node, self.expected["node_retries"])
         visits = int(node.json("get", "visits")["value"])
@@ -67,7 +74,8 @@ class FixtureTests:
 
     def test_function_server_opens_the_request_store(self):
         server = self.enterContext(FunctionServer("--id", "R"))
-        self.start_from("rpc.tar.gz", server)
+        self.unpack("rpc.tar.gz", server)
+        start(server)
         self.assert_retries_are_recognised(server, self.expected["rpc_retries"])
 
 

@@ -17,6 +17,13 @@
 #include "services/storage/storage.h"
 
 namespace lamppost::kv {
+namespace {
+
+// The store's format that has last changed the records or the state. A snapshot has no index.
+constexpr uint32_t kRecordFormat = 9;
+static_assert(kFormatVersion == 10, "a new format of the store may need a new kRecordFormat");
+
+}  // namespace
 
 absl::Status DamagedSnapshot(absl::string_view why) {
   return MakeError(absl::StatusCode::kDataLoss, reasons::kSnapshotDamaged,
@@ -33,7 +40,7 @@ uint64_t SnapshotChecksum(uint64_t before, absl::string_view bytes) {
 
 std::string EncodeSnapshotHeader(const SnapshotHeader& header) {
   std::string out;
-  PutVarint(kFormatVersion, &out);
+  PutVarint(kRecordFormat, &out);
   PutString(header.cluster, &out);
   PutString(header.node_id, &out);
   PutVarint(header.created_unix_ms, &out);
@@ -44,9 +51,9 @@ std::string EncodeSnapshotHeader(const SnapshotHeader& header) {
 absl::StatusOr<SnapshotHeader> DecodeSnapshotHeader(absl::string_view bytes) {
   Decoder decoder(bytes);
   const uint64_t format = decoder.Varint();
-  if (decoder.ok() && format != kFormatVersion) {
+  if (decoder.ok() && format != kRecordFormat) {
     return UnknownSnapshot(absl::StrCat("the snapshot's records have format ", format,
-                                        ", this software reads ", kFormatVersion));
+                                        ", this software reads ", kRecordFormat));
   }
   SnapshotHeader header;
   header.cluster = decoder.String();

@@ -712,7 +712,8 @@ const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
   if (state_.role != Role::kPrimary || replica_->member_count() == 1) return nullptr;
   if (now_ms >= now_ms_ + options_.long_pause_ms()) return "the node has stood still";
   const bool has_new_link = new_link_ms_ && now_ms < *new_link_ms_ + 2 * contacts_.timeout_ms();
-  if (!contacts_.ReachesAll() && (has_new_link || is_heartbeat_due_)) return "a member is returning";
+  const bool lacks_member = state_.epoch.in_sync.size() < replica_->member_count();
+  if (lacks_member && (has_new_link || is_heartbeat_due_)) return "a member is returning";
   const bool is_one_stopping = std::ranges::any_of(contacts_.reached(), [this](const Contact* each) {
     return each->state().is_stopping && state_.epoch.Includes(each->origin());
   });

@@ -120,6 +120,7 @@ absl::StatusOr<std::vector<Operation>> Batch::Entry::Transact(Transaction* trans
   if (!operations) {
     is_long = batch_->is_paused_ = true;
     writer_.Clear();
+    reply.shrink_to_fit();
     job.Rewind(first_database);
     job.continue_at = continue_at;
     return std::vector<Operation>();
