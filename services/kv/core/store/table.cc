@@ -19,6 +19,11 @@ constexpr size_t kKeptBytesMax = 4096;
 // For NoteProgress. Reading a record may need the disk.
 constexpr size_t kStepsForARecord = 64;
 
+// A change of an element can fill or empty its collection, and the counts of the keys then need the header.
+absl::Status ReadHeaderOf(const std::string& key, Table* table) {
+  return IsElementKey(key) ? table->TimestampOf(std::string(OwnerOf(key))).status() : absl::OkStatus();
+}
+
 }  // namespace
 
 Table::Table(const StoreReader* store, DataState* state, uint64_t log_bytes_max)
@@ -225,12 +230,14 @@ absl::StatusOr<const Version*> Table::CurrentFor(const Version& incoming, Slot* 
 }
 
 absl::Status Table::PrepareApply(const std::string& key, const Version& version) {
+  if (absl::Status status = ReadHeaderOf(key, this); !status.ok()) return status;
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   return slot.ok() ? CurrentFor(version, *slot).status() : slot.status();
 }
 
 absl::StatusOr<MergeResult> Table::Apply(const std::string& key, const Version& version,
                                          const Arrival& arrival, std::optional<Version>* rival) {
+  if (absl::Status status = ReadHeaderOf(key, this); !status.ok()) return status;
   const absl::StatusOr<Slot*> found = SlotOf(key);
   if (!found.ok()) return found.status();
   Slot* const slot = *found;
@@ -246,6 +253,7 @@ absl::StatusOr<MergeResult> Table::Apply(const std::string& key, const Version& 
 }
 
 absl::StatusOr<bool> Table::Repair(const std::string& key, const Version& version, const Arrival& arrival) {
+  if (absl::Status status = ReadHeaderOf(key, this); !status.ok()) return status;
   const absl::StatusOr<const Version*> present = Find(key);
   if (!present.ok()) return present.status();
   if (merge_observer_) Report(**SlotOf(key), version, arrival);
@@ -259,6 +267,9 @@ absl::StatusOr<bool> Table::Repair(const std::string& key, const Version& versio
 absl::Status Table::Drop(const std::string& key) {
   const absl::StatusOr<Slot*> slot = SlotOf(key);
   if (!slot.ok() || !(*slot)->now) return slot.status();
+  if (!(*slot)->now->is_tombstone) {
+    if (absl::Status status = ReadHeaderOf(key, this); !status.ok()) return status;
+  }
   AddKeyEvents(*slot, nullptr, /*now_unix_ms=*/0);
   const std::optional<VersionSummary> before = (*slot)->now;
   Clear(*slot);
