@@ -52,8 +52,8 @@ absl::StatusOr<SnapshotHeader> DecodeSnapshotHeader(absl::string_view bytes) {
   Decoder decoder(bytes);
   const uint64_t format = decoder.Varint();
   if (decoder.ok() && format != kRecordFormat) {
-    return UnknownSnapshot(absl::StrCat("the snapshot's records have format ", format,
-                                        ", this software reads ", kRecordFormat));
+    return UnknownSnapshot(
+        absl::StrCat("the snapshot's records have format ", format, ", this software reads ", kRecordFormat));
   }
   SnapshotHeader header;
   header.cluster = decoder.String();

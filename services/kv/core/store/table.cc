@@ -25,11 +25,6 @@ absl::Status ReadHeaderOf(const std::string& key, Table* table) {
   return IsElementKey(key) ? table->TimestampOf(std::string(OwnerOf(key))).status() : absl::OkStatus();
 }
 
-// A change of an element can fill or empty its collection, and the counts of the keys then need the header.
-absl::Status ReadHeaderOf(const std::string& key, Table* table) {
-  return IsElementKey(key) ? table->TimestampOf(std::string(OwnerOf(key))).status() : absl::OkStatus();
-}
-
 }  // namespace
 
 Table::Table(const StoreReader* store, DataState* state, uint64_t log_bytes_max)

@@ -269,9 +269,9 @@ size_t NamesInSet(const Update& update) {
 absl::Status CheckNames(size_t names) {
   constexpr size_t kNamesMax = 20'000;
   if (names <= kNamesMax) return absl::OkStatus();
-  return InvalidInput(reasons::kBatchTooLarge,
-                      absl::StrCat("the write names ", names, " fields, more than the allowed ",
-                                   kNamesMax, "; split it"));
+  return InvalidInput(
+      reasons::kBatchTooLarge,
+      absl::StrCat("the write names ", names, " fields, more than the allowed ", kNamesMax, "; split it"));
 }
 
 // Completes the change of a map or set with what both have in common. Repeating a member has no effect.
