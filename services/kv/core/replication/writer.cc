@@ -14,9 +14,6 @@
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::kv {
-
-size_t ContentBytesOf(const Operation& operation);
-
 namespace {
 
 // The number of incarnations that are only known from sessions and that causal contexts may contain. Clients

@@ -46,6 +46,8 @@ absl::Status CheckStoredKey(absl::string_view key);
 absl::Status CheckValue(const Value& value, size_t bytes_max);
 // Checks the value, the fields or the element of an operation. Errors as for CheckValue.
 absl::Status CheckContentOf(const Operation& operation, size_t value_bytes_max);
+// Returns the size of that content.
+size_t ContentBytesOf(const Operation& operation);
 // Checks the keys, the contents, the number of operations (BATCH_EMPTY, BATCH_TOO_LARGE), and that keys are
 // distinct (KEY_REPEATED).
 absl::Status CheckOperations(const std::vector<Operation>& operations, const Limits& limits);
