@@ -14,4 +14,5 @@ grep -q 'an in-sync replica refuses a catch-up' <<<"$counts"
 grep -q 'a power failure removes a write that a replica has' <<<"$counts"
 "$1" --first 9328 --seeds 1 # The catch-up of a new primary overtakes its first heartbeat.
 "$1" --first 9636 --seeds 1 # A narrow link lags for good unless the primary slows down.
+"$1" --first 1825 --seeds 1 # A replica with a full disk takes frames, but confirms nothing.
 diff <("$1" --seeds 20 | tail -n 1) <("$1" --seeds 20 | tail -n 1)

@@ -127,7 +127,10 @@ void InSyncSet::Observe(const Contact& contact, Follower* follower) {
   follower->lag.Update(now_ms, contacts_.Has(contact, follower->lag.target()), replica_.confirmable());
   ObserveEcho(contact, contacts_.now_ms(), follower);
   const uint64_t frame = replica_.peers()[contact.index].furthest_frame();
-  if (std::exchange(follower->furthest_frame, frame) < frame) follower->progress_ms = now_ms;
+  const bool has_further_frame = std::exchange(follower->furthest_frame, frame) < frame;
+  // A replica with a full disk takes the frames of ever longer Syncs, and then refuses each of them.
+  if (has_further_frame && contact.state().service_level == ServiceLevel::kNormal)
+    follower->progress_ms = now_ms;
   if (follower->state == State::kOut) return;
   if (follower->state == State::kJoining && !contacts_.Has(contact, follower->base)) return;
   const uint64_t confirmed = contacts_.CounterAt(contact, replica_.me()) + 1;
