@@ -126,6 +126,7 @@ uint64_t Compactor::CheckSpace(uint64_t free_bytes, uint64_t reserve_bytes) {
       0;
   spare_bytes_ = is_busy ? std::clamp(spare_bytes_, least_bytes, free_bytes) : least_bytes;
   const uint64_t usable_bytes = spare_bytes_ - std::min(spare_bytes_, is_full_ ? reserve_bytes / 16 : 0);
+  is_losing_room_ = std::exchange(free_bytes_, free_bytes) > free_bytes + kCommitRoomBytes && !is_busy;
   is_full_ = usable_bytes < reserve_bytes;
   return usable_bytes;
 }
@@ -164,7 +165,7 @@ void Compactor::CompactAll() {
 
 // Does not rely on the estimate of the garbage, which omits small values and all before the latest start.
 void Compactor::Reclaim() {
-  if (changed_bytes_.exchange(0) == 0) return;
+  if (is_losing_room_ || changed_bytes_.exchange(0) == 0) return;
   const auto set_reclaiming = [this](bool is_reclaiming) {
     absl::MutexLock lock(&mutex_);
     is_reclaiming_ = is_reclaiming;

@@ -31,7 +31,8 @@ namespace lamppost::kv {
 // expired sessions, counts only once that flow ends.
 //
 // Ignores less than 4 MiB, and works at most a tenth of the time. On a full disk, however, it compacts after
-// any write, and without a pause after many. Has a thread of its own.
+// any write, and without a pause after many. It begins only once the free space has stopped falling: another
+// program could take the room, and a flush that fails stops all writes. Has a thread of its own.
 class Compactor {
  public:
   // A compaction needs room for a copy of the store, or of a part of this size.
@@ -71,7 +72,9 @@ class Compactor {
   std::atomic<uint64_t> new_bytes_{0};  // Of new keys, since the latest check.
   std::atomic<uint64_t> writes_{0};     // Since the latest check.
   std::atomic<uint64_t> garbage_bytes_{0};
-  uint64_t spare_bytes_ = 0;  // At the latest CheckSpace. Committing thread only.
+  uint64_t free_bytes_ = 0;   // At the latest CheckSpace. Committing thread only.
+  uint64_t spare_bytes_ = 0;  // The same.
+  std::atomic<bool> is_losing_room_{false};
   std::atomic<bool> is_full_{false};
   std::atomic<uint64_t> changed_bytes_{0};  // Written or deleted since the latest Reclaim.
   absl::Mutex mutex_;

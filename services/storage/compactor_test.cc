@@ -56,6 +56,10 @@ class CompactorTest : public ::testing::Test {
     }
     return bytes;
   }
+  bool HasTable() const {
+    return std::any_of(std::filesystem::directory_iterator(directory_), {},
+                       [](const auto& file) { return file.path().extension() == ".sst"; });
+  }
   bool ShrinksTo(uint64_t bytes) const {
     const absl::Time deadline = absl::Now() + absl::Seconds(30);
     while (FileBytes() > bytes && absl::Now() < deadline) absl::SleepFor(absl::Milliseconds(10));
@@ -88,6 +92,18 @@ TEST_F(CompactorTest, RemovesTheMarkersOfManySmallDeletions) {
   EXPECT_TRUE(ShrinksTo(4096)) << FileBytes();
 }
 
+TEST_F(CompactorTest, WritesNoTableWhileAnotherProgramFillsTheDisk) {
+  constexpr uint64_t kReserveBytes = 64 << 20;
+  Write("large", 16, kLargeBytes);
+  Write("large", 15, std::nullopt);
+  storage_->CheckSpace(2 * kReserveBytes, kReserveBytes);
+  storage_->CheckSpace(kReserveBytes / 2, kReserveBytes);
+  absl::SleepFor(absl::Milliseconds(200));
+  EXPECT_FALSE(HasTable());
+  storage_->CheckSpace(kReserveBytes / 2, kReserveBytes);
+  EXPECT_TRUE(ShrinksTo(2 * kLargeBytes)) << FileBytes();
+}
+
 // The deletions alone would exceed the compactor's threshold. All writes fit into the memtable, so only the
 // compactor could create a table.
 TEST_F(CompactorTest, WaitsForTheEndOfASteadyFlowOfNewAndDeletedKeys) {
@@ -107,8 +123,7 @@ TEST_F(CompactorTest, WaitsForTheEndOfASteadyFlowOfNewAndDeletedKeys) {
     const absl::Time previous = std::exchange(committed, absl::Now());
     was_steady &= committed - previous < absl::Milliseconds(kIntervalMs / 2);
   }
-  const bool has_table = std::any_of(std::filesystem::directory_iterator(directory_), {},
-                                     [](const auto& file) { return file.path().extension() == ".sst"; });
+  const bool has_table = HasTable();
   was_steady &= absl::Now() - committed < absl::Milliseconds(kIntervalMs / 2);
   EXPECT_FALSE(was_steady && has_table);
   EXPECT_TRUE(ShrinksTo(64 << 10)) << FileBytes();
