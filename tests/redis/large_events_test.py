@@ -131,7 +131,7 @@ class LongTest(ServerTest):
     def test_the_largest_allowed_command_keeps_both_nodes_within_their_memory(self):
         for call, too_many in [("'SET', i, 1, 'EX', 3600", 600_000), ("'SET', i, string.rep('v', 13000)", 12_000),
                                ("'ZADD', 'set', i, i .. string.rep('m', 200)", 250_000),
-                               ("'HSET', i, 'field', 1", 200_000)]:
+                               ("'HSET', i, 'field', 1", 400_000)]:
             options = "--memory-bytes-max", 1024 * MIB, *PATIENT
             with self.subTest(call), two_nodes(*options) as nodes, same_roles(*nodes):
                 client, count = self.connect(wait_until_in_sync(*nodes)), too_many
