@@ -24,7 +24,8 @@ uint64_t PublishedRoute::CommitNumberFor(const KeySet& keys) const {
 
 bool PublishedRoute::Serves(uint64_t now_ms) const {
   absl::MutexLock lock(&mutex_);
-  return route_.kind != Route::Kind::kWait && now_ms < lease_ends_ms_;
+  const bool has_primary = route_.kind != Route::Kind::kWait && route_.kind != Route::Kind::kRefuse;
+  return has_primary && now_ms < lease_ends_ms_;
 }
 
 void PublishedRoute::AddCommit(UnconfirmedKeys::Commit commit, const Route& route) {

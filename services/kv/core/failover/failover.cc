@@ -9,7 +9,6 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/store/record.h"
-#include "services/storage/coding.h"
 
 namespace lamppost::kv {
 namespace {
@@ -18,23 +17,10 @@ namespace {
 // other one no longer considers it close.
 constexpr uint64_t kFarBehindMs = 1200;
 
-std::string EncodeEpochRecord(const ElectionState& state) {
-  std::string out;
-  PutVarint(state.fence, &out);
-  PutVarint(state.epoch.number, &out);
-  PutVarint(state.epoch.in_sync.size(), &out);
-  for (const Origin& member : state.epoch.in_sync) PutOrigin(member, &out);
-  if (!state.epoch.in_sync.empty()) PutOrigin(state.epoch.primary, &out);
-  return out;
-}
-
-absl::Status DecodeEpochRecord(absl::string_view bytes, ElectionState* state) {
-  Decoder decoder(bytes);
-  state->fence = decoder.Varint();
-  state->epoch.number = decoder.Varint();
-  for (uint64_t i = decoder.Count(); i > 0; --i) state->epoch.in_sync.push_back(decoder.GetOrigin());
-  if (!state->epoch.in_sync.empty()) state->epoch.primary = decoder.GetOrigin();
-  return decoder.Done() && state->fence > 0 ? absl::OkStatus() : DamagedRecord("epoch");
+// Nodes that differ in either number exchange no writes. So a node gets none of the unconfirmed writes of its
+// peer after it has served alone, whichever elections that peer has begun meanwhile.
+uint64_t ReplicaFenceOf(const ElectionState& state) {
+  return (state.claims << 32) + state.fence;
 }
 
 std::vector<std::string> NodeIdsOf(const std::vector<Origin>& nodes) {
@@ -72,20 +58,45 @@ Failover::Failover(const FailoverOptions& options, Replica* replica)
     : options_(options), replica_(replica), contacts_(&options_, replica) {}
 
 absl::StatusOr<std::unique_ptr<Failover>> Failover::Open(const FailoverOptions& options, Replica* replica,
-                                                         const StoreReader& store) {
+                                                         const StoreReader& store, std::string witness_url) {
+  const absl::StatusOr<EpochRecord> record = ReadEpochRecord(store);
+  if (!record.ok()) return record.status();
   std::unique_ptr<Failover> failover(new Failover(options, replica));
   ElectionState& state = failover->state_;
-  const absl::StatusOr<std::optional<std::string>> record = store.Get(Space::kMeta, kEpochKey);
-  if (!record.ok()) return record.status();
-  if (*record) {
-    if (absl::Status status = DecodeEpochRecord(**record, &state); !status.ok()) return status;
-  }
-  failover->stored_epoch_ = state.epoch;
-  failover->stored_fence_ = state.fence;
-  replica->SetFence(state.fence);
+  state.epoch = failover->stored_epoch_ = record->epoch;
+  state.fence = record->fence;
+  state.claims = record->claims;
+  failover->must_store_ = record->witness || !witness_url.empty();
+  if (!witness_url.empty()) failover->OpenWitness(std::move(witness_url), *record);
+  replica->SetFence(ReplicaFenceOf(state));
   failover->status_.detail = "the node has started, and asks the other members for their primary";
   failover->UpdateStatus();
   return failover;
+}
+
+// A store with a new name cannot claim until a primary has had it in sync.
+//
+// | the store                                       | gets a new name, because                            |
+// | is new, restored, or salvaged from damage       | it lacks writes                                     |
+// | had another witness, or none                    | the record has missed the events of that time       |
+// | may have lost power with interval               | it may lack acknowledged writes                     |
+// | may have lost power as the primary of a replica | that replica may have writes which this store lacks |
+//
+// In the last row, the writes are unacknowledged. But only their origin could undo them, so they would merge
+// late with the writes of a node that has served alone.
+void Failover::OpenWitness(std::string url, const EpochRecord& record) {
+  const ReplicaOptions& options = replica_->options();
+  const bool has_record = record.witness && !options.extract_base;
+  const bool has_sent_early =
+      record.epoch.primary.node_id == options.node_id && record.epoch.in_sync.size() > 1;
+  const bool keeps_name = has_record && record.witness->url == url &&
+                          (options.continuity == Continuity::kProven ||
+                           (record.witness->durability == Durability::kSync && !has_sent_early));
+  state_.witness = {.url = std::move(url), .store = keeps_name ? record.witness->store : options.boot_id};
+  witness_.emplace(&options_, replica_, &contacts_, state_.witness, has_record && record.witness->is_forced);
+  writer_ = record.witness ? record.witness->writer : record.epoch.primary;
+  primary_timeout_ms_ = record.witness ? record.witness->primary_timeout_ms : 0;
+  status_.witness.emplace();
 }
 
 void Failover::Receive(Heartbeat heartbeat) {
@@ -118,6 +129,22 @@ absl::Status Failover::HandOver(const std::string& node_id) {
   return absl::OkStatus();
 }
 
+absl::Status Failover::Force() {
+  if (!witness_) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
+                     "cannot force the node to serve: it has no witness, so only --redis-wait holds it back");
+  }
+  if (!contacts_.reached().empty()) {
+    return MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
+                     absl::StrCat("cannot force the node to serve alone: ", contacts_.reached()[0]->node_id(),
+                                  " still answers; wait until both are in sync, or stop that node for good"));
+  }
+  if (absl::Status status = CheckReady(replica_->readiness()); !status.ok()) return status;
+  witness_->set_forced(true);
+  must_store_ = true;
+  return absl::OkStatus();
+}
+
 void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   NoticePause(now_ms);
   now_ms_ = now_ms;
@@ -127,6 +154,7 @@ void Failover::Step(uint64_t now_ms, ServiceLevel service_level) {
   // The catch-up of an elected candidate can overtake the heartbeat with its epoch, which has no replica yet.
   if (state_.role == Role::kVoter && !replica_->HasWholeEvents(state_.leader)) is_admitted_ = false;
   if (replica_->IsIncarnationDecided()) Decide();
+  if (witness_) ConsultWitness();
   UpdateInSync();
   ConfigureReplica();
   state_.may_undo = state_.role != Role::kPrimary && replica_->HasUnconfirmed();
@@ -178,16 +206,16 @@ void Failover::ConfigureReplica() {
 
 // An election can interrupt a catch-up. If this node then undid its writes, the peer would keep a part of a
 // transaction for good. So catch-ups wait for the election that usually follows a new contact. If none
-// follows, the peers may need this node's data first.
+// follows, the peers may need this node's data first. With a witness, a peer in a catch-up does not claim.
 void Failover::HoldCatchUpsBeforeUndo(bool has_new_contact) {
   const uint64_t now_ms = contacts_.running_ms();
   if (!state_.may_undo || has_new_contact || contacts_.reached().empty()) holding_since_ms_ = now_ms;
-  const bool expects_election = now_ms - holding_since_ms_ < 2 * contacts_.timeout_ms();
+  const bool expects_election = !witness_ && now_ms - holding_since_ms_ < 2 * contacts_.timeout_ms();
   replica_->HoldCatchUps(!replica_->IsIncarnationDecided() || (state_.may_undo && expects_election));
 }
 
 void Failover::Decide() {
-  const Peer* const outsider = MemberWithoutMode();
+  const Peer* const outsider = witness_ ? nullptr : MemberWithoutMode();
   const bool is_independent = state_.role == Role::kIndependent;
   if (outsider != nullptr && !is_independent) {
     Become(Role::kIndependent, {});
@@ -200,11 +228,13 @@ void Failover::Decide() {
     Wait("all members use one primary now");
   } else if (state_.role == Role::kPrimary && state_.leader != replica_->me()) {
     is_admitted_ = false;
-    replica_->Confirm(UINT64_MAX);
+    ConfirmAllUnlessWitness();
     Wait("it has started a new incarnation");
   }
+  if (witness_ && witness_->peer() != nullptr) SettleWithPeer(*witness_->peer());
   if (!SettleUnconfirmed()) return;
-  for (const Contact* const contact : contacts_.reached()) RaiseFence(contact->state().fence);
+  for (const Contact* const contact : contacts_.reached())
+    RaiseFence(contact->state().fence, contact->state().claims);
   if (state_.role == Role::kIndependent) return;
   if (state_.role == Role::kPrimary) StepPrimary();
   if (state_.role != Role::kPrimary && !FollowPrimary()) Elect();
@@ -221,9 +251,11 @@ const Peer* Failover::MemberWithoutMode() const {
 
 // Returns a peer that knows of a later election of a member of this node's in-sync set. That member has all
 // writes that this node has acknowledged. Any other primary was elected during a cut, and its data merges.
+// Between two nodes with a witness, SettleWithPeer decides instead.
 const Contact* Failover::Deposer() const {
   for (const Contact* const contact : contacts_.reached()) {
     const ElectionState& other = contact->state();
+    if (witness_ && !other.witness.url.empty()) continue;
     const bool has_leader = !other.leader.node_id.empty();
     if (other.fence <= state_.fence || (!has_leader && other.epoch.number <= state_.fence)) continue;
     const Origin& elected = has_leader ? other.leader : other.epoch.primary;
@@ -254,23 +286,42 @@ bool Failover::SettleUnconfirmed() {
   if (state_.role == Role::kPrimary) Wait(absl::StrCat(deposer->node_id(), " knows of a later election"));
   if (!replica_->HasUnconfirmed()) return true;
   bool has_served = false;
-  bool has_witness = false;
+  bool is_former_member_present = false;
   uint64_t kept = 0;
   for (const Contact* const contact : contacts_.reached()) {
     kept = std::max(kept, contacts_.CounterAt(*contact, state_.epoch.primary));
     const ElectionState& other = contact->state();
     if (other.fence <= state_.fence || !state_.epoch.Includes(contact->origin())) continue;
-    has_witness = true;
+    is_former_member_present = true;
     has_served |= other.epoch.primary == contact->origin() && other.epoch.number > state_.fence &&
                   other.role != Role::kCandidate;
   }
   if (has_served || contacts_.running_ms() - *deposed_since_ms_ >= 2 * contacts_.timeout_ms()) {
-    if (has_witness) Undo(kept);
+    if (is_former_member_present) Undo(kept);
     return true;
   }
   const Contact* const candidate = FirstCandidate(contacts_);
   if (candidate != nullptr && state_.leader != candidate->origin()) Become(Role::kVoter, candidate->origin());
   return false;
+}
+
+// With a witness, an unconfirmed write stays in the undo log, in every role and across restarts, until:
+//
+// | the peer has it           | it is confirmed, because the peer cannot serve without it any more |
+// | this node wins a claim    | it is confirmed; see ServeAlone                                    |
+// | the peer has served alone | it is undone, before this node adopts the peer's fence             |
+//
+// A peer that has never had this node's data was forced to serve with an empty disk. The log can still hold
+// acknowledged writes, which that peer lacks, too.
+void Failover::SettleWithPeer(const Contact& peer) {
+  const uint64_t kept = contacts_.CounterAt(peer, writer_);
+  if (peer.state().claims > state_.claims) {
+    is_admitted_ = false;
+    if (state_.role == Role::kPrimary) Wait(absl::StrCat(peer.node_id(), " has served alone"));
+    if (replica_->HasUnconfirmed() && peer.latest.version_vector.NewestIncarnation(writer_.node_id) != 0)
+      Undo(kept);
+  }
+  replica_->Confirm(kept);
 }
 
 void Failover::Undo(uint64_t kept_counter) {
@@ -287,12 +338,18 @@ void Failover::Undo(uint64_t kept_counter) {
 }
 
 // From now on, unconfirmed writes of a former primary can reach the others.
-void Failover::RaiseFence(uint64_t fence) {
-  if (fence <= state_.fence) return;
-  if (state_.role != Role::kPrimary) replica_->Confirm(UINT64_MAX);
-  state_.fence = fence;
-  replica_->SetFence(fence);
+void Failover::RaiseFence(uint64_t fence, uint64_t claims) {
+  if (fence <= state_.fence && claims <= state_.claims) return;
+  if (state_.role != Role::kPrimary) ConfirmAllUnlessWitness();
+  state_.fence = std::max(state_.fence, fence);
+  state_.claims = std::max(state_.claims, claims);
+  must_store_ = true;
+  replica_->SetFence(ReplicaFenceOf(state_));
   votes_.clear();
+}
+
+void Failover::ConfirmAllUnlessWitness() {
+  if (!witness_) replica_->Confirm(UINT64_MAX);
 }
 
 // The primary.
@@ -304,8 +361,7 @@ void Failover::StepPrimary() {
     return Wait(absl::StrCat("it has stood still, and ", why));
   }
   if (!why.empty()) BeginEpoch(NextNumber(), why);
-  replica_->LogUndoableWrites(replicas_->AwaitsReplicas());
-  replica_->Confirm(replicas_->confirmed_counter());
+  ConfirmWrites();
   if (resignation_) return ContinueResignation();
   std::erase_if(other_primaries_, [this](const auto& entry) {
     const Contact* const contact = contacts_.Find(entry.first);
@@ -317,12 +373,20 @@ void Failover::StepPrimary() {
       // A primary whose set includes this node has just been deposed, and will notice.
       if (!other.epoch.Includes(replica_->me())) ConsiderOtherPrimary(*contact);
     } else if (state_.is_stopping && !other.is_stopping) {
-      Resign("", "it is stopping");
+      // The successor can serve alone only once the record names it.
+      if (!witness_ || !HasInSyncPeer() || !witness_->AwaitsRelease()) Resign("", "it is stopping");
     } else if (other.service_level > state_.service_level && !other.is_stopping &&
                (state_.epoch.Includes(contact->origin()) || state_.service_level == ServiceLevel::kUnready)) {
       Resign(contact->node_id(), "it is full, damaged or lacks data");
     }
   }
+}
+
+// A primary that needs its peer and has none confirms nothing by itself; see SettleWithPeer.
+void Failover::ConfirmWrites() {
+  const bool needs_peer = witness_ && !witness_->has_claim();
+  replica_->LogUndoableWrites(needs_peer || replicas_->AwaitsReplicas());
+  if (!needs_peer) replica_->Confirm(replicas_->confirmed_counter());
 }
 
 // Returns whether the primary has lost an in-sync replica after a long pause, before all of them have
@@ -438,6 +502,10 @@ void Failover::Follow(const Contact& through) {
   const bool has_changed = !is_outdated && std::exchange(state_.epoch, other.epoch) != other.epoch;
   is_admitted_ = state_.epoch.Includes(replica_->me()) && (is_direct || is_admitted_);
   if (is_direct && other.is_in_sync && HasFreshEcho(through)) woke_ms_.reset();
+  if (witness_) {
+    lease_given_ms_ = *through.reached_ms;
+    must_store_ |= std::exchange(primary_timeout_ms_, through.latest.timeout_ms) != through.latest.timeout_ms;
+  }
   if (is_new || has_changed)
     Report(absl::StrCat(DescribeEpoch(state_.epoch), ": as ", next_hop_, " reports"));
 }
@@ -469,13 +537,13 @@ void Failover::Elect() {
   if (!MayStand(state_) || !HasBestRank()) return;
   if (!WhyMayServe()) return AnnounceWait();
   Become(Role::kCandidate, replica_->me());
-  RaiseFence(NextNumber());
+  RaiseFence(NextNumber(), state_.claims);
   collected_ms_ = contacts_.running_ms();
   StepCandidate();
 }
 
 void Failover::AnnounceWait() {
-  if (contacts_.running_ms() - leaderless_since_ms_ < contacts_.timeout_ms()) return;
+  if (witness_ || contacts_.running_ms() - leaderless_since_ms_ < contacts_.timeout_ms()) return;
   std::vector<std::string> missing;
   for (const Peer& peer : replica_->peers()) {
     if (!peer.is_retired() && contacts_.Find(peer.node_id()) == nullptr) missing.push_back(peer.name());
@@ -491,7 +559,7 @@ void Failover::AnnounceWait() {
 bool Failover::TakesPart(const Contact& contact) const {
   const bool has_waited = contacts_.running_ms() - leaderless_since_ms_ >= 2 * contacts_.timeout_ms();
   const Role role = contact.state().role;
-  return (role != Role::kRelayed && role != Role::kIndependent) || !has_waited;
+  return (role != Role::kRelayed && role != Role::kIndependent) || !has_waited || witness_;
 }
 
 bool Failover::HasBestRank() const {
@@ -508,8 +576,10 @@ bool Failover::HasBestRank() const {
   });
 }
 
-// Returns nothing while a member that is out of reach may have acknowledged writes that all others lack.
+// Returns nothing while a member that is out of reach may have acknowledged writes that all others lack. With
+// a witness, an election needs both nodes, and a single one needs a claim instead.
 std::optional<Failover::Mandate> Failover::WhyMayServe() const {
+  if (witness_) return witness_->peer() == nullptr ? std::nullopt : std::make_optional(Mandate::kAllMembers);
   if (contacts_.ReachesAll()) return Mandate::kAllMembers;
   bool has_in_sync = state_.is_in_sync;
   const Epoch* newest = &state_.epoch;
@@ -545,8 +615,8 @@ void Failover::StepCandidate() {
     const ElectionState& other = contact->state();
     if (!TakesPart(*contact)) continue;
     if (other.role != Role::kVoter || other.leader != self) return;
-    if (other.fence < state_.fence && other.may_undo) continue;
-    if (other.fence != state_.fence) return;
+    if (other.fence < state_.fence && other.may_undo && (!witness_ || other.witness.url.empty())) continue;
+    if (ReplicaFenceOf(other) != ReplicaFenceOf(state_)) return;
     const VersionVector& writes =
         votes_.try_emplace(contact->node_id(), contact->latest.version_vector).first->second;
     is_complete &= writes.IsCoveredBy(replica_->version_vector());
@@ -555,20 +625,134 @@ void Failover::StepCandidate() {
   if (std::exchange(collected_, received) != received || AwaitsOfferedWrites()) collected_ms_ = now_ms;
   if (std::exchange(collected_frame_, replica_->furthest_frame()) < replica_->furthest_frame())
     collected_ms_ = now_ms;
-  if (!is_complete && now_ms - collected_ms_ < 5 * contacts_.timeout_ms()) return;
+  if (!is_complete && (witness_ || now_ms - collected_ms_ < 5 * contacts_.timeout_ms())) return;
 
-  Become(Role::kPrimary, self);
-  is_admitted_ = true;
-  woke_ms_.reset();
-  replicas_.emplace(&options_, replica_, &contacts_);
-  replica_->LogUndoableWrites(replicas_->AwaitsReplicas());
-  const uint64_t number = std::max(state_.fence, state_.epoch.number + 1);
+  const uint64_t number = BecomePrimary();
   if (is_complete && mandate != Mandate::kWaitIsOver) return BeginEpoch(number, election_reason_);
   BeginEpoch(number,
              absl::StrCat(is_complete ? "it has waited in vain for other members"
                                       : "it cannot get the writes of a voter",
                           ", so acknowledged writes may be missing until they merge"),
              Severity::kWarning);
+}
+
+// Returns the number of its first epoch.
+uint64_t Failover::BecomePrimary() {
+  Become(Role::kPrimary, replica_->me());
+  is_admitted_ = true;
+  woke_ms_.reset();
+  replicas_.emplace(&options_, replica_, &contacts_);
+  ConfirmWrites();
+  return std::max(state_.fence, state_.epoch.number + 1);
+}
+
+// The witness.
+
+// Runs after all other decisions. So a node that has just begun to follow has given up its attempt, and
+// ignores the answer.
+void Failover::ConsultWitness() {
+  UpdateInSync();
+  if (witness_->is_forced() && HasInSyncPeer()) {
+    witness_->set_forced(false);
+    must_store_ = true;
+  }
+  const bool had_claim = witness_->has_claim();
+  if (std::string warning = witness_->Step(ChooseAim()); !warning.empty()) warnings_.push_back(warning);
+  state_.witness.incarnation = witness_->state().incarnation;
+  if (witness_->has_claim() && !had_claim) ServeAlone();
+  if (MayServe() && writer_ != state_.leader) {
+    writer_ = state_.leader;
+    must_store_ = true;
+  }
+}
+
+// The first row that applies decides:
+//
+// | the node                                             | it                                               |
+// | is the primary, and its peer is in sync              | releases                                         |
+// | follows a primary, or has a third member             | watches                                          |
+// | is the primary, and has a claim or an attempt        | keeps it                                         |
+// | stops, lacks data, or may have half of a transaction | watches                                          |
+// | is the primary                                       | claims, unless its peer is about to get in sync  |
+// | may still be giving a lease to its former primary    | watches                                          |
+// | otherwise                                            | claims, unless its election is making progress   |
+Witness::Aim Failover::ChooseAim() const {
+  using Aim = Witness::Aim;
+  const bool is_primary = state_.role == Role::kPrimary;
+  if (is_primary && HasInSyncPeer()) return Aim::kRelease;
+  if (!next_hop_.empty() || witness_->HasTooManyMembers()) return Aim::kWatch;
+  if (is_primary && witness_->aim() == Aim::kClaim) return Aim::kClaim;
+  if (!MayStand(state_) || !replica_->IsIncarnationDecided()) return Aim::kWatch;
+  if (!HasWholeTransactions() && !witness_->is_forced()) return Aim::kWatch;
+  const uint64_t now_ms = contacts_.running_ms();
+  if (is_primary)
+    return replicas_->AwaitsReplicas() && now_ms < served_ms_ + options_.lease_ms() ? Aim::kWatch
+                                                                                    : Aim::kClaim;
+  const uint64_t timeout_ms = std::max(contacts_.timeout_ms(), primary_timeout_ms_);
+  if (now_ms < lease_given_ms_ + timeout_ms + options_.head_start_ms()) return Aim::kWatch;
+  const bool is_electing = witness_->peer() != nullptr && now_ms < leaderless_since_ms_ + timeout_ms;
+  return is_electing ? Aim::kWatch : Aim::kClaim;
+}
+
+// A node that was admitted had all Redis writes of earlier primaries. So it may have parts of their gRPC
+// writes.
+bool Failover::HasWholeTransactions() const {
+  if (is_admitted_) return replica_->HasWholeEvents(state_.epoch.primary);
+  return replica_->data_state().received.IsCoveredBy(replica_->version_vector());
+}
+
+void Failover::ServeAlone() {
+  const bool is_primary = state_.role == Role::kPrimary;
+  RaiseFence(is_primary ? state_.fence : NextNumber(), state_.claims + 1);
+  replica_->Confirm(UINT64_MAX);
+  if (!is_primary) BeginEpoch(BecomePrimary(), election_reason_);
+  ConfirmWrites();
+  if (!witness_->is_forced()) return Report("serves alone, because the witness has granted its claim");
+  Report("serves alone, because an operator has forced it; the other node may return only with an empty disk",
+         Severity::kWarning);
+}
+
+// REQUIRES: the node has a witness.
+bool Failover::HasInSyncPeer() const {
+  const Contact* const peer = witness_->peer();
+  if (peer == nullptr) return false;
+  if (replicas_) return replicas_->StateOf(peer->origin()) == FollowerState::kInSync;
+  return state_.role == Role::kReplica && state_.is_in_sync;
+}
+
+bool Failover::MayServe() const {
+  return state_.role == Role::kPrimary && (!witness_ || witness_->has_claim() || HasInSyncPeer());
+}
+
+// A replica is admitted only when it has all earlier writes, so it suffices to withhold the lease.
+Release Failover::release() const {
+  if (!replicas_) return Release();
+  Release release = replicas_->release();
+  if (!MayServe()) release.lease_ends_ms = 0;
+  return release;
+}
+
+// Most problems end within a moment, so the log gets only those that last for the timeout.
+void Failover::UpdateWitnessStatus() {
+  const uint64_t now_ms = contacts_.running_ms();
+  const std::string previous = std::move(status_.witness->problem);
+  witness_->FillStatus(HasInSyncPeer(), &*status_.witness);
+  const std::string& problem = status_.witness->problem;
+  if (problem != previous) problem_since_ms_ = now_ms;
+  if (problem != logged_problem_ && (problem.empty() || now_ms - problem_since_ms_ >= options_.timeout_ms)) {
+    logged_problem_ = problem;
+    if (problem.empty()) notes_.push_back("the witness names both nodes, so either of them may fail");
+    if (!problem.empty())
+      warnings_.push_back(absl::StrCat("the loss of a node could stop the service: ", problem));
+  }
+  if (route_.kind != Route::Kind::kRefuse) return;
+  std::string why = witness_->WhyNoClaim();
+  if (why.empty() && !HasWholeTransactions()) why = "this node is in the middle of a catch-up";
+  if (why.empty() && !MayStand(state_)) why = "this node is starting, stopping or lacks data";
+  if (why.empty()) return;
+  std::string line = absl::StrCat("may not serve Redis clients without the other node: ", why,
+                                  "; if that node is gone for good, see 'lamppost hand-over --force'");
+  if (line != status_.detail) Report(std::move(line), Severity::kWarning);
 }
 
 // Transitions and outputs.
@@ -579,7 +763,8 @@ void Failover::Become(Role role, Origin leader) {
   };
   if (!is_electing(state_.role)) leaderless_since_ms_ = contacts_.running_ms();
   if (!is_electing(role)) state_.successor.clear();
-  if (role != Role::kWaiting && role != Role::kVoter) replica_->Confirm(UINT64_MAX);
+  if (role != Role::kWaiting && role != Role::kVoter) ConfirmAllUnlessWitness();
+  if (witness_ && role != Role::kPrimary) witness_->GiveUp();
   replica_->LogUndoableWrites(false);
   state_.role = role;
   state_.leader = std::move(leader);
@@ -614,8 +799,13 @@ void Failover::Report(std::string line, Severity severity) {
   (severity == Severity::kWarning ? warnings_ : notes_).push_back(std::move(line));
 }
 
+// A primary that has just lost its peer keeps its connections, because a claim takes only a moment. A new one
+// runs no command before it may serve, so no two nodes ever have unconfirmed writes that the other lacks.
 void Failover::UpdateRoute() {
   const Contact* const next_hop = contacts_.Find(next_hop_);
+  if (next_hop != nullptr || MayServe()) served_ms_ = contacts_.running_ms();
+  const bool refuses = witness_ && contacts_.running_ms() - served_ms_ >= options_.refusal_delay_ms();
+  const Route::Kind before = route_.kind;
   if (next_hop != nullptr) {
     route_.kind = Route::Kind::kTunnel;
   } else if (resignation_) {
@@ -623,10 +813,12 @@ void Failover::UpdateRoute() {
   } else {
     // No primary will come to a node that is not a member, so its clients get the error of that state.
     const bool rejects = replica_->readiness() == Readiness::kNotAMember;
-    const bool executes = state_.role == Role::kPrimary || state_.role == Role::kIndependent || rejects;
-    if (!executes && route_.kind == Route::Kind::kExecute) ++route_.version;
-    route_.kind = executes ? Route::Kind::kExecute : Route::Kind::kWait;
+    const bool goes_on = state_.role == Role::kPrimary && before == Route::Kind::kExecute && !refuses;
+    const bool executes = MayServe() || goes_on || state_.role == Role::kIndependent || rejects;
+    if (!executes && before == Route::Kind::kExecute) ++route_.version;
+    route_.kind = executes ? Route::Kind::kExecute : refuses ? Route::Kind::kRefuse : Route::Kind::kWait;
   }
+  if (before == Route::Kind::kRefuse && route_.kind != before) ++route_.version;
   route_.node_id = next_hop_;
   route_.address = next_hop == nullptr ? "" : replica_->peers()[next_hop->index].address();
   route_.is_direct = state_.role == Role::kReplica;
@@ -635,11 +827,18 @@ void Failover::UpdateRoute() {
 }
 
 void Failover::UpdateStatus() {
-  const bool has_primary = state_.role == Role::kPrimary || !next_hop_.empty();
+  const bool is_serving =
+      MayServe() || (state_.role == Role::kPrimary && route_.kind == Route::Kind::kExecute);
+  const bool has_primary = is_serving || !next_hop_.empty();
   status_.primary = has_primary ? state_.leader.node_id : "";
   status_.epoch = state_.epoch.number;
   status_.in_sync = NodeIdsOf(state_.epoch.in_sync);
   status_.is_independent = state_.role == Role::kIndependent;
+  if (witness_) {
+    UpdateWitnessStatus();
+    status_.is_ready = status_.is_ready || MayServe() || (HasInSyncPeer() && !witness_->AwaitsRelease());
+    return;
+  }
   // A relayed node can serve its clients, although it cannot get in sync.
   status_.is_ready |= state_.is_in_sync || status_.is_independent || state_.role == Role::kRelayed;
 }
@@ -647,10 +846,18 @@ void Failover::UpdateStatus() {
 void Failover::WriteTo(Output* output) {
   for (std::string& note : std::exchange(notes_, {})) output->notes.push_back(std::move(note));
   for (std::string& warning : std::exchange(warnings_, {})) output->warnings.push_back(std::move(warning));
-  if (state_.epoch == stored_epoch_ && state_.fence == stored_fence_) return;
+  if (!std::exchange(must_store_, false) && state_.epoch == stored_epoch_) return;
   stored_epoch_ = state_.epoch;
-  stored_fence_ = state_.fence;
-  output->batch.Put(Space::kMeta, std::string(kEpochKey), EncodeEpochRecord(state_));
+  EpochRecord record = {.fence = state_.fence, .claims = state_.claims, .epoch = state_.epoch};
+  if (witness_) {
+    record.witness = {.url = state_.witness.url,
+                      .store = state_.witness.store,
+                      .durability = replica_->options().durability,
+                      .is_forced = witness_->is_forced(),
+                      .writer = writer_,
+                      .primary_timeout_ms = primary_timeout_ms_};
+  }
+  output->batch.Put(Space::kMeta, std::string(kEpochKey), EncodeEpochRecord(record));
   output->urgency = Urgency::kMustBeStable;
 }
 
@@ -689,7 +896,7 @@ Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
   const bool is_current = state_ == sent_state_ && !has_paused;
   if (is_current && replicas_) {
     replicas_->RenewLease(now_ms);
-    liveness.lease_ends_ms = replicas_->release().lease_ends_ms;
+    liveness.lease_ends_ms = release().lease_ends_ms;
   }
   if (now_ms < std::max(sent_ms_, kept_alive_ms_) + options_.heartbeat_ms()) return liveness;
   kept_alive_ms_ = now_ms;
@@ -723,7 +930,7 @@ const char* Failover::WhyStepIsDue(uint64_t now_ms) const {
 }
 
 uint64_t Failover::NextTimeoutMs() const {
-  if (replica_->member_count() == 1 && route_.kind == Route::Kind::kExecute) return UINT64_MAX;
+  if (replica_->member_count() == 1 && route_.kind == Route::Kind::kExecute && !witness_) return UINT64_MAX;
   return options_.heartbeat_ms() - std::min(options_.heartbeat_ms(), now_ms_ - sent_ms_);
 }
 

@@ -1,5 +1,6 @@
 // Makes the nodes that reach each other act as one Redis: elects their primary, fences and undoes the writes
-// of a former one, and hands over. docs/failover.md has the promises, and explains the protocol.
+// of a former one, and hands over. With a witness, a node serves without its peer only with a claim
+// (witness.h). docs/failover.md has the promises, and explains the protocol.
 //
 // The thread that drives the replica drives this state machine, too:
 //
@@ -10,7 +11,8 @@
 //   failover.WriteTo(&output);
 //   unconfirmed_keys.Add(…);                     // Reads can see the writes as soon as the commit begins.
 //   pipeline.Commit(&output);
-//   // Once the pipeline is not blocked, publish route(), release() and status(), and send TakeHeartbeats().
+//   // Once the pipeline is not blocked, publish route(), release() and status(), and send TakeHeartbeats()
+//   // and TakeWitnessCall().
 //
 // While the disk has stalled, the driver calls neither Step nor KeepAlive, and sends no heartbeats. For the
 // protocol, the node then hangs.
@@ -32,10 +34,12 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "services/kv/core/failover/contacts.h"
+#include "services/kv/core/failover/epoch_record.h"
 #include "services/kv/core/failover/heartbeat.h"
 #include "services/kv/core/failover/in_sync_set.h"
 #include "services/kv/core/failover/options.h"
 #include "services/kv/core/failover/route.h"
+#include "services/kv/core/failover/witness.h"
 #include "services/kv/core/replication/replica.h"
 
 namespace lamppost::kv {
@@ -45,17 +49,24 @@ class Failover {
   static constexpr uint64_t kOfferMs = 10'000;
 
   // Reads the stored epoch. Call it before the replica's first group. DATA_LOSS: the record is damaged. The
-  // replica must outlive the result.
+  // replica must outlive the result. witness_url: empty without a witness.
   static absl::StatusOr<std::unique_ptr<Failover>> Open(const FailoverOptions& options, Replica* replica,
-                                                        const StoreReader& store);
+                                                        const StoreReader& store,
+                                                        std::string witness_url = "");
 
   // Inputs, within a group. They take effect with its Step.
   void Receive(Heartbeat heartbeat);
+  // REQUIRES: the node has a witness.
+  void Receive(WitnessAnswer answer) { witness_->Receive(std::move(answer)); }
   // The Redis port has closed all connections of this route version; see Route::Kind::kDrain.
   void Drained(uint64_t route_version);
   // Asks this node, the primary, to hand over. status() shows the result. Succeeds without an effect if the
   // node names itself. FAILED_PRECONDITION: NOT_PRIMARY, MEMBER_NOT_IN_SYNC.
   absl::Status HandOver(const std::string& node_id);
+  // Lets this node serve alone whatever the witness says, also after restarts, until a peer is in sync.
+  // Writes that only the peer has are missing then. FAILED_PRECONDITION: REDIS_MODE_MISMATCH (there is no
+  // witness), MEMBER_IS_LIVE (the peer answers). Errors of CheckReady.
+  absl::Status Force();
   // A damaged member offers its writes, but may need long to send them. For kOfferMs, no timeout lets this
   // node become the primary while it may lack acknowledged writes.
   void AwaitOfferedWrites(const std::string& node_id);
@@ -70,6 +81,7 @@ class Failover {
   void WriteTo(Output* output);
   // Call it after the commit.
   std::vector<OutgoingHeartbeat> TakeHeartbeats();
+  std::optional<WitnessCall> TakeWitnessCall() { return witness_ ? witness_->TakeCall() : std::nullopt; }
   // Returns the heartbeats that are due while a group takes long but makes progress. Call it at any time
   // except during Step. It decides nothing, but may extend the lease.
   struct Liveness {
@@ -85,7 +97,7 @@ class Failover {
   const FailoverOptions& options() const { return options_; }
   // The place in this node's writes after all that Redis clients can see. Never falls within a route version.
   uint64_t position() const { return replicas_ ? replicas_->position() : 0; }
-  Release release() const { return replicas_ ? replicas_->release() : Release(); }
+  Release release() const;
   const Route& route() const { return route_; }
   const FailoverStatus& status() const { return status_; }
   const ElectionState& state() const { return state_; }
@@ -107,6 +119,7 @@ class Failover {
 
   Failover(const FailoverOptions& options, Replica* replica);
 
+  void OpenWitness(std::string url, const EpochRecord& record);
   void NoticePause(uint64_t now_ms);
   bool HasFreshEcho(const Contact& contact) const;
   void UpdateInSync();
@@ -117,9 +130,12 @@ class Failover {
   const Contact* Deposer() const;
   bool SettleUnconfirmed();
   void Undo(uint64_t kept_counter);
-  void RaiseFence(uint64_t fence);
+  void SettleWithPeer(const Contact& peer);
+  void RaiseFence(uint64_t fence, uint64_t claims);
+  void ConfirmAllUnlessWitness();
 
   void StepPrimary();
+  void ConfirmWrites();
   bool MayBeReplaced();
   void ConsiderOtherPrimary(const Contact& other);
   void Resign(std::string successor, std::string why);
@@ -134,6 +150,16 @@ class Failover {
   std::optional<Mandate> WhyMayServe() const;
   bool AwaitsOfferedWrites() const { return contacts_.running_ms() < offer_end_ms_; }
   void StepCandidate();
+  uint64_t BecomePrimary();
+
+  void ConsultWitness();
+  Witness::Aim ChooseAim() const;
+  bool HasWholeTransactions() const;
+  void ServeAlone();
+  bool HasInSyncPeer() const;
+  // Whether this node is the primary, and its witness does not keep it from replying.
+  bool MayServe() const;
+  void UpdateWitnessStatus();
 
   // Every change of the role ends here.
   void Become(Role role, Origin leader);
@@ -147,6 +173,7 @@ class Failover {
   const FailoverOptions options_;
   Replica* const replica_;
   Contacts contacts_;
+  std::optional<Witness> witness_;
   ElectionState state_;
   uint64_t now_ms_ = 0;
   bool is_admitted_ = false;  // The latest word of a primary to this process is that it is in sync.
@@ -161,6 +188,14 @@ class Failover {
   uint64_t offer_end_ms_ = 0;
   uint64_t holding_since_ms_ = 0;  // See HoldCatchUpsBeforeUndo.
   std::optional<uint64_t> deposed_since_ms_;
+
+  // Only with a witness. The first two are stored; see EpochRecord.
+  Origin writer_;
+  uint64_t primary_timeout_ms_ = 0;
+  uint64_t lease_given_ms_ = 0;  // Running time, as are the next two. The start counts as a lease.
+  uint64_t served_ms_ = 0;       // When the node's clients last had a primary that may serve.
+  uint64_t problem_since_ms_ = 0;
+  std::string logged_problem_;
 
   // Only for a primary.
   std::optional<InSyncSet> replicas_;
@@ -178,7 +213,7 @@ class Failover {
   std::vector<std::string> notes_;
   std::vector<std::string> warnings_;
   Epoch stored_epoch_;
-  uint64_t stored_fence_ = 1;
+  bool must_store_ = false;  // Another part of the EpochRecord has changed.
   ElectionState sent_state_;
   std::vector<OutgoingHeartbeat> sent_;  // The latest heartbeats, which have that state.
   uint64_t sent_ms_ = 0;

@@ -35,17 +35,29 @@ enum class Role : uint8_t {
   kIndependent,  // A member lacks this mode.
 };
 
+// What a node tells its peer about its witness.
+struct WitnessState {
+  std::string url;           // Stored. Empty: the node has no witness, and the rest is 0.
+  uint64_t store = 0;        // Stored. The random name under which the record knows this node's data.
+  uint64_t incarnation = 0;  // Of the witness. 0: the latest call has failed.
+
+  friend bool operator==(const WitnessState&, const WitnessState&) = default;
+};
+
 // The part of a heartbeat that is the same for all receivers. A change is sent at once.
 struct ElectionState {
   Role role = Role::kWaiting;
   Origin leader;       // The node itself for a candidate or primary. Empty if it has none.
   Epoch epoch;         // Stored.
   uint64_t fence = 1;  // Stored; see Replica::SetFence.
+  // Stored. How often a node has begun to serve alone with a claim. It is a part of the replica's fence.
+  uint64_t claims = 0;
   ServiceLevel service_level = ServiceLevel::kUnready;
   bool is_in_sync = false;   // It may serve without the primary; see Failover::UpdateInSync.
   bool may_undo = false;     // It is not a primary any more, but still has unconfirmed writes.
   bool is_stopping = false;  // It leaves the in-sync set, and does not stand for election.
   std::string successor;     // It has stepped down in favour of this node. Usually empty.
+  WitnessState witness;
 
   friend bool operator==(const ElectionState&, const ElectionState&) = default;
 };

@@ -35,6 +35,14 @@ struct FailoverOptions {
   constexpr uint64_t long_pause_ms() const { return timeout_ms - 2 * heartbeat_ms(); }
   // How long a shutdown waits for its hand-over, which may first have to drop a silent replica.
   constexpr uint64_t stop_ms() const { return timeout_ms + 3000; }
+
+  // With a witness: how much longer than the timeout a replica waits before it claims. So the primary wins a
+  // cut in which both reach the witness.
+  constexpr uint64_t head_start_ms() const { return timeout_ms / 4; }
+  // How long a call to the witness may take.
+  constexpr uint64_t witness_call_ms() const { return timeout_ms * 3 / 2; }
+  // How long clients wait at a node that may not serve, before they get errors.
+  constexpr uint64_t refusal_delay_ms() const { return timeout_ms * 3 / 2; }
 };
 
 template <uint64_t kTimeoutMs>
@@ -48,6 +56,11 @@ constexpr bool CheckFailoverTimes() {
   static_assert(2 * kTimes.heartbeat_ms() < kTimes.step_max_ms(), "an idle node counts as running");
   static_assert(kTimes.lease_ms() < kTimes.long_pause_ms(), "a primary has no lease after a long pause");
   static_assert(kTimeoutMs + kTimes.drain_ms < kTimes.stop_ms(), "a shutdown has time to hand over");
+  static_assert(2 * kTimes.heartbeat_ms() < kTimes.head_start_ms(), "the primary notices a cut first");
+  static_assert(kTimeoutMs + kTimes.head_start_ms() < kTimes.witness_call_ms(),
+                "a primary whose links are too slow for a claim has also lost its replica, which claims");
+  static_assert(kTimeoutMs + kTimes.head_start_ms() < kTimes.refusal_delay_ms(),
+                "a node that starts alone tries a claim before it refuses its clients");
   return true;
 }
 // All times are linear between these three timeouts.

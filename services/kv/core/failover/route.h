@@ -5,6 +5,7 @@
 #define LAMPPOST_SERVICES_KV_CORE_FAILOVER_ROUTE_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -19,6 +20,9 @@ struct Route {
     // then calls Failover::Drained. New connections wait unread.
     kDrain,
     kTunnel,  // Connections are passed on to `node_id`.
+    // Only with a witness: the node has not been allowed to serve for a while. Each request gets an error on
+    // which clients retry, with FailoverStatus::detail. The error needs no Release.
+    kRefuse,
   };
 
   Kind kind = Kind::kWait;
@@ -43,12 +47,24 @@ struct Release {
   friend bool operator==(const Release&, const Release&) = default;
 };
 
+struct WitnessStatus {
+  std::string url;
+  bool answers = false;            // The latest call has succeeded, and the witness is fit for its task.
+  std::vector<std::string> named;  // The node ids in its record. Empty unless it answers.
+  bool is_forced = false;          // See Failover::Force.
+  // For people: why the loss of a node could stop the service. Empty: the pair is protected.
+  std::string problem;
+
+  friend bool operator==(const WitnessStatus&, const WitnessStatus&) = default;
+};
+
 struct FailoverStatus {
   std::string primary;  // The node that runs the commands of this node's clients. Empty: none.
   // The newest epoch that this node knows, and its in-sync set. The set includes the primary, and is sorted.
   uint64_t epoch = 0;
   std::vector<std::string> in_sync;
-  // Since its start, the node has been in sync, the primary or independent.
+  // Since its start, the node has been in sync, the primary or independent. With a witness, a primary must
+  // also have been allowed to serve, and a replica has waited for the record to name it.
   bool is_ready = false;
   // A member lacks this mode, so this node runs the commands of its own clients.
   bool is_independent = false;
@@ -56,6 +72,7 @@ struct FailoverStatus {
   // Counted since the start of the process.
   uint64_t primaries_met = 0;
   uint64_t undone_keys = 0;
+  std::optional<WitnessStatus> witness;
 
   friend bool operator==(const FailoverStatus&, const FailoverStatus&) = default;
 };

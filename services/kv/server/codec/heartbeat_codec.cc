@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <string>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
@@ -23,12 +24,17 @@ static_assert(static_cast<int>(ServiceLevel::kNormal) == v1::ServiceLevel_MAX);
 const char* FlawOf(const v1::HeartbeatRequest& message) {
   constexpr int kEntriesMax = 10000;
   constexpr uint64_t kNumberMax = uint64_t{1} << 62;  // The receiver adds to times and epochs.
+  constexpr uint64_t kClaimsMax = uint64_t{1} << 30;  // They are the upper half of a fence.
+  constexpr size_t kUrlBytesMax = 1024;
   const auto is_node = [](const clock::v1::Origin& node) { return CheckNodeId(node.node_id()).ok(); };
   const auto is_entry = [&](const clock::v1::VersionVectorEntry& entry) { return is_node(entry.origin()); };
   if (!CheckNodeId(message.clock().node_id()).ok() || !CheckCluster(message.cluster()).ok()) return "sender";
   if (std::max({message.sent_ms(), message.heard_ms(), message.lease_ms()}) > kNumberMax) return "time";
   if (message.timeout_ms() > FailoverOptions::kTimeoutMaxMs) return "timeout";
   if (message.fence() == 0 || message.fence() > kNumberMax) return "fence";
+  if (message.claims() > kClaimsMax) return "number of claims";
+  const std::string& url = message.witness_url();
+  if (url.size() > kUrlBytesMax || !std::ranges::all_of(url, absl::ascii_isgraph)) return "witness";
   if (!v1::FailoverRole_IsValid(message.role())) return "role";
   if (!v1::ServiceLevel_IsValid(message.service_level())) return "service level";
   const bool needs_leader =
@@ -74,6 +80,10 @@ void ToProto(const Heartbeat& heartbeat, v1::HeartbeatRequest* message) {
   message->set_may_undo(state.may_undo);
   message->set_stopping(state.is_stopping);
   message->set_successor(state.successor);
+  message->set_claims(state.claims);
+  message->set_witness_url(state.witness.url);
+  message->set_store(state.witness.store);
+  message->set_witness_incarnation(state.witness.incarnation);
 }
 
 absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
@@ -102,6 +112,8 @@ absl::StatusOr<Heartbeat> FromProto(const v1::HeartbeatRequest& message) {
   state.may_undo = message.may_undo();
   state.is_stopping = message.stopping();
   state.successor = message.successor();
+  state.claims = message.claims();
+  state.witness = {message.witness_url(), message.store(), message.witness_incarnation()};
   return heartbeat;
 }
 

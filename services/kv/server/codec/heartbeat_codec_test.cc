@@ -21,7 +21,17 @@ Heartbeat SampleHeartbeat() {
           .heard = {6, 7},
           .lease_ms = 8,
           .timeout_ms = 3000,
-          .state = {Role::kReplica, a, {9, a, {a, b}}, 10, ServiceLevel::kImpaired, true, true, true, "C"},
+          .state = {Role::kReplica,
+                    a,
+                    {9, a, {a, b}},
+                    10,
+                    13,
+                    ServiceLevel::kImpaired,
+                    true,
+                    true,
+                    true,
+                    "C",
+                    {"http://w:8000", 14, 15}},
           .version_vector = {{a, 11}, {b, 12}}};
 }
 
@@ -63,6 +73,8 @@ TEST(HeartbeatCodecTest, RejectsImpossibleFields) {
       [](Message* m) { m->set_fence(0); },
       [](Message* m) { m->set_fence(UINT64_MAX); },
       [](Message* m) { m->set_epoch(UINT64_MAX); },
+      [](Message* m) { m->set_claims(UINT64_MAX); },
+      [](Message* m) { m->set_witness_url("\n"); },
       [](Message* m) { m->set_role(static_cast<v1::FailoverRole>(7)); },
       [](Message* m) { m->set_service_level(static_cast<v1::ServiceLevel>(4)); },
       [](Message* m) { m->clear_leader(); },

@@ -1,0 +1,42 @@
+// The stored state of Failover, under kEpochKey. docs/on-disk-format.md has its bytes.
+//
+// Pure.
+#ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_EPOCH_RECORD_H_
+#define LAMPPOST_SERVICES_KV_CORE_FAILOVER_EPOCH_RECORD_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/failover/heartbeat.h"
+#include "services/storage/storage.h"
+
+namespace lamppost::kv {
+
+struct EpochRecord {
+  struct WithWitness {
+    std::string url;  // These two as in WitnessState.
+    uint64_t store = 0;
+    Durability durability = Durability::kSync;  // Of the process that has written the record.
+    bool is_forced = false;                     // See Failover::Force.
+    Origin writer;                              // Of the writes in the undo log.
+    // That of the node's latest primary. It bounds a lease that the node has given before its restart.
+    uint64_t primary_timeout_ms = 0;
+  };
+
+  // These three as in ElectionState.
+  uint64_t fence = 1;
+  uint64_t claims = 0;
+  Epoch epoch;
+  std::optional<WithWitness> witness = {};
+};
+
+std::string EncodeEpochRecord(const EpochRecord& record);
+// Returns the default if the store has none. DATA_LOSS: the record is damaged.
+absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_FAILOVER_EPOCH_RECORD_H_

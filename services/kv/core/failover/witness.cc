@@ -1,0 +1,209 @@
+#include "services/kv/core/failover/witness.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
+
+namespace lamppost::kv {
+namespace {
+
+// The time between two reads: while the record is as it should be, and otherwise.
+constexpr uint64_t kWatchMs = 1000;
+constexpr uint64_t kRetryMs = 250;
+
+std::string StoreName(const std::string& node_id, uint64_t store) {
+  return absl::StrCat(node_id, "/", absl::Hex(store, absl::kZeroPad16));
+}
+
+std::string StoreNameOf(const Contact& peer) {
+  return StoreName(peer.node_id(), peer.state().witness.store);
+}
+
+}  // namespace
+
+Witness::Witness(const FailoverOptions* options, const Replica* replica, const Contacts* contacts,
+                 WitnessState own, bool is_forced)
+    : options_(*options),
+      replica_(*replica),
+      contacts_(*contacts),
+      own_(std::move(own)),
+      store_(StoreName(replica->options().node_id, own_.store)),
+      is_forced_(is_forced) {}
+
+void Witness::Receive(WitnessAnswer answer) {
+  const bool is_calling = phase_ == Phase::kReading || phase_ == Phase::kWriting;
+  if (is_calling && answer.id == call_id_) answer_ = std::move(answer);
+}
+
+void Witness::GiveUp() {
+  if (std::exchange(aim_, Aim::kWatch) == Aim::kWatch) return;
+  has_claim_ = false;
+  Call(Phase::kReading, {});
+}
+
+std::string Witness::Step(Aim aim) {
+  if (aim != aim_) {
+    GiveUp();
+    aim_ = aim;
+    Call(Phase::kReading, {});
+  }
+  has_claim_ |= aim_ == Aim::kClaim && is_forced_;
+  if (const std::optional<WitnessAnswer> answer = std::exchange(answer_, std::nullopt)) {
+    if (answer->status.ok()) {
+      phase_ == Phase::kReading ? OnRead(*answer) : OnWritten();
+    } else {
+      absl::IsAborted(answer->status) ? Pause() : Fail(answer->status.message());
+    }
+  }
+  if (contacts_.running_ms() >= due_ms_) {
+    const bool is_calling = phase_ == Phase::kReading || phase_ == Phase::kWriting;
+    if (is_calling) Fail("does not answer");
+    Call(Phase::kReading, {});
+  }
+  return phase_ == Phase::kAwaitingEcho ? ReleaseAfterEcho() : "";
+}
+
+void Witness::Call(Phase phase, WitnessCall call) {
+  phase_ = phase;
+  due_ms_ = contacts_.running_ms() + options_.witness_call_ms();
+  call.id = ++call_id_;
+  call_ = std::move(call);
+  answer_.reset();
+}
+
+void Witness::Write(std::vector<std::string> stores) {
+  writing_ = std::move(stores);
+  if (!version_) writing_.clear();
+  std::ranges::sort(writing_);
+  Call(Phase::kWriting, {.record = absl::StrJoin(writing_, " "), .if_version = version_});
+}
+
+void Witness::Pause() {
+  const bool is_right = has_claim_ || (aim_ != Aim::kClaim && Names(store_) && stores_.size() == 2);
+  phase_ = Phase::kIdle;
+  due_ms_ = contacts_.running_ms() + (is_right ? kWatchMs : kRetryMs);
+}
+
+void Witness::Fail(absl::string_view error) {
+  error_ = std::string(error);
+  own_.incarnation = 0;
+  stores_.clear();
+  Pause();
+}
+
+// See the table in the header.
+void Witness::OnRead(const WitnessAnswer& answer) {
+  error_.clear();
+  own_.incarnation = answer.incarnation;
+  stores_ = absl::StrSplit(answer.record, ' ', absl::SkipEmpty());
+  version_ = answer.version;
+  read_ms_ = contacts_.now_ms();
+  Pause();
+  if (has_claim_) {
+    if (stores_.empty() || (is_forced_ && stores_ != std::vector{store_})) Write({store_});
+  } else if (aim_ == Aim::kClaim) {
+    if (Names(store_)) Write({store_});
+  } else if (aim_ == Aim::kRelease && peer() != nullptr && !NamesBoth(*peer())) {
+    phase_ = Phase::kAwaitingEcho;
+    due_ms_ = contacts_.running_ms() + kWatchMs;
+  }
+}
+
+void Witness::OnWritten() {
+  stores_ = std::move(writing_);
+  if (stores_.empty()) return Call(Phase::kReading, {});
+  has_claim_ = aim_ == Aim::kClaim;
+  Pause();
+}
+
+// The peer may have won a claim without this node's knowledge. Its echo proves that it has given up each
+// claim that the read has seen. A later claim and the release have the same condition, so one of them fails.
+std::string Witness::ReleaseAfterEcho() {
+  const Contact* const replica = peer();
+  if (replica == nullptr || !SharesWitness(*replica)) return "";
+  const ElectionState& other = replica->state();
+  const bool follows = other.role == Role::kReplica && other.leader == replica_.me() && other.is_in_sync;
+  if (!follows || replica->latest.heard.sent_ms <= read_ms_) return "";
+  Write({store_, StoreNameOf(*replica)});
+  if (stores_.empty() || Names(store_) || Names(StoreNameOf(*replica))) return "";
+  return absl::StrCat("replaces the witness's record of the unknown stores ", absl::StrJoin(stores_, ","),
+                      "; writes that only they had are lost. If this repeats, two clusters have the same "
+                      "--cluster: give each its own");
+}
+
+bool Witness::Names(const std::string& store) const {
+  return std::ranges::find(stores_, store) != stores_.end();
+}
+
+bool Witness::NamesBoth(const Contact& peer) const {
+  return stores_.size() == 2 && Names(store_) && Names(StoreNameOf(peer));
+}
+
+// One URL, such as that of localhost, can lead each node to another witness.
+bool Witness::SharesWitness(const Contact& peer) const {
+  const WitnessState& other = peer.state().witness;
+  return other.url == own_.url && other.incarnation == own_.incarnation && own_.incarnation != 0;
+}
+
+// An entry of --peers that has never answered may be this node's own address.
+bool Witness::HasTooManyMembers() const {
+  return std::ranges::count_if(replica_.peers(), [](const Peer& each) {
+           return !each.is_retired() && !each.node_id().empty();
+         }) > 1;
+}
+
+const Contact* Witness::peer() const {
+  return contacts_.reached().empty() || HasTooManyMembers() ? nullptr : contacts_.reached().front();
+}
+
+bool Witness::AwaitsRelease() const {
+  const Contact* const other = peer();
+  if (other == nullptr || other->state().witness.url != own_.url) return false;
+  const bool has_news = own_.incarnation != 0 || !error_.empty();
+  return !has_news || (SharesWitness(*other) && !NamesBoth(*other));
+}
+
+std::string Witness::WhyNoClaim() const {
+  if (HasTooManyMembers())
+    return "--redis-witness needs exactly two members, but there are more; use 'lamppost member remove'";
+  if (!error_.empty()) return absl::StrCat("the witness ", own_.url, " ", error_);
+  if (own_.incarnation == 0) return absl::StrCat("the witness ", own_.url, " has not answered yet");
+  return Names(store_) ? "" : "the witness does not confirm that this node has all acknowledged writes";
+}
+
+// The first row that applies decides. Mistakes of the set-up come first, because waiting does not end them.
+std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
+  const Contact* const other = peer();
+  if (replica_.member_count() == 1)
+    return "--redis-witness needs exactly two members, but there is only one; use 'lamppost member add'";
+  for (const Peer& each : replica_.peers()) {
+    if (each.has_answered() && each.report().fence == 0)
+      return absl::StrCat(each.node_id(), " has no Redis port or another --redis-mode");
+  }
+  if (other != nullptr && other->state().witness.url != own_.url) {
+    const std::string& url = other->state().witness.url;
+    return absl::StrCat(other->node_id(), url.empty() ? " has no witness" : " has the witness ", url,
+                        "; give both nodes the same --redis-witness");
+  }
+  if (HasTooManyMembers() || own_.incarnation == 0) return WhyNoClaim();
+  if (other == nullptr) return "the other node does not answer";
+  if (other->state().witness.incarnation == 0)
+    return absl::StrCat(other->node_id(), " cannot use the witness");
+  if (!SharesWitness(*other))
+    return absl::StrCat(other->node_id(), " reaches another witness at ", own_.url, " than this node");
+  if (!are_both_in_sync) return "the nodes are not in sync";
+  return NamesBoth(*other) ? "" : "the witness's record does not name both nodes yet";
+}
+
+void Witness::FillStatus(bool are_both_in_sync, WitnessStatus* status) const {
+  status->url = own_.url;
+  status->answers = own_.incarnation != 0;
+  status->named.resize(stores_.size());
+  for (size_t i = 0; i < stores_.size(); ++i) status->named[i].assign(stores_[i], 0, stores_[i].find('/'));
+  status->is_forced = is_forced_;
+  status->problem = WhyUnprotected(are_both_in_sync);
+}
+
+}  // namespace lamppost::kv

@@ -1,0 +1,136 @@
+// One node's dealings with the witness: it watches the record, claims the right to serve alone, and releases
+// that right. docs/failover.md explains the rules.
+//
+// The record names the *stores* that have every acknowledged write. Each write of the record is conditional
+// on the version that the node has just read. This is the configuration manager of W. Lin et al., "PacificA:
+// Replication in Log-Based Distributed Storage Systems", 2008, reduced to one key.
+//
+// | a node that     | reads a record that    | and writes                                              |
+// | watches         | is anything            | nothing                                                 |
+// | wants a claim   | names its store        | "only me", even if the record says so; success wins     |
+// | wants a claim   | is anything else       | nothing                                                 |
+// | has a claim     | names nobody           | "only me", because the witness has a new disk           |
+// | is forced       | is not "only me"       | "only me"                                               |
+// | releases        | is not "both"          | "both", once its replica has echoed a later heartbeat   |
+//
+// In the last three rows, an absent record is first created naming nobody. A late "if absent" can succeed at
+// a new disk of the witness, so it must not name a store.
+//
+// Pure; not thread-safe. Times are running times (contacts.h).
+#ifndef LAMPPOST_SERVICES_KV_CORE_FAILOVER_WITNESS_H_
+#define LAMPPOST_SERVICES_KV_CORE_FAILOVER_WITNESS_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "services/clock/clock.h"
+#include "services/kv/core/failover/contacts.h"
+#include "services/kv/core/failover/heartbeat.h"
+#include "services/kv/core/failover/options.h"
+#include "services/kv/core/failover/route.h"
+#include "services/kv/core/replication/replica.h"
+
+namespace lamppost::kv {
+
+// Reads or writes the cluster's record. A new call makes the answer to the previous one obsolete. Calls and
+// answers may be lost or delayed without limit.
+struct WitnessCall {
+  uint64_t id = 0;
+  std::optional<std::string> record = {};    // The text to write, possibly empty. Unset: the call reads.
+  std::optional<Timestamp> if_version = {};  // For a write. Unset: only if the record is absent.
+};
+
+struct WitnessAnswer {
+  uint64_t id = 0;
+  // ABORTED: the condition of a write has failed. The message of any other error continues the words "the
+  // witness URL", such as "does not answer". It should stay the same while the cause lasts.
+  absl::Status status = {};
+  // The rest only for a read.
+  uint64_t incarnation = 0;               // Of the witness; not 0.
+  std::optional<Timestamp> version = {};  // Unset: the record is absent.
+  std::string record = {};
+};
+
+class Witness {
+ public:
+  enum class Aim {
+    kWatch,
+    kClaim,    // The node wants to serve alone, or does so.
+    kRelease,  // The node is the primary, and its peer is in sync.
+  };
+
+  // own: the URL and the name of this node's store. All pointers must outlive this object.
+  Witness(const FailoverOptions* options, const Replica* replica, const Contacts* contacts, WitnessState own,
+          bool is_forced);
+
+  // Takes effect with the next Step, unless the call is obsolete by then.
+  void Receive(WitnessAnswer answer);
+  // A new aim first gives up the previous one. Returns a warning for the log, or nothing.
+  std::string Step(Aim aim);
+  // Ends the claim or the attempt, and ignores an outstanding answer.
+  void GiveUp();
+  // Call it after the commit, because the name of the store must be durable first.
+  std::optional<WitnessCall> TakeCall() { return std::exchange(call_, std::nullopt); }
+  // While it is on, a claim needs no witness.
+  void set_forced(bool is_forced) { is_forced_ = is_forced; }
+
+  Aim aim() const { return aim_; }
+  bool has_claim() const { return has_claim_; }
+  bool is_forced() const { return is_forced_; }
+  const WitnessState& state() const { return own_; }
+  // Whether the node has identified a third member. It must not serve then.
+  bool HasTooManyMembers() const;
+  // Returns the other member if the node reaches it, or null.
+  const Contact* peer() const;
+  // Whether both nodes reach the same witness, whose record does not name both yet.
+  bool AwaitsRelease() const;
+  // For people: why a node without a claim gets none.
+  std::string WhyNoClaim() const;
+  void FillStatus(bool are_both_in_sync, WitnessStatus* status) const;
+
+ private:
+  enum class Phase { kIdle, kReading, kAwaitingEcho, kWriting };
+
+  void Call(Phase phase, WitnessCall call);
+  void Write(std::vector<std::string> stores);
+  void Pause();
+  void Fail(absl::string_view error);
+  void OnRead(const WitnessAnswer& answer);
+  void OnWritten();
+  std::string ReleaseAfterEcho();
+  bool Names(const std::string& store) const;
+  bool NamesBoth(const Contact& peer) const;
+  bool SharesWitness(const Contact& peer) const;
+  std::string WhyUnprotected(bool are_both_in_sync) const;
+
+  const FailoverOptions& options_;
+  const Replica& replica_;
+  const Contacts& contacts_;
+  WitnessState own_;
+  const std::string store_;  // As the record names it.
+  bool is_forced_;
+  Aim aim_ = Aim::kWatch;
+  bool has_claim_ = false;  // Only with Aim::kClaim. It is never stored.
+
+  Phase phase_ = Phase::kIdle;
+  uint64_t due_ms_ = 0;  // The end of the phase.
+  uint64_t call_id_ = 0;
+  std::optional<WitnessCall> call_;      // Not taken yet.
+  std::optional<WitnessAnswer> answer_;  // To call_id_.
+  std::vector<std::string> writing_;     // In kWriting: the new record.
+
+  // The latest news of the witness.
+  std::string error_;                 // Empty after an answer, and before the first result.
+  std::vector<std::string> stores_;   // In the record.
+  std::optional<Timestamp> version_;  // At the latest read.
+  uint64_t read_ms_ = 0;              // When its answer arrived, in the time of the heartbeats.
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_FAILOVER_WITNESS_H_
