@@ -25,13 +25,18 @@ void Clients::BeBusy(uint64_t duration_ms) {
 }
 
 void Clients::Probe(NodeIndex node, uint64_t limit_ms, uint64_t slow_ms) {
-  Client* const client = &clients_.emplace_back(Client{.home = node, .is_probe = true});
-  Plan(client, 1000 * run_->random.Between(0, limit_ms / 2));
+  std::vector<const Client*> probes;
+  for (NodeIndex home = 0; home < run_->setup.nodes; ++home) {
+    if (node != kNoNode && home != node) continue;
+    probes.push_back(&clients_.emplace_back(Client{.home = home, .is_probe = true}));
+    Plan(&clients_.back(), 1000 * run_->random.Between(0, limit_ms / 2));
+  }
   limit_ms += slow_ms;
   run_->scheduler.AfterMs(limit_ms, [=, this] {
     run_->Count("check serves");
-    if (!client->is_served)
-      run_->Fail("serves", absl::StrCat(NodeId(node), " has not served for ", limit_ms, " ms"));
+    if (std::ranges::any_of(probes, &Client::is_served)) return;
+    const std::string who = node == kNoNode ? "the cluster" : NodeId(node);
+    run_->Fail("serves", absl::StrCat(who, " has not served for ", limit_ms, " ms"));
   });
 }
 

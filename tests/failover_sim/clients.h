@@ -22,8 +22,8 @@ class Clients {
   explicit Clients(Cluster* cluster);
 
   void BeBusy(uint64_t duration_ms);
-  // Checks that a new connection to the node gets a write done within the limit.
-  // It begins within the first half of that time. slow_ms: further time for its call.
+  // Checks that a new connection to the node gets a write done within the limit. With kNoNode, one node
+  // suffices. It begins within the first half of that time. slow_ms: further time for its call.
   void Probe(NodeIndex node, uint64_t limit_ms, uint64_t slow_ms = 0);
   // Writes more over gRPC than a small backlog holds, within kBurstMs.
   void Burst(Node* node, Patience patience);

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/match.h"
+
 namespace lamppost::kv::failover_sim {
 namespace {
 
@@ -23,6 +25,7 @@ bool Faults::Play() {
       {.operations = {{"first", action::Put()}}, .request_id = {}, .session = {}}, [](const auto&) {});
   Wait(600);
   const bool is_chaos = run_->setup.weather == Weather::kChaos;
+  if (is_chaos && run_->setup.has_witness) cluster_->witness.DelayAtRandom(run_->random.Pick({0, 0, 5, 30}));
   for (size_t i = 0; i < run_->setup.faults; ++i) {
     clients_->BeBusy(200);
     Wait(run_->random.Pick<uint64_t>({1, 40, 150}));
@@ -38,6 +41,7 @@ bool Faults::Play() {
       cluster_->history.CheckComplete(SettledPrimary()->published().version_vector, run_);
     }
   }
+  cluster_->witness.DelayAtRandom(0);
   return AwaitSettled();
 }
 
@@ -46,7 +50,8 @@ void Faults::Strike() {
     const char* name;
     Begin begin;
     uint64_t weight;
-    Weather weather;  // Those of kPromised occur in any weather.
+    Weather weather;                    // Those of kPromised occur in any weather.
+    std::optional<Family> family = {};  // Unset: both.
   };
   static constexpr Kind kKinds[] = {
       {"kill", &Faults::Kill, 6, Weather::kPromised},
@@ -70,11 +75,21 @@ void Faults::Strike() {
       {"cut", &Faults::Isolate, 5, Weather::kCuts},
       {"one-way cut", &Faults::CutOneWay, 3, Weather::kCuts},
       {"cut of one pair", &Faults::CutPair, 4, Weather::kCuts},
-      {"member without the mode", &Faults::LeaveMode, 2, Weather::kCuts},
+      {"member without the mode", &Faults::LeaveMode, 2, Weather::kCuts, Family::kWithoutWitness},
+      {"stop of the witness", &Faults::StopWitness, 5, Weather::kPromised, Family::kWithWitness},
+      {"cut from the witness", &Faults::CutFromWitness, 4, Weather::kPromised, Family::kWithWitness},
+      {"loss of a node for good", &Faults::LoseForGood, 2, Weather::kDisks, Family::kWithWitness},
+      {"change of the witness", &Faults::ChangeWitness, 1, Weather::kDisks, Family::kWithWitness},
+      {"cut of a host", &Faults::IsolateHost, 8, Weather::kCuts, Family::kWithWitness},
+      {"flapping links", &Faults::Flap, 5, Weather::kCuts, Family::kWithWitness},
+      {"late claims", &Faults::DelayClaims, 6, Weather::kCuts, Family::kWithWitness},
+      {"restart in a cut", &Faults::RestartInCut, 5, Weather::kCuts, Family::kWithWitness},
   };
   const Weather weather = run_->setup.weather;
   std::vector<const Kind*> choices;
+  const Family family = run_->setup.has_witness ? Family::kWithWitness : Family::kWithoutWitness;
   for (const Kind& kind : kKinds) {
+    if (kind.family.value_or(family) != family) continue;
     if (kind.weather == Weather::kPromised || weather == Weather::kChaos) {
       choices.insert(choices.end(), kind.weight, &kind);
     } else if (kind.weather == weather) {
@@ -106,8 +121,21 @@ void Faults::Wait(uint64_t duration_ms) {
   run_->scheduler.RunUntil(run_->scheduler.now_us() + 1000 * duration_ms);
 }
 
-// A primary whose fault has just ended may not know yet that it is deposed, but then the others disagree.
 Node* Faults::SettledPrimary() const {
+  return !run_->setup.has_witness || IsRecorded() ? InSyncPrimary() : nullptr;
+}
+
+// The nodes may not know yet that the witness has lost its disk, or has got a late claim.
+bool Faults::IsRecorded() const {
+  return std::ranges::all_of(cluster_->nodes, [this](const auto& node) {
+    const WitnessState& witness = node->published().state.witness;
+    return node->published().is_protected &&
+           absl::StrContains(cluster_->witness.RecordAt(witness.url), absl::StrCat(absl::Hex(witness.store)));
+  });
+}
+
+// A primary whose fault has just ended may not know yet that it is deposed, but then the others disagree.
+Node* Faults::InSyncPrimary() const {
   const Epoch& epoch = cluster_->nodes.front()->published().state.epoch;
   for (const auto& node : cluster_->nodes) {
     const ElectionState& state = node->published().state;
@@ -125,7 +153,7 @@ Node* Faults::SettledPrimary() const {
 bool Faults::AwaitSettled() {
   const uint64_t notice_ms = 200 + 4 * (run_->setup.delay_max_us + run_->setup.flush_max_us) / 1000;
   while (run_->now_ms() < ends_ms_) Wait(ends_ms_ - run_->now_ms());
-  Wait(notice_ms);
+  Wait(std::max(cluster_->witness.last_arrival_ms(), run_->now_ms() + notice_ms) - run_->now_ms());
   for (const uint64_t limit_ms = run_->now_ms() + kSettleMs; run_->now_ms() < limit_ms; Wait(5)) {
     const auto has_news = [this](const auto& node) { return node->IsEchoedSince(ends_ms_); };
     if (SettledPrimary() != nullptr && std::ranges::all_of(cluster_->nodes, has_news)) return true;
@@ -182,6 +210,11 @@ void Faults::ExpectSteadiness(const Node* except) {
     }
   }
   if (route_versions_.empty()) route_versions_ = std::move(route_versions);
+}
+
+void Faults::ExpectNoChange() {
+  if (run_->setup.weather == Weather::kChaos) return;
+  for (const auto& node : cluster_->nodes) route_versions_.push_back(node->published().route.version);
 }
 
 void Faults::CheckSteadiness() {
@@ -291,9 +324,7 @@ uint64_t Faults::StallDriver(Node* victim) {
 // A primary keeps its role, and a replica does not disturb it.
 uint64_t Faults::RunLongCommand(Node* victim) {
   const uint64_t duration_ms = DrawDurationMs();
-  if (run_->setup.weather != Weather::kChaos) {
-    for (const auto& node : cluster_->nodes) route_versions_.push_back(node->published().route.version);
-  }
+  ExpectNoChange();
   victim->ProlongNextGroup(duration_ms);
   return duration_ms + 200;
 }
@@ -335,14 +366,18 @@ uint64_t Faults::StallDisk(Node* victim) {
 // A delay begins with a silence of one round trip. If that reaches the timeout, the nodes are cut.
 uint64_t Faults::SlowLink(Node* victim) {
   const Setup& setup = run_->setup;
-  const uint64_t delay_ms = setup.KeepsPromises() ? run_->random.Between(1, setup.timeout_min_ms * 3 / 10)
-                                                  : run_->random.Pick<uint64_t>({300, 450, 700, 1500, 3000});
+  const uint64_t delay_ms = !setup.HasCuts() ? run_->random.Between(1, setup.timeout_min_ms * 3 / 10)
+                                             : run_->random.Pick<uint64_t>({300, 450, 700, 1500, 3000});
   const uint64_t duration_ms = setup.FailOverMs() + kSlowMs;
   run_->Log("each message takes ", delay_ms, " ms longer");
   cluster_->network.Delay(victim->index(), delay_ms);
-  run_->scheduler.AfterMs(duration_ms, [this] { cluster_->network.Delay(kNoNode, 0); });
+  if (setup.has_witness && run_->random.Percent(50)) cluster_->witness.Delay(victim->index(), delay_ms);
+  run_->scheduler.AfterMs(duration_ms, [this] {
+    cluster_->network.Delay(kNoNode, 0);
+    cluster_->witness.Delay(kNoNode, 0);
+  });
   if (setup.weather != Weather::kChaos && SettledPrimary() != nullptr)
-    clients_->Probe(SettledPrimary()->index(), setup.FailOverMs(), kSlowMs);
+    clients_->Probe(setup.has_witness ? kNoNode : SettledPrimary()->index(), setup.FailOverMs(), kSlowMs);
   return duration_ms + delay_ms;
 }
 
@@ -426,9 +461,12 @@ uint64_t Faults::FillDisk(Node* victim) {
 uint64_t Faults::ReplaceDisk(Node* victim) {
   const uint64_t duration_ms = Kill(victim);
   if (backups_.empty()) return duration_ms;
-  victim->ExchangeDisk(run_->random.Percent(50) ? std::make_unique<sim::Disk>()
-                                                : std::move(backups_[victim->index()]));
+  const bool is_empty = run_->random.Percent(50);
+  victim->ExchangeDisk(is_empty ? std::make_unique<sim::Disk>() : std::move(backups_[victim->index()]));
   backups_.clear();
+  if (!is_empty && run_->setup.has_witness && run_->setup.weather == Weather::kChaos)
+    run_->Exempt("old disk");
+  cluster_->ExemptLostWrites();
   return duration_ms;
 }
 
@@ -440,6 +478,7 @@ void Faults::CutPath(const Node* opener, const Node* acceptor, uint64_t duration
 
 // If the cut lasts long enough, all nodes must serve within the limit, and keep their roles from then on.
 uint64_t Faults::DrawCutMs(uint64_t limit_ms) {
+  if (run_->setup.has_witness) return DrawWitnessedCutMs();
   if (run_->setup.weather == Weather::kChaos || run_->random.Percent(50)) return DrawDurationMs();
   ExpectService(nullptr, limit_ms);
   const uint64_t served_ms = ends_ms_ - run_->now_ms();
@@ -491,6 +530,162 @@ uint64_t Faults::LeaveMode(Node* victim) {
     victim->Start();
   });
   return duration_ms;
+}
+
+// The faults that need a witness.
+
+// One node must serve. On a local network, that is the primary, which keeps its connections.
+uint64_t Faults::DrawWitnessedCutMs() {
+  const Setup& setup = run_->setup;
+  const uint64_t duration_ms = DrawDurationMs() + (run_->random.Percent(30) ? setup.FailOverMs() : 0);
+  if (setup.weather == Weather::kChaos) return duration_ms;
+  const uint64_t step_ms = (setup.delay_max_us + setup.flush_max_us) / 1000;
+  clients_->Probe(kNoNode, setup.FailOverMs() + (step_ms > 5 ? 20 * step_ms : 0));
+  ends_ms_ = std::max(ends_ms_, run_->now_ms() + setup.FailOverMs() + 20 * step_ms);
+  if (step_ms <= 5) ExpectSteadiness(DrawOther(SettledPrimary()));
+  return duration_ms;
+}
+
+void Faults::CutBothPaths(const Node* victim, uint64_t duration_ms) {
+  CutPath(victim, DrawOther(victim), duration_ms);
+  CutPath(DrawOther(victim), victim, duration_ms);
+}
+
+// In one direction or in both.
+void Faults::CutWitnessLink(const Node* node, uint64_t duration_ms) {
+  const uint64_t directions = run_->random.Pick({1, 2, 3, 3});
+  if (directions & 1) cluster_->witness.Cut(node->index(), WitnessHost::kCalls, duration_ms);
+  if (directions & 2) cluster_->witness.Cut(node->index(), WitnessHost::kAnswers, duration_ms);
+}
+
+// Clients notice nothing, and a hand-over still works.
+uint64_t Faults::StopWitness(Node* victim) {
+  const uint64_t duration_ms = DrawDurationMs();
+  cluster_->witness.Stop(duration_ms);
+  if (run_->random.Percent(50)) cluster_->witness.LoseDisk();
+  if (run_->random.Percent(30)) return std::max(duration_ms, HandOver(victim));
+  ExpectNoChange();
+  ExpectService(nullptr, kHandOverMs);
+  return duration_ms;
+}
+
+uint64_t Faults::CutFromWitness(Node* victim) {
+  const uint64_t duration_ms = DrawDurationMs();
+  CutWitnessLink(victim, duration_ms);
+  ExpectNoChange();
+  ExpectService(nullptr, kHandOverMs);
+  return duration_ms;
+}
+
+uint64_t Faults::IsolateHost(Node* victim) {
+  const uint64_t duration_ms = DrawDurationMs() + (run_->random.Percent(30) ? run_->setup.FailOverMs() : 0);
+  CutBothPaths(victim, duration_ms);
+  cluster_->witness.Cut(victim->index(), WitnessHost::kCalls, duration_ms);
+  cluster_->witness.Cut(victim->index(), WitnessHost::kAnswers, duration_ms);
+  ExpectSteadiness(victim);
+  ExpectService(victim, run_->setup.FailOverMs());
+  return duration_ms;
+}
+
+// Each cut begins before the nodes have recovered from the previous one.
+uint64_t Faults::Flap(Node* victim) {
+  uint64_t start_ms = 0;
+  for (uint64_t cuts = run_->random.Between(2, 5); cuts > 0; --cuts) {
+    const uint64_t cut_ms = DrawDurationMs() * 2 / 3 + 1;
+    const Node* const node = run_->random.Percent(70) ? victim : DrawOther(victim);
+    run_->scheduler.AfterMs(start_ms, [=, this] {
+      run_->Log("the links of ", NodeId(node->index()), " fail for ", cut_ms, " ms");
+      run_->random.Percent(70) ? CutBothPaths(node, cut_ms) : CutPath(node, DrawOther(node), cut_ms);
+      if (run_->random.Percent(60)) CutWitnessLink(node, cut_ms);
+    });
+    start_ms += cut_ms;
+    run_->scheduler.AfterMs(start_ms, [this] { clients_->BeBusy(100); });
+    start_ms += run_->random.Below(run_->random.Pick<uint64_t>({30, 300, 1500}));
+  }
+  return start_ms;
+}
+
+// The links to the witness slow down so much that the cut heals in the middle of a claim. A second cut
+// follows, in which the late messages arrive.
+uint64_t Faults::DelayClaims(Node* victim) {
+  const uint64_t timeout_ms = run_->setup.timeout_max_ms;
+  const uint64_t delay_ms = run_->random.Between(timeout_ms / 20, timeout_ms * 2 / 3);
+  const uint64_t cut_ms = timeout_ms * 5 / 4 + run_->random.Between(delay_ms, 5 * delay_ms);
+  cluster_->witness.Delay(victim->index(), delay_ms);
+  CutBothPaths(victim, cut_ms);
+  if (run_->random.Percent(70)) CutWitnessLink(DrawOther(victim), cut_ms - run_->random.Below(delay_ms));
+  const uint64_t second_ms = cut_ms + run_->random.Below(2 * delay_ms);
+  const uint64_t second_cut_ms = DrawDurationMs();
+  run_->scheduler.AfterMs(cut_ms, [this] { clients_->BeBusy(200); });
+  run_->scheduler.AfterMs(second_ms, [=, this] { CutBothPaths(victim, second_cut_ms); });
+  run_->scheduler.AfterMs(second_ms + second_cut_ms, [this] { cluster_->witness.Delay(kNoNode, 0); });
+  return second_ms + second_cut_ms + delay_ms;
+}
+
+// Either node restarts, and forgets its lease or its claim. The victim's disk may lag behind its peer's.
+uint64_t Faults::RestartInCut(Node* victim) {
+  const uint64_t delay_ms = run_->random.Between(1, 60);
+  const uint64_t cut_ms = DrawDurationMs() + run_->setup.FailOverMs();
+  const bool loses_power = run_->setup.durability == Durability::kSync && run_->random.Percent(50);
+  if (loses_power) victim->StallDisk(delay_ms + 300);
+  run_->scheduler.AfterMs(delay_ms, [=, this] {
+    CutBothPaths(victim, cut_ms);
+    if (run_->random.Percent(70))
+      CutWitnessLink(run_->random.Percent(30) ? victim : DrawOther(victim), cut_ms);
+  });
+  const uint64_t kill_ms = delay_ms + run_->random.Below(run_->random.Pick<uint64_t>({200, 200, cut_ms}));
+  run_->scheduler.AfterMs(kill_ms, [=] { loses_power ? victim->LosePower() : victim->Kill(); });
+  run_->scheduler.AfterMs(kill_ms, [this] { clients_->BeBusy(600); });
+  return std::max(delay_ms + cut_ms, RestartLater(victim, kill_ms + run_->random.Between(1, 300)));
+}
+
+// The operator forces the survivor while the witness is down. The victim returns with an empty disk.
+uint64_t Faults::LoseForGood(Node* victim) {
+  if (backups_.empty()) return Kill(victim);
+  backups_.clear();
+  victim->Kill();
+  victim->ExchangeDisk(std::make_unique<sim::Disk>());
+  cluster_->ExemptLostWrites();
+  Node* const survivor = DrawOther(victim);
+  const uint64_t force_ms = run_->setup.FailOverMs();
+  const uint64_t duration_ms = 3 * force_ms + DrawDurationMs();
+  cluster_->witness.Stop(run_->random.Between(force_ms, duration_ms));
+  const auto is_gone = [victim] { return !victim->is_up() && !ReadState(victim->disk()).ok(); };
+  run_->scheduler.AfterMs(force_ms, [=] { survivor->Force(is_gone); });
+  run_->scheduler.AfterMs(force_ms + 1000, [=, this] {
+    if (run_->random.Percent(50)) survivor->Kill();
+    survivor->Start();
+    ExpectService(victim, run_->setup.FailOverMs());
+  });
+  return RestartLater(victim, duration_ms);
+}
+
+// Replaces the witness, or removes it and adds one.
+uint64_t Faults::ChangeWitness(Node* victim) {
+  if (std::exchange(is_changing_witness_, true)) return 0;
+  if (run_->setup.weather == Weather::kChaos) run_->Exempt("other witness");
+  const std::string url = absl::StrCat("W", ++witnesses_);
+  std::deque<std::string> urls = {url, url};
+  if (run_->random.Percent(50)) urls.insert(urls.begin(), 2, "");
+  RestartWithWitnesses(victim, std::move(urls));
+  return 0;
+}
+
+// The nodes take turns, each once both are in sync.
+void Faults::RestartWithWitnesses(Node* node, std::deque<std::string> urls) {
+  is_changing_witness_ = !urls.empty();
+  if (urls.empty() || run_->scheduler.IsExhausted()) return;
+  uint64_t pause_ms = 100;
+  if (InSyncPrimary() != nullptr) {
+    run_->Log(NodeId(node->index()), " stops, and gets the witness '", urls.front(), "'");
+    node->set_witness_url(urls.front());
+    urls.pop_front();
+    node->Terminate();
+    pause_ms += RestartLater(node, Node::kStopMs + 1);
+    node = DrawOther(node);
+  }
+  ends_ms_ = std::max(ends_ms_, run_->now_ms() + pause_ms + 1);
+  run_->scheduler.AfterMs(pause_ms, [=, this] { RestartWithWitnesses(node, urls); });
 }
 
 }  // namespace lamppost::kv::failover_sim

@@ -5,8 +5,10 @@
 #define LAMPPOST_TESTS_FAILOVER_SIM_FAULTS_H_
 
 #include <cstdint>
+#include <deque>
 #include <memory>
 #include <optional>
+#include <string>
 #include <vector>
 
 #include "tests/failover_sim/clients.h"
@@ -21,7 +23,7 @@ class Faults {
   // Starts the nodes, and advances the time until all faults have ended. Returns false if the nodes have not
   // got in sync after one of them.
   bool Play();
-  // Returns the primary if all nodes are in sync with it.
+  // Returns the primary if all nodes are in sync with it, and a witness's record names them.
   Node* SettledPrimary() const;
 
  private:
@@ -49,7 +51,18 @@ class Faults {
   uint64_t CutOneWay(Node* victim);
   uint64_t CutPair(Node* victim);
   uint64_t LeaveMode(Node* victim);
+  // Only with a witness.
+  uint64_t StopWitness(Node* victim);
+  uint64_t CutFromWitness(Node* victim);
+  uint64_t IsolateHost(Node* victim);
+  uint64_t Flap(Node* victim);
+  uint64_t DelayClaims(Node* victim);
+  uint64_t RestartInCut(Node* victim);
+  uint64_t LoseForGood(Node* victim);
+  uint64_t ChangeWitness(Node* victim);
 
+  Node* InSyncPrimary() const;
+  bool IsRecorded() const;
   void Strike();
   void Wait(uint64_t duration_ms);
   bool AwaitSettled();
@@ -61,8 +74,13 @@ class Faults {
   void KillPrimaryBy(uint64_t limit_ms);
   uint64_t SlowDiskFor(Node* victim, uint64_t flush_ms, uint64_t duration_ms);
   void CutPath(const Node* opener, const Node* acceptor, uint64_t duration_ms);
+  void CutBothPaths(const Node* victim, uint64_t duration_ms);
+  void CutWitnessLink(const Node* node, uint64_t duration_ms);
+  uint64_t DrawWitnessedCutMs();
+  void RestartWithWitnesses(Node* node, std::deque<std::string> urls);
   void ExpectService(const Node* except, uint64_t limit_ms, uint64_t slow_ms = 0);
   void ExpectSteadiness(const Node* except);
+  void ExpectNoChange();
   void CheckSteadiness();
 
   Cluster* const cluster_;
@@ -71,6 +89,8 @@ class Faults {
   uint64_t ends_ms_ = 0;                                 // Of all faults and their probes so far.
   std::vector<std::unique_ptr<sim::Disk>> backups_;      // By node. Null once it has been used.
   std::vector<std::optional<uint64_t>> route_versions_;  // By node: the one that its route must keep.
+  uint64_t witnesses_ = 1;                               // The number of URLs so far.
+  bool is_changing_witness_ = false;
 };
 
 }  // namespace lamppost::kv::failover_sim

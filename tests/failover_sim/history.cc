@@ -17,9 +17,15 @@ struct Possibility {
 
 }  // namespace
 
-void History::Add(Execution execution) {
+void History::Add(Execution execution, const Run& run) {
   if (execution.write.counter != 0) writers_.emplace(execution.write, execution.call);
-  executions_.push_back(std::move(execution));
+  if (run.KeepsPromises()) executions_.push_back(std::move(execution));
+}
+
+bool History::HasWriteIn(const VersionVector& writes, const VersionVector& kept) const {
+  return std::ranges::any_of(writers_, [&](const auto& writer) {
+    return writes.Covers(writer.first) && !kept.Covers(writer.first);
+  });
 }
 
 bool History::IsUnacknowledged(const Timestamp& write) const {

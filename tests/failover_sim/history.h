@@ -30,7 +30,10 @@ struct Execution {
 
 class History {
  public:
-  void Add(Execution execution);
+  // After an exemption of the run, calls no longer count for Check.
+  void Add(Execution execution, const Run& run);
+  // Whether `writes` covers a Redis write that `kept` lacks.
+  bool HasWriteIn(const VersionVector& writes, const VersionVector& kept) const;
   // Whether the write is that of a call without a reply so far.
   bool IsUnacknowledged(const Timestamp& write) const;
   bool IsOfRedisClient(const Timestamp& write) const { return writers_.contains(write); }

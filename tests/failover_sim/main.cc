@@ -17,6 +17,7 @@ namespace {
 
 constexpr char kUsage[] = R"(Simulates the fail-over of the Redis port for each seed, and checks its promises.
 usage: sim [OPTION…]
+  --witness        Give two nodes a witness, and check linearizability in every seed
   --seeds N        Run N seeds (default 1000)
   --first SEED     Begin with SEED (default 1)
   --jobs J         Use J threads (default 1)
@@ -29,6 +30,7 @@ usage: sim [OPTION…]
 struct Options {
   std::map<std::string, uint64_t> numbers = {
       {"--seeds", 1000}, {"--first", 1}, {"--jobs", 1}, {"--failures", 5}, {"--replay", 0}};
+  Family family = Family::kWithoutWitness;
   std::string mutation;
   bool catches_mutations = false;
 };
@@ -39,6 +41,8 @@ std::optional<Options> Parse(const std::vector<std::string>& words) {
     const std::string& name = words[i];
     if (name == "--mutations") {
       options.catches_mutations = true;
+    } else if (name == "--witness") {
+      options.family = Family::kWithWitness;
     } else if (++i == words.size()) {
       return std::nullopt;
     } else if (name == "--mutation") {
@@ -50,13 +54,19 @@ std::optional<Options> Parse(const std::vector<std::string>& words) {
   return options;
 }
 
+// In the table of deliberate bugs, the seeds above this number stand for those with a witness.
+constexpr uint64_t kWitnessSeeds = 1'000'000;
+
 sim::MutationTable FailoverMutations() {
   sim::MutationTable table;
   table.part = mutation::Part::kFailover;
   table.seeds_max = 20000;
   table.play = [](uint64_t seed) {
+    const bool has_witness = seed > kWitnessSeeds;
+    const Findings findings =
+        has_witness ? Play(Family::kWithWitness, seed - kWitnessSeeds) : Play(Family::kWithoutWitness, seed);
     std::vector<std::string> failed;
-    for (const auto& [check, why] : Play(seed).violations) failed.push_back(check);
+    for (const auto& [check, why] : findings.violations) failed.push_back(check);
     return failed;
   };
   table.expectations = {
@@ -98,7 +108,7 @@ int Sweep(const Options& options) {
     return findings.violations.empty() || ++failed < options.numbers.at("--failures");
   };
   const uint64_t elapsed_ms = sim::RunSeeds(
-      seeds, [](uint64_t seed) { return Play(seed); }, on_played);
+      seeds, [&](uint64_t seed) { return Play(options.family, seed); }, on_played);
   std::cout << absl::StreamFormat("%d seeds in %d s, %d failed\n", played, elapsed_ms / 1000, failed);
   for (const auto& [what, count] : sum.counts) std::cout << absl::StreamFormat("%10d  %s\n", count, what);
   std::cout << absl::StreamFormat("hash of all events: %016x\n", sum.hash);
@@ -126,7 +136,7 @@ int Main(const std::vector<std::string>& words) {
   }
   const uint64_t seed = options->numbers.at("--replay");
   if (seed == 0) return Sweep(*options);
-  const Findings findings = Play(seed, &std::cout);
+  const Findings findings = Play(options->family, seed, &std::cout);
   PrintViolations(seed, findings);
   return findings.violations.empty() ? 0 : 1;
 }

@@ -24,8 +24,22 @@ constexpr uint64_t kBackoffMs = 100;
 
 }  // namespace
 
-Cluster::Cluster(uint64_t seed, std::ostream* log) : run(seed, log), network(&run) {
+Cluster::Cluster(Family family, uint64_t seed, std::ostream* log)
+    : run(family, seed, log), network(&run), witness(&run) {
   for (NodeIndex i = 0; i < run.setup.nodes; ++i) nodes.push_back(std::make_unique<Node>(i, this));
+}
+
+// With one fault at a time, the other node has all writes. A write also counts if a node has a part of it.
+void Cluster::ExemptLostWrites() {
+  if (!run.setup.has_witness || run.setup.weather != Weather::kChaos) return;
+  VersionVector needed = shown;
+  VersionVector kept;
+  for (const auto& node : nodes) {
+    const State state = ReadState(node->disk()).value_or(State());
+    needed.RaiseAll(state.received);
+    kept.RaiseAll(state.version_vector);
+  }
+  if (history.HasWriteIn(needed, kept)) run.Exempt("lost disks");
 }
 
 Node::Node(NodeIndex index, Cluster* cluster)
@@ -33,7 +47,8 @@ Node::Node(NodeIndex index, Cluster* cluster)
       cluster_(cluster),
       run_(&cluster->run),
       wall_skew_ms_(run_->random.Between(0, run_->setup.wall_skew_max_ms)),
-      disk_(std::make_unique<sim::Disk>()) {}
+      disk_(std::make_unique<sim::Disk>()),
+      witness_url_(run_->setup.has_witness ? "W" : "") {}
 
 Node::~Node() = default;
 
@@ -75,7 +90,7 @@ void Node::Start(RedisMode mode) {
           CheckSweep(key, *held);
       });
   if (mode == RedisMode::kPrimary) {
-    failover_ = Failover::Open(failover_options_, replica_.get(), *disk_).value();
+    failover_ = Failover::Open(failover_options_, replica_.get(), *disk_, witness_url_).value();
   } else {
     published_.route.kind = Route::Kind::kExecute;
   }
@@ -118,6 +133,7 @@ void Node::Kill() {
 void Node::LosePower() {
   Kill();
   disk_->LosePower(run_->random.Between(0, disk_->unflushed()));
+  if (run_->setup.durability == Durability::kInterval) cluster_->ExemptLostWrites();
 }
 
 void Node::Terminate() {
@@ -170,6 +186,14 @@ void Node::FillDisk(std::optional<Exempt> exempt) {
 void Node::HandOver(NodeIndex successor) {
   if (failover_ == nullptr) return;
   failover_inputs_.push_back([this, successor] { failover_->HandOver(NodeId(successor)).IgnoreError(); });
+  Wake(0);
+}
+
+void Node::Force(std::function<bool()> is_wanted) {
+  if (failover_ == nullptr) return;
+  failover_inputs_.push_back([this, is_wanted] {
+    if (is_wanted() && failover_->Force().ok()) run_->Count("event a node is forced");
+  });
   Wake(0);
 }
 
@@ -247,7 +271,7 @@ void Node::ProposeCall(const CallPtr& call, uint64_t route_version,
 
 std::string Node::Read(const CallPtr& call) {
   Transaction transaction(disk_.get(), nullptr, std::min(UnixUs() / 1000, published_.unix_ms_max));
-  cluster_->history.Add({call, Tenure(published_.route.version), transaction.now_unix_ms()});
+  cluster_->history.Add({call, Tenure(published_.route.version), transaction.now_unix_ms()}, *run_);
   transaction.RecordKeysIn(&call->keys);
   return Execute(*call, &transaction);
 }
@@ -354,7 +378,7 @@ void Node::Commit() {
       run_->Count("event a write shares an event");
     it->second.call->write = it->second.write = version;
     run_->Log(NodeId(index_), " commits #", it->second.call->id, " as ", ToString(it->second.write));
-    cluster_->history.Add(it->second);
+    cluster_->history.Add(it->second, *run_);
   }
   Reach(Moment::kBeforeSend, [this] { AwaitUnblocked(); });
 }
@@ -405,6 +429,8 @@ void Node::Publish() {
   if (failover_ != nullptr) {
     if (published_.route != failover_->route()) published_.route = failover_->route();
     published_.lease_ends_ms = failover_->release().lease_ends_ms;
+    const std::optional<WitnessStatus>& witness = failover_->status().witness;
+    published_.is_protected = witness && witness->problem.empty();
     const ElectionState& state = failover_->state();
     if (published_.state != state || !output_->batch.empty()) CheckWhole();
     if (published_.state != state) {
@@ -413,8 +439,9 @@ void Node::Publish() {
       published_.state = state;
       run_->Log(NodeId(index_), " is ", kRoles[static_cast<size_t>(state.role)], ": leader ",
                 state.leader.node_id, ", epoch ", state.epoch.number, ", fence ", state.fence,
-                ", service level ", static_cast<int>(state.service_level),
-                state.is_in_sync ? ", in sync" : "", state.may_undo ? ", may undo" : "");
+                state.claims > 0 ? absl::StrCat(", claims ", state.claims) : "", ", service level ",
+                static_cast<int>(state.service_level), state.is_in_sync ? ", in sync" : "",
+                state.may_undo ? ", may undo" : "");
     }
   }
   published_.keys.Confirm(pipeline_->flushed(), failover_ == nullptr ? Release() : failover_->release());
@@ -450,7 +477,10 @@ void Node::Dispatch() {
     if (run_->setup.weather == Weather::kPromised)
       run_->Fail("repair", absl::StrCat(NodeId(index_), " ", warning));
   }
-  if (runs_failover_) SendHeartbeats(failover_->TakeHeartbeats());
+  if (runs_failover_) {
+    SendHeartbeats(failover_->TakeHeartbeats());
+    CallWitness();
+  }
   for (const Reply& reply : output_->replies) waiters_.extract(reply.id).mapped()(reply.result);
 }
 
@@ -464,6 +494,19 @@ void Node::SendHeartbeats(std::vector<OutgoingHeartbeat> heartbeats) {
                              to->ReceiveHeartbeat(std::move(heartbeat));
                            });
   }
+}
+
+void Node::CallWitness() {
+  const std::optional<WitnessCall> call = failover_->TakeWitnessCall();
+  if (!call) return;
+  cluster_->witness.Call(index_, failover_->state().witness.url, *call,
+                         [this, process = process_](const WitnessAnswer& answer) {
+                           if (process != process_) return;
+                           RunOn(Thread::kLinks, [this, answer] {
+                             failover_inputs_.push_back([this, answer] { failover_->Receive(answer); });
+                             Wake(run_->random.Between(20, 100));
+                           });
+                         });
 }
 
 void Node::Send(CommitPipeline::Released released) {
@@ -518,16 +561,25 @@ void Node::CheckDurable(const Call& call) const {
   }
 }
 
+void Node::NoteShown() const {
+  if (!run_->setup.has_witness) return;
+  const uint64_t confirmed = failover_->release().confirmed;
+  for (const auto& [origin, counter] : published_.version_vector) {
+    const bool may_wait = origin == replica_->me() && counter >= confirmed;
+    cluster_->shown.Raise(origin, may_wait ? confirmed - std::min<uint64_t>(confirmed, 1) : counter);
+  }
+}
+
 bool Node::IsEchoedSince(uint64_t run_ms) const {
   const uint64_t since_ms = MonotonicMs() - run_->now_ms() + run_ms;
   return std::ranges::all_of(echoed_ms_, [&](const auto& entry) { return entry.second >= since_ms; });
 }
 
-// After a cut, the transfers of the other side arrive in a catch-up, also at the primary.
+// After a cut without a witness, the transfers of the other side arrive in a catch-up, also at the primary.
 void Node::CheckWhole() {
   const ElectionState& state = failover_->state();
   const bool is_listed = state.role == Role::kReplica && state.epoch.Includes(replica_->me());
-  if (!run_->setup.KeepsPromises() || (!state.is_in_sync && !is_listed)) return;
+  if (!run_->KeepsPromises() || (!state.is_in_sync && !is_listed)) return;
   run_->Count("check whole");
   Transaction transaction(disk_.get(), nullptr, UnixUs() / 1000);
   if (const int64_t sum = SumOfAccounts(&transaction); sum != 0)
@@ -559,10 +611,10 @@ void Node::CheckUndo(const std::map<std::string, Version>& before) {
     // tombstone that another node has written for the expired earlier value.
     const bool is_expired_elsewhere = restored != after.end() && restored->second.replaces_expired &&
                                       restored->second.timestamp.origin.node_id != NodeId(index_);
-    const bool is_merge = (!run_->setup.KeepsPromises() || is_expired_elsewhere) &&
-                          !version.amendments.empty() &&
+    const bool is_merge = (!run_->KeepsPromises() || is_expired_elsewhere) && !version.amendments.empty() &&
                           !cluster_->history.IsOfRedisClient(version.timestamp);
-    if (run_->setup.KeepsDisks() && !is_merge && !cluster_->history.IsUnacknowledged(version.timestamp))
+    const bool has_all_writes = run_->setup.has_witness ? run_->KeepsPromises() : run_->setup.KeepsDisks();
+    if (has_all_writes && !is_merge && !cluster_->history.IsUnacknowledged(version.timestamp))
       run_->Fail("undo", absl::StrCat(write, ", which is not an unacknowledged Redis write"));
     const bool is_lost = version.IsVisible(UnixUs() / 1000) && executions_.empty() &&
                          (restored == after.end() || restored->second.value != version.value) &&
@@ -570,7 +622,7 @@ void Node::CheckUndo(const std::map<std::string, Version>& before) {
     const auto keeps_it = [&key = key, &value = version.value](const Conflict& conflict) {
       return conflict.key == key && conflict.loser.value == value;
     };
-    if (is_lost && run_->setup.KeepsPromises() && std::ranges::none_of(ledger, keeps_it))
+    if (is_lost && run_->KeepsPromises() && std::ranges::none_of(ledger, keeps_it))
       run_->Fail("undo", absl::StrCat(write, ", but the ledger lacks its value"));
   }
 }

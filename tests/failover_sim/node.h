@@ -27,6 +27,7 @@
 #include "tests/failover_sim/history.h"
 #include "tests/failover_sim/network.h"
 #include "tests/failover_sim/run.h"
+#include "tests/failover_sim/witness_host.h"
 #include "tests/sim/disk.h"
 
 namespace lamppost::kv::failover_sim {
@@ -35,11 +36,16 @@ class Node;
 class Port;
 
 struct Cluster {
-  Cluster(uint64_t seed, std::ostream* log);
+  Cluster(Family family, uint64_t seed, std::ostream* log);
+
+  // Call it after a disk has lost writes that it was allowed to lose.
+  void ExemptLostWrites();
 
   Run run;
   Network network;
+  WitnessHost witness;
   History history;
+  VersionVector shown;  // The writes on which replies may have depended.
   std::vector<std::unique_ptr<Node>> nodes;
 };
 
@@ -57,6 +63,7 @@ struct Published {
   uint64_t lease_ends_ms = UINT64_MAX;
   uint64_t unix_ms_max = UINT64_MAX;
   ElectionState state;
+  bool is_protected = false;     // See WitnessStatus::problem.
   VersionVector version_vector;  // Stays when the process ends.
 };
 
@@ -84,6 +91,10 @@ class Node {
   // REQUIRES: !is_up().
   void ExchangeDisk(std::unique_ptr<sim::Disk> disk) { disk_ = std::move(disk); }
   void HandOver(NodeIndex successor);
+  // The operator gives up if the node does not take the command while `is_wanted` holds.
+  void Force(std::function<bool()> is_wanted);
+  // For the next start. Empty: none.
+  void set_witness_url(std::string url) { witness_url_ = std::move(url); }
   // Runs the action once, at the next such moment. Null removes the trap.
   void SetTrap(Moment moment, Action action) { trap_ = {moment, std::move(action)}; }
 
@@ -100,6 +111,7 @@ class Node {
   void NoteWait(Call* call) const;
   // Call it when the reply to a call leaves the node that has run it.
   void CheckDurable(const Call& call) const;
+  void NoteShown() const;
   void Drained(uint64_t route_version);
 
   NodeIndex index() const { return index_; }
@@ -154,6 +166,7 @@ class Node {
   void Publish();
   void Dispatch();
   void SendHeartbeats(std::vector<OutgoingHeartbeat> heartbeats);
+  void CallWitness();
   void Send(CommitPipeline::Released released);
 
   void CheckWhole();
@@ -177,6 +190,7 @@ class Node {
   const uint64_t wall_skew_ms_;
   std::unique_ptr<sim::Disk> disk_;
   VersionVector flushed_;  // The writes that a flush has made durable.
+  std::string witness_url_;
   uint64_t slow_flush_ms_ = 0;
   uint64_t work_ms_ = 0;
   std::optional<Exempt> full_disk_;

@@ -78,8 +78,8 @@ void CheckData(Node* primary, const Clients& clients, Cluster* cluster) {
 
 }  // namespace
 
-Findings Play(uint64_t seed, std::ostream* log) {
-  Cluster cluster(seed, log);
+Findings Play(Family family, uint64_t seed, std::ostream* log) {
+  Cluster cluster(family, seed, log);
   Run& run = cluster.run;
   Clients clients(&cluster);
   Faults faults(&cluster, &clients);

@@ -10,7 +10,7 @@
 namespace lamppost::kv::failover_sim {
 
 // The same seed always gives the same run. log: may be null. Thread-safe.
-Findings Play(uint64_t seed, std::ostream* log = nullptr);
+Findings Play(Family family, uint64_t seed, std::ostream* log = nullptr);
 
 }  // namespace lamppost::kv::failover_sim
 

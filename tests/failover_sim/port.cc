@@ -74,11 +74,21 @@ bool Port::Advance(uint64_t id, Session* session) {
     if (!Begin(id, session)) return false;
   }
   if (session->route_version != route.version) return false;
+  if (session->unread != nullptr && route.kind == Route::Kind::kRefuse) {
+    cluster_->run.Count("event a node refuses a call");
+    session->unread = nullptr;
+    cluster_->network.Send(
+        session->connection, kAcceptor,
+        [on_reply = std::exchange(session->on_reply, nullptr)] { on_reply(std::nullopt); });
+  }
   if (session->unread != nullptr && route.kind != Route::Kind::kDrain) RunCall(id, session);
   if (session->held &&
       (session->tunnel != nullptr || (session->held->commit_number <= published.keys.confirmed() &&
                                       node_->MonotonicMs() < published.lease_ends_ms))) {
-    if (session->tunnel == nullptr) node_->CheckDurable(*session->running);
+    if (session->tunnel == nullptr) {
+      node_->CheckDurable(*session->running);
+      node_->NoteShown();
+    }
     cluster_->network.Send(session->connection, kAcceptor,
                            [on_reply = std::exchange(session->on_reply, nullptr),
                             reply = session->held->reply] { on_reply(reply); });
@@ -91,7 +101,7 @@ bool Port::Advance(uint64_t id, Session* session) {
 bool Port::Begin(uint64_t id, Session* session) {
   const Route& route = node_->published().route;
   session->route_version = route.version;
-  if (route.kind == Route::Kind::kExecute) return true;
+  if (route.kind != Route::Kind::kTunnel) return true;
   if (session->connection->ends[kOpener].node != kNoNode && !route.is_direct) return false;
   session->tunnel = ConnectToPort(node_->index(), cluster_->nodes[NodeOf(route.node_id)].get(), cluster_);
   if (session->tunnel == nullptr) return false;

@@ -1,5 +1,7 @@
 #include "tests/failover_sim/run.h"
 
+#include <utility>
+
 #include "absl/strings/str_format.h"
 
 namespace lamppost::kv::failover_sim {
@@ -7,7 +9,7 @@ namespace {
 
 constexpr uint64_t kRunEventsMax = 3'000'000;
 
-Setup DrawSetup(uint64_t seed, sim::Random* random) {
+Setup DrawSetup(Family family, uint64_t seed, sim::Random* random) {
   Setup setup;
   if (seed % 4 == 1) setup.frame_bytes = sim::Random(seed).Pick<size_t>({100, 400});
   if (seed % 4 == 2) setup.crowded_key = sim::Random(seed).Pick({"h0", "z0", "l0", "l0", "x0"});
@@ -15,6 +17,12 @@ Setup DrawSetup(uint64_t seed, sim::Random* random) {
       random->Pick({Weather::kPromised, Weather::kPromised, Weather::kPromised, Weather::kPromised,
                     Weather::kDisks, Weather::kCuts, Weather::kChaos, Weather::kChaos});
   setup.nodes = random->Percent(5) ? random->Between(4, 5) : random->Between(2, 3);
+  if (family == Family::kWithWitness) {
+    setup.has_witness = true;
+    setup.nodes = 2;
+    setup.weather = random->Pick({Weather::kPromised, Weather::kPromised, Weather::kDisks, Weather::kCuts,
+                                  Weather::kCuts, Weather::kChaos, Weather::kChaos, Weather::kChaos});
+  }
   setup.clients = random->Between(3, 6);
   setup.faults = setup.weather == Weather::kChaos ? random->Between(3, 7) : random->Between(1, 4);
   setup.durability = random->Pick({Durability::kSync, Durability::kInterval});
@@ -23,7 +31,7 @@ Setup DrawSetup(uint64_t seed, sim::Random* random) {
   setup.delay_max_us = random->Pick<uint64_t>({200, 2000, 2000, 20'000, 100'000});
   setup.flush_max_us = random->Pick<uint64_t>({200, 3000, 3000, 20'000});
   setup.wall_skew_max_ms = random->Pick<uint64_t>({0, 100, 5000});
-  setup.wait_ms = setup.KeepsPromises() || random->Percent(20) ? 30'000 : 5000;
+  setup.wait_ms = !setup.HasCuts() || random->Percent(20) ? 30'000 : 5000;
   setup.chunk_bytes = random->Pick<uint64_t>({600, 128u << 10});
   setup.window_bytes = random->Pick<uint64_t>({kSmallWindowBytes, 4u << 20});
   setup.tombstone_retention_ms = random->Pick<uint64_t>({0, 0, 500});
@@ -40,8 +48,8 @@ Setup DrawSetup(uint64_t seed, sim::Random* random) {
 
 }  // namespace
 
-Run::Run(uint64_t seed, std::ostream* log)
-    : scheduler(kRunEventsMax), random(seed), setup(DrawSetup(seed, &random)), log_(log) {
+Run::Run(Family family, uint64_t seed, std::ostream* log)
+    : scheduler(kRunEventsMax), random(seed), setup(DrawSetup(family, seed, &random)), log_(log) {
   constexpr const char* kWeathers[] = {"promised", "disks", "cuts", "chaos"};
   const char* const weather = kWeathers[static_cast<size_t>(setup.weather)];
   Count(absl::StrCat("weather ", weather));
@@ -54,6 +62,12 @@ Run::Run(uint64_t seed, std::ostream* log)
 void Run::Fail(const std::string& check, const std::string& why) {
   if (findings.violations.try_emplace(check, absl::StrCat("at ", now_ms(), " ms: ", why)).second)
     Log("FAILED ", check, ": ", why);
+}
+
+void Run::Exempt(const std::string& name) {
+  if (std::exchange(is_exempt_, true)) return;
+  Log("EXEMPTION ", name);
+  Count(absl::StrCat("exemption ", name));
 }
 
 void Run::AddLine(const std::string& line) {

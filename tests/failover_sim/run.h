@@ -14,6 +14,14 @@
 // | repair       | the nodes never need a repair                                                            |
 // | converges    | after the faults: one primary, all nodes in sync, equal data, and empty undo logs        |
 //
+// Without a witness, `linearizable`, `whole` and `stale` apply to the weathers without cuts. With one, they
+// apply to every run. In the weather kChaos, they end early if one of these exemptions occurs:
+//
+// | exemption     | shortest history                                                                       |
+// | lost disks    | A serves alone, and loses its disk. With interval, a power failure can do the same.    |
+// | old disk      | B gets an old copy of its disk while the record names it, and A dies before it notices |
+// | other witness | B restarts without its witness, and then A and B are cut                               |
+//
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_FAILOVER_SIM_RUN_H_
 #define LAMPPOST_TESTS_FAILOVER_SIM_RUN_H_
@@ -53,7 +61,11 @@ enum class Weather {
 // The backlog is a multiple of the window.
 inline constexpr uint64_t kSmallWindowBytes = 2000;
 
+// The same seed gives unrelated runs in the two families.
+enum class Family { kWithoutWitness, kWithWitness };
+
 struct Setup {
+  bool has_witness = false;  // Then there are two nodes.
   Weather weather = Weather::kPromised;
   size_t nodes = 2;
   size_t clients = 3;
@@ -79,7 +91,8 @@ struct Setup {
   uint64_t tombstone_retention_ms = 0;
 
   uint64_t FailOverMs() const { return timeout_max_ms + 3000; }  // The limit of promise 7.
-  bool KeepsPromises() const { return weather == Weather::kPromised || weather == Weather::kDisks; }
+  bool HasCuts() const { return weather == Weather::kCuts || weather == Weather::kChaos; }
+  bool KeepsPromises() const { return has_witness || !HasCuts(); }
   bool KeepsDisks() const { return weather == Weather::kPromised || weather == Weather::kCuts; }
 };
 
@@ -92,7 +105,7 @@ struct Findings {
 class Run {
  public:
   // log: gets a line for each event; may be null.
-  Run(uint64_t seed, std::ostream* log);
+  Run(Family family, uint64_t seed, std::ostream* log);
 
   template <typename... Parts>
   void Log(const Parts&... parts) {
@@ -100,6 +113,9 @@ class Run {
   }
   void Count(const std::string& what) { ++findings.counts[what]; }
   void Fail(const std::string& check, const std::string& why);
+  // Ends the promises of a run with a witness. Everything before still counts.
+  void Exempt(const std::string& name);
+  bool KeepsPromises() const { return setup.KeepsPromises() && !is_exempt_; }
   uint64_t now_ms() const { return scheduler.now_ms(); }
 
   sim::Scheduler scheduler;
@@ -111,6 +127,7 @@ class Run {
   void AddLine(const std::string& line);
 
   std::ostream* const log_;
+  bool is_exempt_ = false;
 };
 
 }  // namespace lamppost::kv::failover_sim
