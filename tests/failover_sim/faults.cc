@@ -368,16 +368,18 @@ uint64_t Faults::SlowLink(Node* victim) {
   const Setup& setup = run_->setup;
   const uint64_t delay_ms = !setup.HasCuts() ? run_->random.Between(1, setup.timeout_min_ms * 3 / 10)
                                              : run_->random.Pick<uint64_t>({300, 450, 700, 1500, 3000});
-  const uint64_t duration_ms = setup.FailOverMs() + kSlowMs;
+  const bool delays_witness = setup.has_witness && run_->random.Percent(50);
+  const uint64_t slow_ms = kSlowMs + (delays_witness ? 4 * delay_ms : 0);  // A claim takes two round trips.
+  const uint64_t duration_ms = setup.FailOverMs() + slow_ms;
   run_->Log("each message takes ", delay_ms, " ms longer");
   cluster_->network.Delay(victim->index(), delay_ms);
-  if (setup.has_witness && run_->random.Percent(50)) cluster_->witness.Delay(victim->index(), delay_ms);
+  if (delays_witness) cluster_->witness.Delay(victim->index(), delay_ms);
   run_->scheduler.AfterMs(duration_ms, [this] {
     cluster_->network.Delay(kNoNode, 0);
     cluster_->witness.Delay(kNoNode, 0);
   });
   if (setup.weather != Weather::kChaos && SettledPrimary() != nullptr)
-    clients_->Probe(setup.has_witness ? kNoNode : SettledPrimary()->index(), setup.FailOverMs(), kSlowMs);
+    clients_->Probe(setup.has_witness ? kNoNode : SettledPrimary()->index(), setup.FailOverMs(), slow_ms);
   return duration_ms + delay_ms;
 }
 

@@ -84,6 +84,18 @@ sim::MutationTable FailoverMutations() {
       {"confirm-before-fsync", {"durable"}},
       {"reply-before-fsync", {"durable"}},
       {"late-echo-counts", {"serves"}},
+      {"claim-unnamed", {"linearizable"}, kWitnessSeeds + 1},
+      {"claim-absent", {"linearizable"}, kWitnessSeeds + 1},
+      {"read-wins-claim", {"linearizable"}, kWitnessSeeds + 1},
+      {"equal-record-keeps-version", {"linearizable"}, kWitnessSeeds + 1},
+      {"claim-while-following", {"linearizable"}, kWitnessSeeds + 1},
+      {"claim-outlasts-return", {"linearizable"}, kWitnessSeeds + 1},
+      {"release-without-echo", {"linearizable"}, kWitnessSeeds + 1},
+      {"claim-during-lease", {"linearizable"}, kWitnessSeeds + 1},
+      {"name-outlasts-lost-tail", {"linearizable"}, kWitnessSeeds + 1},
+      {"claims-do-not-fence", {"linearizable"}, kWitnessSeeds + 1},
+      {"candidate-confirms", {"linearizable"}, kWitnessSeeds + 1},
+      {"reply-without-claim", {"linearizable"}, kWitnessSeeds + 1},
   };
   return table;
 }

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "tests/mutations/mutation.h"
+
 namespace lamppost::kv::failover_sim {
 
 void WitnessHost::Call(NodeIndex from, const std::string& url, WitnessCall call,
@@ -33,6 +35,9 @@ WitnessAnswer WitnessHost::Serve(NodeIndex from, const WitnessCall& call, Store*
     run_->Count("event a write of the record fails its condition");
     return {call.id, absl::AbortedError("the record has changed")};
   }
+  if (mutation::IsActive(Mutation::kEqualRecordKeepsVersion) && store->version &&
+      store->record == *call.record)
+    return {call.id};
   store->version = Timestamp{++store->counter, {"W", store->incarnation}};
   store->record = *call.record;
   run_->Log("the witness stores for ", NodeId(from), ": ", store->record);

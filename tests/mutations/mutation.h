@@ -155,6 +155,18 @@ enum class Mutation {
   kConfirmBeforeFsync,
   kReplyBeforeFsync,
   kLateEchoCounts,
+  kClaimUnnamed,
+  kClaimAbsent,
+  kReadWinsClaim,
+  kEqualRecordKeepsVersion,
+  kClaimWhileFollowing,
+  kClaimOutlastsReturn,
+  kReleaseWithoutEcho,
+  kClaimDuringLease,
+  kNameOutlastsLostTail,
+  kClaimsDoNotFence,
+  kCandidateConfirms,
+  kReplyWithoutClaim,
 };
 
 namespace mutation {

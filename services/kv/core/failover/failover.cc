@@ -361,6 +361,7 @@ void Failover::StepPrimary() {
     return Wait(absl::StrCat("it has stood still, and ", why));
   }
   if (!why.empty()) BeginEpoch(NextNumber(), why);
+  if (IsTooSlowToServe()) return Wait("neither its replica nor the witness answers in time");
   ConfirmWrites();
   if (resignation_) return ContinueResignation();
   std::erase_if(other_primaries_, [this](const auto& entry) {
@@ -710,6 +711,13 @@ void Failover::ServeAlone() {
   if (!witness_->is_forced()) return Report("serves alone, because the witness has granted its claim");
   Report("serves alone, because an operator has forced it; the other node may return only with an empty disk",
          Severity::kWarning);
+}
+
+// Suppose that all links of the primary delay each message by seconds. It then gets neither a lease nor a
+// claim, but its steady heartbeats would keep the replica from claiming.
+bool Failover::IsTooSlowToServe() const {
+  if (MayServe() || witness_->peer() == nullptr) return false;
+  return witness_->state().incarnation == 0 && replicas_->IsLate(*witness_->peer());
 }
 
 // REQUIRES: the node has a witness.

@@ -230,4 +230,9 @@ bool InSyncSet::IsClose(const Contact& contact) const {
   return it != followers_.end() && it->second.lag.IsClose(contacts_.running_ms());
 }
 
+bool InSyncSet::IsLate(const Contact& contact) const {
+  const auto it = followers_.find(contact.node_id());
+  return it != followers_.end() && it->second.is_late;
+}
+
 }  // namespace lamppost::kv

@@ -64,6 +64,8 @@ class InSyncSet {
   bool AwaitsReplicas() const;
   // Whether a reached peer, of any role, nearly has the writes of this node.
   bool IsClose(const Contact& contact) const;
+  // Whether its latest echo came too late to renew the lease.
+  bool IsLate(const Contact& contact) const;
   // As Failover::position and Failover::release.
   uint64_t position() const;
   const Release& release() const { return release_; }

@@ -57,8 +57,8 @@ constexpr bool CheckFailoverTimes() {
   static_assert(kTimes.lease_ms() < kTimes.long_pause_ms(), "a primary has no lease after a long pause");
   static_assert(kTimeoutMs + kTimes.drain_ms < kTimes.stop_ms(), "a shutdown has time to hand over");
   static_assert(2 * kTimes.heartbeat_ms() < kTimes.head_start_ms(), "the primary notices a cut first");
-  static_assert(kTimeoutMs + kTimes.head_start_ms() < kTimes.witness_call_ms(),
-                "a primary whose links are too slow for a claim has also lost its replica, which claims");
+  static_assert(kTimes.lease_ms() < kTimes.witness_call_ms(),
+                "a link that can carry a lease can carry a claim");
   static_assert(kTimeoutMs + kTimes.head_start_ms() < kTimes.refusal_delay_ms(),
                 "a node that starts alone tries a claim before it refuses its clients");
   return true;

@@ -1,0 +1,352 @@
+// The rules of the witness, one at a time. Node A is real; the test speaks for B and for the witness.
+#include "services/kv/core/failover/witness.h"
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "gtest/gtest.h"
+#include "services/common/error.h"
+#include "services/kv/core/failover/failover.h"
+#include "services/kv/core/testing/cluster.h"
+#include "services/kv/core/testing/replica_fixture.h"
+
+namespace lamppost::kv {
+namespace {
+
+class WitnessTest : public testing::ReplicaTest {
+ protected:
+  static constexpr char kUrl[] = "http://w:8000";
+  static constexpr char kStoreOfB[] = "B/00000000000000b1";
+  static constexpr uint64_t kIncarnation = 7;
+
+  explicit WitnessTest(Durability durability = Durability::kSync) : ReplicaTest({.durability = durability}) {
+    Restart();
+  }
+
+  void Restart(const std::string& url = kUrl) {
+    a_.reset();
+    cluster_.Crash(0, testing::Notice::kAtOnce);
+    EXPECT_TRUE(cluster_.Start(0).ok());
+    cluster_.Run(0, [&](Replica* replica) {
+      a_ = Failover::Open({.wait_ms = 3000}, replica, cluster_.disk(0), url).value();
+    });
+    call_.reset();
+    Pass(300, std::nullopt);
+    EXPECT_TRUE(cluster_.replica(0).IsIncarnationDecided());
+  }
+
+  // Runs A every 100 ms. B sends heartbeats with this state, and always has A's fence and writes.
+  void Pass(uint64_t duration_ms, const std::optional<ElectionState>& of_b) {
+    for (uint64_t passed_ms = 0; passed_ms < duration_ms; passed_ms += 100) {
+      const ElectionState& state = a_->state();
+      cluster_.Run(1, [&](Replica* b) { b->SetFence(has_mode_ ? (state.claims << 32) + state.fence : 0); });
+      cluster_.Advance(100);
+      for (int round = 0; round < 4; ++round) {
+        for (const testing::NodeIndex node : {0, 1}) cluster_.RunUntilIdle(node);
+        for (const testing::Packet& packet : std::exchange(cluster_.wire(), {}))
+          cluster_.Receive(packet.to, {packet});
+      }
+      Output output;
+      cluster_.Run(0, [&](Replica*) {
+        if (of_b) a_->Receive(HeartbeatOfB(*of_b));
+        a_->Step(cluster_.now_ms(), ServiceLevel::kNormal);
+        a_->WriteTo(&output);
+      });
+      if (!output.batch.empty()) cluster_.Tamper(0, output.batch);
+      if (std::optional<WitnessCall> call = a_->TakeWitnessCall()) call_ = std::move(call);
+    }
+  }
+
+  Heartbeat HeartbeatOfB(const ElectionState& state) const {
+    const uint64_t echoed_ms = echoed_ms_.value_or(cluster_.now_ms() - 100);
+    return {.sender = cluster_.replica(1).me(),
+            .cluster = "test",
+            .boot_id = cluster_.replica(1).options().boot_id,
+            .sequence = cluster_.now_ms(),
+            .sent_ms = cluster_.now_ms(),
+            .heard = {cluster_.replica(0).options().boot_id, echoed_ms},
+            .lease_ms = echoed_ms,
+            .timeout_ms = timeout_of_b_ms_,
+            .state = state,
+            .version_vector = cluster_.replica(1).version_vector()};
+  }
+
+  ElectionState StateOfB(Role role, const Origin& leader) const {
+    ElectionState state = a_->state();
+    state.role = role;
+    state.leader = leader;
+    state.service_level = ServiceLevel::kNormal;
+    state.is_in_sync = role != Role::kWaiting;
+    state.witness = {kUrl, 0xB1, kIncarnation};
+    return state;
+  }
+  ElectionState ReplicaB() const { return StateOfB(Role::kReplica, cluster_.replica(0).me()); }
+  ElectionState PrimaryB() const {
+    const Origin b = cluster_.replica(1).me();
+    ElectionState state = StateOfB(Role::kPrimary, b);
+    state.epoch = {9, b, {cluster_.replica(0).me(), b}};
+    return state;
+  }
+
+  void ElectA() {
+    Pass(300, StateOfB(Role::kWaiting, {}));
+    Pass(300, StateOfB(Role::kVoter, cluster_.replica(0).me()));
+    ASSERT_EQ(a_->state().role, Role::kPrimary);
+    EXPECT_FALSE(Replies()) << "an election alone does not let the primary reply";
+    Pass(800, ReplicaB());
+    ASSERT_TRUE(Replies());
+  }
+
+  // Waits for A's next read, and answers it. Returns the write that follows, if any.
+  std::optional<WitnessCall> Show(const std::optional<std::string>& record,
+                                  const std::optional<ElectionState>& of_b = std::nullopt) {
+    for (int round = 0; round < 100 && (!call_ || call_->record); ++round) Pass(100, of_b);
+    if (!call_) return ADD_FAILURE() << "A does not read the record", std::nullopt;
+    ++version_.counter;
+    a_->Receive(WitnessAnswer{std::exchange(call_, std::nullopt)->id, absl::OkStatus(), kIncarnation,
+                              record ? std::make_optional(version_) : std::nullopt, record.value_or("")});
+    Pass(100, of_b);
+    return TakeWrite();
+  }
+  std::optional<WitnessCall> TakeWrite() {
+    return call_ && call_->record ? std::exchange(call_, std::nullopt) : std::nullopt;
+  }
+  void Accept(const std::optional<WitnessCall>& write,
+              const std::optional<ElectionState>& of_b = std::nullopt) {
+    ASSERT_TRUE(write);
+    a_->Receive(WitnessAnswer{write->id});
+    Pass(100, of_b);
+  }
+
+  bool Replies() const {
+    return a_->route().kind == Route::Kind::kExecute && cluster_.now_ms() < a_->release().lease_ends_ms;
+  }
+  std::string OnlyA() const {
+    return absl::StrCat("A/", absl::Hex(a_->state().witness.store, absl::kZeroPad16));
+  }
+  std::string Both() const { return absl::StrCat(OnlyA(), " ", kStoreOfB); }
+  const std::string& Problem() const { return a_->status().witness->problem; }
+
+  std::unique_ptr<Failover> a_;
+  std::optional<WitnessCall> call_;  // The latest one, until the test takes it.
+  Timestamp version_ = {0, {"W", kIncarnation}};
+  std::optional<uint64_t> echoed_ms_;  // Unset: B echoes A's latest heartbeat.
+  uint64_t timeout_of_b_ms_ = FailoverOptions().timeout_ms;
+  bool has_mode_ = true;
+};
+
+TEST_F(WitnessTest, PrimaryGoesOnAloneOnceItsWriteHasSucceededAndKeepsItsConnections) {
+  ElectA();
+  const uint64_t route_version = a_->route().version;
+  Pass(2200, std::nullopt);
+  const std::optional<WitnessCall> write = Show(Both());
+  ASSERT_TRUE(write);
+  EXPECT_EQ(write->record, OnlyA());
+  EXPECT_FALSE(Replies());
+  Accept(write);
+  EXPECT_TRUE(Replies());
+  EXPECT_EQ(a_->route().version, route_version);
+}
+
+// A late "both" with that version may still be on its way. Only a new version defeats it.
+TEST_F(WitnessTest, ClaimWritesOnTheConditionOfItsVersionEvenIfTheRecordAlreadySaysSo) {
+  Pass(2700, std::nullopt);
+  const std::optional<WitnessCall> write = Show(OnlyA());
+  EXPECT_FALSE(Replies());
+  ASSERT_TRUE(write);
+  EXPECT_EQ(write->if_version, version_);
+  a_->Receive(WitnessAnswer{write->id, absl::AbortedError("")});
+  Pass(100, std::nullopt);
+  EXPECT_FALSE(Replies());
+  const std::optional<WitnessCall> again = Show(OnlyA());
+  ASSERT_TRUE(again);
+  EXPECT_EQ(again->if_version, version_);
+}
+
+TEST_F(WitnessTest, NodeThatTheRecordDoesNotNameRefusesItsClientsWhateverItsWait) {
+  has_mode_ = false;
+  Pass(20'000, std::nullopt);
+  for (const std::optional<std::string>& record :
+       {std::optional<std::string>(), {""}, {kStoreOfB}, {"A/0000000000000001"}})
+    EXPECT_FALSE(Show(record)) << record.value_or("absent");
+  EXPECT_EQ(a_->route().kind, Route::Kind::kRefuse);
+  EXPECT_FALSE(a_->status().is_ready);
+  EXPECT_TRUE(absl::StrContains(a_->status().detail, "hand-over --force")) << a_->status().detail;
+  EXPECT_EQ(Problem(), "B has no Redis port or another --redis-mode");
+}
+
+TEST_F(WitnessTest, NodeThatFollowsAgainIgnoresTheSuccessOfItsClaim) {
+  Pass(300, PrimaryB());
+  Pass(2700, std::nullopt);
+  const std::optional<WitnessCall> write = Show(Both());
+  ASSERT_TRUE(write);
+  Pass(100, PrimaryB());
+  Accept(write, PrimaryB());
+  EXPECT_EQ(a_->state().role, Role::kReplica);
+  EXPECT_EQ(a_->state().claims, 0u);
+  Pass(3000, std::nullopt);
+  EXPECT_FALSE(Replies());
+}
+
+TEST_F(WitnessTest, ClaimEndsWhenThePeerIsInSyncAgain) {
+  Pass(2700, std::nullopt);
+  Accept(Show(OnlyA()));
+  ASSERT_TRUE(Replies());
+  Pass(1000, ReplicaB());
+  ASSERT_EQ(a_->status().in_sync.size(), 2u);
+  Pass(2500, std::nullopt);
+  EXPECT_FALSE(Replies());
+}
+
+TEST_F(WitnessTest, ClaimEndsWithTheProcess) {
+  Pass(2700, std::nullopt);
+  Accept(Show(OnlyA()));
+  const std::string store = OnlyA();
+  Restart();
+  Pass(2700, std::nullopt);
+  EXPECT_FALSE(Replies());
+  Accept(Show(store));
+  EXPECT_TRUE(Replies());
+}
+
+TEST_F(WitnessTest, ReleaseWaitsForTheEchoOfAHeartbeatFromAfterItsRead) {
+  ElectA();
+  echoed_ms_ = cluster_.now_ms();
+  EXPECT_FALSE(Show(kStoreOfB, ReplicaB()));
+  Pass(300, ReplicaB());
+  EXPECT_FALSE(TakeWrite());
+  echoed_ms_.reset();
+  Pass(100, ReplicaB());
+  const std::optional<WitnessCall> write = TakeWrite();
+  ASSERT_TRUE(write);
+  EXPECT_EQ(write->record, Both());
+  EXPECT_EQ(write->if_version, version_);
+  EXPECT_NE(Problem(), "");
+  Accept(write, ReplicaB());
+  EXPECT_EQ(Problem(), "");
+}
+
+TEST_F(WitnessTest, AbsentRecordIsCreatedNamingNobodyAndReadAgain) {
+  ElectA();
+  Show(std::nullopt, ReplicaB());
+  Pass(200, ReplicaB());
+  const std::optional<WitnessCall> write = TakeWrite();
+  ASSERT_TRUE(write);
+  EXPECT_EQ(write->record, "");
+  EXPECT_EQ(write->if_version, std::nullopt);
+  Accept(write, ReplicaB());
+  ASSERT_TRUE(call_);
+  EXPECT_FALSE(call_->record);
+}
+
+TEST_F(WitnessTest, NodeWithAClaimWritesItToANewDiskOfTheWitness) {
+  Pass(2700, std::nullopt);
+  Accept(Show(OnlyA()));
+  EXPECT_FALSE(Show(OnlyA()));
+  EXPECT_FALSE(Show(kStoreOfB));
+  EXPECT_EQ(Show("").value_or(WitnessCall()).record, OnlyA());
+}
+
+TEST_F(WitnessTest, NobodyReleasesWhileTheNodesReachDifferentWitnesses) {
+  ElectA();
+  for (const auto& [witness, problem] :
+       {std::pair(WitnessState(), "B has no witness"),
+        {{"http://v:8000", 0xB1, kIncarnation}, "B has the witness http://v:8000"},
+        {{kUrl, 0xB1, kIncarnation + 1}, "B reaches another witness"}}) {
+    ElectionState of_b = ReplicaB();
+    of_b.witness = witness;
+    Show("", of_b);
+    Pass(300, of_b);
+    EXPECT_FALSE(TakeWrite()) << problem;
+    EXPECT_TRUE(absl::StartsWith(Problem(), problem)) << Problem();
+  }
+}
+
+TEST_F(WitnessTest, ReturningReplicaIsReadyOnceTheRecordNamesIt) {
+  Pass(300, PrimaryB());
+  Show(kStoreOfB, PrimaryB());
+  EXPECT_FALSE(a_->status().is_ready);
+  Show(Both(), PrimaryB());
+  EXPECT_TRUE(a_->status().is_ready);
+}
+
+TEST_F(WitnessTest, ReturningReplicaDoesNotWaitForAWitnessThatIsDown) {
+  Pass(3500, PrimaryB());
+  EXPECT_TRUE(a_->status().is_ready);
+  EXPECT_EQ(Problem(), "the witness http://w:8000 does not answer");
+}
+
+TEST_F(WitnessTest, RestartedReplicaOutwaitsTheLeaseOfAPrimaryWithALongerTimeout) {
+  timeout_of_b_ms_ = 20'000;
+  Pass(300, PrimaryB());
+  const std::string both = Both();
+  Restart();
+  Pass(15'000, std::nullopt);
+  EXPECT_FALSE(Show(both));
+  Pass(6000, std::nullopt);
+  EXPECT_TRUE(Show(both));
+}
+
+TEST_F(WitnessTest, NodeInTheMiddleOfACatchUpDoesNotClaim) {
+  Pass(300, PrimaryB());
+  const std::string both = Both();
+  Restart();
+  SyncMessage chunk = ValidMessage();
+  chunk.last = false;
+  chunk.progress = chunk.clock.counter - 1;
+  ASSERT_EQ(SendToA(chunk), Refusal::kNone);
+  Pass(4000, std::nullopt);
+  EXPECT_FALSE(Show(both));
+  EXPECT_TRUE(absl::StrContains(a_->status().detail, "catch-up")) << a_->status().detail;
+}
+
+// In these tests, each restart may have been a power failure.
+TEST_F(WitnessTest, StoreKeepsItsNameUnlessItsWitnessChangesOrItsReplicaMayBeAhead) {
+  Pass(300, PrimaryB());
+  std::string store = OnlyA();
+  Restart();
+  EXPECT_EQ(OnlyA(), store);
+  Restart("");
+  Restart();
+  EXPECT_NE(OnlyA(), store);
+  ElectA();
+  store = OnlyA();
+  Restart();
+  EXPECT_NE(OnlyA(), store);
+}
+
+class WitnessWithIntervalTest : public WitnessTest {
+ protected:
+  WitnessWithIntervalTest() : WitnessTest(Durability::kInterval) {}
+};
+
+TEST_F(WitnessWithIntervalTest, StoreGetsANewNameAfterAPowerFailure) {
+  const std::string store = OnlyA();
+  Restart();
+  EXPECT_NE(OnlyA(), store);
+}
+
+TEST_F(WitnessTest, ForceOverwritesTheRecordAndLastsUntilAPeerIsInSync) {
+  Pass(300, PrimaryB());
+  EXPECT_EQ(ErrorReason(a_->Force()), "MEMBER_IS_LIVE");
+  Pass(3000, std::nullopt);
+  ASSERT_TRUE(a_->Force().ok());
+  Pass(100, std::nullopt);
+  EXPECT_TRUE(Replies());
+  Restart();
+  Pass(2700, std::nullopt);
+  EXPECT_TRUE(Replies());
+  EXPECT_EQ(Show(kStoreOfB).value_or(WitnessCall()).record, OnlyA());
+  Pass(1000, ReplicaB());
+  EXPECT_FALSE(a_->status().witness->is_forced);
+  Restart();
+  Pass(5000, std::nullopt);
+  EXPECT_FALSE(Replies());
+}
+
+}  // namespace
+}  // namespace lamppost::kv
