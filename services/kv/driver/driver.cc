@@ -478,6 +478,7 @@ void Driver::RunGroup(absl::Span<Input>* inputs) {
   if (failover != nullptr) {
     for (OutgoingHeartbeat& outgoing : failover->TakeHeartbeats())
       outbox_->SendHeartbeat(outgoing.peer, std::move(outgoing.heartbeat));
+    if (const std::optional<WitnessCall> call = failover->TakeWitnessCall()) outbox_->CallWitness(*call);
   }
   if (writes > 0) meter_.commit_writes.Observe(static_cast<double>(writes));
   Dispatch(std::move(output));
@@ -687,6 +688,8 @@ void Driver::NoteResponsiveness() {
   const uint64_t timeout_ms = options_.failover == nullptr ? 0 : options_.failover->options().timeout_ms;
   if (route_.Serves(now_ms) && !pipeline_->HasStalled(now_ms))
     responsive_until_ms_ = now_ms + std::max(timeout_ms, 2 * QuietTickMs());
+  if (options_.failover != nullptr && options_.failover->route().kind == Route::Kind::kRefuse)
+    responsive_until_ms_ = 0;
   if (options_.on_publish) options_.on_publish();
 }
 

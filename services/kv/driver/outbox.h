@@ -9,6 +9,8 @@
 
 namespace lamppost::kv {
 
+struct WitnessCall;
+
 // Sends the replica's messages. Called on the driver's thread. Must not block.
 class Outbox {
  public:
@@ -17,6 +19,8 @@ class Outbox {
   virtual void SendAnswer(const OutgoingAnswer& outgoing) = 0;
   // Only if the driver has a Failover.
   virtual void SendHeartbeat(PeerIndex /*peer*/, Heartbeat /*heartbeat*/) {}
+  // Only if that Failover has a witness. The answer returns through Driver::PostToFailover.
+  virtual void CallWitness(const WitnessCall& /*call*/) {}
   // Called about every tick_ms for periodic work such as reconnecting; sooner if NextTimeoutMs asks for it,
   // and later while IsQuiet allows it.
   virtual void Poll(uint64_t now_ms) = 0;

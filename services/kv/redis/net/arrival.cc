@@ -2,7 +2,7 @@
 //
 // | stage      | lasts until                                                                |
 // | kGreeting  | the TLS handshake, if any, has ended, and a member has sent its preamble   |
-// | kWaiting   | the route has a primary, or the next attempt to open a tunnel is due       |
+// | kWaiting   | the route has a primary or refuses, or a further try of a tunnel is due    |
 // | kOpening   | the next hop has accepted a tunnel; back to kWaiting if that fails         |
 // | kAccepting | the member that has opened this connection as a tunnel has got the answer  |
 //
@@ -201,7 +201,7 @@ class Arrival final : public Channel {
   void Proceed() {
     if (HasGivenUp()) return Close();
     route_ = port_->route();
-    if (route_.kind == Route::Kind::kExecute) return Accept();
+    if (route_.kind == Route::Kind::kExecute || route_.kind == Route::Kind::kRefuse) return Accept();
     if (route_.kind != Route::Kind::kTunnel) return Wait(kRetryMaxMs);
     if (tunnel_ && (is_second_hop_ || !route_.is_direct || route_.node_id == inbound_.member)) return Close();
     stage_ = Stage::kOpening;

@@ -40,11 +40,13 @@ SocketInfo SocketInfoOf(const Inbound& inbound) {
 
 class Connection final : public Channel, public Session::Transport {
  public:
-  Connection(Port* port, Inbound inbound, uint64_t route_version)
+  Connection(Port* port, Inbound inbound, const Route& route)
       : Channel(port, std::move(inbound)),
-        route_version_(route_version),
+        route_version_(route.version),
+        route_kind_(route.kind),
         timer_(port->context()),
-        session_(port->hub(), this, SocketInfoOf(inbound_), std::move(inbound_.certificates), route_version) {
+        session_(port->hub(), this, SocketInfoOf(inbound_), std::move(inbound_.certificates), route.version) {
+    if (route_kind_ == Route::Kind::kRefuse) session_.Refuse();
     port_->AddSession();
     if (socket_context_ != nullptr) inbound_.stream->MoveTo(socket_context_);
   }
@@ -56,7 +58,7 @@ class Connection final : public Channel, public Session::Transport {
 
   void FollowRoute() override {
     if (port_->route().version != route_version_ || IsCutOff()) return Close();
-    if (port_->route().kind != Route::Kind::kExecute) Drain();
+    if (port_->route().kind != route_kind_) Drain();
   }
 
   void Drain() override {
@@ -226,6 +228,7 @@ class Connection final : public Channel, public Session::Transport {
 
   asio::io_context* const socket_context_ = port_->NextSocketContext();  // Null: the server's thread.
   const uint64_t route_version_;
+  const Route::Kind route_kind_;  // kExecute or kRefuse.
   asio::steady_timer timer_;
   std::optional<asio::steady_timer> linger_timer_;
   Session session_;
@@ -240,7 +243,7 @@ class Connection final : public Channel, public Session::Transport {
 }  // namespace
 
 void StartConnection(Port* port, Inbound inbound, const Route& route) {
-  std::make_shared<Connection>(port, std::move(inbound), route.version)->Start();
+  std::make_shared<Connection>(port, std::move(inbound), route)->Start();
 }
 
 }  // namespace lamppost::kv::redis

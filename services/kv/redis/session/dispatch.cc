@@ -61,6 +61,18 @@ void Reject(const Command* command, absl::string_view error, const SessionCall& 
       absl::StrCat("EXECABORT Transaction discarded because of: ", absl::StripPrefix(error, "ERR ")));
 }
 
+// Client libraries give up if their handshake fails, but retry after LOADING. So these commands, which touch
+// no data, also work in a refused session.
+bool WorksWhileRefused(const Command& command) {
+  return IsOneOf(command.name, {"auth", "hello", "select", "client", "command", "info", "reset", "quit"});
+}
+
+void RejectAsLoading(const Command& command, const SessionCall& call) {
+  ++command.statistics->rejected_calls;
+  call.reply.Error(absl::StrCat("LOADING node ", call.hub.options.node_id, ": ",
+                                call.hub.route().status().value_or(FailoverStatus()).detail));
+}
+
 void CountCall(const Command& command, const Request& request, Client* client) {
   command.statistics->calls.fetch_add(1, std::memory_order_relaxed);
   client->last_command.assign(command.name.data(), command.name.size());
@@ -115,6 +127,7 @@ void Dispatch(const Command* command, const SessionCall& call) {
   Request& request = call.request;
   if (command == nullptr) return Reject(command, UnknownCommand(request), call);
   if (const auto error = Rejection(*command, request, call.client)) return Reject(command, *error, call);
+  if (call.session.is_refused() && !WorksWhileRefused(*command)) return RejectAsLoading(*command, call);
   CountCall(*command, request, &call.client);
   if (IsQueued(*command, call.client.multi)) return Enqueue(command, call);
   if (command->name != "exec") call.Show(request);

@@ -58,13 +58,21 @@ std::string StatisticsLines(const Hub& hub, const KeyCounts& counts) {
       statistics.errors.load(), statistics.rejected.load());
 }
 
+std::string WitnessLines(const WitnessStatus& witness) {
+  return absl::StrCat("lamppost_witness:", witness.url,
+                      "\nlamppost_witness_named:", absl::StrJoin(witness.named, ","),
+                      "\nlamppost_witness_protected:", witness.problem.empty() ? 1 : 0,
+                      "\nlamppost_witness_problem:", witness.problem, "\n");
+}
+
 std::string ReplicationLines(const Hub& hub) {
   const std::optional<FailoverStatus> published = hub.route().status();
   const FailoverStatus status = published.value_or(FailoverStatus());
   return absl::StrCat("role:master\nconnected_slaves:", hub.statistics.answering_peers.load(),
                       "\nlamppost_mode:", published && !status.is_independent ? "primary" : "independent",
                       "\nlamppost_primary:", status.primary, "\nlamppost_epoch:", status.epoch,
-                      "\nlamppost_in_sync:", absl::StrJoin(status.in_sync, ","), "\n");
+                      "\nlamppost_in_sync:", absl::StrJoin(status.in_sync, ","), "\n",
+                      status.witness ? WitnessLines(*status.witness) : "");
 }
 
 std::string CommandLines(const Hub& hub) {
@@ -117,7 +125,9 @@ void ReplyInfo(const Hub& hub, const Request& request, int rights, Transaction* 
   };
   const Statistics& statistics = hub.statistics;
   const NodeState state = hub.options.driver->state();
-  const bool can_count = CheckState(state, Need::kKeys).ok() && (rights & Command::kReads) != 0;
+  const bool is_refused = transaction == nullptr;
+  const bool can_count =
+      !is_refused && CheckState(state, Need::kKeys).ok() && (rights & Command::kReads) != 0;
   // Each visit may read the disk while all other clients wait. The stored counts are about 100 ms old.
   constexpr size_t kExpiredVisitsMax = 500;
   const KeyCounts counts = can_count && (wants("Stats") || wants("Keyspace"))
@@ -135,7 +145,7 @@ void ReplyInfo(const Hub& hub, const Request& request, int rights, Transaction* 
   });
   add("Memory", [&] { return MemoryLines(usage); });
   add("Persistence", [&] {
-    return absl::StrCat("loading:", state == NodeState::kServing ? 0 : 1,
+    return absl::StrCat("loading:", state == NodeState::kServing && !is_refused ? 0 : 1,
                         "\nrdb_bgsave_in_progress:0\naof_enabled:1\naof_rewrite_in_progress:0\n");
   });
   add("Stats", [&] { return StatisticsLines(hub, counts); });

@@ -10,6 +10,7 @@
 namespace lamppost::kv::redis {
 
 // rights: as in Context. Thread-safe, so transactions and scripts can call it, too.
+// transaction: null for a refused session, which sees the node as loading.
 void ReplyInfo(const Hub& hub, const Request& request, int rights, Transaction* transaction, Reply* reply);
 
 }  // namespace lamppost::kv::redis

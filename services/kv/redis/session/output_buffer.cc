@@ -22,7 +22,7 @@ void OutputBuffer::EndWrite(bool keeps_buffer) {
 }
 
 bool OutputBuffer::MayRelease() const {
-  return route_.MayRelease(route_version_, head_.commit_number, MonotonicMs());
+  return !may_hold_ || route_.MayRelease(route_version_, head_.commit_number, MonotonicMs());
 }
 
 }  // namespace lamppost::kv::redis

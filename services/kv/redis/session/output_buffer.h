@@ -28,6 +28,8 @@ class OutputBuffer {
   std::string* tail() { return &tail_.bytes; }
   // Holds the tail until this commit is confirmed.
   void HoldFor(uint64_t commit_number) { tail_.commit_number = std::max(tail_.commit_number, commit_number); }
+  // From now on, no output is held. REQUIRES: none of it shows data.
+  void NeverHold() { may_hold_ = false; }
   void DropTail() { std::string().swap(tail_.bytes); }
 
   // Returns the bytes to send, which stay valid until EndWrite. Empty if there are none, if they are held,
@@ -54,6 +56,7 @@ class OutputBuffer {
   Part head_;
   Part tail_;
   bool is_writing_ = false;
+  bool may_hold_ = true;
 };
 
 }  // namespace lamppost::kv::redis

@@ -31,6 +31,11 @@ Session::Session(Hub* hub, Transport* transport, SocketInfo socket, std::string 
       buffer_bytes_(&hub->statistics.buffer_bytes),
       blocked_(&hub->statistics.blocked) {}
 
+void Session::Refuse() {
+  is_refused_ = true;
+  output_.NeverHold();
+}
+
 void Session::Receive(absl::string_view bytes) {
   if (phase_ != Phase::kOpen) return;
   input_.Append(bytes);

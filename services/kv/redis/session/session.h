@@ -61,6 +61,10 @@ class Session {
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
 
+  // For Route::Kind::kRefuse, before the first input. The client can then only log in, set up its connection
+  // and read INFO. Every other command gets LOADING, and no reply waits for a lease.
+  void Refuse();
+
   // For the transport. Call Advance after Receive, EndInput and EndWrite.
   void Receive(absl::string_view bytes);
   // No more input follows. The complete requests are still answered, but long scans with an error.
@@ -93,6 +97,7 @@ class Session {
   void Push(int right, absl::FunctionRef<void(Reply*)> write);
 
   Phase phase() const { return phase_; }
+  bool is_refused() const { return is_refused_; }
   const Client& client() const { return client_; }
   const InputBuffer& input() const { return input_; }
   const Batch& batch() const { return batch_; }
@@ -148,6 +153,7 @@ class Session {
 
   State state_;
   Phase phase_ = Phase::kOpen;
+  bool is_refused_ = false;
   std::string last_error_;     // In kFailing, until the earlier replies are in the output.
   bool is_throttled_ = false;  // By Backpressure. The session neither reads nor starts commands.
 

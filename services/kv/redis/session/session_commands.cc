@@ -214,7 +214,8 @@ void Info(const SessionCall& call) {
   const Options& options = call.hub.options;
   const TimedSnapshot snapshot = options.driver->read_clock().Snapshot(*options.store);
   Transaction transaction(snapshot.store.get(), /*table=*/nullptr, snapshot.unix_ms);
-  ReplyInfo(call.hub, call.request, call.client.login.Rights(), &transaction, &call.reply);
+  ReplyInfo(call.hub, call.request, call.client.login.Rights(),
+            call.session.is_refused() ? nullptr : &transaction, &call.reply);
 }
 
 void InfoInTransaction(const Call& call) {
