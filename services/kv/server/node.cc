@@ -81,10 +81,20 @@ void FillPeer(const Replica& replica, const Peer& peer, uint64_t now_ms, v1::Pee
   status->set_last_answer_ms(now_ms - peer.last_heard_ms());
 }
 
-// failover: null in the mode independent.
+void FillWitness(const WitnessStatus& status, v1::WitnessStatus* witness) {
+  witness->set_url(status.url);
+  witness->set_answers(status.answers);
+  for (const std::string& node_id : status.named) witness->add_named(node_id);
+  witness->set_forced(status.is_forced);
+  witness->set_problem(status.problem);
+}
+
+// failover: null in the mode independent. A node with a witness never becomes independent; it reports a
+// member in another mode as the problem of its witness.
 void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus* redis) {
+  const bool has_witness = failover != nullptr && failover->status().witness;
   for (const Peer& peer : replica.peers()) {
-    if (peer.has_answered() && (peer.report().fence != 0) != (failover != nullptr))
+    if (!has_witness && peer.has_answered() && (peer.report().fence != 0) != (failover != nullptr))
       redis->add_other_mode_members(peer.node_id());
   }
   const bool is_mixed = !redis->other_mode_members().empty();
@@ -102,6 +112,7 @@ void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus
   redis->set_detail(status.detail);
   redis->set_primaries_met(status.primaries_met);
   redis->set_undone_keys(status.undone_keys);
+  if (has_witness) FillWitness(*status.witness, redis->mutable_witness());
 }
 
 }  // namespace
@@ -171,6 +182,14 @@ bool IsUnfilledReplacement(const RocksDbStorage& storage) {
   return !state.ok() || state->filling;
 }
 
+bool MayBeWitness(const Settings& settings) {
+  return settings.peers.empty() && !settings.witness;
+}
+
+std::string NodeUrl(const Settings& settings, const Address& node) {
+  return node.Url(settings.tls.empty() ? Transport::kPlainText : Transport::kTls);
+}
+
 ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage& storage, uint64_t boot_id) {
   ReplicaOptions options;
   options.node_id = settings.node_id;
@@ -178,8 +197,7 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage
   options.replaces_store = IsUnfilledReplacement(storage);
   for (const Address& peer :
        options.replaces_store ? ReadPeerFile(storage.directory(), settings.peers) : settings.peers)
-    options.peer_addresses.push_back(
-        peer.Url(settings.tls.empty() ? Transport::kPlainText : Transport::kTls));
+    options.peer_addresses.push_back(NodeUrl(settings, peer));
   options.boot_id = boot_id;
   options.incarnation_seed = RandomNumber();
   options.continuity = storage.IsLatest() ? Continuity::kProven : Continuity::kUnknown;
@@ -257,6 +275,12 @@ absl::Status Node::OpenTls() {
   if (settings_.tls.empty()) return absl::OkStatus();
   absl::StatusOr<std::unique_ptr<security::ServerTls>> tls =
       security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kNode, settings_.node_id});
+  // A witness needs no access to any node, and a server's certificate gives none.
+  if (!tls.ok() && MayBeWitness(settings_)) {
+    auto as_server =
+        security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kServer, settings_.node_id});
+    if (as_server.ok()) tls = std::move(as_server);
+  }
   if (!tls.ok()) return tls.status();
   tls_ = *std::move(tls);
   return absl::OkStatus();
@@ -283,7 +307,8 @@ absl::Status Node::OpenReplica() {
   replica_ = *std::move(replica);
   if (!settings_.failover) return absl::OkStatus();
   absl::StatusOr<std::unique_ptr<Failover>> failover =
-      Failover::Open(*settings_.failover, replica_.get(), *storage_);
+      Failover::Open(*settings_.failover, replica_.get(), *storage_,
+                     settings_.witness ? NodeUrl(settings_, *settings_.witness) : "");
   if (!failover.ok()) return failover.status();
   failover_ = *std::move(failover);
   return absl::OkStatus();
@@ -330,6 +355,7 @@ absl::Status Node::Open() {
   node_context_ = std::make_unique<NodeContext>(settings_.node_id, replica_->clock(), driver_.get());
   node_context_->set_ingress(faults_.get());
   if (tls_ != nullptr) node_context_->set_gate(tls_->gate());
+  node_context_->set_may_be_witness(MayBeWitness(settings_));
   scrubber_ = std::make_unique<Scrubber>(settings_.scrub_interval_ms, storage_.get(), driver_.get());
   return absl::OkStatus();
 }
@@ -365,6 +391,7 @@ absl::Status Node::Serve() {
                                                       limits, node_context_.get(), driver_->data().store(),
                                                       snapshot_calls_.get(), faults_.get(), traces_.get());
   links_ = std::make_unique<PeerLinks>(node_context_.get(), peer_credentials);
+  if (settings_.witness) CreateWitnessLink(peer_credentials);
   ServerOptions options;
   if (tls_ != nullptr) {
     options.tls = tls_.get();
@@ -418,6 +445,18 @@ absl::Status Node::Serve() {
   driver_->Post([this](Replica*) { has_open_ports_ = true; });
   is_running_ = true;
   return absl::OkStatus();
+}
+
+void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentials) {
+  WitnessLinkOptions options;
+  options.address = *settings_.witness;
+  options.call_ms = settings_.failover->witness_call_ms();
+  options.credentials = std::move(credentials);
+  if (tls_ != nullptr) options.gate = tls_->gate();
+  options.on_answer = [this](const WitnessAnswer& answer) {
+    driver_->PostToFailover([answer](Failover* failover) { failover->Receive(answer); }).IgnoreError();
+  };
+  witness_link_ = std::make_unique<WitnessLink>(std::move(options));
 }
 
 void Node::CreateRedisServer() {
@@ -495,6 +534,7 @@ void Node::Drain() {
     node_context_->sessions()->AwaitEnd();
   }
   if (driver_) driver_->Stop();
+  witness_link_.reset();
   if (is_running_) UpdateDelivery();
 }
 
@@ -553,6 +593,14 @@ void Node::SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) {
   // Open connections would still carry heartbeats, and this node's election would depose a healthy primary.
   if (tls_ != nullptr && !tls_->gate()->CheckOwnCertificate().ok()) return;
   links_->SendHeartbeat(peer, heartbeat);
+}
+
+void Node::CallWitness(const WitnessCall& call) {
+  WitnessCaller caller = {settings_.cluster, settings_.node_id, {}};
+  for (const Peer& peer : replica_->peers()) {
+    if (!peer.is_retired()) caller.peer_ids.push_back(peer.node_id());
+  }
+  witness_link_->Send(call, std::move(caller), MonotonicMs());
 }
 
 void Node::Poll(uint64_t now_ms) {

@@ -30,6 +30,7 @@
 #include "services/kv/server/links/heartbeat_inbox.h"
 #include "services/kv/server/links/peer_link.h"
 #include "services/kv/server/links/replication_service.h"
+#include "services/kv/server/links/witness_link.h"
 #include "services/kv/server/monitoring/activity.h"
 #include "services/kv/server/monitoring/lag_watch.h"
 #include "services/kv/server/monitoring/node_metrics.h"
@@ -122,6 +123,7 @@ class Node : private Outbox {
   absl::Status OpenStorage();
   absl::Status OpenReplica();
   absl::Status Serve();
+  void CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentials);
   void CreateRedisServer();
   absl::Status ServeMetrics();
   void StopFailover();
@@ -144,6 +146,7 @@ class Node : private Outbox {
   void Send(PeerIndex peer, SyncMessage message) override;
   void SendAnswer(const OutgoingAnswer& outgoing) override;
   void SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) override;
+  void CallWitness(const WitnessCall& call) override;
   void Poll(uint64_t now_ms) override;
   bool IsQuiet(uint64_t ms) const override;
 
@@ -167,6 +170,7 @@ class Node : private Outbox {
   std::unique_ptr<TraceCalls> traces_;
   std::unique_ptr<AdminServiceImpl> admin_service_;
   std::unique_ptr<PeerLinks> links_;
+  std::unique_ptr<WitnessLink> witness_link_;  // Null without a witness.
   // Null unless metrics are served.
   std::shared_ptr<RequestMetrics> request_metrics_;
   std::shared_ptr<NodeMetrics> node_metrics_;

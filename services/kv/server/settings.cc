@@ -2,11 +2,14 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <filesystem>
 #include <set>
+#include <system_error>
 #include <thread>
 #include <utility>
 
 #include "absl/status/status.h"
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
 #include "services/common/byte_size.h"
@@ -42,6 +45,7 @@ struct Flags {
   std::string redis_timeout;          // Empty: not given.
   std::string redis_command_timeout;  // Empty: not given.
   std::string redis_wait;             // Empty: not given.
+  std::string redis_witness;          // Empty: not given.
   std::string clock;                  // Empty: not given.
   uint64_t value_bytes_max = 0;       // 0: not given.
   uint64_t disk_reserve_bytes = uint64_t{64} << 20;
@@ -140,8 +144,12 @@ void Declare(CLI::App* app, Flags* flags) {
       ->type_name("DURATION");
   app->add_option("--redis-wait", flags->redis_wait,
                   "Wait this long for members that may have newer writes, and then serve Redis clients "
-                  "without them; if not given, 30s")
+                  "without them; if not given, 30s; no effect with --redis-witness")
       ->type_name("DURATION|forever");
+  app->add_option("--redis-witness", flags->redis_witness,
+                  "Serve Redis clients without the other of two nodes only with the consent of the "
+                  "lamppost-kv at URL, which runs on a third host without --peers")
+      ->type_name("URL");
   app->add_option("--redis-command-timeout", flags->redis_command_timeout,
                   "End a Redis command, transaction or script without effect after this time, during which "
                   "other writes wait; if not given, 30s")
@@ -198,14 +206,15 @@ void AddLoopbackAddresses(const Flags& flags, Settings* settings) {
   for (const std::string& host : hosts) settings->listen.push_back({first.scheme, host, first.port});
 }
 
-absl::Status CheckSchemes(const Settings& settings) {
-  for (const Address& peer : settings.peers) {
+absl::Status CheckSchemes(absl::string_view flag, const std::vector<Address>& nodes,
+                          const Settings& settings) {
+  for (const Address& peer : nodes) {
     if (settings.tls.empty() && peer.scheme == AddressScheme::kHttps) {
-      return UsageError(absl::StrCat("--peers: ", peer.Url(Transport::kTls),
+      return UsageError(absl::StrCat(flag, ": ", peer.Url(Transport::kTls),
                                      " requires TLS: set --tls-cert, --tls-key and --tls-ca"));
     }
     if (!settings.tls.empty() && peer.scheme == AddressScheme::kHttp) {
-      return UsageError(absl::StrCat("--peers: ", peer.Url(Transport::kPlainText),
+      return UsageError(absl::StrCat(flag, ": ", peer.Url(Transport::kPlainText),
                                      " is plain text, but this node uses TLS: write https://"));
     }
   }
@@ -293,6 +302,7 @@ absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
     for (const auto& [name, value] : {std::pair("--redis-mode", flags.redis_mode),
                                       {"--redis-timeout", flags.redis_timeout},
                                       {"--redis-wait", flags.redis_wait},
+                                      {"--redis-witness", flags.redis_witness},
                                       {"--redis-command-timeout", flags.redis_command_timeout},
                                       {"--redis-socket", flags.redis_socket}}) {
       if (!value.empty()) return UsageError(absl::StrCat(name, " requires --redis-port"));
@@ -327,6 +337,53 @@ absl::Status TakeRedisMode(const Flags& flags, Settings* settings) {
   return absl::OkStatus();
 }
 
+// Recognises only the usual spellings. WitnessLink finds all others by the answer of the witness.
+absl::Status CheckIsThirdNode(const Address& witness, const Settings& settings) {
+  const auto spelling = [](const Address& address) {
+    return address.host == "localhost" ? "127.0.0.1" : absl::AsciiStrToLower(address.host);
+  };
+  const auto is_witness = [&](const Address& node) {
+    const bool is_everywhere = node.host == "0.0.0.0" || node.host == "::";
+    return node.port == witness.port &&
+           (is_everywhere ? IsLoopback(witness.host) : spelling(node) == spelling(witness));
+  };
+  const bool is_self = std::ranges::any_of(settings.listen, is_witness);
+  if (!is_self && std::ranges::none_of(settings.peers, is_witness)) return absl::OkStatus();
+  return UsageError(absl::StrCat("--redis-witness: ", witness.HostPort(),
+                                 is_self ? " is this node" : " is one of --peers",
+                                 ", but a witness is no member: use a third lamppost-kv without --peers"));
+}
+
+// --peers may list this node, too. A store may know a member that --peers lacks, or have lost its only peer.
+absl::Status CheckIsPair(const Settings& settings) {
+  if (settings.peers.size() > 2) {
+    return UsageError(absl::StrCat("--redis-witness needs exactly two members, but --peers lists ",
+                                   settings.peers.size(), " nodes: list only the two members"));
+  }
+  std::error_code error;
+  const bool has_store = std::filesystem::directory_iterator(settings.data_directory, error) !=
+                         std::filesystem::directory_iterator();
+  if (!settings.peers.empty() || has_store) return absl::OkStatus();
+  return UsageError("--redis-witness needs exactly two members: name the other node with --peers");
+}
+
+absl::Status TakeWitness(const Flags& flags, Settings* settings) {
+  if (flags.redis_witness.empty()) return absl::OkStatus();
+  if (!settings->failover) {
+    return UsageError(
+        "--redis-witness decides which node is the primary, but --redis-mode independent has none: remove "
+        "one of the two options");
+  }
+  absl::StatusOr<Address> witness = ParseAddress(flags.redis_witness);
+  if (!witness.ok()) return UsageError(absl::StrCat("--redis-witness: ", witness.status().message()));
+  absl::AsciiStrToLower(&witness->host);  // The nodes compare their URLs.
+  absl::Status status = CheckSchemes("--redis-witness", {*witness}, *settings);
+  status.Update(CheckIsThirdNode(*witness, *settings));
+  status.Update(CheckIsPair(*settings));
+  settings->witness = *std::move(witness);
+  return status;
+}
+
 // An operator who lists users expects protection. The address decides, whichever option has selected it.
 // Members that join later never change the address.
 absl::Status CheckAccessFileIsEnforced(const Flags& flags, const Settings& settings) {
@@ -355,7 +412,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
                                                "read and write everything", &settings);
   if (!status.ok()) return status;
   AddLoopbackAddresses(flags, &settings);
-  if (absl::Status schemes = CheckSchemes(settings); !schemes.ok()) return schemes;
+  if (absl::Status schemes = CheckSchemes("--peers", settings.peers, settings); !schemes.ok()) return schemes;
   if (absl::Status access = CheckAccessFileIsEnforced(flags, settings); !access.ok()) return access;
   if (absl::Status redis = TakeRedisPort(flags, &settings); !redis.ok()) return redis;
   if (absl::Status mode = TakeRedisMode(flags, &settings); !mode.ok()) return mode;
@@ -364,6 +421,7 @@ absl::StatusOr<Settings> Check(Flags flags) {
   settings.backup_directory = flags.backup_dir;
   settings.data_directory =
       flags.data_dir.empty() ? DefaultDataDirectory(absl::StrCat(flags.id, ".lamppost")) : flags.data_dir;
+  if (absl::Status witness = TakeWitness(flags, &settings); !witness.ok()) return witness;
   settings.durability = flags.durability == "sync" ? Durability::kSync : Durability::kInterval;
   const bool is_hybrid = flags.clock.empty() ? settings.redis.has_value() : flags.clock == "hybrid";
   settings.clock = is_hybrid ? ClockKind::kHybrid : ClockKind::kLogical;

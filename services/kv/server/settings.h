@@ -41,6 +41,7 @@ struct Settings : ServerSettings {
   uint64_t redis_command_timeout_ms = 0;
   std::string redis_access_file;            // Without TLS: the users of that port. Empty: none.
   std::optional<FailoverOptions> failover;  // Only with a Redis port in the mode primary.
+  std::optional<Address> witness;           // Only with `failover`.
 };
 
 std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* argv);

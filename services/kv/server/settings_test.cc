@@ -194,6 +194,40 @@ TEST(RedisPort, TakesATimeoutWithinItsBounds) {
   EXPECT_NE(UsageErrorText(impatient).find("raise --redis-wait"), std::string::npos);
 }
 
+std::vector<const char*> WithWitness(const char* url, std::vector<const char*> more) {
+  more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2", "--redis-witness", url});
+  return more;
+}
+
+TEST(RedisPort, TakesAWitnessForTwoNodes) {
+  for (const char* const peers : {"b:1", "a:1,b:1"}) {
+    const Settings settings = ParseValid(WithWitness("Third:1", {"--peers", peers, "--redis-wait", "60s"}));
+    EXPECT_EQ(settings.witness.value().Url(Transport::kPlainText), "http://third:1");
+  }
+  const auto on_one_port = WithWitness("127.0.0.3:1", {"--listen", "127.0.0.1", "--peers", "127.0.0.2:1"});
+  EXPECT_EQ(UsageErrorText(on_one_port), "");
+  // The store of a survivor has lost its peer.
+  EXPECT_EQ(UsageErrorText(WithWitness("w:1", {"--data-dir", "."})), "");
+}
+
+TEST(RedisPort, RefusesAWrongSetUpOfAWitness) {
+  const std::pair<std::vector<const char*>, const char*> cases[] = {
+      {{"--id", "A", "--port", "1", "--redis-witness", "w:1"}, "requires --redis-port"},
+      {WithWitness("w:1", {"--peers", "b:1", "--redis-mode", "independent"}), "independent has none"},
+      {WithWitness("w", {"--peers", "b:1"}), "--redis-witness: "},
+      {WithWitness("https://w:1", {"--peers", "b:1"}), "requires TLS"},
+      {WithWitness("http://B:1", {"--peers", "b:1"}), "is one of --peers"},
+      {WithWitness("127.0.0.1:1", {"--peers", "b:1"}), "is this node"},
+      {WithWitness("127.0.0.1:1", {"--peers", "localhost:3"}), "is this node"},
+      {WithWitness("w:1", {"--peers", "a:1,b:1,c:1"}), "exactly two members"},
+      {WithWitness("w:1", {}), "exactly two members"},
+  };
+  for (const auto& [arguments, expected] : cases) {
+    const std::string error = UsageErrorText(arguments);
+    EXPECT_NE(error.find(expected), std::string::npos) << expected << ": " << error;
+  }
+}
+
 TEST(RedisPort, StaysOnLoopbackWithoutCredentials) {
   const auto host_with = [](std::vector<const char*> more) {
     more.insert(more.end(), {"--id", "A", "--port", "1", "--redis-port", "2"});

@@ -4,6 +4,7 @@
 #include <optional>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "grpcpp/grpcpp.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
@@ -43,6 +44,33 @@ void BeginHandOver(Driver* driver, std::unique_ptr<HandOverCall> call) {
   if (!refusal.ok()) HandOverCall::Fail(std::move(pending->call), refusal);
 }
 
+// Answers once the node would still be forced after a restart.
+void ForceToServe(NodeContext* node_context, std::unique_ptr<HandOverCall> call) {
+  const std::string& node_id = call->request().node_id();
+  Driver* const driver = node_context->driver();
+  absl::Status refusal = CheckNodeId(node_id);
+  if (refusal.ok() && node_id != node_context->node_id()) {
+    refusal = MakeError(absl::StatusCode::kFailedPrecondition, reasons::kMemberMismatch,
+                        absl::StrCat("cannot force ", node_id, " to serve: this node is ",
+                                     node_context->node_id(), "; send the call to ", node_id, " itself"));
+  }
+  if (refusal.ok() && !driver->route().status()) {
+    refusal = MakeError(absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
+                        "cannot force the node to serve: it has no witness, and waits for no other node");
+  }
+  if (!refusal.ok()) return HandOverCall::Fail(std::move(call), refusal);
+  auto pending = std::make_shared<PendingCall<HandOverCall>>(std::move(call));
+  const auto end = [pending](const absl::Status& result) {
+    if (!result.ok()) return HandOverCall::Fail(std::move(pending->call), result);
+    HandOverCall::Answer(std::move(pending->call));
+  };
+  refusal = driver->PostToFailover([driver, end](Failover* failover) {
+    const absl::Status result = failover->Force();
+    result.ok() ? driver->FlushThen(end) : end(result);
+  });
+  if (!refusal.ok()) end(refusal);
+}
+
 }  // namespace
 
 grpc::ServerUnaryReactor* AdminServiceImpl::ListMembers(Context* context, const Bytes* in, Bytes* out) {
@@ -69,6 +97,7 @@ grpc::ServerUnaryReactor* AdminServiceImpl::RemoveMember(Context* context, const
 grpc::ServerUnaryReactor* AdminServiceImpl::HandOver(Context* context, const Bytes* in, Bytes* out) {
   return BeginCall<v1::HandOverRequest, v1::HandOverResponse>(
       node_context_, context, in, out, Right::kAdmin, [this](std::unique_ptr<HandOverCall> call) {
+        if (call->request().force()) return ForceToServe(node_context_, std::move(call));
         BeginHandOver(node_context_->driver(), std::move(call));
       });
 }

@@ -103,6 +103,19 @@ absl::Status NotEmpty(const std::string& node_id) {
                                 "empty its data directory, start it again, and add it then"));
 }
 
+// An entry of --peers that has never answered does not count, as in Witness::HasTooManyMembers.
+absl::Status CheckRoomForMember(const Driver& driver, const Replica& replica, const std::string& node_id) {
+  if (!driver.route().status().value_or(FailoverStatus()).witness) return absl::OkStatus();
+  for (const Peer& peer : replica.peers()) {
+    if (peer.is_retired() || peer.node_id().empty()) continue;
+    return MakeError(
+        absl::StatusCode::kFailedPrecondition, reasons::kRedisModeMismatch,
+        absl::StrCat("cannot add ", node_id, ": --redis-witness needs exactly two members; remove ",
+                     peer.node_id(), " first, or restart both nodes without the witness"));
+  }
+  return absl::OkStatus();
+}
+
 // A Status call to another node, with everything that must outlive it.
 struct Probe {
   std::unique_ptr<v1::KvService::Stub> stub;
@@ -240,6 +253,8 @@ void MemberAdmin::Record(std::unique_ptr<AddCall> call, const std::string& node_
   auto pending = std::make_shared<PendingCall<AddCall>>(std::move(call));
   PostCall(node_context_->driver(), pending, [this, pending, node_id, address, contents](Replica* replica) {
     absl::StatusOr<Proposal> proposal = replica->members().PlanAddition(node_id, address);
+    const absl::Status room = CheckRoomForMember(*node_context_->driver(), *replica, node_id);
+    if (proposal.ok() && !room.ok()) proposal = room;
     if (proposal.ok() && contents == Contents::kHasData) proposal = NotEmpty(node_id);
     Write(node_context_->driver(), std::move(proposal), std::move(pending->call));
   });

@@ -18,7 +18,9 @@
 #include "services/kv/server/calls/node_context.h"
 #include "services/kv/server/codec/codec.h"
 #include "services/kv/server/codec/collection_codec.h"
+#include "services/kv/server/links/witness_link.h"
 #include "services/security/gate.h"
+#include "services/security/tls.h"
 #include "services/server/call_context.h"
 
 namespace lamppost::kv {
@@ -65,11 +67,26 @@ absl::StatusOr<std::optional<RecordView>> FindRecord(const StoreReader& store, c
   return std::make_optional(*record);
 }
 
+// A node has no right to write, except for its record at a witness. For that record, its right to read
+// suffices. The gate then verifies the certificate, provided that no token takes its place.
+Right RightToPut(const NodeContext& node_context, const grpc::CallbackServerContext& context,
+                 const grpc::ByteBuffer& in) {
+  constexpr size_t kWitnessWriteBytesMax = 1024;
+  if (node_context.gate() == nullptr || !node_context.may_be_witness() ||
+      in.Length() > kWitnessWriteBytesMax || context.client_metadata().contains("authorization") ||
+      context.auth_context() == nullptr)
+    return Right::kWrite;
+  v1::PutRequest request;
+  if (!ParseMessage(in, &request).ok() || !IsWitnessWrite(request)) return Right::kWrite;
+  const absl::StatusOr<security::Identity> claimed = security::PeerIdentity(*context.auth_context());
+  return claimed.ok() && claimed->kind == security::Identity::Kind::kNode ? Right::kRead : Right::kWrite;
+}
+
 }  // namespace
 
 ServerUnaryReactor* KvServiceImpl::Put(Context* context, const Bytes* in, Bytes* out) {
   return HandleWrite<v1::PutRequest, v1::PutResponse>(limits_, node_context_, context, in, out,
-                                                      Right::kWrite);
+                                                      RightToPut(*node_context_, *context, *in));
 }
 
 ServerUnaryReactor* KvServiceImpl::Delete(Context* context, const Bytes* in, Bytes* out) {

@@ -30,13 +30,15 @@ class NodeContext : public CallContext {
  public:
   // All must outlive this object.
   NodeContext(std::string node_id, LamportClock* clock, Driver* driver)
-      : CallContext(std::move(node_id), clock,
+      : CallContext(node_id, clock,
                     [driver](uint64_t counter, std::function<void(absl::Status)> next) {
                       driver->ReserveThen(counter, std::move(next));
                     }),
+        own_id_(std::move(node_id)),
         driver_(driver),
         sessions_(driver->published()) {}
 
+  const std::string& node_id() const { return own_id_; }
   Driver* driver() const { return driver_; }
   // Errors as for CheckState. A node that is behind answers gRPC clients, which have sessions for that case,
   // unless its full disk keeps it from catching up.
@@ -50,6 +52,9 @@ class NodeContext : public CallContext {
   absl::Status CheckWritableAfter(const VersionVector& session) const;
   // Optional. Set it before the driver starts.
   void set_ingress(Ingress* ingress) { ingress_ = ingress; }
+  // Whether the nodes of other clusters may write their witness records here. Set it before the first call.
+  void set_may_be_witness(bool may_be_witness) { may_be_witness_ = may_be_witness; }
+  bool may_be_witness() const { return may_be_witness_; }
   // Whether the replica receives the message. Driver thread only.
   template <typename Message>
   bool Admits(const Message& message) {
@@ -59,9 +64,11 @@ class NodeContext : public CallContext {
   SessionGate* sessions() { return &sessions_; }
 
  private:
+  const std::string own_id_;
   Driver* const driver_;
   SessionGate sessions_;
   Ingress* ingress_ = nullptr;
+  bool may_be_witness_ = false;
 };
 
 // A call that waits for the driver. Shared, because tasks are copied. If a stopping driver drops the task,

@@ -66,6 +66,10 @@ class FaultyOutbox : public Outbox, public Ingress {
   void Send(PeerIndex peer, SyncMessage message) override;
   void SendAnswer(const OutgoingAnswer& outgoing) override;
   void SendHeartbeat(PeerIndex peer, Heartbeat heartbeat) override;
+  // Only a pause affects these calls.
+  void CallWitness(const WitnessCall& call) override {
+    if (!IsPaused()) next_->CallWitness(call);
+  }
   void Poll(uint64_t now_ms) override;
   uint64_t NextTimeoutMs() const override;
   bool IsQuiet(uint64_t ms) const override {

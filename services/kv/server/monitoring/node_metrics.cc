@@ -258,6 +258,14 @@ void AddPrimary(const v1::StatusResponse& status, MetricFamilies* families) {
   AddCounter(families, "lamppost_kv_redis_undone_keys_total",
              "Keys whose unacknowledged writes this node has undone as a former primary.",
              static_cast<double>(redis.undone_keys()));
+  AddGauge(families, "lamppost_kv_redis_witness", "1 if this node has a witness.",
+           redis.has_witness() ? 1 : 0);
+  AddGauge(families, "lamppost_kv_redis_witness_protected",
+           "1 if the witness would let either node serve without the other.",
+           redis.has_witness() && redis.witness().problem().empty() ? 1 : 0);
+  AddGauge(families, "lamppost_kv_redis_witness_answers",
+           "1 if the latest call to the witness has succeeded, and the witness is fit for its task.",
+           redis.witness().answers() ? 1 : 0);
 }
 
 void AddRocksDb(const RocksDbFacts& facts, MetricFamilies* families) {

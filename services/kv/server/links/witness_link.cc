@@ -1,0 +1,234 @@
+#include "services/kv/server/links/witness_link.h"
+
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "lamppost/kv/v1/kv_service.grpc.pb.h"
+#include "services/common/clock_proto.h"
+#include "services/common/error.h"
+#include "services/common/grpc_status.h"
+#include "services/common/reasons.h"
+#include "services/kv/core/value/limits.h"
+#include "services/security/tls.h"
+
+namespace lamppost::kv {
+namespace {
+
+constexpr absl::string_view kWitnessKeyPrefix = "lamppost/witness/";
+// Enough for two stores with the longest node ids.
+constexpr size_t kWitnessRecordBytesMax = 256;
+
+// Parts of a record appear in the log and in INFO.
+bool IsWitnessRecord(const v1::Value& value) {
+  return value.kind_case() == v1::Value::kText && value.text().size() <= kWitnessRecordBytesMax &&
+         std::ranges::all_of(value.text(), absl::ascii_isprint);
+}
+
+absl::Status Unfit(absl::string_view why) {
+  return absl::FailedPreconditionError(why);
+}
+
+// Quotes no message of gRPC or of the witness, because those change from call to call.
+absl::Status ExplainWitnessError(const absl::Status& error) {
+  const std::string reason = absl::CHexEscape(ErrorReason(error));
+  if (reason == reasons::kConditionFailed) return absl::AbortedError("has a newer record");
+  if (reason == reasons::kPlainText) return Unfit("uses TLS, but this node does not; use TLS at all three");
+  if (absl::IsUnauthenticated(error) || absl::IsPermissionDenied(error)) {
+    return Unfit(absl::StrCat("denies access to this node (", reason,
+                              "); give it the nodes' authority as --tls-ca, and no --peers"));
+  }
+  if (!reason.empty()) return Unfit(absl::StrCat("rejects calls (", reason, "); see its status and its log"));
+  if (absl::StrContains(absl::AsciiStrToLower(error.message()), "ssl"))
+    return Unfit("fails the TLS handshake; give it a valid certificate of the nodes' authority");
+  if (absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsCancelled(error))
+    return absl::UnavailableError("does not answer");
+  return Unfit("is not a lamppost-kv; set --redis-witness to the --port of one");
+}
+
+std::shared_ptr<grpc::Channel> NewWitnessChannel(const std::string& target,
+                                                 const WitnessLinkOptions& options) {
+  constexpr int kResponseBytesMax = 4 << 20;
+  grpc::ChannelArguments arguments;
+  arguments.SetString(GRPC_ARG_DEFAULT_AUTHORITY, options.address.HostPort());
+  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
+  arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
+  arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
+  arguments.SetMaxReceiveMessageSize(kResponseBytesMax);
+  return grpc::CreateCustomChannel(
+      target, options.credentials == nullptr ? grpc::InsecureChannelCredentials() : options.credentials,
+      arguments);
+}
+
+}  // namespace
+
+bool IsWitnessWrite(const v1::PutRequest& request) {
+  absl::string_view cluster = request.key();
+  return absl::ConsumePrefix(&cluster, kWitnessKeyPrefix) && CheckCluster(cluster).ok() &&
+         IsWitnessRecord(request.value()) && request.has_condition();
+}
+
+absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCaller& caller) {
+  if (status.cluster() == caller.cluster) {
+    if (status.node_id() == caller.node_id)
+      return Unfit("is this node itself, or has its --id; use a third lamppost-kv with an --id of its own");
+    if (std::ranges::count(caller.peer_ids, status.node_id()) > 0)
+      return Unfit("is a member of this cluster, or has the --id of one; use a third lamppost-kv");
+  }
+  if (!status.peers().empty())
+    return Unfit("has peers, so two nodes could win a claim; use a lamppost-kv without --peers");
+  if (status.durability() != "sync")
+    return Unfit("runs with --durability interval, so it could forget a claim; restart it with sync");
+  if (status.write_refusal() == reasons::kDiskFull)
+    return Unfit("rejects writes, because its disk is full; free some space there");
+  if (!status.write_refusal().empty() || !status.damage().empty())
+    return Unfit("rejects writes or is damaged; restart it with an empty data directory");
+  return status.incarnation() == 0 ? Unfit("is still starting") : absl::OkStatus();
+}
+
+// Owns itself until its last RPC has ended.
+class WitnessLink::Call {
+ public:
+  Call(WitnessLink* link, uint64_t id, WitnessCaller caller)
+      : link_(link), id_(id), caller_(std::move(caller)), stub_(v1::KvService::NewStub(link->channel_)) {}
+
+  void Begin(const WitnessCall& call, std::shared_ptr<Call> self) {
+    self_ = std::move(self);
+    link_->streams_.Add();
+    const std::string key = absl::StrCat(kWitnessKeyPrefix, caller_.cluster);
+    is_write_ = call.record.has_value();
+    running_ = is_write_ ? 1 : 2;
+    if (!is_write_) {
+      get_.request.set_key(key);
+      stub_->async()->Get(&get_.context, &get_.request, &get_.response, Prepare(&get_));
+      stub_->async()->Status(&status_.context, &status_.request, &status_.response, Prepare(&status_));
+      return;
+    }
+    put_.request.set_key(key);
+    put_.request.mutable_value()->set_text(*call.record);
+    v1::Condition* const condition = put_.request.mutable_condition();
+    call.if_version ? lamppost::ToProto(*call.if_version, condition->mutable_version())
+                    : condition->set_exists(false);
+    stub_->async()->Put(&put_.context, &put_.request, &put_.response, Prepare(&put_));
+  }
+
+  void Cancel() {
+    for (grpc::ClientContext* const context : {&get_.context, &status_.context, &put_.context})
+      context->TryCancel();
+  }
+
+  // A failed condition counts as a success of the connection.
+  bool has_succeeded() const { return has_succeeded_; }
+
+ private:
+  template <typename Request, typename Response>
+  struct Rpc {
+    grpc::ClientContext context;
+    Request request;
+    Response response;
+    absl::Status result;
+  };
+
+  // Returns the callback of the RPC.
+  template <typename AnyRpc>
+  std::function<void(grpc::Status)> Prepare(AnyRpc* rpc) {
+    rpc->context.set_deadline(std::chrono::system_clock::now() +
+                              std::chrono::milliseconds(link_->options_.call_ms));
+    return [this, rpc](const grpc::Status& status) {
+      rpc->result = status.ok() ? CheckCertificate(rpc->context, rpc->response.clock().node_id())
+                                : ExplainWitnessError(FromGrpcStatus(status));
+      if (--running_ == 0) End();
+    };
+  }
+
+  // The credentials accept every certificate of the authority, also that of a user.
+  absl::Status CheckCertificate(const grpc::ClientContext& context, const std::string& node_id) const {
+    if (link_->options_.credentials == nullptr) return absl::OkStatus();
+    const absl::StatusOr<security::Identity> identity = security::PeerIdentity(*context.auth_context());
+    if (identity.ok() && identity->kind != security::Identity::Kind::kUser && identity->name == node_id)
+      return absl::OkStatus();
+    return Unfit("has an unacceptable certificate; give it one for lamppost://server/ID with its own --id");
+  }
+
+  absl::Status TakeRead(WitnessAnswer* answer) const {
+    if (!status_.result.ok()) return status_.result;
+    if (absl::Status fit = CheckFitAsWitness(status_.response, caller_); !fit.ok()) return fit;
+    if (!get_.result.ok()) return get_.result;
+    answer->incarnation = status_.response.incarnation();
+    if (!get_.response.found()) return absl::OkStatus();
+    if (!IsWitnessRecord(get_.response.value()))
+      return Unfit(absl::StrCat("has a foreign value in the key ", get_.request.key(), "; delete that key"));
+    answer->version = lamppost::FromProto(get_.response.version());
+    answer->record = get_.response.value().text();
+    return absl::OkStatus();
+  }
+
+  void End() {
+    WitnessAnswer answer = {.id = id_};
+    answer.status = is_write_ ? put_.result : TakeRead(&answer);
+    has_succeeded_ = answer.status.ok() || absl::IsAborted(answer.status);
+    WitnessLink* const link = link_;
+    link->options_.on_answer(std::move(answer));
+    self_.reset();  // May delete this object.
+    link->streams_.Remove();
+  }
+
+  WitnessLink* const link_;
+  const uint64_t id_;
+  const WitnessCaller caller_;
+  const std::unique_ptr<v1::KvService::Stub> stub_;
+  bool is_write_ = false;
+  Rpc<v1::GetRequest, v1::GetResponse> get_;
+  Rpc<v1::StatusRequest, v1::StatusResponse> status_;
+  Rpc<v1::PutRequest, v1::PutResponse> put_;
+  std::shared_ptr<Call> self_;
+  std::atomic<int> running_{0};
+  std::atomic<bool> has_succeeded_{false};
+};
+
+WitnessLink::WitnessLink(WitnessLinkOptions options)
+    : options_(std::move(options)), resolver_(options_.address) {}
+
+WitnessLink::~WitnessLink() {
+  if (call_ != nullptr) call_->Cancel();
+  streams_.AwaitNone();
+}
+
+void WitnessLink::Send(const WitnessCall& call, WitnessCaller caller, uint64_t now_ms) {
+  const std::shared_ptr<Call> previous = std::move(call_);
+  const bool has_failed = previous != nullptr && !previous->has_succeeded();
+  if (has_failed) previous->Cancel();
+  // Such a node sends no heartbeats. Over an open connection, it could win a claim against a healthy peer.
+  if (options_.gate != nullptr && !options_.gate->CheckOwnCertificate().ok()) {
+    channel_.reset();
+    return options_.on_answer(
+        {.id = call.id,
+         .status = Unfit("is not asked, because this node's certificate has expired; renew it")});
+  }
+  ChooseChannel(has_failed, now_ms);
+  call_ = std::make_shared<Call>(this, call.id, std::move(caller));
+  call_->Begin(call, call_);
+}
+
+// After a failure, the next address of the name gets its turn. Until the name is resolved, gRPC tries that.
+void WitnessLink::ChooseChannel(bool has_failed, uint64_t now_ms) {
+  resolver_.Poll(now_ms);
+  const std::vector<std::string> targets =
+      resolver_.targets().value_or(std::vector{options_.address.Target()});
+  auto target = std::ranges::find(targets, target_);
+  const bool is_current = target != targets.end();
+  if (channel_ != nullptr && is_current && !has_failed && now_ms < connected_ms_ + kConnectionMsMax) return;
+  if (is_current && has_failed) ++target;
+  target_ = target == targets.end() ? targets.front() : *target;
+  channel_ = NewWitnessChannel(target_, options_);
+  connected_ms_ = now_ms;
+}
+
+}  // namespace lamppost::kv

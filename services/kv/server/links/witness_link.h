@@ -1,0 +1,82 @@
+// Carries the calls of core/failover/witness.h to the witness, which is an ordinary lamppost-kv.
+//
+// A write is a conditional Put. A read is a Get and a Status, and fails unless the witness is fit for its
+// task. No call is retried, and no call carries or moves a Lamport clock.
+//
+// Each call cancels the previous one. Unless that one has succeeded, it also opens a new connection, so that
+// the back-off of TCP or gRPC never delays a claim.
+//
+// Only the destructor blocks. Not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_LINK_H_
+#define LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_LINK_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "grpcpp/grpcpp.h"
+#include "lamppost/kv/v1/kv_service.pb.h"
+#include "services/common/address.h"
+#include "services/kv/core/failover/witness.h"
+#include "services/kv/server/links/name_resolver.h"
+#include "services/kv/server/links/stream_count.h"
+#include "services/security/gate.h"
+
+namespace lamppost::kv {
+
+// Whether the request is a write that a WitnessLink could have sent.
+bool IsWitnessWrite(const v1::PutRequest& request);
+
+// The cluster that calls a witness.
+struct WitnessCaller {
+  std::string cluster;
+  std::string node_id;
+  std::vector<std::string> peer_ids;
+};
+
+// Returns OK if the node with this status may be the caller's witness. Errors as for WitnessAnswer.
+absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCaller& caller);
+
+struct WitnessLinkOptions {
+  Address address;
+  uint64_t call_ms = 0;
+  // Both are null for plain text. The gate must outlive the link.
+  std::shared_ptr<grpc::ChannelCredentials> credentials;
+  const security::Gate* gate = nullptr;
+  // Called once for each call, on any thread. Must not block.
+  std::function<void(WitnessAnswer)> on_answer;
+};
+
+class WitnessLink {
+ public:
+  explicit WitnessLink(WitnessLinkOptions options);
+  // Cancels the latest call, and waits for the last on_answer.
+  ~WitnessLink();
+
+  void Send(const WitnessCall& call, WitnessCaller caller, uint64_t now_ms);
+
+ private:
+  class Call;
+
+  // An open connection would hide that a certificate has expired, until a claim needs a new one.
+  static constexpr uint64_t kConnectionMsMax = 60'000;
+
+  void ChooseChannel(bool has_failed, uint64_t now_ms);
+
+  const WitnessLinkOptions options_;
+  NameResolver resolver_;
+  StreamCount streams_;
+  std::shared_ptr<grpc::Channel> channel_;  // Null before the first call.
+  std::string target_;                      // Of channel_.
+  uint64_t connected_ms_ = 0;
+  std::shared_ptr<Call> call_;  // The latest one. May be null.
+};
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_LINK_H_
