@@ -129,6 +129,13 @@ Result<v1::HandOverResponse> AdminClient::HandOver(absl::string_view node_id, co
   return Run("HandOver", CallKind::kSingleWrite, &AdminStub::HandOver, std::move(request), call);
 }
 
+Result<v1::HandOverResponse> AdminClient::ForceHandOver(absl::string_view node_id, const CallOptions& call) {
+  v1::HandOverRequest request;
+  request.set_node_id(std::string(node_id));
+  request.set_force(true);
+  return Run("HandOver", CallKind::kRepeatableWrite, &AdminStub::HandOver, std::move(request), call);
+}
+
 Result<v1::ListConflictsResponse> AdminClient::ListConflicts(v1::ListConflictsRequest request,
                                                              const CallOptions& call) {
   return Run("ListConflicts", CallKind::kRead, &AdminStub::ListConflicts, std::move(request), call);

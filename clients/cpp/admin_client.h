@@ -47,6 +47,9 @@ class AdminClient {
   // Asks the primary of the Redis port to hand over, so use a client with that single node. Returns when the
   // hand-over has begun.
   Result<v1::HandOverResponse> HandOver(absl::string_view node_id, const CallOptions& call = {});
+  // Lets a node with a witness serve without its lost peer; see HandOverRequest.force. Use a client with that
+  // single node.
+  Result<v1::HandOverResponse> ForceHandOver(absl::string_view node_id, const CallOptions& call = {});
   // Returns one page. Overwrites the request's clock.
   Result<v1::ListConflictsResponse> ListConflicts(v1::ListConflictsRequest request,
                                                   const CallOptions& call = {});

@@ -51,8 +51,20 @@ void AddMemberVerbs(CLI::App* app, MemberArguments* arguments) {
   remove->footer("To bring the node back, empty its data directory and use 'member add'.");
 
   CLI::App* hand_over = app->add_subcommand("hand-over", "Make a node the primary of the Redis port");
-  hand_over->add_option("NODE", arguments->node_id, "The --id of a node that is in sync")->required();
-  hand_over->footer("No write is lost, but all Redis connections close.");
+  hand_over
+      ->add_option("NODE", arguments->node_id,
+                   "The --id of a node that is in sync, or of the survivor with --force")
+      ->required();
+  CLI::Option* force = hand_over->add_flag_callback(
+      "--force", [arguments] { arguments->force = client::Force::kYes; },
+      "Let NODE serve alone without the consent of its witness, because the other node is gone for good; "
+      "writes that only the other node has are lost");
+  hand_over
+      ->add_flag_callback(
+          "--yes", [arguments] { arguments->confirmation = Confirmation::kGiven; },
+          "Skip the confirmation of --force")
+      ->needs(force);
+  hand_over->footer("All Redis connections close. Without --force, no write is lost.");
 }
 
 void AddScenarioVerb(CLI::App* app, ScenarioArguments* arguments) {

@@ -216,6 +216,37 @@ Cell RedisSummary(const kv::v1::StatusResponse& status) {
   return Cell(Printable(text), redis.primary().empty() ? Style::kBad : style);
 }
 
+// "http://w:8000 names A,B; either node may fail", or the same with the problem.
+Cell WitnessSummary(const kv::v1::WitnessStatus& witness) {
+  std::string text = witness.url();
+  if (witness.answers())
+    absl::StrAppend(&text, " names ",
+                    witness.named().empty() ? "no node" : absl::StrJoin(witness.named(), ","));
+  if (witness.forced()) absl::StrAppend(&text, "; forced to serve alone");
+  if (witness.problem().empty())
+    return Cell(Printable(text + "; protected: either node may fail"), Style::kGood);
+  return Cell(Printable(absl::StrCat(text, "; unprotected: ", witness.problem())), Style::kBad);
+}
+
+// Returns a line for each problem. Claims protection only if every node of a cluster with a witness does.
+std::string WitnessNotes(const std::vector<NodeStatus>& nodes) {
+  std::map<std::string, std::vector<std::string>> problems;  // With the nodes that report each.
+  std::map<std::string, std::vector<std::string>> protections;
+  for (const NodeStatus& node : nodes) {
+    const kv::v1::RedisStatus& redis = node.result.response.redis();
+    if (!node.result.ok() || !redis.has_witness()) continue;
+    auto& views = redis.witness().problem().empty() ? protections : problems;
+    views[WitnessSummary(redis.witness()).text].push_back(Printable(node.result.response.node_id()));
+  }
+  std::string notes;
+  for (const auto& [view, node_ids] : problems.empty() ? protections : problems) {
+    const bool is_confirmed = !problems.empty() || node_ids.size() > 1;
+    absl::StrAppend(&notes, "Witness at ", absl::StrJoin(node_ids, ","), ": ",
+                    is_confirmed ? view : "the other node has not confirmed the protection", "\n");
+  }
+  return notes;
+}
+
 // Returns why a node in this state rejects reads, or an empty text.
 absl::string_view WhyUnready(absl::string_view state) {
   if (state == "deciding") return "the node is starting and waits for its peers";
@@ -249,6 +280,7 @@ std::string FormatStatus(const kv::v1::StatusResponse& status, const std::string
   table.Add({Title("state"), NodeState(status)});
   table.Add({Title("health"), HealthSummary(status)});
   if (status.has_redis()) table.Add({Title("redis"), RedisSummary(status)});
+  if (status.redis().has_witness()) table.Add({Title("witness"), WitnessSummary(status.redis().witness())});
   if (!status.redis().detail().empty()) table.Add({Title("last change"), Printable(status.redis().detail())});
   table.Add({Title("incarnation"), Incarnation(Printable(status.node_id()), status.incarnation())});
   table.Add({Title("clock"), ClockText(status)});
@@ -312,7 +344,7 @@ std::string FormatStatuses(const std::vector<NodeStatus>& nodes, Colour colour) 
   }
   for (const auto& [view, node_ids] : redis_views)
     absl::StrAppend(&notes, "Redis at ", absl::StrJoin(node_ids, ","), ": ", view, "\n");
-  return absl::StrCat(table.Render(colour), notes);
+  return absl::StrCat(table.Render(colour), notes, WitnessNotes(nodes));
 }
 
 // The member commands.
@@ -344,12 +376,10 @@ int Add(Context* context, client::AdminClient* client) {
 }
 
 // Asks the user to confirm by typing the id. Returns false if standard input is not a terminal.
-bool IsConfirmed(Context* context, const std::string& node_id) {
+bool IsConfirmed(Context* context, const std::string& node_id, absl::string_view prompt) {
   const Io& io = context->io();
   if (io.in_kind != InputKind::kTerminal) return false;
-  *io.err << "Removing " << Printable(node_id)
-          << " is permanent: the node can only return with an empty data directory. Type its id to continue: "
-          << std::flush;
+  *io.err << prompt << std::flush;
   std::string typed;
   std::getline(*io.in, typed);
   context->RestartDeadline();
@@ -358,7 +388,10 @@ bool IsConfirmed(Context* context, const std::string& node_id) {
 
 int Remove(Context* context, client::AdminClient* client) {
   const MemberArguments& arguments = context->arguments().member;
-  if (arguments.confirmation == Confirmation::kNeeded && !IsConfirmed(context, arguments.node_id)) {
+  const std::string prompt = absl::StrCat(
+      "Removing ", Printable(arguments.node_id),
+      " is permanent: the node can only return with an empty data directory. Type its id to continue: ");
+  if (arguments.confirmation == Confirmation::kNeeded && !IsConfirmed(context, arguments.node_id, prompt)) {
     return context->ReportUsage(context->io().in_kind == InputKind::kTerminal
                                     ? "the id does not match: nothing was removed"
                                     : "confirm the removal with --yes");
@@ -474,9 +507,45 @@ int AwaitPrimary(Context* context, const DirectoryEntry& former, const std::stri
               client::Outcome::kUnknown});
 }
 
+// Returns the entry of --node that is this node, or else asks for the members. A lost peer in --node must not
+// use up the time of the command.
+absl::StatusOr<DirectoryEntry> FindSurvivor(Context* context, const std::string& node_id) {
+  const std::vector<NodeStatus> nodes = QueryEveryNode(context);
+  context->RestartDeadline();
+  for (size_t i = 0; i < nodes.size(); ++i) {
+    if (nodes[i].result.ok() && nodes[i].result.response.node_id() == node_id)
+      return DirectoryEntry{node_id, context->arguments().nodes[i]};
+  }
+  const absl::StatusOr<Directory> directory = Directory::Fetch(context);
+  return directory.ok() ? directory->Find(node_id) : directory.status();
+}
+
+int ForceToServe(Context* context) {
+  const MemberArguments& arguments = context->arguments().member;
+  const std::string warning = absl::StrCat(
+      "Forcing ", Printable(arguments.node_id),
+      " to serve alone loses the acknowledged writes that only the other node has, so locks and ids may be "
+      "given twice.\nThe other node must stay down, and may return only with an empty data directory.\n");
+  const bool is_terminal = context->io().in_kind == InputKind::kTerminal;
+  // With JSON, standard error holds only the error.
+  if (is_terminal || context->arguments().format != OutputFormat::kJson) *context->io().err << warning;
+  if (arguments.confirmation == Confirmation::kNeeded &&
+      !IsConfirmed(context, arguments.node_id, "Type the id of the surviving node to continue: ")) {
+    return context->ReportUsage(is_terminal ? "the id does not match: nothing was forced"
+                                            : "confirm --force with --yes");
+  }
+  const absl::StatusOr<DirectoryEntry> survivor = FindSurvivor(context, arguments.node_id);
+  if (!survivor.ok()) return context->Report(survivor.status());
+  const auto result = context->MakeAdminClientOf(survivor->address)
+                          ->ForceHandOver(arguments.node_id, {context->RemainingMs()});
+  if (!result.ok()) return context->Report(FailureOf(result));
+  return AwaitPrimary(context, *survivor, arguments.node_id);
+}
+
 }  // namespace
 
 int RunHandOver(Context* context) {
+  if (context->arguments().member.force == client::Force::kYes) return ForceToServe(context);
   const std::string& node_id = context->arguments().member.node_id;
   const absl::StatusOr<Directory> directory = Directory::Fetch(context);
   if (!directory.ok()) return context->Report(directory.status());

@@ -117,6 +117,11 @@ class FakeAdminService final : public kv::v1::AdminService::Service {
     return Answer("add " + request->address() +
                   (request->node_id().empty() ? "" : " as " + request->node_id()));
   }
+  grpc::Status HandOver(grpc::ServerContext*, const kv::v1::HandOverRequest* request,
+                        kv::v1::HandOverResponse*) override {
+    Answer("hand over to " + request->node_id() + (request->force() ? " by force" : ""));
+    return ToGrpcStatus(MakeError(absl::StatusCode::kFailedPrecondition, "MEMBER_IS_LIVE", "B answers"));
+  }
   grpc::Status RemoveMember(grpc::ServerContext*, const kv::v1::RemoveMemberRequest* request,
                             kv::v1::RemoveMemberResponse*) override {
     return Answer("remove " + request->node_id() + (request->force() ? " by force" : ""));
@@ -216,6 +221,19 @@ TEST_F(MemberCommandTest, ForceOptionStillRequiresConfirmation) {
   EXPECT_EQ(RunOnTerminal({"member", "remove", "C", "--force"}, "C\n").exit_code, 0);
   EXPECT_EQ(Run({"member", "remove", "C", "--force", "--yes"}).exit_code, 0);
   EXPECT_THAT(service_.requests(), ElementsAre("remove C by force", "remove C by force"));
+}
+
+TEST_F(MemberCommandTest, AForcedHandOverWarnsAndRequiresConfirmation) {
+  const CommandResult unconfirmed = Run({"hand-over", "--force", "A"}, "A\n");
+  EXPECT_EQ(unconfirmed.exit_code, 2);
+  EXPECT_THAT(unconfirmed.err, HasSubstr("may return only with an empty data directory"));
+  EXPECT_EQ(RunOnTerminal({"hand-over", "--force", "A"}, "B\n").exit_code, 2);
+  EXPECT_EQ(Run({"hand-over", "--yes", "A"}).exit_code, 2);
+  EXPECT_THAT(service_.requests(), IsEmpty());
+  EXPECT_THAT(RunOnTerminal({"hand-over", "--force", "A"}, "A\n").err, HasSubstr("MEMBER_IS_LIVE"));
+  EXPECT_THAT(Run({"hand-over", "--force", "--yes", "A"}).err, StartsWith("Forcing A to serve alone loses"));
+  EXPECT_THAT(service_.requests(),
+              ElementsAre("list", "hand over to A by force", "list", "hand over to A by force"));
 }
 
 TEST_F(MemberCommandTest, ReportsARejectedRequestAsFailed) {
@@ -416,6 +434,31 @@ TEST(StatusFormatTest, FormatsSeveralNodesAsATable) {
             "h:1: the disk is nearly full: 1.0 GiB free, and writes need 64.0 MiB and room to compact; "
             "delete keys, or enlarge the volume\n"
             "h:2: h:2 cannot be reached\n");
+}
+
+TEST(WitnessFormatTest, ClaimsProtectionOnlyIfBothNodesDo) {
+  std::vector<NodeStatus> nodes(2);
+  for (NodeStatus& node : nodes) {
+    node.result.response = ExampleStatus();
+    kv::v1::WitnessStatus* const witness = node.result.response.mutable_redis()->mutable_witness();
+    witness->set_url("http://w:1");
+    witness->set_answers(true);
+    for (const char* const node_id : {"A", "B"}) witness->add_named(node_id);
+  }
+  kv::v1::StatusResponse& second = nodes[1].result.response;
+  second.set_node_id("B");
+  const auto claims_protection = HasSubstr("http://w:1 names A,B; protected: either node may fail\n");
+  EXPECT_THAT(FormatStatus(second, "h:2", Colour::kOff), claims_protection);
+  EXPECT_THAT(FormatStatuses(nodes, Colour::kOff), claims_protection);
+
+  second.mutable_redis()->mutable_witness()->set_problem("the nodes are not in sync");
+  const std::string text = FormatStatuses(nodes, Colour::kOff);
+  EXPECT_THAT(text,
+              HasSubstr("Witness at B: http://w:1 names A,B; unprotected: the nodes are not in sync\n"));
+  EXPECT_THAT(text, ::testing::Not(claims_protection));
+
+  nodes[1].result.status = absl::UnavailableError("h:2 cannot be reached");
+  EXPECT_THAT(FormatStatuses(nodes, Colour::kOff), ::testing::Not(claims_protection));
 }
 
 TEST(StatusFormatTest, FormatsTheStatusAsProtobufJson) {
