@@ -204,6 +204,8 @@ function findRedisTrouble(state) {
   const nodes = answering(state).filter(({ status }) => status.redis);
   const mixed = nodes.filter(({ status }) => status.redis.otherModeMembers?.length > 0);
   const waiting = nodes.filter(({ status }) => status.redis.mode === 'primary' && !status.redis.primary);
+  const unprotected = nodes.filter(({ status }) => status.redis.witness?.problem);
+  const problems = unprotected.map(({ id, status }) => `${id} reports: ${status.redis.witness.problem}.`);
   return [
     mixed.length > 0 && {
       tone: 'warning',
@@ -213,7 +215,14 @@ function findRedisTrouble(state) {
     waiting.length > 0 && {
       tone: 'warning',
       what: `${isOrAre(waiting)} without a primary, so Redis clients wait.`,
-      advice: 'If this lasts, start the other members, or see --redis-wait.',
+      advice: waiting[0].status.redis.witness
+        ? 'If this lasts, restore the other node or the witness, or see "lamppost hand-over --force".'
+        : 'If this lasts, start the other members, or see --redis-wait.',
+    },
+    unprotected.length > 0 && {
+      tone: 'warning',
+      what: `The loss of a node could stop the Redis service. ${problems.join(' ')}`,
+      advice: 'Stop neither node, and see LamppostUnprotected in docs/operations.md.',
     },
   ];
 }

@@ -3,7 +3,17 @@ import { chart } from './chart.js';
 import { badge, card, chip, hint, make, table, tintOf } from './elements.js';
 import { healthOfMember, judgeHealth, lagMsOf, membersOf, toneOf } from './health.js';
 import { MoreNumbers } from './operations.js';
-import { answering, bytesOf, describeRedis, durationOf, listOf, numberOf, stateName, timeOf } from './state.js';
+import {
+  answering,
+  bytesOf,
+  describeRedis,
+  describeWitness,
+  durationOf,
+  listOf,
+  numberOf,
+  stateName,
+  timeOf,
+} from './state.js';
 
 const INTERVAL_MS = 2500;
 const SAMPLES_MAX = 180;
@@ -125,6 +135,7 @@ export class OverviewView {
   #members() {
     const { state } = this.#page;
     const hasRedis = answering(state).some(({ status }) => status.redis);
+    const hasWitness = answering(state).some(({ status }) => status.redis?.witness);
     const memberRow = (node) => {
       const { word, detail } = healthOfMember(state, node);
       const status = !node.error && node.status;
@@ -135,6 +146,7 @@ export class OverviewView {
         make('th', { scope: 'row' }, chip(state, node.id), ' ', make('small', {}, node.address)),
         make('td', {}, badge(toneOf(word), word), ' ', make('small', {}, detail)),
         hasRedis && make('td', { class: 'redis' }, describeRedis(status) ?? '–'),
+        hasWitness && make('td', { class: 'redis' }, describeWitness(state, status) ?? '–'),
         make('td', { class: 'number' }, durationOf(lagMsOf(state, node))),
         fact(numberOf(status.keys)),
         fact(bytesOf(status.storeBytes)),
@@ -143,7 +155,8 @@ export class OverviewView {
         fact(status.version),
       );
     };
-    const headings = ['Node', 'State', ...(hasRedis ? ['Redis'] : []), 'Lag', 'Keys', 'Size', 'Disk free', 'Up for', 'Version'];
+    const redisHeadings = [hasRedis && 'Redis', hasWitness && 'Witness'].filter(Boolean);
+    const headings = ['Node', 'State', ...redisHeadings, 'Lag', 'Keys', 'Size', 'Disk free', 'Up for', 'Version'];
     return card(
       'Members',
       table('members', headings, membersOf(state).map(memberRow)),

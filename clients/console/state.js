@@ -203,6 +203,20 @@ export function describeRedis({ redis }) {
   return inSync.length > 0 ? `${start}, epoch ${epoch}, in sync ${listOf(inSync)}` : start;
 }
 
+// Whether both nodes answer, and agree that their witness would let either of them serve without the other.
+export function isProtected(state) {
+  const views = state.nodes.map(({ error, status }) => !error && status.redis?.witness);
+  return views.length === 2 && views.every((witness) => witness && !witness.problem);
+}
+
+// Says what the node knows of its witness. Undefined without one.
+export function describeWitness(state, { redis }) {
+  if (!redis?.witness) return undefined;
+  const { answers, named = [], forced } = redis.witness;
+  const record = answers ? `names ${listOf(named) || 'no node'}` : 'is unavailable';
+  return `${isProtected(state) ? 'protected' : 'unprotected'}: the witness ${record}${forced ? '; forced' : ''}`;
+}
+
 // Distinguishes the entries of the conflict ledger. Several fields can lose with the same version.
 export const identityOf = ({ key, field, loser }) => JSON.stringify([key, field, loser.version]);
 

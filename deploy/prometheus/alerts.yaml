@@ -55,6 +55,13 @@ groups:
           severity: warning
         annotations:
           summary: "the primary {{ $labels.instance }} has no in-sync replica, so only it has its new writes"
+      - alert: LamppostUnprotected
+        expr: lamppost_kv_redis_witness == 1 and on (job, instance) lamppost_kv_redis_witness_protected == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has a witness, but the loss of a node could stop the Redis service"
       - alert: LamppostPrimariesMet
         expr: increase(lamppost_kv_redis_primaries_met_total[1h]) > 0
         labels:

@@ -128,6 +128,26 @@ tests:
       - {series: 'lamppost_kv_redis_in_sync{job="lamppost-kv", instance="single:1", node="S"}', values: "1x10"}
     alert_rule_test:
       - {eval_time: 5m, alertname: LamppostNoInSyncReplica, exp_alerts: []}
+  - name: LamppostUnprotected fires
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_redis_witness{job="lamppost-kv", instance="a:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_redis_witness_protected{job="lamppost-kv", instance="a:1"}', values: "1 0x9"}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: LamppostUnprotected
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lamppost-kv, instance: "a:1"}
+            exp_annotations: {summary: "a:1 has a witness, but the loss of a node could stop the Redis service"}
+  - name: LamppostUnprotected stays quiet
+    interval: 1m
+    input_series:
+      - {series: 'lamppost_kv_redis_witness{job="lamppost-kv", instance="restarted:1"}', values: "1x10"}
+      - {series: 'lamppost_kv_redis_witness_protected{job="lamppost-kv", instance="restarted:1"}', values: "1x4 0 1x4"}
+      - {series: 'lamppost_kv_redis_witness{job="lamppost-kv", instance="without:1"}', values: "0x10"}
+      - {series: 'lamppost_kv_redis_witness_protected{job="lamppost-kv", instance="without:1"}', values: "0x10"}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: LamppostUnprotected, exp_alerts: []}
   - name: LamppostPrimariesMet fires
     interval: 1m
     input_series:
