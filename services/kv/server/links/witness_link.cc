@@ -9,27 +9,16 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/strip.h"
 #include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 #include "services/common/reasons.h"
-#include "services/kv/core/value/limits.h"
+#include "services/kv/server/calls/witness_record.h"
 #include "services/security/tls.h"
 
 namespace lamppost::kv {
 namespace {
-
-constexpr absl::string_view kWitnessKeyPrefix = "lamppost/witness/";
-// Enough for two stores with the longest node ids.
-constexpr size_t kWitnessRecordBytesMax = 256;
-
-// Parts of a record appear in the log and in INFO.
-bool IsWitnessRecord(const v1::Value& value) {
-  return value.kind_case() == v1::Value::kText && value.text().size() <= kWitnessRecordBytesMax &&
-         std::ranges::all_of(value.text(), absl::ascii_isprint);
-}
 
 absl::Status Unfit(absl::string_view why) {
   return absl::FailedPreconditionError(why);
@@ -68,12 +57,6 @@ std::shared_ptr<grpc::Channel> NewWitnessChannel(const std::string& target,
 }
 
 }  // namespace
-
-bool IsWitnessWrite(const v1::PutRequest& request) {
-  absl::string_view cluster = request.key();
-  return absl::ConsumePrefix(&cluster, kWitnessKeyPrefix) && CheckCluster(cluster).ok() &&
-         IsWitnessRecord(request.value()) && request.has_condition();
-}
 
 absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCaller& caller) {
   if (status.cluster() == caller.cluster) {

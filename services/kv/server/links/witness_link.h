@@ -29,9 +29,6 @@
 
 namespace lamppost::kv {
 
-// Whether the request is a write that a WitnessLink could have sent.
-bool IsWitnessWrite(const v1::PutRequest& request);
-
 // The cluster that calls a witness.
 struct WitnessCaller {
   std::string cluster;
