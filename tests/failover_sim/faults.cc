@@ -83,7 +83,8 @@ void Faults::Strike() {
       {"cut of a host", &Faults::IsolateHost, 8, Weather::kCuts, Family::kWithWitness},
       {"flapping links", &Faults::Flap, 5, Weather::kCuts, Family::kWithWitness},
       {"late claims", &Faults::DelayClaims, 6, Weather::kCuts, Family::kWithWitness},
-      {"restart in a cut", &Faults::RestartInCut, 5, Weather::kCuts, Family::kWithWitness},
+      {"restart in a cut", &Faults::RestartInCut, 10, Weather::kCuts, Family::kWithWitness},
+      {"cut in an election", &Faults::InterruptElection, 8, Weather::kCuts, Family::kWithWitness},
   };
   const Weather weather = run_->setup.weather;
   std::vector<const Kind*> choices;
@@ -107,6 +108,9 @@ void Faults::Strike() {
     const uint64_t duration_ms = (this->*kind.begin)(victim);
     ends_ms_ = std::max(ends_ms_, run_->now_ms() + duration_ms);
     run_->scheduler.AfterMs(duration_ms, [this] { clients_->BeBusy(100); });
+    // A write that arrives late is only wrong if a client has seen the data without it.
+    if (run_->setup.has_witness && duration_ms > 3000)
+      run_->scheduler.AfterMs(duration_ms - 300, [this] { clients_->BeBusy(150); });
   };
   if (run_->random.Percent(60)) {
     victim->SetTrap(run_->random.Pick({Moment::kBeforeCommit, Moment::kBeforeSend, Moment::kAfterSend}),
@@ -639,6 +643,42 @@ uint64_t Faults::RestartInCut(Node* victim) {
   run_->scheduler.AfterMs(kill_ms, [=] { loses_power ? victim->LosePower() : victim->Kill(); });
   run_->scheduler.AfterMs(kill_ms, [this] { clients_->BeBusy(600); });
   return std::max(delay_ms + cut_ms, RestartLater(victim, kill_ms + run_->random.Between(1, 300)));
+}
+
+// The victim restarts with writes that its peer lacks. The nodes meet, but are cut again before the peer has
+// these writes. Then only the peer reaches the witness.
+uint64_t Faults::InterruptElection(Node* victim) {
+  const uint64_t cut_ms = run_->random.Between(100, 600);
+  CutBothPaths(victim, cut_ms);
+  clients_->BeBusy(50);
+  run_->scheduler.AfterMs(50, [=, this] {
+    cluster_->network.BreakAll(victim->index());
+    for (Node* const node : {victim, DrawOther(victim)}) {
+      if (node != victim && run_->random.Percent(50)) continue;
+      node->Kill();
+      node->Start();
+    }
+  });
+  run_->scheduler.AfterMs(cut_ms, [=, this] { CutInElection(victim, run_->now_ms() + 3000); });
+  return cut_ms + 3000;
+}
+
+void Faults::CutInElection(Node* victim, uint64_t limit_ms) {
+  const Role role = victim->published().state.role;
+  if (role != Role::kCandidate && role != Role::kVoter) {
+    if (run_->now_ms() < limit_ms) run_->scheduler.After(200, [=, this] { CutInElection(victim, limit_ms); });
+    return;
+  }
+  const uint64_t delay_us = run_->random.Percent(60) ? 0 : run_->random.Below(6 * run_->setup.delay_max_us);
+  const uint64_t cut_ms = run_->setup.FailOverMs() + run_->random.Below(2000);
+  run_->scheduler.After(delay_us, [=, this] {
+    run_->Log("the links of ", NodeId(victim->index()), " fail in the election");
+    CutBothPaths(victim, cut_ms);
+    cluster_->network.BreakAll(victim->index());
+    cluster_->witness.Cut(victim->index(), WitnessHost::kCalls, cut_ms);
+  });
+  run_->scheduler.AfterMs(cut_ms - 300, [this] { clients_->BeBusy(150); });
+  ends_ms_ = std::max(ends_ms_, run_->now_ms() + delay_us / 1000 + cut_ms + 1);
 }
 
 // The operator forces the survivor while the witness is down. The victim returns with an empty disk.

@@ -58,6 +58,7 @@ class Faults {
   uint64_t Flap(Node* victim);
   uint64_t DelayClaims(Node* victim);
   uint64_t RestartInCut(Node* victim);
+  uint64_t InterruptElection(Node* victim);
   uint64_t LoseForGood(Node* victim);
   uint64_t ChangeWitness(Node* victim);
 
@@ -77,6 +78,7 @@ class Faults {
   void CutBothPaths(const Node* victim, uint64_t duration_ms);
   void CutWitnessLink(const Node* node, uint64_t duration_ms);
   uint64_t DrawWitnessedCutMs();
+  void CutInElection(Node* victim, uint64_t limit_ms);
   void RestartWithWitnesses(Node* node, std::deque<std::string> urls);
   void ExpectService(const Node* except, uint64_t limit_ms, uint64_t slow_ms = 0);
   void ExpectSteadiness(const Node* except);

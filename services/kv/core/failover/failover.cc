@@ -361,7 +361,6 @@ void Failover::StepPrimary() {
     return Wait(absl::StrCat("it has stood still, and ", why));
   }
   if (!why.empty()) BeginEpoch(NextNumber(), why);
-  if (IsTooSlowToServe()) return Wait("neither its replica nor the witness answers in time");
   ConfirmWrites();
   if (resignation_) return ContinueResignation();
   std::erase_if(other_primaries_, [this](const auto& entry) {
@@ -379,6 +378,8 @@ void Failover::StepPrimary() {
     } else if (other.service_level > state_.service_level && !other.is_stopping &&
                (state_.epoch.Includes(contact->origin()) || state_.service_level == ServiceLevel::kUnready)) {
       Resign(contact->node_id(), "it is full, damaged or lacks data");
+    } else if (IsTooSlowFor(*contact) && MayStand(other)) {
+      Resign(contact->node_id(), "its link is too slow for a lease, and it gets no claim");
     }
   }
 }
@@ -715,9 +716,9 @@ void Failover::ServeAlone() {
 
 // Suppose that all links of the primary delay each message by seconds. It then gets neither a lease nor a
 // claim, but its steady heartbeats would keep the replica from claiming.
-bool Failover::IsTooSlowToServe() const {
-  if (MayServe() || witness_->peer() == nullptr) return false;
-  return witness_->state().incarnation == 0 && replicas_->IsLate(*witness_->peer());
+bool Failover::IsTooSlowFor(const Contact& peer) const {
+  return !MayServe() && replicas_->IsLate(peer) && !witness_->IsNamed() &&
+         peer.state().witness.incarnation != 0;
 }
 
 // REQUIRES: the node has a witness.
@@ -757,9 +758,10 @@ void Failover::UpdateWitnessStatus() {
   std::string why = witness_->WhyNoClaim();
   if (why.empty() && !HasWholeTransactions()) why = "this node is in the middle of a catch-up";
   if (why.empty() && !MayStand(state_)) why = "this node is starting, stopping or lacks data";
-  if (why.empty()) return;
-  std::string line = absl::StrCat("may not serve Redis clients without the other node: ", why,
-                                  "; if that node is gone for good, see 'lamppost hand-over --force'");
+  if (why.empty()) why = "its claim at the witness has not succeeded yet";
+  std::string line = absl::StrCat("may not serve Redis clients without the other node: ", why);
+  if (contacts_.reached().empty())
+    absl::StrAppend(&line, "; if that node is gone for good, see 'lamppost hand-over --force'");
   if (line != status_.detail) Report(std::move(line), Severity::kWarning);
 }
 

@@ -156,7 +156,7 @@ class Failover {
   Witness::Aim ChooseAim() const;
   bool HasWholeTransactions() const;
   void ServeAlone();
-  bool IsTooSlowToServe() const;
+  bool IsTooSlowFor(const Contact& peer) const;
   bool HasInSyncPeer() const;
   // Whether this node is the primary, and its witness does not keep it from replying.
   bool MayServe() const;

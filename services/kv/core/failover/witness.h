@@ -87,6 +87,8 @@ class Witness {
   bool HasTooManyMembers() const;
   // Returns the other member if the node reaches it, or null.
   const Contact* peer() const;
+  // Whether the witness answers, and its record names this node's store.
+  bool IsNamed() const { return Names(store_); }
   // Whether both nodes reach the same witness, whose record does not name both yet.
   bool AwaitsRelease() const;
   // For people: why a node without a claim gets none.
