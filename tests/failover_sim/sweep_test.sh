@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the first 300 seeds, which must include the rare events. Also checks that the same seeds give the same events in
-# two processes.
+# Runs the first 300 seeds without a witness and with one, which must include the rare events. Also checks that the
+# same seeds give the same events in two processes.
 #
 # usage: sweep_test.sh SIM
 set -euo pipefail
@@ -15,4 +15,9 @@ grep -q 'a power failure removes a write that a replica has' <<<"$counts"
 "$1" --first 9328 --seeds 1 # The catch-up of a new primary overtakes its first heartbeat.
 "$1" --first 9636 --seeds 1 # A narrow link lags for good unless the primary slows down.
 "$1" --first 1825 --seeds 1 # A replica with a full disk takes frames, but confirms nothing.
+counts=$("$1" --witness --seeds 300 --jobs 2 | tee /dev/stderr)
+grep -q 'check undo' <<<"$counts"
+grep -q 'a node is forced' <<<"$counts"
+grep -q 'a node refuses a call' <<<"$counts"
+grep -q 'a write of the record fails its condition' <<<"$counts"
 diff <("$1" --seeds 20 | tail -n 1) <("$1" --seeds 20 | tail -n 1)
