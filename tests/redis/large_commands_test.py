@@ -233,6 +233,25 @@ class LimitTest(PairTest):
                 self.assertLess(time.monotonic() - began_s, 1 + SLACK_S)
 
 
+class ShortScriptTest(PairTest):
+    def test_a_pause_of_the_primary_does_not_abort_it(self):
+        """BullMQ would mark a job as failed if the script that completes it were aborted."""
+        self.start_nodes()
+        scripts = 200
+        request = encode("EVAL", "for i = 1, 2e5 do end return redis.call('INCR', 'n')", 0)
+        for _ in range(5):
+            self.find_roles()
+            self.client.send(request * scripts)
+            replies = [self.client.read()]
+            time.sleep(0.02)  # The first reply leaves between two scripts, but the pause must fall into one.
+            self.primary.freeze()
+            time.sleep(1.7)  # The lease lapses for long enough to abort a long script.
+            self.primary.thaw()
+            # On a busy machine, the pause can exceed the timeout, which closes the connection.
+            replies += [reply_or_none(self.client) for _ in range(scripts - 1)]
+            self.assertEqual([reply for reply in replies if isinstance(reply, Error)], [])
+
+
 class EndlessScriptTest(PairTest):
     def setUp(self):
         self.start_nodes(*AMPLE_TIME)

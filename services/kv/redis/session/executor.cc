@@ -1,5 +1,6 @@
 #include "services/kv/redis/session/executor.h"
 
+#include <algorithm>
 #include <chrono>
 
 #include "absl/strings/str_cat.h"
@@ -25,24 +26,33 @@ class Executor::Timekeeper {
         place_(place),
         may_start_over_(may_start_over),
         job_(*job),
-        earlier_ms_(job->pause == nullptr ? 0 : job->pause->spent_ns / 1'000'000) {}
+        earlier_ms_(job->pause == nullptr ? 0 : job->pause->spent_ns / 1'000'000),
+        checked_ms_(earlier_ms_),
+        running_ms_(earlier_ms_) {}
 
   bool starts_over() const { return starts_over_; }
 
   absl::Status Check(uint64_t memory_bytes) {
-    if (!began_ms_) began_ms_ = MonotonicMs();
-    const uint64_t spent_ms = earlier_ms_ + MonotonicMs() - *began_ms_;
+    const uint64_t now_ms = MonotonicMs();
+    if (!began_) began_ = {now_ms, ThreadCpuSeconds()};
+    const uint64_t spent_ms = earlier_ms_ + now_ms - began_->ms;
+    running_ms_ += std::min(spent_ms - std::exchange(checked_ms_, spent_ms), kCheckIntervalMaxMs);
     if (const uint64_t timeout_ms = executor_.options_.command_timeout_ms; spent_ms >= timeout_ms) {
       return absl::DeadlineExceededError(
           absl::StrCat("the command has run for more than the allowed ", timeout_ms,
                        " ms and has no effect; raise --redis-command-timeout, or split the command"));
     }
-    if (executor_.is_stopping_ && spent_ms >= kUninterruptedMs) return Interrupted("the node is stopping");
+    if (executor_.is_stopping_ && MayInterrupt()) return Interrupted("the node is stopping");
     return place_ == Place::kDriver ? CheckAtDriver(spent_ms, memory_bytes)
                                     : StartOverIf(spent_ms - earlier_ms_ >= kQuickReadMs);
   }
 
  private:
+  struct Start {
+    uint64_t ms;
+    double cpu_seconds;
+  };
+
   static absl::Status Interrupted(absl::string_view why) {
     return absl::AbortedError(
         absl::StrCat("the command was aborted and has no effect, because ", why, "; retry it"));
@@ -57,8 +67,8 @@ class Executor::Timekeeper {
     if (absl::Status killed = executor_.environment_->sandbox.CheckNotKilled(); !killed.ok()) return killed;
     Driver* const driver = executor_.options_.driver;
     const char* const why = driver->ContinueCommand(memory_bytes);
-    if (why != nullptr && spent_ms >= kUninterruptedMs) return Interrupted(why);
-    if ((job_.context.rights & Command::kWrites) == 0 && HasComputed() && spent_ms >= kReadOnlyTimeoutMs) {
+    if (why != nullptr && MayInterrupt()) return Interrupted(why);
+    if ((job_.context.rights & Command::kWrites) == 0 && spent_ms >= kReadOnlyTimeoutMs && HasComputed()) {
       return absl::ResourceExhaustedError(
           absl::StrCat("the script of a read-only user has run for more than the allowed ",
                        kReadOnlyTimeoutMs, " ms and has no effect; split its work into several calls"));
@@ -67,19 +77,26 @@ class Executor::Timekeeper {
   }
 
   // A busy machine must not fail a short script.
-  bool HasComputed() {
-    const double cpu_seconds = ThreadCpuSeconds();
-    if (!began_cpu_seconds_) began_cpu_seconds_ = cpu_seconds;
-    return 1000 * (cpu_seconds - *began_cpu_seconds_) >= kReadOnlyTimeoutMs / 4.0;
-  }
+  bool HasComputed() const { return CpuMs() >= kReadOnlyTimeoutMs / 4.0; }
+
+  // Libraries treat an interruption as a failure of their work, so only a long job may get that error.
+  //
+  // | the job                                  | running_ms_ | CpuMs | is long |
+  // | waits for the disk again and again       | grows       | stays | yes     |
+  // | computes in a few large steps            | stays       | grows | yes     |
+  // | is short, but its thread has stood still | stays       | stays | no      |
+  bool MayInterrupt() const { return running_ms_ >= kUninterruptedMs || CpuMs() >= kUninterruptedMs; }
+
+  double CpuMs() const { return 1000 * (ThreadCpuSeconds() - began_->cpu_seconds); }
 
   const Executor& executor_;
   const Place place_;
   const bool may_start_over_;
   const Job& job_;
   const uint64_t earlier_ms_;
-  std::optional<uint64_t> began_ms_;
-  std::optional<double> began_cpu_seconds_;
+  std::optional<Start> began_;
+  uint64_t checked_ms_;  // The job's time at the latest check.
+  uint64_t running_ms_;  // The same without the pauses of its thread.
   bool starts_over_ = false;
 };
 

@@ -32,8 +32,13 @@ inline constexpr uint64_t kReadOnlyTimeoutMs = 400;
 // - fails. This is the default of --redis-command-timeout.
 inline constexpr uint64_t kCommandTimeoutMs = 30'000;
 
+// A job checks its time about once a millisecond. The rest of a longer interval than this is a pause of its
+// thread, and does not count towards kUninterruptedMs.
+inline constexpr uint64_t kCheckIntervalMaxMs = 20;
+
 static_assert(kTurnMs < kQuickReadMs && kQuickReadMs < kQuickWriteMs && kQuickWriteMs < kUninterruptedMs &&
               kUninterruptedMs < kReadOnlyTimeoutMs && kReadOnlyTimeoutMs < kCommandTimeoutMs);
+static_assert(10 * kCheckIntervalMaxMs <= kUninterruptedMs, "a few pauses do not make a short job long");
 static_assert(kQuickReadMs < FailoverOptions{.timeout_ms = FailoverOptions::kTimeoutMinMs}.step_max_ms(),
               "a read does not look like a pause of the process");
 static_assert(kUninterruptedMs < FailoverOptions().step_max_ms(),
