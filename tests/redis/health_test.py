@@ -2,15 +2,13 @@
 
 import ctypes
 import os
-import pathlib
 import shutil
 import subprocess
 import time
-import unittest
 
 from tests.redis.resp import Error
 from tests.redis.servers import INDEPENDENT, RedisNode, ServerTest, make_primary, wait_until_in_sync
-from tests.support.nodes import PROGRAMS, Node, cluster, wait_for, wait_until_converged
+from tests.support.nodes import NEW_MOUNTS, PROGRAMS, Node, cluster, enter_namespace, wait_for, wait_until_converged
 
 MIB = 1 << 20
 DISK_BYTES = 48 * MIB
@@ -19,13 +17,8 @@ LIBC = ctypes.CDLL(None)
 
 
 def enter_mount_namespace():
-    new_mounts, new_user, all_private = 0x20000, 0x10000000, 0x44000
-    maps = {"setgroups": "deny", "uid_map": f"0 {os.geteuid()} 1", "gid_map": f"0 {os.getegid()} 1"}
-    if LIBC.unshare(new_mounts) != 0:
-        if LIBC.unshare(new_user | new_mounts) != 0:
-            raise unittest.SkipTest("cannot create namespaces (run as root)")
-        for name, text in maps.items():
-            pathlib.Path("/proc/self", name).write_text(text)
+    all_private = 0x44000
+    enter_namespace(NEW_MOUNTS)
     assert LIBC.mount(b"none", b"/", None, all_private, None) == 0
 
 

@@ -11,7 +11,7 @@
 import dataclasses
 import socket
 
-from tests.support.nodes import TIMEOUT_S
+from tests.support.nodes import LOOPBACK, TIMEOUT_S
 
 
 @dataclasses.dataclass(frozen=True)
@@ -28,6 +28,11 @@ class Other:
 NULL_ARRAY = Other(b"*")
 
 
+def is_refusal(reply):
+    """Returns whether the reply is the error of a node that may not serve."""
+    return isinstance(reply, Error) and reply.text.startswith("LOADING ")
+
+
 def to_bytes(word):
     return word if isinstance(word, bytes) else str(word).encode()
 
@@ -39,11 +44,11 @@ def encode(*words):
 class Connection:
     """Raises ConnectionError when the server closes the connection, and TimeoutError when it stays silent."""
 
-    def __init__(self, port, tls=None):
-        self.socket = socket.create_connection(("127.0.0.1", port), TIMEOUT_S)
+    def __init__(self, port, tls=None, host=LOOPBACK):
+        self.socket = socket.create_connection((host, port), TIMEOUT_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
-            self.socket = tls.wrap_socket(self.socket, server_hostname="127.0.0.1")
+            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
         self._input = self.socket.makefile("rb")
 
     def __enter__(self):

@@ -36,7 +36,7 @@ class RedisPort:
     def call(self, *words):
         """Sends one command on a new connection."""
         self.assert_running()
-        with Connection(self.redis_port) as connection:
+        with Connection(self.redis_port, host=self.host) as connection:
             return connection.call(*words)
 
     def is_ready(self):
@@ -163,7 +163,7 @@ class ServerTest(unittest.TestCase):
         return self.enterContext(two_nodes(*options))
 
     def connect(self, server, tls=None):
-        return self.enterContext(Connection(server.redis_port, tls))
+        return self.enterContext(Connection(server.redis_port, tls, server.host))
 
     def assert_error(self, reply, pattern):
         """The pattern must match the beginning of the error's text."""

@@ -4,6 +4,7 @@ $LAMPPOST, $LAMPPOST_KV and $LAMPPOST_RPC name the programs. The defaults are th
 """
 
 import contextlib
+import ctypes
 import dataclasses
 import http.client
 import json
@@ -18,10 +19,13 @@ import subprocess
 import sys
 import tempfile
 import time
+import unittest
 import urllib.error
 import urllib.request
 
 TIMEOUT_S = 60
+LOOPBACK = "127.0.0.1"
+NEW_MOUNTS, NEW_USER, NEW_NETWORK = 0x20000, 0x10000000, 0x40000000
 
 
 def reserve_port():
@@ -47,9 +51,23 @@ def wait_for(what, condition):
     raise AssertionError(f"waited {TIMEOUT_S} s in vain for {what}")
 
 
-def _read_page(port, path):
+def enter_namespace(kind):
+    """Moves this thread and its future children into a new namespace. Skips the test if that is not permitted.
+
+    Without root, the first call also needs a user namespace, which only a process with one thread can create.
+    """
+    unshare = ctypes.CDLL(None).unshare
+    maps = {"setgroups": "deny", "uid_map": f"0 {os.geteuid()} 1", "gid_map": f"0 {os.getegid()} 1"}
+    if unshare(kind) != 0:
+        if unshare(NEW_USER | kind) != 0:
+            raise unittest.SkipTest("cannot create namespaces (run as root)")
+        for name, text in maps.items():
+            pathlib.Path("/proc/self", name).write_text(text)
+
+
+def _read_page(host, port, path):
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"http://127.0.0.1:{port}/{path}", timeout=TIMEOUT_S) as page:
+    with opener.open(f"http://{host}:{port}/{path}", timeout=TIMEOUT_S) as page:
         return page.read().decode()
 
 
@@ -99,6 +117,8 @@ PROGRAMS = Programs(cli=os.path.abspath(os.environ.get("LAMPPOST", "clients/cli/
 
 class Process(contextlib.AbstractContextManager):
     """A program that can start several times in a folder of its own. Leaving the context removes both."""
+
+    host = LOOPBACK
 
     def __init__(self, environment=None):
         self.folder = pathlib.Path(tempfile.mkdtemp(dir=os.environ.get("TEST_TMPDIR"))).resolve()
@@ -177,7 +197,7 @@ class Server(Process):
         super().__init__(environment)
         self.programs = programs
         self.port, self.metrics_port = port or reserve_port(), reserve_port()
-        self.address = f"127.0.0.1:{self.port}"
+        self.address = f"{self.host}:{self.port}"
         self.data = self.folder / "data"
         self.options = ["--port", self.port, "--metrics-port", self.metrics_port, "--data-dir", self.data, *options]
 
@@ -197,13 +217,13 @@ class Server(Process):
 
     def is_ready(self):
         with contextlib.suppress(urllib.error.URLError):
-            _read_page(self.port, "healthz")
+            _read_page(self.host, self.port, "healthz")
             return True
         return False
 
     def metrics(self):
         """Returns the value of each series."""
-        page = _read_page(self.metrics_port, "metrics")
+        page = _read_page(self.host, self.metrics_port, "metrics")
         return {name: float(value) for name, value in re.findall(r"(?m)^(\w.*) (\S+)$", page)}
 
     def metric(self, name):
