@@ -13,7 +13,7 @@ import threading
 import time
 
 from tests.redis.network import two_hosts
-from tests.redis.resp import Connection, encode
+from tests.redis.resp import Connection, encode, is_refusal
 from tests.redis.servers import (INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary,
                                  wait_until_in_sync)
 from tests.support.nodes import Node, cluster, wait_for, wait_until_converged
@@ -24,9 +24,10 @@ QUIET_S = 3  # Longer than the timeout of the nodes.
 
 
 class Counters(contextlib.AbstractContextManager):
-    """Clients that increment one counter, each at its node."""
+    """Clients that increment one counter, each at its node. With may_refuse, they retry after LOADING."""
 
-    def __init__(self, nodes):
+    def __init__(self, nodes, may_refuse=False):
+        self._may_refuse = may_refuse
         self.numbers = []
         self.times_s = []
         self._is_over = threading.Event()
@@ -41,9 +42,11 @@ class Counters(contextlib.AbstractContextManager):
 
     def _count(self, node):
         while not self._is_over.wait(0.01):
-            with contextlib.suppress(ConnectionError), Connection(node.redis_port) as connection:
+            with contextlib.suppress(ConnectionError), Connection(node.redis_port, host=node.host) as connection:
                 while not self._is_over.is_set():
                     number = connection.call("INCR", "counter")
+                    if self._may_refuse and is_refusal(number):
+                        break
                     assert isinstance(number, int), number
                     self.numbers.append(number)
                     self.times_s.append(time.monotonic())

@@ -50,6 +50,11 @@ class Operation:
     end_ns: int = 0
     has_reply: bool = False
     reply: object = None
+    is_refused: bool = False  # The command must have no effect, so Porcupine does not get it.
+
+
+class Refused(ConnectionError):
+    """A connection can raise it for an error that promises that the command has no effect."""
 
 
 def to_json(name, reply):
@@ -75,7 +80,11 @@ class Client:
     def record(self, words, call):
         operation = Operation(self._number, words, time.monotonic_ns())
         self._history.append(operation)
-        operation.reply = to_json(words[0], call())
+        try:
+            operation.reply = to_json(words[0], call())
+        except Refused:
+            operation.is_refused = True
+            raise
         operation.has_reply, operation.end_ns = True, time.monotonic_ns()
         return operation.reply
 
@@ -139,6 +148,8 @@ WORKLOADS = [("lock", use_lock, read_with("GET")), ("counter", use_counter, read
 class Load(contextlib.AbstractContextManager):
     """Clients at all nodes. Each round has new keys, because the search grows with a key's commands without a reply."""
 
+    think_s_max = THINK_S_MAX
+
     def __init__(self, nodes):
         self.history = []
         self.round = 0
@@ -155,16 +166,19 @@ class Load(contextlib.AbstractContextManager):
         for result in self._results:
             result.result()
 
+    def connect(self, node):
+        return Connection(node.redis_port)
+
     def _work(self, number, node):
         uniques = (f"{number}.{i}" for i in itertools.count())
         was_served = True
-        while not self._is_over.wait(THINK_S_MAX):
-            with contextlib.suppress(ConnectionError), Connection(node.redis_port) as connection:
+        while not self._is_over.wait(self.think_s_max):
+            with contextlib.suppress(ConnectionError), self.connect(node) as connection:
                 # Otherwise a node that closes every connection would cause many commands without a reply.
                 if not was_served:
                     connection.call("PING")
                 was_served = False
-                while not self._is_over.wait(random.uniform(-THINK_S_MAX, THINK_S_MAX)):
+                while not self._is_over.wait(random.uniform(-self.think_s_max, self.think_s_max)):
                     name, use, _ = random.choice(WORKLOADS)
                     use(Client(number, connection, self.history), f"{name}:{self.round}", next(uniques))
                     self._steps[number] += 1
@@ -191,7 +205,7 @@ class Load(contextlib.AbstractContextManager):
     def read_all_keys(self):
         """Shows writes that were lost, or that have returned, after their round."""
         for node in self._nodes:
-            with Connection(node.redis_port) as connection:
+            with self.connect(node) as connection:
                 client = Client(len(self._steps), connection, self.history)
                 for number, (name, _, read) in itertools.product(range(self.round + 1), WORKLOADS):
                     read(client, f"{name}:{number}")
@@ -243,7 +257,7 @@ class HistoryTest(unittest.TestCase):
             self.skipTest("$PORCUPINE is not set; ./run test --extended builds the program")
 
     def assert_verdict(self, expected, history, nodes=(), events=()):
-        lines = "".join(json.dumps(vars(operation)) + "\n" for operation in history)
+        lines = "".join(json.dumps(vars(operation)) + "\n" for operation in history if not operation.is_refused)
         with tempfile.TemporaryDirectory(dir=os.environ.get("TEST_TMPDIR")) as name:
             result = subprocess.run([self.checker, name], input=lines, capture_output=True, text=True, check=False)
             if result.returncode == expected:

@@ -1,0 +1,486 @@
+"""Two nodes with a witness, as real processes: their histories, their set-up, and the view of the operator.
+
+At the beginning of each test, A is the primary, B is in sync, and the witness W names both.
+"""
+
+import subprocess
+import time
+
+from tests.redis.failover_test import QUIET_S, Counters, FailoverTest
+from tests.redis.resp import Connection, encode, is_refusal
+from tests.redis.servers import INDEPENDENT, RedisNode, logs_after_failure, make_primary, same_roles, wait_until_in_sync
+from tests.redis.three_hosts import DataNode, Witness, three_hosts, wait_until_protected
+from tests.redis.tls_pair import TlsPairTest, info
+from tests.support.disk import Disk
+from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, start, wait_for, wait_until_converged
+
+KV = "lamppost.kv.v1.KvService/"
+LEASE_S = 1
+METRIC = "lamppost_kv_redis_witness"
+
+
+def record_at(witness, cluster="lamppost"):
+    """Returns the ids of the nodes that the witness names."""
+    answer = witness.post(KV + "Get", key=f"lamppost/witness/{cluster}")
+    return [store.partition("/")[0] for store in answer.get("value", {}).get("text", "").split()]
+
+
+def send_transaction(client, *commands):
+    client.send(b"".join(encode(*command.split()) for command in ["MULTI", *commands, "EXEC"]))
+
+
+def discard_unflushed(disk, node):
+    disk.discard_unflushed(path for path in node.data.rglob("*") if path.is_file() and path.name != "LOG_END")
+
+
+def restart(server):
+    server.stop()
+    server.start()
+
+
+class WitnessTest(FailoverTest):
+    def start_hosts(self, *options, **settings):
+        self.a, self.b, self.w, self.router = self.enterContext(three_hosts(*options, **settings))
+        return self.a, self.b, self.w
+
+    def wait_until_refused(self, node, why):
+        """Fails if the node runs a command before it gives this reason."""
+        def gives_reason():
+            reply = node.call("SET", "refused", node.id)
+            self.assertTrue(is_refusal(reply), reply)
+            return why in reply.text
+
+        wait_for(f"{node.id} to say: {why}", gives_reason)
+        wait_for(f"{node.id} to be unhealthy", lambda: not Node.is_ready(node))
+
+    def assert_stays_refused(self, node, why):
+        self.wait_until_refused(node, why)
+        time.sleep(QUIET_S)
+        self.assert_error(node.call("GET", "refused"), "LOADING ")
+
+    def wait_for_problem(self, node, text):
+        wait_for(f"{node.id} to report: {text}", lambda: text in node.witness_status().get("problem", ""))
+
+    def assert_after_recovery(self, primary=None, **values):
+        """Waits until the pair is protected again. Then both stores must have the values."""
+        nodes = [self.a, self.b]
+        self.assertIn(wait_until_protected(*nodes), [primary] if primary else nodes)
+        wait_until_converged(nodes)
+        for node in nodes:
+            wait_for(f"{node.id} to be healthy", lambda node=node: Node.is_ready(node))
+            self.assertEqual({key: node.own_value(key) for key in values}, values)
+            self.assertEqual(node.call("EXISTS", "refused"), 0)
+
+    def check_that_an_isolated_primary_undoes_its_pop(self, while_isolated):
+        a, b, w = self.start_hosts()
+        a.call("RPUSH", "jobs", "first", "second")
+        client = self.open(a)
+        with self.router.cut(a, b, w):
+            send_transaction(client, "LPOP jobs", "SET popped 1")
+            wait_for("A to commit", lambda: a.own_value("popped"))
+            while_isolated(a)
+            self.wait_until_served(b, "from the isolation of the primary until the replica serves", 5)
+            self.assertEqual(b.call("RPUSH", "jobs", "third"), 3)
+            self.assertNotIn([b"first", "OK"], client.read_until_closed())
+            self.wait_until_refused(a, "does not answer")
+        self.assert_after_recovery(b, popped=None)
+        make_primary(a, [a, b])
+        self.assertEqual(a.call("LRANGE", "jobs", 0, -1), [b"first", b"second", b"third"])
+
+    def let_a_serve_alone_and_die(self, remove_b):
+        remove_b(self.b)
+        self.wait_until_served(self.a, "from the loss of the replica until the primary serves", 5)
+        self.assertEqual(self.a.call("SET", "lock", "A"), "OK")
+        self.a.cut_power()
+
+
+class HistoryTest(WitnessTest):
+    def test_only_the_primary_serves_during_a_cut_between_the_nodes(self):
+        a, b, w = self.start_hosts()
+        client = self.open(a)
+        with self.router.cut(a, b):
+            began_s = time.monotonic()
+            self.assertEqual(client.call("SET", "lock", "A", "NX"), "OK")
+            self.assert_time("from a cut until the primary serves", time.monotonic() - began_s, 5)
+            self.wait_until_refused(b, "does not confirm that this node has all acknowledged writes")
+            self.assertEqual((record_at(w), Node.is_ready(a)), (["A"], True))
+        self.assert_after_recovery(a, lock="A")
+
+    def test_an_isolated_primary_answers_nothing_and_undoes_its_pop(self):
+        self.check_that_an_isolated_primary_undoes_its_pop(lambda _: None)
+
+    def test_a_node_without_its_peer_and_its_witness_waits_until_either_returns(self):
+        a, b, w = self.start_hosts()
+        a.call("SET", "k", "acknowledged")
+        w.kill()
+        b.kill()
+        self.wait_until_refused(a, f"the witness {w.url} does not answer")
+        b.start()
+        wait_for("A to serve with B", lambda: a.call("GET", "k") == b"acknowledged")
+        wait_until_in_sync(a, b)
+        b.stop()
+        self.wait_until_refused(a, f"the witness {w.url} does not answer")
+        w.start()
+        wait_for("A to serve alone", lambda: a.call("GET", "k") == b"acknowledged")
+
+    def test_a_replica_that_wakes_waits_for_the_primary_that_has_served_alone(self):
+        a, b, _ = self.start_hosts("--redis-wait", "1s")
+        self.let_a_serve_alone_and_die(self.freeze)
+        b.thaw()
+        self.assert_stays_refused(b, "does not confirm")
+        a.start()
+        self.assert_after_recovery(lock="A")
+
+    def test_grpc_clients_use_both_sides_of_a_cut(self):
+        a, b, w = self.start_hosts()
+        with self.router.cut(a, b, w):
+            self.assertIn("version", a.post(KV + "Put", key="early", value={"text": "A"}))
+            self.wait_until_served(b, "from the isolation of the primary until the replica serves", 5)
+            wait_for("A to refuse", lambda: is_refusal(a.call("PING")))
+            for node in a, b:
+                for key in node.id, "lock":
+                    answer = node.post(KV + "Put", key=key, value={"text": node.id}, condition={"exists": False})
+                    self.assertIn("version", answer)
+                self.assertEqual(node.own_value("lock"), node.id)
+        self.assert_after_recovery(b, early="A", A="A", B="B")
+
+
+class FurtherHistoryTest(WitnessTest):
+    def test_an_isolated_primary_undoes_its_pop_after_a_kill(self):
+        self.check_that_an_isolated_primary_undoes_its_pop(lambda a: (a.kill(), a.start()))
+
+    def test_an_isolated_primary_undoes_its_pop_after_a_power_failure(self):
+        self.check_that_an_isolated_primary_undoes_its_pop(lambda a: (a.cut_power(), a.start()))
+
+    def test_an_isolated_primary_undoes_its_pop_after_a_stop(self):
+        self.check_that_an_isolated_primary_undoes_its_pop(restart)
+
+    def test_clients_do_not_notice_a_witness_that_is_down_or_emptied(self):
+        a, b, w = self.start_hosts()
+        clients = [self.open(a), self.open(b)]
+        with Counters([a, b]) as counters:
+            with same_roles(a, b):
+                w.empty_disk()
+                for node in a, b:
+                    self.wait_for_problem(node, "does not answer")
+                self.assert_roles_stay(a, b)
+                self.assertEqual([client.call("PING") for client in clients], ["PONG"] * 2)
+            make_primary(b, [a, b])
+            counters.wait_for_more()
+            client = self.open(a)
+            with same_roles(a, b):
+                w.start()
+                wait_until_protected(a, b)
+            self.assertEqual((record_at(w), client.call("PING")), (["A", "B"], "PONG"))
+        self.assert_time("the longest pause without the witness", counters.longest_pause_s(), 1)
+        self.assert_nothing_lost(counters, a)
+
+    def test_a_claim_that_takes_effect_after_the_cut_is_ignored_and_repaired(self):
+        disk = Disk(self.folder())
+        a, b, w = self.start_hosts(environment_of_w=disk.environment)
+        with self.router.cut(a, w), disk.held():
+            with self.router.cut(a, b):
+                disk.wait_for_fsync()  # Only the claim of B can write.
+            self.assertIs(wait_until_in_sync(a, b), a)
+            self.assertEqual(b.call("SET", "k", "after the cut"), "OK")
+        self.assert_after_recovery(a, k="after the cut")
+        self.assertEqual(record_at(w), ["A", "B"])
+        self.assertNotIn("serves alone", b.log())
+
+    def test_a_primary_with_a_claim_serves_again_after_a_power_failure(self):
+        disk = Disk(self.folder())
+        a, _, _ = self.start_hosts(environment_of_a=disk.environment)
+        self.let_a_serve_alone_and_die(DataNode.kill)
+        discard_unflushed(disk, a)
+        a.start()
+        self.wait_until_served(a, "from its start until the node serves alone", 5)
+        self.assertEqual(a.call("GET", "lock"), b"A")
+
+    def test_both_nodes_serve_without_the_witness_after_all_have_lost_power(self):
+        a, b, _ = servers = self.start_hosts()
+        with Counters([a, b] * 2, may_refuse=True) as counters:
+            counters.wait_for_more()
+            for server in servers:
+                server.freeze()
+            for server in servers:
+                server.cut_power()
+            start(a, b)
+            counters.wait_for_more()
+        self.assert_nothing_lost(counters, wait_until_in_sync(a, b))
+
+    def test_an_emptied_replica_waits_for_the_primary(self):
+        a, b, _ = self.start_hosts("--redis-wait", "1s")
+        a.call("SET", "k", "acknowledged")
+        b.freeze()
+        a.kill()
+        b.empty_disk()
+        b.start()
+        self.assert_stays_refused(b, "may not serve")
+        a.start()
+        self.assert_after_recovery(k="acknowledged")
+
+    def test_all_three_restart_in_turn_under_load(self):
+        a, b, w = self.start_hosts()
+        with Counters([a, b] * 2) as counters:
+            for server in a, b, w, b, a, w:
+                server.stop()
+                counters.wait_for_more()
+                server.start()
+                wait_for(f"{server.id} to be healthy", lambda server=server: Node.is_ready(server))
+                wait_until_protected(a, b)
+        self.assert_time("the longest pause of a rolling restart", counters.longest_pause_s(), 1)
+        self.assert_nothing_lost(counters, a)
+
+    def test_a_replica_that_restarts_during_a_cut_waits_for_the_end_of_the_lease(self):
+        a, b, w = self.start_hosts()
+        a.call("SET", "k", "old")
+        reader = self.open(a)
+        began_s = time.monotonic()
+        with self.router.cut(a, b, w):
+            b.kill()
+            b.start()
+            wait_for("B to serve", lambda: b.call("SET", "k", "new") == "OK")
+            self.assertGreater(time.monotonic() - began_s, LEASE_S)
+            reader.send(encode("GET", "k"))
+            self.assert_no_reply(reader)
+        self.assert_after_recovery(b, k="new")
+
+    def test_a_primary_that_may_have_lost_a_sent_transaction_waits_for_its_replica(self):
+        disk = Disk(self.folder())
+        a, b, _ = self.start_hosts("--redis-timeout", "5s", environment_of_a=disk.environment)
+        a.call("MSET", "x", 100, "y", 100)
+        client = self.open(a)
+        with disk.held():
+            send_transaction(client, "DECRBY x 30", "INCRBY y 30")
+            wait_for("B to have the transaction", lambda: b.own_value("y") == "130")
+            for node in b, a:
+                node.cut_power()
+        discard_unflushed(disk, a)
+        a.start()
+        self.assert_stays_refused(a, "does not confirm")
+        self.assertEqual(a.own_value("y"), "100")
+        b.start()
+        self.assert_after_recovery(x="70", y="130")
+
+
+class OperatorTest(WitnessTest):
+    def assert_shown(self, node, named, problem):
+        """Waits until status, INFO and the metrics agree. An empty problem means that the pair is protected."""
+        def agree():
+            status, lines, metrics = node.witness_status(), info(self.connect(node)), node.metrics()
+            return (status.get("named", []) == named and lines["lamppost_witness_named"] == ",".join(named) and
+                    status.get("problem", "") == lines["lamppost_witness_problem"] == problem and
+                    int(lines["lamppost_witness_protected"]) == metrics[METRIC + "_protected"] == (not problem) and
+                    metrics[METRIC + "_answers"] == bool(named))
+
+        wait_for(f"{node.id} to show {named} and the problem '{problem}'", agree)
+        self.assertEqual(node.json("status")["redis"]["witness"]["url"], self.w.url)
+        self.assertIn(f"unprotected: {problem}" if problem else "; protected", node.cli("status"))
+        self.assertEqual(node.metric(METRIC), 1)
+
+    def test_status_info_and_metrics_say_whether_a_node_may_fail(self):
+        a, b, w = self.start_hosts()
+        for node in a, b:
+            self.assert_shown(node, ["A", "B"], "")
+        w.kill()
+        self.assert_shown(a, [], f"the witness {w.url} does not answer")
+        w.start()
+        self.assert_shown(a, ["A", "B"], "")
+        b.stop()
+        self.assert_shown(a, ["A"], "the other node does not answer")
+        b.start()
+        self.assert_shown(a, ["A", "B"], "")
+
+    def test_writes_cause_no_calls_to_the_witness(self):
+        """Each node reads the record once a second, whatever its clients do."""
+        def calls(method):
+            return sum(value for name, value in w.metrics().items()
+                       if name.startswith("lamppost_requests_total") and f'method="{method}"' in name)
+
+        a, b, w = self.start_hosts("--redis-timeout", "30s")
+        clients = [self.open(a), self.open(b)]
+        began_s, gets, puts = time.monotonic(), calls("Get"), calls("Put")
+        for client in clients * 250:
+            self.assertEqual(client.call("SET", "k", "v"), "OK")
+        self.assertEqual(calls("Put"), puts)
+        self.assertLessEqual(calls("Get") - gets, len(clients) * (time.monotonic() - began_s + 2))
+        self.assertGreater(min(gets, puts), 0)
+        self.freeze(w)
+        self.assertEqual([client.call("INCR", "counter") for client in clients], [1, 2])
+
+    def test_a_forced_node_serves_until_an_emptied_peer_is_in_sync(self):
+        a, b, w = self.start_hosts()
+        a.call("SET", "k", "at both")
+        self.assertIn("still answers", self.failure_of(b, "hand-over", "--force", "--yes", "B"))
+        self.let_a_serve_alone_and_die(DataNode.kill)
+        w.kill()
+        b.start()
+        self.wait_until_refused(b, "lamppost hand-over --force")
+        self.assertRegex(self.failure_of(b, "hand-over", "--force", "B"),
+                         "(?s)loses the acknowledged writes.*empty.*--yes")
+        self.assertNotIn("forced", b.witness_status())
+
+        b.cli("hand-over", "--force", "--yes", "B")
+        self.assertEqual(self.connect(b).pipeline("MGET k lock", "SET lock B"), [[b"at both", None], "OK"])
+        b.cut_power()
+        start(b)
+        self.assertTrue(b.witness_status()["forced"])
+        w.start()
+        wait_for("B to overwrite the record", lambda: record_at(w) == ["B"])
+
+        a.empty_disk()
+        a.start()
+        self.assert_after_recovery(b, k="at both", lock="B")
+        self.assertNotIn("forced", b.witness_status())
+        for server in w, a, b:
+            server.kill()
+        b.start()
+        self.wait_until_refused(b, "does not answer")
+
+    def failure_of(self, node, *words):
+        result = subprocess.run([PROGRAMS.cli, "--node", node.address, *words], input="", capture_output=True,
+                                text=True, check=False)
+        self.assertNotEqual(result.returncode, 0)
+        return result.stderr
+
+
+class SetUpTest(WitnessTest):
+    def change_witness(self, url, counters):
+        """Restarts one node after the other. In between, neither node may claim protection."""
+        first, second = self.b, self.a
+        first.witness_url = url
+        restart(first)
+        for node in first, second:
+            if node.witness_url:
+                self.wait_for_problem(node, "give both nodes the same --redis-witness")
+                self.assertNotIn("; protected", node.cli("status"))
+                self.assertEqual(node.metric(METRIC + "_protected"), 0)
+        wait_until_in_sync(self.a, self.b)
+        second.witness_url = url
+        restart(second)
+        wait_until_protected(self.a, self.b)
+        counters.wait_for_more()
+
+    def test_a_rolling_restart_adds_replaces_and_removes_the_witness(self):
+        a, b, w = self.start_hosts(has_witness=False)
+        other = self.enterContext(Witness(w.place, "V"))
+        start(other)
+        with Counters([a, b], may_refuse=True) as counters:
+            for witness in w, other, w, None:
+                counters.wait_for_more()
+                self.change_witness(witness and witness.url, counters)
+                if witness:
+                    self.assertEqual(record_at(witness), ["A", "B"])
+            w.kill()
+            a.kill()
+            counters.wait_for_more()
+        print(f"the longest pause: {counters.longest_pause_s():.2f} s")
+        self.assert_nothing_lost(counters, b)
+        self.assertEqual((b.witness_status(), b.metric(METRIC)), ({}, 0))
+
+    def test_wrong_options_prevent_the_start(self):
+        peer, witness = ["--peers", "127.0.0.1:1"], ["--redis-witness", "127.0.0.1:2"]
+        node = self.enterContext(RedisNode("A"))
+        for options, error in [(witness, "needs exactly two members"),
+                               ([*witness, "--peers", "a:1,b:1,c:1"], "needs exactly two members"),
+                               ([*peer, "--redis-witness", peer[1]], "is one of --peers"),
+                               ([*peer, "--redis-witness", node.address], "is this node"),
+                               ([*peer, *witness, *INDEPENDENT], "--redis-mode independent"),
+                               ([*peer, "--redis-witness", "https://127.0.0.1:2"], "TLS")]:
+            with self.subTest(options):
+                result = subprocess.run(list(map(str, node.command() + options)), capture_output=True, text=True,
+                                        timeout=TIMEOUT_S, check=False)
+                self.assertEqual(result.returncode, 2)
+                self.assertRegex(result.stderr, f"--redis-witness.*{error}")
+
+    def test_an_unfit_witness_grants_no_claim(self):
+        a, b, w = self.start_hosts()
+        options = w.options
+        for node_id, more, error in [("A", [], "is this node itself"), ("B", [], "is a member of this cluster"),
+                                     ("W", ["--durability", "interval"], "runs with --durability interval"),
+                                     ("W", ["--peers", "127.0.0.1:1"], "has peers")]:
+            w.empty_disk()
+            w.id, w.options = node_id, options + more
+            w.start()
+            self.wait_for_problem(a, error)
+            self.assertEqual(a.call("SET", "k", error), "OK")
+        b.kill()
+        self.wait_until_refused(a, "has peers")
+
+    def test_one_witness_serves_two_clusters(self):
+        a, b, w = self.start_hosts()
+        c, d = [self.enterContext(DataNode(node.place, node_id, "--cluster", "other"))
+                for node, node_id in [(a, "C"), (b, "D")]]
+        self.enterContext(logs_after_failure(c, d))
+        for node, peer in (c, d), (d, c):
+            node.options += ["--peers", peer.url]
+            node.witness_url = w.url
+        start(c, d)
+        make_primary(d, [c, d])
+        wait_until_protected(c, d)
+        with self.router.cut(a, b):
+            for winner, loser in (a, b), (d, c):
+                self.wait_until_served(winner, f"from a cut until {winner.id} serves", 5)
+                self.wait_until_refused(loser, "does not confirm")
+            self.assertEqual([record_at(w), record_at(w, "other")], [["A"], ["D"]])
+
+    def test_a_third_member_is_not_added(self):
+        a, b, w = self.start_hosts()
+        c = self.launch(DataNode(w.place, "C", "--peers", f"{a.url},{b.url}"))
+        wait_for("C to listen", c.roles)
+        answer = a.post("lamppost.kv.v1.AdminService/AddMember", address=c.url)
+        self.assertIn("needs exactly two members", answer["message"])
+        self.assert_after_recovery(a)
+
+    def test_three_members_do_not_serve_with_a_witness(self):
+        a, b, w = self.start_hosts(has_witness=False)
+        c = self.launch(DataNode(w.place, "C", "--peers", f"{a.url},{b.url}"))
+        wait_for("C to listen", c.roles)
+        a.cli("member", "add", c.url)
+        wait_until_in_sync(a, b, c)
+        for node in c, b, a:
+            node.stop()
+        for node in a, b:
+            node.witness_url = w.url
+            node.start()
+        self.wait_until_refused(a, "needs exactly two members")
+        a.cli("member", "remove", "--yes", "--force", "C")
+        self.assert_after_recovery()
+
+    def test_the_removal_of_the_peer_does_not_let_a_stale_node_serve(self):
+        _, b, _ = self.start_hosts("--redis-wait", "1s")
+        self.let_a_serve_alone_and_die(DataNode.kill)
+        b.start()
+        self.wait_until_refused(b, "does not confirm")
+        b.cli("member", "remove", "--yes", "--force", "A")
+        self.assert_stays_refused(b, "does not confirm")
+        restart(b)
+        self.assert_stays_refused(b, "does not confirm")
+
+    def test_a_peer_without_the_mode_does_not_let_a_node_serve_without_a_claim(self):
+        a, b, w = self.start_hosts()
+        w.kill()
+        b.witness_url = None
+        b.options += INDEPENDENT
+        restart(b)
+        self.wait_for_problem(a, "B has no Redis port or another --redis-mode")
+        self.assert_stays_refused(a, "does not answer")
+
+
+class TlsTest(TlsPairTest):
+    def test_the_witness_grants_a_claim_over_tls(self):
+        def call(node, *words):
+            with Connection(node.redis_port) as client:
+                return client.pipeline(("AUTH", self.token()), words)[1]
+
+        self.certify(self.tls)
+        PROGRAMS.run("tls", "init", self.tls, "server/W=127.0.0.1")
+        witness = self.launch(Node("W", "--access-file", self.tls / "access", *self.files_of("server-W")))
+        primary, replica = self.start_tls_pair("--redis-witness", f"https://{witness.address}")
+        self.enterContext(logs_after_failure(primary, replica, witness))
+        for node in primary, replica:
+            wait_for("the protection", lambda node=node: node.metric(METRIC + "_protected"))
+        self.assertEqual(call(primary, "SET", "k", "acknowledged"), "OK")
+        primary.kill()
+        wait_for("the replica to serve", lambda: call(replica, "GET", "k") == b"acknowledged")
+        self.assertIn("the witness has granted its claim", replica.log())
