@@ -58,6 +58,13 @@ case $1 in
     copy_scripts
     python3 -m unittest -v queue_faults_test
     ;;
+  witness_clients | witness_clients_long)
+    need REDIS_PYTHON
+    need REDIS_NODE
+    copy_scripts
+    [ "$1" = witness_clients ] && cases=ShortTest || cases=LongTest
+    python3 -m unittest -v "witness_clients_test.$cases"
+    ;;
   backlog)
     need REDIS_PYTHON
     need REDIS_NODE

@@ -2,6 +2,8 @@
 //
 // usage: jobs.mjs              works
 //        jobs.mjs FIRST END    enqueues these numbers, and prints each one that the server has acknowledged
+//
+// With $DELAY_MS, each job is due after a random time up to that delay. With $IDS, its id is added to that file.
 import { appendFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { Queue, Worker } from "bullmq";
@@ -20,9 +22,11 @@ if (end === undefined) {
   const waitingMax = 10;
   const queue = new Queue("jobs", { connection }).on("error", console.error);
   for (let number = first; number < end; ++number) {
-    await queue.add("record", { number }, { removeOnComplete: true });
+    const delay = Math.ceil(Math.random() * (process.env.DELAY_MS ?? 0));
+    const job = await queue.add("record", { number }, { delay, removeOnComplete: true });
+    if (process.env.IDS) appendFileSync(process.env.IDS, `${job.id}\n`);
     console.log(number);
-    while ((await queue.getWaitingCount()) > waitingMax) await setTimeout(100);
+    while ((await queue.getJobCountByTypes("waiting", "delayed")) > waitingMax) await setTimeout(100);
   }
   await queue.close();
   connection.disconnect();

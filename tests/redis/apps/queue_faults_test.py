@@ -18,9 +18,12 @@ WITHOUT_DATA = -1  # See jobs.mjs.
 TIMEOUT_S = 120
 
 
-class QueueFaults:
+class Jobs:
+    """For an ApplicationTest with the methods `producer` and `worker`, and the attributes `nodes` and `requeue_s`."""
+
     def start_program(self, node, *words, **options):
-        return self.launch(*words, REDIS_URL=f"redis://127.0.0.1:{node.redis_port}", REQUEUE_S=self.requeue_s, **options)
+        return self.launch(*words, REDIS_URL=f"redis://{node.host}:{node.redis_port}", REQUEUE_S=self.requeue_s,
+                           **options)
 
     def wait(self, what, condition):
         deadline = time.monotonic() + TIMEOUT_S
@@ -41,16 +44,13 @@ class QueueFaults:
         goals = {node: count(node) + JOBS_PER_PHASE for node in nodes}
         self.wait("further jobs to run", lambda: all(count(node) >= goal for node, goal in goals.items()))
 
-    def run_jobs(self, fault=None):
-        """The producers work before, during and after the fault. Then all new jobs must run."""
-        self.requeue_s = "2" if fault else "3600"
-        *self.nodes, self.cable = self.enterContext(two_hosts())
-        self.cable.delay(0.002)  # Keeps writes on their way at every moment.
+    def run_jobs_during(self, fault, **environment):
+        """The producers work before, during and after the fault, which may be None. Then all new jobs must run."""
         self.workers = [None, None]
         self.numbers = {node: range(i * NUMBERS_PER_PRODUCER, (i + 1) * NUMBERS_PER_PRODUCER)
                         for i, node in enumerate(self.nodes, 1)}
-        producers = [self.start_program(node, *self.producer(), numbers.start, numbers.stop, output="acknowledged")
-                     for node, numbers in self.numbers.items()]
+        producers = [self.start_program(node, *self.producer(), numbers.start, numbers.stop, output="acknowledged",
+                                        **environment) for node, numbers in self.numbers.items()]
         self.wait_for_jobs_of(*self.nodes)
         if fault:
             primary = wait_until_in_sync(*self.nodes)
@@ -65,6 +65,14 @@ class QueueFaults:
     def assert_jobs_run(self, lost_max):
         self.wait("the acknowledged jobs to run", lambda: len(self.missing()) <= lost_max)
         self.assertNotIn(WITHOUT_DATA, self.numbers_in(), "a worker has received a job without its data")
+
+
+class QueueFaults(Jobs):
+    def run_jobs(self, fault=None):
+        self.requeue_s = "2" if fault else "3600"
+        *self.nodes, self.cable = self.enterContext(two_hosts())
+        self.cable.delay(0.002)  # Keeps writes on their way at every moment.
+        self.run_jobs_during(fault)
 
     def test_without_a_fault_each_job_runs_once(self):
         self.run_jobs()
@@ -114,11 +122,13 @@ class CeleryTest(QueueFaults, ApplicationTest):
         return os.environ["REDIS_PYTHON"], "-m", "celery", "-A", "jobs", "worker", "-n", node.id, "--concurrency", 2
 
 
-class BullMqTest(QueueFaults, ApplicationTest):
-    lost_per_worker_max = 0
-
+class BullMq:
     def producer(self):
         return os.environ["REDIS_NODE"], os.environ["SCRIPTS"] + "/jobs.mjs"
 
     def worker(self, _):
         return self.producer()
+
+
+class BullMqTest(BullMq, QueueFaults, ApplicationTest):
+    lost_per_worker_max = 0
