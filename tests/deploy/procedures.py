@@ -4,7 +4,7 @@ import os
 import re
 
 # The example addresses in the pages.
-ADDRESSES = {"A": "10.0.0.1", "B": "10.0.0.2", "C": "10.0.0.3"}
+ADDRESSES = {"A": "10.0.0.1", "B": "10.0.0.2", "C": "10.0.0.3", "W": "10.0.0.3"}
 
 
 def blocks_of(page, section):
@@ -17,14 +17,15 @@ def blocks_of(page, section):
     return blocks
 
 
-def perform(cluster, block, nodes="ABC"):
+def perform(cluster, block, nodes="ABC", witness=""):
     """Runs the lines below each comment "# at NODE" or "# at each host" there, and returns their output.
 
     `cluster.host(node)` is the host of each of the nodes. The shell's variable ID is the name of the host's node.
+    `witness` names a further host, which "each host" does not include.
     """
-    addresses = {ADDRESSES[node]: cluster.host(node).address for node in nodes}
+    addresses = {ADDRESSES[node]: cluster.host(node).address for node in nodes + witness}
     block = re.sub(r"\b10\.0\.0\.\d+", lambda example: addresses[example.group()], block)
-    parts = re.split(r"(?m)^# at ([ABC]|each host)\n", block)
+    parts = re.split(r"(?m)^# at ([ABCW]|each host)\n", block)
     assert parts[0] == "", parts[0]
     return "".join(
         cluster.host(node).run(f"set -e\nID={node}\n{lines}")

@@ -35,7 +35,7 @@ class TwoHosts:
 
     def set_up(self):
         self.follow("Install")
-        self.host("A").run("rm /root/tls/ca.key")
+        self.host("A").run("mv /root/tls/ca.key /root")
         shutil.copytree(*[os.path.join(self.host(node).directory, "root/tls") for node in NODES])
         for section in ["Free the port", "Start the nodes", "Move the data", "Back up every day"]:
             self.follow(section)
