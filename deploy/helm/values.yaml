@@ -32,8 +32,20 @@ redis:
   # After this time without a heartbeat, a node counts as lost: from 1s to 30s. Raise it on a noisy network.
   timeout: 2s
   # How long a restarted node waits for the others before it serves alone, or "forever". They find its new address only
-  # when their DNS caches expire, which usually takes up to 30 seconds.
+  # when their DNS caches expire, which usually takes up to 30 seconds. With a witness, the witness decides instead.
   wait: 60s
+
+# With a witness, only one of two nodes serves Redis clients during a cut, so locks, ids and queues stay exact.
+witness:
+  # Starts a witness, which needs a third host.
+  enabled: false
+  # Uses a witness that runs elsewhere instead: http://HOST:PORT, or https://HOST:PORT with tlsSecret.
+  url: ""
+  # The size of its volume, which has the class storage.className.
+  storageSize: 1Gi
+  resources:
+    requests: {cpu: 10m, memory: 256Mi}
+    limits: {memory: 256Mi}
 
 # Settings of the nodes; `lamppost-kv --help` lists the variables.
 env:
@@ -46,6 +58,7 @@ tlsSecret: ""
 podMonitor: false
 
 # A pod waits rather than share a host while another host has none. Turn this off if local volumes already share a host.
+# The witness never shares a host with a node while this is on.
 spreadStrictly: true
 
 # Any ids work. Set the three ids to null if the platform assigns them, as OpenShift does.

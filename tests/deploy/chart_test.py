@@ -152,7 +152,7 @@ class ManifestTest(NamespaceTest):
 
     def admit(self, template):
         spec = template["spec"]
-        if "initContainers" in spec:  # A StatefulSet adds this volume to its pods.
+        if spec["containers"][0]["name"] != "server":  # A StatefulSet adds this volume to its pods.
             spec = spec | {"volumes": [*spec["volumes"], {"name": "data", "persistentVolumeClaim": {"claimName": "c"}}]}
         self.wait_for("the service account", lambda: api.items(f"{self.path}/serviceaccounts"))
         return api.call("POST", f"{self.path}/pods?dryRun=All", {"metadata": {"name": "probe"}, "spec": spec})
@@ -180,11 +180,41 @@ class ManifestTest(NamespaceTest):
                 selector = by_name["Service", name]["spec"]["selector"]
                 self.assertEqual([other for other in clusters if selector.items() <= labels[other].items()], [name])
 
+    def test_witness_is_restricted_and_open_only_to_its_nodes(self):
+        def install(settings):
+            """Returns the pod template of each StatefulSet."""
+            self.sh(f'helm lint --strict "$CHART" --set {settings}\n'
+                    f'helm upgrade --install lamppost "$CHART" --set {settings}')
+            owners = json.loads(self.sh("kubectl get statefulsets --output json"))["items"]
+            return [owner["spec"]["template"] for owner in owners]
+
+        def assert_names(template, url):
+            for container in template["spec"]["initContainers"] + template["spec"]["containers"]:
+                self.assertIn({"name": "LAMPPOST_KV_REDIS_WITNESS", "value": url}, container["env"])
+
+        node, witness = install("witness.enabled=true,tlsSecret=tls")
+        assert_names(node, "https://lamppost-witness:8000")
+        self.admit(witness)
+        policy = json.loads(self.sh("kubectl get networkpolicy lamppost-witness --output json"))["spec"]
+        (source,) = next(rule["from"] for rule in policy["ingress"] if rule["ports"][0]["port"] == 8000)
+        service = json.loads(self.sh("kubectl get service lamppost --output json"))["spec"]
+        for selector, expected in [(policy["podSelector"]["matchLabels"], [witness]),
+                                   (source["podSelector"]["matchLabels"], [node]), (service["selector"], [node])]:
+            self.assertEqual([each for each in (node, witness)
+                              if selector.items() <= each["metadata"]["labels"].items()], expected)
+
+        (node,) = install("witness.url=http://elsewhere:8000")
+        assert_names(node, "http://elsewhere:8000")
+
     def test_mistakes_are_rejected(self):
         for arguments, message in [("a --set replica=3", "replica"),
                                    ("a --set functions.replicas=2", "requestStore"),
                                    ("a --set env.LAMPPOST_KV_PEERS=b:8000", "LAMPPOST_KV_PEERS"),
                                    ("a --set redis.mode=single", "mode"),
+                                   ("a --set witness.enabled=true,replicas=3", "replicas=2"),
+                                   ("a --set witness.url=http://w:1,redis.mode=independent", "redis.mode=primary"),
+                                   ("a --set witness.enabled=true,witness.url=http://w:1", "two witnesses"),
+                                   ("a --set witness.url=http://w:1,tlsSecret=tls", "https://"),
                                    ("a --set fullnameOverride=" + "a" * 30, "at most 29")]:
             result = self.attempt(f'helm template {arguments} "$CHART"')
             self.assertNotEqual(result.returncode, 0, arguments)
@@ -229,10 +259,11 @@ class ClusterTest(NamespaceTest):
     def restart(self, ordinals, lost=(), held=()):
         """Deletes pods at once, and the volumes of `lost`. Waits until all but `held` have started again."""
         before = {ordinal: self.pod(ordinal) for ordinal in ordinals}
-        self.kubelet.held = {pod.name for pod in before.values()}
+        names = {pod.name for pod in before.values()}
+        self.kubelet.held |= names
         for ordinal in lost:
             self.sh(f"kubectl delete pvc data-lamppost-{ordinal} --wait=false")
-        self.sh("kubectl delete pod " + " ".join(self.kubelet.held))
+        self.sh("kubectl delete pod " + " ".join(names))
         self.kubelet.held = {f"lamppost-{ordinal}" for ordinal in held}
         for ordinal in set(ordinals) - set(held):
             self.wait_for(f"a new pod {ordinal}", lambda i=ordinal: self.pod(i) is not before[i])
@@ -265,6 +296,11 @@ class ClusterTest(NamespaceTest):
         self.wait_for("equal content hashes after new writes", agree)
         self.assertEqual([self.pod(ordinal).restarts for ordinal in range(count)], [0] * count, self.details())
 
+    def assert_protected(self):
+        for ordinal in range(2):
+            self.wait_for(f"protection at pod {ordinal}",
+                          lambda i=ordinal: self.status(i).get("redis", {}).get("witness", {}).get("problem") == "")
+
     def assert_waits(self, ordinals):
         """The pods ask for a source of data several times, and neither become ready nor answer clients."""
         for ordinal in ordinals:
@@ -290,7 +326,7 @@ class ClusterTest(NamespaceTest):
         self.check_removed_node_stays_removed()
         self.check_restore()
 
-        self.sh("".join(documented("TLS and tokens")))
+        self.sh("".join(documented("TLS and tokens")[:2]))
         self.use_tls()
         self.assert_converges(3)
 
@@ -319,6 +355,36 @@ class ClusterTest(NamespaceTest):
         self.check_growing(documented("Add a node")[0])
         self.check_upgrade()
         self.check_function_servers()
+
+    def test_installation_with_a_witness(self):
+        self.sh(documented("Install")[0].replace("--wait", "--wait --set witness.enabled=true"))
+        self.assert_converges(2)
+        self.assert_protected()
+        self.assertEqual(len({pod.spec["nodeName"] for pod in self.kubelet.pods.values()}), 3)
+        self.check_disruption_budget("witness-0", 2)
+        self.check_upgrade_waits_for_the_witness()
+        self.check_only_one_side_of_a_cut_is_ready()
+
+        before = self.pod("witness-0")
+        self.sh(documented("Replace a volume")[0].replace("lamppost-1", before.name))
+        self.wait_for("a new witness", lambda: self.pod("witness-0") is not before)
+        self.assert_protected()
+        self.check_empty_pod_copies_from_a_pod_that_may_not_serve()
+
+    def test_witness_can_be_added_secured_and_removed(self):
+        self.sh(documented("Install")[0])
+        self.assert_converges(2)
+        (addition,) = documented("A witness")
+        self.sh(addition)
+        self.assert_protected()
+        certificates, _, restart = documented("TLS and tokens")
+        self.sh(certificates + restart)
+        self.use_tls()
+        self.assert_converges(2)
+        self.assert_protected()
+        self.sh(addition.replace("enabled=true", "enabled=false"))
+        self.assert_converges(2)
+        self.assertEqual([self.status(ordinal)["redis"].get("witness") for ordinal in range(2)], [None, None])
 
     def test_dependency_with_assigned_ids_hides_the_admin_token(self):
         self.sh("helm create shop; rm -r shop/templates")
@@ -388,20 +454,61 @@ class ClusterTest(NamespaceTest):
             self.assertIsNot(self.pod(ordinal), before[ordinal])
         self.assert_converges(3)
 
-    def check_disruption_budget(self):
+    def check_upgrade_waits_for_the_witness(self):
+        """The new witness starts late, as after a slow download of its image."""
+        self.assert_protected()
+        before = [self.pod(0), self.pod(1), self.pod("witness-0")]
+        self.kubelet.held = {before[2].name}
+        self.environment["CHART"] = pack_chart("7.9.0-test")
+        self.sh(documented("Upgrade")[0].replace("--wait", ""))
+        self.wait_for("the witness to stop, and a node's turn",
+                      lambda: not before[2].is_alive() and before[1].is_deleted.is_set())
+        for _ in range(10):
+            self.assertIsNone(before[1].container.process.poll(), "a node has stopped without its witness")
+            self.assertEqual(self.sh(f"redis-cli -h {before[0].address} GET key-0"), "value\n")
+            time.sleep(1)
+        self.kubelet.held = set()
+        self.sh("kubectl rollout status statefulset lamppost --timeout=5m")
+        self.assertTrue(set(before).isdisjoint(self.kubelet.pods.values()))
+        self.assert_converges(2)
+
+    def check_only_one_side_of_a_cut_is_ready(self):
+        self.assert_protected()
+        pods = [self.pod(0), self.pod(1)]
+        route = f"ip -n {pods[0].link} route %s blackhole {pods[1].address}"
+        self.sh(route % "add")
+        self.wait_for("one ready pod", lambda: sum(pod.is_ready for pod in pods) == 1)
+        replies = {pod.is_ready: self.sh(f"redis-cli -h {pod.address} SET lock {pod.name} NX") for pod in pods}
+        self.assertEqual({is_ready: reply.split()[0] for is_ready, reply in replies.items()},
+                         {True: "OK", False: "LOADING"})
+        self.sh(route % "del")
+        self.assert_converges(2)
+
+    def check_empty_pod_copies_from_a_pod_that_may_not_serve(self):
+        before = self.pod(0)
+        self.restart(["witness-0"], held=["witness-0"])
+        self.restart([0], lost=[0], held=["witness-0", 0])
+        self.wait_for("the other pod to be unready", lambda: not self.pod(1).is_ready)
+        self.kubelet.held.remove(before.name)
+        self.wait_for("a new pod", lambda: self.pod(0) is not before)
+        self.assert_converges(2)
+        self.kubelet.held = set()
+        self.assert_protected()
+
+    def check_disruption_budget(self, evicted=1, count=3):
         def evict(ordinal):
             name = f"lamppost-{ordinal}"
             eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
             api.call("POST", f"{self.path}/pods/{name}/eviction", eviction)
 
-        before = self.pod(1)
+        before = self.pod(evicted)
         self.kubelet.held = {before.name}
-        evict(1)
+        evict(evicted)
         with self.assertRaisesRegex(ApiError, "disruption budget"):
             evict(0)
         self.kubelet.held = set()
-        self.wait_for("a new pod", lambda: self.pod(1) is not before)
-        self.assert_converges(3)
+        self.wait_for("a new pod", lambda: self.pod(evicted) is not before)
+        self.assert_converges(count)
 
     def check_empty_pods_wait_for_the_pod_with_data(self):
         before = self.pod(2)

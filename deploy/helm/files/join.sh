@@ -4,6 +4,7 @@
 # | the volume           | the other pods                        | action                              |
 # | has a data directory | any                                   | none, even if the node was removed  |
 # | has none             | one is ready                          | become a member, and copy its data  |
+# | has none             | with a witness: the other has data    | the same; it may need this node     |
 # | has none, in pod 0   | all report that they have none either | found the cluster                   |
 # | has none             | any other case                        | wait, because a pod may have data   |
 #
@@ -29,17 +30,27 @@ status_at() {
 # id_in STATUS: prints the id of the node that has answered. Reads it from the clock, because peers have ids, too.
 id_in() { [[ $1 =~ \"clock\":\{[^}]*\"node_id\":\"([^\"]+)\" ]] && echo "${BASH_REMATCH[1]}"; }
 
-# has_state POD STATE [PORT]: also compares the id, because a cached name can lead to another pod.
+# has_state POD STATES [PORT]: STATES is a regular expression. Also compares the id, because a cached name can lead to
+# another pod.
 has_state() {
   local status
   status=$(status_at "$(host_of "$1"):${3:-$LAMPPOST_KV_PORT}") &&
-    [[ $(id_in "$status") == "$1" && $status == *"\"state\":\"$2\""* ]]
+    [[ $(id_in "$status") == "$1" && $status =~ \"state\":\"($2)\" ]]
 }
 
-own_state_is() { [[ $(status_at "localhost:$LAMPPOST_KV_PORT") == *"\"state\":\"$1\""* ]]; }
+# own_state_is STATE [PORT]
+own_state_is() { [[ $(status_at "localhost:${2:-$LAMPPOST_KV_PORT}") == *"\"state\":\"$1\""* ]]; }
 
-# Prints the name of a ready pod. The Service of the clients leads only to those.
-find_ready_pod() { id_in "$(status_at "$name:$LAMPPOST_KV_PORT")"; }
+if [ -z "${LAMPPOST_KV_REDIS_WITNESS:-}" ]; then
+  # Prints the name of a ready pod. The Service of the clients leads only to those.
+  find_source() { id_in "$(status_at "$name:$LAMPPOST_KV_PORT")"; }
+  source_states=serving
+else
+  # The other pod may not serve without this one, as in a new cluster, so it need not be ready. No third pod can have
+  # newer data.
+  find_source() { echo "$name-$((1 - ordinal))"; }
+  source_states='serving|joining|unresponsive'
+fi
 
 # Asks the pods that the chart expects, and any that `kubectl scale` has added.
 others_are_empty() {
@@ -71,6 +82,17 @@ stop_placeholder() {
   rm -rf "$volume/placeholder"
 }
 
+# A node with a witness needs --peers or an existing store, so a placeholder creates that store.
+found_cluster() {
+  start_placeholder
+  until own_state_is serving "$empty_port"; do
+    kill -0 "$placeholder"
+    sleep 1
+  done
+  stop "$placeholder"
+  mv "$volume/placeholder" "$LAMPPOST_KV_DATA_DIR"
+}
+
 # A node that has reached no peer serves, too. So the records of the members must have arrived as well.
 has_all_data() {
   local members
@@ -78,7 +100,7 @@ has_all_data() {
     [[ $members != *'"state":"MEMBER_STATE_SEED"'* ]] && own_state_is serving
 }
 
-# copy_from POD: runs the node until it has all data. Fails if the node ends, or if POD stops serving.
+# copy_from POD: runs the node until it has all data. Fails if the node ends, or if POD is no source any more.
 copy_from() {
   local source node
   source=$(host_of "$1"):$LAMPPOST_KV_PORT
@@ -87,7 +109,7 @@ copy_from() {
   lamppost-kv --data-dir "$copy" --peers "$source" --redis-wait forever &
   node=$!
   until has_all_data; do
-    if ! kill -0 "$node" 2>/dev/null || ! has_state "$1" serving; then
+    if ! kill -0 "$node" 2>/dev/null || ! has_state "$1" "$source_states"; then
       stop "$node"
       return 1
     fi
@@ -101,15 +123,15 @@ copy_from() {
 }
 
 [ ! -d "$LAMPPOST_KV_DATA_DIR" ] || exit 0
-echo "the volume has no data: waiting until a pod is ready, or until all pods report that they have no data"
+echo "the volume has no data: waiting until a pod offers its data, or until all pods report that they have no data"
 if [ "$ordinal" != 0 ] && [ ! -d "$copy" ]; then start_placeholder; fi
 while true; do
-  if pod=$(find_ready_pod) && has_state "$pod" serving; then
+  if pod=$(find_source) && has_state "$pod" "$source_states"; then
     stop_placeholder
     if copy_from "$pod"; then break; fi
   elif [ "$ordinal" = 0 ] && [ ! -d "$copy" ] && others_are_empty; then
     echo "no pod has data: founding the cluster"
-    mkdir "$LAMPPOST_KV_DATA_DIR"
+    found_cluster
     exit 0
   fi
   sleep 1

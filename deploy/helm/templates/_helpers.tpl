@@ -19,7 +19,26 @@ its own name to that of the release, because the application's objects may be na
 {{- $name }}
 {{- end }}
 
-{{/* Templates that describe one of the two programs take the list (ROOT "kv") or (ROOT "rpc"). */}}
+{{/* Prints the URL of the nodes' witness, or nothing. */}}
+{{- define "lamppost.witnessUrl" -}}
+{{- $url := .Values.witness.url }}
+{{- if and $url .Values.witness.enabled }}
+{{- fail "cannot use two witnesses: set either witness.enabled or witness.url" }}
+{{- end }}
+{{- $scheme := empty .Values.tlsSecret | ternary "http://" "https://" }}
+{{- if .Values.witness.enabled }}
+{{- $url = printf "%s%s-witness:8000" $scheme (include "lamppost.fullname" .) }}
+{{- end }}
+{{- if and $url (not (hasPrefix $scheme $url)) }}
+{{- fail (printf "cannot use witness.url: a witness has TLS if the nodes have it, so begin the URL with %s" $scheme) }}
+{{- end }}
+{{- if and $url (or (not (has (int .Values.replicas) (list 0 2))) (ne .Values.redis.mode "primary")) }}
+{{- fail "cannot use a witness: it needs two nodes that act as one Redis; set replicas=2 and redis.mode=primary" }}
+{{- end }}
+{{- $url }}
+{{- end }}
+
+{{/* Templates that describe one kind of pod take the list (ROOT "kv"), (ROOT "witness") or (ROOT "rpc"). */}}
 
 {{- define "lamppost.selector" -}}
 app.kubernetes.io/name: lamppost-{{ index . 1 }}
@@ -123,10 +142,47 @@ livenessProbe:
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
-# The server continues until the Service has stopped sending new connections.
+{{- end }}
+
+{{/* The server continues until the Service has stopped sending new connections. */}}
+{{- define "lamppost.lifecycle" -}}
 lifecycle:
   preStop:
     exec: {command: [sleep, "5"]}
+{{- end }}
+
+{{/*
+An upgrade restarts the witness and the first node at the same time. The other node can serve alone only with the
+witness, so a node whose peer is in sync also waits for protection.
+*/}}
+{{- define "lamppost.lifecycleWithWitness" -}}
+lifecycle:
+  preStop:
+    exec:
+      command:
+        - bash
+        - -c
+        - |
+          sleep 5
+          while ((SECONDS < 45)) && status=$(lamppost --timeout 2s --output json status); do
+            [[ $status =~ \"in_sync\":\[[^]]*, && $status != *'"problem":""'* ]] || break
+            sleep 1
+          done
+{{- end }}
+
+{{/* Takes the list (ROOT SIZE). */}}
+{{- define "lamppost.volumeClaim" -}}
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata:
+    name: data
+  spec:
+    accessModes: [ReadWriteOnce]
+    {{- with (index . 0).Values.storage.className }}
+    storageClassName: {{ quote . }}
+    {{- end }}
+    resources:
+      requests: {storage: {{ index . 1 }}}
 {{- end }}
 
 {{/* Turns a map into a list of variables. Helm reads numbers as floats, which `quote` would print as 1e+06. */}}
@@ -149,7 +205,11 @@ lifecycle:
 - {name: LAMPPOST_KV_REDIS_PORT, value: "6379"}
 - {name: LAMPPOST_KV_REDIS_MODE, value: {{ quote .Values.redis.mode }}}
 - {name: LAMPPOST_KV_REDIS_TIMEOUT, value: {{ quote .Values.redis.timeout }}}
+{{- with include "lamppost.witnessUrl" . }}
+- {name: LAMPPOST_KV_REDIS_WITNESS, value: {{ quote . }}}
+{{- else }}
 - {name: LAMPPOST_KV_REDIS_WAIT, value: {{ quote .Values.redis.wait }}}
+{{- end }}
 {{- if .Values.tlsSecret }}
 - {name: LAMPPOST_KV_TLS_CERT, value: /etc/lamppost/tls/node-$(LAMPPOST_KV_ID).crt}
 - {name: LAMPPOST_KV_TLS_KEY, value: /etc/lamppost/tls/node-$(LAMPPOST_KV_ID).key}

@@ -47,6 +47,7 @@ spec:
             - {name: api, containerPort: 5000}
             - {name: metrics, containerPort: 9100}
           {{- include "lamppost.probes" . | nindent 10 }}
+          {{- include "lamppost.lifecycle" . | nindent 10 }}
           resources: {{ toJson $functions.resources }}
           {{- include "lamppost.containerSecurity" . | nindent 10 }}
           volumeMounts:

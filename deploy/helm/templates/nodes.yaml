@@ -53,6 +53,11 @@ spec:
             - {name: redis, containerPort: 6379}
             - {name: metrics, containerPort: 9100}
           {{- include "lamppost.probes" . | nindent 10 }}
+          {{- if include "lamppost.witnessUrl" . }}
+          {{- include "lamppost.lifecycleWithWitness" . | nindent 10 }}
+          {{- else }}
+          {{- include "lamppost.lifecycle" . | nindent 10 }}
+          {{- end }}
           resources: {{ toJson .Values.resources }}
           {{- include "lamppost.containerSecurity" . | nindent 10 }}
           volumeMounts:
@@ -82,17 +87,7 @@ spec:
               {{- end }}
         {{- end }}
   volumeClaimTemplates:
-    - apiVersion: v1
-      kind: PersistentVolumeClaim
-      metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests: {storage: {{ .Values.storage.size }}}
+    {{- include "lamppost.volumeClaim" (list . .Values.storage.size) | nindent 4 }}
 ---
 # The number of nodes is here instead of in the pods, so that scaling restarts no pod.
 apiVersion: v1
@@ -140,6 +135,7 @@ spec:
     - {name: api, port: 8000, targetPort: api}
     - {name: redis, port: 6379, targetPort: redis}
 ---
+# Also covers the witness, because a node may stop only while the witness runs.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -149,6 +145,7 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels:
-      {{- include "lamppost.selector" $kv | nindent 6 }}
+    matchLabels: {{ omit (include "lamppost.selector" $kv | fromYaml) "app.kubernetes.io/name" | toJson }}
+    matchExpressions:
+      - {key: app.kubernetes.io/name, operator: In, values: [lamppost-kv, lamppost-witness]}
 {{- end }}
