@@ -6,7 +6,7 @@ Metadata:
   AWS::CloudFormation::Interface:
     ParameterGroups:
       - Label: {default: The software}
-        Parameters: [PackageUrl, PackageSha256, ClusterName, Clock, RedisPasswordSha256, Functions]
+        Parameters: [PackageUrl, PackageSha256, ClusterName, Clock, RedisPasswordSha256, WitnessUrl, Functions]
       - Label: {default: The network}
         Parameters: [VpcId, SubnetA, SubnetB, SubnetC, ClientCidr]
       - Label: {default: The machines}
@@ -39,6 +39,14 @@ Parameters:
     Description: The SHA-256 of a long random password, to serve Redis clients on port 6379; empty for no Redis port
     Default: ""
     AllowedPattern: ([0-9a-f]{64})?
+  WitnessUrl:
+    Type: String
+    Description: >-
+      For two nodes with a Redis password: the URL of a running witness, which keeps locks, ids and queues exact during
+      a cut; empty for none. Each stack at one witness needs its own ClusterName
+    Default: ""
+    AllowedPattern: (http://[A-Za-z0-9.-]+:[0-9]{1,5})?
+    ConstraintDescription: a URL such as http://10.0.0.3:8000
   Functions:
     Type: String
     Description: Whether to start a function server on another instance
@@ -83,6 +91,15 @@ Parameters:
     Description: An EC2 key pair for ssh, or empty for none; the security group does not open the ssh port
     Default: ""
 
+Rules:
+  Witness:
+    RuleCondition: !Not [!Equals [!Ref WitnessUrl, ""]]
+    Assertions:
+      - Assert: !Equals [!Ref SubnetC, ""]
+        AssertDescription: A witness needs exactly two nodes. Leave SubnetC empty.
+      - Assert: !Not [!Equals [!Ref RedisPasswordSha256, ""]]
+        AssertDescription: A witness protects only Redis clients. Set RedisPasswordSha256.
+
 Conditions:
   HasKey: !Not [!Equals [!Ref KeyName, ""]]
   HasNodeC: !Not [!Equals [!Ref SubnetC, ""]]
@@ -91,7 +108,7 @@ Conditions:
 
 Mappings:
   # The script that each instance runs once, as root. Lines before it set ROLE, NODE_ID, PORT, PEERS, CLUSTER, CLOCK,
-  # REDIS_SHA256, PACKAGE_URL, PACKAGE_SHA256 and SIGNAL_URL. ./run hosts runs the same text on test hosts.
+  # REDIS_SHA256, WITNESS_URL, PACKAGE_URL, PACKAGE_SHA256 and SIGNAL_URL. ./run hosts runs the same text on test hosts.
   UserData:
     Script:
       Text: |
@@ -156,9 +173,19 @@ Mappings:
             # Without TLS, only the security group protects the other port.
             settings+=(REDIS_PORT=6379 ACCESS_FILE=/etc/lamppost/access INSECURE=true)
           fi
+          [ -z "${WITNESS_URL:-}" ] || settings+=("REDIS_WITNESS=$WITNESS_URL")
           printf 'LAMPPOST_KV_%s\n' "${settings[@]}" >"/etc/lamppost/kv-$NODE_ID.env"
-          # With a Redis port, this waits up to 30 seconds for the other nodes.
+          # With a Redis port, this waits up to 30 seconds for the other nodes; with a witness, without a limit.
           systemctl enable --now "lamppost-kv@$NODE_ID"
+        }
+
+        # Two nodes also serve without their witness, so a wrong URL would otherwise show only when a node fails.
+        await_witness() {
+          local deadline=$((SECONDS + 60))
+          until [[ $(lamppost --node "127.0.0.1:$PORT" --output json status) == *'"problem":""'* ]]; do
+            ((SECONDS < deadline)) || { lamppost --node "127.0.0.1:$PORT" status; exit 1; }
+            sleep 1
+          done
         }
 
         start_rpc() {
@@ -171,7 +198,7 @@ Mappings:
 
         trap signal_stack EXIT
         trap 'exit 1' HUP INT TERM
-        for step in prepare_disk install_package "start_$ROLE"; do "$step"; done
+        for step in prepare_disk install_package "start_$ROLE" ${WITNESS_URL:+await_witness}; do "$step"; done
 
 Resources:
   SecurityGroup:
@@ -263,6 +290,7 @@ Resources:
             - !Sub PEERS=http://${InterfaceB.PrimaryPrivateIpAddress}:8001
             - !If [HasNodeC, !Sub "PEERS+=,http://${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
             - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
+            - !Sub WITNESS_URL=${WitnessUrl}
             - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
             - !Sub SIGNAL_URL='${Signals}'
             - !FindInMap [UserData, Script, Text]
@@ -282,6 +310,7 @@ Resources:
             - !Sub PEERS=http://${InterfaceA.PrimaryPrivateIpAddress}:8000
             - !If [HasNodeC, !Sub "PEERS+=,http://${InterfaceC.PrimaryPrivateIpAddress}:8002", ""]
             - !Sub CLUSTER='${ClusterName}' CLOCK=${Clock} REDIS_SHA256=${RedisPasswordSha256}
+            - !Sub WITNESS_URL=${WitnessUrl}
             - !Sub PACKAGE_URL='${PackageUrl}' PACKAGE_SHA256=${PackageSha256}
             - !Sub SIGNAL_URL='${Signals}'
             - !FindInMap [UserData, Script, Text]

@@ -74,6 +74,11 @@ class Stack:
     def _existing(self, section):
         return {name: each for name, each in self._template[section].items() if self._holds(each.get("Condition"))}
 
+    def broken_rules(self):
+        rules = [rule for rule in self._template["Rules"].values() if self.evaluate(rule["RuleCondition"])]
+        return [each["AssertDescription"] for rule in rules for each in rule["Assertions"]
+                if not self.evaluate(each["Assert"])]
+
     def instances(self):
         return [name for name, each in self._existing("Resources").items() if each["Type"] == "AWS::EC2::Instance"]
 
@@ -145,14 +150,15 @@ class Ec2Test(unittest.TestCase):
         with open(PACKAGE, "rb") as file:
             stack.values.setdefault("PackageSha256", sha256(file.read()))
         for instance, name in names.items():
-            stack.values[INTERFACES[instance] + ".PrimaryPrivateIpAddress"] = test_hosts[name].address
+            if instance in INTERFACES:
+                stack.values[INTERFACES[instance] + ".PrimaryPrivateIpAddress"] = test_hosts[name].address
             test_hosts[name].write("/root/disk", test_hosts.device(name))
         return {instance: test_hosts[name] for instance, name in names.items()}
 
     def run_user_data(self, stack, instance, host):
         host.write("/root/user-data", stack.property(instance, "UserData"))
         host.run("set -o pipefail; chmod 700 /root/user-data; "
-                 "DATA_DISK=$(cat /root/disk) /root/user-data 2>&1 | tee /root/log")
+                 "DATA_DISK=$(cat /root/disk) /root/user-data 2>&1 | tee /root/log", limit_s=300)
 
     def deploy(self, stack):
         instances = self.boot(stack, stack.instances())
@@ -191,6 +197,46 @@ class Ec2Test(unittest.TestCase):
         counts = [each.run(f"REDISCLI_AUTH={PASSWORD} redis-cli INCR x").strip() for each in instances.values()]
         self.assertEqual(counts, ["11", "12"])
         self.assertIn("lamppost_in_sync:A,B", client.run(f"REDISCLI_AUTH={PASSWORD} redis-cli INFO replication"))
+
+    def boot_with_witness(self):
+        """Returns a stack of two nodes, and their hosts with that of a witness, which does not run yet."""
+        stack = Stack(RedisPasswordSha256=sha256(PASSWORD.encode()), Functions="false")
+        instances = self.boot(stack, [*stack.instances(), "Witness"])
+        stack.values["WitnessUrl"] = f"http://{instances['Witness'].address}:8000"
+        self.assertEqual(stack.broken_rules(), [])
+        return stack, instances
+
+    def run_user_data_at_once(self, stack, instances):
+        """Returns the error of each instance, or None."""
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            scripts = [pool.submit(self.run_user_data, stack, name, instances[name]) for name in stack.instances()]
+        return [script.exception() for script in scripts]
+
+    def test_two_nodes_with_a_witness(self):
+        stack, instances = self.boot_with_witness()
+        instances["Witness"].copy_in(PACKAGE, "/root/lamppost.deb")
+        instances["Witness"].run("""set -e
+            dpkg -i /root/lamppost.deb
+            sed -E '/_TLS_|_ACCESS_/d; s/^#(.*INSECURE)/\\1/' /usr/share/doc/lamppost/examples/witness.env \\
+              >/etc/lamppost/kv-W.env
+            systemctl start lamppost-kv@W""")
+        self.assertEqual(self.run_user_data_at_once(stack, instances), [None, None])
+        self.assertEqual(self.signals, {"kv-A": "SUCCESS: kv-A serves", "kv-B": "SUCCESS: kv-B serves"})
+        redis = f"REDISCLI_AUTH={PASSWORD} timeout 10 redis-cli"
+        self.assertEqual(instances["NodeA"].run(f"{redis} INCR x"), "1\n")
+        instances["NodeA"].power_off()
+        hosts.wait_for("B to serve alone", lambda: instances["NodeB"].ask(f"{redis} GET x") == "1\n")
+
+    def test_stack_fails_if_its_witness_does_not_answer(self):
+        stack, instances = self.boot_with_witness()
+        for node, error in zip("AB", self.run_user_data_at_once(stack, instances)):
+            self.assertIn("does not answer", str(error))
+            self.assertIn("failed in await_witness", self.signals[f"kv-{node}"])
+
+    def test_witness_needs_two_nodes_with_a_redis_port(self):
+        self.assertEqual(Stack(SubnetC="subnet-c").broken_rules(), [])
+        self.assertRegex(" ".join(Stack(SubnetC="subnet-c", WitnessUrl="http://w:8000").broken_rules()),
+                         "SubnetC.*RedisPasswordSha256")
 
     def test_package_with_a_wrong_checksum_is_not_installed(self):
         stack = Stack(PackageSha256="0" * 64)
