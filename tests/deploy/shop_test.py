@@ -12,9 +12,9 @@ from tests.support.nodes import TIMEOUT_S, wait_for
 
 
 class ShopTest(unittest.TestCase):
-    def start(self):
-        self.run_shop = self.enterContext(
-            subprocess.Popen(["./run", "shop"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1))
+    def start(self, *options):
+        self.run_shop = self.enterContext(subprocess.Popen(
+            ["./run", "shop", *options], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1))
         a, b, console = (re.search(r"http\S+", self.run_shop.stdout.readline())[0] for _ in range(3))
         self.run_shop.stdout.readline()
         cookies = urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar())
@@ -37,12 +37,14 @@ class ShopTest(unittest.TestCase):
         for site in sites:
             wait_for(f"'{text}' at {site}", lambda: text in self.open(site))
 
+    def info(self, node):
+        port = re.findall(r"redis_port\D+(\d+)", pathlib.Path(f"demo-out/shop/{node}.log").read_text())[-1]
+        command = ["redis-cli", "-p", port, "INFO", "replication"]
+        return subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
+
     def wait_until_in_sync(self, members, *nodes):
         for node in nodes:
-            port = re.findall(r"redis_port\D+(\d+)", pathlib.Path(f"demo-out/shop/{node}.log").read_text())[-1]
-            info = ["redis-cli", "-p", port, "INFO", "replication"]
-            wait_for(f"{members} in sync at {node}", lambda: f"lamppost_in_sync:{members}" in subprocess.run(
-                info, capture_output=True, text=True, check=False).stdout.split())
+            wait_for(f"{members} in sync at {node}", lambda: f"lamppost_in_sync:{members}" in self.info(node))
 
     def test_a_visit(self):
         a, b, console = self.start()
@@ -75,6 +77,30 @@ class ShopTest(unittest.TestCase):
         self.open(b + "/login", b"name=Bob")
         pages = [self.open(site + "/add/Oolong", b"") for site in [a, b] * 6]
         self.assertRegex(pages[-1], "(?s)ten packs a minute.*Oolong: 10 in the cart")
+
+    def test_a_visit_with_a_witness(self):
+        a, b, _ = self.start("--witness")
+        self.open(a + "/login", b"name=Ada")
+        self.open(a + "/add/Assam", b"")
+        serving, refusing = (a, b) if "lamppost_primary:A" in self.info("A") else (b, a)
+
+        self.type("cut", "The link is cut.")
+        self.wait_for_text("cannot reach its Redis", refusing)
+        self.wait_for_text("Assam: 1 in the cart", serving)
+        self.open(serving + "/order", b"")
+        self.assertIn("cannot reach its Redis", self.open(refusing + "/order", b""))
+        self.type("cut", "The link is back.")
+        self.wait_until_in_sync("A,B", "A", "B")
+        self.wait_for_text("1 Assam, shipped", a, b)
+        self.assertEqual(self.open(refusing).count("<li>"), 1)
+
+        wait_for("protection", lambda: "lamppost_witness_protected:1" in self.info("A"))
+        self.type("w", "Node W is killed.")
+        self.assertIn("Sencha: 1 in the cart", self.open(b + "/add/Sencha", b""))
+        self.type("b", "Node B is killed.")
+        self.wait_for_text("cannot reach its Redis", a)
+        self.type("w", "Node W has started.")
+        self.wait_for_text("Sencha: 1 in the cart", a)
 
     def test_the_shop_runs_with_the_versions_that_it_names(self):
         named, installed = (set(pathlib.Path(folder, "requirements.txt").read_text().split())

@@ -1,14 +1,21 @@
 #!/usr/bin/env bash
 # shop: start a web shop on two nodes, and let you kill a node or cut the link
 #
-# usage: ./run shop
+# usage: ./run shop [--witness]
 # Builds, installs the Python libraries of deploy/shop into .cache/, and starts two nodes on loopback. Each gets the site
 # and a worker. Also starts the console. Reads commands from standard input, and stops everything at its end. Logs and
 # data are in demo-out/shop/.
+#   --witness  also start a witness, so that only one node serves during a cut
 source "$LAMPPOST_TOP/tools/run.d/lib/common.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/packages.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/registry_tools.sh"
 source "$LAMPPOST_TOP/tools/run.d/lib/demo_cluster.sh"
+
+has_witness=no
+if [ "${1:-}" = --witness ]; then
+  has_witness=yes
+  shift
+fi
 no_options "$0" "$@"
 
 OUT=$OUT/shop
@@ -23,7 +30,14 @@ launch() {
   disown
 }
 
-start_node() { start "$1" --redis-port "${REDIS_PORT[$1]}"; }
+# The witness is the node W.
+start_node() {
+  if [ "$1" = W ]; then
+    launch W "$KV" --id W --port "${PORT[W]}" --data-dir "$OUT/data/W"
+  else
+    start "$1" --redis-port "${REDIS_PORT[$1]}" ${PORT[W]:+--redis-witness "$(url W)"}
+  fi
+}
 
 # launch_python NAME HOST MODULE ARG…
 launch_python() {
@@ -32,6 +46,12 @@ launch_python() {
 }
 
 start_worker() { launch_python worker "$1" celery --app shop.jobs worker --pool solo --hostname "$1"; }
+
+# A lost connection can end a worker. On a real host, systemd would start it again.
+revive_workers() {
+  local host
+  for host in "${NODES[@]}"; do kill -0 "${PID[worker-$host]}" 2>/dev/null || start_worker "$host"; done
+}
 
 start_application() {
   local port
@@ -44,6 +64,7 @@ start_application() {
 
 is_listening() { ! port_is_free "$1"; }
 are_in_sync() { redis-cli -p "${REDIS_PORT[A]}" INFO replication | grep -q in_sync:A,B; }
+is_protected() { ask A status -o json | grep -q '"problem":""'; }
 
 toggle_node() {
   if [ -n "${PID[$1]:-}" ]; then
@@ -52,8 +73,7 @@ toggle_node() {
   else
     start_node "$1"
     wait_until 60 "node $1 to start" is_serving "$1"
-    # A lost connection can end a worker. On a real host, systemd would start it again.
-    kill -0 "${PID[worker-$1]}" 2>/dev/null || start_worker "$1"
+    revive_workers
     echo "Node $1 has started."
   fi
 }
@@ -68,6 +88,7 @@ toggle_link() {
   else
     ask_within 10s A fault clear >/dev/null
     is_cut=no
+    revive_workers
     echo "The link is back."
   fi
 }
@@ -86,9 +107,14 @@ mkdir -p "$OUT/data"
 choose_ports
 REDIS_PORT=([A]=${PORT[C]} [B]=${PORT[D]})
 at_exit kill_all
+if [ "$has_witness" = yes ]; then
+  PORT[W]=$(free_port_from $((PORT[D] + 1)))
+  start_node W
+fi
 start_node A
 start_node B
 wait_until 60 'the nodes to start' are_in_sync
+[ "$has_witness" = no ] || wait_until 60 'the witness to name both nodes' is_protected
 start_application A
 start_application B
 launch console "$CLI" --nodes "$(url A),$(url B)" console --listen "127.0.0.1:$(free_port_from 8080)" \
@@ -96,11 +122,14 @@ launch console "$CLI" --nodes "$(url A),$(url B)" console --listen "127.0.0.1:$(
 wait_until 10 'the console to start' grep -q http "$OUT/console.log"
 echo "Console:  $(grep -o 'http[^ ]*' "$OUT/console.log")"
 
-commands='Type a or b to kill or start that node, cut to cut or mend the link, or quit.'
+nodes='a or b'
+[ "$has_witness" = no ] || nodes='a, b or w (the witness)'
+commands="Type $nodes to kill or start that node, cut to cut or mend the link, or quit."
 echo "$commands"
 while read -r command; do
   case ${command,,} in
     a | b) toggle_node "${command^}" ;;
+    w) if [ "$has_witness" = yes ]; then toggle_node W; else echo "$commands"; fi ;;
     cut) toggle_link ;;
     q | quit) break ;;
     *) echo "$commands" ;;
