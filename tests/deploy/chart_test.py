@@ -370,6 +370,8 @@ class ClusterTest(NamespaceTest):
         self.wait_for("a new witness", lambda: self.pod("witness-0") is not before)
         self.assert_protected()
         self.check_empty_pod_copies_from_a_pod_that_may_not_serve()
+        self.check_restore(2)
+        self.assert_protected()
 
     def test_witness_can_be_added_secured_and_removed(self):
         self.sh(documented("Install")[0])
@@ -535,17 +537,17 @@ class ClusterTest(NamespaceTest):
         self.restart([2], lost=[2])
         self.assert_converges(3)
 
-    def check_restore(self):
+    def check_restore(self, count=3):
         self.sh(self.cli(1, "snapshot save backup.snapshot") + "\n" + self.cli(0, "del key-0"))
         data = self.pod(0).volumes["data"] + "/data"
         self.sh(f"""helm upgrade lamppost "$CHART" --reuse-values --set replicas=0
-            kubectl wait --for=delete pod/lamppost-{{0,1,2}} --timeout=5m
-            kubectl delete pvc data-lamppost-{{1,2}}
+            kubectl wait --for=delete pod/lamppost-{{0..{count - 1}}} --timeout=5m
+            kubectl delete pvc data-lamppost-{{1..{count - 1}}}
             rm -r {data}
             lamppost snapshot restore backup.snapshot --data-dir {data} --id lamppost-0
             chown -R 800 {data}
-            helm upgrade lamppost "$CHART" --reuse-values --set replicas=3""")
-        self.assert_converges(3)
+            helm upgrade lamppost "$CHART" --reuse-values --set replicas={count}""")
+        self.assert_converges(count)
 
     def check_function_servers(self):
         os.makedirs(f"{self.work}/functions")
