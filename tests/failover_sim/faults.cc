@@ -83,6 +83,7 @@ void Faults::Strike() {
       {"cut of a host", &Faults::IsolateHost, 8, Weather::kCuts, Family::kWithWitness},
       {"flapping links", &Faults::Flap, 5, Weather::kCuts, Family::kWithWitness},
       {"late claims", &Faults::DelayClaims, 6, Weather::kCuts, Family::kWithWitness},
+      {"late release", &Faults::DelayRelease, 3, Weather::kCuts, Family::kWithWitness},
       {"restart in a cut", &Faults::RestartInCut, 10, Weather::kCuts, Family::kWithWitness},
       {"cut in an election", &Faults::InterruptElection, 8, Weather::kCuts, Family::kWithWitness},
   };
@@ -626,6 +627,17 @@ uint64_t Faults::DelayClaims(Node* victim) {
   run_->scheduler.AfterMs(second_ms, [=, this] { CutBothPaths(victim, second_cut_ms); });
   run_->scheduler.AfterMs(second_ms + second_cut_ms, [this] { cluster_->witness.Delay(kNoNode, 0); });
   return second_ms + second_cut_ms + delay_ms;
+}
+
+// The primary goes on alone, and has its replica back for a moment. Its release arrives in a second cut,
+// after its next claim.
+uint64_t Faults::DelayRelease(Node* victim) {
+  const uint64_t cut_ms = run_->setup.timeout_max_ms + 1000;
+  const uint64_t second_ms = cut_ms + run_->random.Between(200, 1500);
+  CutBothPaths(victim, cut_ms);
+  cluster_->witness.HoldReleases(run_->now_ms() + second_ms + cut_ms);
+  run_->scheduler.AfterMs(second_ms, [=, this] { CutBothPaths(victim, 2 * cut_ms); });
+  return second_ms + 2 * cut_ms;
 }
 
 // Either node restarts, and forgets its lease or its claim. The victim's disk may lag behind its peer's.

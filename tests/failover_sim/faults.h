@@ -57,6 +57,7 @@ class Faults {
   uint64_t IsolateHost(Node* victim);
   uint64_t Flap(Node* victim);
   uint64_t DelayClaims(Node* victim);
+  uint64_t DelayRelease(Node* victim);
   uint64_t RestartInCut(Node* victim);
   uint64_t InterruptElection(Node* victim);
   uint64_t LoseForGood(Node* victim);

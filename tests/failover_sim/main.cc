@@ -86,6 +86,7 @@ sim::MutationTable FailoverMutations() {
       {"late-echo-counts", {"serves"}},
       {"claim-unnamed", {"linearizable"}, kWitnessSeeds + 1},
       {"claim-absent", {"linearizable"}, kWitnessSeeds + 1},
+      {"read-wins-claim", {"linearizable"}, kWitnessSeeds + 1},
       {"equal-record-keeps-version", {"linearizable"}, kWitnessSeeds + 1},
       {"claim-outlasts-return", {"linearizable"}, kWitnessSeeds + 1},
       {"release-without-echo", {"linearizable"}, kWitnessSeeds + 1},

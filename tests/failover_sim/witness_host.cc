@@ -3,18 +3,21 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "tests/mutations/mutation.h"
 
 namespace lamppost::kv::failover_sim {
 
 void WitnessHost::Call(NodeIndex from, const std::string& url, WitnessCall call,
                        std::function<void(WitnessAnswer)> on_answer) {
-  Send(from, kCalls, [=, this] {
-    Send(from, kAnswers, [on_answer, answer = Serve(from, call, &stores_[url])] { on_answer(answer); });
+  const bool is_release = absl::StrContains(call.record.value_or(""), " ");
+  Send(from, kCalls, is_release ? releases_held_until_ms_ : 0, [=, this] {
+    Send(from, kAnswers, 0, [on_answer, answer = Serve(from, call, &stores_[url])] { on_answer(answer); });
   });
 }
 
-void WitnessHost::Send(NodeIndex node, Direction direction, std::function<void()> arrive) {
+void WitnessHost::Send(NodeIndex node, Direction direction, uint64_t earliest_ms,
+                       std::function<void()> arrive) {
   const Setup& setup = run_->setup;
   uint64_t delay_us = run_->random.Between(setup.delay_max_us / 4, setup.delay_max_us);
   if (node == slow_link_.first) delay_us += 1000 * slow_link_.second;
@@ -23,6 +26,7 @@ void WitnessHost::Send(NodeIndex node, Direction direction, std::function<void()
     if (run_->random.Percent(30)) return;
     delay_us += 1000 * (until_ms - run_->now_ms() + run_->random.Below(run_->random.Pick({1, 1500})));
   }
+  if (earliest_ms > run_->now_ms()) delay_us += 1000 * (earliest_ms - run_->now_ms());
   if (direction == kCalls) last_arrival_us_ = std::max(last_arrival_us_, run_->scheduler.now_us() + delay_us);
   run_->scheduler.After(delay_us, std::move(arrive));
 }

@@ -38,6 +38,8 @@ class WitnessHost {
   void Cut(NodeIndex node, Direction direction, uint64_t duration_ms);
   // As Network::Delay.
   void Delay(NodeIndex node, uint64_t delay_ms) { slow_link_ = {node, delay_ms}; }
+  // Writes that name both nodes arrive no earlier than at this time.
+  void HoldReleases(uint64_t until_ms) { releases_held_until_ms_ = until_ms; }
   // From now on, this share of the messages takes up to 10 s longer.
   void DelayAtRandom(uint64_t percent) { late_percent_ = percent; }
 
@@ -49,7 +51,7 @@ class WitnessHost {
     std::string record;
   };
 
-  void Send(NodeIndex node, Direction direction, std::function<void()> arrive);
+  void Send(NodeIndex node, Direction direction, uint64_t earliest_ms, std::function<void()> arrive);
   WitnessAnswer Serve(NodeIndex from, const WitnessCall& call, Store* store);
 
   Run* const run_;
@@ -58,6 +60,7 @@ class WitnessHost {
   uint64_t down_until_ms_ = 0;
   std::array<std::array<uint64_t, 2>, 2> cut_until_ms_ = {};  // By node and Direction.
   std::pair<NodeIndex, uint64_t> slow_link_ = {kNoNode, 0};
+  uint64_t releases_held_until_ms_ = 0;
   uint64_t late_percent_ = 0;
   uint64_t last_arrival_us_ = 0;
 };

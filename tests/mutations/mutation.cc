@@ -270,6 +270,8 @@ constexpr Description kAll[] = {
     {Mutation::kClaimUnnamed, Part::kFailover, "claim-unnamed",
      "A node claims although the record does not name its store."},
     {Mutation::kClaimAbsent, Part::kFailover, "claim-absent", "A node claims an absent record."},
+    {Mutation::kReadWinsClaim, Part::kFailover, "read-wins-claim",
+     "A node that the record names alone serves without a write."},
     {Mutation::kEqualRecordKeepsVersion, Part::kFailover, "equal-record-keeps-version",
      "The witness compares values, not versions."},
     {Mutation::kClaimOutlastsReturn, Part::kFailover, "claim-outlasts-return",

@@ -157,6 +157,7 @@ enum class Mutation {
   kLateEchoCounts,
   kClaimUnnamed,
   kClaimAbsent,
+  kReadWinsClaim,
   kEqualRecordKeepsVersion,
   kClaimOutlastsReturn,
   kReleaseWithoutEcho,
