@@ -5,8 +5,8 @@ import random
 import select
 import time
 
-from tests.redis.large_commands_test import (AMPLE_TIME, ENDLESS, GIB, MEMORY, MEMORY_BOMBS, MIB, RELEASE_DUE_JOBS,
-                                             TIME, PairTest, add, delay_jobs, reply_or_none)
+from tests.redis.large_commands_test import (ENDLESS, GIB, MEMORY, MEMORY_BOMBS, MIB, RELEASE_DUE_JOBS, TIME,
+                                             PairTest, add, delay_jobs, reply_or_none)
 from tests.redis.resp import encode
 from tests.redis.servers import logs_after_failure, same_roles
 from tests.support.nodes import TIMEOUT_S, start, wait_for, wait_until_converged
@@ -25,7 +25,7 @@ class PatientTest(PairTest):
 
 class MoveTest(PatientTest):
     def setUp(self):
-        self.start_nodes(MEMORY, GIB, *AMPLE_TIME)
+        self.start_nodes(MEMORY, GIB)
         self.jobs = delay_jobs(self.client, JOBS, JOB_BYTES)
 
     def move(self):
@@ -77,7 +77,7 @@ class MoveTest(PatientTest):
 
 class TrimTest(PatientTest):
     def test_one_command_trims_a_million_elements(self):
-        self.start_nodes(MEMORY, 8 * GIB, *AMPLE_TIME)
+        self.start_nodes(MEMORY, 8 * GIB)
         numbers = range(1_000_002)
         add(self.client, "ZADD zset", zip(numbers, numbers))
         with logs_after_failure(*self.nodes), same_roles(*self.nodes):
