@@ -134,7 +134,9 @@ def same_roles(*nodes):
     before = [node.roles() for node in nodes]
     yield
     after = [node.roles() for node in nodes]
-    assert after == before, f"the roles have changed from {before} to {after}"
+    reasons = [f"{node.id}: {line}" for node in nodes for line in node.log().splitlines()
+               if re.search("epoch|stood still|stalled|disk is slow", line)]
+    assert after == before, "\n".join([f"the roles have changed from {before} to {after}", *reasons])
 
 
 def make_primary(node, nodes):
