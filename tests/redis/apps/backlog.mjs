@@ -9,19 +9,21 @@ import Redis from "ioredis";
 const [finished, kept] = process.argv.slice(2).map(Number);
 const connection = new Redis(process.env.REDIS_URL, { maxRetriesPerRequest: null });
 const queue = new Queue("mail", { connection });
-const worker = new Worker("mail", async () => "sent", { connection, concurrency: 50 });
-worker.on("failed", (job, error) => console.error(error.message));
 
 async function run(count, opts) {
   for (let left = count; left > 0; left -= 1000) {
     await queue.addBulk(Array.from({ length: Math.min(left, 1000) }, (_, to) => ({ name: "hi", data: { to }, opts })));
   }
+  // A worker fetches its 50 jobs one by one before it runs them or renews their locks. If each fetch waited for an
+  // addBulk, the first locks would expire on a busy machine.
+  const worker = new Worker("mail", async () => "sent", { connection, concurrency: 50 });
+  worker.on("failed", (job, error) => console.error(error.message));
   while ((await queue.getJobCountByTypes("waiting", "active")) > 0) await setTimeout(100);
+  await worker.close();
   console.log(await queue.getCompletedCount(), await queue.getFailedCount());
 }
 
 await run(finished, {});
 await run(5, { removeOnComplete: kept });
-await worker.close();
 await queue.close();
 connection.disconnect();
