@@ -3,12 +3,14 @@
 At the beginning of each test, A is the primary, B is in sync, and the witness W names both.
 """
 
+import statistics
 import subprocess
 import time
 
 from tests.redis.failover_test import QUIET_S, Counters, FailoverTest
 from tests.redis.resp import Connection, encode, is_refusal
-from tests.redis.servers import INDEPENDENT, RedisNode, logs_after_failure, make_primary, same_roles, wait_until_in_sync
+from tests.redis.servers import (INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary, same_roles,
+                                 wait_until_in_sync)
 from tests.redis.three_hosts import DataNode, Witness, three_hosts, wait_until_protected
 from tests.redis.tls_pair import TlsPairTest, info
 from tests.support.disk import Disk
@@ -484,3 +486,25 @@ class TlsTest(TlsPairTest):
         primary.kill()
         wait_for("the replica to serve", lambda: call(replica, "GET", "k") == b"acknowledged")
         self.assertIn("the witness has granted its claim", replica.log())
+
+
+class RateTest(ServerTest):
+    """Only prints its measurement, which a busy machine would distort. The two pairs take turns."""
+
+    def sets_per_s(self, primary, connections):
+        words = ["redis-benchmark", "-p", primary.redis_port, "-t", "set", "-r", 10_000, "-c", connections,
+                 "-n", 200 if connections == 1 else 2000, "--csv"]
+        table = subprocess.run(list(map(str, words)), capture_output=True, text=True, check=True).stdout
+        return float(table.splitlines()[-1].split(",")[1].strip('"'))
+
+    def test_the_rate_of_set_with_and_without_a_witness(self):
+        witness = self.launch(Node("W"))
+        pairs = self.start_pair("--redis-witness", witness.address), self.start_pair()
+        primaries = [wait_until_in_sync(*pair) for pair in pairs]
+        wait_for("the protection", lambda: primaries[0].metric(METRIC + "_protected"))
+        for connections in 1, 50:
+            rates = [[self.sets_per_s(primary, connections) for primary in primaries] for _ in range(40)]
+            protected, plain = map(statistics.median, zip(*rates))
+            low, median, high = statistics.quantiles(first / second for first, second in rates)
+            print(f"{connections} connections: {protected:.0f} SET/s with a witness, {plain:.0f} without; "
+                  f"the median ratio is {median:.2f}, with the quartiles {low:.2f} and {high:.2f}")
