@@ -155,6 +155,16 @@ enum class Mutation {
   kConfirmBeforeFsync,
   kReplyBeforeFsync,
   kLateEchoCounts,
+  kClaimUnnamed,
+  kClaimAbsent,
+  kReadWinsClaim,
+  kEqualRecordKeepsVersion,
+  kClaimOutlastsReturn,
+  kReleaseWithoutEcho,
+  kNameOutlastsLostTail,
+  kClaimsDoNotFence,
+  kCandidateConfirms,
+  kReplyWithoutClaim,
 };
 
 namespace mutation {

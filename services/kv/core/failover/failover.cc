@@ -378,6 +378,8 @@ void Failover::StepPrimary() {
     } else if (other.service_level > state_.service_level && !other.is_stopping &&
                (state_.epoch.Includes(contact->origin()) || state_.service_level == ServiceLevel::kUnready)) {
       Resign(contact->node_id(), "it is full, damaged or lacks data");
+    } else if (IsTooSlowFor(*contact) && MayStand(other)) {
+      Resign(contact->node_id(), "its link is too slow for a lease, and it gets no claim");
     }
   }
 }
@@ -712,6 +714,13 @@ void Failover::ServeAlone() {
          Severity::kWarning);
 }
 
+// Suppose that all links of the primary delay each message by seconds. It then gets neither a lease nor a
+// claim, but its steady heartbeats would keep the replica from claiming.
+bool Failover::IsTooSlowFor(const Contact& peer) const {
+  return !MayServe() && replicas_->IsLate(peer) && !witness_->IsNamed() &&
+         peer.state().witness.incarnation != 0;
+}
+
 // REQUIRES: the node has a witness.
 bool Failover::HasInSyncPeer() const {
   const Contact* const peer = witness_->peer();
@@ -749,9 +758,10 @@ void Failover::UpdateWitnessStatus() {
   std::string why = witness_->WhyNoClaim();
   if (why.empty() && !HasWholeTransactions()) why = "this node is in the middle of a catch-up";
   if (why.empty() && !MayStand(state_)) why = "this node is starting, stopping or lacks data";
-  if (why.empty()) return;
-  std::string line = absl::StrCat("may not serve Redis clients without the other node: ", why,
-                                  "; if that node is gone for good, see 'lamppost hand-over --force'");
+  if (why.empty()) why = "its claim at the witness has not succeeded yet";
+  std::string line = absl::StrCat("may not serve Redis clients without the other node: ", why);
+  if (contacts_.reached().empty())
+    absl::StrAppend(&line, "; if that node is gone for good, see 'lamppost hand-over --force'");
   if (line != status_.detail) Report(std::move(line), Severity::kWarning);
 }
 

@@ -1,0 +1,36 @@
+#include "services/kv/server/links/witness_link.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <string>
+
+namespace lamppost::kv {
+namespace {
+
+// Returns why a fit witness is unfit after the change.
+std::string UnfitAfter(const std::function<void(v1::StatusResponse*)>& change) {
+  v1::StatusResponse status;
+  status.set_node_id("W");
+  status.set_cluster("shop");
+  status.set_incarnation(1);
+  status.set_durability("sync");
+  change(&status);
+  return std::string(CheckFitAsWitness(status, {"shop", "A", {"B"}}).message());
+}
+
+TEST(WitnessLinkTest, AcceptsOnlyADurableThirdNodeWithoutPeers) {
+  using ::testing::HasSubstr;
+  EXPECT_EQ(UnfitAfter([](auto*) {}), "");
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_node_id("A"); }), HasSubstr("this node itself"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_node_id("B"); }), HasSubstr("is a member"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->add_peers(); }), HasSubstr("has peers"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_durability("interval"); }), HasSubstr("interval"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_write_refusal("DISK_FULL"); }), HasSubstr("is full"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_damage("a block"); }), HasSubstr("damaged"));
+  EXPECT_THAT(UnfitAfter([](auto* status) { status->set_incarnation(0); }), HasSubstr("starting"));
+}
+
+}  // namespace
+}  // namespace lamppost::kv
