@@ -30,16 +30,21 @@ Cluster::Cluster(Family family, uint64_t seed, std::ostream* log)
 }
 
 // With one fault at a time, the other node has all writes. A write also counts if a node has a part of it.
+// So does a claim, if only the lost disk knew that it has doomed the peer's unconfirmed writes.
 void Cluster::ExemptLostWrites() {
   if (!run.setup.has_witness || run.setup.weather != Weather::kChaos) return;
   VersionVector needed = shown;
   VersionVector kept;
+  bool has_claim = false;
+  bool has_undo_log = false;
   for (const auto& node : nodes) {
     const State state = ReadState(node->disk()).value_or(State());
     needed.RaiseAll(state.received);
     kept.RaiseAll(state.version_vector);
+    has_claim |= ReadEpochRecord(node->disk())->claims >= shown_claims;
+    has_undo_log |= node->HasUndoLog();
   }
-  if (history.HasWriteIn(needed, kept)) run.Exempt("lost disks");
+  if (history.HasWriteIn(needed, kept) || (!has_claim && has_undo_log)) run.Exempt("lost disks");
 }
 
 Node::Node(NodeIndex index, Cluster* cluster)
@@ -563,11 +568,17 @@ void Node::CheckDurable(const Call& call) const {
 
 void Node::NoteShown() const {
   if (!run_->setup.has_witness) return;
+  cluster_->shown_claims = std::max(cluster_->shown_claims, published_.state.claims);
   const uint64_t confirmed = failover_->release().confirmed;
   for (const auto& [origin, counter] : published_.version_vector) {
     const bool may_wait = origin == replica_->me() && counter >= confirmed;
     cluster_->shown.Raise(origin, may_wait ? confirmed - std::min<uint64_t>(confirmed, 1) : counter);
   }
+}
+
+bool Node::HasUndoLog() const {
+  const KeyRange range = KeysWithPrefix(kUndoKeyPrefix);
+  return disk_->Scan(Space::kMeta, range.start, range.end)->Valid();
 }
 
 bool Node::IsEchoedSince(uint64_t run_ms) const {

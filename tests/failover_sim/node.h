@@ -45,7 +45,8 @@ struct Cluster {
   Network network;
   WitnessHost witness;
   History history;
-  VersionVector shown;  // The writes on which replies may have depended.
+  VersionVector shown;        // The writes on which replies may have depended.
+  uint64_t shown_claims = 0;  // The same for ElectionState::claims.
   std::vector<std::unique_ptr<Node>> nodes;
 };
 
@@ -119,6 +120,7 @@ class Node {
   bool IsHanging() const { return threads_[static_cast<size_t>(Thread::kLinks)].hangs > 0; }
   // Whether all peers have echoed a heartbeat from after this time of the run.
   bool IsEchoedSince(uint64_t run_ms) const;
+  bool HasUndoLog() const;
   // These two REQUIRE is_up().
   const Replica& replica() const { return *replica_; }
   Port* port() { return port_.get(); }

@@ -33,14 +33,12 @@ std::string FirstDifference(const Node& a, const Node& b) {
 // Returns the first reason why the cluster is not at rest, or nothing.
 std::string WhyNotConverged(const Cluster& cluster, const Faults& faults) {
   if (faults.SettledPrimary() == nullptr) return "the nodes are not in sync with one primary";
-  const KeyRange undo_log = KeysWithPrefix(kUndoKeyPrefix);
   for (const auto& node : cluster.nodes) {
     const std::string id = NodeId(node->index());
     if (!node->replica().Converged())
       return id + " does not have the content hash of its peers: " +
              FirstDifference(*cluster.nodes.front(), *cluster.nodes.back());
-    if (node->disk().Scan(Space::kMeta, undo_log.start, undo_log.end)->Valid())
-      return id + " has an undo log";
+    if (node->HasUndoLog()) return id + " has an undo log";
   }
   const std::map<std::string, Version> values = ValuesOf(*cluster.nodes.front());
   for (const auto& node : cluster.nodes) {

@@ -8,11 +8,11 @@ namespace lamppost::kv {
 std::string EncodeEpochRecord(const EpochRecord& record) {
   std::string out;
   PutVarint(record.fence, &out);
-  PutVarint(record.claims, &out);
   PutVarint(record.epoch.number, &out);
   PutVarint(record.epoch.in_sync.size(), &out);
   for (const Origin& member : record.epoch.in_sync) PutOrigin(member, &out);
   if (!record.epoch.in_sync.empty()) PutOrigin(record.epoch.primary, &out);
+  if (record.claims > 0 || record.witness) PutVarint(record.claims, &out);
   if (!record.witness) return out;
   PutString(record.witness->url, &out);
   PutVarint(record.witness->store, &out);
@@ -30,10 +30,10 @@ absl::StatusOr<EpochRecord> ReadEpochRecord(const StoreReader& store) {
   if (!*bytes) return record;
   Decoder decoder(**bytes);
   record.fence = decoder.Varint();
-  record.claims = decoder.Varint();
   record.epoch.number = decoder.Varint();
   for (uint64_t i = decoder.Count(); i > 0; --i) record.epoch.in_sync.push_back(decoder.GetOrigin());
   if (!record.epoch.in_sync.empty()) record.epoch.primary = decoder.GetOrigin();
+  if (!decoder.Done()) record.claims = decoder.Varint();
   if (!decoder.Done()) {
     EpochRecord::WithWitness& witness = record.witness.emplace();
     witness.url = std::string(decoder.StringView());

@@ -355,7 +355,9 @@ void Failover::ConfirmAllUnlessWitness() {
 // The primary.
 
 void Failover::StepPrimary() {
-  const std::string why = replicas_->Update();
+  const bool needs_replica = witness_ && !MayServe() && route_.kind != Route::Kind::kExecute;
+  const std::string why =
+      replicas_->Update(needs_replica ? InSyncSet::Rejoin::kAtOnce : InSyncSet::Rejoin::kAfterDelay);
   if (MayBeReplaced()) {
     is_admitted_ = false;
     return Wait(absl::StrCat("it has stood still, and ", why));
@@ -370,16 +372,16 @@ void Failover::StepPrimary() {
   for (const Contact* const contact : contacts_.reached()) {
     const ElectionState& other = contact->state();
     if (other.role == Role::kPrimary) {
-      // A primary whose set includes this node has just been deposed, and will notice.
-      if (!other.epoch.Includes(replica_->me())) ConsiderOtherPrimary(*contact);
+      // A primary whose set includes this node has just been deposed, and will notice. So has one that has
+      // missed a claim.
+      const bool is_deposed = other.epoch.Includes(replica_->me()) || other.claims < state_.claims;
+      if (!is_deposed) ConsiderOtherPrimary(*contact);
     } else if (state_.is_stopping && !other.is_stopping) {
       // The successor can serve alone only once the record names it.
       if (!witness_ || !HasInSyncPeer() || !witness_->AwaitsRelease()) Resign("", "it is stopping");
     } else if (other.service_level > state_.service_level && !other.is_stopping &&
                (state_.epoch.Includes(contact->origin()) || state_.service_level == ServiceLevel::kUnready)) {
       Resign(contact->node_id(), "it is full, damaged or lacks data");
-    } else if (IsTooSlowFor(*contact) && MayStand(other)) {
-      Resign(contact->node_id(), "its link is too slow for a lease, and it gets no claim");
     }
   }
 }
@@ -498,16 +500,15 @@ void Failover::Follow(const Contact& through) {
   if (is_new) {
     Become(role, other.leader);
     next_hop_ = through.node_id();
+    following_since_ms_ = contacts_.running_ms();
   }
   const bool is_outdated =
       other.epoch.primary == state_.epoch.primary && other.epoch.number < state_.epoch.number;
   const bool has_changed = !is_outdated && std::exchange(state_.epoch, other.epoch) != other.epoch;
   is_admitted_ = state_.epoch.Includes(replica_->me()) && (is_direct || is_admitted_);
   if (is_direct && other.is_in_sync && HasFreshEcho(through)) woke_ms_.reset();
-  if (witness_) {
-    lease_given_ms_ = *through.reached_ms;
+  if (witness_)
     must_store_ |= std::exchange(primary_timeout_ms_, through.latest.timeout_ms) != through.latest.timeout_ms;
-  }
   if (is_new || has_changed)
     Report(absl::StrCat(DescribeEpoch(state_.epoch), ": as ", next_hop_, " reports"));
 }
@@ -662,6 +663,7 @@ void Failover::ConsultWitness() {
   if (std::string warning = witness_->Step(ChooseAim()); !warning.empty()) warnings_.push_back(warning);
   state_.witness.incarnation = witness_->state().incarnation;
   if (witness_->has_claim() && !had_claim) ServeAlone();
+  if (!witness_->has_claim() && had_claim) ConfirmWrites();
   if (MayServe() && writer_ != state_.leader) {
     writer_ = state_.leader;
     must_store_ = true;
@@ -670,30 +672,35 @@ void Failover::ConsultWitness() {
 
 // The first row that applies decides:
 //
-// | the node                                             | it                                               |
-// | is the primary, and its peer is in sync              | releases                                         |
-// | follows a primary, or has a third member             | watches                                          |
-// | is the primary, and has a claim or an attempt        | keeps it                                         |
-// | stops, lacks data, or may have half of a transaction | watches                                          |
-// | is the primary                                       | claims, unless its peer is about to get in sync  |
-// | may still be giving a lease to its former primary    | watches                                          |
-// | otherwise                                            | claims, unless its election is making progress   |
+// | the node                                             | it                                              |
+// | is the primary, and its peer is in sync              | releases                                        |
+// | gives a lease, or has a third member                 | watches                                         |
+// | is the primary, and has a claim or an attempt        | keeps it                                        |
+// | stops, lacks data, or may have half of a transaction | watches                                         |
+// | is the primary                                       | claims, unless its peer is about to get in sync |
+// | has given a lease that may still last                | watches                                         |
+// | is a dropped replica                                 | claims, unless it has only just returned        |
+// | otherwise                                            | claims, unless its election has only just begun |
+//
+// A dropped replica wins only if its primary has no claim, and so cannot serve. Suppose that the links of
+// that primary flap or are very slow: its heartbeats still arrive, but its calls to the witness fail.
 Witness::Aim Failover::ChooseAim() const {
   using Aim = Witness::Aim;
+  const auto claim_unless = [](bool waits) { return waits ? Aim::kWatch : Aim::kClaim; };
   const bool is_primary = state_.role == Role::kPrimary;
   if (is_primary && HasInSyncPeer()) return Aim::kRelease;
-  if (!next_hop_.empty() || witness_->HasTooManyMembers()) return Aim::kWatch;
+  if (state_.GivesLease(replica_->me()) || witness_->HasTooManyMembers()) return Aim::kWatch;
   if (is_primary && witness_->aim() == Aim::kClaim) return Aim::kClaim;
   if (!MayStand(state_) || !replica_->IsIncarnationDecided()) return Aim::kWatch;
   if (!HasWholeTransactions() && !witness_->is_forced()) return Aim::kWatch;
   const uint64_t now_ms = contacts_.running_ms();
   if (is_primary)
-    return replicas_->AwaitsReplicas() && now_ms < served_ms_ + options_.lease_ms() ? Aim::kWatch
-                                                                                    : Aim::kClaim;
+    return claim_unless(replicas_->AwaitsReplicas() && now_ms < served_ms_ + options_.lease_ms());
   const uint64_t timeout_ms = std::max(contacts_.timeout_ms(), primary_timeout_ms_);
   if (now_ms < lease_given_ms_ + timeout_ms + options_.head_start_ms()) return Aim::kWatch;
-  const bool is_electing = witness_->peer() != nullptr && now_ms < leaderless_since_ms_ + timeout_ms;
-  return is_electing ? Aim::kWatch : Aim::kClaim;
+  if (!next_hop_.empty())
+    return claim_unless(witness_->is_forced() || now_ms < following_since_ms_ + options_.head_start_ms());
+  return claim_unless(witness_->peer() != nullptr && now_ms < leaderless_since_ms_ + timeout_ms);
 }
 
 // A node that was admitted had all Redis writes of earlier primaries. So it may have parts of their gRPC
@@ -707,18 +714,12 @@ void Failover::ServeAlone() {
   const bool is_primary = state_.role == Role::kPrimary;
   RaiseFence(is_primary ? state_.fence : NextNumber(), state_.claims + 1);
   replica_->Confirm(UINT64_MAX);
+  if (!next_hop_.empty()) election_reason_ = absl::StrCat(next_hop_, " has dropped it, but has no claim");
   if (!is_primary) BeginEpoch(BecomePrimary(), election_reason_);
   ConfirmWrites();
   if (!witness_->is_forced()) return Report("serves alone, because the witness has granted its claim");
   Report("serves alone, because an operator has forced it; the other node may return only with an empty disk",
          Severity::kWarning);
-}
-
-// Suppose that all links of the primary delay each message by seconds. It then gets neither a lease nor a
-// claim, but its steady heartbeats would keep the replica from claiming.
-bool Failover::IsTooSlowFor(const Contact& peer) const {
-  return !MayServe() && replicas_->IsLate(peer) && !witness_->IsNamed() &&
-         peer.state().witness.incarnation != 0;
 }
 
 // REQUIRES: the node has a witness.
@@ -755,14 +756,18 @@ void Failover::UpdateWitnessStatus() {
       warnings_.push_back(absl::StrCat("the loss of a node could stop the service: ", problem));
   }
   if (route_.kind != Route::Kind::kRefuse) return;
+  if (std::string line = WhyRefuses(); line != status_.detail) Report(std::move(line), Severity::kWarning);
+}
+
+std::string Failover::WhyRefuses() const {
   std::string why = witness_->WhyNoClaim();
   if (why.empty() && !HasWholeTransactions()) why = "this node is in the middle of a catch-up";
   if (why.empty() && !MayStand(state_)) why = "this node is starting, stopping or lacks data";
   if (why.empty()) why = "its claim at the witness has not succeeded yet";
-  std::string line = absl::StrCat("may not serve Redis clients without the other node: ", why);
-  if (contacts_.reached().empty())
-    absl::StrAppend(&line, "; if that node is gone for good, see 'lamppost hand-over --force'");
-  if (line != status_.detail) Report(std::move(line), Severity::kWarning);
+  return absl::StrCat("may not serve Redis clients without the other node: ", why,
+                      contacts_.reached().empty()
+                          ? "; only if the other node is off for good, see 'lamppost hand-over --force'"
+                          : "");
 }
 
 // Transitions and outputs.
@@ -849,6 +854,14 @@ void Failover::UpdateStatus() {
     status_.is_ready = status_.is_ready || MayServe() || (HasInSyncPeer() && !witness_->AwaitsRelease());
     return;
   }
+  status_.witness.reset();
+  for (const Contact* const contact : contacts_.reached()) {
+    const std::string& url = contact->state().witness.url;
+    if (url.empty()) continue;
+    status_.witness.emplace().problem =
+        absl::StrCat(contact->node_id(), " has the witness ", url,
+                     ", but this node has none; give both nodes the same --redis-witness");
+  }
   // A relayed node can serve its clients, although it cannot get in sync.
   status_.is_ready |= state_.is_in_sync || status_.is_independent || state_.role == Role::kRelayed;
 }
@@ -892,9 +905,16 @@ std::vector<OutgoingHeartbeat> Failover::TakeHeartbeats() {
     heartbeat.timeout_ms = options_.timeout_ms;
     heartbeat.state = state_;
     heartbeat.version_vector = replica_->confirmable();
-    contacts_.AddEcho(i, &heartbeat);
+    AddEcho(i, &heartbeat);
   }
   return sent_ = std::move(heartbeats);
+}
+
+void Failover::AddEcho(PeerIndex peer, Heartbeat* heartbeat) {
+  contacts_.AddEcho(peer, heartbeat);
+  if (witness_ && state_.GivesLease(heartbeat->sender)) {
+    if (const Contact* const primary = contacts_.Find(next_hop_)) lease_given_ms_ = *primary->reached_ms;
+  }
 }
 
 // An echo is a promise about the state beside it. So a node whose state has changed, but is not stored yet,
@@ -916,7 +936,7 @@ Failover::Liveness Failover::KeepAlive(uint64_t now_ms) {
     heartbeat.sequence = ++sequence_;
     if (!is_current) continue;
     heartbeat.sent_ms = now_ms;
-    contacts_.AddEcho(peer, &heartbeat);
+    AddEcho(peer, &heartbeat);
   }
   liveness.heartbeats = sent_;
   return liveness;

@@ -156,11 +156,12 @@ class Failover {
   Witness::Aim ChooseAim() const;
   bool HasWholeTransactions() const;
   void ServeAlone();
-  bool IsTooSlowFor(const Contact& peer) const;
   bool HasInSyncPeer() const;
   // Whether this node is the primary, and its witness does not keep it from replying.
   bool MayServe() const;
   void UpdateWitnessStatus();
+  std::string WhyRefuses() const;
+  void AddEcho(PeerIndex peer, Heartbeat* heartbeat);
 
   // Every change of the role ends here.
   void Become(Role role, Origin leader);
@@ -193,8 +194,9 @@ class Failover {
   // Only with a witness. The first two are stored; see EpochRecord.
   Origin writer_;
   uint64_t primary_timeout_ms_ = 0;
-  uint64_t lease_given_ms_ = 0;  // Running time, as are the next two. The start counts as a lease.
-  uint64_t served_ms_ = 0;       // When the node's clients last had a primary that may serve.
+  uint64_t lease_given_ms_ = 0;  // Running time, as are the next three. The start counts as a lease.
+  uint64_t following_since_ms_ = 0;
+  uint64_t served_ms_ = 0;  // When the node's clients last had a primary that may serve.
   uint64_t problem_since_ms_ = 0;
   std::string logged_problem_;
 

@@ -59,6 +59,11 @@ struct ElectionState {
   std::string successor;     // It has stepped down in favour of this node. Usually empty.
   WitnessState witness;
 
+  // Whether the echoes of the node `self` in this state renew its primary's lease. With a witness, a dropped
+  // replica gives none, so that a primary which cannot serve does not keep it from claiming.
+  bool GivesLease(const Origin& self) const {
+    return role == Role::kReplica && (witness.url.empty() || epoch.Includes(self));
+  }
   friend bool operator==(const ElectionState&, const ElectionState&) = default;
 };
 

@@ -71,7 +71,7 @@ bool InSyncSet::Follows(const Contact& contact) const {
   return contact.state().role == Role::kReplica && contact.state().leader == replica_.me();
 }
 
-std::string InSyncSet::Update() {
+std::string InSyncSet::Update(Rejoin rejoin) {
   const uint64_t now_ms = contacts_.running_ms();
   std::string why;
   const auto add = [&why](const std::string& node_id, absl::string_view change) {
@@ -91,7 +91,8 @@ std::string InSyncSet::Update() {
     Follower& follower = *FollowerOf(*contact);
     const ElectionState& state = contact->state();
     if (!Follows(*contact) || state.is_stopping || state.service_level == ServiceLevel::kUnready) continue;
-    const bool may_join = !follower.delay_ms || now_ms >= follower.dropped_ms + *follower.delay_ms;
+    const bool may_join =
+        rejoin == Rejoin::kAtOnce || !follower.delay_ms || now_ms >= follower.dropped_ms + *follower.delay_ms;
     if (follower.state == State::kOut && may_join && !follower.is_late && follower.lag.IsClose(now_ms)) {
       Join(std::min(release_.confirmed, position()), &follower);
     } else if (follower.state == State::kJoining && HasCaughtUp(*contact, follower)) {
@@ -115,7 +116,10 @@ void InSyncSet::RenewLease(uint64_t now_ms) {
 // On a slow link, each echo arrives after its lease has ended. If such echoes kept the replica in the set, no
 // reply would ever leave.
 void InSyncSet::ObserveEcho(const Contact& contact, uint64_t now_ms, Follower* follower) {
-  if (!Follows(contact) || contact.latest.lease_ms <= follower->lease_ms) return;
+  if (!Follows(contact)) return;
+  if (contact.state().GivesLease(contact.origin()))
+    follower->given_ms = std::max(follower->given_ms, contact.latest.lease_ms);
+  if (contact.latest.lease_ms <= follower->lease_ms) return;
   follower->lease_ms = contact.latest.lease_ms;
   follower->is_late = follower->lease_ms + options_.lease_ms() < now_ms + options_.heartbeat_ms();
   if (!follower->is_late) follower->followed_ms = contacts_.running_ms();
@@ -186,7 +190,7 @@ uint64_t InSyncSet::LeaseEndsMs() const {
   uint64_t ends_ms = UINT64_MAX;
   for (const auto& [node_id, follower] : followers_) {
     if (follower.state == State::kInSync)
-      ends_ms = std::min(ends_ms, follower.lease_ms + options_.lease_ms());
+      ends_ms = std::min(ends_ms, follower.given_ms + options_.lease_ms());
   }
   return ends_ms;
 }
@@ -228,11 +232,6 @@ bool InSyncSet::AwaitsReplicas() const {
 bool InSyncSet::IsClose(const Contact& contact) const {
   const auto it = followers_.find(contact.node_id());
   return it != followers_.end() && it->second.lag.IsClose(contacts_.running_ms());
-}
-
-bool InSyncSet::IsLate(const Contact& contact) const {
-  const auto it = followers_.find(contact.node_id());
-  return it != followers_.end() && it->second.is_late;
 }
 
 }  // namespace lamppost::kv

@@ -52,8 +52,11 @@ class InSyncSet {
   // for them. All arguments must outlive this object.
   InSyncSet(const FailoverOptions* options, const Replica* replica, const Contacts* contacts);
 
+  // Whether a dropped replica serves its delay. A primary that cannot serve without it has nothing to
+  // protect.
+  enum class Rejoin { kAfterDelay, kAtOnce };
   // Returns the reasons for a change of members(), or nothing.
-  std::string Update();
+  std::string Update(Rejoin rejoin);
   // Extends the lease by the latest heartbeats, and changes nothing else.
   void RenewLease(uint64_t now_ms);
 
@@ -64,8 +67,6 @@ class InSyncSet {
   bool AwaitsReplicas() const;
   // Whether a reached peer, of any role, nearly has the writes of this node.
   bool IsClose(const Contact& contact) const;
-  // Whether its latest echo came too late to renew the lease.
-  bool IsLate(const Contact& contact) const;
   // As Failover::position and Failover::release.
   uint64_t position() const;
   const Release& release() const { return release_; }
@@ -85,6 +86,7 @@ class InSyncSet {
     uint64_t progress_ms = 0;     // When it last confirmed a write or a frame, or had nothing to confirm.
     uint64_t furthest_frame = 0;  // As in Peer, at the latest Update.
     uint64_t lease_ms = 0;        // Its latest Heartbeat::lease_ms as a replica of this node.
+    uint64_t given_ms = 0;        // The latest of them that counts; see ElectionState::GivesLease.
     uint64_t followed_ms = 0;     // When it last renewed the lease in time.
     bool is_late = false;         // Its latest echo came too late for that.
     uint64_t dropped_ms = 0;

@@ -39,8 +39,10 @@ struct FailoverOptions {
   // With a witness: how much longer than the timeout a replica waits before it claims. So the primary wins a
   // cut in which both reach the witness.
   constexpr uint64_t head_start_ms() const { return timeout_ms / 4; }
-  // How long a call to the witness may take.
+  // How long a call to the witness may take, before the witness counts as lost.
   constexpr uint64_t witness_call_ms() const { return timeout_ms * 3 / 2; }
+  // A write waits longer for its answer. Once it has taken effect, the peer cannot claim instead.
+  constexpr uint64_t witness_write_ms() const { return timeout_ms * 5; }
   // How long clients wait at a node that may not serve, before they get errors.
   constexpr uint64_t refusal_delay_ms() const { return timeout_ms * 3 / 2; }
 };

@@ -48,7 +48,7 @@ struct Release {
 };
 
 struct WitnessStatus {
-  std::string url;
+  std::string url;                 // Empty: only a peer has a witness, which is the problem.
   bool answers = false;            // The latest call has succeeded, and the witness is fit for its task.
   std::vector<std::string> named;  // The node ids in its record. Empty unless it answers.
   bool is_forced = false;          // See Failover::Force.

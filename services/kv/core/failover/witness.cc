@@ -12,6 +12,9 @@ namespace {
 // The time between two reads: while the record is as it should be, and otherwise.
 constexpr uint64_t kWatchMs = 1000;
 constexpr uint64_t kRetryMs = 250;
+constexpr uint64_t kRewriteMs = 10'000;
+// Two clusters with one name overwrite the record in turn, so each of them sees its own most of the time.
+constexpr uint64_t kSharedMs = 60'000;
 
 std::string StoreName(const std::string& node_id, uint64_t store) {
   return absl::StrCat(node_id, "/", absl::Hex(store, absl::kZeroPad16));
@@ -19,6 +22,10 @@ std::string StoreName(const std::string& node_id, uint64_t store) {
 
 std::string StoreNameOf(const Contact& peer) {
   return StoreName(peer.node_id(), peer.state().witness.store);
+}
+
+std::string NodeIdOf(const std::string& store) {
+  return store.substr(0, store.find('/'));
 }
 
 }  // namespace
@@ -57,6 +64,8 @@ std::string Witness::Step(Aim aim) {
       absl::IsAborted(answer->status) ? Pause() : Fail(answer->status.message());
     }
   }
+  is_write_failing_ |=
+      phase_ == Phase::kWriting && contacts_.running_ms() >= write_ms_ + options_.witness_call_ms();
   if (contacts_.running_ms() >= due_ms_) {
     const bool is_calling = phase_ == Phase::kReading || phase_ == Phase::kWriting;
     if (is_calling) Fail("does not answer");
@@ -67,13 +76,14 @@ std::string Witness::Step(Aim aim) {
 
 void Witness::Call(Phase phase, WitnessCall call) {
   phase_ = phase;
-  due_ms_ = contacts_.running_ms() + options_.witness_call_ms();
+  due_ms_ = contacts_.running_ms() + (call.record ? options_.witness_write_ms() : options_.witness_call_ms());
   call.id = ++call_id_;
   call_ = std::move(call);
   answer_.reset();
 }
 
 void Witness::Write(std::vector<std::string> stores) {
+  write_ms_ = contacts_.running_ms();
   writing_ = std::move(stores);
   if (!version_) writing_.clear();
   std::ranges::sort(writing_);
@@ -87,6 +97,7 @@ void Witness::Pause() {
 }
 
 void Witness::Fail(absl::string_view error) {
+  is_write_failing_ |= phase_ == Phase::kWriting;
   error_ = std::string(error);
   own_.incarnation = 0;
   stores_.clear();
@@ -97,7 +108,8 @@ void Witness::Fail(absl::string_view error) {
 void Witness::OnRead(const WitnessAnswer& answer) {
   error_.clear();
   own_.incarnation = answer.incarnation;
-  stores_ = absl::StrSplit(answer.record, ' ', absl::SkipEmpty());
+  TakeRecord(absl::StrSplit(answer.record, ' ', absl::SkipEmpty()));
+  has_claim_ &= is_forced_ || stores_.empty() || Names(store_);
   version_ = answer.version;
   read_ms_ = contacts_.now_ms();
   Pause();
@@ -105,13 +117,23 @@ void Witness::OnRead(const WitnessAnswer& answer) {
     if (stores_.empty() || (is_forced_ && stores_ != std::vector{store_})) Write({store_});
   } else if (aim_ == Aim::kClaim) {
     if (Names(store_)) Write({store_});
-  } else if (aim_ == Aim::kRelease && peer() != nullptr && !NamesBoth(*peer())) {
+  } else if (aim_ == Aim::kRelease && peer() != nullptr) {
+    if (NamesBoth(*peer()) && !is_write_failing_ && contacts_.running_ms() < write_ms_ + kRewriteMs) return;
     phase_ = Phase::kAwaitingEcho;
     due_ms_ = contacts_.running_ms() + kWatchMs;
   }
 }
 
+void Witness::TakeRecord(std::vector<std::string> stores) {
+  const bool was_named = Names(store_);
+  stores_ = std::move(stores);
+  const bool names_peer = peer() != nullptr && Names(StoreNameOf(*peer()));
+  if (was_named && stores_.size() == 2 && !Names(store_) && !names_peer)
+    shared_until_ms_ = contacts_.running_ms() + kSharedMs;
+}
+
 void Witness::OnWritten() {
+  is_write_failing_ = contacts_.running_ms() >= write_ms_ + options_.witness_call_ms();
   stores_ = std::move(writing_);
   if (stores_.empty()) return Call(Phase::kReading, {});
   has_claim_ = aim_ == Aim::kClaim;
@@ -127,14 +149,21 @@ std::string Witness::ReleaseAfterEcho() {
   const bool follows = other.role == Role::kReplica && other.leader == replica_.me() && other.is_in_sync;
   if (!follows || replica->latest.heard.sent_ms <= read_ms_) return "";
   Write({store_, StoreNameOf(*replica)});
-  if (stores_.empty() || Names(store_) || Names(StoreNameOf(*replica))) return "";
+  const bool is_shared = contacts_.running_ms() < shared_until_ms_;
+  if (stores_.empty() || is_shared || Names(store_) || Names(StoreNameOf(*replica))) return "";
   return absl::StrCat("replaces the witness's record of the unknown stores ", absl::StrJoin(stores_, ","),
-                      "; writes that only they had are lost. If this repeats, two clusters have the same "
-                      "--cluster: give each its own");
+                      "; if they were lost without a copy, so are the latest acknowledged writes");
 }
 
 bool Witness::Names(const std::string& store) const {
   return std::ranges::find(stores_, store) != stores_.end();
+}
+
+// Whether it has the node id of this node or of the reached peer, but is not that node's present store.
+bool Witness::IsOtherStore(const std::string& store) const {
+  const std::string node_id = NodeIdOf(store);
+  if (node_id == replica_.options().node_id) return store != store_;
+  return peer() != nullptr && node_id == peer()->node_id() && store != StoreNameOf(*peer());
 }
 
 bool Witness::NamesBoth(const Contact& peer) const {
@@ -170,7 +199,12 @@ std::string Witness::WhyNoClaim() const {
     return "--redis-witness needs exactly two members, but there are more; use 'lamppost member remove'";
   if (!error_.empty()) return absl::StrCat("the witness ", own_.url, " ", error_);
   if (own_.incarnation == 0) return absl::StrCat("the witness ", own_.url, " has not answered yet");
-  return Names(store_) ? "" : "the witness does not confirm that this node has all acknowledged writes";
+  if (Names(store_)) return "";
+  if (stores_.empty()) return "the witness has no record of this pair";
+  if (stores_.size() > 1 || IsOtherStore(stores_[0]))
+    return "the witness's record is about other data than this node has now";
+  const std::string holder = NodeIdOf(stores_[0]);
+  return absl::StrCat("the witness has let ", holder, " serve alone, and ", holder, " may still be serving");
 }
 
 // The first row that applies decides. Mistakes of the set-up come first, because waiting does not end them.
@@ -188,20 +222,26 @@ std::string Witness::WhyUnprotected(bool are_both_in_sync) const {
                         "; give both nodes the same --redis-witness");
   }
   if (HasTooManyMembers() || own_.incarnation == 0) return WhyNoClaim();
+  if (contacts_.running_ms() < shared_until_ms_)
+    return "another cluster of the same name overwrites the witness's record; give each its own --cluster";
   if (other == nullptr) return "the other node does not answer";
   if (other->state().witness.incarnation == 0)
     return absl::StrCat(other->node_id(), " cannot use the witness");
   if (!SharesWitness(*other))
     return absl::StrCat(other->node_id(), " reaches another witness at ", own_.url, " than this node");
   if (!are_both_in_sync) return "the nodes are not in sync";
+  if (is_write_failing_ && aim_ == Aim::kRelease)
+    return absl::StrCat("the witness ", own_.url, " does not store writes in time; check its disk");
   return NamesBoth(*other) ? "" : "the witness's record does not name both nodes yet";
 }
 
 void Witness::FillStatus(bool are_both_in_sync, WitnessStatus* status) const {
   status->url = own_.url;
   status->answers = own_.incarnation != 0;
-  status->named.resize(stores_.size());
-  for (size_t i = 0; i < stores_.size(); ++i) status->named[i].assign(stores_[i], 0, stores_[i].find('/'));
+  status->named.clear();
+  for (const std::string& store : stores_) {
+    if (!IsOtherStore(store)) status->named.push_back(NodeIdOf(store));
+  }
   status->is_forced = is_forced_;
   status->problem = WhyUnprotected(are_both_in_sync);
 }

@@ -13,6 +13,9 @@
 // | is forced       | is not "only me"       | "only me"                                               |
 // | releases        | is not "both"          | "both", once its replica has echoed a later heartbeat   |
 //
+// A claim ends if the record names only other stores: an operator has replaced the node or forced its peer.
+// The primary also writes "both" again every few seconds, to notice a witness that can only read.
+//
 // In the last three rows, an absent record is first created naming nobody. A late "if absent" can succeed at
 // a new disk of the witness, so it must not name a store.
 //
@@ -87,8 +90,6 @@ class Witness {
   bool HasTooManyMembers() const;
   // Returns the other member if the node reaches it, or null.
   const Contact* peer() const;
-  // Whether the witness answers, and its record names this node's store.
-  bool IsNamed() const { return Names(store_); }
   // Whether both nodes reach the same witness, whose record does not name both yet.
   bool AwaitsRelease() const;
   // For people: why a node without a claim gets none.
@@ -104,6 +105,8 @@ class Witness {
   void Fail(absl::string_view error);
   void OnRead(const WitnessAnswer& answer);
   void OnWritten();
+  void TakeRecord(std::vector<std::string> stores);
+  bool IsOtherStore(const std::string& store) const;
   std::string ReleaseAfterEcho();
   bool Names(const std::string& store) const;
   bool NamesBoth(const Contact& peer) const;
@@ -130,7 +133,11 @@ class Witness {
   std::string error_;                 // Empty after an answer, and before the first result.
   std::vector<std::string> stores_;   // In the record.
   std::optional<Timestamp> version_;  // At the latest read.
-  uint64_t read_ms_ = 0;              // When its answer arrived, in the time of the heartbeats.
+  // When the latest write began, and whether it has failed or was slow.
+  uint64_t write_ms_ = 0;
+  bool is_write_failing_ = false;
+  uint64_t shared_until_ms_ = 0;  // Another cluster has recently overwritten the record.
+  uint64_t read_ms_ = 0;          // When its answer arrived, in the time of the heartbeats.
 };
 
 }  // namespace lamppost::kv

@@ -57,6 +57,7 @@ class WitnessTest : public testing::ReplicaTest {
         a_->WriteTo(&output);
       });
       if (!output.batch.empty()) cluster_.Tamper(0, output.batch);
+      a_->TakeHeartbeats();
       if (std::optional<WitnessCall> call = a_->TakeWitnessCall()) call_ = std::move(call);
     }
   }
@@ -98,6 +99,7 @@ class WitnessTest : public testing::ReplicaTest {
     ASSERT_EQ(a_->state().role, Role::kPrimary);
     EXPECT_FALSE(Replies()) << "an election alone does not let the primary reply";
     Pass(800, ReplicaB());
+    Pass(100, ReplicaB());
     ASSERT_TRUE(Replies());
   }
 
@@ -247,8 +249,68 @@ TEST_F(WitnessTest, NodeWithAClaimWritesItToANewDiskOfTheWitness) {
   Pass(2700, std::nullopt);
   Accept(Show(OnlyA()));
   EXPECT_FALSE(Show(OnlyA()));
-  EXPECT_FALSE(Show(kStoreOfB));
   EXPECT_EQ(Show("").value_or(WitnessCall()).record, OnlyA());
+}
+
+TEST_F(WitnessTest, ClaimEndsWhenAnOperatorHasForcedThePeer) {
+  Pass(2700, std::nullopt);
+  Accept(Show(OnlyA()));
+  EXPECT_FALSE(Show(kStoreOfB));
+  EXPECT_FALSE(Replies());
+}
+
+TEST_F(WitnessTest, DroppedReplicaClaimsAlthoughTheHeartbeatsOfItsPrimaryGoOn) {
+  Pass(3000, PrimaryB());
+  EXPECT_FALSE(Show(Both(), PrimaryB()));
+  ElectionState alone = PrimaryB();
+  alone.epoch = {10, alone.leader, {alone.leader}};
+  Pass(500, alone);
+  EXPECT_FALSE(Show(Both(), alone)) << "its lease may still last";
+  Pass(2000, alone);
+  Accept(Show(Both(), alone), alone);
+  EXPECT_TRUE(Replies());
+  EXPECT_EQ(a_->status().primaries_met, 0u);
+}
+
+// The replica may be about to win a claim.
+TEST_F(WitnessTest, ReplicaGivesNoLeaseUntilItKnowsThatItIsInSync) {
+  Pass(2700, std::nullopt);
+  Accept(Show(OnlyA()));
+  Pass(1000, ReplicaB());
+  ASSERT_EQ(a_->status().in_sync.size(), 2u);
+  EXPECT_FALSE(Replies());
+  Pass(100, ReplicaB());
+  EXPECT_TRUE(Replies());
+}
+
+TEST_F(WitnessTest, WitnessThatOnlyAnswersReadsIsNoProtection) {
+  ElectA();
+  for (int read = 0; read < 12; ++read) {
+    Show(Both(), ReplicaB());
+    EXPECT_EQ(Problem(), "");
+    Pass(200, ReplicaB());
+    if (TakeWrite()) break;
+  }
+  Pass(3100, ReplicaB());
+  EXPECT_TRUE(absl::StrContains(Problem(), "does not store writes in time")) << Problem();
+  Show(Both(), ReplicaB());
+  EXPECT_NE(Problem(), "");
+  Pass(200, ReplicaB());
+  Accept(TakeWrite(), ReplicaB());
+  EXPECT_EQ(Problem(), "");
+}
+
+TEST_F(WitnessTest, RecordThatAnotherClusterOverwritesIsNoProtection) {
+  Pass(300, PrimaryB());
+  for (const std::string& record : {Both(), std::string("A/1 B/2"), Both()}) Show(record, PrimaryB());
+  EXPECT_TRUE(absl::StrContains(Problem(), "its own --cluster")) << Problem();
+}
+
+TEST_F(WitnessTest, NodeWithoutAWitnessSaysThatItsPeerHasOne) {
+  Restart("");
+  Pass(300, PrimaryB());
+  ASSERT_TRUE(a_->status().witness);
+  EXPECT_TRUE(absl::StartsWith(Problem(), "B has the witness")) << Problem();
 }
 
 TEST_F(WitnessTest, NobodyReleasesWhileTheNodesReachDifferentWitnesses) {
