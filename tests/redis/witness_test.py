@@ -180,13 +180,15 @@ class FurtherHistoryTest(WitnessTest):
     def test_a_claim_that_takes_effect_after_the_cut_is_ignored_and_repaired(self):
         disk = Disk(self.folder())
         a, b, w = self.start_hosts(environment_of_w=disk.environment)
-        with self.router.cut(a, w), disk.held():
-            with self.router.cut(a, b):
-                disk.wait_for_fsync()  # Only the claim of B can write.
-            self.assertIs(wait_until_in_sync(a, b), a)
+        with self.router.cut(a, w):
+            with disk.held():
+                with self.router.cut(a, b):
+                    disk.wait_for_fsync()  # Only the claim of B can write.
+                self.assertIs(wait_until_in_sync(a, b), a)
+            wait_for("the late claim", lambda: record_at(w) == ["B"])
             self.assertEqual(b.call("SET", "k", "after the cut"), "OK")
+        wait_for("the repair of the record", lambda: record_at(w) == ["A", "B"])
         self.assert_after_recovery(a, k="after the cut")
-        self.assertEqual(record_at(w), ["A", "B"])
         self.assertNotIn("serves alone", b.log())
 
     def test_a_primary_with_a_claim_serves_again_after_a_power_failure(self):
