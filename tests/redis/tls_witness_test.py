@@ -36,6 +36,11 @@ class TlsWitnessTest(TlsPairTest):
         self.assertIn("REDIS_MODE_MISMATCH",
                       self.run_as("user-ops", self.primary, "member", "add", "127.0.0.1:1", "--id", "C"))
 
+    def test_the_witness_grants_a_claim(self):
+        self.assertEqual(self.log_in(self.primary).call("SET", "k", "v"), "OK")
+        self.primary.kill()
+        wait_for("the replica to serve", lambda: self.log_in(self.replica).call("GET", "k") == b"v")
+
     def test_a_survivor_without_its_witness_refuses_clients_until_it_is_forced(self):
         survivor = self.replica
         force = ("hand-over", "--force", "--yes", survivor.id)

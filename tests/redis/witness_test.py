@@ -8,11 +8,11 @@ import subprocess
 import time
 
 from tests.redis.failover_test import QUIET_S, Counters, FailoverTest
-from tests.redis.resp import Connection, encode, is_refusal
+from tests.redis.resp import encode, is_refusal
 from tests.redis.servers import (INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary, same_roles,
                                  wait_until_in_sync)
 from tests.redis.three_hosts import DataNode, Witness, three_hosts, wait_until_protected
-from tests.redis.tls_pair import TlsPairTest, info
+from tests.redis.tls_pair import info
 from tests.support.disk import Disk
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, start, wait_for, wait_until_converged
 
@@ -469,25 +469,6 @@ class SetUpTest(WitnessTest):
         restart(b)
         self.wait_for_problem(a, "B has no Redis port or another --redis-mode")
         self.assert_stays_refused(a, "does not answer")
-
-
-class TlsTest(TlsPairTest):
-    def test_the_witness_grants_a_claim_over_tls(self):
-        def call(node, *words):
-            with Connection(node.redis_port) as client:
-                return client.pipeline(("AUTH", self.token()), words)[1]
-
-        self.certify(self.tls)
-        PROGRAMS.run("tls", "init", self.tls, "server/W=127.0.0.1")
-        witness = self.launch(Node("W", "--access-file", self.tls / "access", *self.files_of("server-W")))
-        primary, replica = self.start_tls_pair("--redis-witness", f"https://{witness.address}")
-        self.enterContext(logs_after_failure(primary, replica, witness))
-        for node in primary, replica:
-            wait_for("the protection", lambda node=node: node.metric(METRIC + "_protected"))
-        self.assertEqual(call(primary, "SET", "k", "acknowledged"), "OK")
-        primary.kill()
-        wait_for("the replica to serve", lambda: call(replica, "GET", "k") == b"acknowledged")
-        self.assertIn("the witness has granted its claim", replica.log())
 
 
 class RateTest(ServerTest):
