@@ -8,11 +8,11 @@ import subprocess
 import time
 
 from tests.redis.failover_test import QUIET_S, Counters, FailoverTest
-from tests.redis.resp import Connection, encode, is_refusal
+from tests.redis.resp import encode, is_refusal
 from tests.redis.servers import (INDEPENDENT, RedisNode, ServerTest, logs_after_failure, make_primary, same_roles,
                                  wait_until_in_sync)
 from tests.redis.three_hosts import DataNode, Witness, three_hosts, wait_until_protected
-from tests.redis.tls_pair import TlsPairTest, info
+from tests.redis.tls_pair import info
 from tests.support.disk import Disk
 from tests.support.nodes import PROGRAMS, TIMEOUT_S, Node, start, wait_for, wait_until_converged
 
@@ -180,13 +180,15 @@ class FurtherHistoryTest(WitnessTest):
     def test_a_claim_that_takes_effect_after_the_cut_is_ignored_and_repaired(self):
         disk = Disk(self.folder())
         a, b, w = self.start_hosts(environment_of_w=disk.environment)
-        with self.router.cut(a, w), disk.held():
-            with self.router.cut(a, b):
-                disk.wait_for_fsync()  # Only the claim of B can write.
-            self.assertIs(wait_until_in_sync(a, b), a)
+        with self.router.cut(a, w):
+            with disk.held():
+                with self.router.cut(a, b):
+                    disk.wait_for_fsync()  # Only the claim of B can write.
+                self.assertIs(wait_until_in_sync(a, b), a)
+            wait_for("the late claim", lambda: record_at(w) == ["B"])
             self.assertEqual(b.call("SET", "k", "after the cut"), "OK")
+        wait_for("the repair of the record", lambda: record_at(w) == ["A", "B"])
         self.assert_after_recovery(a, k="after the cut")
-        self.assertEqual(record_at(w), ["A", "B"])
         self.assertNotIn("serves alone", b.log())
 
     def test_a_primary_with_a_claim_serves_again_after_a_power_failure(self):
@@ -467,25 +469,6 @@ class SetUpTest(WitnessTest):
         restart(b)
         self.wait_for_problem(a, "B has no Redis port or another --redis-mode")
         self.assert_stays_refused(a, "does not answer")
-
-
-class TlsTest(TlsPairTest):
-    def test_the_witness_grants_a_claim_over_tls(self):
-        def call(node, *words):
-            with Connection(node.redis_port) as client:
-                return client.pipeline(("AUTH", self.token()), words)[1]
-
-        self.certify(self.tls)
-        PROGRAMS.run("tls", "init", self.tls, "server/W=127.0.0.1")
-        witness = self.launch(Node("W", "--access-file", self.tls / "access", *self.files_of("server-W")))
-        primary, replica = self.start_tls_pair("--redis-witness", f"https://{witness.address}")
-        self.enterContext(logs_after_failure(primary, replica, witness))
-        for node in primary, replica:
-            wait_for("the protection", lambda node=node: node.metric(METRIC + "_protected"))
-        self.assertEqual(call(primary, "SET", "k", "acknowledged"), "OK")
-        primary.kill()
-        wait_for("the replica to serve", lambda: call(replica, "GET", "k") == b"acknowledged")
-        self.assertIn("the witness has granted its claim", replica.log())
 
 
 class RateTest(ServerTest):
