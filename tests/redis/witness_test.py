@@ -104,7 +104,7 @@ class HistoryTest(WitnessTest):
             began_s = time.monotonic()
             self.assertEqual(client.call("SET", "lock", "A", "NX"), "OK")
             self.assert_time("from a cut until the primary serves", time.monotonic() - began_s, 5)
-            self.wait_until_refused(b, "does not confirm that this node has all acknowledged writes")
+            self.wait_until_refused(b, "may still be serving")
             self.assertEqual((record_at(w), Node.is_ready(a)), (["A"], True))
         self.assert_after_recovery(a, lock="A")
 

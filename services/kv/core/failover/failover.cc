@@ -698,8 +698,10 @@ Witness::Aim Failover::ChooseAim() const {
     return claim_unless(replicas_->AwaitsReplicas() && now_ms < served_ms_ + options_.lease_ms());
   const uint64_t timeout_ms = std::max(contacts_.timeout_ms(), primary_timeout_ms_);
   if (now_ms < lease_given_ms_ + timeout_ms + options_.head_start_ms()) return Aim::kWatch;
+  // A new primary may wait as long as its lease before its own claim.
+  const uint64_t patience_ms = timeout_ms / 2 + options_.head_start_ms();
   if (!next_hop_.empty())
-    return claim_unless(witness_->is_forced() || now_ms < following_since_ms_ + options_.head_start_ms());
+    return claim_unless(witness_->is_forced() || now_ms < following_since_ms_ + patience_ms);
   return claim_unless(witness_->peer() != nullptr && now_ms < leaderless_since_ms_ + timeout_ms);
 }
 
