@@ -914,9 +914,9 @@ std::vector<OutgoingHeartbeat> Failover::TakeHeartbeats() {
 
 void Failover::AddEcho(PeerIndex peer, Heartbeat* heartbeat) {
   contacts_.AddEcho(peer, heartbeat);
-  if (witness_ && state_.GivesLease(heartbeat->sender)) {
-    if (const Contact* const primary = contacts_.Find(next_hop_)) lease_given_ms_ = *primary->reached_ms;
-  }
+  const Contact* const primary = contacts_.Find(next_hop_);
+  if (primary != nullptr && state_.GivesLease(heartbeat->sender))
+    lease_given_ms_ = primary->reached_ms.value_or(lease_given_ms_);
 }
 
 // An echo is a promise about the state beside it. So a node whose state has changed, but is not stored yet,
