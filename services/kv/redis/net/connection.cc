@@ -26,6 +26,9 @@ namespace {
 namespace asio = boost::asio;
 using boost::system::error_code;
 
+// A refused connection closes after this time, so that a balancer can send its client to the other node.
+constexpr std::chrono::seconds kRefusedConnectionTime{2};
+
 std::string LocalAddressOf(int fd) {
   asio::ip::tcp::endpoint local;
   auto size = static_cast<socklen_t>(local.capacity());
@@ -78,6 +81,7 @@ class Connection final : public Channel, public Session::Transport {
     });
     timer_.cancel();
     linger_timer_.reset();
+    refusal_timer_.reset();
   }
 
   void CloseForLimit(const std::string& why) override {
@@ -108,7 +112,15 @@ class Connection final : public Channel, public Session::Transport {
 
   bool IsServing() const { return !is_closed_ && stage_ == Stage::kServing; }
 
-  void Begin() override { Pump(); }
+  void Begin() override {
+    if (route_kind_ == Route::Kind::kRefuse) {
+      refusal_timer_.emplace(port_->context(), kRefusedConnectionTime);
+      refusal_timer_->async_wait([self = Share(this)](error_code error) {
+        if (!error) self->Drain();
+      });
+    }
+    Pump();
+  }
 
   // Calls `start` with a completion handler, which calls `then` on the server's thread. The owner of this
   // object goes along, so the object is never destroyed on another thread.
@@ -222,6 +234,7 @@ class Connection final : public Channel, public Session::Transport {
     is_closed_ = true;
     timer_.cancel();
     linger_timer_.reset();
+    refusal_timer_.reset();
     if (socket_context_ != nullptr) inbound_.stream->MoveTo(&port_->context());
     StartIdleArrival(port_, std::move(inbound_));
   }
@@ -231,6 +244,7 @@ class Connection final : public Channel, public Session::Transport {
   const Route::Kind route_kind_;  // kExecute or kRefuse.
   asio::steady_timer timer_;
   std::optional<asio::steady_timer> linger_timer_;
+  std::optional<asio::steady_timer> refusal_timer_;
   Session session_;
   std::vector<char> buffer_ = std::vector<char>(kReadBytesMin);
   Stage stage_ = Stage::kServing;
