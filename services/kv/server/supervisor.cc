@@ -315,7 +315,7 @@ absl::StatusOr<bool> Supervisor::PassOnExtract(const VersionVector& known) {
   absl::StatusOr<std::unique_ptr<RocksDbStorage>> extract =
       RocksDbStorage::Open(ExtractDirectory(), {.memtable_bytes = settings_.memtable_bytes});
   if (!extract.ok()) return extract.status();
-  ExtractBuilder builder({settings_.node_id, settings_.cluster}, known);
+  ExtractBuilder builder({settings_.node_id, settings_.cluster}, known, settings_.witness.has_value());
   Pace pace(0);
   auto filled =
       std::async(std::launch::async, FillExtract, settings_.data_directory, &builder, extract->get(), &pace);

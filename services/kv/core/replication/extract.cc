@@ -59,15 +59,19 @@ absl::StatusOr<std::optional<VersionVector>> ReadExtractBase(const StoreReader& 
   return base;
 }
 
-ExtractBuilder::ExtractBuilder(Identity identity, VersionVector known)
-    : identity_(std::move(identity)), known_(std::move(known)) {}
+ExtractBuilder::ExtractBuilder(Identity identity, VersionVector known, bool has_witness)
+    : identity_(std::move(identity)), known_(std::move(known)), has_witness_(has_witness) {}
 
 // The epoch and the undo log let a deposed primary take back its unconfirmed writes before it sends the rest.
 //
-// | the damage may hide a commit         | a record of the undo log | why                                   |
-// | only before that record              | stays                    | its writes are unconfirmed            |
-// | between it and the state             | goes                     | an undo could take back later writes  |
-// | after the state, too                 | stays                    | it matches the latest readable commit |
+// | the damage may hide a commit | witness | a record of the undo log | why                                   |
+// | only before that record      | either  | stays                    | its writes are unconfirmed            |
+// | between it and the state     | no      | goes                     | an undo could take back later writes  |
+// | between it and the state     | yes     | stays                    | no undone write is acknowledged       |
+// | after the state, too         | either  | stays                    | it matches the latest readable commit |
+//
+// A node with a witness undoes only writes that its peer lacks, and only after that peer has served alone.
+// Such a peer has every acknowledged write.
 void ExtractBuilder::AddMeta(absl::string_view key, absl::string_view value, bool may_be_outdated,
                              WriteBatch* batch) {
   if (key == kFormatKey) {
@@ -82,7 +86,8 @@ void ExtractBuilder::AddMeta(absl::string_view key, absl::string_view value, boo
   } else if (key == kEpochKey) {
     batch->Put(Space::kMeta, std::string(key), std::string(value));
   } else if (absl::StartsWith(key, kUndoKeyPrefix)) {
-    (may_be_outdated ? &doubtful_undo_ : batch)->Put(Space::kMeta, std::string(key), std::string(value));
+    const bool is_doubtful = may_be_outdated && !has_witness_;
+    (is_doubtful ? &doubtful_undo_ : batch)->Put(Space::kMeta, std::string(key), std::string(value));
   }
 }
 

@@ -45,7 +45,8 @@ absl::StatusOr<std::optional<VersionVector>> ReadExtractBase(const StoreReader& 
 class ExtractBuilder {
  public:
   // known: the version vector of a peer. The extract leaves out the clients' versions that it covers.
-  ExtractBuilder(Identity identity, VersionVector known);
+  // has_witness: the node runs with --redis-witness.
+  ExtractBuilder(Identity identity, VersionVector known, bool has_witness);
   ExtractBuilder(const ExtractBuilder&) = delete;
   ExtractBuilder& operator=(const ExtractBuilder&) = delete;
 
@@ -69,6 +70,7 @@ class ExtractBuilder {
  private:
   const Identity identity_;
   const VersionVector known_;
+  const bool has_witness_;
   State state_;
   RecordDecoder decoder_{&state_.dictionary};
   bool has_state_ = false;

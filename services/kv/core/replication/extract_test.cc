@@ -49,7 +49,7 @@ class ExtractTest : public ::testing::Test {
   // Starts the stopped node A on an extract for B, which lacks the key "unreadable".
   void StartExtract() {
     const VersionVector known = StateOf(kHeir).version_vector;
-    ExtractBuilder builder({"A", "test"}, known);
+    ExtractBuilder builder({"A", "test"}, known, /*has_witness=*/false);
     WriteBatch batch;
     for (auto at = cluster_.disk(kDamaged).Scan(Space::kMeta, "", ""); at->Valid(); at->Next())
       builder.AddMeta(at->key(), at->value(), /*may_be_outdated=*/false, &batch);
@@ -144,6 +144,20 @@ TEST_F(ExtractTest, PeerThatMayHoldDeletedKeysIsNoHeirAndLosesNoKey) {
   EXPECT_EQ(ObstacleAt(kHeir), "MEMBER_NOT_EMPTY");
   StartExtract();
   EXPECT_TRUE(KeysAt(kHeir).contains("unreadable"));
+}
+
+TEST_F(ExtractTest, UndoRecordBeforeTheDamageStaysOnlyWithAWitness) {
+  const std::string undo_key = std::string(kUndoKeyPrefix) + "1";
+  for (const bool has_witness : {false, true}) {
+    ExtractBuilder builder({"A", "test"}, {}, has_witness);
+    WriteBatch batch;
+    builder.AddMeta(kStateKey, EncodeState(StateOf(kDamaged)), /*may_be_outdated=*/false, &batch);
+    builder.AddMeta(undo_key, "earlier versions", /*may_be_outdated=*/true, &batch);
+    MemoryStorage extract;
+    ASSERT_TRUE(extract.Commit(batch, Durability::kSync).ok());
+    ASSERT_TRUE(extract.Commit(builder.Finish({}), Durability::kSync).ok());
+    EXPECT_EQ(extract.Get(Space::kMeta, undo_key)->has_value(), has_witness);
+  }
 }
 
 }  // namespace
