@@ -5,7 +5,6 @@
 #include <chrono>
 #include <utility>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -25,7 +24,8 @@ absl::Status Unfit(absl::string_view why) {
 }
 
 // Quotes no message of gRPC or of the witness, because those change from call to call.
-absl::Status ExplainWitnessError(const absl::Status& error) {
+// cause: as WitnessLink::cause_.
+absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
   const std::string reason = absl::CHexEscape(ErrorReason(error));
   if (reason == reasons::kConditionFailed) return absl::AbortedError("has a newer record");
   if (reason == reasons::kPlainText) return Unfit("uses TLS, but this node does not; use TLS at all three");
@@ -34,10 +34,11 @@ absl::Status ExplainWitnessError(const absl::Status& error) {
                               "); give it the nodes' authority as --tls-ca, and no --peers"));
   }
   if (!reason.empty()) return Unfit(absl::StrCat("rejects calls (", reason, "); see its status and its log"));
-  if (absl::StrContains(absl::AsciiStrToLower(error.message()), "ssl"))
+  // The name of a host can contain "ssl", too.
+  if (!CauseOfUnavailability(error.message()) && absl::StrContainsIgnoreCase(error.message(), "ssl"))
     return Unfit("fails the TLS handshake; give it a valid certificate of the nodes' authority");
   if (absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsCancelled(error))
-    return absl::UnavailableError("does not answer");
+    return absl::UnavailableError(cause ? absl::StrCat("does not answer: ", cause) : "does not answer");
   return Unfit("is not a lamppost-kv; set --redis-witness to the --port of one");
 }
 
@@ -74,6 +75,12 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
   if (!status.write_refusal().empty() || !status.damage().empty())
     return Unfit("rejects writes or is damaged; restart it with an empty data directory");
   return status.incarnation() == 0 ? Unfit("is still starting") : absl::OkStatus();
+}
+
+const char* CauseOfUnavailability(absl::string_view grpc_message) {
+  const auto says = [&](absl::string_view words) { return absl::StrContainsIgnoreCase(grpc_message, words); };
+  if (says("DNS resolution failed") || says("errors resolving")) return "name not found";
+  return says("connection refused") ? "connection refused" : nullptr;
 }
 
 // Owns itself until its last RPC has ended.
@@ -125,8 +132,13 @@ class WitnessLink::Call {
     rpc->context.set_deadline(std::chrono::system_clock::now() +
                               std::chrono::milliseconds(link_->options_.call_ms));
     return [this, rpc](const grpc::Status& status) {
+      if (status.error_code() != grpc::StatusCode::UNAVAILABLE) {
+        link_->cause_ = nullptr;
+      } else if (const char* const cause = CauseOfUnavailability(status.error_message())) {
+        link_->cause_ = cause;
+      }
       rpc->result = status.ok() ? CheckCertificate(rpc->context, rpc->response.clock().node_id())
-                                : ExplainWitnessError(FromGrpcStatus(status));
+                                : ExplainWitnessError(FromGrpcStatus(status), link_->cause_);
       if (--running_ == 0) End();
     };
   }

@@ -10,6 +10,7 @@
 #ifndef LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_LINK_H_
 #define LAMPPOST_SERVICES_KV_SERVER_LINKS_WITNESS_LINK_H_
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -38,6 +39,10 @@ struct WitnessCaller {
 
 // Returns OK if the node with this status may be the caller's witness. Errors as for WitnessAnswer.
 absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCaller& caller);
+
+// Returns the cause that gRPC gives for an UNAVAILABLE call, in words that stay the same from call to call.
+// Null if the message has no such cause.
+const char* CauseOfUnavailability(absl::string_view grpc_message);
 
 struct WitnessLinkOptions {
   Address address;
@@ -71,6 +76,9 @@ class WitnessLink {
   std::shared_ptr<grpc::Channel> channel_;  // Null before the first call.
   std::string target_;                      // Of channel_.
   uint64_t connected_ms_ = 0;
+  // The latest CauseOfUnavailability in the current series of UNAVAILABLE calls, or null. It keeps the error
+  // stable while the addresses of a name take turns, and only some of them give a cause.
+  std::atomic<const char*> cause_{nullptr};
   std::shared_ptr<Call> call_;  // The latest one. May be null.
 };
 

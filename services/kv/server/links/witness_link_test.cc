@@ -32,5 +32,12 @@ TEST(WitnessLinkTest, AcceptsOnlyADurableThirdNodeWithoutPeers) {
   EXPECT_THAT(UnfitAfter([](auto* status) { status->set_incarnation(0); }), HasSubstr("starting"));
 }
 
+TEST(WitnessLinkTest, FindsTheCauseInAMessageOfGrpc) {
+  EXPECT_STREQ(CauseOfUnavailability("Failed to connect to remote host: Connection refused"),
+               "connection refused");
+  EXPECT_STREQ(CauseOfUnavailability("DNS resolution failed for w:8000"), "name not found");
+  EXPECT_STREQ(CauseOfUnavailability("Socket closed"), nullptr);
+}
+
 }  // namespace
 }  // namespace lamppost::kv
