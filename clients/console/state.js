@@ -209,10 +209,11 @@ export function isProtected(state) {
   return views.length === 2 && views.every((witness) => witness && !witness.problem);
 }
 
-// Says what the node knows of its witness. Undefined without one.
+// Says what the node knows of its witness. Undefined if neither the node nor its peer has one.
 export function describeWitness(state, { redis }) {
   if (!redis?.witness) return undefined;
-  const { answers, named = [], forced } = redis.witness;
+  const { url, answers, named = [], forced } = redis.witness;
+  if (!url) return 'unprotected: none at this node';
   const record = answers ? `names ${listOf(named) || 'no node'}` : 'is unavailable';
   return `${isProtected(state) ? 'protected' : 'unprotected'}: the witness ${record}${forced ? '; forced' : ''}`;
 }

@@ -92,7 +92,9 @@ void FillWitness(const WitnessStatus& status, v1::WitnessStatus* witness) {
 // failover: null in the mode independent. A node with a witness never becomes independent; it reports a
 // member in another mode as the problem of its witness.
 void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus* redis) {
-  const bool has_witness = failover != nullptr && failover->status().witness;
+  const std::optional<WitnessStatus> witness =
+      failover == nullptr ? std::nullopt : failover->status().witness;
+  const bool has_witness = witness && !witness->url.empty();
   for (const Peer& peer : replica.peers()) {
     if (!has_witness && peer.has_answered() && (peer.report().fence != 0) != (failover != nullptr))
       redis->add_other_mode_members(peer.node_id());
@@ -112,7 +114,7 @@ void FillRedis(const Replica& replica, const Failover* failover, v1::RedisStatus
   redis->set_detail(status.detail);
   redis->set_primaries_met(status.primaries_met);
   redis->set_undone_keys(status.undone_keys);
-  if (has_witness) FillWitness(*status.witness, redis->mutable_witness());
+  if (witness) FillWitness(*witness, redis->mutable_witness());
 }
 
 }  // namespace
@@ -184,6 +186,11 @@ bool IsUnfilledReplacement(const RocksDbStorage& storage) {
 
 bool MayBeWitness(const Settings& settings) {
   return settings.peers.empty() && !settings.witness;
+}
+
+bool HasServerCertificate(const Settings& settings) {
+  const absl::StatusOr<security::ServerMaterial> material = security::ReadServerFiles(settings.tls);
+  return material.ok() && material->identity && material->identity->kind == security::Identity::Kind::kServer;
 }
 
 std::string NodeUrl(const Settings& settings, const Address& node) {
@@ -276,11 +283,8 @@ absl::Status Node::OpenTls() {
   absl::StatusOr<std::unique_ptr<security::ServerTls>> tls =
       security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kNode, settings_.node_id});
   // A witness needs no access to any node, and a server's certificate gives none.
-  if (!tls.ok() && MayBeWitness(settings_)) {
-    auto as_server =
-        security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kServer, settings_.node_id});
-    if (as_server.ok()) tls = std::move(as_server);
-  }
+  if (!tls.ok() && MayBeWitness(settings_) && HasServerCertificate(settings_))
+    tls = security::ServerTls::Open(settings_.tls, {security::Identity::Kind::kServer, settings_.node_id});
   if (!tls.ok()) return tls.status();
   tls_ = *std::move(tls);
   return absl::OkStatus();
@@ -450,7 +454,7 @@ absl::Status Node::Serve() {
 void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentials) {
   WitnessLinkOptions options;
   options.address = *settings_.witness;
-  options.call_ms = settings_.failover->witness_call_ms();
+  options.call_ms = 5 * settings_.failover->timeout_ms;
   options.credentials = std::move(credentials);
   if (tls_ != nullptr) options.gate = tls_->gate();
   options.on_answer = [this](const WitnessAnswer& answer) {

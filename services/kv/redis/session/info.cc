@@ -59,7 +59,7 @@ std::string StatisticsLines(const Hub& hub, const KeyCounts& counts) {
 }
 
 std::string WitnessLines(const WitnessStatus& witness) {
-  return absl::StrCat("lamppost_witness:", witness.url,
+  return absl::StrCat("lamppost_witness:", witness.url.empty() ? "none" : witness.url,
                       "\nlamppost_witness_named:", absl::StrJoin(witness.named, ","),
                       "\nlamppost_witness_protected:", witness.problem.empty() ? 1 : 0,
                       "\nlamppost_witness_problem:", witness.problem, "\n");

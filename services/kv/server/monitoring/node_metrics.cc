@@ -259,7 +259,7 @@ void AddPrimary(const v1::StatusResponse& status, MetricFamilies* families) {
              "Keys whose unacknowledged writes this node has undone as a former primary.",
              static_cast<double>(redis.undone_keys()));
   AddGauge(families, "lamppost_kv_redis_witness", "1 if this node has a witness.",
-           redis.has_witness() ? 1 : 0);
+           redis.witness().url().empty() ? 0 : 1);
   AddGauge(families, "lamppost_kv_redis_witness_protected",
            "1 if the witness would let either node serve without the other.",
            redis.has_witness() && redis.witness().problem().empty() ? 1 : 0);
