@@ -285,7 +285,7 @@ class OperatorTest(WitnessTest):
         for node in a, b:
             self.assert_shown(node, ["A", "B"], "")
         w.kill()
-        self.assert_shown(a, [], f"the witness {w.url} does not answer")
+        self.assert_shown(a, [], f"the witness {w.url} does not answer: connection refused")
         w.start()
         self.assert_shown(a, ["A", "B"], "")
         b.stop()
@@ -309,6 +309,29 @@ class OperatorTest(WitnessTest):
         self.assertGreater(min(gets, puts), 0)
         self.freeze(w)
         self.assertEqual([client.call("INCR", "counter") for client in clients], [1, 2])
+
+    def test_a_refusing_node_closes_its_connections_so_that_a_balancer_can_move_them(self):
+        a, b, _ = self.start_hosts()
+        with self.router.cut(a, b):
+            self.wait_until_refused(b, "does not confirm")
+            began_s = time.monotonic()
+            idle, busy = self.connect(b), self.connect(b)
+            with self.assertRaises(ConnectionError):
+                wait_for("B to close the connection", lambda: self.assert_error(busy.call("PING"), "LOADING "))
+            self.assertGreater(time.monotonic() - began_s, 1)
+            self.assertEqual(idle.read_until_closed(), [])
+            self.assert_time("until a refused connection closes", time.monotonic() - began_s, 2)
+
+    def test_a_node_is_not_forced_while_the_operator_reaches_its_peer(self):
+        a, b, _ = self.start_hosts()
+        with self.router.cut(a, b):
+            self.wait_until_refused(b, "does not confirm")
+            self.assertIn(f"A still answers at {a.address}", self.failure_of(b, "hand-over", "--force", "--yes", "B"))
+            self.assertRegex(self.failure_of(b, "hand-over", "B"), "B has no primary.*does not confirm")
+            a.kill()
+            self.assertIn("The witness names only A", self.failure_of(b, "hand-over", "--force", "B"))
+            self.assertIn("name the surviving node", self.failure_of(b, "hand-over", "--force", "--yes", "A"))
+            self.assertNotIn("forced", b.witness_status())
 
     def test_a_forced_node_serves_until_an_emptied_peer_is_in_sync(self):
         a, b, w = self.start_hosts()

@@ -216,9 +216,10 @@ Cell RedisSummary(const kv::v1::StatusResponse& status) {
   return Cell(Printable(text), redis.primary().empty() ? Style::kBad : style);
 }
 
-// "http://w:8000 names A,B; either node may fail", or the same with the problem.
+// "http://w:8000 names A,B; either node may fail", or the same with the problem. The URL is "none" if only
+// the node's peer has a witness.
 Cell WitnessSummary(const kv::v1::WitnessStatus& witness) {
-  std::string text = witness.url();
+  std::string text = witness.url().empty() ? "none" : witness.url();
   if (witness.answers())
     absl::StrAppend(&text, " names ",
                     witness.named().empty() ? "no node" : absl::StrJoin(witness.named(), ","));
@@ -507,25 +508,89 @@ int AwaitPrimary(Context* context, const DirectoryEntry& former, const std::stri
               client::Outcome::kUnknown});
 }
 
-// Returns the entry of --node that is this node, or else asks for the members. A lost peer in --node must not
-// use up the time of the command.
-absl::StatusOr<DirectoryEntry> FindSurvivor(Context* context, const std::string& node_id) {
+// The node that the operator wants to force.
+struct Survivor {
+  DirectoryEntry entry;
+  kv::v1::StatusResponse status;
+};
+
+// Makes one short attempt, which does not count towards the time of the command.
+StatusResult ProbeNode(Context* context, const Address& address) {
+  constexpr int64_t kProbeMs = 2000;
+  StatusResult result = context->MakeClientOf(address, 1)->Status({kProbeMs});
+  context->RestartDeadline();
+  return result;
+}
+
+absl::Status ExplainMissingSurvivor(const std::string& node_id, const absl::Status& error) {
+  if (!absl::IsUnavailable(error) && !absl::IsDeadlineExceeded(error)) return error;
+  return MakeError(
+      absl::StatusCode::kUnavailable, reasons::kMemberUnreachable,
+      absl::StrCat("cannot force ", node_id, " to serve: it does not answer (", error.message(),
+                   "); name the surviving node, not the lost one, and give its address as --node"));
+}
+
+// Looks among the entries of --node first, and then asks for the members. A lost peer in --node must not use
+// up the time of the command.
+absl::StatusOr<Survivor> FindSurvivor(Context* context, const std::string& node_id) {
   const std::vector<NodeStatus> nodes = QueryEveryNode(context);
   context->RestartDeadline();
   for (size_t i = 0; i < nodes.size(); ++i) {
     if (nodes[i].result.ok() && nodes[i].result.response.node_id() == node_id)
-      return DirectoryEntry{node_id, context->arguments().nodes[i]};
+      return Survivor{{node_id, context->arguments().nodes[i]}, nodes[i].result.response};
   }
   const absl::StatusOr<Directory> directory = Directory::Fetch(context);
-  return directory.ok() ? directory->Find(node_id) : directory.status();
+  if (!directory.ok()) return ExplainMissingSurvivor(node_id, directory.status());
+  const absl::StatusOr<DirectoryEntry> entry = directory->Find(node_id);
+  if (!entry.ok()) return entry.status();
+  const StatusResult result = ProbeNode(context, entry->address);
+  if (!result.ok()) return ExplainMissingSurvivor(node_id, result.status);
+  return Survivor{*entry, result.response};
+}
+
+// The survivor cannot tell a cut from a lost peer, but this command may reach both sides of the cut.
+absl::Status CheckPeerIsDown(Context* context, const kv::v1::StatusResponse& survivor) {
+  if (survivor.redis().witness().url().empty()) return absl::OkStatus();  // The node rejects the force.
+  for (const kv::v1::PeerStatus& peer : survivor.peers()) {
+    const absl::StatusOr<Address> address = ParseAddress(peer.address());
+    if (!address.ok()) continue;
+    const StatusResult result = ProbeNode(context, *address);
+    const std::string& node_id = result.response.node_id();
+    // From this host, the address may lead to another node.
+    const bool is_peer = result.ok() && result.response.cluster() == survivor.cluster() &&
+                         (peer.node_id().empty() ? node_id != survivor.node_id() : node_id == peer.node_id());
+    if (!is_peer) continue;
+    return MakeError(
+        absl::StatusCode::kFailedPrecondition, reasons::kMemberIsLive,
+        absl::StrCat("cannot force ", survivor.node_id(), " to serve: ", node_id, " still answers at ",
+                     address->HostPort(), ", so both nodes could serve; repair their link, or stop ", node_id,
+                     " for good"));
+  }
+  return absl::OkStatus();
+}
+
+std::string ForceWarning(const kv::v1::StatusResponse& survivor) {
+  const std::string node_id = Printable(survivor.node_id());
+  std::string warning = absl::StrCat(
+      "Forcing ", node_id,
+      " to serve alone loses the acknowledged writes that only the other node has, so locks and ids may be "
+      "given twice.\n");
+  const auto& named = survivor.redis().witness().named();
+  if (named.size() == 1 && named[0] != survivor.node_id()) {
+    const std::string peer_id = Printable(named[0]);
+    absl::StrAppend(&warning, "The witness names only ", peer_id, ", so ", peer_id, " has served without ",
+                    node_id, ". Its writes from that time will be lost, and it may still be running.\n");
+  }
+  return warning + "The other node must stay down, and may return only with an empty data directory.\n";
 }
 
 int ForceToServe(Context* context) {
   const MemberArguments& arguments = context->arguments().member;
-  const std::string warning = absl::StrCat(
-      "Forcing ", Printable(arguments.node_id),
-      " to serve alone loses the acknowledged writes that only the other node has, so locks and ids may be "
-      "given twice.\nThe other node must stay down, and may return only with an empty data directory.\n");
+  const absl::StatusOr<Survivor> survivor = FindSurvivor(context, arguments.node_id);
+  if (!survivor.ok()) return context->Report(survivor.status());
+  if (const absl::Status status = CheckPeerIsDown(context, survivor->status); !status.ok())
+    return context->Report(status);
+  const std::string warning = ForceWarning(survivor->status);
   const bool is_terminal = context->io().in_kind == InputKind::kTerminal;
   // With JSON, standard error holds only the error.
   if (is_terminal || context->arguments().format != OutputFormat::kJson) *context->io().err << warning;
@@ -534,12 +599,10 @@ int ForceToServe(Context* context) {
     return context->ReportUsage(is_terminal ? "the id does not match: nothing was forced"
                                             : "confirm --force with --yes");
   }
-  const absl::StatusOr<DirectoryEntry> survivor = FindSurvivor(context, arguments.node_id);
-  if (!survivor.ok()) return context->Report(survivor.status());
-  const auto result = context->MakeAdminClientOf(survivor->address)
+  const auto result = context->MakeAdminClientOf(survivor->entry.address)
                           ->ForceHandOver(arguments.node_id, {context->RemainingMs()});
   if (!result.ok()) return context->Report(FailureOf(result));
-  return AwaitPrimary(context, *survivor, arguments.node_id);
+  return AwaitPrimary(context, survivor->entry, arguments.node_id);
 }
 
 }  // namespace
@@ -553,8 +616,14 @@ int RunHandOver(Context* context) {
     return context->Report(successor.status());
   const StatusResult status = context->MakeClient()->Status({context->RemainingMs()});
   if (!status.ok()) return context->Report(FailureOf(status));
-  // Without a primary, the answering node gives the reason.
-  const std::string& primary = status.response.redis().primary();
+  const kv::v1::RedisStatus& redis = status.response.redis();
+  const std::string& primary = redis.primary();
+  if (primary.empty() && redis.mode() == "primary") {
+    return context->Report(MakeError(absl::StatusCode::kFailedPrecondition, reasons::kNotPrimary,
+                                     absl::StrCat("cannot hand over: ", status.response.node_id(),
+                                                  " has no primary, and reports: ", redis.detail())));
+  }
+  // In another mode, the answering node gives the reason.
   const absl::StatusOr<DirectoryEntry> asked =
       directory->Find(primary.empty() ? status.response.node_id() : primary);
   if (!asked.ok()) return context->Report(asked.status());

@@ -20,6 +20,7 @@
 #include "clients/cli/io/json_output.h"
 #include "clients/cli/testing/run_words.h"
 #include "lamppost/kv/v1/admin_service.grpc.pb.h"
+#include "lamppost/kv/v1/kv_service.grpc.pb.h"
 #include "services/common/error.h"
 #include "services/common/grpc_status.h"
 
@@ -139,6 +140,21 @@ class FakeAdminService final : public kv::v1::AdminService::Service {
   absl::Status refusal_;
 };
 
+// The node A, which has no primary, and whose witness names only B.
+class FakeStatusService final : public kv::v1::KvService::Service {
+ public:
+  grpc::Status Status(grpc::ServerContext*, const kv::v1::StatusRequest*,
+                      kv::v1::StatusResponse* response) override {
+    response->set_node_id("A");
+    kv::v1::RedisStatus* const redis = response->mutable_redis();
+    redis->set_mode("primary");
+    redis->set_detail("may not serve");
+    redis->mutable_witness()->set_url("http://w:1");
+    redis->mutable_witness()->add_named("B");
+    return grpc::Status::OK;
+  }
+};
+
 class MemberCommandTest : public ::testing::Test {
  protected:
   void SetUp() override {
@@ -146,6 +162,7 @@ class MemberCommandTest : public ::testing::Test {
     grpc::ServerBuilder builder;
     builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
     builder.RegisterService(&service_);
+    builder.RegisterService(&status_service_);
     server_ = builder.BuildAndStart();
   }
   void TearDown() override { server_->Shutdown(std::chrono::system_clock::now()); }
@@ -162,6 +179,7 @@ class MemberCommandTest : public ::testing::Test {
   }
 
   FakeAdminService service_;
+  FakeStatusService status_service_;
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
 };
@@ -227,13 +245,17 @@ TEST_F(MemberCommandTest, AForcedHandOverWarnsAndRequiresConfirmation) {
   const CommandResult unconfirmed = Run({"hand-over", "--force", "A"}, "A\n");
   EXPECT_EQ(unconfirmed.exit_code, 2);
   EXPECT_THAT(unconfirmed.err, HasSubstr("may return only with an empty data directory"));
+  EXPECT_THAT(unconfirmed.err, HasSubstr("The witness names only B, so B has served without A."));
   EXPECT_EQ(RunOnTerminal({"hand-over", "--force", "A"}, "B\n").exit_code, 2);
   EXPECT_EQ(Run({"hand-over", "--yes", "A"}).exit_code, 2);
   EXPECT_THAT(service_.requests(), IsEmpty());
   EXPECT_THAT(RunOnTerminal({"hand-over", "--force", "A"}, "A\n").err, HasSubstr("MEMBER_IS_LIVE"));
   EXPECT_THAT(Run({"hand-over", "--force", "--yes", "A"}).err, StartsWith("Forcing A to serve alone loses"));
-  EXPECT_THAT(service_.requests(),
-              ElementsAre("list", "hand over to A by force", "list", "hand over to A by force"));
+  EXPECT_THAT(service_.requests(), ElementsAre("hand over to A by force", "hand over to A by force"));
+}
+
+TEST_F(MemberCommandTest, AHandOverWithoutAPrimaryGivesTheReasonOfTheNode) {
+  EXPECT_THAT(Run({"hand-over", "A"}).err, HasSubstr("A has no primary, and reports: may not serve"));
 }
 
 TEST_F(MemberCommandTest, ReportsARejectedRequestAsFailed) {
@@ -459,6 +481,12 @@ TEST(WitnessFormatTest, ClaimsProtectionOnlyIfBothNodesDo) {
 
   nodes[1].result.status = absl::UnavailableError("h:2 cannot be reached");
   EXPECT_THAT(FormatStatuses(nodes, Colour::kOff), ::testing::Not(claims_protection));
+}
+
+TEST(WitnessFormatTest, ShowsThatOnlyThePeerHasAWitness) {
+  kv::v1::StatusResponse status = ExampleStatus();
+  status.mutable_redis()->mutable_witness()->set_problem("B has a witness");
+  EXPECT_THAT(FormatStatus(status, "h:1", Colour::kOff), HasSubstr(" none; unprotected: B has a witness\n"));
 }
 
 TEST(StatusFormatTest, FormatsTheStatusAsProtobufJson) {
