@@ -317,7 +317,9 @@ class OperatorTest(WitnessTest):
             began_s = time.monotonic()
             idle, busy = self.connect(b), self.connect(b)
             with self.assertRaises(ConnectionError):
-                wait_for("B to close the connection", lambda: self.assert_error(busy.call("PING"), "LOADING "))
+                while time.monotonic() < began_s + TIMEOUT_S:
+                    self.assert_error(busy.call("PING"), "LOADING ")
+                    time.sleep(0.05)
             self.assertGreater(time.monotonic() - began_s, 1)
             self.assertEqual(idle.read_until_closed(), [])
             self.assert_time("until a refused connection closes", time.monotonic() - began_s, 2)

@@ -5,6 +5,7 @@
 #include <chrono>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -35,7 +36,8 @@ absl::Status ExplainWitnessError(const absl::Status& error, const char* cause) {
   }
   if (!reason.empty()) return Unfit(absl::StrCat("rejects calls (", reason, "); see its status and its log"));
   // The name of a host can contain "ssl", too.
-  if (!CauseOfUnavailability(error.message()) && absl::StrContainsIgnoreCase(error.message(), "ssl"))
+  if (!CauseOfUnavailability(error.message()) &&
+      absl::StrContains(absl::AsciiStrToLower(error.message()), "ssl"))
     return Unfit("fails the TLS handshake; give it a valid certificate of the nodes' authority");
   if (absl::IsUnavailable(error) || absl::IsDeadlineExceeded(error) || absl::IsCancelled(error))
     return absl::UnavailableError(cause ? absl::StrCat("does not answer: ", cause) : "does not answer");
@@ -78,8 +80,9 @@ absl::Status CheckFitAsWitness(const v1::StatusResponse& status, const WitnessCa
 }
 
 const char* CauseOfUnavailability(absl::string_view grpc_message) {
-  const auto says = [&](absl::string_view words) { return absl::StrContainsIgnoreCase(grpc_message, words); };
-  if (says("DNS resolution failed") || says("errors resolving")) return "name not found";
+  const std::string message = absl::AsciiStrToLower(grpc_message);
+  const auto says = [&](absl::string_view words) { return absl::StrContains(message, words); };
+  if (says("dns resolution failed") || says("errors resolving")) return "name not found";
   return says("connection refused") ? "connection refused" : nullptr;
 }
 
