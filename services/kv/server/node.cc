@@ -454,7 +454,7 @@ absl::Status Node::Serve() {
 void Node::CreateWitnessLink(std::shared_ptr<grpc::ChannelCredentials> credentials) {
   WitnessLinkOptions options;
   options.address = *settings_.witness;
-  options.call_ms = 5 * settings_.failover->timeout_ms;
+  options.call_ms = settings_.failover->witness_write_ms();
   options.credentials = std::move(credentials);
   if (tls_ != nullptr) options.gate = tls_->gate();
   options.on_answer = [this](const WitnessAnswer& answer) {
