@@ -13,7 +13,7 @@
 #      ThreadSanitizer
 # --all also adds, for releases and large changes (about three hours in all on 2 cores; needs Debian's libraries):
 #   6. the Bazel tests tagged slow, which docs/testing.md lists; the other examples of docs/clients.md; ./run shop;
-#      ./run soak with 1,000 further seeds, and with 10,000 of the fail-over
+#      ./run soak with 1,000 further seeds, and with 10,000 of the fail-over without a witness and with one
 #   7. ./run playground, tested in Chromium and Firefox
 #   8. ./run release --all, which runs the Bazel tests with the current libraries and prints a summary of its own;
 #      ./run package again, with identical results; clusters with nodes of both builds
@@ -134,6 +134,7 @@ step demo ./run demo
 if [ "$scope" = --all ]; then
   step soak ./run soak --first 501 --seeds 1000
   step "soak of the fail-over" ./run soak --failover --seeds 10000
+  step "soak with a witness" ./run soak --failover --witness --seeds 10000
   step shop python3 -B -m unittest -v tests.deploy.shop_test
   step "JavaScript example" client_example JavaScript 'npm view @connectrpc/connect version'
   step "Go example" client_example Go 'go mod init x && go get google.golang.org/grpc@v1.62.1'
