@@ -20,4 +20,5 @@ grep -q 'check undo' <<<"$counts"
 grep -q 'a node is forced' <<<"$counts"
 grep -q 'a node refuses a call' <<<"$counts"
 grep -q 'a write of the record fails its condition' <<<"$counts"
+"$1" --witness --first 6145 --seeds 1 # A stuck disk and a long timeout leave little time for a claim.
 diff <("$1" --seeds 20 | tail -n 1) <("$1" --seeds 20 | tail -n 1)

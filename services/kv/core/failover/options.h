@@ -38,7 +38,7 @@ struct FailoverOptions {
 
   // With a witness: how much longer than the timeout a replica waits before it claims. So the primary wins a
   // cut in which both reach the witness.
-  constexpr uint64_t head_start_ms() const { return timeout_ms / 4; }
+  constexpr uint64_t head_start_ms() const { return std::min(timeout_ms / 4, 5 * kHeartbeatMaxMs); }
   // How long a call to the witness may take, before the witness counts as lost.
   constexpr uint64_t witness_call_ms() const { return timeout_ms * 3 / 2; }
   // A write waits longer for its answer. Once it has taken effect, the peer cannot claim instead.
