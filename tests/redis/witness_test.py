@@ -104,7 +104,7 @@ class HistoryTest(WitnessTest):
             began_s = time.monotonic()
             self.assertEqual(client.call("SET", "lock", "A", "NX"), "OK")
             self.assert_time("from a cut until the primary serves", time.monotonic() - began_s, 5)
-            self.wait_until_refused(b, "may still be serving")
+            self.wait_until_refused(b, "has let A serve alone")
             self.assertEqual((record_at(w), Node.is_ready(a)), (["A"], True))
         self.assert_after_recovery(a, lock="A")
 
@@ -129,7 +129,7 @@ class HistoryTest(WitnessTest):
         a, b, _ = self.start_hosts("--redis-wait", "1s")
         self.let_a_serve_alone_and_die(self.freeze)
         b.thaw()
-        self.assert_stays_refused(b, "does not confirm")
+        self.assert_stays_refused(b, "has let A serve alone")
         a.start()
         self.assert_after_recovery(lock="A")
 
@@ -261,7 +261,7 @@ class FurtherHistoryTest(WitnessTest):
                 node.cut_power()
         discard_unflushed(disk, a)
         a.start()
-        self.assert_stays_refused(a, "does not confirm")
+        self.assert_stays_refused(a, "is about other data")
         self.assertEqual(a.own_value("y"), "100")
         b.start()
         self.assert_after_recovery(x="70", y="130")
@@ -315,7 +315,7 @@ class OperatorTest(WitnessTest):
     def test_a_refusing_node_closes_its_connections_so_that_a_balancer_can_move_them(self):
         a, b, _ = self.start_hosts()
         with self.router.cut(a, b):
-            self.wait_until_refused(b, "does not confirm")
+            self.wait_until_refused(b, "has let A serve alone")
             began_s = time.monotonic()
             idle, busy = self.connect(b), self.connect(b)
             with self.assertRaises(ConnectionError):
@@ -329,9 +329,9 @@ class OperatorTest(WitnessTest):
     def test_a_node_is_not_forced_while_the_operator_reaches_its_peer(self):
         a, b, _ = self.start_hosts()
         with self.router.cut(a, b):
-            self.wait_until_refused(b, "does not confirm")
+            self.wait_until_refused(b, "has let A serve alone")
             self.assertIn(f"A still answers at {a.address}", self.failure_of(b, "hand-over", "--force", "--yes", "B"))
-            self.assertRegex(self.failure_of(b, "hand-over", "B"), "B has no primary.*does not confirm")
+            self.assertRegex(self.failure_of(b, "hand-over", "B"), "B has no primary.*has let A serve alone")
             a.kill()
             self.assertIn("The witness names only A", self.failure_of(b, "hand-over", "--force", "B"))
             self.assertIn("name the surviving node", self.failure_of(b, "hand-over", "--force", "--yes", "A"))
@@ -450,7 +450,7 @@ class SetUpTest(WitnessTest):
         with self.router.cut(a, b):
             for winner, loser in (a, b), (d, c):
                 self.wait_until_served(winner, f"from a cut until {winner.id} serves", 5)
-                self.wait_until_refused(loser, "does not confirm")
+                self.wait_until_refused(loser, f"has let {winner.id} serve alone")
             self.assertEqual([record_at(w), record_at(w, "other")], [["A"], ["D"]])
 
     def test_a_third_member_is_not_added(self):
@@ -480,11 +480,11 @@ class SetUpTest(WitnessTest):
         _, b, _ = self.start_hosts("--redis-wait", "1s")
         self.let_a_serve_alone_and_die(DataNode.kill)
         b.start()
-        self.wait_until_refused(b, "does not confirm")
+        self.wait_until_refused(b, "has let A serve alone")
         b.cli("member", "remove", "--yes", "--force", "A")
-        self.assert_stays_refused(b, "does not confirm")
+        self.assert_stays_refused(b, "has let A serve alone")
         restart(b)
-        self.assert_stays_refused(b, "does not confirm")
+        self.assert_stays_refused(b, "has let A serve alone")
 
     def test_a_peer_without_the_mode_does_not_let_a_node_serve_without_a_claim(self):
         a, b, w = self.start_hosts()
