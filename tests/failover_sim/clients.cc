@@ -64,6 +64,9 @@ void Clients::Send(Client* client) {
   const auto on_reply = [this, client, call](std::optional<std::string> reply) {
     run_->Log("client gets for #", call->id, ": ", reply.value_or("an error"));
     call->reply = std::move(reply);
+    if (call->reply) {
+      for (const oracle::WriteId id : call->recorded_writes) cluster_->oracle.Acknowledge(id);
+    }
     client->call = nullptr;
     client->is_served |= call->reply.has_value();
     if (client->is_probe) return Disconnect(client);
@@ -92,6 +95,12 @@ CallPtr Clients::DrawCall(const Client& client) {
     call->commands.push_back(reads ? Command{.key = run_->random.Pick(kRedisKeys)}
                                    : draw(absl::StrCat(call->id), &run_->random));
   }
+  if (const std::string key = call->commands.back().key;
+      !reads && key.front() != 'a' && run_->random.Percent(10)) {
+    call->commands.push_back({.kind = Command::Kind::kExpire,
+                              .key = key,
+                              .ttl_ms = run_->random.Pick<uint64_t>({1500, 4000, 3'600'000})});
+  }
   if (!reads && run_->random.Percent(50))
     call->commands.push_back(DrawTransfer(absl::StrCat(call->id), &run_->random));
   return call;
@@ -105,15 +114,28 @@ void Clients::Disconnect(Client* client) {
   if (!client->is_served) Plan(client, 50'000);
 }
 
-// In runs without promises, the client also writes the strings of the Redis clients.
+// In runs without promises, the client also writes the strings of the Redis clients, and restores the
+// losers of their conflicts.
 void Clients::WriteOverGrpc() {
   if (is_stopped_) return;
   run_->scheduler.After(2 * PauseUs(), [this] { WriteOverGrpc(); });
   Node& node = *cluster_->nodes[run_->random.Below(run_->setup.nodes)];
   if (!node.is_up()) return;
+  if (!run_->KeepsPromises() && run_->random.Percent(10)) return RestoreLosers(&node);
   const bool is_shared = !run_->setup.KeepsPromises() && run_->random.Percent(50);
   const std::string value = absl::StrCat("g", next_id_++);
   Put(&node, is_shared ? run_->random.Pick({"s0", "s1"}) : value, value, Patience::kWaits);
+}
+
+void Clients::RestoreLosers(Node* node) {
+  const std::string key = run_->random.Pick(kRedisKeys);
+  Proposal proposal;
+  proposal.resolution_request = {.key = key, .loser = std::nullopt, .keep = Resolution::kLoserKept};
+  node->Propose(std::move(proposal), [this, key](const absl::StatusOr<WriteResult>& result) {
+    if (!result.ok()) return;
+    run_->Log("client restores the losers of ", key, " as ", ToString(result->version));
+    run_->Count("event a client restores losers");
+  });
 }
 
 // The writes have twice the size at which a small backlog gives up on a follower.

@@ -49,6 +49,7 @@ class Clients {
   CallPtr DrawCall(const Client& client);
   void Disconnect(Client* client);
   void WriteOverGrpc();
+  void RestoreLosers(Node* node);
   void Put(Node* node, const std::string& key, const std::string& value, Patience patience);
 
   Cluster* const cluster_;

@@ -68,6 +68,14 @@ void Remove(const Command& command, Transaction* transaction) {
   collection->Remove(name);
 }
 
+void IncrementElement(const Command& command, Transaction* transaction) {
+  Collection* const collection = transaction->Open(command.key, TypeOf(command.key));
+  if (collection->kind() == Value::Kind::kMap)
+    return transaction->Fail(collection->IncrementInteger(command.field, 1).status());
+  const double score = ScoreOf(collection->Find(command.field).value_or(Value()).bytes);
+  collection->Increment(command.field, {0, 1.0}, absl::StrCat(static_cast<int64_t>(score) + 1));
+}
+
 void Change(const Command& command, Transaction* transaction) {
   const std::string& key = command.key;
   const Value value = {Value::Kind::kText, command.value};
@@ -89,13 +97,13 @@ void Change(const Command& command, Transaction* transaction) {
     case Kind::kIncr:
       if (TypeOf(key) == Value::Kind::kText)
         return transaction->Fail(transaction->Increment(key, 1).status());
-      return transaction->Fail(
-          transaction->Open(key, TypeOf(key))->IncrementInteger(command.field, 1).status());
+      return IncrementElement(command, transaction);
     case Kind::kRename:
       if (!transaction->Exists(key)) return;
       transaction->Copy(key, TargetOf(command));
       [[fallthrough]];
     case Kind::kDel:
+    case Kind::kBlindDel:
       return transaction->Delete(key);
     case Kind::kAdd:
     case Kind::kAddMany:
@@ -149,8 +157,10 @@ Command DrawCommand(const std::string& value, sim::Random* random) {
     command.kind = random->Percent(50)
                        ? random->Pick({Kind::kAdd, Kind::kAdd, Kind::kRemove})
                        : random->Pick({Kind::kAddMany, Kind::kDel, Kind::kRename, Kind::kExpire});
-    if (command.kind == Kind::kAdd && command.key.front() == 'h' && random->Percent(40))
+    if (command.kind == Kind::kAdd && (command.key.front() == 'h' || command.key.front() == 'z') &&
+        random->Percent(40))
       command.kind = Kind::kIncr;
+    if (command.kind == Kind::kDel && random->Percent(50)) command.kind = Kind::kBlindDel;
     command.field = random->Pick({"a", "b", "7"});
   }
   const bool needs_ttl = command.kind == Kind::kRenew || command.kind == Kind::kExpire;
@@ -175,8 +185,8 @@ Command DrawTransfer(const std::string& value, sim::Random* random) {
 }
 
 std::string ToText(const Call& call) {
-  constexpr const char* kNames[] = {"GET", "SET",    "SETNX", "RENEW",   "EXPIRE", "INCR",
-                                    "DEL", "RENAME", "ADD",   "ADDMANY", "REMOVE", "TRANSFER"};
+  constexpr const char* kNames[] = {"GET",      "SET",    "SETNX", "RENEW",   "EXPIRE", "INCR",    "DEL",
+                                    "BLINDDEL", "RENAME", "ADD",   "ADDMANY", "REMOVE", "TRANSFER"};
   std::string text = absl::StrCat("#", call.id);
   for (const Command& command : call.commands) {
     absl::StrAppend(&text, " ", kNames[static_cast<size_t>(command.kind)], " ", command.key, command.field);
@@ -185,11 +195,11 @@ std::string ToText(const Call& call) {
   return text;
 }
 
-// Each command replies with the value and the expiry that its key had before.
+// Each command but a blind DEL replies with the value and the expiry that its key had before.
 std::string Execute(const Call& call, Transaction* transaction) {
   std::string reply;
   for (const Command& command : call.commands) {
-    absl::StrAppend(&reply, Show(command.key, transaction), ";");
+    absl::StrAppend(&reply, command.kind == Kind::kBlindDel ? "" : Show(command.key, transaction), ";");
     Change(command, transaction);
   }
   return reply;
@@ -210,13 +220,14 @@ std::string Model::Execute(const Call& call, uint64_t unix_ms) {
     Entry& stored = entries_[command.key];
     const bool is_expired = stored.expires_unix_ms != 0 && stored.expires_unix_ms <= unix_ms;
     Entry entry = is_expired ? Entry() : stored;
-    absl::StrAppend(&reply, Show(command.key, entry), ";");
+    absl::StrAppend(&reply, command.kind == Kind::kBlindDel ? "" : Show(command.key, entry), ";");
     if (command.kind == Kind::kRename && entry.Exists(command.key)) entries_[TargetOf(command)] = entry;
     if (command.kind == Kind::kTransfer)
       AddTo(std::stoll(command.value), &entries_[command.field].fields[""]);
     Change(command, unix_ms, &entry);
     const bool exists = entry.Exists(command.key);
-    if (!is_expired || exists || command.kind == Kind::kDel) stored = exists ? std::move(entry) : Entry();
+    if (!is_expired || exists || command.kind == Kind::kBlindDel || command.kind == Kind::kDel)
+      stored = exists ? std::move(entry) : Entry();
   }
   return reply;
 }
@@ -247,7 +258,7 @@ void Model::Change(const Command& command, uint64_t unix_ms, Entry* entry) {
     AddTo(1, &fields[command.field]);
   } else if (kind == Kind::kTransfer) {
     AddTo(-std::stoll(command.value), &fields[""]);
-  } else if (kind == Kind::kDel || kind == Kind::kRename) {
+  } else if (kind == Kind::kDel || kind == Kind::kBlindDel || kind == Kind::kRename) {
     *entry = Entry();
   } else if (kind == Kind::kAdd || kind == Kind::kAddMany) {
     for (const auto& [name, value] : ElementsOf(command))

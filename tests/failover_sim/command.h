@@ -13,6 +13,7 @@
 
 #include "services/kv/core/store/transaction.h"
 #include "tests/failover_sim/run.h"
+#include "tests/oracle/oracle.h"
 
 namespace lamppost::kv::failover_sim {
 
@@ -25,9 +26,10 @@ inline constexpr const char* kAccounts[] = {"a0", "a1", "a2", "a3"};
 inline constexpr size_t kLargeSize = 60;
 
 struct Command {
-  // kGet reads a whole collection, too. kRenew is a SET of the present value with a new expiry. kRename
-  // replaces the other key of the type. A list or stream is a queue: it adds at the end, and removes the
-  // first. kTransfer moves the amount `value` to the account `field`.
+  // kGet reads a whole collection, too. So does every other command but kBlindDel, before it writes. kRenew
+  // is a SET of the present value with a new expiry. kRename replaces the other key of the type. A list or
+  // stream is a queue: it adds at the end, and removes the first. kTransfer moves the amount `value` to the
+  // account `field`.
   enum class Kind {
     kGet,
     kSet,
@@ -36,6 +38,7 @@ struct Command {
     kExpire,
     kIncr,
     kDel,
+    kBlindDel,
     kRename,
     kAdd,
     kAddMany,
@@ -59,6 +62,7 @@ struct Call {
   Timestamp write = {};              // Set by its commit.
   uint64_t arrived_ms = 0;           // At the latest node on its way.
   bool is_stale = false;             // It has waited at a node throughout a hang of more than 3 s.
+  std::vector<oracle::WriteId> recorded_writes = {};  // Set by its commit.
 
   bool IsReadOnly() const;
 };

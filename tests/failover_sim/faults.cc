@@ -110,7 +110,8 @@ void Faults::Strike() {
     ends_ms_ = std::max(ends_ms_, run_->now_ms() + duration_ms);
     run_->scheduler.AfterMs(duration_ms, [this] { clients_->BeBusy(100); });
     // A write that arrives late is only wrong if a client has seen the data without it.
-    if (run_->setup.has_witness && duration_ms > 3000)
+    // Without a witness, both sides of a long cut take writes by then.
+    if ((run_->setup.has_witness || run_->setup.HasCuts()) && duration_ms > 3000)
       run_->scheduler.AfterMs(duration_ms - 300, [this] { clients_->BeBusy(150); });
   };
   if (run_->random.Percent(60)) {
@@ -472,8 +473,8 @@ uint64_t Faults::ReplaceDisk(Node* victim) {
   victim->ExchangeDisk(is_empty ? std::make_unique<sim::Disk>() : std::move(backups_[victim->index()]));
   backups_.clear();
   if (!is_empty && run_->setup.has_witness && run_->setup.weather == Weather::kChaos)
-    run_->Exempt("old disk");
-  cluster_->ExemptLostWrites();
+    run_->EndPromises("old disk");
+  cluster_->NoteDiskLoss();
   return duration_ms;
 }
 
@@ -699,7 +700,7 @@ uint64_t Faults::LoseForGood(Node* victim) {
   backups_.clear();
   victim->Kill();
   victim->ExchangeDisk(std::make_unique<sim::Disk>());
-  cluster_->ExemptLostWrites();
+  cluster_->NoteDiskLoss();
   Node* const survivor = DrawOther(victim);
   const uint64_t force_ms = run_->setup.FailOverMs();
   const uint64_t duration_ms = 3 * force_ms + DrawDurationMs();
@@ -717,7 +718,7 @@ uint64_t Faults::LoseForGood(Node* victim) {
 // Replaces the witness, or removes it and adds one.
 uint64_t Faults::ChangeWitness(Node* victim) {
   if (std::exchange(is_changing_witness_, true)) return 0;
-  if (run_->setup.weather == Weather::kChaos) run_->Exempt("other witness");
+  if (run_->setup.weather == Weather::kChaos) run_->EndPromises("other witness");
   const std::string url = absl::StrCat("W", ++witnesses_);
   std::deque<std::string> urls = {url, url};
   if (run_->random.Percent(50)) urls.insert(urls.begin(), 2, "");

@@ -30,7 +30,7 @@ struct Execution {
 
 class History {
  public:
-  // After an exemption of the run, calls no longer count for Check.
+  // After Run::EndPromises, calls no longer count for Check.
   void Add(Execution execution, const Run& run);
   // Whether `writes` covers a Redis write that `kept` lacks.
   bool HasWriteIn(const VersionVector& writes, const VersionVector& kept) const;

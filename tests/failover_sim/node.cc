@@ -9,6 +9,7 @@
 #include "services/common/reasons.h"
 #include "services/kv/core/store/conflict.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/store/undo_log.h"
 #include "services/kv/core/testing/store_audit.h"
 #include "services/kv/core/value/amendments.h"
 #include "tests/failover_sim/port.h"
@@ -25,14 +26,14 @@ constexpr uint64_t kBackoffMs = 100;
 }  // namespace
 
 Cluster::Cluster(Family family, uint64_t seed, std::ostream* log)
-    : run(family, seed, log), network(&run), witness(&run) {
+    : run(family, seed, log), network(&run), witness(&run), recorder(run.setup.nodes, &oracle) {
   for (NodeIndex i = 0; i < run.setup.nodes; ++i) nodes.push_back(std::make_unique<Node>(i, this));
 }
 
 // With one fault at a time, the other node has all writes. A write also counts if a node has a part of it.
 // So does a claim, if only the lost disk knew that it has doomed the peer's unconfirmed writes.
-void Cluster::ExemptLostWrites() {
-  if (!run.setup.has_witness || run.setup.weather != Weather::kChaos) return;
+void Cluster::NoteDiskLoss() {
+  has_lost_disk = true;
   VersionVector needed = shown;
   VersionVector kept;
   bool has_claim = false;
@@ -44,7 +45,9 @@ void Cluster::ExemptLostWrites() {
     has_claim |= ReadEpochRecord(node->disk())->claims >= shown_claims;
     has_undo_log |= node->HasUndoLog();
   }
-  if (history.HasWriteIn(needed, kept) || (!has_claim && has_undo_log)) run.Exempt("lost disks");
+  oracle.NoteDiskLoss(kept);
+  if (!run.setup.has_witness || run.setup.weather != Weather::kChaos) return;
+  if (history.HasWriteIn(needed, kept) || (!has_claim && has_undo_log)) run.EndPromises("lost disks");
 }
 
 Node::Node(NodeIndex index, Cluster* cluster)
@@ -87,8 +90,10 @@ void Node::Start(RedisMode mode) {
   options.tombstone_retention_ms = setup.tombstone_retention_ms;
   ++process_;
   replica_ = Replica::Open(std::move(options), disk_.get()).value();
+  cluster_->recorder.OnStarted(index_, *disk_);
   replica_->ObserveMerges(
       [this](const std::string& key, const std::optional<Timestamp>& held, const Version& version) {
+        cluster_->recorder.OnMerge(index_, key, held, version, replica_->version_vector());
         if (held == version.timestamp && version.arrival.way == Arrival::Way::kWritten)
           run_->Count("event a write shares a header");
         if (held && version.replaces_expired && version.arrival.way == Arrival::Way::kWritten)
@@ -138,7 +143,7 @@ void Node::Kill() {
 void Node::LosePower() {
   Kill();
   disk_->LosePower(run_->random.Between(0, disk_->unflushed()));
-  if (run_->setup.durability == Durability::kInterval) cluster_->ExemptLostWrites();
+  if (run_->setup.durability == Durability::kInterval || cluster_->has_lost_disk) cluster_->NoteDiskLoss();
 }
 
 void Node::Terminate() {
@@ -238,7 +243,7 @@ void Node::Suspend(Thread thread, uint64_t duration_us) {
 
 void Node::Propose(Proposal proposal, OnReply on_reply, Patience patience) {
   proposal.id = next_proposal_++;
-  waiters_[proposal.id] = std::move(on_reply);
+  waiters_[proposal.id] = {std::move(on_reply), proposal.operations, proposal.resolution_request.has_value()};
   Enqueue(0, [this, patience, proposal = std::move(proposal)]() mutable {
     if (patience == Patience::kCannotWait) return replica_->Propose(std::move(proposal));
     if (replica_->IsCongested()) run_->Count("event a write waits for the backlog");
@@ -266,7 +271,9 @@ void Node::ProposeCall(const CallPtr& call, uint64_t route_version,
       *reply = Execute(*call, transaction);
       executions_[id] = {call, Tenure(route_version), transaction->now_unix_ms()};
     }
-    return transaction->TakeOperations(Limits().value_bytes_max);
+    auto operations = transaction->TakeOperations(Limits().value_bytes_max);
+    if (operations.ok()) waiters_.at(id).operations = *operations;
+    return operations;
   };
   Propose(std::move(proposal),
           [reply, on_reply = std::move(on_reply)](const absl::StatusOr<WriteResult>& result) {
@@ -312,7 +319,7 @@ void Node::BeginGroup() {
   has_undone_ = false;
   AdvancePipeline();
   replica_->Begin(MonotonicMs(), UnixUs());
-  published_.unix_ms_max = UnixUs() / 1000;
+  published_.unix_ms_max = group_unix_ms_ = UnixUs() / 1000;
   if (is_first_group_) return EndGroup();
   ApplyInputs();
   WorkUntil(run_->now_ms() + std::exchange(work_ms_, 0));
@@ -364,7 +371,12 @@ void Node::Reach(Moment moment, Action next) {
 
 void Node::Commit() {
   std::map<std::string, Version> before;
-  if (has_undone_) before = RedisVersions();
+  UndoLog undo_log;
+  if (has_undone_) {
+    before = RedisVersions();
+    LAMPPOST_CHECK(undo_log.Load(*disk_).ok(), "the disk is not damaged");
+  }
+  RecordGroup();
   for (const WriteBatch::Operation& operation : output_->batch.operations()) {
     if (operation.space != Space::kData || operation.value || has_undone_) continue;
     if (const auto held = VersionReader(disk_.get()).Get(operation.key).value())
@@ -373,7 +385,7 @@ void Node::Commit() {
   LAMPPOST_CHECK(pipeline_->Commit(&*output_).ok(), "the disk takes each batch");
   published_.version_vector = replica_->version_vector();
   published_.unix_ms_max = UINT64_MAX;
-  if (has_undone_) CheckUndo(before);
+  if (has_undone_) CheckUndo(before, undo_log.FirstCounter());
   Timestamp previous;
   for (const Reply& reply : output_->replies) {
     const auto it = executions_.find(reply.id);
@@ -386,6 +398,26 @@ void Node::Commit() {
     cluster_->history.Add(it->second, *run_);
   }
   Reach(Moment::kBeforeSend, [this] { AwaitUnblocked(); });
+}
+
+void Node::RecordGroup() {
+  oracle::Recorder& recorder = cluster_->recorder;
+  for (const Reply& reply : output_->replies) {
+    if (!reply.result.ok()) continue;
+    Waiter& waiter = waiters_.at(reply.id);
+    const Timestamp& version = reply.result->version;
+    if (waiter.is_resolution) waiter.operations = recorder.OperationsOfResolution(index_, version);
+    const auto execution = executions_.find(reply.id);
+    (execution == executions_.end() ? waiter.writes : execution->second.call->recorded_writes) =
+        recorder.AddRequest(index_, {version, std::move(waiter.operations), group_unix_ms_});
+  }
+  recorder.OnGroup(index_, output_->batch, group_unix_ms_, replica_->version_vector());
+}
+
+void Node::Answer(const Reply& reply) {
+  const Waiter waiter = std::move(waiters_.extract(reply.id).mapped());
+  for (const oracle::WriteId id : waiter.writes) cluster_->oracle.Acknowledge(id);
+  waiter.on_reply(reply.result);
 }
 
 void Node::AwaitUnblocked() {
@@ -486,7 +518,7 @@ void Node::Dispatch() {
     SendHeartbeats(failover_->TakeHeartbeats());
     CallWitness();
   }
-  for (const Reply& reply : output_->replies) waiters_.extract(reply.id).mapped()(reply.result);
+  for (const Reply& reply : output_->replies) Answer(reply);
 }
 
 void Node::SendHeartbeats(std::vector<OutgoingHeartbeat> heartbeats) {
@@ -541,7 +573,7 @@ void Node::Send(CommitPipeline::Released released) {
                    to->ReceiveAnswer(connection, std::move(answer));
                  });
   }
-  for (const Reply& reply : released.replies) waiters_.extract(reply.id).mapped()(reply.result);
+  for (const Reply& reply : released.replies) Answer(reply);
 }
 
 // Checks.
@@ -597,8 +629,8 @@ void Node::CheckWhole() {
     run_->Fail("whole", absl::StrCat("the accounts at ", NodeId(index_), " have the sum ", sum));
 }
 
-// Compares the keys before and after a group that has undone writes.
-void Node::CheckUndo(const std::map<std::string, Version>& before) {
+// Compares the keys before and after a group that has undone writes. first_logged: see UndoLog::FirstCounter.
+void Node::CheckUndo(const std::map<std::string, Version>& before, uint64_t first_logged) {
   const std::map<std::string, Version> after = RedisVersions();
   std::vector<Conflict> ledger;
   for (const auto& [key, version] : testing::Dump(*disk_, testing::Tombstones::kLeftOut)) {
@@ -610,6 +642,8 @@ void Node::CheckUndo(const std::map<std::string, Version>& before) {
         restored == after.end() ? !version.IsTombstone() : restored->second.timestamp < version.timestamp;
     if (!is_undone) continue;
     run_->Count("check undo");
+    const uint64_t kept = restored == after.end() ? 0 : restored->second.timestamp.counter;
+    cluster_->oracle.NoteUndo(key, NodeId(index_), std::max(first_logged, kept + 1));
     const bool has_deleted_many = restored != after.end() && restored->second.IsHeader() &&
                                   AmendmentsOf(restored->second).size >= kLargeSize && version.IsTombstone();
     if (has_deleted_many) {

@@ -28,6 +28,8 @@
 #include "tests/failover_sim/network.h"
 #include "tests/failover_sim/run.h"
 #include "tests/failover_sim/witness_host.h"
+#include "tests/oracle/oracle.h"
+#include "tests/oracle/recorder.h"
 #include "tests/sim/disk.h"
 
 namespace lamppost::kv::failover_sim {
@@ -39,12 +41,15 @@ struct Cluster {
   Cluster(Family family, uint64_t seed, std::ostream* log);
 
   // Call it after a disk has lost writes that it was allowed to lose.
-  void ExemptLostWrites();
+  void NoteDiskLoss();
 
   Run run;
   Network network;
   WitnessHost witness;
   History history;
+  oracle::Oracle oracle;
+  oracle::Recorder recorder;
+  bool has_lost_disk = false;
   VersionVector shown;        // The writes on which replies may have depended.
   uint64_t shown_claims = 0;  // The same for ElectionState::claims.
   std::vector<std::unique_ptr<Node>> nodes;
@@ -142,6 +147,13 @@ class Node {
     ConnectionPtr connection;
     uint64_t backoff_ms = 0;
   };
+  // A proposal without a reply.
+  struct Waiter {
+    OnReply on_reply;
+    std::vector<Operation> operations;  // Those of a transaction are known once it has run.
+    bool is_resolution = false;
+    std::vector<oracle::WriteId> writes = {};  // Of a gRPC client, from its commit on.
+  };
   enum StreamKind { kSyncs, kHeartbeats };
 
   uint64_t UnixUs() const;
@@ -160,6 +172,8 @@ class Node {
   void RunWrites();
   void Reach(Moment moment, Action next);
   void Commit();
+  void RecordGroup();
+  void Answer(const Reply& reply);
   void AwaitUnblocked();
   void AdvancePipeline();
   void EndFlushes();
@@ -172,7 +186,7 @@ class Node {
   void Send(CommitPipeline::Released released);
 
   void CheckWhole();
-  void CheckUndo(const std::map<std::string, Version>& before);
+  void CheckUndo(const std::map<std::string, Version>& before, uint64_t first_logged);
   void CheckSweep(const std::string& key, const Timestamp& write);
   std::map<std::string, Version> RedisVersions() const;
 
@@ -219,7 +233,7 @@ class Node {
   std::deque<Input> inputs_;
   std::deque<Proposal> deferred_;
   std::vector<Action> failover_inputs_;
-  std::map<ProposalId, OnReply> waiters_;
+  std::map<ProposalId, Waiter> waiters_;
   ProposalId next_proposal_ = 1;
   uint64_t wake_us_ = UINT64_MAX;
   bool is_first_group_ = true;
@@ -227,6 +241,7 @@ class Node {
   // The state of the present group.
   std::optional<Output> output_;
   std::map<ProposalId, Execution> executions_;
+  uint64_t group_unix_ms_ = 0;
   bool runs_failover_ = false;
   bool is_blocked_ = false;
   bool has_undone_ = false;

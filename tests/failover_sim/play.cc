@@ -39,6 +39,9 @@ std::string WhyNotConverged(const Cluster& cluster, const Faults& faults) {
       return id + " does not have the content hash of its peers: " +
              FirstDifference(*cluster.nodes.front(), *cluster.nodes.back());
     if (node->HasUndoLog()) return id + " has an undo log";
+    // The sweep records lost elements. An element of an unfinished Sync waits for its header.
+    const DataState& data = node->replica().data_state();
+    if (data.sweeps > 0 && data.received.IsCoveredBy(data.version_vector)) return id + " is still sweeping";
   }
   const std::map<std::string, Version> values = ValuesOf(*cluster.nodes.front());
   for (const auto& node : cluster.nodes) {
@@ -59,6 +62,15 @@ bool Converge(const Faults& faults, Cluster* cluster) {
   }
   run.Fail("converges", why);
   return false;
+}
+
+void ConsultOracle(Cluster* cluster) {
+  Run& run = cluster->run;
+  const oracle::Verdict verdict = cluster->recorder.Judge(cluster->nodes.front()->disk());
+  for (const auto& [fate, count] : verdict.fates) run.findings.counts["writes " + fate] += count;
+  for (const auto& [name, count] : verdict.exemptions)
+    run.findings.counts["writes exempt as " + name] += count;
+  for (const std::string& loss : verdict.losses) run.Fail("oracle", loss);
 }
 
 // A last client reads all keys.
@@ -84,7 +96,10 @@ Findings Play(Family family, uint64_t seed, std::ostream* log) {
   const bool is_settled = faults.Play();
   clients.Stop();
   run.Count("check converges");
-  if (is_settled && Converge(faults, &cluster)) CheckData(faults.SettledPrimary(), clients, &cluster);
+  if (is_settled && Converge(faults, &cluster)) {
+    CheckData(faults.SettledPrimary(), clients, &cluster);
+    ConsultOracle(&cluster);
+  }
   if (run.scheduler.IsExhausted()) run.Fail("converges", "the run has too many events");
   if (run.setup.KeepsPromises()) cluster.history.Check(&run);
   return run.findings;

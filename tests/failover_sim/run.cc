@@ -64,10 +64,10 @@ void Run::Fail(const std::string& check, const std::string& why) {
     Log("FAILED ", check, ": ", why);
 }
 
-void Run::Exempt(const std::string& name) {
-  if (std::exchange(is_exempt_, true)) return;
-  Log("EXEMPTION ", name);
-  Count(absl::StrCat("exemption ", name));
+void Run::EndPromises(const std::string& reason) {
+  if (std::exchange(have_promises_ended_, true)) return;
+  Log("THE PROMISES END: ", reason);
+  Count(absl::StrCat("promises ended by ", reason));
 }
 
 void Run::AddLine(const std::string& line) {

@@ -11,16 +11,19 @@
 // | undo         | only unacknowledged Redis writes are undone, and the ledger keeps their values           |
 // | sweep        | no write expires or is collected while it may be undone                                  |
 // | grpc         | no acknowledged write of a gRPC client is lost                                           |
+// | oracle       | no acknowledged value, element or increment vanishes; see tests/oracle/oracle.h          |
 // | repair       | the nodes never need a repair                                                            |
 // | converges    | after the faults: one primary, all nodes in sync, equal data, and empty undo logs        |
 //
 // Without a witness, `linearizable`, `whole` and `stale` apply to the weathers without cuts. With one, they
-// apply to every run. In the weather kChaos, they end early if one of these exemptions occurs:
+// apply to every run. In the weather kChaos, they end early for one of these reasons:
 //
-// | exemption     | shortest history                                                                       |
+// | reason        | shortest history                                                                       |
 // | lost disks    | A serves alone, and loses its disk. With interval, a power failure can do the same.    |
 // | old disk      | B gets an old copy of its disk while the record names it, and A dies before it notices |
 // | other witness | B restarts without its witness, and then A and B are cut                               |
+//
+// `oracle` applies to the whole of every run.
 //
 // Not thread-safe.
 #ifndef LAMPPOST_TESTS_FAILOVER_SIM_RUN_H_
@@ -113,9 +116,9 @@ class Run {
   }
   void Count(const std::string& what) { ++findings.counts[what]; }
   void Fail(const std::string& check, const std::string& why);
-  // Ends the promises of a run with a witness. Everything before still counts.
-  void Exempt(const std::string& name);
-  bool KeepsPromises() const { return setup.KeepsPromises() && !is_exempt_; }
+  // Ends the promises of a run with a witness. Everything before still counts, and the oracle goes on.
+  void EndPromises(const std::string& reason);
+  bool KeepsPromises() const { return setup.KeepsPromises() && !have_promises_ended_; }
   uint64_t now_ms() const { return scheduler.now_ms(); }
 
   sim::Scheduler scheduler;
@@ -127,7 +130,7 @@ class Run {
   void AddLine(const std::string& line);
 
   std::ostream* const log_;
-  bool is_exempt_ = false;
+  bool have_promises_ended_ = false;
 };
 
 }  // namespace lamppost::kv::failover_sim

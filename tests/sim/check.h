@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "tests/history/history.h"
+#include "tests/oracle/oracle.h"
 #include "tests/sim/facts.h"
 #include "tests/sim/observer.h"
 #include "tests/sim/tally.h"
@@ -30,6 +31,10 @@ class Findings {
   }
   // Counts comparisons, because a check that never compares anything proves nothing.
   void Compared(const std::string& invariant, uint64_t times) { tally_->checked[invariant] += times; }
+  void Judged(const oracle::Verdict& verdict) {
+    tally_->fates = verdict.fates;
+    tally_->exemptions = verdict.exemptions;
+  }
 
   bool Has(const std::string& invariant) const {
     return std::any_of(violations_.begin(), violations_.end(),

@@ -31,10 +31,11 @@ namespace {
 
 constexpr uint64_t kShrinkPlaysMax = 3000;
 
-absl::StatusOr<Plan> PlanOf(const std::string& seed_or_file) {
+absl::StatusOr<Plan> PlanOf(const std::string& seed_or_file, const Options& options) {
   uint64_t seed = 0;
-  if (absl::SimpleAtoi(seed_or_file, &seed)) return DrawPlan(seed);
-  return ReadPlan(seed_or_file);
+  absl::StatusOr<Plan> plan = absl::SimpleAtoi(seed_or_file, &seed) ? DrawPlan(seed) : ReadPlan(seed_or_file);
+  if (plan.ok()) plan->without = options.without;
+  return plan;
 }
 
 int Fail(const absl::Status& status) {
@@ -90,7 +91,7 @@ class Drawer {
 };
 
 int Replay(const Options& options) {
-  const absl::StatusOr<Plan> plan = PlanOf(options.replay);
+  const absl::StatusOr<Plan> plan = PlanOf(options.replay, options);
   if (!plan.ok()) return Fail(plan.status());
   Drawer drawer(options, *plan);
   if (const absl::Status opened = drawer.Open(); !opened.ok()) return Fail(opened);
@@ -106,7 +107,7 @@ int Replay(const Options& options) {
 }
 
 int ShrinkPlan(const Options& options) {
-  const absl::StatusOr<Plan> plan = PlanOf(options.shrink);
+  const absl::StatusOr<Plan> plan = PlanOf(options.shrink, options);
   if (!plan.ok()) return Fail(plan.status());
   const Played played = Play(*plan);
   if (played.result.violations.empty()) {
@@ -174,6 +175,7 @@ int SweepSeeds(const Options& options, size_t threads) {
   sweep.first_seed = options.first_seed;
   sweep.seeds = options.seeds;
   sweep.threads = threads;
+  sweep.without = options.without;
   if (options.minutes) sweep.limit_ms = static_cast<uint64_t>(*options.minutes * 60000);
   sweep.on_played = [&](uint64_t seed, const Played& played) {
     if (options.hashes) std::cout << absl::StrFormat("%d %016x\n", seed, played.trace_hash);
@@ -213,7 +215,7 @@ int Main(int argc, const char* const* argv) {
   if (!options.replay.empty()) return Replay(options);
   if (!options.shrink.empty()) return ShrinkPlan(options);
   if (!options.plan.empty()) {
-    const absl::StatusOr<Plan> plan = PlanOf(options.plan);
+    const absl::StatusOr<Plan> plan = PlanOf(options.plan, options);
     if (!plan.ok()) return Fail(plan.status());
     std::cout << ToText(*plan);
     return 0;

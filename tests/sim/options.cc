@@ -2,6 +2,8 @@
 
 #include <CLI/CLI.hpp>
 
+#include "tests/oracle/oracle.h"
+
 namespace lamppost::sim {
 
 std::variant<Options, ExitNow> ParseCommandLine(int argc, const char* const* argv) {
@@ -49,6 +51,8 @@ std::variant<Options, ExitNow> ParseCommandLine(int argc, const char* const* arg
       "--mutation", options.mutation,
       "With --mutations: check only this deliberate bug. Otherwise: run with this bug active (only in "
       "sim_mutated)");
+  app.add_option("--without", options.without, "Fail the runs that need this exemption of the oracle")
+      ->check(CLI::IsMember(oracle::Oracle::Exemptions()));
   app.add_option("--plans", options.plans, "With --mutations: folder with the recorded plans")
       ->capture_default_str();
   for (CLI::Option* const one : {replay, shrink, plan, mutations, hashes}) {

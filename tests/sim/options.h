@@ -33,6 +33,7 @@ struct Options {
   uint64_t until_ms = kForeverMs;
   std::string out_file;  // For shrink. Empty: standard output.
   std::string mutation;  // Empty: all if `mutations` is set, otherwise none.
+  std::string without;   // An exemption of the oracle that does not apply. Empty: all apply.
   std::string plans = "tests/sim/regressions";
 };
 

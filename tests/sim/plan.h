@@ -164,6 +164,7 @@ struct Plan {
 
   uint64_t faults_end_ms = 10000;  // The end of all faults.
   uint64_t events_max = Scheduler::kEventsMax;
+  std::string without;  // An exemption of the oracle that does not apply. It is not part of the plan's text.
   std::vector<ClientOperation> client_operations;  // By time.
   std::vector<Strike> strikes;                     // By time.
 

@@ -72,7 +72,11 @@ Played Play(const Plan& plan, std::ostream* trace, TraceText::Detail detail) {
 
 SweepSummary Run(const Sweep& sweep) {
   SweepSummary summary;
-  const auto play = [](uint64_t seed) { return Play(DrawPlan(seed)); };
+  const auto play = [&](uint64_t seed) {
+    Plan plan = DrawPlan(seed);
+    plan.without = sweep.without;
+    return Play(plan);
+  };
   summary.elapsed_ms = RunSeeds(sweep, play, [&](uint64_t seed, const Played& played) {
     ++summary.seeds;
     summary.events += played.result.events;
@@ -92,6 +96,8 @@ std::string ToText(const SweepSummary& summary) {
       summary.settle_ms_max);
   absl::StrAppend(&text, "faults:  ", CountFaults(summary.tally), "\n");
   absl::StrAppend(&text, "checked: ", Counts(summary.tally.checked), "\n");
+  absl::StrAppend(&text, "writes:  ", Counts(summary.tally.fates), "\n");
+  absl::StrAppend(&text, "exempt:  ", Counts(summary.tally.exemptions), "\n");
   absl::StrAppend(&text, "other:   ", Counts(summary.tally.other), "\n");
   return text;
 }

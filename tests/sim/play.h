@@ -33,6 +33,7 @@ Played Play(const Plan& plan, const std::vector<TimedObserver*>& timed_observers
 Played Play(const Plan& plan, std::ostream* trace, TraceText::Detail detail);
 
 struct Sweep : Seeds {
+  std::string without;  // As in Plan.
   // Called after each seed, by one thread at a time. Returning false ends the sweep.
   std::function<bool(uint64_t seed, const Played& played)> on_played;
 };

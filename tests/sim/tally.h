@@ -15,6 +15,9 @@ struct Tally {
   std::array<uint64_t, kRates> rates = {};  // The number of messages that each rate has affected.
   std::map<std::string, uint64_t> strikes;  // By the name of the fault; 0: given up.
   std::map<std::string, uint64_t> checked;  // Comparisons, by invariant.
+  // As in oracle::Verdict.
+  std::map<std::string, uint64_t> fates;
+  std::map<std::string, uint64_t> exemptions;
   std::map<std::string, uint64_t> other;
 
   void Hit(Rate rate) { ++rates[static_cast<size_t>(rate)]; }
@@ -23,11 +26,11 @@ struct Tally {
     for (size_t i = 0; i < kRates; ++i) rates[i] += more.rates[i];
     for (const auto& [name, count] : more.strikes) strikes[name] += count;
     for (const auto& [name, count] : more.checked) checked[name] += count;
+    for (const auto& [name, count] : more.fates) fates[name] += count;
+    for (const auto& [name, count] : more.exemptions) exemptions[name] += count;
     for (const auto& [name, count] : more.other) other[name] += count;
   }
-  friend bool operator==(const Tally& a, const Tally& b) {
-    return a.rates == b.rates && a.strikes == b.strikes && a.checked == b.checked && a.other == b.other;
-  }
+  friend bool operator==(const Tally& a, const Tally& b) = default;
 };
 
 }  // namespace lamppost::sim

@@ -5,6 +5,7 @@
 #include "tests/sim/checks/elements.h"
 #include "tests/sim/checks/fences.h"
 #include "tests/sim/checks/ledger.h"
+#include "tests/sim/checks/losses.h"
 #include "tests/sim/checks/members.h"
 #include "tests/sim/checks/model.h"
 #include "tests/sim/checks/order.h"
@@ -51,7 +52,7 @@ Checks AllChecks(const Facts* facts, Findings* findings) {
                    CausalContextIsExact,           // I17
                    ConflictsAreCountedOnce,        // I17
                    LedgerIsCorrect,                // I17
-                   LosingWritesAreRecorded,        // I17
+                   NothingVanishes,                // oracle
                    ValuesFollowTheModel,           // model
                    OutputsAreDurable,              // outputs
                    BatchesAreWhole,                // batches

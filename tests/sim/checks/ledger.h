@@ -5,10 +5,8 @@
 #include <map>
 #include <set>
 #include <string>
-#include <tuple>
 #include <vector>
 
-#include "absl/functional/function_ref.h"
 #include "services/kv/core/store/conflict.h"
 #include "tests/sim/check.h"
 
@@ -32,37 +30,6 @@ class LedgerIsCorrect : public Check {
                      const std::set<std::string>& dropped);
   // Returns the real versions that match a version in an entry.
   std::vector<const Write*> VersionsOf(const std::string& key, const kv::Version& version) const;
-};
-
-// No acknowledged Put, Delete, increment or element disappears, unless a client has removed or replaced it,
-// it has expired, it has lost to an equal value, or the ledger has it. I5 covers the loss of ledger entries,
-// as of any other record.
-//
-// The check knows no merge rule. It only asks which versions have held the write, its *carriers*.
-class LosingWritesAreRecorded : public Check {
- public:
-  LosingWritesAreRecorded(const Facts* facts, Findings* findings) : Check("I17", facts, findings) {}
-  void OnEnd() override;
-
- private:
-  using Versions = std::vector<const Write*>;
-  using Holds = absl::FunctionRef<bool(const KeyState&)>;
-
-  Versions CarriersOf(const std::string& key, Holds holds) const;
-  // Whether a client has replaced a carrier with a Put or Delete of the key or element. If `by_order`, a
-  // concurrent one with a higher timestamp counts, too.
-  bool WasReplaced(const Write& write, const std::string& key, const Versions& carriers, bool by_order) const;
-  bool HasExpired(const std::string& key, const Versions& carriers) const;
-  bool IsRecorded(const std::string& key, const Versions& carriers) const;
-  bool HasLostToEqualValue(const std::string& key, const Versions& carriers) const;
-  bool WasWrittenAgain(const Write& write, const std::string& key) const;
-  // last: the final header of the key.
-  bool IsKeyWriteAccountedFor(const Write& write, const std::string& key, const model::Header& last) const;
-  bool IsElementAccountedFor(const Write& write, const std::string& stored_key,
-                             const model::Header& last) const;
-
-  // The keys and losers of all entries ever written, and whether they concern an element.
-  std::set<std::tuple<std::string, Timestamp, bool>> entries_;
 };
 
 }  // namespace lamppost::sim

@@ -1,0 +1,365 @@
+#include "tests/oracle/oracle.h"
+
+#include <algorithm>
+#include <set>
+
+#include "absl/algorithm/container.h"
+#include "absl/container/flat_hash_map.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+
+namespace lamppost::oracle {
+namespace {
+
+std::optional<double> NumberOf(const kv::Value& value) {
+  double number = 0;
+  const bool is_number = value.kind == kv::Value::Kind::kText && absl::SimpleAtod(value.bytes, &number);
+  return is_number ? std::make_optional(number) : std::nullopt;
+}
+
+bool Knew(const Write& later, const Write& earlier) {
+  return later.past.Covers(earlier.timestamp);
+}
+
+bool AreConcurrent(const Write& a, const Write& b) {
+  return !Knew(a, b) && !Knew(b, a);
+}
+
+const Change* FindChange(const Write& write, const Place& place) {
+  const auto it = std::ranges::find(write.changes, place, &Change::place);
+  return it == write.changes.end() ? nullptr : &*it;
+}
+
+bool Removes(const Write& write, const Place& place) {
+  if (write.clears_key) return true;
+  const Change* const change = FindChange(write, place);
+  return change != nullptr && !change->delta;
+}
+
+}  // namespace
+
+// The judgement of one run.
+class Oracle::Trial {
+ public:
+  // One value, element or increment.
+  struct Case {
+    const RecordedWrite& write;
+    const Change& change;
+  };
+  struct Rule {
+    const char* name;
+    bool (Trial::*applies)(const Case&) const;
+  };
+  static const std::vector<Rule>& Fates();
+  static const std::vector<Rule>& Exemptions();
+
+  Trial(const Oracle& oracle, const std::vector<Content>& data, const std::vector<Content>& ledger);
+
+  // Returns the first rule that applies, or null.
+  const Rule* Find(const std::vector<Rule>& rules, const Case& accused) const;
+
+ private:
+  // A content at the node of a write, before that write.
+  struct Sighting {
+    const RecordedWrite* write;
+    const Content* content;
+  };
+  // All that concerns one place.
+  struct File {
+    std::vector<Case> puts;
+    std::set<double> starts = {0};  // The numbers to which increments may add.
+    std::map<Timestamp, double> deltas;
+    std::vector<Sighting> sightings;
+    std::vector<const Content*> data;
+    std::vector<const Content*> ledger;
+    std::vector<const Content*> dropped_entries;
+    std::vector<const Content*> lost_entries;
+  };
+
+  const File& FileOf(const Case& accused) const { return files_.at(accused.change.place); }
+  const std::vector<const RecordedWrite*>& WritesOfKey(const Case& accused) const {
+    return writes_by_key_.at(accused.write.key);
+  }
+  std::optional<double> StartOf(const Content& content) const;
+  bool Contains(const Content& content, const Case& accused) const;
+  bool IsSeen(const Sighting& sighting, const Case& accused) const;
+  bool IsAmong(const std::vector<const Content*>& entries, const Case& accused) const;
+  bool HasPassed(uint64_t expires_unix_ms) const;
+  bool MayInherit(const Case& accused, const RecordedWrite& other) const;
+
+  bool IsPresent(const Case& accused) const;
+  bool IsRemoved(const Case& accused) const;
+  bool IsInLedger(const Case& accused) const { return IsAmong(FileOf(accused).ledger, accused); }
+  bool HasExpired(const Case& accused) const;
+
+  bool IsOnLostDisk(const Case& accused) const;
+  bool MeetsFullLedger(const Case& accused) const;
+  bool IsDeletedRenewal(const Case& accused) const;
+  bool HasEqualRival(const Case& accused) const;
+  bool IsRemovedInTransit(const Case& accused) const;
+
+  const Oracle& oracle_;
+  absl::flat_hash_map<Place, File> files_;
+  absl::flat_hash_map<std::string, std::vector<const RecordedWrite*>> writes_by_key_;
+  std::vector<uint64_t> lowest_unix_ms_;  // By WriteId: of all wall clocks from that write on.
+};
+
+const std::vector<Oracle::Trial::Rule>& Oracle::Trial::Fates() {
+  static const std::vector<Rule> kFates = {{"present", &Trial::IsPresent},
+                                           {"removed", &Trial::IsRemoved},
+                                           {"in ledger", &Trial::IsInLedger},
+                                           {"expired", &Trial::HasExpired}};
+  return kFates;
+}
+
+const std::vector<Oracle::Trial::Rule>& Oracle::Trial::Exemptions() {
+  static const std::vector<Rule> kExemptions = {{"lost-disk", &Trial::IsOnLostDisk},
+                                                {"full-ledger", &Trial::MeetsFullLedger},
+                                                {"deleted-renewal", &Trial::IsDeletedRenewal},
+                                                {"equal-value", &Trial::HasEqualRival},
+                                                {"removed-in-transit", &Trial::IsRemovedInTransit}};
+  return kExemptions;
+}
+
+Oracle::Trial::Trial(const Oracle& oracle, const std::vector<Content>& data,
+                     const std::vector<Content>& ledger)
+    : oracle_(oracle), lowest_unix_ms_(oracle.writes_.size() + 1, UINT64_MAX) {
+  for (const RecordedWrite& write : oracle.writes_) {
+    writes_by_key_[write.key].push_back(&write);
+    for (const Content& content : write.shown) files_[content.place].sightings.push_back({&write, &content});
+    for (const Change& change : write.changes) {
+      File& file = files_[change.place];
+      // A node issues a timestamp again only if the first write is lost entirely.
+      if (change.delta) file.deltas[write.timestamp] = *change.delta;
+      if (!change.value) continue;
+      file.puts.push_back({write, change});
+      if (const std::optional<double> number = NumberOf(*change.value)) file.starts.insert(*number);
+    }
+  }
+  for (const Content& content : data) files_[content.place].data.push_back(&content);
+  for (const Content& content : ledger) files_[content.place].ledger.push_back(&content);
+  for (const Content& content : oracle.dropped_entries_)
+    files_[content.place].dropped_entries.push_back(&content);
+  for (const Entry& entry : oracle.entries_) {
+    if (entry.is_on_lost_disk) files_[entry.content.place].lost_entries.push_back(&entry.content);
+  }
+  for (WriteId id = oracle.writes_.size(); id-- > 0;)
+    lowest_unix_ms_[id] = std::min(lowest_unix_ms_[id + 1], oracle.writes_[id].lowest_unix_ms);
+}
+
+const Oracle::Trial::Rule* Oracle::Trial::Find(const std::vector<Rule>& rules, const Case& accused) const {
+  const auto it = absl::c_find_if(rules, [&](const Rule& rule) { return (this->*rule.applies)(accused); });
+  return it == rules.end() ? nullptr : &*it;
+}
+
+// Returns the value without its increments. Returns nothing if that is not 0 or a number that a client has
+// put.
+std::optional<double> Oracle::Trial::StartOf(const Content& content) const {
+  const File& file = files_.at(content.place);
+  std::optional<double> start = NumberOf(content.value);
+  if (!start) return std::nullopt;
+  for (const Timestamp& increment : content.increments) {
+    const auto delta = file.deltas.find(increment);
+    if (delta == file.deltas.end()) return std::nullopt;
+    *start -= delta->second;
+  }
+  return file.starts.contains(*start) ? start : std::nullopt;
+}
+
+// An equal value from another Put counts, too.
+bool Oracle::Trial::Contains(const Content& content, const Case& accused) const {
+  if (accused.change.delta)
+    return absl::c_linear_search(content.increments, accused.write.timestamp) && StartOf(content);
+  if (content.value == accused.change.value) return true;
+  const std::optional<double> number = NumberOf(*accused.change.value);
+  return number && !content.increments.empty() && StartOf(content) == number;
+}
+
+// An equal value from a time before the write had arrived does not count.
+bool Oracle::Trial::IsSeen(const Sighting& sighting, const Case& accused) const {
+  const auto& [write, content] = sighting;
+  if (write->id <= accused.write.id) return false;
+  const bool has_arrived =
+      accused.change.delta || Knew(*write, accused.write) || content->version == accused.write.timestamp;
+  return has_arrived && Contains(*content, accused);
+}
+
+// The entry of an equal value that was lost before the write does not count.
+bool Oracle::Trial::IsAmong(const std::vector<const Content*>& entries, const Case& accused) const {
+  return absl::c_any_of(entries, [&](const Content* entry) {
+    const bool is_earlier =
+        entry->version != accused.write.timestamp && accused.write.past.Covers(entry->version);
+    return !is_earlier && Contains(*entry, accused);
+  });
+}
+
+bool Oracle::Trial::HasPassed(uint64_t expires_unix_ms) const {
+  return expires_unix_ms != 0 && expires_unix_ms <= oracle_.highest_unix_ms_;
+}
+
+// Whether the expiry of a concurrent write may apply. It must not have passed everywhere before the accused
+// write. A Put of a string shares its expiry with no other Put, and with no increment that it did not know.
+bool Oracle::Trial::MayInherit(const Case& accused, const RecordedWrite& other) const {
+  if (!AreConcurrent(accused.write, other) || other.expires_unix_ms <= lowest_unix_ms_[accused.write.id])
+    return false;
+  const Change* const string = FindChange(other, other.key);
+  return accused.change.place == other.key ? accused.change.delta && !other.clears_key : string == nullptr;
+}
+
+// ---- Fates
+
+bool Oracle::Trial::IsPresent(const Case& accused) const {
+  return absl::c_any_of(FileOf(accused).data,
+                        [&](const Content* content) { return Contains(*content, accused); });
+}
+
+// A client can also have seen the write at another node, which its session tells. An undone removal counts
+// only for writes that are undone with it.
+bool Oracle::Trial::IsRemoved(const Case& accused) const {
+  const auto removes = [&](const RecordedWrite& write) {
+    return (!write.is_undone || accused.write.is_undone) && Removes(write, accused.change.place);
+  };
+  const auto sees_and_removes = [&](const Sighting& sighting) {
+    return IsSeen(sighting, accused) && removes(*sighting.write);
+  };
+  const auto removes_by_session = [&](const RecordedWrite* write) {
+    return write->session.Covers(accused.write.timestamp) && removes(*write);
+  };
+  return absl::c_any_of(FileOf(accused).sightings, sees_and_removes) ||
+         absl::c_any_of(WritesOfKey(accused), removes_by_session);
+}
+
+// The candidates are the expiry that the write's own node has left, those that clients have set while they
+// saw the write, and concurrent ones.
+bool Oracle::Trial::HasExpired(const Case& accused) const {
+  std::vector<const RecordedWrite*> changes;
+  for (const Sighting& sighting : FileOf(accused).sightings) {
+    if (sighting.write->sets_expiry && IsSeen(sighting, accused)) changes.push_back(sighting.write);
+  }
+  const auto ends_it = [&](const RecordedWrite* candidate) {
+    const auto replaces = [&](const RecordedWrite* change) {
+      return change->id > candidate->id && Knew(*change, *candidate) && change->is_acknowledged &&
+             !change->is_undone && !change->is_on_lost_disk;
+    };
+    return HasPassed(candidate->expires_unix_ms) && absl::c_none_of(changes, replaces);
+  };
+  return ends_it(&accused.write) || absl::c_any_of(changes, ends_it) ||
+         absl::c_any_of(WritesOfKey(accused), [&](const RecordedWrite* other) {
+           return MayInherit(accused, *other) && ends_it(other);
+         });
+}
+
+// ---- Exemptions
+
+// A lost disk had the only copy of the write, or of its ledger entry.
+bool Oracle::Trial::IsOnLostDisk(const Case& accused) const {
+  return accused.write.is_on_lost_disk || IsAmong(FileOf(accused).lost_entries, accused);
+}
+
+bool Oracle::Trial::MeetsFullLedger(const Case& accused) const {
+  const auto overflow = oracle_.overflows_.find(accused.write.key);
+  return IsAmong(FileOf(accused).dropped_entries, accused) ||
+         (overflow != oracle_.overflows_.end() && overflow->second.Covers(accused.write.timestamp));
+}
+
+// A client has put the string that its node showed, and a concurrent write has removed that same value.
+bool Oracle::Trial::IsDeletedRenewal(const Case& accused) const {
+  const auto has_value = [&](const Content& content) { return content.value == accused.change.value; };
+  const Write& write = accused.write;
+  if (accused.change.place != write.key || write.expires_unix_ms == 0) return false;
+  return absl::c_any_of(write.shown, has_value) &&
+         absl::c_any_of(FileOf(accused).sightings, [&](const Sighting& sighting) {
+           return has_value(*sighting.content) && AreConcurrent(write, *sighting.write) &&
+                  sighting.write->clears_key;
+         });
+}
+
+// A concurrent write has put the same value, which was then removed or has expired.
+bool Oracle::Trial::HasEqualRival(const Case& accused) const {
+  return absl::c_any_of(FileOf(accused).puts, [&](const Case& rival) {
+    return rival.change.value == accused.change.value && AreConcurrent(accused.write, rival.write) &&
+           Find(Fates(), rival) != nullptr;
+  });
+}
+
+// A client has removed the place at a node that had received a later write of the key, but not this one yet.
+bool Oracle::Trial::IsRemovedInTransit(const Case& accused) const {
+  return absl::c_any_of(WritesOfKey(accused), [&](const RecordedWrite* write) {
+    return write->id > accused.write.id && Knew(*write, accused.write) &&
+           !write->received.Covers(accused.write.timestamp) && Removes(*write, accused.change.place);
+  });
+}
+
+// ---- Oracle
+
+std::vector<std::string> Oracle::Exemptions() {
+  std::vector<std::string> names;
+  for (const Trial::Rule& exemption : Trial::Exemptions()) names.emplace_back(exemption.name);
+  return names;
+}
+
+WriteId Oracle::Add(Write write) {
+  const WriteId id = writes_.size();
+  writes_.push_back({std::move(write), id});
+  NoteClock(writes_.back().unix_ms);
+  return id;
+}
+
+void Oracle::NoteClock(uint64_t unix_ms) {
+  highest_unix_ms_ = std::max(highest_unix_ms_, unix_ms);
+  if (!writes_.empty()) writes_.back().lowest_unix_ms = std::min(writes_.back().lowest_unix_ms, unix_ms);
+}
+
+void Oracle::NoteEntry(const Timestamp& written, Content content) {
+  entries_.push_back({written, std::move(content)});
+}
+
+void Oracle::NoteDroppedEntry(const Content& content) {
+  dropped_entries_.push_back(content);
+}
+
+void Oracle::NoteOverflow(const std::string& key, const kv::VersionVector& received) {
+  overflows_[key].RaiseAll(received);
+}
+
+void Oracle::NoteDiskLoss(const kv::VersionVector& kept) {
+  for (RecordedWrite& write : writes_) write.is_on_lost_disk |= !kept.Covers(write.timestamp);
+  for (Entry& entry : entries_) entry.is_on_lost_disk |= !kept.Covers(entry.written);
+}
+
+void Oracle::NoteUndo(const std::string& key, const std::string& node_id, uint64_t first_counter) {
+  for (RecordedWrite& write : writes_) {
+    write.is_undone |= write.key == key && write.timestamp.origin.node_id == node_id &&
+                       first_counter <= write.timestamp.counter;
+  }
+}
+
+Verdict Oracle::Judge(const std::vector<Content>& data, const std::vector<Content>& ledger,
+                      const std::string& without) const {
+  const Trial trial(*this, data, ledger);
+  std::vector<Trial::Rule> exemptions = Trial::Exemptions();
+  std::erase_if(exemptions, [&](const Trial::Rule& exemption) { return exemption.name == without; });
+  Verdict verdict;
+  for (const std::string& name : Exemptions()) verdict.exemptions[name] = 0;
+  for (const RecordedWrite& write : writes_) {
+    for (const Change& change : write.changes) {
+      if (!write.is_acknowledged || (!change.value && !change.delta)) continue;
+      if (const Trial::Rule* const fate = trial.Find(Trial::Fates(), {write, change})) {
+        ++verdict.fates[fate->name];
+      } else if (const Trial::Rule* const exemption = trial.Find(exemptions, {write, change})) {
+        ++verdict.exemptions[exemption->name];
+      } else {
+        verdict.losses.push_back(absl::StrCat(
+            change.delta
+                ? absl::StrCat("the increment by ", *change.delta)
+                : absl::StrCat("the value '", absl::CHexEscape(change.value->bytes.substr(0, 40)), "'"),
+            " of ", absl::CHexEscape(change.place), " was acknowledged as ", ToString(write.timestamp),
+            ", but has vanished without an entry in the ledger"));
+      }
+    }
+  }
+  return verdict;
+}
+
+}  // namespace lamppost::oracle
