@@ -661,9 +661,8 @@ void Node::CheckUndo(const std::map<std::string, Version>& before, uint64_t firs
     const bool has_all_writes = run_->setup.has_witness ? run_->KeepsPromises() : run_->setup.KeepsDisks();
     if (has_all_writes && !is_merge && !cluster_->history.IsUnacknowledged(version.timestamp))
       run_->Fail("undo", absl::StrCat(write, ", which is not an unacknowledged Redis write"));
-    const bool is_lost = version.IsVisible(UnixUs() / 1000) && executions_.empty() &&
-                         (restored == after.end() || restored->second.value != version.value) &&
-                         (!version.IsHeader() || AmendmentsOf(version).size > 0);
+    const bool is_lost = version.IsVisible(UnixUs() / 1000) && executions_.empty() && !version.IsHeader() &&
+                         (restored == after.end() || restored->second.value != version.value);
     const auto keeps_it = [&key = key, &value = version.value](const Conflict& conflict) {
       return conflict.key == key && conflict.loser.value == value;
     };

@@ -70,6 +70,7 @@ void ConsultOracle(Cluster* cluster) {
   for (const auto& [fate, count] : verdict.fates) run.findings.counts["writes " + fate] += count;
   for (const auto& [name, count] : verdict.exemptions)
     run.findings.counts["writes exempt as " + name] += count;
+  for (const std::string& line : verdict.evidence) run.Log("EVIDENCE ", line);
   for (const std::string& loss : verdict.losses) run.Fail("oracle", loss);
 }
 

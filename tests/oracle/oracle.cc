@@ -37,6 +37,13 @@ bool Removes(const Write& write, const Place& place) {
   return change != nullptr && !change->delta;
 }
 
+std::string ToText(const Change& change) {
+  constexpr size_t kBytesMax = 40;
+  if (change.delta) return absl::StrCat("the increment by ", *change.delta);
+  if (!change.value) return "a removal";
+  return absl::StrCat("the value '", absl::CHexEscape(change.value->bytes.substr(0, kBytesMax)), "'");
+}
+
 }  // namespace
 
 // The judgement of one run.
@@ -59,6 +66,8 @@ class Oracle::Trial {
   // Returns the first rule that applies, or null.
   const Rule* Find(const std::vector<Rule>& rules, const Case& accused) const;
 
+  std::vector<std::string> Evidence(const Case& accused) const;
+
  private:
   // A content at the node of a write, before that write.
   struct Sighting {
@@ -73,8 +82,6 @@ class Oracle::Trial {
     std::vector<Sighting> sightings;
     std::vector<const Content*> data;
     std::vector<const Content*> ledger;
-    std::vector<const Content*> dropped_entries;
-    std::vector<const Content*> lost_entries;
   };
 
   const File& FileOf(const Case& accused) const { return files_.at(accused.change.place); }
@@ -84,13 +91,14 @@ class Oracle::Trial {
   std::optional<double> StartOf(const Content& content) const;
   bool Contains(const Content& content, const Case& accused) const;
   bool IsSeen(const Sighting& sighting, const Case& accused) const;
-  bool IsAmong(const std::vector<const Content*>& entries, const Case& accused) const;
+  bool IsEntryOf(const Content& entry, const Case& accused) const;
+  bool IsAmong(const std::vector<Record>& records, const Case& accused) const;
   bool HasPassed(uint64_t expires_unix_ms) const;
   bool MayInherit(const Case& accused, const RecordedWrite& other) const;
 
   bool IsPresent(const Case& accused) const;
   bool IsRemoved(const Case& accused) const;
-  bool IsInLedger(const Case& accused) const { return IsAmong(FileOf(accused).ledger, accused); }
+  bool IsInLedger(const Case& accused) const;
   bool HasExpired(const Case& accused) const;
 
   bool IsOnLostDisk(const Case& accused) const;
@@ -139,11 +147,6 @@ Oracle::Trial::Trial(const Oracle& oracle, const std::vector<Content>& data,
   }
   for (const Content& content : data) files_[content.place].data.push_back(&content);
   for (const Content& content : ledger) files_[content.place].ledger.push_back(&content);
-  for (const Content& content : oracle.dropped_entries_)
-    files_[content.place].dropped_entries.push_back(&content);
-  for (const Entry& entry : oracle.entries_) {
-    if (entry.is_on_lost_disk) files_[entry.content.place].lost_entries.push_back(&entry.content);
-  }
   for (WriteId id = oracle.writes_.size(); id-- > 0;)
     lowest_unix_ms_[id] = std::min(lowest_unix_ms_[id + 1], oracle.writes_[id].lowest_unix_ms);
 }
@@ -186,11 +189,18 @@ bool Oracle::Trial::IsSeen(const Sighting& sighting, const Case& accused) const 
 }
 
 // The entry of an equal value that was lost before the write does not count.
-bool Oracle::Trial::IsAmong(const std::vector<const Content*>& entries, const Case& accused) const {
-  return absl::c_any_of(entries, [&](const Content* entry) {
-    const bool is_earlier =
-        entry->version != accused.write.timestamp && accused.write.past.Covers(entry->version);
-    return !is_earlier && Contains(*entry, accused);
+bool Oracle::Trial::IsEntryOf(const Content& entry, const Case& accused) const {
+  const bool is_earlier =
+      entry.version != accused.write.timestamp && accused.write.past.Covers(entry.version);
+  return entry.place == accused.change.place && !is_earlier && Contains(entry, accused);
+}
+
+bool Oracle::Trial::IsAmong(const std::vector<Record>& records, const Case& accused) const {
+  const Write& write = accused.write;
+  return absl::c_any_of(records, [&](const Record& record) {
+    if (const auto* entry = std::get_if<Content>(&record)) return IsEntryOf(*entry, accused);
+    const auto& [key, known, seen] = std::get<PendingEntries>(record);
+    return key == write.key && known.Covers(write.timestamp) && !seen.Covers(write.timestamp);
   });
 }
 
@@ -205,6 +215,29 @@ bool Oracle::Trial::MayInherit(const Case& accused, const RecordedWrite& other) 
     return false;
   const Change* const string = FindChange(other, other.key);
   return accused.change.place == other.key ? accused.change.delta && !other.clears_key : string == nullptr;
+}
+
+std::vector<std::string> Oracle::Trial::Evidence(const Case& accused) const {
+  const Place& place = accused.change.place;
+  std::vector<std::string> lines;
+  for (const RecordedWrite* write : WritesOfKey(accused)) {
+    const Change* const change = FindChange(*write, place);
+    if (change == nullptr && !write->clears_key && !write->sets_expiry &&
+        !AreConcurrent(*write, accused.write))
+      continue;
+    const auto shown = std::ranges::find(write->shown, place, &Content::place);
+    lines.push_back(absl::StrCat(
+        ToString(write->timestamp), " at ", write->unix_ms, write->clears_key ? ", clears the key" : "",
+        change == nullptr ? "" : ", writes " + ToText(*change),
+        write->sets_expiry ? ", sets the expiry " : ", keeps the expiry ", write->expires_unix_ms,
+        shown == write->shown.end() ? "" : ", sees " + ToText({place, shown->value}),
+        write == &accused.write       ? ", IS LOST"
+        : Knew(*write, accused.write) ? ", knows it"
+        : Knew(accused.write, *write) ? ""
+                                      : ", is concurrent",
+        write->is_undone ? ", is undone" : "", write->is_on_lost_disk ? ", is on a lost disk" : ""));
+  }
+  return lines;
 }
 
 // ---- Fates
@@ -228,6 +261,11 @@ bool Oracle::Trial::IsRemoved(const Case& accused) const {
   };
   return absl::c_any_of(FileOf(accused).sightings, sees_and_removes) ||
          absl::c_any_of(WritesOfKey(accused), removes_by_session);
+}
+
+bool Oracle::Trial::IsInLedger(const Case& accused) const {
+  return absl::c_any_of(FileOf(accused).ledger,
+                        [&](const Content* entry) { return IsEntryOf(*entry, accused); });
 }
 
 // The candidates are the expiry that the write's own node has left, those that clients have set while they
@@ -254,13 +292,11 @@ bool Oracle::Trial::HasExpired(const Case& accused) const {
 
 // A lost disk had the only copy of the write, or of its ledger entry.
 bool Oracle::Trial::IsOnLostDisk(const Case& accused) const {
-  return accused.write.is_on_lost_disk || IsAmong(FileOf(accused).lost_entries, accused);
+  return accused.write.is_on_lost_disk || IsAmong(oracle_.lost_records_, accused);
 }
 
 bool Oracle::Trial::MeetsFullLedger(const Case& accused) const {
-  const auto overflow = oracle_.overflows_.find(accused.write.key);
-  return IsAmong(FileOf(accused).dropped_entries, accused) ||
-         (overflow != oracle_.overflows_.end() && overflow->second.Covers(accused.write.timestamp));
+  return IsAmong(oracle_.dropped_records_, accused);
 }
 
 // A client has put the string that its node showed, and a concurrent write has removed that same value.
@@ -311,21 +347,12 @@ void Oracle::NoteClock(uint64_t unix_ms) {
   if (!writes_.empty()) writes_.back().lowest_unix_ms = std::min(writes_.back().lowest_unix_ms, unix_ms);
 }
 
-void Oracle::NoteEntry(const Timestamp& written, Content content) {
-  entries_.push_back({written, std::move(content)});
-}
-
-void Oracle::NoteDroppedEntry(const Content& content) {
-  dropped_entries_.push_back(content);
-}
-
-void Oracle::NoteOverflow(const std::string& key, const kv::VersionVector& received) {
-  overflows_[key].RaiseAll(received);
-}
-
 void Oracle::NoteDiskLoss(const kv::VersionVector& kept) {
   for (RecordedWrite& write : writes_) write.is_on_lost_disk |= !kept.Covers(write.timestamp);
-  for (Entry& entry : entries_) entry.is_on_lost_disk |= !kept.Covers(entry.written);
+  const auto lost =
+      std::ranges::partition(records_, [&](const auto& each) { return kept.Covers(each.first); });
+  for (auto& [written, record] : lost) lost_records_.push_back(std::move(record));
+  records_.erase(lost.begin(), lost.end());
 }
 
 void Oracle::NoteUndo(const std::string& key, const std::string& node_id, uint64_t first_counter) {
@@ -350,12 +377,10 @@ Verdict Oracle::Judge(const std::vector<Content>& data, const std::vector<Conten
       } else if (const Trial::Rule* const exemption = trial.Find(exemptions, {write, change})) {
         ++verdict.exemptions[exemption->name];
       } else {
-        verdict.losses.push_back(absl::StrCat(
-            change.delta
-                ? absl::StrCat("the increment by ", *change.delta)
-                : absl::StrCat("the value '", absl::CHexEscape(change.value->bytes.substr(0, 40)), "'"),
-            " of ", absl::CHexEscape(change.place), " was acknowledged as ", ToString(write.timestamp),
-            ", but has vanished without an entry in the ledger"));
+        if (verdict.losses.empty()) verdict.evidence = trial.Evidence({write, change});
+        verdict.losses.push_back(absl::StrCat(ToText(change), " of ", absl::CHexEscape(change.place),
+                                              " was acknowledged as ", ToString(write.timestamp),
+                                              ", but has vanished without an entry in the ledger"));
       }
     }
   }

@@ -22,6 +22,7 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <variant>
 #include <vector>
 
 #include "services/clock/clock.h"
@@ -41,6 +42,16 @@ struct Content {
   // The increments that the value claims to include. The oracle checks the sum.
   std::vector<Timestamp> increments = {};
 };
+
+// A node has found that writes of a key have lost, but has not written their entries yet. They are among the
+// writes that `known` covers and `seen` does not.
+struct PendingEntries {
+  std::string key;
+  kv::VersionVector known;
+  kv::VersionVector seen;
+};
+// A record of the ledger.
+using Record = std::variant<Content, PendingEntries>;
 
 // A client's request for one place. Without a value and a delta, it is a removal.
 struct Change {
@@ -69,8 +80,9 @@ struct Write {
 using WriteId = size_t;
 
 struct Verdict {
-  std::vector<std::string> losses;             // One sentence for each.
-  std::map<std::string, uint64_t> fates;       // The number of accepted changes, by their fate.
+  std::vector<std::string> losses;        // One sentence for each.
+  std::vector<std::string> evidence;      // The writes that may bear on the first loss, one line for each.
+  std::map<std::string, uint64_t> fates;  // The number of accepted changes, by their fate.
   std::map<std::string, uint64_t> exemptions;  // The number of excused changes. Has every exemption.
 };
 
@@ -86,12 +98,12 @@ class Oracle {
   // A node's wall clock shows this time.
   void NoteClock(uint64_t unix_ms);
 
-  // A node writes a ledger entry with this content, as the event `written`.
-  void NoteEntry(const Timestamp& written, Content content);
-  // A full ledger drops the entry that has this content.
-  void NoteDroppedEntry(const Content& content);
-  // A full ledger has no room for the losses of the key at a node that has received these writes.
-  void NoteOverflow(const std::string& key, const kv::VersionVector& received);
+  // A node writes a record of the ledger, as the event `written`.
+  void NoteRecord(const Timestamp& written, Record record) {
+    records_.emplace_back(written, std::move(record));
+  }
+  // A full ledger deletes the record, or has no room for it.
+  void NoteDropped(Record record) { dropped_records_.push_back(std::move(record)); }
   // A disk has lost data. The remaining disks have the events that `kept` covers.
   void NoteDiskLoss(const kv::VersionVector& kept);
   // A former primary takes back its writes of the key from this counter on.
@@ -113,16 +125,11 @@ class Oracle {
     // The lowest time that any wall clock has shown from this write until the next one.
     uint64_t lowest_unix_ms = UINT64_MAX;
   };
-  struct Entry {
-    Timestamp written;
-    Content content;
-    bool is_on_lost_disk = false;
-  };
 
-  std::vector<RecordedWrite> writes_;  // By id.
-  std::vector<Entry> entries_;
-  std::vector<Content> dropped_entries_;
-  std::map<std::string, kv::VersionVector> overflows_;  // By key.
+  std::vector<RecordedWrite> writes_;                  // By id.
+  std::vector<std::pair<Timestamp, Record>> records_;  // Without the lost ones.
+  std::vector<Record> lost_records_;
+  std::vector<Record> dropped_records_;
   uint64_t highest_unix_ms_ = 0;
 };
 

@@ -41,6 +41,11 @@ void AppendAddends(const Map& addends, const Place& place, const Timestamp& last
     absl::c_copy(it->second, std::back_inserter(*out));
 }
 
+int64_t DroppedCountOf(const kv::Version* count) {
+  return count == nullptr ? 0
+                          : static_cast<int64_t>(kv::DecodeLedgerDropped(count->value->bytes).value_or(0));
+}
+
 void AddPut(const std::string& stored_key, const kv::Value& value, Write* write) {
   if (!kv::IsCollection(value.kind)) return write->changes.push_back({stored_key, value});
   for (const kv::Field& field : kv::FieldsOf(value.bytes))
@@ -122,12 +127,22 @@ void Recorder::OnMerge(size_t index, const std::string& stored_key, const std::o
 
 void Recorder::OnLedgerWrite(const std::string& stored_key, const kv::Version* before,
                              const kv::Version& version, Node* node) {
-  node->counts_dropped_entries |= absl::StartsWith(stored_key, kv::kLedgerDroppedPrefix);
-  if (std::optional<Content> content = ContentOfEntry(stored_key, version))
-    return oracle_->NoteEntry(version.timestamp, *std::move(content));
-  if (before == nullptr || version.value || version.replaces_expired) return;
-  if (const std::optional<Content> content = ContentOfEntry(stored_key, *before))
-    oracle_->NoteDroppedEntry(*content);
+  if (absl::StartsWith(stored_key, kv::kLedgerDroppedPrefix)) {
+    node->unwritten_entries += DroppedCountOf(&version) - DroppedCountOf(before);
+  } else if (version.value) {
+    if (auto record = RecordOf(stored_key, version))
+      oracle_->NoteRecord(version.timestamp, *std::move(record));
+  } else if (before != nullptr && !version.replaces_expired && kv::IsLedgerKey(stored_key)) {
+    --node->unwritten_entries;
+    if (auto record = RecordOf(stored_key, *before)) oracle_->NoteDropped(*std::move(record));
+  }
+}
+
+std::optional<Record> Recorder::RecordOf(const std::string& stored_key, const kv::Version& version) const {
+  if (!kv::IsEndedWritesKey(stored_key)) return ContentOfEntry(stored_key, version);
+  const absl::StatusOr<kv::EndedWrites> ended = kv::ReadEndedWrites(stored_key, version);
+  if (!ended.ok()) return std::nullopt;
+  return PendingEntries{ended->key, ended->known, ended->seen};
 }
 
 // A run names only its ends, and the increments in between may have been undone or lost. So the recorder
@@ -171,7 +186,7 @@ std::optional<Content> Recorder::ContentOfEntry(const std::string& stored_key,
   const absl::StatusOr<kv::Conflict> conflict = kv::ReadConflict(stored_key, entry);
   if (!conflict.ok() || !conflict->loser.value) return std::nullopt;
   const Place place = conflict->field
-                          ? kv::EncodeElementKey({conflict->key, kv::Value::Kind::kMap, *conflict->field})
+                          ? kv::EncodeElementKey({conflict->key, conflict->kind, *conflict->field})
                           : conflict->key;
   return ContentOf(place, *conflict->loser.value, conflict->loser, {});
 }
@@ -255,8 +270,8 @@ void Recorder::OnGroup(size_t index, const kv::WriteBatch& batch, uint64_t unix_
     node.keys[key].erase(operation.key);
     node.merged_keys.insert(key);
   }
-  if (std::exchange(node.counts_dropped_entries, false)) {
-    for (const std::string& key : node.merged_keys) oracle_->NoteOverflow(key, received);
+  if (std::exchange(node.unwritten_entries, 0) > 0) {
+    for (const std::string& key : node.merged_keys) oracle_->NoteDropped(PendingEntries{key, received, {}});
   }
   node.events.clear();
   node.merged_keys.clear();

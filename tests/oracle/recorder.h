@@ -70,7 +70,7 @@ class Recorder {
     // The rest describes the present group.
     std::map<std::pair<Timestamp, std::string>, Event> events;
     std::set<std::string> merged_keys;
-    bool counts_dropped_entries = false;
+    int64_t unwritten_entries = 0;  // The ledger counts them as dropped, but has deleted no record.
   };
   // The increments that a sum in a version stands for: one run of an origin, or the folded sums.
   using Addends = std::vector<Timestamp>;
@@ -83,6 +83,7 @@ class Recorder {
   Content ContentOf(const Place& place, kv::Value value, const kv::Version& version,
                     const kv::Cutoff& cutoff) const;
   std::optional<Content> ContentOfEntry(const std::string& stored_key, const kv::Version& entry) const;
+  std::optional<Record> RecordOf(const std::string& stored_key, const kv::Version& version) const;
   // places: null for all.
   std::vector<Content> ShownBy(const Snapshot& snapshot, uint64_t unix_ms,
                                const std::set<Place>* places) const;

@@ -34,6 +34,7 @@ class Findings {
   void Judged(const oracle::Verdict& verdict) {
     tally_->fates = verdict.fates;
     tally_->exemptions = verdict.exemptions;
+    for (const std::string& line : verdict.evidence) trace_->OnNote("EVIDENCE " + line);
   }
 
   bool Has(const std::string& invariant) const {

@@ -186,7 +186,7 @@ void DrawMaps(Plan* plan, Random random) {
 }
 
 // Adds transactions on six keys: one for each kind of collection, and one that gets every type. Some plans
-// also delete, replace, rename and expire them.
+// also delete, replace, rename, take and expire them.
 void DrawCollections(Plan* plan, Random random) {
   constexpr size_t kKinds = 5;
   const uint64_t bases = random.Pick({0, 5, 25});
@@ -205,12 +205,14 @@ void DrawCollections(Plan* plan, Random random) {
     operation.keys = {kFirstCollectionKey + key};
     operation.act = random.Percent(pops) ? Act::kPop : random.Pick({Act::kAdd, Act::kAdd, Act::kRaise});
     if (random.Percent(3)) operation.act = Act::kMove;
-    if (random.Percent(bases)) operation.act = random.Pick({Act::kDelete, Act::kRefill, Act::kRename});
+    if (random.Percent(bases))
+      operation.act = random.Pick({Act::kDelete, Act::kRefill, Act::kRename, Act::kTake});
+    if (random.Percent(3)) operation.act = Act::kKeepLoser;
     if (is_mixed && random.Percent(15))
       operation.act = random.Pick({Act::kIncrement, Act::kIncrement, Act::kPut});
     if (operation.act == Act::kMove || operation.act == Act::kRename)
       operation.keys.push_back(kFirstCollectionKey + (is_mixed ? kind : kKinds));
-    if (operation.keys.size() == 1 && random.Percent(expiries)) {
+    if (operation.keys.size() == 1 && operation.act != Act::kKeepLoser && random.Percent(expiries)) {
       if (random.Percent(50)) operation.act = Act::kExpire;
       if (random.Percent(85)) operation.ttl_ms = random.Pick({1, 100, 700, 700, 3000, 86400000});
     }

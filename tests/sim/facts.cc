@@ -396,6 +396,10 @@ void Facts::OnStarted(NodeIndex node) {
 
 // The writes of a group, and what each version stands for.
 
+std::string StoredKeyOf(const kv::Conflict& conflict) {
+  return conflict.field ? kv::EncodeElementKey({conflict.key, conflict.kind, *conflict.field}) : conflict.key;
+}
+
 model::Command CommandOf(const kv::Operation& operation) {
   using model::Verb;
   model::Command command = {operation.Is<kv::action::Expire>() ? Verb::kExpire : Verb::kDelete};
@@ -594,25 +598,35 @@ Write* Facts::AddClientWrite(NodeIndex node, const Proposed& proposed, const Tim
   return write;
 }
 
+// The model does not predict the sum of several losers of one key or element.
 kv::Operation Facts::RestorationOf(NodeIndex node, const Merge& merge,
                                    const std::vector<Merge>& group) const {
-  const model::Reading before = ContentOf(node, merge.key, *StateBefore(merge), views_[node].elements);
-  const bool has_value = before.At(this->node(node).group_unix_ms()).value.has_value();
-  kv::Operation operation(merge.key, kv::action::Delete());
-  kv::MapChange map;
+  std::map<std::string, std::vector<kv::Version>> losers;  // By stored key.
   for (const Merge& entry : group) {
     if (entry.timestamp != merge.timestamp || !kv::IsConflictKey(entry.key)) continue;
     const kv::Conflict conflict = kv::DecodeConflict(entry.written->value->bytes).value();
-    if (conflict.resolution != kv::Resolution::kLoserKept) continue;
-    const auto expiry = kv::Expiry::At(conflict.field && has_value ? 0 : conflict.loser.expires_unix_ms);
-    if (conflict.field) {
-      map.fields.push_back({*conflict.field, conflict.loser.value});
-      operation.action = kv::action::ChangeFields{map, kv::ChangeIfGiven(expiry)};
-    } else {
-      operation.action = kv::PutOrDelete(conflict.loser.value, expiry);
-    }
+    if (conflict.resolution == kv::Resolution::kLoserKept)
+      losers[StoredKeyOf(conflict)].push_back(conflict.loser);
   }
-  return operation;
+  for (const Merge& written : group) {
+    const auto it = losers.find(written.key);
+    if (written.timestamp == merge.timestamp && it != losers.end() && it->second.size() > 1)
+      it->second = {*written.written};
+  }
+  if (const auto whole = losers.find(merge.key); whole != losers.end()) {
+    const kv::Version& loser = whole->second.front();
+    return {merge.key, kv::PutOrDelete(loser.value, kv::Expiry::At(loser.expires_unix_ms))};
+  }
+  kv::MapChange map;
+  for (const auto& [stored_key, versions] : losers) {
+    const kv::ElementKey element = *kv::ParseElementKey(stored_key);
+    map.kind = element.kind;
+    map.fields.push_back({std::string(element.name), versions.front().value});
+  }
+  const model::Reading before = ContentOf(node, merge.key, *StateBefore(merge), views_[node].elements);
+  const bool has_value = before.At(this->node(node).group_unix_ms()).value.has_value();
+  const auto expiry = kv::Expiry::At(has_value ? 0 : merge.written->expires_unix_ms);
+  return {merge.key, kv::action::ChangeFields{map, kv::ChangeIfGiven(expiry)}};
 }
 
 // The model takes from the version which writes its node knew, which CausalContextIsExact checks, and whether
@@ -645,10 +659,7 @@ model::Header Facts::HeaderAfter(const Merge& merge, const std::vector<Merge>& g
   if (command.verb == model::Verb::kChangeFields && absl::c_none_of(group, is_element))
     command.verb = model::Verb::kExpire;
   event.was_empty = before->header.CollectionKind() && written.created == write.timestamp;
-  // The size is at least 1 while elements may be missing. Only the expiry then shows that none was left.
-  const bool hides_emptying = written.size == 1 && !event.known.IsCoveredBy(merge.version_vector) &&
-                              written.expiries.contains(write.timestamp);
-  event.is_empty = command.verb == model::Verb::kChangeFields && (written.size == 0 || hides_emptying) &&
+  event.is_empty = command.verb == model::Verb::kChangeFields && written.size == 0 &&
                    command.map.kind != kv::Value::Kind::kStream;
   const model::Header after = before->header.After(command, event, &edits_);
   change->edit = &edits_.back();

@@ -19,6 +19,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/functional/function_ref.h"
+#include "services/kv/core/store/conflict.h"
 #include "services/kv/core/value/element.h"
 #include "services/kv/core/value/version.h"
 #include "tests/model/model.h"
@@ -36,6 +37,8 @@ struct KeyState {
   model::Element element;
 };
 
+// Returns the stored key of the string or element that has lost.
+std::string StoredKeyOf(const kv::Conflict& conflict);
 // Translates a client's operation for the model.
 model::Command CommandOf(const kv::Operation& operation);
 

@@ -13,7 +13,7 @@ const char* NameOf(Act act) {
       "put",           "delete",     "write",  "get",        "scan",          "reuse",
       "resolve",       "increment",  "expire", "put-fields", "delete-fields", "increment-fields",
       "change-fields", "keep-loser", "add",    "raise",      "pop",           "move",
-      "refill",        "rename"};
+      "refill",        "rename",     "take"};
   return kNames[static_cast<size_t>(act)];
 }
 

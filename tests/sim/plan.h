@@ -70,8 +70,9 @@ enum class Act {
   kMove,    // Pops from the first key, and adds to the second.
   kRefill,  // Adds, deletes the key, and adds again.
   kRename,  // Of any type.
+  kTake,    // Reads the whole key, and deletes it.
 };
-constexpr size_t kActs = 20;
+constexpr size_t kActs = 21;
 const char* NameOf(Act act);
 inline bool ChangesFields(Act act) {
   return act >= Act::kPutFields && act <= Act::kChangeFields;

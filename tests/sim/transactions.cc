@@ -129,6 +129,16 @@ kv::Value WithNextNames(const kv::Value& list, kv::ListNames names) {
   return WholeMapOf(pushes);
 }
 
+// Describes the deletion of a key whose value the transaction has read. Of a list, it removes only these
+// elements.
+kv::Operation TakeOf(const std::string& key, const kv::Value& value) {
+  if (value.kind != Kind::kList) return {key, kv::action::Delete()};
+  kv::MapChange removals{Kind::kList, {}};
+  for (const kv::Field& field : kv::FieldsOf(value.bytes))
+    removals.fields.push_back({std::string(field.name)});
+  return {key, kv::action::ChangeFields{std::move(removals)}};
+}
+
 // Returns no operations if a key has another type, or lacks the elements to pop.
 std::vector<kv::Operation> DescriptionOf(const ClientOperation& planned, const std::string& first,
                                          const std::string& last, kv::Transaction* transaction) {
@@ -136,10 +146,16 @@ std::vector<kv::Operation> DescriptionOf(const ClientOperation& planned, const s
   if (planned.act == Act::kRename) {
     model::Reading moved = ReadWhole(first, transaction);
     if (!moved.value) return {};
+    const kv::Operation take = TakeOf(first, *moved.value);
     if (moved.value->kind == Kind::kList)
       moved.value = WithNextNames(*moved.value, *transaction->list_names());
-    return {{first, kv::action::Delete()},
-            {last, kv::action::Put{*moved.value, kv::Expiry::At(moved.expires_unix_ms)}}};
+    return {take, {last, kv::action::Put{*moved.value, kv::Expiry::At(moved.expires_unix_ms)}}};
+  }
+  if (planned.act == Act::kTake) {
+    if (!transaction->Exists(first)) transaction->Open(first, planned.kind);
+    const kv::Value taken = ReadWhole(first, transaction).value.value_or(kv::Value{planned.kind, ""});
+    if (taken == kv::Value{Kind::kList, ""}) return {};
+    return {TakeOf(first, taken)};
   }
   if (planned.act == Act::kRefill) {
     const kv::MapChange additions = AdditionsOf(planned, first, transaction);
@@ -199,6 +215,8 @@ void RunAsTransaction(const ClientOperation& planned, OnDescribed on_described, 
     on_described(operations);
     if (planned.act == Act::kRename && !operations.empty()) {
       transaction->Copy(first, last);
+      transaction->Delete(first);
+    } else if (planned.act == Act::kTake) {
       transaction->Delete(first);
     } else {
       for (const kv::Operation& operation : operations) RunInSteps(operation, transaction);

@@ -9,6 +9,7 @@
 #include "services/kv/core/replication/messages.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
+#include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/limits.h"
 
 namespace lamppost::sim {
@@ -48,7 +49,7 @@ void LedgerIsCorrect::CheckSize() {
   for (const auto& [origin, writes] : facts().writes()) {
     for (const std::unique_ptr<Write>& write : writes) {
       for (const Write::Change& change : write->changes) {
-        if (kv::IsConflictKey(change.key)) recorded.insert(change.key);
+        if (kv::IsConflictKey(change.key) || kv::IsEndedWritesKey(change.key)) recorded.insert(change.key);
         if (absl::StartsWith(change.key, kv::kLedgerDroppedPrefix) && write->committed) drops = write.get();
       }
     }
@@ -116,26 +117,36 @@ const char* LedgerIsCorrect::FlawOfKeyEntry(const kv::Conflict& conflict) const 
       if (winner.Replaces(loser) || loser.Replaces(winner)) continue;
       const model::Header joined = model::Header::Join(loser, winner, conflict.found_unix_ms);
       const auto is_lost = [&](const Edit* edit) { return loser.Shows(edit) && !joined.Shows(edit); };
-      const bool loses =
-          loser.CollectionKind()
-              ? joined.CollectionKind() != loser.CollectionKind() || !joined.IsLive(loser.created())
-              : absl::c_any_of(loser.increments(), is_lost) ||
-                    (loser.base() != nullptr && (is_lost(loser.base()) || joined.base() != loser.base()));
+      const bool loses_base =
+          loser.base() != nullptr && (is_lost(loser.base()) || joined.base() != loser.base());
+      const bool loses = loses_base || absl::c_any_of(loser.increments(), is_lost) ||
+                         (!kv::AmendmentsOf(conflict.loser).renewals.empty() &&
+                          joined.Content().value != conflict.loser.value);
       if (loses) return nullptr;
     }
   }
   return flaw;
 }
 
-const char* LedgerIsCorrect::FlawOfFieldEntry(const kv::Conflict& conflict) const {
-  for (const std::string& stored_key : facts().ElementsOf(conflict.key)) {
-    const Write::Change* const loser = facts().FindChange(conflict.loser.timestamp, stored_key);
-    const Write::Change* const winner = facts().FindChange(conflict.winner.timestamp, stored_key);
-    if (loser == nullptr || winner == nullptr || !loser->value) continue;
-    if (!winner->causal_context.Includes(conflict.winner.timestamp.counter, conflict.loser.timestamp))
-      return nullptr;
-  }
-  return "no element has had two such concurrent versions";
+// The winner is a version of the element, or of the key if that has ended the element. After a missed
+// extension, the winner knew the loser.
+const char* LedgerIsCorrect::FlawOfElementEntry(const kv::Conflict& conflict) const {
+  const std::string stored_key = StoredKeyOf(conflict);
+  const Write::Change* const loser = facts().FindChange(conflict.loser.timestamp, stored_key);
+  if (loser == nullptr || !loser->value) return "no client has written that element";
+  if (conflict.loser.amendments.empty() && loser->value != conflict.loser.value)
+    return "it had another value";
+  const Timestamp& won = conflict.winner.timestamp;
+  const Write::Change* const winner = facts().FindChange(won, conflict.ended_by ? conflict.key : stored_key);
+  if (conflict.ended_by && conflict.ended_by != kv::DecidedBy::kBase) return nullptr;
+  if (winner == nullptr) return "no node has had the winner";
+  const kv::ElementState state = kv::ElementStateOf(conflict.loser);
+  const auto is_known = [&](const Timestamp& write) {
+    return winner->causal_context.Includes(won.counter, write);
+  };
+  const auto is_known_run = [&](const auto& run) { return is_known({run.second.last, run.first}); };
+  const bool knew_all = (!state.value || is_known(state.put)) && absl::c_all_of(state.runs, is_known_run);
+  return knew_all ? "the winner knew all of its writes" : nullptr;
 }
 
 void LedgerIsCorrect::CheckEntry(const Write::Change& entry) {
@@ -149,12 +160,16 @@ void LedgerIsCorrect::CheckEntry(const Write::Change& entry) {
     Violated(absl::StrCat("the ledger has ", ToString(conflict->loser.timestamp), " of ", conflict->key,
                           ", which lost to ", ToString(conflict->winner.timestamp), ", although ", why));
   };
-  if (const char* const why = WhyHarmless(loser, winner, conflict->found_unix_ms)) return violated(why);
+  // Equal sums can consist of different increments, and an increment can replace an ended element.
+  const bool may_be_equal = !conflict->loser.amendments.empty() || conflict->ended_by;
+  if (const char* const why = WhyHarmless(loser, may_be_equal && loser.value ? model::Reading() : winner,
+                                          conflict->found_unix_ms))
+    return violated(why);
   const uint64_t end_unix_ms = EntryExpiresUnixMs(loser, winner);
   if (end_unix_ms != 0 && entry.expires_unix_ms > end_unix_ms)
     return violated("the entry outlasts both values");
   if (facts().IsRotten(key)) return;
-  const char* const why = conflict->field ? FlawOfFieldEntry(*conflict) : FlawOfKeyEntry(*conflict);
+  const char* const why = conflict->field ? FlawOfElementEntry(*conflict) : FlawOfKeyEntry(*conflict);
   if (why != nullptr && !facts().HasOrphan(key)) violated(why);
 }
 

@@ -25,7 +25,7 @@ class LedgerIsCorrect : public Check {
   void CheckEntry(const Write::Change& entry);
   // These two return why the entry is wrong, or null.
   const char* FlawOfKeyEntry(const kv::Conflict& conflict) const;
-  const char* FlawOfFieldEntry(const kv::Conflict& conflict) const;
+  const char* FlawOfElementEntry(const kv::Conflict& conflict) const;
   void CheckResolved(const Write& write, const std::map<std::string, kv::Conflict>& entries,
                      const std::set<std::string>& dropped);
   // Returns the real versions that match a version in an entry.
