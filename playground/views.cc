@@ -127,7 +127,7 @@ Json ConflictJson(const kv::Conflict& conflict) {
                {"loser", EntryJson(conflict.loser)},
                {"decidedBy", absl::StrCat("CONFLICT_RULE_", kRules[static_cast<int>(RuleOf(conflict))])},
                {"isOpen", conflict.resolution == kv::Resolution::kOpen}};
-  if (conflict.field) json["field"] = *conflict.field;
+  if (conflict.field) json["field"] = LabelOf(conflict);
   return json;
 }
 

@@ -1,17 +1,20 @@
 // Plays histories of collections on three real replicas, with every order of the last deliveries.
 //
 // A step is a transaction at a node ("A: RPUSH x, DEL"), the delivery of a link ("A>C"), "expire", which lets
-// two seconds pass, or "settle", which delivers everything. Later steps have higher timestamps.
+// two seconds pass, "settle", which delivers everything, or "restore", which puts all losers back at C. Later
+// steps have higher timestamps. TAKE stands for LRANGE and DEL.
 #include <algorithm>
 #include <array>
 #include <fstream>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "gtest/gtest.h"
 #include "services/kv/core/replication/random.h"
@@ -30,10 +33,11 @@ using NodeOrder = std::array<NodeIndex, 3>;
 const std::string kKey = "k";
 
 const std::map<std::string, Kind> kKindByVerb = {
-    {"INCRBY", Kind::kText},    {"HSET", Kind::kMap},         {"HDEL", Kind::kMap},
-    {"HINCRBY", Kind::kMap},    {"SADD", Kind::kSet},         {"RPUSH", Kind::kList},
-    {"LPUSH", Kind::kList},     {"LPOP", Kind::kList},        {"LSET", Kind::kList},
-    {"ZADD", Kind::kSortedSet}, {"ZINCRBY", Kind::kSortedSet}};
+    {"INCRBY", Kind::kText},    {"HSET", Kind::kMap},          {"HDEL", Kind::kMap},
+    {"HINCRBY", Kind::kMap},    {"SADD", Kind::kSet},          {"RPUSH", Kind::kList},
+    {"LPUSH", Kind::kList},     {"LPOP", Kind::kList},         {"LSET", Kind::kList},
+    {"ZADD", Kind::kSortedSet}, {"ZINCRBY", Kind::kSortedSet}, {"TAKE", Kind::kList},
+    {"XADD", Kind::kStream}};
 
 // A command for another type has no effect.
 void RunCommand(const std::vector<std::string>& words, Transaction* transaction) {
@@ -45,8 +49,19 @@ void RunCommand(const std::vector<std::string>& words, Transaction* transaction)
   if (kind && needed != kKindByVerb.end() && needed->second != *kind) return;
   if (verb == "DEL") {
     transaction->Delete(kKey);
+  } else if (verb == "TAKE") {
+    open(Kind::kList)->Walk([](const Collection::Element& element) {
+      return !element.value().bytes.empty();
+    });
+    transaction->Delete(kKey);
+  } else if (verb == "SETEX") {
+    transaction->PutOrRenew(kKey, {text(2), transaction->now_unix_ms() + 1000 * std::stoul(words[1])});
+  } else if (verb == "XADD") {
+    const uint64_t id = std::stoul(words[1]);
+    open(Kind::kStream)->Put(StreamEntryName(id), text(2));
+    open(Kind::kStream)->SetStream({.last_id = id});
   } else if (verb == "SET") {
-    transaction->Put(kKey, {text(1)});
+    transaction->PutOrRenew(kKey, {text(1)});
   } else if (verb == "INCRBY") {
     EXPECT_TRUE(transaction->Increment(kKey, std::stoi(words[1])).ok());
   } else if (verb == "EXPIRE") {
@@ -104,6 +119,7 @@ class Stage : private Observer {
     if (step == "settle") return Settle();
     if (step == "expire") return Tick(2000);
     Tick(10);
+    if (step == "restore") return Restore();
     const NodeIndex node = step[0] - 'A';
     if (step[1] == '>') return DeliverLink(node, step[2] - 'A');
     Proposal proposal;
@@ -141,28 +157,41 @@ class Stage : private Observer {
     Transaction transaction(&cluster_.disk(node), nullptr, cluster_.WallMs(node));
     const Transaction::Item* const item = transaction.Find(kKey);
     if (item == nullptr) return "no value";
-    if (item->expires_unix_ms != 0) return absl::StrCat("a value until ", item->expires_unix_ms);
+    const char* const expiry = item->expires_unix_ms != 0 ? " with an expiry" : "";
     const Kind kind = item->value.kind;
-    if (!IsCollection(kind)) return item->value.bytes;
+    if (!IsCollection(kind)) return item->value.bytes + expiry;
     const Collection* const collection = transaction.Open(kKey, kind);
+    const bool is_ordered = kind == Kind::kList || kind == Kind::kStream;
     std::vector<std::string> elements;
     collection->Walk([&](const Collection::Element& element) {
       const std::string value = element.value().bytes;
-      elements.push_back(kind == Kind::kList ? value : absl::StrCat(element.name(), "=", value));
+      elements.push_back(is_ordered ? value : absl::StrCat(element.name(), "=", value));
       return true;
     });
     EXPECT_EQ(collection->size(), elements.size());
-    if (kind == Kind::kList) return absl::StrCat("[", absl::StrJoin(elements, ","), "]");
+    if (is_ordered) return absl::StrCat("[", absl::StrJoin(elements, ","), "]", expiry);
     std::sort(elements.begin(), elements.end());
-    return absl::StrCat("{", absl::StrJoin(elements, ","), "}");
+    return absl::StrCat("{", absl::StrJoin(elements, ","), "}", expiry);
   }
 
-  bool HasLedgerEntry() const {
+  // Returns the distinct losers in the ledger, such as "a=1, b=2". Those of a list or stream have no names.
+  std::string Losers() const {
+    std::set<std::string> losers;
     const std::string start(kConflictKeyPrefix);
-    return cluster_.disk(0).Scan(Space::kData, start, start + "\x7f")->Valid();
+    VersionReader versions(&cluster_.disk(0));
+    for (auto entry = cluster_.disk(0).Scan(Space::kData, start, start + "\x7f"); entry->Valid();
+         entry->Next()) {
+      const absl::StatusOr<Conflict> conflict = ReadConflict(entry->key(), *versions.Decode(entry->value()));
+      if (!conflict.ok()) continue;  // It has expired.
+      const bool has_name =
+          conflict->field && conflict->kind != Kind::kList && conflict->kind != Kind::kStream;
+      losers.insert(absl::StrCat(has_name ? *conflict->field + "=" : "",
+                                 conflict->loser.value.value_or(Value{Kind::kText, "DEL"}).bytes));
+    }
+    return absl::StrJoin(losers, ", ");
   }
 
-  uint64_t SizeForTheLedger(NodeIndex node) const {
+  uint64_t SizeInHeader(NodeIndex node) const {
     return AmendmentsOf(**VersionReader(&cluster_.disk(node)).Get(kKey)).size;
   }
   size_t postponed_writes() const { return postponed_writes_; }
@@ -176,6 +205,13 @@ class Stage : private Observer {
     }
   }
   void OnReceived(NodeIndex, const Packet&) override {}
+
+  void Restore() {
+    Proposal proposal;
+    proposal.resolution_request = ResolutionRequest{kKey, std::nullopt, Resolution::kLoserKept};
+    cluster_.Run(2, [&](Replica* replica) { replica->Propose(proposal); });
+    Settle();
+  }
 
   void Tick(uint64_t ms) {
     cluster_.Advance(ms);
@@ -251,24 +287,52 @@ constexpr Case kCases[] = {
     {"A: INCRBY 1; A: EXPIRE 2; expire; B: INCRBY 50", "50"},
     // Expired fields do not return.
     {"A: HSET a 1, EXPIRE 2; expire; B: HSET b 2", "{b=2}"},
+    // If all surviving sides have an expiry, so has the result.
+    {"A: INCRBY 1, EXPIRE 600; settle; A: DEL; B: INCRBY 1", "1 with an expiry"},
+    {"A: INCRBY 1, EXPIRE 2; A>B; A>C; A: DEL; B: INCRBY 1; expire", "no value"},
+    {"A: HSET user u, EXPIRE 600; settle; A: DEL; B: HSET seen 1", "{seen=1} with an expiry"},
+    {"A: RPUSH w, EXPIRE 600; settle; A: LPOP; B: RPUSH x; B: EXPIRE 600", "[x] with an expiry"},
+    {"A: RPUSH w, EXPIRE 600; settle; A: LPOP, RPUSH y; B: RPUSH x", "[y,x]"},
+    {"A: RPUSH w, EXPIRE 600; settle; A: DEL; A: RPUSH y; B: RPUSH x", "[y,x]"},
+    {"A: RPUSH w, EXPIRE 600; settle; A: PERSIST; B: RPUSH x", "[w,x]"},
+    {"A: RPUSH w, EXPIRE 600; settle; A: LPOP; A: RPUSH y", "[y]"},
+    {"A: INCRBY 1, EXPIRE 600; settle; A: SET 7; B: INCRBY 1", "7"},
+    // A take ends only what it has read.
+    {"B: RPUSH x; A: TAKE", "[x]"},
+    {"B: RPUSH x; A: RPUSH y; A: TAKE", "[x]"},
+    {"A: RPUSH w; settle; B: RPUSH x; A: TAKE, RPUSH y", "[x,y]"},
+    {"A: RPUSH w, EXPIRE 600; settle; A: TAKE, RPUSH y", "[y]"},
+    {"A: RPUSH w; settle; A: TAKE, SET s", "s"},
+    // A SET is a renewal only if it has an expiry, and the value has one.
+    {"A: SET 5; settle; A: INCRBY -5; B: SET 5", "5"},
+    {"A: SET on; settle; A: DEL; B: SETEX 600 on", "on with an expiry"},
+    {"A: SETEX 600 on; settle; A: DEL; B: SET on", "on"},
+    {"A: SETEX 600 on; settle; A: DEL; B: SETEX 600 on", "no value"},
 };
 
-void PlayInEveryOrder(const Case& history, bool is_catch_up) {
+// Calls `check` after each order of the last deliveries.
+void PlayInEveryOrder(absl::string_view steps, bool is_catch_up, absl::FunctionRef<void(Stage&)> check) {
   NodeOrder receivers = {0, 1, 2};
   NodeOrder senders = receivers;
   do {
     do {
-      SCOPED_TRACE(absl::StrCat(history.steps, is_catch_up ? "; catch-ups to " : "; pushes to ",
+      SCOPED_TRACE(absl::StrCat(steps, is_catch_up ? "; catch-ups to " : "; pushes to ",
                                 absl::StrJoin(receivers, ""), " from ", absl::StrJoin(senders, "")));
       Stage stage;
-      for (const absl::string_view step : absl::StrSplit(history.steps, "; ")) stage.Play(std::string(step));
+      for (const absl::string_view step : absl::StrSplit(steps, "; ")) stage.Play(std::string(step));
       stage.Finish(receivers, senders, is_catch_up);
       EXPECT_EQ(stage.postponed_writes(), 0u);
-      const bool may_lose = !is_catch_up && history.result_with_loss != nullptr && stage.HasLedgerEntry();
-      stage.Expect(may_lose && stage.Read(0) != history.result ? history.result_with_loss : history.result);
+      check(stage);
       if (::testing::Test::HasFailure()) return;
     } while (std::next_permutation(senders.begin(), senders.end()));
   } while (std::next_permutation(receivers.begin(), receivers.end()));
+}
+
+void PlayInEveryOrder(const Case& history, bool is_catch_up) {
+  PlayInEveryOrder(history.steps, is_catch_up, [&](Stage& stage) {
+    const bool may_lose = !is_catch_up && history.result_with_loss != nullptr && !stage.Losers().empty();
+    stage.Expect(may_lose && stage.Read(0) != history.result ? history.result_with_loss : history.result);
+  });
 }
 
 class CollectionHistory : public ::testing::TestWithParam<Case> {};
@@ -282,6 +346,63 @@ TEST_P(CollectionHistory, HoldsAfterCatchUps) {
 }
 
 INSTANTIATE_TEST_SUITE_P(All, CollectionHistory, ::testing::ValuesIn(kCases));
+
+struct Loss {
+  const char* steps;
+  const char* result;
+  const char* restored;  // After all losers were put back.
+};
+
+constexpr Loss kLosses[] = {
+    {"B: RPUSH x, RPUSH y, LPUSH w; A: DEL; A: RPUSH z", "[z]", "[w,x,y,z]"},
+    {"A: RPUSH w; settle; B: RPUSH x; A: DEL", "no value", "[x]"},
+    {"A: RPUSH w; settle; B: LSET 0 x; A: LPOP", "no value", "[x]"},
+    {"B: XADD 1 x, XADD 2 y; A: DEL; A: XADD 3 z", "[z]", "[x,y,z]"},
+    {"B: SADD m, EXPIRE 600; A: DEL", "no value", "{m=} with an expiry"},
+    {"B: ZADD 1 m; A: ZADD 2 m", "{m=2}", "{m=1}"},
+    {"B: HSET a 10; A: DEL; B: HINCRBY a 1", "{a=1}", "{a=11}"},
+    {"B: HSET a 10; A: DEL; A: HINCRBY a 1", "{a=1}", "{a=11}"},
+    {"B: HSET a 1; A: DEL; A: HSET a 2", "{a=2}", "{a=1}"},
+    {"A: HINCRBY a 1; settle; B: HDEL a; A: HINCRBY a 5", "no value", "{a=6}"},
+    {"A: HINCRBY a 1; settle; B: DEL; A: HINCRBY a 5", "no value", "{a=6}"},
+    {"A: ZINCRBY 1 m; settle; B: DEL; A: ZINCRBY 0.5 m", "no value", "{m=1.5}"},
+    {"A: INCRBY 1; settle; B: DEL; A: INCRBY 5", "no value", "6"},
+    {"A: SET 0; settle; A: SET 1000; C: INCRBY 20; B: INCRBY 1", "1000", "21"},
+    {"A: SET 0; settle; A: SET 1000; C: INCRBY 20; B: INCRBY 1; B>C; B>A", "1000", "21"},
+    {"A: HSET a 0; settle; B: HINCRBY a 1; C: HINCRBY a 20; A: HSET a 1000", "{a=1000}", "{a=21}"},
+    {"A: SETEX 600 5; settle; A: INCRBY -5; B: SETEX 600 5", "0 with an expiry", "5 with an expiry"},
+    // B misses an extension.
+    {"A: HSET a 1, HSET b 2, EXPIRE 2; A>B; A>C; A: EXPIRE 600; expire; B: HSET c 3, EXPIRE 600",
+     "{c=3} with an expiry", "{a=1,b=2,c=3} with an expiry"},
+    {"B: HINCRBY a 10, EXPIRE 2; B>A; B>C; A: PERSIST; expire; B: HINCRBY a 1; B: HSET c 3", "{a=1,c=3}",
+     "{a=10,c=3}"},
+};
+
+class LostWrites : public ::testing::TestWithParam<Loss> {};
+
+TEST_P(LostWrites, CanBePutBack) {
+  for (const bool is_catch_up : {false, true}) {
+    PlayInEveryOrder(GetParam().steps, is_catch_up, [](Stage& stage) {
+      stage.Expect(GetParam().result);
+      stage.Play("restore");
+      stage.Expect(GetParam().restored);
+    });
+  }
+}
+
+INSTANTIATE_TEST_SUITE_P(All, LostWrites, ::testing::ValuesIn(kLosses));
+
+TEST(ElementThatItsOwnSideHasDeleted, IsNotLostInACatchUp) {
+  PlayInEveryOrder("B: RPUSH w; B: DEL; B: RPUSH x; A: DEL", /*is_catch_up=*/true,
+                   [](Stage& stage) { EXPECT_EQ(stage.Losers(), "x"); });
+}
+
+TEST(SurvivorOfAMerge, IsNotLostToALaterDeletion) {
+  Stage stage;
+  for (const char* const step : {"B: RPUSH x", "A: DEL", "B: RPUSH y", "settle", "C: DEL", "settle"})
+    stage.Play(step);
+  EXPECT_EQ(stage.Losers(), "x");
+}
 
 TEST(BusyQueue, KeepsAnEarlierPushOfTheOtherSide) {
   for (const bool is_catch_up : {false, true}) {
@@ -313,7 +434,7 @@ TEST(FieldThatLosesToAnExpiredMap, IsInTheLedger) {
   for (const char* const step : {"A: HSET a 1", "B: HSET a 2, EXPIRE 2", "expire", "B>A", "settle"})
     stage.Play(step);
   stage.Expect("no value");
-  EXPECT_TRUE(stage.HasLedgerEntry());
+  EXPECT_EQ(stage.Losers(), "a=1");
 }
 
 TEST(HeaderBeforeItsElement, DoesNotGiveWayToAnotherType) {
@@ -321,7 +442,7 @@ TEST(HeaderBeforeItsElement, DoesNotGiveWayToAnotherType) {
     Stage stage;
     for (const char* const step : {"B: RPUSH x", "B>C", "C: RPUSH y", "C>A", "A: LPOP"}) stage.Play(step);
     EXPECT_EQ(stage.Read(0), "no value");
-    EXPECT_EQ(stage.SizeForTheLedger(0), 1u);
+    EXPECT_EQ(stage.SizeInHeader(0), 1u);
     stage.Play(other_type);
     EXPECT_EQ(stage.postponed_writes(), 1u);
     stage.Finish({0, 1, 2}, {0, 1, 2}, /*is_catch_up=*/false);
@@ -334,7 +455,7 @@ std::string CodeIn(const std::string& cell) {
   const std::vector<std::string> parts = absl::StrSplit(cell, '`');
   std::string code;
   for (size_t i = 1; i < parts.size(); i += 2) absl::StrAppend(&code, i == 1 ? "" : ", ", parts[i]);
-  return code;
+  return absl::StrReplaceAll(code, {{"LRANGE, DEL", "TAKE"}});
 }
 
 TEST(TableOfTheDocs, EachRowHolds) {
@@ -345,18 +466,27 @@ TEST(TableOfTheDocs, EachRowHolds) {
   size_t rows = 0;
   for (; std::getline(file, line) && !line.empty(); ++rows) {
     const std::vector<std::string> cells = absl::StrSplit(line, '|');
-    const std::string steps = absl::StrCat("A: ", CodeIn(cells.at(1)), "; settle; A: ", CodeIn(cells.at(2)),
-                                           "; B: ", CodeIn(cells.at(3)));
-    for (const bool is_catch_up : {false, true})
-      PlayInEveryOrder({steps.c_str(), CodeIn(cells.at(4)).c_str()}, is_catch_up);
+    const bool waits = cells.at(3).find("after the old expiry") != std::string::npos;
+    const std::string steps =
+        absl::StrCat(cells.at(1).ends_with("at B ") ? "B: " : "A: ", CodeIn(cells.at(1)),
+                     waits ? "; A>B; A>C" : "; settle", "; A: ", CodeIn(cells.at(2)), waits ? "; expire" : "",
+                     "; B: ", CodeIn(cells.at(3)));
+    const bool expires = cells.at(4).find("with an expiry") != std::string::npos;
+    const std::string value = CodeIn(cells.at(4));
+    for (const bool is_catch_up : {false, true}) {
+      PlayInEveryOrder(steps, is_catch_up, [&](Stage& stage) {
+        stage.Expect(value.empty() ? "no value" : value + (expires ? " with an expiry" : ""));
+        EXPECT_EQ(stage.Losers(), CodeIn(cells.at(5)));
+      });
+    }
   }
-  EXPECT_GE(rows, 7u);
+  EXPECT_GE(rows, 16u);
 }
 
 TEST(RandomHistories, Converge) {
-  const std::vector<std::string> commands = {"DEL",       "SET 7",     "INCRBY 1", "EXPIRE 2",     "PERSIST",
-                                             "HSET a 10", "HSET b 20", "HDEL a",   "HINCRBY a 1",  "SADD m",
-                                             "RPUSH x",   "LPOP",      "ZADD 1 m", "ZINCRBY 0.5 m"};
+  const std::vector<std::string> commands = {"DEL",       "SET 7",     "INCRBY 1", "EXPIRE 2",      "PERSIST",
+                                             "HSET a 10", "HSET b 20", "HDEL a",   "HINCRBY a 1",   "SADD m",
+                                             "RPUSH x",   "LPOP",      "ZADD 1 m", "ZINCRBY 0.5 m", "TAKE"};
   for (uint64_t seed = 0; seed < 1000 && !HasFailure(); ++seed) {
     uint64_t random = seed;
     const auto draw = [&](size_t bound) { return SplitMix64(&random) % bound; };

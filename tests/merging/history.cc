@@ -109,15 +109,19 @@ void History::Regroup(uint64_t unix_ms, const Predicate& is_accepted, State* sta
   std::set<std::string> results;
   const auto add = [&](const model::Header& header) {
     std::string result = absl::StrCat(writes_known_to(header), ToString(header.Content()));
-    for (const Write& write : writes_)
-      absl::StrAppend(&result, header.IsLive(write.edit->timestamp), header.Shows(write.edit));
+    for (const Write& write : writes_) {
+      absl::StrAppend(&result, header.IsLive(write.edit->timestamp), header.Shows(write.edit),
+                      absl::c_linear_search(header.expiries(), write.edit));
+    }
     if (results.insert(result).second) headers.push_back(header);
   };
+  const auto store = [this](const model::Header& merge) { return merge.Stored({{1, {"merge", ++merges_}}}); };
   std::set<uint64_t> times = {0};
   for (const Write& write : writes_) {
     if (write.edit->expires_unix_ms <= unix_ms) times.insert(write.edit->expires_unix_ms);
     if ((*state)->header().Knew(write.edit->timestamp)) add(write.state->header());
   }
+  const size_t first_merge = headers.size();
   for (size_t last = 0; last < headers.size(); ++last) {
     const State regrouped = (*state)->WithHeader(headers[last]);
     if (writes_known_to(headers[last]) == writes_known_to((*state)->header()) && is_accepted(regrouped)) {
@@ -125,11 +129,10 @@ void History::Regroup(uint64_t unix_ms, const Predicate& is_accepted, State* sta
       return;
     }
     for (size_t first = 0; first < last; ++first) {
-      if (headers[first].Replaces(headers[last]) || headers[last].Replaces(headers[first])) continue;
-      for (const uint64_t time : times) {
-        const Timestamp merge = {1, {"merge", ++merges_}};
-        add(model::Header::Join(headers[first], headers[last], time).Stored({merge}));
-      }
+      // Another node may have made the same merge, in a version that the later merges do not know.
+      const model::Header other = first < first_merge ? headers[first] : store(headers[first]);
+      if (other.Replaces(headers[last]) || headers[last].Replaces(other)) continue;
+      for (const uint64_t time : times) add(store(model::Header::Join(other, headers[last], time)));
     }
   }
 }
@@ -160,7 +163,7 @@ std::vector<History::Loser> History::UnseenLosers(const KeyState& last) const {
       return &other != &write && other.state->header().Knew(edit.timestamp);
     };
     if (absl::c_any_of(writes_, has_seen)) continue;
-    // A concurrent increment turns a renewed value into a sum, which the ledger keeps instead.
+    // A concurrent increment turns a renewed value into a sum, which the ledger may keep instead.
     const auto makes_entry_needless = [&](const Write& other) {
       const std::optional<kv::Value> value = other.state->Value();
       if (&other == &write) return false;

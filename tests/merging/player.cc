@@ -60,16 +60,14 @@ std::string OutcomeOf(const absl::StatusOr<kv::WriteResult>& result) {
 
 bool Keeps(const kv::Conflict& conflict, const History::Loser& loser) {
   if (loser.field.empty()) return LoserOf(conflict) == loser.value;
-  return conflict.loser.IsHeader() || LoserOf(conflict) == loser.field + "=" + loser.value;
+  return LoserOf(conflict) == loser.field + "=" + loser.value;
 }
 
 }  // namespace
 
 std::string LoserOf(const kv::Conflict& conflict) {
   if (!conflict.loser.value) return "no value";
-  if (conflict.loser.IsHeader())
-    return absl::StrCat(kv::NameOf(conflict.loser.value->kind), " of ",
-                        kv::AmendmentsOf(conflict.loser).size);
+  if (conflict.field && conflict.kind == kv::Value::Kind::kSet) return *conflict.field;
   return absl::StrCat(conflict.field ? *conflict.field + "=" : "", kv::ToString(*conflict.loser.value));
 }
 
@@ -343,7 +341,9 @@ void Player::CheckLedger(NodeIndex node) {
     for (const kv::Conflict& conflict : entries) {
       const std::string kept = "the ledger keeps " + LoserOf(conflict);
       const Reading loser = {conflict.loser.value, conflict.loser.expires_unix_ms};
-      if (const char* const why = WhyHarmless(loser, {conflict.winner.value}, conflict.found_unix_ms))
+      // Lost increments count whatever their sum is.
+      const Reading winner = {conflict.loser.amendments.empty() ? conflict.winner.value : std::nullopt};
+      if (const char* const why = WhyHarmless(loser, winner, conflict.found_unix_ms))
         Fail(history, kept + ", although " + why);
       if (writes.IsSequential()) Fail(history, kept + ", but no writes were concurrent");
     }

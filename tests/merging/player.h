@@ -41,8 +41,8 @@ struct Delivery {
 // Returns every grouping in every order.
 std::vector<Delivery> AllDeliveries();
 
-// Returns the loser as the table of docs/merging.md writes it, such as "on", "a=1" for a field, or "map of
-// 2".
+// Returns the loser as the table of docs/merging.md writes it, such as "on", "a=1" for a field, or "x" for
+// a member.
 std::string LoserOf(const kv::Conflict& conflict);
 
 struct Setting {

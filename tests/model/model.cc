@@ -79,7 +79,7 @@ Edit EditOf(const Command& command, const Event& event, const Header& before) {
   edit.value = puts_collection ? kv::Value{command.value.kind, ""} : command.value;
   const Reading visible = before.Content().At(event.unix_ms);
   const bool is_same = !puts_collection && visible.value == edit.value && before.increments().empty();
-  const bool is_no_earlier = edit.expires_unix_ms == 0 || visible.IsExpired(edit.expires_unix_ms);
+  const bool is_no_earlier = visible.IsExpired(edit.expires_unix_ms);  // So both have an expiry.
   if (command.may_renew && is_same && is_no_earlier) edit.verb = Verb::kExpire;
   return edit;
 }
@@ -148,14 +148,14 @@ void Header::Amend(const Command& command, const Event& event, Edit* edit) {
     created_ = edit->timestamp;
   }
   const uint64_t expires_unix_ms = Content().expires_unix_ms;
-  const bool drops_expiry = event.is_empty && expires_unix_ms != 0 && !AsksForExpiry(command);
-  if (edit->IsRenewal() || drops_expiry || ChangesExpiry(command, expires_unix_ms)) expiries_ = {edit};
+  if (edit->IsRenewal() || ChangesExpiry(command, expires_unix_ms)) expiries_ = {edit};
   if (edit->IsRenewal()) renewals_ = {edit};
   if (edit->verb == Verb::kIncrement) {
     kind_ = Kind::kText;
     AddIncrement(edit, &increments_);
   } else if (edit->verb == Verb::kChangeFields) {
     kind_ = command.map.kind;
+    is_empty_ = event.is_empty;
     const auto is_deletion = [](const kv::FieldChange& field) { return field.IsDeletion(); };
     if (additions_.empty() || !absl::c_all_of(command.map.fields, is_deletion)) additions_ = {edit};
   }
@@ -164,7 +164,7 @@ void Header::Amend(const Command& command, const Event& event, Edit* edit) {
 void Header::EndValue(bool ends_elements) {
   if (ends_elements) closed_.RaiseAll(known_);
   kind_.reset();
-  base_has_value_ = false;
+  base_has_value_ = is_empty_ = false;
   created_ = {};
   expiries_ = renewals_ = increments_ = additions_ = {};
 }
@@ -240,11 +240,13 @@ Header Header::Join(const Header& a, const Header& b, uint64_t unix_ms) {
   joined.JoinStrings(&lower, higher);
   joined.ChooseKind(lower, higher);
   if (!joined.kind_) return joined;
+  joined.is_empty_ = !joined.IsString();
   joined.AddRegisters(lower, higher);
   joined.AddRegisters(higher, lower);
   const bool has_live_writes = (lower.kind_ == joined.kind_ && a.BringsLiveWrites(b, unix_ms)) ||
                                (higher.kind_ == joined.kind_ && b.BringsLiveWrites(a, unix_ms));
   if (has_live_writes && joined.IsExpired(unix_ms)) joined.expiries_.clear();
+  if (joined.expiries_.empty()) joined.KeepExpiriesOfSurvivors(lower, higher);
   if (joined.created_.counter == 0) joined.created_ = joined.LatestWrite();
   return joined;
 }
@@ -290,21 +292,39 @@ void Header::ChooseKind(const Header& a, const Header& b) {
   if (!a.HasLiveAddition(*this) && !b.HasLiveAddition(*this)) kind_.reset();
 }
 
-// A change of the expiry stays unless the other version has replaced it, or it precedes the base.
+// A change of the expiry stays unless the other version has replaced it, it precedes the base, or its
+// collection is empty.
 void Header::AddRegisters(const Header& side, const Header& other) {
   if (side.kind_ != kind_) return;
   for (const Edit* change : side.expiries_) {
     const bool is_replaced = other.Knew(change->timestamp) && !Has(other.expiries_, change);
-    if (!is_replaced && BaseTimestamp() <= change->timestamp) AddOnce(change, &expiries_);
+    if (!is_replaced && !side.is_empty_ && BaseTimestamp() <= change->timestamp) AddOnce(change, &expiries_);
   }
   for (const Edit* renewal : side.renewals_) {
     if (base_has_value_) AddOnce(renewal, &renewals_);
   }
   if (!IsString() && !side.HasLiveAddition(*this)) return;
+  is_empty_ &= side.is_empty_;
   for (const Edit* addition : side.additions_) {
     if (IsLive(addition->timestamp)) AddOnce(addition, &additions_);
   }
   if (IsLive(side.created_) && (created_.counter == 0 || side.created_ < created_)) created_ = side.created_;
+}
+
+bool Header::Survives(const Header& joined) const {
+  if (kind_ != joined.kind_) return false;
+  if (!IsString()) return !is_empty_ && HasLiveAddition(joined);
+  return (joined.base_has_value_ && base_ == joined.base_) ||
+         absl::c_any_of(increments_, [&](const Edit* edit) { return joined.Shows(edit); });
+}
+
+// A value does not become eternal if all sides that contribute to it have an expiry.
+void Header::KeepExpiriesOfSurvivors(const Header& a, const Header& b) {
+  for (const Header* side : {&a, &b}) {
+    if (!side->Survives(*this)) continue;
+    if (side->Content().expires_unix_ms == 0) return expiries_.clear();
+    for (const Edit* change : side->expiries_) AddOnce(change, &expiries_);
+  }
 }
 
 bool Header::IsLive(const Timestamp& write) const {

@@ -118,6 +118,7 @@ class Header {
 
   const Edit* base() const { return base_; }  // Null if the key has only been amended.
   const Edits& increments() const { return increments_; }
+  const Edits& expiries() const { return expiries_; }
   const Timestamp& created() const { return created_; }
 
  private:
@@ -136,6 +137,8 @@ class Header {
   void JoinStrings(Header* lower, const Header& higher);
   void ChooseKind(const Header& a, const Header& b);
   void AddRegisters(const Header& side, const Header& other);
+  bool Survives(const Header& joined) const;
+  void KeepExpiriesOfSurvivors(const Header& a, const Header& b);
 
   Timestamp version_;  // None for a result of Join.
   kv::VersionVector known_;
@@ -145,6 +148,7 @@ class Header {
   std::optional<kv::Value::Kind> kind_;  // kText for every string. Unset: a tombstone.
   bool is_plain_ = false;                // The version is a Delete, or a Put of a string.
   bool base_has_value_ = false;          // The base is a Put of a string, which has not expired.
+  bool is_empty_ = false;                // The writers of this collection have seen no elements in it.
   Timestamp created_;                    // The write that has created the value, or the removed string.
   Edits expiries_;                       // These two have the edits that no later one has seen.
   Edits renewals_;

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <string>
+#include <tuple>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -17,6 +18,7 @@
 #include "services/common/clock_proto.h"
 #include "services/common/error.h"
 #include "services/common/reasons.h"
+#include "services/storage/coding.h"
 
 namespace lamppost::cli {
 namespace {
@@ -42,6 +44,17 @@ std::optional<Ledger> ReadLedger(Context* context, client::AdminClient* client,
   return ledger;
 }
 
+// The elements of one write have the same timestamp. The shorter label comes first, so that #9 precedes #10.
+void SortElements(Ledger* ledger) {
+  const auto order_of = [](const kv::v1::Conflict* conflict) {
+    return std::tuple(FromProto(conflict->loser().version()), absl::string_view(conflict->key()),
+                      conflict->field().size(), absl::string_view(conflict->field()));
+  };
+  auto* const conflicts = ledger->mutable_conflicts();
+  std::stable_sort(conflicts->pointer_begin(), conflicts->pointer_end(),
+                   [&](const auto* a, const auto* b) { return order_of(a) < order_of(b); });
+}
+
 int List(Context* context) {
   const ConflictArguments& arguments = context->arguments().conflicts;
   kv::v1::ListConflictsRequest request;
@@ -52,6 +65,7 @@ int List(Context* context) {
   int exit_code = kExitFailed;
   auto ledger = ReadLedger(context, client.get(), request, &exit_code);
   if (!ledger) return exit_code;
+  SortElements(&*ledger);
   const OutputFormat format = context->arguments().format;
   const Io& io = context->io();
   if (AbridgesValues(io, format)) {
@@ -162,24 +176,26 @@ bool HasWinner(const Conflict& conflict) {
   return !IsUndo(conflict) || FromProto(conflict.winner().version()) != FromProto(conflict.loser().version());
 }
 
-// Whether the conflict concerns an entry of a stream, or a member of a set or sorted set. The ledger keeps
-// only the name of such an element.
-bool IsOfElement(const Conflict& conflict) {
-  return conflict.has_field() && conflict.loser().value().has_collection();
+// Returns the fields of a stream's entry as {a=1,b=2}. An abridged entry ends early.
+std::string StreamEntryText(absl::string_view entry) {
+  std::string text;
+  for (Decoder decoder(entry); !decoder.rest().empty();) {
+    const absl::string_view field = decoder.StringView();
+    const absl::string_view value = decoder.StringView();
+    absl::StrAppend(&text, text.empty() ? "" : ",", decoder.ok() ? absl::StrCat(field, "=", value) : "…");
+    if (!decoder.ok()) break;
+  }
+  return absl::StrCat("{", text, "}");
 }
 
-bool IsOfStreamEntry(const Conflict& conflict) {
-  return IsOfElement(conflict) && conflict.loser().value().collection().type() == "stream";
-}
-
-// Describes one side of a conflict. The value of a field follows the field's name, as in a=1.
+// Describes one side of a conflict. The value of an element follows its name, as in a=1.
 std::string ValueText(const Conflict& conflict, const DetailedVersion& version) {
   if (version.replaces_expired()) return "(expired)";
-  if (IsOfElement(conflict)) {
-    return absl::StrCat(IsOfStreamEntry(conflict) ? "(entry " : "(member ", Printable(conflict.field()),
-                        version.deleted() ? ", removed)" : ")");
-  }
-  const std::string value = version.deleted() ? "(deleted)" : ShownValue(version.value());
+  if (version.deleted() && conflict.decided_by() == kv::v1::CONFLICT_RULE_EXPIRY) return "(expired)";
+  if (version.deleted()) return "(deleted)";
+  if (conflict.type() == "set") return Printable(conflict.field());
+  const std::string value =
+      conflict.type() == "stream" ? StreamEntryText(version.value().data()) : ShownValue(version.value());
   return Printable(conflict.has_field() ? absl::StrCat(conflict.field(), "=", value) : value);
 }
 
@@ -224,7 +240,8 @@ void AddIncrements(const DetailedVersion& version, TextTable* table) {
 }
 
 std::string RuleText(const Conflict& conflict) {
-  if (IsOfStreamEntry(conflict)) return "both nodes added an entry with this id; the greater timestamp won";
+  if (conflict.type() == "stream" && !conflict.winner().deleted() && !IsUndo(conflict))
+    return "both nodes added an entry with this id; the greater timestamp won";
   switch (conflict.decided_by()) {
     case kv::v1::CONFLICT_RULE_COUNTER:
       return IsHybridCounter(conflict.loser().version().counter()) ? "the later timestamp won"
@@ -235,8 +252,7 @@ std::string RuleText(const Conflict& conflict) {
       return "the counters are equal, so the node's later incarnation won";
     case kv::v1::CONFLICT_RULE_BASE:
       if (conflict.has_field())
-        return "a new value of a field replaces concurrent increments of its old value";
-      if (conflict.loser().value().has_collection()) return "a put or delete replaces all earlier elements";
+        return "a put or delete replaces all earlier elements, and concurrent increments of them";
       if (!conflict.loser().has_counter())
         return "the last put or delete won; a SET that only renews the same value does not count as one";
       return "a put or delete replaces concurrent increments, even those with a higher version";

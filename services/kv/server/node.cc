@@ -197,6 +197,17 @@ std::string NodeUrl(const Settings& settings, const Address& node) {
   return node.Url(settings.tls.empty() ? Transport::kPlainText : Transport::kTls);
 }
 
+// The ledger may take a twentieth of the disk, and its index an eighth of the memory.
+LedgerLimits LedgerLimitsFor(uint64_t memory_bytes_max, uint64_t disk_bytes) {
+  constexpr uint64_t kBytesMin = uint64_t{32} << 20;
+  constexpr uint64_t kEntriesMax = 500'000;  // A start reads all of them.
+  LedgerLimits limits;
+  limits.entries_max = std::min(kEntriesMax, memory_bytes_max / 8 / Ledger::kIndexBytesForARecord);
+  limits.bytes_max = std::max(kBytesMin, disk_bytes / 20);
+  limits.group_bytes_max = std::max(kBytesMin, memory_bytes_max / 12);
+  return limits;
+}
+
 ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage& storage, uint64_t boot_id) {
   ReplicaOptions options;
   options.node_id = settings.node_id;
@@ -212,14 +223,11 @@ ReplicaOptions MakeReplicaOptions(const Settings& settings, const RocksDbStorage
   options.durability = settings.durability;
   options.tombstone_retention_ms = settings.tombstone_retention_ms;
   options.memory_bytes_max = settings.memory_bytes_max;
-  // A conflict has two values. One group can find enough conflicts to fill the ledger, and holds them in
-  // memory.
-  options.ledger.bytes_max = std::max(options.ledger.bytes_max,
-                                      std::min(3 * settings.value_bytes_max, settings.memory_bytes_max / 12));
   // Deletions do not shrink the log, so it must not fill a small disk.
   std::error_code error;
   const uint64_t disk_bytes = std::filesystem::space(storage.directory(), error).capacity;
   if (!error && disk_bytes > 0) options.log_bytes_max = std::min(options.log_bytes_max, disk_bytes / 64);
+  options.ledger = LedgerLimitsFor(settings.memory_bytes_max, error ? 0 : disk_bytes);
   // The node keeps several windows of new writes for slow peers.
   options.search_bytes_max = std::min<size_t>(options.search_bytes_max, settings.queued_bytes_max);
   options.window_bytes = std::min(options.window_bytes, settings.queued_bytes_max / 4);

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "services/common/error.h"
+#include "services/kv/core/replication/resolution.h"
 #include "services/kv/core/testing/operations.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/storage/testing/memory_storage.h"
@@ -25,17 +26,6 @@ class LedgerTest : public ::testing::Test {
     version.timestamp = {counter, {"A", 1}};
     version.value = Value{Value::Kind::kText, text};
     return version;
-  }
-  // The header of a list whose latest push has the counter 1.
-  static Version ListHeader(uint64_t counter, uint64_t size) {
-    Amendments amendments;
-    amendments.created = {1, {"A", 1}};
-    amendments.additions = {amendments.created};
-    amendments.size = size;
-    Version header = Written(counter, "");
-    header.value->kind = Value::Kind::kList;
-    header.amendments = EncodeAmendments(amendments);
-    return header;
   }
   void Lose(uint64_t counter, const std::string& text = "lost") {
     ledger_.AddLoss("x", Written(1000, "won"), Written(counter, text));
@@ -70,10 +60,10 @@ class LedgerTest : public ::testing::Test {
     if (record == nullptr) return absl::NotFoundError("the ledger has no such entry");
     return ReadConflict(EntryOf(loser), *record);
   }
-  absl::StatusOr<Ledger::PlannedResolution> Resolve(Resolution keep, bool is_prefix = false) {
+  absl::StatusOr<PlannedResolution> Resolve(Resolution keep) {
     Proposal request;
-    request.resolution_request = ResolutionRequest{"x", std::nullopt, keep, std::nullopt, is_prefix};
-    return ledger_.PlanResolution(request, VersionVector());
+    request.resolution_request = ResolutionRequest{"x", std::nullopt, keep};
+    return PlanResolution(request, ledger_, &table_, VersionVector(), group_.unix_ms);
   }
 
   using Keys = std::vector<std::string>;
@@ -179,30 +169,6 @@ TEST_F(LedgerTest, ResolutionWritesTheKeyAndItsLedgerEntries) {
   Collect([&](Ledger::Write write) { EXPECT_TRUE(write(both->proposal.operations).ok()); });
   EXPECT_EQ(ledger_.size(), 2u);
   EXPECT_EQ(ledger_.open(), 0u);
-}
-
-TEST_F(LedgerTest, RefusesToRestoreOneCollectionAndSkipsItInAPrefix) {
-  ledger_.AddLoss("x", Written(1000, "won"), ListHeader(1, /*size=*/3));
-  Record();
-  EXPECT_EQ(ErrorReason(Resolve(Resolution::kLoserKept).status()), "WRONG_TYPE");
-  for (const auto& plan :
-       {Resolve(Resolution::kLoserKept, /*is_prefix=*/true), Resolve(Resolution::kWinnerKept)}) {
-    ASSERT_TRUE(plan.ok()) << plan.status();
-    ASSERT_EQ(plan->proposal.operations.size(), 1u);
-    EXPECT_EQ(DecodeConflict(testing::ValuePutBy(plan->proposal.operations[0])->bytes)->resolution,
-              Resolution::kWinnerKept);
-  }
-}
-
-TEST_F(LedgerTest, RecordsEachUndoneRemovalUnderItsOwnTimestamp) {
-  const Version restored = ListHeader(1, /*size=*/3);
-  for (const uint64_t removal : {5, 6}) {
-    ledger_.AddUndone("x", &restored, ListHeader(removal, /*size=*/2));
-    ASSERT_EQ(Record(), Keys{EntryOf(removal)});
-    const Conflict conflict = ReadEntry(removal).value();
-    EXPECT_EQ(AmendmentsOf(conflict.loser).size, 2u);
-    EXPECT_EQ(conflict.winner, restored);
-  }
 }
 
 // The latest content of both versions is their common base, so they have the same timestamp in the entry.

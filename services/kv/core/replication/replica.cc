@@ -1,6 +1,7 @@
 #include "services/kv/core/replication/replica.h"
 
 #include <algorithm>
+#include <functional>
 #include <utility>
 
 #include "absl/algorithm/container.h"
@@ -10,6 +11,7 @@
 #include "services/common/error.h"
 #include "services/common/reasons.h"
 #include "services/kv/core/replication/extract.h"
+#include "services/kv/core/replication/resolution.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/store/transaction.h"
 #include "services/kv/core/value/element.h"
@@ -98,6 +100,7 @@ Replica::Replica(ReplicaOptions options, const Store* store)
       sender_(options_, &data_, &node_, &members_, &group_),
       ledger_(options_, data_.table(), &group_),
       held_replies_(options_.held_replies_max) {
+  data_.table()->ObserveElements(std::bind_front(&Ledger::OnElementEnding, &ledger_));
   if (options_.extract_base) node_.RefuseWrites(CheckReady(Readiness::kFilling), Exempt::kNothing);
 }
 
@@ -316,10 +319,10 @@ absl::StatusOr<WriteResult> Replica::WriteNow(Proposal&& proposal) {
 }
 
 absl::StatusOr<WriteResult> Replica::ResolveConflicts(const Proposal& request, RequestTag tag) {
-  const absl::StatusOr<Ledger::PlannedResolution> plan =
-      ledger_.PlanResolution(request, data_.version_vector());
+  absl::StatusOr<PlannedResolution> plan =
+      PlanResolution(request, ledger_, data_.table(), data_.version_vector(), group_.unix_ms);
   if (!plan.ok()) return plan.status();
-  absl::StatusOr<WriteResult> result = WriteUnchecked(Proposal(plan->proposal), std::move(tag));
+  absl::StatusOr<WriteResult> result = WriteUnchecked(std::move(plan->proposal), std::move(tag));
   if (!result.ok()) return result;
   result->resolved = plan->conflicts;
   result->has_more = plan->has_more;
@@ -428,9 +431,18 @@ void Replica::MergeSiblings(size_t first_key_event) {
   for (const auto& entry : siblings) {
     const std::string& key = entry.first;
     const auto& [held, received] = entry.second;
-    const auto on_loss = [&](const Version& winner, const Version& loser) { OnLoss(key, winner, loser); };
+    std::vector<std::pair<const Version*, const Version*>> lost_headers;  // With their winners.
+    const auto on_loss = [&](const Version& winner, const Version& loser) {
+      OnLoss(key, winner, loser);
+      if (loser.IsHeader()) lost_headers.emplace_back(&loser, &winner);
+    };
     action::StoreMerge merged = IsElementKey(key) ? MergeElements(held, received, on_loss)
                                                   : MergeAmendments(held, received, group_.unix_ms, on_loss);
+    for (const auto& [loser, winner] : lost_headers) {
+      Cutoff cutoff = DecodeAmendments(merged.amendments, UINT64_MAX).value_or(Amendments()).cutoff;
+      ledger_.RecordEndedWrites(EndedWrites::Of(key, *winner, *loser, std::move(cutoff)),
+                                std::bind_front(&Replica::WriteRecord, this));
+    }
     const absl::StatusOr<const Version*> kept = data_.table()->Find(key);
     LAMPPOST_CHECK(kept.ok() && *kept != nullptr, "a key that has just been merged is in the table");
     const bool has_amendments =
@@ -678,19 +690,28 @@ void Replica::ExpireDue() {
   if (!proposal.operations.empty() && !WriteNow(std::move(proposal)).ok()) collector_.FindExpiredAgain();
 }
 
+absl::Status Replica::WriteRecord(std::vector<Operation> operations) {
+  Proposal proposal;
+  proposal.operations = std::move(operations);
+  return WriteUnchecked(std::move(proposal), RequestTag()).status();
+}
+
 // Writes the system records that this group requires.
 void Replica::WriteRecords() {
-  const auto write = [this](std::vector<Operation> operations) {
-    Proposal proposal;
-    proposal.operations = std::move(operations);
-    return WriteUnchecked(std::move(proposal), RequestTag()).status();
-  };
+  const auto write = std::bind_front(&Replica::WriteRecord, this);
   ledger_.RecordLosses(write);
   CorrectRecords();
   ProcessChangedRecords();
   if (!node_.IsDecided() || node_.state().removed || !node_.CanStore()) return;
   ledger_.EnforceBounds(members_.IsFirstResponding(), write);
   ProcessChangedRecords();
+}
+
+// The sweep of this group may have dropped lost elements, whose entries need counters.
+void Replica::ReleaseClock() {
+  ProcessChangedRecords();
+  ledger_.RecordLosses(std::bind_front(&Replica::WriteRecord, this));
+  node_.ReleaseClock();
 }
 
 Output Replica::TakeOutput() {

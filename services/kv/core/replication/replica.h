@@ -103,7 +103,7 @@ class Replica {
   void ReserveClock(uint64_t counter) { node_.Reserve(counter); }
   // For an orderly shutdown: gives the unused part of the reservation back, so that the next start continues
   // without a gap. After this group is committed, no counter may be issued and no input accepted.
-  void ReleaseClock() { node_.ReleaseClock(); }
+  void ReleaseClock();
   // Reports that everything in the store up to this version vector is on stable storage. Call it after each
   // flush of the storage, with the version vector of the last commit before the flush.
   void Flushed(const VersionVector& version_vector) { data_.Flushed(version_vector); }
@@ -267,6 +267,7 @@ class Replica {
   void ConsiderRecord(const std::string& key, const Version& winner, const Version& loser);
   void CorrectRecords();
   void RecordPeers();
+  absl::Status WriteRecord(std::vector<Operation> operations);
   void WriteRecords();
 
   const ReplicaOptions options_;

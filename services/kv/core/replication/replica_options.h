@@ -28,8 +28,9 @@ enum class ClockKind {
 };
 
 struct LedgerLimits {
-  size_t entries_max = 10000;
-  uint64_t bytes_max = uint64_t{32} << 20;  // Keys and values.
+  size_t entries_max = 250'000;            // Each record takes about Ledger::kIndexBytesForARecord of memory.
+  uint64_t bytes_max = uint64_t{1} << 30;  // Of the keys and values on the disk.
+  uint64_t group_bytes_max = uint64_t{128} << 20;  // The memory of the new entries of one group.
   // An entry expires at most this long after it was written or resolved, by its writer's wall clock.
   uint64_t age_max_ms = uint64_t{30} * 24 * 60 * 60 * 1000;
 };

@@ -73,7 +73,7 @@ std::unique_ptr<Collection> Collection::Stored(Transaction* transaction, const s
   } else {
     collection->ReadCommittedIndex();
   }
-  collection->size_ = collection->index_->size();
+  collection->size_ = collection->stored_size_ = collection->index_->size();
   collection->uncounted_page_bytes_ = kPageBytesForAnElement * collection->size_;
   collection->has_stream_ = kind == Value::Kind::kStream;
   if (collection->has_stream_)
@@ -106,6 +106,8 @@ Value Collection::ValueOf(const IndexEntry& entry) const {
                 ? changed->second.value.value_or(Value())
                 : transaction_->ReadElement(EncodeElementKey({key_, kind_, entry.name}));
   }
+  ++read_values_;
+  read_bytes_ += entry.name.size() + value.bytes.size();
   transaction_->NoteProgress(value.bytes.size() / Transaction::kBytesInAStep);
   return value;
 }
@@ -231,6 +233,24 @@ void Collection::SetStream(const StreamState& stream) {
   is_stream_changed_ = true;
 }
 
+// A tombstone costs at most as much as a new element, because the undo log copies the record that it
+// replaces. Half of the remaining memory stays free for the rest of the transaction.
+bool Collection::Take() {
+  if (kind_ != Value::Kind::kList || read_values_ < std::max(stored_size_, size_)) return false;
+  const uint64_t bytes = size_ * (VersionMemoryBytes(key_.size(), 0) + kPageBytesForAnElement) +
+                         VersionMemoryBytes(0, read_bytes_);
+  const uint64_t bytes_max = transaction_->memory_bytes_max();
+  if (size_ > 0 && bytes > (bytes_max - std::min(transaction_->memory_bytes(), bytes_max)) / 2) return false;
+  std::vector<std::string> names;
+  Walk([&](const Element& element) {
+    names.emplace_back(element.name());
+    return true;
+  });
+  for (const std::string& name : names) Remove(name);
+  is_taken_ |= !names.empty();
+  return true;
+}
+
 // Additions come first, so that a node never sees the collection empty in between.
 void Collection::TakeOperations(bool is_base, const std::optional<ExpiryChange>& expiry,
                                 std::vector<Operation>* operations) {
@@ -251,7 +271,8 @@ void Collection::TakeOperations(bool is_base, const std::optional<ExpiryChange>&
     }
   }
   const bool adds = operations->size() > header + 1;
-  (*operations)[header].action = action::ChangeCollection{kind_, is_base, adds, size(), stream_, expiry};
+  (*operations)[header].action =
+      action::ChangeCollection{kind_, is_base, adds, size(), stream_, expiry, is_taken_};
   std::move(removals.begin(), removals.end(), std::back_inserter(*operations));
 }
 

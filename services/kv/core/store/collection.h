@@ -121,6 +121,9 @@ class Collection {
   // Returns whether the element existed.
   bool Write(const std::string& name, std::optional<Value> value, const std::optional<Delta>& delta);
   bool IsChanged() const { return !changes_.empty() || is_stream_changed_; }
+  // Removes all elements if this is a list that the transaction has read completely, and there is memory for
+  // the tombstones. Returns whether it has done so.
+  bool Take();
   // Appends the operation on the header, then those that add elements, then those that remove elements.
   void TakeOperations(bool is_base, const std::optional<ExpiryChange>& expiry,
                       std::vector<Operation>* operations);
@@ -132,11 +135,15 @@ class Collection {
   mutable std::optional<CollectionIndex> own_index_;
   mutable bool indexes_changes_ = false;  // own_index_ has all changes.
   uint64_t size_ = 0;
+  uint64_t stored_size_ = 0;           // Before the transaction.
+  mutable uint64_t read_values_ = 0;   // The values that the transaction has read, with repetitions.
+  mutable uint64_t read_bytes_ = 0;    // Of these values and their names.
   uint64_t uncounted_page_bytes_ = 0;  // The estimated memory of the pages that no change has paid for.
   std::map<std::string, Change, std::less<>> changes_;
   StreamState stream_;
   bool has_stream_ = false;
   bool is_stream_changed_ = false;
+  bool is_taken_ = false;
   bool is_recounting_ = false;  // The index is incomplete, so only Exists is known.
   bool was_emptied_ = false;    // The transaction resets it when it has removed the expiry.
 };

@@ -142,6 +142,16 @@ void Collections::Report(Loaded* collection, KeyEvent::Kind kind, absl::string_v
   events->push_back(std::move(event));
 }
 
+// Lets the sweep visit an element that has dead writes.
+void Collections::AddStale(Loaded* collection, absl::string_view name, const Version& version) {
+  const absl::StatusOr<std::string> place = collection->index.AddStale(name, version.timestamp.counter);
+  if (!place.ok()) return status_.Update(place.status());
+  NoteStale(*place, &collection->state);
+  for (const Timestamp& write : WritesOf(version))
+    collection->state.stale_writes.Raise(write.origin, write.counter);
+  RepeatSweep();
+}
+
 void Collections::OnElement(const ElementKey& element, const std::optional<Hash128>& part_before,
                             const Version* after, const std::optional<Hash128>& part_after) {
   if (!part_before && !part_after) return;
@@ -165,17 +175,15 @@ void Collections::OnElement(const ElementKey& element, const std::optional<Hash1
   const Timestamp version = after == nullptr ? Timestamp() : after->timestamp;
   if (shown) {
     Count(collection, *after, *part_after);
+    const auto is_live = [&](const Timestamp& write) { return state.cutoff.IsLive(write); };
+    if (!after->amendments.empty() && !absl::c_all_of(WritesOf(*after), is_live))
+      AddStale(collection, element.name, *after);
     return Report(collection, KeyEvent::Kind::kElementsAdded, element.name, version);
   }
-  if (part_after) {
-    const absl::StatusOr<std::string> place = index.AddStale(element.name, version.counter);
-    if (!place.ok()) return status_.Update(place.status());
-    NoteStale(*place, &state);
-    for (const Timestamp& write : WritesOf(*after)) state.stale_writes.Raise(write.origin, write.counter);
-    RepeatSweep();
-  }
+  if (part_after) AddStale(collection, element.name, *after);
   if (!*was_indexed) return;
-  Report(collection, KeyEvent::Kind::kElementsRemoved, element.name, version);
+  if (after == nullptr || version != collection->taken)
+    Report(collection, KeyEvent::Kind::kElementsRemoved, element.name, version);
   if (index.size() == 0) StartGeneration(collection);
   std::vector<KeyEvent>* const events = table_->key_events();
   if (events != nullptr && collection->IsEmptied())
@@ -226,7 +234,11 @@ void Collections::OnHeader(const std::string& key, std::optional<Value::Kind> ki
     Loaded* const previous = Load(key, *kind_before);
     SetHeader(previous, false, after == nullptr ? previous->state.cutoff : AmendmentsOf(*after).cutoff);
   }
-  if (is_header) SetHeader(Load(key, after->value->kind), true, AmendmentsOf(*after).cutoff);
+  if (!is_header) return;
+  Amendments amendments = AmendmentsOf(*after);
+  Loaded* const collection = Load(key, after->value->kind);
+  if (amendments.is_take) collection->taken = after->timestamp;
+  SetHeader(collection, true, std::move(amendments.cutoff));
 }
 
 // After a damaged element, the recount stays where it is.
@@ -261,6 +273,11 @@ void Collections::EndOrphans(Loaded* collection) {
   SetCutoff(collection, std::move(cutoff));
 }
 
+// The sweep waits for these writes, because one of them may tell the ledger to keep the dead elements.
+bool Collections::IsComplete(const Version& version, uint64_t stable_counter) const {
+  return version.timestamp.counter <= stable_counter || IsWithin(state_->version_vector, version);
+}
+
 // A dead element goes without a tombstone, because the header ends it at every node. It must stay while it
 // may have to beat a lower version that is live:
 //
@@ -273,8 +290,11 @@ uint64_t Collections::DropIfDead(const Loaded& collection, const std::string& st
   const absl::StatusOr<const Version*> found = table_->Find(stored_key);
   if (!found.ok()) return UINT64_MAX;
   const Version* const version = *found;
-  if (version == nullptr || version->IsTombstone() || ShownValue(*version, cutoff)) return 0;
+  if (version == nullptr || version->IsTombstone()) return 0;
   const uint64_t counter = version->timestamp.counter;
+  if (!IsComplete(*version, stable_counter)) return counter;
+  table_->NoteSwept(stored_key, *version);
+  if (ShownValue(*version, cutoff)) return 0;
   const bool is_below = version->timestamp < cutoff.base || cutoff.EndsAllUpTo(counter);
   if (!is_below && counter > stable_counter) return counter;
   return table_->Drop(stored_key).ok() ? 0 : UINT64_MAX;
@@ -322,7 +342,9 @@ bool Collections::Visit(Loaded* collection, const SweepLimits& limits, size_t* b
   if (state.is_recounting) return *budget > 0;
   if (state.stale_from.empty() || (state.cursor.empty() && limits.stable_counter < state.awaited_counter))
     return true;
-  if (state.cutoff_counter >= limits.unconfirmed_counter) {
+  const Version* const header = table_->Find(collection->key).value_or(nullptr);
+  if (state.cutoff_counter >= limits.unconfirmed_counter ||
+      (header != nullptr && !IsComplete(*header, limits.stable_counter))) {
     RepeatSweep();
     return true;
   }

@@ -46,6 +46,7 @@ class Collections {
     bool is_changed = false;
     bool has_grown = false;
     Timestamp reported = {};  // The version of the latest key event since the header was written.
+    Timestamp taken = {};     // The version of the latest take, whose removals have no key events.
 
     bool IsEmptied() const;  // Its header has no purpose any more.
     bool NeedsSweep() const;
@@ -106,6 +107,9 @@ class Collections {
   void Report(Loaded* collection, KeyEvent::Kind kind, absl::string_view name, const Timestamp& version);
   // Returns false if the budget has ended before the work.
   bool Visit(Loaded* collection, const SweepLimits& limits, size_t* budget);
+  // Whether all writes that the version knew have arrived, or never will.
+  bool IsComplete(const Version& version, uint64_t stable_counter) const;
+  void AddStale(Loaded* collection, absl::string_view name, const Version& version);
   void EndOrphans(Loaded* collection);
   void DropStale(Loaded* collection, uint64_t stable_counter, size_t* budget);
   // Returns the Horizon::stable that the element has to wait for, or 0 if its stale entry can go.

@@ -5,12 +5,14 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/kv/core/store/record.h"
 #include "services/kv/core/store/record_codec.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/content_hash.h"
+#include "services/kv/core/value/databases.h"
 #include "services/storage/coding.h"
 
 namespace lamppost::kv {
@@ -22,10 +24,15 @@ bool HasAmendments(const Conflict& conflict) {
   return !conflict.winner.amendments.empty() || !conflict.loser.amendments.empty();
 }
 
+bool IsValidCollection(Value::Kind kind) {
+  return IsCollection(kind) && kind <= Value::Kind::kStream;
+}
+
 }  // namespace
 
 DecidedBy RuleOf(const Conflict& conflict) {
   if (conflict.is_undone) return DecidedBy::kUndo;
+  if (conflict.ended_by) return *conflict.ended_by;
   if (HasAmendments(conflict) && !conflict.field) {
     const Amendments won = AmendmentsOf(conflict.winner);
     const Amendments lost = AmendmentsOf(conflict.loser);
@@ -33,7 +40,8 @@ DecidedBy RuleOf(const Conflict& conflict) {
     const std::optional<Value>& loser = conflict.loser.value;
     const bool has_other_type = winner && loser && winner->kind != loser->kind &&
                                 (IsCollection(winner->kind) || IsCollection(loser->kind));
-    if (lost.cutoff.base < won.cutoff.base) return DecidedBy::kBase;
+    const bool outcounts_renewal = !lost.renewals.empty() && won.increments.Any() && won.base_has_value;
+    if (lost.cutoff.base < won.cutoff.base || outcounts_renewal) return DecidedBy::kBase;
     return has_other_type ? DecidedBy::kType : DecidedBy::kExpiry;
   }
   const Timestamp& winner = conflict.winner.timestamp;
@@ -43,20 +51,34 @@ DecidedBy RuleOf(const Conflict& conflict) {
   return winner.origin.node_id != loser.origin.node_id ? DecidedBy::kNodeId : DecidedBy::kIncarnation;
 }
 
+std::string LabelOf(const Conflict& conflict) {
+  const std::string& name = *conflict.field;
+  if (HasFields(conflict.kind)) return name;
+  if (conflict.kind == Value::Kind::kSortedSet) return StoredField(name);
+  if (conflict.kind == Value::Kind::kList) return absl::StrCat("#", ListNames::OrdinalOf(name));
+  return StreamIdText(StreamIdOf(name));
+}
+
 bool IsConflictKey(absl::string_view key) {
   return absl::StartsWith(key, kConflictKeyPrefix);
 }
 
 bool IsLedgerKey(absl::string_view key) {
-  return IsConflictKey(key) || absl::StartsWith(key, kLedgerDroppedPrefix);
+  return IsConflictKey(key) || IsEndedWritesKey(key) || absl::StartsWith(key, kLedgerDroppedPrefix);
 }
 
 // Contains a hash of the client's key, because several keys of a batch can lose with the same timestamp. The
 // key itself may be too long for a system key and contain characters that a system key cannot. The same holds
-// for fields.
-std::string ConflictKey(const Timestamp& loser, absl::string_view key,
-                        const std::optional<std::string>& field) {
-  return absl::StrCat(ConflictKeyStart(loser), field ? ConflictKeyEnd(*field) : "", ConflictKeyEnd(key));
+// for fields. Two losers with the same latest write can still differ in their other increments.
+std::string ConflictKey(const Conflict& conflict) {
+  const std::string& amendments = conflict.loser.amendments;
+  return absl::StrCat(ConflictKeyStart(conflict.loser.timestamp),
+                      conflict.field ? ConflictKeyEnd(*conflict.field) : "",
+                      amendments.empty() ? "" : ConflictKeyEnd(amendments), ConflictKeyEnd(conflict.key));
+}
+
+std::string ConflictKey(const Timestamp& loser, absl::string_view key) {
+  return absl::StrCat(ConflictKeyStart(loser), ConflictKeyEnd(key));
 }
 
 std::string ConflictKeyStart(const Timestamp& loser) {
@@ -77,7 +99,11 @@ std::string EncodeConflict(const Conflict& conflict) {
   PutString(conflict.key, &out);
   PutString(EncodeVersion(conflict.loser), &out);
   PutString(EncodeVersion(conflict.winner), &out);
-  if (conflict.field) PutString(*conflict.field, &out);
+  if (!conflict.field) return out;
+  PutString(*conflict.field, &out);
+  if (conflict.kind != Value::Kind::kMap || conflict.ended_by)
+    out.push_back(static_cast<char>(conflict.kind));
+  if (conflict.ended_by) out.push_back(static_cast<char>(*conflict.ended_by));
   return out;
 }
 
@@ -92,9 +118,11 @@ absl::StatusOr<Conflict> DecodeConflict(absl::string_view bytes) {
   const std::string loser_bytes = decoder.String();
   const std::string winner_bytes = decoder.String();
   if (!decoder.rest().empty()) conflict.field = decoder.String();
-  if (!decoder.Done() || resolution > static_cast<uint8_t>(Resolution::kOtherValue)) {
+  if (!decoder.rest().empty()) conflict.kind = static_cast<Value::Kind>(decoder.Byte());
+  if (!decoder.rest().empty()) conflict.ended_by = static_cast<DecidedBy>(decoder.Byte());
+  if (!decoder.Done() || resolution > static_cast<uint8_t>(Resolution::kOtherValue) ||
+      !IsValidCollection(conflict.kind) || conflict.ended_by > DecidedBy::kType)
     return DamagedRecord("conflict");
-  }
   absl::StatusOr<Version> loser = DecodeVersion(loser_bytes);
   absl::StatusOr<Version> winner = DecodeVersion(winner_bytes);
   if (!loser.ok() || !winner.ok()) return DamagedRecord("conflict");
@@ -112,9 +140,73 @@ absl::StatusOr<Conflict> ReadConflict(absl::string_view stored_key, const Versio
   if (!stored.value) return DamagedRecord("conflict");
   absl::StatusOr<Conflict> conflict = DecodeConflict(stored.value->bytes);
   if (!conflict.ok()) return conflict.status();
-  if (ConflictKey(conflict->loser.timestamp, conflict->key, conflict->field) != stored_key)
-    return DamagedRecord("conflict");
+  if (ConflictKey(*conflict) != stored_key) return DamagedRecord("conflict");
   return conflict;
+}
+
+// A client that finds its key expired has seen none of the elements.
+EndedWrites EndedWrites::Of(std::string key, const Version& winner, const Version& loser, Cutoff merged) {
+  const DecidedBy rule = RuleOf({.key = "", .loser = loser, .winner = winner});
+  const Timestamp end = rule == DecidedBy::kBase ? merged.base : LatestContent(winner).timestamp;
+  return {.key = std::move(key),
+          .kind = loser.value->kind,
+          .known = RaisedBy(loser, {}),
+          .seen = MissesExpiryOf(loser, winner) ? VersionVector() : RaisedBy(winner, {}),
+          .before = AmendmentsOf(loser).cutoff,
+          .after = std::move(merged),
+          .expires_unix_ms = loser.expires_unix_ms,
+          .winner = end,
+          .rule = rule};
+}
+
+bool EndedWrites::Includes(const ElementState& element) const {
+  const auto includes = [this](const Timestamp& first, const Timestamp& last) {
+    return known.Covers(first) && !seen.Covers(last) && before.IsLive(first) && !after.IsLive(first);
+  };
+  return (element.value && includes(element.put, element.put)) ||
+         absl::c_any_of(element.runs, [&](const auto& entry) {
+           const auto& [origin, run] = entry;
+           return includes({run.first, origin}, {run.last, origin});
+         });
+}
+
+bool IsEndedWritesKey(absl::string_view key) {
+  return absl::StartsWith(key, kEndedWritesPrefix);
+}
+
+std::string EndedWritesKey(absl::string_view bytes) {
+  return absl::StrCat(kEndedWritesPrefix, ConflictKeyEnd(bytes).substr(1));
+}
+
+std::string EncodeEndedWrites(const EndedWrites& ended) {
+  std::string out = {static_cast<char>(ended.kind), static_cast<char>(ended.rule)};
+  PutString(ended.key, &out);
+  PutVersionVector(ended.known, &out);
+  PutVersionVector(ended.seen, &out);
+  PutCutoff(ended.before, &out);
+  PutCutoff(ended.after, &out);
+  PutVarint(ended.expires_unix_ms, &out);
+  PutTimestampOrNone(ended.winner, &out);
+  return out;
+}
+
+absl::StatusOr<EndedWrites> ReadEndedWrites(absl::string_view stored_key, const Version& stored) {
+  if (!stored.value || EndedWritesKey(stored.value->bytes) != stored_key) return DamagedRecord("ledger");
+  TimestampDecoder decoder(stored.value->bytes, stored.timestamp.counter);
+  EndedWrites ended;
+  ended.kind = static_cast<Value::Kind>(decoder.Byte());
+  ended.rule = static_cast<DecidedBy>(decoder.Byte());
+  ended.key = decoder.String();
+  ended.known = GetVersionVector(&decoder);
+  ended.seen = GetVersionVector(&decoder);
+  ended.before = decoder.GetCutoff();
+  ended.after = decoder.GetCutoff();
+  ended.expires_unix_ms = decoder.Varint();
+  ended.winner = decoder.GetTimestamp();
+  decoder.Require(IsValidCollection(ended.kind) && ended.rule <= DecidedBy::kType &&
+                  ended.expires_unix_ms <= kUnixMsMax);
+  if (!decoder.IsValid()) return DamagedRecord("ledger");
+  return ended;
 }
 
 std::string LedgerDroppedKey(absl::string_view node_id) {
@@ -149,6 +241,7 @@ std::string EncodeResolutionRequest(const ResolutionRequest& resolution_request)
 
 std::optional<std::string> CorrectedLedgerRecord(absl::string_view key, absl::string_view winner,
                                                  absl::string_view loser) {
+  if (IsEndedWritesKey(key)) return std::nullopt;
   if (!IsConflictKey(key)) {
     const absl::StatusOr<uint64_t> won = DecodeLedgerDropped(winner);
     const absl::StatusOr<uint64_t> lost = DecodeLedgerDropped(loser);

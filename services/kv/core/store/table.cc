@@ -383,10 +383,15 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
   }
   AddKeyEvents(slot, &version, arrival.unix_ms);
   const std::optional<VersionSummary> before = slot->now;
+  if (element_observer_ && !version.amendments.empty() && IsElementKey(slot->key)) {
+    if (const Version* const held = Decoded(slot).value_or(nullptr))
+      element_observer_(slot->key, *held, &version);
+  }
   // A version from a peer may have extended the value in time.
   const uint64_t now_unix_ms = arrival.way == Arrival::Way::kWritten ? arrival.unix_ms : 0;
   if (before && before->expires_unix_ms != 0 && IsClientKey(slot->key) &&
-      (version.replaces_expired || before->expires_unix_ms <= now_unix_ms))
+      (version.replaces_expired || before->expires_unix_ms <= now_unix_ms) &&
+      !(IsCollection(before->kind) && collections_.Find(slot->key, before->kind)->IsEmptied()))
     counts_.AddExpired();
   std::string memory = slot->record.size() <= kKeptBytesMax ? std::move(slot->record) : "";
   Clear(slot);

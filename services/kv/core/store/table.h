@@ -58,6 +58,14 @@ class Table {
   using MergeObserver = std::function<void(const std::string& key, const std::optional<Timestamp>& held,
                                            const Version& version)>;
   void ObserveMerges(MergeObserver observer) { merge_observer_ = std::move(observer); }
+  // Sets a function that sees the version of an element before its dead writes can disappear: when the sweep
+  // visits it, and when a successor with increments replaces it. The function must not use the table.
+  using ElementObserver =
+      std::function<void(const std::string& stored_key, const Version& version, const Version* successor)>;
+  void ObserveElements(ElementObserver observer) { element_observer_ = std::move(observer); }
+  void NoteSwept(const std::string& stored_key, const Version& version) const {
+    if (element_observer_) element_observer_(stored_key, version, nullptr);
+  }
   // Sets a function that runs every few milliseconds during long work. It must not use the table.
   void ObserveProgress(std::function<void()> observer) { progress_observer_ = std::move(observer); }
   // Counts work for that function, in the steps of a Transaction. The table counts its own work itself.
@@ -258,6 +266,7 @@ class Table {
   KeyCounts counts_;               // Of the committed versions.
   uint64_t counted_interval_ = 0;  // The time of the latest complete CountExpiries.
   MergeObserver merge_observer_;
+  ElementObserver element_observer_;
   std::function<void()> progress_observer_;
   size_t unreported_steps_ = 0;
   uint64_t command_bytes_max_ = UINT64_MAX;

@@ -338,15 +338,12 @@ bool Transaction::IsRenewal(const std::string& key, const Item& item) {
   RecordKey(key);
   const auto known = keys_.find(key);
   if (table_ == nullptr || (known != keys_.end() && known->second.IsWritten())) return false;
-  if (!status_.ok() || !CheckKey(key).ok()) return false;
+  if (item.expires_unix_ms == 0 || !status_.ok() || !CheckKey(key).ok()) return false;
   const absl::StatusOr<const Version*> found = table_->FindWithBytes(key, item.value.bytes);
   Fail(found.status());
   const Version* const present = found.value_or(nullptr);
   if (present == nullptr || present->IsExpired(now_unix_ms_) || present->IsHeader()) return false;
-  const auto end_of = [](uint64_t expires_unix_ms) {
-    return expires_unix_ms == 0 ? UINT64_MAX : expires_unix_ms;
-  };
-  return end_of(item.expires_unix_ms) >= end_of(present->expires_unix_ms) &&
+  return present->expires_unix_ms != 0 && present->expires_unix_ms <= item.expires_unix_ms &&
          !AmendmentsOf(*present).increments.Any();
 }
 
@@ -356,12 +353,16 @@ void Transaction::PutOrRenew(const std::string& key, Item item) {
   CountVersion(key.size(), item.value.bytes.size(), &written.counted_bytes);
   written.item = std::move(item);
   written.had_value = true;
+  written.had_expiry = true;
   written.changes_expiry = true;
   written.is_renewed = true;
 }
 
 void Transaction::Delete(const std::string& key) {
-  if (status_.ok() && CheckKey(key).ok()) Replace(key, std::nullopt);
+  if (!status_.ok() || !CheckKey(key).ok()) return;
+  const auto read = keys_.find(key);
+  const bool may_take = read != keys_.end() && read->second.collection != nullptr && !read->second.is_base;
+  if (!may_take || !read->second.collection->Take()) Replace(key, std::nullopt);
 }
 
 absl::StatusOr<int64_t> Transaction::Increment(const std::string& key, int64_t delta) {
@@ -385,11 +386,12 @@ void Transaction::SetExpiry(const std::string& key, uint64_t expires_unix_ms) {
   if (!written->HasValue()) return;
   if (expires_unix_ms != 0 && expires_unix_ms <= now_unix_ms_) return Delete(key);
   written->item->expires_unix_ms = expires_unix_ms;
-  written->changes_expiry = expires_unix_ms != 0 || written->had_expiry || written->is_renewed;
+  written->changes_expiry = expires_unix_ms != 0 || written->had_expiry;
 }
 
 // Increments that lead from one end of the 64-bit range to the other do not fit into one delta, and become a
-// Put.
+// Put. An emptied collection keeps its expiry in its header: removing it would outlast the expiry of
+// concurrent elements.
 void Transaction::AppendOperations(std::string name, Key key, std::vector<Operation>* operations) {
   key.DropExpiryIfEmptied();
   const auto append = [&](Action action) { operations->emplace_back(std::move(name), std::move(action)); };
@@ -397,7 +399,7 @@ void Transaction::AppendOperations(std::string name, Key key, std::vector<Operat
   if (!key.IsWritten() || (!key.had_value && !key.HasValue())) return;
   const Expiry final_expiry = Expiry::At(key.item->expires_unix_ms);
   std::optional<ExpiryChange> expiry;
-  if (key.is_base ? !final_expiry.IsNever() : key.changes_expiry)
+  if (key.is_base ? !final_expiry.IsNever() : key.changes_expiry && key.HasValue())
     expiry = {.to = final_expiry, .is_renewal = key.is_renewed && !key.is_base};
   if (key.HasChangedElements()) return key.collection->TakeOperations(key.is_base, expiry, operations);
   if (key.is_base || !FitsInto64Bits(key.delta.value_or(0)))

@@ -8,6 +8,7 @@
 // | are increments                               | one increment                                       |
 // | are changes of the expiry, or renewals       | the last of them                                    |
 // | are changes of elements                      | a new header, and the net effect on each element    |
+// | read a whole list, and then delete it        | the same, with a removal of each element            |
 // | are several of these                         | the same, with a change of the expiry               |
 // | empty a collection, and then change its type | a base                                              |
 //
@@ -142,12 +143,16 @@ class Transaction {
 
   // An expiry that has passed deletes the key. REQUIRES: it is at most kUnixMsMax.
   void Put(const std::string& key, Item item);
-  // As Put, unless the write is a renewal: the key has an unexpired string with the same bytes and without
-  // increments, the new expiry is no earlier, and the transaction has not written the key. A renewal only
-  // changes the expiry, so a concurrent Put or Delete wins against it. REQUIRES: the value is a string.
+  // As Put, unless the write is a *renewal*: the key has an unexpired string with the same bytes and without
+  // increments, both have an expiry, the new one is no earlier, and the transaction has not written the key.
+  // A renewal only changes the expiry, so a concurrent Put or Delete wins against it. REQUIRES: the value is
+  // a string.
   void PutOrRenew(const std::string& key, Item item);
-  bool IsRenewal(const std::string& key, const Item& item);
   // Also writes a tombstone if the key has no value here, because another node may have one.
+  //
+  // If the transaction has read all elements of a list, the deletion is a *take*: it removes these elements
+  // one by one, and spares those that other nodes have pushed meanwhile. Taking a missing list writes
+  // nothing. A list whose tombstones would not fit into the memory is deleted as usual.
   void Delete(const std::string& key);
   // Returns the new value, or without any effect FAILED_PRECONDITION (VALUE_NOT_INTEGER, WRONG_TYPE) or
   // OUT_OF_RANGE (COUNTER_OVERFLOW). These do not fail the transaction.
@@ -194,6 +199,7 @@ class Transaction {
   Key* Load(const std::string& key);
   Key Read(const std::string& key);
   Key KeyOf(const std::string& key, Value value, uint64_t expires_unix_ms, absl::string_view amendments);
+  bool IsRenewal(const std::string& key, const Item& item);
   Key* Replace(const std::string& key, std::optional<Item> item);
   Value ReadElement(const std::string& stored_key);
   void CountVersion(uint64_t key_bytes, uint64_t value_bytes, uint64_t* counted_bytes);

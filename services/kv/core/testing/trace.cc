@@ -49,6 +49,10 @@ std::string DescribeMember(const std::string& key, const Version& version) {
 // For example "conflict: x=1 @ 25@B.1 lost to 26@A.1, open" or "ledger: 2 dropped by A".
 std::string DescribeLedgerRecord(const std::string& key, const Version& version) {
   const std::string bytes = version.value ? version.value->bytes : "";
+  if (IsEndedWritesKey(key)) {
+    const auto ended = ReadEndedWrites(key, version);
+    return ended.ok() ? "ledger: ended writes of " + ended->key : "ledger: no ended writes";
+  }
   if (!IsConflictKey(key)) {
     const auto dropped = DecodeLedgerDropped(bytes);
     if (!dropped.ok()) return "a damaged number of the ledger";
@@ -60,7 +64,7 @@ std::string DescribeLedgerRecord(const std::string& key, const Version& version)
   if (!conflict.ok()) return "a damaged conflict";
   static constexpr const char* kResolutions[] = {"open", "loser kept", "winner kept", "written anew"};
   const std::string name =
-      conflict->field ? absl::StrCat(conflict->key, "[", *conflict->field, "]") : conflict->key;
+      conflict->field ? absl::StrCat(conflict->key, "[", LabelOf(*conflict), "]") : conflict->key;
   return absl::StrCat("conflict: ", Describe(name, conflict->loser), " lost to ",
                       ToString(conflict->winner.timestamp), ", ",
                       kResolutions[static_cast<size_t>(conflict->resolution)]);

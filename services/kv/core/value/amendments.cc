@@ -24,6 +24,8 @@ constexpr uint8_t kHasIncrements = 0x02;
 constexpr uint8_t kHasCollection = 0x04;
 constexpr uint8_t kHasStream = 0x08;
 constexpr uint8_t kAmendmentFlags = 0x0f;
+// The optional last byte.
+constexpr uint8_t kIsTake = 0x01;
 
 void PutTimestamps(const std::set<Timestamp>& timestamps, std::string* out) {
   PutVarint(timestamps.size(), out);
@@ -114,6 +116,7 @@ struct Sibling {
     const Timestamp& created = other.original.created;
     return created == original.created || (version.Knew(created) && original.cutoff.IsLive(created));
   }
+  bool IsEmptied() const { return version.IsHeader() && original.size == 0 && kind != Value::Kind::kStream; }
   // Ends the value, and for a collection all elements that the version knew.
   void Close() {
     if (version.IsHeader()) state.cutoff.Close(RaisedBy(version, {}));
@@ -230,12 +233,13 @@ std::optional<Value> ChooseValue(std::optional<Value> string, const Pairs& pairs
 }
 
 // Adds the state of a side that has the type of the result. A write in a register stays unless the other
-// version knew it and has replaced it.
+// version knew it and has replaced it. The expiry of a collection ends with its last element.
 void JoinRegisters(const Sibling& side, const Sibling& other, Amendments* joined) {
   const Amendments& state = side.state;
   const Cutoff& cutoff = joined->cutoff;
   for (const auto& [change, expires_unix_ms] : state.expiries) {
-    if (cutoff.base <= change && (other.state.expiries.contains(change) || other.Misses(change)))
+    const bool is_replaced = !other.state.expiries.contains(change) && !other.Misses(change);
+    if (cutoff.base <= change && !is_replaced && !side.IsEmptied())
       joined->expiries.emplace(change, expires_unix_ms);
   }
   for (const Timestamp& write : state.renewals) {
@@ -259,6 +263,27 @@ void JoinRegisters(const Sibling& side, const Sibling& other, Amendments* joined
             std::max(stream.entries_added, state.stream.entries_added)};
 }
 
+// Whether the result has a Put, an increment or an element of the side. REQUIRES: it has the side's type.
+bool Survives(const Sibling& side, const Amendments& joined) {
+  if (side.version.IsHeader()) return HasLiveAddition(side, joined.cutoff) && !side.IsEmptied();
+  const Increments& own = side.state.increments;
+  const auto is_kept = [&](const auto& part) { return joined.increments.parts.contains(part.first); };
+  return (joined.base_has_value && side.base() == joined.cutoff.base) || absl::c_any_of(own.parts, is_kept) ||
+         (!own.folded.empty() && !joined.increments.folded.empty());
+}
+
+// Returns the expiries of the surviving sides, or none if one of these sides has no expiry.
+std::map<Timestamp, uint64_t> ExpiriesOfSurvivors(const Pairs& pairs, Value::Kind kind,
+                                                  const Amendments& joined) {
+  std::map<Timestamp, uint64_t> expiries;
+  for (const auto& [side, other] : pairs) {
+    if (side.kind != kind || !Survives(side, joined)) continue;
+    if (side.state.ExpiresUnixMs() == 0) return {};
+    expiries.insert(side.state.expiries.begin(), side.state.expiries.end());
+  }
+  return expiries;
+}
+
 // Whether the result lacks a write of `side` that `other` did not know.
 //
 // | unknown write of the side | is lost if                                                       |
@@ -271,9 +296,7 @@ bool LosesWrites(const Sibling& side, const Sibling& other, const std::optional<
                  const Amendments& joined) {
   const Amendments& state = side.original;
   const bool has_base = side.base() == joined.cutoff.base;
-  const bool loses_expiry =
-      side.base() == other.base() &&
-      absl::c_any_of(state.expiries, [&](const auto& change) { return other.Misses(change.first); });
+  const bool loses_expiry = MissesExpiryOf(side.version, other.version);
   if (side.version.IsHeader()) {
     const bool has_ended = !joined.cutoff.IsLive(state.created) || value != side.version.value;
     return state.size > 0 && has_ended && (other.MissesAny(state.additions) || loses_expiry);
@@ -281,7 +304,10 @@ bool LosesWrites(const Sibling& side, const Sibling& other, const std::optional<
   const bool keeps_string = value && !IsCollection(value->kind) && has_base && joined.base_has_value;
   const bool loses_string = side.version.value && state.base_has_value && !keeps_string;
   if (other.Misses(side.base()) && (loses_string || !has_base)) return true;
-  if (loses_string && (loses_expiry || (value && other.MissesAny(state.renewals)))) return true;
+  if (loses_string && loses_expiry) return true;
+  const bool has_other_value =
+      value && (loses_string || (!state.increments.Any() && value != side.version.value));
+  if (has_other_value && other.MissesAny(state.renewals)) return true;
   if (other.Misses(state.increments.folded_at) && joined.increments.folded.empty()) return true;
   return absl::c_any_of(state.increments.parts, [&](const auto& entry) {
     const auto& [origin, part] = entry;
@@ -326,6 +352,7 @@ std::string EncodeAmendments(const Amendments& amendments) {
     absl::StrAppend(&out, StreamEntryName(stream.last_id), StreamEntryName(stream.max_deleted_id));
     PutVarint(stream.entries_added, &out);
   }
+  if (amendments.is_take) out.push_back(kIsTake);
   return out;
 }
 
@@ -354,6 +381,8 @@ std::optional<Amendments> DecodeAmendments(absl::string_view bytes, uint64_t cou
     amendments->stream = {StreamIdOf(decoder.Take(kIdBytes)), StreamIdOf(decoder.Take(kIdBytes)),
                           decoder.Varint()};
   }
+  amendments->is_take = (flags & kHasCollection) && !decoder.rest().empty();
+  if (amendments->is_take) decoder.Require(decoder.Byte() == kIsTake);
   if (!decoder.IsValid()) amendments.reset();
   return amendments;
 }
@@ -467,8 +496,10 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
     amendments.expiries = {{timestamp, expiry->to.UnixMs(now_unix_ms)}};
   if (expiry && expiry->is_renewal) amendments.renewals = {timestamp};
   if (operation.AmendsContent() && amendments.created.counter == 0) amendments.created = timestamp;
+  amendments.is_take = false;
   if (const auto* change = operation.As<action::ChangeCollection>()) {
     if (change->is_base) amendments.cutoff.base = timestamp;
+    amendments.is_take = change->is_take;
     if (change->adds || amendments.additions.empty()) amendments.additions = {timestamp};
     amendments.size = std::max(amendments.size, change->size);
     amendments.stream = change->stream;
@@ -492,11 +523,18 @@ Version CollectedTombstone(const Origin& node, const VersionVector& version_vect
   return tombstone;
 }
 
+bool MissesExpiryOf(const Version& version, const Version& other) {
+  const Amendments state = AmendmentsOf(version);
+  return state.cutoff.base == AmendmentsOf(other).cutoff.base &&
+         absl::c_any_of(state.expiries, [&](const auto& change) { return !other.Knew(change.first); });
+}
+
 // 1. A value that has expired ends, unless the other version has extended it or has expired, too.
 // 2. The higher base ends the earlier writes of the other version.
 // 3. Of the types that remain, the one with the latest write wins.
 // 4. The versions with that type join their expiries and their other registers.
 // 5. New writes do not inherit a past expiry. One can remain if a side has replaced the longer ones.
+// 6. If no change of the expiry remains although each surviving side has an expiry, these sides keep theirs.
 action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t now_unix_ms,
                                    LossCallback on_loss) {
   Sibling first(a);
@@ -523,18 +561,21 @@ action::StoreMerge MergeAmendments(const Version& a, const Version& b, uint64_t 
   if (merged.value && IsCollection(merged.value->kind) && !HasLiveAddition(first, joined.cutoff) &&
       !HasLiveAddition(second, joined.cutoff))
     merged.value.reset();
+  const Value::Kind kind =
+      merged.value && IsCollection(merged.value->kind) ? merged.value->kind : Value::Kind::kText;
   bool has_live_writes = false;
   for (const auto& [side, other] : pairs) {
     if (!merged.value) {
       const bool has_expired = side.version.replaces_expired || side.version.IsExpired(now_unix_ms);
       merged.replaces_expired |= has_expired && side.base() == joined.cutoff.base;
-    } else if (side.kind == (IsCollection(merged.value->kind) ? merged.value->kind : Value::Kind::kText)) {
+    } else if (side.kind == kind) {
       JoinRegisters(side, other, &joined);
       has_live_writes |= BringsLiveWrites(side, other, now_unix_ms);
     }
   }
   const uint64_t end_unix_ms = joined.ExpiresUnixMs();
   if (has_live_writes && end_unix_ms != 0 && end_unix_ms <= now_unix_ms) joined.expiries.clear();
+  if (merged.value && joined.expiries.empty()) joined.expiries = ExpiriesOfSurvivors(pairs, kind, joined);
   if (merged.value && joined.created.counter == 0) joined.created = LatestWrite(joined);
   for (const auto& [side, other] : pairs) {
     if (LosesWrites(side, other, merged.value, joined)) on_loss(other.version, side.version);

@@ -42,7 +42,8 @@ struct Amendments {
 
   // Of a collection. Additions are the writes of elements, other than removals, that no other one knew.
   std::set<Timestamp> additions;
-  uint64_t size = 0;  // As its writer saw it. Only for the ledger; each node counts for itself.
+  uint64_t size = 0;     // As its writer saw it. Only for merges; each node counts for itself.
+  bool is_take = false;  // As in ChangeCollection, for the event of this version only.
   StreamState stream;
 
   // Returns the longest of `expiries`; 0: never.
@@ -89,6 +90,10 @@ void Amend(const Operation& operation, const Version* current, Amendments amendm
 // Returns the version that stands for a key or element whose tombstone a node with this version vector has
 // collected. It has no base, and replaces the writes that the vector covers. Only for merging.
 Version CollectedTombstone(const Origin& node, const VersionVector& version_vector);
+
+// Whether `other` has the same base as `version`, but did not know one of its changes of the expiry. The
+// value may then have expired too early for the writer of `other`.
+bool MissesExpiryOf(const Version& version, const Version& other);
 
 // Merges two concurrent versions of a client's key. Commutative. Returns the write that stores the result;
 // its causal context must cover both versions. Calls on_loss if a version loses writes that the other did not

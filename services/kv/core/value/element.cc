@@ -174,6 +174,12 @@ std::string ListNames::Between(absl::string_view previous, absl::string_view nex
   return absl::StrCat(previous, First());
 }
 
+uint32_t ListNames::OrdinalOf(absl::string_view name) {
+  if (name.size() < kListStepBytes) return 0;
+  const auto ordinal = static_cast<uint32_t>(Decoder(name.substr(name.size() - 8)).BigEndian64());
+  return name[name.size() - kListStepBytes] == '\0' ? ~ordinal : ordinal;
+}
+
 std::string StreamEntryName(absl::uint128 id) {
   std::string name;
   PutBigEndian64(absl::Uint128High64(id), &name);
@@ -185,6 +191,10 @@ absl::uint128 StreamIdOf(absl::string_view name) {
   Decoder decoder(name);
   const uint64_t ms = decoder.BigEndian64();
   return absl::MakeUint128(ms, decoder.BigEndian64());
+}
+
+std::string StreamIdText(absl::uint128 id) {
+  return absl::StrCat(absl::Uint128High64(id), "-", absl::Uint128Low64(id));
 }
 
 std::string ScoreText(double score) {
@@ -218,6 +228,19 @@ std::optional<Value> ShownValue(const Version& version, const Cutoff& cutoff) {
   if (version.amendments.empty()) return cutoff.IsLive(version.timestamp) ? version.value : std::nullopt;
   ElementState state = ElementStateOf(version);
   return DropEnded(cutoff, &state) || state.Writes().empty() ? ValueOf(state) : version.value;
+}
+
+std::optional<Version> LiveContent(const Version& version, const Cutoff& cutoff) {
+  Version content;
+  content.value = ShownValue(version, cutoff);
+  if (!content.value) return std::nullopt;
+  ElementState state = ElementStateOf(version);
+  DropEnded(cutoff, &state);
+  content.timestamp = state.put;
+  for (const auto& [origin, run] : state.runs)
+    content.timestamp = std::max(content.timestamp, {run.last, origin});
+  if (!state.runs.empty()) content.amendments = EncodeElementState(state);
+  return content;
 }
 
 void AmendElement(const action::IncrementElement& increment, const Version* current, const Cutoff& cutoff,

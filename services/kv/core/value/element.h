@@ -60,6 +60,8 @@ class ListNames {
   std::string Last() { return Step(/*is_left=*/false); }
   // Returns a short name between those of two neighbours.
   std::string Between(absl::string_view previous, absl::string_view next);
+  // Returns how many steps the event of a name had taken before the last step of that name.
+  static uint32_t OrdinalOf(absl::string_view name);
 
  private:
   std::string Step(bool is_left);
@@ -71,6 +73,7 @@ class ListNames {
 // A stream id has its milliseconds in the high half, and its sequence number in the low half.
 std::string StreamEntryName(absl::uint128 id);
 absl::uint128 StreamIdOf(absl::string_view name);
+std::string StreamIdText(absl::uint128 id);  // Such as "1526-0".
 
 // The shortest text that gives the same number again, such as "1.5", "1e+30" or "-inf".
 std::string ScoreText(double score);
@@ -102,6 +105,10 @@ bool HasValidElementState(const Version& version);
 ElementState ElementStateOf(const Version& version);
 // Returns what reads show of an element, or nothing if it has no live write.
 std::optional<Value> ShownValue(const Version& version, const Cutoff& cutoff);
+
+// Returns the live writes of an element as a version without a context, or nothing if there are none. It has
+// the timestamp of the latest put or increment, however often the element was merged.
+std::optional<Version> LiveContent(const Version& version, const Cutoff& cutoff);
 
 // Completes `version`, which already has its timestamp. current: the element's version, or null.
 void AmendElement(const action::IncrementElement& increment, const Version* current, const Cutoff& cutoff,

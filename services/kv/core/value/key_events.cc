@@ -29,10 +29,10 @@ void AppendKeyEvents(const std::string& key, const Version* before, const Versio
   if (is_new_value && !after->IsHeader())
     add(!is_put && amendments.increments.Any() ? Kind::kIncremented : Kind::kPut);
   const uint64_t old_expiry_unix_ms = is_put || is_new_key ? 0 : before->expires_unix_ms;
-  // A collection loses its expiry together with its last element, which counts as a deletion.
+  // The removal of the last element counts as a deletion, so the expiry of the header does not matter.
   const bool is_emptied =
       after->IsHeader() && amendments.size == 0 && after->value->kind != Value::Kind::kStream;
-  if (after->expires_unix_ms == old_expiry_unix_ms || (is_emptied && after->expires_unix_ms == 0)) return;
+  if (after->expires_unix_ms == old_expiry_unix_ms || is_emptied) return;
   add(after->expires_unix_ms != 0 ? Kind::kExpirySet : Kind::kExpiryRemoved);
 }
 

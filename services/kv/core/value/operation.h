@@ -102,6 +102,7 @@ struct ChangeCollection {
   uint64_t size = 0;     // Afterwards.
   StreamState stream = {};
   std::optional<ExpiryChange> expiry = {};
+  bool is_take = false;  // Its removals stand for a deletion of the key; see Transaction::Delete.
 };
 struct IncrementElement {
   Delta delta;

@@ -149,14 +149,9 @@ void MGet(const Call& call) {
   for (size_t i = 1; i < call.request.size(); ++i) ReplyValue(call, call.transaction.Find(call.Key(i)));
 }
 
-// The pairs renew only together. Otherwise, two concurrent commands could leave a mix of their values.
 void PutPairs(const Call& call) {
-  bool renews = true;
-  for (size_t i = 1; i < call.request.size() && renews; i += 2)
-    renews = call.transaction.IsRenewal(call.Key(i), {ValueOf(call.request[i + 1])});
-  const auto put = renews ? &Transaction::PutOrRenew : &Transaction::Put;
   for (size_t i = 1; i < call.request.size(); i += 2)
-    (call.transaction.*put)(call.Key(i), {ValueOf(call.request[i + 1])});
+    call.transaction.Put(call.Key(i), {ValueOf(call.request[i + 1])});
 }
 
 void MSet(const Call& call) {

@@ -561,6 +561,20 @@ void AmendmentsToProto(const Amendments& amendments, v1::DetailedVersion* messag
   if (message->has_base()) *message->mutable_counter()->mutable_base() = message->base();
 }
 
+// Only integers have a Counter.
+void LostElementToProto(Version loser, v1::DetailedVersion* message) {
+  const ElementState state = ElementStateOf(loser);
+  loser.amendments.clear();
+  ToProto(loser, message);
+  Increments increments;
+  increments.start = state.value ? IntegerOf(*state.value) : 0;
+  for (const auto& [origin, run] : state.runs) {
+    if (run.sum.real) return;
+    increments.parts[origin] = {run.first, run.last, run.sum.integer};
+  }
+  if (increments.start && increments.Any()) IncrementsToProto(increments, message->mutable_counter());
+}
+
 uint32_t Bound(uint32_t requested) {
   return requested == 0 ? kConflictsDefault : std::min(requested, kConflictsMax);
 }
@@ -621,8 +635,13 @@ void ToProto(const Version& version, v1::DetailedVersion* message) {
 
 void ToProto(const Conflict& conflict, v1::Conflict* message) {
   message->set_key(conflict.key);
-  if (conflict.field) message->set_field(*conflict.field);
-  ToProto(conflict.loser, message->mutable_loser());
+  if (conflict.field) {
+    message->set_field(LabelOf(conflict));
+    message->set_type(std::string(NameOf(conflict.kind)));
+    LostElementToProto(conflict.loser, message->mutable_loser());
+  } else {
+    ToProto(conflict.loser, message->mutable_loser());
+  }
   ToProto(conflict.winner, message->mutable_winner());
   message->set_decided_by(RuleToProto(RuleOf(conflict)));
   ToProto(conflict.found_unix_ms, message->mutable_found_at());

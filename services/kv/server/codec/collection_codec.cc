@@ -27,10 +27,6 @@ namespace {
 // The size of an element in a page, besides its name and its value.
 constexpr size_t kBytesForAnElement = 16;
 
-std::string IdText(absl::uint128 id) {
-  return absl::StrCat(absl::Uint128High64(id), "-", absl::Uint128Low64(id));
-}
-
 uint64_t EstimateElementBytes(const std::string& key, const Collection& collection) {
   constexpr size_t kSampleElementsMax = 32;
   constexpr size_t kSampleBytesMax = size_t{256} << 10;
@@ -73,7 +69,7 @@ void AddField(Value::Kind kind, absl::string_view name, const Value& value, v1::
 void AddElement(Value::Kind kind, absl::string_view name, const Value& value, v1::Elements* message) {
   v1::Element* const element = message->add_elements();
   if (kind != Value::Kind::kList)
-    element->set_name(kind == Value::Kind::kStream ? IdText(StreamIdOf(name)) : std::string(name));
+    element->set_name(kind == Value::Kind::kStream ? StreamIdText(StreamIdOf(name)) : std::string(name));
   if (kind != Value::Kind::kSet) ToProto(value, element->mutable_value());
 }
 
@@ -107,8 +103,8 @@ void ReadElements(const Collection& collection, const std::string& start, v1::Ge
     AddElement(collection.kind(), name, value, elements);
   }));
   if (collection.kind() != Value::Kind::kStream) return;
-  elements->mutable_stream()->set_last_id(IdText(collection.stream().last_id));
-  elements->mutable_stream()->set_max_deleted_id(IdText(collection.stream().max_deleted_id));
+  elements->mutable_stream()->set_last_id(StreamIdText(collection.stream().last_id));
+  elements->mutable_stream()->set_max_deleted_id(StreamIdText(collection.stream().max_deleted_id));
   elements->mutable_stream()->set_entries_added(collection.stream().entries_added);
 }
 

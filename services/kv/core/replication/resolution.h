@@ -1,0 +1,39 @@
+// Plans the write with which a client resolves entries of the conflict ledger.
+//
+// Pure; not thread-safe.
+#ifndef LAMPPOST_SERVICES_KV_CORE_REPLICATION_RESOLUTION_H_
+#define LAMPPOST_SERVICES_KV_CORE_REPLICATION_RESOLUTION_H_
+
+#include <cstddef>
+#include <cstdint>
+
+#include "absl/status/statusor.h"
+#include "services/kv/core/replication/ledger.h"
+#include "services/kv/core/store/proposal.h"
+#include "services/kv/core/store/table.h"
+#include "services/kv/core/value/version_vector.h"
+
+namespace lamppost::kv {
+
+struct PlannedResolution {
+  Proposal proposal;
+  size_t conflicts = 0;
+  bool has_more = false;  // More conflicts are open than one event can resolve.
+};
+
+// Plans the write for a request with a ResolutionRequest. Its causal context includes both versions of each
+// conflict, even if they have not arrived here.
+//
+// A restored element returns under its old name, so a list or stream has it at its old position. Several
+// losers of one element, or of one counter, are merged first.
+//
+// NOT_FOUND (CONFLICT_UNKNOWN): there is no such open entry. UNAVAILABLE (SESSION_AHEAD): this node is behind
+// the client's session, so the entry may still arrive. FAILED_PRECONDITION (CONFLICT_AMBIGUOUS): a key has
+// losers that exclude each other, and the request does not select one. FAILED_PRECONDITION (WRONG_TYPE): a
+// request for one key writes an element, but the key now has another type.
+absl::StatusOr<PlannedResolution> PlanResolution(const Proposal& request, const Ledger& ledger, Table* table,
+                                                 const VersionVector& version_vector, uint64_t now_unix_ms);
+
+}  // namespace lamppost::kv
+
+#endif  // LAMPPOST_SERVICES_KV_CORE_REPLICATION_RESOLUTION_H_
