@@ -163,6 +163,7 @@ absl::Span<const Command> SortedSetCommands();
 absl::Span<const Command> StreamCommands();
 absl::Span<const Command> KeyCommands();
 absl::Span<const Command> BitCommands();
+absl::Span<const Command> HyperLogLogCommands();
 absl::Span<const Command> ScriptCommands();
 absl::Span<const Command> PubSubCommands();
 void Sort(const Call& call);

@@ -10,7 +10,7 @@ namespace lamppost::kv::redis {
 CommandTable::CommandTable(std::vector<Command> first_commands) : commands_(std::move(first_commands)) {
   for (const absl::Span<const Command> group :
        {StringCommands(), MapCommands(), ListCommands(), SortedSetCommands(), StreamCommands(), KeyCommands(),
-        BitCommands(), ScriptCommands(), PubSubCommands()})
+        BitCommands(), HyperLogLogCommands(), ScriptCommands(), PubSubCommands()})
     commands_.insert(commands_.end(), group.begin(), group.end());
   for (Command& command : commands_) {
     command.index = statistics_.size();

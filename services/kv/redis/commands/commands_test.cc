@@ -93,6 +93,33 @@ TEST_F(CommandTest, NumbersAndBits) {
           {"BITFIELD b GET u4 0", "*1 :4"}});
 }
 
+TEST_F(CommandTest, HyperLogLogs) {
+  Expect({{"PFCOUNT h", ":0"},
+          {"PFADD h", ":1"},
+          {"PEXPIRE h 1000", ":1"},
+          {"PFADD h a b a", ":1"},
+          {"PFADD other b c", ":1"},
+          {"PFCOUNT h other absent", ":3"},
+          {"PFCOUNT h", ":2"},
+          {"PFMERGE h other absent", "+OK"},
+          {"PFCOUNT h", ":3"},
+          {"PTTL h", ":1000"},
+          {"SADD s a", ":1"},
+          {"PFMERGE h s", "-WRONGTYPE Operation"},
+          {"SET k v", "+OK"},
+          {"PFADD k a", "-WRONGTYPE Key is not a valid HyperLogLog"},
+          {"APPEND other x", ":25"},
+          {"PFCOUNT other", "-INVALIDOBJ"},
+          {"PFADD other d", "-INVALIDOBJ"}});
+}
+
+TEST_F(CommandTest, PfCountAndARedundantPfAddWriteNothing) {
+  Expect({{"PFADD h a", ":1"}});
+  const Hash128 before = cluster_.replica(0).data_state().hash.Total();
+  Expect({{"PFADD h a", ":0"}, {"PFADD h", ":0"}, {"PFCOUNT h", ":1"}});
+  EXPECT_TRUE(cluster_.replica(0).data_state().hash.Total() == before);
+}
+
 TEST_F(CommandTest, AKeyExpiresAtItsTime) {
   Expect({{"SET k v PX 1000", "+OK"}, {"PEXPIRE k 10 GT", ":0"}, {"RENAME k moved", "+OK"}});
   cluster_.Advance(999);
@@ -184,6 +211,8 @@ TEST_F(CommandTest, ACommandCanFailAtAnyMomentWithoutEffect) {
                                        "XADD x MAXLEN 1 * f v",
                                        "XINFO STREAM x",
                                        "BITOP OR d k absent k",
+                                       "PFADD d a b",
+                                       "PFMERGE d absent d",
                                        "APPEND k v",
                                        "GETDEL k",
                                        "FLUSHALL"}) {
