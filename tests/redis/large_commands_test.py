@@ -178,9 +178,11 @@ class LimitTest(PairTest):
         self.start_nodes(MEMORY, GIB, TIME, "1s")
         add(self.client, "SADD set", zip(range(20_000)))
         self.client.call("SETRANGE", "bits", MIB, "x")
+        self.client.call("PFADD", "visitors", *range(5000))
         self.assert_each_fails_at(
             TIME,
             bits=[("BITOP", "OR", "k", *["bits"] * 200_000)],
+            hyperloglogs=[("PFMERGE", "k", *["visitors"] * 500_000)],
             command=[("ZINTERSTORE", "k", 20_000, *["set"] * 20_000)],
             transaction=["MULTI", "SET k 1", *["SINTERCARD 1 set"] * 20_000, "EXEC"],
             script=[("EVAL", "redis.call('SET', 'k', 1) " + ENDLESS, 0)],

@@ -12,6 +12,7 @@ way at every server. The commands stay clear of these differences from Redis:
 - All expiries after the year 9999 are equal.
 - SORT has neither BY nor GET, and ALPHA only with STORE, because Redis then compares bytes.
 - A bit offset is within the limit of a value.
+- HyperLogLogs have keys of their own, so they are never corrupt. Redis notices only some corruptions in PFADD.
 
 A node follows Redis 7.0. For any other server, the commands also stay clear of the cases in which it differs from that:
 
@@ -46,6 +47,7 @@ VALUES = [b"", b"v", b"hello world", b"\0", b"\xff\xfe", b"\xc3", b"\xa9", "é".
 PATTERN_PARTS = [b"*", b"*", b"*", b"?", b"a", b"b", b"user:", b"@", b"@db1/", b"%", b"\0", b"\xff", b"\xc3", b"[ab]",
                  b"[^a]", b"[a-c]", b"[c-a]", b"[]", b"[^]", b"[\\]]", b"[a-]", b"[", b"]", b"\\", b"\\*", b"\\a"]
 DATABASES = [0, 0, 0, 1, 1, 10, 15]
+HYPERLOGLOGS = [b"visitors:1", b"visitors:2", b"visitors:\xff"]
 CHANNELS = [b"__keyspace@0__:unused", b"__keyspace@1__:unused\xff", b"news", b""]
 
 FUTURE_MS = [7_258_118_400_000, 7_258_118_400_001, 7_258_118_400_499, 7_258_118_400_500, 100_000_000_000_000]
@@ -54,7 +56,8 @@ PAST = [1, 1_000_000]
 # If these commands leave a value as it is, only one of the servers counts that as a change for WATCH.
 REWRITES = {"SADD", "SMOVE", "ZADD", "ZINCRBY", "LTRIM", "BITFIELD", "SORT", "BITOP"}
 # These also run within scripts. Their replies are exactly those of Redis.
-SCRIPTED = {"GET", "MGET", "INCR", "APPEND", "DEL", "EXISTS", "HSET", "HMGET", "LPUSH", "LPOP", "LRANGE", "XRANGE", "DBSIZE"}
+SCRIPTED = {"GET", "MGET", "INCR", "APPEND", "DEL", "EXISTS", "HSET", "HMGET", "LPUSH", "LPOP", "LRANGE", "XRANGE",
+            "DBSIZE", "PFADD", "PFMERGE"}
 
 
 @dataclasses.dataclass
@@ -87,6 +90,9 @@ def made_definite(request):
         return [request, command("EXISTS", key)]
     if name == "SPOP":
         return [request, command("SCARD", key), command("DEL", key)]
+    # Redis stores the count of a single key in its string.
+    if name == "PFCOUNT" and len(words) == 2:
+        return [request, command("DEL", key)]
     # A range of names is only defined if all scores are equal.
     if "LEX" in name or b"BYLEX" in words:
         return [command("ZINTERSTORE", key, 1, key, "WEIGHTS", 0), request]
@@ -223,6 +229,18 @@ class Generator:
                          [self.pick("BITFIELD", "BITFIELD", "BITFIELD_RO"), key, *self.some(field, 0, 4)],
                          ["INCRBYFLOAT", key, self.pick(1, -0.5, "1e3", "0.25", "x", "inf")])
 
+    def hyperloglog_words(self):
+        def source():
+            return [self.key() if self.chance(0.1) else self.pick(*HYPERLOGLOGS)]
+
+        # A string is short or dense. In a long sparse one, Redis may split the runs of equal registers in another way.
+        many = range(self.random.randrange(2000), 5000)
+        members = many if self.chance(0.03) else self.some(lambda: [self.value()], 0, 5)
+        key = self.pick(*HYPERLOGLOGS)
+        return self.pick(["PFADD", key, *members], ["PFADD", key, self.field()], ["PFCOUNT", *self.some(source, 1, 4)],
+                         ["PFMERGE", key, *self.some(source, 0, 3)],
+                         self.pick(["GET", key], ["DEL", key], ["PEXPIREAT", key, FUTURE_MS[0]], ["PEXPIRETIME", key]))
+
     def copy_words(self):
         options = [["DESC"], ["ALPHA", "STORE", self.key()], ["LIMIT", self.index(), self.index()], ["STORE", self.key()]]
         return self.pick(["COPY", self.key(), self.key(), *self.pick([], ["REPLACE"], ["DB", self.pick(*DATABASES, 16)])],
@@ -268,8 +286,8 @@ class Generator:
             return [command("SCAN", *self.scan_arguments())]
         if self.chance(0.002):
             return [command("NOSUCH", *self.some(lambda: [self.pick("a", "b c", "")], 0, 2))]
-        makers = [*TYPES, Generator.key_words, Generator.database_words]
-        weights = [*self.type_weights, 6, 2]
+        makers = [*TYPES, Generator.key_words, Generator.database_words, Generator.hyperloglog_words]
+        weights = [*self.type_weights, 6, 2, 1]
         if self.is_for_redis_7_0:
             makers += [Generator.bit_words, Generator.copy_words]
             weights += [self.type_weights[0] / 2, 1]
