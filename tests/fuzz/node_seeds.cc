@@ -11,6 +11,7 @@
 #include "services/kv/core/store/write_log.h"
 #include "services/kv/core/value/amendments.h"
 #include "services/kv/core/value/element.h"
+#include "services/kv/redis/commands/hyperloglog.h"
 #include "services/kv/server/codec/sync_codec.h"
 #include "services/kv/snapshot/snapshot_file.h"
 #include "services/kv/snapshot/testing/sample.h"
@@ -370,6 +371,16 @@ void AddRedisSeeds(std::vector<Seed>* seeds) {
   seeds->push_back({"redis_requests", "overflow", "4*1\r\n$9223372036854775807\r\n"});
 }
 
+void AddHyperLogLogSeeds(std::vector<Seed>* seeds) {
+  kv::redis::HyperLogLog numbers;
+  for (int i = 0; i < 5000; ++i) {
+    if (i == 0 || i == 3 || i == 1600)
+      seeds->push_back({"hyperloglog", absl::StrCat("sparse_", i), numbers.Encode()});
+    numbers.Add(absl::StrCat(i));
+  }
+  seeds->push_back({"hyperloglog", "dense", numbers.Encode()});
+}
+
 void AddRedisSessionSeeds(std::vector<Seed>* seeds) {
   const auto add = [&](const char* name, const char* bytes) {
     seeds->push_back({"redis_sessions", name, bytes});
@@ -397,6 +408,9 @@ void AddRedisSessionSeeds(std::vector<Seed>* seeds) {
       "00 SET a 1 NX GET PX 99999\nSET a 2 XX KEEPTTL\nSETEX b 99 v\nSETNX b w\nGETEX a PERSIST\n"
       "GETSET a 7\nINCRBY a 9223372036854775800\nDECRBY a -9223372036854775808\nMSET c 1 d 2\n"
       "MSETNX d 1 e 2\nAPPEND c \"\\xff\"\nSTRLEN c\nGETRANGE c -9 1\nGETDEL c\n");
+  add("hyperloglogs",
+      "00 PFADD h a b\nPFCOUNT h\nPFMERGE u h x\nMULTI\nPFADD u c\nPFCOUNT h u\nEXEC\n"
+      "SETRANGE h 17 x\nPFADD h c\nPFCOUNT h\nPFMERGE u h\n");
   add("keys",
       "00 MSET a 1 b 2\nEXPIRE a 99 NX\nPEXPIREAT b 9223372036854775807 GT\nTTL a\nEXPIRETIME b\n"
       "PERSIST a\nRENAME a c\nRENAMENX b c\nTYPE c\nEXISTS a c\nSCAN 0 MATCH [a-c]* COUNT 1 TYPE string\n"
@@ -431,6 +445,7 @@ std::vector<Seed> NodeSeeds() {
   AddSnapshotSeeds(&seeds);
   AddHttpSeeds(&seeds);
   AddRedisSeeds(&seeds);
+  AddHyperLogLogSeeds(&seeds);
   AddRedisSessionSeeds(&seeds);
   return seeds;
 }
