@@ -16,6 +16,7 @@ import {
 
 const PAGE_ROWS = 25;
 const LIST_ROWS = 1000;
+const READ_MAX = 10_000; // Of a larger ledger, the view reads only the first conflicts with the prefix.
 const FOLLOWED_MAX = 200; // The view reads a larger ledger again only when asked to.
 const TIMEOUT_MS = 30_000;
 
@@ -32,7 +33,7 @@ const SHOWN = { open: isOpen, resolved: (conflict) => !isOpen(conflict), all: ()
 export class ConflictsView {
   name = 'Conflicts';
   #page;
-  #ledger; // {node, stamp, conflicts, error}. The nodes limit its size, so the view reads it whole.
+  #ledger; // {node, stamp, prefix, conflicts, hasMore, error}.
   #isStale = true;
   #prefix = '';
   #shown = 'open';
@@ -59,16 +60,19 @@ export class ConflictsView {
     const node = this.#source;
     if (!node || this.#resolved !== undefined) return;
     const isFollowed = (node.status.ledgerEntries ?? 0) <= FOLLOWED_MAX;
+    this.#isStale ||= (this.#ledger?.prefix ?? this.#prefix) !== this.#prefix;
     if (!this.#isStale && !(isFollowed && this.#hasChanged)) return;
     this.#isStale = false;
-    const ledger = { node: node.id, stamp: this.#stamp, conflicts: [] };
+    const prefix = node.status.ledgerEntries > READ_MAX ? this.#prefix : undefined;
+    const ledger = { node: node.id, stamp: this.#stamp, prefix, conflicts: [] };
     try {
       let page;
       do {
-        const request = { pageSize: LIST_ROWS, pageToken: page?.nextPageToken };
+        const request = { prefix, pageSize: LIST_ROWS, pageToken: page?.nextPageToken };
         page = await this.#page.backend.call(node.id, 'AdminService/ListConflicts', request, TIMEOUT_MS);
         ledger.conflicts.push(...(page.conflicts ?? []));
-      } while (page.nextPageToken);
+      } while (page.nextPageToken && ledger.conflicts.length < READ_MAX);
+      ledger.hasMore = Boolean(page.nextPageToken);
     } catch (error) {
       ledger.error = error.message;
     }
@@ -153,6 +157,7 @@ export class ConflictsView {
       ),
       button('conflicts-reload', 'Refresh', reload),
       this.#hasChanged && hint('The ledger has changed.'),
+      this.#ledger.hasMore && hint('There are more conflicts. Narrow the prefix, or use lamppost conflicts.'),
       count > 0 && pager({ first: this.#first, size: PAGE_ROWS, count, move }),
     );
   }
@@ -185,7 +190,9 @@ export class ConflictsView {
       button('keep-winners', 'Keep the present values', ask('keepWinner'), { class: 'primary', disabled: count === 0 }),
       button('keep-losers', 'Restore the lost values', ask('keepLoser'), { disabled: count === 0 }),
       make('span', {}, this.#report || `${numberOf(count)} selected`),
-      count < open && button('select-all', `Select all ${numberOf(open)}`, selectAll, { class: 'plain link' }),
+      count < open &&
+        !this.#ledger.hasMore &&
+        button('select-all', `Select all ${numberOf(open)}`, selectAll, { class: 'plain link' }),
     ];
   }
 

@@ -393,7 +393,7 @@ export class DataTab {
       describeConflict(conflict, state.unixMs),
       !state.isReadOnly && [
         keep('winner', `Keep ${present ? textOf(value) : 'the present value'}`),
-        !loser.value?.collection && keep('loser', loser.value ? `Restore ${textOf(loser.value)}` : 'Delete'),
+        keep('loser', loser.value ? `Restore ${textOf(loser.value)}` : 'Delete'),
       ],
     );
   }

@@ -226,7 +226,7 @@ export const outcomeOf = ({ value, replacesExpired }) =>
   value ? textOf(value, 80) : replacesExpired ? 'the expiry' : 'the deletion';
 
 // Says why the winner of a conflict has won.
-export function reasonOf({ winner, loser, decidedBy }) {
+export function reasonOf({ winner, loser, decidedBy, field }) {
   const [high, low] = [winner.version.counter, loser.version.counter];
   return {
     CONFLICT_RULE_COUNTER: isTime(low)
@@ -234,7 +234,7 @@ export function reasonOf({ winner, loser, decidedBy }) {
       : `its counter ${high} is higher than ${low}`,
     CONFLICT_RULE_NODE_ID: `the counters are equal, and the node id ${winner.version.nodeId} comes after ${loser.version.nodeId}`,
     CONFLICT_RULE_INCARNATION: 'counter and node are equal, and its incarnation is newer',
-    CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${loser.value?.collection ? 'earlier elements' : 'increments and renewals, even those with a higher version'}`,
+    CONFLICT_RULE_BASE: `a write or deletion replaces concurrent ${field !== undefined ? 'earlier elements, and their increments' : 'increments and renewals, even those with a higher version'}`,
     CONFLICT_RULE_EXPIRY: 'the value had already expired at its node',
     CONFLICT_RULE_UNDO: 'a former primary undid the later write, which it had not acknowledged',
     CONFLICT_RULE_TYPE: 'of two types, the one with the latest addition wins',

@@ -63,28 +63,6 @@ class CopyTest(ServerTest):
         self.assertEqual([node.call("SCARD", "set"), node.call("LINDEX", "list", -1)], [LARGE, names[-1].encode()])
         self.assertGreater(node.call("TTL", "set"), 0)
 
-    def test_the_ledger_has_the_type_and_size_of_a_lost_collection(self):
-        a, b = nodes = self.start_pair(*INDEPENDENT)
-        a.cli("fault", "cut", "A", "B")
-        a.call("RPUSH", "k", "x", "y")
-        time.sleep(0.01)  # The following write has the later timestamp.
-        b.call("SADD", "k", "m")
-        a.cli("fault", "clear")
-        wait_until_converged(nodes)
-        self.assertRegex(a.cli("conflicts"), r"\(list, 2 elements\) +\S+ +\(set, 1 element\) +type")
-
-    def test_the_ledger_names_a_lost_entry_of_a_stream(self):
-        a, b = nodes = self.start_pair(*INDEPENDENT)
-        a.cli("fault", "cut", "A", "B")
-        for node in nodes:
-            node.call("XADD", "k", "5-1", "by", node.id)
-        a.cli("fault", "clear")
-        wait_until_converged(nodes)
-        self.assertRegex(b.cli("conflicts", "k"),
-                         r"lost .* \(entry 5-1\)\n +won .* \(entry 5-1\)\n +both nodes added an entry with this id")
-        self.assert_refused(b, "conflicts resolve k --keep loser", "cannot restore the loser of key k")
-        self.assertIn("1 conflict resolved", b.cli("conflicts", "resolve", "k", "--keep", "winner"))
-
     def test_commands_on_fields_refuse_a_sorted_set(self):
         node = self.start_node()
         node.call("ZADD", "k", 1, "m")

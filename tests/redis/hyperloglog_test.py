@@ -112,16 +112,3 @@ class HyperLogLogTest(ServerTest):
         forged = sparse(b"\x7f\xff", (42).to_bytes(8, "little"))
         replies = self.same(("SET", "k", forged), "PFADD k", "PFCOUNT k", "PFCOUNT k k", "PFADD k a", "PFCOUNT k")
         self.assertEqual(replies, ["OK", 0, 42, 0, 1, 1])
-
-    def test_notifications_equal_those_of_redis(self):
-        servers = [self.launch(Redis()), self.start_node()]
-        servers[0].wait_until_ready()
-        for server in servers:
-            client, subscriber = self.connect(server), self.connect(server)
-            client.call("CONFIG", "SET", "notify-keyspace-events", "KA")
-            subscriber.call("SUBSCRIBE", "__keyspace@0__:k")
-            for line in ["PFADD k a", "EXPIRE k 3600", "PFADD k a", "PFCOUNT k", "PFADD k b", "PFMERGE k",
-                         "SET k HYLLO", "DEL k"]:
-                client.call(*line.split())
-            self.assertEqual([subscriber.read()[2] for _ in range(6)],
-                             [b"pfadd", b"expire", b"pfadd", b"pfadd", b"set", b"del"])

@@ -247,10 +247,11 @@ class TwoIndependentNodesTest(ServerTest):
 
     def test_only_a_set_that_renews_loses_to_an_earlier_deletion(self):
         longer_s = 2 * HOUR_S
-        renewals = [f"SET KEY 7 EX {longer_s}", f"SETEX KEY {longer_s} 7", "SET KEY 7", "SET KEY 7 XX KEEPTTL",
-                    "GETSET KEY 7", "MSET KEY 7", f"MULTI; GET KEY; SET KEY 7; EXPIRE KEY {longer_s}; EXEC"]
-        bases = [f"SET KEY 7 EX {HOUR_S // 2}", "SET KEY 8; SET KEY 7", "INCRBY KEY 0; SET KEY 7",
-                 "MULTI; PERSIST KEY; SET KEY 7; EXEC", "SET other 7; RENAME other KEY", "MSET KEY 7 changed 1"]
+        renewals = [f"SET KEY 7 EX {longer_s}", f"SETEX KEY {longer_s} 7", "SET KEY 7 XX KEEPTTL",
+                    f"MULTI; GET KEY; SET KEY 7 EX {longer_s}; EXEC"]
+        bases = [f"SET KEY 7 EX {HOUR_S // 2}", "SET KEY 7", "GETSET KEY 7", "MSET KEY 7",
+                 f"SET KEY 8; SET KEY 7 EX {longer_s}", f"INCRBY KEY 0; SET KEY 7 EX {longer_s}",
+                 f"PERSIST KEY; SET KEY 7 EX {longer_s}", "SET other 7; RENAME other KEY"]
         keys = {case: f"k{i}" for i, case in enumerate(renewals + bases)}
         self.replicate(*[f"SET {key} 7 EX {HOUR_S}" for key in [*keys.values(), "put"]])
         self.cut()
@@ -264,25 +265,25 @@ class TwoIndependentNodesTest(ServerTest):
             self.assertEqual(client.call("GET", "put"), b"7")
 
     def test_the_ledger_keeps_a_renewal_that_loses_to_a_value(self):
-        self.replicate("MSET cart book session ada")
+        self.replicate(f"SET cart book EX {HOUR_S}", f"SET session ada EX {HOUR_S}")
         self.cut()
         self.a.pipeline("SET cart book,pen", "DEL session")
-        self.b.pipeline("SET cart book", f"EXPIRE cart {HOUR_S}", "SET session ada")
+        self.b.pipeline(f"SET cart book EX {2 * HOUR_S}", f"SET session ada EX {2 * HOUR_S}")
         self.heal()
         self.assertEqual(self.b.call("MGET", "cart", "session"), [b"book,pen", None])
         conflicts = self.nodes[0].json("conflicts")["conflicts"]
         self.assertEqual([(each["key"], each["loser"]["value"]["text"]) for each in conflicts], [("cart", "book")])
 
     def test_watchers_and_subscribers_see_a_renewal_as_a_set(self):
-        self.replicate("SET k v")
+        self.replicate(f"SET k v EX {HOUR_S}")
         watchers = list(map(self.connect, self.nodes))
         subscribers = list(map(self.connect, self.nodes))
         for watcher, subscriber in zip(watchers, subscribers):
             watcher.call("WATCH", "k")
             subscriber.call("SUBSCRIBE", "__keyspace@0__:k")
-        self.replicate("SET k v")
+        self.replicate("SET k v KEEPTTL")
         self.assertEqual([watcher.transaction("GET k") for watcher in watchers], [NULL_ARRAY] * 2)
-        for words in f"EXPIRE k {HOUR_S}", f"SET k v EX {2 * HOUR_S}", "SET k v", "DEL k":
+        for words in f"SET k v EX {2 * HOUR_S}", "SET k v", "DEL k":
             self.replicate(words)
         for subscriber in subscribers:
             self.assertEqual([subscriber.read()[2] for _ in range(6)], b"set expire set expire set del".split())

@@ -142,20 +142,22 @@ class StatusTest(ServerTest):
         self.assertEqual(former.call("MGET", "old", "new"), [b"before", b"after"])
         self.assertEqual(int(former.json("status")["ledger_open"]), 0)
 
-    def test_an_undone_removal_shows_the_restored_collection(self):
+    def test_an_undone_push_can_be_put_back(self):
         former, other = primary_first(*self.start_pair())
         client = self.connect(former)
         client.call("RPUSH", "jobs", "a", "b", "c")
         former.post(API + "AdminService/SetLinkFault", fault={"to": other.id, "cut": True})
-        client.send(encode("LPOP", "jobs"))
-        wait_for("the commit", lambda: "2 elements" in former.cli("get", "jobs"))
+        client.send(encode("RPUSH", "jobs", "d"))
+        wait_for("the commit", lambda: "4 elements" in former.cli("get", "jobs"))
         former.kill()
         wait_until_in_sync(other)
         start(former)
         wait_until_converged([former, other])
 
-        self.assertRegex(other.cli("conflicts", "jobs"),
-                         r"undone .* \(list, 2 elements\)\n +restored .* \(list, 3 elements\)\n")
+        self.assertRegex(other.cli("conflicts", "jobs"), r"undone .* #0=d\n")
+        self.assertEqual(other.call("LLEN", "jobs"), 3)
+        other.cli("conflicts", "resolve", "jobs", "--keep", "loser")
+        self.assertEqual(other.call("LRANGE", "jobs", 0, -1), [b"a", b"b", b"c", b"d"])
 
 
 class HandOverTest(ServerTest):

@@ -37,6 +37,7 @@ std::optional<Ledger> ReadLedger(Context* context, client::AdminClient* client,
       *exit_code = context->Report(FailureOf(result));
       return std::nullopt;
     }
+    context->RestartDeadline();
     ledger.MergeFrom(result.response);
     request.set_page_token(result.response.next_page_token());
   } while (!request.page_token().empty());
@@ -138,6 +139,7 @@ int Resolve(Context* context) {
       if (resolved > 0) failure.hint = absl::StrCat(resolved, " conflicts were resolved before this error");
       return context->Report(std::move(failure));
     }
+    context->RestartDeadline();
     resolved += result.response.resolved();
     last = std::move(result);
     call.request_id.clear();
@@ -179,7 +181,7 @@ bool HasWinner(const Conflict& conflict) {
 // Returns the fields of a stream's entry as {a=1,b=2}. An abridged entry ends early.
 std::string StreamEntryText(absl::string_view entry) {
   std::string text;
-  for (Decoder decoder(entry); !decoder.rest().empty();) {
+  for (kv::Decoder decoder(entry); !decoder.rest().empty();) {
     const absl::string_view field = decoder.StringView();
     const absl::string_view value = decoder.StringView();
     absl::StrAppend(&text, text.empty() ? "" : ",", decoder.ok() ? absl::StrCat(field, "=", value) : "…");

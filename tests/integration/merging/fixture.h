@@ -115,12 +115,16 @@ class MergingTest : public ::testing::Test {
   }
   // Returns the open conflicts, each in the form "x: 1 lost to 2".
   std::vector<std::string> Conflicts(const std::string& id, const std::string& fields = "") {
-    const auto list = Call(id, &Admin::ListConflicts, "open_only: true page_size: 1000 ", fields);
     std::vector<std::string> conflicts;
-    for (const kv::v1::Conflict& conflict : list.conflicts()) {
-      conflicts.push_back(absl::StrCat(conflict.key(), ": ", conflict.loser().value().text(), " lost to ",
-                                       conflict.winner().value().text()));
-    }
+    kv::v1::ListConflictsResponse page;
+    do {
+      page = Call(id, &Admin::ListConflicts, "open_only: true page_token: '", page.next_page_token(), "' ",
+                  fields);
+      for (const kv::v1::Conflict& conflict : page.conflicts()) {
+        conflicts.push_back(absl::StrCat(conflict.key(), ": ", conflict.loser().value().text(), " lost to ",
+                                         conflict.winner().value().text()));
+      }
+    } while (!page.next_page_token().empty());
     return conflicts;
   }
 

@@ -79,18 +79,18 @@ TEST_F(Ledger, ShowsTheLoserOfTwoConditionalWrites) {
 }
 
 TEST_F(Ledger, ListsAndResolvesByPrefix) {
-  CauseConflicts("cart/", 130);
+  CauseConflicts("cart/", 1030);
   CauseConflicts("carts/", 2);
   CauseConflicts("flag/", 1);
-  EXPECT_THAT(Conflicts("A", "prefix: 'cart/'"), SizeIs(130));
-  EXPECT_THAT(Conflicts("A", "prefix: 'cart'"), SizeIs(132));
+  EXPECT_THAT(Conflicts("A", "prefix: 'cart/'"), SizeIs(1030));
+  EXPECT_THAT(Conflicts("A", "prefix: 'cart'"), SizeIs(1032));
   EXPECT_THAT(Conflicts("A", "prefix: 'none'"), IsEmpty());
 
   const auto first = Call("A", &Admin::ResolveConflict, "prefix: 'cart/' keep_loser: true");
   EXPECT_TRUE(first.has_more());
   const auto second = Call("A", &Admin::ResolveConflict, "prefix: 'cart/' keep_loser: true");
   EXPECT_FALSE(second.has_more());
-  EXPECT_EQ(first.resolved() + second.resolved(), 130u);
+  EXPECT_EQ(first.resolved() + second.resolved(), 1030u);
   ASSERT_OK(cluster_->WaitConverged());
   EXPECT_THAT(Conflicts("B"), SizeIs(3));
   const std::map<std::string, std::string> everything = client("B")->Everything().value();

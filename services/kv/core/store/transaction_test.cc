@@ -78,6 +78,70 @@ TEST_F(TransactionTest, ARenewalDoesNotUndoAConcurrentDelete) {
   EXPECT_EQ(Shown(1, "session"), "absent");
 }
 
+class TakeTest : public TransactionTest {
+ protected:
+  static void Push(Transaction* t, int count) {
+    for (int i = 0; i < count; ++i)
+      t->Open("q", Value::Kind::kList)->Put(t->list_names()->Last(), Text("job").value);
+  }
+  static void ReadJobs(Transaction* t, int count) {
+    t->Open("q", Value::Kind::kList)->Walk([&](const Collection::Element& job) {
+      job.value();
+      return --count > 0;
+    });
+  }
+  // B pushes one job that A does not see. Then A runs the steps, and deletes its 100 jobs. Returns how many
+  // remain.
+  uint64_t RemainingAfter(const Steps& steps) {
+    Transact(0, {[](Transaction* t) { Push(t, 100); }});
+    Settle();
+    Transact(1, {[](Transaction* t) { Push(t, 1); }});
+    Transact(0, std::vector<Steps>(20, [](Transaction* t) { t->Put("other", Text("raises the clock")); }));
+    Transact(0, {[&](Transaction* t) {
+               steps(t);
+               t->Delete("q");
+             }});
+    EXPECT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();
+    Settle();
+    uint64_t size = 0;
+    Read(1, [&](Transaction* t) { size = t->Open("q", Value::Kind::kList)->size(); });
+    EXPECT_EQ(cluster_.replica(0).ledger().open(), 1 - size) << "the job remains, or is in the ledger";
+    return size;
+  }
+};
+
+TEST_F(TakeTest, SparesAnUnseenJob) {
+  EXPECT_EQ(RemainingAfter([](Transaction* t) { ReadJobs(t, 100); }), 1u);
+}
+
+TEST_F(TakeTest, NeedsAllElementsToBeRead) {
+  EXPECT_EQ(RemainingAfter([](Transaction* t) { ReadJobs(t, 99); }), 0u);
+}
+
+TEST_F(TakeTest, BecomesADeletionIfTheTombstonesDoNotFit) {
+  const Steps read_with_little_memory = [](Transaction* t) {
+    t->set_memory_bytes_max(50 * VersionMemoryBytes(0, 0));
+    ReadJobs(t, 100);
+  };
+  EXPECT_EQ(RemainingAfter(read_with_little_memory), 0u);
+}
+
+TEST_F(TakeTest, IsOneDeletionForSubscribersAtEachNode) {
+  Transact(0, {[](Transaction* t) {
+             Push(t, 3);
+             t->SetExpiry("q", kHourMs);
+           }});
+  Settle();
+  for (const testing::NodeIndex node : {0, 1})
+    cluster_.Run(node, [](Replica* replica) { replica->ReportKeyEvents(true); });
+  Transact(0, {[](Transaction* t) {
+             ReadJobs(t, 3);
+             t->Delete("q");
+           }});
+  Settle();
+  EXPECT_EQ(recorder_.key_events, std::vector<KeyEvent>(2, {"q", KeyEvent::Kind::kDeleted}));
+}
+
 TEST_F(TransactionTest, AMergeReportsOnlyWhatReadersSeeChange) {
   Transact(0, {[](Transaction* t) {
              for (const char* key : {"count", "deleted", "renewed"}) t->Put(key, Text("1", kHourMs));

@@ -256,8 +256,10 @@ TEST_F(CollectionCallsTest, ExplainsTheWritesOfFieldsAndALostCollection) {
   EXPECT_EQ(map.field_writes(1).increments(), "10");
   v1::ListConflictsResponse ledger;
   EXPECT_TRUE(ConflictPage(cluster_.disk(0), {}, cluster_.WallMs(0), &ledger).ok());
-  ASSERT_EQ(ledger.conflicts_size(), 1);
-  EXPECT_EQ(Brief(ledger.conflicts(0).loser().value()), R"(collection { type: "set" size: 2 })");
+  ASSERT_EQ(ledger.conflicts_size(), 2);
+  EXPECT_EQ(ledger.conflicts(0).type(), "set");
+  EXPECT_EQ(std::minmax(ledger.conflicts(0).field(), ledger.conflicts(1).field()),
+            std::minmax<std::string>("x", "y"));
   EXPECT_EQ(explain("key: 'k' field: 'n'").field_writes_size(), 1);
   EXPECT_EQ(explain("key: 'list'").current().value().collection().size(), 3u);
 }

@@ -1,0 +1,130 @@
+"""Tests what a user of two Redis nodes finds in the conflict ledger after a cut, and can put back."""
+
+import contextlib
+import time
+
+from tests.redis.servers import INDEPENDENT, ServerTest
+from tests.support.nodes import wait_for, wait_until_converged
+
+JOBS = [f"job{i}".encode() for i in range(100)]
+
+
+class LedgerTest(ServerTest):
+    def setUp(self):
+        self.nodes = self.start_pair(*INDEPENDENT)
+        self.a, self.b = map(self.connect, self.nodes)
+        self.cli = self.nodes[0].cli
+
+    @contextlib.contextmanager
+    def cut(self, conflicts):
+        """Cuts the nodes apart. Afterwards, waits until the ledger has this many open entries."""
+        wait_until_converged(self.nodes)
+        self.cli("fault", "cut", "A", "B")
+        yield
+        self.cli("fault", "clear")
+        wait_until_converged(self.nodes)
+        wait_for(f"{conflicts} conflicts", lambda: int(self.nodes[0].json("status")["ledger_open"]) == conflicts)
+
+    def later(self, client):
+        """Returns the client, whose next write has a later timestamp than all before."""
+        time.sleep(0.01)
+        return client
+
+    def restore(self, key, *options):
+        self.cli("conflicts", "resolve", key, "--keep", "loser", *options)
+
+    def test_a_worker_takes_only_the_jobs_that_it_has_read(self):
+        script = "local jobs = redis.call('LRANGE', KEYS[1], 0, -1); redis.call('DEL', KEYS[1]); return jobs"
+        keys = ["transaction", "script", "renamed", "idle"]
+        with self.cut(conflicts=0):
+            self.b.pipeline(*[("RPUSH", key, *JOBS) for key in keys])
+            self.later(self.a).pipeline(*[("RPUSH", key, "own") for key in keys[:3]])
+            self.assertEqual(self.a.transaction("LRANGE transaction 0 -1", "DEL transaction"), [[b"own"], 1])
+            self.assertEqual(self.a.call("EVAL", script, 1, "script"), [b"own"])
+            self.a.call("RENAME", "renamed", "batch")
+            self.assertEqual(self.a.transaction("LRANGE idle 0 -1", "DEL idle"), [[], 0])
+        for key in keys:
+            self.assertEqual(self.a.call("LRANGE", key, 0, -1), JOBS, key)
+
+    def test_shows_erased_jobs_and_puts_back_one_or_all(self):
+        with self.cut(conflicts=len(JOBS)):
+            self.b.call("RPUSH", "jobs", *JOBS)
+            self.later(self.a).pipeline("DEL jobs", "RPUSH jobs new")
+        self.assertEqual([line.split()[2] for line in self.cli("conflicts").splitlines()[1:]],
+                         [f"#{i}=job{i}" for i in range(len(JOBS))])
+        self.restore("jobs", "--field", "#7")
+        self.assertEqual(self.a.call("LRANGE", "jobs", 0, -1), [b"job7", b"new"])
+        self.restore("jobs")
+        self.assertEqual(self.a.call("LRANGE", "jobs", 0, -1), [*JOBS, b"new"])
+
+    def test_puts_back_elements_of_all_types_with_any_bytes(self):
+        binary = b"\xff\x00"
+        writes = [("HSET", "hash", binary, binary), ("SADD", "set", binary), ("ZADD", "zset", 1.5, binary),
+                  ("XADD", "stream", "5-1", binary, binary), ("RPUSH", "list", binary), "EXPIREAT list 9999999999"]
+        reads = ["HGETALL hash", "SMEMBERS set", "ZRANGE zset 0 -1 WITHSCORES", "XRANGE stream - +", "LRANGE list 0 -1",
+                 "EXPIRETIME list"]
+        with self.cut(conflicts=5):
+            self.b.pipeline(*writes)
+            expected = self.b.pipeline(*reads)
+            self.later(self.a).call("DEL", "hash", "set", "zset", "stream", "list")
+        self.assertEqual(sorted(each["type"] for each in self.nodes[0].json("conflicts")["conflicts"]),
+                         ["list", "map", "set", "sorted set", "stream"])
+        self.cli("conflicts", "resolve", "--prefix", "", "--keep", "loser")
+        self.assertEqual(self.a.pipeline(*reads), expected)
+
+    def test_puts_back_a_cart_whose_extension_the_other_side_has_missed(self):
+        cart = {f"item{i}".encode(): b"1" for i in range(20)}
+        self.a.call("HSET", "cart", *[word for field in cart.items() for word in field])
+        with self.cut(conflicts=len(cart)):
+            self.b.call("PEXPIRE", "cart", 1)  # As if the old expiry had passed, on any machine.
+            self.later(self.a).call("EXPIRE", "cart", 3600)
+            self.b.pipeline("HINCRBY cart item0 0", "HSET cart seen 1", "EXPIRE cart 3600")
+        self.assertRegex(self.cli("conflicts", "cart"), r"lost .* item7=1\n +won .*\(expired\)\n")
+        self.restore("cart")
+        self.assertEqual(self.a.call("HMGET", "cart", "seen", *cart), [b"1"] * 21)
+
+    def test_puts_back_the_increments_that_a_removal_has_ended(self):
+        def add(amount):
+            self.a.pipeline(("HINCRBY", "cart1", "tea", amount), ("HINCRBY", "cart2", "tea", amount),
+                            ("INCRBY", "count", amount), ("ZINCRBY", "scores", amount, "m"))
+
+        reads = ["HGET cart1 tea", "HGET cart2 tea", "GET count", "ZSCORE scores m"]
+        add(1)
+        with self.cut(conflicts=4):
+            self.b.pipeline("HDEL cart1 tea", "DEL cart2", "DEL count", "ZREM scores m")
+            add(5)
+        self.assertEqual(self.a.pipeline(*reads), [None] * 4)
+        self.assertRegex(self.cli("conflicts", "cart1"), r"lost .* tea=6\n(.*\n)* +added +6 at A")
+        self.cli("conflicts", "resolve", "--prefix", "", "--keep", "loser")
+        self.assertEqual(self.a.pipeline(*reads), [b"6"] * 4)
+
+    def test_an_element_does_not_replace_a_key_of_another_type(self):
+        with self.cut(conflicts=2):
+            self.a.call("RPUSH", "k", "x", "y")
+            self.later(self.b).call("SADD", "k", "m")
+        with self.assertRaisesRegex(AssertionError, "now has the type set; rename or delete it first"):
+            self.restore("k")
+        self.a.call("RENAME", "k", "other")
+        self.restore("k")
+        self.assertEqual(self.a.call("LRANGE", "k", 0, -1), [b"x", b"y"])
+
+    def test_shows_two_entries_of_a_stream_with_one_id(self):
+        with self.cut(conflicts=1):
+            self.a.call("XADD", "k", "5-1", "by", "A")
+            self.later(self.b).call("XADD", "k", "5-1", "by", "B")
+        self.assertRegex(self.cli("conflicts", "k"),
+                         r"lost .* 5-1={by=A}\n +won .* 5-1={by=B}\n +both nodes added an entry with this id")
+
+    def test_has_room_for_100000_conflicts(self):
+        half = 50_000
+        jobs = [str(i).encode() for i in range(half)]
+        with self.cut(conflicts=2 * half):
+            self.b.call("RPUSH", "jobs", *jobs)
+            for client, value in (self.b, "lost"), (self.a, "won"):
+                for first in range(0, half, 1000):
+                    client.call("MSET", *[word for i in range(first, first + 1000) for word in (f"k{i}", value)])
+            self.a.call("DEL", "jobs")
+        self.assertEqual(len(self.cli("conflicts", "-o", "raw").splitlines()), 2 * half)
+        self.cli("conflicts", "resolve", "--prefix", "", "--keep", "loser")
+        self.assertEqual(self.a.call("LRANGE", "jobs", 0, -1), jobs)
+        self.assertEqual(set(self.a.call("MGET", *[f"k{i}" for i in range(half)])), {b"lost"})
