@@ -121,7 +121,7 @@ void Clients::WriteOverGrpc() {
   run_->scheduler.After(2 * PauseUs(), [this] { WriteOverGrpc(); });
   Node& node = *cluster_->nodes[run_->random.Below(run_->setup.nodes)];
   if (!node.is_up()) return;
-  if (!run_->KeepsPromises() && run_->random.Percent(10)) return RestoreLosers(&node);
+  if (!run_->KeepsPromises() && run_->random.Percent(40)) return RestoreLosers(&node);
   const bool is_shared = !run_->setup.KeepsPromises() && run_->random.Percent(50);
   const std::string value = absl::StrCat("g", next_id_++);
   Put(&node, is_shared ? run_->random.Pick({"s0", "s1"}) : value, value, Patience::kWaits);

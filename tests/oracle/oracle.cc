@@ -5,6 +5,7 @@
 
 #include "absl/algorithm/container.h"
 #include "absl/container/flat_hash_map.h"
+#include "absl/functional/function_ref.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
@@ -93,8 +94,9 @@ class Oracle::Trial {
   bool IsSeen(const Sighting& sighting, const Case& accused) const;
   bool IsEntryOf(const Content& entry, const Case& accused) const;
   bool IsAmong(const std::vector<Record>& records, const Case& accused) const;
-  bool HasPassed(uint64_t expires_unix_ms) const;
   bool MayInherit(const Case& accused, const RecordedWrite& other) const;
+  bool HasExpiredBy(const Case& accused, uint64_t unix_ms,
+                    absl::FunctionRef<bool(const Write&)> counts) const;
 
   bool IsPresent(const Case& accused) const;
   bool IsRemoved(const Case& accused) const;
@@ -103,9 +105,12 @@ class Oracle::Trial {
 
   bool IsOnLostDisk(const Case& accused) const;
   bool MeetsFullLedger(const Case& accused) const;
+  bool HasOutdatedEntry(const Case& accused) const;
+  bool IsDamaged(const Case& accused) const;
   bool IsDeletedRenewal(const Case& accused) const;
   bool HasEqualRival(const Case& accused) const;
   bool IsRemovedInTransit(const Case& accused) const;
+  bool IsReplacedAfterExpiry(const Case& accused) const;
 
   const Oracle& oracle_;
   absl::flat_hash_map<Place, File> files_;
@@ -124,8 +129,11 @@ const std::vector<Oracle::Trial::Rule>& Oracle::Trial::Fates() {
 const std::vector<Oracle::Trial::Rule>& Oracle::Trial::Exemptions() {
   static const std::vector<Rule> kExemptions = {{"lost-disk", &Trial::IsOnLostDisk},
                                                 {"full-ledger", &Trial::MeetsFullLedger},
+                                                {"old-entry", &Trial::HasOutdatedEntry},
+                                                {"silent-damage", &Trial::IsDamaged},
                                                 {"deleted-renewal", &Trial::IsDeletedRenewal},
                                                 {"equal-value", &Trial::HasEqualRival},
+                                                {"replaced-after-expiry", &Trial::IsReplacedAfterExpiry},
                                                 {"removed-in-transit", &Trial::IsRemovedInTransit}};
   return kExemptions;
 }
@@ -204,10 +212,6 @@ bool Oracle::Trial::IsAmong(const std::vector<Record>& records, const Case& accu
   });
 }
 
-bool Oracle::Trial::HasPassed(uint64_t expires_unix_ms) const {
-  return expires_unix_ms != 0 && expires_unix_ms <= oracle_.highest_unix_ms_;
-}
-
 // Whether the expiry of a concurrent write may apply. It must not have passed everywhere before the accused
 // write. A Put of a string shares its expiry with no other Put, and with no increment that it did not know.
 bool Oracle::Trial::MayInherit(const Case& accused, const RecordedWrite& other) const {
@@ -215,6 +219,29 @@ bool Oracle::Trial::MayInherit(const Case& accused, const RecordedWrite& other) 
     return false;
   const Change* const string = FindChange(other, other.key);
   return accused.change.place == other.key ? accused.change.delta && !other.clears_key : string == nullptr;
+}
+
+// Considers only the writes that count. The candidates are the expiry that the write's own node has left,
+// those that clients have set while they saw the write, and concurrent ones.
+bool Oracle::Trial::HasExpiredBy(const Case& accused, uint64_t unix_ms,
+                                 absl::FunctionRef<bool(const Write&)> counts) const {
+  std::vector<const RecordedWrite*> changes;
+  for (const Sighting& sighting : FileOf(accused).sightings) {
+    const RecordedWrite& write = *sighting.write;
+    if (write.sets_expiry && counts(write) && IsSeen(sighting, accused)) changes.push_back(&write);
+  }
+  const auto ends_it = [&](const RecordedWrite* candidate) {
+    const auto replaces = [&](const RecordedWrite* change) {
+      return change->id > candidate->id && Knew(*change, *candidate) && change->is_acknowledged &&
+             !change->is_undone && !change->is_on_lost_disk;
+    };
+    const uint64_t expires_unix_ms = candidate->expires_unix_ms;
+    return expires_unix_ms != 0 && expires_unix_ms <= unix_ms && absl::c_none_of(changes, replaces);
+  };
+  return ends_it(&accused.write) || absl::c_any_of(changes, ends_it) ||
+         absl::c_any_of(WritesOfKey(accused), [&](const RecordedWrite* other) {
+           return counts(*other) && MayInherit(accused, *other) && ends_it(other);
+         });
 }
 
 std::vector<std::string> Oracle::Trial::Evidence(const Case& accused) const {
@@ -268,24 +295,8 @@ bool Oracle::Trial::IsInLedger(const Case& accused) const {
                         [&](const Content* entry) { return IsEntryOf(*entry, accused); });
 }
 
-// The candidates are the expiry that the write's own node has left, those that clients have set while they
-// saw the write, and concurrent ones.
 bool Oracle::Trial::HasExpired(const Case& accused) const {
-  std::vector<const RecordedWrite*> changes;
-  for (const Sighting& sighting : FileOf(accused).sightings) {
-    if (sighting.write->sets_expiry && IsSeen(sighting, accused)) changes.push_back(sighting.write);
-  }
-  const auto ends_it = [&](const RecordedWrite* candidate) {
-    const auto replaces = [&](const RecordedWrite* change) {
-      return change->id > candidate->id && Knew(*change, *candidate) && change->is_acknowledged &&
-             !change->is_undone && !change->is_on_lost_disk;
-    };
-    return HasPassed(candidate->expires_unix_ms) && absl::c_none_of(changes, replaces);
-  };
-  return ends_it(&accused.write) || absl::c_any_of(changes, ends_it) ||
-         absl::c_any_of(WritesOfKey(accused), [&](const RecordedWrite* other) {
-           return MayInherit(accused, *other) && ends_it(other);
-         });
+  return HasExpiredBy(accused, oracle_.highest_unix_ms_, [](const Write&) { return true; });
 }
 
 // ---- Exemptions
@@ -297,6 +308,19 @@ bool Oracle::Trial::IsOnLostDisk(const Case& accused) const {
 
 bool Oracle::Trial::MeetsFullLedger(const Case& accused) const {
   return IsAmong(oracle_.dropped_records_, accused);
+}
+
+bool Oracle::Trial::HasOutdatedEntry(const Case& accused) const {
+  return IsAmong(oracle_.outdated_records_, accused);
+}
+
+// A disk has silently lost a version that held the write, or the header of its collection.
+bool Oracle::Trial::IsDamaged(const Case& accused) const {
+  const auto hits = [&](const std::string& stored_key) {
+    const auto damage = oracle_.damages_.find(stored_key);
+    return damage != oracle_.damages_.end() && damage->second.Covers(accused.write.timestamp);
+  };
+  return hits(accused.change.place) || hits(accused.write.key);
 }
 
 // A client has put the string that its node showed, and a concurrent write has removed that same value.
@@ -324,6 +348,15 @@ bool Oracle::Trial::IsRemovedInTransit(const Case& accused) const {
   return absl::c_any_of(WritesOfKey(accused), [&](const RecordedWrite* write) {
     return write->id > accused.write.id && Knew(*write, accused.write) &&
            !write->received.Covers(accused.write.timestamp) && Removes(*write, accused.change.place);
+  });
+}
+
+// A client has put or deleted the key at a node where the write had expired, while an extension was on its
+// way.
+bool Oracle::Trial::IsReplacedAfterExpiry(const Case& accused) const {
+  return absl::c_any_of(WritesOfKey(accused), [&](const RecordedWrite* write) {
+    const auto is_known = [&](const Write& other) { return &other != write && Knew(*write, other); };
+    return write->clears_key && is_known(accused.write) && HasExpiredBy(accused, write->unix_ms, is_known);
   });
 }
 

@@ -104,6 +104,12 @@ class Oracle {
   }
   // A full ledger deletes the record, or has no room for it.
   void NoteDropped(Record record) { dropped_records_.push_back(std::move(record)); }
+  // The ledger removes the record because of its age, although its values have not expired.
+  void NoteOutdated(Record record) { outdated_records_.push_back(std::move(record)); }
+  // A disk has silently lost the version of a key or element that had this past.
+  void NoteDamage(const std::string& stored_key, const kv::VersionVector& past) {
+    damages_[stored_key].RaiseAll(past);
+  }
   // A disk has lost data. The remaining disks have the events that `kept` covers.
   void NoteDiskLoss(const kv::VersionVector& kept);
   // A former primary takes back its writes of the key from this counter on.
@@ -130,6 +136,8 @@ class Oracle {
   std::vector<std::pair<Timestamp, Record>> records_;  // Without the lost ones.
   std::vector<Record> lost_records_;
   std::vector<Record> dropped_records_;
+  std::vector<Record> outdated_records_;
+  std::map<std::string, kv::VersionVector> damages_;  // By stored key.
   uint64_t highest_unix_ms_ = 0;
 };
 

@@ -46,6 +46,14 @@ int64_t DroppedCountOf(const kv::Version* count) {
                           : static_cast<int64_t>(kv::DecodeLedgerDropped(count->value->bytes).value_or(0));
 }
 
+// Whether a valid record of the ledger has a loser with a later expiry than its own.
+bool IsOutlastedByLoser(const std::string& stored_key, const kv::Version& record) {
+  const uint64_t loser_unix_ms = kv::IsConflictKey(stored_key)
+                                     ? kv::ReadConflict(stored_key, record)->loser.expires_unix_ms
+                                     : kv::ReadEndedWrites(stored_key, record)->expires_unix_ms;
+  return loser_unix_ms == 0 || loser_unix_ms > record.expires_unix_ms;
+}
+
 void AddPut(const std::string& stored_key, const kv::Value& value, Write* write) {
   if (!kv::IsCollection(value.kind)) return write->changes.push_back({stored_key, value});
   for (const kv::Field& field : kv::FieldsOf(value.bytes))
@@ -132,9 +140,12 @@ void Recorder::OnLedgerWrite(const std::string& stored_key, const kv::Version* b
   } else if (version.value) {
     if (auto record = RecordOf(stored_key, version))
       oracle_->NoteRecord(version.timestamp, *std::move(record));
-  } else if (before != nullptr && !version.replaces_expired && kv::IsLedgerKey(stored_key)) {
-    --node->unwritten_entries;
-    if (auto record = RecordOf(stored_key, *before)) oracle_->NoteDropped(*std::move(record));
+  } else if (before != nullptr && kv::IsLedgerKey(stored_key)) {
+    if (!version.replaces_expired) --node->unwritten_entries;
+    std::optional<Record> record = RecordOf(stored_key, *before);
+    if (!record) return;
+    if (!version.replaces_expired) return oracle_->NoteDropped(*std::move(record));
+    if (IsOutlastedByLoser(stored_key, *before)) oracle_->NoteOutdated(*std::move(record));
   }
 }
 

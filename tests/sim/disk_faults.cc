@@ -156,7 +156,7 @@ bool Rot(World* world, const Strike& strike) {
     world->Struck(strike.fault);
     world->Note(absl::StrCat("the disk of ", NodeId(strike.node), " silently loses the version of ", key));
     world->ExchangeDisk(strike.node, std::move(copy), strike.for_ms);
-    world->facts()->NoteRot(key);
+    world->facts()->NoteRot(key, version);
     return true;
   }
   world->CauseCommit(strike.node);  // Creates a version for the next attempt.

@@ -162,7 +162,11 @@ class Facts : public TimedObserver {
   const std::vector<Removed>& removed() const { return removed_; }
   // Records that a disk has lost a version of the key without a trace. Until the repair, the version may be
   // missing on other nodes, too.
-  void NoteRot(const std::string& key) { rotten_.emplace(kv::OwnerOf(key)); }
+  void NoteRot(const std::string& key, const kv::Version& version) {
+    rotten_.emplace(kv::OwnerOf(key));
+    rotten_versions_.push_back({key, version});
+  }
+  const std::vector<kv::KeyedVersion>& rotten_versions() const { return rotten_versions_; }
   bool IsRotten(const std::string& key) const { return rotten_.contains(std::string(kv::OwnerOf(key))); }
   // Whether a new member or a node with a lost disk has written the key below a collected tombstone.
   bool IsRevived(const std::string& key) const { return revived_.count(key) > 0; }
@@ -316,7 +320,8 @@ class Facts : public TimedObserver {
   std::vector<Removed> removed_;
   std::map<std::string, std::set<Timestamp>> collected_;  // Collected tombstones, by key.
   std::set<std::string> rotten_;                          // Keys.
-  std::set<std::string> revived_;                         // Keys.
+  std::vector<kv::KeyedVersion> rotten_versions_;
+  std::set<std::string> revived_;  // Keys.
   uint64_t next_number_ = 0;
   CommittedGroup released_;
   std::vector<Declined> declined_;

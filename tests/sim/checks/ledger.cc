@@ -140,13 +140,16 @@ const char* LedgerIsCorrect::FlawOfElementEntry(const kv::Conflict& conflict) co
   const Write::Change* const winner = facts().FindChange(won, conflict.ended_by ? conflict.key : stored_key);
   if (conflict.ended_by && conflict.ended_by != kv::DecidedBy::kBase) return nullptr;
   if (winner == nullptr) return "no node has had the winner";
-  const kv::ElementState state = kv::ElementStateOf(conflict.loser);
-  const auto is_known = [&](const Timestamp& write) {
-    return winner->causal_context.Includes(won.counter, write);
+  const auto is_unseen_version = [&](const Write* write) {
+    const bool has_loser =
+        write->timestamp == conflict.loser.timestamp ||
+        write->Find(stored_key)->causal_context.Includes(write->timestamp.counter, conflict.loser.timestamp);
+    return has_loser && write->timestamp != won &&
+           !winner->causal_context.Includes(won.counter, write->timestamp) &&
+           (conflict.ended_by ||
+            !write->Find(stored_key)->causal_context.Includes(write->timestamp.counter, won));
   };
-  const auto is_known_run = [&](const auto& run) { return is_known({run.second.last, run.first}); };
-  const bool knew_all = (!state.value || is_known(state.put)) && absl::c_all_of(state.runs, is_known_run);
-  return knew_all ? "the winner knew all of its writes" : nullptr;
+  return absl::c_any_of(facts().changes().at(stored_key), is_unseen_version) ? nullptr : "the winner knew it";
 }
 
 void LedgerIsCorrect::CheckEntry(const Write::Change& entry) {

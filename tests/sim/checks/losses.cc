@@ -44,6 +44,8 @@ void NothingVanishes::OnReleased(NodeIndex) {
 }
 
 void NothingVanishes::OnEnd() {
+  for (const auto& [key, version] : facts().rotten_versions())
+    oracle_.NoteDamage(key, kv::RaisedBy(version, {}));
   const oracle::Verdict verdict = recorder_.Judge(facts().node(0).disk().undamaged(), facts().plan().without);
   for (const auto& [fate, count] : verdict.fates) Compared(count);
   findings_->Judged(verdict);
