@@ -115,5 +115,48 @@ TEST(Conflict, KeepsAResolutionWhenMergedWithAnOpenEntry) {
   EXPECT_FALSE(CorrectedLedgerRecord(key, EncodeConflict(open), EncodeConflict(open)));
 }
 
+// B knew its writes up to 30, and had deleted those before 5. A had seen them up to 10, and deletes at 20.
+EndedWrites ExampleOfEndedWrites() {
+  const Origin b{"B", 1};
+  EndedWrites ended;
+  ended.key = "jobs";
+  ended.known = {{b, 30}};
+  ended.seen = {{b, 10}};
+  ended.before.base = {5, b};
+  ended.after.base = ended.winner = {20, {"A", 1}};
+  return ended;
+}
+
+TEST(EndedWritesTest, IncludesOnlyUnseenWritesThatTheMergeHasEnded) {
+  const EndedWrites ended = ExampleOfEndedWrites();
+  const auto includes_put = [&](uint64_t counter, const char* node_id = "B") {
+    return ended.Includes({{counter, {node_id, 1}}, Value(), {}});
+  };
+  EXPECT_TRUE(includes_put(11));
+  EXPECT_FALSE(includes_put(10)) << "the winner has seen it";
+  EXPECT_FALSE(includes_put(21)) << "it has survived";
+  EXPECT_FALSE(includes_put(11, "C")) << "the loser did not know it";
+  const auto includes_run = [&](uint64_t first, uint64_t last) {
+    return ended.Includes({{}, std::nullopt, {{{"B", 1}, {first, last, {}}}}});
+  };
+  EXPECT_TRUE(includes_run(6, 25));
+  EXPECT_FALSE(includes_run(6, 10));
+  EXPECT_FALSE(includes_run(4, 25)) << "the loser itself has deleted it";
+}
+
+TEST(EndedWritesTest, IsReadOnlyIfCompleteAndOlderThanItsRecord) {
+  const std::string bytes = EncodeEndedWrites(ExampleOfEndedWrites());
+  const auto read = [](const std::string& stored, uint64_t counter) {
+    Version record;
+    record.timestamp = {counter, {"A", 1}};
+    record.value = Value{Value::Kind::kData, stored};
+    return ReadEndedWrites(EndedWritesKey(stored), record);
+  };
+  EXPECT_EQ(EncodeEndedWrites(read(bytes, 31).value()), bytes);
+  EXPECT_FALSE(read(bytes, 19).ok());
+  for (size_t size = 0; size < bytes.size(); ++size)
+    EXPECT_FALSE(read(bytes.substr(0, size), 31).ok()) << size;
+}
+
 }  // namespace
 }  // namespace lamppost::kv
