@@ -5,7 +5,10 @@
 #include <boost/asio/post.hpp>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "services/kv/redis/net/port.h"
+#include "services/kv/redis/session/dispatch.h"
 #include "services/server/listener.h"
 
 namespace lamppost::kv::redis {
@@ -14,6 +17,17 @@ namespace {
 constexpr size_t kQueuedConnectionsMax = 32;
 
 }  // namespace
+
+std::string CommandNames() {
+  const CommandTable table = NewCommandTable();
+  std::string lines;
+  for (const Command& command : table.all()) {
+    absl::StrAppend(&lines, command.name, "\n");
+    for (const absl::string_view subcommand : absl::StrSplit(command.subcommands, ' ', absl::SkipEmpty()))
+      absl::StrAppend(&lines, command.name, "|", subcommand, "\n");
+  }
+  return lines;
+}
 
 Server::Server(Options options, const security::ServerTls* tls, ConnectionGuard* guard)
     : port_(std::make_unique<Port>(std::move(options), tls, guard)) {}

@@ -32,6 +32,10 @@ namespace lamppost::kv::redis {
 
 class Port;
 
+// Returns a line for each command of the port, and for each subcommand, such as "client|id". The names are
+// those of INFO commandstats in Redis.
+std::string CommandNames();
+
 class Server : public prometheus::Collectable {
  public:
   // tls: null for plain text only; otherwise each client chooses. The guard watches the connections of this

@@ -14,6 +14,7 @@
 #include "absl/time/time.h"
 #include "services/common/byte_size.h"
 #include "services/kv/core/value/limits.h"
+#include "services/kv/redis/server.h"
 #include "services/kv/redis/session/limits.h"
 
 namespace lamppost::kv {
@@ -54,6 +55,7 @@ struct Flags {
   std::string scrub_interval = "24h";
   std::string tombstone_retention = "1h";
   bool enable_faults = false;
+  bool lists_redis_commands = false;
 };
 
 constexpr uint64_t kCacheBytesMin = uint64_t{2} << 20;
@@ -154,6 +156,8 @@ void Declare(CLI::App* app, Flags* flags) {
                   "End a Redis command, transaction or script without effect after this time, during which "
                   "other writes wait; if not given, 30s")
       ->type_name("DURATION");
+  app->add_flag("--list-redis-commands", flags->lists_redis_commands,
+                "List the commands of the Redis port, and exit");
 
   DeclareStorage(app, flags);
   DeclareLimits(app, flags);
@@ -452,9 +456,10 @@ std::variant<Settings, ExitNow> ParseCommandLine(int argc, const char* const* ar
   CLI::App app;
   Flags flags;
   Declare(&app, &flags);
-  if (std::optional<ExitNow> exit_now = ParseFlags(&app, kProgram, argc, argv, &flags.server)) {
-    return *std::move(exit_now);
-  }
+  std::optional<ExitNow> exit_now = ParseFlags(&app, kProgram, argc, argv, &flags.server);
+  // As --version, it does without the required options.
+  if (flags.lists_redis_commands) return ExitNow{0, redis::CommandNames()};
+  if (exit_now) return *std::move(exit_now);
   absl::StatusOr<Settings> settings = Check(flags);
   if (!settings.ok()) return WrongUsage(kProgram, settings.status());
   return *std::move(settings);

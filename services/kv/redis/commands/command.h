@@ -142,6 +142,7 @@ struct Command {
   int flags = 0;
   Keys keys = {};
   void (*run)(const Call&) = nullptr;  // Null if the command needs its connection.
+  absl::string_view subcommands = {};  // In lower case, with spaces between.
   // CommandTable sets these two.
   size_t index = 0;
   CommandStatistics* statistics = nullptr;

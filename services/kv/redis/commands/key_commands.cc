@@ -377,7 +377,7 @@ absl::Span<const Command> KeyCommands() {
       {"copy", -3, kReads | kWrites, kTwoKeys, Copy},
       {"sort", -2, kReads | kScans, kOneKey, Sort},
       {"sort_ro", -2, kReads | kScans, kOneKey, Sort},
-      {"memory", -2, kReads, {}, Memory},
+      {"memory", -2, kReads, {}, Memory, "usage"},
       {"randomkey", 1, kReads | kScans, {}, RandomKey},
       {"expire", -3, kWrites, kOneKey, Expire<kInSeconds>},
       {"pexpire", -3, kWrites, kOneKey, Expire<kInMs>},

@@ -59,7 +59,7 @@ absl::Span<const Command> PubSubCommands() {
   static constexpr Command kCommands[] = {
       {"publish", 3, kWrites, {}, Publish<Topic::kChannel>},
       {"spublish", 3, kWrites, {}, Publish<Topic::kShard>},
-      {"pubsub", -2, kReads, {}, PubSub},
+      {"pubsub", -2, kReads, {}, PubSub, "channels numpat numsub shardchannels shardnumsub"},
   };
   return kCommands;
 }

@@ -163,9 +163,11 @@ void ManageScripts(const Call& call) {
 absl::Span<const Command> ScriptCommands() {
   constexpr int kFlags = Command::kReads | Command::kScripts;
   static constexpr Command kCommands[] = {
-      {"eval", -3, kFlags, {}, Eval<false, false>},   {"evalsha", -3, kFlags, {}, Eval<true, false>},
-      {"eval_ro", -3, kFlags, {}, Eval<false, true>}, {"evalsha_ro", -3, kFlags, {}, Eval<true, true>},
-      {"script", -2, kFlags, {}, ManageScripts},
+      {"eval", -3, kFlags, {}, Eval<false, false>},
+      {"evalsha", -3, kFlags, {}, Eval<true, false>},
+      {"eval_ro", -3, kFlags, {}, Eval<false, true>},
+      {"evalsha_ro", -3, kFlags, {}, Eval<true, true>},
+      {"script", -2, kFlags, {}, ManageScripts, "exists flush kill load"},
   };
   return kCommands;
 }

@@ -385,7 +385,7 @@ absl::Span<const Command> StreamCommands() {
       {"xrange", -4, kReads, kOneKey, XRange<Direction::kForward>},
       {"xrevrange", -4, kReads, kOneKey, XRange<Direction::kBackward>},
       {"xread", -4, kReads | kBlocks, {}, XRead},
-      {"xinfo", -2, kReads, {2, 2, 1}, XInfo},
+      {"xinfo", -2, kReads, {2, 2, 1}, XInfo, "stream"},
   };
   return kCommands;
 }

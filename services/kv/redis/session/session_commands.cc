@@ -362,15 +362,15 @@ absl::Span<const SessionCommand> SessionCommands() {
       {{"ssubscribe", -2, kReads}, Subscribe<Topic::kShard>},
       {{"sunsubscribe", -1}, Unsubscribe<Topic::kShard>},
       {{"monitor", 1, kAdministers}, Monitor},
-      {{"slowlog", -2, kAdministers}, ShowSlowLog},
+      {{"slowlog", -2, kAdministers, {}, nullptr, "get len reset"}, ShowSlowLog},
       {{"hello", -1, kAnyUser}, Hello},
       {{"auth", -2, kAnyUser}, Auth},
       {{"quit", -1, kAnyUser}, Quit},
       {{"reset", 1, kAnyUser}, Reset},
-      {{"client", -2}, ManageClients},
+      {{"client", -2, 0, {}, nullptr, "getname id info kill list setinfo setname"}, ManageClients},
       {{"info", -1, 0, {}, InfoInTransaction}, Info},
-      {{"config", -2}, Config},
-      {{"command", -1}, DescribeCommands},
+      {{"config", -2, 0, {}, nullptr, "get set"}, Config},
+      {{"command", -1, 0, {}, nullptr, "count info list"}, DescribeCommands},
   };
   return kCommands;
 }
