@@ -37,6 +37,7 @@ int RunVerb(Context* context) {
                                             {Verb::kLoad, RunLoad},
                                             {Verb::kDump, RunDump},
                                             {Verb::kImport, RunImport},
+                                            {Verb::kExport, RunExport},
                                             {Verb::kRescue, RunRescue},
                                             {Verb::kMember, RunMember},
                                             {Verb::kHandOver, RunHandOver},

@@ -30,7 +30,7 @@ def _pairs(words):
 def _read(connection, key, kind):
     if kind == "stream":
         info = _pairs(connection.call("XINFO", "STREAM", key))
-        counters = [info[name] for name in (b"last-generated-id", b"max-deleted-entry-id", b"entries-added")]
+        counters = [info.get(name) for name in (b"last-generated-id", b"max-deleted-entry-id", b"entries-added")]
         return connection.call("XRANGE", key, "-", "+"), counters
     if kind == "zset":
         scores = _pairs(connection.call("ZRANGE", key, 0, -1, "WITHSCORES"))

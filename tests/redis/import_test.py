@@ -47,10 +47,12 @@ class ImportTest(ServerTest):
                 ("SELECT", database), ("SET", "", ""), ("SET", b"\xff\0%", b"\xfe"), ("SET", "@db1/x", database),
                 ("HSET", "hash", "a", "ä", b"\xff", b"\0\xff", "", "", "@bytes/x", 1), "SADD numbers 1 2 3",
                 ("SADD", "set", "a", b"\xff", ""), "EXPIRE hash 3600", "EXPIRE set 7200", "SET far 1 EXAT 999999999999")
-        self.assertEqual(self.imported(path="/15")["keys_written"], 7)
+        self.assertEqual(self.imported(path="/15", exit_code=7)["keys_written"], 7)
         self.assertEqual(contents(self.target, 0), {})
         self.source.pipeline("HDEL hash a", "SREM numbers 2")  # The next import must replace, not merge.
-        self.assertEqual(self.imported()["left_out"], [])
+        summary = self.imported(exit_code=7)
+        self.assertEqual(summary["left_out"], [])
+        self.assertEqual([each["subject"] for each in summary["differs"]], ["far", "@db15/far"])
         for database in 0, 15:
             self.assertTrue(contents(self.target, database) == contents(self.source, database))
             for key in "hash", "set":
@@ -122,7 +124,7 @@ class ImportTest(ServerTest):
                              "ACL SETUSER limited on >word ~* +@all -memory", "CONFIG SET requirepass secret")
         for url in [{"password": "secret"}, {"login": ":secret@", "password": "wrong"}, {"login": "reader:p%40ss@"},
                     {"login": "limited@", "password": "word"}]:
-            self.assertEqual(self.imported(**url)["keys_written"], 1, url)
+            self.assertEqual(self.imported(exit_code=7, **url)["keys_written"], 1, url)  # The users differ.
         for url, message in [({}, "REDISCLI_AUTH"), ({"password": "guess"}, "WRONGPASS"),
                              ({"password": "secret", "path": "/17"}, "out of range"),
                              ({"port": reserve_port()}, "no answer from Redis")]:
@@ -217,6 +219,9 @@ class ImportTest(ServerTest):
             self.assertIn(message, result.stderr)
         self.imported(*trust, *identity, scheme="rediss", port=port)
         self.assertEqual(self.target.call("STRLEN", "x"), MIB)
+        redis.call("FLUSHALL")
+        self.node.cli("export", f"rediss://127.0.0.1:{port}", *trust, *identity)
+        self.assertEqual(redis.call("STRLEN", "x"), MIB)
         with mock.patch.dict(os.environ, SSL_CERT_FILE=str(tls / "ca.crt")):
             self.imported(*identity, scheme="rediss", host="localhost", port=port)
         other = tls / "other.pem"

@@ -386,17 +386,17 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
   du->footer("Groups the keys up to the next / or : after PREFIX. The sizes are those before compression.");
   CLI::App* status = app->add_subcommand("status", "Show the state of the nodes");
   status->add_flag("--all", raw->every_node, "With -o json: show every node of --node, as {\"nodes\":[...]}");
-  CLI::App* load = app->add_subcommand("load", "Import keys from a file of JSON lines");
-  load->add_option("FILE", arguments->file, "The file to import; - reads stdin")->required();
+  CLI::App* load = app->add_subcommand("load", "Write the keys of a file of JSON lines");
+  load->add_option("FILE", arguments->file, "The file to load; - reads stdin")->required();
   load->add_option("--in-flight", arguments->in_flight, "Send N batches concurrently")
       ->check(CLI::Range(1, kInFlightMax))
       ->type_name("N")
       ->capture_default_str();
   AddReplicasOption(load, raw);
   AddSessionOption(load, raw);
-  CLI::App* dump = app->add_subcommand("dump", "Export keys to a file of JSON lines");
+  CLI::App* dump = app->add_subcommand("dump", "Save keys in a file of JSON lines");
   dump->add_option("FILE", arguments->file, "The file to create or replace; - writes to stdout")->required();
-  dump->add_option("--prefix", arguments->prefix, "Export only keys with PREFIX")->type_name("PREFIX");
+  dump->add_option("--prefix", arguments->prefix, "Save only keys with PREFIX")->type_name("PREFIX");
   AddSessionOption(dump, raw);
   CLI::App* rescue = app->add_subcommand("rescue", "Export the writes of a damaged store that --node lacks");
   rescue
@@ -410,9 +410,8 @@ void AddOtherVerbs(CLI::App* app, RawArguments* raw) {
   rescue->add_flag("--all", arguments->rescue.all, "Export all readable keys, without asking a node");
 }
 
-void AddImportVerb(CLI::App* app, RawArguments* raw) {
-  ImportArguments* arguments = &raw->arguments.redis;
-  CLI::App* verb = app->add_subcommand("import", "Copy the keys of a running Redis");
+void AddRedisOptions(CLI::App* verb, RawArguments* raw) {
+  RedisArguments* arguments = &raw->arguments.redis;
   verb->add_option("URL", arguments->url,
                    "redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS")
       ->required();
@@ -426,12 +425,26 @@ void AddImportVerb(CLI::App* app, RawArguments* raw) {
   certificate->type_name("FILE")->needs(key);
   key->type_name("FILE")->needs(certificate);
   AddSizeOption(verb, "--value-bytes-max", &arguments->value_bytes_max, {.bytes_min = 1},
-                "Leave out values larger than SIZE; use the setting of the nodes");
+                "Leave out keys with a value or element larger than SIZE");
+  verb->add_flag("--dry-run", arguments->is_dry_run, "Write nothing, and only list the differences");
   AddReplicasOption(verb, raw);
   AddSessionOption(verb, raw);
-  verb->footer(
-      "Copies all databases unless the URL names one, and replaces keys that exist. Does not change Redis.\n"
-      "REDISCLI_AUTH can hold the password. Lists the keys that it leaves out, and then exits with 7.");
+}
+
+void AddRedisVerbs(CLI::App* app, RawArguments* raw) {
+  const std::string footer =
+      "Copies all databases unless the URL names one, and replaces keys that exist. REDISCLI_AUTH can hold\n"
+      "the password. Lists the keys and features that will not work the same, and then exits with 7.\n";
+  CLI::App* in = app->add_subcommand("import", "Copy the keys of a running Redis");
+  AddRedisOptions(in, raw);
+  in->footer(
+      footer +
+      "--dry-run needs no node, and also checks the commands and the eviction policy that Redis uses.");
+  CLI::App* out = app->add_subcommand("export", "Copy the keys into a running Redis");
+  AddRedisOptions(out, raw);
+  out->get_option("--replicas")
+      ->description("Wait until N Redis servers, with the master, have the keys [1]");
+  out->footer(footer + "A key appears in Redis whole or not at all. For a file, use dump.");
 }
 
 void AddWatchVerb(CLI::App* app, RawArguments* raw) {
@@ -491,7 +504,7 @@ std::unique_ptr<CLI::App> MakeApp(RawArguments* raw, Purpose purpose) {
   AddMapVerbs(app.get(), &raw->arguments.key, &raw->arguments.map);
   AddMapOptions(app->get_subcommand("map"), app->get_subcommand("set"), raw);
   AddOtherVerbs(app.get(), raw);
-  AddImportVerb(app.get(), raw);
+  AddRedisVerbs(app.get(), raw);
   AddMemberVerbs(app.get(), &raw->arguments.member);
   AddWatchVerb(app.get(), raw);
   AddSnapshotVerbs(app.get(), &raw->arguments.snapshot);
@@ -600,8 +613,8 @@ absl::Status CheckTimes(const RawArguments& raw, Arguments* arguments) {
                     arguments->verb == Verb::kWatch || arguments->verb == Verb::kSnapshot ||
                     arguments->verb == Verb::kTrace || arguments->verb == Verb::kScenario ||
                     arguments->verb == Verb::kConsole || arguments->verb == Verb::kImport ||
-                    arguments->verb == Verb::kRescue || arguments->verb == Verb::kDiskUsage ||
-                    arguments->verb == Verb::kDeletePrefix;
+                    arguments->verb == Verb::kExport || arguments->verb == Verb::kRescue ||
+                    arguments->verb == Verb::kDiskUsage || arguments->verb == Verb::kDeletePrefix;
   if (!raw.timeout.empty()) {
     const auto timeout_ms = ParseDurationMs(raw.timeout);
     if (!timeout_ms.ok()) {
@@ -684,6 +697,7 @@ ParsedArguments Check(const CLI::App& app, RawArguments raw, const std::string& 
                                                                        {"load", Verb::kLoad},
                                                                        {"dump", Verb::kDump},
                                                                        {"import", Verb::kImport},
+                                                                       {"export", Verb::kExport},
                                                                        {"watch", Verb::kWatch},
                                                                        {"member", Verb::kMember},
                                                                        {"hand-over", Verb::kHandOver},

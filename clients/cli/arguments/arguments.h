@@ -85,11 +85,12 @@ struct RescueArguments {
   bool all = false;
 };
 
-// Arguments of the import command.
-struct ImportArguments {
+// Arguments of the commands import and export.
+struct RedisArguments {
   std::string url;  // As typed.
   security::TlsFiles tls;
   uint64_t value_bytes_max = uint64_t{32} << 20;
+  bool is_dry_run = false;
 };
 
 enum class Verb {
@@ -115,6 +116,7 @@ enum class Verb {
   kLoad,
   kDump,
   kImport,
+  kExport,
   kMember,
   kHandOver,
   kWatch,
@@ -197,7 +199,7 @@ struct Arguments {
   std::string exec;                           // For watch. Empty: print the events.
   std::string watch_file;                     // For watch: the progress file. Empty: none.
 
-  ImportArguments redis;          // For import.
+  RedisArguments redis;           // For import and export.
   SnapshotArguments snapshot;     // For snapshot.
   RescueArguments rescue;         // For rescue.
   ConflictArguments conflicts;    // For conflicts.

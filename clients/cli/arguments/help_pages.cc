@@ -18,7 +18,7 @@ struct HelpTopic {
 // tools/run.d/lib/man_page.sh finds the commands under the titles that begin with "Commands".
 constexpr HelpTopic kCommandTopics[] = {
     {"Commands for keys", "put get del incr write expire persist ttl map set"},
-    {"Commands for many keys", "scan du load dump import watch"},
+    {"Commands for many keys", "scan du load dump import export watch"},
     {"Commands for the cluster", "status member hand-over snapshot rescue console tls"},
     {"Commands for conflicts", "explain conflicts"},
     {"Commands for experiments", "trace scenario fault"},
@@ -50,7 +50,8 @@ constexpr HelpExamples kHelpExamples[] = {
     {"du", "du\ndu user/ --limit 5"},
     {"load", "load all.jsonl"},
     {"dump", "dump all.jsonl\ndump users.jsonl --prefix user/"},
-    {"import", "import redis://127.0.0.1:6379"},
+    {"import", "import redis://127.0.0.1:6379 --dry-run\nimport redis://127.0.0.1:6379"},
+    {"export", "export redis://127.0.0.1:6379"},
     {"watch", "watch user/"},
     {"status", "--node 127.0.0.1:8000,127.0.0.1:8001 status"},
     {"member", "member list\nmember add http://10.0.0.4:8003"},
@@ -118,7 +119,6 @@ const std::vector<CommandSynonyms>& Synonyms() {
       {"watch", {"subscribe", "psubscribe", "monitor", "follow", "tail"}},
       {"status", {"info", "ping", "health", "endpoint", "cluster-info", "nodes"}},
       {"import", {"migrate"}},
-      {"dump", {"export"}},
       {"snapshot save", {"backup", "save", "bgsave"}},
       {"snapshot restore", {"restore"}},
       {"member list", {"members", "peers"}},

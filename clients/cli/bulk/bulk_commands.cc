@@ -133,13 +133,6 @@ int RunLoad(Context* context) {
   return Load(context, *fd);
 }
 
-// The dump command.
-namespace {
-
-constexpr uint32_t kPageKeys = 10'000;
-
-// Returns the total for the progress bar. Returns nullopt if the bar is off, the dump has a prefix, or the
-// node does not answer.
 std::optional<uint64_t> CountKeys(Context* context, client::Client* client) {
   if (context->io().progress == ProgressBar::kOff || !context->arguments().prefix.empty())
     return std::nullopt;
@@ -148,6 +141,28 @@ std::optional<uint64_t> CountKeys(Context* context, client::Client* client) {
   const auto status = client->Status(call);
   return status.ok() ? std::optional<uint64_t>(status.response.keys()) : std::nullopt;
 }
+
+Failure ReadPages(Context* context, client::Client* client, const std::string& key,
+                  absl::FunctionRef<absl::Status(kv::v1::GetResponse* page, bool is_first)> take) {
+  kv::v1::GetRequest request;
+  request.set_key(key);
+  request.set_as_elements(true);
+  while (true) {
+    const bool is_first = request.page_token().empty();
+    auto page = client->GetPage(request, {context->RemainingMs()});
+    request.set_page_token(page.ok() ? page.response.next_page_token() : "");
+    if (ErrorReason(page.status) == reasons::kWrongType && !is_first) continue;
+    if (!page.ok()) return FailureOf(page);
+    if (!page.response.found()) return {};
+    const absl::Status status = take(&page.response, is_first || !page.response.has_elements());
+    if (!status.ok() || request.page_token().empty()) return {status};
+  }
+}
+
+// The dump command.
+namespace {
+
+constexpr uint32_t kPageKeys = 10'000;
 
 struct DumpEnd {
   Failure failure;  // status is OK on success.
@@ -163,39 +178,26 @@ void AppendLine(const std::string& line, AtomicFile* file, DumpEnd* end) {
 // Appends a line for each page of a collection. The key may have changed since the scan.
 void DumpPages(Context* context, client::Client* client, const std::string& key, AtomicFile* file,
                DumpEnd* end) {
-  kv::v1::GetRequest request;
-  request.set_key(key);
-  request.set_as_elements(true);
   const uint64_t bytes_before = end->bytes;
   kv::v1::LoadOperation load;
   load.set_key(key);
-  load.set_replace(true);
-  while (end->failure.status.ok()) {
-    auto page = client->GetPage(request, {context->RemainingMs()});
-    if (ErrorReason(page.status) == reasons::kWrongType && !request.page_token().empty()) {
-      request.clear_page_token();
-      load.set_replace(true);
-      continue;
-    }
-    if (!page.ok()) end->failure = FailureOf(page);
-    if (!page.ok() || !page.response.found()) break;
-    kv::v1::GetResponse& response = page.response;
+  end->failure = ReadPages(context, client, key, [&](kv::v1::GetResponse* page, bool is_first) {
+    if (is_first) load.set_replace(true);
     load.clear_expires_at();
-    if (response.has_expires_at()) *load.mutable_expires_at() = response.expires_at();
-    if (!response.has_elements()) {
+    if (page->has_expires_at()) *load.mutable_expires_at() = page->expires_at();
+    if (!page->has_elements()) {
       kv::v1::KeyValue entry;
       entry.set_key(key);
-      *entry.mutable_value() = response.value();
-      if (response.has_expires_at()) *entry.mutable_expires_at() = response.expires_at();
+      *entry.mutable_value() = page->value();
+      if (page->has_expires_at()) *entry.mutable_expires_at() = page->expires_at();
       AppendLine(EntryLine(entry), file, end);
-    } else if (!response.elements().elements().empty() || response.elements().type() == "stream") {
-      *load.mutable_elements() = std::move(*response.mutable_elements());
+    } else if (!page->elements().elements().empty() || page->elements().type() == "stream") {
+      *load.mutable_elements() = std::move(*page->mutable_elements());
       AppendLine(Line(LoadJson(load)) + "\n", file, end);
       load.set_replace(false);
     }
-    if (response.next_page_token().empty()) break;
-    request.set_page_token(response.next_page_token());
-  }
+    return end->failure.status;
+  });
   if (end->bytes > bytes_before) ++end->keys;
 }
 
@@ -270,14 +272,7 @@ kv::v1::LoadOperation AsLoad(const kv::v1::PutOperation& put) {
   if (put.has_ttl()) *load.mutable_ttl() = put.ttl();
   if (put.has_expires_at()) *load.mutable_expires_at() = put.expires_at();
   if (put.has_condition()) *load.mutable_condition() = put.condition();
-  kv::v1::Elements* const elements = load.mutable_elements();
-  elements->set_type(put.value().has_map() ? "map" : "set");
-  for (const std::string& member : put.value().set().members()) elements->add_elements()->set_name(member);
-  for (const auto& [name, value] : put.value().map().fields()) {
-    kv::v1::Element* const element = elements->add_elements();
-    element->set_name(name);
-    *element->mutable_value() = value;
-  }
+  *load.mutable_elements() = ElementsOfValue(put.value());
   return load;
 }
 
@@ -315,6 +310,29 @@ client::BulkOptions BulkOptionsOf(const client::Client& client, const LoaderOpti
 
 size_t ValueBytes(const kv::v1::Value& value) {
   return value.text().size() + value.data().size();
+}
+
+std::string ValueTooLarge(size_t bytes, size_t bytes_max) {
+  return absl::StrCat("too large: a value has ", bytes, " bytes, more than ", bytes_max);
+}
+
+std::string SizeProblem(const kv::v1::Value& value, const kv::v1::Elements& elements, size_t bytes_max) {
+  size_t bytes = ValueBytes(value);
+  for (const kv::v1::Element& element : elements.elements())
+    bytes = std::max({bytes, element.name().size(), ValueBytes(element.value())});
+  return bytes > bytes_max ? ValueTooLarge(bytes, bytes_max) : "";
+}
+
+kv::v1::Elements ElementsOfValue(const kv::v1::Value& value) {
+  kv::v1::Elements elements;
+  elements.set_type(value.has_map() ? "map" : "set");
+  for (const std::string& member : value.set().members()) elements.add_elements()->set_name(member);
+  for (const auto& [name, field] : value.map().fields()) {
+    kv::v1::Element* const element = elements.add_elements();
+    element->set_name(name);
+    *element->mutable_value() = field;
+  }
+  return elements;
 }
 
 std::vector<kv::v1::LoadOperation> SplitLoad(kv::v1::LoadOperation load) {

@@ -1,6 +1,6 @@
-// Writes the lines of `load` in concurrent batches.
-#ifndef LAMPPOST_CLIENTS_CLI_BULK_COMMANDS_H_
-#define LAMPPOST_CLIENTS_CLI_BULK_COMMANDS_H_
+// Reads keys page by page, and writes keys in concurrent batches, for load, dump, import and export.
+#ifndef LAMPPOST_CLIENTS_CLI_BULK_BULK_COMMANDS_H_
+#define LAMPPOST_CLIENTS_CLI_BULK_BULK_COMMANDS_H_
 
 #include <condition_variable>
 #include <cstddef>
@@ -14,11 +14,15 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/flat_hash_set.h"
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "clients/cpp/bulk_writer.h"
 #include "clients/cpp/client.h"
 
 namespace lamppost::cli {
+
+class Context;
+struct Failure;
 
 inline constexpr size_t kBatchOperationsMax = 500;
 // Of keys and values. With its encoding, a batch stays below client::kShortStreamBytesMax.
@@ -28,6 +32,22 @@ inline constexpr size_t kBatchElementsMax = 10'000;
 
 // Returns the size of a text or of data.
 size_t ValueBytes(const kv::v1::Value& value);
+std::string ValueTooLarge(size_t bytes, size_t bytes_max);
+// Returns ValueTooLarge if the value, or a name or value of the elements, is too large. Otherwise no text.
+std::string SizeProblem(const kv::v1::Value& value, const kv::v1::Elements& elements, size_t bytes_max);
+
+// REQUIRES: the value is a map or a set.
+kv::v1::Elements ElementsOfValue(const kv::v1::Value& value);
+
+// Returns the total for the progress bar. Returns nullopt if the bar is off, the command has a prefix, or the
+// node does not answer.
+std::optional<uint64_t> CountKeys(Context* context, client::Client* client);
+
+// Passes the pages of a key to `take`, with a collection in `elements`. Ends at the first error, also of
+// `take`. If the key gets another type meanwhile, its pages begin again. If it loses its value, the last page
+// is missing.
+Failure ReadPages(Context* context, client::Client* client, const std::string& key,
+                  absl::FunctionRef<absl::Status(kv::v1::GetResponse* page, bool is_first)> take);
 
 // Returns operations that have the same effect in this order, and that each fit into a batch.
 std::vector<kv::v1::LoadOperation> SplitLoad(kv::v1::LoadOperation load);
@@ -110,4 +130,4 @@ class Loader {
 
 }  // namespace lamppost::cli
 
-#endif  // LAMPPOST_CLIENTS_CLI_BULK_COMMANDS_H_
+#endif  // LAMPPOST_CLIENTS_CLI_BULK_BULK_COMMANDS_H_

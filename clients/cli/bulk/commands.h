@@ -11,6 +11,7 @@ int RunDiskUsage(Context* context);
 int RunLoad(Context* context);
 int RunDump(Context* context);
 int RunImport(Context* context);
+int RunExport(Context* context);
 
 }  // namespace lamppost::cli
 

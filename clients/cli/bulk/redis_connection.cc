@@ -39,14 +39,34 @@ bool IsTemporaryError(const RedisReply& reply) {
   return code == "BUSY" || code == "LOADING" || code == "MASTERDOWN" || code == "CLUSTERDOWN";
 }
 
-std::string RunIdOf(const RedisReply& info) {
-  for (absl::string_view line : absl::StrSplit(info.text, "\r\n")) {
-    if (absl::ConsumePrefix(&line, "run_id:")) return std::string(line);
-  }
-  return "";
+RedisInfo ParseRedisInfo(const RedisReply& reply) {
+  if (reply.is_error) return {reply.text, {}};
+  RedisInfo info;
+  for (const absl::string_view line : absl::StrSplit(reply.text, "\r\n"))
+    info.fields.insert(std::pair<std::string, std::string>(absl::StrSplit(line, absl::MaxSplits(':', 1))));
+  return info;
 }
 
 }  // namespace
+
+std::string RedisInfo::Text(const std::string& field) const {
+  const auto it = fields.find(field);
+  return it == fields.end() ? "" : it->second;
+}
+
+int64_t RedisInfo::Number(const std::string& field) const {
+  int64_t number = 0;
+  return absl::SimpleAtoi(Text(field), &number) ? number : 0;
+}
+
+std::string Rejected(absl::string_view command, absl::string_view error) {
+  return absl::StrCat("Redis has rejected ", command, ": ", error.substr(0, error.find(", with args")));
+}
+
+bool IsMissingDatabase(const absl::Status& selected) {
+  return absl::StrContains(selected.message(), "DB index") ||
+         absl::StrContains(selected.message(), "SELECT is not allowed in cluster mode");
+}
 
 absl::StatusOr<RedisUrl> ParseRedisUrl(absl::string_view text) {
   constexpr char kExpected[] = "expected redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE]";
@@ -54,7 +74,7 @@ absl::StatusOr<RedisUrl> ParseRedisUrl(absl::string_view text) {
   if (absl::ConsumePrefix(&text, "rediss://")) {
     url.transport = Transport::kTls;
   } else if (!absl::ConsumePrefix(&text, "redis://")) {
-    return absl::InvalidArgumentError(absl::StrCat(kExpected, "; for a file, use load"));
+    return absl::InvalidArgumentError(kExpected);
   }
   if (const size_t at = text.rfind('@'); at != absl::string_view::npos) {
     const std::pair<absl::string_view, absl::string_view> login =
@@ -106,6 +126,41 @@ absl::Status RedisConnection::Select(int database) {
   return status;
 }
 
+absl::StatusOr<std::vector<RedisReply>> RedisConnection::Transact(std::vector<RedisCommand> commands) {
+  if (absl::Status status = socket_ ? absl::OkStatus() : Connect(); !status.ok()) {
+    socket_.reset();
+    return status;
+  }
+  commands.insert(commands.begin(), RedisCommand{"MULTI"});
+  commands.push_back({"EXEC"});
+  absl::StatusOr<std::vector<RedisReply>> replies = Exchange(commands);
+  if (!replies.ok()) return replies;
+  for (size_t i = 0; i < commands.size(); ++i) {
+    if ((*replies)[i].is_error) return Rejection(commands[i], (*replies)[i]);
+  }
+  return std::move(replies->back().elements);
+}
+
+absl::StatusOr<RedisInfo> RedisConnection::Info(const std::string& section) {
+  const absl::StatusOr<std::vector<RedisReply>> replies = Pipeline({{"INFO", section}});
+  if (!replies.ok()) return replies.status();
+  return ParseRedisInfo(replies->front());
+}
+
+absl::StatusOr<std::optional<absl::Duration>> RedisConnection::ClockLead() {
+  const absl::StatusOr<std::vector<RedisReply>> replies = Pipeline({{"TIME"}});
+  if (!replies.ok()) return replies.status();
+  const std::vector<RedisReply>& words = replies->front().elements;
+  int64_t seconds = 0;
+  int64_t microseconds = 0;
+  if (words.size() != 2 || !absl::SimpleAtoi(words[0].text, &seconds) ||
+      !absl::SimpleAtoi(words[1].text, &microseconds))
+    return std::optional<absl::Duration>();
+  const absl::Time theirs = absl::FromUnixSeconds(seconds) + absl::Microseconds(microseconds);
+  const absl::Duration lead = theirs - std::clamp(theirs, last_sent_, std::max(last_sent_, absl::Now()));
+  return std::optional(absl::AbsDuration(lead) < absl::Seconds(1) ? absl::ZeroDuration() : lead);
+}
+
 absl::Status RedisConnection::Connect() {
   absl::StatusOr<RedisSocket> socket = RedisSocket::Open(url_.address, tls_.get(), Timeout());
   if (!socket.ok()) return socket.status();
@@ -125,7 +180,7 @@ absl::Status RedisConnection::Connect() {
   for (size_t i = 0; i < required; ++i) {
     if ((*replies)[i].is_error) return Rejection(commands[i], (*replies)[i]);
   }
-  const std::string earlier = std::exchange(run_id_, RunIdOf(replies->back()));
+  const std::string earlier = std::exchange(run_id_, ParseRedisInfo(replies->back()).Text("run_id"));
   if (run_id_.empty() || run_id_ != earlier) ++process_number_;
   return absl::OkStatus();
 }

@@ -2,6 +2,8 @@
 #ifndef LAMPPOST_CLIENTS_CLI_REDIS_CONNECTION_H_
 #define LAMPPOST_CLIENTS_CLI_REDIS_CONNECTION_H_
 
+#include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -29,8 +31,23 @@ struct RedisUrl {
 // of INVALID_ARGUMENT never repeats the text, because of the password.
 absl::StatusOr<RedisUrl> ParseRedisUrl(absl::string_view text);
 
-// Connects and logs in when necessary. Once Redis has answered, a call repeats its commands for up to a
-// minute while Redis is busy, loading or unreachable. So use it only for commands that read. Not thread-safe.
+// The reply to INFO.
+struct RedisInfo {
+  std::string error;  // Not empty: Redis has rejected the command, and there are no fields.
+  std::map<std::string, std::string> fields;
+
+  // These return an empty text and 0 for a missing field.
+  std::string Text(const std::string& field) const;
+  int64_t Number(const std::string& field) const;
+};
+
+// Returns a text for people about the error with which Redis has answered a command.
+std::string Rejected(absl::string_view command, absl::string_view error);
+// Whether RedisConnection::Select has failed because Redis has no such database.
+bool IsMissingDatabase(const absl::Status& selected);
+
+// Connects and logs in when necessary. Once Redis has answered, all calls but Transact repeat their commands
+// for up to a minute while Redis is busy, loading or unreachable. Not thread-safe.
 class RedisConnection {
  public:
   // `tls`: null for plain text. No call waits beyond the deadline.
@@ -44,6 +61,14 @@ class RedisConnection {
   absl::StatusOr<RedisReply> Call(const RedisCommand& command);
   // Selects the database, also for later connections. Errors as for Call.
   absl::Status Select(int database);
+  // Runs the commands between MULTI and EXEC, at most once, and returns their replies. FAILED_PRECONDITION
+  // (BAD_ANSWER) if Redis rejects the transaction. After UNAVAILABLE (NO_ANSWER), it may have run.
+  absl::StatusOr<std::vector<RedisReply>> Transact(std::vector<RedisCommand> commands);
+  // Errors as for Pipeline.
+  absl::StatusOr<RedisInfo> Info(const std::string& section);
+  // Returns how far the clock of Redis is ahead of ours: zero if they agree within a second, and nothing if
+  // Redis rejects TIME. Errors as for Pipeline.
+  absl::StatusOr<std::optional<absl::Duration>> ClockLead();
 
   // When the commands of the latest replies were sent, which may be after an outage.
   absl::Time last_sent() const { return last_sent_; }

@@ -4,6 +4,7 @@
 #include <optional>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
@@ -33,15 +34,11 @@ constexpr size_t kPartElementsMax = 1000;
 constexpr size_t kVisitedElementsMax = 10'000;
 // More than Redis needs for an element besides its bytes, even as the only one.
 constexpr size_t kRedisOverheadBytesMax = size_t{16} << 10;
-// PTTL, the value, and PTTL again.
+// The expiry, the value, and the expiry again.
 constexpr size_t kCommandsPerFetch = 3;
 
-std::string Rejected(const RedisReply& error) {
+std::string AnswerText(const RedisReply& error) {
   return absl::StrCat("Redis has answered: ", error.text);
-}
-
-std::string ValueTooLarge(size_t bytes, size_t bytes_max) {
-  return absl::StrCat("too large: a value has ", bytes, " bytes, more than ", bytes_max);
 }
 
 struct RedisType {
@@ -81,19 +78,6 @@ void AddElementsOfReply(const std::string& type, const RedisReply& reply, kv::v1
   }
 }
 
-// `info`: the reply to XINFO STREAM. Before Redis 7, it has only the last id.
-kv::v1::StreamCounters StreamCountersOf(const RedisReply& info) {
-  kv::v1::StreamCounters counters;
-  for (size_t i = 0; i + 1 < info.elements.size(); i += 2) {
-    const std::string& name = info.elements[i].text;
-    const RedisReply& value = info.elements[i + 1];
-    if (name == "last-generated-id") counters.set_last_id(value.text);
-    if (name == "max-deleted-entry-id") counters.set_max_deleted_id(value.text);
-    if (name == "entries-added") counters.set_entries_added(static_cast<uint64_t>(value.integer));
-  }
-  return counters;
-}
-
 // Returns nothing after the highest id. Before Redis 6.2, XRANGE cannot exclude its start.
 std::optional<std::string> NextStreamId(absl::string_view id) {
   const std::pair<absl::string_view, absl::string_view> parts = absl::StrSplit(id, '-');
@@ -104,17 +88,9 @@ std::optional<std::string> NextStreamId(absl::string_view id) {
   return absl::StrCat(ms, "-", sequence);
 }
 
-// Returns why a node would reject the operation, or an empty text.
-std::string SizeProblem(const kv::v1::WriteOperation& operation, size_t value_bytes_max) {
-  size_t bytes = ValueBytes(operation.put().value());
-  for (const kv::v1::Element& element : operation.load().elements().elements())
-    bytes = std::max({bytes, element.name().size(), ValueBytes(element.value())});
-  return bytes > value_bytes_max ? ValueTooLarge(bytes, value_bytes_max) : "";
-}
-
-// Whether two replies of PTTL, at most `elapsed` apart, show the same expiry.
-bool IsSameExpiry(int64_t first_ms, int64_t second_ms, absl::Duration elapsed) {
-  if (first_ms < 0 || second_ms < 0) return first_ms == second_ms;
+// Whether two replies of PEXPIRETIME, or of PTTL at most `elapsed` apart, show the same expiry.
+bool IsSameExpiry(int64_t first_ms, int64_t second_ms, bool is_absolute, absl::Duration elapsed) {
+  if (is_absolute || first_ms < 0 || second_ms < 0) return first_ms == second_ms;
   return second_ms <= first_ms && first_ms - second_ms <= absl::ToInt64Milliseconds(elapsed) + 1;
 }
 
@@ -122,8 +98,16 @@ bool IsSameExpiry(int64_t first_ms, int64_t second_ms, absl::Duration elapsed) {
 
 absl::StatusOr<std::vector<RedisEntry>> RedisReader::Next() {
   LAMPPOST_CHECK(!IsDone(), "the database has been read");
+  absl::StatusOr<std::vector<RedisEntry>> entries = FetchNext();
+  if (!entries.ok()) return entries;
+  if (absl::Status status = FindFieldExpiries(&*entries); !status.ok()) return status;
+  return entries;
+}
+
+absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchNext() {
   if (keys_.empty()) {
-    absl::Status status = Scan();
+    absl::Status status = cursor_ == "0" ? ChooseExpiryCommand() : absl::OkStatus();
+    if (status.ok()) status = Scan();
     if (status.ok()) status = ReadTypes();
     if (status.ok()) status = ReadLengths();
     if (status.ok()) status = ReadMemoryUsage();
@@ -138,6 +122,16 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::Next() {
     keys.push_back(std::move(keys_.front()));
   }
   return Fetch(keys);
+}
+
+// PEXPIRETIME is exact to the millisecond. PTTL also works before Redis 7, and with a wrong clock.
+absl::Status RedisReader::ChooseExpiryCommand() {
+  const absl::StatusOr<std::optional<absl::Duration>> lead = redis_->ClockLead();
+  if (!lead.ok()) return lead.status();
+  const absl::StatusOr<std::vector<RedisReply>> probe = redis_->Pipeline({{"PEXPIRETIME", ""}});
+  if (!probe.ok()) return probe.status();
+  is_absolute_ = *lead == absl::ZeroDuration() && !probe->front().is_error;
+  return absl::OkStatus();
 }
 
 absl::Status RedisReader::Scan() {
@@ -168,7 +162,7 @@ absl::Status RedisReader::ReadTypes() {
       [](const RedisReply& reply, Key* key) {
         key->type = reply.text;
         if (FindRedisType(key->type) == nullptr)
-          key->problem = reply.is_error ? Rejected(reply) : absl::StrCat("unsupported type: ", key->type);
+          key->problem = reply.is_error ? AnswerText(reply) : absl::StrCat("unsupported type: ", key->type);
       });
   std::erase_if(keys_, [](const Key& key) { return key.type == "none"; });  // Deleted since the scan.
   return status;
@@ -182,7 +176,7 @@ absl::Status RedisReader::ReadLengths() {
       [this](const RedisReply& reply, Key* key) {
         const size_t length = static_cast<size_t>(reply.integer);
         if (reply.is_error) {
-          key->problem = Rejected(reply);
+          key->problem = AnswerText(reply);
         } else if (key->type == "string") {
           key->bytes = length;
           if (length > value_bytes_max_) key->problem = ValueTooLarge(length, value_bytes_max_);
@@ -215,9 +209,9 @@ absl::Status RedisReader::ReadMemoryUsage() {
 }
 
 // Redis runs the commands that arrive together without a pause. A long pipeline can arrive in parts, so
-// another client may write between a key's PTTL and its value.
+// another client may write between a key's expiry and its value.
 //
-//   several keys  A second PTTL follows each value. If it differs, the key is fetched again, alone.
+//   several keys  The expiry also follows each value. If it differs, the key is fetched again, alone.
 //   one key       Both commands arrive together. Nothing follows the value, because Redis would evict keys
 //                 before the next command to make up for a large reply.
 absl::StatusOr<std::vector<RedisEntry>> RedisReader::Fetch(const std::vector<Key>& keys) {
@@ -225,10 +219,10 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::Fetch(const std::vector<Key
   std::vector<RedisCommand> commands;
   for (const Key& key : keys) {
     if (!key.problem.empty()) continue;
-    commands.push_back({"PTTL", key.name});
+    commands.push_back(ExpiryCommand(key));
     RedisCommand& read = commands.emplace_back(FindRedisType(key.type)->whole);
     read.insert(read.begin() + 1, key.name);
-    if (!is_alone) commands.push_back({"PTTL", key.name});
+    if (!is_alone) commands.push_back(ExpiryCommand(key));
   }
   const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline(commands);
   if (!replies.ok()) return replies.status();
@@ -240,7 +234,7 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::Fetch(const std::vector<Key
     if (key.problem.empty()) {
       const absl::Span<const RedisReply> own = rest.subspan(0, kCommandsPerFetch);
       rest.remove_prefix(own.size());
-      if (!is_alone && !IsSameExpiry(own.front().integer, own.back().integer, elapsed)) {
+      if (!is_alone && !IsSameExpiry(own.front().integer, own.back().integer, is_absolute_, elapsed)) {
         keys_.emplace_back(key).bytes = kFetchBytesMax;  // Fills a pipeline.
         continue;
       }
@@ -262,7 +256,7 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
   if (is_list && absl::SimpleAtoi(*key.position, &offset)) read.push_back(absl::StrCat(offset + count - 1));
   if (is_stream) read.push_back("+");
   if (!is_list) read.insert(read.end(), {"COUNT", absl::StrCat(count)});
-  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline({{"PTTL", key.name}, read});
+  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline({ExpiryCommand(key), read});
   if (!replies.ok()) return replies.status();
   const RedisReply& reply = (*replies)[1];
   const bool has_cursor = !is_list && !is_stream && reply.elements.size() == 2;
@@ -285,9 +279,7 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
   if (is_list && is_full) key.position = absl::StrCat(offset + count);
   if (is_stream && is_full) key.position = NextStreamId(elements.elements().rbegin()->name());
   if (is_stream && !key.position) {
-    const absl::StatusOr<std::vector<RedisReply>> info = redis_->Pipeline({{"XINFO", "STREAM", key.name}});
-    if (!info.ok()) return info.status();
-    *elements.mutable_stream() = StreamCountersOf(info->front());
+    if (absl::Status status = FinishStream(key.name, &*entry); !status.ok()) return status;
   }
   if (key.position) entry->part = LinePart::kInner;
   // A part can be empty. The last one is needed nevertheless, because it counts the key.
@@ -298,12 +290,71 @@ absl::StatusOr<std::vector<RedisEntry>> RedisReader::FetchPart() {
   return entries;
 }
 
+absl::Status RedisReader::FinishStream(const std::string& name, RedisEntry* entry) {
+  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline({{"XINFO", "STREAM", name}});
+  if (!replies.ok()) return replies.status();
+  const RedisReply& info = replies->front();
+  if (info.is_error) {
+    entry->differences.push_back(
+        absl::StrCat("may lack its last id and consumer groups; ", Rejected("XINFO", info.text)));
+  }
+  // Before Redis 7, there is only the last id.
+  kv::v1::StreamCounters& counters = *entry->operation.mutable_load()->mutable_elements()->mutable_stream();
+  counters.set_last_id(info.Member("last-generated-id").text);
+  counters.set_max_deleted_id(info.Member("max-deleted-entry-id").text);
+  counters.set_entries_added(
+      static_cast<uint64_t>(std::max(info.Member("entries-added").integer, info.Member("length").integer)));
+  if (info.Member("pids-tracked").integer > 0)
+    entry->differences.push_back("lacks the ids of its idempotent producers: XADD has no IDMP at a node");
+  if (info.Member("groups").integer == 0) return absl::OkStatus();
+  const absl::StatusOr<std::vector<RedisReply>> groups = redis_->Pipeline({{"XINFO", "GROUPS", name}});
+  if (!groups.ok()) return groups.status();
+  if (groups->front().is_error) entry->differences.push_back("lacks its consumer groups: a node has none");
+  for (const RedisReply& group : groups->front().elements) {
+    entry->differences.push_back(
+        absl::StrCat("lacks the consumer group ", group.Member("name").text,
+                     ": a node has none; pending entries: ", group.Member("pending").integer));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status RedisReader::FindFieldExpiries(std::vector<RedisEntry>* entries) {
+  std::vector<RedisEntry*> hashes;
+  std::vector<RedisCommand> commands;
+  for (RedisEntry& entry : *entries) {
+    const kv::v1::Elements& fields = entry.operation.load().elements();
+    if (!has_field_expiries_ || fields.type() != "map" || !entry.problem.empty()) continue;
+    if (entry.key == hash_with_expiries_) continue;
+    hashes.push_back(&entry);
+    RedisCommand& command = commands.emplace_back(RedisCommand{
+        "HPTTL", kv::ParseStoredKey(entry.key).value().name, "FIELDS", absl::StrCat(fields.elements_size())});
+    for (const kv::v1::Element& field : fields.elements())
+      command.push_back(kv::ParseStoredField(field.name()));
+  }
+  if (commands.empty()) return absl::OkStatus();
+  const absl::StatusOr<std::vector<RedisReply>> replies = redis_->Pipeline(commands);
+  if (!replies.ok()) return replies.status();
+  for (size_t i = 0; i < hashes.size() && has_field_expiries_; ++i) {
+    const RedisReply& reply = (*replies)[i];
+    if (reply.is_error && !absl::StartsWith(reply.text, "WRONGTYPE")) has_field_expiries_ = false;
+    if (!has_field_expiries_ && !reply.IsUnknownCommand()) {
+      hashes[i]->differences.push_back(absl::StrCat("this and further hashes may lack expiries of fields; ",
+                                                    Rejected("HPTTL", reply.text)));
+    }
+    if (std::ranges::any_of(reply.elements, [](const RedisReply& ttl) { return ttl.integer >= 0; })) {
+      hashes[i]->differences.push_back("lacks the expiries of its fields: a node expires only whole keys");
+      hash_with_expiries_ = hashes[i]->key;
+    }
+  }
+  return absl::OkStatus();
+}
+
 std::optional<RedisEntry> RedisReader::EntryOf(const Key& key, const RedisReply& ttl,
                                                const RedisReply& value) const {
-  constexpr int64_t kNoKey = -2;                                             // From PTTL.
+  constexpr int64_t kNoKey = -2;                                             // As the expiry.
   constexpr absl::Time kExpiryMax = absl::FromUnixSeconds(253'402'300'799);  // The end of the year 9999.
   RedisEntry entry{kv::StoredKey(database_, key.name)};
-  if (ttl.is_error || value.is_error) return RedisEntry{entry.key, Rejected(ttl.is_error ? ttl : value)};
+  if (ttl.is_error || value.is_error) return RedisEntry{entry.key, AnswerText(ttl.is_error ? ttl : value)};
   const bool is_string = key.type == "string";
   if (ttl.integer == kNoKey || (is_string ? value.is_nil : value.elements.empty() && !key.position))
     return std::nullopt;
@@ -311,8 +362,11 @@ std::optional<RedisEntry> RedisReader::EntryOf(const Key& key, const RedisReply&
     operation->set_key(entry.key);
     if (ttl.integer < 0) return operation;
     // An absolute time, so that a slow node or a retry does not extend the life of the key.
-    client::SetExpiresAt(std::min(redis_->last_sent() + absl::Milliseconds(ttl.integer), kExpiryMax),
-                         operation->mutable_expires_at());
+    const absl::Time expiry =
+        (is_absolute_ ? absl::UnixEpoch() : redis_->last_sent()) + absl::Milliseconds(ttl.integer);
+    if (expiry >= kExpiryMax + absl::Seconds(1) && !key.has_parts)
+      entry.differences.push_back("expires at the end of the year 9999 instead of later");
+    client::SetExpiresAt(std::min(expiry, kExpiryMax), operation->mutable_expires_at());
     return operation;
   };
   if (is_string) {
@@ -323,7 +377,8 @@ std::optional<RedisEntry> RedisReader::EntryOf(const Key& key, const RedisReply&
     load->mutable_elements()->set_type(std::string(FindRedisType(key.type)->collection));
     AddElementsOfReply(key.type, value, load->mutable_elements());
   }
-  entry.problem = SizeProblem(entry.operation, value_bytes_max_);
+  entry.problem =
+      SizeProblem(entry.operation.put().value(), entry.operation.load().elements(), value_bytes_max_);
   return entry;
 }
 

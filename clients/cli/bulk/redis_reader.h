@@ -31,7 +31,8 @@ struct RedisEntry {
   std::string key;           // In its stored form.
   std::string problem = {};  // Why the key cannot be copied, or empty. With a problem, there is no operation.
   kv::v1::WriteOperation operation = {};
-  LinePart part = LinePart::kLast;  // Whether the operation completes the key.
+  LinePart part = LinePart::kLast;            // Whether the operation completes the key.
+  std::vector<std::string> differences = {};  // How the copy will not work like the key in Redis.
 };
 
 // Not thread-safe.
@@ -59,6 +60,8 @@ class RedisReader {
     bool has_parts = false;  // A part has been returned.
   };
 
+  absl::StatusOr<std::vector<RedisEntry>> FetchNext();
+  absl::Status ChooseExpiryCommand();
   absl::Status Scan();
   absl::Status ReadTypes();
   absl::Status ReadLengths();
@@ -66,17 +69,28 @@ class RedisReader {
   absl::StatusOr<std::vector<RedisEntry>> Fetch(const std::vector<Key>& keys);
   // Fetches the next part of the first key.
   absl::StatusOr<std::vector<RedisEntry>> FetchPart();
-  // Converts the replies to PTTL and to a command that reads the key. Returns nothing if the key has been
-  // deleted or has expired since the scan.
+  // Completes the last part of a stream with its counters and its differences.
+  absl::Status FinishStream(const std::string& name, RedisEntry* entry);
+  // Adds a difference to each hash that has fields with an expiry of their own.
+  absl::Status FindFieldExpiries(std::vector<RedisEntry>* entries);
+  // Converts the replies to ExpiryCommand and to a command that reads the key. Returns nothing if the key has
+  // been deleted or has expired since the scan.
   std::optional<RedisEntry> EntryOf(const Key& key, const RedisReply& ttl, const RedisReply& value) const;
   // Sends the commands for all keys without a problem in pipelines, and passes each reply to `take`. Skips
   // the keys whose command is empty.
   absl::Status AskForEachKey(const std::function<RedisCommand(const Key&)>& command_for,
                              const std::function<void(const RedisReply&, Key*)>& take);
 
+  RedisCommand ExpiryCommand(const Key& key) const {
+    return {is_absolute_ ? "PEXPIRETIME" : "PTTL", key.name};
+  }
+
   RedisConnection* const redis_;
   const int database_;
   const size_t value_bytes_max_;
+  bool is_absolute_ = false;        // Redis has PEXPIRETIME, and its clock agrees with ours.
+  bool has_field_expiries_ = true;  // False once Redis has rejected HPTTL.
+  std::string hash_with_expiries_;  // The latest one, whose further parts need no check.
   std::string cursor_ = "0";
   bool is_scanned_ = false;
   std::deque<Key> keys_;  // From one step of SCAN.

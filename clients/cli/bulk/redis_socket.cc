@@ -10,6 +10,7 @@
 #include <cstring>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/common/check.h"
 #include "services/common/error.h"
@@ -63,6 +64,18 @@ RedisReply CopyOf(const redisReply& reply) {
 }
 
 }  // namespace
+
+bool RedisReply::IsUnknownCommand() const {
+  return is_error && absl::StartsWith(text, "ERR unknown command");
+}
+
+const RedisReply& RedisReply::Member(absl::string_view name) const {
+  for (size_t i = 0; i + 1 < elements.size(); i += 2) {
+    if (elements[i].text == name) return elements[i + 1];
+  }
+  static const RedisReply* const kMissing = new RedisReply();
+  return *kMissing;
+}
 
 absl::StatusOr<std::shared_ptr<SSL_CTX>> MakeRedisTls(const security::TlsFiles& files) {
   const absl::StatusOr<security::ClientMaterial> material = security::ReadClientFiles(files);

@@ -30,6 +30,10 @@ struct RedisReply {
   std::string text;  // Of a string, a status or an error.
   int64_t integer = 0;
   std::vector<RedisReply> elements;
+
+  bool IsUnknownCommand() const;
+  // For an array of names and values in turn. Returns an empty reply if the name is missing.
+  const RedisReply& Member(absl::string_view name) const;
 };
 
 // Returns the settings for verified connections. Without authorities, they trust those of the system. Errors

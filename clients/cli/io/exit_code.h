@@ -12,7 +12,7 @@ enum ExitCode : int {
   kExitUnknown = 4,          // A write or call may have taken effect, or has fewer replicas than requested.
   kExitFunctionFailed = 5,   // The function has failed.
   kExitConditionFailed = 6,  // The condition of a write does not hold, so the write had no effect.
-  kExitKeysLeftOut = 7,      // An import has copied all keys except those that it has listed.
+  kExitCopyDiffers = 7,      // An import or export has listed keys or features that will not work the same.
 };
 
 }  // namespace lamppost::cli

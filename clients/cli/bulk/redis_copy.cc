@@ -1,0 +1,136 @@
+#include "clients/cli/bulk/redis_copy.h"
+
+#include <cstdlib>
+#include <limits>
+#include <memory>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/time/clock.h"
+#include "clients/cli/context/context.h"
+#include "services/common/text.h"
+
+namespace lamppost::cli {
+namespace {
+
+// Tries one database after the other, because INFO and CONFIG need more rights than reading does.
+absl::StatusOr<RedisDatabases> FindDatabases(RedisConnection* redis, std::optional<int> only) {
+  RedisDatabases databases = {only, {}};
+  for (int number = only.value_or(0); number < std::numeric_limits<int>::max(); ++number) {
+    const absl::Status selected = redis->Select(number);
+    if (!only && IsMissingDatabase(selected)) break;
+    if (!selected.ok()) return selected;
+    const absl::StatusOr<RedisReply> size = redis->Call({"DBSIZE"});
+    if (!size.ok()) return size.status();
+    if (size->integer > 0) databases.numbers.push_back(number);
+    databases.keys += static_cast<uint64_t>(size->integer);
+    if (only) break;
+  }
+  return databases;
+}
+
+}  // namespace
+
+int WithRedis(Context* context,
+              const std::function<int(RedisConnection*, const RedisInfo&, const RedisDatabases&)>& copy) {
+  absl::StatusOr<RedisUrl> url = ParseRedisUrl(context->arguments().redis.url);
+  if (!url.ok()) {
+    const char* const for_files = context->arguments().verb == Verb::kImport ? "load" : "dump";
+    return context->ReportUsage(absl::StrCat(url.status().message(), "; for a file, use ", for_files));
+  }
+  if (const char* password = std::getenv("REDISCLI_AUTH"); password != nullptr && url->password.empty())
+    url->password = password;
+  const security::TlsFiles& files = context->arguments().redis.tls;
+  const bool is_tls = url->transport == Transport::kTls;
+  if (!is_tls && !files.empty())
+    return context->ReportUsage("--redis-ca and --redis-cert need TLS; use rediss://");
+  const absl::StatusOr<std::shared_ptr<SSL_CTX>> tls =
+      is_tls ? MakeRedisTls(files) : std::shared_ptr<SSL_CTX>();
+  if (!tls.ok()) return context->ReportUsage(tls.status().message());
+  const std::optional<int64_t> remaining_ms = context->RemainingMs();
+  RedisConnection redis(
+      *url, *tls, remaining_ms ? absl::Now() + absl::Milliseconds(*remaining_ms) : absl::InfiniteFuture());
+  const absl::StatusOr<RedisInfo> info = redis.Info("all");
+  if (!info.ok()) return context->Report(info.status());
+  if (!info->Text("lamppost_version").empty()) {
+    return context->ReportUsage(
+        absl::StrCat(url->address.HostPort(),
+                     " is a Lamppost node, not Redis; check the port, or copy with dump and load"));
+  }
+  const absl::StatusOr<RedisDatabases> databases = FindDatabases(&redis, url->database);
+  if (!databases.ok()) return context->Report(databases.status());
+  return copy(&redis, *info, *databases);
+}
+
+CopyReport::CopyReport(Context* context, absl::string_view verb, std::optional<uint64_t> keys)
+    : context_(context),
+      verb_(verb),
+      format_(context->arguments().format),
+      progress_(context->io(), &context->time(), ProgressUnit::kKeys, keys) {}
+
+void CopyReport::LeftOut(absl::string_view key, absl::string_view reason) {
+  ++left_out_;
+  if (format_ != OutputFormat::kJson) return PrintLine("left out", key, reason);
+  progress_.Clear();
+  *context_->io().out << (left_out_ == 1 ? "{\"left_out\":[\n" : ",\n")
+                      << Line({{"key", std::string(key)}, {"reason", std::string(reason)}}) << std::flush;
+}
+
+void CopyReport::Differs(absl::string_view subject, absl::string_view reason) {
+  Add(&differences_, subject, reason);
+}
+
+void CopyReport::NotChecked(absl::string_view subject, absl::string_view reason) {
+  Add(&not_checked_, subject, reason);
+}
+
+void CopyReport::Add(Remarks* remarks, absl::string_view subject, absl::string_view reason) {
+  ++remarks->count;
+  if (format_ != OutputFormat::kJson) return PrintLine(remarks->label, subject, reason);
+  absl::StrAppend(&remarks->json, remarks->count == 1 ? "\n" : ",\n",
+                  Line({{"subject", std::string(subject)}, {"reason", std::string(reason)}}));
+}
+
+void CopyReport::PrintLine(absl::string_view label, absl::string_view subject, absl::string_view reason) {
+  progress_.Clear();
+  *context_->io().out << (format_ == OutputFormat::kRaw
+                              ? absl::StrCat(subject, "\t", reason, "\t", label, "\n")
+                              : absl::StrCat(label, "  ", Printable(subject), "  ", Printable(reason), "\n"))
+                      << std::flush;
+}
+
+int CopyReport::Finish(uint64_t written) {
+  progress_.Clear();
+  const bool is_dry_run = context_->arguments().redis.is_dry_run;
+  const int64_t elapsed_ms = progress_.elapsed_ms();
+  std::string summary;
+  if (format_ == OutputFormat::kJson) {
+    summary = absl::StrCat(left_out_ == 0 ? "{\"left_out\":[" : "\n", "],\"differs\":[", differences_.json,
+                           "],\"not_checked\":[", not_checked_.json, "],\"",
+                           is_dry_run ? "keys_to_write" : "keys_written", "\":", written,
+                           ",\"elapsed_ms\":", elapsed_ms, "}\n");
+  } else if (format_ != OutputFormat::kRaw) {
+    const std::string keys = absl::StrCat(written, written == 1 ? " key" : " keys");
+    summary = is_dry_run ? absl::StrFormat("would %s %s, and leave out %d", verb_, keys, left_out_)
+                         : absl::StrFormat("%sed %s in %.1f s, left out %d", verb_, keys,
+                                           static_cast<double>(elapsed_ms) / 1000, left_out_);
+    for (const Remarks* remarks : {&differences_, &not_checked_}) {
+      if (remarks->count > 0) absl::StrAppend(&summary, "; ", remarks->label, ": ", remarks->count);
+    }
+    summary += "\n";
+  }
+  context_->Print(summary);
+  return left_out_ + differences_.count + not_checked_.count == 0 ? kExitDone : kExitCopyDiffers;
+}
+
+int CopyReport::Fail(Failure failure, uint64_t written) {
+  progress_.Clear();
+  if (context_->arguments().redis.is_dry_run) return context_->Report(std::move(failure));
+  if (failure.hint.empty()) failure.hint = absl::StrCat("it is safe to ", verb_, " again");
+  failure.hint = absl::StrCat("keys written: ", written, "; ", failure.hint);
+  failure.details["keys_written"] = written;
+  return context_->Report(std::move(failure));
+}
+
+}  // namespace lamppost::cli

@@ -1,0 +1,177 @@
+#include "clients/cli/bulk/redis_survey.h"
+
+#include <algorithm>
+#include <cstdio>
+#include <filesystem>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <system_error>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
+#include "clients/cli/arguments/completion.h"
+
+namespace lamppost::cli {
+namespace {
+
+// An import, or redis-cli, sends these commands and does without them. Redis 6 counts ACL USERS as "acl".
+constexpr absl::string_view kCommandsOfTools[] = {"acl",          "acl|users",   "client|no-touch",
+                                                  "command|docs", "ft._list",    "function|list",
+                                                  "hpttl",        "xinfo|groups"};
+
+void ReportLibraries(const RedisReply& libraries, CopyReport* report) {
+  for (const RedisReply& library : libraries.elements) {
+    report->Differs(absl::StrCat("function library ", library.Member("library_name").text),
+                    "is not copied: a node has no FCALL; run the code with EVAL");
+  }
+}
+
+void ReportSearchIndexes(const RedisReply& names, CopyReport* report) {
+  for (const RedisReply& name : names.elements)
+    report->Differs(absl::StrCat("search index ", name.text), "is not copied: a node has no modules");
+}
+
+void ReportRedisUsers(const RedisReply& names, CopyReport* report) {
+  for (const RedisReply& name : names.elements) {
+    if (name.text == "default") continue;
+    report->Differs(absl::StrCat("user ", name.text),
+                    "is not copied: add it to --access-file, whose roles apply to all keys");
+  }
+}
+
+void ReportNotifications(const RedisReply& settings, CopyReport* report) {
+  const std::string& classes = settings.Member("notify-keyspace-events").text;
+  if (classes.find_first_of("KE") == std::string::npos) return;
+  report->Differs(absl::StrCat("notify-keyspace-events ", classes),
+                  "is not copied: a node notifies by default, and names the stored change, not the command");
+}
+
+void ReportSentinels(const RedisReply& subscribers, CopyReport* report) {
+  if (subscribers.Member("__sentinel__:hello").integer == 0) return;
+  report->Differs("Sentinel", "watches this Redis, but cannot watch nodes; connect the clients to the nodes");
+}
+
+// Returns the number of calls of each command that has run, by its name in lower case.
+std::map<std::string, int64_t> CommandCalls(const RedisInfo& info) {
+  std::map<std::string, int64_t> calls;
+  for (const auto& [field, text] : info.fields) {
+    absl::string_view name = field;
+    absl::string_view numbers = text;
+    int64_t count = 0;
+    if (absl::ConsumePrefix(&name, "cmdstat_") && absl::ConsumePrefix(&numbers, "calls=") &&
+        absl::SimpleAtoi(numbers.substr(0, numbers.find(',')), &count) && count > 0)
+      calls[absl::AsciiStrToLower(name)] = count;
+  }
+  return calls;
+}
+
+void ReportInfo(const RedisInfo& info, CopyReport* report) {
+  if (!info.error.empty())
+    return report->NotChecked("Cluster mode, replicas, client-side caching", Rejected("INFO", info.error));
+  if (info.Number("cluster_enabled") != 0)
+    report->Differs("Cluster mode",
+                    "a node has none; import each master, and use clients for a single Redis");
+  if (info.Number("connected_slaves") != 0)
+    report->Differs("replicas", "cannot follow a node; connect their clients to the nodes");
+  if (info.Text("master_link_status") == "down")
+    report->Differs("replication",
+                    "this replica has lost its master, so its keys may be old; import the master");
+  if (info.Number("tracking_clients") != 0)
+    report->Differs("client-side caching", "a node has no CLIENT TRACKING; turn it off in the clients");
+}
+
+// A geo set is a sorted set, so only the statistics reveal it.
+void ReportGeoSets(const RedisInfo& info, CopyReport* report) {
+  const std::map<std::string, int64_t> calls = CommandCalls(info);
+  if (calls.empty()) return report->NotChecked("geo sets", "Redis does not show INFO commandstats");
+  if (std::ranges::any_of(calls, [](const auto& each) { return absl::StartsWith(each.first, "geo"); }))
+    report->Differs("geo sets", "are copied as sorted sets: a node has no geo commands");
+}
+
+std::optional<std::set<std::string>> CommandsOfNodes() {
+  std::error_code error;
+  const std::filesystem::path beside =
+      std::filesystem::read_symlink("/proc/self/exe", error).replace_filename("lamppost-kv");
+  const std::string program =
+      !error && std::filesystem::exists(beside, error) ? beside.string() : "lamppost-kv";
+  FILE* const pipe = popen((ShellQuote(program) + " --list-redis-commands 2>/dev/null").c_str(), "r");
+  if (pipe == nullptr) return std::nullopt;
+  std::set<std::string> names;
+  for (char line[256]; std::fgets(line, sizeof(line), pipe) != nullptr;)
+    names.emplace(absl::StripAsciiWhitespace(line));
+  return pclose(pipe) == 0 ? std::optional(names) : std::nullopt;
+}
+
+void ReportCommands(const RedisInfo& info, CopyReport* report) {
+  const std::map<std::string, int64_t> calls = CommandCalls(info);
+  if (calls.empty()) return report->NotChecked("commands", "Redis does not show INFO commandstats");
+  const std::optional<std::set<std::string>> supported = CommandsOfNodes();
+  if (!supported) {
+    return report->NotChecked("commands",
+                              "lamppost-kv --list-redis-commands has failed; put that program into PATH");
+  }
+  for (const auto& [name, count] : calls) {
+    if (supported->contains(name) || std::ranges::count(kCommandsOfTools, name) > 0) continue;
+    std::string words = absl::AsciiStrToUpper(name);
+    std::ranges::replace(words, '|', ' ');
+    report->Differs(absl::StrCat("command ", words), absl::StrCat("a node lacks it; Redis has counted ",
+                                                                  count, count == 1 ? " call" : " calls"));
+  }
+}
+
+}  // namespace
+
+absl::Status SurveyState(RedisConnection* redis, const RedisInfo& info, CopyReport* report) {
+  struct Check {
+    absl::string_view subject;
+    RedisCommand command;
+    void (*report)(const RedisReply&, CopyReport*);
+    bool may_be_unknown = false;  // An unknown command then means that Redis lacks the feature.
+  };
+  int major_version = 0;
+  const std::string version = info.Text("redis_version");
+  const bool is_before_7 =
+      absl::SimpleAtoi(version.substr(0, version.find('.')), &major_version) && major_version < 7;
+  for (const Check& check : std::vector<Check>{
+           {"function libraries", {"FUNCTION", "LIST"}, ReportLibraries, is_before_7},
+           {"search indexes", {"FT._LIST"}, ReportSearchIndexes, true},
+           {"users", {"ACL", "USERS"}, ReportRedisUsers},
+           {"keyspace notifications", {"CONFIG", "GET", "notify-keyspace-events"}, ReportNotifications},
+           {"Sentinel", {"PUBSUB", "NUMSUB", "__sentinel__:hello"}, ReportSentinels}}) {
+    const absl::StatusOr<std::vector<RedisReply>> replies = redis->Pipeline({check.command});
+    if (!replies.ok()) return replies.status();
+    const RedisReply& reply = replies->front();
+    if (!reply.is_error) {
+      check.report(reply, report);
+    } else if (!check.may_be_unknown || !reply.IsUnknownCommand()) {
+      report->NotChecked(check.subject, Rejected(check.command[0], reply.text));
+    }
+  }
+  ReportInfo(info, report);
+  ReportGeoSets(info, report);
+  return absl::OkStatus();
+}
+
+void SurveyUse(const RedisInfo& info, CopyReport* report) {
+  ReportCommands(info, report);
+  const std::string policy = info.Text("maxmemory_policy");
+  if (policy.empty()) {
+    report->NotChecked("eviction, cached scripts", "Redis does not show INFO memory");
+  } else if (policy != "noeviction" && (info.Number("maxmemory") != 0 || info.Number("evicted_keys") != 0)) {
+    report->Differs(
+        absl::StrCat("maxmemory-policy ", policy),
+        absl::StrCat("a node evicts nothing, so give the keys an expiry; keys that Redis has evicted: ",
+                     info.Number("evicted_keys")));
+  }
+  if (info.Number("number_of_cached_scripts") != 0 && CommandCalls(info).contains("evalsha"))
+    report->Differs("cached scripts", "are not copied: clients must load them again after NOSCRIPT");
+}
+
+}  // namespace lamppost::cli

@@ -1,0 +1,23 @@
+// Finds the features besides its keys that a Redis uses, and that will not work the same at the nodes.
+//
+// Managed servers reject some of the necessary commands. The report then names the features as not checked.
+#ifndef LAMPPOST_CLIENTS_CLI_BULK_REDIS_SURVEY_H_
+#define LAMPPOST_CLIENTS_CLI_BULK_REDIS_SURVEY_H_
+
+#include "absl/status/status.h"
+#include "clients/cli/bulk/redis_connection.h"
+#include "clients/cli/bulk/redis_copy.h"
+
+namespace lamppost::cli {
+
+// Reports the state and the settings that an import does not copy. `info`: the reply to INFO ALL. Only reads.
+// Errors as for RedisConnection::Pipeline.
+absl::Status SurveyState(RedisConnection* redis, const RedisInfo& info, CopyReport* report);
+
+// Reports the commands that a node lacks, and other reliance on Redis that its statistics show. Needs no
+// running node: it asks the program lamppost-kv, beside this program or else in PATH, for its commands.
+void SurveyUse(const RedisInfo& info, CopyReport* report);
+
+}  // namespace lamppost::cli
+
+#endif  // LAMPPOST_CLIENTS_CLI_BULK_REDIS_SURVEY_H_
