@@ -1,6 +1,7 @@
 """Sets up two hosts with the commands of docs/two-hosts.md, and uses them like an application on each host."""
 
 import os
+import re
 import shutil
 import unittest
 
@@ -11,6 +12,7 @@ from procedures import blocks_of, perform
 NODES = "AB"
 LIMIT_S = 120
 OLD_REDIS_UNIT = "[Service]\nExecStart=/root/redis-server\n[Install]\nWantedBy=multi-user.target\n"
+OLD_PASSWORD = "old-password"
 
 
 class TwoHosts:
@@ -26,18 +28,21 @@ class TwoHosts:
         self.host("A").run("ln -s /usr/bin/redis-check-rdb /root/redis-server && systemctl enable --now redis-server")
         hosts.wait_for("the old Redis", lambda: self.host("A").ask("redis-cli PING") == "PONG\n", LIMIT_S)
         self.host("A").run("redis-cli SET session:1 alice EX 86400 && redis-cli HSET cart:1 apples 3")
+        self.host("A").run(f"redis-cli CONFIG SET requirepass {OLD_PASSWORD}")
 
     def host(self, node):
         return self.hosts[NAMES[node]]
 
     def follow(self, section):
-        return perform(self, "".join(blocks_of("two-hosts", section)), NODES)
+        block = "".join(blocks_of("two-hosts", section))
+        return perform(self, re.sub(r"(?m)^# at .*\n", rf"\g<0>export REDISCLI_AUTH={OLD_PASSWORD}\n", block), NODES)
 
     def set_up(self):
         self.follow("Install")
         self.host("A").run("mv /root/tls/ca.key /root")
         shutil.copytree(*[os.path.join(self.host(node).directory, "root/tls") for node in NODES])
-        for section in ["Free the port", "Start the nodes", "Move the data", "Back up every day"]:
+        for section in ["Check your Redis", "Keep the password", "Free the port", "Start the nodes", "Move the data",
+                        "Back up every day"]:
             self.follow(section)
 
     def redis(self, node, *commands):
@@ -82,6 +87,11 @@ class TwoHostsTest(unittest.TestCase):
             session, apples, ttl = self.pair.redis(node, "GET session:1", "HGET cart:1 apples", "TTL session:1")
             self.assertEqual([session, apples], ["alice", "3"])
             self.assertGreater(int(ttl), 0)
+
+    def test_application_keeps_its_password(self):
+        for node in NODES:
+            reply = self.pair.host(node).ask(f"REDISCLI_AUTH={OLD_PASSWORD} redis-cli GET session:1")
+            self.assertEqual(reply, "alice\n")
 
     def test_both_hosts_see_one_redis(self):
         self.assertEqual([self.pair.redis(node, f"SET lock {node} NX") for node in NODES], [["OK"], [""]])
