@@ -193,7 +193,11 @@ constexpr Description kAll[] = {
     {Mutation::kRunSurvivesPut, Part::kStore, "run-survives-put",
      "A merge adds a run to a value that was put after its start."},
     {Mutation::kCollectionNotRecorded, Part::kStore, "collection-not-recorded",
-     "The ledger gets no entries for collections."},
+     "The ledger gets no entries for the elements that a Delete, a Put, a type or an expiry has ended."},
+    {Mutation::kOnlyFieldsRecorded, Part::kStore, "only-fields-recorded",
+     "The ledger keeps only the elements of maps."},
+    {Mutation::kOneEntryForAllSums, Part::kStore, "one-entry-for-all-sums",
+     "Lost counters with the same latest increment share one entry, although their sums differ."},
     {Mutation::kNoRecount, Part::kStore, "no-recount",
      "A new cutoff empties the index, and no recount follows."},
     {Mutation::kElementCountedTwice, Part::kStore, "element-counted-twice",
@@ -286,6 +290,12 @@ constexpr Description kAll[] = {
      "A node with a witness empties its undo log in an election."},
     {Mutation::kReplyWithoutClaim, Part::kFailover, "reply-without-claim",
      "A primary that has dropped its replica replies without a claim."},
+    {Mutation::kEndedElementsVanish, Part::kFailover, "ended-elements-vanish",
+     "The ledger gets no entries for the elements that a DEL or an expiry has ended."},
+    {Mutation::kLosingElementsVanish, Part::kFailover, "losing-elements-vanish",
+     "Of the elements that lose to a write of the same element, the ledger keeps only fields."},
+    {Mutation::kOverwrittenElementsVanish, Part::kFailover, "overwritten-elements-vanish",
+     "An ended element gets no entry if a client writes it again before the sweep."},
 };
 
 }  // namespace

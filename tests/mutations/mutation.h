@@ -117,6 +117,8 @@ enum class Mutation {
   kRunJudgedByItsEnd,
   kRunSurvivesPut,
   kCollectionNotRecorded,
+  kOnlyFieldsRecorded,
+  kOneEntryForAllSums,
   kNoRecount,
   kElementCountedTwice,
   kSweepDropsLive,
@@ -165,6 +167,9 @@ enum class Mutation {
   kClaimsDoNotFence,
   kCandidateConfirms,
   kReplyWithoutClaim,
+  kEndedElementsVanish,
+  kLosingElementsVanish,
+  kOverwrittenElementsVanish,
 };
 
 namespace mutation {

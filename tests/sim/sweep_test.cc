@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "gtest/gtest.h"
+#include "tests/oracle/oracle.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/plan_text.h"
 #include "tests/sim/play.h"
@@ -63,7 +64,7 @@ TEST(SweepTest, EveryInvariantHoldsUnderAllFaults) {
        {"I1",     "I2",        "I3",       "I4",     "I5",      "I6",       "I7",    "I8",
         "I10",    "I11",       "I12",      "I13",    "I14",     "I15",      "I16",   "I17",
         "fences", "replicas",  "watch",    "expiry", "members", "counters", "model", "conditions",
-        "hybrid", "readiness", "elements", "rescue", "outputs"}) {
+        "hybrid", "readiness", "elements", "rescue", "outputs", "oracle"}) {
     // These are checked only when a commit fails, a request meets an unready node, or a store is damaged.
     const bool is_rare = invariant == std::string("I13") || invariant == std::string("readiness") ||
                          invariant == std::string("rescue");
@@ -85,6 +86,18 @@ TEST(RegressionTest, AllStoredPlansRunWithoutViolations) {
     ++played_count;
   }
   EXPECT_GE(played_count, 3);
+}
+
+// tests/sim/exemptions has a shortest history for each exemption.
+TEST(ExemptionTest, EachExemptionIsNeeded) {
+  for (const std::string& exemption : oracle::Oracle::Exemptions()) {
+    absl::StatusOr<Plan> plan = ReadPlan("tests/sim/exemptions/" + exemption + ".plan");
+    ASSERT_TRUE(plan.ok()) << plan.status();
+    const Played played = Play(*plan);
+    EXPECT_TRUE(played.result.violations.empty()) << exemption << ":\n" << played.DescribeProblems();
+    plan->without = exemption;
+    EXPECT_TRUE(Play(*plan).Violates("oracle")) << exemption;
+  }
 }
 
 }  // namespace

@@ -226,8 +226,9 @@ void NothingDependsOnAFailedCommit::OnSentAfterFailure(NodeIndex node) {
   Violated(absl::StrCat("node ", NodeId(node), " continues although its disk has rejected a batch"));
 }
 
+// A new process takes all of its data for durable, and flushes that data before it serves.
 void StableIsDurableEverywhere::OnCommitted(NodeIndex node, const kv::Output&) {
-  if (facts().AnyDiskLost()) return;
+  if (facts().AnyDiskLost() || !facts().node(node).IsServing()) return;
   const uint64_t stable = facts().node(node).replica().Stable();
   const uint64_t from = std::exchange(checked_[node], std::max(checked_[node], stable));
   if (stable <= from) return;
