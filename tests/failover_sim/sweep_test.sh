@@ -12,6 +12,8 @@ grep -q 'a write waits for the backlog' <<<"$counts"
 grep -q 'an event has several frames' <<<"$counts"
 grep -q 'an in-sync replica refuses a catch-up' <<<"$counts"
 grep -q 'a power failure removes a write that a replica has' <<<"$counts"
+grep -q 'writes in ledger' <<<"$counts"
+grep -q 'a client restores losers' <<<"$counts"
 "$1" --first 9328 --seeds 1 # The catch-up of a new primary overtakes its first heartbeat.
 "$1" --first 9636 --seeds 1 # A narrow link lags for good unless the primary slows down.
 "$1" --first 1825 --seeds 1 # A replica with a full disk takes frames, but confirms nothing.

@@ -106,10 +106,12 @@ class Oracle::Trial {
   bool IsOnLostDisk(const Case& accused) const;
   bool MeetsFullLedger(const Case& accused) const;
   bool HasOutdatedEntry(const Case& accused) const;
+  bool HasExpiredEntry(const Case& accused) const;
   bool IsDamaged(const Case& accused) const;
   bool IsDeletedRenewal(const Case& accused) const;
   bool HasEqualRival(const Case& accused) const;
   bool IsRemovedInTransit(const Case& accused) const;
+  bool HasLostAfterExpiry(const Case& accused) const;
   bool IsReplacedAfterExpiry(const Case& accused) const;
 
   const Oracle& oracle_;
@@ -130,10 +132,12 @@ const std::vector<Oracle::Trial::Rule>& Oracle::Trial::Exemptions() {
   static const std::vector<Rule> kExemptions = {{"lost-disk", &Trial::IsOnLostDisk},
                                                 {"full-ledger", &Trial::MeetsFullLedger},
                                                 {"old-entry", &Trial::HasOutdatedEntry},
+                                                {"expired-entry", &Trial::HasExpiredEntry},
                                                 {"silent-damage", &Trial::IsDamaged},
                                                 {"deleted-renewal", &Trial::IsDeletedRenewal},
                                                 {"equal-value", &Trial::HasEqualRival},
                                                 {"replaced-after-expiry", &Trial::IsReplacedAfterExpiry},
+                                                {"lost-after-expiry", &Trial::HasLostAfterExpiry},
                                                 {"removed-in-transit", &Trial::IsRemovedInTransit}};
   return kExemptions;
 }
@@ -314,6 +318,11 @@ bool Oracle::Trial::HasOutdatedEntry(const Case& accused) const {
   return IsAmong(oracle_.outdated_records_, accused);
 }
 
+// The write has lost before its extension arrived, so its entry has ended with the old expiry.
+bool Oracle::Trial::HasExpiredEntry(const Case& accused) const {
+  return IsAmong(oracle_.expired_records_, accused);
+}
+
 // A disk has silently lost a version that held the write, or the header of its collection.
 bool Oracle::Trial::IsDamaged(const Case& accused) const {
   const auto hits = [&](const std::string& stored_key) {
@@ -358,6 +367,21 @@ bool Oracle::Trial::IsReplacedAfterExpiry(const Case& accused) const {
     const auto is_known = [&](const Write& other) { return &other != write && Knew(*write, other); };
     return write->clears_key && is_known(accused.write) && HasExpiredBy(accused, write->unix_ms, is_known);
   });
+}
+
+// The write has lost to a concurrent Put or Delete at a node where it had expired, while an extension was on
+// its way.
+bool Oracle::Trial::HasLostAfterExpiry(const Case& accused) const {
+  const auto is_rival = [&](const RecordedWrite* write) {
+    return write->clears_key && AreConcurrent(*write, accused.write);
+  };
+  const auto [first, end] = oracle_.expired_rivals_.equal_range(accused.write.key);
+  return absl::c_any_of(WritesOfKey(accused), is_rival) && std::any_of(first, end, [&](const auto& merge) {
+           const auto is_known = [&](const Write& write) {
+             return merge.second.first.Covers(write.timestamp);
+           };
+           return is_known(accused.write) && HasExpiredBy(accused, merge.second.second, is_known);
+         });
 }
 
 // ---- Oracle

@@ -63,7 +63,7 @@ struct Change {
 // The part of a client's write that concerns one key.
 struct Write {
   Timestamp timestamp;
-  std::string key;
+  std::string key = {};
   std::vector<Change> changes = {};
   bool clears_key = false;  // It removes or replaces all places of the key.
   bool sets_expiry = false;
@@ -106,6 +106,12 @@ class Oracle {
   void NoteDropped(Record record) { dropped_records_.push_back(std::move(record)); }
   // The ledger removes the record because of its age, although its values have not expired.
   void NoteOutdated(Record record) { outdated_records_.push_back(std::move(record)); }
+  // The ledger removes the record because its loser has expired, by the expiry that the record has for it.
+  void NoteExpired(Record record) { expired_records_.push_back(std::move(record)); }
+  // A node merges a version of the key that has expired by its clock with a concurrent one.
+  void NoteExpiredRival(const std::string& key, kv::VersionVector past, uint64_t unix_ms) {
+    expired_rivals_.emplace(key, std::pair(std::move(past), unix_ms));
+  }
   // A disk has silently lost the version of a key or element that had this past.
   void NoteDamage(const std::string& stored_key, const kv::VersionVector& past) {
     damages_[stored_key].RaiseAll(past);
@@ -137,7 +143,9 @@ class Oracle {
   std::vector<Record> lost_records_;
   std::vector<Record> dropped_records_;
   std::vector<Record> outdated_records_;
+  std::vector<Record> expired_records_;
   std::map<std::string, kv::VersionVector> damages_;  // By stored key.
+  std::multimap<std::string, std::pair<kv::VersionVector, uint64_t>> expired_rivals_;
   uint64_t highest_unix_ms_ = 0;
 };
 

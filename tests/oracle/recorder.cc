@@ -46,12 +46,19 @@ int64_t DroppedCountOf(const kv::Version* count) {
                           : static_cast<int64_t>(kv::DecodeLedgerDropped(count->value->bytes).value_or(0));
 }
 
-// Whether a valid record of the ledger has a loser with a later expiry than its own.
-bool IsOutlastedByLoser(const std::string& stored_key, const kv::Version& record) {
+// Whether a valid record of the ledger ends no earlier than its loser expires.
+bool OutlastsItsLoser(const std::string& stored_key, const kv::Version& record) {
   const uint64_t loser_unix_ms = kv::IsConflictKey(stored_key)
                                      ? kv::ReadConflict(stored_key, record)->loser.expires_unix_ms
                                      : kv::ReadEndedWrites(stored_key, record)->expires_unix_ms;
-  return loser_unix_ms == 0 || loser_unix_ms > record.expires_unix_ms;
+  return loser_unix_ms != 0 && loser_unix_ms <= record.expires_unix_ms;
+}
+
+// Whether a valid record of the ledger lasts for 30 days. Only an entry says when it was written.
+bool HasFullLifetime(const std::string& stored_key, const kv::Version& record) {
+  constexpr uint64_t kLifetimeMs = uint64_t{30} * 24 * 3600 * 1000;
+  return !kv::IsConflictKey(stored_key) ||
+         kv::ReadConflict(stored_key, record)->found_unix_ms + kLifetimeMs <= record.expires_unix_ms;
 }
 
 void AddPut(const std::string& stored_key, const kv::Value& value, Write* write) {
@@ -108,8 +115,15 @@ void Recorder::OnMerge(size_t index, const std::string& stored_key, const std::o
   const std::string key(kv::OwnerOf(stored_key));
   const bool is_system = kv::IsSystemKey(key);
   if (!is_system) node.merged_keys.insert(key);
-  if (held && version.timestamp < *held) return;
   Versions& versions = node.keys[key];
+  if (held && !is_system && stored_key == key && versions.contains(key)) {
+    const kv::Version& present = versions[key]->version;
+    for (const kv::Version* side : {&present, &version}) {
+      if (side->expires_unix_ms != 0 && !present.Knew(version.timestamp) && !version.Knew(present.timestamp))
+        node.rivals.push_back({key, *side});
+    }
+  }
+  if (held && version.timestamp < *held) return;
   // An undo applies an earlier version again, with its original arrival.
   const bool is_restored =
       versions.contains(stored_key) && version.timestamp < versions[stored_key]->version.timestamp;
@@ -145,7 +159,8 @@ void Recorder::OnLedgerWrite(const std::string& stored_key, const kv::Version* b
     std::optional<Record> record = RecordOf(stored_key, *before);
     if (!record) return;
     if (!version.replaces_expired) return oracle_->NoteDropped(*std::move(record));
-    if (IsOutlastedByLoser(stored_key, *before)) oracle_->NoteOutdated(*std::move(record));
+    if (OutlastsItsLoser(stored_key, *before)) return oracle_->NoteExpired(*std::move(record));
+    if (HasFullLifetime(stored_key, *before)) oracle_->NoteOutdated(*std::move(record));
   }
 }
 
@@ -283,6 +298,9 @@ void Recorder::OnGroup(size_t index, const kv::WriteBatch& batch, uint64_t unix_
   }
   if (std::exchange(node.unwritten_entries, 0) > 0) {
     for (const std::string& key : node.merged_keys) oracle_->NoteDropped(PendingEntries{key, received, {}});
+  }
+  for (const auto& [key, version] : std::exchange(node.rivals, {})) {
+    if (version.IsExpired(unix_ms)) oracle_->NoteExpiredRival(key, kv::RaisedBy(version, {}), unix_ms);
   }
   node.events.clear();
   node.merged_keys.clear();

@@ -70,7 +70,8 @@ class Recorder {
     // The rest describes the present group.
     std::map<std::pair<Timestamp, std::string>, Event> events;
     std::set<std::string> merged_keys;
-    int64_t unwritten_entries = 0;  // The ledger counts them as dropped, but has deleted no record.
+    std::vector<kv::KeyedVersion> rivals;  // With an expiry. Each has met a concurrent version of its key.
+    int64_t unwritten_entries = 0;         // The ledger counts them as dropped, but has deleted no record.
   };
   // The increments that a sum in a version stands for: one run of an origin, or the folded sums.
   using Addends = std::vector<Timestamp>;

@@ -771,6 +771,8 @@ void Facts::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
       write = proposed == nullptr ? AddInternal(node, merge.timestamp)
                                   : AddClientWrite(node, *proposed, merge.timestamp);
       write->version_vector.RaiseAll(merge.version_vector);
+      for (const kv::Proposal* writer : writers)
+        absl::c_copy(writer->operations, std::back_inserter(write->operations));
     }
     std::optional<kv::Operation> operation = OperationOn(merge.key, writers);
     if (operation && KeepsLoser(proposed->proposal)) {

@@ -67,17 +67,18 @@ struct Write {
   Timestamp timestamp;
   NodeIndex coordinator = 0;
   std::vector<Change> changes;
-  kv::VersionVector version_vector;     // The coordinator's at the proposal, raised by the session.
-  kv::VersionVector unapplied_session;  // The part of the session that the coordinator lacked.
-  bool exact = true;                    // False if the writer may have known more writes than these.
-  bool committed = false;               // By the coordinator. Reset if it dies before the release.
-  bool gone = false;                    // Lost with a disk, and no other member had it.
-  std::string request_id;               // The client's; may be empty.
-  uint64_t unix_ms = 0;                 // The coordinator's wall clock.
-  uint64_t highest_unix_ms = 0;         // The highest time that this clock had shown.
-  uint64_t number = 0;                  // The position in the order of all writes.
-  bool may_renew = false;               // See model::Command.
-  bool internal = false;                // Made by the node itself: an expiry, a merge or a record.
+  std::vector<kv::Operation> operations;  // Of all clients that share the event, in their order.
+  kv::VersionVector version_vector;       // The coordinator's at the proposal, raised by the session.
+  kv::VersionVector unapplied_session;    // The part of the session that the coordinator lacked.
+  bool exact = true;                      // False if the writer may have known more writes than these.
+  bool committed = false;                 // By the coordinator. Reset if it dies before the release.
+  bool gone = false;                      // Lost with a disk, and no other member had it.
+  std::string request_id;                 // The client's; may be empty.
+  uint64_t unix_ms = 0;                   // The coordinator's wall clock.
+  uint64_t highest_unix_ms = 0;           // The highest time that this clock had shown.
+  uint64_t number = 0;                    // The position in the order of all writes.
+  bool may_renew = false;                 // See model::Command.
+  bool internal = false;                  // Made by the node itself: an expiry, a merge or a record.
 
   const Change* Find(const std::string& key) const {
     for (const Change& change : changes) {

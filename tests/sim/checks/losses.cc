@@ -23,10 +23,7 @@ void NothingVanishes::OnMerge(NodeIndex node, const std::string& key, const std:
 void NothingVanishes::OnAttempted(NodeIndex node, const kv::Output& output, uint64_t) {
   for (const Timestamp& timestamp : facts().IssuedBy(node)) {
     const Write& write = *facts().Find(timestamp);
-    oracle::Recorder::Request request = {timestamp, {}, write.unix_ms, write.unapplied_session};
-    for (const Write::Change& change : write.changes) {
-      if (change.operation) request.operations.push_back(*change.operation);
-    }
+    oracle::Recorder::Request request = {timestamp, write.operations, write.unix_ms, write.unapplied_session};
     if (kv::IsConflictKey(write.changes.back().key))
       request.operations = recorder_.OperationsOfResolution(node, timestamp);
     ids_[&write] = recorder_.AddRequest(node, request);
