@@ -91,10 +91,7 @@ CallPtr Clients::DrawCall(const Client& client) {
     return call;
   }
   for (uint64_t i = run_->random.Percent(reads ? 70 : 25) ? run_->random.Between(2, 4) : 1; i > 0; --i) {
-    // With slow disks, a small backlog takes one large write for each flush. The probes would delay each
-    // other.
-    const auto draw =
-        run_->random.Percent(large_percent_) && !client.is_probe ? DrawLargeCommand : DrawCommand;
+    const auto draw = run_->random.Percent(large_percent_) ? DrawLargeCommand : DrawCommand;
     call->commands.push_back(reads ? Command{.key = run_->random.Pick(kRedisKeys)}
                                    : draw(absl::StrCat(call->id), &run_->random));
   }

@@ -352,7 +352,9 @@ uint64_t Faults::SlowDisk(Node* victim) {
 
 uint64_t Faults::SlowAllDisks(Node*) {
   const uint64_t limit_ms = run_->setup.FailOverMs() + kSlowMs;
-  const uint64_t flush_ms = run_->random.Pick<uint64_t>({300, 700, 1500});
+  // A small backlog takes one large write for each flush, so the probes of many nodes wait for each other.
+  const bool is_crowded = run_->setup.nodes > 3 && run_->setup.window_bytes == kSmallWindowBytes;
+  const uint64_t flush_ms = run_->random.Pick<uint64_t>({300, 700, is_crowded ? 700u : 1500u});
   ExpectService(nullptr, run_->setup.FailOverMs(), kSlowMs);
   for (const auto& node : cluster_->nodes) SlowDiskFor(node.get(), flush_ms, limit_ms);
   return limit_ms + flush_ms;

@@ -219,8 +219,8 @@ bool Oracle::Trial::IsAmong(const std::vector<Record>& records, const Case& accu
 // Whether the expiry of a concurrent write may apply. It must not have passed everywhere before the accused
 // write. A Put of a string shares its expiry with no other Put, and with no increment that it did not know.
 bool Oracle::Trial::MayInherit(const Case& accused, const RecordedWrite& other) const {
-  if (!AreConcurrent(accused.write, other) || other.expires_unix_ms <= lowest_unix_ms_[accused.write.id])
-    return false;
+  const bool is_concurrent = !Knew(accused.write, other) && !other.received.Covers(accused.write.timestamp);
+  if (!is_concurrent || other.expires_unix_ms <= lowest_unix_ms_[accused.write.id]) return false;
   const Change* const string = FindChange(other, other.key);
   return accused.change.place == other.key ? accused.change.delta && !other.clears_key : string == nullptr;
 }
@@ -235,7 +235,9 @@ bool Oracle::Trial::HasExpiredBy(const Case& accused, uint64_t unix_ms,
     if (write.sets_expiry && counts(write) && IsSeen(sighting, accused)) changes.push_back(&write);
   }
   const auto ends_it = [&](const RecordedWrite* candidate) {
+    // After the expiry, a change can see only an equal value.
     const auto replaces = [&](const RecordedWrite* change) {
+      if (change->unix_ms >= candidate->expires_unix_ms) return false;
       return change->id > candidate->id && Knew(*change, *candidate) && change->is_acknowledged &&
              !change->is_undone && !change->is_on_lost_disk;
     };
