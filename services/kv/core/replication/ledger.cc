@@ -216,8 +216,8 @@ std::vector<absl::string_view> Ledger::EndedWritesAfter(absl::string_view key, u
   return stored_keys;
 }
 
-// The sweep runs first in a group, so the index is up to date for it. A successor may come with the message
-// that leads to EndedWrites.
+// The index lacks the EndedWrites of this group. A successor may even come with the message that leads to
+// them.
 void Ledger::OnElementEnding(const std::string& stored_key, const Version& version,
                              const Version* successor) {
   if (successor != nullptr) {
@@ -225,7 +225,7 @@ void Ledger::OnElementEnding(const std::string& stored_key, const Version& versi
     return;
   }
   const uint64_t oldest_counter = version.amendments.empty() ? version.timestamp.counter : 0;
-  if (!EndedWritesAfter(OwnerOf(stored_key), oldest_counter).empty())
+  if (table_->HasChangedSystemKeys() || !EndedWritesAfter(OwnerOf(stored_key), oldest_counter).empty())
     ending_.push_back({stored_key, version, std::nullopt});
 }
 

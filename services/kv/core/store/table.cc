@@ -374,6 +374,18 @@ bool Table::MoveExpiryEntry(const std::string& key) {
   return true;
 }
 
+// A peer that has put or removed an element has already reported the dead writes that it had.
+void Table::ReportReplacedElement(Slot* slot, const Version& successor, const Arrival& arrival) {
+  const std::optional<ElementKey> element = ParseElementKey(slot->key);
+  if (!element) return;
+  const bool has_increments = !successor.amendments.empty();
+  if (!has_increments && (arrival.way != Arrival::Way::kWritten ||
+                          collections_.Find(element->key, element->kind)->state.stale_from.empty()))
+    return;
+  if (const Version* const held = Decoded(slot).value_or(nullptr))
+    element_observer_(slot->key, *held, has_increments ? &successor : nullptr);
+}
+
 void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) {
   LAMPPOST_CHECK(&version != slot->decoded.get(), "a version does not replace itself");
   NoteProgress(StepsForARecord(version.value ? version.value->bytes.size() : 0));
@@ -383,10 +395,7 @@ void Table::Replace(Slot* slot, const Version& version, const Arrival& arrival) 
   }
   AddKeyEvents(slot, &version, arrival.unix_ms);
   const std::optional<VersionSummary> before = slot->now;
-  if (element_observer_ && !version.amendments.empty() && IsElementKey(slot->key)) {
-    if (const Version* const held = Decoded(slot).value_or(nullptr))
-      element_observer_(slot->key, *held, &version);
-  }
+  if (element_observer_ && before && !before->is_tombstone) ReportReplacedElement(slot, version, arrival);
   // A version from a peer may have extended the value in time.
   const uint64_t now_unix_ms = arrival.way == Arrival::Way::kWritten ? arrival.unix_ms : 0;
   if (before && before->expires_unix_ms != 0 && IsClientKey(slot->key) &&

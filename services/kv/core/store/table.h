@@ -59,7 +59,8 @@ class Table {
                                            const Version& version)>;
   void ObserveMerges(MergeObserver observer) { merge_observer_ = std::move(observer); }
   // Sets a function that sees the version of an element before its dead writes can disappear: when the sweep
-  // visits it, and when a successor with increments replaces it. The function must not use the table.
+  // visits it, when this node overwrites it before the sweep, and when a successor with increments replaces
+  // it. Only the last case has a successor. The function must not use the table.
   using ElementObserver =
       std::function<void(const std::string& stored_key, const Version& version, const Version* successor)>;
   void ObserveElements(ElementObserver observer) { element_observer_ = std::move(observer); }
@@ -185,6 +186,7 @@ class Table {
 
   // Returns the system keys that have changed since the last call.
   std::vector<std::string> TakeChangedSystemKeys() { return std::exchange(changed_system_keys_, {}); }
+  bool HasChangedSystemKeys() const { return !changed_system_keys_.empty(); }
 
   // While it is on, the table collects the events of all changes. TakeKeyEvents returns the new ones.
   void ReportKeyEvents(bool is_on) { reports_key_events_ = is_on; }
@@ -247,6 +249,7 @@ class Table {
   // Removes the slot's present version, also from the counts and the hash.
   void Clear(Slot* slot);
   // Makes `version` the present version, and updates the counts and the hash.
+  void ReportReplacedElement(Slot* slot, const Version& successor, const Arrival& arrival);
   void Replace(Slot* slot, const Version& version, const Arrival& arrival);
   ContentHash& HashOf(const Slot& slot) const;
   // Tells the collections that the slot's version has replaced `before`. after: that version, or null.

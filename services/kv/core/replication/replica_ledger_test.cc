@@ -1,0 +1,65 @@
+// The entries of lost elements, when clients write before the sweep has recorded them.
+#include <gtest/gtest.h>
+
+#include <set>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/kv/core/store/conflict.h"
+#include "services/kv/core/testing/replica_fixture.h"
+
+namespace lamppost::kv {
+namespace {
+
+class LostElementsTest : public testing::ReplicaTest {
+ protected:
+  using Entries = std::set<std::string>;
+  static constexpr testing::NodeIndex kA = 0, kB = 1;
+
+  static Action PutField(std::string name, std::string text) {
+    return action::ChangeFields{
+        {Value::Kind::kMap, {{std::move(name), Value{Value::Kind::kText, std::move(text)}}}}};
+  }
+  static void Propose(Action action, Replica* replica) {
+    Proposal proposal;
+    proposal.operations.emplace_back("cart", std::move(action));
+    replica->Propose(std::move(proposal));
+  }
+  void Write(testing::NodeIndex node, const Action& action) {
+    cluster_.Run(node, [&](Replica* replica) { Propose(action, replica); });
+    ASSERT_TRUE(recorder_.last_reply.ok()) << recorder_.last_reply.status();
+  }
+  // Removes the packets from the wire, and passes the messages among them that go to the node.
+  void Receive(testing::NodeIndex node, Replica* replica) {
+    for (const testing::Packet& packet : std::exchange(cluster_.wire(), {})) {
+      if (packet.to != node || packet.IsAnswer()) continue;
+      ASSERT_TRUE(replica->clock()->Follow(packet.clock().counter));
+      replica->Receive(packet.link, std::get<SyncMessage>(packet.body));
+    }
+  }
+  Entries LedgerAt(testing::NodeIndex node) const {
+    Entries entries;
+    for (const auto& [key, version] : testing::Dump(cluster_.disk(node), testing::Tombstones::kLeftOut)) {
+      if (!IsConflictKey(key)) continue;
+      const Conflict conflict = ReadConflict(key, version).value();
+      if (conflict.field) entries.insert(absl::StrCat(*conflict.field, "=", conflict.loser.value->bytes));
+    }
+    return entries;
+  }
+};
+
+TEST_F(LostElementsTest, KeepsAnEndedFieldThatAClientOverwritesBeforeTheSweep) {
+  Write(kA, PutField("tea", "1"));
+  for (int i = 0; i < 20; ++i) Write(kB, action::Delete());  // The last one has the higher timestamp.
+  cluster_.Run(kA, [&](Replica* replica) {
+    Receive(kA, replica);
+    Propose(PutField("tea", "2"), replica);
+  });
+  Settle();
+  EXPECT_EQ(LedgerAt(kA), Entries{"tea=1"});
+  EXPECT_EQ(LedgerAt(kB), Entries{"tea=1"});
+}
+
+}  // namespace
+}  // namespace lamppost::kv
